@@ -29,25 +29,29 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 		return false
 	}
 	partition := r.Digest.Partition()
-	r.Counts, r.owner = nil, nil // from here on the path is not PathLocal
+	r.Counts, r.owner, r.silent = nil, nil, 0 // from here on the path is not PathLocal
 	r.expire = n.expiry(ctx, r.asked)
 	half := r.asked + (r.expire-r.asked)/2
 	c := n.exchanges.Get()
 	defer n.exchanges.Put(c)
 	c.Request, c.ID = r.Request, r.id
+	var answered handoff.Incarnation
 	for now, tries := r.asked, 1; now < half; now, tries = n.now(), tries+1 {
-		owner := n.member(n.ownership.Owner(partition))
-		r.next = nil
+		id := n.ownership.Owner(partition)
+		owner := n.member(id)
 		if owner == nil {
+			r.silent = id
 			return false
 		}
 		if owner.Peer != nil {
 			err := owner.Peer.AskUntil(c, half, r.expire)
-			r.id = c.ID
-			if err == transport.ErrPending {
+			if r.id = c.ID; err == transport.ErrPending {
 				r.owner = c
 			}
 			if err != nil {
+				if r.owner == nil || id != answered {
+					r.silent = id
+				}
 				return false
 			}
 			if !c.NotOwner {
@@ -56,7 +60,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 				return true
 			}
 			n.redirect(partition, c)
-			if tries == 1 {
+			if answered = id; tries == 1 {
 				continue
 			}
 		}
@@ -64,8 +68,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 		if n.decideAsOwner(r, n.now(), v) { // the partition has arrived at this replica
 			return true
 		}
-		n.waitForArrival(arrival, min(firstPause<<min(tries-1, 3), time.Duration(half-now)))
-		r.next = owner
+		n.waitForArrival(arrival, min(firstPause<<min(tries-1, 3), time.Duration(half-n.now())))
 	}
 	return false
 }
@@ -90,16 +93,31 @@ func (n *Node) waitForArrival(arrival <-chan struct{}, d time.Duration) {
 	}
 }
 
-// askStandby asks the standby too, and takes the first decision. If the standby reaches the owner,
-// the owner decides, and the id of the request prevents a second charge. Otherwise the standby
-// decides by its copy, and reports the charge to the owner later. After a crash the standby is
-// the next owner, but needs the consent of all members first.
+// standbyTries bounds the questions to a standby without a copy. The pauses between them take 6 ms in all.
+const standbyTries = 3
+
+// askStandby asks the standby too, and takes the first decision. A replica that answers without a decision
+// is asked again: the copy there is changing, or the replica is becoming the owner. The failure policy would
+// be worse, because a local share knows no earlier charge.
+func (n *Node) askStandby(r *request, v *store.Verdict) bool {
+	for tries, pause := 1, firstPause; ; tries, pause = tries+1, 2*pause {
+		decided, answered := n.askStandbyOnce(r, v)
+		if decided || !answered || tries == standbyTries || n.now()+int64(pause) >= r.expire {
+			return decided
+		}
+		time.Sleep(pause)
+	}
+}
+
+// askStandbyOnce sends one message. If the standby reaches the owner, the owner decides, and the id of
+// the request prevents a second charge. Otherwise the standby decides by its copy, and reports the charge
+// to the owner later.
 //
 // If this replica is the standby, another replica passes the request on. The copy here decides
 // last, because its answer needs no time.
-func (n *Node) askStandby(r *request, v *store.Verdict) bool {
+func (n *Node) askStandbyOnce(r *request, v *store.Verdict) (decided, answered bool) {
 	if n.isAlone() {
-		return false
+		return false, false
 	}
 	second, isStandby := n.second(r)
 	c := n.exchanges.Get()
@@ -110,36 +128,40 @@ func (n *Node) askStandby(r *request, v *store.Verdict) bool {
 	first := transport.First(r.owner, c)
 	if r.owner != nil && r.owner.NotOwner {
 		n.redirect(r.Digest.Partition(), r.owner)
+		r.owner, r.silent, answered = nil, 0, true
 	}
 	switch {
 	case first != nil:
 		*v = first.Verdict
 		n.denials.Add(&r.Request, v, r.asked, n.now())
 	case !isStandby || !n.ownership.DecideByCopy(&r.Request, r.id, n.now(), v):
-		return false
+		return false, answered || isStandby || c.NotOwner
 	}
 	if v.Degraded || isAsked && first != c {
 		n.noteDenial(r, v)
 	}
-	return true
+	return true, true
 }
 
-// second returns the replica to ask besides the owner, or nil. The result is the standby, or any
-// reachable replica if this replica is the standby. While the partition moves, the next owner is
-// the standby.
+// second returns the replica to ask as the standby, or nil. isStandby means that this replica has the role.
+//
+//	the last known owner   the standby
+//	is not silent          the same replica: after a crash, the former standby waits for the consent of all members
+//	is silent              the standby of the ring; if that is this replica, a third replica is asked first
 func (n *Node) second(r *request) (second *membership.Member, isStandby bool) {
 	partition := r.Digest.Partition()
-	standby := r.next
-	if standby == nil {
+	owner := n.ownership.Owner(partition)
+	standby := n.member(owner)
+	if owner == r.silent {
 		standby = n.member(n.ownership.Standby(partition))
 	}
 	switch {
 	case standby == nil || standby.Peer != nil:
 		return standby, false
-	case r.next != nil: // the partition is on the way to this replica
+	case owner != r.silent: // the partition is on the way to this replica
 		return nil, true
 	}
-	return n.third(n.ownership.Owner(partition), partition), true
+	return n.third(owner, partition), true
 }
 
 // third returns a reachable replica besides this replica and another one, or nil. Different numbers spread

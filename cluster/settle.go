@@ -152,8 +152,11 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 			return ErrClosed
 		}
 		r.expire = n.expiry(ctx, r.asked)
-		// The standby may have admitted a degraded charge, and reports the charge before the refund.
-		isDone := n.decideAsOwner(r, r.asked, v) || r.Receipt.Degraded && n.askStandby(r, v)
+		isDone := n.decideAsOwner(r, r.asked, v)
+		if !isDone && r.Receipt.Degraded { // the standby may have admitted the charge, and reports the charge before the refund
+			r.silent = n.ownership.Owner(r.Digest.Partition())
+			isDone, _ = n.askStandbyOnce(r, v)
+		}
 		if isDone || n.askOwner(ctx, r, v) || n.askStandby(r, v) {
 			n.denials.Remove(r.Digest, n.now())
 			return nil

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/membership"
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -57,7 +57,7 @@ type request struct {
 	asked  int64               // the time of the request
 	expire int64               // the time by which the caller needs the decision; set when other replicas are asked
 	owner  *transport.Exchange // still waits for the owner; nil if the owner can't answer any more
-	next   *membership.Member  // answers, but doesn't own the partition yet; nil if the owner is silent
+	silent handoff.Incarnation // was asked as the owner, and hasn't answered; or 0
 }
 
 // takeOptions are the fields of store.Request that few callers set.

@@ -46,3 +46,29 @@ func TestManyCrashAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// After a crash the standby needs some round trips to become the owner. Meanwhile the copy decides, and no
+// local share: a local share would begin with new tokens.
+func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
+	for _, oneWay := range []time.Duration{3 * time.Millisecond, 7 * time.Millisecond} {
+		t.Run(fmt.Sprint(oneWay), func(t *testing.T) {
+			simulateReplicas(t, 4, func(s *sim) {
+				rule, owner := bucket.MustRule("api", "20/day"), s.replicas[0]
+				var questions []question
+				for i := range 4 {
+					questions = append(questions, question{rule, owner.keyOf(rule, i)})
+					owner.take(rule, questions[i].key, 20)
+				}
+				time.Sleep(3 * copyTime)
+				s.net.SetLatency(oneWay)
+				s.kill(owner)
+				time.Sleep(copyTime)
+				l := s.startLoad(15*time.Millisecond, questions...)
+				s.settle()
+				if passed := l.end().where(allowed); len(passed) > 0 {
+					t.Errorf("%d requests passed: %+v", len(passed), passed[0])
+				}
+			})
+		})
+	}
+}
