@@ -5,11 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 )
 
@@ -24,6 +25,8 @@ const (
 	// call may wait less.
 	callsIdle = time.Minute
 	callsTime = 3 * time.Second
+	// An unused stream closes after callStreamIdle. Only then the connection counts as unused.
+	callStreamIdle = 10 * time.Second
 )
 
 func callFrame(version, frameKind, kind uint8, payload []byte) *message {
@@ -53,23 +56,74 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 	if len(payload) > MaxCall {
 		return nil, fmt.Errorf("%w: %d bytes of at most %d", ErrTooBig, len(payload), MaxCall)
 	}
+	if err := ctx.Err(); err != nil {
+		return nil, p.callError(ctx, err)
+	}
 	conn, err := p.callsConn()
 	if err != nil {
 		return nil, err
 	}
-	var answer message
-	var header metadata.MD
-	ctx = p.config.Hello.attach(ctx, p.config.Incarnation, p.config.Version)
-	err = conn.Invoke(ctx, methodCall, callFrame(p.config.Version, kindCall, kind, payload), &answer, grpc.Header(&header))
+	s := p.takeCallStream()
+	stop := context.AfterFunc(ctx, s.close)
+	answer, err := p.callOver(s, conn, kind, payload)
+	if stop() && err == nil {
+		s.idle.Reset(callStreamIdle)
+		s = p.spare.Swap(s)
+	}
+	if s != nil {
+		s.idle.Stop()
+		s.close()
+	}
 	if err != nil {
 		return nil, p.callError(ctx, err)
 	}
-	defer answer.in.Free()
-	if err := checkReply(header, p.config.Incarnation); err != nil {
-		return nil, p.callError(ctx, err)
-	}
-	_, payload, err = readCall(answer.in.ReadOnlyData(), kindCallAnswer)
+	defer answer.Free()
+	_, payload, err = readCall(answer.ReadOnlyData(), kindCallAnswer)
 	return bytes.Clone(payload), err
+}
+
+// callStream carries one call after the other. A new stream costs more than a small call, and an owner
+// calls each standby ten times a second.
+type callStream struct {
+	grpc.ClientStream // nil before the first call
+	ctx               context.Context
+	close             context.CancelFunc
+	idle              *time.Timer // closes the stream; stopped during a call
+}
+
+// takeCallStream returns the stream of the last call, or a new stream.
+func (p *Peer) takeCallStream() *callStream {
+	if s := p.spare.Swap(nil); s != nil && s.idle.Stop() {
+		return s
+	}
+	s := new(callStream)
+	s.ctx, s.close = context.WithCancel(p.ctx)
+	s.idle = time.AfterFunc(math.MaxInt64, s.close)
+	return s
+}
+
+// callOver sends a call, and waits for the answer. If the stream has broken since the last call, nothing is
+// sent, and a new stream takes the call.
+func (p *Peer) callOver(s *callStream, conn *connection, kind uint8, payload []byte) (answer mem.Buffer, err error) {
+	var m message
+	if s.ClientStream != nil && s.SendMsg(callFrame(p.config.Version, kindCall, kind, payload)) == nil {
+		err = s.RecvMsg(&m)
+		return m.in, err
+	}
+	if s.ClientStream != nil {
+		_ = s.RecvMsg(&m) // frees the broken stream
+	}
+	desc := streamDesc("Call", nil)
+	ctx := p.config.Hello.attach(s.ctx, p.config.Incarnation, p.config.Version)
+	if s.ClientStream, err = conn.NewStream(ctx, &desc, methodCall); err != nil {
+		return nil, err
+	}
+	_ = s.SendMsg(callFrame(p.config.Version, kindCall, kind, payload)) // RecvMsg returns the reason
+	if err := s.RecvMsg(&m); err != nil {
+		return nil, err
+	}
+	header, _ := s.Header() // came before the answer
+	return m.in, checkReply(header, p.config.Incarnation)
 }
 
 // callsConn returns the connection for calls.
@@ -104,7 +158,7 @@ func (p *Peer) callError(ctx context.Context, err error) error {
 		return fmt.Errorf("%w: %s", ErrDeadline, why)
 	case ctx.Err() != nil:
 		return fmt.Errorf("transport: call: %w", ctx.Err())
-	case code == codes.Unknown: // see Server.call
+	case code == codes.Unknown: // see Server.answerCall
 		return fmt.Errorf("transport: %s answers: %s", p.config.Name, why)
 	case p.ctx.Err() != nil:
 		return fmt.Errorf("%w: %s", ErrClosed, why)
@@ -112,17 +166,23 @@ func (p *Peer) callError(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %s", ErrUnavailable, why)
 }
 
-// call answers a call.
+// call answers the calls of one stream. The first error ends the stream.
 func (s *Server) call(stream grpc.ServerStream) (err error) {
 	defer recovered(&err)
-	ctx := stream.Context()
-	from, version, err := s.hello.check(ctx)
+	from, version, err := s.hello.check(stream.Context())
 	if err != nil {
 		return err
 	}
 	if err := stream.SetHeader(s.hello.reply()); err != nil {
 		return err
 	}
+	for err == nil {
+		err = s.answerCall(stream, from, version)
+	}
+	return err
+}
+
+func (s *Server) answerCall(stream grpc.ServerStream, from uint64, version uint8) error {
 	var in message
 	if err := stream.RecvMsg(&in); err != nil {
 		return err
@@ -132,7 +192,7 @@ func (s *Server) call(stream grpc.ServerStream) (err error) {
 	if err != nil {
 		return status.Error(codes.Unknown, err.Error())
 	}
-	answer, err := s.handler.Call(ctx, from, kind, payload)
+	answer, err := s.handler.Call(stream.Context(), from, kind, payload)
 	if err == nil && len(answer) > MaxCall {
 		err = fmt.Errorf("%w: an answer of %d bytes", ErrTooBig, len(answer))
 	}

@@ -46,6 +46,36 @@ func TestCall(t *testing.T) {
 	})
 }
 
+// Calls share a stream, but notice nothing if the stream has ended between two calls.
+func TestCallsShareAStream(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		streams := make(chan context.Context, 1)
+		peer := s.serveCalls(func(ctx context.Context, _ uint64, _ uint8, _ []byte) ([]byte, error) {
+			streams <- ctx
+			return nil, nil
+		})
+		call := func() context.Context {
+			ctx, cancel := context.WithCancel(s.Context())
+			defer cancel()
+			if _, err := peer.Call(ctx, 1, nil); err != nil {
+				s.Fatal(err)
+			}
+			return <-streams
+		}
+		first := call()
+		if call() != first {
+			t.Error("the second call has opened a stream")
+		}
+		if time.Sleep(callStreamIdle + time.Second); first.Err() == nil {
+			t.Error("an unused stream stays open")
+		}
+		call()
+		_ = (*peer.calls.socket.Load()).Close()
+		time.Sleep(time.Second)
+		call()
+	})
+}
+
 func TestErrorsOfCalls(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		var ended atomic.Int64

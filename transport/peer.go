@@ -8,6 +8,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -44,9 +45,10 @@ type Peer struct {
 	ctx     context.Context // done after Close
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	alarm   chan struct{}          // capacity 1: wake is earlier than before
-	message message                // being sent; belongs to the goroutine that has claimed
-	callers []chan<- encodedAnswer // of the frame being read; belongs to receive
+	alarm   chan struct{}              // capacity 1: wake is earlier than before
+	message message                    // being sent; belongs to the goroutine that has claimed
+	callers []chan<- encodedAnswer     // of the frame being read; belongs to receive
+	spare   atomic.Pointer[callStream] // for the next call, or nil
 
 	mu         sync.Mutex
 	state      peerState

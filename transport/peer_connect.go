@@ -155,7 +155,7 @@ func (p *Peer) newConn(limit, idle time.Duration, size int) (c *connection, err 
 
 // open opens the stream, and waits for the peer's hello.
 func (p *Peer) open(ctx context.Context, conn *connection) (grpc.ClientStream, error) {
-	desc := askDesc(nil)
+	desc := streamDesc("Ask", nil)
 	stream, err := conn.NewStream(ctx, &desc, methodAsk)
 	if err != nil {
 		return nil, err

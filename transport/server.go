@@ -65,8 +65,8 @@ func NewServer(h Handler, answers *Answers, hello Hello, admit credentials.Trans
 		ServiceName: serviceName,
 		HandlerType: (*any)(nil),
 		Streams: []grpc.StreamDesc{
-			askDesc(func(_ any, stream grpc.ServerStream) error { return s.ask(stream) }),
-			callDesc(func(_ any, stream grpc.ServerStream) error { return s.call(stream) }),
+			streamDesc("Ask", func(_ any, stream grpc.ServerStream) error { return s.ask(stream) }),
+			streamDesc("Call", func(_ any, stream grpc.ServerStream) error { return s.call(stream) }),
 		},
 	}, s)
 	return s
@@ -78,14 +78,8 @@ const (
 	methodCall  = "/" + serviceName + "/Call"
 )
 
-func askDesc(handler grpc.StreamHandler) grpc.StreamDesc {
-	return grpc.StreamDesc{StreamName: "Ask", Handler: handler, ServerStreams: true, ClientStreams: true}
-}
-
-// callDesc describes a unary method. The server handles the method as a stream, so that the check of
-// the hello comes before the payload is read.
-func callDesc(handler grpc.StreamHandler) grpc.StreamDesc {
-	return grpc.StreamDesc{StreamName: "Call", Handler: handler}
+func streamDesc(name string, handler grpc.StreamHandler) grpc.StreamDesc {
+	return grpc.StreamDesc{StreamName: name, Handler: handler, ServerStreams: true, ClientStreams: true}
 }
 
 // Serve accepts peers until Close, and then returns nil.
