@@ -78,9 +78,13 @@ type answers []answer
 
 // where returns the answers that match all conditions.
 func (as answers) where(conditions ...func(*answer) bool) answers {
-	return slices.DeleteFunc(slices.Clone(as), func(a answer) bool {
-		return slices.ContainsFunc(conditions, func(matches func(*answer) bool) bool { return !matches(&a) })
-	})
+	var found answers
+	for i := range as {
+		if !slices.ContainsFunc(conditions, func(matches func(*answer) bool) bool { return !matches(&as[i]) }) {
+			found = append(found, as[i])
+		}
+	}
+	return found
 }
 
 func allowed(a *answer) bool { return a.Allowed }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -34,6 +35,12 @@ const (
 	// settleTime is long enough for any change of the members, a crash included.
 	settleTime = 15 * time.Second
 )
+
+// TestMain lets the garbage collector run less often, because the tests start hundreds of replicas.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400)
+	m.Run()
+}
 
 // sim is a cluster with simulated time, on a network in memory. The clock stands still while a
 // goroutine works. The replicas are node-1 on the host 10.0.0.1, node-2 on 10.0.0.2 and so on.

@@ -17,7 +17,9 @@ func (s *Store) Changes(now int64, wanted func(partition int, lasting bool) bool
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range s.shards {
-		s.copyChanges(&s.shards[i], now, wanted)
+		if !s.copyChanges(&s.shards[i], now, wanted) {
+			continue
+		}
 		for j := range c.copies {
 			if w := &c.copies[j]; len(w.b) > 0 {
 				each(j*shardCount+i, w.b)
@@ -27,12 +29,12 @@ func (s *Store) Changes(now int64, wanted func(partition int, lasting bool) bool
 	}
 }
 
-func (s *Store) copyChanges(sh *shard, now int64, wanted func(partition int, lasting bool) bool) {
+func (s *Store) copyChanges(sh *shard, now int64, wanted func(partition int, lasting bool) bool) (hasChanges bool) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if len(sh.changed) == 0 {
 		sh.changed = nil // return the memory after a flood
-		return
+		return false
 	}
 	for _, id := range sh.changed {
 		w := &s.copies.copies[id.Partition()/shardCount]
@@ -45,6 +47,7 @@ func (s *Store) copyChanges(sh *shard, now int64, wanted func(partition int, las
 		}
 	}
 	sh.changed = sh.changed[:0]
+	return true
 }
 
 // Shards is the number of parts of a Store. Partitions with the same remainder modulo Shards are in the same

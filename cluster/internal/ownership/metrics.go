@@ -35,7 +35,9 @@ func (o *Ownership) Metrics() Metrics {
 		}
 	}
 	for i := range o.partitions {
-		m.Unreported += o.partitions[i].notes.unreported()
+		if o.noted > 0 {
+			m.Unreported += o.partitions[i].notes.unreported()
+		}
 		switch o.partitions[i].handoff.State() {
 		case handoff.Owned:
 			m.Owned++

@@ -87,19 +87,21 @@ type Ownership struct {
 
 	moves, copies, saves chan struct{} // wake the goroutines of Run, and the caller of Unsaved; capacity 1
 
-	mu         sync.Mutex // locked by lock; never held during a call
-	partitions [ring.Partitions]partition
-	members    *handoff.View
-	departed   map[handoff.Incarnation]int64 // the time when a member departed
-	calling    map[handoff.Incarnation]bool  // members with a call of startCalls
-	failing    map[handoff.Incarnation]bool  // members that didn't answer the last call
-	receivers  []handoff.Incarnation         // the result of findReceivers at the time checked
-	checked    int64
-	outboxes   map[handoff.Incarnation]*outbox
-	noted      int // the sum of notes.size
-	unsaved    [Groups]bool
-	maxNotes   int
-	metrics    Metrics
+	mu          sync.Mutex // locked by lock; never held during a call
+	partitions  [ring.Partitions]partition
+	members     *handoff.View
+	departed    map[handoff.Incarnation]int64 // the time when a member departed
+	calling     map[handoff.Incarnation]bool  // members with a call of startCalls
+	failing     map[handoff.Incarnation]bool  // members that didn't answer the last call
+	receivers   []handoff.Incarnation         // the result of findReceivers at the time checked
+	checked     int64
+	outboxes    map[handoff.Incarnation]*outbox
+	updated     storeBuckets // of the running update; saves an allocation
+	hasStandbys bool         // each owned partition has the right standby; see checkStandbys
+	noted       int          // the sum of notes.size
+	unsaved     [Groups]bool
+	maxNotes    int
+	metrics     Metrics
 }
 
 const (
@@ -244,7 +246,8 @@ func (o *Ownership) update(i int, now int64, rule func(p *partition, b buckets))
 	if o.hasCopy[i].Swap(false) { // no request is decided by the copy during the rule
 		o.noteCharges()
 	}
-	p, b := &o.partitions[i], &storeBuckets{o, i, now}
+	o.updated = storeBuckets{o, i, now}
+	p, b := &o.partitions[i], &o.updated
 	before, size := p.handoff.State(), p.notes.size
 	rule(p, b)
 	after := p.handoff.State()
@@ -261,6 +264,7 @@ func (o *Ownership) update(i int, now int64, rule func(p *partition, b buckets))
 		wake(o.copies)
 		o.markUnsaved(i)
 	}
+	o.hasStandbys = o.hasStandbys && after != handoff.Owned
 	if after != handoff.Owned && after != handoff.Sending {
 		p.refundFrom = 0
 	}

@@ -25,11 +25,18 @@ func (o *Ownership) receiveBatch(from handoff.Incarnation, batch []byte) ([]byte
 		return nil, fmt.Errorf("ownership: the batch is for incarnation %x, not %x", to, o.Self)
 	}
 	answers := newBatch(nil, from)
+	hasMoves := false
+	defer func() { // once for the batch, because moveLoop looks at all partitions
+		if hasMoves {
+			wake(o.moves)
+		}
+	}()
 	for len(c.b) > 0 && len(answers) <= maxBatch {
 		m := message{Message: handoff.Message{From: from, To: to}}
 		if c.message(&m); c.err != nil {
 			return answers, c.err
 		}
+		hasMoves = hasMoves || m.Kind < copyBuckets
 		answer, err := o.receive(&m, now)
 		if err != nil {
 			return answers, fmt.Errorf("ownership: partition %d: %w", m.partition, err)

@@ -97,12 +97,7 @@ func (o *Ownership) sendCopies(ctx context.Context) (busy bool) {
 	if o.view.Load() == nil {
 		return false
 	}
-	silent := o.silentMembers(now, longSilence)
-	for i := range o.partitions {
-		if o.partitions[i].handoff.State() == handoff.Owned {
-			busy = o.copyWhole(i, silent, now) || busy
-		}
-	}
+	busy = o.checkStandbys(now)
 	o.collectChanges(now)
 	for to, box := range o.outboxes {
 		if !slices.Contains(o.members.Members, to) {
@@ -115,6 +110,24 @@ func (o *Ownership) sendCopies(ctx context.Context) (busy bool) {
 		}
 	}
 	return busy
+}
+
+// checkStandbys sends whole copies to new standbys. The result is true if a copy must wait. A look at all
+// partitions costs more than some copies, so checkStandbys looks only if a member is silent, a standby is
+// lost, or update has run on an owned partition.
+func (o *Ownership) checkStandbys(now int64) (waits bool) {
+	silent := o.silentMembers(now, longSilence)
+	if o.hasStandbys && len(silent) == 0 {
+		return false
+	}
+	o.hasStandbys = true
+	for i := range o.partitions {
+		if o.partitions[i].handoff.State() == handoff.Owned {
+			waits = o.copyWhole(i, silent, now) || waits
+		}
+	}
+	o.hasStandbys = o.hasStandbys && !waits && len(silent) == 0
+	return waits
 }
 
 // collectChanges puts all changes into the outboxes, and notes the partitions for the next snapshot.
@@ -156,6 +169,7 @@ func (o *Ownership) loseStandby(p *partition, now int64) {
 		p.standby.since = cmp.Or(box.sent, box.since)
 	}
 	p.standby = standby{since: cmp.Or(p.standby.since, now)}
+	o.hasStandbys = false
 }
 
 // chooseStandby returns the standby for an owned partition, or 0: the standby of the ring, or any
@@ -170,6 +184,7 @@ func (o *Ownership) chooseStandby(i int, silent []handoff.Incarnation, now int64
 		standby = v.Standby(i)
 	}
 	if !slices.Contains(v.Members, standby) || slices.Contains(silent, standby) {
+		o.hasStandbys = false // a substitute
 		return o.reachable(i, now)
 	}
 	return standby

@@ -76,7 +76,6 @@ func (o *Ownership) receiveMove(p *partition, m *message, b buckets) (answer mes
 			p.pace.claim = b.now() + int64(transferDelay)
 		}
 	}
-	wake(o.moves)
 	return answer, err
 }
 

@@ -44,6 +44,9 @@ type message struct {
 
 // appendMessage appends a message to a batch.
 func appendMessage(batch []byte, m *message, now int64) []byte {
+	if cap(batch)-len(batch) < 256 { // append would grow a long batch in many small steps
+		batch = slices.Grow(batch, len(batch)+256)
+	}
 	c := codec{b: batch, now: now}
 	c.message(m)
 	return c.b
@@ -125,7 +128,10 @@ func (c *codec) note(n **note) {
 }
 
 func (c *codec) counts(numbers *counts) {
-	replicas := slices.Collect(maps.Keys(*numbers))
+	var replicas []handoff.Incarnation
+	if len(*numbers) > 0 { // rarely
+		replicas = slices.Collect(maps.Keys(*numbers))
+	}
 	list(c, &replicas, func(replica *handoff.Incarnation) {
 		number(c, replica)
 		n := (*numbers)[*replica]
