@@ -157,11 +157,11 @@ func TestConcurrentRules(t *testing.T) {
 func TestDigestKey(t *testing.T) {
 	first, second := [16]byte{1}, [16]byte{2}
 	a, b := bucket.MustRule("a", "1/day"), bucket.MustRule("b", "1/day")
-	key := a.DigestKey(&first)
-	if a.DigestKey(&first) != key || bucket.MustRule("a", "5/hour").DigestKey(&first) != key {
+	key := *a.DigestKey(&first)
+	if *a.DigestKey(&first) != key || *bucket.MustRule("a", "5/hour").DigestKey(&first) != key {
 		t.Error("one name and one secret have two keys")
 	}
-	if b.DigestKey(&first) == key || a.DigestKey(&second) == key {
+	if *b.DigestKey(&first) == key || *a.DigestKey(&second) == key {
 		t.Error("another name or another secret has the same key")
 	}
 }

@@ -54,7 +54,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 		}
 	}
 	n.writeDecision(&d, rule, &r, &v)
-	n.count(&d, rule, &ruleKey, key, &r, path)
+	n.count(&d, rule, ruleKey, key, &r, path)
 	return release, d, nil
 }
 
@@ -127,7 +127,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
 	}
-	n.decisions.Add(rule.Name(), ruleHash(&ruleKey), digest, uint8(path), uint8(outcome))
+	n.decisions.Add(rule.Name(), ruleHash(ruleKey), digest, uint8(path), uint8(outcome))
 	return release, err
 }
 

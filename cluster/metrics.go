@@ -211,9 +211,7 @@ func (n *Node) count(d *bucket.Decision, rule *bucket.Rule, ruleKey *store.Key, 
 	case !d.Allowed:
 		outcome = Denied
 	}
-	if path != PathLocal || r.Counts == nil { // otherwise the store has counted the decision
-		n.decisions.Add(rule.Name(), ruleHash(ruleKey), r.Digest, uint8(path), uint8(outcome))
-	}
+	n.decisions.Add(rule.Name(), ruleHash(ruleKey), r.Digest, uint8(path), uint8(outcome))
 	if outcome != Allowed {
 		n.topDenied.Add(r.Digest, rule.Name(), key, r.asked)
 	}

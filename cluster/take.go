@@ -66,8 +66,7 @@ type takeOptions struct {
 	maxWait time.Duration
 }
 
-// decide finds who decides the request, and writes the decision to d, which is zero before. r has
-// the operation and the tokens.
+// decide finds who decides the request, and writes the decision to d, which is zero before.
 func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule, key string, tokens int64, op store.Op, o takeOptions) (err error) {
 	defer n.recoverCaller(d, rule, &err)
 	if err := n.check(ctx, rule, tokens); err != nil {
@@ -83,8 +82,8 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 	if waits && (rule.Mode() != bucket.Enforce || rule.IsLowPriority()) {
 		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
 	}
-	if r.Op == store.Take && rule.Mode() == bucket.Enforce && !waits {
-		r.Counts = n.decisions.Owned(rule.Name(), ruleHash(&ruleKey))
+	if op == store.Take {
+		r.Counts = n.decisions.Owned(rule.Name(), ruleHash(ruleKey))
 	}
 	r.asked = n.now()
 
@@ -112,14 +111,15 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 		return nil // Wait asks again, and counts as one request
 	}
 	if path != PathLocal || !v.Allowed || r.Counts == nil { // otherwise the store has counted the decision
-		n.count(d, rule, &ruleKey, key, &r, path)
+		n.count(d, rule, ruleKey, key, &r, path)
 	}
 	return nil
 }
 
 // writeDecision translates the verdict into the words of the rule.
 func (n *Node) writeDecision(d *bucket.Decision, rule *bucket.Rule, r *request, v *store.Verdict) {
-	d.Allowed, d.Degraded, d.Remaining = v.Allowed, v.Degraded, v.Remaining
+	// The flags are apart, or the compiler would read both at once, and the processor would wait for their writes.
+	d.Allowed, d.Remaining, d.Degraded = v.Allowed, v.Remaining, v.Degraded
 	d.RetryAfter, d.ResetAfter, d.Delay = v.RetryAfter, v.ResetAfter, v.Delay
 	rule.Complete(d, int(v.Limit), rule.Mode())
 	switch {
@@ -140,13 +140,12 @@ func (n *Node) writeDecision(d *bucket.Decision, rule *bucket.Rule, r *request, 
 
 // digest returns the identity of the key's buckets.
 func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
-	digestKey := n.ruleKey(rule)
-	return digestKey.Digest(key)
+	return n.ruleKey(rule).Digest(key)
 }
 
 // ruleKey returns the key of the digests under a rule, which depends on the rule's name.
-func (n *Node) ruleKey(rule *bucket.Rule) store.Key {
-	return store.Key(rule.DigestKey((*[16]byte)(&n.digestKey)))
+func (n *Node) ruleKey(rule *bucket.Rule) *store.Key {
+	return (*store.Key)(rule.DigestKey((*[16]byte)(&n.digestKey)))
 }
 
 func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"unique"
 )
 
 // Part is one limit or penalty of a rule, ready for use.
@@ -12,7 +13,12 @@ type Part struct {
 	Spec Spec
 	Kept int64 // tokens that every request must leave in the bucket; at least 0
 	Algorithm
+
+	spec unique.Handle[Spec]
 }
+
+// SameSpec reports whether two parts of rules have equal Specs, by one comparison of pointers.
+func (p *Part) SameSpec(q *Part) bool { return p.spec == q.spec }
 
 // CanOwe reports whether the bucket can have a debt.
 func (p *Part) CanOwe() bool { return p.Spec.Kind != SlidingLog && p.Spec.Count > 0 }

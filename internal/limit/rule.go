@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"unique"
 )
 
 // MaxParts is the largest number of limits and penalties in a rule.
@@ -53,6 +54,7 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 		case p.Spec.Count == 0 && i >= limits:
 			return nil, errors.New("limit: a penalty of 0 tokens would deny every request")
 		}
+		p.spec = unique.Make(p.Spec)
 		r.Yields = r.Yields || p.Kept > 0
 		encoded = appendPart(encoded, p, i >= limits)
 	}

@@ -31,7 +31,7 @@ type Request struct {
 	AtMost  bool          // Take only: charge as many tokens as every limit has, but at least 1
 	MaxWait time.Duration // Take only: charge also tokens that come back within this time
 	Receipt limit.Receipt // Settle only; the zero Receipt has no charge
-	Counts  *Counts       // counts the decision if Decide makes the decision; may be nil
+	Counts  *Counts       // counts the request if Decide allows the request; may be nil
 }
 
 // Verdict is the answer to a Request. Settle and Reset are always allowed.

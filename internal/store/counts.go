@@ -1,27 +1,30 @@
 package store
 
-// Counts counts the decisions of Decide. Each shard has its own numbers, which the shard's lock
+// Counts counts the requests that Decide allows. Each shard has its own number, which the shard's lock
 // guards. So counting is cheaper than with atomic counters. A Counts belongs to one Store.
-type Counts [shardCount]struct{ allowed, denied int64 }
+type Counts [shardCount]int64
 
-// add counts a decision. The shard of the partition is locked.
-func (c *Counts) add(partition int, allowed bool) {
-	n := &c[partition%shardCount]
-	if allowed {
-		n.allowed++
-	} else {
-		n.denied++
+// count counts an allowed request. As long as requests have the same Counts, the number stays beside the
+// lock, so counting touches no further cache line.
+func (sh *shard) count(c *Counts, partition int) {
+	if sh.counting != c {
+		if sh.counting != nil {
+			sh.counting[partition%shardCount] += sh.allowed
+		}
+		sh.counting, sh.allowed = c, 0
 	}
+	sh.allowed++
 }
 
-// ReadCounts returns the numbers of allowed and denied requests in c.
-func (s *Store) ReadCounts(c *Counts) (allowed, denied int64) {
+// ReadCounts returns the number of allowed requests in c.
+func (s *Store) ReadCounts(c *Counts) (allowed int64) {
 	for i := range c {
 		sh := s.shard(i)
 		sh.mu.Lock()
-		allowed += c[i].allowed
-		denied += c[i].denied
+		if allowed += c[i]; sh.counting == c {
+			allowed += sh.allowed
+		}
 		sh.mu.Unlock()
 	}
-	return allowed, denied
+	return allowed
 }

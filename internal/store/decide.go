@@ -22,8 +22,8 @@ func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
 		return false
 	}
 	s.decide(sh, r, now, v)
-	if r.Counts != nil {
-		r.Counts.add(partition, v.Allowed)
+	if r.Counts != nil && v.Allowed {
+		sh.count(r.Counts, partition)
 	}
 	return true
 }
@@ -62,7 +62,7 @@ func (s *Store) takeSingle(sh *shard, r *Request, now int64, v *Verdict) bool {
 	}
 	part := &r.Rule.Parts[0]
 	e := sh.find(bucketID(r.Digest, part))
-	if e == nil || r.Tokens > part.Spec.Burst || s.specOf(e).Spec != part.Spec {
+	if e == nil || r.Tokens > part.Spec.Burst || !s.specOf(e).SameSpec(part) {
 		return false
 	}
 	next, remaining, wait := algorithm.Take(limit.State{FullAt: e.full, Detail: e.used}, r.Tokens, now)

@@ -11,14 +11,17 @@ import (
 type shard struct {
 	mu sync.Mutex
 	table
-	changed []Digest // ids of changed buckets, for Changes
+	counting *Counts // of the last counted request
+	allowed  int64   // requests that counting still lacks
 
+	changed    []Digest              // ids of changed buckets, for Changes
 	logs       map[Digest]*limit.Log // limit.State.Log by id
 	logBytes   int                   // memory that is reserved for logs
 	shared     int                   // number of shared buckets
 	evictAt    int                   // the slot where makeRoom continues
 	refundFrom [perShard]int64       // see Own
 	counts     counts
+	_          [48]byte // fills the last cache line
 }
 
 // specOf returns the Spec of an entry.
@@ -31,7 +34,7 @@ func (s *Store) load(sh *shard, e *entry, part *limit.Part, t limit.Time) limit.
 	if e.spec&logFlag != 0 {
 		state.Log = sh.logs[e.id]
 	}
-	if from := s.specOf(e); from.Spec != part.Spec {
+	if from := s.specOf(e); !from.SameSpec(part) {
 		state = part.Convert(state, &from.Part, t)
 		s.save(sh, e, part, state)
 		s.touch(sh, e)
@@ -41,7 +44,7 @@ func (s *Store) load(sh *shard, e *entry, part *limit.Part, t limit.Time) limit.
 
 // save writes a state to an entry. touch must follow, unless the state is a copy.
 func (s *Store) save(sh *shard, e *entry, part *limit.Part, state limit.State) {
-	if s.specOf(e).Spec != part.Spec {
+	if !s.specOf(e).SameSpec(part) {
 		number := s.specs.acquire(part)
 		s.releaseSpec(sh, e)
 		s.setSpec(sh, e, number)

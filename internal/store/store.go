@@ -76,13 +76,13 @@ func New(c Config) *Store {
 	}
 }
 
-func (s *Store) shard(partition int) *shard { return &s.shards[partition%shardCount] }
+func (s *Store) shard(partition int) *shard { return &s.shards[uint(partition)%shardCount] }
 
 func (s *Store) time(now int64) limit.Time { return limit.Time{Now: now, Wall: s.epoch + now} }
 
 // Owns reports whether the store owns the partition.
 func (s *Store) Owns(partition int) bool {
-	return s.owned[partition/64].Load()&(1<<(partition%64)) != 0
+	return s.owned[uint(partition)/64].Load()&(1<<(uint(partition)%64)) != 0
 }
 
 // Own makes the store the owner of a partition. Refunds of charges before refundFrom are

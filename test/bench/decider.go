@@ -32,7 +32,7 @@ type decider struct {
 
 func newDecider() decider {
 	rule := benchRule()
-	d := decider{rule.Compiled(), rule.DigestKey(new([16]byte)), store.New(store.Config{}), time.Now()}
+	d := decider{rule.Compiled(), *rule.DigestKey(new([16]byte)), store.New(store.Config{}), time.Now()}
 	for p := range ring.Partitions {
 		d.store.Own(p, 0)
 	}

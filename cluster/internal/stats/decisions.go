@@ -61,7 +61,7 @@ func (d *Decisions) Add(rule string, hash uint64, digest store.Digest, path, out
 	d.counters(rule, hash).counters[digest.Lo%stripes][path][outcome].Add(1)
 }
 
-// Owned returns the counters of a rule for the decisions of this replica's store as owner.
+// Owned returns the counters of a rule for the requests that this replica's store allows as owner.
 func (d *Decisions) Owned(rule string, hash uint64) *store.Counts {
 	return &d.counters(rule, hash).owned
 }
@@ -100,7 +100,7 @@ func (d *Decisions) create(rule string, hash uint64) *ruleCounters {
 }
 
 // List returns all counts above 0, sorted by rule, path and outcome. The decisions that s counted by
-// Owned have the path 0, and the outcomes 0 (allowed) and 1 (denied).
+// Owned have the path 0 and the outcome 0.
 func (d *Decisions) List(s *store.Store) []Count {
 	all := d.other.list(nil, s)
 	for i := range d.rules {
@@ -115,13 +115,11 @@ func (d *Decisions) List(s *store.Store) []Count {
 }
 
 func (c *ruleCounters) list(all []Count, s *store.Store) []Count {
-	var owned [Outcomes]int64
-	owned[0], owned[1] = s.ReadCounts(&c.owned)
 	for path := range uint8(Paths) {
 		for outcome := range uint8(Outcomes) {
 			n := int64(0)
-			if path == 0 {
-				n = owned[outcome]
+			if path == 0 && outcome == 0 {
+				n = s.ReadCounts(&c.owned)
 			}
 			for stripe := range c.counters {
 				n += c.counters[stripe][path][outcome].Load()

@@ -79,7 +79,7 @@ func openNode(b *testing.B) func() take {
 // cluster.
 func openStore(*testing.B) func() take {
 	rule, s, began := bucket.MustRule("api", limit), store.New(store.Config{}), time.Now()
-	digestKey := store.Key(rule.DigestKey(new([16]byte)))
+	digestKey := store.Key(*rule.DigestKey(new([16]byte)))
 	for p := range ring.Partitions {
 		s.Own(p, 0)
 	}
