@@ -53,6 +53,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 			release = n.acquireByPolicy(&r, rule.FailurePolicy(), limit, &v)
 		}
 	}
+	r.answered = n.now()
 	n.writeDecision(&d, rule, &r, &v)
 	n.count(&d, rule, ruleKey, key, &r, path)
 	return release, d, nil

@@ -216,7 +216,7 @@ func (n *Node) count(d *bucket.Decision, rule *bucket.Rule, ruleKey *store.Key, 
 		n.topDenied.Add(r.Digest, rule.Name(), key, r.asked)
 	}
 	if path >= PathForwarded && path <= PathPolicy {
-		n.forwarding.Add(n.now() - r.asked)
+		n.forwarding.Add(r.answered - r.asked)
 	}
 }
 

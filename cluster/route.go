@@ -55,8 +55,8 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 				return false
 			}
 			if !c.NotOwner {
-				*v = c.Verdict
-				n.denials.Add(&r.Request, v, now, n.now())
+				*v, r.answered = c.Verdict, n.now()
+				n.denials.Add(&r.Request, v, now, r.answered)
 				return true
 			}
 			n.redirect(partition, c)
@@ -65,7 +65,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 			}
 		}
 		arrival := n.ownership.Arrival()
-		if n.decideAsOwner(r, n.now(), v) { // the partition has arrived at this replica
+		if r.answered = n.now(); n.decideAsOwner(r, r.answered, v) { // the partition has arrived at this replica
 			return true
 		}
 		n.waitForArrival(arrival, min(firstPause<<min(tries-1, 3), time.Duration(half-n.now())))
@@ -126,6 +126,7 @@ func (n *Node) askStandbyOnce(r *request, v *store.Verdict) (decided, answered b
 	isAsked := second != nil && second.Peer.Send(c, r.expire) == nil
 	r.id = c.ID
 	first := transport.First(r.owner, c)
+	r.answered = n.now()
 	if r.owner != nil && r.owner.NotOwner {
 		n.redirect(r.Digest.Partition(), r.owner)
 		r.owner, r.silent, answered = nil, 0, true
@@ -133,8 +134,8 @@ func (n *Node) askStandbyOnce(r *request, v *store.Verdict) (decided, answered b
 	switch {
 	case first != nil:
 		*v = first.Verdict
-		n.denials.Add(&r.Request, v, r.asked, n.now())
-	case !isStandby || !n.ownership.DecideByCopy(&r.Request, r.id, n.now(), v):
+		n.denials.Add(&r.Request, v, r.asked, r.answered)
+	case !isStandby || !n.ownership.DecideByCopy(&r.Request, r.id, r.answered, v):
 		return false, answered || isStandby || c.NotOwner
 	}
 	if v.Degraded || isAsked && first != c {
@@ -198,7 +199,7 @@ func (n *Node) applyPolicy(r *request, policy bucket.FailurePolicy, v *store.Ver
 	case bucket.Deny:
 		*v = store.Verdict{RetryAfter: denyRetry}
 	case bucket.LocalShare:
-		now, share := n.now(), r.Request
+		now, share := r.answered, r.Request
 		share.Rule = r.Rule.Share(n.replicas())
 		n.shares.DecideCopy(&share, now, v)
 		if v.Charged > 0 {

@@ -53,11 +53,12 @@ func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens i
 // request is a request of a caller of this replica.
 type request struct {
 	store.Request
-	id     transport.ID        // given when the owner is asked; the standby is asked with the same id
-	asked  int64               // the time of the request
-	expire int64               // the time by which the caller needs the decision; set when other replicas are asked
-	owner  *transport.Exchange // still waits for the owner; nil if the owner can't answer any more
-	silent handoff.Incarnation // was asked as the owner, and hasn't answered; or 0
+	id       transport.ID        // given when the owner is asked; the standby is asked with the same id
+	asked    int64               // the time of the request
+	answered int64               // the time of the decision
+	expire   int64               // the time by which the caller needs the decision; set when other replicas are asked
+	owner    *transport.Exchange // still waits for the owner; nil if the owner can't answer any more
+	silent   handoff.Incarnation // was asked as the owner, and hasn't answered; or 0
 }
 
 // takeOptions are the fields of store.Request that few callers set.
@@ -86,6 +87,7 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 		r.Counts = n.decisions.Owned(rule.Name(), ruleHash(ruleKey))
 	}
 	r.asked = n.now()
+	r.answered = r.asked
 
 	var v store.Verdict
 	var path Path
@@ -127,11 +129,8 @@ func (n *Node) writeDecision(d *bucket.Decision, rule *bucket.Rule, r *request, 
 	case !v.Allowed || v.Charged < min(r.Tokens, 1):
 		d.Receipt.RecordFree(r.Tokens)
 	default:
-		charged := r.asked
-		if r.id.First != 0 { // with an earlier time, the charge could seem older than its window
-			charged = n.now()
-		}
-		if r.MaxWait > 0 { // until its turn, a request can give all back
+		charged := r.answered // with an earlier time, the charge could seem older than its window
+		if r.MaxWait > 0 {    // until its turn, a request can give all back
 			charged += int64(v.Delay)
 		}
 		d.Receipt.Record(charged, v.Charged, v.Degraded)
