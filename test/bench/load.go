@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -14,12 +15,24 @@ import (
 type Load struct {
 	Replicas int `json:"replicas,omitempty"` // of a service
 	Rate     int `json:"rate,omitempty"`     // requests per second to each replica, evenly spread
-	Callers  int `json:"callers,omitempty"`  // without a service: callers that ask without pause
+	Callers  int `json:"callers,omitempty"`  // in place of a rate: callers that ask without pause
+	Work     int `json:"work,omitempty"`     // KiB of other memory that a caller touches before each request
+}
+
+// of returns the part of the load for replica i.
+func (l Load) of(i int) Load {
+	if l.Replicas > 0 {
+		l.Callers = (l.Callers + i) / l.Replicas
+	}
+	return l
 }
 
 func (l Load) String() string {
 	if l.Replicas == 0 {
 		return fmt.Sprintf("%d callers", l.Callers)
+	}
+	if l.Callers > 0 {
+		return fmt.Sprintf("%d replicas, %d callers", l.Replicas, l.Callers)
 	}
 	return fmt.Sprintf("%d replicas, %d/s each", l.Replicas, l.Rate)
 }
@@ -31,6 +44,8 @@ type load struct {
 	phase   atomic.Int32
 	callers []*caller
 	running sync.WaitGroup
+	work    int    // bytes
+	memory  []byte // for the work
 
 	// With a rate all requests share the first caller.
 	mu      sync.Mutex
@@ -47,6 +62,7 @@ const (
 type caller struct {
 	latencies
 	failed  int64
+	sum     byte  // of the work, which the compiler must keep
 	failure error // the last one
 }
 
@@ -63,11 +79,19 @@ func startLoad(a asker, keys int, what Load) (*load, error) {
 		l.running.Go(func() { l.arrive(ticks) })
 		return l, nil
 	}
-	for i, c := range l.callers {
-		l.running.Go(func() { l.ask(c, uint64(i)) })
+	if l.work = what.Work << 10; l.work > 0 {
+		l.memory = bytes.Repeat([]byte{1}, otherMemory+l.work)
+	}
+	for _, c := range l.callers[:what.Callers] {
+		l.running.Go(func() { l.ask(c, rand.Uint64()) })
 	}
 	return l, nil
 }
+
+const (
+	otherMemory = 8 << 20 // bytes; more than the cache of a core
+	cacheLine   = 64
+)
 
 // ask asks for random keys without pause until the load is stopped. The random numbers are those of
 // Knuth's MMIX.
@@ -76,6 +100,9 @@ func (l *load) ask(c *caller, seed uint64) {
 	start := time.Now() // time.Since(start) is cheaper than time.Now
 	for begun := time.Duration(0); l.phase.Load() != stopped; {
 		random = random*6364136223846793005 + 1442695040888963407
+		for at, i := int(random>>16%otherMemory), 0; i < l.work; i += cacheLine {
+			c.sum += l.memory[at+i]
+		}
 		err := l.asker.ask(int(random >> 32 * uint64(l.keys) >> 32))
 		now := time.Since(start)
 		l.add(c, now-begun, err)

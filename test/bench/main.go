@@ -7,6 +7,8 @@
 //	go run . -replicas 3 -rates 33000 -keys 1        # one very hot key
 //	go run . -pin -callers 64,256 -systems shoal,shoal-transport,tcp,tcp-idle
 //	go run . -pin -callers 1 -systems stream-echo,shoal,tcp
+//	go run . -pin -callers 64 -work 16 -systems tcp,shoal  # other work fills the cache
+//	go run . -replicas 10 -callers 64                # ten replicas that ask without pause
 //
 // # Services
 //
@@ -23,7 +25,7 @@
 //
 // # One asker and one owner
 //
-// With -callers there is no service, but two processes: an asker, and the owner of all keys. Each
+// With -callers alone there is no service, but two processes: an asker, and the owner of all keys. Each
 // caller in the asker sends one request, waits for the decision, and sends the next request. So the
 // latency describes the loop, and not a single request. Compare designs by their CPU time and with
 // -pin: both processes share one CPU, and no idle CPU must wake up. These systems differ only in the
@@ -36,6 +38,9 @@
 //   - tcp: the same batches in frames of the same size over a bare connection. No design can be much
 //     faster on the machine. tcp-idle has neither digests nor decisions.
 //   - stream-echo: a bare gRPC stream with messages as long as Shoal's, for a single caller.
+//
+// With -work each caller reads other memory before each request, as a real service does. So the limiter
+// finds its memory outside of the core's cache. The CPU time of the work alone is subtracted.
 //
 // # Reading the tables
 //

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,7 +18,8 @@ type plan struct {
 	systems  []entry
 	replicas []int // of each service; a single 0 without services
 	rates    []int // requests per second to each replica
-	callers  []int // without services
+	callers  []int // in place of rates
+	work     int   // KiB; see Load
 	rounds   int
 	time     time.Duration // length of a measurement
 	warmup   time.Duration // before each measurement
@@ -30,11 +32,8 @@ type plan struct {
 // loads returns the loads for a number of replicas.
 func (p plan) loads(replicas int) []Load {
 	var loads []Load
-	if replicas == 0 {
-		for _, n := range p.callers {
-			loads = append(loads, Load{Callers: n})
-		}
-		return loads
+	for _, n := range p.callers {
+		loads = append(loads, Load{Replicas: replicas, Callers: n, Work: p.work})
 	}
 	for _, rate := range p.rates {
 		loads = append(loads, Load{Replicas: replicas, Rate: rate})
@@ -68,9 +67,10 @@ func parsePlan(args []string) (plan, error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	f.StringVar(&names, "systems", serviceSystems, "`names` of the systems; the first is compared with the others")
-	f.StringVar(&replicas, "replicas", "3,10", "`numbers` of replicas, one service each")
+	f.StringVar(&replicas, "replicas", "", "`numbers` of replicas, one service each (default 3,10; with -callers one asker and one owner)")
 	f.StringVar(&rates, "rates", "100,1000,10000", "requests per `second` to each replica, one measurement each")
-	f.StringVar(&callers, "callers", "", "measure no services, but one asker and one owner, with these `numbers` of callers that ask without pause")
+	f.StringVar(&callers, "callers", "", "in place of rates: `numbers` of callers that ask without pause, in all replicas together")
+	f.IntVar(&p.work, "work", 0, "with -callers: `KiB` of other memory that a caller touches before each request")
 	f.IntVar(&p.rounds, "rounds", 5, "number of rounds; each round measures every system")
 	f.DurationVar(&p.time, "time", time.Second, "length of a measurement")
 	f.DurationVar(&p.warmup, "warmup", 200*time.Millisecond, "time for which the callers run before each measurement")
@@ -87,11 +87,12 @@ func parsePlan(args []string) (plan, error) {
 		return p, &flagError{fmt.Errorf("unexpected argument %q; there are only flags", f.Arg(0))}
 	}
 	var errs [4]error
+	if p.replicas = []int{0}; callers == "" || replicas != "" {
+		p.replicas, errs[0] = parseNumbers("-replicas", cmp.Or(replicas, "3,10"), maxReplicas)
+	}
 	if callers != "" {
-		p.replicas = []int{0}
-		p.callers, errs[0] = parseNumbers("-callers", callers, maxCallers)
+		p.callers, errs[1] = parseNumbers("-callers", callers, maxCallers)
 	} else {
-		p.replicas, errs[0] = parseNumbers("-replicas", replicas, maxReplicas)
 		p.rates, errs[1] = parseNumbers("-rates", rates, maxRate)
 	}
 	p.systems, errs[2] = parseSystems(names)
@@ -108,6 +109,8 @@ func (p plan) validate() error {
 		return fmt.Errorf("-rounds: %d is below 1", p.rounds)
 	case p.time < minTime:
 		return fmt.Errorf("-time: %v is below %v, the unit in which the system counts CPU time", p.time, minTime)
+	case p.work < 0 || p.work > otherMemory>>10 || p.work > 0 && len(p.rates) > 0:
+		return fmt.Errorf("-work: %d needs -callers, and must be between 0 and %d", p.work, otherMemory>>10)
 	case p.warmup < 0:
 		return fmt.Errorf("-warmup: %v is negative", p.warmup)
 	case p.keys < 1 || p.keys > maxKeys:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/test/child"
@@ -15,13 +16,9 @@ func run(ctx context.Context, p plan, progress io.Writer) ([]sample, error) {
 	var samples []sample
 	for round := range p.rounds {
 		for _, replicas := range p.replicas {
-			// The callers alone use CPU time as well, which is no cost of a limiter.
-			var idle []sample
-			if replicas > 0 {
-				var err error
-				if idle, err = runSystem(ctx, p, none, replicas, round+1); err != nil {
-					return nil, fmt.Errorf("the callers alone: %w", err)
-				}
+			idle, err := runCallers(ctx, p, replicas, round+1)
+			if err != nil {
+				return nil, fmt.Errorf("the callers alone: %w", err)
 			}
 			for i := range p.systems {
 				e := p.systems[(round+i)%len(p.systems)]
@@ -38,6 +35,18 @@ func run(ctx context.Context, p plan, progress io.Writer) ([]sample, error) {
 		}
 	}
 	return samples, nil
+}
+
+// runCallers measures the callers without a limiter, if their timers or their work take CPU time.
+func runCallers(ctx context.Context, p plan, replicas, round int) ([]sample, error) {
+	switch {
+	case len(p.rates) > 0:
+		return runSystem(ctx, p, none, replicas, round)
+	case p.work > 0: // a single caller, because callers that never wait would block the process
+		p.callers = slices.Repeat([]int{1}, len(p.callers))
+		return runSystem(ctx, p, none, 1, round)
+	}
+	return nil, nil
 }
 
 // runSystem measures one system for one round, with new processes.
@@ -121,7 +130,7 @@ func (s *running) wait() {
 
 // measure lets the callers ask for the plan's time, after a warm-up.
 func (s *running) measure(ctx context.Context, p plan, l Load, round int) (sample, error) {
-	if _, err := child.CallAll[Load, child.None](s.askers, "Begin", func(int) Load { return l }); err != nil {
+	if _, err := child.CallAll[Load, child.None](s.askers, "Begin", l.of); err != nil {
 		return sample{}, err
 	}
 	select {
