@@ -14,7 +14,7 @@ import (
 //
 //	16 bytes  id: Digest.Hi of the key, and bucketID's Lo
 //	 4 bytes  the number n of the Spec in this copy, from 1 on. 0 is a full bucket without
-//	          further fields
+//	          further fields. restoredFlag may be added
 //	 4 bytes  only where n is used first: the length of the encoded Spec, and the Spec
 //	 8 bytes  State.Full, as a time from now on
 //	 8 bytes  State.Used
@@ -38,13 +38,13 @@ func (w *copyWriter) add(s *Store, sh *shard, id Digest, e *entry, now int64) {
 		w.b = binary.BigEndian.AppendUint32(b, 0)
 		return
 	}
-	number := e.spec & specMask
+	number, flag := e.spec&specMask, e.spec&restoredFlag
 	if i := slices.Index(w.specs, number); i >= 0 {
-		b = binary.BigEndian.AppendUint32(b, uint32(i)+1)
+		b = binary.BigEndian.AppendUint32(b, uint32(i+1)|flag)
 	} else {
 		w.specs = append(w.specs, number)
 		encoded := s.specs.at(number).encoded
-		b = binary.BigEndian.AppendUint32(b, uint32(len(w.specs)))
+		b = binary.BigEndian.AppendUint32(b, uint32(len(w.specs))|flag)
 		b = binary.BigEndian.AppendUint32(b, uint32(len(encoded)))
 		b = append(b, encoded...)
 	}
@@ -81,6 +81,7 @@ type received struct {
 	id    Digest
 	part  *limit.Part // nil for a full bucket
 	state limit.State
+	flag  uint32 // restoredFlag, or 0
 }
 
 // isPossible reports whether the algorithm can have made the state. Other states could make
@@ -104,7 +105,8 @@ func readCopy(b []byte, partition int, specs *specs, now int64) ([]received, err
 	r := copyReader{b: b, specs: specs, now: now}
 	buckets := make([]received, 0, len(b)/bucketBytes)
 	for len(r.b) > 0 && r.err == nil {
-		bucket := received{id: Digest{r.uint64(), r.uint64()}, part: r.part()}
+		id, number := Digest{r.uint64(), r.uint64()}, r.uint32()
+		bucket := received{id: id, part: r.part(int(number &^ restoredFlag)), flag: number & restoredFlag}
 		if bucket.part != nil {
 			bucket.state = limit.State{FullAt: r.time(), Detail: r.uint64(), Before: r.uint32(), Log: r.log()}
 		}
@@ -166,9 +168,8 @@ func (r *copyReader) log() *limit.Log {
 	return &log
 }
 
-// part reads the Spec of a bucket. The result is nil for a full bucket.
-func (r *copyReader) part() *limit.Part {
-	n := int(r.uint32())
+// part reads the Spec with the number n. The result is nil for a full bucket.
+func (r *copyReader) part(n int) *limit.Part {
 	switch {
 	case n == 0:
 		return nil

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"math"
 
 	"github.com/shoal-dev/shoal/internal/limit"
@@ -36,20 +37,53 @@ func (s *Store) Merge(partition int, copy []byte, now int64) error {
 	sh := s.shard(partition)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	t := s.time(now)
 	for i := range received {
-		r := &received[i]
-		if r.part == nil {
-			continue
-		}
-		if e := sh.find(r.id); e != nil {
-			r.state = r.part.Merge(s.load(sh, e, r.part, t), r.state, t)
-		}
-		if e := s.replace(sh, r, now); e != nil {
+		if e := s.merge(sh, &received[i], now); e != nil {
 			s.touch(sh, e)
 		}
 	}
 	return nil
+}
+
+var errNoRoom = errors.New("store: MaxMemory has no room for all buckets")
+
+// Restore merges a copy from a snapshot that was made at the time saved. isLatest says that the snapshot is
+// later than all snapshots restored so far. Then the buckets of those snapshots are removed first, unless an
+// owner has changed them. Changes doesn't report the buckets.
+func (s *Store) Restore(partition int, copy []byte, isLatest bool, saved, now int64) error {
+	received, err := readCopy(copy, partition, s.specs, saved)
+	if err != nil {
+		return err
+	}
+	sh := s.shard(partition)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if isLatest {
+		s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.spec&restoredFlag != 0 && e.id.Partition() == partition })
+	}
+	lost := sh.counts.lost
+	for i := range received {
+		received[i].flag = restoredFlag
+		s.merge(sh, &received[i], now)
+	}
+	if sh.counts.lost > lost {
+		return errNoRoom
+	}
+	return nil
+}
+
+// merge keeps the larger consumption of one bucket. The result is nil if the received bucket is full or
+// finds no room.
+func (s *Store) merge(sh *shard, r *received, now int64) *entry {
+	if r.part == nil || r.state.IsFull(now) {
+		return nil
+	}
+	if e := sh.find(r.id); e != nil {
+		t := s.time(now)
+		r.flag &= e.spec
+		r.state = r.part.Merge(s.load(sh, e, r.part, t), r.state, t)
+	}
+	return s.replace(sh, r, now)
 }
 
 // replace overwrites one bucket. The result is nil if the bucket needs no entry or finds no
@@ -69,6 +103,7 @@ func (s *Store) replace(sh *shard, r *received, now int64) *entry {
 		e = s.insert(sh, r.id, r.part, now)
 	}
 	s.save(sh, e, r.part, r.state)
+	e.spec |= r.flag
 	return e
 }
 

@@ -50,6 +50,7 @@ func (s *Store) save(sh *shard, e *entry, part *limit.Part, state limit.State) {
 		s.setSpec(sh, e, number)
 	}
 	e.full, e.used, e.before = state.FullAt, state.Detail, state.Before
+	e.spec &^= restoredFlag
 	switch {
 	case state.Log != nil:
 		if sh.logs == nil {

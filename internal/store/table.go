@@ -19,9 +19,10 @@ type entry struct {
 const (
 	entryBytes = 40
 
-	changedFlag = 1 << 31 // shard.changed has the entry
-	logFlag     = 1 << 30 // shard.logs has limit.State.Log
-	specMask    = logFlag - 1
+	changedFlag  = 1 << 31 // shard.changed has the entry
+	logFlag      = 1 << 30 // shard.logs has limit.State.Log
+	restoredFlag = 1 << 29 // the bucket comes from a snapshot, and no owner has changed the bucket since
+	specMask     = restoredFlag - 1
 )
 
 // bucketID identifies the bucket of a key under one limit. The partition stays in Hi.
