@@ -58,7 +58,8 @@ func saveAndRestore(b *testing.B, keys int) {
 		b.Fatal(err)
 	}
 	var quiet, saving []int64
-	for i := 0; i < keys || folder.ended.Load() < 3*ownership.Groups; i++ {
+	var early int64 // files that were saved before all keys had a bucket
+	for i := 0; folder.ended.Load() < early+3*ownership.Groups || folder.isSaving(); i++ {
 		key := strconv.Itoa(i * 7919 % keys)
 		began := time.Now()
 		if d, err := node.Take(b.Context(), rule, key, 1); err != nil || !d.Allowed {
@@ -66,6 +67,7 @@ func saveAndRestore(b *testing.B, keys int) {
 		}
 		switch took := int64(time.Since(began)); {
 		case i < keys:
+			early = folder.ended.Load()
 		case folder.isSaving():
 			saving = append(saving, took)
 		default:
@@ -75,6 +77,8 @@ func saveAndRestore(b *testing.B, keys int) {
 	b.ReportMetric(float64(folder.took.Load())/1e6, "ms/save")
 	b.ReportMetric(percentile99(quiet), "ns-p99")
 	b.ReportMetric(percentile99(saving), "ns-p99-saving")
+	b.ReportMetric(percentile99(saving)/percentile99(quiet), "p99-ratio")
+	b.ReportMetric(float64(slices.Max(saving))/1e6, "ms-max-saving")
 	if err := node.Close(b.Context()); err != nil {
 		b.Fatal(err)
 	}
