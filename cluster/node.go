@@ -27,8 +27,8 @@ import (
 // Node is one replica of a service. All methods are safe for concurrent use.
 type Node struct {
 	config    Config
-	started   time.Time // time 0 of the node's clock
-	digestKey store.Key
+	started   time.Time                 // time 0 of the node's clock
+	digestKey atomic.Pointer[store.Key] // see findSnapshotKey
 
 	store     *store.Store // the buckets of this replica's partitions, and copies for others
 	shares    *store.Store // the buckets of local shares, for the policy LocalShare
@@ -79,21 +79,18 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTime)
 	defer cancel()
-	if key := c.savedDigestKey(ctx); key != nil {
-		c.DigestKey = key
-	}
 	started := time.Now()
 	sharesMemory := c.MaxMemory / 8
 	n := &Node{
 		config:     c,
 		started:    started,
-		digestKey:  c.digestKey(),
 		store:      store.New(store.Config{Epoch: started.UnixNano(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, Lasting: c.SnapshotLimits}),
 		shares:     store.New(store.Config{Epoch: started.UnixNano(), MaxBytes: int(sharesMemory)}),
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
 		ended:      make(chan struct{}),
 	}
+	n.setDigestKey(c)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.waits, n.endWaits = context.WithCancel(n.ctx)
 	if err := n.open(ctx); err != nil {
@@ -157,7 +154,7 @@ func (n *Node) membershipConfig(self handoff.Incarnation) membership.Config {
 	return membership.Config{
 		ID: self, Name: c.Name, Cluster: c.Cluster, Bind: c.Bind, Advertise: c.Advertise, Seeds: c.Seeds, Discover: c.Discover,
 		Secret: c.Secret, AcceptSecrets: c.AcceptSecrets, TLS: c.TLS,
-		Fingerprint: n.digestKey.Fingerprint(), Timeout: c.RequestTimeout, Network: c.Network,
+		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Network: c.Network,
 		Log: c.Log, Meter: &n.meter, Answers: &n.answers, Now: n.now, Go: n.background,
 	}
 }
@@ -173,6 +170,11 @@ func (c Config) digestKey() store.Key {
 		secret = []byte(rand.Text())
 	}
 	return store.Key(port.DeriveKey(secret, c.Cluster, "digests")[:16])
+}
+
+func (n *Node) setDigestKey(c Config) {
+	key := c.digestKey()
+	n.digestKey.Store(&key)
 }
 
 // now returns the node's clock: monotonic nanoseconds since Start.

@@ -28,26 +28,27 @@ type Storage interface {
 }
 
 // restoreTime bounds the time for snapshots in Start.
-const (
-	restoreTime = 30 * time.Second
-	secretTime  = 5 * time.Second
-)
+const restoreTime = 30 * time.Second
 
-// savedDigestKey returns the DigestKey of a standalone replica that saves its own random key, or nil. A
-// restarted replica has the same key.
-func (c Config) savedDigestKey(ctx context.Context) []byte {
-	if c.Snapshots == nil || c.Bind != "" || c.DigestKey != nil {
-		return nil
+// findSnapshotKey returns the function for snapshots.Config.Key. A standalone replica without a DigestKey
+// takes the key from the storage, and uses its own random key until the storage answers. If the storage then
+// has another key, the saved buckets count, and the charges so far are lost.
+func (n *Node) findSnapshotKey() func(context.Context) ([]byte, error) {
+	c := n.config
+	if c.Bind != "" || c.DigestKey != nil {
+		return func(context.Context) ([]byte, error) { return c.snapshotKey(), nil }
 	}
-	ctx, cancel := context.WithTimeout(ctx, secretTime)
-	defer cancel()
-	own := []byte(rand.Text())
-	key, err := snapshots.Secret(ctx, c.Snapshots, own)
-	if err != nil {
-		c.Log.Error("the key of the snapshots can't be read or saved, so this process begins with full buckets, and the next process can't read its snapshots", "error", err)
-		return own
+	c.DigestKey = []byte(rand.Text())
+	n.setDigestKey(c)
+	return func(ctx context.Context) ([]byte, error) {
+		secret, err := snapshots.Secret(ctx, c.Snapshots, c.DigestKey)
+		if err != nil {
+			return nil, err
+		}
+		c.DigestKey = secret
+		n.setDigestKey(c)
+		return c.snapshotKey(), nil
 	}
-	return key
 }
 
 // snapshotKey returns the key that encrypts the snapshots. The key derives from the same secret as the
@@ -64,17 +65,15 @@ func (c Config) snapshotKey() []byte {
 // nobody waits for the replica.
 func (n *Node) restore(ctx context.Context, self handoff.Incarnation) {
 	c := snapshots.Config{
-		Storage: n.config.Snapshots, Key: n.config.snapshotKey(), Self: self, Buckets: n.ownership, Settings: n.settings,
+		Storage: n.config.Snapshots, Key: n.findSnapshotKey(), Self: self, Buckets: n.ownership, Settings: n.settings,
 		Changed: n.ownership.Changed(), Log: n.config.Log,
+		IsMember: func(i handoff.Incarnation) bool { return n.members != nil && n.members.View().ByID(i) != nil },
 	}
 	if n.config.Bind == "" {
 		c.Alone, c.Changed = true, n.store.Changed()
 	}
 	n.snapshots = snapshots.New(c)
 	n.snapshots.Restore(ctx)
-	if lost := n.store.Stats().Lost; lost > 0 {
-		n.config.Log.Warn("MaxMemory has no room for all buckets in the snapshots, so some limits start with full buckets", "lost", lost)
-	}
 }
 
 // saveSnapshots saves all changes until Close, and then once more. After a panic the buckets may be wrong.

@@ -144,7 +144,7 @@ func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
 
 // ruleKey returns the key of the digests under a rule, which depends on the rule's name.
 func (n *Node) ruleKey(rule *bucket.Rule) *store.Key {
-	return (*store.Key)(rule.DigestKey((*[16]byte)(&n.digestKey)))
+	return (*store.Key)(rule.DigestKey((*[16]byte)(n.digestKey.Load())))
 }
 
 func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {

@@ -74,6 +74,20 @@ func (m *mount) Save(ctx context.Context, name string, data []byte) error {
 	return m.disk.Save(ctx, name, data)
 }
 
+func (m *mount) Load(ctx context.Context, name string) ([]byte, error) {
+	if m.gone.Load() {
+		return nil, errGone
+	}
+	return m.disk.Load(ctx, name)
+}
+
+func (m *mount) List(ctx context.Context) ([]string, error) {
+	if m.gone.Load() {
+		return nil, errGone
+	}
+	return m.disk.List(ctx)
+}
+
 func (m *mount) Delete(ctx context.Context, name string) error {
 	if m.gone.Load() {
 		return errGone

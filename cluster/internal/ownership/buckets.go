@@ -20,6 +20,8 @@ type buckets interface {
 	replace(copy []byte, whole bool) error
 	// merge keeps the larger consumption of each bucket.
 	merge(copy []byte) error
+	// restore is Store.Restore.
+	restore(c *savedCopy, isLatest bool)
 	// contains reports whether a copy has the buckets of the note's key.
 	contains(copy []byte, n *note) bool
 	// isFull reports whether all buckets of the note's key are full.
@@ -51,6 +53,14 @@ func (b *storeBuckets) replace(copy []byte, whole bool) error {
 }
 
 func (b *storeBuckets) merge(copy []byte) error { return b.o.Store.Merge(b.partition, copy, b.time) }
+
+func (b *storeBuckets) restore(c *savedCopy, isLatest bool) {
+	if err := b.o.Store.Restore(b.partition, c.buckets, isLatest, c.time, b.time); err != nil {
+		b.o.warnOfLoss(err)
+	}
+	b.o.markUnsaved(b.partition)
+	wake(b.o.copies)
+}
 
 // contains uses that each bucket in a copy begins with the first half of the digest.
 func (b *storeBuckets) contains(copy []byte, n *note) bool {

@@ -250,6 +250,8 @@ func (m *modelBuckets) replace(copy []byte, _ bool) error {
 	return nil
 }
 
+func (m *modelBuckets) restore(*savedCopy, bool) { panic("the model has no snapshots") }
+
 func (m *modelBuckets) merge(copy []byte) error {
 	b := decodeBucket(copy)
 	m.bucket.used = max(m.bucket.used, b.used)

@@ -100,6 +100,7 @@ type Ownership struct {
 	hasStandbys bool         // each owned partition has the right standby; see checkStandbys
 	noted       int          // the sum of notes.size
 	unsaved     [Groups]bool
+	warned      bool // see warnOfLoss
 	maxNotes    int
 	metrics     Metrics
 }

@@ -18,13 +18,13 @@ type partition struct {
 	handoff handoff.Partition
 	notes   notes
 
-	position    position // of the last copy, received or sent
-	usable      bool     // the buckets come from the last known owner
-	lastReports counts   // by reporter: the number of the last report in the buckets
-	refundFrom  int64    // see Store.Own; 0 without the ownership
-	consents    []report // of all members that have consented to a claim
-	restored    restored // the snapshot on disk that the copy comes from
-	base        position // the restored copy from which position.life began
+	position    position    // of the last copy, received or sent
+	usable      bool        // the buckets come from the last known owner
+	lastReports counts      // by reporter: the number of the last report in the buckets
+	refundFrom  int64       // see Store.Own; 0 without the ownership
+	consents    []report    // of all members that have consented to a claim
+	past        history     // of the buckets, in other lives than position.life
+	saved       []savedCopy // copies from snapshots that the owner may lack
 
 	standby standby
 	pace    pace
@@ -34,42 +34,39 @@ type partition struct {
 type position struct {
 	term handoff.Version
 	seq  uint64
-	// life is the first owner since the last restart of all replicas. In a copy from a snapshot on disk
-	// life is 0, and copies of living owners are later.
+	// A life begins when an owner finds no copy at any member, as after a restart of all replicas. life is
+	// that owner.
 	life handoff.Incarnation
 }
 
 func (p position) after(q position) bool {
-	if (p.life == 0) != (q.life == 0) {
-		return p.life != 0
-	}
 	return p.term.After(q.term) || p.term == q.term && p.seq > q.seq
 }
 
 // snapshot is a copy of buckets with their history.
 type snapshot struct {
 	position    position
-	base        position // see partition
-	whole       bool     // all buckets of the partition, and not only changed buckets
+	past        history // see partition; only in a whole copy
+	whole       bool    // all buckets of the partition, and not only changed buckets
 	lastReports counts
 	refundAge   int64 // the time since partition.refundFrom
 	buckets     []byte
 }
 
 func (p *partition) snapshot(b buckets) snapshot {
-	return snapshot{position: p.position, base: p.base, whole: true, lastReports: maps.Clone(p.lastReports), refundAge: b.now() - p.refundFrom, buckets: b.copy()}
+	return snapshot{position: p.position, past: p.past, whole: true, lastReports: maps.Clone(p.lastReports), refundAge: b.now() - p.refundFrom, buckets: b.copy()}
 }
 
 // install replaces the buckets by an owner's buckets, and charges the own notes again. chargeOf
 // returns the tokens charged by the owner for a request.
 func (p *partition) install(s *snapshot, chargeOf func(transport.ID) int64, b buckets) error {
-	if p.isRestored() {
-		p.restored.buckets = b.copy()
-	}
 	if err := b.replace(s.buckets, s.whole); err != nil {
 		return err
 	}
-	p.position, p.base, p.lastReports = s.position, s.base, s.lastReports
+	p.position, p.lastReports = s.position, s.lastReports
+	if s.whole {
+		p.past = s.past
+	}
 	p.handoff.Observe(s.position.term)
 	p.notes.forget(p.lastReports[p.self])
 	for n := range p.notes.all() {
@@ -83,16 +80,16 @@ func (p *partition) install(s *snapshot, chargeOf func(transport.ID) int64, b bu
 // own begins an ownership. The buckets contain the own notes already. Later reports may name the
 // same requests, so own remembers the requests.
 func (p *partition) own(b buckets) {
+	if p.position.life == 0 {
+		p.beginLife(b)
+	}
 	for n := range p.notes.all() {
 		n.allow(b)
 	}
 	p.lastReports.raise(p.self, p.notes.written)
 	p.notes = notes{written: p.notes.written, acknowledged: p.notes.written}
-	if p.position.life == 0 { // no replica had a copy from a living owner
-		p.base, p.position.life = p.position, p.self
-	}
-	p.mergeRestored(b)
 	p.nextPosition(b.now())
+	p.restoreSaved(b)
 	p.usable = true
 	if p.refundFrom == 0 { // after a claim: the last owner's charges may be lost
 		p.refundFrom = b.now()

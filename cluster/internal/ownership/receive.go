@@ -66,7 +66,9 @@ func (o *Ownership) receive(m *message, now int64) (answer message, err error) {
 		case m.Kind == sendAgain:
 			o.repeatCopy(i, m.From)
 		case m.Kind == sendReports && isOwner:
-			answer.Kind = reportsCharged
+			p.keepSaved(m.saved...)
+			p.restoreSaved(b)
+			answer.Kind, answer.position, answer.past = reportsCharged, p.position, p.past
 			for _, r := range m.reports {
 				o.metrics.Reported += p.receiveReport(r, b)
 			}
@@ -76,6 +78,8 @@ func (o *Ownership) receive(m *message, now int64) (answer message, err error) {
 		case m.Kind == reportsCharged:
 			p.notes.acknowledge(m.lastReports[o.Self])
 			p.pace.acknowledged = now
+			p.saved = p.savedBeyond(m.history())
+			p.pace.lacksSaved = len(p.saved) > 0
 		case m.Kind != notOwner:
 			answer, err = o.receiveMove(p, m, b)
 		}

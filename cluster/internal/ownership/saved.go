@@ -1,31 +1,32 @@
 package ownership
 
 import (
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// A snapshot on disk is a copy like the copies for a standby. A replica restores its snapshots before the
-// first view, and then has old copies. So a claim finds the latest copy of all replicas, whether the copy
-// comes from a standby or from a disk. Three rules are special:
+// A snapshot has copies of partitions, each with its history. Any replica may load a snapshot at any time. The
+// saved copies take the way of reports: they go to the owner, or with the consent to a claim. The owner compares
+// the histories:
 //
-//	Any copy from a living owner is later than a restored copy.
-//	If the owner lacks the charges in a restored copy, the next owner here keeps the larger consumption, as
-//	after a split.
-//	If this replica owns the partition already, the larger consumption stays, too.
+//	The owner's history contains the copy: the copy is old, and changes nothing.
+//	The copy contains all copies restored before: it replaces their buckets, except for changed buckets.
+//	In all other buckets the larger consumption stays, as after a split.
+//
+// With a common storage the owner has the same snapshots. So a replica first asks for the owner's history.
 
 // Groups is the number of groups of partitions. A snapshot has one group. store.Shards is a multiple of
 // Groups.
 const Groups = 16
 
-// restored is the copy that a partition has from a snapshot.
-type restored struct {
-	snapshot string // the name
-	position position
-	life     handoff.Incarnation // position.life of the owner that saved the copy
-	buckets  []byte              // after another copy has replaced the buckets
+// savedCopy is a copy of a partition from a snapshot.
+type savedCopy struct {
+	snapshot
+	time int64  // when the copy was made; negative before the start of the process
+	name string // of the snapshot; empty if another replica has loaded the snapshot
 }
 
 // Unsaved returns the groups with changes since their last AppendSnapshot.
@@ -76,95 +77,115 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 	defer o.mu.Unlock()
 	now := o.Now()
 	o.Store.CopyLasting(shard, now, func(i int, copy []byte) {
-		if p := &o.partitions[i]; p.handoff.State() != handoff.None {
-			m := message{Message: handoff.Message{Kind: copyBuckets}, partition: i}
-			m.snapshot = snapshot{position: p.position, whole: true, buckets: copy}
-			b = appendMessage(b, &m, now)
+		p := &o.partitions[i]
+		if p.handoff.State() == handoff.None {
+			return
 		}
+		if p.handoff.State() == handoff.Owned && p.standby.replica == 0 {
+			p.position.seq++ // otherwise the copies for the standby count the changes
+		}
+		b = appendMessage(b, &message{partition: i, snapshot: snapshot{position: p.position, past: p.past, buckets: copy}}, now)
 	})
 	return b
 }
 
-// Restore takes the buckets of a snapshot that was made some time ago, unless this replica has later
-// copies. Of two snapshots of one replica, restore the later first. Call Restore before SetView or
-// OwnAll. Later calls unite the buckets with the present buckets.
+// Restore brings the buckets of a snapshot to their owners. Of two snapshots of one replica, restore the
+// later first. Restore keeps the memory of copies.
 func (o *Ownership) Restore(name string, copies []byte, age time.Duration) error {
-	c := codec{b: copies, reading: true}
+	defer wake(o.moves)
+	c, saved := codec{b: copies, reading: true}, o.Now()-int64(age)
 	for len(c.b) > 0 {
 		var m message
 		if c.message(&m); c.err != nil {
 			return c.err
 		}
-		if err := o.restore(name, &m, age); err != nil {
-			return err
-		}
+		o.restore(m.partition, savedCopy{m.snapshot, saved, name})
 	}
 	return nil
 }
 
-func (o *Ownership) restore(name string, m *message, age time.Duration) (err error) {
+func (o *Ownership) restore(i int, c savedCopy) {
 	o.lock()
 	defer o.mu.Unlock()
-	o.update(m.partition, o.Now()-int64(age), func(p *partition, b buckets) { err = p.restore(name, &m.snapshot, b) })
-	return err
+	o.update(i, o.Now(), func(p *partition, b buckets) {
+		if p.keepSaved(c); p.handoff.State() == handoff.Owned {
+			p.restoreSaved(b)
+		}
+	})
 }
 
-func (p *partition) restore(name string, s *snapshot, b buckets) error {
-	life := s.position.life
-	s.position.life = 0
-	switch {
-	case p.handoff.State() == handoff.Owned:
-		p.handoff.Observe(handoff.Version{Counter: s.position.term.Counter + 1, Incarnation: p.self})
-		return p.mergeOwner(s, b)
-	case !s.position.after(p.position):
-		return nil
-	}
-	p.restored = restored{}
-	err := p.install(s, noCharge, b)
-	p.restored = restored{snapshot: name, position: s.position, life: life}
-	return err
-}
-
-// Restored reports whether a partition has its latest copy from the snapshot. Otherwise nobody needs the
-// snapshot any more.
-func (o *Ownership) Restored(name string) bool {
+// Needs reports whether a snapshot has a copy that the owner may lack, and that no later snapshot contains.
+func (o *Ownership) Needs(name string) bool {
 	o.lock()
 	defer o.mu.Unlock()
 	for i := range o.partitions {
-		if o.partitions[i].restored.snapshot == name {
+		if slices.ContainsFunc(o.partitions[i].saved, func(c savedCopy) bool { return c.name == name }) {
 			return true
 		}
 	}
 	return false
 }
 
-// DropRestored frees the memory of restored copies. Call DropRestored when each partition has an owner.
-func (o *Ownership) DropRestored() {
-	o.lock()
-	defer o.mu.Unlock()
-	for i := range o.partitions {
-		p := &o.partitions[i]
-		isRestored := p.isRestored() && p.handoff.State() == handoff.None
-		p.restored = restored{}
-		if isRestored {
-			o.update(i, o.Now(), func(p *partition, b buckets) { _ = p.install(&snapshot{whole: true}, noCharge, b) }) // an empty copy is never malformed
+// warnOfLoss logs the first copy that was not restored in full. o.mu is held.
+func (o *Ownership) warnOfLoss(err error) {
+	if !o.warned {
+		o.warned = true
+		o.Go("logging", func() {
+			o.Log.Warn("not all buckets of the snapshots are restored, so some limits start with full buckets", "error", err)
+		})
+	}
+}
+
+// keepSaved keeps copies for the owner, except for those that another copy contains.
+func (p *partition) keepSaved(copies ...savedCopy) {
+	for _, c := range copies {
+		if !p.savedHistory().contains(c.position) {
+			p.saved = append(p.savedBeyond(c.history()), c)
 		}
 	}
 }
 
-// isRestored reports whether the buckets here come from a snapshot.
-func (p *partition) isRestored() bool {
-	return p.restored.snapshot != "" && p.restored.position == p.position
+// savedHistory returns all that the saved copies contain.
+func (p *partition) savedHistory() (h history) {
+	for _, c := range p.saved {
+		h = append(h, c.history()...)
+	}
+	return h
 }
 
-// mergeRestored charges what the present owner didn't know at the last restart of all replicas: this
-// replica restored its snapshot later. The larger consumption stays. An owner in the life that saved
-// the snapshot knows all charges.
-func (p *partition) mergeRestored(b buckets) {
-	r := p.restored
-	p.restored = restored{}
-	if len(r.buckets) > 0 && r.life != p.position.life && r.position.after(p.base) {
-		_ = b.merge(r.buckets) // the own buckets are never malformed
-		p.base = r.position
+// savedBeyond returns the saved copies that a history lacks.
+func (p *partition) savedBeyond(h history) (lacking []savedCopy) {
+	for _, c := range p.saved {
+		if !h.contains(c.position) {
+			lacking = append(lacking, c)
+		}
+	}
+	return lacking
+}
+
+// restoreSaved adds the saved copies to the owner's buckets.
+func (p *partition) restoreSaved(b buckets) {
+	for _, c := range p.savedBeyond(p.history()) {
+		b.restore(&c, len(p.past) > 0 && c.history().contains(p.past...))
+		p.learn(c.history())
+		if c.position.life == p.position.life { // from the other side of a split
+			p.handoff.Observe(handoff.Version{Counter: c.position.term.Counter + 1, Incarnation: p.self})
+		}
+		p.nextPosition(b.now())
+	}
+	p.saved = nil
+}
+
+// beginLife begins with the saved copies. The buckets have only the own notes so far. No snapshot has these
+// charges, so they count on top.
+func (p *partition) beginLife(b buckets) {
+	p.position.life = p.self
+	if len(p.saved) == 0 || p.notes.size == 0 {
+		return
+	}
+	_ = b.replace(nil, true) // an empty copy is never malformed
+	p.restoreSaved(b)
+	for n := range p.notes.all() {
+		n.chargeTo(b, noCharge)
 	}
 }

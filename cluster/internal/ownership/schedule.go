@@ -43,6 +43,7 @@ type pace struct {
 	requested    bool  // the assigned owner has claimed the partition
 	transfer     int64 // the earliest time of the next transfer, after a rejection
 	acknowledged int64 // the time of the last acknowledged report
+	lacksSaved   bool  // the owner has answered, and lacks partition.saved
 }
 
 // moveLoop sleeps while no partition has anything to do.
@@ -133,7 +134,7 @@ func (o *Ownership) step(i int, silent []handoff.Incarnation, now int64) (active
 	if len(p.notes.reports) > 0 && !p.notes.isWaiting() && now-p.pace.acknowledged > int64(reportTime) {
 		o.update(i, now, func(p *partition, _ buckets) { p.notes.forget(p.notes.acknowledged) })
 	}
-	return p.handoff.State() != handoff.Owned && (state != handoff.None || assigned == o.Self || len(p.notes.reports)+len(p.notes.fresh) > 0)
+	return p.handoff.State() != handoff.Owned && (state != handoff.None || assigned == o.Self || len(p.notes.reports)+len(p.notes.fresh)+len(p.saved) > 0)
 }
 
 // isDue reports whether a message about a partition must go to a member now.
@@ -145,7 +146,7 @@ func (o *Ownership) isDue(i int, to handoff.Incarnation, now int64) bool {
 	if m, due := p.handoff.Pending(o.members, to, v.Assigned[i]); due {
 		return m.Kind != handoff.Claim || o.isTurn(i, to)
 	}
-	return p.notes.isWaiting() && o.Owner(i) == to
+	return (p.notes.isWaiting() || len(p.saved) > 0) && o.Owner(i) == to
 }
 
 // isTurn reports whether a member gets a claim now. The standby of the claimant comes first: the
@@ -266,11 +267,14 @@ func (o *Ownership) appendDue(batch []byte, i int, to handoff.Incarnation) []byt
 				p.notes.write()
 			}
 			m.reports = p.notes.reports
+			if p.pace.lacksSaved {
+				m.saved = p.saved
+			}
 		case m.Kind == handoff.Transfer:
 			o.Redirect(i, to)
 			m.snapshot, m.answers, m.slots = p.snapshot(b), o.Answers.Append(nil, i, now), o.appendSlots(i, now)
 		case m.Kind == handoff.Claim:
-			m.position = p.position
+			m.position, m.past = p.position, append(p.savedHistory(), p.past...)
 		}
 	})
 	return appendMessage(batch, &m, now)

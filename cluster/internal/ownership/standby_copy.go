@@ -200,7 +200,7 @@ func (o *Ownership) putCopy(i int, s snapshot, now int64) {
 		return
 	}
 	p.position.seq++
-	s.position, s.base, s.lastReports = p.position, p.base, p.lastReports
+	s.position, s.lastReports = p.position, p.lastReports
 	box.batch = appendMessage(box.batch, &message{Message: handoff.Message{Kind: copyBuckets}, partition: i, snapshot: s}, now)
 	box.copied = append(box.copied, i)
 	if box.since == 0 {

@@ -20,6 +20,7 @@ func (p *partition) mergeOwner(s *snapshot, b buckets) error {
 	for replica, number := range s.lastReports {
 		p.lastReports.raise(replica, number)
 	}
+	p.learn(s.history())
 	p.nextPosition(b.now())
 	return b.merge(s.buckets)
 }
@@ -49,6 +50,7 @@ func (p *partition) receiveConsent(s *snapshot, reports []report, b buckets) err
 func (o *Ownership) receiveMove(p *partition, m *message, b buckets) (answer message, err error) {
 	before, wasClaiming := p.handoff.State(), p.handoff.Claiming()
 	if m.Kind == handoff.Consent && wasClaiming {
+		p.keepSaved(m.saved...)
 		err = errors.Join(p.receiveConsent(&m.snapshot, m.reports, b), o.mergeAnswers(m, b.now()))
 	}
 	var effect handoff.Effect
@@ -59,10 +61,12 @@ func (o *Ownership) receiveMove(p *partition, m *message, b buckets) (answer mes
 		err = errors.Join(p.receiveTransfer(&m.snapshot, o.formerAnswers(p, m, b.now()), b), o.mergeAnswers(m, b.now()))
 	case effect == handoff.Merge:
 		o.metrics.Merged++
+		o.markUnsaved(m.partition)
 		wake(o.copies)
 		err = errors.Join(p.mergeOwner(&m.snapshot, b), o.mergeAnswers(m, b.now()))
 	case answer.Kind == handoff.Consent:
 		answer.snapshot, answer.reports = p.consent(m.position, b)
+		answer.saved = p.savedBeyond(m.history())
 		answer.slots = o.appendSlots(m.partition, b.now())
 	case answer.Kind == handoff.OwnedHere && o.view.Load() != nil:
 		p.pace.requested = o.view.Load().Assigned[m.partition] == m.From

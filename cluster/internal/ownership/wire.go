@@ -18,8 +18,8 @@ import (
 //	copyBuckets     owner, standby          changed buckets, or all         none, or sendAgain
 //	dropCopy        owner, further members  the position of the last copy   none, or sendAgain
 //	sendAgain       any replica, owner      none                            a whole copy, or dropCopy
-//	sendReports     any replica, owner      numbered reports                reportsCharged or notOwner
-//	reportsCharged  owner, reporter         number of the last report       none
+//	sendReports     any replica, owner      numbered reports, saved copies  reportsCharged or notOwner
+//	reportsCharged  owner, reporter         last report's number, history   none
 //	notOwner        any replica, reporter   the last known owner            none
 const (
 	copyBuckets handoff.Kind = 100 + iota
@@ -36,8 +36,9 @@ type message struct {
 	handoff.Message
 	partition int
 	owner     handoff.Incarnation // the last owner that the sender knows, or 0
-	snapshot                      // Transfer, Consent, copyBuckets; a Claim has only the position of the sender
+	snapshot                      // Transfer, Consent, copyBuckets; a Claim has only the history of the sender
 	reports   []report            // Consent, sendReports
+	saved     []savedCopy         // Consent, sendReports
 	answers   []byte              // Transfer: the remembered answers
 	slots     []byte              // Transfer, Consent: of Config.Slots
 }
@@ -79,7 +80,7 @@ func (c *codec) message(m *message) {
 	number(c, &m.View)
 	c.flag(&m.Leaving)
 	c.position(&m.position)
-	c.position(&m.base)
+	list(c, (*[]position)(&m.past), c.position)
 	c.flag(&m.whole)
 	number(c, &m.refundAge)
 	c.counts(&m.lastReports)
@@ -91,10 +92,23 @@ func (c *codec) message(m *message) {
 		number(c, &r.number)
 		list(c, &r.notes, c.note)
 	})
+	list(c, &m.saved, c.savedCopy)
 	c.bytes(&m.answers)
 	c.bytes(&m.slots)
 	if m.partition < 0 || m.partition >= ring.Partitions {
 		c.fail()
+	}
+}
+
+func (c *codec) savedCopy(s *savedCopy) {
+	age := c.now - s.time
+	number(c, &age)
+	c.position(&s.position)
+	list(c, (*[]position)(&s.past), c.position)
+	c.bytes(&s.buckets)
+	if c.reading {
+		s.time = c.now - min(max(age, 0), math.MaxInt64/2)
+		s.buckets = slices.Clone(s.buckets) // the copy outlives the batch
 	}
 }
 

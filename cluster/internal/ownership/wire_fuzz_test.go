@@ -46,6 +46,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 			snapshot: snapshot{position: position, whole: true, lastReports: counts{1: 1}, buckets: other.AppendCopy(nil, int(partition), 1)},
 			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, full: 5, charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2}}}}}},
 		}
+		full.saved = []savedCopy{{snapshot: snapshot{position: position, past: history{position}, buckets: full.buckets}}}
 		for _, kind := range []handoff.Kind{
 			handoff.Transfer, handoff.Claim, handoff.Query, handoff.Accepted, handoff.Rejected, handoff.Forgotten, handoff.Consent,
 			handoff.OwnedHere, handoff.SendingHere, handoff.Outbid, handoff.OtherView,

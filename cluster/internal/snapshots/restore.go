@@ -6,53 +6,95 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 )
 
-// Restore loads all snapshots. An error is only logged, because the service must start. Call Restore
-// before the replica owns a partition.
+// Restore loads all snapshots. An error is only logged, because the service must start, and Run tries again.
+// Call Restore before the replica owns a partition.
 func (s *Saver) Restore(ctx context.Context) {
-	restored, err := s.loadOthers(ctx)
-	if err != nil {
-		s.Log.Warn("snapshots can't be found, so limits start with full buckets", "error", err)
+	err := s.loadOthers(ctx)
+	if err == nil && len(s.listed) == 0 {
+		s.Log.Info("the storage has no snapshots, so this replica restores no limits")
 	}
-	var former []string
-	for _, n := range restored {
-		if n.group != settingsGroup && !s.Buckets.Restored(n.String()) {
-			former = append(former, n.String())
-		}
-	}
-	s.former = append(s.former, s.delete(ctx, former)...)
-	if len(restored) > 0 {
-		s.Log.Info("restored limits from snapshots", "snapshots", len(restored))
-	}
+	s.retire(func(snapshotName) bool { return true })
+	s.report(ctx, cmp.Or(err, s.deleteFormer(ctx)))
 }
 
-// loadOthers restores the snapshots of other processes, each once.
-func (s *Saver) loadOthers(ctx context.Context) (restored []snapshotName, err error) {
-	names, err := s.list(ctx)
-	if err != nil {
-		return nil, err
+// retire marks chosen snapshots of other processes for deletion, unless an owner needs them.
+func (s *Saver) retire(isChosen func(snapshotName) bool) {
+	s.restored = slices.DeleteFunc(s.restored, func(n snapshotName) bool {
+		retires := isChosen(n) && !s.Buckets.Needs(n.String())
+		if retires {
+			s.former = append(s.former, n.String())
+		}
+		return retires
+	})
+}
+
+// loadOthers restores the snapshots of other processes, each once. After an error, the next call does the rest.
+func (s *Saver) loadOthers(ctx context.Context) error {
+	if err := s.call(ctx, s.findKey); err != nil {
+		return err
 	}
-	maps.DeleteFunc(s.known, func(n snapshotName, _ bool) bool { return !slices.Contains(names, n) })
-	names = slices.DeleteFunc(names, func(n snapshotName) bool { return n.self == s.Self || s.known[n] })
+	if err := s.call(ctx, s.list); err != nil {
+		return err
+	}
+	return s.loadUnread(ctx)
+}
+
+func (s *Saver) findKey(ctx context.Context) error {
+	if s.cipher != nil {
+		return nil
+	}
+	key, err := s.Key(ctx)
+	if err == nil {
+		s.cipher = newCipher(key)
+	}
+	return err
+}
+
+// list finds new snapshots of other processes. Of one replica's snapshots the latest comes first.
+func (s *Saver) list(ctx context.Context) error {
+	if s.isListed {
+		return nil
+	}
+	all, err := s.Storage.List(ctx)
+	if err != nil {
+		return err
+	}
+	var names []snapshotName
+	for _, text := range all {
+		if n, ok := parseName(text); ok && n.self != s.Self {
+			names = append(names, n)
+			if !slices.Contains(s.listed, n) {
+				s.unread = append(s.unread, n)
+			}
+		}
+	}
+	s.listed, s.isListed = names, true
+	slices.SortFunc(s.unread, func(a, b snapshotName) int {
+		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.self, b.self))
+	})
+	return nil
+}
+
+// loadUnread returns the first error of the Storage.
+func (s *Saver) loadUnread(ctx context.Context) (first error) {
+	names, before := s.unread, len(s.restored)
+	s.unread = nil
 	var unusable []error
 	for some := range slices.Chunk(names, loadsAtOnce) {
 		for i, l := range s.load(ctx, some) {
-			n := some[i]
-			if l.err == nil { // otherwise a later save of a standalone replica tries again
-				s.known[n] = true
-				l.err = s.restore(n, l.data)
-			}
-			switch {
-			case errors.Is(l.err, fs.ErrNotExist): // has a successor meanwhile
+			switch n := some[i]; {
+			case l.isGone:
 			case l.err != nil:
-				unusable = append(unusable, fmt.Errorf("%s: %w", n, l.err))
+				s.unread, first = append(s.unread, n), cmp.Or(first, l.err)
 			default:
-				restored = append(restored, n)
+				if err := s.restore(n, l.data); err != nil {
+					unusable = append(unusable, fmt.Errorf("%s: %w", n, err))
+				}
 			}
 		}
 	}
@@ -60,22 +102,11 @@ func (s *Saver) loadOthers(ctx context.Context) (restored []snapshotName, err er
 		s.unusable.Add(int64(len(unusable)))
 		s.Log.Warn("snapshots can't be restored, so some limits start with full buckets. Delete the files, or give the replica their secret and cluster name", "snapshots", len(unusable), "first", unusable[0])
 	}
-	return restored, nil
-}
-
-// list returns the names of all snapshots. Of one replica's snapshots the latest comes first.
-func (s *Saver) list(ctx context.Context) (names []snapshotName, err error) {
-	err = s.call(ctx, func(ctx context.Context) error {
-		all, err := s.Storage.List(ctx)
-		for _, text := range all {
-			if n, ok := parseName(text); ok {
-				names = append(names, n)
-			}
-		}
-		return err
-	})
-	slices.SortFunc(names, func(a, b snapshotName) int { return cmp.Compare(b.number, a.number) })
-	return names, err
+	if len(s.restored) > before {
+		s.tidy = time.After(restoredTime)
+		s.Log.Info("restored limits from snapshots", "snapshots", len(s.restored)-before)
+	}
+	return first
 }
 
 // loadsAtOnce is the number of snapshots that are loaded at the same time. An object storage may need 100 ms for
@@ -84,8 +115,9 @@ const loadsAtOnce = 8
 
 // loaded is the result of Storage.Load.
 type loaded struct {
-	data []byte
-	err  error
+	data   []byte
+	isGone bool // the snapshot has a successor meanwhile
+	err    error
 }
 
 // load loads some snapshots at the same time.
@@ -96,6 +128,9 @@ func (s *Saver) load(ctx context.Context, names []snapshotName) []loaded {
 		calls.Go(func() {
 			all[i].err = s.call(ctx, func(ctx context.Context) (err error) {
 				all[i].data, err = s.Storage.Load(ctx, n.String())
+				if all[i].isGone = errors.Is(err, fs.ErrNotExist); all[i].isGone {
+					return nil
+				}
 				return err
 			})
 		})
@@ -116,33 +151,26 @@ func (s *Saver) restore(n snapshotName, data []byte) error {
 	}
 	// Only the wall clock knows how long all replicas were away. If the clock went backwards, no token
 	// comes back.
-	return s.Buckets.Restore(n.String(), text, max(0, time.Since(saved)))
+	if err := s.Buckets.Restore(n.String(), text, max(0, time.Since(saved))); err != nil {
+		return err
+	}
+	s.restored = append(s.restored, n)
+	return nil
 }
 
 // secretName is the name of the blob with the secret of standalone replicas.
 const secretName = "shoal-secret"
 
 // Secret returns the secret that all processes with this Storage share. The first process saves its own.
-// After an error Secret tries again until ctx ends, and never replaces a secret that can't be read: all
-// snapshots would be lost with the former secret.
-func Secret(ctx context.Context, storage Storage, own []byte) (secret []byte, err error) {
+// Secret never replaces a secret that can't be read: all snapshots would be lost with the former secret.
+func Secret(ctx context.Context, storage Storage, own []byte) ([]byte, error) {
 	storage = patience{storage}
-	for {
-		err = call(ctx, func(ctx context.Context) (err error) {
-			secret, err = storage.Load(ctx, secretName)
-			return err
-		})
-		if err == nil && len(secret) > 0 {
-			return secret, nil
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			err = call(ctx, func(ctx context.Context) error { return storage.Save(ctx, secretName, own) })
-		}
-		if err != nil {
-			sleep(ctx, time.Second)
-		}
-		if ctx.Err() != nil {
-			return nil, errors.Join(err, ctx.Err())
-		}
+	secret, err := storage.Load(ctx, secretName)
+	if isMissing := errors.Is(err, fs.ErrNotExist) || err == nil && len(secret) == 0; !isMissing {
+		return secret, err
 	}
+	if err := storage.Save(ctx, secretName, own); err != nil {
+		return nil, err
+	}
+	return storage.Load(ctx, secretName) // another process may have saved at the same time
 }

@@ -2,29 +2,32 @@ package snapshots
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"time"
 )
 
 // Run saves all changes until ctx ends. Run sleeps while there is nothing to save.
 func (s *Saver) Run(ctx context.Context) {
-	drop := time.After(restoredTime)
-	var again <-chan time.Time
 	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-drop:
-			s.Buckets.DropRestored()
-			continue
-		case <-s.Changed:
-		case <-s.wake:
-		case <-again:
+		if !s.failing {
+			s.awaitWork(ctx)
 		}
-		again = nil
-		sleep(ctx, saveInterval)
-		if ctx.Err() == nil && s.save(ctx, false) != nil {
-			again = time.After(0)
+		if sleep(ctx, saveInterval); ctx.Err() == nil {
+			s.report(ctx, s.save(ctx, false))
 		}
+	}
+}
+
+// awaitWork waits for a change, or for the time to delete restored snapshots. A member deletes its own
+// snapshots.
+func (s *Saver) awaitWork(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-s.Changed:
+	case <-s.wake:
+	case <-s.tidy:
+		s.retire(func(n snapshotName) bool { return !s.IsMember(n.self) })
 	}
 }
 
@@ -32,21 +35,24 @@ func (s *Saver) Run(ctx context.Context) {
 func (s *Saver) Finish() {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
-	_ = s.save(ctx, true) // save has logged the error
+	s.report(ctx, s.save(ctx, true))
 }
 
-// save saves all changes. The last save of a standalone replica also adds what a second process has saved
-// meanwhile.
+// save saves all changes. A standalone replica first adds what a second process has saved meanwhile. A
+// snapshot that can't be loaded or deleted doesn't stop the save.
 func (s *Saver) save(ctx context.Context, last bool) error {
-	s.former = s.delete(ctx, s.former)
-	groups := s.Buckets.Unsaved()
-	if s.Alone && (last || len(groups) > 0) {
-		if _, err := s.loadOthers(ctx); err != nil {
-			return s.report(ctx, err)
-		}
-		groups = s.Buckets.Unsaved()
+	if s.Alone && (last || len(s.Buckets.Unsaved()) > 0) {
+		s.isListed = false
 	}
-	for _, group := range groups {
+	err := s.loadOthers(ctx)
+	if s.cipher == nil {
+		return err
+	}
+	return cmp.Or(err, s.deleteFormer(ctx), s.saveChanges(ctx))
+}
+
+func (s *Saver) saveChanges(ctx context.Context) (err error) {
+	for _, group := range s.Buckets.Unsaved() {
 		text := s.Buckets.AppendSnapshot(textStart(), group)
 		if len(text) == len(textStart()) {
 			continue // other replicas own all partitions
@@ -62,10 +68,9 @@ func (s *Saver) save(ctx context.Context, last bool) error {
 			return err
 		}
 		s.settings = settings
-		s.former = append(s.former, s.delete(ctx, s.merged)...)
-		s.merged = nil
+		s.merged, err = s.delete(ctx, s.merged)
 	}
-	return nil
+	return err
 }
 
 // saveGroup replaces the snapshot of a group. The former snapshot stays until the next save: by then, the
@@ -75,7 +80,7 @@ func (s *Saver) saveGroup(ctx context.Context, group int, text []byte) error {
 	name := snapshotName{s.Self, group, s.number}.String()
 	data := seal(s.cipher, text, time.Now())
 	err := s.call(ctx, func(ctx context.Context) error { return s.Storage.Save(ctx, name, data) })
-	if s.report(ctx, err) != nil {
+	if err != nil {
 		return err
 	}
 	s.saved.Add(int64(len(data)))
@@ -86,28 +91,31 @@ func (s *Saver) saveGroup(ctx context.Context, group int, text []byte) error {
 	return nil
 }
 
-// report logs the first of several errors, and the end of the fault. The result is err.
-func (s *Saver) report(ctx context.Context, err error) error {
+// report logs the first of several errors, and the end of the fault.
+func (s *Saver) report(ctx context.Context, err error) {
 	switch {
 	case err != nil && ctx.Err() == context.Canceled: // Finish tries again
 	case err != nil && !s.failing:
 		s.failing = true
-		s.Log.Error("snapshots can't be saved, so a restart of all replicas would forget charges. Requests go on", "error", err)
+		s.Log.Error("snapshots can't be saved, loaded or deleted, so a restart of all replicas may forget charges. Requests go on, and the replica tries again", "error", err)
 	case err == nil && s.failing:
 		s.failing = false
 		s.Log.Info("snapshots can be saved again")
 	}
+}
+
+func (s *Saver) deleteFormer(ctx context.Context) (err error) {
+	s.former, err = s.delete(ctx, s.former)
 	return err
 }
 
 // delete deletes former snapshots. After an error, delete returns the remaining names for another
 // attempt.
-func (s *Saver) delete(ctx context.Context, names []string) (left []string) {
+func (s *Saver) delete(ctx context.Context, names []string) (left []string, err error) {
 	for i, name := range names {
 		if err := s.call(ctx, func(ctx context.Context) error { return s.Storage.Delete(ctx, name) }); err != nil {
-			s.Log.Warn("a former snapshot can't be deleted, so the storage grows", "name", name, "error", err)
-			return names[i:]
+			return names[i:], err
 		}
 	}
-	return nil
+	return nil, nil
 }

@@ -14,7 +14,7 @@ import (
 // everybody can make the key, and the seal is a checksum only.
 const (
 	magic   = "shoal snapshot "
-	version = "1"
+	version = "2"
 	header  = magic + version
 )
 

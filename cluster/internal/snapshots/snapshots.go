@@ -8,15 +8,13 @@
 // Each replica saves the partitions that it owns, in snapshots of some partitions each. The name of a
 // snapshot is new each time, and has the incarnation. So replicas with a common storage need no lock, and
 // neither do the old and the new process of a deploy. A replica that starts loads all snapshots. Package
-// ownership keeps the latest copy of each partition. Snapshots without a latest copy are deleted.
+// ownership brings their copies to the owners. Snapshots that nobody needs any more are deleted.
 package snapshots
 
 import (
 	"context"
 	"crypto/cipher"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -30,15 +28,16 @@ const (
 	saveInterval = 3 * time.Second
 	// callTime bounds each call of a Storage.
 	callTime = 10 * time.Second
-	// restoredTime is the time until each partition surely has an owner. Then restored copies of other
-	// replicas' partitions are useless.
+	// restoredTime is the time in which the owners have surely saved restored buckets in their own snapshots.
 	restoredTime = time.Minute
 )
 
 // Config connects a Saver with its replica.
 type Config struct {
-	Storage  Storage
-	Key      []byte // 32 bytes, to encrypt the snapshots
+	Storage Storage
+	// Key returns 32 bytes, to encrypt the snapshots. After an error the Saver asks again.
+	Key      func(context.Context) ([]byte, error)
+	IsMember func(handoff.Incarnation) bool
 	Self     handoff.Incarnation
 	Buckets  Buckets
 	Settings Settings
@@ -63,8 +62,7 @@ type Buckets interface {
 	AppendSnapshot(b []byte, group int) []byte
 	SaveAgain(group int)
 	Restore(name string, copies []byte, age time.Duration) error
-	Restored(name string) bool
-	DropRestored()
+	Needs(name string) bool
 }
 
 // Settings are the settings of the cluster, as one text. The methods are those of settings.Table. Merge keeps the
@@ -80,11 +78,15 @@ const settingsGroup = 99
 // Saver saves and restores the buckets of one replica, and the settings.
 type Saver struct {
 	Config
-	cipher   cipher.AEAD
-	number   int            // of the last snapshot
-	present  map[int]string // the names of this replica's latest snapshots, by group
-	former   []string       // the names of snapshots with a successor
-	known    map[snapshotName]bool
+	cipher   cipher.AEAD      // nil until Key succeeds
+	number   int              // of the last snapshot
+	present  map[int]string   // the names of this replica's latest snapshots, by group
+	former   []string         // the names of snapshots with a successor
+	listed   []snapshotName   // the snapshots in the storage at the last look
+	isListed bool             // no further look is due
+	unread   []snapshotName   // listed, and not loaded yet
+	restored []snapshotName   // loaded, and not deleted yet
+	tidy     <-chan time.Time // receives restoredTime after the last load
 	failing  bool
 	wake     chan struct{} // see Wake
 	settings []byte        // as last saved
@@ -103,7 +105,7 @@ type Metrics struct {
 // New returns a Saver. No other goroutine may use the Saver, except for Metrics.
 func New(c Config) *Saver {
 	c.Storage = patience{c.Storage}
-	return &Saver{Config: c, cipher: newCipher(c.Key), present: map[int]string{}, known: map[snapshotName]bool{}, wake: make(chan struct{}, 1), settings: c.Settings.Encode()}
+	return &Saver{Config: c, present: map[int]string{}, wake: make(chan struct{}, 1), settings: c.Settings.Encode()}
 }
 
 // Wake must be called after each change of the settings. Wake is safe for concurrent use.
@@ -138,18 +140,13 @@ func parseName(text string) (n snapshotName, ok bool) {
 
 // call calls the Storage, and counts errors. The end of Run is no error of the Storage.
 func (s *Saver) call(ctx context.Context, f func(ctx context.Context) error) error {
-	err := call(ctx, f)
-	if err != nil && ctx.Err() != context.Canceled && !errors.Is(err, fs.ErrNotExist) {
+	within, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	err := f(within)
+	if err != nil && ctx.Err() != context.Canceled {
 		s.errors.Add(1)
 	}
 	return err
-}
-
-// call bounds the time of a call of the Storage.
-func call(ctx context.Context, f func(ctx context.Context) error) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
-	defer cancel()
-	return f(ctx)
 }
 
 func sleep(ctx context.Context, d time.Duration) {

@@ -21,9 +21,10 @@ import (
 // disk is a Storage in memory. Each call returns err.
 type disk struct {
 	sync.Mutex
-	files map[string][]byte
-	err   error
-	calls int
+	files  map[string][]byte
+	err    error
+	calls  int
+	member handoff.Incarnation // the process that all others see
 }
 
 func (d *disk) Save(_ context.Context, name string, data []byte) error {
@@ -121,16 +122,10 @@ func (c *counter) Restore(name string, copies []byte, age time.Duration) error {
 	return err
 }
 
-func (c *counter) Restored(name string) bool {
+func (c *counter) Needs(name string) bool {
 	c.Lock()
 	defer c.Unlock()
 	return slices.Contains(slices.Collect(maps.Values(c.from)), name)
-}
-
-func (c *counter) DropRestored() {
-	c.Lock()
-	defer c.Unlock()
-	clear(c.from)
 }
 
 func (c *counter) Encode() []byte {
@@ -161,8 +156,10 @@ func start(t *testing.T, d *disk, key string) *process {
 	incarnations++
 	p := &process{counter: &counter{texts: map[int]string{}, unsaved: map[int]bool{}, from: map[int]string{}, changed: make(chan struct{}, 1)}}
 	p.Saver = New(Config{
-		Storage: d, Key: bytes.Repeat([]byte(key), 32), Self: incarnations, Buckets: p.counter, Settings: p.counter,
-		Changed: p.changed, Log: slog.New(slog.NewTextHandler(&p.log, nil)),
+		Storage: d, Self: incarnations, Buckets: p.counter, Settings: p.counter,
+		Key:      func(context.Context) ([]byte, error) { return bytes.Repeat([]byte(key), 32), nil },
+		IsMember: func(i handoff.Incarnation) bool { return i == d.member },
+		Changed:  p.changed, Log: slog.New(slog.NewTextHandler(&p.log, nil)),
 	})
 	p.Saver.Restore(t.Context())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -246,6 +243,72 @@ func TestFaultyStorage(t *testing.T) {
 	})
 }
 
+// cramped has room for the first group only.
+type cramped struct{ Storage }
+
+func (c cramped) Save(ctx context.Context, name string, data []byte) error {
+	if n, _ := parseName(name); n.group > 1 {
+		return errors.New("disk full")
+	}
+	return c.Storage.Save(ctx, name, data)
+}
+
+func TestLastingFaultIsLoggedOnce(t *testing.T) {
+	for name, begin := range map[string]func(*process, *disk){
+		"read-only":   func(_ *process, d *disk) { d.set(fs.ErrPermission) },
+		"removed":     func(_ *process, d *disk) { d.set(fs.ErrNotExist) },
+		"nearly full": func(p *process, _ *disk) { p.Storage = cramped{p.Storage} },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &disk{files: map[string][]byte{}}
+			p := start(t, d, "k")
+			p.end()
+			for i := range 6 {
+				if i == 2 {
+					p.log.Reset()
+					begin(p, d)
+				}
+				p.set(1, "a")
+				p.set(2, "a")
+				p.Finish()
+			}
+			if p.logged("\n") != 1 || p.Saver.Metrics().Errors == 0 {
+				t.Errorf("%s: %+v; the log:\n%s", name, p.Saver.Metrics(), &p.log)
+			}
+		})
+	}
+}
+
+// A snapshot goes when the owners have its buckets, unless the snapshot belongs to a member.
+func TestRestoredSnapshotsAreDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const delivered, ofMember, needed = 0, 1, 2
+		d := &disk{files: map[string][]byte{}}
+		var names []string
+		for group := range 3 {
+			p := start(t, d, "k")
+			if found := p.logged("has no snapshots") == 0; found != (group > 0) {
+				t.Errorf("the log of process %d:\n%s", group, &p.log)
+			}
+			p.end()
+			p.set(group, "a")
+			p.Finish()
+			names = append(names, p.present[group])
+			if group == ofMember {
+				d.member = p.Self
+			}
+		}
+		p := start(t, d, "k")
+		p.Lock()
+		p.from = map[int]string{needed: names[needed]}
+		p.Unlock()
+		time.Sleep(2 * restoredTime)
+		if left, _ := d.List(t.Context()); !slices.Equal(left, names[delivered+1:]) {
+			t.Errorf("%q are left of %q", left, names)
+		}
+	})
+}
+
 func TestUnusableSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}
@@ -287,7 +350,7 @@ func TestUnusableSnapshots(t *testing.T) {
 // replaced.
 func TestSecret(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &disk{files: map[string][]byte{}}
+		d := &disk{files: map[string][]byte{secretName: {}}} // an empty file is no secret
 		for _, own := range []string{"first", "second"} {
 			if secret, err := Secret(t.Context(), d, []byte(own)); string(secret) != "first" || err != nil {
 				t.Errorf("%q, %v", secret, err)
