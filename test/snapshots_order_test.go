@@ -144,3 +144,19 @@ func TestEarlyChargesAreAddedToSnapshots(t *testing.T) {
 		s.wantEach(keys, 30)
 	})
 }
+
+// A later snapshot replaces restored buckets, but no charged bucket. Token buckets have their own code for a charge.
+func TestLaterSnapshotKeepsCharges(t *testing.T) {
+	simulate(t, func(s *sim) {
+		folder, steady := newDisk(), bucket.MustRule("steady", "100/720h")
+		former := s.startSaved(folder)
+		former.take(steady, "alice", 20)
+		time.Sleep(saveTime)
+		next := s.startSaved(folder)
+		former.take(steady, "alice", 10)
+		s.leave(former)
+		next.take(steady, "alice", 50)
+		time.Sleep(saveTime)
+		s.wantLeft(next, steady, "alice", 30)
+	})
+}

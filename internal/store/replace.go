@@ -103,7 +103,7 @@ func (s *Store) replace(sh *shard, r *received, now int64) *entry {
 		e = s.insert(sh, r.id, r.part, now)
 	}
 	s.save(sh, e, r.part, r.state)
-	e.spec |= r.flag
+	e.spec = e.spec&^restoredFlag | r.flag
 	return e
 }
 

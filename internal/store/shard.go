@@ -50,7 +50,6 @@ func (s *Store) save(sh *shard, e *entry, part *limit.Part, state limit.State) {
 		s.setSpec(sh, e, number)
 	}
 	e.full, e.used, e.before = state.FullAt, state.Detail, state.Before
-	e.spec &^= restoredFlag
 	switch {
 	case state.Log != nil:
 		if sh.logs == nil {
@@ -66,6 +65,7 @@ func (s *Store) save(sh *shard, e *entry, part *limit.Part, state limit.State) {
 
 // touch adds a changed entry to the list for Changes.
 func (s *Store) touch(sh *shard, e *entry) {
+	e.spec &^= restoredFlag
 	if s.track && e.spec&changedFlag == 0 {
 		e.spec |= changedFlag
 		s.markChanged(sh, e.id)
