@@ -227,7 +227,9 @@ func TestSingle(t *testing.T) {
 		n := drawTokens(t, p)
 		want, wantWait := p.Take(s, n, at(now))
 		wantRemaining, wantReset := p.Left(want, at(now))
-		got, remaining, wait := newRule(t, 0, p.Spec).Single.Take(s, n, now)
+		single := newRule(t, 0, p.Spec).Single
+		got, wait := single.Take(s, n, now)
+		remaining := single.Remaining(got, now)
 		if reset := got.FullAt - now; wait != wantWait || remaining != wantRemaining || reset != wantReset {
 			t.Fatalf("%+v: %d tokens of %+v: got wait %d, %d left, full after %d; want %d, %d, %d",
 				p.Spec, n, s, wait, remaining, reset, wantWait, wantRemaining, wantReset)

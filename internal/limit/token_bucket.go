@@ -7,7 +7,7 @@ import (
 
 // GCRA is the algorithm of TokenBucket and LeakyBucket: the generic cell rate algorithm,
 // ITU-T I.371, Annex A. The state of a bucket is one point in time, at which the bucket is
-// full: State.Full minus State.Used/tokens nanoseconds, without any rounding. Annex A calls
+// full: State.FullAt minus State.Detail/tokens nanoseconds, without any rounding. Annex A calls
 // this point the theoretical arrival time.
 type GCRA struct {
 	tokens, period uint64 // Count and Per without common divisors
@@ -33,16 +33,18 @@ func newGCRA(s Spec) *GCRA {
 	return g
 }
 
-// Take does the work of Part.Take and Part.Left in one step, for a request of at most Burst
-// tokens.
-func (g *GCRA) Take(s State, n, now int64) (next State, remaining, wait int64) {
+// Take is Part.Take in one step, for a request of at most Burst tokens.
+func (g *GCRA) Take(s State, n, now int64) (next State, wait int64) {
 	before := owed(s, now)
 	after := g.add(before, g.cost(n))
 	if wait = g.excess(after); wait > 0 {
 		after = before
 	}
-	return g.state(after, now), max(0, g.burst-g.used(after)), wait
+	return g.state(after, now), wait
 }
+
+// Remaining returns the number of whole tokens in the bucket.
+func (g *GCRA) Remaining(s State, now int64) int64 { return max(0, g.burst-g.used(owed(s, now))) }
 
 func (g *GCRA) Wait(s State, n int64, t Time) int64 {
 	return g.excess(g.add(owed(s, t.Now), g.cost(n)))

@@ -16,8 +16,8 @@ import (
 //	 4 bytes  the number n of the Spec in this copy, from 1 on. 0 is a full bucket without
 //	          further fields. restoredFlag may be added
 //	 4 bytes  only where n is used first: the length of the encoded Spec, and the Spec
-//	 8 bytes  State.Full, as a time from now on
-//	 8 bytes  State.Used
+//	 8 bytes  State.FullAt, as a time from now on
+//	 8 bytes  State.Detail
 //	 4 bytes  State.Before
 //	 4 bytes  the length of State.Log, and 8 bytes for each time, from now on
 //

@@ -4,9 +4,12 @@ package store
 // guards. So counting is cheaper than with atomic counters. A Counts belongs to one Store.
 type Counts [shardCount]int64
 
-// count counts an allowed request. As long as requests have the same Counts, the number stays beside the
-// lock, so counting touches no further cache line.
+// count counts an allowed request, unless c is nil. As long as requests have the same Counts, the number
+// stays beside the lock, so counting touches no further cache line.
 func (sh *shard) count(c *Counts, partition int) {
+	if c == nil {
+		return
+	}
 	if sh.counting != c {
 		if sh.counting != nil {
 			sh.counting[partition%shardCount] += sh.allowed

@@ -11,20 +11,53 @@ import (
 // Decide decides a request and writes the answer to v. Decide does nothing and returns false
 // if the store doesn't own the key's partition.
 func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
+	// The first look needs no lock: in a large cluster most keys have another owner.
+	return s.Owns(r.Digest.Partition()) && (s.takeSingle(r, now, v) || s.decideOwned(r, now, v))
+}
+
+// decideOwned is Decide for all operations and rules.
+func (s *Store) decideOwned(r *Request, now int64, v *Verdict) bool {
 	partition := r.Digest.Partition()
-	if !s.Owns(partition) {
-		return false // without the lock: in a large cluster most keys have another owner
-	}
 	sh := s.shard(partition)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if !s.Owns(partition) {
 		return false
 	}
-	s.decide(sh, r, now, v)
-	if r.Counts != nil && v.Allowed {
+	if s.decide(sh, r, now, v); v.Allowed {
 		sh.count(r.Counts, partition)
 	}
+	return true
+}
+
+// takeSingle is a faster version of decideOwned for most requests: Take under a rule with a single
+// token bucket, if the bucket has an entry. For other requests takeSingle does nothing and
+// returns false. All cores wait for the lock of a hot key, so the answer is computed without the lock.
+func (s *Store) takeSingle(r *Request, now int64, v *Verdict) bool {
+	algorithm, part := r.Rule.Single, &r.Rule.Parts[0]
+	if algorithm == nil || r.Op != Take || r.AtMost || r.MaxWait > 0 || r.Tokens > part.Spec.Burst {
+		return false
+	}
+	partition := r.Digest.Partition()
+	sh := s.shard(partition)
+	sh.mu.Lock()
+	e := sh.find(bucketID(r.Digest, part))
+	if e == nil || !s.Owns(partition) || !s.specOf(e).SameSpec(part) || sh.blocks > 0 && s.blocked(sh, r.Digest, now) > 0 {
+		sh.mu.Unlock()
+		return false
+	}
+	next, wait := algorithm.Take(limit.State{FullAt: e.full, Detail: e.used}, r.Tokens, now)
+	if wait == 0 {
+		e.full, e.used = next.FullAt, next.Detail
+		s.touch(sh, e)
+		sh.count(r.Counts, partition)
+	}
+	sh.mu.Unlock()
+	if *v = (Verdict{}); wait == 0 {
+		v.Allowed, v.Charged = true, r.Tokens
+	}
+	v.RetryAfter, v.ResetAfter = time.Duration(wait), time.Duration(next.FullAt-now)
+	v.Remaining = algorithm.Remaining(next, now)
 	return true
 }
 
@@ -43,38 +76,12 @@ func (s *Store) decide(sh *shard, r *Request, now int64, v *Verdict) {
 	if sh.blocks > 0 {
 		blocked = s.blocked(sh, r.Digest, now)
 	}
-	switch {
-	case blocked > 0 && (r.Op == Take || r.Op == Peek):
+	if blocked > 0 && (r.Op == Take || r.Op == Peek) {
 		*v = Verdict{RetryAfter: blocked, ResetAfter: blocked}
-	case !s.takeSingle(sh, r, now, v):
-		s.decideAll(sh, r, now, v)
-		v.Delay += blocked
+		return
 	}
-}
-
-// takeSingle is a faster version of decideAll for most requests: Take under a rule with a single
-// token bucket, if the bucket has an entry. For other requests takeSingle does nothing and
-// returns false.
-func (s *Store) takeSingle(sh *shard, r *Request, now int64, v *Verdict) bool {
-	algorithm := r.Rule.Single
-	if algorithm == nil || r.Op != Take || r.AtMost || r.MaxWait > 0 {
-		return false
-	}
-	part := &r.Rule.Parts[0]
-	e := sh.find(bucketID(r.Digest, part))
-	if e == nil || r.Tokens > part.Spec.Burst || !s.specOf(e).SameSpec(part) {
-		return false
-	}
-	next, remaining, wait := algorithm.Take(limit.State{FullAt: e.full, Detail: e.used}, r.Tokens, now)
-	if *v = (Verdict{}); wait == 0 {
-		v.Allowed, v.Charged = true, r.Tokens
-		e.full, e.used = next.FullAt, next.Detail
-		s.touch(sh, e)
-	}
-	v.Remaining = remaining
-	v.RetryAfter = time.Duration(wait)
-	v.ResetAfter = time.Duration(next.FullAt - now)
-	return true
+	s.decideAll(sh, r, now, v)
+	v.Delay += blocked
 }
 
 // decideAll reads the key's buckets, computes the next states, and writes either all limits or

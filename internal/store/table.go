@@ -10,8 +10,8 @@ import (
 // scan tables.
 type entry struct {
 	id     Digest // see bucketID
-	full   int64  // limit.State.Full
-	used   uint64 // limit.State.Used
+	full   int64  // limit.State.FullAt
+	used   uint64 // limit.State.Detail
 	before uint32 // limit.State.Before
 	spec   uint32 // number in Store.specs, and flags; 0 marks an empty slot
 }
