@@ -46,7 +46,8 @@ func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.Au
 
 // accept makes the handshake of a server, and checks the hello of the client. gRPC has set a
 // deadline.
-func (p *Port) accept(raw *limitedConn) (*conn, error) {
+func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
+	defer recoverUser(&err)
 	secure := tls.Server(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -79,7 +80,8 @@ func (c portCredentials) ClientHandshake(ctx context.Context, _ string, raw net.
 }
 
 // connect makes the handshake of a client.
-func (p *Port) connect(ctx context.Context, raw net.Conn, protocol string, remote uint64) (*conn, error) {
+func (p *Port) connect(ctx context.Context, raw net.Conn, protocol string, remote uint64) (_ *conn, err error) {
+	defer recoverUser(&err)
 	config, err := p.tlsConfig(nil, protocol)
 	if err != nil {
 		return nil, err

@@ -60,8 +60,8 @@ func FuzzConnection(f *testing.F) {
 				_, _ = stranger.Write(sent)
 				_ = stranger.Close()
 			}()
-			if _, err := b.accept(&limitedConn{Conn: accepted, limit: new(connLimit)}); err == nil {
-				t.Errorf("%x was accepted", sent)
+			if _, err := b.accept(&limitedConn{Conn: accepted, limit: new(connLimit)}); err == nil || strings.Contains(err.Error(), "panics") {
+				t.Errorf("%x: %v", sent, err)
 			}
 			_ = accepted.Close()
 		}

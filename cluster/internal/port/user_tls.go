@@ -41,17 +41,12 @@ func strictTLS(c *tls.Config) *tls.Config {
 	s.ClientAuth, s.ClientCAs = tls.RequireAndVerifyClientCert, c.RootCAs
 	s.SessionTicketsDisabled, s.ClientSessionCache = true, nil
 	s.GetConfigForClient = nil
-	if get := c.GetCertificate; get != nil {
-		s.GetCertificate = func(hello *tls.ClientHelloInfo) (_ *tls.Certificate, err error) {
-			defer recoverUser(&err)
-			return get(hello)
-		}
+	if c.GetCertificate != nil {
 		s.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return s.GetCertificate(clientHello(c))
 		}
 	}
-	s.VerifyConnection = func(state tls.ConnectionState) (err error) {
-		defer recoverUser(&err)
+	s.VerifyConnection = func(state tls.ConnectionState) error {
 		if len(state.PeerCertificates) == 0 {
 			return errCertificate
 		}
@@ -93,6 +88,7 @@ func CheckTLS(c *tls.Config) []error {
 }
 
 func checkOwnCertificate(s *tls.Config) (err error) {
+	defer recoverUser(&err)
 	var own *tls.Certificate
 	if s.GetCertificate != nil {
 		own, err = s.GetCertificate(clientHello(s))

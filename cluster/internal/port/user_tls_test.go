@@ -180,3 +180,22 @@ func TestRevokedCertificate(t *testing.T) {
 		})
 	}
 }
+
+// A panic in a function of the user fails the handshake, and doesn't end the process.
+func TestPanicInAHandshake(t *testing.T) {
+	for name, c := range map[string]*tls.Config{
+		"VerifyConnection":      {VerifyConnection: func(tls.ConnectionState) error { panic("broken") }},
+		"VerifyPeerCertificate": {VerifyPeerCertificate: func([][]byte, [][]*x509.Certificate) error { panic("broken") }},
+		"GetCertificate":        {GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { panic("broken") }},
+	} {
+		simulate(t, func(s *simulation) {
+			certificate, pool := selfSigned(t, nil)
+			c.Certificates, c.RootCAs, c.ServerName = []tls.Certificate{certificate}, pool, serverName
+			good := &tls.Config{Certificates: c.Certificates, RootCAs: pool, ServerName: serverName}
+			a, b := s.open(1, func(config *Config) { config.TLS = c }), s.open(2, func(config *Config) { config.TLS = good })
+			if a.ask(b, 2) == nil || b.ask(a, 1) == nil {
+				s.Errorf("%s: connected", name)
+			}
+		})
+	}
+}
