@@ -24,7 +24,11 @@ func (n *Node) watchCertificate() {
 		case left <= warn:
 			n.config.Log.Warn("the certificate in Config.TLS expires soon, and then other replicas reject this replica; renew the certificate", "expires", end)
 		}
-		sleep(n.ctx, max(left-warn, warn/4, time.Minute))
+		pause := left - warn
+		if pause <= 0 {
+			pause = max(warn/4, time.Minute)
+		}
+		sleep(n.ctx, min(pause, time.Hour)) // the next certificate may have a shorter life
 	}
 }
 

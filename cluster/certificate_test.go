@@ -78,6 +78,24 @@ func TestCertificateExpires(t *testing.T) {
 	}
 }
 
+// A certificate for a day replaces a certificate for a year.
+func TestShorterCertificateExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var warned atomic.Int64
+		var current atomic.Pointer[tls.Certificate]
+		current.Store(certificate(t, 365*24*time.Hour))
+		n := start(t, Config{Log: slog.New(countWarnings{slog.DiscardHandler, &warned})})
+		n.config.TLS = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current.Load(), nil }}
+		n.background("watching the certificate", n.watchCertificate)
+		time.Sleep(time.Minute)
+		current.Store(certificate(t, 24*time.Hour))
+		time.Sleep(20 * time.Hour)
+		if warned.Load() == 0 {
+			t.Error("no warning")
+		}
+	})
+}
+
 func TestValidity(t *testing.T) {
 	short, long := certificate(t, time.Hour), certificate(t, 2*time.Hour)
 	chain := tls.Certificate{Certificate: [][]byte{long.Certificate[0], short.Certificate[0]}}
