@@ -38,11 +38,20 @@ func TestMetadata(t *testing.T) {
 	}
 }
 
+// FuzzDecodeMetadata reads everything that gossip tells of a member: hashes, name and metadata.
 func FuzzDecodeMetadata(f *testing.F) {
+	f.Add(hashes{1, 2}.encode())
+	f.Add([]byte(port.NodeName("a", 1)))
 	f.Add([]byte{})
 	f.Add(metadata{generation: 7}.encode())
 	f.Add([]byte{transport.Latest, 0, 0, 0, 0, 0, 0, 0, 0, 255})
 	f.Fuzz(func(t *testing.T, b []byte) {
+		if h, ok := decodeHashes(b); ok && !bytes.HasPrefix(b[1:], h.encode()[1:]) {
+			t.Errorf("%x gave %+v", b, h)
+		}
+		if name, id, err := port.ParseNodeName(string(b)); err == nil && (name == "" || id == 0) {
+			t.Errorf("%q gave %q, %d", b, name, id)
+		}
 		d, err := decodeMetadata(b)
 		if err != nil {
 			return
