@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	resolveTime = 2 * time.Second
-	maxJoins    = 4 // missing seeds in one search
+	resolveTime = 2 * time.Second // for each of Config.Discover, the seeds, and Config.Advertise
+	maxJoins    = 4               // missing seeds in one search
 )
 
 // The pauses between two searches, see nextPause.
@@ -71,10 +71,8 @@ func jitter(d time.Duration) time.Duration { return d*4/5 + rand.N(d*2/5) }
 
 // search joins missing replicas, and reports whether the search is complete.
 func (d *discovery) search() (complete bool) {
-	ctx, cancel := context.WithTimeout(d.m.ctx, resolveTime)
-	defer cancel()
-	seeds, err := d.m.findSeeds(ctx)
-	if address := d.m.advertise(ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
+	seeds, err := d.m.findSeeds(d.m.ctx)
+	if address := d.m.advertise(d.m.ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
 		d.m.rejoin(address)
 	}
 	alive, lost := d.m.known.addresses()
@@ -89,8 +87,10 @@ func (d *discovery) search() (complete bool) {
 func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err error) {
 	seeds := m.config.Seeds
 	if m.config.Discover != nil {
+		limited, cancel := context.WithTimeout(ctx, resolveTime)
+		defer cancel()
 		var found []string
-		found, err = m.config.Discover(ctx)
+		found, err = m.config.Discover(limited)
 		seeds = slices.Concat(seeds, found)
 	}
 	addresses, errSeeds := resolve(ctx, seeds)

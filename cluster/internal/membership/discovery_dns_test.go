@@ -2,14 +2,18 @@ package membership
 
 import (
 	"context"
+	"encoding/binary"
 	"net"
 	"slices"
 	"testing"
+	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
+
+	"github.com/shoal-dev/shoal/test/simnet"
 )
 
-// records are the answers of the name server in useNameServer.
+// records are the answers of the name server in simulateNames.
 var records = map[string][]dnsmessage.ResourceBody{
 	"api.test.": {
 		&dnsmessage.AResource{A: [4]byte{10, 0, 0, 1}}, &dnsmessage.AResource{A: [4]byte{10, 0, 0, 2}},
@@ -19,35 +23,42 @@ var records = map[string][]dnsmessage.ResourceBody{
 		&dnsmessage.SRVResource{Port: 7000, Target: dnsmessage.MustNewName("api.test.")},
 		&dnsmessage.SRVResource{Port: 8000, Target: dnsmessage.MustNewName("one.test.")},
 	},
-	"one.test.": {&dnsmessage.AResource{A: [4]byte{10, 0, 0, 9}}},
+	"_loop.test.": {
+		&dnsmessage.SRVResource{Port: 7000, Target: dnsmessage.MustNewName("_loop.test.")},
+		&dnsmessage.SRVResource{Port: 8000, Target: dnsmessage.MustNewName("one.test.")},
+	},
+	"one.test.":     {&dnsmessage.AResource{A: [4]byte{10, 0, 0, 9}}},
+	"blocked.test.": {&dnsmessage.AResource{}, &dnsmessage.AAAAResource{}},
 }
 
-// useNameServer answers all questions of the test from records.
-func useNameServer(t *testing.T) {
+// simulateNames is simulate with a name server that answers from records.
+func simulateNames(t *testing.T, f func(t *testing.T, net *simnet.Net)) {
 	t.Helper()
-	server, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	before := net.DefaultResolver
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "udp", server.LocalAddr().String())
+	defer func() { net.DefaultResolver = before }()
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		go serveName(t, server)
+		return client, nil
 	}}
-	t.Cleanup(func() { net.DefaultResolver = before; _ = server.Close() })
-	go func() {
-		question := make([]byte, 1500)
-		for {
-			n, from, err := server.ReadFrom(question)
-			if err != nil {
-				return
-			}
-			if answer, err := answerOf(question[:n]); err != nil {
-				t.Error(err)
-			} else if _, err := server.WriteTo(answer, from); err != nil {
-				t.Error(err)
-			}
-		}
-	}()
+	_, _ = net.LookupHost("one.test.") // package net makes its global channels outside the simulation
+	simulate(t, f)
+}
+
+// serveName answers one question after 1 ms. Messages begin with their length (RFC 1035, section 4.2.2).
+func serveName(t *testing.T, conn net.Conn) {
+	defer conn.Close()
+	question := make([]byte, 1500)
+	n, err := conn.Read(question)
+	if err != nil {
+		return
+	}
+	answer, err := answerOf(question[2:n])
+	if err != nil {
+		t.Error(err)
+	}
+	time.Sleep(time.Millisecond)
+	_, _ = conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(answer))), answer...))
 }
 
 func answerOf(question []byte) ([]byte, error) {
@@ -78,7 +89,6 @@ func answerOf(question []byte) ([]byte, error) {
 
 // A name stands for all its addresses, and for all its services.
 func TestResolveNames(t *testing.T) {
-	useNameServer(t)
 	for _, tt := range []struct {
 		seeds, want []string
 		fails       bool
@@ -86,10 +96,31 @@ func TestResolveNames(t *testing.T) {
 		{[]string{"api.test.:7946"}, []string{"10.0.0.1:7946", "10.0.0.2:7946", "[fd00::3]:7946"}, false},
 		{[]string{"_gossip._tcp.api.test.:1"}, []string{"10.0.0.1:7000", "10.0.0.2:7000", "10.0.0.9:8000", "[fd00::3]:7000"}, false},
 		{[]string{"unknown.test.:7946", "one.test.:1"}, []string{"10.0.0.9:1"}, true},
+		{[]string{"_loop.test.:1"}, []string{"10.0.0.9:8000"}, true},
 	} {
-		got, err := resolve(t.Context(), tt.seeds)
-		if slices.Sort(got); !slices.Equal(got, tt.want) || (err != nil) != tt.fails {
-			t.Errorf("%q became %q, %v; want %q", tt.seeds, got, err, tt.want)
-		}
+		simulateNames(t, func(t *testing.T, _ *simnet.Net) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			got, err := resolve(ctx, tt.seeds)
+			if slices.Sort(got); !slices.Equal(got, tt.want) || (err != nil) != tt.fails {
+				t.Errorf("%q became %q, %v; want %q", tt.seeds, got, err, tt.want)
+			}
+		})
 	}
+}
+
+// Config.Discover uses all its time. Names in Seeds and in Advertise are resolved nevertheless.
+func TestSlowDiscover(t *testing.T) {
+	simulateNames(t, func(t *testing.T, net *simnet.Net) {
+		a := start(t, at(net, "10.0.0.9", "a"))
+		c := at(net, "10.0.0.5", "b")
+		c.Seeds, c.Advertise = []string{"one.test.:7946"}, "one.test.:7000"
+		c.Discover = func(ctx context.Context) ([]string, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		b := start(t, c)
+		within(t, formTime, "b has its address", func() bool { return b.Self().Address == "10.0.0.9:7000" })
+		within(t, time.Second/2, "b has met a", func() bool { return a.View().names() == "a b" })
+	})
 }
