@@ -47,8 +47,8 @@ type Config struct {
 	// order the replicas start. A name such as _gossip._tcp.api.internal stands for its SRV records.
 	Seeds []string
 	// Discover returns further addresses of replicas, in the form of Seeds, for example from the API
-	// of a cloud. Discover is called again and again, for 2 s at most. Addresses count even if there
-	// is also an error.
+	// of a cloud. Discover is called again and again, and must return when ctx ends: after 2 s, or at
+	// Close. Addresses count even if there is also an error.
 	Discover func(ctx context.Context) (addresses []string, err error) `json:"-"`
 
 	// Secret is shared by all replicas: at least 16 random bytes. An empty Secret means none. Only
@@ -310,7 +310,7 @@ func (c Config) validateAddresses(f *faults) {
 		ip, _ := netip.ParseAddr(host)
 		if err := checkAddress(c.Advertise); err != nil {
 			f.add("Advertise", "%v", err)
-		} else if ip.IsValid() && ip.IsUnspecified() {
+		} else if ip.Unmap().IsUnspecified() || ip.Zone() != "" {
 			f.add("Advertise", "no replica can be reached at %s; leave the field out, and the replica finds its address", host)
 		} else if c.Secret == nil && !c.Insecure && host != "" && !isLoopback(c.Advertise) {
 			f.add("Advertise", "sends other hosts to %s; set Secret, or set Insecure if the network itself keeps strangers out", c.Advertise)

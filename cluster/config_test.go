@@ -61,6 +61,8 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Bind: "127.0.0.1:0", Advertise: "10.0.0.1"}, []string{"Advertise", "sends other hosts to 10.0.0.1:0; set Secret"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "host:7946"}, []string{"Advertise", "sends other hosts to host:7946"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "0.0.0.0:7946"}, []string{"Advertise", "leave the field out"}},
+		{Config{Bind: "127.0.0.1:0", Advertise: "::ffff:0.0.0.0"}, []string{"Advertise", "no replica can be reached"}},
+		{Config{Bind: "127.0.0.1:0", Advertise: "fe80::1%eth0"}, []string{"Advertise", "no replica can be reached"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "::"}, []string{"Advertise", "no replica can be reached at ::"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "10.0.0.1:http"}, []string{"Advertise", "a number from 0 to 65535"}},
 

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -11,7 +12,7 @@ import (
 // choice may be unknown at first, and may change while the replica runs:
 //
 //	Config.Advertise has an IP       the IP
-//	Config.Advertise has a name      an address of the name
+//	Config.Advertise has a name      an address of the name, if possible the address in Config.Bind
 //	Config.Bind names one address    the address
 //	otherwise                        the address from which the host reaches a seed
 //
@@ -27,19 +28,19 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 	if wanted, err := netip.ParseAddrPort("0.0.0.0:" + port); err == nil && wanted.Port() != 0 {
 		number = wanted.Port()
 	}
+	ip := bound.Addr().Unmap()
 	var candidates []netip.Addr
-	switch ip := bound.Addr().Unmap(); {
-	case host != "":
+	local := []netip.Addr{ip}
+	if ip.IsUnspecified() {
+		candidates, local = sourceIPs(seeds), hostIPs()
+	}
+	if host != "" {
 		var err error
 		if candidates, err = lookupIPs(ctx, host); err != nil && last.IsValid() {
 			return last // the name server may be silent for a while
 		}
-	case ip.IsUnspecified():
-		candidates = sourceIPs(seeds)
-	default:
-		candidates = []netip.Addr{ip}
 	}
-	return netip.AddrPortFrom(chooseIP(candidates, last.Addr(), hostIPs()), number)
+	return netip.AddrPortFrom(chooseIP(candidates, cmp.Or(last.Addr(), ip), local), number)
 }
 
 // chooseIP returns the last choice if possible, or else the first candidate. Without a candidate the

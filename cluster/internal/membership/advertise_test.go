@@ -3,6 +3,9 @@ package membership
 import (
 	"net/netip"
 	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 func TestChooseIP(t *testing.T) {
@@ -26,4 +29,50 @@ func TestChooseIP(t *testing.T) {
 			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
 		}
 	}
+}
+
+// A replica advertises its bound address if Config.Advertise gives no better address.
+func TestAdvertisedAddressIsReachable(t *testing.T) {
+	for _, host := range []string{"api.test.", "unknown.test.", "blocked.test."} {
+		simulateNames(t, func(t *testing.T, net *simnet.Net) {
+			c := at(net, "10.0.0.2", "a")
+			c.Bind, c.Advertise = "10.0.0.2:7946", host+":7946"
+			m := start(t, c)
+			first := m.Self().Address
+			time.Sleep(formTime)
+			if first != c.Bind || m.Self().Address != c.Bind {
+				t.Errorf("%s: %s, and then %s", host, first, m.Self().Address)
+			}
+		})
+	}
+}
+
+// A replica corrects its address, and the seed starts a moment later. The replica finds the seed before
+// it would count alone.
+func TestSearchGoesOnAfterAnotherAddress(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		seed := at(net, "10.0.0.1", "a")
+		b, err := Open(at(net, "10.0.0.2", "b"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(b.Close)
+		net.Host("10.0.0.2").Move("10.0.0.3")
+		b.Start(silentHandler{}, func(*View) {})
+		time.Sleep(time.Second)
+		a := start(t, seed)
+		within(t, formTime-time.Second, "both have met", func() bool { return agree([]*Membership{a, b}, 2) })
+	})
+}
+
+// Behind NAT a replica may get no answer from its own advertised address. The join isn't delayed.
+func TestOwnAddressIsSilent(t *testing.T) {
+	simulateNames(t, func(t *testing.T, net *simnet.Net) {
+		a := start(t, at(net, "10.0.0.1", "a"))
+		c := at(net, "10.0.0.2", "b")
+		c.Advertise = "one.test.:7946"
+		start(t, c)
+		defer time.Sleep(formTime) // simulated time stands still if Close waits for the lock of rejoin
+		within(t, time.Second/2, "b has met a", func() bool { return a.View().names() == "a b" })
+	})
 }

@@ -53,6 +53,7 @@ func (m *Membership) rejoin(address netip.AddrPort) {
 	}
 	var joining sync.WaitGroup
 	alive, _ := m.known.addresses()
+	delete(alive, address.String()) // behind NAT, a call to the own address may take seconds to fail
 	for member := range alive {
 		joining.Go(func() { _, _ = m.gossip.Load().Join([]string{member}) }) // discovery tries again
 	}

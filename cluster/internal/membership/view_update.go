@@ -72,7 +72,7 @@ func (m *Membership) update() error {
 	if len(next.Members) > 1 {
 		m.met.Store(true)
 	}
-	if last != nil {
+	if m.met.Load() { // until then discovery has shorter pauses anyway
 		signal(m.search)
 	}
 	m.config.Log.Info("view of the cluster changed", "members", len(next.Members), "table", fmt.Sprintf("%016x", next.Table.Hash()))
