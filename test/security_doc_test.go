@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// Each row in the table of docs/security.md names existing tests.
+// Each row in the tables of docs/security.md names existing tests. A row begins with a sentence.
 func TestThreatsHaveTests(t *testing.T) {
 	tests := ""
 	for _, text := range readFiles(t, `_test\.go$`) {
 		tests += text
 	}
 	const doc = "../docs/security.md"
-	rows := regexp.MustCompile("(?m)^\\| (?:S\\d+ )?\\| (.*?) \\|.*\\| (`.*`) \\|$").FindAllStringSubmatch(readFiles(t, doc)[doc], -1)
+	rows := regexp.MustCompile(`(?m)^\| (.*?\.) \|.*\| *(.*?) *\|$`).FindAllStringSubmatch(readFiles(t, doc)[doc], -1)
 	if len(rows) < 20 {
 		t.Errorf("only %d rows", len(rows))
 	}
