@@ -8,6 +8,9 @@ import (
 const (
 	// closeTime bounds the time until all partitions have moved.
 	closeTime = 10 * time.Second
+	// keepTime bounds the time until the moved partitions have standbys. If a new owner crashes, gossip
+	// notices the crash by then.
+	keepTime = 3 * time.Second
 	// A leaving replica still answers the replicas that don't know the next owners yet, for two
 	// request timeouts within these bounds.
 	minLinger, maxLinger = 100 * time.Millisecond, time.Second
@@ -45,12 +48,15 @@ func (n *Node) Close(ctx context.Context) error {
 func (n *Node) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTime)
 	defer cancel()
+	keeping, stop := context.WithTimeout(ctx, keepTime)
+	defer stop()
 	n.members.Announce()
 	err := n.ownership.HandOver(ctx)
 	if err == nil {
 		err = n.members.Understood(ctx)
 	}
 	if err == nil && len(n.members.View().Members) > 1 {
+		n.ownership.KeepCopies(keeping)
 		sleep(ctx, min(max(minLinger, 2*n.config.RequestTimeout), maxLinger))
 	}
 	n.members.Leave()

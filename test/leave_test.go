@@ -3,6 +3,7 @@ package test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -61,4 +62,31 @@ func TestLeave(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A new owner crashes before its standby has a copy. The leaving replica still has the buckets.
+func TestReceiverCrashesDuringALeave(t *testing.T) {
+	simulateReplicas(t, 4, func(s *sim) {
+		rule, leaving, receiver := bucket.MustRule("api", "10/day"), s.replicas[0], s.replicas[1]
+		var keys []string
+		for i := range 60 {
+			keys = append(keys, leaving.keyOf(rule, i))
+			leaving.take(rule, keys[i], 10)
+		}
+		time.Sleep(time.Second)
+		for _, r := range s.others(leaving, receiver) { // no copy arrives
+			s.net.Hush(receiver.host, r.host)
+		}
+		var left sync.WaitGroup
+		left.Go(func() { s.leave(leaving) })
+		time.Sleep(400 * time.Millisecond)
+		s.crash(receiver)
+		left.Wait()
+		s.settle()
+		for _, key := range keys {
+			if n := s.any().left(rule, key); n > 0 {
+				t.Errorf("%s was exhausted, and has %d tokens", key, n)
+			}
+		}
+	})
 }

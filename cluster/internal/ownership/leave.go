@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -52,4 +53,29 @@ func (o *Ownership) unfinished(now int64) (partitions int, hasReceiver bool) {
 		}
 	}
 	return partitions, o.reachable(0, now) != 0
+}
+
+// KeepCopies waits after HandOver until each new owner has a standby, or until ctx ends. If a new owner
+// crashes before, only this replica has the buckets.
+func (o *Ownership) KeepCopies(ctx context.Context) {
+	for ctx.Err() == nil && o.hasLastCopies() {
+		sleep(ctx, moveInterval, nil)
+	}
+}
+
+// hasLastCopies reports whether a partition was handed over, and no owner has sent dropCopy yet. A single
+// owner has no standby, and sends no dropCopy.
+func (o *Ownership) hasLastCopies() bool {
+	o.lock()
+	defer o.mu.Unlock()
+	v := o.view.Load()
+	if v == nil || slices.Min(v.Assigned) == slices.Max(v.Assigned) {
+		return false
+	}
+	for i := range o.partitions {
+		if p := &o.partitions[i]; !p.usable && p.position != (position{}) {
+			return true
+		}
+	}
+	return false
 }
