@@ -35,10 +35,11 @@ func (q *request) fields() metadata.MD {
 // addFields adds the fields about one limit. The limit that has denied the call comes first, or else the
 // limit with the fewest tokens left.
 func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
-	if p.Rule.Mode() == bucket.Off {
+	rule := q.limits.service.InForce(p.Rule)
+	if rule.Mode() == bucket.Off {
 		return
 	}
-	texts, d := q.limits.service.texts.Get(p.Rule, ratelimitfields.New), p.State()
+	texts, d := q.limits.service.texts.Get(rule, ratelimitfields.New), p.State()
 	name := texts.Name(d.Limit)
 	more, known := ratelimitfields.UntilMore(d)
 	limit := string(ratelimitfields.AppendLimit(nil, name, d, more, known))

@@ -43,7 +43,7 @@ type Limits struct {
 	base    limit                     // the settings of further limits
 	limits  []limit                   // the first limit is the outermost group's
 	fields  []*fields                 // of the rules in limits; nil if RuleBy chooses the rule
-	known   middleware.Cache[*fields] // of the rules that RuleBy has chosen
+	known   middleware.Cache[*fields] // of the rules that RuleBy or an operator has chosen
 }
 
 // New returns a Limits without a limit, from which a service makes all its limits. l decides, and

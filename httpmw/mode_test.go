@@ -150,3 +150,21 @@ func TestDelay(t *testing.T) {
 		}
 	})
 }
+
+// The fields follow the settings of the cluster.
+func TestFieldsFollowSettings(t *testing.T) {
+	node, rule := newNode(t), bucket.MustRule("rule", "5/hour")
+	h := newLimit(node, rule, everybody)(silent())
+	if err := node.SetRule(rule, "9/hour", "alice"); err != nil {
+		t.Fatal(err)
+	}
+	if got := send(h, "GET", "/").Header(); got.Get("RateLimit-Policy") != `"9 per 1 hour";q=9;w=3600` {
+		t.Errorf("under another limit: %v", got)
+	}
+	if err := node.SetMode(nil, bucket.Off, "alice"); err != nil {
+		t.Fatal(err)
+	}
+	if got := send(h, "GET", "/").Header(); len(got) > 0 {
+		t.Errorf("while all limits are off: %v", got)
+	}
+}

@@ -64,10 +64,11 @@ func (q *request) setFields(h http.Header) {
 }
 
 func (q *request) fieldsOf(p *middleware.Part[*http.Request]) *fields {
-	if f := q.limits.fields[p.Place]; f != nil {
+	rule := q.limits.service.InForce(p.Rule)
+	if f := q.limits.fields[p.Place]; f != nil && f.rule == rule {
 		return f
 	}
-	return q.limits.known.Get(p.Rule, func(rule *bucket.Rule) *fields { return newFields(rule, &q.limits.answers) })
+	return q.limits.known.Get(rule, func(rule *bucket.Rule) *fields { return newFields(rule, &q.limits.answers) })
 }
 
 // serve calls the handler for an admitted request.

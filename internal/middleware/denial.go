@@ -30,11 +30,11 @@ func (q *Request[R]) denial() *Denial {
 			d.Place, longest = i, p.Decision.RetryAfter
 		}
 		d.Violated = append(d.Violated, p.Decision.Limit.String())
-		d.Undecided = d.Undecided && p.Decision.Degraded && p.Rule.FailurePolicy() == bucket.Deny
+		d.Undecided = d.Undecided && p.Decision.Degraded && q.service.InForce(p.Rule).FailurePolicy() == bucket.Deny
 	}
 	p := &q.Parts[d.Place]
-	l := p.Decision.Limit
-	d.Penalized = p.Limit.IsPenalty || slices.Contains(p.Rule.Penalties(), l) && !slices.Contains(p.Rule.Limits(), l)
+	rule, l := q.service.InForce(p.Rule), p.Decision.Limit
+	d.Penalized = p.Limit.IsPenalty || slices.Contains(rule.Penalties(), l) && !slices.Contains(rule.Limits(), l)
 	d.Impossible = !d.Undecided && longest == bucket.Never && l.Capacity() > 0
 	q.countDenial(!d.Penalized && !d.Undecided)
 	return d

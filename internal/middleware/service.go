@@ -57,6 +57,19 @@ func (s *Service) Log() *slog.Logger {
 	return s.log
 }
 
+// InForce returns the rule by which the limiter decides. An operator can replace the rules of a
+// cluster.Node.
+func (s *Service) InForce(rule *bucket.Rule) *bucket.Rule {
+	if node, ok := s.limiter.(replacer); ok {
+		return node.InForce(rule)
+	}
+	return rule
+}
+
+type replacer interface {
+	InForce(*bucket.Rule) *bucket.Rule
+}
+
 // report logs a mistake once for each rule.
 func (s *Service) report(ctx context.Context, message, rule string, err error) {
 	s.mu.Lock()

@@ -39,7 +39,7 @@ func (q *Request[R]) trueCost(p *Part[R], status int, failed bool, response any)
 
 // canSettle reports whether p was charged tokens, or would have been.
 func (q *Request[R]) canSettle(p *Part[R]) bool {
-	return !p.Limit.IsPenalty && !isConcurrent(p.Rule) && !p.Decision.WouldDeny && p.Rule.Mode() != bucket.Off
+	return !p.Limit.IsPenalty && !isConcurrent(p.Rule) && !p.Decision.WouldDeny && q.service.InForce(p.Rule).Mode() != bucket.Off
 }
 
 // settle replaces the charge of p by the true cost. If the limiter doesn't answer, the charge stays.
