@@ -59,6 +59,7 @@
 //
 // A rule in the mode bucket.Shadow denies nothing. RateLimit then shows r=0, and as t the time
 // until the request would pass. A rule in the mode bucket.Off sets no headers.
+// In both modes a request without a key passes, too.
 //
 // # CORS
 //

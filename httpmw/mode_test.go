@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // In the mode Shadow every request passes, and the headers show the limit as in the mode Enforce.
@@ -166,5 +167,20 @@ func TestFieldsFollowSettings(t *testing.T) {
 	}
 	if got := send(h, "GET", "/").Header(); len(got) > 0 {
 		t.Errorf("while all limits are off: %v", got)
+	}
+}
+
+// Only a rule in the mode Enforce refuses a request without a key or without a cost.
+func TestNoKeyInEachMode(t *testing.T) {
+	node := newNode(t)
+	h := httpmw.New(node, userKey).Limit("rule", "5/hour", httpmw.CostBy(byHeader)).Wrap(silent())
+	for mode, want := range map[bucket.Mode]int{bucket.Enforce: 400, bucket.Shadow: 200, bucket.Off: 200} {
+		if err := node.SetMode(nil, mode, "alice"); err != nil {
+			t.Fatal(err)
+		}
+		noKey, noCost := send(h, "GET", "/"), send(h, "GET", "/", "X-User", "bob", "X-Cost", "?")
+		if noKey.Code != want || noCost.Code != want {
+			t.Errorf("%v: got %d and %d", mode, noKey.Code, noCost.Code)
+		}
 	}
 }

@@ -112,6 +112,8 @@ func (q *Request[R]) addParts(r R) error {
 		switch {
 		case errors.Is(err, ErrExempt):
 			continue
+		case err != nil && q.service.InForce(p.Rule).Mode() != bucket.Enforce:
+			q.service.report(q, "a request can't be charged, and would be refused in the mode enforce", p.Rule.Name(), err)
 		case err != nil:
 			q.service.report(q, "a request can't be charged, and is refused", p.Rule.Name(), err)
 			return err
