@@ -409,3 +409,28 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 		service.Close()
 	}
 }
+
+// A limit that stands twice is logged once, because the options of the second have no effect.
+func TestLimitTwiceIsLogged(t *testing.T) {
+	var log bytes.Buffer
+	limits := httpmw.New(newNode(t), everybody, httpmw.Log(slog.New(slog.NewTextHandler(&log, nil))))
+	h := limits.Limit("api", "2/hour").Wrap(limits.Limit("api", "2/hour", httpmw.Cost(2)).Wrap(silent()))
+	wantStatuses(t, h, []string{"/"}, 200, 200, 429)
+	if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "twice") {
+		t.Errorf("got %q", text)
+	}
+}
+
+// A handler of echo returns its error, and echo writes the status after the middleware. Failed logins
+// would be free without notice.
+func TestUnseenStatusIsLogged(t *testing.T) {
+	var log bytes.Buffer
+	limits := httpmw.New(newNode(t), everybody, httpmw.Log(slog.New(slog.NewTextHandler(&log, nil))))
+	empty := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	send(limits.Limit("all", "5/hour").Wrap(empty), "GET", "/")
+	send(limits.Limit("seen", "5/hour", httpmw.OnlyStatus(401)).Wrap(silent()), "GET", "/")
+	wantStatuses(t, limits.Limit("login", "5/hour", httpmw.OnlyStatus(401)).Wrap(empty), []string{"/"}, 200, 200)
+	if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "rule=login") {
+		t.Errorf("got %q", text)
+	}
+}

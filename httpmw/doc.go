@@ -26,7 +26,8 @@
 //
 // A denied request charges no limit. That is so if one Wrap has all limits, and if a Wrap is around
 // another, as with the middleware of a router. One Wrap is faster, because the limiter decides about
-// all limits at once. A limit that is around a handler twice is charged once.
+// all limits at once. A limit that is around a handler twice is charged once, with the options of the
+// outer limit, and the log has a warning.
 //
 // # Responses
 //

@@ -121,6 +121,9 @@ func CostByHandler() Option {
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
 // guesses, and no more.
+//
+// The status must be written inside of the limit. The router echo writes the errors of its handlers
+// later; see "Other routers" in docs/recipes.md.
 func OnlyStatus(statuses ...int) Option {
 	statuses = slices.Clone(statuses)
 	return option(func(_ *Limits, c *limit) error {

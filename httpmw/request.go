@@ -85,6 +85,9 @@ func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	q.response = response{ResponseWriter: w, request: q, status: http.StatusOK}
 	next.ServeHTTP(q.response.withMethods(), inner)
 	status = http.StatusOK
+	if !q.response.committed {
+		q.ReportNoStatus()
+	}
 }
 
 // passBack copies what a handler finds out about a request, as if there were only one copy of the

@@ -145,6 +145,7 @@ func (q *Request[R]) hasCharged(rule *bucket.Rule, key string) bool {
 				continue
 			}
 			if p.Rule == rule || p.Rule.Text() == rule.Text() {
+				q.service.report(q, "a limit is applied twice, and only the first counts, with its cost and options; leave one out", rule.Name(), nil)
 				return true
 			}
 			q.service.report(q, "two rules with one name have different limits, and share their buckets; rename one", rule.Name(), nil)

@@ -38,12 +38,12 @@ type Service struct {
 
 	mu       sync.Mutex // guards the fields below
 	rules    map[string]*bucket.Rule
-	reported map[string]bool
+	reported map[[2]string]bool
 }
 
 // NewService returns a Service whose messages in the log begin with name.
 func NewService(name string, l Limiter) *Service {
-	return &Service{limiter: l, name: name, rules: map[string]*bucket.Rule{}, reported: map[string]bool{}}
+	return &Service{limiter: l, name: name, rules: map[string]*bucket.Rule{}, reported: map[[2]string]bool{}}
 }
 
 // SetLog replaces slog.Default. SetLog must be called before the first request.
@@ -72,10 +72,11 @@ type replacer interface {
 
 // report logs a mistake once for each rule.
 func (s *Service) report(ctx context.Context, message, rule string, err error) {
+	mistake := [2]string{message, rule}
 	s.mu.Lock()
-	again := s.reported[message+rule] || len(s.reported) == maxReports
+	again := s.reported[mistake] || len(s.reported) == maxReports
 	if !again {
-		s.reported[message+rule] = true
+		s.reported[mistake] = true
 	}
 	s.mu.Unlock()
 	if !again {

@@ -20,6 +20,15 @@ func (q *Request[R]) Settle(status int, failed bool, response any) {
 	q.end()
 }
 
+// ReportNoStatus logs the limits that charge by the status, after a handler has written no response.
+func (q *Request[R]) ReportNoStatus() {
+	for i := range q.Parts {
+		if p := &q.Parts[i]; p.Limit.Statuses != nil || p.Limit.CostAfter != nil {
+			q.service.report(q, "a handler has written no response, and is charged as for the status 200; if the router writes errors later, put the limit around the router", p.Rule.Name(), nil)
+		}
+	}
+}
+
 // trueCost returns the cost of a request by its response; known is false if the first charge stays.
 func (q *Request[R]) trueCost(p *Part[R], status int, failed bool, response any) (cost int64, known bool) {
 	switch {
