@@ -133,7 +133,7 @@ func ContextValue(key any) KeyFunc {
 		v := r.Context().Value(key)
 		text, ok := textOf(v)
 		if !ok {
-			return "", fmt.Errorf("%w: context value %T is a %T; use a string, an integer or a fmt.Stringer", ErrNoKey, key, v)
+			return "", fmt.Errorf("%w: context value %T is a %T; use a string, an integer or a fmt.Stringer", middleware.ErrKeyType, key, v)
 		}
 		return orMissing(text, missing)
 	}

@@ -1,7 +1,9 @@
 package httpmw_test
 
 import (
+	"context"
 	"errors"
+	"log"
 	"net/http"
 	"runtime"
 	"slices"
@@ -172,6 +174,34 @@ func TestLongKeys(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		if got := (after.TotalAlloc - before.TotalAlloc) / runs; got > 8<<10 { // of 1 MB
 			t.Errorf("%s: %d bytes a key", name, got)
+		}
+	}
+}
+
+// FirstOf hides errors from the limit, so FirstOf itself logs a function that fails, once.
+func TestFirstOfLogsFailures(t *testing.T) {
+	type user struct{}
+	r := with("X-User", "alice").WithContext(context.WithValue(t.Context(), user{}, user{}))
+	defer log.SetOutput(log.Writer())
+	for name, x := range map[string]struct {
+		key          httpmw.KeyFunc
+		first, later int // lines in the log after the request r, and after many requests without a user
+	}{
+		"an error":              {says("", errBroken), 1, 1},
+		"a value of a struct":   {httpmw.ContextValue(user{}), 1, 1},
+		"a misspelled header":   {httpmw.Header("X-Usr"), 0, 1},
+		"a header that is rare": {httpmw.Header("X-User"), 0, 0},
+	} {
+		var text strings.Builder
+		log.SetOutput(&text)
+		key := httpmw.FirstOf(x.key, httpmw.Exempt())
+		_, _ = key(r)
+		first := strings.Count(text.String(), "FirstOf")
+		for range 2000 {
+			_, _ = key(&http.Request{})
+		}
+		if first != x.first || strings.Count(text.String(), "FirstOf") != x.later {
+			t.Errorf("%s: %d lines at first, and then %q", name, first, &text)
 		}
 	}
 }

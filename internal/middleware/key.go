@@ -37,23 +37,6 @@ func All[K ~func(R) (string, error), R any](keys []K) K {
 	}
 }
 
-// FirstOf uses the first function that has a key for the request. The key begins with the place of the
-// function.
-func FirstOf[K ~func(R) (string, error), R any](keys []K) K {
-	return func(r R) (text string, err error) {
-		for i, key := range keys {
-			text, err = KeyOf(key, r)
-			if err == nil {
-				return placedKey(i, text), nil
-			}
-			if errors.Is(err, ErrExempt) {
-				break
-			}
-		}
-		return "", err
-	}
-}
-
 // Hashed replaces keys by their digests.
 func Hashed[K ~func(R) (string, error), R any](key K) K {
 	return func(r R) (string, error) {
