@@ -31,7 +31,7 @@ func Metadata(name string) KeyFunc {
 	missing := fmt.Errorf("%w: metadata %s missing, empty or given more than once", ErrNoKey, name)
 	return func(c *Call) (string, error) {
 		if v := metadata.ValueFromIncomingContext(c, name); len(v) == 1 && v[0] != "" {
-			return v[0], nil
+			return middleware.FieldKey(name, v[0]), nil
 		}
 		return "", missing
 	}
@@ -91,6 +91,11 @@ func Exempt() KeyFunc {
 // Hashed counts by a digest of the key: the first 128 bits of SHA-256, in hexadecimal. Use Hashed for
 // credentials, because operators can list the keys that were denied. A digest doesn't hide a key that
 // can be guessed, such as a name. Hashed panics if key is nil.
+//
+// Each spelling of a credential has its own digest, and so its own bucket. Therefore
+// [Metadata] leaves out the signature of a JWT, and the scheme Bearer.
+// Other credentials have several spellings if the service decodes them before the check, for example
+// from base64 or hexadecimal. Count by the verified user then.
 func Hashed(key KeyFunc) KeyFunc {
 	return middleware.Hashed(middleware.MustKeys("grpcmw: Hashed", key)[0])
 }

@@ -107,6 +107,7 @@ func TestKeys(t *testing.T) {
 		err  error
 	}{
 		"a value":           {user, ann, "ann", nil},
+		"a JWT":             {grpcmw.Metadata("authorization"), from(nil, "authorization", "bEARER  eyJh.ann.QR"), "eyJh.ann", nil},
 		"in binary":         {grpcmw.Metadata("id-bin"), from(nil, "id-bin", "\x00\x01"), "\x00\x01", nil},
 		"none":              {user, stranger, "", grpcmw.ErrNoKey},
 		"an empty value":    {user, from(nil, "x-user", ""), "", grpcmw.ErrNoKey},

@@ -434,3 +434,22 @@ func TestUnseenStatusIsLogged(t *testing.T) {
 		t.Errorf("got %q", text)
 	}
 }
+
+// A JWT has one bucket in every place of a request.
+func TestSpellingsOfAJWT(t *testing.T) {
+	for header, x := range map[string]struct {
+		key         httpmw.KeyFunc
+		usual, same string
+	}{
+		"Authorization": {httpmw.Hashed(httpmw.Header("authorization")), "Bearer eyJh.alice.QQ", "bEARER  eyJh.alice.QR"},
+		"X-Session":     {httpmw.Hashed(httpmw.Header("X-Session")), "eyJh.alice.QQ", "eyJh.alice.QQ=="},
+		"Cookie":        {httpmw.Cookie("session"), "session=eyJh.alice.QQ", "session=eyJh.alice.QR"},
+	} {
+		h := httpmw.New(newNode(t), x.key).Limit("rule", "1/hour").Wrap(silent())
+		send(h, "GET", "/", header, x.usual)
+		same, other := send(h, "GET", "/", header, x.same), send(h, "GET", "/", header, strings.Replace(x.usual, "alice", "bob", 1))
+		if same.Code != 429 || other.Code != 200 {
+			t.Errorf("%s: another spelling got %d, another user %d", header, same.Code, other.Code)
+		}
+	}
+}

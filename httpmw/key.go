@@ -33,7 +33,7 @@ func Header(name string) KeyFunc {
 	name = http.CanonicalHeaderKey(name)
 	missing := fmt.Errorf("%w: header %s missing", ErrNoKey, name)
 	return func(r *http.Request) (string, error) {
-		return orMissing(trim(r.Header.Get(name)), missing)
+		return orMissing(middleware.FieldKey(name, trim(r.Header.Get(name))), missing)
 	}
 }
 
@@ -49,7 +49,7 @@ func Cookie(name string) KeyFunc {
 		if err != nil {
 			return "", missing
 		}
-		return orMissing(c.Value, missing)
+		return orMissing(middleware.WithoutSignature(c.Value), missing)
 	})
 }
 
@@ -68,10 +68,7 @@ func Bearer() KeyFunc {
 		if !strings.EqualFold(scheme, "Bearer") || strings.ContainsAny(token, " \t,") {
 			return "", missing
 		}
-		if strings.HasPrefix(token, "eyJ") && strings.Count(token, ".") == 2 { // a JWT begins with {" in base64url
-			token = token[:strings.LastIndexByte(token, '.')]
-		}
-		return orMissing(token, missing)
+		return orMissing(middleware.WithoutSignature(token), missing)
 	})
 }
 

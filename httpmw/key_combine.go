@@ -47,6 +47,11 @@ func Exempt() KeyFunc {
 // Hashed counts by a digest of the key: the first 128 bits of SHA-256, in hexadecimal. Use Hashed
 // for credentials, because operators can list the keys that were denied. A digest doesn't hide a
 // key that can be guessed, such as a name. Hashed panics if key is nil.
+//
+// Each spelling of a credential has its own digest, and so its own bucket. Therefore
+// [Header], [Cookie] and [Bearer] leave out the signature of a JWT, and the scheme Bearer.
+// Other credentials have several spellings if the service decodes them before the check, for example
+// from base64 or hexadecimal. Count by the verified user then.
 func Hashed(key KeyFunc) KeyFunc {
 	return middleware.Hashed(mustKeys("Hashed", key)[0])
 }

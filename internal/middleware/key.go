@@ -48,6 +48,25 @@ func Hashed[K ~func(R) (string, error), R any](key K) K {
 	}
 }
 
+// FieldKey returns the key for the value of a header field. The key lacks the parts of a credential that
+// have several valid spellings: the scheme Bearer, and the signature of a JWT.
+func FieldKey(name, value string) string {
+	if strings.EqualFold(name, "Authorization") {
+		if scheme, rest, _ := strings.Cut(value, " "); rest != "" && strings.EqualFold(scheme, "Bearer") {
+			value = strings.Trim(rest, " \t")
+		}
+	}
+	return WithoutSignature(value)
+}
+
+// WithoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Other texts stay the same.
+func WithoutSignature(text string) string {
+	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
+		return text[:strings.LastIndexByte(text, '.')]
+	}
+	return text
+}
+
 // KeyOf calls key, and returns an error for an empty key.
 func KeyOf[K ~func(R) (string, error), R any](key K, r R) (string, error) {
 	text, err := key(r)
