@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -450,6 +451,58 @@ func TestSpellingsOfAJWT(t *testing.T) {
 		same, other := send(h, "GET", "/", header, x.same), send(h, "GET", "/", header, strings.Replace(x.usual, "alice", "bob", 1))
 		if same.Code != 429 || other.Code != 200 {
 			t.Errorf("%s: another spelling got %d, another user %d", header, same.Code, other.Code)
+		}
+	}
+}
+
+// A reverse proxy adds the fields of its service to those of Allow. A Wrap around both keeps the nearest.
+func TestFieldsAfterAllow(t *testing.T) {
+	for _, draft := range []httpmw.Draft{httpmw.Draft11, httpmw.Draft7, httpmw.Draft6} {
+		for _, texts := range [][2]string{{"2/hour", "5/hour"}, {"5/hour", "2/hour"}, {"99/hour", "2/hour"}} {
+			limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: draft, X: httpmw.XRateLimit()})
+			part, proxy := limits.Limit("part", texts[0]), proxyTo(t, limits.Limit("service", texts[1]).Wrap(silent()))
+			got := send(limits.Limit("app", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if part.Allow(w, r) {
+					proxy.ServeHTTP(w, r)
+				}
+			})), "GET", "/").Header()
+			wantFieldsOnce(t, got)
+			if got.Get("X-RateLimit-Limit") != "2" || draft == httpmw.Draft7 && !strings.HasPrefix(got.Get("RateLimit"), "limit=2,") {
+				t.Errorf("%v: got %v", texts, got)
+			}
+		}
+	}
+}
+
+// A reverse proxy takes over the connection of a WebSocket first, and then adds the fields of its service.
+func TestFieldsOfAnUpgrade(t *testing.T) {
+	upgrade := http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
+	limits := httpmw.New(newNode(t), everybody, httpmw.Answers{X: httpmw.XRateLimit()})
+	service := limits.Limit("service", "2/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		maps.Copy(w.Header(), upgrade)
+		w.WriteHeader(http.StatusSwitchingProtocols)
+	}))
+	proxy := httptest.NewServer(limits.Limit("proxy", "9/hour").Wrap(proxyTo(t, service)))
+	defer proxy.Close()
+	response, err := proxy.Client().Do(&http.Request{URL: &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String()}, Header: upgrade})
+	if err != nil || response.StatusCode != http.StatusSwitchingProtocols {
+		t.Fatal(response, err)
+	}
+	response.Body.Close()
+	wantFieldsOnce(t, response.Header)
+}
+
+func proxyTo(t *testing.T, service http.Handler) http.Handler {
+	server := httptest.NewServer(service)
+	t.Cleanup(server.Close)
+	return httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Listener.Addr().String()})
+}
+
+func wantFieldsOnce(t *testing.T, h http.Header) {
+	t.Helper()
+	for field, values := range h {
+		if len(values) != 1 {
+			t.Errorf("%s has the values %q", field, values)
 		}
 	}
 }

@@ -49,11 +49,9 @@ func (f *fields) setDraft6(v *values, text []byte, h http.Header, d *bucket.Deci
 
 func (f *fields) setDraft7(v *values, text []byte, h http.Header, d *bucket.Decision, jitter time.Duration) []byte {
 	v.add(fieldPolicy, addQuotas(h[fieldPolicy], f.policy))
-	if _, rest, ok := strings.Cut(h.Get(fieldLimit), "remaining="); ok {
-		remaining, _, _ := strings.Cut(rest, ",")
-		if isSmaller(remaining, d) {
-			return text
-		}
+	if i := nearestLine(h[fieldLimit], d); i >= 0 {
+		keepLine(h, i, fieldLimit)
+		return text
 	}
 	text = ratelimitfields.AppendCount(append(text, "limit="...), d.Limit.Capacity())
 	text = ratelimitfields.AppendCount(append(text, ", remaining="...), d.Remaining)
@@ -101,7 +99,8 @@ func (x XFields) canonical() XFields {
 // set sets the fields, unless the fields already show a limit with fewer tokens left. The names
 // must be canonical.
 func (x *XFields) set(v *values, text []byte, h http.Header, d *bucket.Decision, jitter time.Duration) []byte {
-	if present := h[x.Remaining]; len(present) > 0 && isSmaller(present[0], d) {
+	if i := nearestLine(h[x.Remaining], d); i >= 0 {
+		keepLine(h, i, x.Limit, x.Remaining, x.Reset)
 		return text
 	}
 	text = v.addCount(x.Limit, text, d.Limit.Capacity())
@@ -118,11 +117,28 @@ func (x *XFields) set(v *values, text []byte, h http.Header, d *bucket.Decision,
 	return v.addCount(x.Reset, text, unixSeconds(reset))
 }
 
-// isSmaller reports whether the remaining tokens in a header are fewer than those of d. A denial
-// replaces every header.
-func isSmaller(remaining string, d *bucket.Decision) bool {
-	n, err := strconv.ParseInt(remaining, 10, 64)
-	return err == nil && d.Allowed && n < d.Remaining
+// nearestLine returns the place of the line with the fewest remaining tokens, or -1 if d has no more.
+// A line is a number, or RateLimit of Draft7. A denial replaces every line.
+func nearestLine(lines []string, d *bucket.Decision) int {
+	nearest, fewest := -1, d.Remaining
+	for i, line := range lines {
+		if _, rest, ok := strings.Cut(line, "remaining="); ok {
+			line, _, _ = strings.Cut(rest, ",")
+		}
+		if n, err := strconv.ParseInt(line, 10, 64); err == nil && d.Allowed && n < fewest {
+			nearest, fewest = i, n
+		}
+	}
+	return nearest
+}
+
+// keepLine removes all lines of the fields except line i. A reverse proxy adds lines to present fields.
+func keepLine(h http.Header, i int, names ...string) {
+	for _, name := range names {
+		if lines := h[name]; len(lines) > 1 {
+			h.Set(name, lines[min(i, len(lines)-1)])
+		}
+	}
 }
 
 // untilReset returns the time until the limit has all its tokens again, at least RetryAfter.

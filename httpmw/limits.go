@@ -173,8 +173,14 @@ func (l *Limits) Wrap(next http.Handler) http.Handler {
 //		return
 //	}
 //
-// A slot of a concurrency limit is free again when the request ends. Allow panics if an option charges
-// by the response, such as [OnlyStatus], because Allow doesn't see the response.
+// Allow sees neither the response nor the end of the handler:
+//   - Allow panics if an option charges by the response, such as [OnlyStatus].
+//   - A slot of a concurrency limit is free again when the context of the request ends, also if the
+//     client hangs up while the handler runs.
+//   - A reverse proxy adds the fields of its service to the fields of Allow. Only a limit around the
+//     handler can merge them.
+//
+// In these cases write export.Wrap(part).ServeHTTP(w, r).
 func (l *Limits) Allow(w http.ResponseWriter, r *http.Request) bool {
 	for i := range l.limits {
 		if c := &l.limits[i]; c.CostAfter != nil || c.Statuses != nil || c.CostByHandler {

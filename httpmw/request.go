@@ -77,7 +77,7 @@ func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	inner := &q.inner
 	status := http.StatusInternalServerError // after a panic
 	defer func() {
-		q.response.commit(status)
+		q.response.commit(status, w.Header())
 		q.SettleCost()
 		q.Release()
 		passBack(r, inner)

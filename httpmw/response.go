@@ -19,18 +19,18 @@ type response struct {
 
 // commit does the work before the header is sent. No lock is necessary, because only one goroutine
 // at a time may use a ResponseWriter of net/http.
-func (w *response) commit(status int) {
+func (w *response) commit(status int, h http.Header) {
 	if !w.committed {
 		w.committed = true
 		if w.request != nil {
-			w.request.finish(status, w.Header())
+			w.request.finish(status, h)
 		}
 	}
 }
 
 func (w *response) WriteHeader(status int) {
 	if status >= 200 || status == http.StatusSwitchingProtocols { // a smaller status is informational
-		w.commit(status)
+		w.commit(status, w.Header())
 	}
 	w.ResponseWriter.WriteHeader(status)
 }
@@ -131,8 +131,8 @@ func (w both) Hijack() (net.Conn, *bufio.ReadWriter, error) { return w.hijack() 
 
 func (w *response) hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, rw, err := http.NewResponseController(w.ResponseWriter).Hijack()
-	if err == nil {
-		w.commit(http.StatusSwitchingProtocols)
+	if err == nil { // the fields go into a copy, because a reverse proxy adds those of its service later
+		w.commit(http.StatusSwitchingProtocols, w.Header().Clone())
 	}
 	return conn, rw, err
 }
