@@ -41,8 +41,8 @@ var (
 func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
 	charge := receipt.Charge(n.now())
-	if tokens < 0 && receipt == (bucket.Receipt{}) {
-		charge.Tokens, charge.Age, tokens = -max(tokens, -math.MaxInt64), 0, 0
+	if receipt == (bucket.Receipt{}) { // stands for a charge of just now
+		charge.Tokens, charge.Age, tokens = -max(min(tokens, 0), -math.MaxInt64), 0, max(tokens, 0)
 	}
 	if err := n.check(ctx, rule, tokens); err != nil {
 		return d, err

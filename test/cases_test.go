@@ -340,3 +340,19 @@ func TestManyRules(t *testing.T) {
 		}
 	}
 }
+
+// A charge by Settle without a Receipt is new, and can be refunded.
+func TestRefundOfALateCharge(t *testing.T) {
+	simulateReplicas(t, 2, func(s *sim) {
+		r, rule := s.replicas[0], bucket.MustRule("rule", "10/second fixed")
+		key := s.replicas[1].keyOf(rule, 0)
+		time.Sleep(2 * time.Second)
+		d, err := r.Settle(s.Context(), rule, key, bucket.Receipt{}, 6)
+		if err == nil {
+			d, err = r.Settle(s.Context(), rule, key, d.Receipt, 1)
+		}
+		if err != nil || d.Remaining != 9 {
+			t.Errorf("%d tokens are left, %v", d.Remaining, err)
+		}
+	})
+}
