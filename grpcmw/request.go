@@ -41,5 +41,6 @@ func (q *request) finish(err error, response any) {
 		response = nil // not an interface with a nil pointer
 	}
 	q.Settle(int(codeOf(err)), err != nil, response)
+	q.SettleCost()
 	q.Release()
 }

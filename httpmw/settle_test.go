@@ -390,3 +390,32 @@ func TestWaitingGuessesAreCounted(t *testing.T) {
 		}
 	})
 }
+
+// A denial by the route's limit costs nothing under a group's limit with CostAfter.
+func TestCostAfterOfADenial(t *testing.T) {
+	node, group := newNode(t), bucket.MustRule("group", "9/hour fixed")
+	limits := httpmw.New(node, everybody)
+	h := limits.Rule(group, httpmw.CostAfter(func(int, http.Header) int64 { return 2 })).Wrap(limits.Limit("route", "1/hour").Wrap(silent()))
+	wantStatuses(t, h, []string{"/"}, 200, 429, 429)
+	if left := remaining(t, node, group, "everybody"); left != 7 {
+		t.Errorf("%d tokens are left", left)
+	}
+}
+
+// With LookFirst, too, the estimate counts unless the handler sets a cost, even after the header.
+func TestLookFirstWithCostByHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, rule := newNode(t), bucket.MustRule("rule", "10/hour")
+		h := newLimit(node, rule, userKey, httpmw.Cost(5), httpmw.CostByHandler(), httpmw.LookFirst())(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if w.WriteHeader(http.StatusOK); r.Header.Get("X-User") == "cheap" {
+				httpmw.SetCost(r.Context(), 1)
+			}
+		}))
+		for user, want := range map[string]int64{"unknown": 5, "cheap": 9} {
+			send(h, "GET", "/", "X-User", user)
+			if left := remaining(t, node, rule, user); left != want {
+				t.Errorf("%s: %d tokens are left, want %d", user, left, want)
+			}
+		}
+	})
+}

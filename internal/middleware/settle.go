@@ -34,16 +34,16 @@ func (q *Request[R]) trueCost(p *Part[R], status int, failed bool, response any)
 	switch {
 	case !q.canSettle(p):
 		return 0, false
-	case p.Limit.CostAfter != nil:
-		return max(0, p.Limit.CostAfter(status, response)), true
 	case p.Limit.CostByHandler && q.cost.Load() != nil:
 		return *q.cost.Load(), true
 	case slices.Contains(p.Limit.Statuses, status):
 		return p.tokens, true
-	case p.Limit.Statuses != nil:
+	case p.Limit.Statuses != nil || q.deniedInside.Load() && failed:
 		return 0, true
+	case p.Limit.CostAfter != nil:
+		return max(0, p.Limit.CostAfter(status, response)), true
 	}
-	return 0, q.deniedInside.Load() && failed
+	return 0, false
 }
 
 // canSettle reports whether p was charged tokens, or would have been.
@@ -96,15 +96,16 @@ func SetCost[R any](ctx context.Context, tokens int64) {
 }
 
 // SettleCost charges the cost of SetCost when the handler has returned. The response may have been sent
-// earlier.
+// earlier. Without a cost the estimate counts, which LookFirst has not charged yet.
 func (q *Request[R]) SettleCost() {
 	cost := q.cost.Load()
-	if cost == nil {
-		return
-	}
 	for i := range q.Parts {
-		if p := &q.Parts[i]; p.Limit.CostByHandler && q.canSettle(p) {
+		switch p := &q.Parts[i]; {
+		case !p.Limit.CostByHandler || !q.canSettle(p):
+		case cost != nil:
 			q.settle(p, *cost)
+		case p.Limit.LookFirst && !q.deniedInside.Load():
+			q.settle(p, p.tokens)
 		}
 	}
 }
