@@ -210,3 +210,14 @@ func TestFieldsFollowSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
+	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
+	limits := grpcmw.New(node, everybody).Rule(slots).Limit("rule", "9/hour", grpcmw.CostAfter(func(codes.Code, any) int64 { panic("no cost") }))
+	if call(t.Context(), serve(t, limits, service{})).err == nil {
+		t.Error("no panic")
+	}
+	if _, d, err := node.Acquire(t.Context(), slots, "everybody"); err != nil || !d.Allowed {
+		t.Errorf("the slot is not free: %v", err)
+	}
+}

@@ -37,10 +37,10 @@ func (q *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 
 // finish settles the charges by the result of the handler, and frees the slots.
 func (q *request) finish(err error, response any) {
+	defer q.Release() // also if the function of CostAfter panics
 	if err != nil {
 		response = nil // not an interface with a nil pointer
 	}
 	q.Settle(int(codeOf(err)), err != nil, response)
 	q.SettleCost()
-	q.Release()
 }

@@ -76,10 +76,10 @@ func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	q.inner = *r.WithContext(q)
 	inner := &q.inner
 	status := http.StatusInternalServerError // after a panic
+	defer q.Release()                        // also if the function of CostAfter panics
 	defer func() {
 		q.response.commit(status, w.Header())
 		q.SettleCost()
-		q.Release()
 		passBack(r, inner)
 	}()
 	q.response = response{ResponseWriter: w, request: q, status: http.StatusOK}
