@@ -54,10 +54,16 @@ func (w *response) WriteString(s string) (int, error) {
 }
 
 // ReadFrom lets io.Copy give a file to the original writer, which may send the file without a copy
-// in memory.
-func (w *response) ReadFrom(r io.Reader) (int64, error) {
-	w.writeHeader()
-	return io.Copy(w.ResponseWriter, r)
+// in memory. The first bytes go through Write, so the status stays open if r fails at once.
+func (w *response) ReadFrom(r io.Reader) (n int64, err error) {
+	const first = 512 // net/http detects the content type by so many bytes
+	if !w.committed {
+		if n, err = io.Copy(struct{ io.Writer }{w}, io.LimitReader(r, first)); err != nil || n < first {
+			return n, err
+		}
+	}
+	rest, err := io.Copy(w.ResponseWriter, r)
+	return n + rest, err
 }
 
 // FlushError is for http.ResponseController.

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -427,4 +428,14 @@ func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 	if free := freeSlots(t, node, slots, "everybody"); p == nil || free != 1 {
 		t.Errorf("%d slots are free after the panic %v", free, p)
 	}
+}
+
+// As with net/http, a copy that fails before its first byte leaves the status open.
+func TestStatusAfterAFailedCopy(t *testing.T) {
+	h := httpmw.New(newNode(t), everybody).Limit("rule", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if _, err := io.Copy(w, iotest.ErrReader(errBroken)); err != nil {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+	}))
+	wantStatuses(t, h, []string{"/"}, http.StatusBadGateway)
 }
