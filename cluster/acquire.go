@@ -93,14 +93,15 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	if err := n.check(ctx, rule, 1); err != nil {
 		return release, err
 	}
-	_, ok := rule.Concurrent()
 	limit := func() int64 { return n.runningLimit(rule) }
+	if limit() == math.MaxInt64 { // Acquire denies only if the mode has become Enforce meanwhile
+		if release, d, err := n.Acquire(ctx, rule, key); err != nil || d.Allowed {
+			return release, err
+		}
+	}
 	switch {
-	case !ok:
+	case !isConcurrent(rule):
 		return release, ErrNotConcurrent
-	case limit() == math.MaxInt64:
-		release, _, err = n.Acquire(ctx, rule, key)
-		return release, err
 	case limit() == 0:
 		return release, ErrNever
 	case n.waits.Err() != nil:

@@ -191,3 +191,21 @@ func TestSlotsWithoutAConnectionToTheOwner(t *testing.T) {
 		})
 	}
 }
+
+// The mode changes from Shadow to Enforce while the owner is asked. The caller waits for the slot.
+func TestModeChangesDuringAcquireWait(t *testing.T) {
+	simulateReplicas(t, 2, func(s *sim) {
+		r, rule := s.replicas[0], bucket.MustRule("export", "1 concurrent; mode shadow")
+		key := s.replicas[1].keyOf(rule, 0)
+		release, err := r.AcquireWait(s.Context(), rule, key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		time.AfterFunc(time.Nanosecond, func() { _ = rule.SetMode(bucket.Enforce) })
+		time.AfterFunc(time.Second, release)
+		if _, err := r.AcquireWait(s.Context(), rule, key); err != nil || time.Since(began) < time.Second {
+			t.Errorf("the second job starts after %v: %v", time.Since(began), err)
+		}
+	})
+}
