@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -60,7 +62,7 @@ func controls(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	fmt.Fprint(w, "controlled")
+	fmt.Fprint(w, "served")
 }
 
 // routes are the handlers of a router, by their paths.
@@ -123,8 +125,8 @@ var routers = map[string]func(routes routes, limit func(http.Handler) http.Handl
 	},
 }
 
-// Streams, WebSockets, http.ResponseController and HTTP/2 work in every router, with the limit outside
-// of the router, inside, and in both places.
+// Streams, WebSockets, http.ResponseController, HTTP/2, ReverseProxy, TimeoutHandler and StripPrefix work
+// in every router, with the limit outside of the router, inside, and in both places.
 func TestFeatures(t *testing.T) {
 	for name, router := range routers {
 		for _, place := range []string{"outside", "inside", "both"} {
@@ -141,13 +143,22 @@ func TestFeatures(t *testing.T) {
 						outside = none
 					}
 					read := make(chan bool)
-					h := outside(router(routes{"/events": events(read), "/echoes": echoes, "/controls": controls}, inside))
+					service := httptest.NewServer(limits.Limit("service", "5/hour").Wrap(http.HandlerFunc(served)))
+					defer service.Close()
+					h := outside(router(routes{
+						"/events": events(read), "/echoes": echoes, "/controls": controls,
+						"/proxy":    httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: service.Listener.Addr().String()}).ServeHTTP,
+						"/timeout":  http.TimeoutHandler(http.HandlerFunc(served), time.Hour, "").ServeHTTP,
+						"/prefix/a": http.StripPrefix("/prefix", http.HandlerFunc(served)).ServeHTTP,
+					}, inside))
 					server := httptest.NewUnstartedServer(h)
 					server.EnableHTTP2 = http2
 					server.StartTLS()
 					defer server.Close()
 					checkEvents(t, server, read)
-					checkControls(t, server)
+					for _, path := range []string{"/controls", "/proxy", "/timeout", "/prefix/a"} {
+						checkServed(t, server, path)
+					}
 					if !http2 {
 						checkEchoes(t, server)
 					}
@@ -181,11 +192,11 @@ func checkEvents(t *testing.T, server *httptest.Server, read chan<- bool) {
 	_, _ = io.Copy(io.Discard, response.Body)
 }
 
-func checkControls(t *testing.T, server *httptest.Server) {
+func checkServed(t *testing.T, server *httptest.Server, path string) {
 	t.Helper()
-	response := get(t, server, "/controls")
+	response := get(t, server, path)
 	defer response.Body.Close()
-	if body, err := io.ReadAll(response.Body); string(body) != "controlled" || err != nil {
+	if body, err := io.ReadAll(response.Body); string(body) != "served" || err != nil {
 		t.Errorf("got %q, %v", body, err)
 	}
 }
