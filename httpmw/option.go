@@ -26,7 +26,8 @@ func (key KeyFunc) apply(_ *Limits, c *limit) error {
 }
 
 // PerRoute gives each route a bucket of its own, as All(Route(), key) does. So one limit can be the
-// default of many routes.
+// default of many routes. Put the limit around each handler: around an inner mux, all its routes have
+// the pattern of the outer mux.
 func PerRoute() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PerRoute = true

@@ -11,7 +11,8 @@ import (
 
 // Except exempts routes from a limit around a mux. Each pattern must be written as in its
 // registration, and be registered before. The pattern "" stands for requests without a handler,
-// which get 404 or 405.
+// which get 404 or 405. As every option, Except changes one limit. Give Except to a penalty, too, or
+// to [New] for all limits.
 func Except(mux *http.ServeMux, patterns ...string) Option {
 	if mux == nil {
 		return option(func(*Limits, *limit) error { return errors.New("Except has no mux; use SkipIf with other routers") })
