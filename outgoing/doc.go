@@ -28,6 +28,9 @@
 // GetBody for a bytes.Buffer, a bytes.Reader and a strings.Reader. In all other cases the caller
 // gets the provider's answer.
 //
+// After a crash of its owner, a key has no owner for a second or two. A pause that begins in this time
+// stops only the Transport or Interceptor that has got the answer. The others pause after their own refusal.
+//
 // # The limit
 //
 // A rule such as "20/second" allows 20 requests at once after a rest, and 40 within the first second.

@@ -2,6 +2,7 @@ package outgoing
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -34,6 +35,8 @@ type Interceptor struct {
 	MaxPause time.Duration
 	// MaxTries is the largest number of times that a call is sent. Default: 5.
 	MaxTries int
+
+	pauses sync.Map // see turns
 }
 
 // Unary returns the interceptor for unary calls.
@@ -53,7 +56,7 @@ func (i *Interceptor) Unary() grpc.UnaryClientInterceptor {
 }
 
 func (i *Interceptor) turns(ctx context.Context, method string, request any, conn *grpc.ClientConn) *turns {
-	turns := &turns{limiter: i.Limiter, rule: i.Rule, tokens: 1, maxPause: i.MaxPause, maxTries: i.MaxTries}
+	turns := &turns{limiter: i.Limiter, pauses: &i.pauses, rule: i.Rule, tokens: 1, maxPause: i.MaxPause, maxTries: i.MaxTries}
 	if i.Key != nil {
 		turns.key = i.Key(ctx, method)
 	} else {

@@ -3,6 +3,7 @@ package outgoing
 import (
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -28,6 +29,8 @@ type Transport struct {
 	MaxPause time.Duration
 	// MaxTries is the largest number of times that a request is sent. Default: 5.
 	MaxTries int
+
+	pauses sync.Map // see turns
 }
 
 // RoundTrip implements http.RoundTripper. If a request got no turn, the error wraps the error of the
@@ -59,7 +62,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func (t *Transport) turns(r *http.Request) *turns {
-	turns := &turns{limiter: t.Limiter, rule: t.Rule, tokens: 1, maxPause: t.MaxPause, maxTries: t.MaxTries}
+	turns := &turns{limiter: t.Limiter, pauses: &t.pauses, rule: t.Rule, tokens: 1, maxPause: t.MaxPause, maxTries: t.MaxTries}
 	if t.Key != nil {
 		turns.key = t.Key(r)
 	} else {

@@ -172,21 +172,21 @@ func TestTransportErrors(t *testing.T) {
 		once := bucket.MustRule("once", "1/minute")
 		p := &provider{answers: []http.Response{fine}}
 		for i, tt := range []struct {
-			transport outgoing.Transport
+			transport *outgoing.Transport
 			err       error
 			text      string
 		}{
-			{outgoing.Transport{MaxTries: -1}, nil, "the field Limiter is nil; give a *cluster.Node\nthe field Rule is nil; give a rule such as bucket.MustRule(\"provider\", \"20/second burst 1\")\nthe field MaxTries is -1"},
-			{outgoing.Transport{Limiter: node, Rule: once, MaxPause: -1}, nil, "the field MaxPause is -1ns"},
-			{outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return -1 }}, nil, "Cost returned -1; give at least 0"},
-			{outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return 2 }}, cluster.ErrNever, "outgoing: no turn: "},
-			{outgoing.Transport{Limiter: node, Rule: bucket.MustRule("running", "2 concurrent")}, cluster.ErrConcurrent, ""},
-			{outgoing.Transport{Limiter: node, Rule: once}, nil, ""},
-			{outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: no turn: cluster: 1m0s to wait"},
+			{&outgoing.Transport{MaxTries: -1}, nil, "the field Limiter is nil; give a *cluster.Node\nthe field Rule is nil; give a rule such as bucket.MustRule(\"provider\", \"20/second burst 1\")\nthe field MaxTries is -1"},
+			{&outgoing.Transport{Limiter: node, Rule: once, MaxPause: -1}, nil, "the field MaxPause is -1ns"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return -1 }}, nil, "Cost returned -1; give at least 0"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return 2 }}, cluster.ErrNever, "outgoing: no turn: "},
+			{&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("running", "2 concurrent")}, cluster.ErrConcurrent, ""},
+			{&outgoing.Transport{Limiter: node, Rule: once}, nil, ""},
+			{&outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: no turn: cluster: 1m0s to wait"},
 		} {
 			tt.transport.Base = p
 			open, began := 1, time.Now()
-			client := &http.Client{Transport: &tt.transport, Timeout: 10 * time.Second}
+			client := &http.Client{Transport: tt.transport, Timeout: 10 * time.Second}
 			w, err := client.Post("https://api.example.com", "text/plain", &countedBody{strings.NewReader("question"), &open})
 			if err == nil && tt.err == nil && tt.text == "" {
 				_ = w.Body.Close()

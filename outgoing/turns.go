@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -29,6 +30,7 @@ const (
 // turns are the turns of one request: one for each try.
 type turns struct {
 	limiter  Limiter
+	pauses   *sync.Map // from a key to the end of a pause that the limiter has not confirmed
 	rule     *bucket.Rule
 	key      string
 	tokens   int64
@@ -42,17 +44,24 @@ type turns struct {
 // wait returns at the turn of the next try.
 func (t *turns) wait(ctx context.Context) error {
 	err := t.faults()
-	if err == nil {
-		err = t.sleep(ctx)
-	}
-	if err == nil {
-		_, err = t.limiter.Wait(ctx, t.rule, t.key, t.tokens)
+	for again := true; again && err == nil; again = t.joinPause() {
+		if err = t.sleep(ctx); err == nil {
+			_, err = t.limiter.Wait(ctx, t.rule, t.key, t.tokens)
+		}
 	}
 	if err != nil {
 		return &turnError{t.answer, err}
 	}
 	t.tries++
 	return nil
+}
+
+// joinPause reports whether the request must wait for an unconfirmed pause, and notes the end.
+func (t *turns) joinPause() bool {
+	if end, ok := t.pauses.Load(t.key); ok {
+		t.resume = end.(time.Time)
+	}
+	return time.Now().Before(t.resume)
 }
 
 // faults explains all wrong fields of a Transport or an Interceptor.
@@ -93,10 +102,30 @@ func (t *turns) pause(ctx context.Context, d time.Duration, answer string) (agai
 	}
 	d = min(d, cmp.Or(t.maxPause, defaultMaxPause))
 	t.answer, t.resume = answer, time.Now().Add(d)
-	// After an error the other replicas learn of the pause by their own requests.
-	_ = t.limiter.Block(context.WithoutCancel(ctx), t.rule, t.key, d)
+	end := t.resume
+	t.pauses.Store(t.key, end)
+	forget := func() { t.pauses.CompareAndDelete(t.key, end) }
+	if t.block(ctx, d) == nil {
+		forget()
+	} else { // the other replicas learn of the pause by their own requests
+		time.AfterFunc(d, forget)
+	}
 	deadline, ok := ctx.Deadline()
 	return t.tries < cmp.Or(t.maxTries, defaultMaxTries) && ctx.Err() == nil && (!ok || deadline.After(t.resume))
+}
+
+// blockGrace is the time that a block may take after the deadline of the request.
+const blockGrace = 20 * time.Millisecond
+
+// block tells the limiter about a pause, even if the caller has given up.
+func (t *turns) block(ctx context.Context, d time.Duration) error {
+	within := context.WithoutCancel(ctx)
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		within, cancel = context.WithTimeout(within, max(blockGrace, time.Until(deadline)))
+		defer cancel()
+	}
+	return t.limiter.Block(within, t.rule, t.key, d)
 }
 
 // turnError says why a request was not sent. The text has no key, because a key can be secret.

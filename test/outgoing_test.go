@@ -3,6 +3,7 @@ package test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"sync"
@@ -17,9 +18,9 @@ import (
 // further requests are refused with Retry-After: 2.
 type provider struct {
 	mu      sync.Mutex
-	full    time.Time // when the provider can take 20 requests at once
-	refused []time.Time
-	late    []time.Duration // for each request during a pause: the time since the pause began
+	full    time.Time              // when the provider can take 20 requests at once
+	refused map[string][]time.Time // by the path of the request
+	late    []time.Duration        // for each request during a pause: the time since the pause began
 }
 
 const (
@@ -32,15 +33,15 @@ const (
 
 func (p *provider) RoundTrip(r *http.Request) (*http.Response, error) {
 	time.Sleep(latency)
-	w := p.answer(time.Now())
+	w := p.answer(r.URL.Path, time.Now())
 	time.Sleep(latency)
 	return w, r.Context().Err()
 }
 
-func (p *provider) answer(now time.Time) *http.Response {
+func (p *provider) answer(path string, now time.Time) *http.Response {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, refused := range p.refused {
+	for _, refused := range p.refused[path] {
 		if since := now.Sub(refused); since > underWay && since < providerPause {
 			p.late = append(p.late, since)
 		}
@@ -50,7 +51,7 @@ func (p *provider) answer(now time.Time) *http.Response {
 		p.full = now
 	}
 	if p.full.Sub(now) > time.Second*19/20 {
-		p.refused = append(p.refused, now)
+		p.refused[path] = append(p.refused[path], now)
 		w.Status, w.StatusCode = "429 Too Many Requests", http.StatusTooManyRequests
 		w.Header.Set("Retry-After", "2")
 		return w
@@ -62,30 +63,32 @@ func (p *provider) answer(now time.Time) *http.Response {
 // Three replicas want 60 requests a second from a provider that allows 20. The rule of the replicas is
 // as strict as the provider, or too generous. After a refusal only requests that were under way
 // arrive. Each request succeeds, or fails by its deadline. Meanwhile the owner of the key leaves or
-// crashes.
+// crashes, just before a refusal. Without an owner, each replica knows only its own refusals.
 func TestOutgoingRequests(t *testing.T) {
 	for _, tt := range []struct {
 		rule    string
 		end     func(s *sim, owner *replica)
 		minimum int  // of successful requests
 		refused bool // by the provider, at least once
+		groups  int  // of replicas that pause together
 	}{
-		{"20/second burst 1", (*sim).leave, 290, false},
-		{"100/second", (*sim).kill, 120, true},
+		{"20/second burst 1", (*sim).leave, 290, false, 1},
+		{"100/second", (*sim).leave, 120, true, 1},
+		{"100/second", (*sim).kill, 120, true, 3},
 	} {
 		t.Run(tt.rule, func(t *testing.T) {
 			simulateReplicas(t, 4, func(s *sim) {
-				rule, p := bucket.MustRule("provider", tt.rule), &provider{}
+				rule, p := bucket.MustRule("provider", tt.rule), &provider{refused: map[string][]time.Time{}}
 				owner, senders := s.replicas[3], s.replicas[:3:3]
 				key := owner.keyOf(rule, 0)
 				var sent sync.WaitGroup
 				var mu sync.Mutex
 				succeeded, failed := 0, 0
-				send := func(client *http.Client) {
+				send := func(client *http.Client, group int) {
 					ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
 					defer cancel()
 					began := time.Now()
-					r, _ := http.NewRequestWithContext(ctx, "GET", "https://api.example.com/", nil)
+					r, _ := http.NewRequestWithContext(ctx, "GET", fmt.Sprint("https://api.example.com/", group), nil)
 					w, err := client.Do(r)
 					mu.Lock()
 					defer mu.Unlock()
@@ -100,15 +103,18 @@ func TestOutgoingRequests(t *testing.T) {
 						t.Errorf("%v, %v", w, err)
 					}
 				}
+				var clients []*http.Client
+				for _, r := range senders {
+					clients = append(clients, &http.Client{Transport: &outgoing.Transport{
+						Limiter: r, Rule: rule, Base: p, Key: func(*http.Request) string { return key },
+					}})
+				}
 				for i := range 10 * 20 {
-					if i == 5*20 {
+					if i == 6*20 {
 						sent.Go(func() { tt.end(s, owner) })
 					}
-					for _, r := range senders {
-						client := &http.Client{Transport: &outgoing.Transport{
-							Limiter: r, Rule: rule, Base: p, Key: func(*http.Request) string { return key },
-						}}
-						sent.Go(func() { send(client) })
+					for j, client := range clients {
+						sent.Go(func() { send(client, j%tt.groups) })
 					}
 					time.Sleep(time.Second / 20)
 				}
@@ -117,7 +123,7 @@ func TestOutgoingRequests(t *testing.T) {
 					t.Errorf("%d requests during a pause, up to %v after it began", len(p.late), slices.Max(p.late))
 				}
 				if succeeded < tt.minimum || succeeded+failed != 600 || tt.refused != (len(p.refused) > 0) {
-					t.Errorf("%d requests succeeded, %d failed, and the provider refused %d", succeeded, failed, len(p.refused))
+					t.Errorf("%d requests succeeded, %d failed, and the provider refused %d groups", succeeded, failed, len(p.refused))
 				}
 			})
 		})
