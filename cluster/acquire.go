@@ -34,11 +34,11 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	}
 	defer n.recoverCaller(&d, rule, &err)
 	ruleKey := n.ruleKey(rule)
-	r := request{Request: store.Request{Digest: ruleKey.Digest(key), Op: store.Take}, asked: n.now()}
+	r := request{Request: store.Request{Digest: ruleKey.Digest(key), Op: store.Take}, mode: rule.Mode(), asked: n.now()}
 	r.expire = n.expiry(ctx, r.asked)
 	var v store.Verdict
 	path := PathForwarded
-	if rule.Mode() == bucket.Off {
+	if r.mode == bucket.Off {
 		path = PathOff
 	} else {
 		if n.store.Owns(r.Digest.Partition()) {

@@ -297,3 +297,20 @@ func TestIdleStandaloneNodeHasNoTimer(t *testing.T) {
 		}
 	})
 }
+
+// A request that begins in the mode Off has no verdict. The mode Enforce must not make a denial of it.
+func TestChangeOfTheModeDeniesNobody(t *testing.T) {
+	n, rule := start(t, Config{}), bucket.MustRule("api", "1000000/day")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() {
+		for ctx.Err() == nil {
+			_, _ = rule.SetMode(bucket.Off), rule.SetMode(bucket.Enforce)
+		}
+	}()
+	for range 100_000 {
+		if d, err := n.Take(ctx, rule, "alice", 1); err != nil || !d.Allowed {
+			t.Fatalf("%+v, %v", d, err)
+		}
+	}
+}

@@ -50,7 +50,8 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 	if rule = n.InForce(rule); isConcurrent(rule) {
 		return d, ErrConcurrent
 	}
-	isOff := rule.Mode() == bucket.Off
+	mode := rule.Mode()
+	isOff := mode == bucket.Off
 	if isOff && receipt == (bucket.Receipt{}) {
 		charge.Tokens = 0 // a request of just now was free
 	}
@@ -60,7 +61,7 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 	if tokens > charge.Tokens && !canOwe(rule) {
 		return d, ErrNoDebt
 	}
-	r := request{Request: store.Request{Op: store.Settle, Tokens: tokens, Receipt: charge}}
+	r := request{Request: store.Request{Op: store.Settle, Tokens: tokens, Receipt: charge}, mode: mode}
 	var v store.Verdict
 	switch {
 	case isOff && tokens == charge.Tokens: // needs no owner, who may be the reason for the mode

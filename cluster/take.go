@@ -53,6 +53,7 @@ func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens i
 // request is a request of a caller of this replica.
 type request struct {
 	store.Request
+	mode     bucket.Mode         // read once, because the mode of the rule can change at any time
 	id       transport.ID        // given when the owner is asked; the standby is asked with the same id
 	asked    int64               // the time of the request
 	answered int64               // the time of the decision
@@ -79,8 +80,8 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 	var r request // a composite literal would be built elsewhere and then copied
 	ruleKey, waits := n.ruleKey(rule), o.maxWait > 0
 	r.Rule, r.Digest, r.Tokens, r.Op = rule.Compiled(), ruleKey.Digest(key), tokens, op
-	r.AtMost, r.MaxWait = o.atMost, o.maxWait
-	if waits && (rule.Mode() != bucket.Enforce || rule.IsLowPriority()) {
+	r.AtMost, r.MaxWait, r.mode = o.atMost, o.maxWait, rule.Mode()
+	if waits && (r.mode != bucket.Enforce || rule.IsLowPriority()) {
 		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
 	}
 	if op == store.Take {
@@ -92,7 +93,7 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 	var v store.Verdict
 	var path Path
 	switch {
-	case rule.Mode() == bucket.Off: // every request passes, and nothing is charged
+	case r.mode == bucket.Off: // every request passes, and nothing is charged
 		path = PathOff
 	case n.decideAsOwner(&r, r.asked, &v): // this replica owns the partition
 		path = PathLocal
@@ -123,7 +124,7 @@ func (n *Node) writeDecision(d *bucket.Decision, rule *bucket.Rule, r *request, 
 	// The flags are apart, or the compiler would read both at once, and the processor would wait for their writes.
 	d.Allowed, d.Remaining, d.Degraded = v.Allowed, v.Remaining, v.Degraded
 	d.RetryAfter, d.ResetAfter, d.Delay = v.RetryAfter, v.ResetAfter, v.Delay
-	rule.Complete(d, int(v.Limit), rule.Mode())
+	rule.Complete(d, int(v.Limit), r.mode)
 	switch {
 	case r.Op != store.Take || !d.Allowed:
 	case !v.Allowed || v.Charged < min(r.Tokens, 1):
