@@ -54,7 +54,7 @@ const allRules = "all"
 // text is that of bucket.ParseRule, such as "20/minute; policy deny". An empty text restores the rule and
 // the mode of the program. Keys keep their consumption.
 func (n *Node) SetRule(rule *bucket.Rule, text, by string) error {
-	if rule == nil || rule.Name() == "" {
+	if isEmpty(rule) {
 		return ErrNilRule
 	}
 	if text == "" {

@@ -150,13 +150,15 @@ func (n *Node) ruleKey(rule *bucket.Rule) *store.Key {
 
 func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {
 	switch {
-	case rule == nil || rule.Name() == "":
+	case isEmpty(rule):
 		return ErrNilRule
 	case tokens < 0:
 		return fmt.Errorf("%w, not %d", ErrBadCost, tokens)
 	}
 	return ctx.Err()
 }
+
+func isEmpty(rule *bucket.Rule) bool { return rule == nil || rule.Name() == "" }
 
 // returnTime is reserved for the way back to the caller: inaccurate timers and the failure
 // policy.

@@ -19,7 +19,7 @@ import (
 // says that a refund may be lost.
 func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
 	decisions := make([]bucket.Decision, len(charges))
-	err := forEach(len(charges), func(i int) (err error) {
+	err := n.forEach(charges, func(i int) (err error) {
 		c := charges[i]
 		decisions[i], err = n.Take(ctx, c.Rule, c.Key, c.Tokens)
 		return err
@@ -31,7 +31,7 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 	if allowed {
 		return decisions, nil
 	}
-	refundErr := forEach(len(charges), func(i int) error {
+	refundErr := n.forEach(charges, func(i int) error {
 		receipt := decisions[i].Receipt
 		decisions[i].Receipt = bucket.Receipt{}
 		if receipt.Tokens() == 0 || receipt.IsFree() {
@@ -46,12 +46,17 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 	return decisions, errors.Join(err, refundErr)
 }
 
-// forEach calls f concurrently for 0 to n-1, and joins the errors.
-func forEach(n int, f func(i int) error) error {
-	errs := make([]error, n)
+// forEach calls f for each charge, and joins the errors. A new goroutine costs more than a local decision, so
+// only charges with another owner get a goroutine, and the last charge never.
+func (n *Node) forEach(charges []bucket.Charge, f func(i int) error) error {
+	errs := make([]error, len(charges))
 	var wg sync.WaitGroup
-	for i := range n {
-		wg.Go(func() { errs[i] = f(i) })
+	for i, c := range charges {
+		if i == len(charges)-1 || isEmpty(c.Rule) || n.store.Owns(n.digest(c.Rule, c.Key).Partition()) {
+			errs[i] = f(i)
+		} else {
+			wg.Go(func() { errs[i] = f(i) })
+		}
 	}
 	wg.Wait()
 	return errors.Join(errs...)

@@ -37,6 +37,7 @@ func BenchmarkMiddleware(b *testing.B) {
 		handler http.Handler
 	}{
 		{"bare", silent()},
+		{"bare, six constant headers", http.HandlerFunc(sixHeaders)},
 		{"limited by a constant", limits(everybody).Rule(newRule(b, plenty)).Wrap(silent())},
 		{"limited by address", api.Wrap(silent())},
 		{"limited by forwarded address", limits(proxied).Rule(newRule(b, plenty)).Wrap(silent())},
@@ -56,6 +57,13 @@ func BenchmarkMiddleware(b *testing.B) {
 				c.handler.ServeHTTP(w, r)
 			}
 		})
+	}
+}
+
+// sixHeaders shows what the fields alone cost on this machine.
+func sixHeaders(w http.ResponseWriter, _ *http.Request) {
+	for _, name := range [...]string{"Ratelimit", "Ratelimit-Policy", "X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset", "Access-Control-Expose-Headers"} {
+		w.Header().Set(name, "1")
 	}
 }
 

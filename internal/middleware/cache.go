@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"maps"
 	"sync/atomic"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -18,18 +19,16 @@ type Cache[V any] struct {
 
 // Get returns the value of a rule, and calls newValue for a new rule.
 func (c *Cache[V]) Get(rule *bucket.Rule, newValue func(*bucket.Rule) V) V {
-	old := c.known.Load()
+	var old map[*bucket.Rule]V
+	if known := c.known.Load(); known != nil {
+		old = *known
+	}
+	if v, ok := old[rule]; ok {
+		return v
+	}
 	next := map[*bucket.Rule]V{}
-	if old != nil {
-		if v, ok := (*old)[rule]; ok {
-			return v
-		}
-		if len(*old) < maxCached {
-			next = make(map[*bucket.Rule]V, len(*old)+1)
-			for r, v := range *old {
-				next[r] = v
-			}
-		}
+	if len(old) < maxCached {
+		maps.Copy(next, old)
 	}
 	v := newValue(rule)
 	next[rule] = v

@@ -15,9 +15,9 @@ type element struct {
 	remaining int64  // the parameter r, or math.MaxInt64
 }
 
-// parseElements reads a list that another layer has set. ok is false if the list has elements of
+// parseElements appends the elements that another layer has set. ok is false if the list has elements of
 // another type; such a list is replaced.
-func parseElements(lines []string) (list []element, ok bool) {
+func parseElements(list []element, lines ...string) (_ []element, ok bool) {
 	rest := strings.Join(lines, ",")
 	for {
 		rest = strings.TrimLeft(rest, " \t")
@@ -85,11 +85,11 @@ func AddPolicies(others []string, policies string) string {
 	if len(others) == 1 && others[0] == policies {
 		return policies
 	}
-	list, ok := parseElements(others)
+	list, ok := parseElements(make([]element, 0, 4), others...)
 	if !ok {
 		return policies
 	}
-	own, _ := parseElements([]string{policies})
+	own, _ := parseElements(make([]element, 0, 4), policies)
 	for _, e := range own {
 		if i := indexOf(list, e.name); i >= 0 {
 			list[i] = e
@@ -105,7 +105,7 @@ func AddPolicies(others []string, policies string) string {
 // Of two elements with one name, only the element with fewer remaining tokens stays.
 func AddLimit(others []string, text, name string, remaining int64, denied bool) string {
 	own := element{text: text, name: name, remaining: remaining}
-	list, ok := parseElements(others)
+	list, ok := parseElements(make([]element, 0, 4), others...)
 	if !ok {
 		return own.text
 	}
@@ -123,9 +123,9 @@ func AddLimit(others []string, text, name string, remaining int64, denied bool) 
 }
 
 func joinElements(list []element) string {
-	texts := make([]string, len(list))
-	for i, e := range list {
-		texts[i] = e.text
+	texts := make([]string, 0, 4)
+	for _, e := range list {
+		texts = append(texts, e.text)
 	}
 	return strings.Join(texts, ", ")
 }
