@@ -10,7 +10,7 @@ import (
 )
 
 var (
-	// ErrNoKey: the call doesn't say on whose behalf it is made. The key functions of this package
+	// ErrNoKey: the call does not identify its client. The key functions of this package
 	// return errors that wrap ErrNoKey. These errors name the missing part, and never quote the call.
 	ErrNoKey = middleware.ErrNoKey
 

@@ -139,7 +139,7 @@ func (o okay) GRPCStatus() *status.Status { return o.s }
 
 // A call without a key or a cost is refused, and the first such call is logged.
 func TestCallsThatCantBeCharged(t *testing.T) {
-	const noKey, noCost = "the call does not say on whose behalf it is made", "the call does not say how much it asks for"
+	const noKey, noCost = "the call does not identify its client", "the call does not say how much it asks for"
 	fails := func(err error) grpcmw.KeyFunc {
 		return func(*grpcmw.Call) (string, error) { return "", err }
 	}

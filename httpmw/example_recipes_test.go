@@ -57,21 +57,22 @@ func Example_recipes() {
 		panic(err)
 	}
 	defer node.Close(ctx)
-	perUser := bucket.MustRule("per user", "1000/hour")
 	mux := http.NewServeMux()
 	search := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})
 	export, upload := search, search
 	login := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(401) })
 
-	// Behind a load balancer, the client's address is in X-Forwarded-For. (Behind Google's, write 2.)
+	// Count by the client's address, behind one proxy that appends to X-Forwarded-For.
 	limits := httpmw.New(node, httpmw.TrustHops(1))
 
-	// All routes share two limits. With chi: router.Use(api.Wrap)
-	api := limits.Limit("api", "10/second; 10000/day")
+	// Count by API key instead. Check the key first; a request without a key gets 400.
+	// All routes with the limit named "api" share the tokens. With chi: router.Use(api.Wrap)
+	byAPIKey := httpmw.Hashed(httpmw.Header("X-API-Key"))
+	api := limits.Limit("api", "10/second; 10000/day", byAPIKey)
 	mux.Handle("GET /search", api.Wrap(search))
 
 	// This route has a further limit.
-	mux.Handle("POST /import", api.Limit("import", "5/hour").Wrap(upload))
+	mux.Handle("POST /import", api.Limit("import", "5/hour", byAPIKey).Wrap(upload))
 
 	// At most 2 exports run at a time, for all clients together.
 	mux.Handle("GET /export", limits.Limit("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
@@ -80,12 +81,14 @@ func Example_recipes() {
 	mux.Handle("POST /login", limits.Limit("login", "5/minute", httpmw.OnlyStatus(401)).Wrap(login))
 
 	// Without HTTP:
+	perUser := bucket.MustRule("per user", "1000/hour")
 	decision, err := node.Take(ctx, perUser, "alice", 1)
 
 	fmt.Println(decision.Remaining, err)
 	ask := func(method, path string) (status int) {
 		for range 6 {
 			r := httptest.NewRequest(method, path, nil)
+			r.Header.Set("X-API-Key", "key of alice")
 			r.Header.Set("X-Forwarded-For", "203.0.113.7")
 			w := httptest.NewRecorder()
 			mux.ServeHTTP(w, r)

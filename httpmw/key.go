@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	// ErrNoKey: the request doesn't say on whose behalf it is made. The key functions of this
+	// ErrNoKey: the request does not identify its client. The key functions of this
 	// package return errors that wrap ErrNoKey. These errors name the missing part, and never
 	// quote the request.
 	ErrNoKey = middleware.ErrNoKey

@@ -178,7 +178,7 @@ func TestNoKey(t *testing.T) {
 			h := newLimit(unreachable(t), newRule(t, bucket.Limit{Count: 1, Per: 1}), key)(unserved(t))
 			checkRefusal(t, send(h, "GET", "/a/b?c=d"), http.StatusBadRequest,
 				`{"type":"about:blank","title":"Bad Request","status":400,`+
-					`"detail":"the request does not say on whose behalf it is made"}`)
+					`"detail":"the request does not identify its client"}`)
 		})
 	}
 }

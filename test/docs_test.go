@@ -1,6 +1,7 @@
 package test
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
@@ -72,6 +74,27 @@ func TestDocsHaveValidLimits(t *testing.T) {
 				t.Errorf("%s: %v", page, err)
 			}
 		}
+	})
+}
+
+// A table says how many requests pass in the first and in the second minute.
+func TestDocsKnowTheFirstMinutes(t *testing.T) {
+	simulate(t, func(s *sim) {
+		r := s.startAlone()
+		inDocs(s.T, "(?m)^\\| `(10/minute[ a-z0-9]*` \\| \\d+ \\| \\d+) \\|", 5, func(page, row string) {
+			text, want, _ := strings.Cut(row, "` | ")
+			rule := bucket.MustRule(text, text)
+			var passed [2]int
+			for i := range 1200 {
+				if r.take(rule, "alice", 1).Allowed {
+					passed[i/600]++
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+			if got := fmt.Sprint(passed[0], " | ", passed[1]); got != want {
+				s.Errorf("%s: %s: %s, not %s", page, text, got, want)
+			}
+		})
 	})
 }
 

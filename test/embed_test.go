@@ -1,6 +1,7 @@
 package test
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
@@ -24,6 +25,16 @@ func TestEmbed(t *testing.T) {
 		return strings.Fields(string(out))
 	}
 	allowed := append(modulesOf(allowedModules...), strings.TrimSuffix(module, "/"))
+	used := slices.Compact(slices.Sorted(slices.Values(modulesOf(module+"cluster", module+"httpmw"))))
+	page := readFiles(t, `docs/dependencies\.md$`)["../docs/dependencies.md"]
+	if !strings.Contains(page, fmt.Sprintf("bring %d modules", len(used)-1)) {
+		t.Errorf("docs/dependencies.md must say %d modules", len(used)-1)
+	}
+	for _, m := range used {
+		if m+"/" != module && !strings.Contains(page, "`"+m+"`") {
+			t.Errorf("docs/dependencies.md lacks the licence of %s", m)
+		}
+	}
 	for _, m := range modulesOf(module+"cluster", module+"httpmw", module+"grpcmw") {
 		if !slices.Contains(allowed, m) {
 			t.Errorf("a service needs %s", m)
