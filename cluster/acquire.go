@@ -52,6 +52,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 			path = PathPolicy
 			release = n.acquireByPolicy(&r, rule.FailurePolicy(), limit, &v)
 		}
+		r.mode = rule.Mode() // a job may run for long, so the latest mode counts
 	}
 	r.answered = n.now()
 	n.writeDecision(&d, rule, &r, &v)
