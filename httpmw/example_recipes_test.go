@@ -65,10 +65,11 @@ func Example_recipes() {
 	// Count by the client's address, behind one proxy that appends to X-Forwarded-For.
 	limits := httpmw.New(node, httpmw.TrustHops(1))
 
-	// Count by API key instead. Check the key first; a request without a key gets 400.
+	// Count by a hash of the API key instead. A request without the header gets 400.
+	// Your authentication must run first, or each invented API key gets its own limit.
 	// All routes with the limit named "api" share the tokens. With chi: router.Use(api.Wrap)
 	byAPIKey := httpmw.Hashed(httpmw.Header("X-API-Key"))
-	api := limits.Limit("api", "10/second; 10000/day", byAPIKey)
+	api := limits.Limit("api", "10/second; 10000/day fixed", byAPIKey)
 	mux.Handle("GET /search", api.Wrap(search))
 
 	// This route has a further limit.
@@ -77,10 +78,10 @@ func Example_recipes() {
 	// At most 2 exports run at a time, for all clients together.
 	mux.Handle("GET /export", limits.Limit("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
 
-	// Only failed logins count. Parallel guesses can't exceed the limit.
+	// Only failed logins count. Parallel guesses count, too.
 	mux.Handle("POST /login", limits.Limit("login", "5/minute", httpmw.OnlyStatus(401)).Wrap(login))
 
-	// Without HTTP:
+	// Without HTTP, with the package github.com/shoal-dev/shoal/bucket:
 	perUser := bucket.MustRule("per user", "1000/hour")
 	decision, err := node.Take(ctx, perUser, "alice", 1)
 
