@@ -8,8 +8,8 @@ import (
 const (
 	// closeTime bounds the time until all partitions have moved.
 	closeTime = 10 * time.Second
-	// keepTime bounds the time until the moved partitions have standbys. If a new owner crashes, gossip
-	// notices the crash by then.
+	// Until keepTime after the call, Close waits for the standbys of the moved partitions. Gossip notices
+	// a crash in about a third of this time.
 	keepTime = 3 * time.Second
 	// A leaving replica still answers the replicas that don't know the next owners yet, for two
 	// request timeouts within these bounds.

@@ -51,12 +51,16 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 func (n *Node) forEach(charges []bucket.Charge, f func(i int) error) error {
 	errs := make([]error, len(charges))
 	var wg sync.WaitGroup
+	here := make([]int, 0, 8)
 	for i, c := range charges {
 		if i == len(charges)-1 || isEmpty(c.Rule) || n.store.Owns(n.digest(c.Rule, c.Key).Partition()) {
-			errs[i] = f(i)
+			here = append(here, i)
 		} else {
 			wg.Go(func() { errs[i] = f(i) })
 		}
+	}
+	for _, i := range here { // last, because a partition may have just begun to move
+		errs[i] = f(i)
 	}
 	wg.Wait()
 	return errors.Join(errs...)

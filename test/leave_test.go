@@ -64,6 +64,19 @@ func TestLeave(t *testing.T) {
 	}
 }
 
+func TestLeaveWarnsOfMissingStandbys(t *testing.T) {
+	simulateReplicas(t, 4, func(s *sim) {
+		first, second := s.replicas[0], s.replicas[1]
+		s.leave(first)
+		s.settle()
+		s.net.Hush(s.replicas[1].host, s.replicas[2].host)
+		s.leave(second)
+		if a, b := first.log.has("no standby yet"), second.log.has("no standby yet"); a || !b {
+			t.Errorf("a warning in a healthy cluster: %t; while no copy arrives: %t", a, b)
+		}
+	})
+}
+
 // A new owner crashes before its standby has a copy. The leaving replica still has the buckets.
 func TestReceiverCrashesDuringALeave(t *testing.T) {
 	simulateReplicas(t, 4, func(s *sim) {

@@ -40,7 +40,8 @@
 //   - stream-echo: a bare gRPC stream with messages as long as Shoal's, for a single caller.
 //
 // With -work each caller reads other memory before each request, as a real service does. So the limiter
-// finds its memory outside of the core's cache. The CPU time of the work alone is subtracted.
+// finds its memory outside of the core's cache. The CPU time of the work alone is subtracted. Latency and
+// decisions per second include the work, so compare only the CPU time.
 //
 // # Reading the tables
 //

@@ -58,7 +58,11 @@ func (o *Ownership) unfinished(now int64) (partitions int, hasReceiver bool) {
 // KeepCopies waits after HandOver until each new owner has a standby, or until ctx ends. If a new owner
 // crashes before, only this replica has the buckets.
 func (o *Ownership) KeepCopies(ctx context.Context) {
-	for ctx.Err() == nil && o.hasLastCopies() {
+	for o.hasLastCopies() {
+		if ctx.Err() != nil {
+			o.Log.WarnContext(ctx, "some moved partitions may have no standby yet, so a crash of their new owner would reset limits")
+			return
+		}
 		sleep(ctx, moveInterval, nil)
 	}
 }
