@@ -27,7 +27,7 @@ func Example_plans() {
 
 	plans := map[string]*bucket.Rule{
 		"free": bucket.MustRule("free plan", "1/minute"),
-		"gold": bucket.MustRule("gold plan", "1000/minute; 100000/day"),
+		"gold": bucket.MustRule("gold plan", "1000/minute; 100000/day fixed"),
 	}
 	sender := func(r *http.Request) customer { // from the authentication, never from a header alone
 		c, _ := r.Context().Value(customerKey{}).(customer)
@@ -78,7 +78,7 @@ func Example_recipes() {
 	// At most 2 exports run at a time, for all clients together.
 	mux.Handle("GET /export", limits.Limit("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
 
-	// Only failed logins count. Parallel guesses count, too.
+	// Only failed logins count. A login that still runs counts until it succeeds.
 	mux.Handle("POST /login", limits.Limit("login", "5/minute", httpmw.OnlyStatus(401)).Wrap(login))
 
 	// Without HTTP, with the package github.com/shoal-dev/shoal/bucket:
