@@ -256,7 +256,7 @@ func TestRefundBeforeTheReport(t *testing.T) {
 					s.net.HealAll()
 					time.Sleep(5 * time.Second)
 					if charged := s.charged(question{rule, key}); charged != 2 {
-						t.Errorf("%s: %d tokens are charged, want 2", key, charged)
+						t.Errorf("%s: %d tokens are charged, want 2; the decision was %+v", key, charged, d)
 					}
 				}
 			})
