@@ -138,13 +138,18 @@ func (a *Answers) Find(id ID) (tokens int64, known bool) {
 	return 0, false
 }
 
-// Remember keeps the answer to a request that was decided or charged outside of the Server.
-func (a *Answers) Remember(id ID, partition int, tokens int64, v *store.Verdict, now int64) {
+// Remember keeps the answer to a request that was decided or charged outside of the Server. The
+// result is the earlier charge of the request, or 0. From now on the Server repeats the answer.
+func (a *Answers) Remember(id ID, partition int, tokens int64, v *store.Verdict, now int64) (earlier int64) {
 	r := remembered{counter: id.Counter, tokens: tokens, expire: now, partition: uint16(partition)}
 	r.answer.encode(&Answer{Verdict: *v})
 	h := a.lock(pair{id.Asker, id.First}, now)
 	defer h.mu.Unlock()
+	if known := h.find(id.Counter); known != nil {
+		earlier = known.tokens
+	}
 	h.remember(&r)
+	return earlier
 }
 
 // Append appends the answers about a partition that the next owner may need to b, up to 1 MiB.

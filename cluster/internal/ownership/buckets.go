@@ -31,10 +31,8 @@ type buckets interface {
 	charge(n *note, tokens int64)
 	// settle changes the charge of the request's Receipt.
 	settle(r *store.Request)
-	// chargeOf returns the tokens charged for a request.
-	chargeOf(transport.ID) int64
-	// allow remembers a request as allowed.
-	allow(id transport.ID, tokens int64)
+	// allow remembers a request as allowed, and returns the tokens that were charged for the request before.
+	allow(id transport.ID, tokens int64) (earlier int64)
 }
 
 // storeBuckets are the buckets of a partition in the store.
@@ -79,11 +77,6 @@ func (b *storeBuckets) charge(n *note, tokens int64) {
 
 func (b *storeBuckets) settle(r *store.Request) { b.o.Store.DecideCopy(r, b.time, new(store.Verdict)) }
 
-func (b *storeBuckets) chargeOf(id transport.ID) int64 {
-	tokens, _ := b.o.Answers.Find(id)
-	return tokens
-}
-
-func (b *storeBuckets) allow(id transport.ID, tokens int64) {
-	b.o.Answers.Remember(id, b.partition, tokens, &store.Verdict{Allowed: true}, b.time)
+func (b *storeBuckets) allow(id transport.ID, tokens int64) (earlier int64) {
+	return b.o.Answers.Remember(id, b.partition, tokens, &store.Verdict{Allowed: true}, b.time)
 }

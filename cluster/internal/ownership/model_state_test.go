@@ -295,7 +295,11 @@ func (m *modelBuckets) answeredBy(answers [operations]answer) func(transport.ID)
 	}
 }
 
-func (m *modelBuckets) allow(id transport.ID, _ int64) { m.answers[id.Counter-1] = allowed }
+func (m *modelBuckets) allow(id transport.ID, _ int64) (earlier int64) {
+	earlier = m.chargeOf(id)
+	m.answers[id.Counter-1] = allowed
+	return earlier
+}
 
 func (s *state) String() string {
 	text := ""

@@ -193,10 +193,17 @@ func (p *partition) receiveReport(r report, b buckets) (tokens int64) {
 	return tokens
 }
 
-// receive charges the note to the owner's buckets, except for requests that the owner knows.
+// receive charges the note to the owner's buckets, except for requests that the owner knows. A late
+// request may arrive at the same moment, so the request is looked up and remembered in one step.
 func (n *note) receive(b buckets) {
-	n.chargeTo(b, b.chargeOf)
-	n.allow(b)
+	earlier := make(map[transport.ID]int64, len(n.charges))
+	for _, c := range n.charges {
+		tokens := b.allow(c.id, c.tokens)
+		if _, isRepeated := earlier[c.id]; !isRepeated {
+			earlier[c.id] = tokens
+		}
+	}
+	n.chargeTo(b, func(id transport.ID) int64 { return earlier[id] })
 }
 
 // allow remembers the requests of the note. A second replica may report the same requests.
