@@ -114,19 +114,20 @@ func (j *jobs) end(r *replica) {
 
 // One slot is never used twice, and not free for long, while the members change.
 func TestWaitingOutlivesTheOwner(t *testing.T) {
+	const messages = 5 * time.Millisecond // until the next caller hears of a free slot
 	for _, tt := range []struct {
 		name   string
 		change func(j *jobs, owner, asker *replica)
 		pause  time.Duration
 	}{
-		{"stable", func(*jobs, *replica, *replica) {}, 5 * time.Millisecond},
+		{"stable", func(*jobs, *replica, *replica) {}, messages},
 		{"join", func(j *jobs, _, _ *replica) { j.join() }, 100 * time.Millisecond},
 		{"owner leaves", func(j *jobs, owner, _ *replica) { j.leave(owner) }, 100 * time.Millisecond},
 		{"asker leaves", func(j *jobs, _, asker *replica) { j.leave(asker) }, 100 * time.Millisecond},
-		{"owner ends", func(j *jobs, owner, _ *replica) { j.end(owner); j.kill(owner) }, 3 * time.Second},
-		{"asker ends", func(j *jobs, _, asker *replica) { j.end(asker); j.kill(asker) }, 3 * time.Second},
-		{"owner is silent", func(j *jobs, owner, _ *replica) { j.end(owner); j.crash(owner) }, 3 * time.Second},
-		{"asker is silent", func(j *jobs, _, asker *replica) { j.end(asker); j.crash(asker) }, 3 * time.Second},
+		{"owner ends", func(j *jobs, owner, _ *replica) { j.end(owner); j.kill(owner) }, 3*time.Second + messages},
+		{"asker ends", func(j *jobs, _, asker *replica) { j.end(asker); j.kill(asker) }, 3*time.Second + messages},
+		{"owner is silent", func(j *jobs, owner, _ *replica) { j.end(owner); j.crash(owner) }, 3*time.Second + messages},
+		{"asker is silent", func(j *jobs, _, asker *replica) { j.end(asker); j.crash(asker) }, 3*time.Second + messages},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			simulateReplicas(t, 3, func(s *sim) {
