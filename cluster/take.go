@@ -68,7 +68,7 @@ type takeOptions struct {
 	maxWait time.Duration
 }
 
-// decide finds who decides the request, and writes the decision to d, which is zero before.
+// decide routes the request, and writes the decision to d. d must be zero.
 func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule, key string, tokens int64, op store.Op, o takeOptions) (err error) {
 	defer n.recoverCaller(d, rule, &err)
 	if err := n.check(ctx, rule, tokens); err != nil {

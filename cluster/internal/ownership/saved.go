@@ -136,7 +136,7 @@ func (o *Ownership) warnOfLoss(err error) {
 	}
 }
 
-// keepSaved keeps copies for the owner, except for those that another copy contains.
+// keepSaved keeps copies for the owner. A copy is dropped if a later copy has all its changes.
 func (p *partition) keepSaved(copies ...savedCopy) {
 	for _, c := range copies {
 		if !p.savedHistory().contains(c.position) {

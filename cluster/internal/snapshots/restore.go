@@ -55,7 +55,7 @@ func (s *Saver) findKey(ctx context.Context) error {
 	return err
 }
 
-// list finds new snapshots of other processes. Of one replica's snapshots the latest comes first.
+// list finds new snapshots of other processes. The latest snapshot of each replica comes first.
 func (s *Saver) list(ctx context.Context) error {
 	if s.isListed {
 		return nil
