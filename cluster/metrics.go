@@ -25,11 +25,13 @@ const (
 	PathPolicy
 	// PathOff: the rule is off, so every request passes.
 	PathOff
+	// PathLeased: this replica, with tokens of a very hot key that the owner has lent.
+	PathLeased
 )
 
 var pathNames = [...]string{
 	PathLocal: "local", PathDenied: "denied", PathForwarded: "forwarded",
-	PathStandby: "standby", PathPolicy: "policy", PathOff: "off",
+	PathStandby: "standby", PathPolicy: "policy", PathOff: "off", PathLeased: "leased",
 }
 
 // String returns the name that metrics use, such as "local".

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/denials"
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/leases"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/cluster/internal/ownership"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
@@ -33,6 +34,7 @@ type Node struct {
 	store     *store.Store // the buckets of this replica's partitions, and copies for others
 	shares    *store.Store // the buckets of local shares, for the policy LocalShare
 	denials   denials.Cache
+	leases    leases.Table
 	ownership *ownership.Ownership
 	slots     *slots.Table
 	snapshots *snapshots.Saver // nil without Config.Snapshots

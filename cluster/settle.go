@@ -160,6 +160,7 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 		}
 		if isDone || n.askOwner(ctx, r, v) || n.askStandby(r, v) {
 			n.denials.Remove(r.Digest, n.now())
+			n.leases.Remove(r.Digest)
 			return nil
 		}
 		sleep(ctx, firstPause)

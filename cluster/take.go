@@ -99,6 +99,8 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 		path = PathLocal
 	case n.denials.Decide(&r.Request, r.asked, &v): // the owner has denied the same request lately
 		path = PathDenied
+	case !n.closed.Load() && n.leases.Decide(&r.Request, r.asked, &v): // the owner has lent tokens of a very hot key
+		path = PathLeased
 	case n.askOwner(ctx, &r, &v): // one message, half of the time that is left
 		path = PathForwarded
 	case n.askStandby(&r, &v): // passes the request on to the owner, or decides by its copy
@@ -108,6 +110,9 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 	default:
 		n.applyPolicy(&r, rule.FailurePolicy(), &v) // a local share, allow or deny
 		path = PathPolicy
+	}
+	if r.Lease {
+		n.leases.Add(&r.Request, &v, r.asked)
 	}
 	n.writeDecision(d, rule, &r, &v)
 	if waits && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil {

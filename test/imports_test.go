@@ -26,6 +26,7 @@ var allowedImports = map[string][]string{
 	"transport":                   {"internal/limit", "internal/store", "ring"},
 	"cluster/internal/handoff":    {},
 	"cluster/internal/denials":    {"internal/limit", "internal/store"},
+	"cluster/internal/leases":     {"internal/limit", "internal/store"},
 	"cluster/internal/stats":      {"internal/store"},
 	"cluster/internal/slots":      {"internal/store", "ring", "cluster/internal/handoff"},
 	"cluster/internal/port":       {},
@@ -50,7 +51,7 @@ var allowedModules = []string{
 }
 
 // clockFree are the packages that get the time as an argument.
-var clockFree = []string{"ring", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/denials", "cluster/internal/stats"}
+var clockFree = []string{"ring", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/denials", "cluster/internal/leases", "cluster/internal/stats"}
 
 // sourceFile is a parsed Go file below one of the folders in allowedImports.
 type sourceFile struct {

@@ -59,3 +59,11 @@ func unseal(b []byte, kind uint8, header int) ([]byte, error) {
 	}
 	return f, nil
 }
+
+// flagIf returns the flag if the condition holds, and otherwise 0.
+func flagIf(condition bool, flag uint8) uint8 {
+	if condition {
+		return flag
+	}
+	return 0
+}

@@ -16,7 +16,7 @@ const (
 	answersStart = envelopeBytes + answersHeader
 )
 
-// encodedAnswer is an answer in a frame: status, limit, allowed, degraded, remaining i64,
+// encodedAnswer is an answer in a frame: status, limit, allowed, flags, remaining i64,
 // wait i64, reset i64, charged i64. Times are in nanoseconds.
 type encodedAnswer [answerBytes - 4]byte
 
@@ -37,13 +37,7 @@ func (e *encodedAnswer) encode(a *Answer) {
 		return
 	}
 	v := &a.Verdict
-	e[1] = v.Limit
-	if v.Allowed {
-		e[2] = 1
-	}
-	if v.Degraded {
-		e[3] = 1
-	}
+	e[1], e[2], e[3] = v.Limit, flagIf(v.Allowed, 1), flagIf(v.Degraded, flagDegraded)|flagIf(v.Leased, flagLease)
 	binary.BigEndian.PutUint64(e[4:], uint64(v.Remaining))
 	binary.BigEndian.PutUint64(e[12:], uint64(v.RetryAfter+v.Delay)) // a denial has no Delay
 	binary.BigEndian.PutUint64(e[20:], uint64(v.ResetAfter))
@@ -68,7 +62,7 @@ func (e *encodedAnswer) decode(c *Exchange) error {
 		return fmt.Errorf("%w: %w", ErrUnavailable, malformed("limit %d of %d", e[1], len(c.Request.Rule.Parts)))
 	}
 	v := &c.Verdict
-	v.Limit, v.Allowed, v.Degraded = e[1], e[2] != 0, e[3] != 0
+	v.Limit, v.Allowed, v.Degraded, v.Leased = e[1], e[2] != 0, e[3]&flagDegraded != 0, e[3]&flagLease != 0
 	v.Remaining = int64(remaining)
 	wait := time.Duration(binary.BigEndian.Uint64(e[12:]))
 	if v.Allowed {
@@ -90,10 +84,7 @@ func appendAnswer(frame []byte, number uint32, e *encodedAnswer) []byte {
 func sealAnswers(frame []byte, version uint8, isReply bool) {
 	f := frame[envelopeBytes:]
 	binary.BigEndian.PutUint16(f[2:], uint16((len(frame)-answersStart)/answerBytes))
-	f[4] = 0
-	if isReply {
-		f[4] = 1
-	}
+	f[4] = flagIf(isReply, 1)
 	seal(frame, version, kindAnswers)
 }
 

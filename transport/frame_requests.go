@@ -20,8 +20,9 @@ const (
 
 	flagDetails  = 1 << 0
 	flagStandby  = 1 << 1
-	flagDegraded = 1 << 2 // of the receipt
+	flagDegraded = 1 << 2 // of the receipt; in an answer, of the verdict
 	flagAtMost   = 1 << 3
+	flagLease    = 1 << 4
 )
 
 // The size of a full frame, in requests, rules or bytes.
@@ -57,34 +58,25 @@ func (f *requestFrame) add(w *waiter, hasID bool) bool {
 	if f.count == maxRequests || rule == maxRules || len(*f.buf) >= fullFrame {
 		return false
 	}
-	var flags uint8
-	if hasID || uint64(c.Request.Tokens) > math.MaxUint32 || c.Request.Receipt != (limit.Receipt{}) || c.Request.MaxWait != 0 {
-		flags |= flagDetails
-	}
-	if c.Standby {
-		flags |= flagStandby
-	}
-	if c.Request.Receipt.Degraded {
-		flags |= flagDegraded
-	}
-	if c.Request.AtMost {
-		flags |= flagAtMost
-	}
+	r := &c.Request
+	hasDetails := hasID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0
+	flags := flagIf(hasDetails, flagDetails) | flagIf(c.Standby, flagStandby) | flagIf(r.Receipt.Degraded, flagDegraded) |
+		flagIf(r.AtMost, flagAtMost) | flagIf(r.Lease, flagLease)
 	f.buf = f.pool.grow(f.buf, maxRequestBytes)
 	b := *f.buf
-	b = binary.BigEndian.AppendUint64(b, c.Request.Digest.Hi)
-	b = binary.BigEndian.AppendUint64(b, c.Request.Digest.Lo)
+	b = binary.BigEndian.AppendUint64(b, r.Digest.Hi)
+	b = binary.BigEndian.AppendUint64(b, r.Digest.Lo)
 	b = binary.BigEndian.AppendUint64(b, uint64(w.expire))
 	b = binary.BigEndian.AppendUint32(b, uint32(w.number))
-	b = binary.BigEndian.AppendUint32(b, uint32(c.Request.Tokens))
+	b = binary.BigEndian.AppendUint32(b, uint32(r.Tokens))
 	b = binary.BigEndian.AppendUint16(b, uint16(rule))
-	b = append(b, uint8(c.Request.Op), flags)
+	b = append(b, uint8(r.Op), flags)
 	if rule == len(f.rules) {
-		f.rules = append(f.rules, c.Request.Rule)
-		b = binary.BigEndian.AppendUint16(b, uint16(len(c.Request.Rule.Encoded)))
-		b = append(b, c.Request.Rule.Encoded...)
+		f.rules = append(f.rules, r.Rule)
+		b = binary.BigEndian.AppendUint16(b, uint16(len(r.Rule.Encoded)))
+		b = append(b, r.Rule.Encoded...)
 	}
-	if flags&flagDetails != 0 {
+	if hasDetails {
 		b = appendDetails(b, c)
 	}
 	*f.buf = b
@@ -162,6 +154,7 @@ func (r *requestReader) next(c *Exchange) (number uint32, left time.Duration, er
 	c.Request.Tokens = int64(binary.BigEndian.Uint32(f[28:]))
 	c.Request.Op = store.Op(f[34])
 	c.Request.AtMost = f[35]&flagAtMost != 0
+	c.Request.Lease = f[35]&flagLease != 0
 	c.Request.Receipt, c.Request.MaxWait = limit.Receipt{}, 0
 	// The record has the low half of the counter, which is at most r.last.
 	c.ID = ID{Asker: r.asker, First: r.receiver, Counter: r.last - uint64(uint32(r.last)-number)}
@@ -217,7 +210,6 @@ func (r *requestReader) readDetails(c *Exchange) error {
 		return err
 	}
 	field := func(i int) uint64 { return binary.BigEndian.Uint64(f[8*i:]) }
-	// The record has the low half of the counter, which is at most r.last.
 	c.ID = ID{Asker: field(0), First: field(1), Counter: field(2)}
 	c.Request.Tokens = int64(field(3))
 	c.Request.Receipt = limit.Receipt{Tokens: int64(field(4)), Age: int64(field(5))}

@@ -10,6 +10,9 @@ import (
 // full: State.FullAt minus State.Detail/tokens nanoseconds, without any rounding. Annex A calls
 // this point the theoretical arrival time.
 type GCRA struct {
+	// LeaseTerm is the length of a lease in nanoseconds, or 0 if the limit is too low for leases. See package leases.
+	LeaseTerm int64
+
 	tokens, period uint64 // Count and Per without common divisors
 	burst          int64
 	one, all       span // the times in which one token and Burst tokens come back
@@ -30,6 +33,9 @@ func newGCRA(s Spec) *GCRA {
 	g := &GCRA{tokens: uint64(s.Count) / divisor, period: uint64(s.Per) / divisor, burst: s.Burst}
 	g.one = g.span(bits.Mul64(1, g.period))
 	g.all = g.span(bits.Mul64(uint64(s.Burst), g.period))
+	if s.Kind == TokenBucket {
+		g.LeaseTerm = g.leaseTerm()
+	}
 	return g
 }
 

@@ -30,14 +30,14 @@ func (s *Store) decideOwned(r *Request, now int64, v *Verdict) bool {
 	return true
 }
 
-// takeSingle is a faster version of decideOwned for most requests: Take under a rule with a single
-// token bucket, if the bucket has an entry. For other requests takeSingle does nothing and
-// returns false. All cores wait for the lock of a hot key, so the answer is computed without the lock.
+// takeSingle is a faster version of decideOwned for a simple request whose bucket has an entry. For other
+// requests takeSingle does nothing and returns false. All cores wait for the lock of a hot key, so the answer is
+// computed without the lock. A hot key has an entry, so only takeSingle gives leases.
 func (s *Store) takeSingle(r *Request, now int64, v *Verdict) bool {
-	algorithm, part := r.Rule.Single, &r.Rule.Parts[0]
-	if algorithm == nil || r.Op != Take || r.AtMost || r.MaxWait > 0 || r.Tokens > part.Spec.Burst {
+	if !r.IsSimple() {
 		return false
 	}
+	algorithm, part := r.Rule.Single, &r.Rule.Parts[0]
 	partition := r.Digest.Partition()
 	sh := s.shard(partition)
 	sh.mu.Lock()
@@ -47,15 +47,17 @@ func (s *Store) takeSingle(r *Request, now int64, v *Verdict) bool {
 		return false
 	}
 	next, wait := algorithm.Take(limit.State{FullAt: e.full, Detail: e.used}, r.Tokens, now)
+	*v = Verdict{}
 	if wait == 0 {
 		e.full, e.used = next.FullAt, next.Detail
+		if r.Lease && e.full < now+algorithm.LeaseTerm {
+			e.full, e.used, v.Leased = now+algorithm.LeaseTerm, 0, true
+		}
+		v.Allowed, v.Charged = true, r.Tokens
 		s.touch(sh, e)
 		sh.count(r.Counts, partition)
 	}
 	sh.mu.Unlock()
-	if *v = (Verdict{}); wait == 0 {
-		v.Allowed, v.Charged = true, r.Tokens
-	}
 	v.RetryAfter, v.ResetAfter = time.Duration(wait), time.Duration(next.FullAt-now)
 	v.Remaining = algorithm.Remaining(next, now)
 	return true

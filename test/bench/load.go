@@ -15,6 +15,7 @@ import (
 type Load struct {
 	Replicas int `json:"replicas,omitempty"` // of a service
 	Rate     int `json:"rate,omitempty"`     // requests per second to each replica, evenly spread
+	Together int `json:"together,omitempty"` // with a rate: requests that arrive at the same moment
 	Callers  int `json:"callers,omitempty"`  // in place of a rate: callers that ask without pause
 	Work     int `json:"work,omitempty"`     // KiB of other memory that a caller touches before each request
 }
@@ -72,11 +73,12 @@ func startLoad(a asker, keys int, what Load) (*load, error) {
 		l.callers[i] = new(caller)
 	}
 	if what.Rate > 0 {
-		ticks, err := openTicks(time.Second / time.Duration(what.Rate))
+		together := max(what.Together, 1)
+		ticks, err := openTicks(time.Duration(together) * time.Second / time.Duration(what.Rate))
 		if err != nil {
 			return nil, err
 		}
-		l.running.Go(func() { l.arrive(ticks) })
+		l.running.Go(func() { l.arrive(ticks, uint64(together)) })
 		return l, nil
 	}
 	if l.work = what.Work << 10; l.work > 0 {
@@ -111,8 +113,8 @@ func (l *load) ask(c *caller, seed uint64) {
 }
 
 // arrive starts a goroutine for each request, like a server. Each read of ticks returns the number of
-// new requests.
-func (l *load) arrive(ticks io.ReadCloser) {
+// ticks since the last read.
+func (l *load) arrive(ticks io.ReadCloser, perTick uint64) {
 	defer ticks.Close()
 	var count [8]byte
 	for l.phase.Load() != stopped {
@@ -122,7 +124,7 @@ func (l *load) arrive(ticks io.ReadCloser) {
 			l.mu.Unlock()
 			return
 		}
-		for range binary.NativeEndian.Uint64(count[:]) {
+		for range perTick * binary.NativeEndian.Uint64(count[:]) {
 			l.running.Go(l.request)
 		}
 	}
@@ -142,6 +144,7 @@ var (
 
 // request asks for a random key. The latency is the duration of the call.
 func (l *load) request() {
+	growStack(0)
 	begun, err := time.Now(), errWaiting
 	if l.waiting.Add(1) <= maxWaiting {
 		err = l.asker.ask(rand.IntN(l.keys))
@@ -154,6 +157,15 @@ func (l *load) request() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.add(l.callers[0], took, err)
+}
+
+// growStack gives a new goroutine a stack of 4 KiB. A server needs more to read a request, so the first growth
+// is no cost of the limiter.
+//
+//go:noinline
+func growStack(i int) byte {
+	var used [2 << 10]byte
+	return used[i]
 }
 
 // add counts a decision, if the decision came while the load is measured.

@@ -4,7 +4,7 @@
 //	export GOWORK=off
 //	go run .                                         # 3 and 10 replicas, at most 4 minutes
 //	go run . -replicas 3 -rates 1000 -rounds 1       # a short look
-//	go run . -replicas 3 -rates 33000 -keys 1        # one very hot key
+//	go run . -replicas 3 -rates 33333 -together 16 -keys 1 -systems shoal-leases,shoal  # one very hot key
 //	go run . -pin -callers 64,256 -systems shoal,shoal-transport,tcp,tcp-idle
 //	go run . -pin -callers 1 -systems stream-echo,shoal,tcp
 //	go run . -pin -callers 64 -work 16 -systems tcp,shoal  # other work fills the cache
@@ -22,6 +22,9 @@
 // server included, for one request. The time that the same callers use without a limiter is measured
 // in each round, and subtracted. "overloaded" means that more than 1 % of the requests had no decision
 // within 50 ms.
+//
+// From about 10,000 requests a second on, the timers of the callers alone keep the cores busy. Then too
+// much is subtracted. With -together several requests share a tick of the timer.
 //
 // # One asker and one owner
 //

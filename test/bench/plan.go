@@ -18,6 +18,7 @@ type plan struct {
 	systems  []entry
 	replicas []int // of each service; a single 0 without services
 	rates    []int // requests per second to each replica
+	together int   // see Load
 	callers  []int // in place of rates
 	work     int   // KiB; see Load
 	rounds   int
@@ -36,7 +37,7 @@ func (p plan) loads(replicas int) []Load {
 		loads = append(loads, Load{Replicas: replicas, Callers: n, Work: p.work})
 	}
 	for _, rate := range p.rates {
-		loads = append(loads, Load{Replicas: replicas, Rate: rate})
+		loads = append(loads, Load{Replicas: replicas, Rate: rate, Together: p.together})
 	}
 	return loads
 }
@@ -69,6 +70,7 @@ func parsePlan(args []string) (plan, error) {
 	f.StringVar(&names, "systems", serviceSystems, "`names` of the systems; the first is compared with the others")
 	f.StringVar(&replicas, "replicas", "", "`numbers` of replicas, one service each (default 3,10; with -callers one asker and one owner)")
 	f.StringVar(&rates, "rates", "100,1000,10000", "requests per `second` to each replica, one measurement each")
+	f.IntVar(&p.together, "together", 1, "with rates: `number` of requests that arrive at the same moment")
 	f.StringVar(&callers, "callers", "", "in place of rates: `numbers` of callers that ask without pause, in all replicas together")
 	f.IntVar(&p.work, "work", 0, "with -callers: `KiB` of other memory that a caller touches before each request")
 	f.IntVar(&p.rounds, "rounds", 5, "number of rounds; each round measures every system")
@@ -111,10 +113,17 @@ func (p plan) validate() error {
 		return fmt.Errorf("-time: %v is below %v, the unit in which the system counts CPU time", p.time, minTime)
 	case p.work < 0 || p.work > otherMemory>>10 || p.work > 0 && len(p.rates) > 0:
 		return fmt.Errorf("-work: %d needs -callers, and must be between 0 and %d", p.work, otherMemory>>10)
+	case p.together < 1 || p.together > maxWaiting:
+		return fmt.Errorf("-together: %d is not between 1 and %d", p.together, maxWaiting)
 	case p.warmup < 0:
 		return fmt.Errorf("-warmup: %v is negative", p.warmup)
 	case p.keys < 1 || p.keys > maxKeys:
 		return fmt.Errorf("-keys: %d is not between 1 and %d", p.keys, maxKeys)
+	}
+	for _, e := range p.systems {
+		if _, ok := e.system.(connector); !ok && slices.Contains(p.replicas, 0) {
+			return fmt.Errorf("-systems: %s needs -replicas", e.name)
+		}
 	}
 	if p.profile != "" {
 		if info, err := os.Stat(p.profile); err != nil || !info.IsDir() {
