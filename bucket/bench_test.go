@@ -20,10 +20,3 @@ func BenchmarkComplete(b *testing.B) {
 		rule.Complete(d, 0, rule.Mode())
 	}
 }
-
-func BenchmarkDigestKey(b *testing.B) {
-	rule, secret := bucket.MustRule("r", "10/second"), [16]byte{1}
-	for b.Loop() {
-		rule.DigestKey(&secret)
-	}
-}

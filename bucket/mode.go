@@ -23,29 +23,29 @@ var modes = enum{"mode", []string{Enforce: "enforce", Shadow: "shadow", Off: "of
 // WithMode sets the first mode. The default is Enforce.
 func WithMode(m Mode) RuleOption {
 	return func(r *Rule) error {
-		r.shared.mode.Store(uint32(m))
+		r.mode.Store(uint32(m))
 		return modes.check(uint8(m))
 	}
 }
 
 // Mode returns the current mode.
 func (r *Rule) Mode() Mode {
-	if r.shared == nil {
+	if r.mode == nil {
 		return Enforce
 	}
-	return Mode(r.shared.mode.Load())
+	return Mode(r.mode.Load())
 }
 
 // SetMode changes the mode on this replica. The rule can be in use meanwhile. SetMode returns an
 // error for an unknown mode, and for the zero Rule.
 func (r *Rule) SetMode(m Mode) error {
-	if r.shared == nil {
+	if r.mode == nil {
 		return errors.New("bucket: the rule is empty; make a rule with NewRule")
 	}
 	if err := modes.check(uint8(m)); err != nil {
 		return fmt.Errorf("bucket: rule %q: %w", r.name, err)
 	}
-	r.shared.mode.Store(uint32(m))
+	r.mode.Store(uint32(m))
 	return nil
 }
 

@@ -27,18 +27,13 @@ const (
 // consumption.
 type Rule struct {
 	name      string
+	nameHash  [2]uint64
 	limits    []Limit // the limits, then the penalties
 	penalties uint8   // the number of penalties
 	policy    FailurePolicy
 	kept      int // percent of the tokens; see LowPriority
 	compiled  *limit.Rule
-	shared    *shared
-}
-
-// shared is the mutable part of a Rule, which all copies of the Rule use.
-type shared struct {
-	mode atomic.Uint32
-	key  atomic.Pointer[ruleKey]
+	mode      *atomic.Uint32 // all copies of the Rule share the Mode
 }
 
 // RuleOption changes one setting of a new rule.
@@ -63,7 +58,7 @@ func WithPenalty(l Limit) RuleOption {
 
 // NewRule makes a rule. The name has 1 to 256 bytes. The error lists all faults.
 func NewRule(name string, limits []Limit, opts ...RuleOption) (*Rule, error) {
-	r := &Rule{name: name, limits: slices.Clone(limits), shared: new(shared)}
+	r := &Rule{name: name, limits: slices.Clone(limits), mode: new(atomic.Uint32)}
 	return r.complete(opts)
 }
 

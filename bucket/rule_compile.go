@@ -1,6 +1,8 @@
 package bucket
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -13,8 +15,13 @@ import (
 // cluster only.
 func (r *Rule) Compiled() *limit.Rule { return r.compiled }
 
+// NameHash returns a hash of the name, which the caller must not change. For package cluster only.
+func (r *Rule) NameHash() *[2]uint64 { return &r.nameHash }
+
 // compile translates the limits for the owners of keys, and explains all faults.
 func (r *Rule) compile() (faults []error) {
+	sum := sha256.Sum256([]byte(r.name))
+	r.nameHash = [2]uint64{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}
 	if r.firstPenalty() == 0 {
 		return []error{fmt.Errorf("0 limits; a rule has 1 to %d", MaxLimits)}
 	}

@@ -154,15 +154,10 @@ func TestConcurrentRules(t *testing.T) {
 	}
 }
 
-func TestDigestKey(t *testing.T) {
-	first, second := [16]byte{1}, [16]byte{2}
-	a, b := bucket.MustRule("a", "1/day"), bucket.MustRule("b", "1/day")
-	key := *a.DigestKey(&first)
-	if *a.DigestKey(&first) != key || *bucket.MustRule("a", "5/hour").DigestKey(&first) != key {
-		t.Error("one name and one secret have two keys")
-	}
-	if *b.DigestKey(&first) == key || *a.DigestKey(&second) == key {
-		t.Error("another name or another secret has the same key")
+func TestNameHash(t *testing.T) {
+	hash := *bucket.MustRule("a", "1/day").NameHash()
+	if *bucket.MustRule("a", "5/hour").NameHash() != hash || *bucket.MustRule("b", "1/day").NameHash() == hash {
+		t.Error("the hash must depend on the name alone")
 	}
 }
 

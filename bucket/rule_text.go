@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"unicode"
 )
 
@@ -35,7 +36,7 @@ func (r *Rule) Replace(text string) (*Rule, error) {
 	}
 	next.limits = slices.Clip(next.limits) // a penalty needs a new array
 	if p.hasMode {
-		next.shared = new(shared)
+		next.mode = new(atomic.Uint32)
 	}
 	return next.complete(p.opts)
 }

@@ -33,8 +33,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 		return release, d, ErrNotConcurrent
 	}
 	defer n.recoverCaller(&d, rule, &err)
-	ruleKey := n.ruleKey(rule)
-	r := request{Request: store.Request{Digest: ruleKey.Digest(key), Op: store.Take}, mode: rule.Mode(), asked: n.now()}
+	r := request{Request: store.Request{Digest: n.digest(rule, key), Op: store.Take}, mode: rule.Mode(), asked: n.now()}
 	r.expire = n.expiry(ctx, r.asked)
 	var v store.Verdict
 	path := PathForwarded
@@ -56,7 +55,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	}
 	r.answered = n.now()
 	n.writeDecision(&d, rule, &r, &v)
-	n.count(&d, rule, ruleKey, key, &r, path)
+	n.count(&d, rule, key, &r, path)
 	return release, d, nil
 }
 
@@ -108,8 +107,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	case n.waits.Err() != nil:
 		return release, ErrClosed
 	}
-	ruleKey := n.ruleKey(rule)
-	digest := ruleKey.Digest(key)
+	digest := n.digest(rule, key)
 	open, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(n.waits, func() { cancel(ErrClosed) })()
@@ -130,7 +128,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
 	}
-	n.decisions.Add(rule.Name(), ruleHash(ruleKey), digest, uint8(path), uint8(outcome))
+	n.decisions.Add(rule.Name(), rule.NameHash()[0], digest, uint8(path), uint8(outcome))
 	return release, err
 }
 

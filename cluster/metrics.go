@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"encoding/binary"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -198,11 +197,8 @@ func newForwardingHistogram() *stats.Histogram {
 	return stats.NewHistogram(bounds...)
 }
 
-// ruleHash returns a hash of the rule's name.
-func ruleHash(ruleKey *store.Key) uint64 { return binary.LittleEndian.Uint64(ruleKey[:]) }
-
 // count counts a decision for the metrics.
-func (n *Node) count(d *bucket.Decision, rule *bucket.Rule, ruleKey *store.Key, key string, r *request, path Path) {
+func (n *Node) count(d *bucket.Decision, rule *bucket.Rule, key string, r *request, path Path) {
 	if r.Op == store.Peek {
 		return
 	}
@@ -213,7 +209,7 @@ func (n *Node) count(d *bucket.Decision, rule *bucket.Rule, ruleKey *store.Key, 
 	case !d.Allowed:
 		outcome = Denied
 	}
-	n.decisions.Add(rule.Name(), ruleHash(ruleKey), r.Digest, uint8(path), uint8(outcome))
+	n.decisions.Add(rule.Name(), rule.NameHash()[0], r.Digest, uint8(path), uint8(outcome))
 	if outcome != Allowed {
 		n.topDenied.Add(r.Digest, rule.Name(), key, r.asked)
 	}

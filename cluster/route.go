@@ -55,7 +55,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 				return false
 			}
 			if !c.NotOwner {
-				*v, r.answered = c.Verdict, n.now()
+				*v, r.answered = c.Verdict, c.Answered
 				n.denials.Add(&r.Request, v, now, r.answered)
 				return true
 			}

@@ -74,18 +74,18 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 	if err := n.check(ctx, rule, tokens); err != nil {
 		return err
 	}
-	if rule = n.InForce(rule); isConcurrent(rule) {
+	if rule = n.InForce(rule); rule.Compiled() == nil {
 		return ErrConcurrent
 	}
 	var r request // a composite literal would be built elsewhere and then copied
-	ruleKey, waits := n.ruleKey(rule), o.maxWait > 0
-	r.Rule, r.Digest, r.Tokens, r.Op = rule.Compiled(), ruleKey.Digest(key), tokens, op
+	waits := o.maxWait > 0
+	r.Rule, r.Digest, r.Tokens, r.Op = rule.Compiled(), n.digest(rule, key), tokens, op
 	r.AtMost, r.MaxWait, r.mode = o.atMost, o.maxWait, rule.Mode()
 	if waits && (r.mode != bucket.Enforce || rule.IsLowPriority()) {
 		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
 	}
 	if op == store.Take {
-		r.Counts = n.decisions.Owned(rule.Name(), ruleHash(ruleKey))
+		r.Counts = n.decisions.Owned(rule.Name(), rule.NameHash()[0])
 	}
 	r.asked = n.now()
 	r.answered = r.asked
@@ -119,7 +119,7 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 		return nil // Wait asks again, and counts as one request
 	}
 	if path != PathLocal || !v.Allowed || r.Counts == nil { // otherwise the store has counted the decision
-		n.count(d, rule, ruleKey, key, &r, path)
+		n.count(d, rule, key, &r, path)
 	}
 	return nil
 }
@@ -145,12 +145,7 @@ func (n *Node) writeDecision(d *bucket.Decision, rule *bucket.Rule, r *request, 
 
 // digest returns the identity of the key's buckets.
 func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
-	return n.ruleKey(rule).Digest(key)
-}
-
-// ruleKey returns the key of the digests under a rule, which depends on the rule's name.
-func (n *Node) ruleKey(rule *bucket.Rule) *store.Key {
-	return (*store.Key)(rule.DigestKey((*[16]byte)(n.digestKey.Load())))
+	return n.digestKey.Load().Digest(rule.NameHash(), key)
 }
 
 func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {

@@ -33,6 +33,7 @@ type Exchange struct {
 	Standby bool
 	Final   bool // for Handler.Decide only: the owner was asked, so Decide must answer
 	Answer
+	Answered int64 // when the Answer came, on the clock PeerConfig.Now
 
 	waits bool               // a peer has the Exchange, and will send the answer to done
 	done  chan encodedAnswer // has room for statusPending and the answer, so a peer never blocks

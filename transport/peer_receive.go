@@ -65,7 +65,7 @@ func (p *Peer) takeCallers(records []byte, isReply bool) error {
 	p.heard, p.silent = now, false
 	p.callers = p.callers[:0]
 	for ; len(records) > 0; records = records[answerBytes:] {
-		p.callers = append(p.callers, p.waiters.take(binary.BigEndian.Uint32(records)))
+		p.callers = append(p.callers, p.waiters.take(binary.BigEndian.Uint32(records), now))
 	}
 	return nil
 }

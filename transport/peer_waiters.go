@@ -51,7 +51,7 @@ func (w *waiters) grow() {
 
 // take removes the waiter with the given low 32 bits of the number, and returns waiter.done. The
 // result is nil if the caller has given up.
-func (w *waiters) take(number uint32) chan<- encodedAnswer {
+func (w *waiters) take(number uint32, now int64) chan<- encodedAnswer {
 	if len(w.table) == 0 {
 		return nil
 	}
@@ -60,6 +60,7 @@ func (w *waiters) take(number uint32) chan<- encodedAnswer {
 		return nil
 	}
 	done := one.done
+	one.call.Answered = now
 	*one = waiter{}
 	w.count--
 	return done

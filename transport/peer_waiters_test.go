@@ -32,9 +32,9 @@ func TestWaitersInAnyOrder(t *testing.T) {
 		}
 		for number := range waiting { // any one
 			if rng.IntN(3) == 0 {
-				w.take(uint32(number)) <- encodedAnswer{9}
+				w.take(uint32(number), 0) <- encodedAnswer{9}
 				end(number, 9)
-				if w.take(uint32(number)) != nil {
+				if w.take(uint32(number), 0) != nil {
 					t.Fatalf("waiter %d was taken twice", number)
 				}
 			}

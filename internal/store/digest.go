@@ -14,17 +14,17 @@ const partitionBits = 12
 // Partition returns the partition of the digest, below 4096.
 func (d Digest) Partition() int { return int(d.Hi >> (64 - partitionBits)) }
 
-// Key is the secret key for the digests under one rule. All replicas of a cluster derive equal
-// Keys.
+// Key is the secret key for digests. All replicas of a cluster derive equal Keys.
 type Key [16]byte
 
-// Digest returns the SipHash-2-4 with 128 bits (Aumasson and Bernstein 2012).
-func (k *Key) Digest(key string) Digest {
+// Digest returns the SipHash-2-4 with 128 bits (Aumasson and Bernstein 2012). The key of SipHash is k XOR
+// rule. rule comes from the SHA-256 of the rule's name, so nobody can choose the difference of two such keys.
+func (k *Key) Digest(rule *[2]uint64, key string) Digest {
 	bytes := unsafe.Slice(unsafe.StringData(key), len(key)) // without a copy
-	hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(k[:8]), binary.LittleEndian.Uint64(k[8:]), bytes)
+	hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(k[:8])^rule[0], binary.LittleEndian.Uint64(k[8:])^rule[1], bytes)
 	return Digest{hi, lo}
 }
 
 // Fingerprint distinguishes Keys and reveals nothing about them. Replicas compare fingerprints
 // before the first request.
-func (k *Key) Fingerprint() uint64 { return k.Digest("shoal digest key").Hi }
+func (k *Key) Fingerprint() uint64 { return k.Digest(&[2]uint64{}, "shoal fingerprint").Hi }

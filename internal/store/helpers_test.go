@@ -60,7 +60,7 @@ func newStore(maxBytes int) *store.Store {
 // digest returns the digest of a key.
 func digest(key string) store.Digest {
 	var k store.Key
-	return k.Digest(key)
+	return k.Digest(&[2]uint64{}, key)
 }
 
 // ask returns the decision about a request.

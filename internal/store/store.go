@@ -4,7 +4,7 @@
 //	s := store.New(store.Config{MaxBytes: 256 << 20})
 //	s.Own(partition, now)
 //	var v store.Verdict
-//	if !s.Decide(&store.Request{Rule: rule, Digest: ruleKey.Digest("alice"), Tokens: 1}, now, &v) {
+//	if !s.Decide(&store.Request{Rule: rule, Digest: key.Digest(nameHash, "alice"), Tokens: 1}, now, &v) {
 //		// another replica owns the partition
 //	}
 //

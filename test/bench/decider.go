@@ -25,6 +25,7 @@ func benchRule() *bucket.Rule {
 // store owns all partitions.
 type decider struct {
 	rule      *limit.Rule
+	nameHash  *[2]uint64
 	digestKey store.Key
 	store     *store.Store
 	started   time.Time
@@ -32,7 +33,7 @@ type decider struct {
 
 func newDecider() decider {
 	rule := benchRule()
-	d := decider{rule.Compiled(), *rule.DigestKey(new([16]byte)), store.New(store.Config{}), time.Now()}
+	d := decider{rule.Compiled(), rule.NameHash(), store.Key{}, store.New(store.Config{}), time.Now()}
 	for p := range ring.Partitions {
 		d.store.Own(p, 0)
 	}
@@ -43,5 +44,5 @@ func newDecider() decider {
 func (d *decider) now() int64 { return int64(time.Since(d.started)) }
 
 func (d *decider) request(key string) store.Request {
-	return store.Request{Rule: d.rule, Digest: d.digestKey.Digest(key), Tokens: 1}
+	return store.Request{Rule: d.rule, Digest: d.digestKey.Digest(d.nameHash, key), Tokens: 1}
 }

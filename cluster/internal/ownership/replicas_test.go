@@ -288,7 +288,7 @@ func ruleOf(specs ...limit.Spec) *limit.Rule {
 
 var digestKey = store.Key{1, 2, 3}
 
-func digestOf(key string) store.Digest { return digestKey.Digest(key) }
+func digestOf(key string) store.Digest { return digestKey.Digest(&[2]uint64{}, key) }
 
 // owner returns the owner of a key.
 func (g *group) owner(key string) *member {

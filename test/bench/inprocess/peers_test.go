@@ -79,13 +79,13 @@ func openNode(b *testing.B) func() take {
 // cluster.
 func openStore(*testing.B) func() take {
 	rule, s, began := bucket.MustRule("api", limit), store.New(store.Config{}), time.Now()
-	digestKey := store.Key(*rule.DigestKey(new([16]byte)))
+	var digestKey store.Key
 	for p := range ring.Partitions {
 		s.Own(p, 0)
 	}
 	return func() take {
 		return func(key string) bool {
-			r, v := store.Request{Rule: rule.Compiled(), Digest: digestKey.Digest(key), Tokens: 1}, store.Verdict{}
+			r, v := store.Request{Rule: rule.Compiled(), Digest: digestKey.Digest(rule.NameHash(), key), Tokens: 1}, store.Verdict{}
 			return s.Decide(&r, int64(time.Since(began)), &v) && v.Allowed
 		}
 	}
