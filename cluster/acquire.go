@@ -32,7 +32,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	if !ok {
 		return release, d, ErrNotConcurrent
 	}
-	defer n.recoverCaller(&d, rule, &err)
+	defer func() { n.decideAfterPanic(recover(), &d, rule) }()
 	r := request{Request: store.Request{Digest: n.digest(rule, key), Op: store.Take}, mode: rule.Mode(), asked: n.now()}
 	r.expire = n.expiry(ctx, r.asked)
 	var v store.Verdict

@@ -34,11 +34,12 @@ func (n *Node) logPanic(where string, value any) {
 	n.config.Log.Error("panic in the limiter", "where", where, "panic", fmt.Sprint(value), "stack", string(debug.Stack()))
 }
 
-// recoverCaller lets the failure policy decide a request during which the node has panicked.
-func (n *Node) recoverCaller(d *bucket.Decision, rule *bucket.Rule, err *error) {
-	if p := recover(); p != nil {
+// decideAfterPanic lets the failure policy decide a request during which the node has panicked. p is the result
+// of recover.
+func (n *Node) decideAfterPanic(p any, d *bucket.Decision, rule *bucket.Rule) {
+	if p != nil {
 		n.logPanic("deciding a request", p)
-		*d, *err = bucket.Decision{Degraded: true, Allowed: rule.FailurePolicy() != bucket.Deny}, nil
+		*d = bucket.Decision{Degraded: true, Allowed: rule.FailurePolicy() != bucket.Deny}
 		rule.Complete(d, 0, rule.Mode())
 	}
 }

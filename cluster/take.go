@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,14 +70,17 @@ type takeOptions struct {
 }
 
 // decide routes the request, and writes the decision to d. d must be zero.
-func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule, key string, tokens int64, op store.Op, o takeOptions) (err error) {
-	defer n.recoverCaller(d, rule, &err)
-	if err := n.check(ctx, rule, tokens); err != nil {
-		return err
+func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule, key string, tokens int64, op store.Op, o takeOptions) error {
+	isDecided := false
+	defer func() {
+		if !isDecided { // recover alone costs 3 % of a local decision
+			n.decideAfterPanic(recover(), d, rule)
+		}
+	}()
+	if rule == nil || rule.Compiled() == nil || tokens < 0 || ctx.Err() != nil {
+		return cmp.Or(n.check(ctx, rule, tokens), ErrConcurrent)
 	}
-	if rule = n.InForce(rule); rule.Compiled() == nil {
-		return ErrConcurrent
-	}
+	rule = n.InForce(rule)
 	var r request // a composite literal would be built elsewhere and then copied
 	waits := o.maxWait > 0
 	r.Rule, r.Digest, r.Tokens, r.Op = rule.Compiled(), n.digest(rule, key), tokens, op
@@ -121,6 +125,7 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 	if path != PathLocal || !v.Allowed || r.Counts == nil { // otherwise the store has counted the decision
 		n.count(d, rule, key, &r, path)
 	}
+	isDecided = true
 	return nil
 }
 

@@ -10,41 +10,20 @@ import (
 
 // Decide decides a request and writes the answer to v. Decide does nothing and returns false
 // if the store doesn't own the key's partition.
+//
+// The body is a faster version of decideOwned, for a simple request whose bucket has an entry. A hot key has an
+// entry, so only this way gives leases. All cores wait for the lock of a hot key, so Remaining is computed
+// without the lock.
 func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
-	// The first look needs no lock: in a large cluster most keys have another owner.
-	return s.Owns(r.Digest.Partition()) && (s.takeSingle(r, now, v) || s.decideOwned(r, now, v))
-}
-
-// decideOwned is Decide for all operations and rules.
-func (s *Store) decideOwned(r *Request, now int64, v *Verdict) bool {
 	partition := r.Digest.Partition()
-	sh := s.shard(partition)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	if !s.Owns(partition) {
+	if !s.Owns(partition) { // the first look needs no lock: in a large cluster most keys have another owner
 		return false
 	}
-	if s.decide(sh, r, now, v); v.Allowed {
-		sh.count(r.Counts, partition)
-	}
-	return true
-}
-
-// takeSingle is a faster version of decideOwned for a simple request whose bucket has an entry. For other
-// requests takeSingle does nothing and returns false. All cores wait for the lock of a hot key, so the answer is
-// computed without the lock. A hot key has an entry, so only takeSingle gives leases.
-func (s *Store) takeSingle(r *Request, now int64, v *Verdict) bool {
-	if !r.IsSimple() {
-		return false
-	}
-	algorithm, part := r.Rule.Single, &r.Rule.Parts[0]
-	partition := r.Digest.Partition()
-	sh := s.shard(partition)
+	sh, algorithm, part := s.shard(partition), r.Rule.Single, &r.Rule.Parts[0]
 	sh.mu.Lock()
 	e := sh.find(bucketID(r.Digest, part))
-	if e == nil || !s.Owns(partition) || !s.specOf(e).SameSpec(part) || sh.blocks > 0 && s.blocked(sh, r.Digest, now) > 0 {
-		sh.mu.Unlock()
-		return false
+	if e == nil || !r.IsSimple() || !s.Owns(partition) || !s.specOf(e).SameSpec(part) || sh.blocks > 0 && s.blocked(sh, r.Digest, now) > 0 {
+		return s.decideOwned(sh, r, now, v)
 	}
 	next, wait := algorithm.Take(limit.State{FullAt: e.full, Detail: e.used}, r.Tokens, now)
 	*v = Verdict{}
@@ -60,6 +39,19 @@ func (s *Store) takeSingle(r *Request, now int64, v *Verdict) bool {
 	sh.mu.Unlock()
 	v.RetryAfter, v.ResetAfter = time.Duration(wait), time.Duration(next.FullAt-now)
 	v.Remaining = algorithm.Remaining(next, now)
+	return true
+}
+
+// decideOwned is Decide for all operations and rules. decideOwned unlocks the shard, also after a panic.
+func (s *Store) decideOwned(sh *shard, r *Request, now int64, v *Verdict) bool {
+	defer sh.mu.Unlock()
+	partition := r.Digest.Partition()
+	if !s.Owns(partition) {
+		return false
+	}
+	if s.decide(sh, r, now, v); v.Allowed {
+		sh.count(r.Counts, partition)
+	}
 	return true
 }
 
