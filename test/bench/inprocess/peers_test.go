@@ -52,6 +52,7 @@ func systems() []system {
 	return []system{
 		{"shoal", openNode},
 		{"shoal-store", openStore},
+		{"digest-clock-lock", openFloor},
 		{"x-time-rate", openTimeRate},
 		{"go-limiter", openGoLimiter},
 		{"throttled", openThrottled},
@@ -87,6 +88,27 @@ func openStore(*testing.B) func() take {
 		return func(key string) bool {
 			r, v := store.Request{Rule: rule.Compiled(), Digest: digestKey.Digest(rule.NameHash(), key), Tokens: 1}, store.Verdict{}
 			return s.Decide(&r, int64(time.Since(began)), &v) && v.Allowed
+		}
+	}
+}
+
+// openFloor is no limiter. openFloor has only the steps that every decision of Shoal needs: the digest that
+// names the owner, the clock, and a lock.
+func openFloor(*testing.B) func() take {
+	var digestKey store.Key
+	var shards [256]struct {
+		sync.Mutex
+		last time.Duration
+		_    [48]byte // fills the cache line
+	}
+	rule, began := bucket.MustRule("api", limit), time.Now()
+	return func() take {
+		return func(key string) bool {
+			shard, now := &shards[uint8(digestKey.Digest(rule.NameHash(), key).Hi)], time.Since(began)
+			shard.Lock()
+			shard.last = now
+			shard.Unlock()
+			return true
 		}
 	}
 }
