@@ -5,9 +5,9 @@ import "slices"
 // history says which changes the buckets of a partition contain: the last known position in each life.
 // Recent lives come first. A history is immutable.
 //
-// Versions begin anew after a restart of all replicas, so only positions in one life can be compared. A
-// history is a version vector (Parker and others, Detection of Mutual Inconsistency in Distributed Systems,
-// 1983).
+// Versions begin anew after a restart of all replicas, and rise on both sides of a split. So only positions in
+// one life can be compared. A history is a version vector (Parker and others, Detection of Mutual Inconsistency
+// in Distributed Systems, 1983).
 type history []position
 
 // maxLives bounds a history. A snapshot from a forgotten life is merged like the buckets of a second owner.

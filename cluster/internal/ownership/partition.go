@@ -34,9 +34,9 @@ type partition struct {
 type position struct {
 	term handoff.Version
 	seq  uint64
-	// A life begins when an owner finds no copy at any member, as after a restart of all replicas. life is
-	// that owner.
-	life handoff.Incarnation
+	// A life begins with each claim, because the last owner may go on, on the other side of a split. life is
+	// the version of the claim.
+	life handoff.Version
 }
 
 func (p position) after(q position) bool {
@@ -80,7 +80,8 @@ func (p *partition) install(s *snapshot, chargeOf func(transport.ID) int64, b bu
 // own begins an ownership. The buckets contain the own notes already. Later reports may name the
 // same requests, so own remembers the requests.
 func (p *partition) own(b buckets) {
-	if p.position.life == 0 {
+	if p.refundFrom == 0 { // after a claim: the last owner's charges may be lost
+		p.refundFrom = b.now()
 		p.beginLife(b)
 	}
 	for n := range p.notes.all() {
@@ -91,9 +92,6 @@ func (p *partition) own(b buckets) {
 	p.nextPosition(b.now())
 	p.restoreSaved(b)
 	p.usable = true
-	if p.refundFrom == 0 { // after a claim: the last owner's charges may be lost
-		p.refundFrom = b.now()
-	}
 	for _, r := range p.consents {
 		p.receiveReport(r, b)
 	}

@@ -168,18 +168,20 @@ func (p *partition) restoreSaved(b buckets) {
 	for _, c := range p.savedBeyond(p.history()) {
 		b.restore(&c, len(p.past) > 0 && c.history().contains(p.past...))
 		p.learn(c.history())
-		if c.position.life == p.position.life { // from the other side of a split
-			p.handoff.Observe(handoff.Version{Counter: c.position.term.Counter + 1, Incarnation: p.self})
-		}
 		p.nextPosition(b.now())
 	}
 	p.saved = nil
 }
 
-// beginLife begins with the saved copies. The buckets have only the own notes so far. No snapshot has these
-// charges, so they count on top.
+// beginLife begins a life after a claim. If no member had a copy, the buckets have only the own notes so far.
+// No snapshot has these charges, so they count on top of the saved copies.
 func (p *partition) beginLife(b buckets) {
-	p.position.life = p.self
+	last := p.position
+	p.position.life = handoff.Version{Counter: p.handoff.Version().Counter, Incarnation: p.self}
+	if last != (position{}) {
+		p.learn(history{last})
+		return
+	}
 	if len(p.saved) == 0 || p.notes.size == 0 {
 		return
 	}

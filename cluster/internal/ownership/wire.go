@@ -162,7 +162,7 @@ func (c *codec) version(v *handoff.Version) {
 func (c *codec) position(p *position) {
 	c.version(&p.term)
 	number(c, &p.seq)
-	number(c, &p.life)
+	c.version(&p.life)
 }
 
 func (c *codec) flag(set *bool) {

@@ -14,7 +14,7 @@ import (
 // everybody can make the key, and the seal is a checksum only.
 const (
 	magic   = "shoal snapshot "
-	version = "2"
+	version = "3"
 	header  = magic + version
 )
 
