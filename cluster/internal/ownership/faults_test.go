@@ -230,6 +230,44 @@ func TestOtherStandby(t *testing.T) {
 	})
 }
 
+// Calls to the standby fail, but no request waits for the standby. The owner takes another standby until the
+// calls succeed again.
+func TestStandbyWithFailingCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		owner, standby := g.owner("k"), g.standby("k")
+		third := g.all[slices.IndexFunc(g.all, func(m *member) bool { return m != owner && m != standby })]
+		g.block(owner, standby)
+		g.take(owner, twentyPerDay, "k", 5)
+		time.Sleep(callTime + time.Second)
+		if used := usedOf(third, "k"); used != 5 {
+			t.Errorf("%d tokens are charged at the third replica, want 5", used)
+		}
+		g.setCut(owner, standby, false)
+		time.Sleep(time.Second)
+		if used, old := usedOf(standby, "k"), usedOf(third, "k"); used != 5 || old != 0 {
+			t.Errorf("%d tokens are charged at the standby and %d at the third replica, want 5 and 0", used, old)
+		}
+	})
+}
+
+// A look at all partitions costs as much as hundreds of decisions. Each look asks whether the members are silent.
+func TestChargesShareALookAtAllPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 2)
+		owner, standby := g.owner("k"), g.standby("k")
+		g.setCut(owner, standby, true)
+		before := g.looks.Load()
+		for range 1000 {
+			g.takeByCopy(standby, thousand, "k", 1)
+			time.Sleep(100 * time.Microsecond)
+		}
+		if looks := g.looks.Load() - before; looks > 50 {
+			t.Errorf("%d looks for 1000 decisions in 0.1 s", looks)
+		}
+	})
+}
+
 // The owner and its standby crash. The next owner has no copy, and ignores refunds of charges
 // that its buckets never had.
 func TestRefundsAfterTwoCrashes(t *testing.T) {

@@ -85,7 +85,7 @@ type Ownership struct {
 	unnoted   []unnotedCharge
 	forgiven  atomic.Int64 // see Metrics
 
-	moves, copies, saves chan struct{} // wake the goroutines of Run, and the caller of Unsaved; capacity 1
+	moves, copies, charges, saves chan struct{} // wake the goroutines of Run, and the caller of Unsaved; capacity 1
 
 	mu          sync.Mutex // locked by lock; never held during a call
 	partitions  [ring.Partitions]partition
@@ -117,7 +117,7 @@ func New(c Config) *Ownership {
 	o := &Ownership{
 		maxNotes: cmp.Or(c.Store.Stats().MaxBytes/bytesPerNote, defaultMaxNotes),
 		Config:   c,
-		moves:    make(chan struct{}, 1), copies: make(chan struct{}, 1), saves: make(chan struct{}, 1),
+		moves:    make(chan struct{}, 1), copies: make(chan struct{}, 1), charges: make(chan struct{}, 1), saves: make(chan struct{}, 1),
 		members: &handoff.View{Self: c.Self}, departed: map[handoff.Incarnation]int64{},
 		calling: map[handoff.Incarnation]bool{}, failing: map[handoff.Incarnation]bool{}, checked: -int64(leaveInterval), outboxes: map[handoff.Incarnation]*outbox{},
 	}
@@ -281,6 +281,7 @@ func (o *Ownership) update(i int, now int64, rule func(p *partition, b buckets))
 func (o *Ownership) Run(ctx context.Context) {
 	o.Go("copying to standbys", func() { o.copyLoop(ctx) })
 	o.Go("watching the clock", func() { o.pulseLoop(ctx) })
+	o.Go("collecting charges", func() { o.reportLoop(ctx) })
 	o.moveLoop(ctx)
 }
 

@@ -35,6 +35,7 @@ type group struct {
 	loss   float64
 	random *rand.Rand
 	calls  atomic.Int64 // between replicas
+	looks  atomic.Int64 // calls of silentSince
 }
 
 type member struct {
@@ -204,6 +205,7 @@ func (g *group) isCut(from, to *member) bool {
 }
 
 func (g *group) silentSince(from, to handoff.Incarnation) int64 {
+	g.looks.Add(1)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return max(g.all[to-1].gone, g.cut[[2]handoff.Incarnation{from, to}])

@@ -31,6 +31,8 @@ const (
 	// for each byte, so that requests notice little: 5 MB/s.
 	maxBatch  = 256 << 10
 	pauseTime = 200 * time.Nanosecond
+	// reportInterval is the shortest time between two calls of startCalls for new charges.
+	reportInterval = 5 * time.Millisecond
 	// reportTime is how long a replica keeps an acknowledged report. By then the standby has a
 	// copy with the charges.
 	reportTime = 2 * callTime
@@ -57,6 +59,18 @@ func (o *Ownership) moveLoop(ctx context.Context) {
 		case <-ctx.Done():
 		case <-o.moves:
 		}
+	}
+}
+
+// reportLoop wakes moveLoop once for many charges, because moveLoop looks at all partitions.
+func (o *Ownership) reportLoop(ctx context.Context) {
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-o.charges:
+		}
+		wake(o.moves)
+		sleep(ctx, reportInterval, nil)
 	}
 }
 

@@ -36,6 +36,7 @@ type outbox struct {
 	since   int64  // no change in batch is older
 	calling bool
 	sent    int64 // no change in the present call is older
+	failing int64 // all calls since this time have failed; or 0
 }
 
 // receiveCopy takes a copy from the owner. The result is false if the owner must send a whole copy:
@@ -117,6 +118,11 @@ func (o *Ownership) sendCopies(ctx context.Context) (busy bool) {
 // lost, or update has run on an owned partition.
 func (o *Ownership) checkStandbys(now int64) (waits bool) {
 	silent := o.silentMembers(now, longSilence)
+	for to, box := range o.outboxes { // SilentSince knows only about requests, and calls have their own connection
+		if box.failing != 0 && now-box.failing >= int64(longSilence) {
+			silent = append(silent, to)
+		}
+	}
 	if o.hasStandbys && len(silent) == 0 {
 		return false
 	}
@@ -221,8 +227,8 @@ func (o *Ownership) outboxOf(to handoff.Incarnation) *outbox {
 }
 
 func (o *Ownership) startCopying(ctx context.Context, to handoff.Incarnation, box *outbox) {
-	batch, copied := box.batch, box.copied
-	*box = outbox{calling: true, sent: box.since}
+	batch, copied, began := box.batch, box.copied, o.Now()
+	*box = outbox{calling: true, sent: box.since, failing: box.failing}
 	o.Go("copying to a standby", func() {
 		err := o.send(ctx, to, batch)
 		o.lock()
@@ -240,7 +246,11 @@ func (o *Ownership) startCopying(ctx context.Context, to handoff.Incarnation, bo
 		box.calling, box.sent = false, 0
 		if err != nil {
 			o.metrics.CopyErrors++
-		} else if box.batch == nil {
+			box.failing = cmp.Or(box.failing, began)
+			return
+		}
+		box.failing = 0
+		if box.batch == nil {
 			box.batch = batch[:0] // its memory is free again
 		}
 	})
