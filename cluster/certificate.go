@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 // maxWarnTime is how long before the end of a certificate the log has a warning. A certificate with a
@@ -28,7 +30,7 @@ func (n *Node) watchCertificate() {
 		if pause <= 0 {
 			pause = max(warn/4, time.Minute)
 		}
-		sleep(n.ctx, min(pause, time.Hour)) // the next certificate may have a shorter life
+		idle.Sleep(n.ctx, min(pause, time.Hour)) // the next certificate may have a shorter life
 	}
 }
 

@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 const (
@@ -57,7 +59,7 @@ func (n *Node) leave(ctx context.Context) error {
 	}
 	if err == nil && len(n.members.View().Members) > 1 {
 		n.ownership.KeepCopies(keeping)
-		sleep(ctx, min(max(minLinger, 2*n.config.RequestTimeout), maxLinger))
+		idle.Sleep(ctx, min(max(minLinger, 2*n.config.RequestTimeout), maxLinger))
 	}
 	n.members.Leave()
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/cluster/internal/ownership"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
@@ -94,8 +95,7 @@ func (n *Node) viewChanged(*membership.View) {
 // form waits until the replica has found its cluster, or has given up looking for others.
 func (n *Node) form() {
 	for !n.members.Formed() {
-		sleep(n.ctx, readyInterval)
-		if n.ctx.Err() != nil {
+		if !idle.Sleep(n.ctx, readyInterval) {
 			return
 		}
 	}

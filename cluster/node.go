@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/denials"
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/leases"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/cluster/internal/ownership"
@@ -214,20 +215,7 @@ func (n *Node) GossipAddress() string {
 
 // sweep frees the memory of full buckets. sweep sleeps while the store is empty.
 func (n *Node) sweep(s *store.Store) {
-	for {
-		select {
-		case <-s.Filled():
-		case <-n.ctx.Done():
-			return
-		}
-		for again := s.Sweep(n.now()); again > 0; again = s.Sweep(n.now()) {
-			select {
-			case <-time.After(again):
-			case <-n.ctx.Done():
-				return
-			}
-		}
-	}
+	idle.Repeat(n.ctx, s.Filled(), func() time.Duration { return s.Sweep(n.now()) })
 }
 
 // settleTime is how long the view must be unchanged before the replica is ready.
@@ -273,18 +261,9 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		if n.closing.Load() {
 			return ErrClosed
 		}
-		select {
-		case <-ctx.Done():
+		if !idle.Sleep(ctx, readyInterval) {
 			return ctx.Err()
-		case <-time.After(readyInterval):
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

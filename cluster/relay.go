@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 // relayKind is the kind of a call that a third replica passes on. The payload has the receiver, the sender,
@@ -28,7 +29,7 @@ func (n *Node) callSlots(to handoff.Incarnation, kind uint8, payload []byte) ([]
 	relayed := make(chan []byte, 1)
 	n.background("relaying a call", func() {
 		defer close(relayed)
-		if sleep(direct, n.config.RequestTimeout/2); ctx.Err() != nil {
+		if idle.Sleep(direct, n.config.RequestTimeout/2); ctx.Err() != nil {
 			return
 		}
 		if answer, err := n.callThird(ctx, to, kind, payload); err == nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
@@ -68,7 +69,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 		if r.answered = n.now(); n.decideAsOwner(r, r.answered, v) { // the partition has arrived at this replica
 			return true
 		}
-		n.waitForArrival(arrival, min(firstPause<<min(tries-1, 3), time.Duration(half-n.now())))
+		idle.WaitAtMost(context.Background(), arrival, min(firstPause<<min(tries-1, 3), time.Duration(half-n.now())))
 	}
 	return false
 }
@@ -80,16 +81,6 @@ func (n *Node) redirect(partition int, c *transport.Exchange) {
 	c.Standby = !c.Standby && next != 0 && n.member(next) == nil
 	if !c.Standby {
 		n.ownership.Redirect(partition, next)
-	}
-}
-
-// waitForArrival waits until a partition has arrived at this replica, but not longer than d.
-func (n *Node) waitForArrival(arrival <-chan struct{}, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-arrival:
-	case <-timer.C:
 	}
 }
 

@@ -163,7 +163,7 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 			n.leases.Remove(r.Digest)
 			return nil
 		}
-		sleep(ctx, firstPause)
+		time.Sleep(firstPause) // also after a cancellation, which has no effect here
 	}
 	return ErrNoOwner
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -57,7 +58,7 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 			if err := checkWait(ctx, d.RetryAfter); err != nil {
 				return d, err
 			}
-			sleep(ctx, min(d.RetryAfter, lookInterval))
+			idle.Sleep(ctx, min(d.RetryAfter, lookInterval))
 			continue
 		}
 		isTurn, err := n.waitForTurn(ctx, rule, key, &d)
@@ -84,7 +85,7 @@ func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, d
 			isTurn = !n.isBlocked(ctx, rule, key, d)
 			break
 		}
-		sleep(ctx, min(left, lookInterval))
+		idle.Sleep(ctx, min(left, lookInterval))
 		err = ctx.Err()
 	}
 	if isTurn {

@@ -71,7 +71,7 @@ var faults = []fault{
 	},
 	{
 		"a timer runs in an idle replica", "TestIdleStandaloneReplica",
-		"cluster/node.go", "case <-s.Filled():", "case <-time.After(time.Second):\n\t\tcase <-s.Filled():",
+		"cluster/node.go", "idle.Repeat(", "for idle.Sleep(n.ctx, time.Second) {\n\t\ts.Sweep(n.now())\n\t}\n\tidle.Repeat(",
 	},
 }
 

@@ -57,7 +57,7 @@ func (b *storeBuckets) restore(c *savedCopy, isLatest bool) {
 		b.o.warnOfLoss(err)
 	}
 	b.o.markUnsaved(b.partition)
-	wake(b.o.copies)
+	b.o.copies.Send()
 }
 
 // contains uses that each bucket in a copy begins with the first half of the digest.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 const (
@@ -21,7 +22,7 @@ var errNoReceiver = errors.New("ownership: no member answers, so partitions were
 // HandOver waits until the replica isn't needed any more: all partitions are handed over, and
 // all reports are acknowledged. View.Leaving must be set before, or soon.
 func (o *Ownership) HandOver(ctx context.Context) error {
-	for last := o.Now(); ; sleep(ctx, leaveInterval, nil) {
+	for last := o.Now(); ; idle.Sleep(ctx, leaveInterval) {
 		now := o.Now()
 		left, hasReceiver := o.unfinished(now)
 		switch {
@@ -63,7 +64,7 @@ func (o *Ownership) KeepCopies(ctx context.Context) {
 			o.Log.WarnContext(ctx, "some moved partitions may have no standby yet, so a crash of their new owner would reset limits")
 			return
 		}
-		sleep(ctx, moveInterval, nil)
+		idle.Sleep(ctx, moveInterval)
 	}
 }
 

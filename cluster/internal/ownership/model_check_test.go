@@ -108,7 +108,7 @@ func (s *state) uncopied() (ids uint8) {
 // gaveBack reports whether there was a refund or a reset.
 func (s *state) gaveBack() bool {
 	for x, k := range current.kinds {
-		if (k == refund || k == reset) && s.phase[x] != idle {
+		if (k == refund || k == reset) && s.phase[x] != unasked {
 			return true
 		}
 	}

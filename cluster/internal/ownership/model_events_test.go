@@ -32,7 +32,7 @@ const (
 type phase int8
 
 const (
-	idle phase = iota
+	unasked phase = iota
 	askedOwner
 	askedStandby
 	answeredYes
@@ -99,7 +99,7 @@ func (s state) next(visit visit) {
 func (s state) ask(visit visit, x int) {
 	switch {
 	case s.waits(x):
-	case s.phase[x] != idle || x > 0 && s.phase[x-1] == idle || current.kinds[x] != take && s.phase[0] != answeredYes:
+	case s.phase[x] != unasked || x > 0 && s.phase[x-1] == unasked || current.kinds[x] != take && s.phase[0] != answeredYes:
 		return
 	case current.kinds[x] == refund && s.cancelNoted(visit, x):
 		return

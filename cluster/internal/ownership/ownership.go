@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
@@ -85,7 +86,7 @@ type Ownership struct {
 	unnoted   []unnotedCharge
 	forgiven  atomic.Int64 // see Metrics
 
-	moves, copies, charges, saves chan struct{} // wake the goroutines of Run, and the caller of Unsaved; capacity 1
+	moves, copies, charges, saves idle.Signal // wake the goroutines of Run, and the caller of Unsaved
 
 	mu          sync.Mutex // locked by lock; never held during a call
 	partitions  [ring.Partitions]partition
@@ -117,7 +118,7 @@ func New(c Config) *Ownership {
 	o := &Ownership{
 		maxNotes: cmp.Or(c.Store.Stats().MaxBytes/bytesPerNote, defaultMaxNotes),
 		Config:   c,
-		moves:    make(chan struct{}, 1), copies: make(chan struct{}, 1), charges: make(chan struct{}, 1), saves: make(chan struct{}, 1),
+		moves:    idle.NewSignal(), copies: idle.NewSignal(), charges: idle.NewSignal(), saves: idle.NewSignal(),
 		members: &handoff.View{Self: c.Self}, departed: map[handoff.Incarnation]int64{},
 		calling: map[handoff.Incarnation]bool{}, failing: map[handoff.Incarnation]bool{}, checked: -int64(leaveInterval), outboxes: map[handoff.Incarnation]*outbox{},
 	}
@@ -164,8 +165,8 @@ func (o *Ownership) SetView(v View) {
 		})
 		o.Redirect(i, handoff.Incarnation(o.owners[i].Load()))
 	}
-	wake(o.moves)
-	wake(o.copies)
+	o.moves.Send()
+	o.copies.Send()
 }
 
 func (o *Ownership) noteDepartures(members []handoff.Incarnation, now int64) {
@@ -262,7 +263,7 @@ func (o *Ownership) update(i int, now int64, rule func(p *partition, b buckets))
 		o.Store.Own(i, p.refundFrom)
 		o.owners[i].Store(uint64(o.Self))
 		close(o.arrival.Swap(make(chan struct{})).(chan struct{}))
-		wake(o.copies)
+		o.copies.Send()
 		o.markUnsaved(i)
 	}
 	o.hasStandbys = o.hasStandbys && after != handoff.Owned
@@ -283,23 +284,4 @@ func (o *Ownership) Run(ctx context.Context) {
 	o.Go("watching the clock", func() { o.pulseLoop(ctx) })
 	o.Go("collecting charges", func() { o.reportLoop(ctx) })
 	o.moveLoop(ctx)
-}
-
-// wake wakes the goroutine waiting for c. The state must have changed before.
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// sleep waits for d, or until c receives or ctx ends.
-func sleep(ctx context.Context, d time.Duration, c <-chan struct{}) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	case <-c:
-	}
 }

@@ -28,7 +28,7 @@ func (o *Ownership) receiveBatch(from handoff.Incarnation, batch []byte) ([]byte
 	hasMoves := false
 	defer func() { // once for the batch, because moveLoop looks at all partitions
 		if hasMoves {
-			wake(o.moves)
+			o.moves.Send()
 		}
 	}()
 	for len(c.b) > 0 && len(answers) <= maxBatch {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
@@ -183,15 +184,15 @@ func (g *group) call(ctx context.Context, from *member, to handoff.Incarnation, 
 	target, delay := g.all[to-1], g.delay
 	breaksBefore, breaksAfter := g.random.Float64() < g.loss, g.random.Float64() < g.loss
 	g.mu.Unlock()
-	sleep(ctx, delay, nil)
+	idle.Sleep(ctx, delay)
 	for g.isCut(from, target) && ctx.Err() == nil {
-		sleep(ctx, 10*time.Millisecond, nil)
+		idle.Sleep(ctx, 10*time.Millisecond)
 	}
 	if breaksBefore || ctx.Err() != nil {
 		return nil, errBroken
 	}
 	answer, err := target.HandleCall(ctx, from.Self, kind, b)
-	sleep(ctx, delay, nil)
+	idle.Sleep(ctx, delay)
 	if breaksAfter || ctx.Err() != nil {
 		return nil, errBroken
 	}
@@ -319,7 +320,7 @@ func (g *group) ask(asker *member, r *store.Request, v *store.Verdict) bool {
 		switch {
 		case owner == 0:
 		case owner == asker.Self:
-			sleep(context.Background(), 10*time.Millisecond, arrival)
+			idle.WaitAtMost(context.Background(), arrival, 10*time.Millisecond)
 		case g.silentSince(asker.Self, owner) != 0: // until the next view
 		case g.find(owner).Store.Decide(r, g.now(), v):
 			return true

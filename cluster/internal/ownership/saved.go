@@ -34,7 +34,7 @@ func (o *Ownership) Unsaved() (groups []int) {
 	o.lock()
 	defer o.mu.Unlock()
 	o.collectChanges(o.Now())
-	wake(o.copies)
+	o.copies.Send()
 	for group, unsaved := range o.unsaved {
 		if unsaved {
 			groups = append(groups, group)
@@ -56,7 +56,7 @@ func (o *Ownership) SaveAgain(group int) {
 
 func (o *Ownership) markUnsaved(partition int) {
 	o.unsaved[partition%Groups] = true
-	wake(o.saves)
+	o.saves.Send()
 }
 
 // AppendSnapshot appends copies of a group to b, for Restore. The snapshot has all partitions whose latest
@@ -92,7 +92,7 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 // Restore brings the buckets of a snapshot to their owners. Of two snapshots of one replica, restore the
 // later first. Restore keeps the memory of copies.
 func (o *Ownership) Restore(name string, copies []byte, age time.Duration) error {
-	defer wake(o.moves)
+	defer o.moves.Send()
 	c, saved := codec{b: copies, reading: true}, o.Now()-int64(age)
 	for len(c.b) > 0 {
 		var m message

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 const (
@@ -50,27 +51,18 @@ type pace struct {
 
 // moveLoop sleeps while no partition has anything to do.
 func (o *Ownership) moveLoop(ctx context.Context) {
-	for ctx.Err() == nil {
-		if o.startCalls(ctx) {
-			sleep(ctx, moveInterval, o.moves)
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-o.moves:
+	for idle.Wait(ctx, o.moves) {
+		for ctx.Err() == nil && o.startCalls(ctx) {
+			idle.WaitAtMost(ctx, o.moves, moveInterval)
 		}
 	}
 }
 
 // reportLoop wakes moveLoop once for many charges, because moveLoop looks at all partitions.
 func (o *Ownership) reportLoop(ctx context.Context) {
-	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-o.charges:
-		}
-		wake(o.moves)
-		sleep(ctx, reportInterval, nil)
+	for idle.Wait(ctx, o.charges) {
+		o.moves.Send()
+		idle.Sleep(ctx, reportInterval)
 	}
 }
 
@@ -237,10 +229,10 @@ func (o *Ownership) call(ctx context.Context, to handoff.Incarnation, due []int)
 		return
 	}
 	if !o.view.Load().Leaving && len(batch) > maxBatch/8 {
-		sleep(ctx, time.Duration(len(batch))*pauseTime, nil)
+		idle.Sleep(ctx, time.Duration(len(batch))*pauseTime)
 	}
 	if len(batch) > maxBatch {
-		wake(o.moves) // for the partitions that are left
+		o.moves.Send() // for the partitions that are left
 	}
 }
 

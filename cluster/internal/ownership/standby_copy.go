@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -77,7 +78,7 @@ func noCharge(transport.ID) int64 { return 0 }
 func (o *Ownership) copyLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		busy := o.sendCopies(ctx)
-		sleep(ctx, copyInterval, nil)
+		idle.Sleep(ctx, copyInterval)
 		if busy {
 			continue
 		}
@@ -282,5 +283,5 @@ func (o *Ownership) repeatCopy(i int, to handoff.Incarnation) {
 	case p.standby.since == 0: // otherwise dropOtherCopies follows
 		o.putDrop(i, to)
 	}
-	wake(o.copies)
+	o.copies.Send()
 }

@@ -78,7 +78,7 @@ func (o *Ownership) keep(c unnotedCharge) {
 		o.forgiven.Add(c.tokens)
 	default:
 		o.unnoted = append(o.unnoted, c)
-		wake(o.charges)
+		o.charges.Send()
 	}
 }
 

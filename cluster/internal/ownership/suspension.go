@@ -3,6 +3,8 @@ package ownership
 import (
 	"context"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 const (
@@ -14,7 +16,7 @@ const (
 
 // pulseLoop notices a pause of the process or of the machine.
 func (o *Ownership) pulseLoop(ctx context.Context) {
-	for last := time.Now(); ctx.Err() == nil; sleep(ctx, pulseInterval, nil) {
+	for last := time.Now(); ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
 		now := time.Now()
 		// The monotonic clock may stand still with the machine. The wall clock doesn't.
 		if pause := max(now.Sub(last), now.Round(0).Sub(last.Round(0))); pause > maxPause {
@@ -43,5 +45,5 @@ func (o *Ownership) suspend() {
 	for i := range o.partitions {
 		o.update(i, o.Now(), func(p *partition, _ buckets) { p.handoff.Suspend() })
 	}
-	wake(o.moves)
+	o.moves.Send()
 }

@@ -62,7 +62,7 @@ func (o *Ownership) receiveMove(p *partition, m *message, b buckets) (answer mes
 	case effect == handoff.Merge:
 		o.metrics.Merged++
 		o.markUnsaved(m.partition)
-		wake(o.copies)
+		o.copies.Send()
 		err = errors.Join(p.mergeOwner(&m.snapshot, b), o.mergeAnswers(m, b.now()))
 	case answer.Kind == handoff.Consent:
 		answer.snapshot, answer.reports = p.consent(m.position, b)

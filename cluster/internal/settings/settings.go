@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 // Config connects a Table with the replica. All fields are required.
@@ -65,7 +66,7 @@ func (e entry) compare(other entry) int {
 // Table is the table of one replica. All methods are safe for concurrent use.
 type Table struct {
 	config Config
-	wake   chan struct{} // has room for one signal
+	wake   idle.Signal
 
 	mu      sync.Mutex
 	entries map[string]entry
@@ -75,7 +76,7 @@ type Table struct {
 
 // New returns an empty table.
 func New(c Config) *Table {
-	return &Table{config: c, wake: make(chan struct{}, 1), entries: map[string]entry{}, known: map[handoff.Incarnation]uint64{}}
+	return &Table{config: c, wake: idle.NewSignal(), entries: map[string]entry{}, known: map[handoff.Incarnation]uint64{}}
 }
 
 // Set changes a setting here at once, and on all other replicas soon. A nil value removes the setting.
@@ -152,12 +153,7 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 }
 
 // Wake makes Run look for members without the table. Call Wake after a change of the view.
-func (t *Table) Wake() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
-}
+func (t *Table) Wake() { t.wake.Send() }
 
 // The pauses between two attempts to reach a silent member.
 const (
@@ -168,21 +164,9 @@ const (
 // Run sends the table to all members that lack changes, until ctx ends. Run sleeps while there is
 // nothing to send.
 func (t *Table) Run(ctx context.Context) {
-	pause := minPause
-	for ctx.Err() == nil {
-		if t.send(ctx) {
-			pause = minPause
-			select {
-			case <-t.wake:
-			case <-ctx.Done():
-			}
-			continue
-		}
-		select {
-		case <-t.wake:
-		case <-time.After(pause):
-			pause = min(2*pause, maxPause)
-		case <-ctx.Done():
+	for idle.Wait(ctx, t.wake) {
+		for pause := minPause; ctx.Err() == nil && !t.send(ctx); pause = min(2*pause, maxPause) {
+			idle.WaitAtMost(ctx, t.wake, pause)
 		}
 	}
 }

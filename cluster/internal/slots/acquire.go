@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -113,13 +114,7 @@ func (t *Table) releaseOnce(k *key) func() {
 
 // wait returns false if the owner has not answered by the time expire.
 func (t *Table) wait(c *caller, expire int64) (answered bool) {
-	timer := time.NewTimer(time.Duration(expire - t.Now()))
-	defer timer.Stop()
-	select {
-	case <-c.done:
-		return true
-	case <-timer.C:
-	}
+	idle.WaitAtMost(context.Background(), c.done, time.Duration(expire-t.Now()))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.gone = true

@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -74,7 +75,7 @@ type Config struct {
 // replicas. All methods are safe for concurrent use.
 type Table struct {
 	Config
-	wake chan struct{} // has capacity 1; receives after a key was added
+	wake idle.Signal // after a key was added
 
 	mu     sync.Mutex
 	keys   [ring.Partitions]map[store.Digest]*key
@@ -98,25 +99,12 @@ type key struct {
 }
 
 // New returns an empty Table.
-func New(c Config) *Table { return &Table{Config: c, wake: make(chan struct{}, 1)} }
+func New(c Config) *Table { return &Table{Config: c, wake: idle.NewSignal()} }
 
 // Run repeats the numbers of this replica each second, until ctx is done. Run sleeps while
 // the table is empty.
 func (t *Table) Run(ctx context.Context) {
-	for {
-		select {
-		case <-t.wake:
-		case <-ctx.Done():
-			return
-		}
-		for pause := t.renew(t.Now()); pause > 0; pause = t.renew(t.Now()) {
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-				return
-			}
-		}
-	}
+	idle.Repeat(ctx, t.wake, func() time.Duration { return t.renew(t.Now()) })
 }
 
 // renew tells the owners how many requests run and wait here, grants the slots of silent
@@ -187,10 +175,7 @@ func (t *Table) key(partition int, d store.Digest) *key {
 	if k == nil {
 		k = &key{digest: d}
 		keys[d] = k
-		select {
-		case t.wake <- struct{}{}:
-		default:
-		}
+		t.wake.Send()
 	}
 	return k
 }

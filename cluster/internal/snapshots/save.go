@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 // Run saves all changes until ctx ends. Run sleeps while there is nothing to save.
@@ -13,7 +15,7 @@ func (s *Saver) Run(ctx context.Context) {
 		if !s.failing {
 			s.awaitWork(ctx)
 		}
-		if sleep(ctx, saveInterval); ctx.Err() == nil {
+		if idle.Sleep(ctx, saveInterval) {
 			s.report(ctx, s.save(ctx, false))
 		}
 	}

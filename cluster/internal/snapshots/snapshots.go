@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 const (
@@ -88,9 +89,9 @@ type Saver struct {
 	restored []snapshotName   // loaded, and not deleted yet
 	tidy     <-chan time.Time // receives restoredTime after the last load
 	failing  bool
-	wake     chan struct{} // see Wake
-	settings []byte        // as last saved
-	merged   []string      // the names of snapshots whose settings are in Settings
+	wake     idle.Signal // see Wake
+	settings []byte      // as last saved
+	merged   []string    // the names of snapshots whose settings are in Settings
 
 	saved, errors, unusable atomic.Int64 // see Metrics
 }
@@ -105,16 +106,11 @@ type Metrics struct {
 // New returns a Saver. No other goroutine may use the Saver, except for Metrics.
 func New(c Config) *Saver {
 	c.Storage = patience{c.Storage}
-	return &Saver{Config: c, present: map[int]string{}, wake: make(chan struct{}, 1), settings: c.Settings.Encode()}
+	return &Saver{Config: c, present: map[int]string{}, wake: idle.NewSignal(), settings: c.Settings.Encode()}
 }
 
 // Wake must be called after each change of the settings. Wake is safe for concurrent use.
-func (s *Saver) Wake() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Saver) Wake() { s.wake.Send() }
 
 // Metrics is safe for concurrent use.
 func (s *Saver) Metrics() Metrics {
@@ -147,11 +143,4 @@ func (s *Saver) call(ctx context.Context, f func(ctx context.Context) error) err
 		s.errors.Add(1)
 	}
 	return err
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
