@@ -20,8 +20,9 @@ const module = "github.com/shoal-dev/shoal/"
 // only. The most specific folder counts. Tests may import more.
 var allowedImports = map[string][]string{
 	"ring":                        {},
-	"internal/limit":              {},
-	"internal/store":              {"internal/limit"},
+	"internal/wire":               {},
+	"internal/limit":              {"internal/wire"},
+	"internal/store":              {"internal/wire", "internal/limit"},
 	"bucket":                      {"internal/limit"},
 	"transport":                   {"internal/limit", "internal/store", "ring"},
 	"cluster/internal/handoff":    {},
@@ -32,7 +33,7 @@ var allowedImports = map[string][]string{
 	"cluster/internal/slots":      {"internal/store", "ring", "cluster/internal/handoff", "cluster/internal/idle"},
 	"cluster/internal/port":       {},
 	"cluster/internal/membership": {"ring", "transport", "cluster/internal/handoff", "cluster/internal/port"},
-	"cluster/internal/ownership":  {"internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/idle"},
+	"cluster/internal/ownership":  {"internal/wire", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/idle"},
 	"cluster/internal/snapshots":  {"cluster/internal/handoff", "cluster/internal/idle"},
 	"cluster":                     {"bucket", "internal/store", "ring", "transport", "cluster/internal"},
 	"internal/clientaddr":         {},
@@ -52,7 +53,7 @@ var allowedModules = []string{
 }
 
 // clockFree are the packages that get the time as an argument.
-var clockFree = []string{"ring", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/denials", "cluster/internal/leases", "cluster/internal/stats"}
+var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/denials", "cluster/internal/leases", "cluster/internal/stats"}
 
 // sourceFile is a parsed Go file below one of the folders in allowedImports.
 type sourceFile struct {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"unique"
+
+	"github.com/shoal-dev/shoal/internal/wire"
 )
 
 // MaxParts is the largest number of limits and penalties in a rule.
@@ -37,7 +39,7 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 		return nil, fmt.Errorf("limit: a rule can't have %d limits and %d penalties", limits, penalties)
 	}
 	r := &Rule{Parts: slices.Clone(parts), Penalties: penalties}
-	var encoded []byte
+	encoded := wire.Codec{B: make([]byte, 0, 32*len(parts))}
 	for i := range r.Parts {
 		p := &r.Parts[i]
 		var err error
@@ -56,9 +58,9 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 		}
 		p.spec = unique.Make(p.Spec)
 		r.Yields = r.Yields || p.Kept > 0
-		encoded = appendPart(encoded, p, i >= limits)
+		p.code(&encoded, new(i >= limits))
 	}
-	r.Encoded = string(encoded)
+	r.Encoded = string(encoded.B)
 	if len(parts) == 1 && parts[0].Spec.Kind == TokenBucket && parts[0].Kept == 0 {
 		r.Single, _ = r.Parts[0].Algorithm.(*GCRA)
 	}

@@ -34,9 +34,9 @@ var (
 func TestEncodedRule(t *testing.T) {
 	r := newRule(t, 1, perMinute, perDay, aligned)
 	want := strings.Join([]string{
-		"0000000000000001", "0000", "000000000000000a", "0000000df8475800", "0000000000000014",
-		"0000000000000002", "0202", "0000000000000005", "00004e94914f0000", "0000000000000005", "0a", hex.EncodeToString([]byte("Asia/Tokyo")),
-		"0000000000000003", "0305", "0000000000000005", "000000003b9aca00", "0000000000000005",
+		"0000000000000001", "0000", "0a", "80b09dc2df01", "14", "00000000", "00",
+		"0000000000000002", "0200", "05", "8080bc8ac9d213", "05", "00000100", "0a", hex.EncodeToString([]byte("Asia/Tokyo")),
+		"0000000000000003", "0301", "05", "8094ebdc03", "05", "00010000", "00",
 	}, "")
 	if got := hex.EncodeToString([]byte(r.Encoded)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
@@ -118,13 +118,13 @@ func TestMalformedRules(t *testing.T) {
 		"a byte":                  minute[:1],
 		"a byte too few":          minute[:len(minute)-1],
 		"a byte too many":         minute + "\x00",
-		"an unknown flag":         minute[:9] + "\x08" + minute[10:],
+		"an unknown flag":         strings.Replace(tokyo, "\x01\x00\x0aAsia", "\x08\x00\x0aAsia", 1),
 		"a limit after a penalty": newRule(t, 1, perMinute, perDay).Encoded + strings.Replace(minute, "\x01", "\x03", 1),
 		"no limit":                "",
-		"only a penalty":          minute[:9] + "\x04" + minute[10:],
+		"only a penalty":          minute[:9] + "\x01" + minute[10:],
 		"an ID twice":             minute + minute,
 		"nine parts":              newRule(t, 0, slices.Repeat([]Spec{perMinute}, 8)...).Encoded + strings.Replace(minute, "\x01", "\x09", 1),
-		"no zone":                 tokyo[:partBytes],
+		"no zone":                 strings.TrimSuffix(tokyo, "\x0aAsia/Tokyo"),
 		"a zone cut short":        tokyo[:len(tokyo)-1],
 	} {
 		if r, err := DecodeRule([]byte(encoded)); err == nil || r != nil || !strings.HasPrefix(err.Error(), "limit: malformed rule") {

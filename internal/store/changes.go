@@ -2,10 +2,11 @@ package store
 
 import "sync"
 
-// changeCopies is the memory of Changes and CopyLasting, which the next call uses again.
+// changeCopies is the memory of Changes, CopyLasting and receive, which the next call uses again.
 type changeCopies struct {
-	mu     sync.Mutex // locked before a shard's mutex
-	copies [perShard]copyWriter
+	mu      sync.Mutex // locked before a shard's mutex
+	copies  [perShard]copyWriter
+	records []record
 }
 
 // Changes calls each for every wanted partition with changes since the last call. The copy has

@@ -1,28 +1,47 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/wire"
 )
 
-// bucketBytes is the usual length of a bucket in a copy. A copy is a list of buckets. Each
-// bucket has these fields, in big-endian order:
-//
-//	16 bytes  id: Digest.Hi of the key, and bucketID's Lo
-//	 4 bytes  the number n of the Spec in this copy, from 1 on. 0 is a full bucket without
-//	          further fields. restoredFlag may be added
-//	 4 bytes  only where n is used first: the length of the encoded Spec, and the Spec
-//	 8 bytes  State.FullAt, as a time from now on
-//	 8 bytes  State.Detail
-//	 4 bytes  State.Before
-//	 4 bytes  the length of State.Log, and 8 bytes for each time, from now on
-//
-// Only durations travel. So the time on the way makes a copy stricter, never looser.
-const bucketBytes = 44
+// record is one bucket in a copy. A copy is a list of records. Only durations travel, so the time on the way
+// makes a copy stricter, never looser.
+type record struct {
+	id     Digest
+	number uint32 // of the Spec in this copy, from 1 on; 0 is a full bucket without further fields
+	spec   []byte // the encoded Spec, where the number is used first
+	flag   uint32 // restoredFlag, or 0
+	state  limit.State
+
+	part *limit.Part // the Spec, set by readCopy; nil for a full bucket
+}
+
+// code writes or reads the record.
+func (r *record) code(c *wire.Codec) {
+	wire.Fixed(c, &r.id.Hi)
+	wire.Fixed(c, &r.id.Lo)
+	wire.Number(c, &r.number)
+	if r.number == 0 {
+		return
+	}
+	wire.Bytes(c, &r.spec)
+	wire.Number(c, &r.flag)
+	wire.Time(c, &r.state.FullAt)
+	wire.Number(c, &r.state.Detail)
+	wire.Number(c, &r.state.Before)
+	hasLog := r.state.Log != nil
+	if wire.Flag(c, &hasLog); !hasLog {
+		return
+	}
+	if c.Reading {
+		r.state.Log = new(limit.Log)
+	}
+	wire.List(c, r.state.Log, func(charged *int64) { wire.Time(c, charged) })
+}
 
 // copyWriter writes a copy.
 type copyWriter struct {
@@ -32,34 +51,17 @@ type copyWriter struct {
 
 // add adds the bucket with this id. A full bucket may have no entry.
 func (w *copyWriter) add(s *Store, sh *shard, id Digest, e *entry, now int64) {
-	b := binary.BigEndian.AppendUint64(w.b, id.Hi)
-	b = binary.BigEndian.AppendUint64(b, id.Lo)
-	if e == nil || e.full <= now {
-		w.b = binary.BigEndian.AppendUint32(b, 0)
-		return
+	r := record{id: id}
+	if e != nil && e.full > now {
+		if !slices.Contains(w.specs, e.spec&specMask) {
+			w.specs, r.spec = append(w.specs, e.spec&specMask), s.specOf(e).encoded
+		}
+		r.number = uint32(1 + slices.Index(w.specs, e.spec&specMask))
+		r.flag, r.state = e.spec&restoredFlag, sh.state(e)
 	}
-	number, flag := e.spec&specMask, e.spec&restoredFlag
-	if i := slices.Index(w.specs, number); i >= 0 {
-		b = binary.BigEndian.AppendUint32(b, uint32(i+1)|flag)
-	} else {
-		w.specs = append(w.specs, number)
-		encoded := s.specs.at(number).encoded
-		b = binary.BigEndian.AppendUint32(b, uint32(len(w.specs))|flag)
-		b = binary.BigEndian.AppendUint32(b, uint32(len(encoded)))
-		b = append(b, encoded...)
-	}
-	b = binary.BigEndian.AppendUint64(b, uint64(e.full-now))
-	b = binary.BigEndian.AppendUint64(b, e.used)
-	b = binary.BigEndian.AppendUint32(b, e.before)
-	var log limit.Log
-	if e.spec&logFlag != 0 {
-		log = *sh.logs[e.id]
-	}
-	b = binary.BigEndian.AppendUint32(b, uint32(len(log)))
-	for _, charged := range log {
-		b = binary.BigEndian.AppendUint64(b, uint64(charged-now))
-	}
-	w.b = b
+	c := wire.Codec{B: w.b, Now: now}
+	r.code(&c)
+	w.b = c.B
 }
 
 // AppendCopy appends a copy of all buckets of a partition to b, for Replace and Merge.
@@ -76,21 +78,13 @@ func (s *Store) AppendCopy(b []byte, partition int, now int64) []byte {
 	return w.b
 }
 
-// received is one bucket of a copy.
-type received struct {
-	id    Digest
-	part  *limit.Part // nil for a full bucket
-	state limit.State
-	flag  uint32 // restoredFlag, or 0
-}
-
 // isPossible reports whether the algorithm can have made the state. Other states could make
 // the algorithm panic.
-func (r *received) isPossible(now int64) bool {
+func (r *record) isPossible(now int64) bool {
 	if r.part == nil || r.part.Spec.Kind != limit.SlidingLog {
 		return int64(r.state.Detail) >= 0 && r.state.Log == nil
 	}
-	if r.state.Log == nil || !slices.IsSorted(*r.state.Log) {
+	if r.state.Log == nil || len(*r.state.Log) == 0 || !slices.IsSorted(*r.state.Log) {
 		return false
 	}
 	log, per := *r.state.Log, r.part.Spec.Per
@@ -100,95 +94,27 @@ func (r *received) isPossible(now int64) bool {
 
 var errCopy = errors.New("store: malformed copy")
 
-// readCopy reads and checks a copy of a partition.
-func readCopy(b []byte, partition int, specs *specs, now int64) ([]received, error) {
-	r := copyReader{b: b, specs: specs, now: now}
-	buckets := make([]received, 0, len(b)/bucketBytes)
-	for len(r.b) > 0 && r.err == nil {
-		id, number := Digest{r.uint64(), r.uint64()}, r.uint32()
-		bucket := received{id: id, part: r.part(int(number &^ restoredFlag)), flag: number & restoredFlag}
-		if bucket.part != nil {
-			bucket.state = limit.State{FullAt: r.time(), Detail: r.uint64(), Before: r.uint32(), Log: r.log()}
+// readCopy reads and checks a copy of a partition. The time made is negative if a snapshot is older than the
+// process. s.copies.mu is held.
+func (s *Store) readCopy(b []byte, partition int, made int64) ([]record, error) {
+	c := wire.Codec{B: b, Reading: true, Now: made}
+	records := s.copies.records[:0]
+	parts := make([]*limit.Part, 1, limit.MaxParts) // by record.number
+	for len(c.B) > 0 {
+		var r record
+		if r.code(&c); len(r.spec) > 0 {
+			part, err := s.specs.decode(r.spec)
+			c.Check(err == nil)
+			parts = append(parts, part)
 		}
-		if bucket.id.Partition() != partition || !bucket.isPossible(now) {
+		if c.Check(r.number < uint32(len(parts))) {
+			r.part = parts[r.number]
+		}
+		if c.Err != nil || r.id.Partition() != partition || r.flag&^restoredFlag != 0 || !r.isPossible(made) {
 			return nil, errCopy
 		}
-		buckets = append(buckets, bucket)
+		records = append(records, r)
 	}
-	return buckets, r.err
-}
-
-// copyReader reads the fields that copyWriter writes. After an error all fields are 0.
-type copyReader struct {
-	b     []byte
-	specs *specs
-	now   int64
-	parts []*limit.Part // by the numbers in this copy
-	err   error
-}
-
-func (r *copyReader) fail() { r.b, r.err = nil, errCopy }
-
-func (r *copyReader) uint32() uint32 {
-	if len(r.b) < 4 {
-		r.fail()
-		return 0
-	}
-	n := binary.BigEndian.Uint32(r.b)
-	r.b = r.b[4:]
-	return n
-}
-
-func (r *copyReader) uint64() uint64 { return uint64(r.uint32())<<32 | uint64(r.uint32()) }
-
-// time reads a duration from now on, and returns the time. now is negative if a snapshot is older than the
-// process.
-func (r *copyReader) time() int64 {
-	duration := int64(r.uint64())
-	if duration > math.MaxInt64-max(r.now, 0) {
-		return math.MaxInt64
-	}
-	return r.now + duration
-}
-
-// log reads a limit.State.Log.
-func (r *copyReader) log() *limit.Log {
-	n := int(r.uint32())
-	if n == 0 {
-		return nil
-	}
-	if n > len(r.b)/8 {
-		r.fail()
-		return nil
-	}
-	log := make(limit.Log, n)
-	for i := range log {
-		log[i] = r.time()
-	}
-	return &log
-}
-
-// part reads the Spec with the number n. The result is nil for a full bucket.
-func (r *copyReader) part(n int) *limit.Part {
-	switch {
-	case n == 0:
-		return nil
-	case n <= len(r.parts):
-		return r.parts[n-1]
-	case n > len(r.parts)+1:
-		r.fail()
-		return nil
-	}
-	length := int(r.uint32())
-	if length > len(r.b) {
-		r.fail()
-		return nil
-	}
-	part, err := r.specs.decode(r.b[:length])
-	if err != nil {
-		r.fail()
-		return nil
-	}
-	r.b, r.parts = r.b[length:], append(r.parts, part)
-	return part
+	s.copies.records = records
+	return records, nil
 }

@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"math"
 	"slices"
 	"testing"
@@ -153,6 +154,9 @@ func allAlgorithms(t testing.TB) (rule *limit.Rule, copy []byte) {
 
 func TestMalformedCopiesChangeNothing(t *testing.T) {
 	rule, good := allAlgorithms(t)
+	withLog := newStore(0)
+	ask(t, withLog, store.Request{Rule: newRule(t, 0, specs["sliding log"]), Digest: store.Digest{Hi: 1}, Tokens: 1}, 3)
+	log, huge := withLog.AppendCopy(nil, 0, 3), binary.AppendUvarint(nil, math.MaxUint32)
 	wrong := func(i int, b byte) []byte {
 		bad := slices.Clone(good)
 		bad[i] = b
@@ -162,10 +166,12 @@ func TestMalformedCopiesChangeNothing(t *testing.T) {
 		"a byte":                {0},
 		"cut short":             good[:len(good)-1],
 		"another partition":     wrong(0, 1),
-		"an unknown Spec":       wrong(19, 2),
-		"a Spec without a kind": wrong(32, 200),
-		"a Spec of 4 GB":        wrong(20, 255),
-		"a log of 2 GB":         wrong(len(good)-8*6-4, 127),
+		"an unknown Spec":       wrong(16, 2),
+		"a Spec without a kind": wrong(26, 100),
+		"a Spec of 4 GB":        slices.Concat(good[:17], huge, good[18:]),
+		"a log of 32 GB":        slices.Concat(log[:len(log)-9], huge, log[len(log)-8:]),
+		"an empty log":          slices.Concat(log[:len(log)-9], []byte{0}),
+		"an unknown flag":       wrong(18+int(good[17]), 1),
 	} {
 		for _, whole := range []bool{false, true} {
 			s := newStore(0)

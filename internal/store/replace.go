@@ -11,38 +11,26 @@ import (
 // falls. If whole is set, Replace also removes all buckets that the copy lacks. After an error
 // the partition is as before.
 func (s *Store) Replace(partition int, copy []byte, whole bool, now int64) error {
-	received, err := readCopy(copy, partition, s.specs, now)
-	if err != nil {
-		return err
-	}
-	sh := s.shard(partition)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	if whole {
-		s.drop(sh, partition)
-	}
-	for i := range received {
-		s.replace(sh, &received[i], now)
-	}
-	return nil
+	return s.receive(partition, copy, now, func(sh *shard, records []record) {
+		if whole {
+			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.id.Partition() == partition })
+		}
+		for i := range records {
+			s.replace(sh, &records[i], now)
+		}
+	})
 }
 
 // Merge unites the buckets of a partition with the copy of a second owner, after a network
 // split. The larger consumption stays.
 func (s *Store) Merge(partition int, copy []byte, now int64) error {
-	received, err := readCopy(copy, partition, s.specs, now)
-	if err != nil {
-		return err
-	}
-	sh := s.shard(partition)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	for i := range received {
-		if e := s.merge(sh, &received[i], now); e != nil {
-			s.touch(sh, e)
+	return s.receive(partition, copy, now, func(sh *shard, records []record) {
+		for i := range records {
+			if e := s.merge(sh, &records[i], now); e != nil {
+				s.touch(sh, e)
+			}
 		}
-	}
-	return nil
+	})
 }
 
 var errNoRoom = errors.New("store: MaxMemory has no room for all buckets")
@@ -51,30 +39,43 @@ var errNoRoom = errors.New("store: MaxMemory has no room for all buckets")
 // later than all snapshots restored so far. Then the buckets of those snapshots are removed first, unless an
 // owner has changed them. Changes doesn't report the buckets.
 func (s *Store) Restore(partition int, copy []byte, isLatest bool, saved, now int64) error {
-	received, err := readCopy(copy, partition, s.specs, saved)
+	hasLost := false
+	err := s.receive(partition, copy, saved, func(sh *shard, records []record) {
+		if isLatest {
+			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.spec&restoredFlag != 0 && e.id.Partition() == partition })
+		}
+		lost := sh.counts.lost
+		for i := range records {
+			records[i].flag = restoredFlag
+			s.merge(sh, &records[i], now)
+		}
+		hasLost = sh.counts.lost > lost
+	})
+	if hasLost {
+		return errNoRoom
+	}
+	return err
+}
+
+// receive checks a whole copy first, and then calls apply under the lock of the shard.
+func (s *Store) receive(partition int, copy []byte, made int64, apply func(*shard, []record)) error {
+	s.copies.mu.Lock()
+	defer s.copies.mu.Unlock()
+	records, err := s.readCopy(copy, partition, made)
 	if err != nil {
 		return err
 	}
 	sh := s.shard(partition)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if isLatest {
-		s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.spec&restoredFlag != 0 && e.id.Partition() == partition })
-	}
-	lost := sh.counts.lost
-	for i := range received {
-		received[i].flag = restoredFlag
-		s.merge(sh, &received[i], now)
-	}
-	if sh.counts.lost > lost {
-		return errNoRoom
-	}
+	apply(sh, records)
+	clear(records) // frees the copy
 	return nil
 }
 
 // merge keeps the larger consumption of one bucket. The result is nil if the received bucket is full or
 // finds no room.
-func (s *Store) merge(sh *shard, r *received, now int64) *entry {
+func (s *Store) merge(sh *shard, r *record, now int64) *entry {
 	if r.part == nil || r.state.IsFull(now) {
 		return nil
 	}
@@ -88,7 +89,7 @@ func (s *Store) merge(sh *shard, r *received, now int64) *entry {
 
 // replace overwrites one bucket. The result is nil if the bucket needs no entry or finds no
 // room.
-func (s *Store) replace(sh *shard, r *received, now int64) *entry {
+func (s *Store) replace(sh *shard, r *record, now int64) *entry {
 	e := sh.find(r.id)
 	switch {
 	case r.part == nil:
@@ -105,8 +106,4 @@ func (s *Store) replace(sh *shard, r *received, now int64) *entry {
 	s.save(sh, e, r.part, r.state)
 	e.spec = e.spec&^restoredFlag | r.flag
 	return e
-}
-
-func (s *Store) drop(sh *shard, partition int) {
-	s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.id.Partition() == partition })
 }

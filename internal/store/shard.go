@@ -27,13 +27,19 @@ type shard struct {
 // specOf returns the Spec of an entry.
 func (s *Store) specOf(e *entry) *spec { return s.specs.at(e.spec & specMask) }
 
-// load returns the state of an entry. If the numbers of the limit have changed, load converts
-// the entry. Otherwise a window would keep the former length until the next charge.
-func (s *Store) load(sh *shard, e *entry, part *limit.Part, t limit.Time) limit.State {
+// state returns the state of an entry under its own Spec.
+func (sh *shard) state(e *entry) limit.State {
 	state := limit.State{FullAt: e.full, Detail: e.used, Before: e.before}
 	if e.spec&logFlag != 0 {
 		state.Log = sh.logs[e.id]
 	}
+	return state
+}
+
+// load returns the state of an entry. If the numbers of the limit have changed, load converts
+// the entry. Otherwise a window would keep the former length until the next charge.
+func (s *Store) load(sh *shard, e *entry, part *limit.Part, t limit.Time) limit.State {
+	state := sh.state(e)
 	if from := s.specOf(e); !from.SameSpec(part) {
 		state = part.Convert(state, &from.Part, t)
 		s.save(sh, e, part, state)

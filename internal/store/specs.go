@@ -23,7 +23,7 @@ type specs struct {
 
 type spec struct {
 	limit.Part        // without an ID
-	encoded    string // for limit.DecodeRule
+	encoded    []byte // for limit.DecodeRule
 	logBytes   int    // see the function logBytes
 	lasting    bool   // see Config
 	entries    atomic.Int64
@@ -64,7 +64,7 @@ func (s *specs) add(numbers limit.Spec) (i uint32) {
 	if err != nil {
 		panic(err) // impossible: the Spec comes from another rule
 	}
-	added := &spec{Part: rule.Parts[0], encoded: rule.Encoded, logBytes: logBytes(&numbers), lasting: fillTime(&numbers) >= s.lasting}
+	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), logBytes: logBytes(&numbers), lasting: fillTime(&numbers) >= s.lasting}
 	list := *s.list.Load()
 	if last := len(s.free) - 1; last >= 0 {
 		i, s.free = s.free[last], s.free[:last]
@@ -94,7 +94,7 @@ func (s *specs) release(i uint32) {
 	list := *s.list.Load()
 	if unused := list[i]; unused != nil && unused.entries.Load() == 0 { // no other call was faster
 		delete(s.index, unused.Spec)
-		delete(s.encoded, unused.encoded)
+		delete(s.encoded, string(unused.encoded))
 		list[i] = nil
 		s.free = append(s.free, i)
 	}

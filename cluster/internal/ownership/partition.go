@@ -117,12 +117,12 @@ func (p *partition) disown() {
 type counts map[handoff.Incarnation]uint64
 
 // raise sets the number of a replica, unless the replica has a higher number.
-func (c *counts) raise(replica handoff.Incarnation, number uint64) {
-	if number <= (*c)[replica] {
+func (numbers *counts) raise(replica handoff.Incarnation, number uint64) {
+	if number <= (*numbers)[replica] {
 		return
 	}
-	if *c == nil {
-		*c = counts{}
+	if *numbers == nil {
+		*numbers = counts{}
 	}
-	(*c)[replica] = number
+	(*numbers)[replica] = number
 }

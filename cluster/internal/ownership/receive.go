@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/internal/wire"
 )
 
 // HandleCall answers a call of another replica.
@@ -19,9 +20,9 @@ func (o *Ownership) HandleCall(_ context.Context, from handoff.Incarnation, kind
 // too long, receiveBatch ignores the rest, and the sender repeats the messages.
 func (o *Ownership) receiveBatch(from handoff.Incarnation, batch []byte) ([]byte, error) {
 	now := o.Now()
-	c := codec{b: batch, reading: true, now: now}
+	c := wire.Codec{B: batch, Reading: true, Now: now}
 	var to handoff.Incarnation
-	if number(&c, &to); to != o.Self {
+	if wire.Number(&c, &to); to != o.Self {
 		return nil, fmt.Errorf("ownership: the batch is for incarnation %x, not %x", to, o.Self)
 	}
 	answers := newBatch(nil, from)
@@ -31,10 +32,10 @@ func (o *Ownership) receiveBatch(from handoff.Incarnation, batch []byte) ([]byte
 			o.moves.Send()
 		}
 	}()
-	for len(c.b) > 0 && len(answers) <= maxBatch {
+	for len(c.B) > 0 && len(answers) <= maxBatch {
 		m := message{Message: handoff.Message{From: from, To: to}}
-		if c.message(&m); c.err != nil {
-			return answers, c.err
+		if m.code(&c); c.Err != nil {
+			return answers, c.Err
 		}
 		hasMoves = hasMoves || m.Kind < copyBuckets
 		answer, err := o.receive(&m, now)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/wire"
 )
 
 // A snapshot has copies of partitions, each with its history. Any replica may load a snapshot at any time. The
@@ -93,11 +94,11 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 // later first. Restore keeps the memory of copies.
 func (o *Ownership) Restore(name string, copies []byte, age time.Duration) error {
 	defer o.moves.Send()
-	c, saved := codec{b: copies, reading: true}, o.Now()-int64(age)
-	for len(c.b) > 0 {
+	c, saved := wire.Codec{B: copies, Reading: true}, o.Now()-int64(age)
+	for len(c.B) > 0 {
 		var m message
-		if c.message(&m); c.err != nil {
-			return c.err
+		if m.code(&c); c.Err != nil {
+			return c.Err
 		}
 		o.restore(m.partition, savedCopy{m.snapshot, saved, name})
 	}

@@ -2,13 +2,12 @@ package ownership
 
 import (
 	"encoding/binary"
-	"errors"
-	"maps"
 	"math"
 	"slices"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/wire"
 	"github.com/shoal-dev/shoal/ring"
 )
 
@@ -48,171 +47,105 @@ func appendMessage(batch []byte, m *message, now int64) []byte {
 	if cap(batch)-len(batch) < 256 { // append would grow a long batch in many small steps
 		batch = slices.Grow(batch, len(batch)+256)
 	}
-	c := codec{b: batch, now: now}
-	c.message(m)
-	return c.b
+	c := wire.Codec{B: batch, Now: now}
+	m.code(&c)
+	return c.B
 }
 
-// newBatch returns a batch without messages. The batch uses the memory of b.
+// newBatch returns a batch without messages: the incarnation of the receiver. The batch uses the memory of b.
 func newBatch(b []byte, to handoff.Incarnation) []byte {
 	return binary.AppendUvarint(b[:0], uint64(to))
 }
 
-// codec writes or reads a batch: the incarnation of the receiver, and messages. All numbers are
-// unsigned varints. Only durations travel, so the time on the way makes buckets stricter.
-type codec struct {
-	b       []byte // written so far, or left to read
-	reading bool
-	now     int64
-	err     error // malformed; then b is empty
+// code writes or reads the message. From and To belong to the batch.
+func (m *message) code(c *wire.Codec) {
+	wire.Number(c, &m.Kind)
+	wire.Number(c, &m.partition)
+	wire.Number(c, &m.owner)
+	codeVersion(c, &m.Version)
+	codeVersion(c, &m.Latest)
+	wire.Number(c, &m.View)
+	wire.Flag(c, &m.Leaving)
+	m.snapshot.code(c)
+	wire.List(c, &m.reports, func(r *report) { r.code(c, m.From) })
+	wire.List(c, &m.saved, func(s *savedCopy) { s.code(c) })
+	wire.Bytes(c, &m.answers)
+	wire.Bytes(c, &m.slots)
+	c.Check(0 <= m.partition && m.partition < ring.Partitions)
 }
 
-var errMalformed = errors.New("ownership: malformed message")
-
-func (c *codec) fail() { c.b, c.err = nil, errMalformed }
-
-func (c *codec) message(m *message) {
-	number(c, &m.Kind)
-	number(c, &m.partition)
-	number(c, &m.owner)
-	c.version(&m.Version)
-	c.version(&m.Latest)
-	number(c, &m.View)
-	c.flag(&m.Leaving)
-	c.position(&m.position)
-	list(c, (*[]position)(&m.past), c.position)
-	c.flag(&m.whole)
-	number(c, &m.refundAge)
-	c.counts(&m.lastReports)
-	c.bytes(&m.buckets)
-	list(c, &m.reports, func(r *report) {
-		if c.reading {
-			r.from = m.From
-		}
-		number(c, &r.number)
-		list(c, &r.notes, c.note)
-	})
-	list(c, &m.saved, c.savedCopy)
-	c.bytes(&m.answers)
-	c.bytes(&m.slots)
-	if m.partition < 0 || m.partition >= ring.Partitions {
-		c.fail()
-	}
+func (s *snapshot) code(c *wire.Codec) {
+	s.position.code(c)
+	wire.List(c, &s.past, func(p *position) { p.code(c) })
+	wire.Flag(c, &s.whole)
+	wire.Number(c, &s.refundAge)
+	s.lastReports.code(c)
+	wire.Bytes(c, &s.buckets)
 }
 
-func (c *codec) savedCopy(s *savedCopy) {
-	age := c.now - s.time
-	number(c, &age)
-	c.position(&s.position)
-	list(c, (*[]position)(&s.past), c.position)
-	c.bytes(&s.buckets)
-	if c.reading {
-		s.time = c.now - min(max(age, 0), math.MaxInt64/2)
+func (s *savedCopy) code(c *wire.Codec) {
+	s.snapshot.code(c)
+	wire.Time(c, &s.time)
+	if c.Reading {
+		s.time = min(max(s.time, math.MinInt64/2), c.Now)
 		s.buckets = slices.Clone(s.buckets) // the copy outlives the batch
 	}
 }
 
-func (c *codec) note(n **note) {
-	var rule []byte
-	var left int64 // until note.full
-	if c.reading {
-		*n = &note{}
-	} else {
-		rule, left = []byte((*n).rule.Encoded), max((*n).full-c.now, 0)
+func (r *report) code(c *wire.Codec, from handoff.Incarnation) {
+	if c.Reading {
+		r.from = from
 	}
-	e := *n
-	c.bytes(&rule)
-	number(c, &left)
-	number(c, &e.digest.Hi)
-	number(c, &e.digest.Lo)
-	number(c, &e.tokens)
-	list(c, &e.charges, func(e *charge) {
-		number(c, &e.id.Asker)
-		number(c, &e.id.First)
-		number(c, &e.id.Counter)
-		number(c, &e.tokens)
-	})
-	if c.reading {
-		var err error
-		if e.rule, err = limit.DecodeRule(rule); err != nil {
-			c.fail()
+	wire.Number(c, &r.number)
+	wire.List(c, &r.notes, func(n **note) {
+		if c.Reading {
+			*n = new(note)
 		}
-		e.full = c.now + min(max(left, 0), math.MaxInt64/2)
-	}
+		(*n).code(c)
+	})
 }
 
-func (c *codec) counts(numbers *counts) {
-	var replicas []handoff.Incarnation
-	if len(*numbers) > 0 { // rarely
-		replicas = slices.Collect(maps.Keys(*numbers))
+func (n *note) code(c *wire.Codec) {
+	if c.Reading {
+		var encoded []byte
+		wire.Bytes(c, &encoded)
+		n.rule, _ = limit.DecodeRule(encoded)
+		c.Check(n.rule != nil)
+	} else {
+		wire.Bytes(c, &n.rule.Encoded)
 	}
-	list(c, &replicas, func(replica *handoff.Incarnation) {
-		number(c, replica)
+	wire.Fixed(c, &n.digest.Hi)
+	wire.Fixed(c, &n.digest.Lo)
+	wire.Number(c, &n.tokens)
+	wire.Time(c, &n.full)
+	wire.List(c, &n.charges, func(e *charge) {
+		wire.Fixed(c, &e.id.Asker)
+		wire.Fixed(c, &e.id.First)
+		wire.Number(c, &e.id.Counter)
+		wire.Number(c, &e.tokens)
+	})
+}
+
+func (numbers *counts) code(c *wire.Codec) {
+	var replicas []handoff.Incarnation
+	for replica := range *numbers {
+		replicas = append(replicas, replica)
+	}
+	wire.List(c, &replicas, func(replica *handoff.Incarnation) {
+		wire.Number(c, replica)
 		n := (*numbers)[*replica]
-		number(c, &n)
+		wire.Number(c, &n)
 		numbers.raise(*replica, n)
 	})
 }
 
-func (c *codec) version(v *handoff.Version) {
-	number(c, &v.Counter)
-	number(c, &v.Incarnation)
+func (p *position) code(c *wire.Codec) {
+	codeVersion(c, &p.term)
+	wire.Number(c, &p.seq)
+	codeVersion(c, &p.life)
 }
 
-func (c *codec) position(p *position) {
-	c.version(&p.term)
-	number(c, &p.seq)
-	c.version(&p.life)
-}
-
-func (c *codec) flag(set *bool) {
-	n := 0
-	if *set {
-		n = 1
-	}
-	number(c, &n)
-	*set = n != 0
-}
-
-func number[T ~int | ~int64 | ~uint8 | ~uint64](c *codec, n *T) {
-	if !c.reading {
-		c.b = binary.AppendUvarint(c.b, uint64(*n))
-		return
-	}
-	value, size := binary.Uvarint(c.b)
-	if size <= 0 {
-		c.fail()
-		return
-	}
-	*n, c.b = T(value), c.b[size:]
-}
-
-// bytes reads without a copy: the result is a part of the batch.
-func (c *codec) bytes(data *[]byte) {
-	length := len(*data)
-	number(c, &length)
-	switch {
-	case !c.reading:
-		c.b = append(c.b, *data...)
-	case length < 0 || length > len(c.b):
-		c.fail()
-	default:
-		*data, c.b = c.b[:length:length], c.b[length:]
-	}
-}
-
-func list[E any](c *codec, l *[]E, element func(*E)) {
-	length := len(*l)
-	number(c, &length)
-	if !c.reading {
-		for i := range *l {
-			element(&(*l)[i])
-		}
-		return
-	}
-	for i := 0; i < length && c.err == nil; i++ {
-		var e E
-		element(&e)
-		*l = append(*l, e)
-	}
+func codeVersion(c *wire.Codec, v *handoff.Version) {
+	wire.Number(c, &v.Counter)
+	wire.Number(c, &v.Incarnation)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/wire"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -59,13 +60,13 @@ func FuzzOwnershipMessages(f *testing.F) {
 	f.Fuzz(func(t *testing.T, batch []byte) {
 		o := inAllStates()
 		answers, _ := o.receiveBatch(2, batch)
-		if c := (codec{b: answers, reading: true}); len(answers) > 0 {
+		if c := (wire.Codec{B: answers, Reading: true}); len(answers) > 0 {
 			var to handoff.Incarnation
-			for number(&c, &to); len(c.b) > 0; {
-				c.message(new(message))
+			for wire.Number(&c, &to); len(c.B) > 0; {
+				new(message).code(&c)
 			}
-			if c.err != nil {
-				t.Errorf("answers %x: %v", answers, c.err)
+			if c.Err != nil {
+				t.Errorf("answers %x: %v", answers, c.Err)
 			}
 		}
 		for partition := range uint64(4) {

@@ -1,0 +1,99 @@
+// Package wire encodes rules, copies and messages about partitions. One function lists the fields of a type, and
+// serves for writing and for reading. So the writer and the reader always agree.
+//
+//	func (p *point) code(c *wire.Codec) {
+//		wire.Number(c, &p.x)
+//		wire.Number(c, &p.y)
+//	}
+//
+//	var w wire.Codec
+//	p.code(&w)
+//	r := wire.Codec{B: w.B, Reading: true}
+//	q.code(&r) // q must be zero before; check r.Err afterwards
+package wire
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+)
+
+// Codec writes or reads fields. After an error, all further fields stay as they are.
+type Codec struct {
+	B       []byte // written so far, or left to read
+	Reading bool
+	Now     int64 // see Time
+	Err     error // the bytes are malformed; then B is empty
+}
+
+var errMalformed = errors.New("wire: malformed bytes")
+
+// Check ends the reading with an error unless ok is true. The result is ok.
+func (c *Codec) Check(ok bool) bool {
+	if !ok {
+		c.B, c.Err = nil, errMalformed
+	}
+	return ok
+}
+
+// Number is an unsigned varint: 1 byte up to 127, and 10 bytes for a negative number.
+func Number[T ~int | ~int64 | ~uint8 | ~uint32 | ~uint64](c *Codec, n *T) {
+	if !c.Reading {
+		c.B = binary.AppendUvarint(c.B, uint64(*n))
+	} else if value, size := binary.Uvarint(c.B); c.Check(size > 0) {
+		*n, c.B = T(value), c.B[size:]
+	}
+}
+
+// Fixed is a number of 8 bytes in big-endian order. For a hash, Fixed is shorter and faster than Number.
+func Fixed[T ~int64 | ~uint64](c *Codec, n *T) {
+	if !c.Reading {
+		c.B = binary.BigEndian.AppendUint64(c.B, uint64(*n))
+	} else if c.Check(len(c.B) >= 8) {
+		*n, c.B = T(binary.BigEndian.Uint64(c.B)), c.B[8:]
+	}
+}
+
+// Time is a time as the duration from Codec.Now on, because each replica has its own clock. The time on the way
+// makes the time later, up to math.MaxInt64.
+func Time(c *Codec, t *int64) {
+	duration := *t - c.Now
+	Fixed(c, &duration)
+	if c.Reading {
+		*t = c.Now + min(duration, math.MaxInt64-max(c.Now, 0))
+	}
+}
+
+// Flag is one byte.
+func Flag(c *Codec, set *bool) {
+	n := 0
+	if *set {
+		n = 1
+	}
+	Number(c, &n)
+	*set = n != 0
+}
+
+// Bytes is a length and the bytes. A slice is read without a copy, as a part of Codec.B.
+func Bytes[T string | []byte](c *Codec, data *T) {
+	length := len(*data)
+	Number(c, &length)
+	if !c.Reading {
+		c.B = append(c.B, *data...)
+	} else if c.Check(0 <= length && length <= len(c.B)) {
+		*data, c.B = T(c.B[:length:length]), c.B[length:]
+	}
+}
+
+// List is a length and the elements. A list grows with each element, so a wrong length costs no memory.
+func List[S ~[]E, E any](c *Codec, list *S, element func(*E)) {
+	length := len(*list)
+	Number(c, &length)
+	for i := 0; i < length && c.Err == nil; i++ {
+		if c.Reading {
+			var zero E
+			*list = append(*list, zero)
+		}
+		element(&(*list)[i])
+	}
+}
