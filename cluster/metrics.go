@@ -181,20 +181,10 @@ type OwnershipMetrics struct {
 	Unreported, Reported int64
 }
 
-// forwardingBounds are the ranges of Metrics.Forwarding, around the usual 50 ms.
-var forwardingBounds = [...]time.Duration{
-	100 * time.Microsecond, 200 * time.Microsecond, 500 * time.Microsecond,
-	time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond,
-	10 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond,
-	100 * time.Millisecond, time.Second, 10 * time.Second,
-}
-
+// newForwardingHistogram returns the histogram for Metrics.Forwarding, with ranges around the usual 50 ms.
 func newForwardingHistogram() *stats.Histogram {
-	var bounds []int64
-	for _, b := range forwardingBounds {
-		bounds = append(bounds, int64(b))
-	}
-	return stats.NewHistogram(bounds...)
+	const ms = int64(time.Millisecond)
+	return stats.NewHistogram(ms/10, ms/5, ms/2, ms, 2*ms, 5*ms, 10*ms, 20*ms, 50*ms, 100*ms, 1000*ms, 10_000*ms)
 }
 
 // count counts a decision for the metrics.
@@ -223,13 +213,16 @@ func (n *Node) Metrics() Metrics {
 	m := Metrics{
 		Name: n.Name(), Cluster: n.config.Cluster, Ready: n.Ready(), Members: 1,
 		Buckets: bucketMetrics(n.store.Stats()), Shares: bucketMetrics(n.shares.Stats()),
-		Snapshots: n.snapshotMetrics(), Panics: n.panics.Load(), Settings: n.Settings(),
+		Ownership: OwnershipMetrics(n.ownership.Metrics()), Panics: n.panics.Load(), Settings: n.Settings(),
 	}
 	m.Forwarding.Bounds, m.Forwarding.Counts, m.Forwarding.Sum = n.forwarding.Read()
 	for _, c := range n.decisions.List(n.store) {
 		m.Decisions = append(m.Decisions, Decisions{c.Rule, Path(c.Path), Outcome(c.Outcome), c.Count})
 	}
-	m.addOwnership(n)
+	m.Buckets.Forgiven += n.ownership.Forgiven()
+	if n.snapshots != nil {
+		m.Snapshots = SnapshotMetrics(n.snapshots.Metrics())
+	}
 	if n.config.TLS != nil {
 		_, m.CertificateExpires, _ = validity(n.config.TLS) // watchCertificate logs the error
 	}
@@ -245,18 +238,6 @@ func bucketMetrics(s store.Stats) BucketMetrics {
 		Buckets: s.Buckets, Bytes: s.Bytes, MaxBytes: s.MaxBytes,
 		Shared: s.Shared, SharedDecisions: s.Overflow, Owed: s.Owed, Forgiven: s.Forgiven,
 	}
-}
-
-func (m *Metrics) addOwnership(n *Node) {
-	o := n.ownership.Metrics()
-	m.Ownership = OwnershipMetrics{
-		Owned: o.Owned, Sending: o.Sending, Uncertain: o.Uncertain,
-		Sent: o.Sent, Received: o.Received, Rejected: o.Rejected, Forced: o.Forced, Merged: o.Merged,
-		Suspensions: o.Suspensions,
-		CopyLag:     time.Duration(o.CopyLag), CopiedBytes: o.CopiedBytes, CopyErrors: o.CopyErrors,
-		Unreported: o.Unreported, Reported: o.Reported,
-	}
-	m.Buckets.Forgiven += o.Forgiven
 }
 
 func (m *Metrics) addMembers(n *Node) {

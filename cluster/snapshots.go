@@ -45,9 +45,10 @@ func (n *Node) findSnapshotKey() func(context.Context) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.DigestKey = secret
-		n.setDigestKey(c)
-		return c.snapshotKey(), nil
+		found := c // a call that hangs may still use c
+		found.DigestKey = secret
+		n.setDigestKey(found)
+		return found.snapshotKey(), nil
 	}
 }
 
@@ -89,12 +90,4 @@ type SnapshotMetrics struct {
 	// SavedBytes counts the bytes of all saved snapshots. Errors counts calls of the Storage that
 	// failed, and Unusable counts snapshots that Start could not restore.
 	SavedBytes, Errors, Unusable int64
-}
-
-func (n *Node) snapshotMetrics() SnapshotMetrics {
-	if n.snapshots == nil {
-		return SnapshotMetrics{}
-	}
-	m := n.snapshots.Metrics()
-	return SnapshotMetrics{m.SavedBytes, m.Errors, m.Unusable}
 }

@@ -298,7 +298,7 @@ func TestCopyLag(t *testing.T) {
 		owner, standby := g.owner("k"), g.standby("k")
 		check := func(want time.Duration) {
 			t.Helper()
-			if lag := time.Duration(owner.Metrics().CopyLag); lag < want || lag > want+copyInterval {
+			if lag := owner.Metrics().CopyLag; lag < want || lag > want+copyInterval {
 				t.Errorf("the lag is %v, want %v", lag, want)
 			}
 		}
@@ -513,8 +513,8 @@ func TestNotesAreBounded(t *testing.T) {
 		for i := range 2000 {
 			o.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(fmt.Sprint(i)), Tokens: 1}, transport.ID{}, 1)
 		}
-		if m := o.Metrics(); m.Unreported != 1024 || m.Forgiven != 976 {
-			t.Errorf("%d notes, %d tokens forgiven", m.Unreported, m.Forgiven)
+		if m := o.Metrics(); m.Unreported != 1024 || o.Forgiven() != 976 {
+			t.Errorf("%d notes, %d tokens forgiven", m.Unreported, o.Forgiven())
 		}
 		p := &partition{}
 		for i := range 10_000 {

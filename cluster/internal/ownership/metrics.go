@@ -1,37 +1,35 @@
 package ownership
 
-import "github.com/shoal-dev/shoal/cluster/internal/handoff"
+import (
+	"time"
 
-// Metrics has numbers of the present, and counts since the start.
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+)
+
+// Metrics has the fields of cluster.OwnershipMetrics, which explains them.
 type Metrics struct {
-	Owned, Sending, Uncertain int   // partitions in this state
-	Unreported                int64 // tokens that this replica has admitted, and the owner has not acknowledged
-	// CopyLag is the time since the oldest change that its standby has not acknowledged, in
-	// nanoseconds, and up to copyInterval more. If a partition has no standby with a whole copy, the
-	// time counts from the loss of the last standby. 0 means that no copy is due.
-	CopyLag int64
-
-	Sent, Received int64 // transfers that have ended
-	Rejected       int64 // transfers that the receiver has not accepted
-	Forced         int64 // consents of silent members that were not awaited
-	Merged         int64 // partitions that had two owners, after a split
-	Suspensions    int64 // times that this process stood still
-	CopiedBytes    int64 // sent to standbys
-	CopyErrors     int64 // calls to standbys that failed
-	Reported       int64 // tokens in the reports that this owner has charged
-	Forgiven       int64 // tokens that were never reported, because there was no room for notes
+	Owned, Sending, Uncertain                int
+	Sent, Received, Rejected, Forced, Merged int64
+	Suspensions                              int64
+	// CopyLag may be up to copyInterval too long. If a partition has no standby with a whole copy, the time
+	// counts from the loss of the last standby. 0 means that no copy is due.
+	CopyLag                 time.Duration
+	CopiedBytes, CopyErrors int64
+	Unreported, Reported    int64
 }
+
+// Forgiven returns the tokens that were never reported, because there was no room for notes.
+func (o *Ownership) Forgiven() int64 { return o.forgiven.Load() }
 
 // Metrics returns the present numbers.
 func (o *Ownership) Metrics() Metrics {
 	o.lock()
 	defer o.mu.Unlock()
 	m := o.metrics
-	m.Forgiven = o.forgiven.Load()
 	now := o.Now()
 	lagsSince := func(since int64) {
 		if since != 0 && len(o.members.Members) > 1 {
-			m.CopyLag = max(m.CopyLag, now-since)
+			m.CopyLag = max(m.CopyLag, time.Duration(now-since))
 		}
 	}
 	for i := range o.partitions {

@@ -84,7 +84,7 @@ type Ownership struct {
 
 	unnotedMu sync.Mutex
 	unnoted   []unnotedCharge
-	forgiven  atomic.Int64 // see Metrics
+	forgiven  atomic.Int64 // see Forgiven
 
 	moves, copies, charges, saves idle.Signal // wake the goroutines of Run, and the caller of Unsaved
 

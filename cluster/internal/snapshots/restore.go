@@ -35,10 +35,10 @@ func (s *Saver) retire(isChosen func(snapshotName) bool) {
 
 // loadOthers restores the snapshots of other processes, each once. After an error, the next call does the rest.
 func (s *Saver) loadOthers(ctx context.Context) error {
-	if err := s.call(ctx, s.findKey); err != nil {
+	if err := s.findKey(ctx); err != nil {
 		return err
 	}
-	if err := s.call(ctx, s.list); err != nil {
+	if err := s.list(ctx); err != nil {
 		return err
 	}
 	return s.loadUnread(ctx)
@@ -48,7 +48,11 @@ func (s *Saver) findKey(ctx context.Context) error {
 	if s.cipher != nil {
 		return nil
 	}
-	key, err := s.Key(ctx)
+	var key []byte
+	err := s.call(ctx, func(ctx context.Context) (err error) {
+		key, err = s.Key(ctx)
+		return err
+	})
 	if err == nil {
 		s.cipher = newCipher(key)
 	}
@@ -60,7 +64,11 @@ func (s *Saver) list(ctx context.Context) error {
 	if s.isListed {
 		return nil
 	}
-	all, err := s.Storage.List(ctx)
+	var all []string
+	err := s.call(ctx, func(ctx context.Context) (err error) {
+		all, err = s.Storage.List(ctx)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -86,12 +94,12 @@ func (s *Saver) loadUnread(ctx context.Context) (first error) {
 	s.unread = nil
 	var unusable []error
 	for some := range slices.Chunk(names, loadsAtOnce) {
-		for i, l := range s.load(ctx, some) {
-			switch n := some[i]; {
-			case l.isGone:
+		results := s.load(ctx, some)
+		for i, n := range some {
+			switch l := &results[i]; {
 			case l.err != nil:
 				s.unread, first = append(s.unread, n), cmp.Or(first, l.err)
-			default:
+			case !l.isGone:
 				if err := s.restore(n, l.data); err != nil {
 					unusable = append(unusable, fmt.Errorf("%s: %w", n, err))
 				}
@@ -113,7 +121,7 @@ func (s *Saver) loadUnread(ctx context.Context) (first error) {
 // each.
 const loadsAtOnce = 8
 
-// loaded is the result of Storage.Load.
+// loaded is the result of Storage.Load. After an error, only err may be read.
 type loaded struct {
 	data   []byte
 	isGone bool // the snapshot has a successor meanwhile
@@ -164,10 +172,12 @@ const secretName = "shoal-secret"
 // Secret returns the secret that all processes with this Storage share. The first process saves its own.
 // Secret never replaces a secret that can't be read: all snapshots would be lost with the former secret.
 func Secret(ctx context.Context, storage Storage, own []byte) ([]byte, error) {
-	storage = patience{storage}
 	secret, err := storage.Load(ctx, secretName)
 	if isMissing := errors.Is(err, fs.ErrNotExist) || err == nil && len(secret) == 0; !isMissing {
 		return secret, err
+	}
+	if ctx.Err() != nil { // the answer is late, and another process may have saved since
+		return nil, ctx.Err()
 	}
 	if err := storage.Save(ctx, secretName, own); err != nil {
 		return nil, err

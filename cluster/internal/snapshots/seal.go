@@ -42,12 +42,10 @@ func textStart() []byte { return make([]byte, 8) }
 // seal returns a snapshot. The text begins with textStart.
 func seal(key cipher.AEAD, text []byte, saved time.Time) []byte {
 	binary.BigEndian.PutUint64(text, uint64(saved.UnixNano()))
-	b := make([]byte, len(header), len(header)+len(text)+key.Overhead())
-	copy(b, header)
-	return key.Seal(b, nil, text, []byte(header))
+	return key.Seal([]byte(header), nil, text, []byte(header))
 }
 
-// open returns the copies in a snapshot, and uses the memory of b.
+// open returns the copies in a snapshot.
 func open(key cipher.AEAD, b []byte) (copies []byte, saved time.Time, err error) {
 	switch {
 	case len(b) < len(header) || string(b[:len(magic)]) != magic:

@@ -36,7 +36,8 @@ const (
 // Config connects a Saver with its replica.
 type Config struct {
 	Storage Storage
-	// Key returns 32 bytes, to encrypt the snapshots. After an error the Saver asks again.
+	// Key returns 32 bytes, to encrypt the snapshots. After an error the Saver asks again, perhaps before
+	// the end of the last call.
 	Key      func(context.Context) ([]byte, error)
 	IsMember func(handoff.Incarnation) bool
 	Self     handoff.Incarnation
@@ -105,7 +106,6 @@ type Metrics struct {
 
 // New returns a Saver. No other goroutine may use the Saver, except for Metrics.
 func New(c Config) *Saver {
-	c.Storage = patience{c.Storage}
 	return &Saver{Config: c, present: map[int]string{}, wake: idle.NewSignal(), settings: c.Settings.Encode()}
 }
 
@@ -134,12 +134,27 @@ func parseName(text string) (n snapshotName, ok bool) {
 	return n, err == nil && n.String() == text
 }
 
-// call calls the Storage, and counts errors. The end of Run is no error of the Storage.
-func (s *Saver) call(ctx context.Context, f func(ctx context.Context) error) error {
+// call runs f, which calls the user's Storage, and counts errors. A panic is an error. call returns in time even
+// if f ignores ctx, as a hung network drive does. So after an error f may still run, and the caller must not
+// read the variables that f writes.
+func (s *Saver) call(ctx context.Context, f func(ctx context.Context) error) (err error) {
 	within, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
-	err := f(within)
-	if err != nil && ctx.Err() != context.Canceled {
+	done := make(chan error, 1)
+	go func() {
+		defer func() {
+			if p := recover(); p != nil {
+				done <- fmt.Errorf("panic in the storage of snapshots: %v", p)
+			}
+		}()
+		done <- f(within)
+	}()
+	select {
+	case err = <-done:
+	case <-within.Done():
+		err = within.Err()
+	}
+	if err != nil && ctx.Err() != context.Canceled { // the end of Run is no error of the Storage
 		s.errors.Add(1)
 	}
 	return err
