@@ -3,6 +3,7 @@ package bucket
 import (
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 )
@@ -51,10 +52,5 @@ func isZone(name string) bool {
 
 // isPrintable reports whether s can stand in an HTTP header.
 func isPrintable(s string) bool {
-	for i := range len(s) {
-		if s[i] < ' ' || s[i] > '~' {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
 }

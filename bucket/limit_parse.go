@@ -2,7 +2,6 @@ package bucket
 
 import (
 	"fmt"
-	"iter"
 	"math"
 	"slices"
 	"strconv"
@@ -30,35 +29,32 @@ func (e *ParseError) Error() string {
 // The error wraps a *ParseError.
 func ParseLimits(s string) ([]Limit, error) {
 	var limits []Limit
-	for offset, part := range parts(s) {
+	offset := 0
+	for _, part := range parts(s) {
 		l, fault := parseLimit(part)
 		if fault != nil {
 			return nil, fmt.Errorf("bucket: %w", &ParseError{s, offset + fault.Offset, fault.Problem})
 		}
 		limits = append(limits, l)
+		offset += len(part) + 1
 	}
 	return limits, nil
 }
 
-// parts returns the texts between separators, with their offsets. Quoted separators are text.
-func parts(s string) iter.Seq2[int, string] {
-	return func(yield func(int, string) bool) {
-		start, quoted := 0, false
-		for i := 0; i < len(s); i++ {
-			switch c := s[i]; {
-			case c == '"':
-				quoted = !quoted
-			case c == '\\' && quoted:
-				i++
-			case (c == ',' || c == ';' || c == '|') && !quoted:
-				if !yield(start, s[start:i]) {
-					return
-				}
-				start = i + 1
-			}
+// parts returns the texts between separators. Quoted separators are text.
+func parts(s string) (texts []string) {
+	start, quoted := 0, false
+	for i := 0; i < len(s); i++ {
+		switch c := s[i]; {
+		case c == '"':
+			quoted = !quoted
+		case c == '\\' && quoted:
+			i++
+		case (c == ',' || c == ';' || c == '|') && !quoted:
+			texts, start = append(texts, s[start:i]), i+1
 		}
-		yield(start, s[start:])
 	}
+	return append(texts, s[start:])
 }
 
 // limitParser reads one limit from left to right:

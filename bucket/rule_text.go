@@ -43,11 +43,9 @@ func (r *Rule) Replace(text string) (*Rule, error) {
 
 func parseParts(name, text string) (p ruleParser, err error) {
 	var errs []error
-	number := 0
-	for _, part := range parts(text) {
-		number++
+	for i, part := range parts(text) {
 		if err := p.parse(strings.TrimSpace(part)); err != nil {
-			errs = append(errs, fmt.Errorf("bucket: rule %q: part %d: %w", shorten(name, 100), number, err))
+			errs = append(errs, fmt.Errorf("bucket: rule %q: part %d: %w", shorten(name, 100), i+1, err))
 		}
 	}
 	return p, errors.Join(errs...)

@@ -151,8 +151,7 @@ func (r *replacements) textsFor(rule *bucket.Rule) (texts []string) {
 		switch {
 		case s.Rule == "":
 			forAll = append(forAll, s.Text)
-		case s.Rule != rule.Name() || s.Replaces != programText(rule):
-		default:
+		case s.Rule == rule.Name() && s.Replaces == programText(rule):
 			texts = append(texts, s.Text)
 		}
 	}
@@ -186,10 +185,7 @@ const settingsKind uint8 = 'c'
 func (n *Node) newSettings(self handoff.Incarnation) *settings.Table {
 	return settings.New(settings.Config{
 		Self: self,
-		Members: func() (others []handoff.Incarnation) {
-			if n.members == nil {
-				return nil
-			}
+		Members: func() (others []handoff.Incarnation) { // a standalone replica sends no settings
 			for _, m := range n.members.View().Members {
 				if m.Peer != nil {
 					others = append(others, m.ID)

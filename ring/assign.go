@@ -42,7 +42,11 @@ func assign(members []member, load float64) (owners [Partitions]uint16, err erro
 			err = fmt.Errorf("%w: placing %d: %v", ErrMembers, len(members), r)
 		}
 	}()
-	c := consistent.New(libraryMembers(members), consistent.Config{
+	placed := make([]consistent.Member, len(members))
+	for i, m := range members {
+		placed[i] = m
+	}
+	c := consistent.New(placed, consistent.Config{
 		Hasher:            hasher{},
 		PartitionCount:    Partitions,
 		ReplicationFactor: pointsPerMember,
@@ -56,14 +60,6 @@ func assign(members []member, load float64) (owners [Partitions]uint16, err erro
 		owners[p] = owner.index
 	}
 	return owners, nil
-}
-
-func libraryMembers(members []member) []consistent.Member {
-	ms := make([]consistent.Member, len(members))
-	for i, m := range members {
-		ms[i] = m
-	}
-	return ms
 }
 
 // hash returns the hash of parameters, names and owners. The length precedes each name, so different

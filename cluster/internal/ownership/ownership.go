@@ -32,7 +32,7 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// Config connects an Ownership with its replica. Only Slots may be nil.
+// Config connects an Ownership with its replica. All fields are required.
 type Config struct {
 	Self    handoff.Incarnation
 	Store   *store.Store // with Config.Track

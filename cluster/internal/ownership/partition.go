@@ -69,7 +69,7 @@ func (p *partition) install(s *snapshot, chargeOf func(transport.ID) int64, b bu
 	}
 	p.handoff.Observe(s.position.term)
 	p.notes.forget(p.lastReports[p.self])
-	for n := range p.notes.all() {
+	for _, n := range p.notes.all {
 		if s.whole || b.contains(s.buckets, n) {
 			n.chargeTo(b, chargeOf)
 		}
@@ -84,8 +84,10 @@ func (p *partition) own(b buckets) {
 		p.refundFrom = b.now()
 		p.beginLife(b)
 	}
-	for n := range p.notes.all() {
-		n.allow(b)
+	for _, n := range p.notes.all {
+		for _, c := range n.charges {
+			b.allow(c.id, c.tokens)
+		}
 	}
 	p.lastReports.raise(p.self, p.notes.written)
 	p.notes = notes{written: p.notes.written, acknowledged: p.notes.written}

@@ -49,6 +49,12 @@ type member struct {
 	stop    context.CancelFunc
 }
 
+// noSlots are the Slots of a replica without running requests.
+type noSlots struct{}
+
+func (noSlots) Append(b []byte, _ int, _ int64) []byte { return b }
+func (noSlots) Merge(int, []byte, int64) error         { return nil }
+
 // newGroup starts replicas with the names "a", "b" and so on.
 func newGroup(t *testing.T, size int) *group {
 	g := &group{t: t, began: time.Now(), cut: map[[2]handoff.Incarnation]int64{}, delay: time.Millisecond, random: rand.New(rand.NewPCG(1, 2))}
@@ -77,7 +83,7 @@ func (g *group) join(name string) *member {
 func (g *group) start(name string) *member {
 	m := &member{name: name}
 	m.Ownership = New(Config{
-		Self: handoff.Incarnation(len(g.all) + 1), Store: store.New(store.Config{Track: true}), Answers: &m.answers,
+		Self: handoff.Incarnation(len(g.all) + 1), Store: store.New(store.Config{Track: true}), Answers: &m.answers, Slots: noSlots{},
 		Call: func(ctx context.Context, to handoff.Incarnation, kind uint8, b []byte) ([]byte, error) {
 			return g.call(ctx, m, to, kind, b)
 		},

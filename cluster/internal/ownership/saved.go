@@ -188,7 +188,7 @@ func (p *partition) beginLife(b buckets) {
 	}
 	_ = b.replace(nil, true) // an empty copy is never malformed
 	p.restoreSaved(b)
-	for n := range p.notes.all() {
+	for _, n := range p.notes.all {
 		n.chargeTo(b, noCharge)
 	}
 }

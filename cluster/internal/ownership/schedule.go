@@ -278,7 +278,7 @@ func (o *Ownership) appendDue(batch []byte, i int, to handoff.Incarnation) []byt
 			}
 		case m.Kind == handoff.Transfer:
 			o.Redirect(i, to)
-			m.snapshot, m.answers, m.slots = p.snapshot(b), o.Answers.Append(nil, i, now), o.appendSlots(i, now)
+			m.snapshot, m.answers, m.slots = p.snapshot(b), o.Answers.Append(nil, i, now), o.Slots.Append(nil, i, now)
 		case m.Kind == handoff.Claim:
 			m.position, m.past = p.position, append(p.savedHistory(), p.past...)
 		}

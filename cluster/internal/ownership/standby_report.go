@@ -1,7 +1,6 @@
 package ownership
 
 import (
-	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -80,7 +79,7 @@ func (n *notes) add(r *store.Request, id transport.ID, tokens, now int64) *note 
 
 // waiting returns the tokens of a key in all notes.
 func (n *notes) waiting(d store.Digest) (tokens int64) {
-	for e := range n.all() {
+	for _, e := range n.all {
 		if e.digest == d {
 			tokens += e.tokens
 		}
@@ -90,15 +89,10 @@ func (n *notes) waiting(d store.Digest) (tokens int64) {
 
 // unreported returns the number of tokens that the owner has not acknowledged.
 func (n *notes) unreported() (tokens int64) {
-	for _, r := range n.reports {
-		for _, e := range r.notes {
-			if r.number > n.acknowledged {
-				tokens += e.tokens
-			}
+	for acknowledged, e := range n.all {
+		if !acknowledged {
+			tokens += e.tokens
 		}
-	}
-	for _, e := range n.fresh {
-		tokens += e.tokens
 	}
 	return tokens
 }
@@ -138,20 +132,19 @@ func (n *notes) drop(number uint64) {
 	}
 }
 
-// all returns the notes of all reports, and the fresh notes.
-func (n *notes) all() iter.Seq[*note] {
-	return func(yield func(*note) bool) {
-		for _, r := range n.reports {
-			for _, e := range r.notes {
-				if !yield(e) {
-					return
-				}
-			}
-		}
-		for _, e := range n.fresh {
-			if !yield(e) {
+// all yields the notes of all reports, and the fresh notes. The key says whether the owner has acknowledged
+// the note.
+func (n *notes) all(yield func(acknowledged bool, e *note) bool) {
+	for _, r := range n.reports {
+		for _, e := range r.notes {
+			if !yield(r.number <= n.acknowledged, e) {
 				return
 			}
+		}
+	}
+	for _, e := range n.fresh {
+		if !yield(false, e) {
+			return
 		}
 	}
 }
@@ -204,11 +197,4 @@ func (n *note) receive(b buckets) {
 		}
 	}
 	n.chargeTo(b, func(id transport.ID) int64 { return earlier[id] })
-}
-
-// allow remembers the requests of the note. A second replica may report the same requests.
-func (n *note) allow(b buckets) {
-	for _, c := range n.charges {
-		b.allow(c.id, c.tokens)
-	}
 }

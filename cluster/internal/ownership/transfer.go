@@ -67,7 +67,7 @@ func (o *Ownership) receiveMove(p *partition, m *message, b buckets) (answer mes
 	case answer.Kind == handoff.Consent:
 		answer.snapshot, answer.reports = p.consent(m.position, b)
 		answer.saved = p.savedBeyond(m.history())
-		answer.slots = o.appendSlots(m.partition, b.now())
+		answer.slots = o.Slots.Append(nil, m.partition, b.now())
 	case answer.Kind == handoff.OwnedHere && o.view.Load() != nil:
 		p.pace.requested = o.view.Load().Assigned[m.partition] == m.From
 	case before == handoff.Sending && after == handoff.None:
@@ -96,18 +96,7 @@ func (o *Ownership) formerAnswers(p *partition, m *message, now int64) func(tran
 	}
 }
 
-func (o *Ownership) appendSlots(partition int, now int64) []byte {
-	if o.Slots == nil {
-		return nil
-	}
-	return o.Slots.Append(nil, partition, now)
-}
-
 // mergeAnswers takes over the remembered answers and the running requests.
 func (o *Ownership) mergeAnswers(m *message, now int64) error {
-	err := o.Answers.Merge(m.partition, m.answers, now)
-	if o.Slots != nil {
-		err = errors.Join(err, o.Slots.Merge(m.partition, m.slots, now))
-	}
-	return err
+	return errors.Join(o.Answers.Merge(m.partition, m.answers, now), o.Slots.Merge(m.partition, m.slots, now))
 }

@@ -146,7 +146,7 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 			merged[key] = e
 		}
 	}
-	if !maps.EqualFunc(merged, t.entries, func(a, b entry) bool { return a.Counter == b.Counter && a.From == b.From }) {
+	if !maps.EqualFunc(merged, t.entries, func(a, b entry) bool { return a.compare(b) == 0 }) {
 		t.replace(merged)
 	}
 	return t.encode(), nil

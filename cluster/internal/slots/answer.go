@@ -51,11 +51,7 @@ func (t *Table) decide(k *key, u usage, now int64) answer {
 		return answer{}
 	}
 	t.grant(k, u.Replica, now)
-	free := u.Limit
-	for _, other := range k.usages {
-		free -= other.Running
-	}
-	granted := max(0, min(u.Wanted, free))
+	granted := max(0, min(u.Wanted, k.answerTo(u.Replica, now).Free))
 	i := slices.IndexFunc(k.usages, func(o usage) bool { return o.Replica == u.Replica })
 	k.usages[i].Running += granted
 	k.usages[i].Granted += granted
@@ -151,14 +147,13 @@ func (k *key) note(u usage) bool {
 func (t *Table) Append(b []byte, partition int, now int64) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var list []usage
 	for _, k := range t.keys[partition] {
 		k.note(t.usage(k, now))
 		for _, u := range k.usages {
-			list = append(list, u.shift(-now))
+			b = encode(b, u.shift(-now))
 		}
 	}
-	return encode(b, list...)
+	return b
 }
 
 // Merge adds a list that Append has made on another replica.
