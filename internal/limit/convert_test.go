@@ -8,7 +8,6 @@ import (
 )
 
 // At one moment only the number of used tokens counts, whatever the algorithms and numbers are.
-// TestConvertALease has the exception that Part.Convert adds.
 func TestConvertKeepsTheConsumption(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		parts := []*Part{drawPart(t), drawPart(t), drawPart(t), newPart(t, Spec{Per: 1})}
@@ -18,7 +17,7 @@ func TestConvertKeepsTheConsumption(t *testing.T) {
 		used := int64(0)
 		for range 30 {
 			next := rapid.SampledFrom(parts).Draw(t, "part")
-			s, current = next.Algorithm.Convert(s, current, at(now)), next
+			s, current = next.Convert(s, current, at(now)), next
 			if got := next.Used(s, at(now)); got != used {
 				t.Fatalf("%+v: %d tokens used, want %d", next.Spec, got, used)
 			}

@@ -3,8 +3,6 @@ package limit
 import (
 	"testing"
 	"time"
-
-	"pgregory.net/rapid"
 )
 
 func TestLeaseTerm(t *testing.T) {
@@ -20,20 +18,4 @@ func TestLeaseTerm(t *testing.T) {
 			t.Errorf("%+v: %v, want %v", spec, got, want)
 		}
 	}
-}
-
-func TestConvertALease(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		fast := newPart(t, Spec{Count: 1e6, Per: 1e9}) // a lease has up to 10,000 tokens
-		kind := rapid.SampledFrom([]Kind{TokenBucket, FixedWindow, SlidingWindow, SlidingLog}).Draw(t, "kind")
-		slow := newPart(t, Spec{Kind: kind, Count: 100, Per: 60e9})
-		n := 10_050 - rapid.Int64Range(0, 10_050).Draw(t, "fewer tokens")
-		s := slow.Convert(fast.Charge(State{}, n, at(0)), fast, at(0))
-		if used, want := slow.Used(s, at(0)), max(0, n-10_000); used != want && used != want+1 {
-			t.Fatalf("%d tokens are used, want %d", used, want)
-		}
-		if back := fast.Used(fast.Convert(s, slow, at(0)), at(0)); kind == TokenBucket && back != n {
-			t.Fatalf("%d tokens are used after the way back, want %d", back, n)
-		}
-	})
 }

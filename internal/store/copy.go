@@ -14,7 +14,7 @@ type record struct {
 	id     Digest
 	number uint32 // of the Spec in this copy, from 1 on; 0 is a full bucket without further fields
 	spec   []byte // the encoded Spec, where the number is used first
-	flag   uint32 // restoredFlag, or 0
+	flag   uint32 // some of copiedFlags
 	state  limit.State
 
 	part *limit.Part // the Spec, set by readCopy; nil for a full bucket
@@ -57,7 +57,7 @@ func (w *copyWriter) add(s *Store, sh *shard, id Digest, e *entry, now int64) {
 			w.specs, r.spec = append(w.specs, e.spec&specMask), s.specOf(e).encoded
 		}
 		r.number = uint32(1 + slices.Index(w.specs, e.spec&specMask))
-		r.flag, r.state = e.spec&restoredFlag, sh.state(e)
+		r.flag, r.state = e.spec&copiedFlags, sh.state(e)
 	}
 	c := wire.Codec{B: w.b, Now: now}
 	r.code(&c)
@@ -110,7 +110,7 @@ func (s *Store) readCopy(b []byte, partition int, made int64) ([]record, error) 
 		if c.Check(r.number < uint32(len(parts))) {
 			r.part = parts[r.number]
 		}
-		if c.Err != nil || r.id.Partition() != partition || r.flag&^restoredFlag != 0 || !r.isPossible(made) {
+		if c.Err != nil || r.id.Partition() != partition || r.flag&^copiedFlags != 0 || !r.isPossible(made) {
 			return nil, errCopy
 		}
 		records = append(records, r)

@@ -29,8 +29,9 @@ func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
 	*v = Verdict{}
 	if wait == 0 {
 		e.full, e.used = next.FullAt, next.Detail
-		if r.Lease && e.full < now+algorithm.LeaseTerm {
+		if r.Lease && e.full < now+algorithm.LeaseTerm && now >= sh.leaseFrom {
 			e.full, e.used, v.Leased = now+algorithm.LeaseTerm, 0, true
+			e.spec |= leasedFlag
 		}
 		v.Allowed, v.Charged = true, r.Tokens
 		s.touch(sh, e)

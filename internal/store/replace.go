@@ -46,7 +46,7 @@ func (s *Store) Restore(partition int, copy []byte, isLatest bool, saved, now in
 		}
 		lost := sh.counts.lost
 		for i := range records {
-			records[i].flag = restoredFlag
+			records[i].flag |= restoredFlag
 			s.merge(sh, &records[i], now)
 		}
 		hasLost = sh.counts.lost > lost
@@ -81,8 +81,9 @@ func (s *Store) merge(sh *shard, r *record, now int64) *entry {
 	}
 	if e := sh.find(r.id); e != nil {
 		t := s.time(now)
-		r.flag &= e.spec
+		restored := r.flag & e.spec & restoredFlag
 		r.state = r.part.Merge(s.load(sh, e, r.part, t), r.state, t)
+		r.flag = restored | (r.flag|e.spec)&leasedFlag
 	}
 	return s.replace(sh, r, now)
 }
@@ -104,6 +105,6 @@ func (s *Store) replace(sh *shard, r *record, now int64) *entry {
 		e = s.insert(sh, r.id, r.part, now)
 	}
 	s.save(sh, e, r.part, r.state)
-	e.spec = e.spec&^restoredFlag | r.flag
+	e.spec = e.spec&^copiedFlags | r.flag
 	return e
 }

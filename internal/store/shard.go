@@ -20,8 +20,9 @@ type shard struct {
 	shared     int                   // number of shared buckets
 	evictAt    int                   // the slot where makeRoom continues
 	refundFrom [perShard]int64       // see Own
+	leaseFrom  int64                 // see leasePause
 	counts     counts
-	_          [48]byte // fills the last cache line
+	_          [40]byte // fills the last cache line
 }
 
 // specOf returns the Spec of an entry.
@@ -41,6 +42,7 @@ func (sh *shard) state(e *entry) limit.State {
 func (s *Store) load(sh *shard, e *entry, part *limit.Part, t limit.Time) limit.State {
 	state := sh.state(e)
 	if from := s.specOf(e); !from.SameSpec(part) {
+		state.FullAt -= sh.forgetLease(e, &from.Part, t.Now)
 		state = part.Convert(state, &from.Part, t)
 		s.save(sh, e, part, state)
 		s.touch(sh, e)

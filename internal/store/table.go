@@ -22,7 +22,10 @@ const (
 	changedFlag  = 1 << 31 // shard.changed has the entry
 	logFlag      = 1 << 30 // shard.logs has limit.State.Log
 	restoredFlag = 1 << 29 // the bucket comes from a snapshot, and no owner has changed the bucket since
-	specMask     = restoredFlag - 1
+	leasedFlag   = 1 << 28 // an owner has given a lease under the present Spec
+	specMask     = leasedFlag - 1
+
+	copiedFlags = restoredFlag | leasedFlag
 )
 
 // bucketID identifies the bucket of a key under one limit. The partition stays in Hi.
