@@ -38,6 +38,7 @@ func TestHosts(t *testing.T) {
 			rows = append(rows, l.row)
 		})
 	}
+	l.test(t, "leases", l.leaseHotKey)
 	l.test(t, "idle keys", l.tellStories)
 	l.test(t, "restart of all", l.restartAll)
 	l.test(t, "faulty disk", l.useFaultyDisk)

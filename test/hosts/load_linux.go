@@ -56,6 +56,8 @@ func targets(scenario int) []target {
 	return all
 }
 
+func (t target) key() string { return fmt.Sprint("key ", t.number) }
+
 // bucket returns the limit for the checker.
 func (t target) bucket() limit {
 	l := t.rule.Limits()[0]
@@ -138,7 +140,7 @@ func (l *load) sleep(d time.Duration) bool {
 // decision tells nothing about the limit.
 func (l *load) ask(t target) {
 	r := l.journal.begin(t.number)
-	d, err := l.node.Take(context.Background(), t.rule, fmt.Sprint("key ", t.number), 1)
+	d, err := l.node.Take(context.Background(), t.rule, t.key(), 1)
 	result := denied
 	switch {
 	case err != nil:
