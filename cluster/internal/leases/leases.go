@@ -17,7 +17,8 @@
 //
 // Let b be the burst and r the rate. Each admitted token has its own interval of length 1/r on the axis of F.
 // The token is admitted before the interval begins, and at most b/r before the interval ends. So any time t
-// has at most b + r·t tokens, as without leases.
+// has at most b + r·t tokens, as without leases. A refund or a reset lowers F, and may free an interval that is
+// still lent. docs/guarantees.md has the bound for this case.
 //
 // Unused tokens of a lease are lost. The owner lends only while 99 % of the burst remain, so the bucket never
 // lacks more than 1 % of the burst for this reason. A lease denies nothing: further requests go to the owner.

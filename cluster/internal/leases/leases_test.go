@@ -192,3 +192,35 @@ func TestRemoveEndsALeaseOnTheWay(t *testing.T) {
 		t.Error("the lease admits a request")
 	}
 }
+
+// The owner can't tell a lease from other charges, so a refund or a reset may free tokens that are still lent.
+func TestRefundsAndResetsLeaveTheLeasesOfOthers(t *testing.T) {
+	for op, most := range map[store.Op]int64{store.Peek: 0, store.Settle: 30, store.Reset: rate / 100} {
+		w := newWorld(t, 1, 1)
+		w.load(50, 1, 53*millisecond)
+		change, rest, v := w.request(0), w.request(rate), new(store.Verdict)
+		change.Op, change.Receipt.Tokens, rest.AtMost = op, 30, true
+		w.owner.Decide(change, w.now, v)
+		w.owner.Decide(rest, w.now, v)
+		over := v.Charged - rate
+		for w.askers[0].Decide(w.request(1), w.now, v) {
+			over++
+		}
+		if over > most || over < most/2-5 {
+			t.Errorf("operation %d: %d tokens over the limit, want nearly %d", op, over, most)
+		}
+	}
+}
+
+func TestARequestAsksAgainAfterAnAnswerWithoutALease(t *testing.T) {
+	w := newWorld(t, 1, 1)
+	w.load(50, 1, 49*millisecond)
+	w.sleep(2 * millisecond)
+	for range 2 {
+		asker, first, second, v := &w.askers[0], w.request(1), w.request(1), &store.Verdict{Allowed: true}
+		if asker.Decide(first, w.now, v) || asker.Decide(second, w.now, v) || !first.Lease || second.Lease {
+			t.Fatalf("both requests must go to the owner, and only the first may ask for a lease: %+v, %+v", first, second)
+		}
+		asker.Add(first, v, w.now)
+	}
+}
