@@ -65,8 +65,12 @@ func (g *GCRA) Charge(s State, n int64, t Time) State {
 // so these tokens must not come back again. A longer memory of charges would allow exact refunds,
 // but a bucket has room for one point in time.
 func (g *GCRA) Refund(s State, n int64, r Receipt, t Time) State {
+	if r.Age >= g.all.nanos {
+		return s
+	}
 	back, most := g.cost(n), g.cost(r.Tokens)
-	if most.nanos -= mulDiv(most.nanos, min(r.Age, g.all.nanos), g.all.nanos); most.nanos < back.nanos {
+	// cost · Age/T = tokens · Age/burst. The right side needs no rounded T.
+	if most.nanos -= mulDiv(g.used(most), r.Age, g.burst); most.nanos < back.nanos {
 		back = most
 	}
 	if back.nanos <= 0 {
