@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
 // maxWarnTime is how long before the end of a certificate the log has a warning. A certificate with a
@@ -17,7 +14,7 @@ const maxWarnTime = 14 * 24 * time.Hour
 // watchCertificate warns before the user's certificate expires.
 func (n *Node) watchCertificate() {
 	for n.ctx.Err() == nil {
-		begin, end, err := validity(n.config.TLS)
+		begin, end, err := port.Validity(n.config.TLS)
 		warn := min(end.Sub(begin)/4, maxWarnTime)
 		left := time.Until(end)
 		switch {
@@ -32,43 +29,4 @@ func (n *Node) watchCertificate() {
 		}
 		idle.Sleep(n.ctx, min(pause, time.Hour)) // the next certificate may have a shorter life
 	}
-}
-
-// validity returns when the user's present certificate for other replicas is valid, with all
-// certificates of its chain.
-func validity(c *tls.Config) (begin, end time.Time, err error) {
-	defer func() {
-		if p := recover(); p != nil { // the user's code
-			err = fmt.Errorf("cluster: Config.TLS: a function panics: %v", p)
-		}
-	}()
-	hello := &tls.ClientHelloInfo{ServerName: c.ServerName, SupportedVersions: []uint16{tls.VersionTLS13}}
-	if c.GetConfigForClient != nil {
-		next, err := c.GetConfigForClient(hello)
-		if err != nil {
-			return begin, end, err
-		}
-		if next != nil {
-			c = next
-		}
-	}
-	var own *tls.Certificate
-	if c.GetCertificate != nil {
-		own, err = c.GetCertificate(hello)
-	} else if len(c.Certificates) > 0 {
-		own = &c.Certificates[0]
-	}
-	if err != nil || own == nil {
-		return begin, end, errors.Join(err, errors.New("cluster: Config.TLS: no certificate"))
-	}
-	for _, der := range own.Certificate {
-		certificate, err := x509.ParseCertificate(der)
-		if err != nil {
-			return begin, end, err
-		}
-		if end.IsZero() || certificate.NotAfter.Before(end) {
-			begin, end = certificate.NotBefore, certificate.NotAfter
-		}
-	}
-	return begin, end, nil
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
 // certificate returns a certificate that is valid from now on.
@@ -111,7 +113,7 @@ func TestValidity(t *testing.T) {
 		"a panic":  {&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { panic("no file") }}, 0},
 		"nothing":  {&tls.Config{}, 0},
 	} {
-		_, end, err := validity(tt.config)
+		_, end, err := port.Validity(tt.config)
 		if (err != nil) != (tt.want == 0) || err == nil && time.Until(end).Round(time.Minute) != tt.want {
 			t.Errorf("%s: %v, %v", name, end, err)
 		}

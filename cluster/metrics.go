@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -224,7 +225,7 @@ func (n *Node) Metrics() Metrics {
 		m.Snapshots = SnapshotMetrics(n.snapshots.Metrics())
 	}
 	if n.config.TLS != nil {
-		_, m.CertificateExpires, _ = validity(n.config.TLS) // watchCertificate logs the error
+		_, m.CertificateExpires, _ = port.Validity(n.config.TLS) // watchCertificate logs the error
 	}
 	if n.members != nil {
 		m.addMembers(n)

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"math/big"
 	"slices"
 	"time"
 )
@@ -23,7 +22,7 @@ func newCertificate(accepted []keys) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Unix(1<<33, 0)} // only the signature counts
+	template := &x509.Certificate{NotAfter: time.Unix(1<<33, 0)} // only the signature counts
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, accepted[0].authority)
 	if err != nil {
 		return nil, err

@@ -71,16 +71,10 @@ func (l *connLimit) add(c *limitedConn) (evicted *limitedConn) {
 	defer l.mu.Unlock()
 	l.open++
 	l.strangers = append(l.strangers, c)
-	sameHost := func(o *limitedConn) bool { return o.host == c.host }
-	count := 0
-	for _, o := range l.strangers {
-		if sameHost(o) {
-			count++
-		}
-	}
+	sameHost := slices.DeleteFunc(slices.Clone(l.strangers), func(o *limitedConn) bool { return o.host != c.host })
 	switch {
-	case count > maxStrangersPerHost:
-		return l.strangers[slices.IndexFunc(l.strangers, sameHost)]
+	case len(sameHost) > maxStrangersPerHost:
+		return sameHost[0]
 	case len(l.strangers) > maxStrangers || l.open > maxConns:
 		return l.strangers[0]
 	}
@@ -113,11 +107,8 @@ func (c *limitedConn) Close() error {
 // hostOf returns the IP of an address, or the /64 of an IPv6 address, because an IPv6 host may
 // use any address of its /64. An address without an IP gives the zero Prefix.
 func hostOf(a net.Addr) netip.Prefix {
-	from, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return netip.Prefix{}
-	}
-	ip := from.Addr().Unmap().WithZone("")
+	from, _ := netip.ParseAddrPort(a.String())
+	ip := from.Addr().Unmap()
 	bits := 32
 	if ip.Is6() {
 		bits = 64

@@ -1,6 +1,7 @@
 package port
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -14,8 +15,6 @@ const (
 	protocolRequests = "h2" // HTTP/2, for gRPC
 	protocolGossip   = "shoal-gossip/1"
 )
-
-var errProtocol = errors.New("the other end speaks neither gossip nor HTTP/2")
 
 // Credentials returns the credentials of gRPC, for the server and for a client. A client closes the
 // connection unless the given incarnation answers. The incarnation has no meaning for a server.
@@ -57,9 +56,6 @@ func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
 	if err := secure.Handshake(); err != nil {
 		return nil, err
 	}
-	if secure.ConnectionState().NegotiatedProtocol == "" {
-		return nil, errProtocol
-	}
 	conn, err := p.newConn(secure, 0)
 	if err == nil {
 		err = conn.greet()
@@ -90,25 +86,22 @@ func (p *Port) connect(ctx context.Context, raw net.Conn, protocol string, remot
 	if err := secure.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	if secure.ConnectionState().NegotiatedProtocol != protocol {
-		return nil, errProtocol
-	}
 	return p.newConn(secure, remote)
 }
 
 // tlsConfig returns the configuration of one connection. hello is nil for a client.
 func (p *Port) tlsConfig(hello *tls.ClientHelloInfo, protocols ...string) (*tls.Config, error) {
-	c := p.own
+	c := p.own.Clone()
 	if p.config.TLS != nil {
-		if hello == nil {
-			hello = clientHello(p.config.TLS)
+		current, err := currentTLS(p.config.TLS, cmp.Or(hello, clientHello(p.config.TLS)))
+		if err == nil {
+			err = errors.Join(checkFields(current)...)
 		}
-		var err error
-		if c, err = currentTLS(p.config.TLS, hello); err != nil {
+		if err != nil {
 			return nil, err
 		}
+		c = strictTLS(current)
 	}
-	c = c.Clone()
 	c.NextProtos = protocols
 	return c, nil
 }

@@ -1,7 +1,6 @@
 package port
 
 import (
-	"crypto/cipher"
 	"encoding/binary"
 	"errors"
 	"net"
@@ -36,10 +35,8 @@ const (
 
 // sealFor returns the datagram with a message for an incarnation.
 func (p *Port) sealFor(receiver uint64, message []byte) []byte {
-	plain := make([]byte, 0, timeBytes+len(message))
-	plain = append(binary.BigEndian.AppendUint64(plain, uint64(time.Now().UnixMilli())), message...)
-	b := make([]byte, 0, Overhead+len(message))
-	b = binary.BigEndian.AppendUint64(b, p.config.Incarnation)
+	plain := append(binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixMilli())), message...)
+	b := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
 	return p.seal.Seal(b, nil, plain, binary.BigEndian.AppendUint64(nil, receiver))
 }
 
@@ -50,13 +47,12 @@ func (p *Port) open(b []byte) (message []byte, ok bool) {
 		return nil, false
 	}
 	sender := binary.BigEndian.Uint64(b)
-	key, plain := p.unseal(sender, b[incarnationBytes:])
+	plain := p.unseal(sender, b[incarnationBytes:])
 	if plain == nil || sender == p.config.Incarnation {
 		return nil, false
 	}
 	late := time.Now().UnixMilli() - int64(binary.BigEndian.Uint64(plain))
 	p.update(sender, func(r *remote) {
-		r.open = key
 		late += r.ahead
 		if ok = max(late, -late) <= maxAge.Milliseconds(); ok {
 			r.streams = 0
@@ -65,25 +61,16 @@ func (p *Port) open(b []byte) (message []byte, ok bool) {
 	return plain[timeBytes:], ok
 }
 
-// unseal returns the key that opens a datagram of the sender, and the plain text, or nil.
-func (p *Port) unseal(sender uint64, b []byte) (key cipher.AEAD, plain []byte) {
+// unseal returns the plain text of a datagram from the sender, or nil. Datagrams are so rare that keys
+// need no cache.
+func (p *Port) unseal(sender uint64, b []byte) []byte {
 	receiver := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
-	p.mu.Lock()
-	if r := p.remotes[sender]; r != nil {
-		key = r.open
-	}
-	p.mu.Unlock()
-	if key != nil {
-		plain, _ = key.Open(nil, nil, b, receiver)
-		return key, plain
-	}
-	for i := range p.keys {
-		key = p.keys[i].datagramKey(sender)
-		if plain, err := key.Open(nil, nil, b, receiver); err == nil {
-			return key, plain
+	for _, k := range p.keys {
+		if plain, err := k.datagramKey(sender).Open(nil, nil, b, receiver); err == nil {
+			return plain
 		}
 	}
-	return nil, nil
+	return nil
 }
 
 // receive passes the messages of all valid datagrams to memberlist.

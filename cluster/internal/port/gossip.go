@@ -81,12 +81,9 @@ func (p *Port) DatagramsPass(incarnation uint64) (pass bool) {
 func (p *Port) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, timeout)
 	defer cancel()
-	var remote uint64
-	if to.Name != "" {
-		var err error
-		if _, remote, err = ParseNodeName(to.Name); err != nil {
-			return nil, err
-		}
+	_, remote, err := ParseNodeName(to.Name)
+	if err != nil && to.Name != "" {
+		return nil, err
 	}
 	raw, err := p.config.Network.Dial(ctx, to.Addr)
 	if err != nil {

@@ -2,7 +2,6 @@ package port
 
 import (
 	"crypto/hmac"
-	"crypto/sha256"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
@@ -22,6 +21,7 @@ import (
 const helloBytes = incarnationBytes + timeBytes + tagBytes
 
 var (
+	errProtocol    = errors.New("the other end speaks neither gossip nor HTTP/2")
 	errHello       = errors.New("the other end has a certificate, but not the Secret of this cluster")
 	errSelf        = errors.New("the address belongs to this replica")
 	errIncarnation = errors.New("another replica has the address")
@@ -43,9 +43,12 @@ type conn struct {
 
 // newConn sends the hello after the handshake.
 func (p *Port) newConn(c *tls.Conn, remote uint64) (*conn, error) {
+	state := c.ConnectionState()
+	if state.NegotiatedProtocol == "" { // crypto/tls rejects a wrong protocol, but not a missing protocol
+		return nil, errProtocol
+	}
 	b := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
 	b = binary.BigEndian.AppendUint64(b, uint64(time.Now().UnixMilli()))
-	state := c.ConnectionState()
 	tag, err := p.keys[0].tag(&state, b)
 	if err == nil {
 		_, err = c.Write(append(b, tag...))
@@ -75,10 +78,7 @@ func (k *keys) tag(state *tls.ConnectionState, hello []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := hmac.New(sha256.New, k.hello)
-	h.Write(binding)
-	h.Write(hello)
-	return h.Sum(nil)[:tagBytes], nil
+	return mac(k.hello, append(binding, hello...))[:tagBytes], nil
 }
 
 // Read checks the hello of the other end first, and then returns the bytes behind the hello. So the

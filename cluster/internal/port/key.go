@@ -7,7 +7,6 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
 )
 
 // publicSecret is the secret of clusters without a secret. So such clusters have the same protocol,
@@ -20,8 +19,12 @@ func DeriveKey(secret []byte, cluster, purpose string) []byte {
 	if secret == nil {
 		secret = []byte(publicSecret)
 	}
-	h := hmac.New(sha256.New, secret)
-	fmt.Fprintf(h, "shoal %s: %s", purpose, cluster) // no purpose has a colon
+	return mac(secret, []byte("shoal "+purpose+": "+cluster)) // no purpose has a colon
+}
+
+func mac(key, text []byte) []byte {
+	h := hmac.New(sha256.New, key)
+	h.Write(text)
 	return h.Sum(nil)
 }
 
@@ -43,9 +46,7 @@ func deriveKeys(secret []byte, cluster string) keys {
 // datagramKey returns the key for the datagrams of an incarnation: AES-256-GCM with random nonces.
 // A key is safe for 2^32 datagrams (NIST SP 800-38D, section 8.3), which last for years.
 func (k *keys) datagramKey(sender uint64) cipher.AEAD {
-	h := hmac.New(sha256.New, k.datagrams)
-	h.Write(binary.BigEndian.AppendUint64(nil, sender))
-	block, err := aes.NewCipher(h.Sum(nil))
+	block, err := aes.NewCipher(mac(k.datagrams, binary.BigEndian.AppendUint64(nil, sender)))
 	if err != nil {
 		panic(err) // only for a key of a wrong length
 	}

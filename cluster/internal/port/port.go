@@ -67,9 +67,8 @@ type Port struct {
 
 // remote is another replica with a proof of the secret.
 type remote struct {
-	open    cipher.AEAD // for the datagrams of the replica; nil before the first datagram
-	ahead   int64       // the clock of the replica minus the local clock, in ms; 0 before the first hello
-	streams int         // gossip streams from the replica since the last datagram
+	ahead   int64 // the clock of the replica minus the local clock, in ms; 0 before the first hello
+	streams int   // gossip streams from the replica since the last datagram
 }
 
 // maxRemotes bounds the memory for replicas. Beyond maxRemotes a Port forgets all replicas, and

@@ -1,10 +1,13 @@
 package port
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 )
 
 // With Config.TLS, every program with a certificate for ServerName that an authority in RootCAs has
@@ -16,22 +19,14 @@ func clientHello(c *tls.Config) *tls.ClientHelloInfo {
 	return &tls.ClientHelloInfo{ServerName: c.ServerName, SupportedVersions: []uint16{tls.VersionTLS13}}
 }
 
-// currentTLS returns the strict form of the user's configuration for one connection.
+// currentTLS returns the user's configuration for one connection.
 func currentTLS(c *tls.Config, hello *tls.ClientHelloInfo) (_ *tls.Config, err error) {
 	defer recoverUser(&err)
-	if c.GetConfigForClient != nil {
-		next, err := c.GetConfigForClient(hello)
-		if err != nil {
-			return nil, err
-		}
-		if next != nil {
-			c = next
-		}
+	if c.GetConfigForClient == nil {
+		return c, nil
 	}
-	if faults := checkFields(c); faults != nil {
-		return nil, errors.Join(faults...)
-	}
-	return strictTLS(c), nil
+	next, err := c.GetConfigForClient(hello)
+	return cmp.Or(next, c), err
 }
 
 // strictTLS requires TLS 1.3 and a replica's certificate from both ends.
@@ -72,48 +67,65 @@ func recoverUser(err *error) {
 
 // CheckTLS reports the faults of a user's configuration and of the present certificate.
 func CheckTLS(c *tls.Config) []error {
-	if c.GetConfigForClient == nil {
-		if faults := checkFields(c); faults != nil {
-			return faults
-		}
-	}
-	s, err := currentTLS(c, clientHello(c))
+	c, err := currentTLS(c, clientHello(c))
 	if err != nil {
 		return []error{fmt.Errorf("GetConfigForClient: %w", err)}
 	}
-	if err := checkOwnCertificate(s); err != nil {
+	if faults := checkFields(c); faults != nil {
+		return faults
+	}
+	if err := checkChain(c); err != nil {
 		return []error{err}
 	}
 	return nil
 }
 
-func checkOwnCertificate(s *tls.Config) (err error) {
-	defer recoverUser(&err)
-	var own *tls.Certificate
-	if s.GetCertificate != nil {
-		own, err = s.GetCertificate(clientHello(s))
-	} else {
-		own = &s.Certificates[0]
+// Validity returns when the user's present certificate is valid. In a chain, the certificate with the
+// first end counts.
+func Validity(c *tls.Config) (begin, end time.Time, err error) {
+	if c, err = currentTLS(c, clientHello(c)); err != nil {
+		return begin, end, err
 	}
-	switch {
-	case err != nil:
-		return fmt.Errorf("GetCertificate: %w", err)
-	case own == nil || len(own.Certificate) == 0:
-		return errors.New("the certificate is empty; load one, for example by tls.LoadX509KeyPair")
+	chain, err := ownChain(c)
+	if err != nil {
+		return begin, end, err
 	}
-	return checkChain(own.Certificate, s)
+	first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+	return first.NotBefore, first.NotAfter, nil
 }
 
-// checkChain reports why other replicas would reject a certificate.
-func checkChain(chain [][]byte, c *tls.Config) error {
-	var parsed []*x509.Certificate
-	intermediates := x509.NewCertPool()
-	for _, der := range chain {
-		certificate, err := x509.ParseCertificate(der)
-		if err != nil {
-			return fmt.Errorf("the certificate can't be read: %w", err)
+// ownChain returns the certificate of the local replica, and then the intermediate certificates.
+func ownChain(c *tls.Config) (chain []*x509.Certificate, err error) {
+	defer recoverUser(&err)
+	var own *tls.Certificate
+	if c.GetCertificate != nil {
+		if own, err = c.GetCertificate(clientHello(c)); err != nil {
+			return nil, fmt.Errorf("GetCertificate: %w", err)
 		}
-		parsed = append(parsed, certificate)
+	} else if len(c.Certificates) > 0 {
+		own = &c.Certificates[0]
+	}
+	if own == nil || len(own.Certificate) == 0 {
+		return nil, errors.New("the certificate is empty; load one, for example by tls.LoadX509KeyPair")
+	}
+	chain = make([]*x509.Certificate, len(own.Certificate))
+	for i, der := range own.Certificate {
+		if chain[i], err = x509.ParseCertificate(der); err != nil {
+			return nil, fmt.Errorf("the certificate can't be read: %w", err)
+		}
+	}
+	return chain, nil
+}
+
+// checkChain reports why other replicas would reject the certificate of the local replica.
+func checkChain(c *tls.Config) (err error) {
+	defer recoverUser(&err)
+	chain, err := ownChain(c)
+	if err != nil {
+		return err
+	}
+	intermediates := x509.NewCertPool()
+	for _, certificate := range chain {
 		intermediates.AddCert(certificate)
 	}
 	options := x509.VerifyOptions{Roots: c.RootCAs, Intermediates: intermediates, DNSName: c.ServerName}
@@ -122,7 +134,7 @@ func checkChain(chain [][]byte, c *tls.Config) error {
 	}
 	for use, usage := range map[string]x509.ExtKeyUsage{"server": x509.ExtKeyUsageServerAuth, "client": x509.ExtKeyUsageClientAuth} {
 		options.KeyUsages = []x509.ExtKeyUsage{usage}
-		if _, err := parsed[0].Verify(options); err != nil {
+		if _, err := chain[0].Verify(options); err != nil {
 			return fmt.Errorf("other replicas reject the certificate as a %s: %w; the certificate must be valid now, signed by one of RootCAs, name ServerName (%q) and allow both server and client authentication", use, err, c.ServerName)
 		}
 	}
