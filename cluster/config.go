@@ -1,13 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"math"
 	"net"
 	"net/netip"
@@ -140,7 +140,7 @@ func (c Config) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, c.String(
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 func isSet(secret []byte) string {
-	if secret == nil {
+	if len(secret) == 0 {
 		return "none"
 	}
 	return "set"
@@ -162,19 +162,10 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	c.AcceptSecrets = slices.DeleteFunc(slices.Clone(c.AcceptSecrets), func(s []byte) bool { return len(s) == 0 })
-	if c.MaxMemory == 0 {
-		c.MaxMemory = defaultMaxMemory
-	}
-	if c.SnapshotLimits == 0 {
-		c.SnapshotLimits = defaultSnapshotLimits
-	}
-	if c.RequestTimeout == 0 {
-		c.RequestTimeout = defaultRequestTimeout
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
-	c.Log = throttled(c.Log)
+	c.MaxMemory = cmp.Or(c.MaxMemory, defaultMaxMemory)
+	c.SnapshotLimits = cmp.Or(c.SnapshotLimits, defaultSnapshotLimits)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, defaultRequestTimeout)
+	c.Log = throttled(cmp.Or(c.Log, slog.New(slog.DiscardHandler)))
 	c.Seeds = c.withPorts(c.Seeds)
 	if discover := c.Discover; discover != nil {
 		c.Discover = func(ctx context.Context) (_ []string, err error) {
@@ -246,18 +237,16 @@ func (c Config) validate() error {
 }
 
 func (c Config) validateSecrets(f *faults) {
-	secrets := map[string][]byte{"Secret": c.Secret, "DigestKey": c.DigestKey}
-	for i, s := range c.AcceptSecrets {
-		secrets[fmt.Sprintf("AcceptSecrets[%d]", i)] = s
-	}
-	for _, field := range slices.Sorted(maps.Keys(secrets)) {
-		if secrets[field] == nil {
-			continue
-		}
-		if err := checkSecret(secrets[field]); err != nil {
+	check := func(field string, secret []byte) {
+		if err := checkSecret(secret); secret != nil && err != nil {
 			f.add(field, "%v", err)
 		}
 	}
+	for i, s := range c.AcceptSecrets {
+		check(fmt.Sprintf("AcceptSecrets[%d]", i), s)
+	}
+	check("DigestKey", c.DigestKey)
+	check("Secret", c.Secret)
 	switch {
 	case len(c.AcceptSecrets) == 0:
 	case c.Secret == nil:
@@ -277,23 +266,18 @@ func (c Config) validateSecrets(f *faults) {
 
 // validateStandalone reports fields without a meaning for a standalone replica.
 func (c Config) validateStandalone(f *faults) {
-	if len(c.Seeds) > 0 {
-		f.add("Seeds", "a standalone replica can't join a cluster; set Bind as well, for example to \"0.0.0.0:7946\"")
-	}
-	if c.Discover != nil {
-		f.add("Discover", "a standalone replica can't join a cluster; set Bind as well, for example to \"0.0.0.0:7946\"")
-	}
-	for _, field := range []struct {
-		name string
-		set  bool
-	}{{"Secret", c.Secret != nil}, {"AcceptSecrets", len(c.AcceptSecrets) > 0}, {"TLS", c.TLS != nil}} {
-		if field.set {
-			f.add(field.name, "protects connections between replicas, and a standalone replica has none; set Bind as well, for example to \"0.0.0.0:7946\", or leave the field out")
+	const joins, protects = "a standalone replica can't join a cluster", "protects connections between replicas, and a standalone replica has none"
+	forbid := func(field string, isSet bool, reason string) {
+		if isSet {
+			f.add(field, `%s; set Bind as well, for example to "0.0.0.0:7946", or leave the field out`, reason)
 		}
 	}
-	if c.Advertise != "" {
-		f.add("Advertise", "has no meaning for a standalone replica; set Bind as well")
-	}
+	forbid("Seeds", len(c.Seeds) > 0, joins)
+	forbid("Discover", c.Discover != nil, joins)
+	forbid("Secret", c.Secret != nil, protects)
+	forbid("AcceptSecrets", len(c.AcceptSecrets) > 0, protects)
+	forbid("TLS", c.TLS != nil, protects)
+	forbid("Advertise", c.Advertise != "", "has no meaning for a standalone replica")
 }
 
 func (c Config) validateAddresses(f *faults) {
@@ -344,11 +328,8 @@ func checkAddress(address string) error {
 // isLoopback reports whether only this host reaches the address.
 func isLoopback(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
-	if host == "localhost" {
-		return true
-	}
-	ip, err := netip.ParseAddr(host)
-	return err == nil && ip.IsLoopback()
+	ip, _ := netip.ParseAddr(host)
+	return host == "localhost" || ip.IsLoopback()
 }
 
 func printable(s string) bool {

@@ -2,9 +2,8 @@ package cluster
 
 import (
 	"context"
-	"fmt"
+	"io"
 	"log/slog"
-	"os"
 	"strings"
 
 	"google.golang.org/grpc/grpclog"
@@ -21,41 +20,17 @@ import (
 // Errors of gRPC become warnings, warnings become information, and information becomes debug
 // messages, since a broken connection is normal in a cluster. Equal messages are limited like
 // those of Config.Log.
-func GRPCLogger(l *slog.Logger) grpclog.LoggerV2 { return grpcLog{throttled(l)} }
+func GRPCLogger(l *slog.Logger) grpclog.LoggerV2 {
+	return grpclog.NewLoggerV2(grpcLog{throttled(l)}, io.Discard, io.Discard) // the first writer gets all levels
+}
 
+// grpcLog turns lines such as "2026/01/02 15:04:05 WARNING: ..." into records.
 type grpcLog struct{ log *slog.Logger }
 
-func (g grpcLog) write(level slog.Level, text string) {
-	g.log.Log(context.Background(), level, "grpc: "+strings.TrimSpace(text))
-}
-
-func (g grpcLog) Info(args ...any)   { g.write(slog.LevelDebug, fmt.Sprint(args...)) }
-func (g grpcLog) Infoln(args ...any) { g.write(slog.LevelDebug, fmt.Sprintln(args...)) }
-func (g grpcLog) Infof(format string, args ...any) {
-	g.write(slog.LevelDebug, fmt.Sprintf(format, args...))
-}
-func (g grpcLog) Warning(args ...any)   { g.write(slog.LevelInfo, fmt.Sprint(args...)) }
-func (g grpcLog) Warningln(args ...any) { g.write(slog.LevelInfo, fmt.Sprintln(args...)) }
-func (g grpcLog) Warningf(format string, args ...any) {
-	g.write(slog.LevelInfo, fmt.Sprintf(format, args...))
-}
-func (g grpcLog) Error(args ...any)   { g.write(slog.LevelWarn, fmt.Sprint(args...)) }
-func (g grpcLog) Errorln(args ...any) { g.write(slog.LevelWarn, fmt.Sprintln(args...)) }
-func (g grpcLog) Errorf(format string, args ...any) {
-	g.write(slog.LevelWarn, fmt.Sprintf(format, args...))
-}
-
-func (g grpcLog) Fatal(args ...any)                 { g.exit(fmt.Sprint(args...)) }
-func (g grpcLog) Fatalln(args ...any)               { g.exit(fmt.Sprintln(args...)) }
-func (g grpcLog) Fatalf(format string, args ...any) { g.exit(fmt.Sprintf(format, args...)) }
-
-// exit ends the process, as gRPC requires after a fatal message.
-func (g grpcLog) exit(text string) {
-	g.write(slog.LevelError, text)
-	os.Exit(1)
-}
-
-// V reports whether messages for developers of gRPC are wanted.
-func (g grpcLog) V(level int) bool {
-	return level <= 0 && g.log.Enabled(context.Background(), slog.LevelDebug)
+func (g grpcLog) Write(line []byte) (int, error) {
+	levels := map[string]slog.Level{"INFO": slog.LevelDebug, "WARNING": slog.LevelInfo, "ERROR": slog.LevelWarn, "FATAL": slog.LevelError}
+	head, text, _ := strings.Cut(string(line), ": ")
+	severity := head[strings.LastIndex(head, " ")+1:]
+	g.log.Log(context.Background(), levels[severity], "grpc: "+strings.TrimSpace(text))
+	return len(line), nil
 }
