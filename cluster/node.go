@@ -155,10 +155,12 @@ func (n *Node) join(self handoff.Incarnation) (err error) {
 func (n *Node) membershipConfig(self handoff.Incarnation) membership.Config {
 	c := n.config
 	return membership.Config{
-		ID: self, Name: c.Name, Cluster: c.Cluster, Bind: c.Bind, Advertise: c.Advertise, Seeds: c.Seeds, Discover: c.Discover,
-		Secret: c.Secret, AcceptSecrets: c.AcceptSecrets, TLS: c.TLS,
-		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Network: c.Network,
-		Log: c.Log, Meter: &n.meter, Answers: &n.answers, Now: n.now, Go: n.background,
+		Config: port.Config{
+			Bind: c.Bind, Incarnation: uint64(self), Cluster: c.Cluster, Secret: c.Secret, AcceptSecrets: c.AcceptSecrets, TLS: c.TLS,
+			Network: c.Network, Log: c.Log, Go: n.background,
+		},
+		Name: c.Name, Advertise: c.Advertise, Seeds: c.Seeds, Discover: c.Discover,
+		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Meter: &n.meter, Answers: &n.answers, Now: n.now,
 	}
 }
 

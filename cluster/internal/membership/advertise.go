@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 )
 
 // The advertised address is the address at which other replicas reach the local replica. The best
@@ -24,10 +25,7 @@ import (
 func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.AddrPort) netip.AddrPort {
 	bound := m.port.Addr().(*net.TCPAddr).AddrPort()
 	host, port, _ := net.SplitHostPort(m.config.Advertise)
-	number := bound.Port()
-	if wanted, err := netip.ParseAddrPort("0.0.0.0:" + port); err == nil && wanted.Port() != 0 {
-		number = wanted.Port()
-	}
+	wanted, _ := strconv.ParseUint(port, 10, 16) // 0 without Config.Advertise
 	ip := bound.Addr().Unmap()
 	var candidates []netip.Addr
 	local := []netip.Addr{ip}
@@ -40,7 +38,7 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 			return last // the name server may be silent for a while
 		}
 	}
-	return netip.AddrPortFrom(chooseIP(candidates, cmp.Or(last.Addr(), ip), local), number)
+	return netip.AddrPortFrom(chooseIP(candidates, cmp.Or(last.Addr(), ip), local), cmp.Or(uint16(wanted), bound.Port()))
 }
 
 // chooseIP returns the last choice if possible, or else the first candidate. Without a candidate the
@@ -49,9 +47,8 @@ func chooseIP(candidates []netip.Addr, last netip.Addr, local []netip.Addr) neti
 	if slices.Contains(candidates, last) || len(candidates) == 0 && slices.Contains(local, last) {
 		return last
 	}
-	all := append(slices.Clone(candidates), slices.DeleteFunc(slices.Clone(local), func(ip netip.Addr) bool { return !ip.IsPrivate() })...)
-	all = append(append(all, local...), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
-	return all[0]
+	private := slices.DeleteFunc(slices.Clone(local), func(ip netip.Addr) bool { return !ip.IsPrivate() })
+	return slices.Concat(candidates, private, local, []netip.Addr{netip.MustParseAddr("127.0.0.1")})[0]
 }
 
 // sourceIPs returns the addresses of the local host for packets to the seeds on other hosts. No

@@ -4,8 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -80,7 +79,7 @@ const viewKind = 255
 
 // handler answers the calls of this package. The embedded Handler answers everything else.
 type handler struct {
-	Handler
+	transport.Handler
 	m *Membership
 }
 
@@ -126,20 +125,15 @@ func (m *Membership) Understood(ctx context.Context) error {
 func (m *Membership) allAgree(ctx context.Context, v *View) bool {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	agrees := make([]bool, len(v.Members))
-	var wg sync.WaitGroup
-	for i, member := range v.Members {
-		if agrees[i] = member.Peer == nil || !member.Reachable(); agrees[i] {
-			continue
+	var differs atomic.Bool
+	forAll(m, "asking for a view", v.Members, func(member *Member) {
+		if member.Peer == nil || !member.Reachable() {
+			return
 		}
-		wg.Add(1)
-		m.run("asking for a view", func() {
-			defer wg.Done()
-			answer, err := member.Peer.Call(ctx, viewKind, nil)
-			h, ok := decodeHashes(answer)
-			agrees[i] = errors.Is(err, transport.ErrDeadline) || ok && h == v.hashes()
-		})
-	}
-	wg.Wait()
-	return !slices.Contains(agrees, false)
+		answer, err := member.Peer.Call(ctx, viewKind, nil)
+		if h, _ := decodeHashes(answer); h != v.hashes() && !errors.Is(err, transport.ErrDeadline) {
+			differs.Store(true)
+		}
+	})
+	return !differs.Load()
 }

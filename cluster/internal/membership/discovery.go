@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -128,25 +127,17 @@ func (d *discovery) disagreeing() (join []string) {
 	return join
 }
 
-// join joins all addresses at once, as an address without a replica takes seconds to fail.
+// join joins all addresses at once.
 func (d *discovery) join(addresses []string) {
 	var reached atomic.Bool
-	var wg sync.WaitGroup
-	for _, address := range addresses {
-		wg.Add(1)
-		d.m.run("joining", func() {
-			defer wg.Done()
-			if _, err := d.m.gossip.Load().Join([]string{address}); err != nil {
-				d.m.config.Log.Debug("can't join", "address", address, "error", err)
-				return
-			}
+	forAll(d.m, "joining", addresses, func(address string) {
+		if d.m.join(address) {
 			reached.Store(true)
 			if !d.joined && d.m.age() < formTime {
 				d.m.replaceFormer()
 			}
-		})
-	}
-	wg.Wait()
+		}
+	})
 	d.joined = d.joined || reached.Load()
 }
 

@@ -3,8 +3,9 @@ package membership
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -26,7 +27,7 @@ const (
 // openGossip starts memberlist without other members. Other replicas will reach the local replica at
 // the address.
 func (m *Membership) openGossip(address netip.AddrPort) error {
-	m.self.Store(&Member{Name: cmp.Or(m.config.Name, address.String()), ID: m.config.ID, Address: address.String()})
+	m.self.Store(&Member{Name: cmp.Or(m.config.Name, address.String()), ID: m.known.self, Address: address.String()})
 	gossip, err := memberlist.Create(m.gossipConfig())
 	if err != nil {
 		return fmt.Errorf("cluster: gossip: %w", err)
@@ -40,7 +41,7 @@ func (m *Membership) openGossip(address netip.AddrPort) error {
 func (m *Membership) rejoin(address netip.AddrPort) {
 	m.gossipMu.Lock()
 	defer m.gossipMu.Unlock()
-	if m.known.isLeaving() || m.ctx.Err() != nil {
+	if m.known.ownMetadata().leaving || m.ctx.Err() != nil {
 		return
 	}
 	m.config.Log.Info("other replicas reach this replica at another address from now on", "former", m.Self().Address, "address", address)
@@ -51,14 +52,19 @@ func (m *Membership) rejoin(address netip.AddrPort) {
 		m.config.Log.Error("this replica has left the cluster", "error", err)
 		return
 	}
-	var joining sync.WaitGroup
 	alive, _ := m.known.addresses()
 	delete(alive, address.String()) // behind NAT, a call to the own address may take seconds to fail
-	for member := range alive {
-		joining.Go(func() { _, _ = m.gossip.Load().Join([]string{member}) }) // discovery tries again
-	}
-	joining.Wait()
+	forAll(m, "joining", slices.Collect(maps.Keys(alive)), func(member string) { m.join(member) })
 	m.known.keep(m.gossip.Load().Members())
+}
+
+// join exchanges all news with the replica at the address. After a failure discovery tries again.
+func (m *Membership) join(address string) (reached bool) {
+	_, err := m.gossip.Load().Join([]string{address})
+	if err != nil {
+		m.config.Log.Debug("can't join", "address", address, "error", err)
+	}
+	return err == nil
 }
 
 // sharedPort is the port as memberlist may use the port. The port outlives memberlist.
@@ -99,34 +105,24 @@ func (m *Membership) tell(change func(*metadata)) {
 // tellByStream exchanges all news with the members that no datagram reaches, because a firewall lets
 // only TCP pass. Otherwise such members would hear the news after 10 s or later.
 func (m *Membership) tellByStream() {
-	var exchanges sync.WaitGroup
-	for _, member := range m.View().Members {
-		if member.Peer == nil || m.port.DatagramsPass(uint64(member.ID)) {
-			continue
+	forAll(m, "exchanging news", m.View().Members, func(member *Member) {
+		if member.Peer != nil && !m.port.DatagramsPass(uint64(member.ID)) {
+			m.join(member.Address)
 		}
-		exchanges.Add(1)
-		m.run("exchanging news", func() {
-			defer exchanges.Done()
-			_, _ = m.gossip.Load().Join([]string{member.Address}) // a member that fails needs no news
-		})
-	}
-	exchanges.Wait()
+	})
 }
 
 // replaceFormer gives the local incarnation the highest generation of all incarnations with the
 // same name, even if the clock of another host is ahead. Only a replica that has just started
 // calls replaceFormer, so two replicas with the same name never compete for the name.
 func (m *Membership) replaceFormer() {
-	var own, highest uint64
+	var highest uint64
 	for _, member := range m.known.members() {
-		switch {
-		case member.ID == m.config.ID:
-			own = member.generation
-		case member.Name == m.Self().Name:
+		if member.Name == m.Self().Name && member.ID != m.Self().ID {
 			highest = max(highest, member.generation)
 		}
 	}
-	if highest >= own {
+	if highest >= m.known.ownMetadata().generation {
 		m.tell(func(d *metadata) { d.generation = max(d.generation, highest+1) })
 	}
 }

@@ -1,10 +1,10 @@
 package membership
 
 import (
-	"bytes"
 	"context"
 	"log"
 	"log/slog"
+	"strings"
 )
 
 // gossipLogger returns a logger for memberlist that writes to l.
@@ -15,19 +15,12 @@ func gossipLogger(l *slog.Logger) *log.Logger { return log.New(gossipLog{l}, "",
 type gossipLog struct{ log *slog.Logger }
 
 func (g gossipLog) Write(line []byte) (int, error) {
-	level, text := slog.LevelInfo, bytes.TrimSpace(line)
-	for prefix, l := range map[string]slog.Level{
-		"[DEBUG] ": slog.LevelDebug,
-		"[INFO] ":  slog.LevelInfo,
-		"[WARN] ":  slog.LevelWarn,
-		"[ERR] ":   slog.LevelWarn,
-		"[ERROR] ": slog.LevelWarn,
-	} {
-		if rest, ok := bytes.CutPrefix(text, []byte(prefix)); ok {
-			level, text = l, rest
-		}
+	levels := map[string]slog.Level{"[DEBUG]": slog.LevelDebug, "[INFO]": slog.LevelInfo, "[WARN]": slog.LevelWarn, "[ERR]": slog.LevelWarn, "[ERROR]": slog.LevelWarn}
+	word, text, _ := strings.Cut(string(line), " ")
+	level, ok := levels[word]
+	if !ok {
+		level, text = slog.LevelInfo, string(line)
 	}
-	text = bytes.TrimPrefix(text, []byte("memberlist: "))
-	g.log.Log(context.Background(), level, "gossip: "+string(text))
+	g.log.Log(context.Background(), level, "gossip: "+strings.TrimPrefix(strings.TrimSpace(text), "memberlist: "))
 	return len(line), nil
 }

@@ -29,7 +29,7 @@ type replicas struct {
 	self  handoff.Incarnation
 	own   metadata
 	byID  map[handoff.Incarnation]replica
-	added chan struct{} // closed when an incarnation is added; nil if nobody waits
+	added chan struct{} // closed and replaced when an incarnation is added
 }
 
 // replica is the latest news of an incarnation.
@@ -41,7 +41,7 @@ type replica struct {
 }
 
 func newReplicas(self handoff.Incarnation, own metadata, log *slog.Logger, now func() int64) *replicas {
-	return &replicas{self: self, log: log, now: now, changes: make(chan struct{}, 1), own: own, byID: map[handoff.Incarnation]replica{}}
+	return &replicas{self: self, log: log, now: now, changes: make(chan struct{}, 1), own: own, added: make(chan struct{}), byID: map[handoff.Incarnation]replica{}}
 }
 
 // members returns all living incarnations, without a Peer.
@@ -79,7 +79,10 @@ func (r *replicas) addresses() (alive, lost map[string]bool) {
 // 0.1 s later than the first call of the member.
 func (r *replicas) await(ctx context.Context, id handoff.Incarnation) error {
 	for {
-		known, added := r.find(id)
+		r.mu.Lock()
+		_, known := r.byID[id]
+		added := r.added
+		r.mu.Unlock()
 		if known {
 			return nil
 		}
@@ -91,36 +94,21 @@ func (r *replicas) await(ctx context.Context, id handoff.Incarnation) error {
 	}
 }
 
-// find reports whether the incarnation is known. Otherwise added is closed when an incarnation is
-// added.
-func (r *replicas) find(id handoff.Incarnation) (known bool, added <-chan struct{}) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if _, known = r.byID[id]; !known && r.added == nil {
-		r.added = make(chan struct{})
-	}
-	return known, r.added
-}
-
 func (r *replicas) changeOwn(change func(*metadata)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	change(&r.own)
 }
 
-// isLeaving reports whether the local replica is leaving.
-func (r *replicas) isLeaving() bool {
+// ownMetadata returns the metadata of the local replica.
+func (r *replicas) ownMetadata() metadata {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.own.leaving
+	return r.own
 }
 
 // NodeMeta returns the metadata that memberlist tells of the local replica.
-func (r *replicas) NodeMeta(int) []byte {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.own.encode()
-}
+func (r *replicas) NodeMeta(int) []byte { return r.ownMetadata().encode() }
 
 // NotifyJoin notes a new incarnation. No function besides NotifyJoin, NotifyUpdate and
 // NotifyLeave may read a *memberlist.Node, because memberlist writes to nodes under its lock.
@@ -133,10 +121,8 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 	}
 	r.mu.Lock()
 	r.byID[handoff.Incarnation(id)] = replica{metadata: data, name: name, address: n.Address()}
-	if r.added != nil {
-		close(r.added)
-		r.added = nil
-	}
+	close(r.added)
+	r.added = make(chan struct{})
 	r.mu.Unlock()
 	signal(r.changes)
 }

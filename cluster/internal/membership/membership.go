@@ -27,9 +27,7 @@ package membership
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -45,35 +43,17 @@ import (
 // Config configures a Membership. The fields without a comment are the same as in the Config of
 // package cluster, which documents and checks all of them.
 type Config struct {
-	ID            handoff.Incarnation // random, and not 0
-	Name          string              // "" means the advertised gossip address
-	Cluster       string
-	Bind          string
-	Advertise     string
-	Seeds         []string
-	Discover      func(context.Context) (addresses []string, err error)
-	Secret        []byte
-	AcceptSecrets [][]byte
-	TLS           *tls.Config
-
-	Network port.Network // nil means the operating system
-	Log     *slog.Logger
+	port.Config
+	Name      string // "" means the advertised gossip address
+	Advertise string
+	Seeds     []string
+	Discover  func(context.Context) (addresses []string, err error)
 
 	Fingerprint uint64             // of the digest key; replicas with another fingerprint are rejected
 	Timeout     time.Duration      // the longest time of a request
 	Meter       *transport.Meter   // counts the requests to all peers
 	Answers     *transport.Answers // remembers the answers to all peers
 	Now         func() int64       // a monotonic clock in nanoseconds
-	// Go starts f in a goroutine and handles panics. The name is for the log.
-	Go func(name string, f func())
-}
-
-// Handler answers the requests and calls of members, see transport.Handler. Package membership
-// itself answers calls of the kind 255.
-type Handler interface {
-	Now() int64
-	Decide(c *transport.Exchange, now int64) (owner *transport.Peer)
-	Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error)
 }
 
 // Membership is the local replica's part in a cluster. All methods are safe for concurrent use.
@@ -105,42 +85,38 @@ type Membership struct {
 // Open opens the port. The first view has the local replica alone. The local replica takes
 // no requests and looks for no others before Start.
 func Open(c Config) (*Membership, error) {
+	p, err := port.Open(c.Config)
+	if err != nil {
+		return nil, fmt.Errorf("cluster: Config.Bind: %w", err)
+	}
 	m := &Membership{
 		config:    c,
 		opened:    c.Now(),
+		port:      p,
+		known:     newReplicas(handoff.Incarnation(c.Incarnation), metadata{generation: uint64(time.Now().UnixMilli())}, c.Log, c.Now),
 		search:    make(chan struct{}, 1),
 		dialing:   transport.NewDialing(),
+		changed:   func(*View) {},
 		connected: map[handoff.Incarnation]*Member{},
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	if err := m.open(); err != nil {
+	noWait, cancel := context.WithCancel(m.ctx)
+	cancel() // a name server may be slow
+	seeds, _ := resolve(noWait, c.Seeds)
+	if err = m.openGossip(m.advertise(noWait, seeds, netip.AddrPort{})); err == nil {
+		err = m.update()
+	}
+	if err != nil {
 		m.Close()
 		return nil, err
 	}
 	return m, nil
 }
 
-func (m *Membership) open() (err error) {
-	c := m.config
-	if m.port, err = port.Open(port.Config{
-		Bind: c.Bind, Incarnation: uint64(c.ID), Cluster: c.Cluster, Secret: c.Secret, AcceptSecrets: c.AcceptSecrets, TLS: c.TLS,
-		Network: c.Network, Log: c.Log, Go: c.Go,
-	}); err != nil {
-		return fmt.Errorf("cluster: Config.Bind: %w", err)
-	}
-	m.known = newReplicas(m.config.ID, metadata{generation: uint64(time.Now().UnixMilli())}, c.Log, c.Now)
-	noWait, cancel := context.WithCancel(m.ctx)
-	cancel() // a name server may be slow
-	seeds, _ := resolve(noWait, c.Seeds)
-	if err := m.openGossip(m.advertise(noWait, seeds, netip.AddrPort{})); err != nil {
-		return err
-	}
-	return m.update()
-}
-
 // Start opens the local replica for requests of members, and looks for other replicas. Start
 // calls changed with the present view. Later a single goroutine calls changed with each new view.
-func (m *Membership) Start(h Handler, changed func(*View)) {
+// h gets no calls of the kind 255.
+func (m *Membership) Start(h transport.Handler, changed func(*View)) {
 	m.changed = changed
 	changed(m.View())
 	m.server = transport.NewServer(handler{h, m}, m.config.Answers, m.hello(), m.port.Credentials(0))
@@ -162,8 +138,22 @@ func (m *Membership) run(name string, f func()) {
 	})
 }
 
+// forAll calls f for all items at once, because a silent replica takes seconds to fail. forAll waits for
+// all calls.
+func forAll[T any](m *Membership, name string, items []T, f func(T)) {
+	var wg sync.WaitGroup
+	wg.Add(len(items))
+	for _, item := range items {
+		m.run(name, func() {
+			defer wg.Done()
+			f(item)
+		})
+	}
+	wg.Wait()
+}
+
 func (m *Membership) hello() transport.Hello {
-	return transport.Hello{Fingerprint: m.config.Fingerprint, Incarnation: uint64(m.config.ID)}
+	return transport.Hello{Fingerprint: m.config.Fingerprint, Incarnation: m.config.Incarnation}
 }
 
 // Self returns the name, the id and the address of the local replica. The address may change, and the
@@ -198,11 +188,12 @@ func (m *Membership) Close() {
 		_ = gossip.Shutdown() // never fails
 	}
 	m.gossipMu.Unlock()
-	if m.port != nil {
-		_ = m.port.Shutdown()
+	_ = m.port.Shutdown()
+	m.wg.Wait()
+	for _, member := range m.connected {
+		m.wg.Go(member.Peer.Close)
 	}
 	m.wg.Wait()
-	m.closePeers()
 }
 
 // sleep waits for d, or until ctx is done.

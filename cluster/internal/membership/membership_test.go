@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/test/simnet"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -32,11 +33,13 @@ func simulate(t *testing.T, f func(t *testing.T, net *simnet.Net)) {
 func at(net *simnet.Net, ip, name string) Config {
 	started := time.Now()
 	return Config{
-		ID: handoff.NewIncarnation(), Name: name, Cluster: "test", Bind: ":7946", Seeds: []string{"10.0.0.1:7946"},
-		Timeout: 50 * time.Millisecond, Network: net.Host(ip), Log: slog.New(slog.DiscardHandler),
+		Config: port.Config{
+			Incarnation: uint64(handoff.NewIncarnation()), Cluster: "test", Bind: ":7946", Network: net.Host(ip),
+			Log: slog.New(slog.DiscardHandler), Go: func(_ string, f func()) { go f() },
+		},
+		Name: name, Seeds: []string{"10.0.0.1:7946"}, Timeout: 50 * time.Millisecond,
 		Answers: new(transport.Answers), Meter: new(transport.Meter),
 		Now: func() int64 { return int64(time.Since(started)) },
-		Go:  func(_ string, f func()) { go f() },
 	}
 }
 
@@ -373,11 +376,9 @@ func TestOpenFails(t *testing.T) {
 // All other tests run on a simulated network.
 func TestTwoReplicasOnLoopback(t *testing.T) {
 	open := func(name string, seeds ...string) *Membership {
-		return start(t, Config{
-			ID: handoff.NewIncarnation(), Name: name, Cluster: "test", Bind: "127.0.0.1:0", Seeds: seeds, Secret: []byte("secret"),
-			Timeout: 5 * time.Second, Log: slog.New(slog.DiscardHandler), Answers: new(transport.Answers), Meter: new(transport.Meter),
-			Now: func() int64 { return time.Now().UnixNano() }, Go: func(_ string, f func()) { go f() },
-		})
+		c := at(simnet.New(simnet.Options{}), "10.0.0.1", name)
+		c.Network, c.Bind, c.Seeds, c.Secret, c.Timeout = nil, "127.0.0.1:0", seeds, []byte("secret"), 5*time.Second
+		return start(t, c)
 	}
 	a := open("a")
 	b := open("b", a.Self().Address)

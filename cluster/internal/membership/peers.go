@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"sync"
 	"time"
 
 	"github.com/shoal-dev/shoal/transport"
@@ -50,28 +49,10 @@ func (m *Membership) retire(former *Member) {
 	for former.Peer.Alive() && m.config.Now() < end && m.ctx.Err() == nil {
 		sleep(m.ctx, retireTime)
 	}
-	if m.disconnect(former) {
-		former.Peer.Close()
-	}
-}
-
-// disconnect forgets the peer of a former member, and reports whether the peer has to be
-// closed.
-func (m *Membership) disconnect(former *Member) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.View().byID[former.ID] != nil || m.connected[former.ID] == nil {
-		return false
+	if known := m.connected[former.ID]; known != nil && m.View().byID[former.ID] == nil {
+		delete(m.connected, former.ID)
+		m.run("closing a peer", known.Peer.Close)
 	}
-	delete(m.connected, former.ID)
-	return true
-}
-
-// closePeers closes all peers after the end of all goroutines.
-func (m *Membership) closePeers() {
-	var wg sync.WaitGroup
-	for _, member := range m.connected {
-		wg.Go(member.Peer.Close)
-	}
-	wg.Wait()
 }

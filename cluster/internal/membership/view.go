@@ -56,10 +56,10 @@ type View struct {
 	// Hash is equal for equal sets of incarnations, and otherwise different.
 	Hash uint64
 
-	assigned []*Member // the members of Table, in the same order
-	byID     map[handoff.Incarnation]*Member
-	former   map[handoff.Incarnation]*Member // given up by gossip, with an open Peer
-	made     int64                           // on the clock Config.Now
+	assigned  []*Member // the members of Table, in the same order
+	byID      map[handoff.Incarnation]*Member
+	connected map[handoff.Incarnation]*Member // with an open Peer, also if gossip has given the member up
+	made      int64                           // on the clock Config.Now
 }
 
 // newView makes a view of all living incarnations. Of several incarnations with the same name only
@@ -80,7 +80,8 @@ func newView(alive []*Member) (*View, error) {
 			v.assigned = append(v.assigned, m)
 		}
 	}
-	v.Hash = hashIDs(slices.Sorted(maps.Keys(v.byID)))
+	ids, _ := binary.Append(nil, binary.BigEndian, slices.Sorted(maps.Keys(v.byID))) // never fails for numbers
+	v.Hash = xxhash.Sum64(ids)
 	if len(v.assigned) == 0 { // all members are leaving, so nobody can take over
 		v.assigned = v.Members
 	}
@@ -92,14 +93,6 @@ func newView(alive []*Member) (*View, error) {
 	var err error
 	v.Table, err = ring.New(names)
 	return v, err
-}
-
-func hashIDs(ids []handoff.Incarnation) uint64 {
-	var b []byte
-	for _, id := range ids {
-		b = binary.BigEndian.AppendUint64(b, uint64(id))
-	}
-	return xxhash.Sum64(b)
 }
 
 // Assigned returns the member to which the ring assigns the partition.
@@ -124,7 +117,7 @@ func (v *View) ByID(id handoff.Incarnation) *Member {
 	if m := v.byID[id]; m != nil {
 		return m
 	}
-	if m := v.former[id]; m.Reachable() {
+	if m := v.connected[id]; m.Reachable() {
 		return m
 	}
 	return nil

@@ -3,9 +3,8 @@ package membership
 import (
 	"context"
 	"fmt"
+	"maps"
 	"time"
-
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 )
 
 // Gossip reports changes in bursts. A new view is made after quietTime without a change, and at
@@ -20,10 +19,9 @@ func (m *Membership) follow() {
 	for {
 		select {
 		case <-m.ctx.Done():
-			return
 		case <-m.known.changes:
+			debounce(m.ctx, m.known.changes)
 		}
-		debounce(m.ctx, m.known.changes)
 		if m.ctx.Err() != nil {
 			return
 		}
@@ -64,9 +62,7 @@ func (m *Membership) update() error {
 		return nil
 	}
 	m.publish(next)
-	if m.changed != nil {
-		m.changed(next)
-	}
+	m.changed(next)
 	// The call of changed comes first. A replica that is Formed in a view of one member owns all
 	// partitions at once.
 	if len(next.Members) > 1 {
@@ -85,21 +81,16 @@ func (m *Membership) publish(next *View) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, member := range next.Members {
-		if member.ID != m.config.ID {
+		if member.ID != m.Self().ID {
 			member.Peer = m.peer(member)
 			m.connected[member.ID] = member
 		}
 	}
 	next.made = m.config.Now()
-	next.former = map[handoff.Incarnation]*Member{}
-	for id, member := range m.connected {
-		if next.byID[id] == nil {
-			next.former[id] = member
-		}
-	}
+	next.connected = maps.Clone(m.connected)
 	last := m.view.Swap(next)
-	for id, member := range next.former {
-		if last.byID[id] != nil {
+	for id, member := range m.connected {
+		if next.byID[id] == nil && last.byID[id] != nil {
 			m.run("retiring a peer", func() { m.retire(member) })
 		}
 	}
@@ -108,7 +99,7 @@ func (m *Membership) publish(next *View) {
 // checkName warns if a newer replica has taken the name of the local replica. The successor of a
 // leaving replica may have the name.
 func (m *Membership) checkName(last, next *View) {
-	if m.known.isLeaving() || last == nil || last.byID[m.config.ID] == nil || next.byID[m.config.ID] != nil {
+	if m.known.ownMetadata().leaving || last == nil || last.byID[m.Self().ID] == nil || next.byID[m.Self().ID] != nil {
 		return
 	}
 	for _, member := range next.Members {
