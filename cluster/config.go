@@ -127,7 +127,8 @@ const (
 )
 
 // String describes the configuration without its secrets. All verbs of package fmt and log/slog use
-// the same text. But fmt calls no methods for a Config in an unexported field of another struct.
+// the same text. But fmt calls no methods for a Config in an unexported field of another struct, and
+// prints the secrets. Make such a field a *Config, or export the field.
 func (c Config) String() string {
 	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v DeniedKeys:%d}",
 		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.DeniedKeys)

@@ -190,9 +190,19 @@ func TestNothingPrintsSecrets(t *testing.T) {
 		Config Config
 		Node   *Node
 	}
+	type embedded struct{ Config }
+	type ambiguous struct { // has no methods String and Format
+		*Config
+		*Node
+	}
+	type unexported struct{ node *Node } // fmt calls no method, and follows the pointer for a verb such as %s
 	var out bytes.Buffer
-	for _, v := range []any{c, &c, n, service{c, n}, &service{c, n}, []Config{c}, map[string]any{"a": c, "b": n}} {
-		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d", "%08b"} {
+	fmt.Fprintf(&out, "%v %+[1]v %#[1]v\n", struct{ config *Config }{&c})
+	faulty := c
+	faulty.Bind, faulty.Secret = "", []byte(secret[:15])
+	_, fault := Start(t.Context(), faulty)
+	for _, v := range []any{c, &c, n, fault, embedded{c}, ambiguous{&c, n}, unexported{n}, service{c, n}, &service{c, n}, []Config{c}, map[string]any{"a": c, "b": n}} {
+		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d", "%08b", "%t"} {
 			fmt.Fprintf(&out, verb+"\n", v)
 		}
 		text, err := json.Marshal(v)
@@ -201,7 +211,7 @@ func TestNothingPrintsSecrets(t *testing.T) {
 		slog.New(slog.NewJSONHandler(&out, nil)).Info("JSON", "value", v)
 	}
 	for _, form := range []string{"%s", "%x", "%v", "%d", "%08b", "%#v", "%q"} {
-		if hidden := strings.Trim(fmt.Sprintf(form, []byte(secret)), "[]"); strings.Contains(out.String(), hidden) {
+		if hidden := strings.Trim(fmt.Sprintf(form, []byte(secret[:15])), `[]"}`); strings.Contains(out.String(), hidden) {
 			t.Errorf("%s is in\n%s", hidden, &out)
 		}
 	}

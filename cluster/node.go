@@ -100,6 +100,8 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		n.cancel()
 		return nil, err
 	}
+	// All keys are derived. Package fmt prints the fields of a Node that is in an unexported field.
+	n.config.Secret, n.config.AcceptSecrets, n.config.DigestKey = nil, nil, nil
 	if n.snapshots != nil {
 		n.background("saving snapshots", n.saveSnapshots)
 	}
