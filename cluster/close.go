@@ -30,6 +30,9 @@ const (
 // partitions have moved by then, the cluster loses as much as after a crash; Config.Log and the
 // error say so. The log gets the values of ctx. A second call waits for the first, and returns the
 // same error. Config.Snapshots may take 10 s more.
+//
+// The last replica of a cluster hands nothing over, and returns no error. But the log warns if the replica
+// has lost members within the last hour, because such members may still run beyond a split.
 func (n *Node) Close(ctx context.Context) error {
 	if !n.closing.CompareAndSwap(false, true) {
 		<-n.ended
@@ -54,6 +57,9 @@ func (n *Node) leave(ctx context.Context) error {
 	defer stop()
 	n.members.Announce()
 	err := n.ownership.HandOver(ctx)
+	if lost := n.members.Lost(); len(lost) > 0 && n.members.View().Assigned(0).Leaving { // no member stays
+		n.config.Log.WarnContext(ctx, "no member is left to take the partitions; if lost members still run, some limits may admit more for a while", "lost", lost)
+	}
 	if err == nil {
 		err = n.members.Understood(ctx)
 	}

@@ -103,3 +103,52 @@ func TestReceiverCrashesDuringALeave(t *testing.T) {
 		}
 	})
 }
+
+// The last replica can't know whether lost members have crashed, or run beyond a split.
+func TestLastReplicaWarnsOfLostMembers(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		before func(s *sim, last *replica)
+		warns  bool
+	}{
+		{"cut off", func(s *sim, last *replica) {
+			s.net.Partition(hosts([]*replica{last}), hosts(s.others(last)))
+			s.settleWithin(settleTime, last)
+		}, true},
+		{"the others have left", func(s *sim, last *replica) {
+			for _, r := range s.others(last) {
+				s.leave(r)
+			}
+		}, false},
+		{"a member has crashed, and another stays", func(s *sim, last *replica) {
+			s.crash(s.others(last)[0])
+			s.settle()
+		}, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			simulateReplicas(t, 3, func(s *sim) {
+				last := s.replicas[0]
+				tt.before(s, last)
+				s.leave(last)
+				if warns := last.log.has(`level=WARN msg="no member is left`); warns != tt.warns {
+					s.Errorf("a warning: %t, want %t", warns, tt.warns)
+				}
+			})
+		})
+	}
+}
+
+// No member answers, but gossip has given no member up.
+func TestLeaveFails(t *testing.T) {
+	simulateReplicas(t, 3, func(s *sim) {
+		leaving := s.replicas[0]
+		for _, r := range s.others(leaving) {
+			s.net.Hush(leaving.host, r.host)
+		}
+		began := time.Now()
+		err := leaving.Close(s.Context())
+		if took := time.Since(began); err == nil || took > 11*time.Second || !leaving.log.has(`level=WARN msg="left before`) {
+			s.Errorf("Close took %v: %v; want an error and a warning", took, err)
+		}
+	})
+}

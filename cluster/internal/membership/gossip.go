@@ -144,6 +144,13 @@ func (m *Membership) Leave() {
 	m.tellByStream()
 }
 
+// Lost returns the addresses of the members that gossip has given up within the last hour, without a
+// farewell. Such members have crashed, or still run beyond a split.
+func (m *Membership) Lost() []string {
+	_, lost := m.known.addresses()
+	return slices.Sorted(maps.Keys(lost))
+}
+
 // PortCounts returns how many datagrams and connections of strangers came to the port.
 func (m *Membership) PortCounts() port.Counts { return m.port.Counts() }
 
