@@ -273,7 +273,9 @@ func FuzzFrames(f *testing.F) {
 	sealAnswers(answers, Latest, true)
 	f.Add(answers)
 	f.Add(*callFrame(Latest, kindCall, 1, []byte("payload")).out)
+	f.Add(validHello())
 	f.Fuzz(func(t *testing.T, frame []byte) {
+		readHello(t, frame)
 		if err := readAll(frame); err != nil && !errors.Is(err, errMalformed) {
 			t.Error(err)
 		}

@@ -34,7 +34,7 @@ func requestIn(partition uint64) *store.Request {
 	return &store.Request{Rule: tenPerDay["two limits"], Digest: store.Digest{Hi: partition << 52, Lo: 1}, Tokens: 1}
 }
 
-// After any message from another replica, the answers are well-formed, and the next decisions are
+// After any message from another replica or a snapshot, the answers are well-formed, and the next decisions are
 // possible.
 func FuzzOwnershipMessages(f *testing.F) {
 	for partition := range uint64(4) {
@@ -47,6 +47,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 			snapshot: snapshot{position: position, whole: true, lastReports: counts{1: 1}, buckets: other.AppendCopy(nil, int(partition), 1)},
 			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, full: 5, charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2}}}}}},
 		}
+		f.Add(appendMessage(nil, &full, 1)) // a snapshot
 		full.saved = []savedCopy{{snapshot: snapshot{position: position, past: history{position}, buckets: full.buckets}}}
 		for _, kind := range []handoff.Kind{
 			handoff.Transfer, handoff.Claim, handoff.Query, handoff.Accepted, handoff.Rejected, handoff.Forgotten, handoff.Consent,
@@ -59,6 +60,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, batch []byte) {
 		o := inAllStates()
+		_ = o.Restore("snapshot", batch, 1)
 		answers, _ := o.receiveBatch(2, batch)
 		if c := (wire.Codec{B: answers, Reading: true}); len(answers) > 0 {
 			var to handoff.Incarnation
