@@ -34,7 +34,8 @@ type Config struct {
 
 	// Bind is the address for other replicas, for example "0.0.0.0:7946". Firewalls must let TCP
 	// and UDP pass to the port. Port 0 takes any free port. An empty Bind starts a standalone
-	// replica; Seeds, Secret and TLS must be empty then.
+	// replica; Seeds, Secret and TLS must be empty then. Start waits for a name server only if Bind has
+	// a host name.
 	Bind string
 	// Advertise is the address at which other replicas reach this replica, if the address differs
 	// from Bind: an IP or a host name, with or without a port, or a colon and a port. Default: Bind,

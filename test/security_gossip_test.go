@@ -120,7 +120,7 @@ func TestRecordedDatagrams(t *testing.T) {
 		s.leave(s.replicas[2])
 		s.start(1, secret(ours), func(c *cluster.Config) { c.Name = crashed.Name() })
 		s.settle()
-		for _, later := range []time.Duration{12 * time.Second, 2 * time.Minute} {
+		for _, later := range []time.Duration{12 * time.Second, 2 * time.Minute, 13 * time.Minute} {
 			time.Sleep(later)
 			attack = newStranger(s)
 			for _, d := range datagrams {

@@ -193,6 +193,9 @@ func TestKubernetesFile(t *testing.T) {
 	if want := []string{set.ServiceName + ":" + port(t, r.cluster.Bind)}; !slices.Equal(r.cluster.Seeds, want) {
 		t.Errorf("the seeds are %q, want %q", r.cluster.Seeds, want)
 	}
+	if r.cluster.Cluster != "staging/shoal" {
+		t.Errorf("the cluster %q is not named after the namespace and the service", r.cluster.Cluster)
+	}
 	if r.cluster.Advertise != "10.1.2.3" || r.cluster.Name != "shoal-0" {
 		t.Errorf("name %s, advertised address %s", r.cluster.Name, r.cluster.Advertise)
 	}

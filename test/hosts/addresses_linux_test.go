@@ -3,6 +3,7 @@ package hosts
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -115,6 +116,21 @@ func (l *testbed) testAddresses(t *testing.T) {
 			}
 		})
 		l.T = t
+	}
+}
+
+// checkPorts checks that each replica listens on a single port, for TCP and UDP.
+func (l *testbed) checkPorts() {
+	for _, h := range l.running() {
+		out, err := exec.Command("ip", "netns", "exec", h.ns, "ss", "-lntuH").Output()
+		var open []string
+		for line := range strings.Lines(string(out)) {
+			columns := strings.Fields(line)
+			open = append(open, columns[0]+" "+columns[4])
+		}
+		if slices.Sort(open); err != nil || !slices.Equal(open, []string{"tcp " + h.ip + port, "udp " + h.ip + port}) {
+			l.Errorf("%s listens on %q: %v", h.name, open, err)
+		}
 	}
 }
 

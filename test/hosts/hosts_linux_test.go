@@ -39,6 +39,7 @@ func TestHosts(t *testing.T) {
 		})
 	}
 	l.test(t, "leases", l.leaseHotKey)
+	l.test(t, "one port", l.checkPorts)
 	l.test(t, "idle keys", l.tellStories)
 	l.test(t, "restart of all", l.restartAll)
 	l.test(t, "faulty disk", l.useFaultyDisk)

@@ -124,3 +124,16 @@ func TestSlowDiscover(t *testing.T) {
 		within(t, time.Second/2, "b has met a", func() bool { return a.View().names() == "a b" })
 	})
 }
+
+// The name server needs 1 ms, so no time may pass.
+func TestStartWaitsForNoNameServer(t *testing.T) {
+	simulateNames(t, func(t *testing.T, net *simnet.Net) {
+		c := at(net, "10.0.0.9", "a")
+		c.Seeds, c.Advertise = []string{"api.test.:7946", "_gossip._tcp.api.test.:0"}, "one.test.:7946"
+		began := time.Now()
+		if start(t, c); time.Since(began) > 0 {
+			t.Errorf("the start took %v", time.Since(began))
+		}
+		time.Sleep(time.Second) // the name server ends
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -251,6 +252,26 @@ func TestForeignProgramIsNoMember(t *testing.T) {
 			t.Errorf("members %q; log:\n%s", all[0].View().names(), &log)
 		}
 	})
+}
+
+// Probes are random, so the median counts.
+func TestGossipNoticesACrash(t *testing.T) {
+	var times []time.Duration
+	for range 9 {
+		simulate(t, func(t *testing.T, net *simnet.Net) {
+			all := startAll(t, net, 3)
+			time.Sleep(time.Second)
+			net.Host("10.0.0.3").Crash()
+			began := time.Now()
+			within(t, 5*time.Second, "gossip gives up c", func() bool { return agree(all[:2], 2) })
+			times = append(times, time.Since(began))
+		})
+	}
+	slices.Sort(times)
+	t.Log(times)
+	if median := times[len(times)/2]; median > 1500*time.Millisecond {
+		t.Errorf("a crash is noticed after %v", median)
+	}
 }
 
 // Both sides of a split give up each other, and unite when the network is whole again.

@@ -192,6 +192,26 @@ func TestWhoMayTalk(t *testing.T) {
 	}
 }
 
+// A program has the keys of datagrams and hellos, but its certificate was not signed from the secret.
+func TestCertificateOfAnotherSecret(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		a, forger := s.open(1, nil), s.open(2, nil)
+		var err error
+		if forger.own, err = newCertificate([]keys{deriveKeys(theirs, "test"), a.keys[0]}); err != nil {
+			s.Fatal(err)
+		}
+		if !forger.send(a) {
+			s.Error("the program lacks the key of datagrams")
+		}
+		if !errors.Is(a.ask(forger, 2), errCertificate) || !errors.Is(a.gossip(forger, ""), errCertificate) {
+			s.Error("the client has accepted the certificate")
+		}
+		if forger.ask(a, 1) == nil || forger.gossip(a, "") == nil {
+			s.Error("the server has accepted the certificate")
+		}
+	})
+}
+
 // A client reaches the incarnation that it means, and nobody else.
 func TestAnotherReplicaAtTheAddress(t *testing.T) {
 	simulate(t, func(s *simulation) {
