@@ -183,7 +183,7 @@ func TestEmptySecrets(t *testing.T) {
 
 // No verb of package fmt and no handler of log/slog prints a secret.
 func TestNothingPrintsSecrets(t *testing.T) {
-	const secret = "16 random bytes."
+	const secret = "k7Qz-w9Xp+2LmV4r"
 	c := Config{Bind: "127.0.0.1:0", Secret: []byte(secret), DigestKey: []byte(secret), AcceptSecrets: [][]byte{[]byte(secret)}}
 	n := start(t, c)
 	type service struct {

@@ -3,39 +3,42 @@ package cluster
 import (
 	"encoding/binary"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 )
 
-// FuzzCalls sends any call to a node, directly and through a third replica. So the target reaches the
-// header of relayed calls, and the rules in settings. The node must go on without a panic.
+// FuzzCalls reads any bytes as a relayed call, and as settings with their rules. The node must go on
+// without a panic.
 func FuzzCalls(f *testing.F) {
 	rule := bucket.MustRule("api", "10/hour")
-	other, err := Start(f.Context(), Config{})
+	n, err := Start(f.Context(), Config{Bind: "127.0.0.1:0"})
 	if err != nil {
 		f.Fatal(err)
 	}
-	defer other.Close(f.Context())
-	if err := other.SetRule(rule, "5/minute; policy deny", "alice"); err != nil {
+	defer n.Close(f.Context())
+	withoutSettings := func() *Node { // Start would take too long for each input
+		fresh := &Node{config: n.config}
+		fresh.settings = fresh.newSettings(1)
+		return fresh
+	}
+	sender := withoutSettings()
+	if err := sender.SetRule(rule, "5/minute; policy deny", "alice"); err != nil {
 		f.Fatal(err)
 	}
-	f.Add(settingsKind, other.settings.Encode())
-	f.Add(relayKind, make([]byte, relayHeader))
-	f.Add(relayKind, append(binary.BigEndian.AppendUint64(nil, 2), slots.UsageKind))
-	f.Fuzz(func(t *testing.T, kind uint8, payload []byte) {
-		synctest.Test(t, func(t *testing.T) {
-			n := start(t, Config{})
-			receiver := binary.BigEndian.AppendUint64(nil, uint64(n.slots.Self))
-			_, _ = handler{n}.Call(t.Context(), 2, kind, payload)
-			_, _ = handler{n}.Call(t.Context(), 2, relayKind, append(receiver, payload...))
-			_, _ = n.Take(t.Context(), rule, "alice", 1) // a setting may cause an error
-			time.Sleep(time.Second)
-			if n.panics.Load() > 0 {
-				t.Error("the node has panicked")
-			}
-		})
+	f.Add(sender.settings.Encode())
+	f.Add(make([]byte, relayHeader))
+	f.Add(append(binary.BigEndian.AppendUint64(nil, 2), slots.UsageKind))
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		if _, err := n.relay(t.Context(), payload); err == nil {
+			t.Error("a call for an unknown replica has an answer")
+		}
+		_, _ = n.relay(t.Context(), append(binary.BigEndian.AppendUint64(nil, uint64(n.slots.Self)), payload...))
+		receiver := withoutSettings()
+		_, _ = handler{receiver}.Call(t.Context(), 2, settingsKind, payload)
+		_, _ = n.Peek(t.Context(), receiver.InForce(rule), "alice", 1) // a setting may cause an error
+		if n.panics.Load() > 0 {
+			t.Error("the node has panicked")
+		}
 	})
 }

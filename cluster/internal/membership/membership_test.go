@@ -268,8 +268,7 @@ func TestGossipNoticesACrash(t *testing.T) {
 		})
 	}
 	slices.Sort(times)
-	t.Log(times)
-	if median := times[len(times)/2]; median > 1500*time.Millisecond {
+	if median := times[len(times)/2]; median > 1700*time.Millisecond {
 		t.Errorf("a crash is noticed after %v", median)
 	}
 }

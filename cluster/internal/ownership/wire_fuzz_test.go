@@ -16,7 +16,7 @@ import (
 func inAllStates() *Ownership {
 	o := New(Config{
 		Self: 1, Store: store.New(store.Config{Track: true}), Answers: new(transport.Answers), Slots: noSlots{},
-		Now: func() int64 { return 1 }, Log: slog.New(slog.DiscardHandler),
+		Now: func() int64 { return 1 }, Log: slog.New(slog.DiscardHandler), Go: func(string, func()) {},
 	})
 	claim := func(p *partition, _ buckets) { p.handoff.StartClaim(o.members) }
 	o.update(0, 1, claim) // succeeds, because the replica doesn't know the other yet
