@@ -100,8 +100,8 @@ func Open(c Config) (*Membership, error) {
 		connected: map[handoff.Incarnation]*Member{},
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	noWait, cancel := context.WithCancel(m.ctx)
-	cancel() // a name server may be slow
+	noWait, cancel := context.WithTimeout(m.ctx, 0) // a name server may be slow, and LookupSRV heeds only deadlines
+	defer cancel()
 	seeds, _ := resolve(noWait, c.Seeds)
 	if err = m.openGossip(m.advertise(noWait, seeds, netip.AddrPort{})); err == nil {
 		err = m.update()
