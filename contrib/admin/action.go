@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -133,8 +134,10 @@ func (a *admin) block(r *http.Request) result {
 // nodeError returns the result for an error of the node: a mistake in the request, or an
 // unreachable owner.
 func nodeError(err error) result {
-	if errors.Is(err, cluster.ErrBadCost) || errors.Is(err, cluster.ErrConcurrent) {
-		return failed(http.StatusBadRequest, "%v", err)
+	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
+		if errors.Is(err, trouble) {
+			return failed(http.StatusBadGateway, "%v", err)
+		}
 	}
-	return failed(http.StatusBadGateway, "%v", err)
+	return failed(http.StatusBadRequest, "%v", err)
 }
