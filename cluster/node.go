@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	mathrand "math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -87,8 +88,8 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	n := &Node{
 		config:     c,
 		started:    started,
-		store:      store.New(store.Config{Epoch: started.UnixNano(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, Lasting: c.SnapshotLimits}),
-		shares:     store.New(store.Config{Epoch: started.UnixNano(), MaxBytes: int(sharesMemory)}),
+		store:      store.New(store.Config{Epoch: started.UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, Lasting: c.SnapshotLimits}),
+		shares:     store.New(store.Config{Epoch: started.UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
 		ended:      make(chan struct{}),

@@ -157,7 +157,7 @@ func (s *Store) resize(sh *shard, now int64) {
 		}
 	}
 	old := sh.slots
-	sh.table = table{slots: make([]entry, s.slotsFor(sh, live)), blocks: sh.blocks}
+	sh.table = table{slots: make([]entry, s.slotsFor(sh, live)), salt: s.salt, blocks: sh.blocks}
 	for i := range old {
 		switch e := &old[i]; {
 		case e.spec == 0:

@@ -46,6 +46,9 @@ type Config struct {
 	// Lasting is the time in which the bucket of a lasting limit becomes full, or less. A snapshot
 	// has only the buckets of lasting limits.
 	Lasting time.Duration
+	// Salt is a random number that decides on the slots of buckets. So a client that knows the digest key
+	// can't choose keys for one slot.
+	Salt uint64
 }
 
 // Store has the buckets of all keys. All methods are safe for concurrent use. now is always a
@@ -56,6 +59,7 @@ type Store struct {
 	specs  *specs
 
 	epoch      int64
+	salt       uint64
 	track      bool
 	shardBytes int // Config.MaxBytes of one shard
 
@@ -69,6 +73,7 @@ func New(c Config) *Store {
 	return &Store{
 		specs:      newSpecs(c.Lasting),
 		epoch:      c.Epoch,
+		salt:       c.Salt,
 		track:      c.Track,
 		shardBytes: c.MaxBytes / shardCount,
 		changed:    make(chan struct{}, 1),

@@ -31,11 +31,11 @@ const (
 // bucketID identifies the bucket of a key under one limit. The partition stays in Hi.
 func bucketID(d Digest, part *limit.Part) Digest { return Digest{d.Hi, d.Lo ^ part.ID} }
 
-// table is a hash table with open addressing and linear probing. The ids are keyed hashes
-// already, so a hostile caller can't aim at a slot. Multiplication maps a hash to a slot, so
-// a table may have any length. The zero table is empty.
+// table is a hash table with open addressing and linear probing. Multiplication maps an id to a
+// slot, so a table may have any length. The zero table is empty.
 type table struct {
 	slots  []entry
+	salt   uint64 // see Config.Salt
 	used   int32
 	blocks int32 // entries of blocks; see Store.block
 }
@@ -45,7 +45,7 @@ const minSlots = 8
 
 // home returns the slot where the search for an id begins.
 func (t *table) home(id Digest) int {
-	i, _ := bits.Mul64(id.Lo, uint64(len(t.slots)))
+	i, _ := bits.Mul64(id.Lo*(t.salt|1), uint64(len(t.slots)))
 	return int(i)
 }
 

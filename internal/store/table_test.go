@@ -2,6 +2,7 @@ package store
 
 import (
 	"math"
+	"math/rand/v2"
 	"reflect"
 	"testing"
 	"unsafe"
@@ -103,4 +104,27 @@ func layout(t *table) string {
 		}
 	}
 	return string(letters)
+}
+
+// A client knows the digest key, and has found keys whose digests begin with the same bits.
+func TestChosenDigestsAreSpread(t *testing.T) {
+	const keys = 20_000
+	random := rand.New(rand.NewPCG(1, 1))
+	s := New(Config{Salt: random.Uint64()})
+	sh := s.shard(0)
+	for range keys {
+		if !sh.hasSpace() {
+			s.resize(sh, 0)
+		}
+		sh.place(entry{id: Digest{Lo: random.Uint64() >> 24}, full: 1, spec: 1})
+	}
+	steps := 0
+	for i, e := range sh.slots {
+		if e.spec != 0 {
+			steps += (i - sh.home(e.id) + len(sh.slots)) % len(sh.slots)
+		}
+	}
+	if steps > 5*keys {
+		t.Errorf("a search takes %d steps", steps/keys)
+	}
 }
