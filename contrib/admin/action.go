@@ -134,7 +134,7 @@ func (a *admin) block(r *http.Request) result {
 // nodeError returns the result for an error of the node: a mistake in the request, or an
 // unreachable owner.
 func nodeError(err error) result {
-	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
+	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrNoMemory, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(err, trouble) {
 			return failed(http.StatusBadGateway, "%v", err)
 		}

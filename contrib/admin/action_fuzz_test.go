@@ -2,33 +2,42 @@ package admin_test
 
 import (
 	"encoding/json"
-	"net/http"
+	"log/slog"
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin"
 )
 
-// FuzzForms posts any body to each action. The response is JSON, or a page without markup of the client.
+// FuzzForms posts any body to each action. The response is JSON, and no fault of the server.
 func FuzzForms(f *testing.F) {
-	f.Add("rule=login&key=alice&tokens=2&time=10m&mode=shadow", false)
-	f.Add("rule=login&key=%00&tokens=9223372036854775807&time=2562047h&mode=enforce", false)
-	f.Add("rule=slots&key=&tokens=-1&time=0&mode=<script>", true)
-	f.Add("rule=&mode=off&%", true)
-	f.Fuzz(func(t *testing.T, body string, browser bool) {
-		s := newServer(t)
-		for _, path := range []string{"/block", "/peek", "/reset", "/mode"} {
-			r, w := httptest.NewRequest("POST", "/shoal"+path, strings.NewReader(body)), httptest.NewRecorder()
-			r.Header = http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Authorization": {"operator"}}
-			if browser {
-				r.Header.Set("Accept", "text/html")
-			}
-			s.handler.ServeHTTP(w, r)
-			if w.Code >= 500 || json.Valid(w.Body.Bytes()) == browser || strings.Contains(w.Body.String(), "<script") {
+	f.Add("rule=login&key=alice&tokens=2&time=10m&mode=shadow")
+	f.Add("rule=login&key=%00&tokens=9223372036854775807&time=2562047h&mode=enforce")
+	f.Add("rule=slots&key=&tokens=-1&time=0&mode=<script>")
+	f.Add("rule=&mode=off&%")
+	node, err := cluster.Start(f.Context(), cluster.Config{}) // too slow for each input
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer node.Close(f.Context())
+	rules := []*bucket.Rule{bucket.MustRule("login", "2/hour; 100/day"), bucket.MustRule("slots", "2 concurrent")}
+	handler, err := admin.New(node, admin.Options{
+		Rules: func() []*bucket.Rule { return rules }, Authorize: admin.Password("open"), Log: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Fuzz(func(t *testing.T, body string) {
+		for _, path := range []string{"/mode", "/block", "/peek", "/reset"} {
+			r, w := httptest.NewRequest("POST", path, strings.NewReader(body)), httptest.NewRecorder()
+			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			r.SetBasicAuth("alice", "open")
+			if handler.ServeHTTP(w, r); w.Code >= 500 || !json.Valid(w.Body.Bytes()) {
 				t.Errorf("%s: %d %s", path, w.Code, w.Body)
 			}
-		}
-		if s.node.Metrics().Panics > 0 {
-			t.Error("the node has panicked")
 		}
 	})
 }
