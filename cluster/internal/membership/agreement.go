@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -70,7 +71,7 @@ func (p pings) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload 
 	}
 	v.byID[handoff.Incarnation(id)].reported.Store(&h)
 	if h != v.hashes() {
-		signal(p.m.search)
+		p.m.search.Send()
 	}
 }
 
@@ -112,7 +113,7 @@ func (m *Membership) Understood(ctx context.Context) error {
 	const pause = 20 * time.Millisecond
 	limited, cancel := context.WithTimeout(ctx, spreadTime)
 	defer cancel()
-	for ; limited.Err() == nil; sleep(limited, pause) {
+	for ; limited.Err() == nil; idle.Sleep(limited, pause) {
 		v := m.View()
 		if m.allAgree(limited, v) && m.View() == v {
 			return nil

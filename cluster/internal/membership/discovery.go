@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 const (
@@ -44,7 +46,7 @@ func (m *Membership) discover() {
 		case <-time.After(jitter(pause)):
 		case <-m.search:
 			pause = searchPause
-			sleep(m.ctx, jitter(pause))
+			idle.Sleep(m.ctx, jitter(pause))
 		}
 	}
 }

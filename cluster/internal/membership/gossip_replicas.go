@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
@@ -23,7 +24,7 @@ const formerTime = time.Hour
 type replicas struct {
 	log     *slog.Logger
 	now     func() int64
-	changes chan struct{} // capacity 1: a replica came, went or changed
+	changes idle.Signal // a replica came, went or changed
 
 	mu    sync.Mutex
 	self  handoff.Incarnation
@@ -41,7 +42,7 @@ type replica struct {
 }
 
 func newReplicas(self handoff.Incarnation, own metadata, log *slog.Logger, now func() int64) *replicas {
-	return &replicas{self: self, log: log, now: now, changes: make(chan struct{}, 1), own: own, added: make(chan struct{}), byID: map[handoff.Incarnation]replica{}}
+	return &replicas{self: self, log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[handoff.Incarnation]replica{}}
 }
 
 // members returns all living incarnations, without a Peer.
@@ -124,7 +125,7 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 	close(r.added)
 	r.added = make(chan struct{})
 	r.mu.Unlock()
-	signal(r.changes)
+	r.changes.Send()
 }
 
 // NotifyUpdate notes new metadata.
@@ -162,7 +163,7 @@ func (r *replicas) end(id handoff.Incarnation) {
 	maps.DeleteFunc(r.byID, func(_ handoff.Incarnation, known replica) bool {
 		return known.ended != 0 && now-known.ended > int64(formerTime)
 	})
-	signal(r.changes)
+	r.changes.Send()
 }
 
 // Shoal uses no messages of its own in memberlist.

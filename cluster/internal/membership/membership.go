@@ -36,6 +36,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -67,8 +68,8 @@ type Membership struct {
 	known   *replicas // the news of gossip
 	dialing *transport.Dialing
 	changed func(*View)
-	met     atomic.Bool   // a view has had another member
-	search  chan struct{} // capacity 1: discovery has a reason to look soon
+	met     atomic.Bool // a view has had another member
+	search  idle.Signal // discovery has a reason to look soon
 
 	gossipMu sync.Mutex // held while the local replica leaves, or gets another address
 
@@ -94,7 +95,7 @@ func Open(c Config) (*Membership, error) {
 		opened:    c.Now(),
 		port:      p,
 		known:     newReplicas(handoff.Incarnation(c.Incarnation), metadata{generation: uint64(time.Now().UnixMilli())}, c.Log, c.Now),
-		search:    make(chan struct{}, 1),
+		search:    idle.NewSignal(),
 		dialing:   transport.NewDialing(),
 		changed:   func(*View) {},
 		connected: map[handoff.Incarnation]*Member{},
@@ -194,22 +195,4 @@ func (m *Membership) Close() {
 		m.wg.Go(member.Peer.Close)
 	}
 	m.wg.Wait()
-}
-
-// sleep waits for d, or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
-// signal wakes the receiver of a channel of capacity 1, and never blocks. The sender changes
-// the state first, and the receiver looks at the state after each signal, so no change is
-// missed.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -3,6 +3,7 @@ package membership
 import (
 	"time"
 
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -45,9 +46,9 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 // retire closes the peer of a former member, unless the member returns.
 func (m *Membership) retire(former *Member) {
 	end := m.config.Now() + int64(mistakeTime)
-	sleep(m.ctx, max(retireTime, m.config.Timeout))
+	idle.Sleep(m.ctx, max(retireTime, m.config.Timeout))
 	for former.Peer.Alive() && m.config.Now() < end && m.ctx.Err() == nil {
-		sleep(m.ctx, retireTime)
+		idle.Sleep(m.ctx, retireTime)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

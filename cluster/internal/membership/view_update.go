@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 // Gossip reports changes in bursts. A new view is made after quietTime without a change, and at
@@ -16,12 +18,8 @@ const (
 
 // follow makes a new view after every change that gossip reports.
 func (m *Membership) follow() {
-	for {
-		select {
-		case <-m.ctx.Done():
-		case <-m.known.changes:
-			debounce(m.ctx, m.known.changes)
-		}
+	for idle.Wait(m.ctx, m.known.changes) {
+		debounce(m.ctx, m.known.changes)
 		if m.ctx.Err() != nil {
 			return
 		}
@@ -69,7 +67,7 @@ func (m *Membership) update() error {
 		m.met.Store(true)
 	}
 	if m.met.Load() { // until then discovery has shorter pauses anyway
-		signal(m.search)
+		m.search.Send()
 	}
 	m.config.Log.Info("view of the cluster changed", "members", len(next.Members), "table", fmt.Sprintf("%016x", next.Table.Hash()))
 	m.checkName(last, next)

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 func TestBurstOfChangesMakesOneView(t *testing.T) {
@@ -22,14 +24,14 @@ func TestBurstOfChangesMakesOneView(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				changes := make(chan struct{}, 1)
+				changes := idle.NewSignal()
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				go func() {
 					for at := tt.pause; at <= tt.last && ctx.Err() == nil; at += tt.pause {
-						sleep(ctx, tt.pause)
-						signal(changes)
-						signal(changes)
+						idle.Sleep(ctx, tt.pause)
+						changes.Send()
+						changes.Send()
 					}
 				}()
 				began := time.Now()
