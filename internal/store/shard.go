@@ -22,7 +22,7 @@ type shard struct {
 	refundFrom [perShard]int64       // see Own
 	leaseFrom  int64                 // see leasePause
 	counts     counts
-	_          [40]byte // fills the last cache line
+	_          [32]byte // fills the last cache line
 }
 
 // specOf returns the Spec of an entry.
