@@ -26,18 +26,26 @@ var (
 )
 
 // BenchmarkMiddleware measures a handler without a limit, and with the limits of a standalone node.
+// The rows "the middleware alone" have a limiter that does no work.
 func BenchmarkMiddleware(b *testing.B) {
 	limits := func(key httpmw.KeyFunc, opts ...httpmw.Option) *httpmw.Limits {
 		return httpmw.New(newNode(b), key, opts...)
 	}
 	proxied := httpmw.ClientIP(netip.MustParsePrefix("192.0.2.0/24"))
 	api := limits(httpmw.ClientIP()).Rule(newRule(b, plenty))
+	tenASecond := bucket.Limit{Count: 10, Per: time.Second}
+	alone := func(a httpmw.Answers) http.Handler {
+		fake := always(bucket.Decision{Allowed: true, Limit: tenASecond, Remaining: 9, ResetAfter: time.Second})
+		return httpmw.New(fake, httpmw.ClientIP(), a).Rule(newRule(b, tenASecond)).Wrap(silent())
+	}
 	for _, c := range []struct {
 		name    string
 		handler http.Handler
 	}{
 		{"bare", silent()},
 		{"bare, six constant headers", http.HandlerFunc(sixHeaders)},
+		{"the middleware alone, no headers", alone(noHeaders)},
+		{"the middleware alone, all headers", alone(allHeaders)},
 		{"limited by a constant", limits(everybody).Rule(newRule(b, plenty)).Wrap(silent())},
 		{"limited by address", api.Wrap(silent())},
 		{"limited by forwarded address", limits(proxied).Rule(newRule(b, plenty)).Wrap(silent())},
