@@ -40,7 +40,7 @@ func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
 		return
 	}
 	texts, d := q.limits.service.texts.Get(rule, ratelimitfields.New), p.State()
-	name := texts.Name(d.Limit)
+	name := texts.Name(&d.Limit)
 	more, known := ratelimitfields.UntilMore(d)
 	limit := string(ratelimitfields.AppendLimit(nil, name, d, more, known))
 	md[fieldPolicy] = []string{ratelimitfields.AddPolicies(md[fieldPolicy], texts.Policy)}

@@ -58,7 +58,7 @@ func addressKey(function, header string, cfg clientaddr.Config) KeyFunc {
 		if !ok {
 			return "", errNoAddress
 		}
-		return finder.Key(finder.Client(address, metadata.ValueFromIncomingContext(c, header)), ""), nil
+		return finder.Key(finder.Client(address, metadata.ValueFromIncomingContext(c, header))), nil
 	}
 }
 

@@ -132,11 +132,14 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 // Key counts by the client's address; Key is a [KeyFunc]. The key is the address, or its prefix if
 // not all bits count. A request without an address, for example over a Unix socket, has no key.
 func (a *Address) Key(r *http.Request) (string, error) {
+	if key, ok := a.finder.DirectKey(r.RemoteAddr); ok {
+		return key, nil
+	}
 	client, err := a.Of(r)
 	if err != nil {
 		return "", err
 	}
-	return a.finder.Key(client, r.RemoteAddr), nil
+	return a.finder.Key(client), nil
 }
 
 // Of returns the client's whole address. The error wraps [ErrNoKey].

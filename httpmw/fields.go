@@ -55,43 +55,33 @@ func (f *fields) set(h http.Header, d *bucket.Decision, space []string) {
 	if known && more > 0 {
 		more = addTime(more, jitter)
 	}
-	var v values
-	var buffer [textSize]byte
-	text := buffer[:0]
+	name := f.texts.Name(&d.Limit)
+	v := values{header: h, space: space, textSize: len(name) + numbersSize}
+	setExposed(&v, f.exposed)
 	switch f.answers.Draft {
 	case Draft11:
-		text = f.setDraft11(&v, text, h, d, more, known)
+		f.setDraft11(&v, name, d, more, known)
 	case Draft7:
-		text = f.setDraft7(&v, text, h, d, jitter)
+		f.setDraft7(&v, d, jitter)
 	case Draft6:
-		text = f.setDraft6(&v, text, h, d, jitter)
+		f.setDraft6(&v, d, jitter)
 	}
 	if f.x != (XFields{}) {
-		text = f.x.set(&v, text, h, d, jitter)
+		f.x.set(&v, d, jitter)
 	}
 	if known && !d.Allowed {
-		text = setRetryAfter(&v, text, h, more, f.answers.RetryDate)
+		setRetryAfter(&v, more, f.answers.RetryDate)
 	}
-	setExposed(&v, h, f.exposed)
-	v.writeTo(h, text, space)
 }
 
-// textSize is enough for the text of most responses.
-const textSize = 160
+// numbersSize is enough for the numbers in the fields of most responses, in bytes.
+const numbersSize = 48
 
 // setDraft11 sets the fields of draft-ietf-httpapi-ratelimit-headers-11.
-func (f *fields) setDraft11(v *values, text []byte, h http.Header, d *bucket.Decision, more time.Duration, known bool) []byte {
-	name := f.texts.Name(d.Limit)
-	text = ratelimitfields.AppendLimit(text, name, d, more, known)
-	if others := h[fieldLimit]; len(others) > 0 {
-		text = append(text[:0], ratelimitfields.AddLimit(others, string(text), name, d.Remaining, !d.Allowed)...)
-	}
-	policy := f.policy
-	if others := h[fieldPolicy]; len(others) > 0 {
-		policy = ratelimitfields.AddPolicies(others, policy)
-	}
-	v.add(fieldPolicy, policy)
-	return v.addText(fieldLimit, text)
+func (f *fields) setDraft11(v *values, name string, d *bucket.Decision, more time.Duration, known bool) {
+	limit := v.keep(ratelimitfields.AppendLimit(make([]byte, 0, 128), name, d, more, known))
+	v.set(fieldLimit, ratelimitfields.AddLimit(v.header[fieldLimit], limit, name, d.Remaining, !d.Allowed))
+	v.set(fieldPolicy, ratelimitfields.AddPolicies(v.header[fieldPolicy], f.policy))
 }
 
 // seconds rounds up, so that a client waits long enough.

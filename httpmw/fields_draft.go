@@ -42,27 +42,31 @@ func draft6Fields() XFields {
 	return XFields{Limit: "RateLimit-Limit", Remaining: "RateLimit-Remaining", Reset: "RateLimit-Reset", Delta: true}
 }
 
-func (f *fields) setDraft6(v *values, text []byte, h http.Header, d *bucket.Decision, jitter time.Duration) []byte {
-	v.add(fieldPolicy, addQuotas(h[fieldPolicy], f.policy))
-	return f.draft6.set(v, text, h, d, jitter)
+func (f *fields) setDraft6(v *values, d *bucket.Decision, jitter time.Duration) {
+	v.set(fieldPolicy, addQuotas(v.header[fieldPolicy], f.policy))
+	f.draft6.set(v, d, jitter)
 }
 
-func (f *fields) setDraft7(v *values, text []byte, h http.Header, d *bucket.Decision, jitter time.Duration) []byte {
-	v.add(fieldPolicy, addQuotas(h[fieldPolicy], f.policy))
-	if i := nearestLine(h[fieldLimit], d); i >= 0 {
-		keepLine(h, i, fieldLimit)
-		return text
+func (f *fields) setDraft7(v *values, d *bucket.Decision, jitter time.Duration) {
+	v.set(fieldPolicy, addQuotas(v.header[fieldPolicy], f.policy))
+	if i := nearestLine(v.header[fieldLimit], d); i >= 0 {
+		keepLine(v.header, i, fieldLimit)
+		return
 	}
+	text := make([]byte, 0, 128)
 	text = ratelimitfields.AppendCount(append(text, "limit="...), d.Limit.Capacity())
 	text = ratelimitfields.AppendCount(append(text, ", remaining="...), d.Remaining)
 	if reset, known := untilReset(d); known {
 		text = ratelimitfields.AppendCount(append(text, ", reset="...), seconds(addTime(reset, jitter)))
 	}
-	return v.addText(fieldLimit, text)
+	v.set(fieldLimit, v.keep(text))
 }
 
 // addQuotas adds the quotas of a policy to the list of an outer layer, each quota once.
 func addQuotas(others []string, policy string) string {
+	if len(others) == 0 {
+		return policy
+	}
 	list := others
 	for quota := range strings.SplitSeq(policy, ", ") {
 		if all := ", " + strings.Join(list, ", ") + ", "; !strings.Contains(all, ", "+quota+", ") {
@@ -98,23 +102,24 @@ func (x XFields) canonical() XFields {
 
 // set sets the fields, unless the fields already show a limit with fewer tokens left. The names
 // must be canonical.
-func (x *XFields) set(v *values, text []byte, h http.Header, d *bucket.Decision, jitter time.Duration) []byte {
-	if i := nearestLine(h[x.Remaining], d); i >= 0 {
-		keepLine(h, i, x.Limit, x.Remaining, x.Reset)
-		return text
+func (x *XFields) set(v *values, d *bucket.Decision, jitter time.Duration) {
+	if i := nearestLine(v.header[x.Remaining], d); i >= 0 {
+		keepLine(v.header, i, x.Limit, x.Remaining, x.Reset)
+		return
 	}
-	text = v.addCount(x.Limit, text, d.Limit.Capacity())
-	text = v.addCount(x.Remaining, text, d.Remaining)
+	v.setCount(x.Limit, d.Limit.Capacity())
+	v.setCount(x.Remaining, d.Remaining)
 	reset, known := untilReset(d)
 	if !known {
-		delete(h, x.Reset)
-		return text
+		delete(v.header, x.Reset)
+		return
 	}
 	reset = addTime(reset, jitter)
 	if x.Delta {
-		return v.addCount(x.Reset, text, seconds(reset))
+		v.setCount(x.Reset, seconds(reset))
+	} else {
+		v.setCount(x.Reset, unixSeconds(reset))
 	}
-	return v.addCount(x.Reset, text, unixSeconds(reset))
 }
 
 // nearestLine returns the place of the line with the fewest remaining tokens, or -1 if d has no more.

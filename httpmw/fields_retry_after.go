@@ -12,14 +12,15 @@ import (
 
 // setRetryAfter sets Retry-After (RFC 9110, section 10.2.3) to the time after wait, rounded up, in
 // seconds or as a date. A later time in the header stays.
-func setRetryAfter(v *values, text []byte, h http.Header, wait time.Duration, asDate bool) []byte {
-	if present := h[fieldRetryAfter]; len(present) > 0 && isLater(present[0], wait) {
-		return text
+func setRetryAfter(v *values, wait time.Duration, asDate bool) {
+	if present := v.header[fieldRetryAfter]; len(present) > 0 && isLater(present[0], wait) {
+		return
 	}
 	if asDate {
-		return v.addText(fieldRetryAfter, time.Unix(unixSeconds(wait), 0).UTC().AppendFormat(text, http.TimeFormat))
+		v.set(fieldRetryAfter, time.Unix(unixSeconds(wait), 0).UTC().Format(http.TimeFormat))
+	} else {
+		v.setCount(fieldRetryAfter, seconds(wait))
 	}
-	return v.addText(fieldRetryAfter, strconv.AppendInt(text, seconds(wait), 10))
 }
 
 // isLater reports whether a value of Retry-After is later than after d. An invalid value is not.
@@ -34,13 +35,13 @@ func isLater(value string, d time.Duration) bool {
 const fieldExpose = "Access-Control-Expose-Headers"
 
 // setExposed adds names to the fields that a script from another origin may read.
-func setExposed(v *values, h http.Header, names string) {
-	others := h[fieldExpose]
+func setExposed(v *values, names string) {
+	others := v.header[fieldExpose]
 	switch {
 	case names == "" || len(others) == 1 && others[0] == names:
 		return
 	case len(others) == 0:
-		v.add(fieldExpose, names)
+		v.set(fieldExpose, names)
 		return
 	}
 	list := strings.Join(others, ", ")
@@ -49,7 +50,7 @@ func setExposed(v *values, h http.Header, names string) {
 			list += ", " + name
 		}
 	}
-	v.add(fieldExpose, list)
+	v.set(fieldExpose, list)
 }
 
 // containsName reports whether a list contains the name or "*".

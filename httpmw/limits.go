@@ -183,7 +183,7 @@ func (l *Limits) Wrap(next http.Handler) http.Handler {
 // In these cases write export.Wrap(part).ServeHTTP(w, r).
 func (l *Limits) Allow(w http.ResponseWriter, r *http.Request) bool {
 	for i := range l.limits {
-		if c := &l.limits[i]; c.CostAfter != nil || c.Statuses != nil || c.CostByHandler {
+		if l.limits[i].ByResponse() {
 			mustBeValid("Allow", []error{errors.New("a limit charges by the response, which Allow doesn't see; use Wrap, or leave out OnlyStatus, CostAfter and CostByHandler")})
 		}
 	}

@@ -4,7 +4,7 @@
 //	...
 //	peer, ok := clientaddr.Parse(r.RemoteAddr)
 //	client := finder.Client(peer, r.Header["X-Forwarded-For"])
-//	key := finder.Key(client, r.RemoteAddr)
+//	key := finder.Key(client)
 package clientaddr
 
 import (
@@ -145,8 +145,8 @@ func (f *Finder) trusts(proxy netip.Addr, place int) bool {
 }
 
 // Key returns the text under which a client is counted: the address, or its prefix if not all bits
-// count. If the client is the peer, the text can be a part of peer, which saves an allocation.
-func (f *Finder) Key(client netip.Addr, peer string) string {
+// count.
+func (f *Finder) Key(client netip.Addr) string {
 	client = embedded(client)
 	bits := f.cfg.PrefixV4
 	if client.Is6() {
@@ -154,13 +154,20 @@ func (f *Finder) Key(client netip.Addr, peer string) string {
 	}
 	var text [len("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff/128")]byte
 	if bits == client.BitLen() {
-		key := client.AppendTo(text[:0])
-		if port, ok := strings.CutPrefix(peer, string(key)); ok && strings.HasPrefix(port, ":") {
-			return peer[:len(key)]
-		}
-		return string(key)
+		return string(client.AppendTo(text[:0]))
 	}
 	return string(netip.PrefixFrom(client, bits).Masked().AppendTo(text[:0]))
+}
+
+// DirectKey returns the result of Key for an IPv4 client that connects without a trusted proxy. An IPv4
+// address has only one valid spelling, so the key is a part of peer. ok is false for other peers.
+func (f *Finder) DirectKey(peer string) (key string, ok bool) {
+	host, port, _ := strings.Cut(peer, ":")
+	if f.cfg.PrefixV4 != ipv4Bits || !strings.Contains(host, ".") || !isPort(port) {
+		return "", false
+	}
+	a, err := netip.ParseAddr(host)
+	return host, err == nil && !f.trusts(a, 0)
 }
 
 // Prefixes of IPv6 addresses that contain the IPv4 address of the client.

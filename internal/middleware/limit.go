@@ -78,6 +78,11 @@ func (c *Limit[R]) Faults() (errs []error) {
 	return errs
 }
 
+// ByResponse reports whether the true cost is known only after the handler.
+func (c *Limit[R]) ByResponse() bool {
+	return c.CostAfter != nil || c.Statuses != nil || c.CostByHandler
+}
+
 func isConcurrent(rule *bucket.Rule) bool {
 	_, ok := rule.Concurrent()
 	return ok

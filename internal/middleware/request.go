@@ -19,11 +19,11 @@ type Request[R any] struct {
 	// if a middleware around the message has the same limit.
 	IsMessage bool
 
+	deniedInside atomic.Bool // a limit inside of the handler has denied the request
 	service      *Service
 	limits       []Limit[R]
 	outer        *Request[R]           // of the next middleware around this one, or nil
 	one          [1]Part[R]            // the space of Parts in the usual case
-	deniedInside atomic.Bool           // a limit inside of the handler has denied the request
 	cost         atomic.Pointer[int64] // set by SetCost, or nil
 }
 
@@ -35,9 +35,9 @@ type Part[R any] struct {
 	Key      string // may be a credential
 	Decision bucket.Decision
 	Decided  bool // Decision is valid
+	running  bool // the true cost is unknown, and denied requests may wait for it
 	tokens   int64
 	settled  *bucket.Decision // after the true cost was charged, or nil
-	running  bool             // the true cost is unknown, and denied requests may wait for it
 	release  func()           // frees the slot, or nil
 }
 
@@ -83,7 +83,6 @@ func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r
 	}
 	q.refund()
 	q.Release()
-	q.end()
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ func (q *Request[R]) ReportNoStatus() {
 // trueCost returns the cost of a request by its response; known is false if the first charge stays.
 func (q *Request[R]) trueCost(p *Part[R], status int, failed bool, response any) (cost int64, known bool) {
 	switch {
-	case !q.canSettle(p):
+	case !p.Limit.ByResponse() && !q.deniedInside.Load(), !q.canSettle(p):
 		return 0, false
 	case p.Limit.CostByHandler && q.cost.Load() != nil:
 		return *q.cost.Load(), true

@@ -7,7 +7,6 @@ package ratelimitfields
 
 import (
 	"math/bits"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -54,9 +53,11 @@ func Quota(l bucket.Limit) string {
 }
 
 // Name returns the name of a limit as a structured-field string.
-func (f *Fields) Name(l bucket.Limit) string {
-	if i := slices.Index(f.limits, l); i >= 0 {
-		return f.names[i]
+func (f *Fields) Name(l *bucket.Limit) string {
+	for i := range f.limits {
+		if f.limits[i] == *l {
+			return f.names[i]
+		}
 	}
 	return quote(l.String())
 }

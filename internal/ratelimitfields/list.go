@@ -82,7 +82,7 @@ func endOfElement(s string) int {
 // AddPolicies adds the policies of a rule to the list of another layer. A policy replaces a policy
 // with the same name.
 func AddPolicies(others []string, policies string) string {
-	if len(others) == 1 && others[0] == policies {
+	if len(others) == 0 || len(others) == 1 && others[0] == policies {
 		return policies
 	}
 	list, ok := parseElements(make([]element, 0, 4), others...)
@@ -104,6 +104,9 @@ func AddPolicies(others []string, policies string) string {
 // layer. The list is sorted by remaining tokens, but a limit that has denied the request comes first.
 // Of two elements with one name, only the element with fewer remaining tokens stays.
 func AddLimit(others []string, text, name string, remaining int64, denied bool) string {
+	if len(others) == 0 {
+		return text
+	}
 	own := element{text: text, name: name, remaining: remaining}
 	list, ok := parseElements(make([]element, 0, 4), others...)
 	if !ok {
