@@ -1,7 +1,6 @@
 package grpcmw
 
 import (
-	"fmt"
 	"strings"
 
 	"google.golang.org/grpc/metadata"
@@ -28,7 +27,7 @@ func Metadata(name string) KeyFunc {
 		panic("grpcmw: Metadata needs a name")
 	}
 	name = strings.ToLower(name)
-	missing := fmt.Errorf("%w: metadata %s missing, empty or given more than once", ErrNoKey, name)
+	missing := middleware.Missing("metadata " + name + " missing, empty or given more than once")
 	return func(c *Call) (string, error) {
 		if v := metadata.ValueFromIncomingContext(c, name); len(v) == 1 && v[0] != "" {
 			return middleware.FieldKey(name, v[0]), nil

@@ -153,6 +153,7 @@ func TestCallsThatCantBeCharged(t *testing.T) {
 		log    string
 	}{
 		"an empty key":    {fails(nil), codes.InvalidArgument, noKey, "no key: empty"},
+		"no metadata":     {grpcmw.Metadata("x-user"), codes.InvalidArgument, noKey + ": metadata x-user missing, empty or given more than once", "x-user"},
 		"an error":        {fails(errors.New("secret")), codes.InvalidArgument, noKey, "secret"},
 		"a status":        {fails(status.Error(codes.Unauthenticated, "who are you?")), codes.Unauthenticated, "who are you?", "who are you?"},
 		"a status inside": {fails(fmt.Errorf("user: %w", status.Error(codes.NotFound, "no such user"))), codes.NotFound, "user: rpc error: code = NotFound desc = no such user", "no such user"},

@@ -39,7 +39,7 @@ func undecidedStatus(err error) error {
 	if fault.ByCost {
 		return status.Error(codes.InvalidArgument, "the call does not say how much it asks for")
 	}
-	return status.Error(codes.InvalidArgument, "the call does not identify its client")
+	return status.Error(codes.InvalidArgument, middleware.WithMissing("the call does not identify its client", err))
 }
 
 // deniedStatus returns the status for a denied call.

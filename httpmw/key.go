@@ -13,7 +13,8 @@ import (
 var (
 	// ErrNoKey: the request does not identify its client. The key functions of this
 	// package return errors that wrap ErrNoKey. These errors name the missing part, and never
-	// quote the request.
+	// quote the request. The refusal names a missing header, cookie or credential; the text of
+	// other errors is only in the log.
 	ErrNoKey = middleware.ErrNoKey
 
 	// ErrExempt: the request is not limited. The handler is called, nothing is charged, and no
@@ -31,7 +32,7 @@ var (
 func Header(name string) KeyFunc {
 	mustToken("Header", name)
 	name = http.CanonicalHeaderKey(name)
-	missing := fmt.Errorf("%w: header %s missing", ErrNoKey, name)
+	missing := middleware.Missing("header " + name + " missing")
 	return func(r *http.Request) (string, error) {
 		return orMissing(middleware.FieldKey(name, trim(r.Header.Get(name))), missing)
 	}
@@ -43,7 +44,7 @@ func Header(name string) KeyFunc {
 // that checks the session. Cookie panics if name is not a valid cookie name.
 func Cookie(name string) KeyFunc {
 	mustToken("Cookie", name)
-	missing := fmt.Errorf("%w: cookie %s missing", ErrNoKey, name)
+	missing := middleware.Missing("cookie " + name + " missing")
 	return Hashed(func(r *http.Request) (string, error) {
 		c, err := r.Cookie(name)
 		if err != nil {
@@ -61,7 +62,7 @@ func Cookie(name string) KeyFunc {
 // ways. A client with many valid tokens has a bucket for each token. To count users, let the layer
 // that checks the token put the subject into the context, and use [ContextValue].
 func Bearer() KeyFunc {
-	missing := fmt.Errorf("%w: bearer token missing", ErrNoKey)
+	missing := middleware.Missing("bearer token missing")
 	return Hashed(func(r *http.Request) (string, error) {
 		scheme, token, _ := strings.Cut(trim(r.Header.Get("Authorization")), " ")
 		token = trim(token)
@@ -76,7 +77,7 @@ func Bearer() KeyFunc {
 // password, so put the limit behind the layer that does: otherwise every client can use up the
 // tokens of any user.
 func BasicUser() KeyFunc {
-	missing := fmt.Errorf("%w: user name of Basic authentication missing", ErrNoKey)
+	missing := middleware.Missing("user name of Basic authentication missing")
 	return func(r *http.Request) (string, error) {
 		user, _, _ := r.BasicAuth()
 		return orMissing(user, missing)

@@ -207,3 +207,19 @@ func TestKeyPanics(t *testing.T) {
 		})
 	}
 }
+
+// A refusal names what the client can add to its request, and nothing about the service.
+func TestRefusalNamesTheMissingPart(t *testing.T) {
+	for want, key := range map[string]httpmw.KeyFunc{
+		": header X-User missing":                     userKey,
+		": header X-Api-Key missing":                  httpmw.All(httpmw.Method(), httpmw.Hashed(httpmw.Header("x-api-key"))),
+		": cookie session missing":                    httpmw.Cookie("session"),
+		": bearer token missing":                      httpmw.FirstOf(userKey, httpmw.Bearer()),
+		": user name of Basic authentication missing": httpmw.BasicUser(),
+		"": httpmw.Route(),
+	} {
+		h := httpmw.New(unreachable(t), key).Limit("rule", "1/hour").Wrap(unserved(t))
+		checkRefusal(t, send(h, "GET", "/"), http.StatusBadRequest,
+			`{"type":"about:blank","title":"Bad Request","status":400,"detail":"the request does not identify its client`+want+`"}`)
+	}
+}

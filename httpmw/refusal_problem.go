@@ -47,7 +47,7 @@ func newProblem(why Refusal) problem {
 	case middleware.IsCostError(why.Err):
 		p.Detail = "the request does not say how much it asks for"
 	default:
-		p.Detail = "the request does not identify its client"
+		p.Detail = middleware.WithMissing("the request does not identify its client", why.Err)
 	}
 	return p
 }

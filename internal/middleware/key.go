@@ -16,6 +16,27 @@ var (
 	ErrExempt = errors.New("exempt")
 )
 
+// missingError is an ErrNoKey that names a part of the request, such as "header X-User missing". The
+// client may read this text. Other errors may contain secrets of the service.
+type missingError string
+
+func (e missingError) Error() string { return ErrNoKey.Error() + ": " + string(e) }
+
+// Unwrap is for package errors.
+func (missingError) Unwrap() error { return ErrNoKey }
+
+// Missing returns an ErrNoKey whose text the client may read.
+func Missing(text string) error { return missingError(text) }
+
+// WithMissing adds the missing part of the request to a text for the client, if err names a part.
+func WithMissing(text string, err error) string {
+	var missing missingError
+	if errors.As(err, &missing) {
+		return text + ": " + string(missing)
+	}
+	return text
+}
+
 // maxKey is the largest length of a combined key in bytes. Longer keys are replaced by a digest, so
 // that a client can't make the service copy long texts.
 const maxKey = 256
