@@ -1,6 +1,7 @@
 package grpcmw
 
 import (
+	"context"
 	"strings"
 
 	"google.golang.org/grpc/metadata"
@@ -72,13 +73,13 @@ func All(keys ...KeyFunc) KeyFunc { return middleware.All(middleware.MustKeys("g
 // FirstOf returns the last error.
 //
 // FirstOf logs a function once if its error is not [ErrNoKey], or if its first 1000 calls have no
-// key. The warning goes to slog.Default, because a KeyFunc doesn't know the option [Log].
+// key. See [Log].
 //
 // The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
 // address into the metadata x-user doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
 func FirstOf(keys ...KeyFunc) KeyFunc {
-	return middleware.FirstOf(middleware.MustKeys("grpcmw: FirstOf", keys...))
+	return middleware.FirstOf(middleware.MustKeys("grpcmw: FirstOf", keys...), func(c *Call) context.Context { return c })
 }
 
 // Exempt exempts every call from the limit, by the error [ErrExempt]. Exempt is for the end of

@@ -221,3 +221,20 @@ func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 		t.Errorf("the slot is not free: %v", err)
 	}
 }
+
+// Mistakes that show only at a call are in the log of the service, once.
+func TestMistakesAtACall(t *testing.T) {
+	broken := func(*grpcmw.Call) (string, error) { return "", context.Canceled }
+	for want, option := range map[string]grpcmw.Option{
+		"FirstOf": grpcmw.FirstOf(broken, everybody),
+	} {
+		var log strings.Builder
+		limits := grpcmw.New(newNode(t), everybody, grpcmw.Log(slog.New(slog.NewTextHandler(&log, nil)))).Limit("api", "5/day", option)
+		for range 2 {
+			checkCode(t, limits.Allow(t.Context()), codes.OK)
+		}
+		if strings.Count(log.String(), want) != 1 {
+			t.Errorf("%s: logged %q", want, &log)
+		}
+	}
+}

@@ -18,7 +18,9 @@ type request struct {
 // admit charges the call under the limits. The error is the status for the client. If a limit has denied
 // the call, admit has set the trailer.
 func (q *request) admit(limits []middleware.Limit[*Call], c *Call) error {
-	denial, err := q.Admit(c.Context, q.limits.service.Service, limits, c)
+	ctx := c.Context
+	c.Context = q
+	denial, err := q.Admit(ctx, q.limits.service.Service, limits, c)
 	if err != nil {
 		return undecidedStatus(err)
 	}

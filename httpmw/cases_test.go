@@ -506,3 +506,47 @@ func wantFieldsOnce(t *testing.T, h http.Header) {
 		}
 	}
 }
+
+// A key function may read the body, for example the name in a login form. The handler still gets the form.
+func TestKeyFromTheBody(t *testing.T) {
+	greet := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.PostFormValue("user")) })
+	for name, key := range map[string]httpmw.KeyFunc{
+		"the form": func(r *http.Request) (string, error) { return r.FormValue("user"), nil },
+		"exempt":   func(r *http.Request) (string, error) { return r.FormValue("user"), httpmw.ErrExempt },
+		"a copy": func(r *http.Request) (string, error) {
+			body, err := io.ReadAll(r.Body)
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			return string(body), err
+		},
+	} {
+		for way, guard := range guards() {
+			r, w := httptest.NewRequest("POST", "/", strings.NewReader("user=alice")), httptest.NewRecorder()
+			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			guard(httpmw.New(newNode(t), key).Limit("login", "1/hour"), greet).ServeHTTP(w, r)
+			if w.Body.String() != "alice" {
+				t.Errorf("%s, %s: got %q", name, way, w.Body)
+			}
+		}
+	}
+}
+
+// Several goroutines may send one request through limits, because a limit only reads the request.
+func TestSharedRequest(t *testing.T) {
+	for _, guard := range guards() {
+		h := guard(httpmw.New(newNode(t), everybody).Limit("part", "2/hour"), silent())
+		r := httptest.NewRequest("POST", "/", strings.NewReader("body"))
+		var served atomic.Int64
+		var all sync.WaitGroup
+		for range 4 {
+			all.Go(func() {
+				w := httptest.NewRecorder()
+				if h.ServeHTTP(w, r); w.Code == http.StatusOK {
+					served.Add(1)
+				}
+			})
+		}
+		if all.Wait(); served.Load() != 2 {
+			t.Errorf("%d were served", served.Load())
+		}
+	}
+}

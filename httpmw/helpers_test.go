@@ -3,6 +3,8 @@ package httpmw_test
 import (
 	"context"
 	"errors"
+	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -176,4 +178,21 @@ func byHeader(r *http.Request) (int64, error) {
 	default:
 		return strconv.ParseInt(text, 10, 64)
 	}
+}
+
+// logTo sends the log of a service to w.
+func logTo(w io.Writer) httpmw.Option { return httpmw.Log(slog.New(slog.NewTextHandler(w, nil))) }
+
+// guards returns the ways to put limits before a handler.
+func guards() map[string]func(*httpmw.Limits, http.Handler) http.Handler {
+	return map[string]func(*httpmw.Limits, http.Handler) http.Handler{"Wrap": (*httpmw.Limits).Wrap, "Allow": allowing}
+}
+
+// allowing returns a handler that calls Allow, and then next.
+func allowing(l *httpmw.Limits, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if l.Allow(w, r) {
+			next.ServeHTTP(w, r)
+		}
+	})
 }

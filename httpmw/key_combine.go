@@ -29,13 +29,13 @@ func All(keys ...KeyFunc) KeyFunc {
 // key, FirstOf returns the last error.
 //
 // FirstOf logs a function once if its error is not [ErrNoKey], or if its first 1000 requests have no
-// key. The warning goes to slog.Default, because a KeyFunc doesn't know the option [Log].
+// key. See [Log].
 //
 // The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
 // address into the header X-User doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
 func FirstOf(keys ...KeyFunc) KeyFunc {
-	return middleware.FirstOf(mustKeys("FirstOf", keys...))
+	return middleware.FirstOf(mustKeys("FirstOf", keys...), (*http.Request).Context)
 }
 
 // Exempt exempts every request from the limit, by the error [ErrExempt]. Exempt is for the end of

@@ -205,3 +205,16 @@ func TestFirstOfLogsFailures(t *testing.T) {
 		}
 	}
 }
+
+// FirstOf uses the log of the service, also inside of other key functions.
+func TestFirstOfUsesTheLogOfTheService(t *testing.T) {
+	for name, guard := range guards() {
+		var text strings.Builder
+		key := httpmw.Hashed(httpmw.FirstOf(says("", errBroken), everybody))
+		limits := httpmw.New(newNode(t), key, logTo(&text)).Limit("rule", "1/hour")
+		wantStatuses(t, guard(limits, silent()), []string{"/"}, 200, 429)
+		if strings.Count(text.String(), "FirstOf") != 1 {
+			t.Errorf("%s: logged %q", name, &text)
+		}
+	}
+}

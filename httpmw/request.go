@@ -2,6 +2,7 @@ package httpmw
 
 import (
 	"errors"
+	"io"
 	"net/http"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -15,12 +16,14 @@ type request struct {
 	limits   *Limits
 	response response
 	values   [usualValues]string // the space of the header fields in the usual case
-	inner    http.Request
+	inner    http.Request        // the copy with this context, for key functions and the handler
 }
 
 // admit charges the request. If the result is false, admit has refused the request.
 func (q *request) admit(w http.ResponseWriter, r *http.Request) bool {
-	denial, err := q.Admit(r.Context(), q.limits.service.Service, q.limits.limits, r)
+	q.inner = *r.WithContext(q)
+	denial, err := q.Admit(r.Context(), q.limits.service.Service, q.limits.limits, &q.inner)
+	passBackBody(r, &q.inner)
 	switch {
 	case err != nil:
 		q.refuse(w, r, Refusal{Status: statusOf(err), Err: err})
@@ -73,7 +76,6 @@ func (q *request) fieldsOf(p *middleware.Part[*http.Request]) *fields {
 
 // serve calls the handler for an admitted request.
 func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	q.inner = *r.WithContext(q)
 	inner := &q.inner
 	status := http.StatusInternalServerError // after a panic
 	defer q.Release()                        // also if the function of CostAfter panics
@@ -100,4 +102,22 @@ func passBack(r, inner *http.Request) {
 	if inner.MultipartForm != r.MultipartForm {
 		r.MultipartForm = inner.MultipartForm
 	}
+}
+
+// passBackBody keeps the body for the users of r, after a key function has read the body of inner. Such
+// a function parses the form, or replaces the body by a copy. Only changes are written, because other
+// goroutines may read r.
+func passBackBody(r, inner *http.Request) {
+	if r.PostForm == nil && inner.PostForm != nil || r.MultipartForm != inner.MultipartForm {
+		r.Form, r.PostForm, r.MultipartForm = inner.Form, inner.PostForm, inner.MultipartForm
+	}
+	if !isSameBody(r.Body, inner.Body) {
+		r.Body = inner.Body
+	}
+}
+
+// isSameBody is a == b, but false for types whose comparison panics.
+func isSameBody(a, b io.ReadCloser) (same bool) {
+	defer func() { _ = recover() }()
+	return a == b
 }

@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,8 +15,8 @@ var ErrKeyType = fmt.Errorf("%w", ErrNoKey)
 const maxMisses = 1000
 
 // FirstOf uses the first function that has a key for the request. The key begins with the place of the
-// function.
-func FirstOf[K ~func(R) (string, error), R any](keys []K) K {
+// function. contextOf returns the context of a request, which leads to the log of the service.
+func FirstOf[K ~func(R) (string, error), R any](keys []K, contextOf func(R) context.Context) K {
 	histories := make([]history, len(keys))
 	return func(r R) (text string, err error) {
 		for i, key := range keys {
@@ -24,7 +25,7 @@ func FirstOf[K ~func(R) (string, error), R any](keys []K) K {
 				break
 			}
 			if i < len(keys)-1 && histories[i].isNewMistake(err) { // the limit logs the last error
-				slog.Warn("shoal: a key function in FirstOf fails, or has never found a key; check the function, and return ErrNoKey for a request without a key", "place", i, "error", err)
+				logOf[R](contextOf(r)).Warn("shoal: a key function in FirstOf fails, or has never found a key; check the function, and return ErrNoKey for a request without a key", "place", i, "error", err)
 			}
 			if err == nil {
 				return placedKey(i, text), nil
@@ -32,6 +33,14 @@ func FirstOf[K ~func(R) (string, error), R any](keys []K) K {
 		}
 		return "", err
 	}
+}
+
+// logOf returns the log of the limit that has called a key function with the context ctx.
+func logOf[R any](ctx context.Context) *slog.Logger {
+	if q := From[R](ctx); q != nil {
+		return q.service.Log()
+	}
+	return slog.Default()
 }
 
 // history has the results of one key function.

@@ -64,6 +64,8 @@ func From[R any](ctx context.Context) *Request[R] {
 // Admit charges the request r under the limits, or under none of them. If the result is nil and nil,
 // the request may go on; the caller must call Release at the end. The error is a [*RequestError] if r
 // can't be charged, or else the reason why there is no decision.
+//
+// ctx is the context of the client's request. The context of r must be q, so that key functions find the log.
 func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r R) (*Denial, error) {
 	q.Context, q.service, q.limits, q.outer = ctx, s, limits, From[R](ctx)
 	if err := q.addParts(r); err != nil {

@@ -2,7 +2,7 @@
 // type of a request.
 //
 //	var q middleware.Request[*http.Request]
-//	denial, err := q.Admit(r.Context(), service, limits, r)
+//	denial, err := q.Admit(r.Context(), service, limits, r.WithContext(&q))
 //	... // answer the request, or call its handler with the context q
 //	q.Settle(status, failed, response)
 //	q.Release()

@@ -115,7 +115,7 @@ func (q *Request[R]) SettleCost() {
 func Nearest[R any](ctx context.Context) (nearest *Part[R]) {
 	for q := From[R](ctx); q != nil; q = q.outer {
 		for i := range q.Parts {
-			if p := &q.Parts[i]; !p.Limit.IsPenalty && (nearest == nil || p.Decision.Remaining < nearest.Decision.Remaining) {
+			if p := &q.Parts[i]; p.Decided && !p.Limit.IsPenalty && (nearest == nil || p.Decision.Remaining < nearest.Decision.Remaining) {
 				nearest = p
 			}
 		}
