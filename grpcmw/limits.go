@@ -165,13 +165,14 @@ func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 //
 // The error is the same status as that of the interceptors. The metadata is in the trailer. A slot of a
 // concurrency limit is free again when the call ends. Options that charge by the response, such as
-// [CostAfter], have no effect, and neither have limits with [PerMessage].
+// [CostAfter], have no effect, and the log has a warning. Limits with [PerMessage] are ignored.
 func (l *Limits) Allow(ctx context.Context) error {
 	method, _ := grpc.Method(ctx)
 	q := request{limits: l}
 	if err := q.admit(l.calls, &Call{Context: ctx, Method: method}); err != nil {
 		return err
 	}
+	q.ReportNoResponse()
 	_ = grpc.SetTrailer(ctx, q.fields()) // fails only in a test without a server
 	context.AfterFunc(ctx, q.Release)
 	return nil

@@ -226,7 +226,8 @@ func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 func TestMistakesAtACall(t *testing.T) {
 	broken := func(*grpcmw.Call) (string, error) { return "", context.Canceled }
 	for want, option := range map[string]grpcmw.Option{
-		"FirstOf": grpcmw.FirstOf(broken, everybody),
+		"FirstOf":              grpcmw.FirstOf(broken, everybody),
+		"use the interceptors": grpcmw.CostByHandler(),
 	} {
 		var log strings.Builder
 		limits := grpcmw.New(newNode(t), everybody, grpcmw.Log(slog.New(slog.NewTextHandler(&log, nil)))).Limit("api", "5/day", option)

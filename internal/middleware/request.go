@@ -116,7 +116,7 @@ func (q *Request[R]) addParts(r R) error {
 		case err != nil && q.service.InForce(p.Rule).Mode() != bucket.Enforce:
 			q.service.report(q, "a request can't be charged, and would be refused in the mode enforce", p.Rule.Name(), err)
 		case err != nil:
-			q.service.report(q, "a request can't be charged, and is refused", p.Rule.Name(), err)
+			q.service.report(q, "a request can't be charged, and is refused; check the functions for key and cost, or give such requests a key with FirstOf", p.Rule.Name(), err)
 			return err
 		case q.IsMessage || !q.hasCharged(p.Rule, p.Key):
 			n++

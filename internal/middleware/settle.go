@@ -29,6 +29,16 @@ func (q *Request[R]) ReportNoStatus() {
 	}
 }
 
+// ReportNoResponse logs the limits that charge by the response, for Allow of grpcmw. A panic, as in httpmw,
+// would end the process.
+func (q *Request[R]) ReportNoResponse() {
+	for i := range q.Parts {
+		if p := &q.Parts[i]; p.Limit.ByResponse() {
+			q.service.report(q, "a limit charges by the response, which Allow doesn't see; use the interceptors, or leave the option out", p.Rule.Name(), nil)
+		}
+	}
+}
+
 // trueCost returns the cost of a request by its response; known is false if the first charge stays.
 func (q *Request[R]) trueCost(p *Part[R], status int, failed bool, response any) (cost int64, known bool) {
 	switch {
