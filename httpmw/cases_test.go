@@ -550,3 +550,13 @@ func TestSharedRequest(t *testing.T) {
 		}
 	}
 }
+
+// A proxy and its service may have limits with one name. The response shows the nearer limit only.
+func TestEqualNamesAfterAllow(t *testing.T) {
+	limits := httpmw.New(newNode(t), everybody)
+	proxy := proxyTo(t, limits.Limit("service", "5/hour", httpmw.Cost(2)).Wrap(silent()))
+	got := send(limits.Limit("app", "9/hour").Wrap(allowing(limits.Limit("part", "5/hour"), proxy)), "GET", "/").Header()
+	if got.Get("RateLimit") != `"5 per 1 hour";r=3;t=720, "9 per 1 hour";r=8;t=400` || strings.Count(got.Get("RateLimit-Policy"), "q=5") != 1 {
+		t.Errorf("got %v", got)
+	}
+}

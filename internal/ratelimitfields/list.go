@@ -16,7 +16,8 @@ type element struct {
 }
 
 // parseElements appends the elements that another layer has set. ok is false if the list has elements of
-// another type; such a list is replaced.
+// another type; such a list is replaced. Of two elements with one name, the element with fewer remaining
+// tokens stays.
 func parseElements(list []element, lines ...string) (_ []element, ok bool) {
 	rest := strings.Join(lines, ",")
 	for {
@@ -37,7 +38,11 @@ func parseElements(list []element, lines ...string) (_ []element, ok bool) {
 				e.remaining = n
 			}
 		}
-		list = append(list, e)
+		if i := indexOf(list, e.name); i < 0 {
+			list = append(list, e)
+		} else if e.remaining < list[i].remaining {
+			list[i] = e
+		}
 		if rest = rest[end+params:]; rest == "" {
 			return list, true
 		}
