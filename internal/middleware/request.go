@@ -86,6 +86,7 @@ func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r
 	q.refund()
 	q.Release()
 	if err != nil {
+		q.countDenial(false) // the limits around q give their charges back, too
 		return nil, err
 	}
 	return q.denial(), nil
