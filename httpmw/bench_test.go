@@ -85,14 +85,18 @@ func request() *http.Request {
 // A limit adds at most three allocations to a request, with any set of headers.
 func TestAllocations(t *testing.T) {
 	rule := newRule(t, bucket.Limit{Count: math.MaxInt64, Per: time.Second})
-	for name, answers := range map[string]httpmw.Answers{"none": noHeaders, "the draft's": {}, "all": allHeaders} {
-		h := httpmw.New(newNode(t), httpmw.ClientIP(), answers).Rule(rule).Wrap(silent())
-		w, r := sink{http.Header{}}, request()
-		if n := testing.AllocsPerRun(100, func() {
-			clear(w.header)
-			h.ServeHTTP(w, r)
-		}); n > 3 {
-			t.Errorf("%s: %v allocations", name, n)
+	for name, answers := range map[string]httpmw.Answers{
+		"none": noHeaders, "the draft's": {}, "all": allHeaders, "Draft6": {Draft: httpmw.Draft6}, "Draft7": {Draft: httpmw.Draft7},
+	} {
+		for way, key := range map[string]httpmw.KeyFunc{"direct": httpmw.ClientIP(), "behind a proxy": httpmw.TrustHops(1)} {
+			h := httpmw.New(newNode(t), key, answers).Rule(rule).Wrap(silent())
+			w, r := sink{http.Header{}}, request()
+			if n := testing.AllocsPerRun(100, func() {
+				clear(w.header)
+				h.ServeHTTP(w, r)
+			}); n > 3 {
+				t.Errorf("%s, %s: %v allocations", name, way, n)
+			}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package httpmw_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -22,7 +23,25 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// The tests in this file are about reports of users of other limiters.
+// The tests in this file are about reports of users of other limiters. Each kind of report has these
+// tests, some of them in other files:
+//
+//	a way around a limit         TestNoWayAroundALimit, TestPreflights
+//	charges by the response      TestParallelRequestsByStatus
+//	a hidden cost                TestUploads, TestUploadsOnTheWire
+//	proxies without addresses    TestNetworkSharesALimit, TestTrustHops, TestSpellingsOfAClient
+//	methods of a ResponseWriter  TestGinStream and TestFeatures in test/web
+//	clients that hang up         TestHungUpClientsLeaveTheQueue, TestHungUpClientsLeaveNoCharge
+//	a limit inside of a limit    TestDeniedRequestsChargeNothing
+//	penalties of a group         TestPenaltyOfAGroup
+//	refusals without a decision  TestRefusedWithoutADecision
+//	patterns without a route     TestMistakesAtConstruction
+//	key functions that fail      TestMistakesAtARequest, TestFirstOfLogsFailures
+//	a limit or a name twice      TestLimitIsChargedOnce, TestLimitTwiceIsLogged, TestMistakesAtConstruction
+//	a cost that can never pass   TestTooExpensiveRequests
+//	short units                  TestShortUnits
+//	long times in a test         TestSearchesOfADay, TestLongSimulatedTimes; TestIdleStandaloneNodeHasNoTimer in cluster
+//	spellings of a credential    TestSpellingsOfABearer, TestSpellingsOfAJWT
 
 // A client can't avoid a limit by its choice of the method, of the path or of a header.
 func TestNoWayAroundALimit(t *testing.T) {
@@ -134,14 +153,35 @@ func TestUploads(t *testing.T) {
 			t.Errorf("upload %d of %d bytes: got %d %s", i, x.length, w.Code, w.Body)
 		}
 	}
-	server := httptest.NewServer(h)
-	defer server.Close()
-	response, err := server.Client().Post(server.URL, "", struct{ io.Reader }{bytes.NewReader(make([]byte, 10<<20))}) // chunked
-	if err == nil {
-		response.Body.Close()
-	}
-	if err == nil && response.StatusCode != http.StatusLengthRequired {
-		t.Errorf("a chunked upload got %d", response.StatusCode)
+}
+
+// A handler never reads more bytes than the request was charged for.
+func TestUploadsOnTheWire(t *testing.T) {
+	const chunked = "Transfer-Encoding: chunked\r\n\r\n"
+	body := strings.Repeat("x", 10<<20)
+	chunks := fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body)
+	for name, x := range map[string]struct {
+		method, rest string
+		status       int
+		read         int64
+	}{
+		"chunks":              {"PUT", chunked + chunks, 411, 0},
+		"chunks with GET":     {"GET", chunked + chunks, 411, 0},
+		"chunks and a length": {"PUT", "Content-Length: 1\r\n" + chunked + chunks, 411, 0},
+		"a false length":      {"PUT", "Content-Length: 1\r\n\r\n" + body, 200, 1},
+		"the largest length":  {"PUT", "Content-Length: 9223372036854775807\r\n\r\n" + body, 400, 0},
+	} {
+		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(x.method + " / HTTP/1.1\r\nHost: shop\r\n" + x.rest)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var read int64
+		upload := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, _ = io.Copy(io.Discard, r.Body) })
+		w := httptest.NewRecorder()
+		httpmw.New(newNode(t), everybody).Limit("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(upload).ServeHTTP(w, r)
+		if w.Code != x.status || read != x.read {
+			t.Errorf("%s: got %d after %d bytes", name, w.Code, read)
+		}
 	}
 }
 
@@ -173,6 +213,55 @@ func TestHungUpClientsLeaveTheQueue(t *testing.T) {
 				if w := send(h, "GET", "/"); w.Code != 200 {
 					t.Errorf("%s: new client %d got %d", name, i, w.Code)
 				}
+			}
+		})
+	}
+}
+
+// A client that hangs up in a queue is not charged under the other limits of its request.
+func TestHungUpClientsLeaveNoCharge(t *testing.T) {
+	const queue = "1/second leaky burst 5"
+	for _, other := range []string{"2/day", "2/day fixed", "1 concurrent"} {
+		for _, nested := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				limits := httpmw.New(newNode(t), everybody)
+				group := limits.Limit("group", other)
+				h := group.Limit("queue", queue).Wrap(silent())
+				if nested {
+					h = group.Wrap(limits.Limit("queue", queue).Wrap(silent()))
+				}
+				send(h, "GET", "/")
+				ctx, hangUp := context.WithCancel(t.Context())
+				time.AfterFunc(100*time.Millisecond, hangUp)
+				h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+				if w := send(h, "GET", "/"); w.Code != 200 {
+					t.Errorf("%s, nested %t: the next client got %d", other, nested, w.Code)
+				}
+			})
+		}
+	}
+}
+
+// The error for a short unit has a spelling that works.
+func TestShortUnits(t *testing.T) {
+	for text, want := range map[string]string{
+		"10/s": "10/second", "10/m": "10/minute", "10/min": "10/minute", "10/h": "10/hour",
+		"10/sec": "10/second", "10/hr": "10/hour", "10/d": "10/day", "10/mins": "10/minute",
+	} {
+		if _, err := bucket.ParseRule("rule", text); err == nil || !strings.Contains(err.Error(), "write "+want) {
+			t.Errorf("%s: got %v", text, err)
+		}
+	}
+}
+
+// A test can wait for years, with any algorithm. A node with a ticker would need hours for this test.
+func TestLongSimulatedTimes(t *testing.T) {
+	for _, text := range []string{"1/day", "1/day fixed", "1/day sliding", "1/day log"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := httpmw.New(newNode(t), everybody).Limit("rule", text).Wrap(silent())
+			for _, days := range []time.Duration{0, 7, 30, 3650} {
+				time.Sleep(days * 24 * time.Hour)
+				wantStatuses(t, h, []string{"/"}, 200, 429)
 			}
 		})
 	}
@@ -226,6 +315,8 @@ func TestMistakesAtConstruction(t *testing.T) {
 		{func() { limits.Limit("app", "1/hour", httpmw.Except(nil, "/")) }, []string{"no mux"}},
 		{func() { limits.Limit("known", "6/hour") }, []string{"known: 5 per 1 hour", "known: 6 per 1 hour", "choose another name"}},
 		{func() { limits.Limit("known", "5/hour; policy deny") }, []string{"choose another name"}},
+		{func() { limits.Limit("known", "5/hour fixed") }, []string{"choose another name"}},
+		{func() { limits.Penalty("known", "2/hour") }, []string{"choose another name"}},
 		{func() { limits.Limit("text", "10/m") }, []string{"write 10/minute"}},
 		{func() { limits.Limit("", "10/minute") }, []string{"name is empty"}},
 		{func() { limits.Rule(nil) }, []string{"no rule"}},
@@ -279,6 +370,8 @@ func TestMistakesAtARequest(t *testing.T) {
 		"a value of a struct":     {httpmw.ContextValue(userKey{}), "use a string, an integer or a fmt.Stringer"},
 		"a route outside the mux": {httpmw.Route(), "limit the handler inside the mux"},
 		"a wildcard that is not":  {httpmw.PathValue("id"), "name a wildcard of its pattern"},
+		"an empty key":            {says("", nil), "no key: empty"},
+		"a part of a key":         {httpmw.All(everybody, httpmw.Cookie("session")), "cookie session missing"},
 		"a header that is not":    {httpmw.Header("X-User"), "header X-User missing"},
 	} {
 		var log bytes.Buffer
@@ -521,6 +614,10 @@ func TestKeyFromTheBody(t *testing.T) {
 	} {
 		for way, guard := range guards() {
 			r, w := httptest.NewRequest("POST", "/", strings.NewReader("user=alice")), httptest.NewRecorder()
+			r.Body = struct {
+				io.ReadCloser
+				_ []byte // == panics for this type
+			}{ReadCloser: r.Body}
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 			guard(httpmw.New(newNode(t), key).Limit("login", "1/hour"), greet).ServeHTTP(w, r)
 			if w.Body.String() != "alice" {

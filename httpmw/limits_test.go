@@ -124,6 +124,24 @@ func TestPenaltyOfAGroup(t *testing.T) {
 			mux.Handle("/fast", api.Limit("fast", "100/minute").Wrap(silent()))
 			return mux
 		},
+		"a part of a handler": func(api, limits *httpmw.Limits) http.Handler {
+			mux := http.NewServeMux()
+			mux.Handle("/slow", allowing(limits.Limit("slow", "1/minute"), silent()))
+			mux.Handle("/fast", silent())
+			return api.Wrap(mux)
+		},
+		"a route with another key": func(api, limits *httpmw.Limits) http.Handler {
+			mux := http.NewServeMux()
+			mux.Handle("/slow", limits.Limit("slow", "1/minute", httpmw.ClientIP()).Wrap(silent()))
+			mux.Handle("/fast", silent())
+			return api.Wrap(mux)
+		},
+		"the penalty in two Wraps": func(api, limits *httpmw.Limits) http.Handler {
+			mux := http.NewServeMux()
+			mux.Handle("/slow", api.Limit("slow", "1/minute").Wrap(silent()))
+			mux.Handle("/fast", limits.Wrap(silent()))
+			return api.Wrap(mux)
+		},
 		"a Wrap around a mux": func(api, limits *httpmw.Limits) http.Handler {
 			mux := http.NewServeMux()
 			mux.Handle("/slow", limits.Limit("slow", "1/minute").Wrap(silent()))

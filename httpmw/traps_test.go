@@ -11,7 +11,7 @@ import (
 )
 
 // The tests in this file are about surprises in Flask-Limiter. The first sentence of each comment
-// says what Flask-Limiter does. TestChargeIfWithParallelRequests and TestNoKey belong here, too.
+// says what Flask-Limiter does. TestOnlyStatusWithParallelRequests and TestNoKey belong here, too.
 
 // A request that one limit denies may be charged to another limit.
 func TestTrapDeniedYetCharged(t *testing.T) {

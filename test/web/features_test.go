@@ -68,7 +68,8 @@ func controls(w http.ResponseWriter, r *http.Request) {
 // routes are the handlers of a router, by their paths.
 type routes map[string]http.HandlerFunc
 
-// routers build a handler from the routes, with a middleware around each route.
+// routers build a handler from the routes, with a middleware around each route. The routers of other
+// projects have the routes in a sub-router.
 var routers = map[string]func(routes routes, limit func(http.Handler) http.Handler) http.Handler{
 	"net/http": func(routes routes, limit func(http.Handler) http.Handler) http.Handler {
 		m := http.NewServeMux()
@@ -101,25 +102,27 @@ var routers = map[string]func(routes routes, limit func(http.Handler) http.Handl
 	},
 	"gorilla": func(routes routes, limit func(http.Handler) http.Handler) http.Handler {
 		r := mux.NewRouter()
-		r.Use(limit)
+		below := r.NewRoute().Subrouter()
+		below.Use(limit)
 		for path, h := range routes {
-			r.Handle(path, h)
+			below.Handle(path, h)
 		}
 		return r
 	},
 	"gin": func(routes routes, limit func(http.Handler) http.Handler) http.Handler {
 		gin.SetMode(gin.ReleaseMode)
 		r := gin.New()
+		below := r.Group("", forGin(limit))
 		for path, h := range routes {
-			r.GET(path, forGin(limit), gin.WrapF(h))
+			below.GET(path, gin.WrapF(h))
 		}
 		return r
 	},
 	"echo": func(routes routes, limit func(http.Handler) http.Handler) http.Handler {
 		e := echo.New()
-		e.Use(echo.WrapMiddleware(limit))
+		below := e.Group("", echo.WrapMiddleware(limit))
 		for path, h := range routes {
-			e.GET(path, echo.WrapHandler(h))
+			below.GET(path, echo.WrapHandler(h))
 		}
 		return e
 	},
@@ -168,11 +171,33 @@ func TestFeatures(t *testing.T) {
 	}
 }
 
+// Every router with a limit works inside of TimeoutHandler and StripPrefix, and behind ReverseProxy.
+func TestLimitInsideOfFeatures(t *testing.T) {
+	for name, router := range routers {
+		t.Run(name, func(t *testing.T) {
+			limit := httpmw.New(newNode(t), httpmw.ClientIP()).Limit("inside", "1/hour")
+			h := router(routes{"/a": served}, limit.Wrap)
+			service := httptest.NewServer(http.StripPrefix("/prefix", http.TimeoutHandler(h, time.Hour, "")))
+			defer service.Close()
+			proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: service.Listener.Addr().String()})
+			for _, want := range []int{200, 429} {
+				w := httptest.NewRecorder()
+				if proxy.ServeHTTP(w, httptest.NewRequest("GET", "/prefix/a", nil)); w.Code != want || len(w.Header()["Ratelimit"]) != 1 {
+					t.Errorf("got %d %v, want %d", w.Code, w.Header(), want)
+				}
+			}
+		})
+	}
+}
+
 func get(t *testing.T, server *httptest.Server, path string) *http.Response {
 	t.Helper()
 	response, err := server.Client().Get(server.URL + path)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if (response.ProtoMajor == 2) != server.EnableHTTP2 {
+		t.Errorf("%s: got %s", path, response.Proto)
 	}
 	if response.StatusCode != http.StatusOK || len(response.Header["Ratelimit"]) != 1 {
 		t.Errorf("%s: got %d %v", path, response.StatusCode, response.Header)
