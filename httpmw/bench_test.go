@@ -1,7 +1,6 @@
 package httpmw_test
 
 import (
-	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -84,7 +83,7 @@ func request() *http.Request {
 
 // A limit adds at most three allocations to a request, with any set of headers.
 func TestAllocations(t *testing.T) {
-	rule := newRule(t, bucket.Limit{Count: math.MaxInt64, Per: time.Second})
+	rule := newRule(t, plenty)
 	for name, answers := range map[string]httpmw.Answers{
 		"none": noHeaders, "the draft's": {}, "all": allHeaders, "Draft6": {Draft: httpmw.Draft6}, "Draft7": {Draft: httpmw.Draft7},
 	} {

@@ -26,6 +26,8 @@ type fields struct {
 	x       XFields // the fields of Answers.X, with canonical names
 	draft6  XFields // the fields of Draft6, with canonical names
 	exposed string  // the value of Access-Control-Expose-Headers if no other layer sets one
+
+	numbersSize int // the usual length of all numbers in the fields of a response
 }
 
 func newFields(rule *bucket.Rule, a *Answers) *fields {
@@ -37,6 +39,9 @@ func newFields(rule *bucket.Rule, a *Answers) *fields {
 			quotas = append(quotas, ratelimitfields.Quota(l))
 		}
 		f.policy = strings.Join(quotas, ", ")
+	}
+	for _, l := range rule.Limits() { // the capacity stands once, and the remaining tokens twice
+		f.numbersSize = max(f.numbersSize, timesSize+3*len(ratelimitfields.AppendCount(nil, l.Capacity())))
 	}
 	if a.Expose {
 		f.exposed = strings.Join(a.names(), ", ")
@@ -56,7 +61,7 @@ func (f *fields) set(h http.Header, d *bucket.Decision, space []string) {
 		more = addTime(more, jitter)
 	}
 	name := f.texts.Name(&d.Limit)
-	v := values{header: h, space: space, textSize: len(name) + numbersSize}
+	v := values{header: h, space: space, textSize: len(name) + f.numbersSize}
 	setExposed(&v, f.exposed)
 	switch f.answers.Draft {
 	case Draft11:
@@ -74,8 +79,8 @@ func (f *fields) set(h http.Header, d *bucket.Decision, space []string) {
 	}
 }
 
-// numbersSize is enough for the numbers in the fields of most responses, in bytes.
-const numbersSize = 48
+// timesSize is enough for the times and the separators in the fields of most responses, in bytes.
+const timesSize = 24
 
 // setDraft11 sets the fields of draft-ietf-httpapi-ratelimit-headers-11.
 func (f *fields) setDraft11(v *values, name string, d *bucket.Decision, more time.Duration, known bool) {
