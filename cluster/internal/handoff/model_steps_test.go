@@ -4,17 +4,27 @@ package handoff
 
 import "fmt"
 
-// step is one transition of the cluster, for traces.
+// step is one transition of the cluster, for traces. Only few steps are printed, so only String
+// formats the packets.
 type step struct {
-	text string
-	lost packet // removed, to make room for another packet
+	text   string
+	packet packet // sent or received
+	answer packet
+	lost   packet // removed, to make room for another packet
 }
 
 func (s step) String() string {
-	if s.lost.kind != 0 {
-		return fmt.Sprintf("%s (lost: %v)", s.text, s.lost)
+	text := s.text
+	if s.packet.kind != 0 {
+		text += ": " + s.packet.String()
 	}
-	return s.text
+	if s.answer.kind != 0 {
+		text += ", answer: " + s.answer.kind.name()
+	}
+	if s.lost.kind != 0 {
+		text += fmt.Sprintf(" (lost: %v)", s.lost)
+	}
+	return text
 }
 
 // expand calls visit with every cluster that can follow from c. The clusters are valid until
@@ -39,9 +49,9 @@ func (m *model) expand(c *cluster, visit func(step, *cluster)) {
 	for _, p := range c.flying[:c.count()] {
 		next := *c
 		answer := m.receive(&next, p)
-		s := step{text: fmt.Sprint("received: ", p)}
+		s := step{text: "received", packet: p}
 		if answer.kind != 0 && !m.isUseless(&next, answer) {
-			s.text += ", answer: " + answer.kind.name()
+			s.answer = answer
 			m.send(&next, answer, s, visit)
 		}
 		if next != *c {
@@ -132,7 +142,7 @@ func (m *model) expandSending(c *cluster, i Incarnation, visit func(step, *clust
 		if p, due := m.pendingPacket(c, i, to); due && !c.isFlying(p) && !m.isUseless(c, p) {
 			next := *c
 			m.sent(next.at(i), p)
-			m.send(&next, p, step{text: fmt.Sprint("sent: ", p)}, visit)
+			m.send(&next, p, step{text: "sent", packet: p}, visit)
 		}
 	}
 }
