@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,8 +17,14 @@ func TestFIPS140(t *testing.T) {
 	if os.Getenv("GODEBUG") != only[len("GODEBUG="):] {
 		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFIPS140$", "-test.v")
 		c.Env = append(os.Environ(), only)
-		if out, err := c.CombinedOutput(); err != nil {
-			t.Errorf("%v\n%s", err, out)
+		var out bytes.Buffer
+		c.Stdout, c.Stderr = &out, &out
+		if err := c.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Parallel() // the process mostly waits, so the other tests run meanwhile
+		if err := c.Wait(); err != nil {
+			t.Errorf("%v\n%s", err, &out)
 		}
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +28,7 @@ func simulate(t *testing.T, replicas int, f func(t *testing.T, nodes []*Node)) {
 				Network: network.Host(fmt.Sprint("10.0.0.", i+1)),
 			})
 		}
+		defer closeAll(nodes)
 		for _, n := range nodes {
 			if err := n.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
@@ -34,6 +36,15 @@ func simulate(t *testing.T, replicas int, f func(t *testing.T, nodes []*Node)) {
 		}
 		f(t, nodes)
 	})
+}
+
+// closeAll closes nodes at the same time, so that the nodes spend no time on transfers.
+func closeAll(nodes []*Node) {
+	var closed sync.WaitGroup
+	for _, n := range nodes {
+		closed.Go(func() { _ = n.Close(context.Background()) })
+	}
+	closed.Wait()
 }
 
 // take takes tokens, and fails the test if the decision isn't as wanted.

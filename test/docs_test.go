@@ -18,9 +18,9 @@ import (
 // readFiles returns the texts of the files whose paths from here match a pattern.
 func readFiles(t *testing.T, pattern string) map[string]string {
 	t.Helper()
-	files := map[string]string{}
+	files, paths := map[string]string{}, regexp.MustCompile(pattern)
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || !regexp.MustCompile(pattern).MatchString(path) {
+		if err != nil || d.IsDir() || !paths.MatchString(path) {
 			return err
 		}
 		text, err := os.ReadFile(path)

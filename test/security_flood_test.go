@@ -18,6 +18,7 @@ func TestStrangersHoldConnections(t *testing.T) {
 		s.settle()
 		victim := s.replicas[1]
 		var strangers []net.Conn
+		garbage := make([]byte, 1<<20)
 		for i := range 2000 {
 			conn, err := s.host(50+i%100).Dial(s.Context(), victim.address())
 			if err != nil {
@@ -25,7 +26,7 @@ func TestStrangersHoldConnections(t *testing.T) {
 			}
 			strangers = append(strangers, conn)
 			if i%2 == 0 {
-				go func() { _, _ = conn.Write(make([]byte, 1<<20)) }()
+				go func() { _, _ = conn.Write(garbage) }()
 			}
 		}
 		rule := bucket.MustRule("api", "10/hour")

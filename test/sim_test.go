@@ -143,11 +143,10 @@ func (s *sim) startOn(host *simnet.Host, options ...option) *replica {
 	return r
 }
 
-// end ends all replicas at once.
+// end closes all replicas at once, on a calm network. So the replicas hear that all members leave, and
+// spend no processor time on transfers.
 func (s *sim) end() {
-	for _, r := range s.past {
-		r.host.Kill()
-	}
+	s.calm()
 	var closed sync.WaitGroup
 	for _, r := range s.past {
 		closed.Go(func() { _ = r.Close(context.Background()) }) // an error is certain for some replicas
