@@ -2,6 +2,7 @@ package browser
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -31,11 +32,11 @@ func TestDashboard(t *testing.T) {
 	p.waitForReplicas(2)
 	p.waitFor(`/^A killed replica/.test(document.getElementById("reason").textContent)`)
 	p.checkGuarantee("after a crash")
-	p.waitForSeconds(18)
+	p.fillChart(18)
 	p.click(`[aria-label="Start again replica-3"]`)
 	p.waitForEvent("replica-3 has joined, after")
 	p.waitForReplicas(3)
-	p.waitForSeconds(28)
+	p.fillChart(28)
 	p.picture("light")
 	openDashboard(t, url, 1280, 900, "dark").picture("dark")
 	openDashboard(t, url, 390, 844, "light").picture("phone")
@@ -137,6 +138,14 @@ func (p page) waitForReplicas(n int) {
 func (p page) waitForSeconds(seconds int) {
 	p.t.Helper()
 	p.waitFor(fmt.Sprintf(`%s > 250 * %d`, figure("allowed"), seconds))
+}
+
+// fillChart is waitForSeconds, but only if the pictures are kept. No check needs a long chart.
+func (p page) fillChart(seconds int) {
+	p.t.Helper()
+	if os.Getenv("SHOAL_PICTURES") != "" {
+		p.waitForSeconds(seconds)
+	}
 }
 
 // checkGuarantee compares the number of requests over the limit with the number that the guarantees
