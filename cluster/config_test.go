@@ -186,6 +186,7 @@ func TestNothingPrintsSecrets(t *testing.T) {
 	const secret = "k7Qz-w9Xp+2LmV4r"
 	c := Config{Bind: "127.0.0.1:0", Secret: []byte(secret), DigestKey: []byte(secret), AcceptSecrets: [][]byte{[]byte(secret)}}
 	n := start(t, c)
+	_ = n.Close(t.Context()) // fmt reads the fields of the node without a lock
 	type service struct {
 		Config Config
 		Node   *Node

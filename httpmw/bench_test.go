@@ -1,6 +1,7 @@
 package httpmw_test
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -20,6 +21,7 @@ func (sink) WriteHeader(int)             {}
 
 var (
 	plenty     = bucket.Limit{Count: 1e12, Per: time.Second}
+	sixNames   = [...]string{"Ratelimit", "Ratelimit-Policy", "X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset", "Access-Control-Expose-Headers"}
 	allHeaders = httpmw.Answers{X: httpmw.XRateLimit(), Expose: true}
 	noHeaders  = httpmw.Answers{Draft: httpmw.NoDraft}
 )
@@ -43,6 +45,7 @@ func BenchmarkMiddleware(b *testing.B) {
 	}{
 		{"bare", silent()},
 		{"bare, six constant headers", http.HandlerFunc(sixHeaders)},
+		{"no limit, only a context and all headers", onlyContext{silent()}},
 		{"the middleware alone, no headers", alone(noHeaders)},
 		{"the middleware alone, all headers", alone(allHeaders)},
 		{"limited by a constant", limits(everybody).Rule(newRule(b, plenty)).Wrap(silent())},
@@ -69,9 +72,29 @@ func BenchmarkMiddleware(b *testing.B) {
 
 // sixHeaders shows what the fields alone cost on this machine.
 func sixHeaders(w http.ResponseWriter, _ *http.Request) {
-	for _, name := range [...]string{"Ratelimit", "Ratelimit-Policy", "X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset", "Access-Control-Expose-Headers"} {
+	for _, name := range sixNames {
 		w.Header().Set(name, "1")
 	}
+}
+
+// onlyContext has only the steps that the middleware can't avoid: a copy of the request with a new context, the
+// clock, and six fields. All values are constants, and share one allocation with the copy.
+type onlyContext struct{ next http.Handler }
+
+func (o onlyContext) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	q := &struct {
+		context.Context
+		decision bucket.Decision
+		now      time.Time
+		inner    http.Request
+		values   [6]string
+	}{Context: r.Context(), decision: bucket.Decision{Allowed: true}, now: time.Now()}
+	q.inner = *r.WithContext(q)
+	h := w.Header()
+	for i, name := range sixNames {
+		q.values[i], h[name] = "1", q.values[i:i+1]
+	}
+	o.next.ServeHTTP(w, &q.inner)
 }
 
 func request() *http.Request {
@@ -86,6 +109,7 @@ func TestAllocations(t *testing.T) {
 	rule := newRule(t, plenty)
 	for name, answers := range map[string]httpmw.Answers{
 		"none": noHeaders, "the draft's": {}, "all": allHeaders, "Draft6": {Draft: httpmw.Draft6}, "Draft7": {Draft: httpmw.Draft7},
+		"Draft6 and all others": {Draft: httpmw.Draft6, X: httpmw.XRateLimit(), Expose: true},
 	} {
 		for way, key := range map[string]httpmw.KeyFunc{"direct": httpmw.ClientIP(), "behind a proxy": httpmw.TrustHops(1)} {
 			h := httpmw.New(newNode(t), key, answers).Rule(rule).Wrap(silent())

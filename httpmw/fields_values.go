@@ -16,8 +16,8 @@ type values struct {
 	textSize int // the expected length of text
 }
 
-// usualValues is enough for a draft's two fields, three of XFields, and Access-Control-Expose-Headers.
-const usualValues = 6
+// usualValues is enough for the four fields of Draft6, three of XFields, and Access-Control-Expose-Headers.
+const usualValues = 8
 
 // set sets a field. The name must have the canonical form of http.Header.
 func (v *values) set(name, value string) {

@@ -104,7 +104,7 @@ func checkSamples(file string) error {
 func TestArrivals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &load{asker: stoppingAsker{time.Now()}, keys: 10, callers: []*caller{new(caller)}}
-		l.running.Go(func() { l.arrive(fakeTicks{}) })
+		l.running.Go(func() { l.arrive(fakeTicks{}, 1) })
 		sum := l.count(10 * time.Second)
 		if n := sum.Latencies.total() + sum.Failed; n < 990 || n > 1000 {
 			t.Errorf("%d requests in 10 s, want 1000", n)
