@@ -34,7 +34,11 @@ func TestMain(m *testing.M) {
 // TestEverySystem runs the whole program with every system.
 func TestEverySystem(t *testing.T) {
 	for _, e := range systems() {
-		t.Run(e.name, func(t *testing.T) { runBriefly(t, e.name, "-callers", "1,8") })
+		load := []string{"-callers", "1,8"}
+		if _, ok := e.system.(connector); !ok {
+			load = []string{"-replicas", "2", "-rates", "200,400", "-together", "2"}
+		}
+		t.Run(e.name, func(t *testing.T) { runBriefly(t, e.name, load...) })
 	}
 }
 
@@ -122,7 +126,7 @@ func TestArrivals(t *testing.T) {
 func TestOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &load{asker: slowAsker{}, keys: 10, callers: []*caller{new(caller)}}
-		l.running.Go(func() { l.arrive(fakeTicks{}) })
+		l.running.Go(func() { l.arrive(fakeTicks{}, 1) })
 		sum := l.count(30 * time.Second)
 		if sum.Failed < 1900 || sum.Failed > 2000 || sum.Failure != errWaiting.Error() {
 			t.Errorf("%d of 3000 requests failed, the last: %s; want 2000", sum.Failed, sum.Failure)
@@ -275,7 +279,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newReport(p)
-	calm, busy := Load{Replicas: 3, Rate: 100}, Load{Replicas: 3, Rate: 200}
+	calm, busy := Load{Replicas: 3, Rate: 100, Together: 1}, Load{Replicas: 3, Rate: 200, Together: 1}
 	r.Samples = []sample{
 		{System: "shoal", Load: calm, Decisions: 300, PerSecond: 300, P50: 100, P99: 200, CPU: 50},
 		{System: "shoal", Load: busy, Decisions: 600, PerSecond: 600, P50: 100, P99: 200, CPU: 40, Others: 1.5},
