@@ -25,7 +25,7 @@ const (
 	PathPolicy
 	// PathOff: the rule is off, so every request passes.
 	PathOff
-	// PathLeased: this replica, with tokens of a very hot key that the owner has lent.
+	// PathLeased: this replica, by a lease for a very hot key.
 	PathLeased
 )
 

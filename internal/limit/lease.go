@@ -3,7 +3,7 @@ package limit
 import "time"
 
 const (
-	// maxLeaseTerm bounds the time for which other replicas admit a key after a block.
+	// A lease can outlast the beginning of a block, so leases must be short.
 	maxLeaseTerm = int64(50 * time.Millisecond)
 	// A shorter or smaller lease would save few messages.
 	minLeaseTerm   = int64(time.Millisecond)

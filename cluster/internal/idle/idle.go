@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Signal wakes one goroutine. All signals during the work count as one signal.
+// Signal wakes a goroutine. Several signals during the work wake the goroutine only once.
 type Signal chan struct{}
 
 // NewSignal returns a Signal that was not sent yet.
