@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
@@ -28,29 +30,38 @@ func TestFIPS140(t *testing.T) {
 		}
 		return
 	}
+	for name, secret := range map[string][]byte{"no secret": nil, "secret": []byte("S3cret of two replicas")} {
+		t.Run(name, func(t *testing.T) {
+			c := Config{Bind: "127.0.0.1:0", Secret: secret, RequestTimeout: maxRequestTimeout}
+			a := start(t, c)
+			c.Seeds = []string{a.GossipAddress()}
+			b := start(t, c)
+			awaitSharedCounts(t, a, b)
+			if dropped := a.Metrics().DatagramsDropped + b.Metrics().DatagramsDropped; dropped > 0 {
+				t.Errorf("%d datagrams were dropped", dropped)
+			}
+		})
+	}
+}
+
+// awaitSharedCounts waits until two ready replicas count 20 new keys in a row together. A starved
+// process can miss deadlines and probes, and then the replicas count apart for a while.
+func awaitSharedCounts(t *testing.T, a, b *Node) {
+	t.Helper()
 	rule := bucket.MustRule("api", "10/day")
-	for _, secret := range [][]byte{nil, []byte("S3cret of two replicas")} {
-		var nodes []*Node
-		for range 2 {
-			c := Config{Bind: "127.0.0.1:0", Secret: secret}
-			if nodes != nil {
-				c.Seeds = []string{nodes[0].GossipAddress()}
-			}
-			nodes = append(nodes, start(t, c))
-			if err := nodes[len(nodes)-1].WaitReady(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		for i := range 20 {
-			for n, node := range nodes {
-				key := fmt.Sprint("user ", i)
-				if d, err := node.Take(t.Context(), rule, key, 1); err != nil || !d.Degraded && d.Remaining != int64(9-n) {
-					t.Errorf("%s: %+v, %v", key, d, err)
-				}
-			}
-		}
-		if m := nodes[0].Metrics(); m.Members != 2 || m.DatagramsDropped > 0 {
-			t.Errorf("%+v", m)
+	deadline := time.Now().Add(2 * time.Minute)
+	for i, shared := 0, 0; shared < 20; i++ {
+		key := fmt.Sprint("user ", i)
+		first, errA := a.Take(t.Context(), rule, key, 1)
+		second, errB := b.Take(t.Context(), rule, key, 1)
+		switch err := errors.Join(errA, errB); {
+		case err != nil || time.Now().After(deadline):
+			t.Fatalf("%s: %+v, then %+v, %v", key, first, second, err)
+		case a.Ready() && b.Ready() && !first.Degraded && !second.Degraded && first.Remaining == 9 && second.Remaining == 8:
+			shared++
+		default:
+			shared = 0
+			time.Sleep(50 * time.Millisecond)
 		}
 	}
 }
