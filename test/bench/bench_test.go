@@ -11,6 +11,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -57,14 +58,7 @@ func TestServices(t *testing.T) {
 // runBriefly runs the program with two loads for 50 ms each, and checks the output. On a busy machine
 // nothing may be decided in that time; then longer runs follow.
 func runBriefly(t *testing.T, system string, load ...string) (output string) {
-	if e, err := findSystem(system); err != nil {
-		t.Fatal(err)
-	} else if why := e.missing(); why != "" {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(why)
-		}
-		t.Skip(why)
-	}
+	skipIfMissing(t, system)
 	file := filepath.Join(t.TempDir(), "r.json")
 	for _, time := range []string{"50ms", "500ms", "3s"} {
 		args := append(load, "-systems", system, "-rounds", "1", "-time", time, "-warmup", "20ms", "-keys", "100", "-json", file)
@@ -80,6 +74,18 @@ func runBriefly(t *testing.T, system string, load ...string) (output string) {
 	}
 	t.Fatal("no valid run")
 	return ""
+}
+
+// skipIfMissing skips the test if the system needs a program that isn't installed. CI has all programs.
+func skipIfMissing(t *testing.T, system string) {
+	if e, err := findSystem(system); err != nil {
+		t.Fatal(err)
+	} else if why := e.missing(); why != "" {
+		if os.Getenv("CI") == "true" {
+			t.Fatal(why)
+		}
+		t.Skip(why)
+	}
 }
 
 // checkSamples checks a JSON file with two measurements.
@@ -183,6 +189,28 @@ func TestDeadOwner(t *testing.T) {
 	_, err = s.measure(ctx, plan{time: minTime, warmup: time.Second}, Load{Callers: 4}, 1)
 	if err == nil || !strings.Contains(err.Error(), io.ErrClosedPipe.Error()) {
 		t.Errorf("error %v", err)
+	}
+}
+
+// With several connections each system call of the rival would carry fewer commands.
+func TestPipelinedHasOneConnection(t *testing.T) {
+	skipIfMissing(t, "redis-pipelined")
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4)) // the client's default depends on the cores
+	server, address, err := pipelined{}.launch(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Command.Wait() })
+	a, err := pipelined{}.connect(t.Context(), address, 100)
+	if err != nil {
+		t.Fatal(err)
+	}
+	client := a.(*pipelinedAsker).client
+	defer client.Close()
+	prime(a, Part{0, 1}, 100)
+	list, err := client.Do(t.Context(), client.B().ClientList().Build()).ToString()
+	if n := strings.Count(list, "\n"); err != nil || n != 1 {
+		t.Errorf("%d connections, error %v", n, err)
 	}
 }
 

@@ -48,6 +48,7 @@ return math.floor((span - (tat - now)) / interval)`
 func (pipelined) connect(ctx context.Context, address string, keys int) (asker, error) {
 	client, err := rueidis.NewClient(rueidis.ClientOption{
 		InitAddress: []string{address}, DisableCache: true, AlwaysPipelining: true, ForceSingleClient: true,
+		PipelineMultiplex: -1, // one connection; the default has up to four
 	})
 	if err != nil {
 		return nil, err
