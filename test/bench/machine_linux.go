@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"runtime"
 	"strconv"
@@ -17,13 +18,14 @@ import (
 // openTicks returns a file with a tick in each interval. A read waits for the next tick, and returns
 // the number of ticks since the last read, a uint64. The timer wakes the process like a packet. Go's
 // own timers can be 1 ms late in a process without work, so several requests would arrive together.
+// The first tick comes at a random time, so the replicas aren't in step.
 func openTicks(interval time.Duration) (io.ReadCloser, error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("timerfd_create: %w", err)
 	}
-	t := unix.NsecToTimespec(int64(interval))
-	if err := unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Interval: t, Value: t}, nil); err != nil {
+	each, first := unix.NsecToTimespec(int64(interval)), unix.NsecToTimespec(int64(1+rand.N(interval)))
+	if err := unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Interval: each, Value: first}, nil); err != nil {
 		return nil, errors.Join(fmt.Errorf("timerfd_settime: %w", err), unix.Close(fd))
 	}
 	return os.NewFile(uintptr(fd), "timer"), nil
