@@ -116,7 +116,7 @@ func (s tcp) connect(_ context.Context, address string, keys int) (asker, error)
 	if err != nil {
 		return nil, err
 	}
-	a := &tcpAsker{tcp: s, conn: conn, decider: newDecider(), keys: keyNames(keys), ended: make(chan struct{})}
+	a := &tcpAsker{tcp: s, conn: conn, decider: newDecider(), keys: keyNames(keys)}
 	a.calls.New = func() any { return &tcpCall{done: make(chan struct{}, 1)} }
 	go a.receive()
 	return a, nil
@@ -128,15 +128,15 @@ type tcpAsker struct {
 	decider
 	conn  net.Conn
 	keys  []string
-	calls sync.Pool     // of *tcpCall
-	ended chan struct{} // closed when the connection has ended
-	out   []byte        // the frame that is being sent
+	calls sync.Pool // of *tcpCall
+	out   []byte    // the frame that is being sent
 
 	mu      sync.Mutex
 	queue   []*tcpCall   // wait to be sent
 	sent    [][]*tcpCall // frames without an answer
 	spare   [][]*tcpCall // for later frames
 	sending bool
+	ended   bool // the connection
 }
 
 type tcpCall struct {
@@ -151,6 +151,10 @@ func (a *tcpAsker) ask(i int) error {
 		c.request = a.request(a.keys[i])
 	}
 	a.mu.Lock()
+	if a.ended {
+		a.mu.Unlock()
+		return io.ErrClosedPipe
+	}
 	a.queue = append(a.queue, c)
 	mustSend := a.claim()
 	a.mu.Unlock()
@@ -158,9 +162,7 @@ func (a *tcpAsker) ask(i int) error {
 		runtime.Gosched() // callers that are about to ask share the frame
 		a.send()
 	}
-	select {
-	case <-c.done:
-	case <-a.ended:
+	if _, ok := <-c.done; !ok { // one channel, as in package transport: a select costs more
 		return io.ErrClosedPipe
 	}
 	defer a.calls.Put(c)
@@ -210,9 +212,19 @@ func (a *tcpAsker) next() []*tcpCall {
 	return batch
 }
 
+// end wakes all callers without an answer.
+func (a *tcpAsker) end() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, c := range append(slices.Concat(a.sent...), a.queue...) {
+		close(c.done)
+	}
+	a.ended, a.queue, a.sent = true, nil, nil
+}
+
 // receive gives the answers to the callers until the connection ends.
 func (a *tcpAsker) receive() {
-	defer close(a.ended)
+	defer a.end()
 	in := bufio.NewReaderSize(a.conn, 64<<10)
 	reply := make([]byte, tcpHeader+tcpMaxBatch*tcpAnswer)
 	for {
