@@ -309,7 +309,7 @@ func TestReport(t *testing.T) {
 	r := newReport(p)
 	calm, busy := Load{Replicas: 3, Rate: 100, Together: 1}, Load{Replicas: 3, Rate: 200, Together: 1}
 	r.Samples = []sample{
-		{System: "shoal", Load: calm, Decisions: 300, PerSecond: 300, P50: 100, P99: 200, CPU: 50},
+		{System: "shoal", Load: calm, Decisions: 300, PerSecond: 300, P50: 100, P99: 200, CPU: 50, CallerCPU: 12.3},
 		{System: "shoal", Load: busy, Decisions: 600, PerSecond: 600, P50: 100, P99: 200, CPU: 40, Others: 1.5},
 		{System: "tcp", Load: calm, Decisions: 300, PerSecond: 300, P50: 400, P99: 600, CPU: 25},
 		{System: "tcp", Load: busy, Decisions: 500, PerSecond: 500, P50: 9000, P99: 9000, CPU: 40, Others: 1.5, Failed: 100, Failure: "why"},
@@ -324,7 +324,7 @@ func TestReport(t *testing.T) {
 	text := r.text()
 	for _, want := range []string{
 		"medians of 5 rounds of 1s; 10000 keys; ", summary, "THE MACHINE WAS BUSY: other programs used 0.8 CPUs (up to 1.5)",
-		"Times those of shoal", "|    tcp | 3 replicas, 100/s each |        1.00 | 4.00 | 3.00 | 0.500 |\n", "tcp, 3 replicas, 200/s each: failures in round 0; the last: why\n",
+		" 50.0 |          12.3 |", "Times those of shoal", "|    tcp | 3 replicas, 100/s each |        1.00 | 4.00 | 3.00 | 0.500 |\n", "tcp, 3 replicas, 200/s each: failures in round 0; the last: why\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)

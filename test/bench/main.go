@@ -21,10 +21,11 @@
 // The added latency is the duration of the call. The CPU time is the time of all processes, the Redis
 // server included, for one request. The time that the same callers use without a limiter is measured
 // in each round, and subtracted. "overloaded" means that more than 1 % of the requests had no decision
-// within 50 ms.
+// within 50 ms, or a decision without the owner. Such requests have no part in the latencies.
 //
 // From about 10,000 requests a second on, the timers of the callers alone keep the cores busy. Then too
-// much is subtracted. With -together several requests share a tick of the timer.
+// much is subtracted. With -together several requests share a tick of the timer. Distrust a CPU time that
+// is small beside the column "subtracted".
 //
 // # One asker and one owner
 //
@@ -38,8 +39,8 @@
 //     and the copies for the standby.
 //   - shoal-transport: transport.Peer.Ask alone, with digest and deadline. The difference from shoal is
 //     the cost of package cluster.
-//   - tcp: the same batches in frames of the same size over a bare connection. No design can be much
-//     faster on the machine. tcp-idle has neither digests nor decisions.
+//   - tcp: the same batches in frames of the same size over a bare connection. tcp has no deadlines
+//     and no copies. tcp-idle has neither digests nor decisions.
 //   - stream-echo: a bare gRPC stream with messages as long as Shoal's, for a single caller.
 //
 // With -work each caller reads other memory before each request, as a real service does. So the limiter
@@ -55,7 +56,7 @@
 // nothing. On a busy machine the output begins with a warning.
 //
 // Denied requests, decisions without the owner, and unanswered requests count as failed. The limit is
-// far away, and no bucket is ever full.
+// far away, and no bucket is ever full, except with shoal-leases.
 //
 // # Adding a system
 //

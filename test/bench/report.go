@@ -20,8 +20,9 @@ type sample struct {
 	PerSecond float64 `json:"decisionsPerSecond"`
 	P50       float64 `json:"p50Microseconds"`
 	P99       float64 `json:"p99Microseconds"`
-	CPU       float64 `json:"cpuMicroseconds"` // for a decision; for a service without the callers
-	Others    float64 `json:"othersCPUs"`      // kept busy by other programs
+	CPU       float64 `json:"cpuMicroseconds"`    // for a decision, without CallerCPU
+	CallerCPU float64 `json:"callerMicroseconds"` // for a request without a limiter; 0 if not measured
+	Others    float64 `json:"othersCPUs"`         // kept busy by other programs
 }
 
 // report is the result of a run.
@@ -80,7 +81,7 @@ func (r report) text() string {
 	if len(r.plan.systems) > 1 {
 		fmt.Fprintf(&b, "Times those of %s, round by round:\n\n%s\n", r.plan.systems[0].name, r.ratios())
 	}
-	fmt.Fprintf(&b, "All figures, with minimum and maximum; CPU for a decision; others: CPUs that other programs kept busy:\n\n%s", r.figures())
+	fmt.Fprintf(&b, "All figures, with minimum and maximum; CPU for a decision; subtracted: CPU of the callers alone; others: CPUs that other programs kept busy:\n\n%s", r.figures())
 	r.eachLoad(func(l Load) {
 		for _, e := range r.plan.systems {
 			for _, s := range r.of(e.name, l) {
@@ -148,7 +149,8 @@ func columns() []column {
 // figures returns a table with all figures.
 func (r report) figures() table {
 	t := table{{"system", "load"}}
-	all := append(columns(), column{"failed %", sample.failed}, column{"others", func(s sample) float64 { return s.Others }})
+	all := append(columns(), column{"subtracted µs", func(s sample) float64 { return s.CallerCPU }},
+		column{"failed %", sample.failed}, column{"others", func(s sample) float64 { return s.Others }})
 	for _, c := range all {
 		t[0] = append(t[0], c.name)
 	}

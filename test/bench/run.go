@@ -28,7 +28,7 @@ func run(ctx context.Context, p plan, progress io.Writer) ([]sample, error) {
 					return nil, fmt.Errorf("%s: %w", e.name, err)
 				}
 				for i := range idle {
-					some[i].CPU -= idle[i].CPU
+					some[i].CPU, some[i].CallerCPU = some[i].CPU-idle[i].CPU, idle[i].CPU
 				}
 				samples = append(samples, some...)
 			}

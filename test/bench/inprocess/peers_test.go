@@ -1,4 +1,4 @@
-// Package inprocess compares decisions without a network: Shoal on the replica that owns the key,
+// Package inprocess compares decisions without a network: a standalone node of Shoal,
 // and the limiters for a single process that Go services use.
 //
 //	go test -bench . -cpu 1,2 -count 5 ./inprocess
