@@ -2,7 +2,11 @@ package inprocess
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"math/rand/v2"
+	"os"
+	"os/exec"
 	"strconv"
 	"testing"
 	"time"
@@ -11,12 +15,17 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// BenchmarkForward has an asker and an owner in one process, for a profile of cache misses; see
-// docs/scale.md. Each of 256 callers reads 4 KiB of other memory before each request.
+// BenchmarkForward is for a profile of cache misses; see docs/scale.md. Asker and owner are two processes,
+// so each has its own profile. Each of 256 callers reads 4 KiB of other memory before each request.
 func BenchmarkForward(b *testing.B) {
-	owner := startReplica(b)
-	asker := startReplica(b, owner.GossipAddress())
-	for deadline := time.Now().Add(time.Minute); !isSettled(asker) || !isSettled(owner); time.Sleep(time.Second) {
+	if seed := os.Getenv("ASKER"); seed != "" {
+		startReplica(b, seed)
+		_, _ = io.Copy(io.Discard, os.Stdin) // until the asker has finished
+		return
+	}
+	asker := startReplica(b)
+	startOwner(b, asker.GossipAddress())
+	for deadline := time.Now().Add(time.Minute); !isSettled(asker); time.Sleep(time.Second) {
 		if time.Now().After(deadline) {
 			b.Fatal("the replicas have not settled")
 		}
@@ -24,7 +33,7 @@ func BenchmarkForward(b *testing.B) {
 	rule, other := bucket.MustRule("api", limit), bytes.Repeat([]byte{1}, 8<<20)
 	var keys []string
 	for i := 0; len(keys) < 10_000; i++ {
-		if key := "user-" + strconv.Itoa(i); asker.Owner(rule, key) == owner.Name() {
+		if key := "user-" + strconv.Itoa(i); asker.Owner(rule, key) != asker.Name() {
 			keys = append(keys, key)
 		}
 	}
@@ -39,6 +48,24 @@ func BenchmarkForward(b *testing.B) {
 				b.Errorf("%+v, %v", d, err)
 				return
 			}
+		}
+	})
+}
+
+// startOwner runs BenchmarkForward in a second process, until the end of b.
+func startOwner(b *testing.B, asker string) {
+	owner := exec.Command(os.Args[0], "-test.run=^$", "-test.bench=^BenchmarkForward$", "-test.benchtime=1x")
+	owner.Env, owner.Stderr = append(os.Environ(), "ASKER="+asker), os.Stderr
+	input, err := owner.StdinPipe()
+	if err == nil {
+		err = owner.Start()
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() {
+		if err := errors.Join(input.Close(), owner.Wait()); err != nil {
+			b.Error(err)
 		}
 	})
 }
