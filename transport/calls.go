@@ -127,16 +127,14 @@ func (p *Peer) callOver(s *callStream, conn *connection, kind uint8, payload []b
 }
 
 // callsConn returns the connection for calls.
-func (p *Peer) callsConn() (conn *connection, err error) {
+func (p *Peer) callsConn() (*connection, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.state == closed:
 		return nil, ErrClosed
 	case p.calls == nil:
-		if p.calls, err = p.newConn(callsTime, callsIdle, maxCallFrame); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
-		}
+		p.calls = p.newConn(callsTime, callsIdle, maxCallFrame)
 	}
 	return p.calls, nil
 }

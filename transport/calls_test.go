@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -153,6 +154,27 @@ func TestRequestsDontWaitForCalls(t *testing.T) {
 		wg.Wait()
 		if n := most.Load(); n < 5 || n > 32 {
 			t.Errorf("%d calls at the same time", n)
+		}
+	})
+}
+
+// gRPC reads an address as part of a URL, where the % of an IPv6 zone has another meaning.
+func TestAddressWithZone(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		const address = "[fe80::2%eth0]:7947"
+		s.serve(2, &echo{s: s, call: func(context.Context, uint64, uint8, []byte) ([]byte, error) { return nil, nil }})
+		peer := s.dial(1, 2, func(c *PeerConfig) {
+			c.Address = address
+			c.Dial = func(ctx context.Context, to string) (net.Conn, error) {
+				if to != address {
+					t.Errorf("the peer dials %q", to)
+				}
+				return s.host(1).Dial(ctx, "10.0.0.2:7947")
+			}
+		})
+		s.ask(peer, 1, time.Second)
+		if _, err := peer.Call(s.Context(), 1, nil); err != nil {
+			t.Error(err)
 		}
 	})
 }

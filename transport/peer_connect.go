@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net"
+	"net/url"
 	"sync/atomic"
 	"time"
 
@@ -80,10 +81,7 @@ func reason(err error) string { return status.Convert(err).Message() }
 // attempt opens a connection with one stream within the time limit, and reads the answers until the
 // stream breaks.
 func (p *Peer) attempt(limit time.Duration) (connected bool, err error) {
-	conn, err := p.newConn(limit, 0, answersStart+maxRequests*answerBytes)
-	if err != nil {
-		return false, err
-	}
+	conn := p.newConn(limit, 0, answersStart+maxRequests*answerBytes)
 	defer conn.close()
 
 	ctx, cancel := context.WithCancelCause(p.config.Hello.attach(p.ctx, p.config.Incarnation, p.config.Version))
@@ -125,8 +123,8 @@ func (c *connection) close() {
 
 // newConn returns a connection that connects at the first use, within the time limit. The connection
 // closes after the time idle without a use, unless idle is 0. size bounds the received messages.
-func (p *Peer) newConn(limit, idle time.Duration, size int) (c *connection, err error) {
-	c = new(connection)
+func (p *Peer) newConn(limit, idle time.Duration, size int) *connection {
+	c := new(connection)
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		socket, err := p.config.Dial(ctx, address)
 		if err == nil {
@@ -134,7 +132,7 @@ func (p *Peer) newConn(limit, idle time.Duration, size int) (c *connection, err 
 		}
 		return socket, err
 	}
-	c.ClientConn, err = grpc.NewClient("passthrough:///"+p.config.Address,
+	client, err := grpc.NewClient("passthrough:///"+url.PathEscape(p.config.Address),
 		grpc.WithTransportCredentials(p.config.Credentials),
 		grpc.WithContextDialer(dial),
 		grpc.WithNoProxy(),
@@ -150,7 +148,11 @@ func (p *Peer) newConn(limit, idle time.Duration, size int) (c *connection, err 
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(frameCodec{&p.buffers}), grpc.MaxCallRecvMsgSize(size)),
 	)
-	return c, err
+	if err != nil {
+		panic(err) // impossible with credentials and an escaped address
+	}
+	c.ClientConn = client
+	return c
 }
 
 // open opens the stream, and waits for the peer's hello.

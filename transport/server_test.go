@@ -178,10 +178,7 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		s.serve(2, &echo{s: s})
 		peer := s.dial(1, 2)
-		conn, err := peer.newConn(dialTime, 0, 1000)
-		if err != nil {
-			t.Fatal(err)
-		}
+		conn := peer.newConn(dialTime, 0, 1000)
 		defer conn.Close()
 		ctx, cancel := context.WithCancel(hello(1).attach(s.Context(), 2, Latest))
 		defer cancel()
