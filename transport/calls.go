@@ -14,12 +14,14 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// MaxCall is the largest payload of a call, and of the answer to a call, in bytes.
-const MaxCall = 64 << 20
+// maxCall is the largest payload of a call, and of the answer to a call, in bytes.
+const maxCall = 64 << 20
+
+var errTooBig = errors.New("transport: call too big")
 
 const (
 	callHeader   = 3 // version, kind of the frame, kind of the call
-	maxCallFrame = envelopeBytes + callHeader + MaxCall
+	maxCallFrame = envelopeBytes + callHeader + maxCall
 
 	// An unused connection for calls closes after callsIdle. A connection opens within callsTime, but a
 	// call may wait less.
@@ -46,15 +48,15 @@ func readCall(b []byte, frameKind uint8) (kind uint8, payload []byte, err error)
 }
 
 // Call sends a payload to the peer's Handler and returns the answer. Payload and answer have at
-// most MaxCall bytes. Calls have a connection of their own, so requests don't wait for them. The
+// most 64 MiB. Calls have a connection of their own, so requests don't wait for them. The
 // server handles 32 calls of a peer at a time.
 //
-// Call waits as long as ctx allows, also for a silent peer. The error wraps ErrTooBig,
+// Call waits as long as ctx allows, also for a silent peer. Unless the payload is too big, the error wraps
 // ErrClosed, ErrUnavailable, ErrDeadline or the error of ctx, or has the text of the Handler's
-// error. After an error other than ErrTooBig the Handler may have handled the call or not.
+// error. Then the Handler may have handled the call or not.
 func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
-	if len(payload) > MaxCall {
-		return nil, fmt.Errorf("%w: %d bytes of at most %d", ErrTooBig, len(payload), MaxCall)
+	if len(payload) > maxCall {
+		return nil, fmt.Errorf("%w: %d bytes of at most %d", errTooBig, len(payload), maxCall)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, p.callError(ctx, err)
@@ -191,8 +193,8 @@ func (s *Server) answerCall(stream grpc.ServerStream, from uint64, version uint8
 		return status.Error(codes.Unknown, err.Error())
 	}
 	answer, err := s.handler.Call(stream.Context(), from, kind, payload)
-	if err == nil && len(answer) > MaxCall {
-		err = fmt.Errorf("%w: an answer of %d bytes", ErrTooBig, len(answer))
+	if err == nil && len(answer) > maxCall {
+		err = fmt.Errorf("%w: an answer of %d bytes", errTooBig, len(answer))
 	}
 	if err != nil {
 		return status.Error(codes.Unknown, err.Error())

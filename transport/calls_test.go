@@ -28,17 +28,17 @@ func TestCall(t *testing.T) {
 			}
 			return append(payload, kind), nil
 		})
-		for i, size := range []int{0, 1, 1000, 100_000, MaxCall - 1} {
+		for i, size := range []int{0, 1, 1000, 100_000, maxCall - 1} {
 			payload := bytes.Repeat([]byte{byte(i), 0xee}, size)[:size]
 			got, err := peer.Call(s.Context(), uint8(i), payload)
 			if want := append(payload, byte(i)); err != nil || !bytes.Equal(got, want) {
 				t.Errorf("%d bytes: the answer has %d, %v", size, len(got), err)
 			}
 		}
-		if _, err := peer.Call(s.Context(), 1, make([]byte, MaxCall+1)); !errors.Is(err, ErrTooBig) {
+		if _, err := peer.Call(s.Context(), 1, make([]byte, maxCall+1)); !errors.Is(err, errTooBig) {
 			t.Errorf("a payload that is too big: %v", err)
 		}
-		if _, err := peer.Call(s.Context(), 1, make([]byte, MaxCall)); err == nil || !strings.Contains(err.Error(), "too big") {
+		if _, err := peer.Call(s.Context(), 1, make([]byte, maxCall)); err == nil || !strings.Contains(err.Error(), "too big") {
 			t.Errorf("an answer that is too big: %v", err)
 		}
 		if n := s.dials.Load(); n != 2 {
@@ -138,7 +138,7 @@ func TestRequestsDontWaitForCalls(t *testing.T) {
 			return payload, nil
 		})
 		s.ask(peer, 0, time.Second)
-		payload := make([]byte, MaxCall/16)
+		payload := make([]byte, maxCall/16)
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {

@@ -13,27 +13,24 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 )
 
-// PeerConfig says how to reach a peer. Address, Incarnation, Dial, Now and Hello are required.
+// PeerConfig says how to reach a peer. All fields but Version are required.
 type PeerConfig struct {
-	Name        string // for the log; "" means Address
+	Name        string // for the log
 	Address     string // of the peer's Server, host:port
 	Incarnation uint64 // of the peer; another process at the address is rejected
 	Version     uint8  // the latest version of the protocol that the peer knows; 0 means Latest
 	Dial        func(ctx context.Context, address string) (net.Conn, error)
 	Now         func() int64 // monotonic clock in nanoseconds
 	Hello       Hello        // of this replica
-	// Credentials authenticate the peer. nil means plain text.
 	Credentials credentials.TransportCredentials
 	// Silence is how long the peer may leave a frame unanswered before requests fail at once.
-	// 0 means 100 ms.
 	Silence time.Duration
-	Log     *slog.Logger // nil discards
-	Meter   *Meter       // counts for metrics; peers may share a Meter; nil means none
-	Dialing *Dialing     // all peers of a replica should share a Dialing; nil means an own Dialing
-	// Go starts a goroutine for the peer, and may handle a panic in f. nil means a go statement.
+	Log     *slog.Logger
+	Meter   *Meter   // counts for metrics; peers may share a Meter
+	Dialing *Dialing // all peers of a replica share a Dialing
+	// Go starts a goroutine for the peer, and may handle a panic in f.
 	Go func(name string, f func())
 }
 
@@ -84,8 +81,6 @@ const (
 	closed
 )
 
-const defaultSilence = 100 * time.Millisecond
-
 // Dial returns a Peer that connects in the background, again and again, until Close.
 func Dial(c PeerConfig) *Peer {
 	p := newPeer(c)
@@ -97,26 +92,7 @@ func Dial(c PeerConfig) *Peer {
 // newPeer returns a Peer without goroutines. The numbers of requests begin with the time, and so
 // above the numbers of an earlier Peer for the same incarnation.
 func newPeer(c PeerConfig) *Peer {
-	if c.Silence <= 0 {
-		c.Silence = defaultSilence
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
-	if c.Meter == nil {
-		c.Meter = new(Meter)
-	}
-	if c.Dialing == nil {
-		c.Dialing = NewDialing()
-	}
-	c.Name = cmp.Or(c.Name, c.Address)
 	c.Version = min(cmp.Or(c.Version, Latest), Latest)
-	if c.Credentials == nil {
-		c.Credentials = insecure.NewCredentials()
-	}
-	if c.Go == nil {
-		c.Go = func(_ string, f func()) { go f() }
-	}
 	now := c.Now()
 	p := &Peer{config: c, silence: int64(c.Silence), alarm: make(chan struct{}, 1), heard: now, wake: math.MaxInt64, distant: true}
 	p.waiters.last = uint64(max(now, 0))

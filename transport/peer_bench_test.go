@@ -21,14 +21,14 @@ func BenchmarkAsk(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			server := NewServer(&allowAll{echo{s: s}}, new(Answers), hello(2), nil)
+			config := s.config(1, 2)
+			server := NewServer(&allowAll{echo{s: s}}, new(Answers), hello(2), config.Credentials)
 			go func() { _ = server.Serve(l) }()
-			peer := Dial(PeerConfig{
-				Address: l.Addr().String(), Incarnation: 2, Now: s.now, Hello: hello(1), Silence: time.Minute,
-				Dial: func(ctx context.Context, address string) (net.Conn, error) {
-					return new(net.Dialer).DialContext(ctx, "tcp", address)
-				},
-			})
+			config.Address, config.Silence = l.Addr().String(), time.Minute
+			config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "tcp", address)
+			}
+			peer := Dial(config)
 			b.Cleanup(func() { peer.Close(); server.Close() })
 			ask := func(n int) {
 				c := s.calls.Get()

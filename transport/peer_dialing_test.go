@@ -5,35 +5,27 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 // However many peers are silent, a replica opens few connections at the same time, and few in a second.
 func TestAttemptsAreBounded(t *testing.T) {
 	for _, peers := range []int{1, 30, 120} {
-		synctest.Test(t, func(t *testing.T) {
-			t.Cleanup(simnet.Drain)
-			started := time.Now()
+		simulate(t, func(s *simulation) {
 			var open, most, all atomic.Int64
-			c := PeerConfig{
-				Address: "10.0.0.1:7946", Incarnation: 2, Hello: hello(1), Dialing: NewDialing(),
-				Now: func() int64 { return int64(time.Since(started)) },
-				Dial: func(ctx context.Context, _ string) (net.Conn, error) {
-					all.Add(1)
-					if n := open.Add(1); n > most.Load() {
-						most.Store(n)
-					}
-					defer open.Add(-1)
-					time.Sleep(10 * time.Millisecond)
-					return nil, net.ErrClosed
-				},
+			c := s.config(1, 2)
+			c.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
+				all.Add(1)
+				if n := open.Add(1); n > most.Load() {
+					most.Store(n)
+				}
+				defer open.Add(-1)
+				time.Sleep(10 * time.Millisecond)
+				return nil, net.ErrClosed
 			}
 			for range peers {
 				p := Dial(c)
-				t.Cleanup(p.Close)
+				s.Cleanup(p.Close)
 			}
 			time.Sleep(time.Minute)
 			before := all.Load()

@@ -94,7 +94,7 @@ func (s *fakeStream) use(p *Peer) {
 
 // fakePeer returns a near Peer that nobody connects.
 func (s *simulation) fakePeer() *Peer {
-	p := newPeer(PeerConfig{Now: s.now, Hello: hello(1), Incarnation: 2})
+	p := newPeer(s.config(1, 2))
 	p.distant = false
 	p.start("", p.watch)
 	s.Cleanup(p.Close)
@@ -285,7 +285,7 @@ func TestAnsweredPeerIsNotSilent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * defaultSilence)
+		time.Sleep(2 * peer.config.Silence)
 		peer.received(isReply)
 		if got := peer.Condition(); got != (Condition{Connected: true}) {
 			t.Errorf("after the answer: %+v", got)

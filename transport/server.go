@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 )
@@ -42,12 +41,9 @@ type Server struct {
 }
 
 // NewServer returns a Server. All answers are remembered in answers. The credentials admit the
-// peers; nil means plain text from everywhere.
+// peers.
 func NewServer(h Handler, answers *Answers, hello Hello, admit credentials.TransportCredentials) *Server {
 	s := &Server{handler: h, answers: answers, hello: hello}
-	if admit == nil {
-		admit = insecure.NewCredentials()
-	}
 	s.grpc = grpc.NewServer(
 		grpc.Creds(admit),
 		grpc.ForceServerCodecV2(frameCodec{&s.buffers}),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -11,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -54,7 +57,7 @@ func (s *simulation) serve(replica int, h Handler) *Server {
 	if err != nil {
 		s.Fatal(err)
 	}
-	server := NewServer(h, new(Answers), hello(replica), nil)
+	server := NewServer(h, new(Answers), hello(replica), insecure.NewCredentials())
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	s.Cleanup(func() {
@@ -66,18 +69,30 @@ func (s *simulation) serve(replica int, h Handler) *Server {
 	return server
 }
 
-// dial returns a Peer of replica from for replica to. Each change is made to the configuration.
-func (s *simulation) dial(from, to int, changes ...func(*PeerConfig)) *Peer {
-	c := PeerConfig{
+// config returns the configuration of replica from for replica to.
+func (s *simulation) config(from, to int) PeerConfig {
+	return PeerConfig{
+		Name:        fmt.Sprint("replica ", to),
 		Address:     fmt.Sprintf("10.0.0.%d:7947", to),
 		Incarnation: uint64(to),
 		Now:         s.now,
 		Hello:       hello(from),
+		Credentials: insecure.NewCredentials(),
+		Silence:     100 * ms,
+		Log:         slog.New(slog.DiscardHandler),
+		Meter:       new(Meter),
+		Dialing:     NewDialing(),
+		Go:          func(_ string, f func()) { go f() },
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			s.dials.Add(1)
 			return s.host(from).Dial(ctx, address)
 		},
 	}
+}
+
+// dial returns a Peer of replica from for replica to. Each change is made to the configuration.
+func (s *simulation) dial(from, to int, changes ...func(*PeerConfig)) *Peer {
+	c := s.config(from, to)
 	for _, change := range changes {
 		change(&c)
 	}

@@ -53,6 +53,4 @@ var (
 	ErrPending = errors.New("transport: no answer yet")
 	// ErrClosed: the Peer is closed.
 	ErrClosed = errors.New("transport: closed")
-	// ErrTooBig: the payload of a call, or the answer, is longer than MaxCall.
-	ErrTooBig = errors.New("transport: call too big")
 )

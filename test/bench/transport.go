@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"time"
 
@@ -46,8 +47,6 @@ func (handler) Call(context.Context, uint64, uint8, []byte) ([]byte, error) {
 	return nil, errors.New("the benchmark has no calls")
 }
 
-func (handler) Admit(context.Context, uint64, []byte) error { return nil }
-
 func (s peerOnly) connect(ctx context.Context, address string, keys int) (asker, error) {
 	creds, err := peerCredentials(s.secure)
 	if err != nil {
@@ -56,12 +55,18 @@ func (s peerOnly) connect(ctx context.Context, address string, keys int) (asker,
 	a := &peerAsker{decider: newDecider(), keys: keyNames(keys)}
 	var d net.Dialer
 	c := transport.PeerConfig{
+		Name:        "owner",
 		Address:     address,
 		Incarnation: ownerIncarnation,
 		Dial:        func(ctx context.Context, to string) (net.Conn, error) { return d.DialContext(ctx, "tcp", to) },
 		Now:         a.now,
 		Hello:       transport.Hello{Incarnation: askerIncarnation},
 		Credentials: creds,
+		Silence:     100 * time.Millisecond,
+		Log:         slog.New(slog.DiscardHandler),
+		Meter:       new(transport.Meter),
+		Dialing:     transport.NewDialing(),
+		Go:          func(_ string, f func()) { go f() },
 	}
 	a.peer = transport.Dial(c)
 	return answering(ctx, a)
