@@ -107,25 +107,25 @@ func (p *Peer) takeCallStream() *callStream {
 // callOver sends a call, and waits for the answer. If the stream has broken since the last call, nothing is
 // sent, and a new stream takes the call.
 func (p *Peer) callOver(s *callStream, conn *connection, kind uint8, payload []byte) (answer mem.Buffer, err error) {
-	var m message
-	if s.ClientStream != nil && s.SendMsg(callFrame(p.config.Version, kindCall, kind, payload)) == nil {
-		err = s.RecvMsg(&m)
-		return m.in, err
-	}
 	if s.ClientStream != nil {
-		_ = s.RecvMsg(&m) // frees the broken stream
+		if answer, isSent, err := s.call(p.config.Version, kind, payload); isSent {
+			return answer, err
+		}
 	}
-	desc := streamDesc("Call", nil)
 	ctx := p.config.Hello.attach(s.ctx, p.config.Incarnation, p.config.Version)
-	if s.ClientStream, err = conn.NewStream(ctx, &desc, methodCall); err != nil {
+	if s.ClientStream, err = conn.newStream(ctx, methodCall); err != nil {
 		return nil, err
 	}
-	_ = s.SendMsg(callFrame(p.config.Version, kindCall, kind, payload)) // RecvMsg returns the reason
-	if err := s.RecvMsg(&m); err != nil {
-		return nil, err
-	}
-	header, _ := s.Header() // came before the answer
-	return m.in, checkReply(header, p.config.Incarnation)
+	answer, _, err = s.call(p.config.Version, kind, payload)
+	return answer, err
+}
+
+// call makes one attempt. If nothing was sent, RecvMsg returns the reason and frees the stream.
+func (s *callStream) call(version, kind uint8, payload []byte) (answer mem.Buffer, isSent bool, err error) {
+	isSent = s.SendMsg(callFrame(version, kindCall, kind, payload)) == nil
+	var m message
+	err = s.RecvMsg(&m)
+	return m.in, isSent, err
 }
 
 // callsConn returns the connection for calls.
@@ -167,15 +167,7 @@ func (p *Peer) callError(ctx context.Context, err error) error {
 }
 
 // call answers the calls of one stream. The first error ends the stream.
-func (s *Server) call(stream grpc.ServerStream) (err error) {
-	defer recovered(&err)
-	from, version, err := s.hello.check(stream.Context())
-	if err != nil {
-		return err
-	}
-	if err := stream.SetHeader(s.hello.reply()); err != nil {
-		return err
-	}
+func (s *Server) call(stream grpc.ServerStream, from uint64, version uint8) (err error) {
 	for err == nil {
 		err = s.answerCall(stream, from, version)
 	}

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Hello is how the two ends of a connection introduce themselves, in gRPC's metadata. A server
-// rejects a peer with another digest key.
+// Hello is how a replica introduces itself, in gRPC's metadata. A server rejects a peer that has
+// another digest key, or wants to reach another incarnation.
 type Hello struct {
 	Fingerprint uint64 // of the digest key
 	Incarnation uint64 // of the sender, not 0
@@ -20,7 +20,7 @@ type Hello struct {
 const (
 	headerVersion     = "shoal-version"
 	headerFingerprint = "shoal-digest-key"
-	headerIncarnation = "shoal-incarnation" // of the sender, in both directions
+	headerIncarnation = "shoal-incarnation" // of the sender
 	headerReceiver    = "shoal-receiver"    // the incarnation that the sender wants to reach
 )
 
@@ -32,17 +32,6 @@ func (h Hello) attach(ctx context.Context, receiver uint64, version uint8) conte
 		headerFingerprint, idText(h.Fingerprint),
 		headerIncarnation, idText(h.Incarnation),
 		headerReceiver, idText(receiver))
-}
-
-// reply returns the headers with which a server answers.
-func (h Hello) reply() metadata.MD { return metadata.Pairs(headerIncarnation, idText(h.Incarnation)) }
-
-// checkReply returns an error if another incarnation than the receiver has answered.
-func checkReply(header metadata.MD, receiver uint64) error {
-	if from := first(header, headerIncarnation); from != idText(receiver) {
-		return status.Errorf(codes.NotFound, "shoal: incarnation %q has the address of incarnation %s", from, idText(receiver))
-	}
-	return nil
 }
 
 // check returns the incarnation of the sender and the version of the frames, or an error if the sender's

@@ -13,7 +13,7 @@ func validHello() []byte {
 	return fmt.Appendf(nil, "%d\n%s\n%s\n%s", Latest, idText(7), idText(2), idText(1))
 }
 
-// readHello reads lines as the headers of a hello and of its reply, for FuzzFrames.
+// readHello reads lines as the headers of a hello, for FuzzFrames.
 func readHello(t *testing.T, lines []byte) {
 	names := []string{headerVersion, headerFingerprint, headerIncarnation, headerReceiver}
 	md := metadata.MD{}
@@ -24,8 +24,5 @@ func readHello(t *testing.T, lines []byte) {
 	matches := first(md, headerFingerprint) == idText(7) && first(md, headerReceiver) == idText(1)
 	if err == nil && (!matches || from == 0 || version < Oldest || version > Latest) {
 		t.Errorf("%q was accepted: incarnation %d, version %d", md, from, version)
-	}
-	if checkReply(md, 2) == nil && err == nil && from != 2 {
-		t.Errorf("%q names the incarnations 2 and %d", md, from)
 	}
 }

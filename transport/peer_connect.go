@@ -88,7 +88,7 @@ func (p *Peer) attempt(limit time.Duration) (connected bool, err error) {
 	defer cancel(nil)
 	opened := p.config.Dialing.begin(ctx)
 	dialing := time.AfterFunc(limit, func() { cancel(context.DeadlineExceeded) })
-	stream, err := p.open(ctx, conn)
+	stream, err := conn.open(ctx)
 	opened()
 	if !dialing.Stop() {
 		err = context.DeadlineExceeded
@@ -155,21 +155,21 @@ func (p *Peer) newConn(limit, idle time.Duration, size int) *connection {
 	return c
 }
 
-// open opens the stream, and waits for the peer's hello.
-func (p *Peer) open(ctx context.Context, conn *connection) (grpc.ClientStream, error) {
-	desc := streamDesc("Ask", nil)
-	stream, err := conn.NewStream(ctx, &desc, methodAsk)
+// open opens the stream, and waits until the peer has accepted the hello.
+func (c *connection) open(ctx context.Context) (grpc.ClientStream, error) {
+	stream, err := c.newStream(ctx, methodAsk)
 	if err != nil {
 		return nil, err
 	}
 	header, err := stream.Header()
-	if err != nil {
-		return nil, err
+	if err == nil && header == nil { // the server has rejected the stream, and the reason comes as an error
+		err = stream.RecvMsg(new(message))
 	}
-	if header == nil { // the server has rejected the stream, and the reason comes as an error
-		return nil, stream.RecvMsg(new(message))
-	}
-	return stream, checkReply(header, p.config.Incarnation)
+	return stream, err
+}
+
+func (c *connection) newStream(ctx context.Context, method string) (grpc.ClientStream, error) {
+	return c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+serviceName+"/"+method)
 }
 
 // begin writes all waiting requests for the new stream. The peer answers from memory if a request

@@ -60,21 +60,27 @@ func NewServer(h Handler, answers *Answers, hello Hello, admit credentials.Trans
 	s.grpc.RegisterService(&grpc.ServiceDesc{
 		ServiceName: serviceName,
 		HandlerType: (*any)(nil),
-		Streams: []grpc.StreamDesc{
-			streamDesc("Ask", func(_ any, stream grpc.ServerStream) error { return s.ask(stream) }),
-			streamDesc("Call", func(_ any, stream grpc.ServerStream) error { return s.call(stream) }),
-		},
+		Streams:     []grpc.StreamDesc{s.method(methodAsk, s.ask), s.method(methodCall, s.call)},
 	}, s)
 	return s
 }
 
 const (
 	serviceName = "shoal.v1.Replica"
-	methodAsk   = "/" + serviceName + "/Ask"
-	methodCall  = "/" + serviceName + "/Call"
+	methodAsk   = "Ask"
+	methodCall  = "Call"
 )
 
-func streamDesc(name string, handler grpc.StreamHandler) grpc.StreamDesc {
+// method describes a method of the service. serve gets each stream with a matching hello.
+func (s *Server) method(name string, serve func(stream grpc.ServerStream, from uint64, version uint8) error) grpc.StreamDesc {
+	handler := func(_ any, stream grpc.ServerStream) (err error) {
+		defer recovered(&err)
+		from, version, err := s.hello.check(stream.Context())
+		if err != nil {
+			return err
+		}
+		return serve(stream, from, version)
+	}
 	return grpc.StreamDesc{StreamName: name, Handler: handler, ServerStreams: true, ClientStreams: true}
 }
 

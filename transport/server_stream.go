@@ -1,8 +1,6 @@
 package transport
 
 import (
-	"errors"
-	"io"
 	"slices"
 	"sync"
 
@@ -30,13 +28,8 @@ type serverStream struct {
 }
 
 // ask answers the requests of one stream.
-func (s *Server) ask(stream grpc.ServerStream) (err error) {
-	defer recovered(&err)
-	from, version, err := s.hello.check(stream.Context())
-	if err != nil {
-		return err
-	}
-	if err := stream.SendHeader(s.hello.reply()); err != nil {
+func (s *Server) ask(stream grpc.ServerStream, from uint64, version uint8) error {
+	if err := stream.SendHeader(nil); err != nil { // accepts the hello
 		return err
 	}
 	a := &serverStream{Server: s, stream: stream, version: version, reader: requestReader{asker: from, receiver: s.hello.Incarnation}}
@@ -44,9 +37,6 @@ func (s *Server) ask(stream grpc.ServerStream) (err error) {
 	var m message
 	for {
 		if err := stream.RecvMsg(&m); err != nil {
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
 			return err
 		}
 		frame, err := a.answer(m.in.ReadOnlyData())

@@ -182,7 +182,7 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 		defer conn.Close()
 		ctx, cancel := context.WithCancel(hello(1).attach(s.Context(), 2, Latest))
 		defer cancel()
-		stream, err := peer.open(ctx, conn)
+		stream, err := conn.open(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
