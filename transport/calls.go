@@ -133,21 +133,12 @@ func (p *Peer) callsConn() (*connection, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.state == closed:
+	case p.refusal == ErrClosed:
 		return nil, ErrClosed
 	case p.calls == nil:
 		p.calls = p.newConn(callsTime, callsIdle, maxCallFrame)
 	}
 	return p.calls, nil
-}
-
-func (p *Peer) closeCalls() {
-	p.mu.Lock()
-	conn := p.calls
-	p.mu.Unlock()
-	if conn != nil {
-		conn.close()
-	}
 }
 
 // callError translates an error of gRPC.

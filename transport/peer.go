@@ -48,9 +48,9 @@ type Peer struct {
 	spare   atomic.Pointer[callStream] // for the next call, or nil
 
 	mu         sync.Mutex
-	state      peerState
+	refusal    error             // of all requests: ErrUnavailable after a failed attempt, ErrClosed, or nil
 	tried      bool              // the first attempt to connect has ended
-	stream     grpc.ClientStream // nil unless connected
+	stream     grpc.ClientStream // nil unless connected; without a refusal, requests wait for the next stream
 	hangUp     func()            // ends the stream
 	waiters    waiters           // callers whose requests are queued or sent
 	queue      []*requestFrame   // not sent, oldest first; only the last one grows
@@ -71,15 +71,6 @@ type sentFrame struct {
 	bytes int
 	time  int64
 }
-
-type peerState uint8
-
-const (
-	connecting  peerState = iota // first attempt, or the stream broke: requests wait
-	connected                    // requests are sent
-	unreachable                  // the last attempt failed: requests fail at once
-	closed
-)
 
 // Dial returns a Peer that connects in the background, again and again, until Close.
 func Dial(c PeerConfig) *Peer {
@@ -143,8 +134,10 @@ func (p *Peer) submit(c *Exchange, until, expire int64) error {
 // Close ends all requests with an error, and waits for the peer's goroutines.
 func (p *Peer) Close() {
 	p.cancel()
-	p.fail(closed)
-	p.closeCalls()
+	p.fail(ErrClosed)
+	if p.calls != nil { // after ErrClosed, callsConn writes nothing
+		p.calls.close()
+	}
 	p.wg.Wait()
 }
 
@@ -161,7 +154,7 @@ func (p *Peer) Alive() bool {
 	now := p.config.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.state == connected && (len(p.sent) == 0 || now-p.heard <= 3*p.silence)
+	return p.stream != nil && (len(p.sent) == 0 || now-p.heard <= 3*p.silence)
 }
 
 // SilentSince returns the time since which the peer owes an answer or can't be reached, on the
@@ -169,7 +162,7 @@ func (p *Peer) Alive() bool {
 func (p *Peer) SilentSince() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state == connected && len(p.sent) == 0 {
+	if p.stream != nil && len(p.sent) == 0 {
 		return 0
 	}
 	return max(p.heard, 1)
@@ -187,5 +180,5 @@ type Condition struct {
 func (p *Peer) Condition() Condition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return Condition{Connected: p.state == connected, Silent: p.silent, Queued: p.queued, Unanswered: len(p.sent)}
+	return Condition{Connected: p.stream != nil, Silent: p.silent, Queued: p.queued, Unanswered: len(p.sent)}
 }

@@ -54,7 +54,7 @@ func (p *Peer) connect() {
 			continue
 		}
 		p.config.Log.Log(p.ctx, level(err, delay), "can't reach peer", "peer", p.config.Name, "error", reason(err))
-		p.fail(unreachable)
+		p.fail(ErrUnavailable)
 		select {
 		case <-p.ctx.Done():
 		case <-time.After(delay/2 + rand.N(delay)): // replicas shouldn't try in step
@@ -178,7 +178,7 @@ func (p *Peer) begin(stream grpc.ClientStream, hangUp func()) (mustSend bool) {
 	now := p.config.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.setState(connected, stream)
+	p.setStream(stream, nil)
 	p.hangUp, p.heard, p.silent = hangUp, now, false
 	for i := range p.waiters.table {
 		if w := &p.waiters.table[i]; w.call != nil {
@@ -196,23 +196,23 @@ func (p *Peer) disconnected() {
 	if len(p.sent) == 0 {
 		p.heard = now
 	}
-	p.setState(connecting, nil)
-	p.dropQueue()
+	p.setStream(nil, nil)
 	p.sent, p.unanswered = p.sent[:0], 0
 }
 
-// setState changes the state, unless the peer is closed. p.mu is held.
-func (p *Peer) setState(s peerState, stream grpc.ClientStream) {
-	if p.state != closed {
-		p.state, p.stream, p.tried = s, stream, true
+// setStream replaces the stream, and drops the queue for the former stream. A closed peer stays
+// closed. p.mu is held.
+func (p *Peer) setStream(stream grpc.ClientStream, refusal error) {
+	if p.refusal != ErrClosed {
+		p.stream, p.refusal, p.tried = stream, refusal, true
+		p.queue, p.queued = nil, 0
 	}
 }
 
-// fail ends all requests. Further requests fail until the state changes again.
-func (p *Peer) fail(s peerState) {
+// fail ends all requests. Further requests get the refusal until the next stream begins.
+func (p *Peer) fail(refusal error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.setState(s, nil)
+	p.setStream(nil, refusal)
 	p.waiters.end(math.MaxInt64, statusUnavailable)
-	p.dropQueue()
 }

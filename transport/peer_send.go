@@ -26,9 +26,9 @@ func (p *Peer) enqueue(c *Exchange, until, expire int64) (mustSend bool, err err
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.state == closed:
-		return false, ErrClosed
-	case p.state == unreachable, p.silent:
+	case p.refusal != nil:
+		return false, p.refusal
+	case p.silent:
 		return false, ErrUnavailable
 	case p.waiters.count == maxWaiters:
 		p.config.Meter.full.Add(1)
@@ -119,12 +119,4 @@ func (p *Peer) dequeue() *requestFrame {
 	p.queue = slices.Delete(p.queue, 0, 1)
 	p.queued -= f.count
 	return f
-}
-
-// dropQueue empties the queue. p.mu is held.
-func (p *Peer) dropQueue() {
-	for _, f := range p.queue {
-		p.buffers.Put(f.buf)
-	}
-	p.queue, p.queued = nil, 0
 }

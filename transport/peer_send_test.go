@@ -182,7 +182,7 @@ func anyOrderOfEvents(s *simulation, seed uint64) {
 			})
 			stream.use(peer)
 			if n%2 == 0 {
-				peer.fail(unreachable)
+				peer.fail(ErrUnavailable)
 				time.Sleep(5 * ms)
 			}
 		}

@@ -5,14 +5,13 @@ import "math"
 // waiter is a caller that waits for an answer.
 type waiter struct {
 	call   *Exchange // nil means an empty place
-	done   chan<- encodedAnswer
-	until  int64 // when the caller gets statusPending; math.MaxInt64 afterwards
+	until  int64     // when the caller gets statusPending; math.MaxInt64 afterwards
 	expire int64
 	number uint64
 }
 
 // waiters has the waiting callers of one Peer. A waiter that leaves the table must get exactly
-// one answer, through waiter.done, and at most one statusPending before. Then the Exchange belongs to the caller again.
+// one answer, through Exchange.done, and at most one statusPending before. Then the Exchange belongs to the caller again.
 type waiters struct {
 	table []waiter // a waiter has the place number % len(table)
 	count int
@@ -31,7 +30,7 @@ func (w *waiters) add(c *Exchange, until, expire int64) *waiter {
 	}
 	w.count++
 	one := w.place(w.last)
-	*one = waiter{call: c, done: c.done, until: until, expire: expire, number: w.last}
+	*one = waiter{call: c, until: until, expire: expire, number: w.last}
 	c.waits = true
 	return one
 }
@@ -49,7 +48,7 @@ func (w *waiters) grow() {
 	}
 }
 
-// take removes the waiter with the given low 32 bits of the number, and returns waiter.done. The
+// take removes the waiter with the given low 32 bits of the number, and returns Exchange.done. The
 // result is nil if the caller has given up.
 func (w *waiters) take(number uint32, now int64) chan<- encodedAnswer {
 	if len(w.table) == 0 {
@@ -59,7 +58,7 @@ func (w *waiters) take(number uint32, now int64) chan<- encodedAnswer {
 	if one.call == nil || uint32(one.number) != number {
 		return nil
 	}
-	done := one.done
+	done := one.call.done
 	one.call.Answered = now
 	*one = waiter{}
 	w.count--
@@ -76,12 +75,12 @@ func (w *waiters) end(now int64, status uint8) (next int64) {
 		case one.call == nil:
 			continue
 		case one.expire <= now:
-			one.done <- encodedAnswer{status}
+			one.call.done <- encodedAnswer{status}
 			*one = waiter{}
 			w.count--
 			continue
 		case one.until <= now:
-			one.done <- encodedAnswer{statusPending}
+			one.call.done <- encodedAnswer{statusPending}
 			one.until = math.MaxInt64
 		}
 		next = min(next, one.until, one.expire)
