@@ -64,11 +64,10 @@ func (p *Exchanges) Put(c *Exchange) {
 func (c *Exchange) wait() error {
 	e := <-c.done
 	if e[0] == statusPending {
-		select {
-		case e = <-c.done: // this goroutine was late
-		default:
+		if len(c.done) == 0 {
 			return ErrPending
 		}
+		e = <-c.done // this goroutine was late
 	}
 	return c.receive(&e)
 }
@@ -77,6 +76,9 @@ func (c *Exchange) receive(e *encodedAnswer) error {
 	c.waits = false
 	return e.decode(c)
 }
+
+// receiveDecision receives an answer, and reports whether the answer is a decision.
+func (c *Exchange) receiveDecision(e encodedAnswer) bool { return c.receive(&e) == nil && !c.NotOwner }
 
 // First returns the first of two exchanges with a decision, or nil if neither peer decides in
 // time. Both exchanges have the same request, and were sent by Peer.Send or have ErrPending. If
@@ -89,19 +91,15 @@ func First(owner, standby *Exchange) *Exchange {
 	for owner.waits || standby.waits {
 		select {
 		case e := <-owner.done:
-			if owner.receive(&e) == nil && !owner.NotOwner {
+			if owner.receiveDecision(e) {
 				return owner
 			}
 		case e := <-standby.done:
-			if standby.receive(&e) != nil || standby.NotOwner {
+			if !standby.receiveDecision(e) {
 				continue
 			}
-			select {
-			case e := <-owner.done:
-				if owner.receive(&e) == nil && !owner.NotOwner {
-					return owner
-				}
-			default:
+			if len(owner.done) > 0 && owner.receiveDecision(<-owner.done) {
+				return owner
 			}
 			return standby
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"math"
 	"net"
 	"runtime"
 	"sync"
@@ -85,7 +84,7 @@ func Dial(c PeerConfig) *Peer {
 func newPeer(c PeerConfig) *Peer {
 	c.Version = min(cmp.Or(c.Version, Latest), Latest)
 	now := c.Now()
-	p := &Peer{config: c, silence: int64(c.Silence), alarm: make(chan struct{}, 1), heard: now, wake: math.MaxInt64, distant: true}
+	p := &Peer{config: c, silence: int64(c.Silence), alarm: make(chan struct{}, 1), heard: now, wake: never, distant: true}
 	p.waiters.last = uint64(max(now, 0))
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p

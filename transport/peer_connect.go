@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"math/rand/v2"
 	"net"
 	"net/url"
@@ -214,5 +213,5 @@ func (p *Peer) fail(refusal error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.setStream(nil, refusal)
-	p.waiters.end(math.MaxInt64, statusUnavailable)
+	p.waiters.end(never, statusUnavailable)
 }

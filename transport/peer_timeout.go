@@ -6,6 +6,9 @@ import (
 )
 
 const (
+	// never is later than all times.
+	never = int64(math.MaxInt64)
+
 	// grain is the accuracy of timeouts. Requests end up to a grain early, and not late.
 	grain = int64(time.Millisecond)
 
@@ -31,7 +34,7 @@ func (p *Peer) wakeAt(at int64) {
 func (p *Peer) watch() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	due := int64(math.MaxInt64) // when the timer should fire
+	due := never // when the timer should fire
 	for {
 		select {
 		case <-p.ctx.Done():
@@ -40,41 +43,29 @@ func (p *Peer) watch() {
 		case <-timer.C:
 		}
 		now := p.config.Now()
-		sleep := time.Millisecond
-		if now-due > p.silence/2 {
-			// This process stood still, not the peer. First receive has to read the answers.
-			p.restartSilence(now)
-		} else {
-			sleep = p.look(now)
-		}
-		due = math.MaxInt64
-		if sleep > 0 {
-			due = now + int64(sleep)
-			timer.Reset(sleep)
+		if due = p.look(due, now); due != never {
+			timer.Reset(time.Duration(due - now))
 		}
 	}
 }
 
-// restartSilence makes the silence of the peer count from now on.
-func (p *Peer) restartSilence(now int64) {
+// look does the work for the time due, and returns the time of the next look.
+func (p *Peer) look(due, now int64) (next int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.heard = now
-}
-
-// look does what is due. The result is the time until the next look, or 0 if nothing will be
-// due.
-func (p *Peer) look(now int64) (sleep time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	if now-due > p.silence/2 {
+		// This process stood still, not the peer. First receive has to read the answers.
+		p.heard = now
+		return now + grain
+	}
 	if p.wake <= now+grain {
 		p.wake = p.waiters.end(now+grain, statusLate)
 		p.checkSilence(now)
 	}
-	if p.wake == math.MaxInt64 {
-		return 0
+	if p.wake == never {
+		return never
 	}
-	return time.Duration(p.wake - now - grain)
+	return p.wake - grain
 }
 
 // checkSilence makes further requests fail while the peer is silent, and ends the stream if the

@@ -1,11 +1,9 @@
 package transport
 
-import "math"
-
 // waiter is a caller that waits for an answer.
 type waiter struct {
 	call   *Exchange // nil means an empty place
-	until  int64     // when the caller gets statusPending; math.MaxInt64 afterwards
+	until  int64     // when the caller gets statusPending; never afterwards
 	expire int64
 	number uint64
 }
@@ -68,7 +66,7 @@ func (w *waiters) take(number uint32, now int64) chan<- encodedAnswer {
 // end removes all waiters with an expiry up to the time now. The answer is the status. next is the
 // next time at which a remaining waiter must hear something.
 func (w *waiters) end(now int64, status uint8) (next int64) {
-	next = math.MaxInt64
+	next = never
 	for i := range w.table {
 		one := &w.table[i]
 		switch {
@@ -81,7 +79,7 @@ func (w *waiters) end(now int64, status uint8) (next int64) {
 			continue
 		case one.until <= now:
 			one.call.done <- encodedAnswer{statusPending}
-			one.until = math.MaxInt64
+			one.until = never
 		}
 		next = min(next, one.until, one.expire)
 	}
