@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// Paths and Outcomes are the numbers of different paths and outcomes.
-	Paths    = 8
-	Outcomes = 3
+	// paths and outcomes are the numbers of different paths and outcomes.
+	paths    = 8
+	outcomes = 3
 
 	// maxRules is the number of rules with counters of their own.
 	maxRules = 128
@@ -38,14 +38,12 @@ type Decisions struct {
 	used  int        // places of rules in use
 }
 
-// counters are the counters of one rule. Each stripe fills three cache lines.
-type counters [stripes][Paths][Outcomes]atomic.Int64
-
+// ruleCounters are the counters of one rule.
 type ruleCounters struct {
-	hash uint64
-	name string
-	counters
-	owned store.Counts
+	hash     uint64
+	name     string
+	counters [stripes][paths][outcomes]atomic.Int64 // each stripe fills three cache lines
+	owned    store.Counts
 }
 
 // Count is the number of decisions with the same rule name, path and outcome.
@@ -68,35 +66,27 @@ func (d *Decisions) Owned(rule string, hash uint64) *store.Counts {
 
 func (d *Decisions) counters(rule string, hash uint64) *ruleCounters {
 	for i := hash; ; i++ {
-		c := d.rules[i%uint64(len(d.rules))].Load()
+		place := &d.rules[i%uint64(len(d.rules))]
+		c := place.Load()
 		if c == nil {
-			return d.create(rule, hash)
+			c = d.fill(place, rule, hash)
 		}
-		if c.hash == hash {
+		if c.hash == hash || c == &d.other {
 			return c
 		}
 	}
 }
 
-// create returns the counters of a rule that had none.
-func (d *Decisions) create(rule string, hash uint64) *ruleCounters {
+// fill gives an empty place to a rule, and returns the counters there. Another rule may have been
+// faster. After maxRules the place stays empty, and the result is d.other.
+func (d *Decisions) fill(place *atomic.Pointer[ruleCounters], rule string, hash uint64) *ruleCounters {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for i := hash; ; i++ {
-		place := &d.rules[i%uint64(len(d.rules))]
-		switch c := place.Load(); {
-		case c != nil && c.hash == hash:
-			return c
-		case c != nil:
-		case d.used == maxRules:
-			return &d.other
-		default:
-			c = &ruleCounters{hash: hash, name: rule}
-			place.Store(c)
-			d.used++
-			return c
-		}
+	if place.Load() == nil && d.used < maxRules {
+		place.Store(&ruleCounters{hash: hash, name: rule})
+		d.used++
 	}
+	return cmp.Or(place.Load(), &d.other)
 }
 
 // List returns all counts above 0, sorted by rule, path and outcome. The decisions that s counted by
@@ -108,15 +98,13 @@ func (d *Decisions) List(s *store.Store) []Count {
 			all = c.list(all, s)
 		}
 	}
-	slices.SortFunc(all, func(a, b Count) int {
-		return cmp.Or(cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Outcome, b.Outcome))
-	})
+	slices.SortStableFunc(all, func(a, b Count) int { return cmp.Compare(a.Rule, b.Rule) })
 	return all
 }
 
 func (c *ruleCounters) list(all []Count, s *store.Store) []Count {
-	for path := range uint8(Paths) {
-		for outcome := range uint8(Outcomes) {
+	for path := range uint8(paths) {
+		for outcome := range uint8(outcomes) {
 			n := int64(0)
 			if path == 0 && outcome == 0 {
 				n = s.ReadCounts(&c.owned)
