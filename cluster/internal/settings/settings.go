@@ -47,8 +47,7 @@ type Value struct {
 // maxBytes bounds the encoded table.
 const maxBytes = 1 << 20
 
-// ErrFull: the table has no room for a further setting.
-var ErrFull = errors.New("settings: the table is full")
+var errFull = errors.New("settings: the table is full")
 
 // entry is a setting. A removed setting stays in the table with the value null, so that the removal wins
 // over older changes.
@@ -79,7 +78,8 @@ func New(c Config) *Table {
 	return &Table{config: c, wake: idle.NewSignal(), entries: map[string]entry{}, known: map[handoff.Incarnation]uint64{}}
 }
 
-// Set changes a setting here at once, and on all other replicas soon. A nil value removes the setting.
+// Set changes a setting here at once, and on all other replicas soon. A nil value removes the setting,
+// also from a full table.
 func (t *Table) Set(key string, value any) error {
 	encoded, err := json.Marshal(value)
 	if err != nil {
@@ -93,8 +93,8 @@ func (t *Table) Set(key string, value any) error {
 	}
 	changed := maps.Clone(t.entries)
 	changed[key] = entry{encoded, last + 1, t.config.Self}
-	if all, err := json.Marshal(changed); err != nil || len(all) > maxBytes && key != t.config.Urgent {
-		return errors.Join(ErrFull, err)
+	if value != nil && key != t.config.Urgent && len(encode(changed)) > maxBytes {
+		return errFull
 	}
 	t.replace(changed)
 	return nil
@@ -121,11 +121,11 @@ func (t *Table) replace(entries map[string]entry) {
 func (t *Table) Encode() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.encode()
+	return encode(t.entries)
 }
 
-func (t *Table) encode() []byte {
-	all, err := json.Marshal(t.entries)
+func encode(entries map[string]entry) []byte {
+	all, err := json.Marshal(entries)
 	if err != nil {
 		panic(err) // impossible: Set and Merge accept only valid values
 	}
@@ -149,7 +149,7 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	if !maps.EqualFunc(merged, t.entries, func(a, b entry) bool { return a.compare(b) == 0 }) {
 		t.replace(merged)
 	}
-	return t.encode(), nil
+	return encode(t.entries), nil
 }
 
 // Wake makes Run look for members without the table. Call Wake after a change of the view.
@@ -175,7 +175,7 @@ func (t *Table) Run(ctx context.Context) {
 func (t *Table) send(ctx context.Context) (done bool) {
 	members := t.config.Members()
 	t.mu.Lock()
-	version, table := t.version, t.encode()
+	version, table := t.version, encode(t.entries)
 	maps.DeleteFunc(t.known, func(id handoff.Incarnation, _ uint64) bool { return !slices.Contains(members, id) })
 	missing := slices.DeleteFunc(members, func(id handoff.Incarnation) bool { return t.known[id] == version })
 	t.mu.Unlock()

@@ -107,7 +107,7 @@ func TestRunSendsChanges(t *testing.T) {
 
 func TestFullTable(t *testing.T) {
 	a := newTable(1)
-	if err := a.Set("a", strings.Repeat("x", maxBytes)); !errors.Is(err, ErrFull) || string(a.Encode()) != "{}" {
+	if err := a.Set("a", strings.Repeat("x", maxBytes)); !errors.Is(err, errFull) || string(a.Encode()) != "{}" {
 		t.Errorf("%v; the table is %.100s", err, a.Encode())
 	}
 	if err := a.Set("f", func() {}); err == nil {
@@ -117,7 +117,7 @@ func TestFullTable(t *testing.T) {
 	if err := errors.Join(a.Set("a", strings.Repeat("x", maxBytes-100)), a.Set("off", "all limits, because of an emergency")); err != nil {
 		t.Error(err)
 	}
-	if err := a.Set("b", strings.Repeat("x", 100)); !errors.Is(err, ErrFull) {
+	if err := a.Set("b", strings.Repeat("x", 100)); !errors.Is(err, errFull) {
 		t.Errorf("full: %v", err)
 	}
 }
@@ -138,4 +138,19 @@ func FuzzMerge(f *testing.F) {
 			t.Fatalf("%s, then %s, %v", merged, again, err)
 		}
 	})
+}
+
+// Two sides of a split can fill a table beyond its bound. Only removals make room again.
+func TestRemovalFromFullTable(t *testing.T) {
+	a, b := newTable(1), newTable(2)
+	third := strings.Repeat("x", maxBytes/3)
+	if err := errors.Join(a.Set("a", third), a.Set("b", third), b.Set("c", third), b.Set("d", third)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := a.Merge(b.Encode()); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(a.Set("a", nil), a.Set("b", nil), a.Set("e", 1)); err != nil {
+		t.Error(err)
+	}
 }
