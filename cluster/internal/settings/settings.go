@@ -14,7 +14,6 @@
 package settings
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -96,22 +95,22 @@ func (t *Table) Set(key string, value any) error {
 	if value != nil && key != t.config.Urgent && len(encode(changed)) > maxBytes {
 		return errFull
 	}
-	t.replace(changed)
+	t.update(changed)
 	return nil
 }
 
-// replace makes entries the contents of the table. t.mu is held.
-func (t *Table) replace(entries map[string]entry) {
-	t.entries = entries
+// update adds or replaces entries. t.mu is held.
+func (t *Table) update(changed map[string]entry) {
+	maps.Copy(t.entries, changed)
 	t.version++
-	values := make([]Value, 0, len(entries))
-	for key, e := range entries {
-		if !bytes.Equal(e.Value, []byte("null")) {
+	values := make([]Value, 0, len(t.entries))
+	for key, e := range t.entries {
+		if string(e.Value) != "null" {
 			values = append(values, Value{key, e.Value})
 		}
 	}
 	slices.SortFunc(values, func(a, b Value) int {
-		return cmp.Or(entries[a.Key].compare(entries[b.Key]), cmp.Compare(a.Key, b.Key))
+		return cmp.Or(t.entries[a.Key].compare(t.entries[b.Key]), cmp.Compare(a.Key, b.Key))
 	})
 	t.config.Changed(values)
 	t.Wake()
@@ -140,14 +139,9 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	merged := maps.Clone(t.entries)
-	for key, e := range received {
-		if e.compare(merged[key]) > 0 {
-			merged[key] = e
-		}
-	}
-	if !maps.EqualFunc(merged, t.entries, func(a, b entry) bool { return a.compare(b) == 0 }) {
-		t.replace(merged)
+	maps.DeleteFunc(received, func(key string, e entry) bool { return e.compare(t.entries[key]) <= 0 })
+	if len(received) > 0 {
+		t.update(received)
 	}
 	return encode(t.entries), nil
 }
