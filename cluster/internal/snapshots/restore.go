@@ -19,7 +19,7 @@ func (s *Saver) Restore(ctx context.Context) {
 		s.Log.Info("the storage has no snapshots, so this replica restores no limits")
 	}
 	s.retire(func(snapshotName) bool { return true })
-	s.report(ctx, cmp.Or(err, s.deleteFormer(ctx)))
+	s.report(ctx, cmp.Or(err, s.delete(ctx, &s.former)))
 }
 
 // retire marks chosen snapshots of other processes for deletion, unless an owner needs them.
@@ -35,43 +35,25 @@ func (s *Saver) retire(isChosen func(snapshotName) bool) {
 
 // loadOthers restores the snapshots of other processes, each once. After an error, the next call does the rest.
 func (s *Saver) loadOthers(ctx context.Context) error {
-	if err := s.findKey(ctx); err != nil {
-		return err
+	if s.cipher == nil {
+		key, err := call(ctx, s, s.Key)
+		if err != nil {
+			return err
+		}
+		s.cipher = newCipher(key)
 	}
-	if err := s.list(ctx); err != nil {
-		return err
+	if !s.isListed {
+		all, err := call(ctx, s, s.Storage.List)
+		if err != nil {
+			return err
+		}
+		s.findUnread(all)
 	}
 	return s.loadUnread(ctx)
 }
 
-func (s *Saver) findKey(ctx context.Context) error {
-	if s.cipher != nil {
-		return nil
-	}
-	var key []byte
-	err := s.call(ctx, func(ctx context.Context) (err error) {
-		key, err = s.Key(ctx)
-		return err
-	})
-	if err == nil {
-		s.cipher = newCipher(key)
-	}
-	return err
-}
-
-// list finds new snapshots of other processes. The latest snapshot of each replica comes first.
-func (s *Saver) list(ctx context.Context) error {
-	if s.isListed {
-		return nil
-	}
-	var all []string
-	err := s.call(ctx, func(ctx context.Context) (err error) {
-		all, err = s.Storage.List(ctx)
-		return err
-	})
-	if err != nil {
-		return err
-	}
+// findUnread finds new snapshots of other processes among all blobs. The latest snapshot of each replica comes first.
+func (s *Saver) findUnread(all []string) {
 	var names []snapshotName
 	for _, text := range all {
 		if n, ok := parseName(text); ok && n.self != s.Self {
@@ -85,7 +67,6 @@ func (s *Saver) list(ctx context.Context) error {
 	slices.SortFunc(s.unread, func(a, b snapshotName) int {
 		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.self, b.self))
 	})
-	return nil
 }
 
 // loadUnread returns the first error of the Storage.
@@ -99,8 +80,8 @@ func (s *Saver) loadUnread(ctx context.Context) (first error) {
 			switch l := &results[i]; {
 			case l.err != nil:
 				s.unread, first = append(s.unread, n), cmp.Or(first, l.err)
-			case !l.isGone:
-				if err := s.restore(n, l.data); err != nil {
+			case l.value != nil:
+				if err := s.restore(n, *l.value); err != nil {
 					unusable = append(unusable, fmt.Errorf("%s: %w", n, err))
 				}
 			}
@@ -121,27 +102,19 @@ func (s *Saver) loadUnread(ctx context.Context) (first error) {
 // each.
 const loadsAtOnce = 8
 
-// loaded is the result of Storage.Load. After an error, only err may be read.
-type loaded struct {
-	data   []byte
-	isGone bool // the snapshot has a successor meanwhile
-	err    error
-}
-
-// load loads some snapshots at the same time.
-func (s *Saver) load(ctx context.Context, names []snapshotName) []loaded {
-	all := make([]loaded, len(names))
+// load loads some snapshots at the same time. A value is nil if the snapshot has a successor meanwhile.
+func (s *Saver) load(ctx context.Context, names []snapshotName) []result[*[]byte] {
+	all := make([]result[*[]byte], len(names))
 	var calls sync.WaitGroup
 	for i, n := range names {
-		calls.Go(func() {
-			all[i].err = s.call(ctx, func(ctx context.Context) (err error) {
-				all[i].data, err = s.Storage.Load(ctx, n.String())
-				if all[i].isGone = errors.Is(err, fs.ErrNotExist); all[i].isGone {
-					return nil
-				}
-				return err
-			})
-		})
+		load := func(ctx context.Context) (*[]byte, error) {
+			data, err := s.Storage.Load(ctx, n.String())
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil, nil
+			}
+			return &data, err
+		}
+		calls.Go(func() { all[i].value, all[i].err = call(ctx, s, load) })
 	}
 	calls.Wait()
 	return all

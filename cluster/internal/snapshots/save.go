@@ -50,10 +50,10 @@ func (s *Saver) save(ctx context.Context, last bool) error {
 	if s.cipher == nil {
 		return err
 	}
-	return cmp.Or(err, s.deleteFormer(ctx), s.saveChanges(ctx))
+	return cmp.Or(err, s.delete(ctx, &s.former), s.saveChanges(ctx))
 }
 
-func (s *Saver) saveChanges(ctx context.Context) (err error) {
+func (s *Saver) saveChanges(ctx context.Context) error {
 	for _, group := range s.Buckets.Unsaved() {
 		text := s.Buckets.AppendSnapshot(textStart(), group)
 		if len(text) == len(textStart()) {
@@ -65,14 +65,14 @@ func (s *Saver) saveChanges(ctx context.Context) (err error) {
 		}
 	}
 	settings := s.Settings.Encode()
-	if !bytes.Equal(settings, s.settings) {
-		if err := s.saveGroup(ctx, settingsGroup, append(textStart(), settings...)); err != nil {
-			return err
-		}
-		s.settings = settings
-		s.merged, err = s.delete(ctx, s.merged)
+	if bytes.Equal(settings, s.settings) {
+		return nil
 	}
-	return err
+	if err := s.saveGroup(ctx, settingsGroup, append(textStart(), settings...)); err != nil {
+		return err
+	}
+	s.settings = settings
+	return s.delete(ctx, &s.merged)
 }
 
 // saveGroup replaces the snapshot of a group. The former snapshot stays until the next save: by then, the
@@ -81,7 +81,7 @@ func (s *Saver) saveGroup(ctx context.Context, group int, text []byte) error {
 	s.number++
 	name := snapshotName{s.Self, group, s.number}.String()
 	data := seal(s.cipher, text, time.Now())
-	err := s.call(ctx, func(ctx context.Context) error { return s.Storage.Save(ctx, name, data) })
+	_, err := call(ctx, s, func(ctx context.Context) (any, error) { return nil, s.Storage.Save(ctx, name, data) })
 	if err != nil {
 		return err
 	}
@@ -106,18 +106,13 @@ func (s *Saver) report(ctx context.Context, err error) {
 	}
 }
 
-func (s *Saver) deleteFormer(ctx context.Context) (err error) {
-	s.former, err = s.delete(ctx, s.former)
-	return err
-}
-
-// delete deletes former snapshots. After an error, delete returns the remaining names for another
-// attempt.
-func (s *Saver) delete(ctx context.Context, names []string) (left []string, err error) {
-	for i, name := range names {
-		if err := s.call(ctx, func(ctx context.Context) error { return s.Storage.Delete(ctx, name) }); err != nil {
-			return names[i:], err
+// delete deletes snapshots. After an error, the remaining names stay in the list for another attempt.
+func (s *Saver) delete(ctx context.Context, names *[]string) error {
+	for _, name := range *names {
+		if _, err := call(ctx, s, func(ctx context.Context) (any, error) { return nil, s.Storage.Delete(ctx, name) }); err != nil {
+			return err
 		}
+		*names = (*names)[1:]
 	}
-	return nil, nil
+	return nil
 }

@@ -134,28 +134,35 @@ func parseName(text string) (n snapshotName, ok bool) {
 	return n, err == nil && n.String() == text
 }
 
+// result is the result of a call of the Storage.
+type result[T any] struct {
+	value T
+	err   error
+}
+
 // call runs f, which calls the user's Storage, and counts errors. A panic is an error. call returns in time even
-// if f ignores ctx, as a hung network drive does. So after an error f may still run, and the caller must not
-// read the variables that f writes.
-func (s *Saver) call(ctx context.Context, f func(ctx context.Context) error) (err error) {
+// if f ignores ctx, as a hung network drive does.
+func call[T any](ctx context.Context, s *Saver, f func(context.Context) (T, error)) (T, error) {
 	within, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
-	done := make(chan error, 1)
+	done := make(chan result[T], 1)
 	go func() {
 		defer func() {
 			if p := recover(); p != nil {
-				done <- fmt.Errorf("panic in the storage of snapshots: %v", p)
+				done <- result[T]{err: fmt.Errorf("panic in the storage of snapshots: %v", p)}
 			}
 		}()
-		done <- f(within)
+		value, err := f(within)
+		done <- result[T]{value, err}
 	}()
+	var r result[T]
 	select {
-	case err = <-done:
+	case r = <-done:
 	case <-within.Done():
-		err = within.Err()
+		r.err = within.Err()
 	}
-	if err != nil && ctx.Err() != context.Canceled { // the end of Run is no error of the Storage
+	if r.err != nil && ctx.Err() != context.Canceled { // the end of Run is no error of the Storage
 		s.errors.Add(1)
 	}
-	return err
+	return r.value, r.err
 }

@@ -383,7 +383,7 @@ func TestStorageThatIgnoresTheContext(t *testing.T) {
 		defer close(d.end)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := new(Saver).call(ctx, func(ctx context.Context) error { return d.Save(ctx, "a", nil) }); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := call(ctx, new(Saver), func(ctx context.Context) (any, error) { return nil, d.Save(ctx, "a", nil) }); !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
 	})
@@ -425,7 +425,7 @@ func TestClockWentBackwards(t *testing.T) {
 
 // A panic in the user's code must not end the process.
 func TestPanickingStorage(t *testing.T) {
-	if err := new(Saver).call(t.Context(), func(context.Context) error { panic("boom") }); err == nil || !strings.Contains(err.Error(), "boom") {
+	if _, err := call(t.Context(), new(Saver), func(context.Context) (any, error) { panic("boom") }); err == nil || !strings.Contains(err.Error(), "boom") {
 		t.Error(err)
 	}
 }
