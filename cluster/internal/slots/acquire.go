@@ -11,10 +11,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// MaxQueue bounds the waiting callers of each key on a replica.
-const MaxQueue = 10_000
+// maxQueue bounds the waiting callers of each key on a replica.
+const maxQueue = 10_000
 
-// ErrQueueFull is the error of Wait if MaxQueue callers wait. Users see the error.
+// ErrQueueFull is the error of Wait if maxQueue callers wait. Users see the error.
 var ErrQueueFull = errors.New("cluster: no more requests of the key may wait")
 
 // caller waits for an answer of the owner, or in key.queue for a slot. Table.mu guards all fields
@@ -38,7 +38,7 @@ type caller struct {
 // knows that the slot is free, but not longer than Config.Timeout.
 func (t *Table) Acquire(d store.Digest, limit, expire int64) (granted bool, remaining int64, release func(), answered bool) {
 	t.mu.Lock()
-	k := t.key(d.Partition(), d)
+	k := t.key(d)
 	k.limit = limit
 	c := t.tell(k, true)
 	t.mu.Unlock()
@@ -56,8 +56,8 @@ func (t *Table) Acquire(d store.Digest, limit, expire int64) (granted bool, rema
 // of ctx. release is the same as for Acquire.
 func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (release func(), err error) {
 	t.mu.Lock()
-	k := t.key(d.Partition(), d)
-	if len(k.queue) >= MaxQueue {
+	k := t.key(d)
+	if len(k.queue) >= maxQueue {
 		t.mu.Unlock()
 		return func() {}, ErrQueueFull
 	}
@@ -93,7 +93,7 @@ func (t *Table) leave(k *key, c *caller) bool {
 func (t *Table) AcquireShare(d store.Digest, share int64) (granted bool, remaining int64, release func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	k := t.key(d.Partition(), d)
+	k := t.key(d)
 	if k.running >= share {
 		return false, 0, func() {}
 	}

@@ -32,19 +32,18 @@ func (t *Table) HandleCall(from handoff.Incarnation, kind uint8, payload []byte,
 func (t *Table) answer(from handoff.Incarnation, u usage, now int64) answer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	partition := u.Digest.Partition()
-	if !t.Owned(partition) {
+	if !t.Owned(u.Digest.Partition()) {
 		return answer{}
 	}
 	u = u.shift(now)
 	u.Replica, u.Granted, u.Expire = from, 0, now+int64(term)
-	return t.decide(t.key(partition, u.Digest), u, now)
+	return t.decide(t.key(u.Digest), u, now)
 }
 
 // decide notes a usage and grants the free slots: first to waiting callers of all replicas, then to
 // the callers in u.Wanted. t.mu is held.
 func (t *Table) decide(k *key, u usage, now int64) answer {
-	if slices.ContainsFunc(k.usages, func(o usage) bool { return o.Replica == u.Replica && o.Number == u.Number }) {
+	if i := k.place(u.Replica); i >= 0 && k.usages[i].Number == u.Number {
 		return k.answerTo(u.Replica, now) // the first answer was lost
 	}
 	if !k.note(u) {
@@ -52,7 +51,7 @@ func (t *Table) decide(k *key, u usage, now int64) answer {
 	}
 	t.grant(k, u.Replica, now)
 	granted := max(0, min(u.Wanted, k.answerTo(u.Replica, now).Free))
-	i := slices.IndexFunc(k.usages, func(o usage) bool { return o.Replica == u.Replica })
+	i := k.place(u.Replica)
 	k.usages[i].Running += granted
 	k.usages[i].Granted += granted
 	return k.answerTo(u.Replica, now)
@@ -127,10 +126,14 @@ func (t *Table) tellGranted(k *key, to handoff.Incarnation) {
 	}
 }
 
+// place returns the place of a replica in k.usages, or -1.
+func (k *key) place(replica handoff.Incarnation) int {
+	return slices.IndexFunc(k.usages, func(u usage) bool { return u.Replica == replica })
+}
+
 // note replaces the usage of a replica. The result is false if a later usage is known.
 func (k *key) note(u usage) bool {
-	i := slices.IndexFunc(k.usages, func(o usage) bool { return o.Replica == u.Replica })
-	switch {
+	switch i := k.place(u.Replica); {
 	case i < 0:
 		k.usages = append(k.usages, u)
 	case k.usages[i].Number >= u.Number:
@@ -156,14 +159,14 @@ func (t *Table) Append(b []byte, partition int, now int64) []byte {
 	return b
 }
 
-// Merge adds a list that Append has made on another replica.
-func (t *Table) Merge(partition int, b []byte, now int64) error {
+// Merge adds a list that Append has made on another replica. The digests name the partition.
+func (t *Table) Merge(_ int, b []byte, now int64) error {
 	list, err := decode[usage](b)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, u := range list {
 		if u.Replica != t.Self {
-			t.key(partition, u.Digest).note(u.shift(now))
+			t.key(u.Digest).note(u.shift(now))
 		}
 	}
 	return err

@@ -18,7 +18,7 @@ func FuzzSlotsMessages(f *testing.F) {
 			Now:   func() int64 { return 1 },
 			Go:    func(string, func()) {},
 		})
-		k := table.key(key1Partition, key1)
+		k := table.key(key1)
 		for range 2 {
 			k.queue = append(k.queue, &caller{wants: true, limit: fixed(2), done: make(chan struct{})})
 		}

@@ -165,11 +165,11 @@ func (t *Table) due(partition int, now int64) (due []*key, again int64) {
 }
 
 // key returns the state of a key. t.mu is held.
-func (t *Table) key(partition int, d store.Digest) *key {
-	keys := t.keys[partition]
+func (t *Table) key(d store.Digest) *key {
+	keys := t.keys[d.Partition()]
 	if keys == nil {
 		keys = map[store.Digest]*key{}
-		t.keys[partition] = keys
+		t.keys[d.Partition()] = keys
 	}
 	k := keys[d]
 	if k == nil {

@@ -137,12 +137,12 @@ func TestQueueHasABound(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
 		release := r.wait(1, 1)
 		ctx, cancel := context.WithCancel(r.Context())
-		for range MaxQueue {
+		for range maxQueue {
 			r.Go(func() { _, _ = r.tables[2].Wait(ctx, key1, fixed(1)) })
 		}
 		synctest.Wait()
 		if _, err := r.tables[2].Wait(ctx, key1, fixed(1)); err != ErrQueueFull {
-			t.Errorf("caller %d got %v", MaxQueue+1, err)
+			t.Errorf("caller %d got %v", maxQueue+1, err)
 		}
 		cancel()
 		synctest.Wait()
