@@ -7,26 +7,26 @@ import (
 )
 
 // enum gives each value of a type a word.
-type enum struct {
+type enum[T ~uint8] struct {
 	kind  string   // the name of the type in errors
 	words []string // by value
 }
 
-func (e enum) string(value uint8) string {
+func (e enum[T]) string(value T) string {
 	if int(value) < len(e.words) {
 		return e.words[value]
 	}
 	return fmt.Sprintf("%s %d", e.kind, value)
 }
 
-func (e enum) check(value uint8) error {
+func (e enum[T]) check(value T) error {
 	if int(value) < len(e.words) {
 		return nil
 	}
 	return fmt.Errorf("unknown %s %d; choose %s", e.kind, value, e.choice())
 }
 
-func (e enum) marshal(value uint8) ([]byte, error) {
+func (e enum[T]) marshal(value T) ([]byte, error) {
 	if err := e.check(value); err != nil {
 		return nil, fmt.Errorf("bucket: %w", err)
 	}
@@ -34,15 +34,15 @@ func (e enum) marshal(value uint8) ([]byte, error) {
 }
 
 // parse ignores case and additional spaces.
-func (e enum) parse(text string) (value uint8, err error) {
+func (e enum[T]) parse(text string) (value T, err error) {
 	i := slices.Index(e.words, strings.ToLower(strings.Join(strings.Fields(text), " ")))
 	if i < 0 {
 		return 0, fmt.Errorf("unknown %s %q; choose %s", e.kind, shorten(text, 20), e.choice())
 	}
-	return uint8(i), nil
+	return T(i), nil
 }
 
-func (e enum) unmarshal(text []byte, value *uint8) error {
+func (e enum[T]) unmarshal(text []byte, value *T) error {
 	parsed, err := e.parse(string(text))
 	if err != nil {
 		return fmt.Errorf("bucket: %w", err)
@@ -52,7 +52,7 @@ func (e enum) unmarshal(text []byte, value *uint8) error {
 }
 
 // choice returns "a, b or c".
-func (e enum) choice() string {
+func (e enum[T]) choice() string {
 	last := len(e.words) - 1
 	return strings.Join(e.words[:last], ", ") + " or " + e.words[last]
 }

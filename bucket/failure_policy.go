@@ -14,26 +14,24 @@ const (
 	Deny
 )
 
-var failurePolicies = enum{"failure policy", []string{LocalShare: "local share", Allow: "allow", Deny: "deny"}}
+var failurePolicies = enum[FailurePolicy]{"failure policy", []string{LocalShare: "local share", Allow: "allow", Deny: "deny"}}
 
 // WithFailurePolicy sets the failure policy. The default is LocalShare.
 func WithFailurePolicy(p FailurePolicy) RuleOption {
 	return func(r *Rule) error {
 		r.policy = p
-		return failurePolicies.check(uint8(p))
+		return failurePolicies.check(p)
 	}
 }
 
 // String returns the policy in lower case.
-func (p FailurePolicy) String() string { return failurePolicies.string(uint8(p)) }
+func (p FailurePolicy) String() string { return failurePolicies.string(p) }
 
 // MarshalText implements encoding.TextMarshaler, by String.
-func (p FailurePolicy) MarshalText() ([]byte, error) { return failurePolicies.marshal(uint8(p)) }
+func (p FailurePolicy) MarshalText() ([]byte, error) { return failurePolicies.marshal(p) }
 
 // UnmarshalText implements encoding.TextUnmarshaler, for "local share", "allow" and "deny".
-func (p *FailurePolicy) UnmarshalText(text []byte) error {
-	return failurePolicies.unmarshal(text, (*uint8)(p))
-}
+func (p *FailurePolicy) UnmarshalText(text []byte) error { return failurePolicies.unmarshal(text, p) }
 
 // Set is UnmarshalText for package flag.
 func (p *FailurePolicy) Set(s string) error { return p.UnmarshalText([]byte(s)) }

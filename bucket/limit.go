@@ -35,12 +35,12 @@ const (
 	Concurrent Algorithm = Algorithm(limit.Concurrent)
 )
 
-var algorithms = enum{"algorithm", []string{
+var algorithms = enum[Algorithm]{"algorithm", []string{
 	TokenBucket: "token", LeakyBucket: "leaky", FixedWindow: "fixed", SlidingWindow: "sliding", SlidingLog: "log", Concurrent: "concurrent",
 }}
 
 // String returns the word for the algorithm in the notation.
-func (a Algorithm) String() string { return algorithms.string(uint8(a)) }
+func (a Algorithm) String() string { return algorithms.string(a) }
 
 // isBucket reports whether a limit with the algorithm can have a Burst.
 func (a Algorithm) isBucket() bool { return a == TokenBucket || a == LeakyBucket }

@@ -188,8 +188,8 @@ func (p *limitParser) words(l *Limit) {
 		word := strings.ToLower(p.letters())
 		algorithm, err := algorithms.parse(word)
 		switch {
-		case err == nil && algorithm != uint8(Concurrent) && !chosen:
-			l.Algorithm, chosen = Algorithm(algorithm), true
+		case err == nil && algorithm != Concurrent && !chosen:
+			l.Algorithm, chosen = algorithm, true
 		case word == "aligned":
 			l.Aligned = true
 		case word == "calendar":
@@ -294,7 +294,7 @@ func (p *limitParser) expected(at int, what, hint string) {
 // fail keeps the first fault, and skips the rest of the text.
 func (p *limitParser) fail(at int, format string, args ...any) {
 	if p.fault == nil {
-		p.fault = &ParseError{Offset: at, Problem: fmt.Sprintf(format, args...)}
+		p.fault = &ParseError{Text: p.text, Offset: at, Problem: fmt.Sprintf(format, args...)}
 	}
 	p.at = len(p.text)
 }

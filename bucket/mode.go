@@ -18,13 +18,13 @@ const (
 	Off
 )
 
-var modes = enum{"mode", []string{Enforce: "enforce", Shadow: "shadow", Off: "off"}}
+var modes = enum[Mode]{"mode", []string{Enforce: "enforce", Shadow: "shadow", Off: "off"}}
 
 // WithMode sets the first mode. The default is Enforce.
 func WithMode(m Mode) RuleOption {
 	return func(r *Rule) error {
 		r.mode.Store(uint32(m))
-		return modes.check(uint8(m))
+		return modes.check(m)
 	}
 }
 
@@ -42,7 +42,7 @@ func (r *Rule) SetMode(m Mode) error {
 	if r.mode == nil {
 		return errors.New("bucket: the rule is empty; make a rule with NewRule")
 	}
-	if err := modes.check(uint8(m)); err != nil {
+	if err := modes.check(m); err != nil {
 		return fmt.Errorf("bucket: rule %q: %w", r.name, err)
 	}
 	r.mode.Store(uint32(m))
@@ -50,15 +50,13 @@ func (r *Rule) SetMode(m Mode) error {
 }
 
 // String returns the mode in lower case.
-func (m Mode) String() string { return modes.string(uint8(m)) }
+func (m Mode) String() string { return modes.string(m) }
 
 // MarshalText implements encoding.TextMarshaler, by String.
-func (m Mode) MarshalText() ([]byte, error) { return modes.marshal(uint8(m)) }
+func (m Mode) MarshalText() ([]byte, error) { return modes.marshal(m) }
 
 // UnmarshalText implements encoding.TextUnmarshaler, for "enforce", "shadow" and "off".
-func (m *Mode) UnmarshalText(text []byte) error {
-	return modes.unmarshal(text, (*uint8)(m))
-}
+func (m *Mode) UnmarshalText(text []byte) error { return modes.unmarshal(text, m) }
 
 // Set is UnmarshalText for package flag.
 func (m *Mode) Set(s string) error { return m.UnmarshalText([]byte(s)) }

@@ -29,7 +29,7 @@ type Rule struct {
 	name      string
 	nameHash  [2]uint64
 	limits    []Limit // the limits, then the penalties
-	penalties uint8   // the number of penalties
+	penalties int     // the number of penalties
 	policy    FailurePolicy
 	kept      int // percent of the tokens; see LowPriority
 	compiled  *limit.Rule
@@ -72,12 +72,10 @@ func (r *Rule) complete(opts []RuleOption) (*Rule, error) {
 		errs = append(errs, fmt.Errorf("the name has %d bytes; give at most %d", len(r.name), maxRuleName))
 	}
 	for _, opt := range opts {
-		if err := opt(r); err != nil {
-			errs = append(errs, err)
-		}
+		errs = append(errs, opt(r))
 	}
-	if errs = append(errs, r.compile()...); len(errs) > 0 {
-		return nil, fmt.Errorf("bucket: rule %q: %w", shorten(r.name, 100), errors.Join(errs...))
+	if err := errors.Join(append(errs, r.compile()...)...); err != nil {
+		return nil, fmt.Errorf("bucket: rule %q: %w", shorten(r.name, 100), err)
 	}
 	return r, nil
 }
@@ -141,7 +139,7 @@ func (r *Rule) Concurrent() (limit int64, ok bool) {
 	return r.limits[0].Count, true
 }
 
-func (r *Rule) firstPenalty() int { return len(r.limits) - int(r.penalties) }
+func (r *Rule) firstPenalty() int { return len(r.limits) - r.penalties }
 
 // smallest returns the place of the limit with the smallest capacity.
 func (r *Rule) smallest() (place int) {

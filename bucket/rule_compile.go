@@ -43,7 +43,7 @@ func (r *Rule) compile() (faults []error) {
 			places[kind]++
 		}
 	}
-	compiled, err := limit.NewRule(parts, int(r.penalties))
+	compiled, err := limit.NewRule(parts, r.penalties)
 	if err != nil {
 		return append(faults, r.explain(err)...)
 	}

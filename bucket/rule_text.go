@@ -51,7 +51,7 @@ func parseParts(name, text string) (p ruleParser, err error) {
 	return p, errors.Join(errs...)
 }
 
-// ruleParser collects the parts of a rule.
+// ruleParser collects the parts of a rule. After an error, the parts serve only to find further faults.
 type ruleParser struct {
 	limits             []Limit
 	opts               []RuleOption
@@ -73,26 +73,22 @@ func (p *ruleParser) parse(part string) error {
 			return fmt.Errorf("policy %q; give one of local share, allow and deny, once", shorten(rest, 20))
 		}
 		p.hasPolicy = true
-		p.opts = append(p.opts, WithFailurePolicy(FailurePolicy(policy)))
+		p.opts = append(p.opts, WithFailurePolicy(policy))
 	case "mode":
 		mode, err := modes.parse(rest)
 		if err != nil || p.hasMode {
 			return fmt.Errorf("mode %q; give one of enforce, shadow and off, once", shorten(rest, 20))
 		}
 		p.hasMode = true
-		p.opts = append(p.opts, WithMode(Mode(mode)))
+		p.opts = append(p.opts, WithMode(mode))
 	case "penalty":
 		l, err := parseNamedLimit(rest)
-		if err != nil {
-			return err
-		}
 		p.opts = append(p.opts, WithPenalty(l))
+		return err
 	default:
 		l, err := parseNamedLimit(part)
-		if err != nil {
-			return err
-		}
 		p.limits = append(p.limits, l)
+		return err
 	}
 	return nil
 }
@@ -106,10 +102,8 @@ func parseNamedLimit(s string) (Limit, error) {
 	if strings.Contains(name, ":") && !strings.HasPrefix(s, `"`) {
 		return Limit{}, fmt.Errorf("the name %q has a colon, so it must be quoted%s", shorten(name, 20), aboutNames)
 	}
-	text = strings.TrimSpace(text)
-	l, fault := parseLimit(text)
+	l, fault := parseLimit(strings.TrimSpace(text))
 	if fault != nil {
-		fault.Text = text
 		return Limit{}, fault
 	}
 	l.Name = name
