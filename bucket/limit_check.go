@@ -40,6 +40,7 @@ func (l Limit) faults() (faults []string) {
 	check(l.FirstDay >= 0 && l.FirstDay <= 31, "field FirstDay is %d; give a day of the month, 1 to 31", l.FirstDay)
 	check(l.FirstDay == 0 || l.Calendar && l.Per == Month, "field FirstDay is set; only a limit with Calendar and a Per of Month has a first day, as in 10/month calendar from 17")
 	check(l.Calendar || l.Zone == "", "field Zone is %q; only a limit with Calendar has a time zone", shorten(l.Zone, 64))
+	check(len(faults) > 0 || l.Algorithm.isBucket(), "field Per is %v; the longest window lasts 73 years", l.Per)
 	check(len(faults) > 0, "%s with a capacity of %d needs more than 146 years to become full; lower Per or Burst", l.appendRate(nil), l.Capacity())
 	return faults
 }

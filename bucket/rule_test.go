@@ -95,6 +95,7 @@ func TestMustRulePanics(t *testing.T) {
 		{"r", "10/fortnight", "offset 3"},
 		{"", "10/minute", "name is empty"},
 		{"r", "1/200 years", "146 years"},
+		{"r", "1/100 years fixed", "73 years"},
 	} {
 		func() {
 			defer func() {
