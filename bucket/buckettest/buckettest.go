@@ -84,21 +84,21 @@ func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucke
 
 // Settle replaces the charge in the receipt by tokens.
 func (l *Limiter) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
-	l.add(rule, key, tokens-receipt.Tokens())
+	if !receipt.IsFree() {
+		l.add(rule, key, tokens-receipt.Tokens())
+		receipt.Record(0, tokens, false)
+	}
 	d := l.decide(rule, key, 0)
-	d.Allowed = true
-	d.Receipt.Record(0, tokens, false)
+	d.Allowed, d.Receipt = true, receipt
 	return d, ctx.Err()
 }
 
 // Acquire counts a running request until release is called, unless the rule is denied.
 func (l *Limiter) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	d = l.decide(rule, key, 1)
+	slots := d.Receipt.Charge(0).Tokens
 	d.Receipt = bucket.Receipt{} // release gives the slot back, not a refund
-	if !d.Allowed {
-		return func() {}, d, ctx.Err()
-	}
-	return sync.OnceFunc(func() { l.add(rule, key, -1) }), d, ctx.Err()
+	return sync.OnceFunc(func() { l.add(rule, key, -slots) }), d, ctx.Err()
 }
 
 // Wait is Take, and never waits.
@@ -134,6 +134,9 @@ func (l *Limiter) decide(rule *bucket.Rule, key string, tokens int64) (d bucket.
 		d.Allowed, d.Remaining, d.ResetAfter = true, rule.Capacity()-used, refill(limits[place], used)
 	}
 	rule.Complete(&d, place, rule.Mode())
+	if tokens > 0 && (d.WouldDeny || rule.Mode() == bucket.Off) {
+		d.Receipt.RecordFree(tokens)
+	}
 	return d
 }
 

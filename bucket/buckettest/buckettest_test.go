@@ -85,3 +85,20 @@ func TestSettle(t *testing.T) {
 		t.Errorf("got %+v, %v, and %d tokens", d, err, limiter.Charged("rule", "a"))
 	}
 }
+
+// A request that passes free of charge stays free, as with a node.
+func TestFreeRequests(t *testing.T) {
+	for _, mode := range []bucket.Mode{bucket.Off, bucket.Shadow} {
+		var limiter buckettest.Limiter
+		limiter.Deny("slots", time.Minute)
+		limiter.Deny("rate", time.Minute)
+		release, _, _ := limiter.Acquire(t.Context(), bucket.MustRule("slots", "2 concurrent", bucket.WithMode(mode)), "a")
+		release()
+		rate := bucket.MustRule("rate", "10/hour", bucket.WithMode(mode))
+		d, _ := limiter.Take(t.Context(), rate, "a", 2)
+		d, _ = limiter.Settle(t.Context(), rate, "a", d.Receipt, 5)
+		if slots, tokens := limiter.Charged("slots", "a"), limiter.Charged("rate", "a"); slots != 0 || tokens != 0 || !d.Receipt.IsFree() {
+			t.Errorf("mode %v: %d slots, %d tokens, receipt %+v", mode, slots, tokens, d.Receipt)
+		}
+	}
+}
