@@ -123,5 +123,4 @@ type Message struct {
 	Version Version // the version of the request, also in the answer
 	Latest  Version // answers only: the latest version that the receiver has seen
 	View    uint64  // Claim only: View.Hash of the sender
-	Leaving bool    // Rejected only: the receiver is leaving
 }

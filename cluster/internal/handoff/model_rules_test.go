@@ -170,9 +170,6 @@ func (m *model) receive(c *cluster, p packet) packet {
 	case effect == Merge, p.kind == Consent && r.state != Sending:
 		r.charges |= p.charges // a claimant takes the latest of all copies, which has the most charges
 	}
-	if p.kind == Rejected && p.leaving {
-		r.leaving |= only(p.from) & r.members // the next transfer goes to another replica
-	}
 	if answer.Kind == 0 {
 		return packet{}
 	}

@@ -63,7 +63,6 @@ type packet struct {
 	from, to        uint8
 	version, latest stamp
 	view            set
-	leaving         bool
 	charges         set
 }
 
@@ -133,18 +132,14 @@ func mix(h uint64) uint64 {
 
 // word is the packet in 64 bits.
 func (p packet) word() uint64 {
-	leaving := uint64(0)
-	if p.leaving {
-		leaving = 1
-	}
 	return uint64(p.kind) | uint64(p.from)<<8 | uint64(p.to)<<16 | uint64(p.version)<<24 |
-		uint64(p.latest)<<32 | uint64(p.view)<<40 | leaving<<48 | uint64(p.charges)<<56
+		uint64(p.latest)<<32 | uint64(p.view)<<40 | uint64(p.charges)<<56
 }
 
 // pack makes a packet of m, without the fields that the receiver ignores.
 func pack(m Message, charges set) packet {
 	p := packet{kind: m.Kind, from: uint8(m.From), to: uint8(m.To), version: stampOf(m.Version), view: set(m.View),
-		latest: stampOf(m.Latest), leaving: m.Leaving}
+		latest: stampOf(m.Latest)}
 	if m.Kind == Transfer || m.Kind == Consent {
 		p.charges = charges
 	}
@@ -153,7 +148,7 @@ func pack(m Message, charges set) packet {
 
 func (p packet) message() Message {
 	return Message{Kind: p.kind, From: Incarnation(p.from), To: Incarnation(p.to), Version: p.version.version(),
-		Latest: p.latest.version(), View: uint64(p.view), Leaving: p.leaving}
+		Latest: p.latest.version(), View: uint64(p.view)}
 }
 
 // count returns the number of packets under way.

@@ -195,7 +195,7 @@ func (m *model) isUseless(c *cluster, p packet) bool {
 	case Consent:
 		return r.claim != p.version && p.charges&^r.charges == 0
 	case Rejected:
-		return r.sent != p.version && p.latest <= r.version && (!p.leaving || !has(r.members&^r.leaving, p.from))
+		return r.sent != p.version && p.latest <= r.version
 	}
 	return r.sent != p.version && r.claim != p.version && p.latest <= r.version
 }

@@ -22,7 +22,6 @@ func (p *Partition) Receive(v *View, m Message) (answer Message, effect Effect) 
 	switch m.Kind {
 	case Transfer:
 		answer.Kind, effect = p.receiveTransfer(v, m)
-		answer.Leaving = v.Leaving && answer.Kind == Rejected
 	case Claim:
 		answer.Kind = p.receiveClaim(v, m)
 	case Query:

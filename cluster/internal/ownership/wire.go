@@ -65,7 +65,6 @@ func (m *message) code(c *wire.Codec) {
 	codeVersion(c, &m.Version)
 	codeVersion(c, &m.Latest)
 	wire.Number(c, &m.View)
-	wire.Flag(c, &m.Leaving)
 	m.snapshot.code(c)
 	wire.List(c, &m.reports, func(r *report) { r.code(c, m.From) })
 	wire.List(c, &m.saved, func(s *savedCopy) { s.code(c) })
