@@ -74,8 +74,9 @@ func (p *place) decide(r *store.Request, now int64, v *store.Verdict) bool {
 	algorithm := r.Rule.Single
 	next, wait := algorithm.Take(p.state, r.Tokens, now)
 	fits := wait == 0 && next.FullAt <= p.end
-	// The next lease comes shortly before the end, so only one request needs a message.
-	if p.asked == 0 && (!fits || p.end-now < algorithm.LeaseTerm/8) {
+	// The next lease comes shortly before the end, so only one request needs a message. An answer after a whole
+	// term has no tokens left, so another request may ask by then.
+	if now-p.asked >= algorithm.LeaseTerm && (!fits || p.end-now < algorithm.LeaseTerm/8) {
 		p.asked, r.Lease = now, true
 		return false
 	}
@@ -104,7 +105,7 @@ func (p *place) count(r *store.Request, now int64) bool {
 
 func (p *place) has(r *store.Request) bool { return p.digest == r.Digest && p.rule == r.Rule.Encoded }
 
-// Add must follow each Decide that has set r.Lease, whoever has decided the request. asked is the time of that
+// Add follows each Decide that has set r.Lease, whoever has decided the request. asked is the time of that
 // Decide. The owner has decided later, so the lease ends no later here than at the owner.
 func (t *Table) Add(r *store.Request, v *store.Verdict, asked int64) {
 	p := &t.places[r.Digest.Lo%size]

@@ -224,3 +224,15 @@ func TestARequestAsksAgainAfterAnAnswerWithoutALease(t *testing.T) {
 		asker.Add(first, v, w.now)
 	}
 }
+
+// After a panic no Add follows.
+func TestARequestAsksAgainAfterATermWithoutAnAnswer(t *testing.T) {
+	w := newWorld(t, 1, 1)
+	w.load(50, 1, 49*millisecond)
+	w.sleep(2 * millisecond)
+	lost := w.request(1)
+	w.askers[0].Decide(lost, w.now, new(store.Verdict))
+	if w.load(50, 1, 20*millisecond); !lost.Lease || w.leased == 0 {
+		t.Errorf("%d requests had a lease after %+v", w.leased, lost)
+	}
+}
