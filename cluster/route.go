@@ -190,12 +190,10 @@ func (n *Node) applyPolicy(r *request, policy bucket.FailurePolicy, v *store.Ver
 	case bucket.Deny:
 		*v = store.Verdict{RetryAfter: denyRetry}
 	case bucket.LocalShare:
-		now, share := r.answered, r.Request
-		share.Rule = r.Rule.Share(n.replicas())
-		n.shares.DecideCopy(&share, now, v)
+		n.decideByShare(r.Request, r.answered, v)
 		if v.Charged > 0 {
 			r.Tokens = v.Charged
-			n.ownership.Note(&r.Request, r.id, now)
+			n.ownership.Note(&r.Request, r.id, r.answered)
 		}
 		if v.RetryAfter == math.MaxInt64 { // too much for a share, but perhaps not for the limit
 			v.RetryAfter = denyRetry
@@ -203,6 +201,12 @@ func (n *Node) applyPolicy(r *request, policy bucket.FailurePolicy, v *store.Ver
 	}
 	v.Degraded = true
 	n.noteDenial(r, v)
+}
+
+// decideByShare decides a request by this replica's share of the rule.
+func (n *Node) decideByShare(r store.Request, now int64, v *store.Verdict) {
+	r.Rule = r.Rule.Share(n.replicas())
+	n.shares.DecideCopy(&r, now, v)
 }
 
 // isAlone reports whether the node has no connection to other replicas: the node is standalone or

@@ -69,6 +69,7 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 		err = n.change(ctx, rule, key, &r, &v)
 	}
 	if errors.Is(err, ErrNoOwner) && tokens > charge.Tokens {
+		n.decideByShare(r.Request, n.now(), &v)
 		r.Tokens -= charge.Tokens
 		n.ownership.Note(&r.Request, r.id, n.now())
 		v, err = store.Verdict{Allowed: true, Degraded: true}, nil
@@ -108,10 +109,9 @@ func (n *Node) Refund(ctx context.Context, rule *bucket.Rule, key string, receip
 // refundDegraded refunds a charge that this replica has admitted without the owner. The result is
 // false if the owner has a report about the charge, or if the standby has admitted the charge.
 func (n *Node) refundDegraded(r *request, rule *bucket.Rule, key string, v *store.Verdict) bool {
-	now, share := n.now(), r.Request
+	now := n.now()
 	r.Rule, r.Digest = rule.Compiled(), n.digest(rule, key)
-	share.Rule, share.Digest = r.Rule.Share(n.replicas()), r.Digest
-	n.shares.DecideCopy(&share, now, v)
+	n.decideByShare(r.Request, now, v)
 	v.Degraded = true
 	return n.ownership.Cancel(&r.Request, now)
 }
@@ -146,7 +146,7 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 		end = min(end, int64(deadline.Sub(n.started)))
 	}
 	if r.Op == store.Reset {
-		n.shares.DecideCopy(&r.Request, n.now(), v)
+		n.decideByShare(r.Request, n.now(), v)
 	}
 	for r.asked = n.now(); r.asked < end; r.asked = n.now() {
 		if n.closed.Load() {

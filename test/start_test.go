@@ -99,3 +99,21 @@ func TestWaitReady(t *testing.T) {
 		}
 	})
 }
+
+// A local share must know the true costs. Otherwise the share admits a request for each token of the estimates.
+func TestLocalShareWaitsForADebt(t *testing.T) {
+	simulate(t, func(s *sim) {
+		s.seeds = []string{"10.0.0.99" + gossipPort}
+		r, rule := s.start(1)[0], bucket.MustRule("llm", "100/day")
+		if d, err := r.Settle(s.Context(), rule, "alice", r.take(rule, "alice", 1).Receipt, 150); err != nil || !d.Allowed || !d.Degraded {
+			t.Errorf("Settle: %+v, %v", d, err)
+		}
+		if d := r.take(rule, "alice", 1); d.Allowed || !d.Degraded {
+			t.Errorf("after a cost of 150: %+v", d)
+		}
+		s.settle()
+		if charged := s.charged(question{rule, "alice"}); charged != 150 {
+			t.Errorf("%d tokens are charged, want 150", charged)
+		}
+	})
+}
