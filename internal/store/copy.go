@@ -30,17 +30,7 @@ func (r *record) code(c *wire.Codec) {
 	}
 	wire.Bytes(c, &r.spec)
 	wire.Number(c, &r.flag)
-	wire.Time(c, &r.state.FullAt)
-	wire.Number(c, &r.state.Detail)
-	wire.Number(c, &r.state.Before)
-	hasLog := r.state.Log != nil
-	if wire.Flag(c, &hasLog); !hasLog {
-		return
-	}
-	if c.Reading {
-		r.state.Log = new(limit.Log)
-	}
-	wire.List(c, r.state.Log, func(charged *int64) { wire.Time(c, charged) })
+	r.state.Code(c)
 }
 
 // copyWriter writes a copy.
@@ -78,20 +68,6 @@ func (s *Store) AppendCopy(b []byte, partition int, now int64) []byte {
 	return w.b
 }
 
-// isPossible reports whether the algorithm can have made the state. Other states could make
-// the algorithm panic.
-func (r *record) isPossible(now int64) bool {
-	if r.part == nil || r.part.Spec.Kind != limit.SlidingLog {
-		return int64(r.state.Detail) >= 0 && r.state.Log == nil
-	}
-	if r.state.Log == nil || len(*r.state.Log) == 0 || !slices.IsSorted(*r.state.Log) {
-		return false
-	}
-	log, per := *r.state.Log, r.part.Spec.Per
-	last := log[len(log)-1]
-	return last <= now+per && last+per == r.state.FullAt && log[0] >= last-2*per
-}
-
 var errCopy = errors.New("store: malformed copy")
 
 // readCopy reads and checks a copy of a partition. The time made is negative if a snapshot is older than the
@@ -110,7 +86,7 @@ func (s *Store) readCopy(b []byte, partition int, made int64) ([]record, error) 
 		if c.Check(r.number < uint32(len(parts))) {
 			r.part = parts[r.number]
 		}
-		if c.Err != nil || r.id.Partition() != partition || r.flag&^copiedFlags != 0 || !r.isPossible(made) {
+		if c.Err != nil || r.id.Partition() != partition || r.flag&^copiedFlags != 0 || r.part != nil && !r.part.IsPossible(r.state, made) {
 			return nil, errCopy
 		}
 		records = append(records, r)

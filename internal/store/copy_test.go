@@ -38,7 +38,7 @@ func TestChanges(t *testing.T) {
 	owner.Sweep(now)
 	step("after a reset and a sweep", 1, 10)
 	take(t, standby, rule, "alice", 3, now) // by the copy, and the owner never hears
-	owner.ChargeUpTo(rule, digest("alice"), 0, 4, now)
+	owner.ChargeUpTo(rule, digest("alice"), 0, nil, 4, now)
 	step("after a report that adds nothing", 1, 10)
 }
 

@@ -82,7 +82,7 @@ func (s *Store) decide(sh *shard, r *Request, now int64, v *Verdict) {
 // decideAll reads the key's buckets, computes the next states, and writes either all limits or
 // all penalties or nothing.
 func (s *Store) decideAll(sh *shard, r *Request, now int64, v *Verdict) {
-	t := s.time(now)
+	t := s.Time(now)
 	limits := len(r.Rule.Parts) - r.Rule.Penalties
 	buckets := s.read(make([]bucket, 0, 4), sh, r.Rule, r.Digest, t)
 	from, to := 0, limits // the range of the buckets to write
@@ -217,38 +217,31 @@ func (v *Verdict) describe(rule *limit.Rule, buckets []bucket, t limit.Time) {
 }
 
 // ChargeUpTo charges tokens that another replica has admitted. The consumption under a limit
-// rises to at most maxBursts times the burst. charged is the number of tokens that all limits
-// were charged; Stats counts the rest as forgiven. The key is in the next Changes, even if
-// charged is 0. ChargeUpTo works without ownership.
-func (s *Store) ChargeUpTo(rule *limit.Rule, d Digest, tokens, maxBursts, now int64) (charged int64) {
+// rises to at most maxBursts times the burst. charged is tokens without the excess; Stats counts
+// the excess as forgiven. The key is in the next Changes, even if charged is 0. ChargeUpTo works
+// without ownership.
+//
+// alone is nil, or has a bucket with only these charges for each limit. A full bucket here would
+// have got the same tokens back since the charges, and is charged only the rest.
+func (s *Store) ChargeUpTo(rule *limit.Rule, d Digest, tokens int64, alone []limit.State, maxBursts, now int64) (charged int64) {
 	sh := s.shard(d.Partition())
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	t := s.time(now)
+	t := s.Time(now)
 	buckets := s.read(make([]bucket, 0, 4), sh, rule, d, t)
 	buckets = buckets[:len(buckets)-rule.Penalties]
 	charged = tokens
 	for i := range buckets {
-		b, part := &buckets[i], &rule.Parts[i]
+		b, part, owed := &buckets[i], &rule.Parts[i], tokens
+		if alone != nil && b.state.IsFull(now) {
+			owed = min(tokens, part.Used(alone[i], t))
+		}
 		used, most := part.Used(b.state, t), maxBursts*min(part.Spec.Burst, math.MaxInt64/maxBursts)
-		b.next = part.Charge(b.state, min(tokens, max(0, most-used)), t)
-		charged = min(charged, part.Used(b.next, t)-used)
+		b.next = part.Charge(b.state, min(owed, max(0, most-used)), t)
+		charged = min(charged, tokens-owed+part.Used(b.next, t)-used)
 	}
 	sh.countDebt(rule.Parts, buckets, t)
 	s.write(sh, rule.Parts, buckets, now)
 	sh.counts.forgiven += tokens - charged
 	return charged
-}
-
-// IsFull reports whether the key has all tokens under all limits.
-func (s *Store) IsFull(rule *limit.Rule, d Digest, now int64) bool {
-	sh := s.shard(d.Partition())
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	for i := range rule.Parts[:len(rule.Parts)-rule.Penalties] {
-		if e := sh.find(bucketID(d, &rule.Parts[i])); e != nil && e.full > now {
-			return false
-		}
-	}
-	return true
 }

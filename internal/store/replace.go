@@ -80,7 +80,7 @@ func (s *Store) merge(sh *shard, r *record, now int64) *entry {
 		return nil
 	}
 	if e := sh.find(r.id); e != nil {
-		t := s.time(now)
+		t := s.Time(now)
 		restored := r.flag & e.spec & restoredFlag
 		r.state = r.part.Merge(s.load(sh, e, r.part, t), r.state, t)
 		r.flag = restored | (r.flag|e.spec)&leasedFlag

@@ -83,7 +83,8 @@ func New(c Config) *Store {
 
 func (s *Store) shard(partition int) *shard { return &s.shards[uint(partition)%shardCount] }
 
-func (s *Store) time(now int64) limit.Time { return limit.Time{Now: now, Wall: s.epoch + now} }
+// Time adds the wall clock to a time.
+func (s *Store) Time(now int64) limit.Time { return limit.Time{Now: now, Wall: s.epoch + now} }
 
 // Owns reports whether the store owns the partition.
 func (s *Store) Owns(partition int) bool {

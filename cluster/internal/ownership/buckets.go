@@ -15,6 +15,7 @@ const maxBursts = 4
 // buckets has the buckets of a partition at a certain time, and the answers to recent requests.
 type buckets interface {
 	now() int64
+	clocks() limit.Time // now with the wall clock
 	copy() []byte
 	// replace overwrites the buckets in a copy. A whole copy also removes all further buckets.
 	replace(copy []byte, whole bool) error
@@ -24,8 +25,6 @@ type buckets interface {
 	restore(c *savedCopy, isLatest bool)
 	// contains reports whether a copy has the buckets of the note's key.
 	contains(copy []byte, n *note) bool
-	// isFull reports whether all buckets of the note's key are full.
-	isFull(n *note) bool
 	// charge charges tokens, or refunds a negative number. The next copy for the standby has the
 	// key in any case.
 	charge(n *note, tokens int64)
@@ -43,6 +42,8 @@ type storeBuckets struct {
 }
 
 func (b *storeBuckets) now() int64 { return b.time }
+
+func (b *storeBuckets) clocks() limit.Time { return b.o.Store.Time(b.time) }
 
 func (b *storeBuckets) copy() []byte { return b.o.Store.AppendCopy(nil, b.partition, b.time) }
 
@@ -65,11 +66,9 @@ func (b *storeBuckets) contains(copy []byte, n *note) bool {
 	return bytes.Contains(copy, binary.BigEndian.AppendUint64(nil, n.digest.Hi))
 }
 
-func (b *storeBuckets) isFull(n *note) bool { return b.o.Store.IsFull(n.rule, n.digest, b.time) }
-
 func (b *storeBuckets) charge(n *note, tokens int64) {
 	if tokens >= 0 {
-		b.o.Store.ChargeUpTo(n.rule, n.digest, tokens, maxBursts, b.time)
+		b.o.Store.ChargeUpTo(n.rule, n.digest, tokens, n.alone, maxBursts, b.time)
 		return
 	}
 	b.settle(&store.Request{Rule: n.rule, Digest: n.digest, Op: store.Settle, Receipt: limit.Receipt{Tokens: -tokens}})

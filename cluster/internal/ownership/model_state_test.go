@@ -175,7 +175,7 @@ func (s noteState) load() *note {
 	if s == (noteState{}) {
 		return nil
 	}
-	n := &note{rule: modelRule, full: int64(s.owed), tokens: int64(s.tokens)}
+	n := &note{rule: modelRule, alone: []limit.State{{FullAt: int64(s.owed)}}, tokens: int64(s.tokens)}
 	for x := range operations {
 		if s.ids>>x&1 == 1 {
 			n.charges = append(n.charges, charge{operationID(x), 1})
@@ -188,7 +188,7 @@ func noteStateOf(n *note) (s noteState) {
 	for _, c := range n.charges {
 		s.ids |= 1 << (c.id.Counter - 1)
 	}
-	s.tokens, s.owed = int8(n.tokens), int8(max(n.full, 0))
+	s.tokens, s.owed = int8(n.tokens), int8(max(n.alone[0].FullAt, 0))
 	return s
 }
 
@@ -262,9 +262,12 @@ func (m *modelBuckets) merge(copy []byte) error {
 }
 
 func (m *modelBuckets) contains([]byte, *note) bool { return true }
-func (m *modelBuckets) isFull(*note) bool           { return m.bucket.used == 0 }
+func (m *modelBuckets) clocks() limit.Time          { return limit.Time{} }
 
 func (m *modelBuckets) charge(n *note, tokens int64) {
+	if m.bucket.used == 0 { // like Store.ChargeUpTo
+		tokens = min(tokens, max(n.alone[0].FullAt, 0))
+	}
 	for _, c := range n.charges {
 		if x := c.id.Counter - 1; m.counted>>x&1 == 0 {
 			m.bucket.counts[x]++

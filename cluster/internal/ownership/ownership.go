@@ -107,7 +107,7 @@ type Ownership struct {
 }
 
 const (
-	// A note or charge takes up to 128 bytes, so all of them take up to an eighth of the memory
+	// A note or charge takes about 128 bytes, so all of them take about an eighth of the memory
 	// for buckets.
 	bytesPerNote    = 1024
 	defaultMaxNotes = 1 << 18

@@ -98,7 +98,7 @@ func (o *Ownership) noteCharges() {
 			o.unnoted = append(o.unnoted, *c)
 			o.unnotedMu.Unlock()
 		case state == handoff.Owned:
-			new(notes).add(&c.Request, c.id, c.tokens, c.time).receive(b)
+			new(notes).add(&c.Request, c.id, c.tokens, b.clocks()).receive(b)
 		case o.noted >= o.maxNotes:
 			o.forgiven.Add(c.tokens)
 		default:
@@ -111,7 +111,7 @@ func (o *Ownership) noteCharges() {
 // note notes a charge without the owner. inCopy says whether the buckets here
 // have the charge.
 func (p *partition) note(r *store.Request, id transport.ID, tokens int64, inCopy bool, b buckets) {
-	if n := p.notes.add(r, id, tokens, b.now()); !inCopy {
+	if n := p.notes.add(r, id, tokens, b.clocks()); !inCopy {
 		b.charge(n, tokens)
 	}
 }
@@ -122,7 +122,7 @@ func (p *partition) cancel(r *store.Request, b buckets) bool {
 	if !p.notes.isWaiting() || p.notes.waiting(r.Digest) < tokens {
 		return false
 	}
-	p.notes.add(r, transport.ID{}, -tokens, b.now())
+	p.notes.add(r, transport.ID{}, -tokens, b.clocks())
 	b.settle(r)
 	return true
 }

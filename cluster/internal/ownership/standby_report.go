@@ -36,9 +36,9 @@ type report struct {
 type note struct {
 	rule    *limit.Rule
 	digest  store.Digest
-	tokens  int64    // negative if refunds are larger
-	full    int64    // the time at which a bucket with these charges alone is full again
-	charges []charge // the newest charges with an id
+	tokens  int64         // negative if refunds are larger
+	alone   []limit.State // for each limit: a bucket with only these charges
+	charges []charge      // the newest charges with an id
 }
 
 // charge is the charge of one request. note.tokens lacks the charge if the caller was denied.
@@ -52,7 +52,7 @@ const maxCharges = 2048
 
 // add adds a charge, or a refund with a negative number of tokens. The id may be zero. With an id
 // and 0 tokens, the owner gives back what any replica has charged or will report for the request.
-func (n *notes) add(r *store.Request, id transport.ID, tokens, now int64) *note {
+func (n *notes) add(r *store.Request, id transport.ID, tokens int64, t limit.Time) *note {
 	e := n.fresh[r.Digest]
 	if e == nil {
 		if n.fresh == nil {
@@ -62,9 +62,7 @@ func (n *notes) add(r *store.Request, id transport.ID, tokens, now int64) *note 
 		n.fresh[r.Digest] = e
 		n.size++
 	}
-	e.rule = r.Rule
-	e.tokens += tokens
-	e.full = max(e.full, now) + int64(float64(tokens)*e.refillTime())
+	e.add(r.Rule, tokens, t)
 	if id.First == 0 {
 		return e
 	}
@@ -75,6 +73,23 @@ func (n *notes) add(r *store.Request, id transport.ID, tokens, now int64) *note 
 	e.charges = append(e.charges, charge{id, r.Tokens})
 	n.size++
 	return e
+}
+
+// add adds tokens to the note. Under a changed limit all tokens of the note count as new.
+func (n *note) add(rule *limit.Rule, tokens int64, t limit.Time) {
+	n.tokens += min(tokens, math.MaxInt64-max(n.tokens, 0))
+	alone := make([]limit.State, len(rule.Parts)-rule.Penalties)
+	for i := range alone {
+		switch part := &rule.Parts[i]; {
+		case i >= len(n.alone) || !part.SameSpec(&n.rule.Parts[i]):
+			alone[i] = part.Charge(limit.State{}, max(n.tokens, 0), t)
+		case tokens < 0:
+			alone[i] = part.Refund(n.alone[i], -tokens, limit.Receipt{Tokens: -tokens}, t)
+		default:
+			alone[i] = part.Charge(n.alone[i], tokens, t)
+		}
+	}
+	n.rule, n.alone = rule, alone
 }
 
 // waiting returns the tokens of a key in all notes.
@@ -150,26 +165,13 @@ func (n *notes) all(yield func(acknowledged bool, e *note) bool) {
 }
 
 // chargeTo charges the note to buckets, with a debt if necessary, except for requests charged by
-// the owner. Full buckets belong to a key without any request to the owner. Such a key has got
-// tokens back since the note, so chargeTo charges only the rest.
+// the owner.
 func (n *note) chargeTo(b buckets, chargeOf func(transport.ID) int64) {
 	tokens := n.tokens
 	for _, c := range n.charges {
 		tokens -= chargeOf(c.id)
 	}
-	if tokens > 0 && b.isFull(n) {
-		owed := float64(max(n.full-b.now(), 0)) / n.refillTime()
-		tokens = min(tokens, int64(math.Ceil(owed)))
-	}
 	b.charge(n, tokens)
-}
-
-// refillTime returns the nanoseconds for one token of the slowest limit.
-func (n *note) refillTime() (longest float64) {
-	for _, p := range n.rule.Parts[:len(n.rule.Parts)-n.rule.Penalties] {
-		longest = max(longest, float64(p.Spec.Per)/float64(max(p.Spec.Count, 1)))
-	}
-	return longest
 }
 
 // receiveReport charges a report to the owner's buckets, but only once. The result is the number

@@ -109,14 +109,18 @@ func (n *note) code(c *wire.Codec) {
 		var encoded []byte
 		wire.Bytes(c, &encoded)
 		n.rule, _ = limit.DecodeRule(encoded)
-		c.Check(n.rule != nil)
 	} else {
 		wire.Bytes(c, &n.rule.Encoded)
 	}
 	wire.Fixed(c, &n.digest.Hi)
 	wire.Fixed(c, &n.digest.Lo)
 	wire.Number(c, &n.tokens)
-	wire.Time(c, &n.full)
+	wire.List(c, &n.alone, func(s *limit.State) { s.Code(c) })
+	if c.Reading && c.Check(n.rule != nil && len(n.alone) == len(n.rule.Parts)-n.rule.Penalties) {
+		for i, s := range n.alone {
+			c.Check(n.rule.Parts[i].IsPossible(s, c.Now))
+		}
+	}
 	wire.List(c, &n.charges, func(e *charge) {
 		wire.Fixed(c, &e.id.Asker)
 		wire.Fixed(c, &e.id.First)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/internal/wire"
 	"github.com/shoal-dev/shoal/ring"
@@ -40,12 +41,12 @@ func FuzzOwnershipMessages(f *testing.F) {
 	for partition := range uint64(4) {
 		r := requestIn(partition)
 		other := store.New(store.Config{})
-		other.ChargeUpTo(r.Rule, r.Digest, 3, 1, 1)
+		other.ChargeUpTo(r.Rule, r.Digest, 3, nil, 1, 1)
 		position := position{term: handoff.Version{Counter: 9, Incarnation: 2}, seq: 1}
 		full := message{
 			partition: int(partition), owner: 2,
 			snapshot: snapshot{position: position, whole: true, lastReports: counts{1: 1}, buckets: other.AppendCopy(nil, int(partition), 1)},
-			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, full: 5, charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2}}}}}},
+			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, alone: make([]limit.State, len(r.Rule.Parts)), charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2}}}}}},
 		}
 		f.Add(appendMessage(nil, &full, 1)) // a snapshot
 		full.saved = []savedCopy{{snapshot: snapshot{position: position, past: history{position}, buckets: full.buckets}}}
