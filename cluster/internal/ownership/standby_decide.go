@@ -57,7 +57,7 @@ func (o *Ownership) Note(r *store.Request, id transport.ID, now int64) {
 func (o *Ownership) NoteDenial(r *store.Request, id transport.ID, now int64) {
 	o.unnotedMu.Lock()
 	defer o.unnotedMu.Unlock()
-	o.keep(unnotedCharge{*r, id, 0, false, now})
+	o.keep(unnotedCharge{store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: callerDenied}, id, 0, false, now})
 }
 
 // Cancel lowers the charge of r.Receipt to r.Tokens, if the replica has notes for as many tokens.

@@ -47,6 +47,10 @@ type charge struct {
 	tokens int64
 }
 
+// callerDenied is charge.tokens if the caller was denied. The asker can't know how many tokens other replicas gave
+// to TakeAtMost. The owner remembers the largest charge of a request, so a denial stays.
+const callerDenied = math.MaxInt64
+
 // maxCharges is the number of answers in an owner's memory for each asker.
 const maxCharges = 2048
 
@@ -165,11 +169,15 @@ func (n *notes) all(yield func(acknowledged bool, e *note) bool) {
 }
 
 // chargeTo charges the note to buckets, with a debt if necessary, except for requests charged by
-// the owner.
+// the owner, and requests whose caller was denied.
 func (n *note) chargeTo(b buckets, chargeOf func(transport.ID) int64) {
 	tokens := n.tokens
 	for _, c := range n.charges {
-		tokens -= chargeOf(c.id)
+		if earlier := chargeOf(c.id); earlier != callerDenied {
+			tokens -= earlier
+		} else if c.tokens != callerDenied {
+			tokens -= c.tokens
+		}
 	}
 	b.charge(n, tokens)
 }

@@ -70,3 +70,20 @@ func TestReportOfHugeCosts(t *testing.T) {
 		}
 	})
 }
+
+// A caller asks for at most 20 tokens, and is denied. The standby has given the last 3 tokens to the request.
+func TestDenialRefundsOnlyTheCharge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 2)
+		owner, standby := g.owner("k"), g.standby("k")
+		g.take(owner, twentyPerDay, "k", 17)
+		r, id := store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 20, AtMost: true}, g.nextID(owner)
+		owner.NoteDenial(&r, id, g.now())
+		time.Sleep(500 * time.Millisecond)
+		standby.DecideByCopy(&r, id, g.now(), new(store.Verdict))
+		time.Sleep(500 * time.Millisecond)
+		if used := usedOf(owner, "k"); used != 17 {
+			t.Errorf("%d tokens are charged, want 17", used)
+		}
+	})
+}
