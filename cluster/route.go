@@ -18,6 +18,12 @@ func (n *Node) decideAsOwner(r *request, now int64, v *store.Verdict) bool {
 	return !n.closed.Load() && !n.ownership.Suspended(now) && n.store.Decide(&r.Request, now, v)
 }
 
+// decideAsNewOwner is decideAsOwner for a request that the former owner may have decided. The answers of the
+// former owner arrive before the ownership begins.
+func (n *Node) decideAsNewOwner(r *request, now int64, v *store.Verdict) bool {
+	return n.answers.Once(r.id, &r.Request, now, v, func() bool { return n.decideAsOwner(r, now, v) })
+}
+
 // firstPause is how long a request waits for an owner while its partition is moving: about as long
 // as a transfer takes. Each further pause is twice as long as the last, up to 16 ms.
 const firstPause = 2 * time.Millisecond
@@ -66,7 +72,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 			}
 		}
 		arrival := n.ownership.Arrival()
-		if r.answered = n.now(); n.decideAsOwner(r, r.answered, v) { // the partition has arrived at this replica
+		if r.answered = n.now(); n.decideAsNewOwner(r, r.answered, v) { // the partition has arrived at this replica
 			return true
 		}
 		idle.WaitAtMost(context.Background(), arrival, min(firstPause<<min(tries-1, 3), time.Duration(half-n.now())))
@@ -122,11 +128,12 @@ func (n *Node) askStandbyOnce(r *request, v *store.Verdict) (decided, answered b
 		n.redirect(r.Digest.Partition(), r.owner)
 		r.owner, r.silent, answered = nil, 0, true
 	}
+	byCopy := func() bool { return n.ownership.DecideByCopy(&r.Request, r.id, r.answered, v) }
 	switch {
 	case first != nil:
 		*v = first.Verdict
 		n.denials.Add(&r.Request, v, r.asked, r.answered)
-	case !isStandby || !n.ownership.DecideByCopy(&r.Request, r.id, r.answered, v):
+	case !isStandby || !n.answers.Once(r.id, &r.Request, r.answered, v, byCopy):
 		return false, answered || isStandby || c.NotOwner
 	}
 	if v.Degraded || isAsked && first != c {

@@ -153,7 +153,7 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 			return ErrClosed
 		}
 		r.expire = n.expiry(ctx, r.asked)
-		isDone := n.decideAsOwner(r, r.asked, v)
+		isDone := n.decideAsNewOwner(r, r.asked, v)
 		if !isDone && r.Receipt.Degraded { // the standby may have admitted the charge, and reports the charge before the refund
 			r.silent = n.ownership.Owner(r.Digest.Partition())
 			isDone, _ = n.askStandbyOnce(r, v)

@@ -152,3 +152,28 @@ func TestLeaveFails(t *testing.T) {
 		}
 	})
 }
+
+// The owner refunds, but its answers are lost. The asker repeats the refunds, and becomes the owner meanwhile.
+func TestAskerBecomesTheOwnerDuringARefund(t *testing.T) {
+	simulateReplicas(t, 2, func(s *sim) {
+		asker, owner, rule := s.replicas[0], s.replicas[1], bucket.MustRule("api", "10/day")
+		receipts := map[string]bucket.Receipt{}
+		for i := range 20 {
+			key := owner.keyOf(rule, i)
+			asker.take(rule, key, 7)
+			receipts[key] = asker.take(rule, key, 3).Receipt
+		}
+		s.net.CutOneWay(owner.host, asker.host)
+		time.AfterFunc(150*time.Millisecond, s.net.HealAll)
+		for key, receipt := range receipts {
+			go asker.refund(rule, key, receipt)
+		}
+		s.leave(owner)
+		time.Sleep(time.Second)
+		for key := range receipts {
+			if left := asker.left(rule, key); left != 3 {
+				t.Errorf("%s has %d tokens left, want 3", key, left)
+			}
+		}
+	})
+}

@@ -152,6 +152,29 @@ func (a *Answers) Remember(id ID, partition int, tokens int64, v *store.Verdict,
 	return earlier
 }
 
+// Once lets the asker decide its own request like the Server. v gets the remembered answer to the request.
+// Without such an answer, decide writes a decision to v or returns false. decide is called under a lock, like
+// Handler.Decide.
+func (a *Answers) Once(id ID, r *store.Request, now int64, v *store.Verdict, decide func() bool) bool {
+	if id == (ID{}) {
+		return decide()
+	}
+	h := a.lock(pair{id.Asker, id.First}, now)
+	defer h.mu.Unlock()
+	c := Exchange{Request: *r}
+	if known := h.find(id.Counter); known != nil && known.answer.decode(&c) == nil {
+		*v = c.Verdict
+		return true
+	}
+	if !decide() {
+		return false
+	}
+	decided := remembered{counter: id.Counter, tokens: v.Charged, expire: now, partition: uint16(r.Digest.Partition())}
+	decided.answer.encode(&Answer{Verdict: *v})
+	h.remember(&decided)
+	return true
+}
+
 // Append appends the answers about a partition that the next owner may need to b, up to 1 MiB.
 // The result has every charge that was made before the call.
 func (a *Answers) Append(b []byte, partition int, now int64) []byte {
