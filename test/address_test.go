@@ -64,3 +64,39 @@ func TestDiscoverByFunction(t *testing.T) {
 		}
 	})
 }
+
+// A replica notices its new address at once. The replica keeps its incarnation, and so its buckets: also
+// the charges that the standby doesn't have yet. Other replicas never take the replica for gone.
+func TestAnotherAddressKeepsTheBuckets(t *testing.T) {
+	simulateReplicas(t, 2, func(s *sim) {
+		searches := make(chan struct{})
+		moved := s.start(1, func(c *cluster.Config) {
+			c.Discover = func(context.Context) ([]string, error) {
+				select {
+				case searches <- struct{}{}:
+					time.Sleep(time.Millisecond) // the host moves
+				default:
+				}
+				return nil, nil
+			}
+		})[0]
+		s.settle()
+		rule := bucket.MustRule("api", "10/day")
+		key := moved.keyOf(rule, 0)
+		<-searches
+		moved.host.Move("10.9.0.1")
+		moved.take(rule, key, 7)
+		for range 300 {
+			time.Sleep(10 * time.Millisecond)
+			if members := s.replicas[0].Members(); len(members) != 3 {
+				s.Fatalf("members %+v", members)
+			}
+		}
+		s.settle()
+		for _, r := range s.replicas {
+			if left := r.left(rule, key); left != 3 {
+				t.Errorf("%s: %d tokens are left, want 3", r.Name(), left)
+			}
+		}
+	})
+}

@@ -72,7 +72,6 @@ func TestOwnAddressIsSilent(t *testing.T) {
 		c := at(net, "10.0.0.2", "b")
 		c.Advertise = "one.test.:7946"
 		start(t, c)
-		defer time.Sleep(formTime) // simulated time stands still if Close waits for the lock of rejoin
 		within(t, time.Second/2, "b has met a", func() bool { return a.View().names() == "a b" })
 	})
 }

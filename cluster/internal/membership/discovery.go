@@ -74,7 +74,7 @@ func jitter(d time.Duration) time.Duration { return d*4/5 + rand.N(d*2/5) }
 func (d *discovery) search() (complete bool) {
 	seeds, err := d.m.findSeeds(d.m.ctx)
 	if address := d.m.advertise(d.m.ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
-		d.m.rejoin(address)
+		d.m.move(address.String())
 	}
 	alive, lost := d.m.known.addresses()
 	missing := slices.DeleteFunc(seeds, func(address string) bool { return alive[address] })

@@ -91,10 +91,10 @@ func TestPausesOfDiscovery(t *testing.T) {
 // Lost members are remembered for an hour, because they may come back.
 func TestLostAddresses(t *testing.T) {
 	now := int64(5)
-	r := newReplicas(99, metadata{}, nil, func() int64 { return now })
+	r := newReplicas(metadata{}, nil, func() int64 { return now })
 	lost, left, former, latter := nodeOf("lost", 2), nodeOf("left", 3), nodeOf("restarted", 4), nodeOf("restarted", 5)
-	left.Meta = metadata{leaving: true}.encode()
-	latter.Addr = former.Addr
+	left.Meta = metadata{leaving: true, address: "10.0.0.3:7946"}.encode()
+	latter.Meta = former.Meta // the same address
 	for _, n := range []*memberlist.Node{nodeOf("alive", 1), lost, left, former, latter} {
 		r.NotifyJoin(n)
 	}

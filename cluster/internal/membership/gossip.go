@@ -2,13 +2,14 @@ package membership
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
-	"net/netip"
+	"net"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
@@ -24,60 +25,52 @@ const (
 	gossipNodes    = 12
 )
 
-// openGossip starts memberlist without other members. Other replicas will reach the local replica at
-// the address.
-func (m *Membership) openGossip(address netip.AddrPort) error {
-	m.self.Store(&Member{Name: cmp.Or(m.config.Name, address.String()), ID: m.known.self, Address: address.String()})
-	gossip, err := memberlist.Create(m.gossipConfig())
-	if err != nil {
-		return fmt.Errorf("cluster: gossip: %w", err)
-	}
-	m.gossip.Store(gossip)
-	return nil
+// unnamed stands for an empty Config.Name in gossip. A real name has no space.
+const unnamed = "no name"
+
+// setSelf notes the address at which other replicas reach the local replica.
+func (m *Membership) setSelf(address string) {
+	m.self.Store(&Member{Name: cmp.Or(m.config.Name, address), ID: handoff.Incarnation(m.config.Incarnation), Address: address})
 }
 
-// rejoin continues with another address. memberlist can't change the address of a living member. So
-// the local replica says farewell under the former address, and joins all members again.
-func (m *Membership) rejoin(address netip.AddrPort) {
-	m.gossipMu.Lock()
-	defer m.gossipMu.Unlock()
-	if m.known.ownMetadata().leaving || m.ctx.Err() != nil {
-		return
-	}
+// move continues with another address. The incarnation stays, because the replica still has its buckets.
+func (m *Membership) move(address string) {
 	m.config.Log.Info("other replicas reach this replica at another address from now on", "former", m.Self().Address, "address", address)
-	former := m.gossip.Load()
-	_ = former.Leave(farewellTime)
-	_ = former.Shutdown() // never fails
-	if err := m.openGossip(address); err != nil {
-		m.config.Log.Error("this replica has left the cluster", "error", err)
-		return
-	}
-	alive, _ := m.known.addresses()
-	delete(alive, address.String()) // behind NAT, a call to the own address may take seconds to fail
-	forAll(m, "joining", slices.Collect(maps.Keys(alive)), func(member string) { m.join(member) })
-	m.known.keep(m.gossip.Load().Members())
+	m.setSelf(address)
+	m.tell(func(d *metadata) { d.address = address })
 }
 
 // join exchanges all news with the replica at the address. After a failure discovery tries again.
 func (m *Membership) join(address string) (reached bool) {
-	_, err := m.gossip.Load().Join([]string{address})
+	_, err := m.gossip.Join([]string{address})
 	if err != nil {
 		m.config.Log.Debug("can't join", "address", address, "error", err)
 	}
 	return err == nil
 }
 
-// sharedPort is the port as memberlist may use the port. The port outlives memberlist.
-type sharedPort struct{ *port.Port }
+// gossipPort is the transport of memberlist. memberlist keeps the first address of a member for ever. So
+// gossipPort sends to the address in the member's metadata.
+type gossipPort struct {
+	*port.Port
+	known *replicas
+}
 
-// Shutdown does nothing.
-func (sharedPort) Shutdown() error { return nil }
+// WriteToAddress sends a message to a member.
+func (p gossipPort) WriteToAddress(message []byte, to memberlist.Address) (time.Time, error) {
+	return p.Port.WriteToAddress(message, p.known.locate(to))
+}
+
+// DialAddressTimeout connects to a member or a seed.
+func (p gossipPort) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	return p.Port.DialAddressTimeout(p.known.locate(to), timeout)
+}
 
 func (m *Membership) gossipConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	self := m.Self()
-	c.Name = port.NodeName(self.Name, uint64(self.ID))
-	c.Transport = sharedPort{m.port}
+	c.Name = port.NodeName(cmp.Or(m.config.Name, unnamed), uint64(self.ID))
+	c.Transport = gossipPort{m.port, m.known}
 	c.UDPBufferSize -= port.Overhead
 	c.AdvertiseAddr, c.AdvertisePort = self.address().Addr().String(), int(self.address().Port())
 	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
@@ -87,7 +80,6 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.RetransmitMult = 12
 	c.PushPullInterval = 10 * time.Second
 	c.TCPTimeout = 2 * time.Second
-	c.DeadNodeReclaimTime = 5 * time.Second
 	c.HandoffQueueDepth = 4096
 	c.EnableCompression = false // the messages are tiny
 	c.Delegate, c.Events, c.Ping = m.known, m.known, pings{m}
@@ -97,8 +89,10 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 
 // tell changes the metadata of the local replica and tells the members.
 func (m *Membership) tell(change func(*metadata)) {
+	m.telling <- struct{}{}
 	m.known.changeOwn(change)
-	_ = m.gossip.Load().UpdateNode(time.Millisecond) // the error means that the news is still spreading
+	_ = m.gossip.UpdateNode(time.Nanosecond) // only queues the news; the error means that the news is still spreading
+	<-m.telling
 	m.tellByStream()
 }
 
@@ -138,9 +132,12 @@ const farewellTime = 3 * gossipInterval
 // Leave says farewell, so that the members needn't detect a failure. The local replica answers
 // requests until Close.
 func (m *Membership) Leave() {
-	m.gossipMu.Lock()
-	defer m.gossipMu.Unlock()
-	_ = m.gossip.Load().Leave(farewellTime) // the error means that the news is still spreading
+	defer func() {
+		if m.ctx.Err() != nil {
+			_ = recover() // memberlist panics if Close comes first
+		}
+	}()
+	_ = m.gossip.Leave(farewellTime) // the error means that the news is still spreading
 	m.tellByStream()
 }
 
@@ -156,4 +153,4 @@ func (m *Membership) PortCounts() port.Counts { return m.port.Counts() }
 
 // Health is memberlist's score of the local replica. 0 is healthy. Each point up to 7 makes the
 // replica wait longer before a member counts as dead.
-func (m *Membership) Health() int { return m.gossip.Load().GetHealthScore() }
+func (m *Membership) Health() int { return m.gossip.GetHealthScore() }

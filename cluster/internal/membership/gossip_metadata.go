@@ -3,6 +3,7 @@ package membership
 import (
 	"encoding/binary"
 	"errors"
+	"net/netip"
 
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -10,17 +11,18 @@ import (
 // metadata is everything that a replica tells by gossip, besides the name and the incarnation.
 // memberlist allows 512 bytes, and sends all bytes with every change.
 //
-//	version (1 byte) | generation (8) | flags (1)
+//	version (1 byte) | generation (8) | flags (1) | length of the address (1) | address
 //
 // All replicas read the metadata. So later versions may only add bytes at the end.
 type metadata struct {
 	version    uint8  // received only: the latest version of the protocol that the replica knows
 	generation uint64 // orders the incarnations of one name: the highest is alive
 	leaving    bool
+	address    string // IP:port, at which other replicas reach the replica now
 }
 
 const (
-	metadataBytes = 10
+	metadataBytes = 11 // without the address
 	flagLeaving   = 1 << 0
 )
 
@@ -29,15 +31,20 @@ var errMetadata = errors.New("cluster: an old version of the protocol, or malfor
 func (d metadata) encode() []byte {
 	b := []byte{transport.Latest}
 	b = binary.BigEndian.AppendUint64(b, d.generation)
+	var flags byte
 	if d.leaving {
-		return append(b, flagLeaving)
+		flags = flagLeaving
 	}
-	return append(b, 0)
+	return append(append(b, flags, byte(len(d.address))), d.address...)
 }
 
 func decodeMetadata(b []byte) (d metadata, err error) {
-	if len(b) < metadataBytes || b[0] < transport.Oldest {
+	if len(b) < metadataBytes || b[0] < transport.Oldest || len(b) < metadataBytes+int(b[10]) {
 		return metadata{}, errMetadata
 	}
-	return metadata{version: b[0], generation: binary.BigEndian.Uint64(b[1:]), leaving: b[9]&flagLeaving != 0}, nil
+	address := string(b[metadataBytes:][:b[10]])
+	if _, err := netip.ParseAddrPort(address); err != nil {
+		return metadata{}, errMetadata
+	}
+	return metadata{version: b[0], generation: binary.BigEndian.Uint64(b[1:]), leaving: b[9]&flagLeaving != 0, address: address}, nil
 }

@@ -2,8 +2,8 @@ package membership
 
 import (
 	"bytes"
+	"fmt"
 	"math"
-	"net"
 	"testing"
 
 	"github.com/hashicorp/memberlist"
@@ -13,7 +13,7 @@ import (
 )
 
 func TestMetadata(t *testing.T) {
-	for _, want := range []metadata{{}, {generation: 1}, {generation: math.MaxUint64, leaving: true}} {
+	for _, want := range []metadata{{address: "10.0.0.1:1"}, {generation: 1, address: "10.0.0.1:7946"}, {generation: math.MaxUint64, leaving: true, address: "[fd00::1]:7946"}} {
 		b := want.encode()
 		want.version = transport.Latest
 		extended := append(bytes.Clone(b), "a later field"...)
@@ -43,7 +43,7 @@ func FuzzDecodeMetadata(f *testing.F) {
 	f.Add(hashes{1, 2}.encode())
 	f.Add([]byte(port.NodeName("a", 1)))
 	f.Add([]byte{})
-	f.Add(metadata{generation: 7}.encode())
+	f.Add(metadata{generation: 7, address: "10.0.0.1:7946"}.encode())
 	f.Add([]byte{transport.Latest, 0, 0, 0, 0, 0, 0, 0, 0, 255})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if h, ok := decodeHashes(b); ok && !bytes.HasPrefix(b[1:], h.encode()[1:]) {
@@ -65,5 +65,5 @@ func FuzzDecodeMetadata(f *testing.F) {
 
 // nodeOf returns an incarnation as memberlist reports it.
 func nodeOf(name string, id handoff.Incarnation) *memberlist.Node {
-	return &memberlist.Node{Name: port.NodeName(name, uint64(id)), Addr: net.IPv4(10, 0, 0, byte(id)), Port: 7946, Meta: metadata{}.encode()}
+	return &memberlist.Node{Name: port.NodeName(name, uint64(id)), Meta: metadata{address: fmt.Sprintf("10.0.0.%d:7946", byte(id))}.encode()}
 }

@@ -1,10 +1,10 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,7 +27,6 @@ type replicas struct {
 	changes idle.Signal // a replica came, went or changed
 
 	mu    sync.Mutex
-	self  handoff.Incarnation
 	own   metadata
 	byID  map[handoff.Incarnation]replica
 	added chan struct{} // closed and replaced when an incarnation is added
@@ -36,13 +35,12 @@ type replicas struct {
 // replica is the latest news of an incarnation.
 type replica struct {
 	metadata
-	name    string
-	address string // host:port
-	ended   int64  // when gossip gave the incarnation up; 0 if the incarnation is alive
+	name  string
+	ended int64 // when gossip gave the incarnation up; 0 if the incarnation is alive
 }
 
-func newReplicas(self handoff.Incarnation, own metadata, log *slog.Logger, now func() int64) *replicas {
-	return &replicas{self: self, log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[handoff.Incarnation]replica{}}
+func newReplicas(own metadata, log *slog.Logger, now func() int64) *replicas {
+	return &replicas{log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[handoff.Incarnation]replica{}}
 }
 
 // members returns all living incarnations, without a Peer.
@@ -74,6 +72,15 @@ func (r *replicas) addresses() (alive, lost map[string]bool) {
 	}
 	maps.DeleteFunc(lost, func(address string, _ bool) bool { return alive[address] })
 	return alive, lost
+}
+
+// locate returns the latest address of a node. A seed and an unknown node keep their address.
+func (r *replicas) locate(node memberlist.Address) memberlist.Address {
+	_, id, _ := port.ParseNodeName(node.Name)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	node.Addr = cmp.Or(r.byID[handoff.Incarnation(id)].address, node.Addr)
+	return node
 }
 
 // await waits until gossip has told of an incarnation. The news of a new member is usually less than
@@ -120,8 +127,11 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 		r.log.Warn("ignoring a member of the gossip with an unknown format", "member", n.Name, "address", n.Address())
 		return
 	}
+	if name == unnamed {
+		name = data.address
+	}
 	r.mu.Lock()
-	r.byID[handoff.Incarnation(id)] = replica{metadata: data, name: name, address: n.Address()}
+	r.byID[handoff.Incarnation(id)] = replica{metadata: data, name: name}
 	close(r.added)
 	r.added = make(chan struct{})
 	r.mu.Unlock()
@@ -131,33 +141,16 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 // NotifyUpdate notes new metadata.
 func (r *replicas) NotifyUpdate(n *memberlist.Node) { r.NotifyJoin(n) }
 
-// NotifyLeave notes the end of an incarnation. The local replica has not ended if only its address
-// changes. A member that has another name by now has not ended, either.
+// NotifyLeave notes the end of an incarnation, and forgets incarnations that ended long ago.
 func (r *replicas) NotifyLeave(n *memberlist.Node) {
-	name, number, _ := port.ParseNodeName(n.Name)
-	id := handoff.Incarnation(number)
+	_, number, _ := port.ParseNodeName(n.Name)
+	id, now := handoff.Incarnation(number), r.now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if known, ok := r.byID[id]; ok && known.name == name && (id != r.self || r.own.leaving) {
-		r.end(id)
+	known, ok := r.byID[id]
+	if !ok {
+		return
 	}
-}
-
-// keep notes the end of all incarnations but some.
-func (r *replicas) keep(nodes []*memberlist.Node) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for id, known := range r.byID {
-		if known.ended == 0 && !slices.ContainsFunc(nodes, func(n *memberlist.Node) bool { return n.Name == port.NodeName(known.name, uint64(id)) }) {
-			r.end(id)
-		}
-	}
-}
-
-// end notes the end of an incarnation, and forgets incarnations that ended long ago. r.mu is held.
-func (r *replicas) end(id handoff.Incarnation) {
-	now := r.now()
-	known := r.byID[id]
 	known.ended = max(now, 1)
 	r.byID[id] = known
 	maps.DeleteFunc(r.byID, func(_ handoff.Incarnation, known replica) bool {

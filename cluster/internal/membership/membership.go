@@ -64,14 +64,14 @@ type Membership struct {
 	self    atomic.Pointer[Member]
 	port    *port.Port
 	server  *transport.Server // nil before Start
-	gossip  atomic.Pointer[memberlist.Memberlist]
+	gossip  *memberlist.Memberlist
 	known   *replicas // the news of gossip
 	dialing *transport.Dialing
 	changed func(*View)
 	met     atomic.Bool // a view has had another member
 	search  idle.Signal // discovery has a reason to look soon
 
-	gossipMu sync.Mutex // held while the local replica leaves, or gets another address
+	telling chan struct{} // full while memberlist takes new metadata, so that older metadata never wins
 
 	ctx    context.Context // of the goroutines
 	cancel context.CancelFunc
@@ -94,7 +94,7 @@ func Open(c Config) (*Membership, error) {
 		config:    c,
 		opened:    c.Now(),
 		port:      p,
-		known:     newReplicas(handoff.Incarnation(c.Incarnation), metadata{generation: uint64(time.Now().UnixMilli())}, c.Log, c.Now),
+		telling:   make(chan struct{}, 1),
 		search:    idle.NewSignal(),
 		dialing:   transport.NewDialing(),
 		changed:   func(*View) {},
@@ -104,12 +104,14 @@ func Open(c Config) (*Membership, error) {
 	noWait, cancel := context.WithTimeout(m.ctx, 0) // a name server may be slow, and LookupSRV heeds only deadlines
 	defer cancel()
 	seeds, _ := resolve(noWait, c.Seeds)
-	if err = m.openGossip(m.advertise(noWait, seeds, netip.AddrPort{})); err == nil {
+	m.setSelf(m.advertise(noWait, seeds, netip.AddrPort{}).String())
+	m.known = newReplicas(metadata{generation: uint64(time.Now().UnixMilli()), address: m.Self().Address}, c.Log, c.Now)
+	if m.gossip, err = memberlist.Create(m.gossipConfig()); err == nil {
 		err = m.update()
 	}
 	if err != nil {
 		m.Close()
-		return nil, err
+		return nil, fmt.Errorf("cluster: gossip: %w", err)
 	}
 	return m, nil
 }
@@ -145,7 +147,7 @@ func forAll[T any](m *Membership, name string, items []T, f func(T)) {
 	var wg sync.WaitGroup
 	wg.Add(len(items))
 	for _, item := range items {
-		m.run(name, func() {
+		m.config.Go(name, func() {
 			defer wg.Done()
 			f(item)
 		})
@@ -184,11 +186,9 @@ func (m *Membership) Close() {
 	if m.server != nil {
 		m.server.Close()
 	}
-	m.gossipMu.Lock()
-	if gossip := m.gossip.Load(); gossip != nil {
-		_ = gossip.Shutdown() // never fails
+	if m.gossip != nil {
+		_ = m.gossip.Shutdown() // never fails
 	}
-	m.gossipMu.Unlock()
 	_ = m.port.Shutdown()
 	m.wg.Wait()
 	for _, member := range m.connected {

@@ -229,12 +229,12 @@ func TestForeignProgramIsNoMember(t *testing.T) {
 		all := []*Membership{start(t, c), start(t, at(net, "10.0.0.2", "b"))}
 
 		foreign := at(net, "10.0.0.3", "foreign")
-		foreign.Seeds = nil
-		m, err := Open(foreign)
+		p, err := port.Open(foreign.Config)
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(m.Close)
+		m := &Membership{config: foreign, port: p, known: newReplicas(metadata{}, foreign.Log, foreign.Now)}
+		m.setSelf("10.0.0.3:7946")
 		config := m.gossipConfig()
 		config.Delegate = nil // no metadata
 		list, err := memberlist.Create(config)
@@ -242,7 +242,6 @@ func TestForeignProgramIsNoMember(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = list.Shutdown() })
-		_ = m.gossip.Load().Shutdown()
 		if _, err := list.Join([]string{"10.0.0.1:7946"}); err != nil {
 			t.Fatal(err)
 		}
