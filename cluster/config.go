@@ -34,8 +34,8 @@ type Config struct {
 
 	// Bind is the address for other replicas, for example "0.0.0.0:7946". Firewalls must let TCP
 	// and UDP pass to the port. Port 0 takes any free port. An empty Bind starts a standalone
-	// replica; Seeds, Secret and TLS must be empty then. Start waits for a name server only if Bind has
-	// a host name.
+	// replica; Seeds, Secret and TLS must be empty then. The host is an IP, localhost or empty, because
+	// Start waits for no name server. Advertise takes names.
 	Bind string
 	// Advertise is the address at which other replicas reach this replica, if the address differs
 	// from Bind: an IP or a host name, with or without a port, or a colon and a port. Default: Bind,
@@ -151,6 +151,9 @@ func isSet(secret []byte) string {
 // withDefaults returns a copy with all defaults. The name and the advertised address remain
 // empty until the sockets are open.
 func (c Config) withDefaults() Config {
+	if port, ok := strings.CutPrefix(c.Bind, "localhost:"); ok {
+		c.Bind = "127.0.0.1:" + port
+	}
 	if c.Advertise != "" {
 		c.Advertise = c.withPort(c.Advertise)
 	}
@@ -286,11 +289,7 @@ func (c Config) validateAddresses(f *faults) {
 	if c.Cluster == "" {
 		f.add("Cluster", "is required because other hosts can reach %s, and two services with one name would share their limits; name the service and its environment, for example \"billing/production\"", c.Bind)
 	}
-	if err := checkAddress(c.Bind); err != nil {
-		f.add("Bind", "%v", err)
-	} else if c.Secret == nil && !c.Insecure && !isLoopback(c.Bind) {
-		f.add("Bind", "%s is reachable from other hosts; set Secret to the same random bytes on all replicas, or set Insecure if the network itself keeps strangers out, or bind to loopback", c.Bind)
-	}
+	c.validateBind(f)
 	if c.Advertise != "" {
 		host, _, _ := net.SplitHostPort(c.Advertise)
 		ip, _ := netip.ParseAddr(host)
@@ -310,6 +309,20 @@ func (c Config) validateAddresses(f *faults) {
 		} else if host == "" || port == "0" && !strings.HasPrefix(host, "_") {
 			f.add(field, "no replica can be reached at %q; give host:port, or a host alone if Bind has a port", seed)
 		}
+	}
+}
+
+func (c Config) validateBind(f *faults) {
+	if err := checkAddress(c.Bind); err != nil {
+		f.add("Bind", "%v", err)
+		return
+	}
+	host, port, _ := net.SplitHostPort(c.Bind)
+	if _, err := netip.ParseAddr(host); err != nil && host != "" {
+		f.add("Bind", `%s is a name, and a replica waits for no name server; give an IP, or give ":%s" and set Advertise to the name`, host, port)
+	}
+	if c.Secret == nil && !c.Insecure && !isLoopback(c.Bind) {
+		f.add("Bind", "%s is reachable from other hosts; set Secret to the same random bytes on all replicas, or set Insecure if the network itself keeps strangers out, or bind to loopback", c.Bind)
 	}
 }
 

@@ -56,7 +56,8 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Bind: "[::]:7946"}, []string{"Bind", "bind to loopback"}},
 		{Config{Bind: "10.0.0.1:7946"}, []string{"Bind", reachable}},
 		{Config{Bind: "[fe80::1%eth0]:7946"}, []string{"Bind", reachable}},
-		{Config{Bind: "host.internal:7946"}, []string{"Bind", reachable}},
+		{Config{Bind: "host.internal:7946"}, []string{"Bind", "waits for no name server", "Bind", reachable}},
+		{Config{Bind: "host.internal:7946", Insecure: true}, []string{"Bind", `give an IP, or give ":7946" and set Advertise`}},
 		{Config{Bind: "127.0.0.1:99999"}, []string{"Bind", "a number from 0 to 65535"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "10.0.0.1"}, []string{"Advertise", "sends other hosts to 10.0.0.1:0; set Secret"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "host:7946"}, []string{"Advertise", "sends other hosts to host:7946"}},
@@ -121,7 +122,6 @@ func TestValidConfigs(t *testing.T) {
 		{Bind: "0.0.0.0:7946", Secret: []byte("sixteen bytes ..")},
 		{Bind: ":7946", Advertise: "10.0.0.1:7946", Insecure: true},
 		{Bind: "[::]:7946", Advertise: "[fd00::1]:7946", Insecure: true},
-		{Bind: "host.internal:7946", Insecure: true},
 		{Bind: ":7946", Advertise: "10.0.0.1", Insecure: true},
 		{Bind: ":7946", Advertise: "fd00::1", Insecure: true},
 		{Bind: ":7946", Advertise: "[10.0.0.1]:7946", Insecure: true},
@@ -234,6 +234,9 @@ func TestConfigDefaults(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	if c := (Config{Bind: "[::1]:7946"}).withDefaults(); c.Cluster != "shoal" {
+		t.Errorf("%+v", c)
+	}
+	if c := (Config{Bind: "localhost:7946"}).withDefaults(); c.Bind != "127.0.0.1:7946" {
 		t.Errorf("%+v", c)
 	}
 	given := Config{Seeds: []string{"a"}, Bind: "127.0.0.1:1", Cluster: "c", RequestTimeout: 4, Log: slog.Default(), Network: noNetwork{t}}

@@ -93,6 +93,7 @@ func replaceFields(text string) string {
 		"set Secret to the same random bytes on all replicas, or set Insecure", "give -secret-file the same random bytes on all replicas, or give -insecure",
 		"cluster: Config.Secret:", "-secret-file:",
 		"set Bind", "give -bind",
+		"set Advertise", "set -advertise",
 	).Replace(text)
 }
 
