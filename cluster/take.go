@@ -140,8 +140,8 @@ func (n *Node) writeDecision(d *bucket.Decision, rule *bucket.Rule, r *request, 
 	case !v.Allowed || v.Charged < min(r.Tokens, 1):
 		d.Receipt.RecordFree(r.Tokens)
 	default:
-		charged := r.answered // with an earlier time, the charge could seem older than its window
-		if r.MaxWait > 0 {    // until its turn, a request can give all back
+		charged := r.answered + v.Late // with an earlier time, the charge could seem older than its window
+		if r.MaxWait > 0 {             // until its turn, a request can give all back
 			charged += int64(v.Delay)
 		}
 		d.Receipt.Record(charged, v.Charged, v.Degraded)

@@ -52,4 +52,7 @@ type Verdict struct {
 	ResetAfter time.Duration
 	Delay      time.Duration // how long an allowed request waits for its turn
 	Charged    int64         // tokens; negative after a refund
+	// Late is the time of the decision minus the argument now, in nanoseconds; see shard.advance. Late is not
+	// sent to other replicas.
+	Late int64
 }

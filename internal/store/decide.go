@@ -25,6 +25,7 @@ func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
 	if e == nil || !r.IsSimple() || !s.Owns(partition) || !s.specOf(e).SameSpec(part) || sh.blocks > 0 && s.blocked(sh, r.Digest, now) > 0 {
 		return s.decideOwned(sh, r, now, v)
 	}
+	asked, now := now, sh.advance(now)
 	next, wait := algorithm.Take(limit.State{FullAt: e.full, Detail: e.used}, r.Tokens, now)
 	*v = Verdict{}
 	if wait == 0 {
@@ -39,7 +40,7 @@ func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
 	}
 	sh.mu.Unlock()
 	v.RetryAfter, v.ResetAfter = time.Duration(wait), time.Duration(next.FullAt-now)
-	v.Remaining = algorithm.Remaining(next, now)
+	v.Remaining, v.Late = algorithm.Remaining(next, now), now-asked
 	return true
 }
 
@@ -66,17 +67,17 @@ func (s *Store) DecideCopy(r *Request, now int64, v *Verdict) {
 }
 
 // decide decides a request for a key in the shard.
-func (s *Store) decide(sh *shard, r *Request, now int64, v *Verdict) {
-	blocked := time.Duration(0)
+func (s *Store) decide(sh *shard, r *Request, asked int64, v *Verdict) {
+	now, blocked := sh.advance(asked), time.Duration(0)
 	if sh.blocks > 0 {
 		blocked = s.blocked(sh, r.Digest, now)
 	}
 	if blocked > 0 && (r.Op == Take || r.Op == Peek) {
-		*v = Verdict{RetryAfter: blocked, ResetAfter: blocked}
+		*v = Verdict{RetryAfter: blocked, ResetAfter: blocked, Late: now - asked}
 		return
 	}
 	s.decideAll(sh, r, now, v)
-	v.Delay += blocked
+	v.Delay, v.Late = v.Delay+blocked, now-asked
 }
 
 // decideAll reads the key's buckets, computes the next states, and writes either all limits or

@@ -6,13 +6,14 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// shard has the buckets of 16 partitions. The first 64 bytes, a cache line, are enough for
-// most requests. mu guards all fields.
+// shard has the buckets of 16 partitions. Most requests write only to the first 64 bytes, a
+// cache line. mu guards all fields.
 type shard struct {
-	mu sync.Mutex
-	table
+	mu       sync.Mutex
+	latest   int64   // the time of the last decision
 	counting *Counts // of the last counted request
 	allowed  int64   // requests that counting still lacks
+	table
 
 	changed    []Digest              // ids of changed buckets, for Changes
 	logs       map[Digest]*limit.Log // limit.State.Log by id
@@ -22,7 +23,14 @@ type shard struct {
 	refundFrom [perShard]int64       // see Own
 	leaseFrom  int64                 // see leasePause
 	counts     counts
-	_          [32]byte // fills the last cache line
+	_          [24]byte // fills the last cache line
+}
+
+// advance returns the time for a decision. A caller reads the clock before the lock, so a later request can
+// come first. At the earlier time the bucket would lack a token, or its window would not have begun.
+func (sh *shard) advance(now int64) int64 {
+	sh.latest = max(sh.latest, now)
+	return sh.latest
 }
 
 // specOf returns the Spec of an entry.

@@ -35,9 +35,9 @@ func bucketID(d Digest, part *limit.Part) Digest { return Digest{d.Hi, d.Lo ^ pa
 // slot, so a table may have any length. The zero table is empty.
 type table struct {
 	slots  []entry
-	salt   uint64 // see Config.Salt
 	used   int32
-	blocks int32 // entries of blocks; see Store.block
+	blocks int32  // entries of blocks; see Store.block
+	salt   uint64 // see Config.Salt
 }
 
 // minSlots is the length of a table with one entry.

@@ -1,0 +1,32 @@
+package store_test
+
+import (
+	"testing"
+
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// A caller reads the clock before the store takes a lock, so a later request can come first. The overtaken
+// request gets the last token, and can give the token back.
+func TestOvertakenRequest(t *testing.T) {
+	for name, spec := range specs {
+		t.Run(name, func(t *testing.T) {
+			s, r := newStore(0), store.Request{Rule: newRule(t, 0, spec), Digest: digest("alice"), Tokens: 9}
+			const early, late = second, second + 1000
+			ask(t, s, r, late)
+			r.Tokens = 1
+			v := ask(t, s, r, early)
+			if !v.Allowed || v.Remaining != 0 {
+				t.Fatalf("the last token: %+v", v)
+			}
+			if v := ask(t, s, r, early); v.Allowed {
+				t.Errorf("a token too many: %+v", v)
+			}
+			r.Op, r.Tokens, r.Receipt = store.Settle, 0, limit.Receipt{Tokens: 1, Age: late - (early + v.Late)}
+			if v := ask(t, s, r, late); v.Remaining != 1 {
+				t.Errorf("after the refund: %+v", v)
+			}
+		})
+	}
+}
