@@ -70,8 +70,9 @@ func Flag(c *Codec, set *bool) {
 	if *set {
 		n = 1
 	}
-	Number(c, &n)
-	*set = n != 0
+	if Number(c, &n); c.Reading {
+		*set = n != 0
+	}
 }
 
 // Bytes is a length and the bytes. A slice is read without a copy, as a part of Codec.B.

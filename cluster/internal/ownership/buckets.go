@@ -6,7 +6,6 @@ import (
 
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
-	"github.com/shoal-dev/shoal/transport"
 )
 
 // maxBursts bounds the consumption that a report can cause, in bursts.
@@ -31,7 +30,7 @@ type buckets interface {
 	// settle changes the charge of the request's Receipt.
 	settle(r *store.Request)
 	// allow remembers a request as allowed, and returns the tokens that were charged for the request before.
-	allow(id transport.ID, tokens int64) (earlier int64)
+	allow(c charge) (earlier int64)
 }
 
 // storeBuckets are the buckets of a partition in the store.
@@ -76,6 +75,10 @@ func (b *storeBuckets) charge(n *note, tokens int64) {
 
 func (b *storeBuckets) settle(r *store.Request) { b.o.Store.DecideCopy(r, b.time, new(store.Verdict)) }
 
-func (b *storeBuckets) allow(id transport.ID, tokens int64) (earlier int64) {
-	return b.o.Answers.Remember(id, b.partition, tokens, &store.Verdict{Allowed: true}, b.time)
+func (b *storeBuckets) allow(c charge) (earlier int64) {
+	v := store.Verdict{Allowed: true, Degraded: true, Charged: c.tokens}
+	if c.isFinal {
+		c.tokens = finalCharge
+	}
+	return b.o.Answers.Remember(c.id, b.partition, c.tokens, &v, b.time)
 }

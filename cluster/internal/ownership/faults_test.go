@@ -518,7 +518,7 @@ func TestNotesAreBounded(t *testing.T) {
 		}
 		p := &partition{}
 		for i := range 10_000 {
-			p.notes.add(&store.Request{Rule: twentyPerDay, Tokens: 1}, transport.ID{First: 1, Counter: uint64(i)}, 1, limit.Time{})
+			p.notes.add(&store.Request{Rule: twentyPerDay, Tokens: 1}, charge{id: transport.ID{First: 1, Counter: uint64(i)}, tokens: 1}, limit.Time{})
 		}
 		if n := p.notes.fresh[store.Digest{}]; len(n.charges) > 2*maxCharges || n.tokens != 10_000 || p.notes.size != len(n.charges)+1 {
 			t.Errorf("%d charges, %d tokens, size %d", len(n.charges), n.tokens, p.notes.size)

@@ -88,7 +88,7 @@ func (s *state) decideAlone(i, x int) bool {
 	r.bucket.counts[x]++
 	r.answers[x] = allowed
 	s.on(i, func(p *partition, b *modelBuckets) {
-		p.note(oneToken, operationID(x), 1, true, b)
+		p.note(oneToken, charge{id: operationID(x), tokens: 1}, b)
 	})
 	if s.admitted>>x&1 == 0 {
 		r.alone++

@@ -178,7 +178,7 @@ func (s noteState) load() *note {
 	n := &note{rule: modelRule, alone: []limit.State{{FullAt: int64(s.owed)}}, tokens: int64(s.tokens)}
 	for x := range operations {
 		if s.ids>>x&1 == 1 {
-			n.charges = append(n.charges, charge{operationID(x), 1})
+			n.charges = append(n.charges, charge{id: operationID(x), tokens: 1})
 		}
 	}
 	return n
@@ -298,9 +298,9 @@ func (m *modelBuckets) answeredBy(answers [operations]answer) func(transport.ID)
 	}
 }
 
-func (m *modelBuckets) allow(id transport.ID, _ int64) (earlier int64) {
-	earlier = m.chargeOf(id)
-	m.answers[id.Counter-1] = allowed
+func (m *modelBuckets) allow(c charge) (earlier int64) {
+	earlier = m.chargeOf(c.id)
+	m.answers[c.id.Counter-1] = allowed
 	return earlier
 }
 

@@ -86,7 +86,7 @@ func (p *partition) own(b buckets) {
 	}
 	for _, n := range p.notes.all {
 		for _, c := range n.charges {
-			b.allow(c.id, c.tokens)
+			b.allow(c)
 		}
 	}
 	p.lastReports.raise(p.self, p.notes.written)

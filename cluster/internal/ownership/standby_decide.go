@@ -9,10 +9,8 @@ import (
 // unnotedCharge is a charge without the owner that has no note yet.
 type unnotedCharge struct {
 	store.Request
-	id     transport.ID
-	tokens int64 // to be charged
-	inCopy bool  // the copy here has the charge
-	time   int64
+	charge
+	time int64
 }
 
 // DecideByCopy decides a request by the local copy, and notes the charge for a report.
@@ -32,9 +30,7 @@ func (o *Ownership) DecideByCopy(r *store.Request, id transport.ID, now int64, v
 	o.Store.DecideCopy(r, now, v)
 	v.Degraded = true
 	if v.Allowed && r.Op != store.Peek {
-		c := unnotedCharge{*r, id, v.Charged, true, now}
-		c.Tokens = v.Charged
-		o.keep(c)
+		o.keep(unnotedCharge{*r, charge{id: id, tokens: v.Charged}, now})
 		o.reports[r.Digest.Partition()].Store(true)
 	}
 	return true
@@ -48,16 +44,14 @@ func (o *Ownership) Reporting(partition int) bool { return o.reports[partition].
 func (o *Ownership) Note(r *store.Request, id transport.ID, now int64) {
 	o.unnotedMu.Lock()
 	defer o.unnotedMu.Unlock()
-	o.keep(unnotedCharge{*r, id, r.Tokens, false, now})
+	o.keep(unnotedCharge{*r, charge{id: id, tokens: r.Tokens, isFinal: true}, now})
 }
 
 // NoteDenial notes that the caller of a request was denied, although other replicas may have
 // charged the request. The owner gives such a charge back, and ignores later reports about the
 // request.
 func (o *Ownership) NoteDenial(r *store.Request, id transport.ID, now int64) {
-	o.unnotedMu.Lock()
-	defer o.unnotedMu.Unlock()
-	o.keep(unnotedCharge{store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: callerDenied}, id, 0, false, now})
+	o.Note(&store.Request{Rule: r.Rule, Digest: r.Digest}, id, now)
 }
 
 // Cancel lowers the charge of r.Receipt to r.Tokens, if the replica has notes for as many tokens.
@@ -98,21 +92,21 @@ func (o *Ownership) noteCharges() {
 			o.unnoted = append(o.unnoted, *c)
 			o.unnotedMu.Unlock()
 		case state == handoff.Owned:
-			new(notes).add(&c.Request, c.id, c.tokens, b.clocks()).receive(b)
+			new(notes).add(&c.Request, c.charge, b.clocks()).receive(b)
 		case o.noted >= o.maxNotes:
 			o.forgiven.Add(c.tokens)
 		default:
-			p.note(&c.Request, c.id, c.tokens, c.inCopy, b)
+			p.note(&c.Request, c.charge, b)
 			o.noted += p.notes.size - size
 		}
 	}
 }
 
-// note notes a charge without the owner. inCopy says whether the buckets here
-// have the charge.
-func (p *partition) note(r *store.Request, id transport.ID, tokens int64, inCopy bool, b buckets) {
-	if n := p.notes.add(r, id, tokens, b.clocks()); !inCopy {
-		b.charge(n, tokens)
+// note notes a charge without the owner. The buckets here have the charges of DecideByCopy already, and
+// all other charges are final.
+func (p *partition) note(r *store.Request, c charge, b buckets) {
+	if n := p.notes.add(r, c, b.clocks()); c.isFinal {
+		b.charge(n, c.tokens)
 	}
 }
 
@@ -122,7 +116,7 @@ func (p *partition) cancel(r *store.Request, b buckets) bool {
 	if !p.notes.isWaiting() || p.notes.waiting(r.Digest) < tokens {
 		return false
 	}
-	p.notes.add(r, transport.ID{}, -tokens, b.clocks())
+	p.notes.add(r, charge{tokens: -tokens}, b.clocks())
 	b.settle(r)
 	return true
 }

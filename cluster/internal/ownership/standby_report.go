@@ -22,7 +22,7 @@ type notes struct {
 	reports      []report // in order; only the first can be acknowledged
 	written      uint64   // the number of the last report
 	acknowledged uint64
-	size         int // the number of notes and charges
+	size         int // the sum of note.size
 }
 
 // report is a list of notes for the owner.
@@ -41,22 +41,22 @@ type note struct {
 	charges []charge      // the newest charges with an id
 }
 
-// charge is the charge of one request. note.tokens lacks the charge if the caller was denied.
+// charge is the charge of one request. Replicas can decide a request differently. The final charge counts, and
+// otherwise the largest charge.
 type charge struct {
-	id     transport.ID
-	tokens int64
+	id      transport.ID
+	tokens  int64
+	isFinal bool // the asker says what the caller got: tokens of a local share, or 0 after a denial
 }
 
-// callerDenied is charge.tokens if the caller was denied. The asker can't know how many tokens other replicas gave
-// to TakeAtMost. The owner remembers the largest charge of a request, so a denial stays.
-const callerDenied = math.MaxInt64
+// finalCharge stands for a final charge in the owner's answers. The answers keep the largest charge of a request.
+const finalCharge = math.MaxInt64
 
 // maxCharges is the number of answers in an owner's memory for each asker.
 const maxCharges = 2048
 
-// add adds a charge, or a refund with a negative number of tokens. The id may be zero. With an id
-// and 0 tokens, the owner gives back what any replica has charged or will report for the request.
-func (n *notes) add(r *store.Request, id transport.ID, tokens int64, t limit.Time) *note {
+// add adds a charge, or a refund with a negative number of tokens. The id may be zero.
+func (n *notes) add(r *store.Request, c charge, t limit.Time) *note {
 	e := n.fresh[r.Digest]
 	if e == nil {
 		if n.fresh == nil {
@@ -66,34 +66,44 @@ func (n *notes) add(r *store.Request, id transport.ID, tokens int64, t limit.Tim
 		n.fresh[r.Digest] = e
 		n.size++
 	}
-	e.add(r.Rule, tokens, t)
-	if id.First == 0 {
-		return e
-	}
+	n.size -= e.size()
+	e.add(r, c.tokens, t)
 	if len(e.charges) >= 2*maxCharges {
 		e.charges = slices.Delete(e.charges, 0, maxCharges)
-		n.size -= maxCharges
 	}
-	e.charges = append(e.charges, charge{id, r.Tokens})
-	n.size++
+	if c.id.First != 0 {
+		e.charges = append(e.charges, c)
+	}
+	n.size += e.size()
 	return e
 }
 
+// size returns the memory of the note, in units of about 128 bytes.
+func (n *note) size() int {
+	size := 1 + len(n.charges)
+	for _, s := range n.alone {
+		if s.Log != nil {
+			size += len(*s.Log) / 16
+		}
+	}
+	return size
+}
+
 // add adds tokens to the note. Under a changed limit all tokens of the note count as new.
-func (n *note) add(rule *limit.Rule, tokens int64, t limit.Time) {
+func (n *note) add(r *store.Request, tokens int64, t limit.Time) {
 	n.tokens += min(tokens, math.MaxInt64-max(n.tokens, 0))
-	alone := make([]limit.State, len(rule.Parts)-rule.Penalties)
+	alone := make([]limit.State, len(r.Rule.Parts)-r.Rule.Penalties)
 	for i := range alone {
-		switch part := &rule.Parts[i]; {
+		switch part := &r.Rule.Parts[i]; {
 		case i >= len(n.alone) || !part.SameSpec(&n.rule.Parts[i]):
 			alone[i] = part.Charge(limit.State{}, max(n.tokens, 0), t)
 		case tokens < 0:
-			alone[i] = part.Refund(n.alone[i], -tokens, limit.Receipt{Tokens: -tokens}, t)
+			alone[i] = part.Refund(n.alone[i], -tokens, r.Receipt, t)
 		default:
 			alone[i] = part.Charge(n.alone[i], tokens, t)
 		}
 	}
-	n.rule, n.alone = rule, alone
+	n.rule, n.alone = r.Rule, alone
 }
 
 // waiting returns the tokens of a key in all notes.
@@ -145,7 +155,7 @@ func (n *notes) forget(number uint64) {
 func (n *notes) drop(number uint64) {
 	for len(n.reports) > 0 && n.reports[0].number < number {
 		for _, e := range n.reports[0].notes {
-			n.size -= 1 + len(e.charges)
+			n.size -= e.size()
 		}
 		n.reports = n.reports[1:]
 	}
@@ -168,15 +178,15 @@ func (n *notes) all(yield func(acknowledged bool, e *note) bool) {
 	}
 }
 
-// chargeTo charges the note to buckets, with a debt if necessary, except for requests charged by
-// the owner, and requests whose caller was denied.
+// chargeTo charges the note to buckets, with a debt if necessary. Of two charges for a request only
+// one counts; see charge.
 func (n *note) chargeTo(b buckets, chargeOf func(transport.ID) int64) {
 	tokens := n.tokens
 	for _, c := range n.charges {
-		if earlier := chargeOf(c.id); earlier != callerDenied {
-			tokens -= earlier
-		} else if c.tokens != callerDenied {
+		if earlier := chargeOf(c.id); earlier == finalCharge || !c.isFinal && earlier > max(c.tokens, 0) {
 			tokens -= c.tokens
+		} else {
+			tokens -= earlier
 		}
 	}
 	b.charge(n, tokens)
@@ -201,7 +211,7 @@ func (p *partition) receiveReport(r report, b buckets) (tokens int64) {
 func (n *note) receive(b buckets) {
 	earlier := make(map[transport.ID]int64, len(n.charges))
 	for _, c := range n.charges {
-		tokens := b.allow(c.id, c.tokens)
+		tokens := b.allow(c)
 		if _, isRepeated := earlier[c.id]; !isRepeated {
 			earlier[c.id] = tokens
 		}

@@ -1,13 +1,17 @@
 package ownership
 
 import (
+	"fmt"
 	"math"
+	"math/rand/v2"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/wire"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -86,4 +90,112 @@ func TestDenialRefundsOnlyTheCharge(t *testing.T) {
 			t.Errorf("%d tokens are charged, want 17", used)
 		}
 	})
+}
+
+// Several replicas give different numbers of tokens to one call of TakeAtMost. The owner gives 10 tokens.
+func TestDifferentDecisionsForOneRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 2)
+		for key, want := range map[string]int64{
+			"standby": 10, "share": 5, "standby share": 5, "share standby": 5, "standby denial": 0, "denial standby": 0,
+		} {
+			owner, standby := g.owner(key), g.standby(key)
+			r, id := store.Request{Rule: twentyPerDay, Digest: digestOf(key)}, g.nextID(owner)
+			g.take(owner, twentyPerDay, key, 7+10)
+			owner.Answers.Remember(id, r.Digest.Partition(), 10, &store.Verdict{Allowed: true}, g.now())
+			for step := range strings.FieldsSeq(key) {
+				switch step {
+				case "standby":
+					r.Tokens = 3
+					standby.DecideByCopy(&r, id, g.now(), new(store.Verdict))
+				case "share":
+					r.Tokens = 5
+					owner.Note(&r, id, g.now())
+				case "denial":
+					owner.NoteDenial(&r, id, g.now())
+				}
+				time.Sleep(500 * time.Millisecond)
+			}
+			if charged := int64(usedOf(owner, key)) - 7; charged != want {
+				t.Errorf("%s: %d tokens are charged, want %d", key, charged, want)
+			}
+		}
+	})
+}
+
+// The standby's report overtakes the request. An answer without the charge would make the request free.
+func TestAnswerAfterAReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 2)
+		owner := g.owner("k")
+		r, id := store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 100, AtMost: true}, g.nextID(owner)
+		g.standby("k").DecideByCopy(&r, id, g.now(), new(store.Verdict))
+		time.Sleep(500 * time.Millisecond)
+		var v store.Verdict
+		owner.Answers.Once(id, &r, g.now(), &v, func() bool { return false })
+		if want := (store.Verdict{Allowed: true, Degraded: true, Charged: 20}); v != want {
+			t.Errorf("%+v, want %+v", v, want)
+		}
+	})
+}
+
+// The refund of a charge from the last window frees no token of the present window.
+func TestOldRefundInANote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		rule := ruleOf(limit.Spec{Kind: limit.FixedWindow, Count: 10, Per: int64(time.Minute), Burst: 10})
+		early, r := g.start("b"), store.Request{Rule: rule, Digest: digestOf("k"), Tokens: 4}
+		early.Note(&r, transport.ID{}, g.now())
+		time.Sleep(61 * time.Second)
+		early.Note(&r, transport.ID{}, g.now())
+		r.Op, r.Tokens, r.Receipt = store.Settle, 0, limit.Receipt{Tokens: 4, Age: int64(61 * time.Second), Degraded: true}
+		early.Cancel(&r, g.now())
+		g.spread()
+		g.settle()
+		if left := g.left(rule, "k"); left != 6 {
+			t.Errorf("%d tokens are left, want 6", left)
+		}
+	})
+}
+
+func TestNotesWithLogsAreBounded(t *testing.T) {
+	const memory = 1 << 20
+	o := New(Config{Store: store.New(store.Config{MaxBytes: memory}), Answers: new(transport.Answers), Now: func() int64 { return 1 }})
+	rule := ruleOf(limit.Spec{Kind: limit.SlidingLog, Count: 1000, Per: int64(time.Hour), Burst: 1000})
+	for i := range 1000 {
+		o.Note(&store.Request{Rule: rule, Digest: digestOf(fmt.Sprint(i / 2)), Tokens: 500}, transport.ID{}, 1)
+	}
+	if bytes := 8 * o.Metrics().Unreported; bytes > memory/7 {
+		t.Errorf("the logs of the notes take %d of %d bytes", bytes, memory)
+	}
+	for i := range o.partitions {
+		n := &o.partitions[i].notes
+		n.write()
+		if n.forget(n.written); n.size != 0 {
+			t.Fatalf("size %d without notes", n.size)
+		}
+	}
+}
+
+// A rejected note would be sent for ever, and would hold its batch up.
+func TestEveryNoteCanBeRead(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	anySize := func(bits int) int64 { return random.Int64() >> (63 - random.IntN(bits+1)) }
+	for range 1000 {
+		var n notes
+		var r store.Request
+		for i, now := 0, anySize(50); i < 20; i, now = i+1, now+anySize(40) {
+			if count := anySize(10); i%10 == 0 {
+				r.Rule = ruleOf(limit.Spec{Kind: limit.Kind(random.IntN(int(limit.Concurrent))), Count: count, Per: 1 + anySize(50), Burst: count})
+			}
+			tokens := anySize(63) * int64(random.IntN(3)-1)
+			r.Receipt = limit.Receipt{Tokens: max(0, -tokens), Age: anySize(40)}
+			sent, w := n.add(&r, charge{tokens: tokens}, limit.Time{Now: now}), wire.Codec{Now: now + anySize(40)}
+			sent.code(&w)
+			c := wire.Codec{B: w.B, Reading: true, Now: anySize(50)}
+			if new(note).code(&c); c.Err != nil {
+				t.Fatalf("%+v under %+v: %v", sent.alone, r.Rule.Parts[0].Spec, c.Err)
+			}
+		}
+	}
 }

@@ -126,6 +126,7 @@ func (n *note) code(c *wire.Codec) {
 		wire.Fixed(c, &e.id.First)
 		wire.Number(c, &e.id.Counter)
 		wire.Number(c, &e.tokens)
+		wire.Flag(c, &e.isFinal)
 	})
 }
 

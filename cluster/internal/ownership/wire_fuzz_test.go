@@ -46,7 +46,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 		full := message{
 			partition: int(partition), owner: 2,
 			snapshot: snapshot{position: position, whole: true, lastReports: counts{1: 1}, buckets: other.AppendCopy(nil, int(partition), 1)},
-			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, alone: make([]limit.State, len(r.Rule.Parts)), charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2}}}}}},
+			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, alone: make([]limit.State, len(r.Rule.Parts)), charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2, true}}}}}},
 		}
 		f.Add(appendMessage(nil, &full, 1)) // a snapshot
 		full.saved = []savedCopy{{snapshot: snapshot{position: position, past: history{position}, buckets: full.buckets}}}
