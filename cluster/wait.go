@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,8 +46,11 @@ const lookInterval = time.Second
 // window of a limit, if another limit of the rule has a smaller burst. After a change of the rule all
 // waiting callers ask again. In the modes Shadow and Off nobody waits.
 func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (d bucket.Decision, err error) {
+	if rule == nil || rule.Compiled() == nil {
+		return d, cmp.Or(n.check(ctx, rule, tokens), ErrConcurrent)
+	}
 	for {
-		longest := maxWait
+		longest, terms := maxWait, n.terms(rule)
 		if deadline, ok := ctx.Deadline(); ok {
 			longest = min(maxWait, max(1, time.Until(deadline)))
 		}
@@ -61,7 +65,7 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 			idle.Sleep(ctx, min(d.RetryAfter, lookInterval))
 			continue
 		}
-		isTurn, err := n.waitForTurn(ctx, rule, key, &d)
+		isTurn, err := n.waitForTurn(ctx, rule, key, terms, &d)
 		if err != nil {
 			return bucket.Decision{}, err
 		}
@@ -73,11 +77,11 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 
 // waitForTurn sleeps until the turn of an allowed request. If ctx ends or the rule changes earlier, or if
 // the key is blocked at the turn, waitForTurn gives the tokens back.
-func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, d *bucket.Decision) (isTurn bool, err error) {
+func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, terms terms, d *bucket.Decision) (isTurn bool, err error) {
 	if d.Delay == 0 {
 		return true, nil
 	}
-	turn, terms := time.Now().Add(d.Delay), n.terms(rule)
+	turn := time.Now().Add(d.Delay)
 	err = checkWait(ctx, d.Delay) // the deadline can be too early for the queue of a LeakyBucket
 	for err == nil && n.terms(rule) == terms {
 		left := time.Until(turn)

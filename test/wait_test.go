@@ -252,3 +252,18 @@ func TestBoundAfterCanceledWaits(t *testing.T) {
 		}
 	})
 }
+
+// The rule changes while the request is on the way to the owner.
+func TestChangeBeforeTheTurnIsKnown(t *testing.T) {
+	simulateReplicas(t, 2, func(s *sim) {
+		rule, asker := bucket.MustRule("provider", "1/minute"), s.replicas[0]
+		key := s.replicas[1].keyOf(rule, 0)
+		asker.take(rule, key, 1)
+		s.net.SetLatency(5 * time.Millisecond)
+		time.AfterFunc(time.Millisecond, func() { _ = rule.SetMode(bucket.Off) })
+		began := time.Now()
+		if _, err := asker.Wait(s.Context(), rule, key, 1); err != nil || time.Since(began) > time.Second {
+			t.Errorf("waited %v, %v", time.Since(began), err)
+		}
+	})
+}
