@@ -77,7 +77,7 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 	if err == nil {
 		n.writeDecision(&d, rule, &r, &v)
 		if d.Receipt = receipt; !receipt.IsFree() {
-			d.Receipt.Record(n.now()-charge.Age, tokens, v.Degraded)
+			d.Receipt.Record(n.now()-r.Receipt.Age, tokens, v.Degraded)
 		}
 	}
 	return d, err
@@ -164,6 +164,9 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 			return nil
 		}
 		time.Sleep(firstPause) // also after a cancellation, which has no effect here
+		if r.Receipt.Tokens > 0 {
+			r.Receipt.Age += n.now() - r.asked
+		}
 	}
 	return ErrNoOwner
 }

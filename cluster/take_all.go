@@ -39,6 +39,7 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 		}
 		d, err := n.Settle(context.WithoutCancel(ctx), charges[i].Rule, charges[i].Key, receipt, 0)
 		if err == nil {
+			d.Receipt = bucket.Receipt{}
 			decisions[i] = d
 		}
 		return err

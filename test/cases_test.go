@@ -356,3 +356,36 @@ func TestRefundOfALateCharge(t *testing.T) {
 		}
 	})
 }
+
+// A refund is repeated until the next window has begun. The charge belongs to the window before.
+func TestChargeAgesWhileTheRefundWaits(t *testing.T) {
+	simulateReplicas(t, 2, func(s *sim) {
+		rule, asker, owner := bucket.MustRule("api", "10/second fixed"), s.replicas[0], s.replicas[1]
+		key := owner.keyOf(rule, 0)
+		owner.take(rule, key, 1)
+		time.Sleep(900 * time.Millisecond)
+		d := asker.take(rule, key, 5)
+		s.net.Hush(asker.host, owner.host)
+		time.AfterFunc(150*time.Millisecond, func() { owner.take(rule, key, 10) })
+		time.AfterFunc(300*time.Millisecond, s.net.HealAll)
+		settled, err := asker.Settle(s.Context(), rule, key, d.Receipt, 2)
+		if err != nil || settled.Remaining != 0 {
+			t.Errorf("%d tokens are left, want 0; %v", settled.Remaining, err)
+		}
+		asker.refund(rule, key, settled.Receipt)
+		if left := owner.left(rule, key); left != 0 {
+			t.Errorf("%d tokens are left after the second refund, want 0", left)
+		}
+	})
+}
+
+func TestNoReceiptsAfterADeniedTakeAll(t *testing.T) {
+	simulate(t, func(s *sim) {
+		r, rule := s.startAlone(), bucket.MustRule("api", "10/day")
+		time.Sleep(time.Second)
+		all, err := r.TakeAll(s.Context(), []bucket.Charge{{Rule: rule, Key: "a", Tokens: 1}, {Rule: rule, Key: "b", Tokens: 11}})
+		if err != nil || all[0].Receipt != (bucket.Receipt{}) || all[0].Remaining != 10 {
+			t.Errorf("%+v, %v", all[0], err)
+		}
+	})
+}
