@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"time"
 
 	"google.golang.org/grpc/credentials"
 )
@@ -47,6 +48,7 @@ func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.Au
 // deadline.
 func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
 	defer recoverUser(&err)
+	began := time.Now() // a client ends the handshake first
 	secure := tls.Server(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -56,7 +58,7 @@ func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
 	if err := secure.Handshake(); err != nil {
 		return nil, err
 	}
-	conn, err := p.newConn(secure, 0)
+	conn, err := p.newConn(secure, 0, began)
 	if err == nil {
 		err = conn.greet()
 	}
@@ -86,7 +88,7 @@ func (p *Port) connect(ctx context.Context, raw net.Conn, protocol string, remot
 	if err := secure.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	return p.newConn(secure, remote)
+	return p.newConn(secure, remote, time.Now())
 }
 
 // tlsConfig returns the configuration of one connection. hello is nil for a client.

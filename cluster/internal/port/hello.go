@@ -17,7 +17,9 @@ import (
 //	incarnation (8) | clock in ms (8) | tag (16)
 //
 // The tag proves that the sender knows the secret, because with Config.TLS a certificate doesn't.
-// The clock tells the age of datagrams, so the clocks of two hosts needn't agree.
+// The clock tells the age of datagrams, so the clocks of two hosts needn't agree. A stranger on the
+// path can delay a hello. So the clock counts as read at the earliest possible time, and a delay only
+// makes datagrams look older.
 const helloBytes = incarnationBytes + timeBytes + tagBytes
 
 var (
@@ -37,12 +39,13 @@ type conn struct {
 	*tls.Conn
 	port    *Port
 	remote  uint64      // the incarnation of the other end; 0 before the hello, unless a certain replica is meant
+	began   time.Time   // the hello of the other end is no older
 	greeted bool        // the hello of the other end is valid
 	expiry  *time.Timer // closes the connection at maxConnAge; nil without Config.TLS
 }
 
 // newConn sends the hello after the handshake.
-func (p *Port) newConn(c *tls.Conn, remote uint64) (*conn, error) {
+func (p *Port) newConn(c *tls.Conn, remote uint64, began time.Time) (*conn, error) {
 	state := c.ConnectionState()
 	if state.NegotiatedProtocol == "" { // crypto/tls rejects a wrong protocol, but not a missing protocol
 		return nil, errProtocol
@@ -56,7 +59,7 @@ func (p *Port) newConn(c *tls.Conn, remote uint64) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &conn{Conn: c, port: p, remote: remote}
+	n := &conn{Conn: c, port: p, remote: remote, began: began}
 	if p.config.TLS != nil {
 		// Not all connections of a cluster should break at the same time.
 		n.expiry = time.AfterFunc(maxConnAge*9/10+rand.N(maxConnAge/10), func() { _ = c.Close() })
@@ -124,7 +127,7 @@ func (c *conn) check(hello []byte) error {
 		return errIncarnation
 	}
 	c.remote = from
-	ahead := int64(binary.BigEndian.Uint64(said[incarnationBytes:])) - time.Now().UnixMilli()
+	ahead := int64(binary.BigEndian.Uint64(said[incarnationBytes:])) - c.began.UnixMilli()
 	c.port.update(from, func(r *remote) { r.ahead = ahead })
 	return nil
 }

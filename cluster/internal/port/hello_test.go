@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/test/simnet"
 )
@@ -81,6 +82,12 @@ func (c *recordedConn) Write(b []byte) (int, error) {
 // handshake connects two ports, and returns both ends.
 func handshake(t testing.TB, from, to *Port) (client, server *conn) {
 	t.Helper()
+	return handshakeOver(t, from, to, func(c net.Conn, _ int) net.Conn { return &recordedConn{Conn: c} })
+}
+
+// handshakeOver is handshake with wrapped sockets. The client is end 0, the server end 1.
+func handshakeOver(t testing.TB, from, to *Port, wrap func(c net.Conn, end int) net.Conn) (client, server *conn) {
+	t.Helper()
 	host := simnet.New(simnet.Options{}).Host("10.0.0.1")
 	listener, err := host.Listen(":1")
 	if err != nil {
@@ -91,13 +98,13 @@ func handshake(t testing.TB, from, to *Port) (client, server *conn) {
 	go func() {
 		raw, err := limit.Accept()
 		if err == nil {
-			server, err = to.accept(raw.(*acceptedConn).limitedConn)
+			server, err = to.accept(&limitedConn{Conn: wrap(raw, 1), limit: limit})
 		}
 		done <- err
 	}()
 	raw, err := host.Dial(t.Context(), "10.0.0.1:1")
 	if err == nil {
-		client, err = from.connect(t.Context(), &recordedConn{Conn: raw}, protocolRequests, to.config.Incarnation)
+		client, err = from.connect(t.Context(), wrap(raw, 0), protocolRequests, to.config.Incarnation)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -126,5 +133,44 @@ func TestRepeatedHello(t *testing.T) {
 	}
 	if err := second.check(hello); err == nil || !strings.Contains(err.Error(), "Secret") {
 		t.Errorf("a repeated hello: %v", err)
+	}
+}
+
+// slowConn holds back a write, like a stranger on the path.
+type slowConn struct {
+	net.Conn
+	before int // writes before the late write
+}
+
+func (c *slowConn) Write(b []byte) (int, error) {
+	if c.before--; c.before == -1 {
+		time.Sleep(9 * time.Second) // a server waits for 10 s
+	}
+	return c.Conn.Write(b)
+}
+
+// A late hello doesn't make datagrams look younger, whichever part of the handshake is held back.
+func TestDelayedHello(t *testing.T) {
+	for late := range 6 {
+		simulate(t, func(s *simulation) {
+			a, b := newPort(s, 1, ours), newPort(s, 2, ours)
+			client, _ := handshakeOver(s, a, b, func(c net.Conn, end int) net.Conn {
+				if end != late%2 {
+					return c
+				}
+				return &slowConn{c, late / 2}
+			})
+			if err := client.greet(); err != nil {
+				s.Fatal(err)
+			}
+			for from, to := range map[*Port]*Port{a: b, b: a} {
+				sealed := from.sealFor(to.config.Incarnation, nil)
+				_, fresh := to.open(sealed)
+				time.Sleep(maxAge + time.Millisecond)
+				if _, old := to.open(sealed); !fresh || old {
+					s.Errorf("write %d of end %d is late: a fresh datagram opens: %v, an old datagram: %v", late/2, late%2, fresh, old)
+				}
+			}
+		})
 	}
 }
