@@ -6,10 +6,12 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
 const (
@@ -51,8 +53,10 @@ func (m *Membership) discover() {
 	}
 }
 
-// nextPause returns the pause after a search. A search is complete if every seed is a member, and
-// all members have the same view.
+// nextPause returns the pause after a search. A search is complete if every seed is a member or every
+// join gets an answer, and all members have the same view. Behind NAT, a seed answers although no member
+// advertises the address. Such a seed is joined in later searches too, because a load balancer may
+// lead to another replica each time.
 //
 //	no other replica met, first minute   doubles up to 1 s
 //	not complete                         5 s
@@ -79,9 +83,9 @@ func (d *discovery) search() (complete bool) {
 	alive, lost := d.m.known.addresses()
 	missing := slices.DeleteFunc(seeds, func(address string) bool { return alive[address] })
 	disagreeing := d.disagreeing()
-	d.join(append(choose(missing, lost), disagreeing...))
+	answered := d.join(append(choose(missing, lost), disagreeing...))
 	d.warn(missing, err)
-	return len(missing)+len(disagreeing) == 0 && (d.m.met.Load() || d.m.isFirst())
+	return (len(missing) == 0 || answered) && len(disagreeing) == 0 && (d.m.met.Load() || d.m.isFirst())
 }
 
 // findSeeds returns the addresses of replicas that may be running, from Config.Discover and Config.Seeds.
@@ -129,18 +133,21 @@ func (d *discovery) disagreeing() (join []string) {
 	return join
 }
 
-// join joins all addresses at once.
-func (d *discovery) join(addresses []string) {
-	var reached atomic.Bool
+// join joins all addresses at once, and reports whether a replica has answered at each address.
+func (d *discovery) join(addresses []string) (answered bool) {
+	var reached, failed atomic.Bool
 	forAll(d.m, "joining", addresses, func(address string) {
-		if d.m.join(address) {
+		if err := d.m.join(address); err == nil {
 			reached.Store(true)
 			if !d.joined && d.m.age() < formTime {
 				d.m.replaceFormer()
 			}
+		} else if !strings.Contains(err.Error(), port.ErrSelf.Error()) { // memberlist keeps only the text
+			failed.Store(true)
 		}
 	})
 	d.joined = d.joined || reached.Load()
+	return !failed.Load()
 }
 
 // warn reports once that a replica with seeds is alone. The cause may be a typing error.

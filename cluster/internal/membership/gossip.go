@@ -41,12 +41,12 @@ func (m *Membership) move(address string) {
 }
 
 // join exchanges all news with the replica at the address. After a failure discovery tries again.
-func (m *Membership) join(address string) (reached bool) {
+func (m *Membership) join(address string) error {
 	_, err := m.gossip.Join([]string{address})
 	if err != nil {
 		m.config.Log.Debug("can't join", "address", address, "error", err)
 	}
-	return err == nil
+	return err
 }
 
 // gossipPort is the transport of memberlist. memberlist keeps the first address of a member for ever. So
@@ -101,7 +101,7 @@ func (m *Membership) tell(change func(*metadata)) {
 func (m *Membership) tellByStream() {
 	forAll(m, "exchanging news", m.View().Members, func(member *Member) {
 		if member.Peer != nil && !m.port.DatagramsPass(uint64(member.ID)) {
-			m.join(member.Address)
+			_ = m.join(member.Address)
 		}
 	})
 }

@@ -33,7 +33,9 @@ func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.Au
 	p, accepted := c.port, raw.(*acceptedConn)
 	conn, err := p.accept(accepted.limitedConn)
 	if err != nil {
-		p.rejected.Add(1)
+		if !errors.Is(err, ErrSelf) { // a seed may lead to the local replica
+			p.rejected.Add(1)
+		}
 		return nil, nil, err // gRPC closes raw
 	}
 	if conn.ConnectionState().NegotiatedProtocol == protocolRequests {

@@ -25,9 +25,11 @@ const helloBytes = incarnationBytes + timeBytes + tagBytes
 var (
 	errProtocol    = errors.New("the other end speaks neither gossip nor HTTP/2")
 	errHello       = errors.New("the other end has a certificate, but not the Secret of this cluster")
-	errSelf        = errors.New("the address belongs to this replica")
 	errIncarnation = errors.New("another replica has the address")
 )
+
+// ErrSelf ends a connection of a replica with itself, or with a stranger who sends the hello back.
+var ErrSelf = errors.New("the address belongs to this replica")
 
 // maxConnAge is the age at which connections under Config.TLS are closed. Then the peers connect
 // again, and check the certificates again. So a revoked certificate stops working. No request is
@@ -122,7 +124,7 @@ func (c *conn) check(hello []byte) error {
 	case !slices.ContainsFunc(c.port.keys, valid):
 		return errHello
 	case from == c.port.config.Incarnation:
-		return errSelf
+		return ErrSelf
 	case c.remote != 0 && c.remote != from:
 		return errIncarnation
 	}

@@ -220,15 +220,15 @@ func TestAnotherReplicaAtTheAddress(t *testing.T) {
 			to          *testPort
 			incarnation uint64
 			want        error
-		}{{b, 2, nil}, {b, 3, errIncarnation}, {a, 1, errSelf}, {a, 0, errSelf}} {
+		}{{b, 2, nil}, {b, 3, errIncarnation}, {a, 1, ErrSelf}, {a, 0, ErrSelf}} {
 			name := ""
 			if tt.incarnation != 0 {
 				name = NodeName("replica", tt.incarnation)
 			}
-			if err := a.ask(tt.to, tt.incarnation); !errors.Is(err, tt.want) && !(tt.want == errSelf && err != nil) {
+			if err := a.ask(tt.to, tt.incarnation); !errors.Is(err, tt.want) && !(tt.want == ErrSelf && err != nil) {
 				t.Errorf("ask %d: %v, want %v", tt.incarnation, err, tt.want)
 			}
-			if err := a.gossip(tt.to, name); !errors.Is(err, tt.want) && !(tt.want == errSelf && err != nil) {
+			if err := a.gossip(tt.to, name); !errors.Is(err, tt.want) && !(tt.want == ErrSelf && err != nil) {
 				t.Errorf("gossip with %d: %v, want %v", tt.incarnation, err, tt.want)
 			}
 		}
