@@ -130,6 +130,9 @@ func (r *replacements) inForce(rule *bucket.Rule) *bucket.Rule {
 	if known, ok := r.known.Load(rule); ok {
 		return known.(*bucket.Rule)
 	}
+	if isEmpty(rule) {
+		return rule
+	}
 	result := rule
 	for _, text := range r.textsFor(rule) {
 		if next, err := result.Replace(text); err == nil { // a later version may have a text that this version can't read

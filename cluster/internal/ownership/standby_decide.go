@@ -69,7 +69,7 @@ func (o *Ownership) keep(c unnotedCharge) {
 	switch {
 	case c.tokens == 0 && c.id.First == 0:
 	case len(o.unnoted) >= o.maxNotes:
-		o.forgiven.Add(c.tokens)
+		o.forgiven.Add(max(c.tokens, 0))
 	default:
 		o.unnoted = append(o.unnoted, c)
 		o.charges.Send()
@@ -94,7 +94,7 @@ func (o *Ownership) noteCharges() {
 		case state == handoff.Owned:
 			new(notes).add(&c.Request, c.charge, b.clocks()).receive(b)
 		case o.noted >= o.maxNotes:
-			o.forgiven.Add(c.tokens)
+			o.forgiven.Add(max(c.tokens, 0))
 		default:
 			p.note(&c.Request, c.charge, b)
 			o.noted += p.notes.size - size
