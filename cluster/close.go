@@ -45,7 +45,9 @@ func (n *Node) Close(ctx context.Context) error {
 	}
 	n.closed.Store(true)
 	n.shut()
-	n.running.Wait()
+	for n.running.Load() > 0 {
+		<-n.stopped
+	}
 	return n.closeErr
 }
 

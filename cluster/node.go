@@ -64,7 +64,8 @@ type Node struct {
 	cancel   context.CancelFunc
 	waits    context.Context // of AcquireWait; ends when Close begins
 	endWaits context.CancelFunc
-	running  sync.WaitGroup // the background goroutines
+	running  atomic.Int64 // the number of background goroutines
+	stopped  idle.Signal  // running has become 0
 	shutDown sync.Once
 	ended    chan struct{} // closed at the end of Close
 	closeErr error         // the result of Close
@@ -92,6 +93,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		shares:     store.New(store.Config{Epoch: started.UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
+		stopped:    idle.NewSignal(),
 		ended:      make(chan struct{}),
 	}
 	n.setDigestKey(c)

@@ -263,7 +263,7 @@ func TestPanicWhileACallerWaits(t *testing.T) {
 		n.ownership = nil
 		rule := bucket.MustRule("api", "1/hour", bucket.WithFailurePolicy(policy))
 		d, err := n.Take(t.Context(), rule, "alice", 1)
-		if err != nil || d.Allowed != allowed || !d.Degraded {
+		if err != nil || d.Allowed != allowed || !d.Degraded || !allowed && d.RetryAfter == 0 { // Wait sleeps for RetryAfter
 			t.Errorf("policy %v: %+v, %v", policy, d, err)
 		}
 		if err := n.Reset(t.Context(), rule, "alice"); !errors.Is(err, ErrNoOwner) || !strings.Contains(err.Error(), "panic") {
@@ -295,6 +295,23 @@ func TestPanicInTheBackgroundIsACrash(t *testing.T) {
 			t.Errorf("%d members after a crash, want 2", got)
 		}
 	})
+}
+
+// The release of a slot starts a goroutine, also while Close waits for the last goroutine.
+func TestGoroutinesStartDuringClose(t *testing.T) {
+	for range 30 {
+		n := start(t, Config{})
+		go n.Close(t.Context())
+		for isClosed := false; !isClosed; {
+			done := make(chan struct{})
+			n.background("test", func() { close(done) })
+			select {
+			case <-done:
+			case <-n.ended:
+				isClosed = true
+			}
+		}
+	}
 }
 
 // A service's tests may wait for simulated days.

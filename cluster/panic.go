@@ -14,9 +14,11 @@ import (
 //     its connections like after a crash and hands nothing over. From then on the failure
 //     policy decides every request.
 
-// background runs f in a goroutine. Close waits for the goroutine.
+// background runs f in a goroutine. Close waits for the goroutine. A sync.WaitGroup would panic, because
+// the release of a slot can start a goroutine during that wait.
 func (n *Node) background(name string, f func()) {
-	n.running.Go(func() {
+	n.running.Add(1)
+	go func() {
 		defer func() {
 			if p := recover(); p != nil {
 				n.logPanic(name, p)
@@ -24,9 +26,12 @@ func (n *Node) background(name string, f func()) {
 				n.closed.Store(true)
 				go n.shut() // shut waits for other goroutines, and perhaps they wait for this goroutine
 			}
+			if n.running.Add(-1) == 0 {
+				n.stopped.Send()
+			}
 		}()
 		f()
-	})
+	}()
 }
 
 func (n *Node) logPanic(where string, value any) {
@@ -39,7 +44,10 @@ func (n *Node) logPanic(where string, value any) {
 func (n *Node) decideAfterPanic(p any, d *bucket.Decision, rule *bucket.Rule) {
 	if p != nil {
 		n.logPanic("deciding a request", p)
-		*d = bucket.Decision{Degraded: true, Allowed: rule.FailurePolicy() != bucket.Deny}
+		*d = bucket.Decision{Degraded: true, Allowed: true}
+		if rule.FailurePolicy() == bucket.Deny {
+			d.Allowed, d.RetryAfter = false, denyRetry
+		}
 		rule.Complete(d, 0, rule.Mode())
 	}
 }
