@@ -28,9 +28,12 @@ const (
 	// repeats what is lost. With a time below the round trip no call would ever succeed.
 	callTime = 2 * time.Second
 	byteTime = time.Microsecond
-	// maxBatch is the length of a full batch. After a long batch the sender pauses for pauseTime
-	// for each byte, so that requests notice little: 5 MB/s.
-	maxBatch  = 256 << 10
+	// maxBatch is the length of a full batch of copies or answers. A batch of moves is shorter, because
+	// requests for its partitions wait for the whole batch.
+	maxBatch = 256 << 10
+	maxMoves = 64 << 10
+	// After a long batch of moves the sender pauses for pauseTime for each byte, so that requests notice
+	// little: 5 MB/s.
 	pauseTime = 200 * time.Nanosecond
 	// reportInterval is the shortest time between two calls of startCalls for new charges.
 	reportInterval = 5 * time.Millisecond
@@ -221,17 +224,17 @@ func (o *Ownership) call(ctx context.Context, to handoff.Incarnation, due []int)
 		return
 	}
 	for _, i := range due {
-		if batch = o.appendDue(batch, i, to); len(batch) > maxBatch {
+		if batch = o.appendDue(batch, i, to); len(batch) > maxMoves {
 			break
 		}
 	}
 	if o.send(ctx, to, batch) != nil {
 		return
 	}
-	if !o.view.Load().Leaving && len(batch) > maxBatch/8 {
+	if !o.view.Load().Leaving && len(batch) > maxMoves/2 {
 		idle.Sleep(ctx, time.Duration(len(batch))*pauseTime)
 	}
-	if len(batch) > maxBatch {
+	if len(batch) > maxMoves {
 		o.moves.Send() // for the partitions that are left
 	}
 }
