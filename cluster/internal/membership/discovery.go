@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	resolveTime = 2 * time.Second // for each of Config.Discover, the seeds, and Config.Advertise
-	maxJoins    = 4               // missing seeds in one search
+	resolveTime  = 2 * time.Second // for each of Config.Discover, the seeds, and Config.Advertise
+	maxJoins     = 4               // missing seeds in one search
+	maxLostJoins = 2               // lost addresses in one search; some belong to replicas that have ended
 )
 
 // The pauses between two searches, see nextPause.
@@ -105,19 +106,19 @@ func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err err
 // isFirst reports whether the local replica looks for no other replica.
 func (m *Membership) isFirst() bool { return len(m.config.Seeds) == 0 && m.config.Discover == nil }
 
-// choose returns the addresses to join in one search: some missing seeds and a lost address.
+// choose returns the addresses to join in one search: some missing seeds and some lost addresses.
 func choose(missing []string, lost map[string]bool) []string {
-	chosen := map[string]bool{}
-	for _, i := range rand.Perm(len(missing)) {
-		if len(chosen) < maxJoins {
-			chosen[missing[i]] = true
-		}
+	chosen := append(sample(missing, maxJoins), sample(slices.Collect(maps.Keys(lost)), maxLostJoins)...)
+	slices.Sort(chosen)
+	return slices.Compact(chosen)
+}
+
+// sample returns up to n random addresses. The order of a small map isn't random enough.
+func sample(addresses []string, n int) (some []string) {
+	for _, i := range rand.Perm(len(addresses))[:min(n, len(addresses))] {
+		some = append(some, addresses[i])
 	}
-	for address := range lost { // in random order
-		chosen[address] = true
-		break
-	}
-	return slices.Collect(maps.Keys(chosen))
+	return some
 }
 
 // disagreeing returns the gossip addresses of members with a different view. One of the two

@@ -49,7 +49,7 @@ func TestAddressesToJoin(t *testing.T) {
 	}{
 		{name: "nothing is missing"},
 		{name: "many missing seeds", missing: ten, count: maxJoins, from: ten},
-		{name: "many lost members", lost: ten, count: 1, from: ten},
+		{name: "many lost members", lost: ten, count: maxLostJoins, from: ten},
 		{name: "a seed and a lost member", missing: ten[:1], lost: ten[1:2], count: 2, from: ten[:2]},
 		{name: "a seed that is a lost member", missing: ten[:1], lost: ten[:1], count: 1, from: ten[:1]},
 	} {
