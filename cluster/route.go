@@ -21,6 +21,7 @@ func (n *Node) decideAsOwner(r *request, now int64, v *store.Verdict) bool {
 // decideAsNewOwner is decideAsOwner for a request that the former owner may have decided. The answers of the
 // former owner arrive before the ownership begins.
 func (n *Node) decideAsNewOwner(r *request, now int64, v *store.Verdict) bool {
+	r.age(now)
 	return n.answers.Once(r.id, &r.Request, now, v, func() bool { return n.decideAsOwner(r, now, v) })
 }
 
@@ -51,6 +52,8 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 			return false
 		}
 		if owner.Peer != nil {
+			r.age(now)
+			c.Request.Receipt.Age = r.Receipt.Age
 			err := owner.Peer.AskUntil(c, half, r.expire)
 			if r.id = c.ID; err == transport.ErrPending {
 				r.owner = c
@@ -119,6 +122,7 @@ func (n *Node) askStandbyOnce(r *request, v *store.Verdict) (decided, answered b
 	second, isStandby := n.second(r)
 	c := n.exchanges.Get()
 	defer n.exchanges.Put(c)
+	r.age(n.now())
 	c.Request, c.ID, c.Standby = r.Request, r.id, true
 	isAsked := second != nil && second.Peer.Send(c, r.expire) == nil
 	r.id = c.ID
@@ -128,6 +132,7 @@ func (n *Node) askStandbyOnce(r *request, v *store.Verdict) (decided, answered b
 		n.redirect(r.Digest.Partition(), r.owner)
 		r.owner, r.silent, answered = nil, 0, true
 	}
+	r.age(r.answered)
 	byCopy := func() bool { return n.ownership.DecideByCopy(&r.Request, r.id, r.answered, v) }
 	switch {
 	case first != nil:

@@ -148,7 +148,8 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 	if r.Op == store.Reset {
 		n.decideByShare(r.Request, n.now(), v)
 	}
-	for r.asked = n.now(); r.asked < end; r.asked = n.now() {
+	r.aged = n.now()
+	for r.asked = r.aged; r.asked < end; r.asked = n.now() {
 		if n.closed.Load() {
 			return ErrClosed
 		}
@@ -164,9 +165,13 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 			return nil
 		}
 		time.Sleep(firstPause) // also after a cancellation, which has no effect here
-		if r.Receipt.Tokens > 0 {
-			r.Receipt.Age += n.now() - r.asked
-		}
 	}
 	return ErrNoOwner
+}
+
+// age brings the age of the receipt up to date, before each attempt. With an old age a refund would free too much.
+func (r *request) age(now int64) {
+	if r.Receipt.Tokens > 0 {
+		r.Receipt.Age, r.aged = r.Receipt.Age+now-r.aged, now
+	}
 }

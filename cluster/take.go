@@ -58,6 +58,7 @@ type request struct {
 	id       transport.ID        // given when the owner is asked; the standby is asked with the same id
 	asked    int64               // the time of the request
 	answered int64               // the time of the decision
+	aged     int64               // the time at which Receipt.Age was right
 	expire   int64               // the time by which the caller needs the decision; set when other replicas are asked
 	owner    *transport.Exchange // still waits for the owner; nil if the owner can't answer any more
 	silent   handoff.Incarnation // was asked as the owner, and hasn't answered; or 0
