@@ -107,7 +107,8 @@ func AddPolicies(others []string, policies string) string {
 
 // AddLimit adds an element of RateLimit, with its name and its remaining tokens, to the list of another
 // layer. The list is sorted by remaining tokens, but a limit that has denied the request comes first.
-// Of two elements with one name, only the element with fewer remaining tokens stays.
+// Of two elements with one name, only the element with fewer remaining tokens stays. The element of the other
+// layer must begin like the new element, so that a malformed element never hides the limit.
 func AddLimit(others []string, text, name string, remaining int64, denied bool) string {
 	if len(others) == 0 {
 		return text
@@ -118,7 +119,7 @@ func AddLimit(others []string, text, name string, remaining int64, denied bool) 
 		return own.text
 	}
 	if i := indexOf(list, own.name); i >= 0 {
-		if list[i].remaining < own.remaining && !denied {
+		if list[i].remaining < own.remaining && !denied && strings.HasPrefix(list[i].text[len(name):], ";r=") {
 			own = list[i]
 		}
 		list = append(list[:i], list[i+1:]...)
