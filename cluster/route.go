@@ -97,34 +97,66 @@ func (n *Node) redirect(partition int, c *transport.Exchange) {
 const standbyTries = 3
 
 // askStandby asks the standby too, and takes the first decision. A replica that answers without a decision
-// is asked again: the copy there is changing, or the replica is becoming the owner. The failure policy would
-// be worse, because a local share knows no earlier charge.
+// is asked again: the copy there is changing, or the replica is becoming the owner. At last all other
+// replicas that may have the copy are asked. The failure policy would be worse, because a local share knows
+// no earlier charge.
 func (n *Node) askStandby(r *request, v *store.Verdict) bool {
+	var asked handoff.Incarnation
 	for tries, pause := 1, firstPause; ; tries, pause = tries+1, 2*pause {
-		decided, answered := n.askStandbyOnce(r, v)
-		if decided || !answered || tries == standbyTries || n.now()+int64(pause) >= r.expire {
-			return decided
+		asked = n.standby(r)
+		decided, answered := n.askAsStandby(asked, r, v)
+		if decided {
+			return true
+		}
+		if !answered || tries == standbyTries || n.now()+int64(pause) >= r.expire {
+			break
 		}
 		time.Sleep(pause)
 	}
+	if n.now() >= r.expire {
+		return false
+	}
+	for id := range n.ownership.Standbys(r.Digest.Partition()) {
+		if id == asked || id == r.silent {
+			continue
+		}
+		if decided, _ := n.askAsStandby(id, r, v); decided || n.now() >= r.expire {
+			return decided
+		}
+	}
+	return false
 }
 
-// askStandbyOnce sends one message. If the standby reaches the owner, the owner decides, and the id of
-// the request prevents a second charge. Otherwise the standby decides by its copy, and reports the charge
+// standby returns the standby of a silent owner. If the last known owner isn't silent, the result is this
+// owner: after a crash, the former standby decides by its copy until all members have consented to its claim.
+func (n *Node) standby(r *request) handoff.Incarnation {
+	partition := r.Digest.Partition()
+	if owner := n.ownership.Owner(partition); owner != r.silent {
+		return owner
+	}
+	return n.ownership.Standby(partition)
+}
+
+// askAsStandby sends one message to a replica. If the replica reaches the owner, the owner decides, and the
+// id of the request prevents a second charge. Otherwise the replica decides by its copy, and reports the charge
 // to the owner later.
 //
-// If this replica is the standby, another replica passes the request on. The copy here decides
+// If this replica is meant, a third replica passes the request on to a silent owner. The copy here decides
 // last, because its answer needs no time.
-func (n *Node) askStandbyOnce(r *request, v *store.Verdict) (decided, answered bool) {
+func (n *Node) askAsStandby(id handoff.Incarnation, r *request, v *store.Verdict) (decided, answered bool) {
 	if n.isAlone() {
 		return false, false
 	}
-	second, isStandby := n.second(r)
+	second := n.member(id)
+	isStandby := second != nil && second.Peer == nil
+	if partition := r.Digest.Partition(); isStandby && n.ownership.Owner(partition) == r.silent {
+		second = n.third(r.silent, partition)
+	}
 	c := n.exchanges.Get()
 	defer n.exchanges.Put(c)
 	r.age(n.now())
 	c.Request, c.ID, c.Standby = r.Request, r.id, true
-	isAsked := second != nil && second.Peer.Send(c, r.expire) == nil
+	isAsked := second != nil && second.Peer != nil && second.Peer.Send(c, r.expire) == nil
 	r.id = c.ID
 	first := transport.First(r.owner, c)
 	r.answered = n.now()
@@ -145,27 +177,6 @@ func (n *Node) askStandbyOnce(r *request, v *store.Verdict) (decided, answered b
 		n.noteDenial(r, v)
 	}
 	return true, true
-}
-
-// second returns the replica to ask as the standby, or nil. isStandby means that this replica has the role.
-//
-//	the last known owner   the standby
-//	is not silent          the same replica: after a crash, the former standby waits for the consent of all members
-//	is silent              the standby of the ring; if that is this replica, a third replica is asked first
-func (n *Node) second(r *request) (second *membership.Member, isStandby bool) {
-	partition := r.Digest.Partition()
-	owner := n.ownership.Owner(partition)
-	standby := n.member(owner)
-	if owner == r.silent {
-		standby = n.member(n.ownership.Standby(partition))
-	}
-	switch {
-	case standby == nil || standby.Peer != nil:
-		return standby, false
-	case owner != r.silent: // the partition is on the way to this replica
-		return nil, true
-	}
-	return n.third(owner, partition), true
 }
 
 // third returns a reachable replica besides this replica and another one, or nil. Different numbers spread

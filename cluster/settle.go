@@ -157,7 +157,7 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 		isDone := n.decideAsNewOwner(r, r.asked, v)
 		if !isDone && r.Receipt.Degraded { // the standby may have admitted the charge, and reports the charge before the refund
 			r.silent = n.ownership.Owner(r.Digest.Partition())
-			isDone, _ = n.askStandbyOnce(r, v)
+			isDone, _ = n.askAsStandby(n.standby(r), r, v)
 		}
 		if isDone || n.askOwner(ctx, r, v) || n.askStandby(r, v) {
 			n.denials.Remove(r.Digest, n.now())

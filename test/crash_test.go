@@ -72,3 +72,34 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 		})
 	}
 }
+
+// Only an owner sends the copy to a new standby. So if the members change before gossip has noticed a crash, the
+// ring names replicas without the copy. The former standby must decide, and no local share.
+func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
+	const pause = 300 * time.Millisecond
+	for name, happen := range map[string]func(*sim, *replica){
+		"kill, restart":  func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.replace(r, s.host(9)) },
+		"crash, restart": func(s *sim, r *replica) { s.crash(r); time.Sleep(pause); s.replace(r, s.host(9)) },
+		"kill, join":     func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.start(1) },
+		"kill, leave":    func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.leave(s.replicas[0]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateReplicas(t, 4, func(s *sim) {
+				rule, owner := bucket.MustRule("api", "20/day; penalty 1000000/day"), s.replicas[3] // a penalty prevents cached denials
+				var questions []question
+				for i := range 12 {
+					questions = append(questions, question{rule, owner.keyOf(rule, i)})
+					owner.take(rule, questions[i].key, 20)
+				}
+				time.Sleep(3 * copyTime)
+				l := s.startLoad(40*time.Millisecond, questions...)
+				happen(s, owner)
+				s.settle()
+				isOfSurvivor := func(a *answer) bool { return a.asker != owner }
+				if passed := l.end().where(allowed, isOfSurvivor); len(passed) > 0 {
+					t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
+				}
+			})
+		})
+	}
+}

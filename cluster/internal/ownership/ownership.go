@@ -19,6 +19,7 @@ package ownership
 import (
 	"cmp"
 	"context"
+	"iter"
 	"log/slog"
 	"slices"
 	"sync"
@@ -76,6 +77,7 @@ type Ownership struct {
 	Config
 
 	view    atomic.Pointer[View]
+	recent  atomic.Pointer[[]*View]        // see Standbys; the latest view first
 	owners  [ring.Partitions]atomic.Uint64 // see Owner
 	hasCopy [ring.Partitions]atomic.Bool   // see DecideByCopy
 	reports [ring.Partitions]atomic.Bool   // see Reporting
@@ -123,6 +125,7 @@ func New(c Config) *Ownership {
 		calling: map[handoff.Incarnation]bool{}, failing: map[handoff.Incarnation]bool{}, checked: -int64(leaveInterval), outboxes: map[handoff.Incarnation]*outbox{},
 	}
 	o.arrival.Store(make(chan struct{}))
+	o.recent.Store(new([]*View))
 	for i := range o.partitions {
 		o.partitions[i].self = c.Self
 	}
@@ -153,6 +156,8 @@ func (o *Ownership) SetView(v View) {
 	now := o.Now()
 	o.noteDepartures(v.Members, now)
 	o.view.Store(&v)
+	recent := *o.recent.Load()
+	o.recent.Store(new(append([]*View{&v}, recent[:min(len(recent), recentViews-1)]...)))
 	o.members = &handoff.View{Self: o.Self, Members: v.Members, Leaving: v.Leaving, Hash: v.Hash, Departed: o.hasDeparted}
 	isMember := slices.Contains(v.Members, o.Self) // false if a later incarnation has the same name
 	for i := range o.partitions {
@@ -215,6 +220,24 @@ func (o *Ownership) Standby(partition int) handoff.Incarnation {
 		return assigned
 	}
 	return v.Standby(partition)
+}
+
+// recentViews is enough for a crash, a join and a leave at the same time. A leave makes two views.
+const recentViews = 5
+
+// Standbys yields the standbys of a partition in the latest views, each replica once. Only an owner sends the
+// copy to a new standby. So if the view changes after a crash of the owner, the copy stays with a former standby.
+func (o *Ownership) Standbys(partition int) iter.Seq[handoff.Incarnation] {
+	return func(yield func(handoff.Incarnation) bool) {
+		seen := make([]handoff.Incarnation, 1, 1+recentViews) // 0 is no replica
+		for _, v := range *o.recent.Load() {
+			standby := v.Standby(partition)
+			if !slices.Contains(seen, standby) && !yield(standby) {
+				return
+			}
+			seen = append(seen, standby)
+		}
+	}
 }
 
 // Redirect notes the owner named by an answer "not the owner", or 0. If an answer names the local
