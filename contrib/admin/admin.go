@@ -59,7 +59,7 @@ type Options struct {
 	// Operator returns the name of the operator for the log. Default: the name that the browser has
 	// asked for, or the common name of the client's certificate.
 	Operator func(*http.Request) string
-	// Log receives a record for each action, without the key. Default: slog.Default().
+	// Log receives a record for each action, without the key, and for each wrong password. Default: slog.Default().
 	Log *slog.Logger
 }
 
@@ -129,6 +129,9 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
 		if !a.options.Authorize(r) {
+			if r.Header.Get("Authorization") != "" { // a browser first asks without a password
+				a.options.Log.WarnContext(r.Context(), "the page for operators has refused a password or a token", "address", r.RemoteAddr)
+			}
 			h.Set("WWW-Authenticate", `Basic realm="Shoal", charset="UTF-8"`)
 			http.Error(w, "for operators only", http.StatusUnauthorized)
 			return
@@ -199,7 +202,7 @@ func (a *admin) do(action func(*http.Request) result) http.HandlerFunc {
 		result := action(r)
 		a.options.Log.InfoContext(r.Context(), "an operator uses the limiter",
 			"operator", a.options.Operator(r), "address", r.RemoteAddr, "action", strings.TrimPrefix(r.URL.Path, "/"),
-			"rule", r.PostForm.Get("rule"), "mode", r.PostForm.Get("mode"), "status", result.status())
+			"rule", r.PostForm.Get("rule"), "mode", r.PostForm.Get("mode"), "duration", r.PostForm.Get("time"), "status", result.status())
 		if strings.Contains(r.Header.Get("Accept"), "text/html") {
 			a.page(w, &result)
 			return

@@ -132,7 +132,7 @@ func TestPasswordAndLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := httptest.NewRequest(http.MethodPost, "/mode", strings.NewReader("rule=login&mode=off&key=alice"))
+		r := httptest.NewRequest(http.MethodPost, "/mode", strings.NewReader("rule=login&mode=off&time=1h&key=alice"))
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		r.SetBasicAuth(name, given)
 		w := httptest.NewRecorder()
@@ -144,10 +144,10 @@ func TestPasswordAndLog(t *testing.T) {
 		status          int
 	}{{"opensesame", "opensesame", 200}, {"opensesame", "", 401}, {"opensesame", "opensesam", 401}, {"", "", 401}} {
 		status, log := ask(tt.password, "carol", tt.given)
-		if status != tt.status || (log != "") != (status == 200) {
+		if status != tt.status || strings.Contains(log, "refused a password") != (status == 401) || strings.Contains(log, "opensesam") {
 			t.Errorf("%+v: %d, log %q", tt, status, log)
 		}
-		if log != "" && (!strings.Contains(log, "operator=carol address=192.0.2.1:1234 action=mode rule=login mode=off status=200") || strings.Contains(log, "alice")) {
+		if status == 200 && (!strings.Contains(log, "operator=carol address=192.0.2.1:1234 action=mode rule=login mode=off duration=1h status=200") || strings.Contains(log, "alice")) {
 			t.Errorf("log: %s", log)
 		}
 	}
