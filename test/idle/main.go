@@ -7,7 +7,8 @@
 //	go run ./test/idle -sizes 3 -runs 1
 //
 // Each replica is a process of its own, and all run on this machine. The runs of both kinds alternate,
-// so that other programs disturb both alike.
+// so that other programs disturb both alike. The program fails if Shoal takes more than 0.2 % of a core above
+// memberlist.
 package main
 
 import (
@@ -31,6 +32,9 @@ import (
 
 const settleTime = 6 * time.Second // replicas check the new view for some seconds
 
+// maxDifference is the bound for Shoal above memberlist, in percent of a core.
+const maxDifference = 0.2
+
 func main() {
 	sizes := flag.String("sizes", "1,3,10", "`numbers` of replicas")
 	runs := flag.Int("runs", 5, "runs for each number and kind")
@@ -46,6 +50,7 @@ func main() {
 	}
 	fmt.Println("CPU time of one idle replica, in percent of a core")
 	fmt.Printf("%8s %8s %10s %10s\n", "replicas", "Shoal", "memberlist", "difference")
+	worst := 0.0
 	for size := range strings.SplitSeq(*sizes, ",") {
 		n, err := strconv.Atoi(size)
 		if err != nil || n < 1 {
@@ -62,6 +67,10 @@ func main() {
 			}
 		}
 		fmt.Printf("%8d %8.2f %10.2f %10.2f\n", n, mean[0], mean[1], mean[0]-mean[1])
+		worst = max(worst, mean[0]-mean[1])
+	}
+	if worst > maxDifference {
+		log.Fatalf("Shoal takes %.2f %% of a core more than memberlist, but may take %.1f %%", worst, maxDifference)
 	}
 }
 
