@@ -11,7 +11,7 @@ import (
 
 // Any host that reaches the port can open connections. connLimit bounds the connections, and
 // most of all those without a valid hello. The hello of a replica comes within milliseconds, so
-// connLimit closes the oldest stranger when there are too many connections.
+// with too many connections connLimit closes the oldest stranger of the host with most strangers.
 const (
 	maxStrangers        = 256 // connections without a valid hello
 	maxStrangersPerHost = 128 // an IPv6 /64 counts as one host
@@ -71,14 +71,15 @@ func (l *connLimit) add(c *limitedConn) (evicted *limitedConn) {
 	defer l.mu.Unlock()
 	l.open++
 	l.strangers = append(l.strangers, c)
-	sameHost := slices.DeleteFunc(slices.Clone(l.strangers), func(o *limitedConn) bool { return o.host != c.host })
-	switch {
-	case len(sameHost) > maxStrangersPerHost:
-		return sameHost[0]
-	case len(l.strangers) > maxStrangers || l.open > maxConns:
-		return l.strangers[0]
+	perHost, most := map[netip.Prefix]int{}, 0
+	for _, o := range l.strangers {
+		perHost[o.host]++
+		most = max(most, perHost[o.host])
 	}
-	return nil
+	if most <= maxStrangersPerHost && len(l.strangers) <= maxStrangers && l.open <= maxConns {
+		return nil
+	}
+	return l.strangers[slices.IndexFunc(l.strangers, func(o *limitedConn) bool { return perHost[o.host] == most })]
 }
 
 // admit stops counting c as a stranger.
