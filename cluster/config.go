@@ -27,7 +27,7 @@ type Config struct {
 	// advertised address, or a random name for a standalone replica.
 	Name string
 	// Cluster is the name of the cluster. Replicas of different clusters reject each other, so name
-	// the service and its environment, for example "billing/production". At most 64 bytes of
+	// the service and its environment, for example "billing/production". At most 255 bytes of
 	// printable ASCII. Cluster is required if other hosts can reach Bind. Default on loopback:
 	// "shoal".
 	Cluster string
@@ -124,6 +124,7 @@ const (
 	minRequestTimeout     = 5 * time.Millisecond
 	maxRequestTimeout     = 10 * time.Second
 	maxNameBytes          = 64
+	maxClusterBytes       = 255 // enough for a namespace and a name of Kubernetes
 	maxDeniedKeys         = 1000
 )
 
@@ -217,8 +218,11 @@ func (c Config) validate() error {
 	if len(c.Name) > maxNameBytes || !printable(c.Name) || strings.Contains(c.Name, " ") {
 		f.add("Name", "%q must be printable ASCII without spaces, at most %d bytes", c.Name, maxNameBytes)
 	}
-	if len(c.Cluster) > maxNameBytes || !printable(c.Cluster) {
-		f.add("Cluster", "%q must be printable ASCII, at most %d bytes", c.Cluster, maxNameBytes)
+	if len(c.Cluster) > maxClusterBytes || !printable(c.Cluster) {
+		f.add("Cluster", "%q must be printable ASCII, at most %d bytes", c.Cluster, maxClusterBytes)
+	}
+	if parts := strings.Split(c.Cluster, "/"); len(parts) == 2 && slices.Contains(parts, "") || strings.Contains(c.Cluster, "$(") {
+		f.add("Cluster", "%q lacks a part, so all environments would have this name; set the missing environment variable", c.Cluster)
 	}
 	if c.MaxMemory < minMaxMemory || c.MaxMemory > math.MaxInt {
 		f.add("MaxMemory", "is %d bytes; give at least %d (1 MiB), or 0 for %d", c.MaxMemory, minMaxMemory, defaultMaxMemory)

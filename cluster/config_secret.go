@@ -17,6 +17,9 @@ func checkSecret(secret []byte) error {
 	if len(secret) < minSecretBytes {
 		return fmt.Errorf("has %d bytes; %s", len(secret), remedy)
 	}
+	if regexp.MustCompile(`(?i)change.?(me|this)|replace.?(me|this|with)|^\$(\{\w+\}|\(\w+\)|[a-z_]+)$|^/(run|etc|var|mnt)/`).Match(secret) {
+		return fmt.Errorf("is a placeholder, or the name of a variable or a file; %s", remedy)
+	}
 	// Words of examples and templates, such as changeme, count as no bytes.
 	words := regexp.MustCompile(`(?i)change|replace|insert|with|your|this|here|please|super|secret|password|example|placeholder|default|256-bit|me|my`)
 	different := map[byte]bool{}
@@ -27,4 +30,20 @@ func checkSecret(secret []byte) error {
 		return fmt.Errorf("is easy to guess; %s", remedy)
 	}
 	return nil
+}
+
+// minRun is the length of a run such as 12345678. Fewer than 1 in a million random secrets have such a run.
+const minRun = 8
+
+// looksTyped reports whether a person may have made a secret up: the secret has a telling word, or a run.
+func looksTyped(secret []byte) bool {
+	for i, run := 1, 1; i < len(secret); i++ {
+		if run++; secret[i] != secret[i-1]+1 {
+			run = 1
+		}
+		if run == minRun {
+			return true
+		}
+	}
+	return regexp.MustCompile(`(?i)secret|password|example|qwerty`).Match(secret)
 }

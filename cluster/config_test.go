@@ -30,7 +30,9 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Name: "pod 1"}, []string{"Name", "without spaces"}},
 		{Config{Name: "größe"}, []string{"Name", "printable ASCII"}},
 		{Config{Name: "a\x7f"}, []string{"Name", "printable ASCII"}},
-		{Config{Cluster: long}, []string{"Cluster", "at most 64 bytes"}},
+		{Config{Cluster: strings.Repeat("x", 256)}, []string{"Cluster", "at most 255 bytes"}},
+		{Config{Cluster: "/shop"}, []string{"Cluster", "set the missing environment variable"}},
+		{Config{Cluster: "$(POD_NAMESPACE)/shop"}, []string{"Cluster", "set the missing environment variable"}},
 		{Config{Cluster: "a\nb"}, []string{"Cluster", "printable ASCII"}},
 		{Config{DigestKey: []byte("fifteen bytes..")}, []string{"DigestKey", "has 15 bytes; give at least 16 random bytes"}},
 		{Config{MaxMemory: 1<<20 - 1}, []string{"MaxMemory", "1048576"}},
@@ -147,6 +149,12 @@ func TestSecretsThatCanBeGuessed(t *testing.T) {
 		"your-256-bit-secret":                            false,
 		"<insert your password here>":                    false,
 		"supersecretsupersecret":                         false,
+		"change-me-in-production":                        false,
+		"changeme12345678":                               false,
+		"REPLACE_WITH_RANDOM_BYTES":                      false,
+		"${SHOAL_SECRET_KEY}":                            false,
+		"$(SHOAL_SECRET_KEY)":                            false,
+		"/run/secrets/shoal":                             false,
 		"15 random bytes":                                false,
 		"16 random bytes.":                               true,
 		"0123456789012345":                               true,
@@ -163,8 +171,25 @@ func TestSecretsThatCanBeGuessed(t *testing.T) {
 		if _, err := rand.Read(secret); err != nil {
 			t.Fatal(err)
 		}
-		if err := checkSecret(secret); err != nil {
+		if err := checkSecret(secret); err != nil || looksTyped(secret) {
 			t.Errorf("%q: %v", secret, err)
+		}
+	}
+}
+
+func TestSecretsThatLookTyped(t *testing.T) {
+	for secret, warns := range map[string]bool{
+		"1234567890123456": true, "abcdefghijklmnop": true, "our Password for Shoal": true, "8f2b0c9d4e7a1635": false,
+	} {
+		var log strings.Builder
+		n, err := Start(t.Context(), Config{Bind: "127.0.0.1:0", Secret: []byte(secret), Log: slog.New(slog.NewTextHandler(&log, nil))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.failed.Store(true) // a farewell would only take time
+		_ = n.Close(t.Context())
+		if text := log.String(); strings.Contains(text, "doesn't look random") != warns || strings.Contains(text, secret) {
+			t.Errorf("%q: %s", secret, text)
 		}
 	}
 }

@@ -82,6 +82,9 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
+	if looksTyped(c.Secret) {
+		c.Log.Warn("Config.Secret doesn't look random, and a stranger can try guesses without a connection; use openssl rand -hex 32")
+	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTime)
 	defer cancel()
 	started := time.Now()
@@ -230,7 +233,8 @@ const settleTime = 500 * time.Millisecond
 
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
 // joined the cluster (or has found no other replica for 3 s), the view is stable, and all
-// partitions that are assigned to the replica have arrived. A ready replica stays ready until
+// partitions that are assigned to the replica have arrived. A replica doesn't become ready while most
+// other replicas have another DigestKey. A ready replica stays ready until
 // Close, or until a newer replica takes its name: trouble with other replicas must not take
 // this replica out of service.
 func (n *Node) Ready() bool {
@@ -241,10 +245,15 @@ func (n *Node) Ready() bool {
 	if m := v.ByID(n.members.Self().ID); m == nil || m.Peer != nil {
 		return false
 	}
-	if !n.ready.Load() && n.members.Formed() && n.now()-n.changed.Load() >= int64(settleTime) && v.Tried() && n.ownsAssigned(v) {
+	if !n.ready.Load() && n.hasJoined(v) && n.ownsAssigned(v) {
 		n.ready.Store(true)
 	}
 	return n.ready.Load()
+}
+
+// hasJoined reports whether this replica has found its cluster, and the view is stable.
+func (n *Node) hasJoined(v *membership.View) bool {
+	return n.members.Formed() && !n.members.Outnumbered() && n.now()-n.changed.Load() >= int64(settleTime) && v.Tried()
 }
 
 // ownsAssigned reports whether this replica owns all its assigned partitions.

@@ -103,3 +103,21 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 		})
 	}
 }
+
+// The host of an owner is switched off. After 0.3 s no request waits for the owner any more.
+func TestRequestsNoticeACrash(t *testing.T) {
+	simulateReplicas(t, 3, func(s *sim) {
+		rule, owner := bucket.MustRule("api", "1000/second fixed"), s.replicas[0]
+		key := owner.keyOf(rule, 0)
+		s.crash(owner)
+		l := s.startLoad(10*time.Millisecond, question{rule, key})
+		time.Sleep(time.Second)
+		waited := l.end().where(func(a *answer) bool { return a.returned.Sub(a.sent) > slowTime })
+		if len(waited) == 0 {
+			s.Fatal("no request has waited")
+		}
+		if last := waited[len(waited)-1].returned.Sub(l.began); last > 300*time.Millisecond {
+			s.Errorf("requests wait until %v after the crash", last)
+		}
+	})
+}

@@ -31,7 +31,7 @@ var allowedImports = map[string][]string{
 	"cluster/internal/leases":     {"internal/limit", "internal/store"},
 	"cluster/internal/stats":      {"internal/store"},
 	"cluster/internal/slots":      {"internal/store", "ring", "cluster/internal/handoff", "cluster/internal/idle"},
-	"cluster/internal/port":       {},
+	"cluster/internal/port":       {"cluster/internal/idle"},
 	"cluster/internal/membership": {"ring", "transport", "cluster/internal/handoff", "cluster/internal/idle", "cluster/internal/port"},
 	"cluster/internal/ownership":  {"internal/wire", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/idle"},
 	"cluster/internal/snapshots":  {"cluster/internal/handoff", "cluster/internal/idle"},

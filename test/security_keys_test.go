@@ -80,3 +80,27 @@ func TestCraftedKeys(t *testing.T) {
 		}
 	})
 }
+
+// A replica restarts with another DigestKey. The replica takes no partition and doesn't become ready, so a
+// rolling deploy stops, and the other replicas keep the limits.
+func TestAnotherDigestKey(t *testing.T) {
+	simulateReplicas(t, 3, func(s *sim) {
+		rule := bucket.MustRule("api", "10/day")
+		for i := range 50 {
+			s.any().take(rule, fmt.Sprint("user ", i), 10)
+		}
+		former := s.replicas[2]
+		s.leave(former)
+		wrong := s.startOn(former.host, func(c *cluster.Config) { c.Name, c.DigestKey = former.Name(), []byte("8f2b0c9d4e7a1635") })
+		time.Sleep(10 * time.Second)
+		s.join() // a replica with the right key still becomes ready
+		if wrong.Ready() || !wrong.log.has("another DigestKey") || !s.replicas[0].log.has("another DigestKey") {
+			s.Errorf("ready: %t, or a log doesn't name DigestKey", wrong.Ready())
+		}
+		for i := range 50 {
+			if left := s.any().left(rule, fmt.Sprint("user ", i)); left != 0 {
+				s.Errorf("%d tokens are left", left)
+			}
+		}
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"math/big"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -166,4 +167,20 @@ func TestNothingIsSentInPlainText(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Datagrams have no certificate. Even so, a replica with an expired certificate must lose its partitions.
+func TestReplicaWithAnExpiredCertificateIsNoMember(t *testing.T) {
+	simulate(t, func(s *sim) {
+		good := newCertificate(s.T, nil)
+		short := newCertificate(s.T, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Minute) })
+		others := s.start(2, withTLS(tlsConfig(good, good, short)))
+		s.start(1, withTLS(tlsConfig(short, good, short)))
+		s.settle()
+		time.Sleep(12 * time.Minute)
+		s.settleWithin(0, others...)
+		if views := strings.Count(others[0].log.String(), "view of the cluster changed"); views > 4 {
+			s.Errorf("%d views, although the other certificates are valid", views)
+		}
+	})
 }

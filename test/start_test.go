@@ -3,6 +3,9 @@ package test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"net"
 	"testing"
 	"time"
 
@@ -115,5 +118,44 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 		if charged := s.charged(question{rule, "alice"}); charged != 150 {
 			t.Errorf("%d tokens are charged, want 150", charged)
 		}
+	})
+}
+
+// Most seeds are silent. The replica must try all seeds before the replica counts alone.
+func TestStaleSeeds(t *testing.T) {
+	simulateReplicas(t, 1, func(s *sim) {
+		for i := range 60 {
+			s.host(100 + i).Crash()
+			s.seeds = append(s.seeds, fmt.Sprint("10.0.0.", 100+i))
+		}
+		s.seeds = append(s.seeds, "10.0.0.1")
+		r := s.start(1)[0]
+		if err := r.WaitReady(s.Context()); err != nil || len(r.Members()) != 2 {
+			s.Errorf("ready with the members %+v: %v", r.Members(), err)
+		}
+	})
+}
+
+// eofNetwork has sockets that report their end with another error than net.ErrClosed.
+type eofNetwork struct{ cluster.Network }
+
+type eofSocket struct{ net.PacketConn }
+
+func (n eofNetwork) Open(address string) (net.Listener, net.PacketConn, error) {
+	listener, socket, err := n.Network.Open(address)
+	return listener, eofSocket{socket}, err
+}
+
+func (s eofSocket) ReadFrom(b []byte) (int, net.Addr, error) {
+	n, from, err := s.PacketConn.ReadFrom(b)
+	if err != nil {
+		err = io.EOF
+	}
+	return n, from, err
+}
+
+func TestCloseReturnsWithAnyNetwork(t *testing.T) {
+	simulate(t, func(s *sim) {
+		s.leave(s.start(1, func(c *cluster.Config) { c.Network = eofNetwork{c.Network} })[0])
 	})
 }

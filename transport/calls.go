@@ -112,7 +112,7 @@ func (p *Peer) callOver(s *callStream, conn *connection, kind uint8, payload []b
 			return answer, err
 		}
 	}
-	ctx := p.config.Hello.attach(s.ctx, p.config.Incarnation, p.config.Version)
+	ctx := p.config.withHello(s.ctx)
 	if s.ClientStream, err = conn.newStream(ctx, methodCall); err != nil {
 		return nil, err
 	}

@@ -10,33 +10,25 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Hello is how a replica introduces itself, in gRPC's metadata. A server rejects a peer that has
-// another digest key, or wants to reach another incarnation.
-type Hello struct {
-	Fingerprint uint64 // of the digest key
-	Incarnation uint64 // of the sender, not 0
-}
-
+// A replica begins each stream with a hello, in gRPC's metadata. A server rejects a peer that wants to reach
+// another incarnation.
 const (
 	headerVersion     = "shoal-version"
-	headerFingerprint = "shoal-digest-key"
 	headerIncarnation = "shoal-incarnation" // of the sender
 	headerReceiver    = "shoal-receiver"    // the incarnation that the sender wants to reach
 )
 
-// attach adds the hello to the headers of a stream or a call to the given incarnation. All frames then have
-// the given version.
-func (h Hello) attach(ctx context.Context, receiver uint64, version uint8) context.Context {
+// withHello adds the hello to the headers of a stream to the peer. All frames then have the version.
+func (c *PeerConfig) withHello(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx,
-		headerVersion, strconv.Itoa(int(version)),
-		headerFingerprint, idText(h.Fingerprint),
-		headerIncarnation, idText(h.Incarnation),
-		headerReceiver, idText(receiver))
+		headerVersion, strconv.Itoa(int(c.Version)),
+		headerIncarnation, idText(c.Self),
+		headerReceiver, idText(c.Incarnation))
 }
 
-// check returns the incarnation of the sender and the version of the frames, or an error if the sender's
-// hello doesn't match.
-func (h Hello) check(ctx context.Context) (from uint64, version uint8, err error) {
+// checkHello returns the incarnation of the sender and the version of the frames, or an error if the
+// hello isn't meant for the incarnation self.
+func checkHello(ctx context.Context, self uint64) (from uint64, version uint8, err error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	get := func(key string) string { return first(md, key) }
 	from, err = strconv.ParseUint(get(headerIncarnation), 16, 64)
@@ -44,12 +36,10 @@ func (h Hello) check(ctx context.Context) (from uint64, version uint8, err error
 	switch {
 	case wanted < Oldest || wanted > Latest:
 		return 0, 0, status.Errorf(codes.FailedPrecondition, "shoal: the peer has version %q of the protocol, this replica knows %d to %d", get(headerVersion), Oldest, Latest)
-	case get(headerFingerprint) != idText(h.Fingerprint):
-		return 0, 0, status.Error(codes.FailedPrecondition, "shoal: the peer has another DigestKey; all replicas need the same key")
 	case err != nil || from == 0:
 		return 0, 0, status.Errorf(codes.FailedPrecondition, "shoal: the peer's incarnation is %q; a replica needs one that is not 0", get(headerIncarnation))
-	case get(headerReceiver) != idText(h.Incarnation):
-		return 0, 0, status.Errorf(codes.NotFound, "shoal: the peer wants to reach incarnation %q, but incarnation %s has the address", get(headerReceiver), idText(h.Incarnation))
+	case get(headerReceiver) != idText(self):
+		return 0, 0, status.Errorf(codes.NotFound, "shoal: the peer wants to reach incarnation %q, but incarnation %s has the address", get(headerReceiver), idText(self))
 	}
 	return from, uint8(wanted), nil
 }

@@ -22,7 +22,7 @@ type PeerConfig struct {
 	Version     uint8  // the latest version of the protocol that the peer knows; 0 means Latest
 	Dial        func(ctx context.Context, address string) (net.Conn, error)
 	Now         func() int64 // monotonic clock in nanoseconds
-	Hello       Hello        // of this replica
+	Self        uint64       // the incarnation of this replica, not 0
 	Credentials credentials.TransportCredentials
 	// Silence is how long the peer may leave a frame unanswered before requests fail at once.
 	Silence time.Duration

@@ -83,7 +83,7 @@ func (p *Peer) attempt(limit time.Duration) (connected bool, err error) {
 	conn := p.newConn(limit, 0, answersStart+maxRequests*answerBytes)
 	defer conn.close()
 
-	ctx, cancel := context.WithCancelCause(p.config.Hello.attach(p.ctx, p.config.Incarnation, p.config.Version))
+	ctx, cancel := context.WithCancelCause(p.config.withHello(p.ctx))
 	defer cancel(nil)
 	opened := p.config.Dialing.begin(ctx)
 	dialing := time.AfterFunc(limit, func() { cancel(context.DeadlineExceeded) })

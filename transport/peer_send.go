@@ -47,7 +47,7 @@ func (p *Peer) enqueue(c *Exchange, until, expire int64) (mustSend bool, err err
 
 // id returns the ID of a request with this peer as the first receiver.
 func (p *Peer) id(number uint64) ID {
-	return ID{Asker: p.config.Hello.Incarnation, First: p.config.Incarnation, Counter: number}
+	return ID{Asker: p.config.Self, First: p.config.Incarnation, Counter: number}
 }
 
 // write writes a request into the last frame of the queue. p.mu is held.

@@ -34,16 +34,16 @@ type Handler interface {
 type Server struct {
 	handler Handler
 	answers *Answers
-	hello   Hello
+	self    uint64 // the incarnation of this replica
 	grpc    *grpc.Server
 	buffers bufferPool
 	calls   Exchanges // of requests that are passed on
 }
 
-// NewServer returns a Server. All answers are remembered in answers. The credentials admit the
-// peers.
-func NewServer(h Handler, answers *Answers, hello Hello, admit credentials.TransportCredentials) *Server {
-	s := &Server{handler: h, answers: answers, hello: hello}
+// NewServer returns a Server for the incarnation self. All answers are remembered in answers. The
+// credentials admit the peers.
+func NewServer(h Handler, answers *Answers, self uint64, admit credentials.TransportCredentials) *Server {
+	s := &Server{handler: h, answers: answers, self: self}
 	s.grpc = grpc.NewServer(
 		grpc.Creds(admit),
 		grpc.ForceServerCodecV2(frameCodec{&s.buffers}),
@@ -75,7 +75,7 @@ const (
 func (s *Server) method(name string, serve func(stream grpc.ServerStream, from uint64, version uint8) error) grpc.StreamDesc {
 	handler := func(_ any, stream grpc.ServerStream) (err error) {
 		defer recovered(&err)
-		from, version, err := s.hello.check(stream.Context())
+		from, version, err := checkHello(stream.Context(), s.self)
 		if err != nil {
 			return err
 		}

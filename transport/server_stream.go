@@ -32,7 +32,7 @@ func (s *Server) ask(stream grpc.ServerStream, from uint64, version uint8) error
 	if err := stream.SendHeader(nil); err != nil { // accepts the hello
 		return err
 	}
-	a := &serverStream{Server: s, stream: stream, version: version, reader: requestReader{asker: from, receiver: s.hello.Incarnation}}
+	a := &serverStream{Server: s, stream: stream, version: version, reader: requestReader{asker: from, receiver: s.self}}
 	defer a.passing.Wait()
 	var m message
 	for {

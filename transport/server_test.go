@@ -180,7 +180,7 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 		peer := s.dial(1, 2)
 		conn := peer.newConn(dialTime, 0, 1000)
 		defer conn.Close()
-		ctx, cancel := context.WithCancel(hello(1).attach(s.Context(), 2, Latest))
+		ctx, cancel := context.WithCancel((&PeerConfig{Self: 1, Incarnation: 2, Version: Latest}).withHello(s.Context()))
 		defer cancel()
 		stream, err := conn.open(ctx)
 		if err != nil {
@@ -205,28 +205,26 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 }
 
 func TestHello(t *testing.T) {
-	mine := Hello{Fingerprint: 0xfeed, Incarnation: 2}
-	headers := func(h Hello, receiver uint64, change ...string) metadata.MD {
-		md, _ := metadata.FromOutgoingContext(h.attach(context.Background(), receiver, Latest))
+	headers := func(sender, receiver uint64, change ...string) metadata.MD {
+		md, _ := metadata.FromOutgoingContext((&PeerConfig{Self: sender, Incarnation: receiver, Version: Latest}).withHello(t.Context()))
 		for i := 0; i < len(change); i += 2 {
 			md.Set(change[i], change[i+1])
 		}
 		return md
 	}
-	other := Hello{Fingerprint: 0xfeed, Incarnation: 1}
+	const other = 1
 	for _, tt := range []struct {
 		md   metadata.MD
 		want string // part of the error
 	}{
 		{headers(other, 2), ""},
 		{headers(other, 3), `wants to reach incarnation "0000000000000003"`},
-		{headers(Hello{Fingerprint: 0xfeee, Incarnation: 1}, 2), "DigestKey"},
-		{headers(Hello{Fingerprint: 0xfeed}, 2), "incarnation"},
+		{headers(0, 2), "incarnation"},
 		{headers(other, 2, headerVersion, "2"), `version "2"`},
 		{headers(other, 2, headerIncarnation, "no number"), `incarnation is "no number"`},
 		{nil, `version ""`},
 	} {
-		from, _, err := mine.check(metadata.NewIncomingContext(context.Background(), tt.md))
+		from, _, err := checkHello(metadata.NewIncomingContext(context.Background(), tt.md), 2)
 		if tt.want == "" && (err != nil || from != 1) || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%v: from %d, error %v, want %q", tt.md, from, err, tt.want)
 		}
@@ -236,9 +234,8 @@ func TestHello(t *testing.T) {
 // A peer that is rejected isn't connected, and nothing is decided.
 func TestRejectedPeer(t *testing.T) {
 	for name, change := range map[string]func(*PeerConfig){
-		"another digest key":  func(c *PeerConfig) { c.Hello.Fingerprint++ },
 		"another incarnation": func(c *PeerConfig) { c.Incarnation = 3 },
-		"no incarnation":      func(c *PeerConfig) { c.Hello.Incarnation = 0 },
+		"no incarnation":      func(c *PeerConfig) { c.Self = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(s *simulation) {

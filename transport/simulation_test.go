@@ -46,10 +46,6 @@ func (s *simulation) host(replica int) *simnet.Host {
 	return s.net.Host(fmt.Sprint("10.0.0.", replica))
 }
 
-func hello(replica int) Hello {
-	return Hello{Fingerprint: 7, Incarnation: uint64(replica)}
-}
-
 // serve starts the Server of a replica.
 func (s *simulation) serve(replica int, h Handler) *Server {
 	s.Helper()
@@ -57,7 +53,7 @@ func (s *simulation) serve(replica int, h Handler) *Server {
 	if err != nil {
 		s.Fatal(err)
 	}
-	server := NewServer(h, new(Answers), hello(replica), insecure.NewCredentials())
+	server := NewServer(h, new(Answers), uint64(replica), insecure.NewCredentials())
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	s.Cleanup(func() {
@@ -76,7 +72,7 @@ func (s *simulation) config(from, to int) PeerConfig {
 		Address:     fmt.Sprintf("10.0.0.%d:7947", to),
 		Incarnation: uint64(to),
 		Now:         s.now,
-		Hello:       hello(from),
+		Self:        uint64(from),
 		Credentials: insecure.NewCredentials(),
 		Silence:     100 * ms,
 		Log:         slog.New(slog.DiscardHandler),

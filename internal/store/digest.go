@@ -26,5 +26,5 @@ func (k *Key) Digest(rule *[2]uint64, key string) Digest {
 }
 
 // Fingerprint distinguishes Keys and reveals nothing about them. Replicas compare fingerprints
-// before the first request.
+// in gossip.
 func (k *Key) Fingerprint() uint64 { return k.Digest(&[2]uint64{}, "shoal fingerprint").Hi }

@@ -28,7 +28,7 @@ func (s peerOnly) serve() (address string, err error) {
 	if err != nil {
 		return "", err
 	}
-	server := transport.NewServer(handler{newDecider()}, new(transport.Answers), transport.Hello{Incarnation: ownerIncarnation}, creds)
+	server := transport.NewServer(handler{newDecider()}, new(transport.Answers), ownerIncarnation, creds)
 	go func() { _ = server.Serve(l) }()
 	return l.Addr().String(), nil
 }
@@ -60,7 +60,7 @@ func (s peerOnly) connect(ctx context.Context, address string, keys int) (asker,
 		Incarnation: ownerIncarnation,
 		Dial:        func(ctx context.Context, to string) (net.Conn, error) { return d.DialContext(ctx, "tcp", to) },
 		Now:         a.now,
-		Hello:       transport.Hello{Incarnation: askerIncarnation},
+		Self:        askerIncarnation,
 		Credentials: creds,
 		Silence:     100 * time.Millisecond,
 		Log:         slog.New(slog.DiscardHandler),

@@ -51,6 +51,13 @@ func (n *Net) Hush(a, b *Host) {
 	n.hushes[link{a, b}], n.hushes[link{b, a}] = true, true
 }
 
+// BlockPackets drops all packets to the host from now on, like a firewall that lets only streams in.
+func (h *Host) BlockPackets() {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	h.firewall = true
+}
+
 // Reset breaks every open stream between a and b, like a firewall that has lost its state. Both
 // ends read ECONNRESET at once, and bytes under way are lost. New streams can be opened at once.
 func (n *Net) Reset(a, b *Host) {

@@ -71,7 +71,7 @@ func (p *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 		return 0, p.opError("write", net.ErrClosed)
 	}
 	dst := n.hosts[to.Addr().Unmap()]
-	if dst == nil || n.losesLocked() || n.mutedLocked(link{p.host, dst}) {
+	if dst == nil || dst.firewall || n.losesLocked() || n.mutedLocked(link{p.host, dst}) {
 		return len(b), nil
 	}
 	data := bytes.Clone(b) // the caller may reuse the buffer

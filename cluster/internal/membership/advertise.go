@@ -13,7 +13,7 @@ import (
 // choice may be unknown at first, and may change while the replica runs:
 //
 //	Config.Advertise has an IP       the IP
-//	Config.Advertise has a name      an address of the name, if possible the address in Config.Bind
+//	Config.Advertise has a name      an address of the name, if possible the address in Config.Bind; see isMisleading
 //	Config.Bind names one address    the address
 //	otherwise                        the address from which the host reaches a seed
 //
@@ -33,12 +33,22 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 		candidates, local = sourceIPs(seeds), hostIPs()
 	}
 	if host != "" {
-		var err error
-		if candidates, err = lookupIPs(ctx, host); err != nil && last.IsValid() {
+		named, err := lookupIPs(ctx, host)
+		if err != nil && last.IsValid() {
 			return last // the name server may be silent for a while
+		}
+		if named = slices.DeleteFunc(named, func(answer netip.Addr) bool { return isMisleading(host, answer, ip) }); len(named) > 0 {
+			candidates = named
 		}
 	}
 	return netip.AddrPortFrom(chooseIP(candidates, cmp.Or(last.Addr(), ip), local), cmp.Or(uint16(wanted), bound.Port()))
+}
+
+// isMisleading reports whether only the local host can use an address of a name, although other hosts can reach
+// the bound address. For example, /etc/hosts of Debian gives 127.0.1.1 for the name of the host.
+func isMisleading(host string, answer, bound netip.Addr) bool {
+	_, err := netip.ParseAddr(host)
+	return err != nil && host != "localhost" && answer.IsLoopback() && !bound.IsLoopback()
 }
 
 // chooseIP returns the last choice if possible, or else the first candidate. Without a candidate the

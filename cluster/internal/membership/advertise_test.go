@@ -75,3 +75,16 @@ func TestOwnAddressIsSilent(t *testing.T) {
 		within(t, time.Second/2, "b has met a", func() bool { return a.View().names() == "a b" })
 	})
 }
+
+// The hosts file of Debian gives 127.0.1.1 for the name of the host.
+func TestNameOfLoopbackIsNotAdvertised(t *testing.T) {
+	simulateNames(t, func(t *testing.T, net *simnet.Net) {
+		c := at(net, "10.0.0.2", "a")
+		c.Bind, c.Advertise = "10.0.0.2:7946", "debian.test.:7946"
+		m := start(t, c)
+		time.Sleep(time.Minute)
+		if address := m.Self().Address; address != c.Bind {
+			t.Errorf("the address is %s", address)
+		}
+	})
+}

@@ -94,11 +94,14 @@ const awaitTime = 900 * time.Millisecond
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	limited, cancel := context.WithTimeout(ctx, awaitTime)
 	defer cancel()
-	if err := h.m.known.await(limited, handoff.Incarnation(from)); err != nil {
+	sender, err := h.m.known.await(limited, handoff.Incarnation(from))
+	switch {
+	case err != nil:
 		return nil, err
-	}
-	if kind == viewKind {
+	case kind == viewKind:
 		return h.m.View().hashes().encode(), nil
+	case kind == tunnelKind:
+		return nil, h.m.receiveTunneled(limited, from, sender.address, payload)
 	}
 	return h.Handler.Call(ctx, from, kind, payload)
 }

@@ -32,9 +32,10 @@ const (
 // discovery joins replicas without news in gossip. memberlist alone never heals a split: after
 // each side has given up the other side, neither side tries again.
 type discovery struct {
-	m      *Membership
-	joined bool // a search has reached another replica
-	warned bool
+	m         *Membership
+	joined    bool // a search has reached another replica
+	warned    bool
+	hasMissed bool // a search has left seeds untried
 }
 
 // discover searches for missing replicas until Close.
@@ -84,7 +85,14 @@ func (d *discovery) search() (complete bool) {
 	alive, lost := d.m.known.addresses()
 	missing := slices.DeleteFunc(seeds, func(address string) bool { return alive[address] })
 	disagreeing := d.disagreeing()
-	answered := d.join(append(choose(missing, lost), disagreeing...))
+	chosen := choose(missing, lost)
+	if d.hasMissed && !d.joined && !d.m.Formed() { // most seeds may be stale, and a replica must not count alone beside its cluster
+		chosen = missing
+	}
+	answered := d.join(append(chosen, disagreeing...))
+	if d.hasMissed = len(chosen) < len(missing); !d.hasMissed || d.m.met.Load() {
+		d.m.tried.Store(true)
+	}
 	d.warn(missing, err)
 	return (len(missing) == 0 || answered) && len(disagreeing) == 0 && (d.m.met.Load() || d.m.isFirst())
 }
@@ -140,7 +148,7 @@ func (d *discovery) join(addresses []string) (answered bool) {
 	forAll(d.m, "joining", addresses, func(address string) {
 		if err := d.m.join(address); err == nil {
 			reached.Store(true)
-			if !d.joined && d.m.age() < formTime {
+			if !d.joined && (d.m.age() < formTime || !d.m.tried.Load()) {
 				d.m.replaceFormer()
 			}
 		} else if !strings.Contains(err.Error(), port.ErrSelf.Error()) { // memberlist keeps only the text
@@ -153,7 +161,7 @@ func (d *discovery) join(addresses []string) (answered bool) {
 
 // warn reports once that a replica with seeds is alone. The cause may be a typing error.
 func (d *discovery) warn(missing []string, err error) {
-	if d.warned || d.m.met.Load() || d.m.age() < formTime || d.m.isFirst() {
+	if d.warned || d.m.met.Load() || !d.m.Formed() || d.m.isFirst() {
 		return
 	}
 	d.warned = true

@@ -15,6 +15,7 @@ import (
 
 // records are the answers of the name server in simulateNames.
 var records = map[string][]dnsmessage.ResourceBody{
+	"debian.test.": {&dnsmessage.AResource{A: [4]byte{127, 0, 1, 1}}},
 	"api.test.": {
 		&dnsmessage.AResource{A: [4]byte{10, 0, 0, 1}}, &dnsmessage.AResource{A: [4]byte{10, 0, 0, 2}},
 		&dnsmessage.AAAAResource{AAAA: [16]byte{0xfd, 15: 3}},

@@ -3,7 +3,6 @@ package membership
 import (
 	"cmp"
 	"maps"
-	"net"
 	"slices"
 	"time"
 
@@ -49,28 +48,11 @@ func (m *Membership) join(address string) error {
 	return err
 }
 
-// gossipPort is the transport of memberlist. memberlist keeps the first address of a member for ever. So
-// gossipPort sends to the address in the member's metadata.
-type gossipPort struct {
-	*port.Port
-	known *replicas
-}
-
-// WriteToAddress sends a message to a member.
-func (p gossipPort) WriteToAddress(message []byte, to memberlist.Address) (time.Time, error) {
-	return p.Port.WriteToAddress(message, p.known.locate(to))
-}
-
-// DialAddressTimeout connects to a member or a seed.
-func (p gossipPort) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return p.Port.DialAddressTimeout(p.known.locate(to), timeout)
-}
-
 func (m *Membership) gossipConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	self := m.Self()
 	c.Name = port.NodeName(cmp.Or(m.config.Name, unnamed), uint64(self.ID))
-	c.Transport = gossipPort{m.port, m.known}
+	c.Transport = gossipPort{m.port, m}
 	c.UDPBufferSize -= port.Overhead
 	c.AdvertiseAddr, c.AdvertisePort = self.address().Addr().String(), int(self.address().Port())
 	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
@@ -93,17 +75,6 @@ func (m *Membership) tell(change func(*metadata)) {
 	m.known.changeOwn(change)
 	_ = m.gossip.UpdateNode(time.Nanosecond) // only queues the news; the error means that the news is still spreading
 	<-m.telling
-	m.tellByStream()
-}
-
-// tellByStream exchanges all news with the members that no datagram reaches, because a firewall lets
-// only TCP pass. Otherwise such members would hear the news after 10 s or later.
-func (m *Membership) tellByStream() {
-	forAll(m, "exchanging news", m.View().Members, func(member *Member) {
-		if member.Peer != nil && !m.port.DatagramsPass(uint64(member.ID)) {
-			_ = m.join(member.Address)
-		}
-	})
 }
 
 // replaceFormer gives the local incarnation the highest generation of all incarnations with the
@@ -138,7 +109,6 @@ func (m *Membership) Leave() {
 		}
 	}()
 	_ = m.gossip.Leave(farewellTime) // the error means that the news is still spreading
-	m.tellByStream()
 }
 
 // Lost returns the addresses of the members that gossip has given up within the last hour, without a
@@ -147,6 +117,10 @@ func (m *Membership) Lost() []string {
 	_, lost := m.known.addresses()
 	return slices.Sorted(maps.Keys(lost))
 }
+
+// Outnumbered reports whether at least half of the living replicas have another digest key. Then the key of the
+// local replica is probably wrong.
+func (m *Membership) Outnumbered() bool { return m.known.foreign() >= len(m.View().Members) }
 
 // PortCounts returns how many datagrams and connections of strangers came to the port.
 func (m *Membership) PortCounts() port.Counts { return m.port.Counts() }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestMetadata(t *testing.T) {
-	for _, want := range []metadata{{address: "10.0.0.1:1"}, {generation: 1, address: "10.0.0.1:7946"}, {generation: math.MaxUint64, leaving: true, address: "[fd00::1]:7946"}} {
+	for _, want := range []metadata{{address: "10.0.0.1:1"}, {generation: 1, fingerprint: 2, address: "10.0.0.1:7946"}, {generation: math.MaxUint64, leaving: true, address: "[fd00::1]:7946"}} {
 		b := want.encode()
 		want.version = transport.Latest
 		extended := append(bytes.Clone(b), "a later field"...)

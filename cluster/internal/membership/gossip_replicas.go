@@ -43,18 +43,31 @@ func newReplicas(own metadata, log *slog.Logger, now func() int64) *replicas {
 	return &replicas{log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[handoff.Incarnation]replica{}}
 }
 
-// members returns all living incarnations, without a Peer.
+// members returns all living incarnations with the digest key of the local replica, without a Peer. With
+// another key, the same partition has other keys.
 func (r *replicas) members() (members []*Member) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, known := range r.byID {
-		if known.ended == 0 {
+		if known.ended == 0 && known.fingerprint == r.own.fingerprint {
 			members = append(members, &Member{
 				Name: known.name, ID: id, Address: known.address, Leaving: known.leaving, generation: known.generation, version: known.version,
 			})
 		}
 	}
 	return members
+}
+
+// foreign returns the number of living incarnations with another digest key.
+func (r *replicas) foreign() (count int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, known := range r.byID {
+		if known.ended == 0 && known.fingerprint != r.own.fingerprint {
+			count++
+		}
+	}
+	return count
 }
 
 // addresses returns the addresses of all living incarnations, and the addresses that were
@@ -85,19 +98,19 @@ func (r *replicas) locate(node memberlist.Address) memberlist.Address {
 
 // await waits until gossip has told of an incarnation. The news of a new member is usually less than
 // 0.1 s later than the first call of the member.
-func (r *replicas) await(ctx context.Context, id handoff.Incarnation) error {
+func (r *replicas) await(ctx context.Context, id handoff.Incarnation) (replica, error) {
 	for {
 		r.mu.Lock()
-		_, known := r.byID[id]
+		news, known := r.byID[id]
 		added := r.added
 		r.mu.Unlock()
 		if known {
-			return nil
+			return news, nil
 		}
 		select {
 		case <-added:
 		case <-ctx.Done():
-			return errNotMember
+			return replica{}, errNotMember
 		}
 	}
 }
@@ -129,6 +142,9 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 	}
 	if name == unnamed {
 		name = data.address
+	}
+	if data.fingerprint != r.ownMetadata().fingerprint {
+		r.log.Error("ignoring a replica with another DigestKey; give all replicas the same key, or else the same Secret", "replica", name, "address", data.address)
 	}
 	r.mu.Lock()
 	r.byID[handoff.Incarnation(id)] = replica{metadata: data, name: name}

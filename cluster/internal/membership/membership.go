@@ -50,7 +50,7 @@ type Config struct {
 	Seeds     []string
 	Discover  func(context.Context) (addresses []string, err error)
 
-	Fingerprint uint64             // of the digest key; replicas with another fingerprint are rejected
+	Fingerprint uint64             // of the digest key; replicas with another fingerprint are no members
 	Timeout     time.Duration      // the longest time of a request
 	Meter       *transport.Meter   // counts the requests to all peers
 	Answers     *transport.Answers // remembers the answers to all peers
@@ -69,6 +69,7 @@ type Membership struct {
 	dialing *transport.Dialing
 	changed func(*View)
 	met     atomic.Bool // a view has had another member
+	tried   atomic.Bool // a search has tried all seeds, or has met a replica
 	search  idle.Signal // discovery has a reason to look soon
 
 	telling chan struct{} // full while memberlist takes new metadata, so that older metadata never wins
@@ -105,7 +106,7 @@ func Open(c Config) (*Membership, error) {
 	defer cancel()
 	seeds, _ := resolve(noWait, c.Seeds)
 	m.setSelf(m.advertise(noWait, seeds, netip.AddrPort{}).String())
-	m.known = newReplicas(metadata{generation: uint64(time.Now().UnixMilli()), address: m.Self().Address}, c.Log, c.Now)
+	m.known = newReplicas(metadata{generation: uint64(time.Now().UnixMilli()), fingerprint: c.Fingerprint, address: m.Self().Address}, c.Log, c.Now)
 	if m.gossip, err = memberlist.Create(m.gossipConfig()); err == nil {
 		err = m.update()
 	}
@@ -118,11 +119,11 @@ func Open(c Config) (*Membership, error) {
 
 // Start opens the local replica for requests of members, and looks for other replicas. Start
 // calls changed with the present view. Later a single goroutine calls changed with each new view.
-// h gets no calls of the kind 255.
+// h gets no calls of the kinds 254 and 255.
 func (m *Membership) Start(h transport.Handler, changed func(*View)) {
 	m.changed = changed
 	changed(m.View())
-	m.server = transport.NewServer(handler{h, m}, m.config.Answers, m.hello(), m.port.Credentials(0))
+	m.server = transport.NewServer(handler{h, m}, m.config.Answers, m.config.Incarnation, m.port.Credentials(0))
 	m.run("taking requests of peers", func() {
 		if err := m.server.Serve(m.port); err != nil {
 			m.config.Log.Error("no longer taking requests of peers", "error", err)
@@ -155,10 +156,6 @@ func forAll[T any](m *Membership, name string, items []T, f func(T)) {
 	wg.Wait()
 }
 
-func (m *Membership) hello() transport.Hello {
-	return transport.Hello{Fingerprint: m.config.Fingerprint, Incarnation: m.config.Incarnation}
-}
-
 // Self returns the name, the id and the address of the local replica. The address may change, and the
 // name if Config.Name is empty. The present state is in View().ByID(Self().ID), or nil after another
 // replica has taken the name.
@@ -171,10 +168,10 @@ func (m *Membership) View() *View { return m.view.Load() }
 const formTime = 3 * time.Second
 
 // Formed reports whether the local replica knows enough of the cluster to own partitions: the
-// replica has met another, has no seeds, or has looked for 3 s. No call of changed follows when
-// the result becomes true.
+// replica has met another, has no seeds, or has looked for 3 s and has tried all seeds. No call of
+// changed follows when the result becomes true.
 func (m *Membership) Formed() bool {
-	return m.met.Load() || m.isFirst() || m.age() >= formTime
+	return m.met.Load() || m.isFirst() || m.age() >= formTime && m.tried.Load()
 }
 
 func (m *Membership) age() time.Duration { return time.Duration(m.config.Now() - m.opened) }

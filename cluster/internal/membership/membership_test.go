@@ -346,14 +346,13 @@ func TestPeersOutliveViews(t *testing.T) {
 			return nil
 		}
 		peerB, peerC := peerOf(b), peerOf(c)
-		net.Mute(net.Host("10.0.0.1"), net.Host("10.0.0.2"))
-		net.Mute(net.Host("10.0.0.3"), net.Host("10.0.0.2"))
+		net.Host("10.0.0.2").SetDelay(5 * time.Second)
 		within(t, 5*time.Second, "gossip gives up b", func() bool { return a.View().names() == "a c" })
 		if peerOf(b) != peerB || !peerB.Alive() {
 			t.Error("the peer of b was closed, although b answers")
 		}
-		net.HealAll()
-		within(t, 10*time.Second, "b is back", func() bool { return a.View().names() == "a b c" })
+		net.Host("10.0.0.2").SetDelay(0)
+		within(t, 10*time.Second, "b is back", func() bool { return agree(all, 3) })
 		c.Leave()
 		c.Close()
 		within(t, time.Second, "c has left", func() bool { return a.View().names() == "a b" })

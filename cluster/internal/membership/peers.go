@@ -34,7 +34,7 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 		Credentials: m.port.Credentials(uint64(member.ID)),
 		Dial:        m.port.Dial,
 		Now:         m.config.Now,
-		Hello:       m.hello(),
+		Self:        m.config.Incarnation,
 		Log:         m.config.Log,
 		Silence:     min(max(minSilence, m.config.Timeout), maxSilence),
 		Meter:       m.config.Meter,

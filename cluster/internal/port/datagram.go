@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
 // A datagram is
@@ -31,6 +33,9 @@ const (
 	// maxAge is how late or early a datagram may come. memberlist remembers dead members for 30 s
 	// (GossipToTheDeadTime). So a recorded datagram never brings a dead member back.
 	maxAge = 12 * time.Second
+
+	// errorPause follows a failed read, so that a broken socket doesn't fill a core.
+	errorPause = 10 * time.Millisecond
 )
 
 // sealFor returns the datagram with a message for an incarnation.
@@ -42,6 +47,9 @@ func (p *Port) sealFor(receiver uint64, message []byte) []byte {
 
 // open returns the message of a datagram, in new memory. ok is false unless another replica has
 // sealed the datagram for the local incarnation, at most maxAge ago.
+//
+// A datagram has no certificate. So under Config.TLS the sender needs a recent connection. Otherwise a replica
+// with a revoked certificate would stay a member.
 func (p *Port) open(b []byte) (message []byte, ok bool) {
 	if len(b) < Overhead {
 		return nil, false
@@ -54,8 +62,9 @@ func (p *Port) open(b []byte) (message []byte, ok bool) {
 	late := time.Now().UnixMilli() - int64(binary.BigEndian.Uint64(plain))
 	p.update(sender, func(r *remote) {
 		late += r.ahead
-		if ok = max(late, -late) <= maxAge.Milliseconds(); ok {
-			r.streams = 0
+		isCertified := p.config.TLS == nil || time.Since(r.greeted) <= maxConnAge+maxAge
+		if ok = isCertified && max(late, -late) <= maxAge.Milliseconds(); ok {
+			r.tunnel, r.tunneled = NoTunnel, 0
 		}
 	})
 	return plain[timeBytes:], ok
@@ -80,7 +89,7 @@ func (p *Port) receive() {
 	for {
 		n, from, err := p.datagrams.ReadFrom(buffer)
 		now := time.Now()
-		if errors.Is(err, net.ErrClosed) {
+		if errors.Is(err, net.ErrClosed) || err != nil && !idle.Sleep(p.ctx, errorPause) {
 			return
 		}
 		message, ok := p.open(buffer[:n])

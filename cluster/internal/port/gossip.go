@@ -21,8 +21,6 @@ const (
 	// compressed is the first byte of memberlist's compressed messages. No replica compresses, and
 	// a short message could unpack to gigabytes.
 	compressed = 9
-	// maxSilentStreams is the number of gossip streams after which datagrams should have come, too.
-	maxSilentStreams = 3
 )
 
 var errGossip = errors.New("cluster: a gossip stream is too long or compressed")
@@ -46,34 +44,12 @@ func (c *gossipConn) Read(b []byte) (int, error) {
 
 // acceptGossip passes a connection from another replica to memberlist.
 func (p *Port) acceptGossip(c *conn) {
-	p.checkDatagrams(c)
+	p.openTunnel(c.remote)
 	select {
 	case p.streams <- &gossipConn{conn: c}:
 	case <-p.ctx.Done():
 		_ = c.Close()
 	}
-}
-
-// checkDatagrams warns if a firewall lets only TCP pass. Then memberlist probes the members over
-// TCP.
-func (p *Port) checkDatagrams(c *conn) {
-	streams := 0
-	p.update(c.remote, func(r *remote) {
-		r.streams++
-		streams = r.streams
-	})
-	if streams == maxSilentStreams {
-		_, port, _ := net.SplitHostPort(p.Addr().String())
-		p.config.Log.Warn("a member reaches this replica over TCP, but not over UDP; let UDP pass to the same port, or joins, leaves and crashes are noticed late",
-			"port", port, "member", c.RemoteAddr().String())
-	}
-}
-
-// DatagramsPass reports whether a datagram has come from another replica since the last gossip stream.
-// If not, a firewall may let only TCP pass.
-func (p *Port) DatagramsPass(incarnation uint64) (pass bool) {
-	p.update(incarnation, func(r *remote) { pass = r.streams == 0 })
-	return pass
 }
 
 // DialAddressTimeout connects to a member, or to whatever replica has the address if to.Name is
@@ -85,6 +61,7 @@ func (p *Port) DialAddressTimeout(to memberlist.Address, timeout time.Duration) 
 	if err != nil && to.Name != "" {
 		return nil, err
 	}
+	p.openTunnel(remote)
 	raw, err := p.config.Network.Dial(ctx, to.Addr)
 	if err != nil {
 		return nil, err

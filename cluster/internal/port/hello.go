@@ -130,6 +130,6 @@ func (c *conn) check(hello []byte) error {
 	}
 	c.remote = from
 	ahead := int64(binary.BigEndian.Uint64(said[incarnationBytes:])) - c.began.UnixMilli()
-	c.port.update(from, func(r *remote) { r.ahead = ahead })
+	c.port.update(from, func(r *remote) { r.greeted, r.ahead = time.Now(), ahead })
 	return nil
 }

@@ -252,20 +252,41 @@ func TestWrongClock(t *testing.T) {
 	})
 }
 
-// If a firewall lets only TCP pass, the log names the port.
-func TestOnlyTCPPasses(t *testing.T) {
+// The tunnel opens with a gossip stream or on request, and closes with a datagram. If only the tunnel brings
+// messages, the log names the port.
+func TestTunnel(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		a, b := s.open(1, nil), s.open(2, nil)
+		tunnel := func(state Tunnel) {
+			go a.ReceiveTunneled(s.Context(), 2, b.Addr(), state, []byte("news"))
+			if packet := <-a.PacketCh(); string(packet.Buf) != "news" {
+				s.Errorf("received %q", packet.Buf)
+			}
+		}
+		for i, step := range []struct {
+			happen func()
+			want   Tunnel
+		}{
+			{func() { _ = b.gossip(a, "") }, TunnelBothWays},
+			{func() { tunnel(TunnelBothWays) }, TunnelBothWays},
+			{func() { b.send(a) }, NoTunnel},
+			{func() { tunnel(TunnelOneWay) }, NoTunnel},
+			{func() { tunnel(TunnelBothWays) }, TunnelOneWay},
+			{func() { b.send(a) }, NoTunnel},
+			{func() { _ = a.gossip(b, NodeName("b", 2)) }, TunnelBothWays},
+		} {
+			if step.happen(); a.TunnelTo(2) != step.want {
+				s.Errorf("step %d: state %d, want %d", i, a.TunnelTo(2), step.want)
+			}
+		}
 		for _, loss := range []float64{0, 1} {
 			s.net.SetLoss(loss)
-			for range 10 {
-				if err := b.gossip(a, ""); err != nil || b.send(a) != (loss == 0) {
-					t.Errorf("loss %v: %v", loss, err)
-				}
+			for range 2 * warnAfter {
+				b.send(a)
+				tunnel(TunnelBothWays)
 			}
-			synctest.Wait()
 			if n := strings.Count(s.log.String(), "let UDP pass"); n != int(loss) || n > 0 && !strings.Contains(s.log.String(), "port=7946") {
-				t.Errorf("loss %v, log:\n%s", loss, &s.log)
+				s.Errorf("loss %v, log:\n%s", loss, &s.log)
 			}
 		}
 	})

@@ -1,0 +1,68 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/port"
+)
+
+// gossipPort is the transport of memberlist. memberlist keeps the first address of a member for ever. So
+// gossipPort sends to the address in the member's metadata.
+type gossipPort struct {
+	*port.Port
+	m *Membership
+}
+
+// WriteToAddress sends a message to a member.
+func (p gossipPort) WriteToAddress(message []byte, to memberlist.Address) (time.Time, error) {
+	p.m.tunnel(message, to.Name)
+	return p.Port.WriteToAddress(message, p.m.known.locate(to))
+}
+
+// DialAddressTimeout connects to a member or a seed.
+func (p gossipPort) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	return p.Port.DialAddressTimeout(p.m.known.locate(to), timeout)
+}
+
+const (
+	// tunnelKind is the kind of a call with a port.Tunnel and a message of memberlist.
+	tunnelKind = 254
+	// tunnelTime is enough for a new connection. A later message would be useless.
+	tunnelTime = time.Second
+)
+
+// tunnel sends a message as a call, if datagrams may get lost. Like a datagram, the call may fail.
+func (m *Membership) tunnel(message []byte, node string) {
+	_, id, _ := port.ParseNodeName(node)
+	state, v := m.port.TunnelTo(id), m.View()
+	if state == port.NoTunnel || v == nil {
+		return
+	}
+	member := v.ByID(handoff.Incarnation(id))
+	if member == nil || member.Peer == nil {
+		return
+	}
+	payload := append([]byte{byte(state)}, message...)
+	m.config.Go("tunneling gossip", func() {
+		ctx, cancel := context.WithTimeout(m.ctx, tunnelTime)
+		defer cancel()
+		_, _ = member.Peer.Call(ctx, tunnelKind, payload)
+	})
+}
+
+// receiveTunneled answers a call of tunnel.
+func (m *Membership) receiveTunneled(ctx context.Context, from uint64, address string, payload []byte) error {
+	if len(payload) < 2 {
+		return errors.New("cluster: a tunneled message is empty")
+	}
+	sender := net.UDPAddrFromAddrPort(netip.MustParseAddrPort(address)) // decodeMetadata has checked the address
+	m.port.ReceiveTunneled(ctx, from, sender, port.Tunnel(payload[0]), payload[1:])
+	return nil
+}

@@ -1,0 +1,67 @@
+package port
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// A firewall may let only TCP pass. memberlist then probes over new connections, but tells no news and
+// refutes no suspicion. So the caller sends a message also through a tunnel, a lasting connection, as long as
+// datagrams may get lost:
+//
+//	event                                          state for this member
+//	a datagram comes                               NoTunnel
+//	a gossip stream is opened, by either end       TunnelBothWays
+//	a message comes with the mark TunnelBothWays   at least TunnelOneWay
+//
+// Only TunnelBothWays asks the other end for a tunnel. So two replicas can't keep each other's tunnels open.
+
+// Tunnel says whether messages to a member need the tunnel.
+type Tunnel uint8
+
+// The states of a tunnel. The numbers are part of the protocol between replicas.
+const (
+	NoTunnel       Tunnel = iota
+	TunnelOneWay          // the member may get no datagrams
+	TunnelBothWays        // the local replica may get no datagrams either
+)
+
+// warnAfter is the number of tunneled messages without a datagram in between that proves a firewall.
+const warnAfter = 10
+
+// TunnelTo returns the state of the tunnel to an incarnation.
+func (p *Port) TunnelTo(incarnation uint64) (t Tunnel) {
+	p.update(incarnation, func(r *remote) { t = r.tunnel })
+	return t
+}
+
+// ReceiveTunneled gives memberlist a copy of a message from a member, like the message of a datagram. t is the
+// state of the tunnel at the member.
+func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net.Addr, t Tunnel, message []byte) {
+	tunneled := 0
+	p.update(incarnation, func(r *remote) {
+		if t == TunnelBothWays {
+			r.tunnel = max(r.tunnel, TunnelOneWay)
+		}
+		r.tunneled++
+		tunneled = r.tunneled
+	})
+	if tunneled == warnAfter {
+		_, port, _ := net.SplitHostPort(p.Addr().String())
+		p.config.Log.Warn("a member reaches this replica over TCP, but not over UDP; let UDP pass to the same port, or gossip takes more time and CPU",
+			"port", port, "member", from.String())
+	}
+	select {
+	case p.packets <- &memberlist.Packet{Buf: bytes.Clone(message), From: from, Timestamp: time.Now()}:
+	case <-ctx.Done():
+	}
+}
+
+// openTunnel follows each gossip stream, because memberlist opens a stream if a probe has no answer.
+func (p *Port) openTunnel(incarnation uint64) {
+	p.update(incarnation, func(r *remote) { r.tunnel = TunnelBothWays })
+}
