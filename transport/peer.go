@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
 	"net"
 	"runtime"
 	"sync"
@@ -41,7 +42,7 @@ type Peer struct {
 	ctx     context.Context // done after Close
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	alarm   chan struct{}              // capacity 1: wake is earlier than before
+	timer   *time.Timer                // wakes watch; changed under mu
 	message message                    // being sent; belongs to the goroutine that has claimed
 	callers []chan<- encodedAnswer     // of the frame being read; belongs to receive
 	spare   atomic.Pointer[callStream] // for the next call, or nil
@@ -62,6 +63,7 @@ type Peer struct {
 	silent     bool              // requests fail at once
 	heard      int64             // the last time at which the peer owed nothing, or sent something
 	wake       int64             // when the next expiry or silence may be due
+	due        int64             // when timer should fire
 	calls      *connection       // of Peer.Call; nil before the first call
 }
 
@@ -84,7 +86,7 @@ func Dial(c PeerConfig) *Peer {
 func newPeer(c PeerConfig) *Peer {
 	c.Version = min(cmp.Or(c.Version, Latest), Latest)
 	now := c.Now()
-	p := &Peer{config: c, silence: int64(c.Silence), alarm: make(chan struct{}, 1), heard: now, wake: never, distant: true}
+	p := &Peer{config: c, silence: int64(c.Silence), timer: time.NewTimer(math.MaxInt64), heard: now, wake: never, due: never, distant: true}
 	p.waiters.last = uint64(max(now, 0))
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p

@@ -80,5 +80,6 @@ func (p *Peer) received(isReply bool) (mustSend bool) {
 		p.sent = slices.Delete(p.sent, 0, 1)
 		p.silent = false // this goroutine may have paused for longer than the silence
 	}
+	p.rest()
 	return p.claim()
 }

@@ -19,53 +19,58 @@ const (
 
 // wakeAt makes watch look at the time at, or earlier. p.mu is held.
 func (p *Peer) wakeAt(at int64) {
-	if at >= p.wake {
-		return
+	if at < p.wake {
+		p.wake = at
+		p.setTimer(at-grain, p.config.Now())
 	}
-	p.wake = at
-	select {
-	case p.alarm <- struct{}{}:
-	default:
+}
+
+// setTimer makes watch look at the time due. p.mu is held.
+func (p *Peer) setTimer(due, now int64) {
+	p.due = max(due, now)
+	p.timer.Reset(time.Duration(p.due - now))
+}
+
+// rest stops the timer if nothing is unanswered. Otherwise each lone request would wake the process once
+// more. p.mu is held.
+func (p *Peer) rest() {
+	if p.waiters.count == 0 && len(p.sent) == 0 {
+		p.wake, p.due = never, never
+		p.timer.Stop()
 	}
 }
 
 // watch ends requests whose time is over, and notices when the peer is silent. watch sleeps
 // while nothing is unanswered.
 func (p *Peer) watch() {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	due := never // when the timer should fire
+	defer p.timer.Stop()
 	for {
 		select {
 		case <-p.ctx.Done():
 			return
-		case <-p.alarm:
-		case <-timer.C:
-		}
-		now := p.config.Now()
-		if due = p.look(due, now); due != never {
-			timer.Reset(time.Duration(due - now))
+		case <-p.timer.C:
+			p.look(p.config.Now())
 		}
 	}
 }
 
-// look does the work for the time due, and returns the time of the next look.
-func (p *Peer) look(due, now int64) (next int64) {
+// look does the work that is due, and sets the timer for the next look.
+func (p *Peer) look(now int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now-due > p.silence/2 {
+	if now-p.due > p.silence/2 {
 		// This process stood still, not the peer. First receive has to read the answers.
 		p.heard = now
-		return now + grain
+		p.setTimer(now+grain, now)
+		return
 	}
 	if p.wake <= now+grain {
 		p.wake = p.waiters.end(now+grain, statusLate)
 		p.checkSilence(now)
 	}
-	if p.wake == never {
-		return never
+	if p.wake != never {
+		p.setTimer(p.wake-grain, now)
 	}
-	return p.wake - grain
 }
 
 // checkSilence makes further requests fail while the peer is silent, and ends the stream if the
