@@ -50,7 +50,8 @@
 // # Reading the tables
 //
 // Every round measures every system with new processes. The order of the systems changes from round to
-// round, so a slow minute of the machine affects all systems. A figure is the median of the rounds,
+// round, so a slow minute of the machine affects all systems. Without a service, all systems of a round are
+// started first, and then measured directly after each other. A figure is the median of the rounds,
 // with minimum and maximum in brackets. The ratios are medians of the ratios in each round, so much of
 // the machine's noise is removed. If the brackets are wider than a difference, the difference means
 // nothing. On a busy machine the output begins with a warning.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/shoal-dev/shoal/test/child"
@@ -20,15 +22,17 @@ func run(ctx context.Context, p plan, progress io.Writer) ([]sample, error) {
 			if err != nil {
 				return nil, fmt.Errorf("the callers alone: %w", err)
 			}
-			for i := range p.systems {
-				e := p.systems[(round+i)%len(p.systems)]
-				fmt.Fprintf(progress, "bench: round %d of %d: %s\n", round+1, p.rounds, e.name)
-				some, err := runSystem(ctx, p, e, replicas, round+1)
+			for group := range groups(p, replicas, round) {
+				fmt.Fprintf(progress, "bench: round %d of %d: %s\n", round+1, p.rounds, names(group))
+				some, err := runSystems(ctx, p, group, replicas, round+1)
 				if err != nil {
-					return nil, fmt.Errorf("%s: %w", e.name, err)
+					return nil, err
 				}
-				for i := range idle {
-					some[i].CPU, some[i].CallerCPU = some[i].CPU-idle[i].CPU, idle[i].CPU
+				for i := range some {
+					if len(idle) > 0 {
+						callers := idle[i/len(group)].CPU
+						some[i].CPU, some[i].CallerCPU = some[i].CPU-callers, callers
+					}
 				}
 				samples = append(samples, some...)
 			}
@@ -37,33 +41,61 @@ func run(ctx context.Context, p plan, progress io.Writer) ([]sample, error) {
 	return samples, nil
 }
 
+// groups yields the systems of a round, in groups that run at the same time. The speed of a shared machine
+// changes within seconds, so no start of a process should lie between two measurements that are compared. But
+// the idle replicas of a service would disturb another service.
+func groups(p plan, replicas, round int) iter.Seq[[]entry] {
+	first, size := round%len(p.systems), len(p.systems)
+	if replicas > 0 {
+		size = 1
+	}
+	return slices.Chunk(slices.Concat(p.systems[first:], p.systems[:first]), size)
+}
+
+func names(systems []entry) string {
+	var all []string
+	for _, e := range systems {
+		all = append(all, e.name)
+	}
+	return strings.Join(all, ", ")
+}
+
 // runCallers measures the callers without a limiter, if their timers or their work take CPU time.
 func runCallers(ctx context.Context, p plan, replicas, round int) ([]sample, error) {
 	switch {
 	case len(p.rates) > 0:
-		return runSystem(ctx, p, none, replicas, round)
+		return runSystems(ctx, p, []entry{none}, replicas, round)
 	case p.work > 0: // a single caller, because callers that never wait would block the process
 		p.callers = slices.Repeat([]int{1}, len(p.callers))
-		return runSystem(ctx, p, none, 1, round)
+		return runSystems(ctx, p, []entry{none}, 1, round)
 	}
 	return nil, nil
 }
 
-// runSystem measures one system for one round, with new processes.
-func runSystem(ctx context.Context, p plan, e entry, replicas, round int) (samples []sample, err error) {
+// runSystems measures some systems for one round, with new processes. The samples are sorted by load.
+func runSystems(ctx context.Context, p plan, group []entry, replicas, round int) (samples []sample, err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	s := running{name: e.name}
-	defer s.wait()
-	defer cancel()
-	if err := s.start(ctx, e, replicas, p.keys); err != nil {
-		return nil, err
+	all := make([]running, len(group))
+	defer func() {
+		cancel()
+		for _, s := range all {
+			s.wait()
+		}
+	}()
+	for i, e := range group {
+		all[i].name = e.name
+		if err := all[i].start(ctx, e, replicas, p.keys); err != nil {
+			return nil, fmt.Errorf("%s: %w", e.name, err)
+		}
 	}
 	for _, l := range p.loads(replicas) {
-		one, err := s.measure(ctx, p, l, round)
-		if err != nil {
-			return nil, fmt.Errorf("%v: %w", l, err)
+		for _, s := range all {
+			one, err := s.measure(ctx, p, l, round)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %v: %w", s.name, l, err)
+			}
+			samples = append(samples, one)
 		}
-		samples = append(samples, one)
 	}
 	return samples, nil
 }
