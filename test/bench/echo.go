@@ -20,12 +20,15 @@ const (
 	echoWindow  = 4 << 20
 )
 
-// bytesCodec sends and receives *[]byte without a format.
+// bytesCodec sends and receives *[]byte without a format, and also sends a mem.Buffer.
 type bytesCodec struct{}
 
 func (bytesCodec) Name() string { return "echo" }
 
 func (bytesCodec) Marshal(v any) (mem.BufferSlice, error) {
+	if b, ok := v.(mem.Buffer); ok {
+		return mem.BufferSlice{b}, nil
+	}
 	return mem.BufferSlice{mem.SliceBuffer(*v.(*[]byte))}, nil
 }
 
@@ -39,8 +42,11 @@ func (bytesCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-func (s streamEcho) serve() (address string, err error) {
-	creds, err := peerCredentials(s.secure)
+func (s streamEcho) serve() (address string, err error) { return serveStreams(s.secure, echo) }
+
+// serveStreams starts a gRPC server with a single method.
+func serveStreams(secure bool, handler grpc.StreamHandler) (address string, err error) {
+	creds, err := peerCredentials(secure)
 	if err != nil {
 		return "", err
 	}
@@ -52,8 +58,8 @@ func (s streamEcho) serve() (address string, err error) {
 		grpc.StaticStreamWindowSize(echoWindow), grpc.StaticConnWindowSize(echoWindow))
 	server.RegisterService(&grpc.ServiceDesc{
 		ServiceName: "shoal.bench.Echo", HandlerType: (*any)(nil),
-		Streams: []grpc.StreamDesc{{StreamName: "Echo", Handler: echo, ServerStreams: true, ClientStreams: true}},
-	}, s)
+		Streams: []grpc.StreamDesc{{StreamName: "Echo", Handler: handler, ServerStreams: true, ClientStreams: true}},
+	}, nil)
 	go func() { _ = server.Serve(l) }()
 	return l.Addr().String(), nil
 }
@@ -72,17 +78,23 @@ func echo(_ any, stream grpc.ServerStream) error {
 }
 
 func (s streamEcho) connect(_ context.Context, address string, _ int) (asker, error) {
-	creds, err := peerCredentials(s.secure)
+	conn, err := dialStreams(address, s.secure)
+	return &echoAsker{conn: conn, free: make(chan *echoStream, maxCallers)}, err
+}
+
+// dialStreams connects to a server of serveStreams.
+func dialStreams(address string, secure bool) (*grpc.ClientConn, error) {
+	creds, err := peerCredentials(secure)
 	if err != nil {
 		return nil, err
 	}
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds), grpc.WithDisableRetry(),
+	return grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds), grpc.WithDisableRetry(),
 		grpc.WithStaticStreamWindowSize(echoWindow), grpc.WithStaticConnWindowSize(echoWindow),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(bytesCodec{})))
-	if err != nil {
-		return nil, err
-	}
-	return &echoAsker{conn: conn, free: make(chan *echoStream, maxCallers)}, nil
+}
+
+func openStream(conn *grpc.ClientConn) (grpc.ClientStream, error) {
+	return conn.NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, echoMethod)
 }
 
 type echoAsker struct {
@@ -117,6 +129,6 @@ func (a *echoAsker) stream() (*echoStream, error) {
 		return s, nil
 	default:
 	}
-	stream, err := a.conn.NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, echoMethod)
+	stream, err := openStream(a.conn)
 	return &echoStream{stream, make([]byte, echoRequest), make([]byte, echoAnswer)}, err
 }

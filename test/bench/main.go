@@ -41,6 +41,7 @@
 //     the cost of package cluster.
 //   - tcp: the same batches in frames of the same size over a bare connection. tcp has no deadlines
 //     and no copies. tcp-idle has neither digests nor decisions.
+//   - tcp-grpc: tcp over a gRPC stream. The difference from tcp is the cost of gRPC.
 //   - stream-echo: a bare gRPC stream with messages as long as Shoal's, for a single caller.
 //
 // With -work each caller reads other memory before each request, as a real service does. So the limiter

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"net"
 	"runtime"
 	"slices"
 	"sync"
@@ -39,15 +38,17 @@ func (s tcp) serve() (address string, err error) {
 			if err != nil {
 				return
 			}
-			go s.answer(conn)
+			go func() {
+				defer conn.Close()
+				s.answer(conn)
+			}()
 		}
 	}()
 	return l.Addr().String(), nil
 }
 
 // answer answers the frames of a connection until the connection ends.
-func (s tcp) answer(conn net.Conn) {
-	defer conn.Close()
+func (s tcp) answer(conn io.ReadWriter) {
 	d := newDecider()
 	in := bufio.NewReaderSize(conn, 64<<10)
 	frame, reply := make([]byte, tcpHeader+tcpMaxBatch*tcpRequest), make([]byte, tcpHeader+tcpMaxBatch*tcpAnswer)
@@ -116,17 +117,21 @@ func (s tcp) connect(_ context.Context, address string, keys int) (asker, error)
 	if err != nil {
 		return nil, err
 	}
+	return s.newAsker(conn, keys), nil
+}
+
+func (s tcp) newAsker(conn io.ReadWriter, keys int) *tcpAsker {
 	a := &tcpAsker{tcp: s, conn: conn, decider: newDecider(), keys: keyNames(keys)}
 	a.calls.New = func() any { return &tcpCall{done: make(chan struct{}, 1)} }
 	go a.receive()
-	return a, nil
+	return a
 }
 
 // tcpAsker makes batches like transport.Peer; see claim.
 type tcpAsker struct {
 	tcp
 	decider
-	conn  net.Conn
+	conn  io.ReadWriter
 	keys  []string
 	calls sync.Pool // of *tcpCall
 	out   []byte    // the frame that is being sent
