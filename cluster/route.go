@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -97,34 +98,39 @@ func (n *Node) redirect(partition int, c *transport.Exchange) {
 const standbyTries = 3
 
 // askStandby asks the standby too, and takes the first decision. A replica that answers without a decision
-// is asked again: the copy there is changing, or the replica is becoming the owner. At last all other
-// replicas that may have the copy are asked. The failure policy would be worse, because a local share knows
-// no earlier charge.
+// is asked again: the copy there is changing, or the replica is becoming the owner. The failure policy would
+// be worse, because a local share knows no earlier charge.
 func (n *Node) askStandby(r *request, v *store.Verdict) bool {
-	var asked handoff.Incarnation
 	for tries, pause := 1, firstPause; ; tries, pause = tries+1, 2*pause {
-		asked = n.standby(r)
-		decided, answered := n.askAsStandby(asked, r, v)
-		if decided {
-			return true
+		standby := n.standby(r)
+		decided, answered := n.askAsStandby(standby, r, v)
+		if !decided && (!answered || r.owner != nil || tries == standbyTries) {
+			var ownerAnswered bool
+			decided, ownerAnswered = n.askFormerStandbys(standby, r, v)
+			answered = answered || ownerAnswered
 		}
-		if !answered || tries == standbyTries || n.now()+int64(pause) >= r.expire {
-			break
+		if decided || !answered || tries == standbyTries || n.now()+int64(pause) >= r.expire {
+			return decided
 		}
 		time.Sleep(pause)
 	}
-	if n.now() >= r.expire {
-		return false
-	}
-	for id := range n.ownership.Standbys(r.Digest.Partition()) {
-		if id == asked || id == r.silent {
-			continue
+}
+
+// askFormerStandbys asks all further replicas that may have the copy, and then waits for the owner.
+func (n *Node) askFormerStandbys(present handoff.Incarnation, r *request, v *store.Verdict) (decided, ownerAnswered bool) {
+	asked := []handoff.Incarnation{0, present, r.silent}
+	for _, view := range n.ownership.RecentViews() {
+		if n.now() >= r.expire {
+			break
 		}
-		if decided, _ := n.askAsStandby(id, r, v); decided || n.now() >= r.expire {
-			return decided
+		if id := view.Standby(r.Digest.Partition()); !slices.Contains(asked, id) {
+			if decided, _ = n.askAsStandby(id, r, v); decided {
+				return true, false
+			}
+			asked = append(asked, id)
 		}
 	}
-	return false
+	return n.askAsStandby(0, r, v)
 }
 
 // standby returns the standby of a silent owner. If the last known owner isn't silent, the result is this
@@ -141,8 +147,8 @@ func (n *Node) standby(r *request) handoff.Incarnation {
 // id of the request prevents a second charge. Otherwise the replica decides by its copy, and reports the charge
 // to the owner later.
 //
-// If this replica is meant, a third replica passes the request on to a silent owner. The copy here decides
-// last, because its answer needs no time.
+// If id is this replica, a third replica passes the request on to a silent owner. The copy here decides
+// last, because its answer needs no time. If id is 0, only the owner's answer can come.
 func (n *Node) askAsStandby(id handoff.Incarnation, r *request, v *store.Verdict) (decided, answered bool) {
 	if n.isAlone() {
 		return false, false
@@ -156,9 +162,14 @@ func (n *Node) askAsStandby(id handoff.Incarnation, r *request, v *store.Verdict
 	defer n.exchanges.Put(c)
 	r.age(n.now())
 	c.Request, c.ID, c.Standby = r.Request, r.id, true
-	isAsked := second != nil && second.Peer != nil && second.Peer.Send(c, r.expire) == nil
+	if second != nil && second.Peer != nil && second.Peer.Send(c, r.expire) == nil {
+		r.isSentTwice = true
+	}
 	r.id = c.ID
 	first := transport.First(r.owner, c)
+	if first == nil && (isStandby || id == 0) {
+		first = transport.Last(r.owner)
+	}
 	r.answered = n.now()
 	if r.owner != nil && r.owner.NotOwner {
 		n.redirect(r.Digest.Partition(), r.owner)
@@ -173,7 +184,7 @@ func (n *Node) askAsStandby(id handoff.Incarnation, r *request, v *store.Verdict
 	case !isStandby || !n.answers.Once(r.id, &r.Request, r.answered, v, byCopy):
 		return false, answered || isStandby || c.NotOwner
 	}
-	if v.Degraded || isAsked && first != c {
+	if v.Degraded || r.isSentTwice && first != c {
 		n.noteDenial(r, v)
 	}
 	return true, true

@@ -54,14 +54,15 @@ func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens i
 // request is a request of a caller of this replica.
 type request struct {
 	store.Request
-	mode     bucket.Mode         // read once, because the mode of the rule can change at any time
-	id       transport.ID        // given when the owner is asked; the standby is asked with the same id
-	asked    int64               // the time of the request
-	answered int64               // the time of the decision
-	aged     int64               // the time at which Receipt.Age was right
-	expire   int64               // the time by which the caller needs the decision; set when other replicas are asked
-	owner    *transport.Exchange // still waits for the owner; nil if the owner can't answer any more
-	silent   handoff.Incarnation // was asked as the owner, and hasn't answered; or 0
+	mode        bucket.Mode         // read once, because the mode of the rule can change at any time
+	id          transport.ID        // given when the owner is asked; the standby is asked with the same id
+	asked       int64               // the time of the request
+	answered    int64               // the time of the decision
+	aged        int64               // the time at which Receipt.Age was right
+	expire      int64               // the time by which the caller needs the decision; set when other replicas are asked
+	owner       *transport.Exchange // still waits for the owner; nil if the owner can't answer any more
+	isSentTwice bool                // a standby was asked, and may have charged the request
+	silent      handoff.Incarnation // was asked as the owner, and hasn't answered; or 0
 }
 
 // takeOptions are the fields of store.Request that few callers set.

@@ -104,6 +104,28 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 	}
 }
 
+// No request has noticed the crash before the join. So each asker still waits for the owner when the new standby
+// answers without a decision.
+func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
+	simulateReplicas(t, 4, func(s *sim) {
+		rule, owner := bucket.MustRule("api", "20/day"), s.replicas[3]
+		var questions []question
+		for i := range 12 {
+			questions = append(questions, question{rule, owner.keyOf(rule, i)})
+			owner.take(rule, questions[i].key, 20)
+		}
+		time.Sleep(3 * copyTime)
+		s.crash(owner)
+		s.start(1)
+		time.Sleep(500 * time.Millisecond)
+		l := s.startLoad(40*time.Millisecond, questions...)
+		s.settle()
+		if passed := l.end().where(allowed); len(passed) > 0 {
+			t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
+		}
+	})
+}
+
 // The host of an owner is switched off. After 0.3 s no request waits for the owner any more.
 func TestRequestsNoticeACrash(t *testing.T) {
 	simulateReplicas(t, 3, func(s *sim) {

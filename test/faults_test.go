@@ -35,7 +35,7 @@ var faults = []fault{
 	},
 	{
 		"a denied request stays charged", "TestOwnerAndStandbyDecide",
-		"cluster/route.go", "if v.Degraded || isAsked && first != c {", "if isAsked && r.asked < 0 {",
+		"cluster/route.go", "if v.Degraded || r.isSentTwice && first != c {", "if r.asked < 0 {",
 	},
 	{
 		"the standby doesn't report to the owner", "TestGuarantees/silent_owner",

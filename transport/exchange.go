@@ -65,6 +65,7 @@ func (c *Exchange) wait() error {
 	e := <-c.done
 	if e[0] == statusPending {
 		if len(c.done) == 0 {
+			c.Answer = Answer{}
 			return ErrPending
 		}
 		e = <-c.done // this goroutine was late
@@ -80,15 +81,16 @@ func (c *Exchange) receive(e *encodedAnswer) error {
 // receiveDecision receives an answer, and reports whether the answer is a decision.
 func (c *Exchange) receiveDecision(e encodedAnswer) bool { return c.receive(&e) == nil && !c.NotOwner }
 
-// First returns the first of two exchanges with a decision, or nil if neither peer decides in
-// time. Both exchanges have the same request, and were sent by Peer.Send or have ErrPending. If
-// both decisions are there, the owner's decision counts. First ignores an Exchange that no peer has,
-// and owner may be nil.
+// First returns the first of two exchanges with a decision. The result is nil as soon as the standby has
+// answered without a decision, or its time is over. Then the owner may still wait, for Last or for another
+// First. Both exchanges have the same request, and were sent by Peer.Send or have ErrPending. If both
+// decisions are there, the owner's decision counts. First ignores an Exchange that no peer has, and owner may
+// be nil.
 func First(owner, standby *Exchange) *Exchange {
 	if owner == nil {
 		owner = new(Exchange)
 	}
-	for owner.waits || standby.waits {
+	for standby.waits {
 		select {
 		case e := <-owner.done:
 			if owner.receiveDecision(e) {
@@ -103,6 +105,14 @@ func First(owner, standby *Exchange) *Exchange {
 			}
 			return standby
 		}
+	}
+	return nil
+}
+
+// Last waits for an Exchange with ErrPending. The result is the Exchange, or nil without a decision. owner may be nil.
+func Last(owner *Exchange) *Exchange {
+	if owner != nil && owner.waits && owner.receiveDecision(<-owner.done) {
+		return owner
 	}
 	return nil
 }

@@ -38,7 +38,9 @@ func TestFirstDecision(t *testing.T) {
 							t.Error(err)
 						}
 						time.Sleep(12 * ms) // until both answers are there
-						first = First(owner, standby)
+						if first = First(owner, standby); first == nil {
+							first = Last(owner)
+						}
 					default:
 						t.Error(err)
 					}

@@ -19,7 +19,6 @@ package ownership
 import (
 	"cmp"
 	"context"
-	"iter"
 	"log/slog"
 	"slices"
 	"sync"
@@ -77,7 +76,7 @@ type Ownership struct {
 	Config
 
 	view    atomic.Pointer[View]
-	recent  atomic.Pointer[[]*View]        // see Standbys; the latest view first
+	recent  atomic.Pointer[[]*View]        // see RecentViews
 	owners  [ring.Partitions]atomic.Uint64 // see Owner
 	hasCopy [ring.Partitions]atomic.Bool   // see DecideByCopy
 	reports [ring.Partitions]atomic.Bool   // see Reporting
@@ -225,20 +224,10 @@ func (o *Ownership) Standby(partition int) handoff.Incarnation {
 // recentViews is enough for a crash, a join and a leave at the same time. A leave makes two views.
 const recentViews = 5
 
-// Standbys yields the standbys of a partition in the latest views, each replica once. Only an owner sends the
-// copy to a new standby. So if the view changes after a crash of the owner, the copy stays with a former standby.
-func (o *Ownership) Standbys(partition int) iter.Seq[handoff.Incarnation] {
-	return func(yield func(handoff.Incarnation) bool) {
-		seen := make([]handoff.Incarnation, 1, 1+recentViews) // 0 is no replica
-		for _, v := range *o.recent.Load() {
-			standby := v.Standby(partition)
-			if !slices.Contains(seen, standby) && !yield(standby) {
-				return
-			}
-			seen = append(seen, standby)
-		}
-	}
-}
+// RecentViews returns the latest views, the present view first. The caller must not change the result. Only an
+// owner sends the copy to a new standby. So if the view changes after a crash of the owner, the copy stays with
+// the standby of an earlier view.
+func (o *Ownership) RecentViews() []*View { return *o.recent.Load() }
 
 // Redirect notes the owner named by an answer "not the owner", or 0. If an answer names the local
 // replica, the answer is older than the last transfer.
