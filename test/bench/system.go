@@ -77,7 +77,7 @@ func systems() []entry {
 		{"transport-plain", "the same without TLS", peerOnly{}},
 		{"tcp", "the same batches over bare TCP, with mutual TLS: the machine's limit", tcp{secure: true}},
 		{"tcp-plain", "the same without TLS", tcp{}},
-		{"tcp-grpc", "tcp with a gRPC stream in place of the connection: the limit of gRPC", tcpOverGRPC{tcp{secure: true}}},
+		{"tcp-grpc", "tcp with a gRPC stream in place of the connection", tcpOverGRPC{tcp{secure: true}}},
 		{"tcp-idle", "tcp without digests and decisions", tcp{secure: true, idle: true}},
 		{"stream-echo", "a bare gRPC stream with messages of the same length, with mutual TLS", streamEcho{secure: true}},
 		{"stream-plain", "the same without TLS", streamEcho{}},

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// tcpOverGRPC is the system tcp with a gRPC stream in place of the bare connection. No limiter with
-// Shoal's batches on gRPC can cost less.
+// tcpOverGRPC is the system tcp with a gRPC stream in place of the bare connection. The difference from tcp is
+// the cost of gRPC, and one more copy of each frame.
 type tcpOverGRPC struct{ tcp }
 
 func (s tcpOverGRPC) serve() (address string, err error) {
