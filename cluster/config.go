@@ -221,8 +221,8 @@ func (c Config) validate() error {
 	if len(c.Cluster) > maxClusterBytes || !printable(c.Cluster) {
 		f.add("Cluster", "%q must be printable ASCII, at most %d bytes", c.Cluster, maxClusterBytes)
 	}
-	if parts := strings.Split(c.Cluster, "/"); len(parts) == 2 && slices.Contains(parts, "") || strings.Contains(c.Cluster, "$(") {
-		f.add("Cluster", "%q lacks a part, so all environments would have this name; set the missing environment variable", c.Cluster)
+	if parts := strings.Split(c.Cluster, "/"); len(parts) == 2 && slices.Contains(parts, "") || strings.Contains(c.Cluster, "$") {
+		f.add("Cluster", "%q has an empty part or an unexpanded variable, so two environments could merge; set the missing environment variable", c.Cluster)
 	}
 	if c.MaxMemory < minMaxMemory || c.MaxMemory > math.MaxInt {
 		f.add("MaxMemory", "is %d bytes; give at least %d (1 MiB), or 0 for %d", c.MaxMemory, minMaxMemory, defaultMaxMemory)

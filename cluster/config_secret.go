@@ -17,7 +17,7 @@ func checkSecret(secret []byte) error {
 	if len(secret) < minSecretBytes {
 		return fmt.Errorf("has %d bytes; %s", len(secret), remedy)
 	}
-	if regexp.MustCompile(`(?i)change.?(me|this)|replace.?(me|this|with)|^\$(\{\w+\}|\(\w+\)|[a-z_]+)$|^/(run|etc|var|mnt)/`).Match(secret) {
+	if regexp.MustCompile(`(?i)(^|[^a-z])(change|replace).?(me|this|with)([^a-z]|$)|^\$(\{\w+\}|\(\w+\)|[a-z_]+)$|^/(run|etc|var|mnt)/`).Match(secret) {
 		return fmt.Errorf("is a placeholder, or the name of a variable or a file; %s", remedy)
 	}
 	// Words of examples and templates, such as changeme, count as no bytes.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	mathrand "math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,8 +83,8 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	if looksTyped(c.Secret) {
-		c.Log.Warn("Config.Secret doesn't look random, and a stranger can try guesses without a connection; use openssl rand -hex 32")
+	if looksTyped(c.Secret) || slices.ContainsFunc(c.AcceptSecrets, looksTyped) {
+		c.Log.Warn("a secret in Config doesn't look random, and a stranger can try guesses without a connection; use openssl rand -hex 32")
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTime)
 	defer cancel()
@@ -233,10 +234,9 @@ const settleTime = 500 * time.Millisecond
 
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
 // joined the cluster (or has found no other replica for 3 s), the view is stable, and all
-// partitions that are assigned to the replica have arrived. A replica doesn't become ready while most
-// other replicas have another DigestKey. A ready replica stays ready until
-// Close, or until a newer replica takes its name: trouble with other replicas must not take
-// this replica out of service.
+// partitions that are assigned to the replica have arrived. A replica also needs the same DigestKey as
+// the oldest replica. A ready replica stays ready until Close, or until a newer replica takes its
+// name: trouble with other replicas must not take this replica out of service.
 func (n *Node) Ready() bool {
 	if n.closing.Load() || n.members == nil {
 		return !n.closing.Load()
@@ -253,7 +253,7 @@ func (n *Node) Ready() bool {
 
 // hasJoined reports whether this replica has found its cluster, and the view is stable.
 func (n *Node) hasJoined(v *membership.View) bool {
-	return n.members.Formed() && !n.members.Outnumbered() && n.now()-n.changed.Load() >= int64(settleTime) && v.Tried()
+	return n.members.Formed() && n.members.HasClusterKey() && n.now()-n.changed.Load() >= int64(settleTime) && v.Tried()
 }
 
 // ownsAssigned reports whether this replica owns all its assigned partitions.

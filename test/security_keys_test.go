@@ -104,3 +104,19 @@ func TestAnotherDigestKey(t *testing.T) {
 		}
 	})
 }
+
+// The oldest replica has the right DigestKey, whichever key that is. So some replica is always ready.
+func TestOldestReplicaHasTheDigestKey(t *testing.T) {
+	simulateReplicas(t, 1, func(s *sim) {
+		first := s.replicas[0]
+		s.seeds = append(s.staleSeeds(), "10.0.0.1", "10.0.0.2")
+		second := s.start(1, func(c *cluster.Config) { c.DigestKey = []byte("8f2b0c9d4e7a1635") })[0]
+		time.Sleep(10 * time.Second)
+		wasReady := second.Ready()
+		restarted := s.restart(first)
+		time.Sleep(10 * time.Second)
+		if wasReady || !second.Ready() || restarted.Ready() {
+			s.Errorf("ready: the second replica %t, then %t; the restarted replica %t", wasReady, second.Ready(), restarted.Ready())
+		}
+	})
+}

@@ -121,19 +121,44 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 	})
 }
 
-// Most seeds are silent. The replica must try all seeds before the replica counts alone.
+// Most seeds are silent. The replica must try all seeds before the replica counts alone, also if the first
+// lookups fail.
 func TestStaleSeeds(t *testing.T) {
-	simulateReplicas(t, 1, func(s *sim) {
-		for i := range 60 {
-			s.host(100 + i).Crash()
-			s.seeds = append(s.seeds, fmt.Sprint("10.0.0.", 100+i))
-		}
-		s.seeds = append(s.seeds, "10.0.0.1")
-		r := s.start(1)[0]
-		if err := r.WaitReady(s.Context()); err != nil || len(r.Members()) != 2 {
-			s.Errorf("ready with the members %+v: %v", r.Members(), err)
-		}
+	for _, knownAfter := range []time.Duration{0, time.Second} {
+		t.Run(fmt.Sprint("known after ", knownAfter), func(t *testing.T) {
+			simulateReplicas(t, 1, func(s *sim) {
+				seeds, known := append(s.staleSeeds(), "10.0.0.1"), time.Now().Add(knownAfter)
+				s.seeds = []string{}
+				r := s.start(1, func(c *cluster.Config) {
+					c.Discover = func(context.Context) ([]string, error) {
+						if time.Now().Before(known) {
+							return nil, errors.New("no such host")
+						}
+						return seeds, nil
+					}
+				})[0]
+				if err := r.WaitReady(s.Context()); err != nil || len(r.Members()) != 2 {
+					s.Errorf("ready with the members %+v: %v", r.Members(), err)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyStaleSeeds(t *testing.T) {
+	simulate(t, func(s *sim) {
+		s.seeds = s.staleSeeds()
+		s.settleWithin(6*time.Second, s.start(1)...)
 	})
+}
+
+// staleSeeds returns the addresses of many hosts that are switched off.
+func (s *sim) staleSeeds() (seeds []string) {
+	for i := range 60 {
+		s.host(100 + i).Crash()
+		seeds = append(seeds, s.host(100+i).Addr())
+	}
+	return seeds
 }
 
 // eofNetwork has sockets that report their end with another error than net.ErrClosed.

@@ -32,15 +32,15 @@ const (
 // discovery joins replicas without news in gossip. memberlist alone never heals a split: after
 // each side has given up the other side, neither side tries again.
 type discovery struct {
-	m         *Membership
-	joined    bool // a search has reached another replica
-	warned    bool
-	hasMissed bool // a search has left seeds untried
+	m      *Membership
+	joined bool // a search has reached another replica
+	warned bool
+	tried  map[string]bool // the seeds since the replica is alone
 }
 
 // discover searches for missing replicas until Close.
 func (m *Membership) discover() {
-	d := &discovery{m: m}
+	d := &discovery{m: m, tried: map[string]bool{}}
 	pause := firstPause
 	for m.ctx.Err() == nil {
 		complete := d.search()
@@ -85,16 +85,36 @@ func (d *discovery) search() (complete bool) {
 	alive, lost := d.m.known.addresses()
 	missing := slices.DeleteFunc(seeds, func(address string) bool { return alive[address] })
 	disagreeing := d.disagreeing()
-	chosen := choose(missing, lost)
-	if d.hasMissed && !d.joined && !d.m.Formed() { // most seeds may be stale, and a replica must not count alone beside its cluster
-		chosen = missing
-	}
+	chosen, leavesOut := d.widen(choose(missing, lost), missing)
 	answered := d.join(append(chosen, disagreeing...))
-	if d.hasMissed = len(chosen) < len(missing); !d.hasMissed || d.m.met.Load() {
-		d.m.tried.Store(true)
-	}
+	d.m.triedAll.Store(!leavesOut)
 	d.warn(missing, err)
 	return (len(missing) == 0 || answered) && len(disagreeing) == 0 && (d.m.met.Load() || d.m.isFirst())
+}
+
+// widen adds all untried seeds to the chosen addresses, if the replica is still alone after some tries. Most seeds
+// may be stale, and a replica must not count alone beside its cluster. leavesOut means that untried seeds remain.
+func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
+	if len(d.m.known.members()) > 1 {
+		clear(d.tried)
+		return chosen, false
+	}
+	isFirstTry := len(d.tried) == 0
+	for _, seed := range seeds {
+		switch {
+		case d.tried[seed]:
+			continue
+		case slices.Contains(chosen, seed):
+		case isFirstTry:
+			leavesOut = true
+			continue
+		default:
+			chosen = append(chosen, seed)
+		}
+		d.tried[seed] = true
+		d.m.triedAll.Store(false) // until the join has ended
+	}
+	return chosen, leavesOut
 }
 
 // findSeeds returns the addresses of replicas that may be running, from Config.Discover and Config.Seeds.
@@ -145,10 +165,11 @@ func (d *discovery) disagreeing() (join []string) {
 // join joins all addresses at once, and reports whether a replica has answered at each address.
 func (d *discovery) join(addresses []string) (answered bool) {
 	var reached, failed atomic.Bool
+	isStarting := d.m.age() < formTime || !d.m.Formed()
 	forAll(d.m, "joining", addresses, func(address string) {
 		if err := d.m.join(address); err == nil {
 			reached.Store(true)
-			if !d.joined && (d.m.age() < formTime || !d.m.tried.Load()) {
+			if !d.joined && isStarting {
 				d.m.replaceFormer()
 			}
 		} else if !strings.Contains(err.Error(), port.ErrSelf.Error()) { // memberlist keeps only the text

@@ -118,9 +118,11 @@ func (m *Membership) Lost() []string {
 	return slices.Sorted(maps.Keys(lost))
 }
 
-// Outnumbered reports whether at least half of the living replicas have another digest key. Then the key of the
-// local replica is probably wrong.
-func (m *Membership) Outnumbered() bool { return m.known.foreign() >= len(m.View().Members) }
+// HasClusterKey reports whether the local replica has the digest key of the oldest living replica. All replicas
+// agree on the oldest replica, so the replicas with one of the keys always get true.
+func (m *Membership) HasClusterKey() bool {
+	return m.known.oldest().fingerprint == m.config.Fingerprint
+}
 
 // PortCounts returns how many datagrams and connections of strangers came to the port.
 func (m *Membership) PortCounts() port.Counts { return m.port.Counts() }

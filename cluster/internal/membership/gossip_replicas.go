@@ -58,16 +58,17 @@ func (r *replicas) members() (members []*Member) {
 	return members
 }
 
-// foreign returns the number of living incarnations with another digest key.
-func (r *replicas) foreign() (count int) {
+// oldest returns the metadata of the living incarnation with the lowest generation, whatever its digest key.
+func (r *replicas) oldest() metadata {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	oldest := r.own
 	for _, known := range r.byID {
-		if known.ended == 0 && known.fingerprint != r.own.fingerprint {
-			count++
+		if known.ended == 0 && cmp.Or(cmp.Compare(known.generation, oldest.generation), cmp.Compare(known.fingerprint, oldest.fingerprint)) < 0 {
+			oldest = known.metadata
 		}
 	}
-	return count
+	return oldest
 }
 
 // addresses returns the addresses of all living incarnations, and the addresses that were

@@ -59,18 +59,19 @@ type Config struct {
 
 // Membership is the local replica's part in a cluster. All methods are safe for concurrent use.
 type Membership struct {
-	config  Config
-	opened  int64 // when Open was called, on the clock Now
-	self    atomic.Pointer[Member]
-	port    *port.Port
-	server  *transport.Server // nil before Start
-	gossip  *memberlist.Memberlist
-	known   *replicas // the news of gossip
-	dialing *transport.Dialing
-	changed func(*View)
-	met     atomic.Bool // a view has had another member
-	tried   atomic.Bool // a search has tried all seeds, or has met a replica
-	search  idle.Signal // discovery has a reason to look soon
+	config   Config
+	opened   int64 // when Open was called, on the clock Now
+	self     atomic.Pointer[Member]
+	port     *port.Port
+	server   *transport.Server // nil before Start
+	gossip   *memberlist.Memberlist
+	known    *replicas // the news of gossip
+	dialing  *transport.Dialing
+	changed  func(*View)
+	met      atomic.Bool // a view has had another member
+	triedAll atomic.Bool // no search is trying a new seed, or has left a seed out
+	formed   atomic.Bool // see Formed
+	search   idle.Signal // discovery has a reason to look soon
 
 	telling chan struct{} // full while memberlist takes new metadata, so that older metadata never wins
 
@@ -169,9 +170,12 @@ const formTime = 3 * time.Second
 
 // Formed reports whether the local replica knows enough of the cluster to own partitions: the
 // replica has met another, has no seeds, or has looked for 3 s and has tried all seeds. No call of
-// changed follows when the result becomes true.
+// changed follows when the result becomes true, and the result stays true.
 func (m *Membership) Formed() bool {
-	return m.met.Load() || m.isFirst() || m.age() >= formTime && m.tried.Load()
+	if m.met.Load() || m.isFirst() || m.age() >= formTime && m.triedAll.Load() {
+		m.formed.Store(true)
+	}
+	return m.formed.Load()
 }
 
 func (m *Membership) age() time.Duration { return time.Duration(m.config.Now() - m.opened) }

@@ -10,8 +10,8 @@ import (
 )
 
 // A firewall may let only TCP pass. memberlist then probes over new connections, but tells no news and
-// refutes no suspicion. So the caller sends a message also through a tunnel, a lasting connection, as long as
-// datagrams may get lost:
+// refutes no suspicion. So package membership has a tunnel to each member: a connection that stays open. While
+// datagrams may get lost, each message also goes through the tunnel.
 //
 //	event                                          state for this member
 //	a datagram comes                               NoTunnel
