@@ -74,7 +74,8 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 }
 
 // Only an owner sends the copy to a new standby. So if the members change before gossip has noticed a crash, the
-// ring names replicas without the copy. The former standby must decide, and no local share.
+// ring names replicas without the copy. The former standby must decide, and no local share. Only a
+// replica that has just joined knows no former standby.
 func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 	const pause = 300 * time.Millisecond
 	for name, happen := range map[string]func(*sim, *replica){
@@ -92,11 +93,10 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 					owner.take(rule, questions[i].key, 20)
 				}
 				time.Sleep(3 * copyTime)
-				l := s.startLoad(40*time.Millisecond, questions...)
+				l, survivors := s.startLoad(40*time.Millisecond, questions...), s.others(owner)
 				happen(s, owner)
 				s.settle()
-				isOfSurvivor := func(a *answer) bool { return a.asker != owner }
-				if passed := l.end().where(allowed, isOfSurvivor); len(passed) > 0 {
+				if passed := l.end().where(allowed, askedAt(survivors)); len(passed) > 0 {
 					t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
 				}
 			})
@@ -116,11 +116,12 @@ func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 		}
 		time.Sleep(3 * copyTime)
 		s.crash(owner)
+		survivors := s.others()
 		s.start(1)
 		time.Sleep(500 * time.Millisecond)
 		l := s.startLoad(40*time.Millisecond, questions...)
 		s.settle()
-		if passed := l.end().where(allowed); len(passed) > 0 {
+		if passed := l.end().where(allowed, askedAt(survivors)); len(passed) > 0 {
 			t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
 		}
 	})

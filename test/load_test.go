@@ -100,6 +100,10 @@ func about(q question) func(*answer) bool {
 	return func(a *answer) bool { return a.rule == q.rule && a.key == q.key }
 }
 
+func askedAt(replicas []*replica) func(*answer) bool {
+	return func(a *answer) bool { return slices.Contains(replicas, a.asker) }
+}
+
 // excess returns the largest number of tokens that passed beyond burst + rate·t, from the
 // beginning to any time. The limit is a token bucket.
 func (l *load) excess(as answers) (worst int64) {
