@@ -64,7 +64,8 @@ func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
 					s.start(1, func(c *cluster.Config) { c.RequestTimeout = 500 * time.Millisecond })
 					s.settle()
 				}
-				views := func() int { return strings.Count(s.replicas[0].log.String(), "view of the cluster changed") }
+				count := func(text string) int { return strings.Count(s.replicas[0].log.String(), text) }
+				views := func() int { return count("view of the cluster changed") }
 				before, rule, passed := views(), bucket.MustRule("api", "10/day"), 0
 				for i := range 20 * 30 {
 					if s.any().take(rule, fmt.Sprint("user ", i%20), 1).Allowed {
@@ -79,6 +80,10 @@ func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
 				}
 				if passed != 20*10 || views() != before {
 					s.Errorf("%d tokens passed, want 200; the view changed %d times", passed, views()-before)
+				}
+				failed := count("Failed fallback TCP ping")
+				if time.Sleep(10 * time.Second); count("Failed fallback TCP ping") > failed {
+					s.Error("probes fail although no replica is slow")
 				}
 			})
 		})

@@ -64,7 +64,7 @@ func (p *Port) open(b []byte) (message []byte, ok bool) {
 		late += r.ahead
 		isCertified := p.config.TLS == nil || time.Since(r.greeted) <= maxConnAge+maxAge
 		if ok = isCertified && max(late, -late) <= maxAge.Milliseconds(); ok {
-			r.tunnel, r.tunneled = NoTunnel, 0
+			r.tunnel.noteDatagram()
 		}
 	})
 	return plain[timeBytes:], ok

@@ -13,10 +13,10 @@ import (
 // refutes no suspicion. So package membership has a tunnel to each member: a connection that stays open. While
 // datagrams may get lost, each message also goes through the tunnel.
 //
-//	event                                          state for this member
-//	a datagram comes                               NoTunnel
-//	a gossip stream is opened, by either end       TunnelBothWays
-//	a message comes with the mark TunnelBothWays   at least TunnelOneWay
+//	condition for a member                                                         state
+//	no datagram has come since the last gossip stream, opened by either end        TunnelBothWays
+//	a message with TunnelBothWays has come, and fewer than 3 datagrams since then  TunnelOneWay
+//	otherwise                                                                      NoTunnel
 //
 // Only TunnelBothWays asks the other end for a tunnel. So two replicas can't keep each other's tunnels open.
 
@@ -30,12 +30,32 @@ const (
 	TunnelBothWays        // the local replica may get no datagrams either
 )
 
+// closeAfter is the number of datagrams that end TunnelOneWay. A single datagram may be the twin of a tunneled
+// message.
+const closeAfter = 3
+
+// tunnel is the state of the tunnel to a member.
+type tunnel struct {
+	lacksDatagram bool // since the last gossip stream
+	wanted        int  // datagrams until the member's wish for the tunnel ends
+	received      int  // messages since the last datagram
+}
+
+func (t *tunnel) noteDatagram() { *t = tunnel{wanted: max(t.wanted-1, 0)} }
+
 // warnAfter is the number of tunneled messages without a datagram in between that proves a firewall.
 const warnAfter = 10
 
 // TunnelTo returns the state of the tunnel to an incarnation.
 func (p *Port) TunnelTo(incarnation uint64) (t Tunnel) {
-	p.update(incarnation, func(r *remote) { t = r.tunnel })
+	p.update(incarnation, func(r *remote) {
+		switch {
+		case r.tunnel.lacksDatagram:
+			t = TunnelBothWays
+		case r.tunnel.wanted > 0:
+			t = TunnelOneWay
+		}
+	})
 	return t
 }
 
@@ -45,10 +65,10 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 	tunneled := 0
 	p.update(incarnation, func(r *remote) {
 		if t == TunnelBothWays {
-			r.tunnel = max(r.tunnel, TunnelOneWay)
+			r.tunnel.wanted = closeAfter
 		}
-		r.tunneled++
-		tunneled = r.tunneled
+		r.tunnel.received++
+		tunneled = r.tunnel.received
 	})
 	if tunneled == warnAfter {
 		_, port, _ := net.SplitHostPort(p.Addr().String())
@@ -63,5 +83,5 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 
 // openTunnel follows each gossip stream, because memberlist opens a stream if a probe has no answer.
 func (p *Port) openTunnel(incarnation uint64) {
-	p.update(incarnation, func(r *remote) { r.tunnel = TunnelBothWays })
+	p.update(incarnation, func(r *remote) { r.tunnel.lacksDatagram = true })
 }

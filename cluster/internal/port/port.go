@@ -68,10 +68,9 @@ type Port struct {
 
 // remote is another replica with a proof of the secret.
 type remote struct {
-	greeted  time.Time // when the last hello came
-	ahead    int64     // the clock of the replica minus the local clock, in ms; 0 before the first hello
-	tunnel   Tunnel
-	tunneled int // messages from the replica since the last datagram
+	greeted time.Time // when the last hello came
+	ahead   int64     // the clock of the replica minus the local clock, in ms; 0 before the first hello
+	tunnel  tunnel
 }
 
 // maxRemotes bounds the memory for replicas. Beyond maxRemotes a Port forgets all replicas, and

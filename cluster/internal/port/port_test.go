@@ -252,7 +252,7 @@ func TestWrongClock(t *testing.T) {
 	})
 }
 
-// The tunnel opens with a gossip stream or on request, and closes with a datagram. If only the tunnel brings
+// The tunnel opens with a gossip stream or on request, and closes with datagrams. If only the tunnel brings
 // messages, the log names the port.
 func TestTunnel(t *testing.T) {
 	simulate(t, func(s *simulation) {
@@ -268,10 +268,12 @@ func TestTunnel(t *testing.T) {
 			want   Tunnel
 		}{
 			{func() { _ = b.gossip(a, "") }, TunnelBothWays},
-			{func() { tunnel(TunnelBothWays) }, TunnelBothWays},
+			{func() { tunnel(TunnelOneWay) }, TunnelBothWays},
 			{func() { b.send(a) }, NoTunnel},
 			{func() { tunnel(TunnelOneWay) }, NoTunnel},
 			{func() { tunnel(TunnelBothWays) }, TunnelOneWay},
+			{func() { b.send(a) }, TunnelOneWay},
+			{func() { b.send(a) }, TunnelOneWay},
 			{func() { b.send(a) }, NoTunnel},
 			{func() { _ = a.gossip(b, NodeName("b", 2)) }, TunnelBothWays},
 		} {
