@@ -327,3 +327,16 @@ func TestStoppedPeerBlocksNoCaller(t *testing.T) {
 		}
 	})
 }
+
+// After the last answer no timer is left to wake the process.
+func TestTimerStopsAfterTheLastAnswer(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		s.serve(2, &echo{s: s})
+		peer := s.dial(1, 2)
+		s.ask(peer, 1, time.Second, nil)
+		synctest.Wait()
+		if peer.timer.Stop() {
+			t.Error("the timer is still set")
+		}
+	})
+}
