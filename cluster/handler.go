@@ -70,16 +70,12 @@ func (n *Node) viewChanged(*membership.View) {
 		return
 	}
 	v := n.members.View()
-	next := ownership.View{
-		Hash:     v.Hash,
-		Assigned: make([]handoff.Incarnation, ring.Partitions),
-		Standby: func(partition int) handoff.Incarnation {
-			if m := v.Standby(partition); m != nil && !m.Leaving {
-				return m.ID
-			}
-			return 0
-		},
+	if len(n.ownership.RecentViews()) == 0 { // the copies are still at the standbys from before the join
+		if before, err := v.WithoutSelf(); err == nil {
+			n.ownership.AddRecentView(&ownership.View{Standby: standbysIn(before)})
+		}
 	}
+	next := ownership.View{Hash: v.Hash, Assigned: make([]handoff.Incarnation, ring.Partitions), Standby: standbysIn(v)}
 	for _, m := range v.Members {
 		next.Members = append(next.Members, m.ID)
 		next.Leaving = next.Leaving || m.Peer == nil && m.Leaving
@@ -90,6 +86,16 @@ func (n *Node) viewChanged(*membership.View) {
 		}
 	}
 	n.ownership.SetView(next)
+}
+
+// standbysIn returns ownership.View.Standby for a view.
+func standbysIn(v *membership.View) func(partition int) handoff.Incarnation {
+	return func(partition int) handoff.Incarnation {
+		if m := v.Standby(partition); m != nil && !m.Leaving {
+			return m.ID
+		}
+		return 0
+	}
 }
 
 // form waits until the replica has found its cluster, or has given up looking for others.

@@ -74,14 +74,14 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 }
 
 // Only an owner sends the copy to a new standby. So if the members change before gossip has noticed a crash, the
-// ring names replicas without the copy. The former standby must decide, and no local share. Only a
-// replica that has just joined knows no former standby.
+// ring names replicas without the copy. The former standby must decide, and no local share.
 func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 	const pause = 300 * time.Millisecond
 	for name, happen := range map[string]func(*sim, *replica){
 		"kill, restart":  func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.replace(r, s.host(9)) },
 		"crash, restart": func(s *sim, r *replica) { s.crash(r); time.Sleep(pause); s.replace(r, s.host(9)) },
 		"kill, join":     func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.start(1) },
+		"join, kill":     func(s *sim, r *replica) { s.start(1); time.Sleep(80 * time.Millisecond); s.kill(r) },
 		"kill, leave":    func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.leave(s.replicas[0]) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -93,10 +93,10 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 					owner.take(rule, questions[i].key, 20)
 				}
 				time.Sleep(3 * copyTime)
-				l, survivors := s.startLoad(40*time.Millisecond, questions...), s.others(owner)
+				l := s.startLoad(40*time.Millisecond, questions...)
 				happen(s, owner)
 				s.settle()
-				if passed := l.end().where(allowed, askedAt(survivors)); len(passed) > 0 {
+				if passed := l.end().where(allowed, askedAt(s.replicas)); len(passed) > 0 {
 					t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
 				}
 			})
@@ -116,12 +116,11 @@ func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 		}
 		time.Sleep(3 * copyTime)
 		s.crash(owner)
-		survivors := s.others()
 		s.start(1)
 		time.Sleep(500 * time.Millisecond)
 		l := s.startLoad(40*time.Millisecond, questions...)
 		s.settle()
-		if passed := l.end().where(allowed, askedAt(survivors)); len(passed) > 0 {
+		if passed := l.end().where(allowed); len(passed) > 0 {
 			t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
 		}
 	})

@@ -95,6 +95,12 @@ func newView(alive []*Member) (*View, error) {
 	return v, err
 }
 
+// WithoutSelf returns the view of the other members before the local replica has joined. The error means that
+// there is no other member.
+func (v *View) WithoutSelf() (*View, error) {
+	return newView(slices.DeleteFunc(slices.Clone(v.Members), func(m *Member) bool { return m.Peer == nil }))
+}
+
 // Assigned returns the member to which the ring assigns the partition.
 func (v *View) Assigned(partition int) *Member { return v.assigned[v.Table.OwnerIndex(partition)] }
 

@@ -155,8 +155,7 @@ func (o *Ownership) SetView(v View) {
 	now := o.Now()
 	o.noteDepartures(v.Members, now)
 	o.view.Store(&v)
-	recent := *o.recent.Load()
-	o.recent.Store(new(append([]*View{&v}, recent[:min(len(recent), recentViews-1)]...)))
+	o.AddRecentView(&v)
 	o.members = &handoff.View{Self: o.Self, Members: v.Members, Leaving: v.Leaving, Hash: v.Hash, Departed: o.hasDeparted}
 	isMember := slices.Contains(v.Members, o.Self) // false if a later incarnation has the same name
 	for i := range o.partitions {
@@ -228,6 +227,13 @@ const recentViews = 5
 // owner sends the copy to a new standby. So if the view changes after a crash of the owner, the copy stays with
 // the standby of an earlier view.
 func (o *Ownership) RecentViews() []*View { return *o.recent.Load() }
+
+// AddRecentView adds a view to RecentViews, as SetView does. Only Standby must be set. Calls of AddRecentView and
+// SetView must not overlap.
+func (o *Ownership) AddRecentView(v *View) {
+	recent := o.RecentViews()
+	o.recent.Store(new(append([]*View{v}, recent[:min(len(recent), recentViews-1)]...)))
+}
 
 // Redirect notes the owner named by an answer "not the owner", or 0. If an answer names the local
 // replica, the answer is older than the last transfer.
