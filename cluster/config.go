@@ -64,8 +64,8 @@ type Config struct {
 	AcceptSecrets [][]byte `json:"-"`
 	// DigestKey is the key of the digests that stand for keys between replicas: at least 16
 	// secret random bytes, equal on all replicas. Default: Secret, or else a key derived from
-	// Cluster, which is not secret. A standalone replica has a random key, and keeps the key in Snapshots. While Secret changes,
-	// set DigestKey to the first Secret.
+	// Cluster, which is not secret. A standalone replica has a random key, and keeps the key in Snapshots. Before Secret
+	// changes, set DigestKey to the first Secret, and keep this value for ever.
 	DigestKey []byte `json:"-"`
 	// TLS replaces the certificates that the replicas make themselves. Secret is still required:
 	// a replica needs both. Each replica needs a certificate for ServerName that an authority in RootCAs has
@@ -333,7 +333,7 @@ func (c Config) validateBind(f *faults) {
 func checkAddress(address string) error {
 	host, number, err := net.SplitHostPort(address)
 	if err != nil {
-		return fmt.Errorf("%q is not host:port: %w", address, err)
+		return fmt.Errorf("%q is not host:port, such as 10.0.0.1:7946: %w", address, err)
 	}
 	if _, err := strconv.ParseUint(number, 10, 16); err != nil {
 		return fmt.Errorf("%q has the port %q; a port is a number from 0 to 65535", address, number)

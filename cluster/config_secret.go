@@ -17,8 +17,8 @@ func checkSecret(secret []byte) error {
 	if len(secret) < minSecretBytes {
 		return fmt.Errorf("has %d bytes; %s", len(secret), remedy)
 	}
-	if regexp.MustCompile(`(?i)(^|[^a-z])(change|replace).?(me|this|with)([^a-z]|$)|^\$(\{\w+\}|\(\w+\)|[a-z_]+)$|^/(run|etc|var|mnt)/`).Match(secret) {
-		return fmt.Errorf("is a placeholder, or the name of a variable or a file; %s", remedy)
+	if regexp.MustCompile(`(?i)(^|[^a-z])(change|replace).?(me|this|with)([^a-z]|$)|^\$(\{\w+\}|\(\w+\)|[a-z_]+)$|openssl rand|^/(run|etc|var|mnt)/`).Match(secret) {
+		return fmt.Errorf("is a placeholder, a command, or the name of a variable or a file; %s", remedy)
 	}
 	// Words of examples and templates, such as changeme, count as no bytes.
 	words := regexp.MustCompile(`(?i)change|replace|insert|with|your|this|here|please|super|secret|password|example|placeholder|default|256-bit|me|my`)

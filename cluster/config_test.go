@@ -155,6 +155,7 @@ func TestSecretsThatCanBeGuessed(t *testing.T) {
 		"REPLACE_WITH_RANDOM_BYTES":                      false,
 		"${SHOAL_SECRET_KEY}":                            false,
 		"$(SHOAL_SECRET_KEY)":                            false,
+		"$(openssl rand -hex 32)":                        false,
 		"/run/secrets/shoal":                             false,
 		"15 random bytes":                                false,
 		"exchange-meadow-lantern-frog":                   true,

@@ -120,6 +120,7 @@ type Metrics struct {
 	Peers                            []PeerMetrics
 	// DatagramsDropped counts gossip that did not come from a replica of this cluster, or came more
 	// than 12 s late. ConnectionsRejected counts connections of programs that are no such replica.
+	// After a restart at the same address, both also count some messages for the former replica.
 	DatagramsDropped, ConnectionsRejected int64
 
 	// Buckets describes the memory of this replica's buckets, with the copies for other replicas.

@@ -145,7 +145,7 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 		name = data.address
 	}
 	if data.fingerprint != r.ownMetadata().fingerprint {
-		r.log.Error("ignoring a replica with another DigestKey; give all replicas the same key, or else the same Secret", "replica", name, "address", data.address)
+		r.log.Error("ignoring a replica with another DigestKey; only replicas with the DigestKey of the oldest replica become ready; stop the replicas with the wrong DigestKey", "replica", name, "address", data.address)
 	}
 	r.mu.Lock()
 	r.byID[handoff.Incarnation(id)] = replica{metadata: data, name: name}
