@@ -47,6 +47,16 @@ func TestManyCrashAtOnce(t *testing.T) {
 	}
 }
 
+// exhaust takes all 20 tokens of n keys that the replica owns, and waits until the standbys have the copies.
+func (r *replica) exhaust(rule *bucket.Rule, n int) (questions []question) {
+	for i := range n {
+		questions = append(questions, question{rule, r.keyOf(rule, i)})
+		r.take(rule, questions[i].key, 20)
+	}
+	time.Sleep(3 * copyTime)
+	return questions
+}
+
 // After a crash the standby needs some round trips to become the owner. Meanwhile the copy decides, and no
 // local share: a local share would begin with new tokens.
 func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
@@ -54,12 +64,7 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 		t.Run(fmt.Sprint(oneWay), func(t *testing.T) {
 			simulateReplicas(t, 4, func(s *sim) {
 				rule, owner := bucket.MustRule("api", "20/day"), s.replicas[0]
-				var questions []question
-				for i := range 4 {
-					questions = append(questions, question{rule, owner.keyOf(rule, i)})
-					owner.take(rule, questions[i].key, 20)
-				}
-				time.Sleep(3 * copyTime)
+				questions := owner.exhaust(rule, 4)
 				s.net.SetLatency(oneWay)
 				s.kill(owner)
 				time.Sleep(copyTime)
@@ -87,12 +92,7 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulateReplicas(t, 4, func(s *sim) {
 				rule, owner := bucket.MustRule("api", "20/day; penalty 1000000/day"), s.replicas[3] // a penalty prevents cached denials
-				var questions []question
-				for i := range 12 {
-					questions = append(questions, question{rule, owner.keyOf(rule, i)})
-					owner.take(rule, questions[i].key, 20)
-				}
-				time.Sleep(3 * copyTime)
+				questions := owner.exhaust(rule, 12)
 				l := s.startLoad(40*time.Millisecond, questions...)
 				happen(s, owner)
 				s.settle()
@@ -109,12 +109,7 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 	simulateReplicas(t, 4, func(s *sim) {
 		rule, owner := bucket.MustRule("api", "20/day"), s.replicas[3]
-		var questions []question
-		for i := range 12 {
-			questions = append(questions, question{rule, owner.keyOf(rule, i)})
-			owner.take(rule, questions[i].key, 20)
-		}
-		time.Sleep(3 * copyTime)
+		questions := owner.exhaust(rule, 12)
 		s.crash(owner)
 		s.start(1)
 		time.Sleep(500 * time.Millisecond)
