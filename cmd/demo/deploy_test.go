@@ -89,7 +89,9 @@ func TestComposeFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	replica, balancer := file.Services["replica"], file.Services["balancer"]
-	r, _ := parseCommand(t, replica.Command, "")
+	// Compose expands the variable, and a replica refuses a name with a variable.
+	command := strings.ReplaceAll(strings.Join(replica.Command, " "), "${COMPOSE_PROJECT_NAME:-shoal}", "shoal")
+	r, _ := parseCommand(t, strings.Fields(command), "")
 	_, b := parseCommand(t, balancer.Command, "")
 	if want := []string{"replica:" + port(t, r.cluster.Bind)}; !slices.Equal(r.cluster.Seeds, want) {
 		t.Errorf("the seeds are %q, want %q", r.cluster.Seeds, want)
