@@ -251,7 +251,7 @@ func (n *Node) Ready() bool {
 	return n.ready.Load()
 }
 
-// hasJoined reports whether this replica has found its cluster, and the view is stable.
+// hasJoined reports whether the cluster is found, the DigestKey is right, and the view is stable.
 func (n *Node) hasJoined(v *membership.View) bool {
 	return n.members.Formed() && n.members.HasClusterKey() && n.now()-n.changed.Load() >= int64(settleTime) && v.Tried()
 }

@@ -23,8 +23,8 @@ type Answer struct {
 
 // Exchange is a request together with its answer. Take an Exchange from Exchanges, fill
 // in Request, and give the Exchange to Peer.Ask. Afterwards the same Exchange may ask another peer,
-// with the same ID. After ErrPending the Exchange belongs to the peer until First returns it. An
-// Exchange isn't safe for concurrent use.
+// with the same ID. After ErrPending the Exchange belongs to the peer until First or Last has read the
+// answer. An Exchange isn't safe for concurrent use.
 type Exchange struct {
 	Request store.Request
 	ID      ID // Ask replaces a zero ID, and keeps any other

@@ -107,7 +107,7 @@ func (p *Peer) start(name string, f func()) {
 func (p *Peer) Ask(c *Exchange, expire int64) error { return p.AskUntil(c, expire, expire) }
 
 // AskUntil is Ask, but returns ErrPending at the time until if the answer isn't there. Then the
-// peer has time until expire, and First waits for the answer.
+// peer has time until expire, and First or Last waits for the answer.
 func (p *Peer) AskUntil(c *Exchange, until, expire int64) error {
 	if err := p.submit(c, until, expire); err != nil {
 		return err

@@ -119,7 +119,7 @@ func (m *Membership) Lost() []string {
 }
 
 // HasClusterKey reports whether the local replica has the digest key of the oldest living replica. All replicas
-// agree on the oldest replica, so the replicas with one of the keys always get true.
+// agree on the oldest replica, so at least the oldest replica gets true.
 func (m *Membership) HasClusterKey() bool {
 	return m.known.oldest().fingerprint == m.config.Fingerprint
 }

@@ -58,7 +58,8 @@ func (r *replicas) members() (members []*Member) {
 	return members
 }
 
-// oldest returns the metadata of the living incarnation with the lowest generation, whatever its digest key.
+// oldest returns the metadata of the living incarnation with the lowest generation. Incarnations with another
+// digest key count too.
 func (r *replicas) oldest() metadata {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -95,8 +95,8 @@ func newView(alive []*Member) (*View, error) {
 	return v, err
 }
 
-// WithoutSelf returns the view of the other members before the local replica has joined. The error means that
-// there is no other member.
+// WithoutSelf returns the view without the local replica: the cluster before the join. WithoutSelf fails if the
+// local replica is the only member.
 func (v *View) WithoutSelf() (*View, error) {
 	return newView(slices.DeleteFunc(slices.Clone(v.Members), func(m *Member) bool { return m.Peer == nil }))
 }

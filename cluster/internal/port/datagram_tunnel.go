@@ -30,8 +30,8 @@ const (
 	TunnelBothWays        // the local replica may get no datagrams either
 )
 
-// closeAfter is the number of datagrams that end TunnelOneWay. A single datagram may be the twin of a tunneled
-// message.
+// closeAfter is the number of datagrams that end TunnelOneWay. A single datagram is too few, because the member
+// sends each tunneled message also as a datagram.
 const closeAfter = 3
 
 // tunnel is the state of the tunnel to a member.
