@@ -30,7 +30,7 @@ import (
 //	charges by the response      TestParallelRequestsByStatus
 //	a hidden cost                TestUploads, TestUploadsOnTheWire
 //	proxies without addresses    TestNetworkSharesALimit, TestTrustHops, TestSpellingsOfAClient
-//	methods of a ResponseWriter  TestGinStream and TestFeatures in test/web
+//	methods of a ResponseWriter  TestGinStream and TestFeatures in test/integration/web
 //	clients that hang up         TestHungUpClientsLeaveTheQueue, TestHungUpClientsLeaveNoCharge
 //	a limit inside of a limit    TestDeniedRequestsChargeNothing
 //	penalties of a group         TestPenaltyOfAGroup

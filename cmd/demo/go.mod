@@ -8,7 +8,6 @@ require (
 	github.com/shoal-dev/shoal v0.0.0
 	github.com/shoal-dev/shoal/contrib/prom v0.0.0
 	go.yaml.in/yaml/v4 v4.0.0
-	pgregory.net/rapid v1.3.0
 )
 
 require (

@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shoal-dev/shoal/test/child"
+	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
 // TestMain makes the test binary a child if the arguments say so, like the program.

@@ -76,7 +76,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/shoal-dev/shoal/test/child"
+	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
 func main() {

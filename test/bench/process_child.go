@@ -8,7 +8,7 @@ import (
 	"runtime/pprof"
 	"time"
 
-	"github.com/shoal-dev/shoal/test/child"
+	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
 // Child has the methods that the parent process calls by net/rpc. A child is the owner of a system

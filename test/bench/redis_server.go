@@ -7,7 +7,7 @@ import (
 	"os"
 	"os/exec"
 
-	"github.com/shoal-dev/shoal/test/child"
+	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
 // redisServer starts a Redis server that writes no files.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shoal-dev/shoal/test/child"
+	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
 // run carries out the plan, round by round.

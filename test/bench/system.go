@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shoal-dev/shoal/test/child"
+	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
 // system is one way to have requests decided by another process. A system is a connector, a joiner or

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/pace"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // fakeCluster has standalone replicas, and notes the commands.
@@ -212,12 +212,12 @@ func TestFirstLoad(t *testing.T) {
 
 		small := loadForm{Users: 1, Rate: 1, Limit: "1/minute"}
 		post(d, "/api/load", string(encode(small)), nil)
-		time.Sleep(pace.MaxDuration + time.Second)
+		time.Sleep(loadtest.MaxDuration + time.Second)
 		if s := d.lastSnapshot(t); s.Point == nil {
 			t.Error("the load has ended although a page is open")
 		}
 		closePage()
-		time.Sleep(pace.MaxDuration)
+		time.Sleep(loadtest.MaxDuration)
 		if s := d.lastSnapshot(t); s.Point != nil {
 			t.Error("the load goes on without a page")
 		}

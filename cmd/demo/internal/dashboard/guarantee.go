@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shoal-dev/shoal/cmd/demo/internal/audit"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 // crashes and splits so far. The rules are those of docs/guarantees.md. A guarantee is safe for
 // concurrent use.
 type guarantee struct {
-	bound audit.Bound
+	bound loadtest.Bound
 	keys  int64
 
 	mu      sync.Mutex
@@ -44,7 +44,7 @@ type sample struct {
 	admitted int64
 }
 
-func newGuarantee(b audit.Bound, keys int) *guarantee {
+func newGuarantee(b loadtest.Bound, keys int) *guarantee {
 	return &guarantee{bound: b, keys: int64(keys)}
 }
 

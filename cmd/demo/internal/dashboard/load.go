@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/audit"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/pace"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // load sends requests of some users to all replicas, as a load balancer does. The limiter of each
@@ -17,8 +16,8 @@ import (
 type load struct {
 	number int64
 	form   loadForm
-	limit  bucket.Limit // of each user
-	bound  audit.Bound  // of limit
+	limit  bucket.Limit   // of each user
+	bound  loadtest.Bound // of limit
 	rule   *bucket.Rule
 	users  []string
 	cancel context.CancelFunc
@@ -32,9 +31,9 @@ type load struct {
 
 // count has the results since the user pressed "Count again", or since the start of the load.
 type count struct {
-	checker    *audit.Checker
+	checker    *loadtest.Checker
 	guarantee  *guarantee
-	latency    pace.Latency
+	latency    loadtest.Latency
 	allowed    atomic.Int64
 	unanswered atomic.Int64 // a replica was killed
 }
@@ -62,7 +61,7 @@ func newLoad(last *load, f loadForm, now time.Duration) (*load, error) {
 
 // countFrom begins a new count. last is the load before, l itself, or nil.
 func (l *load) countFrom(last *load, now time.Duration) {
-	c := &count{checker: audit.NewChecker([]audit.Bound{l.bound}, l.form.Users), guarantee: newGuarantee(l.bound, l.form.Users)}
+	c := &count{checker: loadtest.NewChecker([]loadtest.Bound{l.bound}, l.form.Users), guarantee: newGuarantee(l.bound, l.form.Users)}
 	if last != nil {
 		c.guarantee.goOn(last.count.Load().guarantee, now)
 	}
@@ -85,11 +84,11 @@ func (l *load) most(now time.Duration) float64 {
 	return max(l.perSecond()*t, min(sent, burst+l.perSecond()*t))
 }
 
-// runLoad sends the load until ctx is done. After each pace.MaxDuration the load ends if no browser
+// runLoad sends the load until ctx is done. After each loadtest.MaxDuration the load ends if no browser
 // shows the page.
 func (d *Dashboard) runLoad(ctx context.Context, l *load) {
 	for goesOn := true; goesOn; goesOn = ctx.Err() == nil && d.goesOn(l) {
-		pace.Run(ctx, l.form.plan(), func(i int64, due time.Time) { d.request(l, i, due) })
+		loadtest.Run(ctx, l.form.plan(), func(i int64, due time.Time) { d.request(l, i, due) })
 	}
 	l.ended.Store(true)
 }

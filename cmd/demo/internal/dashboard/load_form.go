@@ -4,8 +4,7 @@ import (
 	"fmt"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/audit"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/pace"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // loadForm is the form "Load" of the page.
@@ -23,13 +22,13 @@ const (
 	maxLimit = 1_000_000 // for the count and the burst
 )
 
-func (f loadForm) plan() pace.Plan {
-	return pace.Plan{Rate: f.Rate, Keys: f.Users, Duration: pace.MaxDuration}
+func (f loadForm) plan() loadtest.Plan {
+	return loadtest.Plan{Rate: f.Rate, Keys: f.Users, Duration: loadtest.MaxDuration}
 }
 
 // parse checks the form, and returns the limit with its bound. An error begins with the name of
 // the field.
-func (f loadForm) parse() (l bucket.Limit, b audit.Bound, err error) {
+func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 	if f.Users < 1 || f.Users > maxUsers {
 		return l, b, fmt.Errorf("users %d is not between 1 and %d", f.Users, maxUsers)
 	}
@@ -45,7 +44,7 @@ func (f loadForm) parse() (l bucket.Limit, b audit.Bound, err error) {
 	case limits[0].Count > maxLimit || limits[0].Burst > maxLimit:
 		return l, b, fmt.Errorf("limit: %q is above %d", f.Limit, maxLimit)
 	}
-	if b, err = audit.BoundOf(limits[0]); err != nil {
+	if b, err = loadtest.BoundOf(limits[0]); err != nil {
 		return l, b, fmt.Errorf("limit: %w", err)
 	}
 	return limits[0], b, nil

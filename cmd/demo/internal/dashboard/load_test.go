@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shoal-dev/shoal/cmd/demo/internal/audit"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // At the time 10 s, most returns what the guarantees allow for 2 keys with 10/second burst 20.
@@ -45,7 +45,7 @@ func TestGuarantee(t *testing.T) {
 		{"a standby long after a crash", func(g *guarantee) { g.crashed(second, 3, copyInterval); g.degraded(7 * second) }, 4, "killed"},
 		{"a standby during a split", func(g *guarantee) { g.split(10 * second); g.degraded(10 * second) }, 2 * 21, "split"},
 	} {
-		g := newGuarantee(audit.Bound{Count: 10, Per: second, Burst: 20}, 2)
+		g := newGuarantee(loadtest.Bound{Count: 10, Per: second, Burst: 20}, 2)
 		for i := range int64(4) {
 			g.observe(time.Duration(i+1)*second, (i+1)*10, true)
 		}
@@ -60,7 +60,7 @@ func TestGuarantee(t *testing.T) {
 // A new count goes on with a split and with the time after a crash, and forgets what was before.
 func TestGuaranteeGoesOn(t *testing.T) {
 	const second = time.Second
-	bound := audit.Bound{Count: 10, Per: second, Burst: 20}
+	bound := loadtest.Bound{Count: 10, Per: second, Burst: 20}
 	last := newGuarantee(bound, 2)
 	last.observe(second, 10, true)
 	last.crashed(2*second, 30, copyInterval)

@@ -27,8 +27,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/audit"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/pace"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // Placeholders in Config.Route.
@@ -50,7 +49,7 @@ var ErrUnchecked = errors.New("nothing was checked, because no answer has a Rate
 
 // Config describes a load.
 type Config struct {
-	pace.Plan
+	loadtest.Plan
 	Target  *url.URL       // scheme and host
 	Route   string         // path and query, with placeholders
 	Limits  []bucket.Limit // of each key; nil means those in the answers
@@ -78,7 +77,7 @@ func run(ctx context.Context, c Config, client *http.Client, stdout, progress io
 		return err
 	}
 	urls := c.urls()
-	zipf := pace.NewZipf(c.Keys, c.Skew)
+	zipf := loadtest.NewZipf(c.Keys, c.Skew)
 	began := time.Now()
 
 	printing, stop := context.WithCancel(context.Background())
@@ -87,7 +86,7 @@ func run(ctx context.Context, c Config, client *http.Client, stdout, progress io
 		defer close(printed)
 		r.printProgress(printing, began, progress)
 	}()
-	dropped := pace.Run(ctx, c.Plan, func(_ int64, due time.Time) {
+	dropped := loadtest.Run(ctx, c.Plan, func(_ int64, due time.Time) {
 		key := zipf.Key()
 		asked := time.Since(began)
 		a, err := ask(ctx, client, urls[key])
@@ -175,9 +174,9 @@ func ask(ctx context.Context, client *http.Client, url string) (a answer, err er
 }
 
 // Bounds returns the bounds for package audit, or an error if a limit can't be checked.
-func Bounds(limits []bucket.Limit) (bounds []audit.Bound, err error) {
+func Bounds(limits []bucket.Limit) (bounds []loadtest.Bound, err error) {
 	for _, l := range limits {
-		b, err := audit.BoundOf(l)
+		b, err := loadtest.BoundOf(l)
 		if err != nil {
 			return nil, err
 		}

@@ -18,8 +18,8 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/pace"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // server is an HTTP server with a limit, without sockets. An answer takes a millisecond.
@@ -68,7 +68,7 @@ func (s *server) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func config(route string, rate, keys int, d time.Duration) Config {
-	return Config{Plan: pace.Plan{Rate: rate, Keys: keys, Duration: d}, Target: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Route: route}
+	return Config{Plan: loadtest.Plan{Rate: rate, Keys: keys, Duration: d}, Target: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Route: route}
 }
 
 // send runs a load, and returns the report and the lines of progress.

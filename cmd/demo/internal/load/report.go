@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shoal-dev/shoal/cmd/demo/internal/audit"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // shownKeys is the number of keys in the text. The JSON has all keys.
@@ -83,7 +83,7 @@ func (r *results) report(c Config, elapsed time.Duration, dropped int64) report 
 }
 
 // atMost returns how many requests of a key the bounds allow within the time t.
-func atMost(bounds []audit.Bound, t time.Duration) int64 {
+func atMost(bounds []loadtest.Bound, t time.Duration) int64 {
 	var most []int64
 	for _, b := range bounds {
 		most = append(most, b.Burst+int64(t.Seconds()*float64(b.Count)/b.Per.Seconds()))

@@ -11,19 +11,18 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/audit"
-	"github.com/shoal-dev/shoal/cmd/demo/internal/pace"
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // results counts the answers. A results is safe for concurrent use.
 type results struct {
-	latency pace.Latency
+	latency loadtest.Latency
 
 	mu        sync.Mutex
 	limits    string // as text; "" if unknown
-	bounds    []audit.Bound
-	checker   *audit.Checker // nil while the limit is unknown
-	policyErr error          // why RateLimit-Policy could not be used
+	bounds    []loadtest.Bound
+	checker   *loadtest.Checker // nil while the limit is unknown
+	policyErr error             // why RateLimit-Policy could not be used
 	keys      []keyCounts
 	total     keyCounts
 	degraded  int64
@@ -46,7 +45,7 @@ func (r *results) setLimits(limits []bucket.Limit, text string) error {
 	if err != nil {
 		return err
 	}
-	r.limits, r.bounds, r.checker = text, bounds, audit.NewChecker(bounds, len(r.keys))
+	r.limits, r.bounds, r.checker = text, bounds, loadtest.NewChecker(bounds, len(r.keys))
 	return nil
 }
 

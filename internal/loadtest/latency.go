@@ -1,0 +1,63 @@
+package loadtest
+
+import (
+	"math/bits"
+	"sync/atomic"
+	"time"
+)
+
+// slotsPerPower is the number of slots between a power of two and the next. So a quantile is
+// exact to 1/32.
+const slotsPerPower = 32
+
+// Latency is a histogram of times, from a nanosecond to hours. The zero value is empty. A
+// Latency is safe for concurrent use.
+type Latency struct {
+	counts [64 * slotsPerPower]atomic.Int64
+	total  atomic.Int64
+	max    atomic.Int64
+}
+
+// Add counts a time.
+func (l *Latency) Add(d time.Duration) {
+	ns := max(int64(d), 0)
+	l.counts[slotOf(uint64(ns))].Add(1)
+	l.total.Add(1)
+	for {
+		old := l.max.Load()
+		if ns <= old || l.max.CompareAndSwap(old, ns) {
+			return
+		}
+	}
+}
+
+// slotOf returns the slot of a number. Each number below slotsPerPower has its own slot.
+func slotOf(ns uint64) int {
+	if ns < slotsPerPower {
+		return int(ns)
+	}
+	shift := bits.Len64(ns) - 6 // ns >> shift is 32 to 63
+	return (shift+1)*slotsPerPower + int(ns>>shift) - slotsPerPower
+}
+
+// upperEnd returns the largest number of a slot.
+func upperEnd(slot int) uint64 {
+	if slot < slotsPerPower {
+		return uint64(slot)
+	}
+	shift := slot/slotsPerPower - 1
+	return (uint64(slot%slotsPerPower+slotsPerPower)+1)<<shift - 1
+}
+
+// Quantile returns the time that permille of 1000 calls did not exceed, or 0 if there were no
+// calls. Quantile(1000) is the longest time.
+func (l *Latency) Quantile(permille int64) time.Duration {
+	rank := (l.total.Load()*permille + 999) / 1000
+	sum := int64(0)
+	for i := range l.counts {
+		if sum += l.counts[i].Load(); sum >= rank && sum > 0 {
+			return time.Duration(min(upperEnd(i), uint64(l.max.Load())))
+		}
+	}
+	return time.Duration(l.max.Load())
+}

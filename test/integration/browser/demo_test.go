@@ -1,0 +1,144 @@
+package browser
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+)
+
+// patience is much longer than anything in these tests takes, also on a busy machine.
+const patience = time.Minute
+
+// startDemo builds and starts the demo, and returns the URL of the dashboard. At the end of the test
+// the demo must end without an error.
+func startDemo(t *testing.T) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "demo")
+	build := exec.Command("go", "build", "-o", program, ".")
+	build.Dir = "../../../cmd/demo"
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	demo := exec.Command(program, "-listen", "127.0.0.1:0")
+	var stderr strings.Builder
+	demo.Stderr = &stderr
+	stdout, err := demo.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := demo.Start(); err != nil {
+		t.Fatal(err)
+	}
+	address := make(chan string, 1)
+	read := make(chan struct{})
+	go func() {
+		defer close(read)
+		for lines := bufio.NewScanner(stdout); lines.Scan(); {
+			if m := regexp.MustCompile(`dashboard +(http://\S+)`).FindStringSubmatch(lines.Text()); m != nil {
+				address <- m[1]
+			}
+		}
+		close(address)
+	}()
+	t.Cleanup(func() {
+		_ = demo.Process.Signal(os.Interrupt)
+		<-read
+		if err := demo.Wait(); err != nil || stderr.String() != "" {
+			t.Errorf("the demo: %v\n%s", err, stderr.String())
+		}
+	})
+	url, ok := <-address
+	if !ok {
+		t.Fatal("the demo has not started")
+	}
+	return url
+}
+
+// openDashboard opens the dashboard in a window of a certain size. scheme is "light" or "dark".
+func openDashboard(t *testing.T, url string, width, height int64, scheme string) page {
+	t.Helper()
+	p := newTab(t)
+	setScheme := chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		_, err := cdp.Call(ctx, tab, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
+		})
+		return err
+	})
+	p.do(chromedp.EmulateViewport(width, height), setScheme, chromedp.Navigate(url))
+	p.waitFor(`document.querySelectorAll("#replicas > li").length > 0`)
+	return p
+}
+
+func (p page) do(steps ...chromedp.Action[chromedp.Void]) {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	defer cancel()
+	if err := chromedp.Do(ctx, steps...); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// waitFor waits until a JavaScript expression is true.
+func (p page) waitFor(expression string) {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	defer cancel()
+	if _, err := chromedp.Run(ctx, chromedp.Poll[bool]("!!("+expression+")", chromedp.WithPollingInterval(50*time.Millisecond), chromedp.WithPollingTimeout(patience))); err != nil {
+		p.t.Fatalf("after %v this is still not true: %s: %v\n%s", patience, expression, err, p.text("body"))
+	}
+}
+
+// evaluate returns the value of a JavaScript expression.
+func evaluate[T any](p page, expression string) T {
+	p.t.Helper()
+	v, err := chromedp.Run(p.ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
+	if err != nil {
+		p.t.Fatalf("%s: %v", expression, err)
+	}
+	return v
+}
+
+func (p page) text(selector string) string {
+	p.t.Helper()
+	return evaluate[string](p, fmt.Sprintf("document.querySelector(%q).innerText", selector))
+}
+
+// click clicks the element of a selector.
+func (p page) click(selector string) {
+	p.t.Helper()
+	p.do(chromedp.Click(selector))
+}
+
+// waitForEvent waits for an event whose text matches a regular expression.
+func (p page) waitForEvent(pattern string) {
+	p.t.Helper()
+	p.waitFor(fmt.Sprintf(`[...document.querySelectorAll("#events li")].some(li => /%s/.test(li.textContent))`, pattern))
+}
+
+// picture saves a screenshot of the page in the folder SHOAL_PICTURES, or in a temporary folder.
+func (p page) picture(name string) {
+	p.t.Helper()
+	p.click("h1") // moves the mouse away from the buttons
+	png, err := chromedp.Run(p.ctx, chromedp.FullScreenshot(100))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	dir := os.Getenv("SHOAL_PICTURES")
+	if dir == "" {
+		dir = p.t.TempDir()
+	}
+	if err := os.WriteFile(filepath.Join(dir, name+".png"), png, 0o644); err != nil {
+		p.t.Error(err)
+	}
+}

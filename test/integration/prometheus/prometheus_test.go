@@ -1,0 +1,281 @@
+// Package prometheus tests the dashboard and the alerts of contrib/prom with a real Prometheus.
+//
+// The server scrapes three replicas, and must answer every query of the dashboard and of the
+// alerts. A replica is a process with a node, some load and /metrics. The binary of this test runs
+// as a replica if an environment variable says so. A fourth replica is killed, so that the metrics
+// show silent peers, standbys and failure policies.
+//
+// The programs prometheus and promtool are in Debian's package prometheus. The test starts its own
+// server with its own configuration and directory on a free port. promtool runs the tests in
+// testdata.
+//
+// Without these programs the tests are skipped. With SHOAL_PROMETHEUS=required, as in
+// .ci/prometheus, the tests fail instead.
+package prometheus
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// maxWait is the longest time for steps that usually take a moment.
+const maxWait = 90 * time.Second
+
+// program returns the path of an installed program.
+func program(t *testing.T, name string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	if err == nil {
+		return path
+	}
+	if os.Getenv("SHOAL_PROMETHEUS") == "required" {
+		t.Fatal(err)
+	}
+	t.Skip(err)
+	return ""
+}
+
+// All queries of the dashboard return data. Grafana replaces the variables in the same way.
+func TestQueriesReturnData(t *testing.T) {
+	server := startServer(t, startReplicas(t))
+	for _, q := range dashboardQueries(t) {
+		query := strings.NewReplacer("$__rate_interval", "15s", "$job", "shoal").Replace(q.expr)
+		t.Run(q.title, func(t *testing.T) {
+			server.eventually(t, query, func(found []sample) bool { return len(found) > 0 })
+		})
+	}
+	t.Run("three replicas scraped", func(t *testing.T) {
+		server.eventually(t, `count(up{job="shoal"} == 1)`, func(found []sample) bool {
+			return len(found) == 1 && found[0].value() == "3"
+		})
+	})
+	t.Run("one view", func(t *testing.T) {
+		server.eventually(t, `count(count by (hash) (count_values by (job) ("hash", shoal_table_hash)))`, func(found []sample) bool {
+			return len(found) == 1 && found[0].value() == "1"
+		})
+	})
+	t.Run("alerting rules", func(t *testing.T) { server.checkRules(t) })
+}
+
+// promtool tests when the alerts fire.
+func TestAlertsFire(t *testing.T) {
+	out, err := exec.CommandContext(t.Context(), program(t, "promtool"), "test", "rules", "testdata/alerts_test.yaml").CombinedOutput()
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// Each alert must fire in a test of promtool.
+func TestEachAlertHasATest(t *testing.T) {
+	alerts, err := os.ReadFile("../../../contrib/prom/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	tests, err := os.ReadFile("testdata/alerts_test.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := regexp.MustCompile(`alert: (\w+)`).FindAllSubmatch(alerts, -1)
+	if len(found) < 10 {
+		t.Errorf("only %d alerts", len(found))
+	}
+	for _, alert := range found {
+		if !bytes.Contains(tests, fmt.Appendf(nil, `alertname="%s"`, alert[1])) {
+			t.Errorf("%s fires in no test", alert[1])
+		}
+	}
+}
+
+// query is a query of the dashboard.
+type query struct{ title, expr string }
+
+func dashboardQueries(t *testing.T) []query {
+	t.Helper()
+	text, err := os.ReadFile("../../../contrib/prom/dashboard.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var dashboard struct {
+		Panels []struct {
+			Title   string
+			Type    string
+			Targets []struct{ RefID, Expr string }
+		}
+	}
+	if err := json.Unmarshal(text, &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	var all []query
+	for _, p := range dashboard.Panels {
+		for _, target := range p.Targets {
+			all = append(all, query{p.Title + " " + target.RefID, target.Expr})
+		}
+		if p.Type != "row" && len(p.Targets) == 0 {
+			t.Errorf("panel %q has no query", p.Title)
+		}
+	}
+	if len(all) < 20 {
+		t.Fatalf("the dashboard has only %d queries", len(all))
+	}
+	return all
+}
+
+// server is a running Prometheus.
+type server struct{ url string }
+
+const configuration = `
+global: {scrape_interval: 500ms, evaluation_interval: 1s}
+rule_files: [%q]
+scrape_configs:
+  - job_name: shoal
+    static_configs: [{targets: [%s]}]
+`
+
+func startServer(t *testing.T, targets []string) *server {
+	t.Helper()
+	prometheus := program(t, "prometheus")
+	rules, err := filepath.Abs("../../../contrib/prom/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, address := t.TempDir(), freeAddress(t)
+	file := filepath.Join(dir, "prometheus.yml")
+	quoted := `"` + strings.Join(targets, `", "`) + `"`
+	if err := os.WriteFile(file, fmt.Appendf(nil, configuration, rules, quoted), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	start(t, exec.Command(prometheus, "--config.file="+file, "--storage.tsdb.path="+filepath.Join(dir, "data"),
+		"--web.listen-address="+address, "--log.level=warn"))
+	s := &server{"http://" + address}
+	await(t, "Prometheus", func() bool {
+		response, err := http.Get(s.url + "/-/ready")
+		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
+	})
+	return s
+}
+
+// start runs a program until the end of the test, and logs its output after a failure.
+func start(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	var output bytes.Buffer
+	if cmd.Stdout == nil {
+		cmd.Stdout = &output
+	}
+	cmd.Stderr = &output
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+		if t.Failed() {
+			t.Logf("%s: %s", cmd.Args[0], output.Bytes())
+		}
+	})
+}
+
+func freeAddress(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return l.Addr().String()
+}
+
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for began := time.Now(); !done(); time.Sleep(100 * time.Millisecond) {
+		if time.Since(began) > maxWait {
+			t.Fatalf("%s: not within %v", what, maxWait)
+		}
+	}
+}
+
+// sample is one value in the result of a query.
+type sample struct {
+	Metric map[string]string
+	Value  [2]any // time and value
+}
+
+func (s sample) value() string { return fmt.Sprint(s.Value[1]) }
+
+// eventually repeats a query until the result is right.
+func (s *server) eventually(t *testing.T, query string, right func([]sample) bool) {
+	t.Helper()
+	var last string
+	defer func() {
+		if t.Failed() {
+			t.Logf("%s\nthe last answer is %s", query, last)
+		}
+	}()
+	await(t, query, func() bool {
+		var answer struct {
+			Status, Error string
+			Data          struct{ Result []sample }
+		}
+		last = s.get(t, "/api/v1/query?query="+url.QueryEscape(query), &answer)
+		if answer.Status != "success" {
+			t.Fatalf("%s: %s", query, last)
+		}
+		return right(answer.Data.Result)
+	})
+}
+
+// checkRules checks that Prometheus evaluates every alerting rule without an error.
+func (s *server) checkRules(t *testing.T) {
+	t.Helper()
+	type rule struct{ Name, Health, LastError string }
+	var answer struct {
+		Data struct{ Groups []struct{ Rules []rule } }
+	}
+	await(t, "the first evaluation of the rules", func() bool {
+		s.get(t, "/api/v1/rules", &answer)
+		return len(answer.Data.Groups) == 1 && !strings.Contains(fmt.Sprint(answer.Data.Groups), "unknown")
+	})
+	rules := answer.Data.Groups[0].Rules
+	if len(rules) < 10 {
+		t.Errorf("only %d rules", len(rules))
+	}
+	for _, r := range rules {
+		if r.Health != "ok" {
+			t.Errorf("%+v", r)
+		}
+	}
+}
+
+func (s *server) get(t *testing.T, path string, answer any) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), maxWait)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	var text bytes.Buffer
+	if _, err := text.ReadFrom(response.Body); err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(text.Bytes(), answer); err != nil {
+		t.Fatalf("%v: %s", err, &text)
+	}
+	return text.String()
+}
