@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"crypto/ecdsa"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 const certificateName = "limiter.internal"
@@ -55,7 +56,7 @@ func tlsConfig(own tls.Certificate, accepted ...tls.Certificate) *tls.Config {
 	return c
 }
 
-func withTLS(t *tls.Config) option {
+func withTLS(t *tls.Config) sim.Option {
 	return func(c *cluster.Config) { secret(ours)(c); c.TLS = t }
 }
 
@@ -63,7 +64,7 @@ func withTLS(t *tls.Config) option {
 // decide all requests, and charge each token once.
 func TestSecretsChangeUnderLoad(t *testing.T) {
 	before, after := newCertificate(t, nil), newCertificate(t, nil)
-	for name, steps := range map[string][]option{
+	for name, steps := range map[string][]sim.Option{
 		"secret": {secret(ours), secret(ours, theirs), secret(theirs, ours), secret(theirs)},
 		"certificates": {
 			withTLS(tlsConfig(before, before)), withTLS(tlsConfig(before, before, after)),
@@ -71,24 +72,24 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(s *sim) {
-				s.start(3, steps[0])
-				s.settle()
+			sim.Run(t, func(s *sim.Cluster) {
+				s.Start(3, steps[0])
+				s.Settle()
 				rule := bucket.MustRule("api", "1000000/year fixed")
-				load := s.startLoad(5*time.Millisecond, question{rule, "alice"})
+				load := startLoad(s, 5*time.Millisecond, question{rule, "alice"})
 				for _, step := range steps[1:] {
-					for range s.replicas {
-						former := s.replicas[0]
-						s.leave(former)
-						s.add(s.startOn(former.host, step, func(c *cluster.Config) { c.Name = former.Name() }))
-						s.settle()
+					for range s.Replicas {
+						former := s.Replicas[0]
+						s.Leave(former)
+						s.Add(s.StartOn(former.Host, step, func(c *cluster.Config) { c.Name = former.Name() }))
+						s.Settle()
 					}
 				}
 				answers := load.end()
 				if bad := slices.Concat(answers.where(denied), answers.where(degraded), answers.where(failed)); len(bad) > 0 {
 					s.Errorf("%d bad answers, such as %+v", len(bad), bad[0])
 				}
-				if left := s.any().left(rule, "alice"); left != 1_000_000-int64(len(answers)) {
+				if left := s.Any().Left(rule, "alice"); left != 1_000_000-int64(len(answers)) {
 					s.Errorf("%d tokens left after %d requests", left, len(answers))
 				}
 			})
@@ -102,8 +103,8 @@ func TestStrangeCertificatesAreRejected(t *testing.T) {
 	expired := newCertificate(t, func(c *x509.Certificate) { c.NotAfter = time.Unix(1, 0) })
 	otherName := newCertificate(t, func(c *x509.Certificate) { c.DNSNames = []string{"billing.internal"} })
 	serverOnly := newCertificate(t, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] })
-	simulate(t, func(s *sim) {
-		r := s.start(1, withTLS(tlsConfig(own, own, expired, otherName, serverOnly)))[0]
+	sim.Run(t, func(s *sim.Cluster) {
+		r := s.Start(1, withTLS(tlsConfig(own, own, expired, otherName, serverOnly)))[0]
 		for _, tt := range []struct {
 			name        string
 			certificate tls.Certificate
@@ -118,7 +119,7 @@ func TestStrangeCertificatesAreRejected(t *testing.T) {
 			{"of another authority", newCertificate(t, nil), tls.VersionTLS13, false},
 			{"missing", tls.Certificate{}, tls.VersionTLS13, false},
 		} {
-			conn, err := s.host(99).Dial(s.Context(), r.address())
+			conn, err := s.Host(99).Dial(s.Context(), r.Address())
 			if err != nil {
 				s.Fatal(err)
 			}
@@ -137,16 +138,16 @@ func TestStrangeCertificatesAreRejected(t *testing.T) {
 // other replicas begin a handshake, and send no data.
 func TestNothingIsSentInPlainText(t *testing.T) {
 	own, strange := newCertificate(t, nil), newCertificate(t, nil)
-	for name, change := range map[string]option{"secret": secret(ours), "certificates": withTLS(tlsConfig(own, own))} {
+	for name, change := range map[string]sim.Option{"secret": secret(ours), "certificates": withTLS(tlsConfig(own, own))} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(s *sim) {
-				s.start(3, change)
-				s.settle()
-				victim := s.replicas[2]
-				_, port, _ := net.SplitHostPort(victim.address())
-				s.kill(victim)
-				victim.host.Restart()
-				listener, err := victim.host.Listen(":" + port)
+			sim.Run(t, func(s *sim.Cluster) {
+				s.Start(3, change)
+				s.Settle()
+				victim := s.Replicas[2]
+				_, port, _ := net.SplitHostPort(victim.Address())
+				s.Kill(victim)
+				victim.Host.Restart()
+				listener, err := victim.Host.Listen(":" + port)
 				if err != nil {
 					s.Fatal(err)
 				}
@@ -171,15 +172,15 @@ func TestNothingIsSentInPlainText(t *testing.T) {
 
 // Datagrams have no certificate. Even so, a replica with an expired certificate must lose its partitions.
 func TestReplicaWithAnExpiredCertificateIsNoMember(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		good := newCertificate(s.T, nil)
 		short := newCertificate(s.T, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Minute) })
-		others := s.start(2, withTLS(tlsConfig(good, good, short)))
-		s.start(1, withTLS(tlsConfig(short, good, short)))
-		s.settle()
+		others := s.Start(2, withTLS(tlsConfig(good, good, short)))
+		s.Start(1, withTLS(tlsConfig(short, good, short)))
+		s.Settle()
 		time.Sleep(12 * time.Minute)
-		s.settleWithin(0, others...)
-		if views := strings.Count(others[0].log.String(), "view of the cluster changed"); views > 4 {
+		s.SettleWithin(0, others...)
+		if views := strings.Count(others[0].Log.String(), "view of the cluster changed"); views > 4 {
 			s.Errorf("%d views, although the other certificates are valid", views)
 		}
 	})

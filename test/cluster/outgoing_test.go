@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/outgoing"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // provider is an http.RoundTripper that stands for an API with a limit of 20 requests in a second. All
@@ -28,13 +29,13 @@ const (
 	// underWay is the longest time from a refusal to the arrival of the last request that was under
 	// way: the refusal travels to a replica, the block to the owner, the last turn to another replica,
 	// and its request to the provider.
-	underWay = 4 * latency
+	underWay = 4 * sim.Latency
 )
 
 func (p *provider) RoundTrip(r *http.Request) (*http.Response, error) {
-	time.Sleep(latency)
+	time.Sleep(sim.Latency)
 	w := p.answer(r.URL.Path, time.Now())
-	time.Sleep(latency)
+	time.Sleep(sim.Latency)
 	return w, r.Context().Err()
 }
 
@@ -67,20 +68,20 @@ func (p *provider) answer(path string, now time.Time) *http.Response {
 func TestOutgoingRequests(t *testing.T) {
 	for _, tt := range []struct {
 		rule    string
-		end     func(s *sim, owner *replica)
+		end     func(s *sim.Cluster, owner *sim.Replica)
 		minimum int  // of successful requests
 		refused bool // by the provider, at least once
 		groups  int  // of replicas that pause together
 	}{
-		{"20/second burst 1", (*sim).leave, 290, false, 1},
-		{"100/second", (*sim).leave, 120, true, 1},
-		{"100/second", (*sim).kill, 120, true, 3},
+		{"20/second burst 1", (*sim.Cluster).Leave, 290, false, 1},
+		{"100/second", (*sim.Cluster).Leave, 120, true, 1},
+		{"100/second", (*sim.Cluster).Kill, 120, true, 3},
 	} {
 		t.Run(tt.rule, func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 				rule, p := bucket.MustRule("provider", tt.rule), &provider{refused: map[string][]time.Time{}}
-				owner, senders := s.replicas[3], s.replicas[:3:3]
-				key := owner.keyOf(rule, 0)
+				owner, senders := s.Replicas[3], s.Replicas[:3:3]
+				key := owner.KeyOf(rule, 0)
 				var sent sync.WaitGroup
 				var mu sync.Mutex
 				succeeded, failed := 0, 0
@@ -93,7 +94,7 @@ func TestOutgoingRequests(t *testing.T) {
 					mu.Lock()
 					defer mu.Unlock()
 					switch {
-					case time.Since(began) > 5*time.Second+requestTimeout:
+					case time.Since(began) > 5*time.Second+sim.RequestTimeout:
 						t.Errorf("a request returned after %v", time.Since(began))
 					case err == nil && w.StatusCode == http.StatusOK:
 						succeeded++

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // saveTime is the time within which a change is in a snapshot.
@@ -96,48 +97,48 @@ func (m *mount) Delete(ctx context.Context, name string) error {
 }
 
 // saved makes a replica save to a disk.
-func saved(storage cluster.Storage) option {
+func saved(storage cluster.Storage) sim.Option {
 	return func(c *cluster.Config) { c.Snapshots = storage }
 }
 
 var monthly = bucket.MustRule("monthly", "100/720h fixed")
 
 // startSaved starts a standalone replica with a disk.
-func (s *sim) startSaved(storage cluster.Storage) *replica {
-	return s.startOn(s.net.Host("10.0.1.1"), func(c *cluster.Config) {
+func startSaved(s *sim.Cluster, storage cluster.Storage) *sim.Replica {
+	return s.StartOn(s.Net.Host("10.0.1.1"), func(c *cluster.Config) {
 		*c = cluster.Config{Snapshots: storage, Log: c.Log}
 	})
 }
 
-func (s *sim) wantLeft(r *replica, rule *bucket.Rule, key string, want int64) {
+func wantLeft(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string, want int64) {
 	s.Helper()
-	if left := r.left(rule, key); left != want {
+	if left := r.Left(rule, key); left != want {
 		s.Errorf("%s: %d tokens left, want %d", key, left, want)
 	}
 }
 
 func TestStandaloneReplicaKeepsQuotas(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		folder := cluster.Folder(t.TempDir())
-		r := s.startSaved(folder)
-		r.take(monthly, "alice", 60)
-		r.take(monthly, "bob", 60)
-		r.reset(monthly, "bob")
+		r := startSaved(s, folder)
+		r.MustTake(monthly, "alice", 60)
+		r.MustTake(monthly, "bob", 60)
+		r.MustReset(monthly, "bob")
 		if err := r.Block(s.Context(), monthly, "carol", time.Hour); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {
-			s.leave(r)
+			s.Leave(r)
 			time.Sleep(time.Minute)
-			r = s.startSaved(folder)
-			s.wantLeft(r, monthly, "alice", 40)
-			s.wantLeft(r, monthly, "bob", 100)
+			r = startSaved(s, folder)
+			wantLeft(s, r, monthly, "alice", 40)
+			wantLeft(s, r, monthly, "bob", 100)
 		}
-		if d := r.take(monthly, "carol", 1); d.Allowed || d.RetryAfter > 57*time.Minute {
+		if d := r.MustTake(monthly, "carol", 1); d.Allowed || d.RetryAfter > 57*time.Minute {
 			t.Errorf("a blocked key: %+v", d)
 		}
 		time.Sleep(31 * 24 * time.Hour)
-		s.wantLeft(r, monthly, "alice", 100)
+		wantLeft(s, r, monthly, "alice", 100)
 	})
 }
 
@@ -150,15 +151,15 @@ func keysOf(n int) (keys []string) {
 }
 
 // endAll ends all replicas at once: gracefully, or like kill -9.
-func (s *sim) endAll(mounts []*mount, kill bool) {
+func endAll(s *sim.Cluster, mounts []*mount, kill bool) {
 	var ends sync.WaitGroup
-	for i, r := range slices.Clone(s.replicas) {
+	for i, r := range slices.Clone(s.Replicas) {
 		if kill {
 			mounts[i].gone.Store(true)
-			s.kill(r)
+			s.Kill(r)
 			continue
 		}
-		s.remove(r)
+		s.Remove(r)
 		ends.Go(func() { _ = r.Close(context.Background()) }) // no replica can take the partitions
 	}
 	ends.Wait()
@@ -168,25 +169,25 @@ func (s *sim) endAll(mounts []*mount, kill bool) {
 func TestQuotasOutliveRestartOfAll(t *testing.T) {
 	for _, kill := range []bool{false, true} {
 		t.Run(fmt.Sprint("kill ", kill), func(t *testing.T) {
-			simulate(t, func(s *sim) {
+			sim.Run(t, func(s *sim.Cluster) {
 				shared, keys := newDisk(), keysOf(40)
 				for i, n := range []int{3, 5, 1} {
 					var mounts []*mount
 					for range n {
 						mounts = append(mounts, &mount{disk: shared})
-						s.start(1, saved(mounts[len(mounts)-1]))
+						s.Start(1, saved(mounts[len(mounts)-1]))
 					}
-					s.settle()
+					s.Settle()
 					for _, key := range keys {
-						s.wantLeft(s.any(), monthly, key, 100-int64(i)*10)
-						s.any().take(monthly, key, 60)
-						s.any().reset(monthly, key)
-						s.any().take(monthly, key, int64(i+1)*10)
+						wantLeft(s, s.Any(), monthly, key, 100-int64(i)*10)
+						s.Any().MustTake(monthly, key, 60)
+						s.Any().MustReset(monthly, key)
+						s.Any().MustTake(monthly, key, int64(i+1)*10)
 					}
 					if kill {
 						time.Sleep(saveTime)
 					}
-					s.endAll(mounts, kill)
+					endAll(s, mounts, kill)
 				}
 				if files := len(shared.files); files > 200 {
 					t.Errorf("%d files are left", files)
@@ -199,96 +200,96 @@ func TestQuotasOutliveRestartOfAll(t *testing.T) {
 // Pods of a StatefulSet start in order: the next starts when the last is ready. So the first owns all
 // partitions for a while, and knows only its own snapshots.
 func TestEachReplicaHasADisk(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		disks, keys := []*disk{newDisk(), newDisk(), newDisk()}, keysOf(40)
 		for run, atOnce := range []bool{true, false, false} {
-			s.started = 0
+			s.Started = 0
 			for _, d := range disks {
-				s.start(1, saved(d))
+				s.Start(1, saved(d))
 				if !atOnce {
-					s.settle()
+					s.Settle()
 				}
 			}
-			s.settle()
+			s.Settle()
 			for _, key := range keys {
-				s.wantLeft(s.any(), monthly, key, 100-int64(run)*10)
-				s.any().take(monthly, key, 60)
-				s.any().reset(monthly, key)
-				s.any().take(monthly, key, int64(run+1)*10)
+				wantLeft(s, s.Any(), monthly, key, 100-int64(run)*10)
+				s.Any().MustTake(monthly, key, 60)
+				s.Any().MustReset(monthly, key)
+				s.Any().MustTake(monthly, key, int64(run+1)*10)
 			}
-			s.endAll(nil, false)
+			endAll(s, nil, false)
 		}
 	})
 }
 
 // A deploy may start the new process before the old process ends.
 func TestTwoStandaloneProcessesWithOneFolder(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		folder := cluster.Folder(t.TempDir())
-		former := s.startSaved(folder)
-		former.take(monthly, "alice", 20)
+		former := startSaved(s, folder)
+		former.MustTake(monthly, "alice", 20)
 		time.Sleep(saveTime)
 
-		next := s.startSaved(folder)
-		s.wantLeft(next, monthly, "alice", 80)
-		former.take(monthly, "alice", 20)
-		former.take(monthly, "bob", 50)
-		s.leave(former)
-		next.take(monthly, "alice", 10)
+		next := startSaved(s, folder)
+		wantLeft(s, next, monthly, "alice", 80)
+		former.MustTake(monthly, "alice", 20)
+		former.MustTake(monthly, "bob", 50)
+		s.Leave(former)
+		next.MustTake(monthly, "alice", 10)
 		time.Sleep(saveTime)
-		s.wantLeft(next, monthly, "alice", 60)
-		s.wantLeft(next, monthly, "bob", 50)
+		wantLeft(s, next, monthly, "alice", 60)
+		wantLeft(s, next, monthly, "bob", 50)
 
-		s.leave(next)
-		next = s.startSaved(folder)
-		s.wantLeft(next, monthly, "alice", 60)
-		s.wantLeft(next, monthly, "bob", 50)
+		s.Leave(next)
+		next = startSaved(s, folder)
+		wantLeft(s, next, monthly, "alice", 60)
+		wantLeft(s, next, monthly, "bob", 50)
 	})
 }
 
 func TestSnapshotsInRollingRestart(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		shared := newDisk()
-		s.start(3, saved(shared))
-		s.settle()
-		s.any().take(monthly, "alice", 60)
-		s.any().take(monthly, "bob", 60)
+		s.Start(3, saved(shared))
+		s.Settle()
+		s.Any().MustTake(monthly, "alice", 60)
+		s.Any().MustTake(monthly, "bob", 60)
 		time.Sleep(saveTime)
 		for i := range 4 {
-			r := s.replicas[0]
+			r := s.Replicas[0]
 			if i%2 == 0 {
-				s.leave(r)
+				s.Leave(r)
 			} else {
-				s.kill(r)
-				time.Sleep(settleTime)
+				s.Kill(r)
+				time.Sleep(sim.SettleTime)
 			}
-			s.any().reset(monthly, "bob")
-			s.start(1, saved(shared))
-			s.settle()
+			s.Any().MustReset(monthly, "bob")
+			s.Start(1, saved(shared))
+			s.Settle()
 			time.Sleep(saveTime)
-			for _, r := range s.replicas {
-				s.wantLeft(r, monthly, "alice", 40)
-				s.wantLeft(r, monthly, "bob", 100)
+			for _, r := range s.Replicas {
+				wantLeft(s, r, monthly, "alice", 40)
+				wantLeft(s, r, monthly, "bob", 100)
 			}
 		}
 	})
 }
 
 func TestSettingsOutliveRestartOfAll(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		shared := newDisk()
-		s.start(3, saved(shared))
-		s.settle()
-		if err := s.any().SetMode(nil, bucket.Off, "test"); err != nil {
+		s.Start(3, saved(shared))
+		s.Settle()
+		if err := s.Any().SetMode(nil, bucket.Off, "test"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(saveTime)
 		for range 3 {
-			s.endAll(nil, false)
-			s.start(1, saved(shared))
-			s.start(1, saved(shared))
-			s.settle()
-			for _, r := range s.replicas {
+			endAll(s, nil, false)
+			s.Start(1, saved(shared))
+			s.Start(1, saved(shared))
+			s.Settle()
+			for _, r := range s.Replicas {
 				if len(r.Settings()) != 1 {
 					t.Errorf("%s has the settings %+v", r.Name(), r.Settings())
 				}

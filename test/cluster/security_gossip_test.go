@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"bytes"
@@ -16,12 +16,13 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 const ours, theirs = "the secret of this cluster", "the secret of another cluster"
 
 // secret sets the secrets that a replica uses and accepts.
-func secret(own string, accept ...string) option {
+func secret(own string, accept ...string) sim.Option {
 	return func(c *cluster.Config) {
 		c.Secret, c.DigestKey, c.Insecure = []byte(own), []byte(ours), false
 		for _, s := range accept {
@@ -34,19 +35,19 @@ func secret(own string, accept ...string) option {
 func TestClustersStayApart(t *testing.T) {
 	open := func(*cluster.Config) {}
 	billing := func(c *cluster.Config) { c.Cluster = "billing" }
-	for name, clusters := range map[string][2]option{
+	for name, clusters := range map[string][2]sim.Option{
 		"another secret":               {secret(ours), secret(theirs)},
 		"no secret":                    {secret(ours), open},
 		"another name":                 {secret(ours), func(c *cluster.Config) { secret(ours)(c); billing(c) }},
 		"another name, and no secrets": {open, billing},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(s *sim) {
-				s.seeds = []string{"10.0.0.1" + gossipPort, "10.0.0.3" + gossipPort}
-				first, second := s.start(2, clusters[0]), s.start(2, clusters[1])
+			sim.Run(t, func(s *sim.Cluster) {
+				s.Seeds = []string{"10.0.0.1" + sim.GossipPort, "10.0.0.3" + sim.GossipPort}
+				first, second := s.Start(2, clusters[0]), s.Start(2, clusters[1])
 				time.Sleep(time.Minute)
-				s.settleWithin(0, first...)
-				s.settleWithin(0, second...)
+				s.SettleWithin(0, first...)
+				s.SettleWithin(0, second...)
 			})
 		})
 	}
@@ -66,27 +67,27 @@ func (n calledNetwork) Dial(ctx context.Context, address string) (net.Conn, erro
 // Staging has the secret and the names of production, and a replica of staging gets the address of a
 // replica that has left production.
 func TestRecycledAddress(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		var calls sync.Map
-		environment := func(name string) option {
+		environment := func(name string) sim.Option {
 			return func(c *cluster.Config) {
 				secret(ours)(c)
 				c.Cluster, c.Network = name+"/api", calledNetwork{c.Network, &calls}
 			}
 		}
-		production := s.start(3, environment("production"))
-		s.settle()
+		production := s.Start(3, environment("production"))
+		s.Settle()
 		left := production[2]
-		s.leave(left)
+		s.Leave(left)
 		end := time.Now()
-		staging := s.startOn(left.host, environment("staging"), func(c *cluster.Config) { c.Name = production[0].Name() })
+		staging := s.StartOn(left.Host, environment("staging"), func(c *cluster.Config) { c.Name = production[0].Name() })
 		for range 60 {
 			time.Sleep(time.Second)
-			s.settleWithin(0, production[:2]...)
+			s.SettleWithin(0, production[:2]...)
 		}
-		s.settleWithin(0, staging)
+		s.SettleWithin(0, staging)
 		calls.Range(func(address, last any) bool {
-			if late := last.(time.Time).Sub(end); strings.HasPrefix(address.(string), left.host.Addr()+":") && late > 2*time.Second {
+			if late := last.(time.Time).Sub(end); strings.HasPrefix(address.(string), left.Host.Addr()+":") && late > 2*time.Second {
 				t.Errorf("%s was called %v after the replica had left", address, late)
 			}
 			return true
@@ -97,8 +98,8 @@ func TestRecycledAddress(t *testing.T) {
 // A strange host has recorded all datagrams of a cluster, and sends them again: with a wrong bit, cut
 // short, to the sender, to another replica, and later. All replicas drop and count each of them.
 func TestRecordedDatagrams(t *testing.T) {
-	simulate(t, func(s *sim) {
-		recorded := s.record()
+	sim.Run(t, func(s *sim.Cluster) {
+		recorded := record(s)
 		time.Sleep(2 * time.Second)
 		datagrams := recorded.datagrams()
 		if len(datagrams) < 50 {
@@ -107,29 +108,29 @@ func TestRecordedDatagrams(t *testing.T) {
 		attack := newStranger(s)
 		for _, d := range datagrams {
 			bent := bytes.Clone(d.data)
-			bent[s.random.IntN(len(bent))] ^= 1 << s.random.IntN(8)
+			bent[s.Random.IntN(len(bent))] ^= 1 << s.Random.IntN(8)
 			attack.send(bent, d.to)
-			attack.send(d.data[:s.random.IntN(len(d.data))], d.to)
+			attack.send(d.data[:s.Random.IntN(len(d.data))], d.to)
 			attack.send(d.data, d.from)
-			attack.send(d.data, s.another(d.from, d.to))
+			attack.send(d.data, another(s, d.from, d.to))
 		}
 		attack.expectDropped(4 * len(datagrams))
 
-		crashed := s.replicas[1]
-		s.kill(crashed)
-		s.leave(s.replicas[2])
-		s.start(1, secret(ours), func(c *cluster.Config) { c.Name = crashed.Name() })
-		s.settle()
+		crashed := s.Replicas[1]
+		s.Kill(crashed)
+		s.Leave(s.Replicas[2])
+		s.Start(1, secret(ours), func(c *cluster.Config) { c.Name = crashed.Name() })
+		s.Settle()
 		for _, later := range []time.Duration{12 * time.Second, 2 * time.Minute, 13 * time.Minute} {
 			time.Sleep(later)
 			attack = newStranger(s)
 			for _, d := range datagrams {
-				for _, r := range s.replicas {
-					attack.send(d.data, r.host.Addr()+gossipPort)
+				for _, r := range s.Replicas {
+					attack.send(d.data, r.Host.Addr()+sim.GossipPort)
 				}
 			}
-			attack.expectDropped(len(datagrams) * len(s.replicas))
-			s.settleWithin(0, s.replicas...)
+			attack.expectDropped(len(datagrams) * len(s.Replicas))
+			s.SettleWithin(0, s.Replicas...)
 		}
 	})
 }
@@ -137,43 +138,43 @@ func TestRecordedDatagrams(t *testing.T) {
 // A strange host has recorded all connections of a cluster, and sends the bytes of both ends again, also
 // with a wrong bit. The replicas close the connections, and nothing else happens.
 func TestRecordedConnections(t *testing.T) {
-	simulate(t, func(s *sim) {
-		recorded := s.record()
+	sim.Run(t, func(s *sim.Cluster) {
+		recorded := record(s)
 		rule := bucket.MustRule("api", "10/day")
-		s.replicas[0].take(rule, s.replicas[1].keyOf(rule, 0), 4)
+		s.Replicas[0].MustTake(rule, s.Replicas[1].KeyOf(rule, 0), 4)
 		time.Sleep(20 * time.Second) // gossip exchanges its whole state every 10 s
 		streams, rejected := recorded.streams(), 0
 		if len(streams) < 10 {
 			s.Fatalf("only %d connections", len(streams))
 		}
 		for _, bytes := range streams {
-			for _, change := range []int{-1, s.random.IntN(len(bytes)), 0} {
+			for _, change := range []int{-1, s.Random.IntN(len(bytes)), 0} {
 				if change >= 0 {
-					bytes[change] ^= 1 << s.random.IntN(8)
+					bytes[change] ^= 1 << s.Random.IntN(8)
 				}
-				for _, r := range s.replicas {
-					rejected += s.rejects(r, bytes)
+				for _, r := range s.Replicas {
+					rejected += rejects(s, r, bytes)
 				}
 			}
 		}
 		counted := int64(0)
-		for _, r := range s.replicas {
+		for _, r := range s.Replicas {
 			counted += r.Metrics().ConnectionsRejected
-			if left := r.left(rule, s.replicas[1].keyOf(rule, 0)); left != 6 {
+			if left := r.Left(rule, s.Replicas[1].KeyOf(rule, 0)); left != 6 {
 				s.Errorf("%d tokens left", left)
 			}
 		}
 		if counted != int64(rejected) {
 			s.Errorf("%d of %d connections were counted", counted, rejected)
 		}
-		s.settleWithin(0, s.replicas...)
+		s.SettleWithin(0, s.Replicas...)
 	})
 }
 
 // rejects sends bytes to a replica, and checks that the replica closes the connection.
-func (s *sim) rejects(r *replica, bytes []byte) int {
+func rejects(s *sim.Cluster, r *sim.Replica, bytes []byte) int {
 	s.Helper()
-	conn, err := s.host(99).Dial(s.Context(), r.address())
+	conn, err := s.Host(99).Dial(s.Context(), r.Address())
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -188,19 +189,19 @@ func (s *sim) rejects(r *replica, bytes []byte) int {
 
 // stranger is a host without the secret that sends datagrams.
 type stranger struct {
-	sim    *sim
+	sim    *sim.Cluster
 	port   net.PacketConn
 	before int64
 }
 
-func newStranger(s *sim) *stranger {
+func newStranger(s *sim.Cluster) *stranger {
 	s.Helper()
-	l, port, err := s.host(99).Open(":0")
+	l, port, err := s.Host(99).Open(":0")
 	if err != nil {
 		s.Fatal(err)
 	}
 	s.Cleanup(func() { _ = l.Close(); _ = port.Close() })
-	return &stranger{s, port, s.dropped()}
+	return &stranger{s, port, dropped(s)}
 }
 
 func (a *stranger) send(datagram []byte, to string) {
@@ -214,34 +215,34 @@ func (a *stranger) send(datagram []byte, to string) {
 func (a *stranger) expectDropped(sent int) {
 	a.sim.Helper()
 	time.Sleep(time.Second)
-	if dropped := a.sim.dropped() - a.before; dropped != int64(sent) {
+	if dropped := dropped(a.sim) - a.before; dropped != int64(sent) {
 		a.sim.Errorf("%d of %d datagrams were dropped", dropped, sent)
 	}
 }
 
 // dropped returns the number of datagrams that all replicas have dropped.
-func (s *sim) dropped() (all int64) {
-	for _, r := range s.replicas {
+func dropped(s *sim.Cluster) (all int64) {
+	for _, r := range s.Replicas {
 		all += r.Metrics().DatagramsDropped
 	}
 	return all
 }
 
 // another returns the address of a replica that isn't among some others.
-func (s *sim) another(others ...string) string {
+func another(s *sim.Cluster, others ...string) string {
 	for {
-		if a := s.any().address(); !slices.Contains(others, a) {
+		if a := s.Any().Address(); !slices.Contains(others, a) {
 			return a
 		}
 	}
 }
 
 // record starts four replicas with a secret, and records their traffic.
-func (s *sim) record() *traffic {
+func record(s *sim.Cluster) *traffic {
 	s.Helper()
 	t := &traffic{}
-	s.start(4, func(c *cluster.Config) { secret(ours)(c); c.Network = recordedNetwork{c.Network, t} })
-	s.settle()
+	s.Start(4, func(c *cluster.Config) { secret(ours)(c); c.Network = recordedNetwork{c.Network, t} })
+	s.Settle()
 	return t
 }
 

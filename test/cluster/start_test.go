@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // A new replica decides alone until the cluster is found. These charges count later, whether other
@@ -21,33 +22,33 @@ func TestRequestsBeforeTheReplicaIsReady(t *testing.T) {
 		others int
 	}{{"alone", 0}, {"with others", 2}} {
 		t.Run(tt.name, func(t *testing.T) {
-			simulate(t, func(s *sim) {
-				s.seeds = []string{"10.0.0.1" + gossipPort}
-				others := s.start(tt.others)
-				s.settle()
-				rule, early := bucket.MustRule("api", "5/hour"), s.net.Host("10.0.0.9")
+			sim.Run(t, func(s *sim.Cluster) {
+				s.Seeds = []string{"10.0.0.1" + sim.GossipPort}
+				others := s.Start(tt.others)
+				s.Settle()
+				rule, early := bucket.MustRule("api", "5/hour"), s.Net.Host("10.0.0.9")
 				for _, r := range others {
-					s.net.Cut(early, r.host)
+					s.Net.Cut(early, r.Host)
 				}
-				r := s.startOn(early, func(c *cluster.Config) { c.Name = "early" })
-				s.add(r)
+				r := s.StartOn(early, func(c *cluster.Config) { c.Name = "early" })
+				s.Add(r)
 				for i := range 8 {
-					if d := r.take(rule, "alice", 1); d.Allowed != (i < 5) || !d.Degraded {
+					if d := r.MustTake(rule, "alice", 1); d.Allowed != (i < 5) || !d.Degraded {
 						t.Errorf("request %d: %+v", i+1, d)
 					}
 				}
-				d := r.take(rule, "bob", 3)
-				r.refund(rule, "bob", d.Receipt)
-				r.take(rule, "carol", 2)
+				d := r.MustTake(rule, "bob", 3)
+				r.MustRefund(rule, "bob", d.Receipt)
+				r.MustTake(rule, "carol", 2)
 				if r.Ready() {
 					t.Error("ready before the replica has looked for others")
 				}
 				time.Sleep(time.Second)
-				s.calm()
-				s.settle()
+				s.Calm()
+				s.Settle()
 				time.Sleep(time.Second)
 				for key, left := range map[string]int64{"alice": 0, "bob": 5, "carol": 3} {
-					if got := s.any().left(rule, key); got != left {
+					if got := s.Any().Left(rule, key); got != left {
 						t.Errorf("%s has %d tokens left, want %d", key, got, left)
 					}
 				}
@@ -57,12 +58,12 @@ func TestRequestsBeforeTheReplicaIsReady(t *testing.T) {
 }
 
 func TestFailurePoliciesBeforeTheReplicaIsReady(t *testing.T) {
-	simulate(t, func(s *sim) {
-		r := s.start(1)[0]
+	sim.Run(t, func(s *sim.Cluster) {
+		r := s.Start(1)[0]
 		for _, policy := range []bucket.FailurePolicy{bucket.Allow, bucket.Deny} {
 			rule := bucket.MustRule(policy.String(), "5/hour", bucket.WithFailurePolicy(policy))
 			for range 6 {
-				if d := r.take(rule, "alice", 1); d.Allowed != (policy == bucket.Allow) || !d.Degraded {
+				if d := r.MustTake(rule, "alice", 1); d.Allowed != (policy == bucket.Allow) || !d.Degraded {
 					t.Errorf("%v: %+v", policy, d)
 				}
 			}
@@ -71,32 +72,32 @@ func TestFailurePoliciesBeforeTheReplicaIsReady(t *testing.T) {
 }
 
 func TestWaitReady(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		for _, tt := range []struct {
 			name     string
 			seeds    []string
 			min, max time.Duration
 		}{
 			{"no seeds", []string{}, 500 * time.Millisecond, time.Second},
-			{"a seed that answers", []string{"10.0.0.1" + gossipPort}, 500 * time.Millisecond, time.Second},
-			{"a seed that doesn't answer", []string{"10.0.0.99" + gossipPort}, 3 * time.Second, 4 * time.Second},
+			{"a seed that answers", []string{"10.0.0.1" + sim.GossipPort}, 500 * time.Millisecond, time.Second},
+			{"a seed that doesn't answer", []string{"10.0.0.99" + sim.GossipPort}, 3 * time.Second, 4 * time.Second},
 		} {
-			s.seeds = tt.seeds
+			s.Seeds = tt.seeds
 			began := time.Now()
-			if err := s.start(1)[0].WaitReady(s.Context()); err != nil {
+			if err := s.Start(1)[0].WaitReady(s.Context()); err != nil {
 				t.Errorf("%s: %v", tt.name, err)
 			}
 			if took := time.Since(began); took < tt.min || took > tt.max {
 				t.Errorf("%s: ready after %v", tt.name, took)
 			}
 		}
-		r := s.start(1)[0]
+		r := s.Start(1)[0]
 		ctx, cancel := context.WithTimeout(s.Context(), time.Second)
 		defer cancel()
 		if err := r.WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("within a second: %v", err)
 		}
-		s.leave(r)
+		s.Leave(r)
 		if err := r.WaitReady(s.Context()); !errors.Is(err, cluster.ErrClosed) {
 			t.Errorf("after Close: %v", err)
 		}
@@ -105,17 +106,17 @@ func TestWaitReady(t *testing.T) {
 
 // A local share must know the true costs. Otherwise the share admits a request for each token of the estimates.
 func TestLocalShareWaitsForADebt(t *testing.T) {
-	simulate(t, func(s *sim) {
-		s.seeds = []string{"10.0.0.99" + gossipPort}
-		r, rule := s.start(1)[0], bucket.MustRule("llm", "100/day")
-		if d, err := r.Settle(s.Context(), rule, "alice", r.take(rule, "alice", 1).Receipt, 150); err != nil || !d.Allowed || !d.Degraded {
+	sim.Run(t, func(s *sim.Cluster) {
+		s.Seeds = []string{"10.0.0.99" + sim.GossipPort}
+		r, rule := s.Start(1)[0], bucket.MustRule("llm", "100/day")
+		if d, err := r.Settle(s.Context(), rule, "alice", r.MustTake(rule, "alice", 1).Receipt, 150); err != nil || !d.Allowed || !d.Degraded {
 			t.Errorf("Settle: %+v, %v", d, err)
 		}
-		if d := r.take(rule, "alice", 1); d.Allowed || !d.Degraded {
+		if d := r.MustTake(rule, "alice", 1); d.Allowed || !d.Degraded {
 			t.Errorf("after a cost of 150: %+v", d)
 		}
-		s.settle()
-		if charged := s.charged(question{rule, "alice"}); charged != 150 {
+		s.Settle()
+		if charged := charged(s, question{rule, "alice"}); charged != 150 {
 			t.Errorf("%d tokens are charged, want 150", charged)
 		}
 	})
@@ -126,10 +127,10 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 func TestStaleSeeds(t *testing.T) {
 	for _, knownAfter := range []time.Duration{0, time.Second} {
 		t.Run(fmt.Sprint("known after ", knownAfter), func(t *testing.T) {
-			simulateReplicas(t, 1, func(s *sim) {
-				seeds, known := append(s.staleSeeds(), "10.0.0.1"), time.Now().Add(knownAfter)
-				s.seeds = []string{}
-				r := s.start(1, func(c *cluster.Config) {
+			sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+				seeds, known := append(staleSeeds(s), "10.0.0.1"), time.Now().Add(knownAfter)
+				s.Seeds = []string{}
+				r := s.Start(1, func(c *cluster.Config) {
 					c.Discover = func(context.Context) ([]string, error) {
 						if time.Now().Before(known) {
 							return nil, errors.New("no such host")
@@ -146,17 +147,17 @@ func TestStaleSeeds(t *testing.T) {
 }
 
 func TestOnlyStaleSeeds(t *testing.T) {
-	simulate(t, func(s *sim) {
-		s.seeds = s.staleSeeds()
-		s.settleWithin(6*time.Second, s.start(1)...)
+	sim.Run(t, func(s *sim.Cluster) {
+		s.Seeds = staleSeeds(s)
+		s.SettleWithin(6*time.Second, s.Start(1)...)
 	})
 }
 
 // staleSeeds returns the addresses of many hosts that are switched off.
-func (s *sim) staleSeeds() (seeds []string) {
+func staleSeeds(s *sim.Cluster) (seeds []string) {
 	for i := range 60 {
-		s.host(100 + i).Crash()
-		seeds = append(seeds, s.host(100+i).Addr())
+		s.Host(100 + i).Crash()
+		seeds = append(seeds, s.Host(100+i).Addr())
 	}
 	return seeds
 }
@@ -180,7 +181,7 @@ func (s eofSocket) ReadFrom(b []byte) (int, net.Addr, error) {
 }
 
 func TestCloseReturnsWithAnyNetwork(t *testing.T) {
-	simulate(t, func(s *sim) {
-		s.leave(s.start(1, func(c *cluster.Config) { c.Network = eofNetwork{c.Network} })[0])
+	sim.Run(t, func(s *sim.Cluster) {
+		s.Leave(s.Start(1, func(c *cluster.Config) { c.Network = eofNetwork{c.Network} })[0])
 	})
 }

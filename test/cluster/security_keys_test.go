@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"encoding/json"
@@ -10,42 +10,43 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // A cluster has a crash and a split, and logs everything. No log, error or metric has a key or a
 // secret.
 func TestNothingSecretIsTold(t *testing.T) {
 	const key = "alice@example.org"
-	simulate(t, func(s *sim) {
-		told := &logText{}
-		s.start(4, secret(ours), func(c *cluster.Config) {
+	sim.Run(t, func(s *sim.Cluster) {
+		told := &sim.Log{}
+		s.Start(4, secret(ours), func(c *cluster.Config) {
 			c.DigestKey, c.AcceptSecrets, c.DeniedKeys = []byte(theirs), [][]byte{[]byte(theirs)}, 10
 			c.Log = slog.New(slog.NewTextHandler(told, &slog.HandlerOptions{Level: slog.LevelDebug}))
 			c.Log.Debug("starting", "config", *c)
 			fmt.Fprintf(told, "%v %+v %#v %s", *c, *c, *c, *c)
 		})
-		s.settle()
-		s.kill(s.replicas[3])
-		for _, r := range s.replicas {
+		s.Settle()
+		s.Kill(s.Replicas[3])
+		for _, r := range s.Replicas {
 			for tokens := range int64(3) {
 				d, err := r.Take(s.Context(), bucket.MustRule("login", "1/hour"), key, tokens-1)
 				fmt.Fprintf(told, "%+v %v %v", d, err, r.Refund(s.Context(), nil, key, d.Receipt))
 			}
 		}
-		s.net.Partition(hosts(s.replicas[:2]), hosts(s.replicas[2:]))
+		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
 		time.Sleep(5 * time.Second)
-		s.net.HealAll()
-		s.settle()
-		for _, r := range s.replicas {
+		s.Net.HealAll()
+		s.Settle()
+		for _, r := range s.Replicas {
 			metrics, err := json.Marshal(r.Metrics())
 			fmt.Fprintf(told, "%s %v %+v %+v", metrics, err, r.Members(), r.Partitions()[0])
 		}
-		if !told.has("level=DEBUG") || !told.has("Secret:set") || !told.has("login") {
+		if !told.Has("level=DEBUG") || !told.Has("Secret:set") || !told.Has("login") {
 			s.Errorf("the replicas have told too little for this test:\n%s", told)
 		}
 		for _, secret := range []string{key, ours, theirs} {
 			for _, form := range []string{"%s", "%x", "%v"} {
-				if text := fmt.Sprintf(form, []byte(secret)); told.has(text) {
+				if text := fmt.Sprintf(form, []byte(secret)); told.Has(text) {
 					_, after, _ := strings.Cut(told.String(), text)
 					s.Errorf("%q was told, before %q", text, after[:min(100, len(after))])
 				}
@@ -57,15 +58,15 @@ func TestNothingSecretIsTold(t *testing.T) {
 // An attacker knows the names of all replicas, and collects keys with the same owner in another
 // cluster. In a cluster with a secret the same keys have different owners.
 func TestCraftedKeys(t *testing.T) {
-	simulate(t, func(s *sim) {
-		victims := s.start(3, secret(ours))
-		s.seeds = []string{"10.0.0.4" + gossipPort}
-		models := s.start(3, secret(theirs), func(c *cluster.Config) {
+	sim.Run(t, func(s *sim.Cluster) {
+		victims := s.Start(3, secret(ours))
+		s.Seeds = []string{"10.0.0.4" + sim.GossipPort}
+		models := s.Start(3, secret(theirs), func(c *cluster.Config) {
 			c.Name = map[string]string{"node-4": "node-1", "node-5": "node-2", "node-6": "node-3"}[c.Name]
 			c.DigestKey = c.Secret
 		})
-		s.settleWithin(settleTime, victims...)
-		s.settleWithin(settleTime, models...)
+		s.SettleWithin(sim.SettleTime, victims...)
+		s.SettleWithin(sim.SettleTime, models...)
 		rule, count, owned := bucket.MustRule("api", "1/hour"), 0, map[string]int{}
 		for i := 0; count < 3000; i++ {
 			if key := fmt.Sprint(i); models[0].Owner(rule, key) == "node-1" {
@@ -84,21 +85,21 @@ func TestCraftedKeys(t *testing.T) {
 // A replica restarts with another DigestKey. The replica takes no partition and doesn't become ready, so a
 // rolling deploy stops, and the other replicas keep the limits.
 func TestAnotherDigestKey(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "10/day")
 		for i := range 50 {
-			s.any().take(rule, fmt.Sprint("user ", i), 10)
+			s.Any().MustTake(rule, fmt.Sprint("user ", i), 10)
 		}
-		former := s.replicas[2]
-		s.leave(former)
-		wrong := s.startOn(former.host, func(c *cluster.Config) { c.Name, c.DigestKey = former.Name(), []byte("8f2b0c9d4e7a1635") })
+		former := s.Replicas[2]
+		s.Leave(former)
+		wrong := s.StartOn(former.Host, func(c *cluster.Config) { c.Name, c.DigestKey = former.Name(), []byte("8f2b0c9d4e7a1635") })
 		time.Sleep(10 * time.Second)
-		s.join() // a replica with the right key still becomes ready
-		if wrong.Ready() || !wrong.log.has("another DigestKey") || !s.replicas[0].log.has("another DigestKey") {
+		s.Join() // a replica with the right key still becomes ready
+		if wrong.Ready() || !wrong.Log.Has("another DigestKey") || !s.Replicas[0].Log.Has("another DigestKey") {
 			s.Errorf("ready: %t, or a log doesn't name DigestKey", wrong.Ready())
 		}
 		for i := range 50 {
-			if left := s.any().left(rule, fmt.Sprint("user ", i)); left != 0 {
+			if left := s.Any().Left(rule, fmt.Sprint("user ", i)); left != 0 {
 				s.Errorf("%d tokens are left", left)
 			}
 		}
@@ -107,13 +108,13 @@ func TestAnotherDigestKey(t *testing.T) {
 
 // The oldest replica has the right DigestKey, whichever key that is. So some replica is always ready.
 func TestOldestReplicaHasTheDigestKey(t *testing.T) {
-	simulateReplicas(t, 1, func(s *sim) {
-		first := s.replicas[0]
-		s.seeds = append(s.staleSeeds(), "10.0.0.1", "10.0.0.2")
-		second := s.start(1, func(c *cluster.Config) { c.DigestKey = []byte("8f2b0c9d4e7a1635") })[0]
+	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+		first := s.Replicas[0]
+		s.Seeds = append(staleSeeds(s), "10.0.0.1", "10.0.0.2")
+		second := s.Start(1, func(c *cluster.Config) { c.DigestKey = []byte("8f2b0c9d4e7a1635") })[0]
 		time.Sleep(10 * time.Second)
 		wasReady := second.Ready()
-		restarted := s.restart(first)
+		restarted := s.Restart(first)
 		time.Sleep(10 * time.Second)
 		if wasReady || !second.Ready() || restarted.Ready() {
 			s.Errorf("ready: the second replica %t, then %t; the restarted replica %t", wasReady, second.Ready(), restarted.Ready())

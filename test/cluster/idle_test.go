@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"runtime/metrics"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // The goroutines of an idle replica sleep. The tests count how often goroutines start to run. This
@@ -36,9 +37,9 @@ func TestIdleStandaloneReplica(t *testing.T) {
 
 func TestIdleCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSim(t)
-		s.start(3)
-		s.settle()
+		s := sim.New(t)
+		s.Start(3)
+		s.Settle()
 		time.Sleep(10 * time.Second)
 		before := wakeUps()
 		time.Sleep(10 * time.Minute)

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // usage says how a key is used before the members change, and how many tokens must be left
@@ -43,64 +44,64 @@ var usages = []usage{
 func TestBucketsOutliveTheirOwner(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		change func(s *sim)
+		change func(s *sim.Cluster)
 	}{
-		{"join", func(s *sim) { s.join() }},
-		{"leave", func(s *sim) { s.leave(s.replicas[1]) }},
-		{"two leaves in a row", func(s *sim) { s.leave(s.replicas[1]); s.leave(s.replicas[1]) }},
-		{"two leaves at once", func(s *sim) {
+		{"join", func(s *sim.Cluster) { s.Join() }},
+		{"leave", func(s *sim.Cluster) { s.Leave(s.Replicas[1]) }},
+		{"two leaves in a row", func(s *sim.Cluster) { s.Leave(s.Replicas[1]); s.Leave(s.Replicas[1]) }},
+		{"two leaves at once", func(s *sim.Cluster) {
 			var first sync.WaitGroup
-			r := s.replicas[1]
-			first.Go(func() { s.leave(r) })
-			s.leave(s.replicas[2])
+			r := s.Replicas[1]
+			first.Go(func() { s.Leave(r) })
+			s.Leave(s.Replicas[2])
 			first.Wait()
 		}},
-		{"leave during a transfer", func(s *sim) {
-			s.start(1)
+		{"leave during a transfer", func(s *sim.Cluster) {
+			s.Start(1)
 			time.Sleep(150 * time.Millisecond)
-			s.leave(s.replicas[1])
+			s.Leave(s.Replicas[1])
 		}},
-		{"restart of all", func(s *sim) {
-			for _, r := range s.replicas {
-				s.restart(r)
-				s.settle()
+		{"restart of all", func(s *sim.Cluster) {
+			for _, r := range s.Replicas {
+				s.Restart(r)
+				s.Settle()
 			}
 		}},
-		{"kill", func(s *sim) { s.kill(s.replicas[1]) }},
-		{"crash", func(s *sim) { s.crash(s.replicas[1]) }},
-		{"kill during a transfer", func(s *sim) {
-			s.start(1)
+		{"kill", func(s *sim.Cluster) { s.Kill(s.Replicas[1]) }},
+		{"crash", func(s *sim.Cluster) { s.Crash(s.Replicas[1]) }},
+		{"kill during a transfer", func(s *sim.Cluster) {
+			s.Start(1)
 			time.Sleep(150 * time.Millisecond)
-			s.kill(s.replicas[1])
+			s.Kill(s.Replicas[1])
 		}},
-		{"two crashes, one after the other", func(s *sim) {
-			s.crash(s.replicas[1])
-			s.settle()
-			time.Sleep(copyTime)
-			s.crash(s.replicas[1])
+		{"two crashes, one after the other", func(s *sim.Cluster) {
+			s.Crash(s.Replicas[1])
+			s.Settle()
+			time.Sleep(sim.CopyTime)
+			s.Crash(s.Replicas[1])
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 				keys := map[string]usage{}
 				var refunds []func()
 				for i, u := range usages {
 					u.compiled = bucket.MustRule(fmt.Sprint("rule ", i), u.rule)
-					for _, owner := range s.replicas {
-						key := owner.keyOf(u.compiled, 0)
+					for _, owner := range s.Replicas {
+						key := owner.KeyOf(u.compiled, 0)
 						keys[key] = u
-						refunds = append(refunds, u.take(key, s.any()))
+						refunds = append(refunds, u.take(key, s.Any()))
 					}
 				}
-				time.Sleep(copyTime) // so the standby has the charges before the refunds
+				time.Sleep(sim.CopyTime) // so the standby has the charges before the refunds
 				for _, refund := range refunds {
 					refund()
 				}
-				time.Sleep(copyTime)
+				time.Sleep(sim.CopyTime)
 				tt.change(s)
-				s.settle()
+				s.Settle()
 				for key, u := range keys {
-					if left := s.any().left(u.compiled, key); left != u.left {
+					if left := s.Any().Left(u.compiled, key); left != u.left {
 						s.Errorf("%s by %s: %d tokens left, want %d", key, u.rule, left, u.left)
 					}
 				}
@@ -110,17 +111,17 @@ func TestBucketsOutliveTheirOwner(t *testing.T) {
 }
 
 // take charges the tokens. The result is the function for the refunds and the reset.
-func (u usage) take(key string, asker *replica) func() {
+func (u usage) take(key string, asker *sim.Replica) func() {
 	var receipts []bucket.Receipt
 	for range u.taken {
-		receipts = append(receipts, asker.take(u.compiled, key, 1).Receipt)
+		receipts = append(receipts, asker.MustTake(u.compiled, key, 1).Receipt)
 	}
 	return func() {
 		for _, receipt := range receipts[:u.refunded] {
-			asker.refund(u.compiled, key, receipt)
+			asker.MustRefund(u.compiled, key, receipt)
 		}
 		if u.reset {
-			asker.reset(u.compiled, key)
+			asker.MustReset(u.compiled, key)
 		}
 	}
 }

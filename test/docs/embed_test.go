@@ -1,4 +1,4 @@
-package test
+package docs_test
 
 import (
 	"fmt"
@@ -26,7 +26,7 @@ func TestEmbed(t *testing.T) {
 	}
 	allowed := append(modulesOf(allowedModules...), strings.TrimSuffix(module, "/"))
 	used := slices.Compact(slices.Sorted(slices.Values(modulesOf(module+"cluster", module+"httpmw"))))
-	page := readFiles(t, `docs/dependencies\.md$`)["../docs/dependencies.md"]
+	page := readFiles(t, `docs/dependencies\.md$`)["docs/dependencies.md"]
 	if !strings.Contains(page, fmt.Sprintf("bring %d modules", len(used)-1)) {
 		t.Errorf("docs/dependencies.md must say %d modules", len(used)-1)
 	}

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // If the owner and the standby crash at once, the buckets are lost: each key gets its burst
@@ -15,23 +16,23 @@ func TestManyCrashAtOnce(t *testing.T) {
 		crashes, minLost, maxLost int // of 100 keys
 	}{{2, 5, 40}, {4, 100, 100}} {
 		t.Run(fmt.Sprint(tt.crashes, " of 4"), func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 				rule := bucket.MustRule("api", "10/day")
 				for i := range 100 {
-					s.any().take(rule, fmt.Sprint("user ", i), 10)
+					s.Any().MustTake(rule, fmt.Sprint("user ", i), 10)
 				}
-				time.Sleep(copyTime)
-				for _, r := range s.replicas[:tt.crashes] {
-					s.kill(r)
+				time.Sleep(sim.CopyTime)
+				for _, r := range s.Replicas[:tt.crashes] {
+					s.Kill(r)
 				}
-				if len(s.replicas) == 0 {
-					s.seeds = []string{"10.0.0.5" + gossipPort}
-					s.start(2)
+				if len(s.Replicas) == 0 {
+					s.Seeds = []string{"10.0.0.5" + sim.GossipPort}
+					s.Start(2)
 				}
-				s.settle()
+				s.Settle()
 				lost := 0
 				for i := range 100 {
-					switch left := s.any().left(rule, fmt.Sprint("user ", i)); left {
+					switch left := s.Any().Left(rule, fmt.Sprint("user ", i)); left {
 					case 0:
 					case 10:
 						lost++
@@ -48,12 +49,12 @@ func TestManyCrashAtOnce(t *testing.T) {
 }
 
 // exhaust takes all 20 tokens of n keys that the replica owns, and waits until the standbys have the copies.
-func (r *replica) exhaust(rule *bucket.Rule, n int) (questions []question) {
+func exhaust(r *sim.Replica, rule *bucket.Rule, n int) (questions []question) {
 	for i := range n {
-		questions = append(questions, question{rule, r.keyOf(rule, i)})
-		r.take(rule, questions[i].key, 20)
+		questions = append(questions, question{rule, r.KeyOf(rule, i)})
+		r.MustTake(rule, questions[i].key, 20)
 	}
-	time.Sleep(3 * copyTime)
+	time.Sleep(3 * sim.CopyTime)
 	return questions
 }
 
@@ -62,14 +63,14 @@ func (r *replica) exhaust(rule *bucket.Rule, n int) (questions []question) {
 func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 	for _, oneWay := range []time.Duration{3 * time.Millisecond, 7 * time.Millisecond} {
 		t.Run(fmt.Sprint(oneWay), func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
-				rule, owner := bucket.MustRule("api", "20/day"), s.replicas[0]
-				questions := owner.exhaust(rule, 4)
-				s.net.SetLatency(oneWay)
-				s.kill(owner)
-				time.Sleep(copyTime)
-				l := s.startLoad(15*time.Millisecond, questions...)
-				s.settle()
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+				rule, owner := bucket.MustRule("api", "20/day"), s.Replicas[0]
+				questions := exhaust(owner, rule, 4)
+				s.Net.SetLatency(oneWay)
+				s.Kill(owner)
+				time.Sleep(sim.CopyTime)
+				l := startLoad(s, 15*time.Millisecond, questions...)
+				s.Settle()
 				if passed := l.end().where(allowed); len(passed) > 0 {
 					t.Errorf("%d requests passed: %+v", len(passed), passed[0])
 				}
@@ -82,21 +83,21 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 // ring names replicas without the copy. The former standby must decide, and no local share.
 func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 	const pause = 300 * time.Millisecond
-	for name, happen := range map[string]func(*sim, *replica){
-		"kill, restart":  func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.replace(r, s.host(9)) },
-		"crash, restart": func(s *sim, r *replica) { s.crash(r); time.Sleep(pause); s.replace(r, s.host(9)) },
-		"kill, join":     func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.start(1) },
-		"join, kill":     func(s *sim, r *replica) { s.start(1); time.Sleep(80 * time.Millisecond); s.kill(r) },
-		"kill, leave":    func(s *sim, r *replica) { s.kill(r); time.Sleep(pause); s.leave(s.replicas[0]) },
+	for name, happen := range map[string]func(*sim.Cluster, *sim.Replica){
+		"kill, restart":  func(s *sim.Cluster, r *sim.Replica) { s.Kill(r); time.Sleep(pause); s.Replace(r, s.Host(9)) },
+		"crash, restart": func(s *sim.Cluster, r *sim.Replica) { s.Crash(r); time.Sleep(pause); s.Replace(r, s.Host(9)) },
+		"kill, join":     func(s *sim.Cluster, r *sim.Replica) { s.Kill(r); time.Sleep(pause); s.Start(1) },
+		"join, kill":     func(s *sim.Cluster, r *sim.Replica) { s.Start(1); time.Sleep(80 * time.Millisecond); s.Kill(r) },
+		"kill, leave":    func(s *sim.Cluster, r *sim.Replica) { s.Kill(r); time.Sleep(pause); s.Leave(s.Replicas[0]) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
-				rule, owner := bucket.MustRule("api", "20/day; penalty 1000000/day"), s.replicas[3] // a penalty prevents cached denials
-				questions := owner.exhaust(rule, 12)
-				l := s.startLoad(40*time.Millisecond, questions...)
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+				rule, owner := bucket.MustRule("api", "20/day; penalty 1000000/day"), s.Replicas[3] // a penalty prevents cached denials
+				questions := exhaust(owner, rule, 12)
+				l := startLoad(s, 40*time.Millisecond, questions...)
 				happen(s, owner)
-				s.settle()
-				if passed := l.end().where(allowed, askedAt(s.replicas)); len(passed) > 0 {
+				s.Settle()
+				if passed := l.end().where(allowed, askedAt(s.Replicas)); len(passed) > 0 {
 					t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
 				}
 			})
@@ -107,14 +108,14 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 // No request has noticed the crash before the join. So each asker still waits for the owner when the new standby
 // answers without a decision.
 func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
-	simulateReplicas(t, 4, func(s *sim) {
-		rule, owner := bucket.MustRule("api", "20/day"), s.replicas[3]
-		questions := owner.exhaust(rule, 12)
-		s.crash(owner)
-		s.start(1)
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		rule, owner := bucket.MustRule("api", "20/day"), s.Replicas[3]
+		questions := exhaust(owner, rule, 12)
+		s.Crash(owner)
+		s.Start(1)
 		time.Sleep(500 * time.Millisecond)
-		l := s.startLoad(40*time.Millisecond, questions...)
-		s.settle()
+		l := startLoad(s, 40*time.Millisecond, questions...)
+		s.Settle()
 		if passed := l.end().where(allowed); len(passed) > 0 {
 			t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
 		}
@@ -123,13 +124,13 @@ func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 
 // The host of an owner is switched off. After 0.3 s no request waits for the owner any more.
 func TestRequestsNoticeACrash(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
-		rule, owner := bucket.MustRule("api", "1000/second fixed"), s.replicas[0]
-		key := owner.keyOf(rule, 0)
-		s.crash(owner)
-		l := s.startLoad(10*time.Millisecond, question{rule, key})
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		rule, owner := bucket.MustRule("api", "1000/second fixed"), s.Replicas[0]
+		key := owner.KeyOf(rule, 0)
+		s.Crash(owner)
+		l := startLoad(s, 10*time.Millisecond, question{rule, key})
 		time.Sleep(time.Second)
-		waited := l.end().where(func(a *answer) bool { return a.returned.Sub(a.sent) > slowTime })
+		waited := l.end().where(func(a *answer) bool { return a.returned.Sub(a.sent) > sim.SlowTime })
 		if len(waited) == 0 {
 			s.Fatal("no request has waited")
 		}

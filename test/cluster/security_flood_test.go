@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"net"
@@ -9,18 +9,19 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // Strange hosts open thousands of connections to a replica, and then send nothing, or much. Meanwhile the replica decides, and another one joins.
 func TestStrangersHoldConnections(t *testing.T) {
-	simulate(t, func(s *sim) {
-		s.start(2, secret(ours))
-		s.settle()
-		victim := s.replicas[1]
+	sim.Run(t, func(s *sim.Cluster) {
+		s.Start(2, secret(ours))
+		s.Settle()
+		victim := s.Replicas[1]
 		var strangers []net.Conn
 		garbage := make([]byte, 1<<20)
 		for i := range 2000 {
-			conn, err := s.host(50+i%100).Dial(s.Context(), victim.address())
+			conn, err := s.Host(50+i%100).Dial(s.Context(), victim.Address())
 			if err != nil {
 				s.Fatal(err)
 			}
@@ -30,11 +31,11 @@ func TestStrangersHoldConnections(t *testing.T) {
 			}
 		}
 		rule := bucket.MustRule("api", "10/hour")
-		if d := s.replicas[0].take(rule, victim.keyOf(rule, 0), 1); !d.Allowed || d.Degraded {
+		if d := s.Replicas[0].MustTake(rule, victim.KeyOf(rule, 0), 1); !d.Allowed || d.Degraded {
 			s.Errorf("%+v", d)
 		}
-		s.start(1, secret(ours))
-		s.settle()
+		s.Start(1, secret(ours))
+		s.Settle()
 		for i, conn := range strangers {
 			_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 			if _, err := conn.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
@@ -48,20 +49,20 @@ func TestStrangersHoldConnections(t *testing.T) {
 // One replica gets 40,000 requests for a key within 4 ms, more than the queue to the owner takes.
 // The owner and a local share of the limit decide, both in time.
 func TestFloodFillsTheQueue(t *testing.T) {
-	simulateReplicas(t, 2, func(s *sim) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		const limit = 10_000
 		rule := bucket.MustRule("api", "10000/hour fixed")
-		key := s.replicas[1].keyOf(rule, 0)
+		key := s.Replicas[1].KeyOf(rule, 0)
 		var allowed atomic.Int64
 		var callers sync.WaitGroup
 		for range 40 {
 			for range 1000 {
 				callers.Go(func() {
 					began := time.Now()
-					if s.replicas[0].take(rule, key, 1).Allowed {
+					if s.Replicas[0].MustTake(rule, key, 1).Allowed {
 						allowed.Add(1)
 					}
-					if took := time.Since(began); took > requestTimeout {
+					if took := time.Since(began); took > sim.RequestTimeout {
 						s.Errorf("a decision took %v", took)
 					}
 				})
@@ -69,12 +70,12 @@ func TestFloodFillsTheQueue(t *testing.T) {
 			time.Sleep(100 * time.Microsecond)
 		}
 		callers.Wait()
-		full := s.replicas[0].Metrics().QueueFull
+		full := s.Replicas[0].Metrics().QueueFull
 		if n := allowed.Load(); n < limit || n > limit+limit/2 || full == 0 {
 			s.Errorf("%d requests were allowed, and %d found a full queue", n, full)
 		}
 		time.Sleep(time.Second)
-		if left := s.replicas[1].left(rule, key); left != 0 {
+		if left := s.Replicas[1].Left(rule, key); left != 0 {
 			s.Errorf("%d tokens left", left)
 		}
 	})

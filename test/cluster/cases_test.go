@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // A caller sends bursts of requests below the limit. Another replica owns the key.
@@ -28,12 +29,12 @@ func TestCallerBelowTheLimitIsNeverDenied(t *testing.T) {
 		{"1000/second", 700, time.Second},
 	} {
 		t.Run(tt.limit, func(t *testing.T) {
-			simulateReplicas(t, 3, func(s *sim) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				rule := bucket.MustRule("api", tt.limit)
-				key, denied := s.replicas[1].keyOf(rule, 0), 0
+				key, denied := s.Replicas[1].KeyOf(rule, 0), 0
 				for range 5 {
 					for range tt.burst {
-						if !s.replicas[0].take(rule, key, 1).Allowed {
+						if !s.Replicas[0].MustTake(rule, key, 1).Allowed {
 							denied++
 						}
 					}
@@ -50,28 +51,28 @@ func TestCallerBelowTheLimitIsNeverDenied(t *testing.T) {
 // A replica repeats the owner's denials for a short time. A refund or a reset ends the denials: at
 // once at the replica that was asked, and within 0.5 s at all others.
 func TestRefundsEndDenials(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1/hour")
-		owner, asker, other := s.replicas[0], s.replicas[1], s.replicas[2]
-		key := owner.keyOf(rule, 0)
+		owner, asker, other := s.Replicas[0], s.Replicas[1], s.Replicas[2]
+		key := owner.KeyOf(rule, 0)
 		for _, refill := range []func(receipt bucket.Receipt){
-			func(receipt bucket.Receipt) { asker.refund(rule, key, receipt) },
-			func(bucket.Receipt) { asker.reset(rule, key) },
+			func(receipt bucket.Receipt) { asker.MustRefund(rule, key, receipt) },
+			func(bucket.Receipt) { asker.MustReset(rule, key) },
 		} {
-			for _, next := range []*replica{asker, other} {
-				first := asker.take(rule, key, 1)
-				if !first.Allowed || asker.take(rule, key, 1).Allowed || other.take(rule, key, 1).Allowed {
+			for _, next := range []*sim.Replica{asker, other} {
+				first := asker.MustTake(rule, key, 1)
+				if !first.Allowed || asker.MustTake(rule, key, 1).Allowed || other.MustTake(rule, key, 1).Allowed {
 					t.Errorf("1 of 3 requests must pass: %+v", first)
 				}
 				refill(first.Receipt)
 				if next == other {
-					time.Sleep(denialTime)
+					time.Sleep(sim.DenialTime)
 				}
-				if d := next.take(rule, key, 1); !d.Allowed {
+				if d := next.MustTake(rule, key, 1); !d.Allowed {
 					t.Errorf("%s: %+v", next.Name(), d)
 				}
-				owner.reset(rule, key)
-				time.Sleep(denialTime)
+				owner.MustReset(rule, key)
+				time.Sleep(sim.DenialTime)
 			}
 		}
 	})
@@ -83,12 +84,12 @@ func TestRefundsOfLongRequests(t *testing.T) {
 	for _, text := range []string{"10/second", "10/second leaky", "10/second fixed", "10/second sliding", "10/second log", "10/second; 1000000/day"} {
 		for _, lasts := range []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 900 * time.Millisecond} {
 			t.Run(fmt.Sprint(text, " ", lasts), func(t *testing.T) {
-				simulate(t, func(s *sim) {
-					r, rule := s.startAlone(), bucket.MustRule("login", text)
+				sim.Run(t, func(s *sim.Cluster) {
+					r, rule := s.StartAlone(), bucket.MustRule("login", text)
 					var failures []time.Duration
 					for now := time.Duration(0); now < 7*time.Second; now += time.Millisecond {
-						if d := r.take(rule, "alice", 1); d.Allowed && now < 5*time.Second {
-							time.AfterFunc(lasts, func() { r.refund(rule, "alice", d.Receipt) })
+						if d := r.MustTake(rule, "alice", 1); d.Allowed && now < 5*time.Second {
+							time.AfterFunc(lasts, func() { r.MustRefund(rule, "alice", d.Receipt) })
 						} else if d.Allowed {
 							failures = append(failures, now)
 						}
@@ -115,12 +116,12 @@ func TestRefundsOfLongRequests(t *testing.T) {
 func TestSettle(t *testing.T) {
 	for _, text := range []string{"1000/minute", "1000/minute leaky", "1000/minute fixed", "1000/minute sliding", "1000/minute; 5000/hour", "1000/minute log"} {
 		t.Run(text, func(t *testing.T) {
-			simulateReplicas(t, 2, func(s *sim) {
-				asker, rule := s.replicas[0], bucket.MustRule("llm", text)
+			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+				asker, rule := s.Replicas[0], bucket.MustRule("llm", text)
 				hasLog := rule.Limits()[0].Algorithm == bucket.SlidingLog
 				for i, cost := range []int64{0, 300, 500, 700, 1800} {
-					estimated, exact := s.replicas[1].keyOf(rule, 2*i), s.replicas[1].keyOf(rule, 2*i+1)
-					d := asker.take(rule, estimated, 500)
+					estimated, exact := s.Replicas[1].KeyOf(rule, 2*i), s.Replicas[1].KeyOf(rule, 2*i+1)
+					d := asker.MustTake(rule, estimated, 500)
 					if _, err := asker.Settle(s.Context(), rule, exact, bucket.Receipt{}, cost); hasLog && cost > 0 {
 						if !errors.Is(err, cluster.ErrNoDebt) {
 							t.Errorf("%d tokens: %v", cost, err)
@@ -129,7 +130,7 @@ func TestSettle(t *testing.T) {
 					}
 					time.Sleep(10 * time.Second)
 					after, err := asker.Settle(s.Context(), rule, estimated, d.Receipt, cost)
-					if want := asker.left(rule, exact); err != nil || after.Remaining != want || asker.left(rule, estimated) != want {
+					if want := asker.Left(rule, exact); err != nil || after.Remaining != want || asker.Left(rule, estimated) != want {
 						t.Errorf("%d tokens: %+v, %v; want %d tokens left", cost, after, err, want)
 					}
 				}
@@ -140,12 +141,12 @@ func TestSettle(t *testing.T) {
 
 // Requests cost 800 tokens, but the service knows that only 20 s later, and charges 100 at first.
 func TestCostsKnownLater(t *testing.T) {
-	simulate(t, func(s *sim) {
-		r, rule := s.startAlone(), bucket.MustRule("llm", "1000/hour")
+	sim.Run(t, func(s *sim.Cluster) {
+		r, rule := s.StartAlone(), bucket.MustRule("llm", "1000/hour")
 		var used, running atomic.Int64
 		most := int64(0)
 		for range 10 * 3600 {
-			if d := r.take(rule, "alice", 100); d.Allowed {
+			if d := r.MustTake(rule, "alice", 100); d.Allowed {
 				most = max(most, running.Add(1))
 				time.AfterFunc(20*time.Second, func() {
 					running.Add(-1)
@@ -168,8 +169,8 @@ func TestCostsKnownLater(t *testing.T) {
 // enforced.
 func TestFreeRequestsLeaveNoDebt(t *testing.T) {
 	for _, mode := range []bucket.Mode{bucket.Shadow, bucket.Off} {
-		simulateMode := func(s *sim) {
-			r, rule := s.startAlone(), bucket.MustRule("api", "10/second", bucket.WithMode(mode))
+		simulateMode := func(s *sim.Cluster) {
+			r, rule := s.StartAlone(), bucket.MustRule("api", "10/second", bucket.WithMode(mode))
 			for i := range 100 {
 				waited, err := r.Wait(s.Context(), rule, "alice", 1)
 				some, err2 := r.TakeAtMost(s.Context(), rule, "alice", 5)
@@ -179,26 +180,26 @@ func TestFreeRequestsLeaveNoDebt(t *testing.T) {
 					s.Fatalf("%v: %+v, %v", mode, some, err)
 				}
 				if i > 10 {
-					r.refund(rule, "alice", some.Receipt)
+					r.MustRefund(rule, "alice", some.Receipt)
 				}
 			}
-			if left := r.left(rule, "alice"); mode == bucket.Shadow && left > 0 {
+			if left := r.Left(rule, "alice"); mode == bucket.Shadow && left > 0 {
 				s.Errorf("%v: %d tokens are left, want 0", mode, left)
 			}
 			_ = rule.SetMode(bucket.Enforce)
-			if d := r.take(rule, "alice", 1); d.RetryAfter > time.Second {
+			if d := r.MustTake(rule, "alice", 1); d.RetryAfter > time.Second {
 				s.Errorf("%v: a debt remains: %+v", mode, d)
 			}
 		}
-		t.Run(mode.String(), func(t *testing.T) { simulate(t, simulateMode) })
+		t.Run(mode.String(), func(t *testing.T) { sim.Run(t, simulateMode) })
 	}
 }
 
 // While a rule is off, requests cost nothing. So a negative cost gives nothing back, and only a Receipt does.
 func TestNegativeCostWhileOff(t *testing.T) {
-	simulate(t, func(s *sim) {
-		r, rule := s.startAlone(), bucket.MustRule("api", "10/hour")
-		d := r.take(rule, "alice", 5)
+	sim.Run(t, func(s *sim.Cluster) {
+		r, rule := s.StartAlone(), bucket.MustRule("api", "10/hour")
+		d := r.MustTake(rule, "alice", 5)
 		for _, x := range []struct {
 			receipt bucket.Receipt
 			cost    int64
@@ -209,7 +210,7 @@ func TestNegativeCostWhileOff(t *testing.T) {
 				t.Error(err)
 			}
 			_ = rule.SetMode(bucket.Enforce)
-			if left := r.left(rule, "alice"); left != x.left {
+			if left := r.Left(rule, "alice"); left != x.left {
 				t.Errorf("%d tokens are left after the cost %d, want %d", left, x.cost, x.left)
 			}
 		}
@@ -219,15 +220,15 @@ func TestNegativeCostWhileOff(t *testing.T) {
 // The link between asker and owner is cut, and the standby passes the requests on. If the asker is
 // the standby, another replica does.
 func TestStandbyPassesRequestsOn(t *testing.T) {
-	simulateReplicas(t, 4, func(s *sim) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "10/day")
-		asker, owner := s.replicas[0], s.replicas[1]
-		s.net.Cut(asker.host, owner.host)
+		asker, owner := s.Replicas[0], s.Replicas[1]
+		s.Net.Cut(asker.Host, owner.Host)
 		for i := range 12 {
-			key := owner.keyOf(rule, i)
-			asker.take(rule, key, 4)
-			owner.take(rule, key, 3)
-			if d := asker.take(rule, key, 1); !d.Allowed || d.Degraded || d.Remaining != 2 {
+			key := owner.KeyOf(rule, i)
+			asker.MustTake(rule, key, 4)
+			owner.MustTake(rule, key, 3)
+			if d := asker.MustTake(rule, key, 1); !d.Allowed || d.Degraded || d.Remaining != 2 {
 				t.Errorf("%s: %+v", key, d)
 			}
 		}
@@ -239,23 +240,23 @@ func TestStandbyPassesRequestsOn(t *testing.T) {
 func TestRefundBeforeTheReport(t *testing.T) {
 	for _, pause := range []time.Duration{0, 300 * time.Millisecond, time.Second} {
 		t.Run(pause.String(), func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
-				rule, asker, owner := bucket.MustRule("api", "10/day"), s.replicas[0], s.replicas[1]
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+				rule, asker, owner := bucket.MustRule("api", "10/day"), s.Replicas[0], s.Replicas[1]
 				for n := range 6 {
-					key := owner.keyOf(rule, n)
-					for _, r := range s.others(owner) {
-						s.net.Hush(owner.host, r.host)
+					key := owner.KeyOf(rule, n)
+					for _, r := range s.Others(owner) {
+						s.Net.Hush(owner.Host, r.Host)
 					}
-					d := asker.take(rule, key, 5)
-					time.Sleep(requestTimeout) // so the owner ignores the request itself
-					s.net.Heal(asker.host, owner.host)
+					d := asker.MustTake(rule, key, 5)
+					time.Sleep(sim.RequestTimeout) // so the owner ignores the request itself
+					s.Net.Heal(asker.Host, owner.Host)
 					time.Sleep(pause)
 					if _, err := asker.Settle(s.Context(), rule, key, d.Receipt, 2); err != nil || !d.Degraded {
 						t.Errorf("%+v, %v", d, err)
 					}
-					s.net.HealAll()
+					s.Net.HealAll()
 					time.Sleep(5 * time.Second)
-					if charged := s.charged(question{rule, key}); charged != 2 {
+					if charged := charged(s, question{rule, key}); charged != 2 {
 						t.Errorf("%s: %d tokens are charged, want 2; the decision was %+v", key, charged, d)
 					}
 				}
@@ -268,34 +269,34 @@ func TestRefundBeforeTheReport(t *testing.T) {
 // local share decides for hurried callers, and the owner charges the tokens afterwards. Callers with
 // normal deadlines notice nothing.
 func TestHurriedCallers(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "20/day")
 		passed := map[string]int64{}
 		for i := range 100 {
 			key := fmt.Sprint("user ", i)
-			s.any().take(rule, key, 20)
+			s.Any().MustTake(rule, key, 20)
 			passed[key] = 20
 		}
-		time.Sleep(denialTime)
-		s.net.Cut(s.replicas[0].host, s.replicas[1].host)
+		time.Sleep(sim.DenialTime)
+		s.Net.Cut(s.Replicas[0].Host, s.Replicas[1].Host)
 		for range 5 {
 			time.Sleep(100 * time.Millisecond)
 			for key := range passed {
-				ctx, cancel := context.WithTimeout(s.Context(), s.between(2*time.Millisecond, 4*time.Millisecond))
-				if d, err := s.any().Take(ctx, rule, key, 1); err == nil && d.Allowed {
+				ctx, cancel := context.WithTimeout(s.Context(), s.Between(2*time.Millisecond, 4*time.Millisecond))
+				if d, err := s.Any().Take(ctx, rule, key, 1); err == nil && d.Allowed {
 					passed[key]++
 				}
 				cancel()
-				if d := s.replicas[2].take(rule, key, 1); d.Allowed || d.Degraded {
+				if d := s.Replicas[2].MustTake(rule, key, 1); d.Allowed || d.Degraded {
 					t.Errorf("%s: %+v", key, d)
 				}
 			}
 		}
-		s.net.HealAll()
+		s.Net.HealAll()
 		time.Sleep(2 * time.Second)
 		all := int64(0)
 		for key, n := range passed {
-			if charged := s.charged(question{rule, key}); charged != n {
+			if charged := charged(s, question{rule, key}); charged != n {
 				t.Errorf("%s: %d tokens passed, and %d were charged", key, n, charged)
 			}
 			all += n - 20
@@ -343,9 +344,9 @@ func TestManyRules(t *testing.T) {
 
 // A charge by Settle without a Receipt is new, and can be refunded.
 func TestRefundOfALateCharge(t *testing.T) {
-	simulateReplicas(t, 2, func(s *sim) {
-		r, rule := s.replicas[0], bucket.MustRule("rule", "10/second fixed")
-		key := s.replicas[1].keyOf(rule, 0)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		r, rule := s.Replicas[0], bucket.MustRule("rule", "10/second fixed")
+		key := s.Replicas[1].KeyOf(rule, 0)
 		time.Sleep(2 * time.Second)
 		d, err := r.Settle(s.Context(), rule, key, bucket.Receipt{}, 6)
 		if err == nil {
@@ -359,29 +360,29 @@ func TestRefundOfALateCharge(t *testing.T) {
 
 // A refund is repeated until the next window has begun. The charge belongs to the window before.
 func TestChargeAgesWhileTheRefundWaits(t *testing.T) {
-	simulateReplicas(t, 2, func(s *sim) {
-		rule, asker, owner := bucket.MustRule("api", "10/second fixed"), s.replicas[0], s.replicas[1]
-		key := owner.keyOf(rule, 0)
-		owner.take(rule, key, 1)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rule, asker, owner := bucket.MustRule("api", "10/second fixed"), s.Replicas[0], s.Replicas[1]
+		key := owner.KeyOf(rule, 0)
+		owner.MustTake(rule, key, 1)
 		time.Sleep(900 * time.Millisecond)
-		d := asker.take(rule, key, 5)
-		s.net.Hush(asker.host, owner.host)
-		time.AfterFunc(150*time.Millisecond, func() { owner.take(rule, key, 10) })
-		time.AfterFunc(300*time.Millisecond, s.net.HealAll)
+		d := asker.MustTake(rule, key, 5)
+		s.Net.Hush(asker.Host, owner.Host)
+		time.AfterFunc(150*time.Millisecond, func() { owner.MustTake(rule, key, 10) })
+		time.AfterFunc(300*time.Millisecond, s.Net.HealAll)
 		settled, err := asker.Settle(s.Context(), rule, key, d.Receipt, 2)
 		if err != nil || settled.Remaining != 0 {
 			t.Errorf("%d tokens are left, want 0; %v", settled.Remaining, err)
 		}
-		asker.refund(rule, key, settled.Receipt)
-		if left := owner.left(rule, key); left != 0 {
+		asker.MustRefund(rule, key, settled.Receipt)
+		if left := owner.Left(rule, key); left != 0 {
 			t.Errorf("%d tokens are left after the second refund, want 0", left)
 		}
 	})
 }
 
 func TestNoReceiptsAfterADeniedTakeAll(t *testing.T) {
-	simulate(t, func(s *sim) {
-		r, rule := s.startAlone(), bucket.MustRule("api", "10/day")
+	sim.Run(t, func(s *sim.Cluster) {
+		r, rule := s.StartAlone(), bucket.MustRule("api", "10/day")
 		time.Sleep(time.Second)
 		all, err := r.TakeAll(s.Context(), []bucket.Charge{{Rule: rule, Key: "a", Tokens: 1}, {Rule: rule, Key: "b", Tokens: 11}})
 		if err != nil || all[0].Receipt != (bucket.Receipt{}) || all[0].Remaining != 10 {

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // The owner decides if its answer comes by the deadline, also while many callers ask.
@@ -15,15 +16,15 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 	for _, replicas := range []int{2, 4} {
 		for _, oneWay := range []time.Duration{13 * time.Millisecond, 22 * time.Millisecond} {
 			t.Run(fmt.Sprint(replicas, " replicas, ", oneWay), func(t *testing.T) {
-				simulate(t, func(s *sim) {
-					s.net.SetLatency(oneWay)
-					s.start(replicas)
-					s.settle()
+				sim.Run(t, func(s *sim.Cluster) {
+					s.Net.SetLatency(oneWay)
+					s.Start(replicas)
+					s.Settle()
 					var questions []question
-					for _, r := range s.replicas {
-						questions = append(questions, question{rule, r.keyOf(rule, 0)}, question{rule, r.keyOf(rule, 1)})
+					for _, r := range s.Replicas {
+						questions = append(questions, question{rule, r.KeyOf(rule, 0)}, question{rule, r.KeyOf(rule, 1)})
 					}
-					l := s.startLoad(10*time.Millisecond, questions...)
+					l := startLoad(s, 10*time.Millisecond, questions...)
 					time.Sleep(time.Second)
 					all := l.end()
 					if bad := all.where(degraded); len(bad) > 0 {
@@ -31,7 +32,7 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 					}
 					time.Sleep(5 * time.Second)
 					for _, q := range questions {
-						if passed, charged := len(all.where(about(q), allowed)), s.charged(q); passed != 50 || charged != 50 {
+						if passed, charged := len(all.where(about(q), allowed)), charged(s, q); passed != 50 || charged != 50 {
 							t.Errorf("%s: %d tokens passed, and %d are charged, want 50", q.key, passed, charged)
 						}
 					}
@@ -47,28 +48,28 @@ func TestOwnerAndStandbyDecide(t *testing.T) {
 	rule := bucket.MustRule("api", "50/day")
 	for seed := range 5 {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
-				s.random = rand.New(rand.NewPCG(uint64(seed), 0))
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+				s.Random = rand.New(rand.NewPCG(uint64(seed), 0))
 				var questions []question
-				for _, r := range s.replicas {
+				for _, r := range s.Replicas {
 					for n := range 5 {
-						questions = append(questions, question{rule, r.keyOf(rule, n)})
+						questions = append(questions, question{rule, r.KeyOf(rule, n)})
 					}
 				}
-				l := s.startLoad(50*time.Millisecond, questions...)
+				l := startLoad(s, 50*time.Millisecond, questions...)
 				for range 10 {
-					for _, r := range s.replicas {
-						r.host.SetDelay(s.between(0, 40*time.Millisecond))
+					for _, r := range s.Replicas {
+						r.Host.SetDelay(s.Between(0, 40*time.Millisecond))
 					}
 					time.Sleep(100 * time.Millisecond)
 				}
 				all := l.end()
-				s.calm()
+				s.Calm()
 				time.Sleep(5 * time.Second)
 				t.Logf("%d of %d decisions are degraded", len(all.where(degraded)), len(all))
 				for _, q := range questions {
 					passed := int64(len(all.where(about(q), allowed)))
-					if charged := s.charged(q); charged != passed || passed < 50 {
+					if charged := charged(s, q); charged != passed || passed < 50 {
 						t.Errorf("%s: %d tokens passed, and %d are charged", q.key, passed, charged)
 					}
 				}
@@ -84,17 +85,17 @@ func TestRefundOnSlowNetwork(t *testing.T) {
 	rule := bucket.MustRule("api", "20/day")
 	for _, oneWay := range []time.Duration{5 * time.Millisecond, 15 * time.Millisecond, 30 * time.Millisecond} {
 		t.Run(oneWay.String(), func(t *testing.T) {
-			simulateReplicas(t, 3, func(s *sim) {
-				asker, owner := s.replicas[0], s.replicas[1]
-				key := owner.keyOf(rule, 0)
-				d := asker.take(rule, key, 1)
-				owner.take(rule, key, 11)
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				asker, owner := s.Replicas[0], s.Replicas[1]
+				key := owner.KeyOf(rule, 0)
+				d := asker.MustTake(rule, key, 1)
+				owner.MustTake(rule, key, 11)
 				time.Sleep(time.Second)
-				s.net.SetLatency(oneWay)
+				s.Net.SetLatency(oneWay)
 				err := asker.Refund(s.Context(), rule, key, d.Receipt)
-				s.net.SetLatency(latency)
+				s.Net.SetLatency(sim.Latency)
 				time.Sleep(3 * time.Second)
-				if charged := s.charged(question{rule, key}); charged != 11 && (err == nil || charged != 12) {
+				if charged := charged(s, question{rule, key}); charged != 11 && (err == nil || charged != 12) {
 					t.Errorf("%d tokens are charged, want 11; Refund returned %v", charged, err)
 				}
 			})
@@ -107,19 +108,19 @@ func TestDenialOnSlowNetwork(t *testing.T) {
 	for _, policy := range []bucket.FailurePolicy{bucket.LocalShare, bucket.Deny} {
 		t.Run(fmt.Sprint(policy), func(t *testing.T) {
 			rule := bucket.MustRule("api", "100/day", bucket.WithFailurePolicy(policy))
-			simulateReplicas(t, 3, func(s *sim) {
-				key := s.replicas[1].keyOf(rule, 0)
-				s.net.SetLatency(20 * time.Millisecond)
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				key := s.Replicas[1].KeyOf(rule, 0)
+				s.Net.SetLatency(20 * time.Millisecond)
 				time.Sleep(time.Second)
 				passed := int64(0)
 				for range 60 {
-					if s.replicas[0].take(rule, key, 1).Allowed {
+					if s.Replicas[0].MustTake(rule, key, 1).Allowed {
 						passed++
 					}
 				}
-				s.net.SetLatency(latency)
+				s.Net.SetLatency(sim.Latency)
 				time.Sleep(5 * time.Second)
-				if charged := s.charged(question{rule, key}); charged != passed {
+				if charged := charged(s, question{rule, key}); charged != passed {
 					t.Errorf("%d requests passed, and %d tokens are charged", passed, charged)
 				}
 			})

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"context"
@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // load has callers who ask all ready replicas, at the same time and without a pause.
 type load struct {
-	*sim
+	*sim.Cluster
 	began time.Time
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
@@ -25,7 +26,7 @@ type answer struct {
 	bucket.Decision
 	rule           *bucket.Rule
 	key            string
-	asker          *replica
+	asker          *sim.Replica
 	sent, returned time.Time
 	err            error
 }
@@ -37,13 +38,13 @@ type question struct {
 }
 
 // startLoad asks every question at each ready replica, once in each interval.
-func (s *sim) startLoad(interval time.Duration, questions ...question) *load {
+func startLoad(s *sim.Cluster, interval time.Duration, questions ...question) *load {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &load{sim: s, began: time.Now(), stop: cancel}
+	l := &load{Cluster: s, began: time.Now(), stop: cancel}
 	s.Cleanup(func() { l.end() })
 	l.wg.Go(func() {
 		for ctx.Err() == nil {
-			replicas := s.ready()
+			replicas := s.Ready()
 			for _, r := range replicas {
 				for _, q := range questions {
 					l.wg.Go(func() { l.ask(r, q) })
@@ -55,14 +56,14 @@ func (s *sim) startLoad(interval time.Duration, questions ...question) *load {
 	return l
 }
 
-func (l *load) ask(r *replica, q question) {
+func (l *load) ask(r *sim.Replica, q question) {
 	a := answer{rule: q.rule, key: q.key, asker: r, sent: time.Now()}
 	a.Decision, a.err = r.Take(context.Background(), q.rule, q.key, 1)
 	a.returned = time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.answers = append(l.answers, a)
-	if took := a.returned.Sub(a.sent); took > requestTimeout {
+	if took := a.returned.Sub(a.sent); took > sim.RequestTimeout {
 		l.Errorf("%s waited %v for %q", r.Name(), took, q.key)
 	}
 }
@@ -94,13 +95,13 @@ func failed(a *answer) bool  { return a.err != nil }
 func degraded(a *answer) bool { return a.Degraded }
 
 // late matches answers after so much time that the owner must have been silent.
-func late(a *answer) bool { return degraded(a) || a.returned.Sub(a.sent) > slowTime }
+func late(a *answer) bool { return degraded(a) || a.returned.Sub(a.sent) > sim.SlowTime }
 
 func about(q question) func(*answer) bool {
 	return func(a *answer) bool { return a.rule == q.rule && a.key == q.key }
 }
 
-func askedAt(replicas []*replica) func(*answer) bool {
+func askedAt(replicas []*sim.Replica) func(*answer) bool {
 	return func(a *answer) bool { return slices.Contains(replicas, a.asker) }
 }
 

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 var seeds = flag.Int("seeds", 1, "the number of random schedules of each kind")
@@ -21,7 +22,7 @@ var seeds = flag.Int("seeds", 1, "the number of random schedules of each kind")
 // other, and the network takes no time. So every difference is a fault: a token too many, or a
 // denial too early.
 //
-// For a longer search: go test ./test -run Equals -seeds 200
+// For a longer search: go test ./test/cluster -run Equals -seeds 200
 func TestClusterEqualsOneReplica(t *testing.T) {
 	for _, kind := range []struct {
 		name    string
@@ -34,11 +35,11 @@ func TestClusterEqualsOneReplica(t *testing.T) {
 	} {
 		for seed := range *seeds {
 			t.Run(fmt.Sprint(kind.name, "/seed ", seed), func(t *testing.T) {
-				simulate(t, func(s *sim) {
-					s.random = rand.New(rand.NewPCG(uint64(seed), 0))
-					s.net.SetLatency(0)
-					s.start(4)
-					s.settle()
+				sim.Run(t, func(s *sim.Cluster) {
+					s.Random = rand.New(rand.NewPCG(uint64(seed), 0))
+					s.Net.SetLatency(0)
+					s.Start(4)
+					s.Settle()
 					p := newPair(s)
 					for range 6 {
 						p.change(kind.changes, kind.atOnce)
@@ -57,32 +58,32 @@ func TestClusterEqualsOneReplica(t *testing.T) {
 type change struct {
 	name string
 	// begin returns at once. end takes the time of the change.
-	begin func(s *sim) (end func())
+	begin func(s *sim.Cluster) (end func())
 	// crash means that the next owner lacks the last charges, and ignores refunds of all
 	// earlier charges.
 	crash bool
 }
 
 var (
-	join  = change{"join", func(s *sim) func() { s.start(1); return func() {} }, false}
-	leave = change{"leave", func(s *sim) func() {
-		r := s.any()
-		s.remove(r)
-		return func() { s.leave(r) }
+	join  = change{"join", func(s *sim.Cluster) func() { s.Start(1); return func() {} }, false}
+	leave = change{"leave", func(s *sim.Cluster) func() {
+		r := s.Any()
+		s.Remove(r)
+		return func() { s.Leave(r) }
 	}, false}
-	restart = change{"restart", func(s *sim) func() {
-		r := s.any()
-		s.remove(r)
-		return func() { s.restart(r) }
+	restart = change{"restart", func(s *sim.Cluster) func() {
+		r := s.Any()
+		s.Remove(r)
+		return func() { s.Restart(r) }
 	}, false}
-	kill  = change{"kill", func(s *sim) func() { s.kill(s.any()); return func() {} }, true}
-	crash = change{"crash", func(s *sim) func() { s.crash(s.any()); return func() {} }, true}
+	kill  = change{"kill", func(s *sim.Cluster) func() { s.Kill(s.Any()); return func() {} }, true}
+	crash = change{"crash", func(s *sim.Cluster) func() { s.Crash(s.Any()); return func() {} }, true}
 )
 
 // pair sends the same requests to a cluster and to a single replica.
 type pair struct {
-	*sim
-	one      *replica
+	*sim.Cluster
+	one      *sim.Replica
 	rules    []*bucket.Rule
 	receipts []receipts
 	refilled map[string]refill   // by rule and key
@@ -95,20 +96,20 @@ type pair struct {
 
 // refill is the last refund or reset of a key. Other replicas may repeat an earlier denial.
 type refill struct {
-	by *replica
+	by *sim.Replica
 	at time.Time
 }
 
 // receipts has the receipts for a charge. asker has given the first receipt, and must refund.
 type receipts struct {
-	asker     *replica
+	asker     *sim.Replica
 	rule      *bucket.Rule
 	key       string
 	many, one bucket.Receipt
 }
 
-func newPair(s *sim) *pair {
-	p := &pair{sim: s, one: s.startAlone(), refilled: map[string]refill{}, log: map[string][]string{}}
+func newPair(s *sim.Cluster) *pair {
+	p := &pair{Cluster: s, one: s.StartAlone(), refilled: map[string]refill{}, log: map[string][]string{}}
 	for i, limits := range []string{
 		"5/second", "60/minute", "3/second; 100/minute", "9/hour", "999999937/minute", "4/second leaky burst 9",
 		"8/second fixed", "50/minute fixed aligned; 4/second", "7/second sliding", "9/second log",
@@ -121,29 +122,29 @@ func newPair(s *sim) *pair {
 
 // change makes some random changes at once, while requests continue.
 func (p *pair) change(changes []change, atOnce int) {
-	p.requests(p.between(0, 500*time.Millisecond))
+	p.requests(p.Between(0, 500*time.Millisecond))
 	var wg sync.WaitGroup
 	names := ""
 	for range atOnce {
-		c := changes[p.random.IntN(len(changes))]
-		switch n := len(p.replicas); {
+		c := changes[p.Random.IntN(len(changes))]
+		switch n := len(p.Replicas); {
 		case n > 5:
 			c = leave
 		case n < 4:
 			c = join
 		}
 		if c.crash {
-			time.Sleep(copyTime)
+			time.Sleep(sim.CopyTime)
 			p.receipts, p.crashed = nil, true
 		}
 		names += " " + c.name
-		wg.Go(c.begin(p.sim))
+		wg.Go(c.begin(p.Cluster))
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		wg.Wait()
-		p.settle()
+		p.Settle()
 	}()
 	for {
 		select {
@@ -164,27 +165,27 @@ func (p *pair) requests(d time.Duration) {
 // request sends one random request, and waits for some milliseconds.
 func (p *pair) request(during string) {
 	p.during = during
-	ready := p.ready()
-	asker, rule := ready[p.random.IntN(len(ready))], p.rules[p.random.IntN(len(p.rules))]
-	key, tokens := fmt.Sprint("key ", p.random.IntN(3)), p.random.Int64N(5)
-	switch n := p.random.IntN(100); {
+	ready := p.Ready()
+	asker, rule := ready[p.Random.IntN(len(ready))], p.rules[p.Random.IntN(len(p.rules))]
+	key, tokens := fmt.Sprint("key ", p.Random.IntN(3)), p.Random.Int64N(5)
+	switch n := p.Random.IntN(100); {
 	case n < 5:
 		p.reset(asker, rule, key)
 	case n < 20 && len(p.receipts) > 0:
 		p.refund(ready)
 	default:
 		if n > 95 {
-			tokens = p.random.Int64N(200)
+			tokens = p.Random.Int64N(200)
 		}
 		p.take(asker, rule, key, tokens)
 	}
-	time.Sleep(time.Duration(p.random.ExpFloat64() * float64(4*time.Millisecond)))
+	time.Sleep(time.Duration(p.Random.ExpFloat64() * float64(4*time.Millisecond)))
 }
 
 // take compares the decisions of the cluster and the single replica.
-func (p *pair) take(asker *replica, rule *bucket.Rule, key string, tokens int64) {
+func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens int64) {
 	began := time.Now()
-	many := asker.take(rule, key, tokens)
+	many := asker.MustTake(rule, key, tokens)
 	p.note("take %d at %s, %v: %+v", rule, key, tokens, asker.Name(), time.Since(began), many)
 	one, err := p.one.Peek(p.Context(), rule, key, tokens)
 	if err != nil {
@@ -195,18 +196,18 @@ func (p *pair) take(asker *replica, rule *bucket.Rule, key string, tokens int64)
 		p.denied++
 	}
 	last := p.refilled[rule.Name()+key]
-	refilled := last.by != asker && time.Since(last.at) <= denialTime
+	refilled := last.by != asker && time.Since(last.at) <= sim.DenialTime
 	if refilled && !many.Allowed && one.Allowed {
 		return
 	}
-	one = p.one.take(rule, key, tokens)
+	one = p.one.MustTake(rule, key, tokens)
 	if many.Receipt.Tokens() > 0 && time.Since(began) == 0 {
 		p.receipts = append(p.receipts, receipts{asker, rule, key, many.Receipt, one.Receipt})
 	}
 	many.Receipt, one.Receipt = bucket.Receipt{}, bucket.Receipt{}
 	if p.crashed {
 		many.Degraded = false
-	} else if took := time.Since(began); took > slowTime {
+	} else if took := time.Since(began); took > sim.SlowTime {
 		p.Errorf("%s by %v took %v during%s", key, rule, took, p.during)
 	}
 	if !many.Allowed && !one.Allowed && (refilled || many.RetryAfter <= one.RetryAfter) {
@@ -224,7 +225,7 @@ func (p *pair) note(format string, rule *bucket.Rule, key string, args ...any) {
 	p.log[rule.Name()+key] = append(p.log[rule.Name()+key], text)
 }
 
-func (p *pair) reset(asker *replica, rule *bucket.Rule, key string) {
+func (p *pair) reset(asker *sim.Replica, rule *bucket.Rule, key string) {
 	p.note("reset at %s", rule, key, asker.Name())
 	err := cluster.ErrNoOwner
 	for errors.Is(err, cluster.ErrNoOwner) { // the owner has crashed
@@ -233,20 +234,20 @@ func (p *pair) reset(asker *replica, rule *bucket.Rule, key string) {
 	if err != nil {
 		p.Fatal(err)
 	}
-	p.one.reset(rule, key)
+	p.one.MustReset(rule, key)
 	p.refilled[rule.Name()+key] = refill{asker, time.Now()}
 }
 
 // refund refunds a random charge, unless its replica has ended.
-func (p *pair) refund(ready []*replica) {
-	i := p.random.IntN(len(p.receipts))
+func (p *pair) refund(ready []*sim.Replica) {
+	i := p.Random.IntN(len(p.receipts))
 	r := p.receipts[i]
 	p.receipts = slices.Delete(p.receipts, i, i+1)
 	if !slices.Contains(ready, r.asker) {
 		return
 	}
 	p.note("refund at %s: %+v", r.rule, r.key, r.asker.Name(), r.many)
-	r.asker.refund(r.rule, r.key, r.many)
-	p.one.refund(r.rule, r.key, r.one)
+	r.asker.MustRefund(r.rule, r.key, r.many)
+	p.one.MustRefund(r.rule, r.key, r.one)
 	p.refilled[r.rule.Name()+r.key] = refill{r.asker, time.Now()}
 }

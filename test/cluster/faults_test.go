@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"encoding/json"
@@ -78,7 +78,7 @@ var faults = []fault{
 // put returns the text of the file with the fault.
 func (f fault) put(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", f.file))
+	text, err := os.ReadFile(filepath.Join("../..", f.file))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestFaultsAreFound(t *testing.T) {
 // find runs the test of a fault in a program that has the fault.
 func (f fault) find(t *testing.T) {
 	dir := t.TempDir()
-	original, err := filepath.Abs(filepath.Join("..", f.file))
+	original, err := filepath.Abs(filepath.Join("../..", f.file))
 	if err != nil {
 		t.Fatal(err)
 	}

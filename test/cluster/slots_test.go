@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"errors"
@@ -9,14 +9,15 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 // acquire acquires as many slots as there are, by all replicas in turn.
-func (s *sim) acquire(rule *bucket.Rule, key string) (releases []func()) {
+func acquire(s *sim.Cluster, rule *bucket.Rule, key string) (releases []func()) {
 	s.Helper()
 	for i := 0; ; i++ {
-		release, d, err := s.replicas[i%len(s.replicas)].Acquire(s.Context(), rule, key)
+		release, d, err := s.Replicas[i%len(s.Replicas)].Acquire(s.Context(), rule, key)
 		if err != nil || d.Degraded {
 			s.Errorf("%s: %+v, %v", key, d, err)
 		}
@@ -32,34 +33,34 @@ func (s *sim) acquire(rule *bucket.Rule, key string) (releases []func()) {
 func TestSlotsOutliveTheirOwner(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		change func(s *sim)
+		change func(s *sim.Cluster)
 		free   int // of 6 slots, which three replicas have taken in turn
 	}{
-		{"join", func(s *sim) { s.join() }, 0},
-		{"leave", func(s *sim) { s.leave(s.replicas[0]) }, 2},
-		{"kill", func(s *sim) { s.kill(s.replicas[0]) }, 2},
+		{"join", func(s *sim.Cluster) { s.Join() }, 0},
+		{"leave", func(s *sim.Cluster) { s.Leave(s.Replicas[0]) }, 2},
+		{"kill", func(s *sim.Cluster) { s.Kill(s.Replicas[0]) }, 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			simulateReplicas(t, 3, func(s *sim) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				rule := bucket.MustRule("slow", "6 concurrent")
 				keys := map[string][]func(){}
 				for i := range 12 {
 					key := fmt.Sprint("user ", i)
-					if keys[key] = s.acquire(rule, key); len(keys[key]) != 6 {
+					if keys[key] = acquire(s, rule, key); len(keys[key]) != 6 {
 						t.Errorf("%s has %d slots", key, len(keys[key]))
 					}
 				}
 				time.Sleep(time.Second)
 				tt.change(s)
-				s.settle()
+				s.Settle()
 				time.Sleep(4 * time.Second)
 				for key, releases := range keys {
-					if free := len(s.acquire(rule, key)); free != tt.free {
+					if free := len(acquire(s, rule, key)); free != tt.free {
 						t.Errorf("%s has %d free slots, want %d", key, free, tt.free)
 					}
 					releases[1]()
 					releases[1]()
-					if free := len(s.acquire(rule, key)); free != 1 {
+					if free := len(acquire(s, rule, key)); free != 1 {
 						t.Errorf("%s has %d free slots after the end of a request", key, free)
 					}
 				}
@@ -70,18 +71,18 @@ func TestSlotsOutliveTheirOwner(t *testing.T) {
 
 // jobs are workers of all replicas that share one slot.
 type jobs struct {
-	*sim
+	*sim.Cluster
 	rule *bucket.Rule
 	key  string
 
 	mu    sync.Mutex
-	runs  *replica // has the slot, or nil
+	runs  *sim.Replica // has the slot, or nil
 	ended time.Time
 	pause time.Duration // the longest time without a running job
 }
 
 // work runs jobs of 10 ms on a replica until its end.
-func (j *jobs) work(r *replica) {
+func (j *jobs) work(r *sim.Replica) {
 	for {
 		release, err := r.AcquireWait(j.Context(), j.rule, j.key)
 		if errors.Is(err, cluster.ErrClosed) {
@@ -94,7 +95,7 @@ func (j *jobs) work(r *replica) {
 	}
 }
 
-func (j *jobs) begin(r *replica, err error) {
+func (j *jobs) begin(r *sim.Replica, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err != nil || j.runs != nil {
@@ -104,7 +105,7 @@ func (j *jobs) begin(r *replica, err error) {
 	j.pause = max(j.pause, time.Since(j.ended))
 }
 
-func (j *jobs) end(r *replica) {
+func (j *jobs) end(r *sim.Replica) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.runs == r {
@@ -117,36 +118,36 @@ func TestWaitingOutlivesTheOwner(t *testing.T) {
 	const messages = 5 * time.Millisecond // until the next caller hears of a free slot
 	for _, tt := range []struct {
 		name   string
-		change func(j *jobs, owner, asker *replica)
+		change func(j *jobs, owner, asker *sim.Replica)
 		pause  time.Duration
 	}{
-		{"stable", func(*jobs, *replica, *replica) {}, messages},
-		{"join", func(j *jobs, _, _ *replica) { j.join() }, 100 * time.Millisecond},
-		{"owner leaves", func(j *jobs, owner, _ *replica) { j.leave(owner) }, 100 * time.Millisecond},
-		{"asker leaves", func(j *jobs, _, asker *replica) { j.leave(asker) }, 100 * time.Millisecond},
-		{"owner ends", func(j *jobs, owner, _ *replica) { j.end(owner); j.kill(owner) }, 3*time.Second + messages},
-		{"asker ends", func(j *jobs, _, asker *replica) { j.end(asker); j.kill(asker) }, 3*time.Second + messages},
-		{"owner is silent", func(j *jobs, owner, _ *replica) { j.end(owner); j.crash(owner) }, 3*time.Second + messages},
-		{"asker is silent", func(j *jobs, _, asker *replica) { j.end(asker); j.crash(asker) }, 3*time.Second + messages},
+		{"stable", func(*jobs, *sim.Replica, *sim.Replica) {}, messages},
+		{"join", func(j *jobs, _, _ *sim.Replica) { j.Join() }, 100 * time.Millisecond},
+		{"owner leaves", func(j *jobs, owner, _ *sim.Replica) { j.Leave(owner) }, 100 * time.Millisecond},
+		{"asker leaves", func(j *jobs, _, asker *sim.Replica) { j.Leave(asker) }, 100 * time.Millisecond},
+		{"owner ends", func(j *jobs, owner, _ *sim.Replica) { j.end(owner); j.Kill(owner) }, 3*time.Second + messages},
+		{"asker ends", func(j *jobs, _, asker *sim.Replica) { j.end(asker); j.Kill(asker) }, 3*time.Second + messages},
+		{"owner is silent", func(j *jobs, owner, _ *sim.Replica) { j.end(owner); j.Crash(owner) }, 3*time.Second + messages},
+		{"asker is silent", func(j *jobs, _, asker *sim.Replica) { j.end(asker); j.Crash(asker) }, 3*time.Second + messages},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			simulateReplicas(t, 3, func(s *sim) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				rule := bucket.MustRule("export", "1 concurrent")
-				j := &jobs{sim: s, rule: rule, key: s.replicas[0].keyOf(rule, 0), ended: time.Now()}
+				j := &jobs{Cluster: s, rule: rule, key: s.Replicas[0].KeyOf(rule, 0), ended: time.Now()}
 				var workers sync.WaitGroup
-				for _, r := range s.replicas {
+				for _, r := range s.Replicas {
 					for range 3 {
 						workers.Go(func() { j.work(r) })
 					}
 				}
 				time.Sleep(3 * time.Second)
-				tt.change(j, s.replicas[0], s.replicas[1])
+				tt.change(j, s.Replicas[0], s.Replicas[1])
 				time.Sleep(10 * time.Second)
 				if j.pause > tt.pause {
 					t.Errorf("the slot was free for %v", j.pause)
 				}
-				for _, r := range s.replicas {
-					s.free(r)
+				for _, r := range s.Replicas {
+					s.Free(r)
 				}
 				workers.Wait()
 			})
@@ -162,10 +163,10 @@ func TestSlotsWithoutAConnectionToTheOwner(t *testing.T) {
 		"from the owner": func(n *simnet.Net, a, b *simnet.Host) { n.CutOneWay(b, a) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
-				rule, asker, began := bucket.MustRule("export", "1 concurrent"), s.replicas[1], time.Now()
-				key := s.replicas[0].keyOf(rule, 0)
-				acquire := func(r *replica) func() {
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+				rule, asker, began := bucket.MustRule("export", "1 concurrent"), s.Replicas[1], time.Now()
+				key := s.Replicas[0].KeyOf(rule, 0)
+				acquire := func(r *sim.Replica) func() {
 					release, err := r.AcquireWait(s.Context(), rule, key)
 					if err != nil {
 						t.Error(err)
@@ -173,12 +174,12 @@ func TestSlotsWithoutAConnectionToTheOwner(t *testing.T) {
 					return release
 				}
 				release := acquire(asker)
-				cut(s.net, asker.host, s.replicas[0].host)
+				cut(s.Net, asker.Host, s.Replicas[0].Host)
 				time.AfterFunc(10*time.Second, release)
 				if _, d, err := asker.Acquire(s.Context(), rule, key); err != nil || d.Allowed || d.Degraded {
 					t.Errorf("while the slot is taken: %+v, %v", d, err)
 				}
-				release = acquire(s.replicas[2])
+				release = acquire(s.Replicas[2])
 				if after := time.Since(began); after < 10*time.Second || after > 12*time.Second {
 					t.Errorf("the second job began after %v, while the first job took 10 s", after)
 				}
@@ -195,9 +196,9 @@ func TestSlotsWithoutAConnectionToTheOwner(t *testing.T) {
 
 // The mode changes from Shadow to Enforce while the owner is asked. The caller waits for the slot.
 func TestModeChangesDuringAcquireWait(t *testing.T) {
-	simulateReplicas(t, 2, func(s *sim) {
-		r, rule := s.replicas[0], bucket.MustRule("export", "1 concurrent; mode shadow")
-		key := s.replicas[1].keyOf(rule, 0)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		r, rule := s.Replicas[0], bucket.MustRule("export", "1 concurrent; mode shadow")
+		key := s.Replicas[1].KeyOf(rule, 0)
 		release, err := r.AcquireWait(s.Context(), rule, key)
 		if err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"fmt"
@@ -8,23 +8,24 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // A firewall lets only TCP pass. The replicas find each other, and exhausted keys stay exhausted while
 // all replicas restart. The log names the port.
 func TestOnlyTCPPasses(t *testing.T) {
-	simulate(t, func(s *sim) {
-		s.net.SetLoss(1)
+	sim.Run(t, func(s *sim.Cluster) {
+		s.Net.SetLoss(1)
 		for range 4 {
-			s.start(1)
-			s.settle()
+			s.Start(1)
+			s.Settle()
 		}
 		rule := bucket.MustRule("api", "20/day")
 		passed := func() (tokens int) {
 			for i := range 100 {
 				for range 25 {
-					ready := s.ready()
-					if ready[s.random.IntN(len(ready))].take(rule, fmt.Sprint("user ", i), 1).Allowed {
+					ready := s.Ready()
+					if ready[s.Random.IntN(len(ready))].MustTake(rule, fmt.Sprint("user ", i), 1).Allowed {
 						tokens++
 					}
 				}
@@ -34,17 +35,17 @@ func TestOnlyTCPPasses(t *testing.T) {
 		if n := passed(); n != 100*20 {
 			s.Errorf("%d tokens passed, want 2000", n)
 		}
-		for _, r := range s.replicas {
-			s.leave(r)
+		for _, r := range s.Replicas {
+			s.Leave(r)
 			afterLeave := passed()
-			s.settleWithin(time.Second, s.replicas...)
-			s.replace(r, r.host)
+			s.SettleWithin(time.Second, s.Replicas...)
+			s.Replace(r, r.Host)
 			if n := afterLeave + passed(); n > 0 {
 				s.Errorf("%d more tokens passed while %s restarted", n, r.Name())
 			}
-			s.settle()
+			s.Settle()
 		}
-		if log := s.any().log; !log.has("let UDP pass to the same port") || !log.has("port=7946") {
+		if log := s.Any().Log; !log.Has("let UDP pass to the same port") || !log.Has("port=7946") {
 			s.Error("the log doesn't name the port")
 		}
 	})
@@ -52,29 +53,29 @@ func TestOnlyTCPPasses(t *testing.T) {
 
 // Without UDP, a new connection for each probe would be too slow here, and no replica could refute a suspicion.
 func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
-	for name, block := range map[string]func(*sim){
-		"to all replicas": func(s *sim) { s.net.SetLoss(1) },
-		"to one replica":  func(s *sim) { s.host(2).BlockPackets() },
+	for name, block := range map[string]func(*sim.Cluster){
+		"to all replicas": func(s *sim.Cluster) { s.Net.SetLoss(1) },
+		"to one replica":  func(s *sim.Cluster) { s.Host(2).BlockPackets() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(s *sim) {
+			sim.Run(t, func(s *sim.Cluster) {
 				block(s)
-				s.net.SetLatency(20 * time.Millisecond)
+				s.Net.SetLatency(20 * time.Millisecond)
 				for range 3 {
-					s.start(1, func(c *cluster.Config) { c.RequestTimeout = 500 * time.Millisecond })
-					s.settle()
+					s.Start(1, func(c *cluster.Config) { c.RequestTimeout = 500 * time.Millisecond })
+					s.Settle()
 				}
-				count := func(text string) int { return strings.Count(s.replicas[0].log.String(), text) }
+				count := func(text string) int { return strings.Count(s.Replicas[0].Log.String(), text) }
 				views := func() int { return count("view of the cluster changed") }
 				before, rule, passed := views(), bucket.MustRule("api", "10/day"), 0
 				for i := range 20 * 30 {
-					if s.any().take(rule, fmt.Sprint("user ", i%20), 1).Allowed {
+					if s.Any().MustTake(rule, fmt.Sprint("user ", i%20), 1).Allowed {
 						passed++
 					}
 					if i%100 == 0 { // long enough for a suspicion
-						s.replicas[1].host.SetDelay(150 * time.Millisecond)
+						s.Replicas[1].Host.SetDelay(150 * time.Millisecond)
 						time.Sleep(400 * time.Millisecond)
-						s.replicas[1].host.SetDelay(0)
+						s.Replicas[1].Host.SetDelay(0)
 						time.Sleep(2 * time.Second)
 					}
 				}

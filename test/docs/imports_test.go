@@ -1,4 +1,4 @@
-package test
+package docs_test
 
 import (
 	"go/ast"
@@ -83,8 +83,8 @@ func TestImports(t *testing.T) {
 func TestWallClock(t *testing.T) {
 	readers := []string{"cluster/node.go", "cluster/internal/membership/membership.go", "cluster/internal/port/datagram.go", "cluster/internal/port/hello.go", "cluster/internal/ownership/suspension.go", "cluster/internal/snapshots/seal.go"}
 	wall := regexp.MustCompile(`\.Unix(Nano|Micro|Milli)?\(\)|\.Round\(0\)`)
-	for path, text := range readFiles(t, `^\.\./(cluster|transport)/.*\.go$`) {
-		if name := path[len("../"):]; wall.MatchString(text) != slices.Contains(readers, name) && !strings.HasSuffix(name, "_test.go") {
+	for name, text := range readFiles(t, `^(cluster|transport)/.*\.go$`) {
+		if wall.MatchString(text) != slices.Contains(readers, name) && !strings.HasSuffix(name, "_test.go") {
 			t.Errorf("%s: reads the wall clock: %t", name, wall.MatchString(text))
 		}
 	}
@@ -144,7 +144,7 @@ func clockCalls(f *ast.File) (calls []string) {
 
 // sourceFiles parses the Go files of all packages in allowedImports, without tests.
 func sourceFiles(t *testing.T) (files []sourceFile) {
-	root := os.DirFS("..")
+	root := os.DirFS(".")
 	found := map[string]bool{}
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
 		folder := path.Dir(name)

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"testing"
@@ -6,25 +6,26 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // heat starts 1,400 requests a second at each of three replicas, and waits until both askers have leases. The
 // first replica owns the key.
-func (s *sim) heat() (*load, question) {
+func heat(s *sim.Cluster) (*load, question) {
 	s.Helper()
 	rule := bucket.MustRule("hot", "10000/second burst 50000")
-	q := question{rule, s.replicas[0].keyOf(rule, 0)}
-	l := s.startLoad(700*time.Microsecond, q)
+	q := question{rule, s.Replicas[0].KeyOf(rule, 0)}
+	l := startLoad(s, 700*time.Microsecond, q)
 	time.Sleep(200 * time.Millisecond)
-	for _, r := range s.replicas[1:] {
-		if r.leased() < 100 {
+	for _, r := range s.Replicas[1:] {
+		if leased(r) < 100 {
 			s.Fatalf("%s: %+v", r.Name(), r.Metrics().Decisions)
 		}
 	}
 	return l, q
 }
 
-func (r *replica) leased() (requests int64) {
+func leased(r *sim.Replica) (requests int64) {
 	for _, d := range r.Metrics().Decisions {
 		if d.Path == cluster.PathLeased {
 			requests += d.Count
@@ -34,29 +35,29 @@ func (r *replica) leased() (requests int64) {
 }
 
 func TestLeasesKeepBothBoundsWhileMembersChange(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
-		l, q := s.heat()
-		s.leave(s.replicas[0])
-		s.join()
-		for _, r := range s.replicas {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		l, q := heat(s)
+		s.Leave(s.Replicas[0])
+		s.Join()
+		for _, r := range s.Replicas {
 			if r.Owner(q.rule, q.key) == r.Name() {
-				s.kill(r)
+				s.Kill(r)
 				break
 			}
 		}
-		s.settle()
+		s.Settle()
 		time.Sleep(time.Second)
-		before := s.replicas[0].leased() + s.replicas[1].leased()
+		before := leased(s.Replicas[0]) + leased(s.Replicas[1])
 		time.Sleep(100 * time.Millisecond)
-		if as := l.end(); len(as.where(allowed)) != len(as) || s.replicas[0].leased()+s.replicas[1].leased() == before {
+		if as := l.end(); len(as.where(allowed)) != len(as) || leased(s.Replicas[0])+leased(s.Replicas[1]) == before {
 			s.Errorf("%d of %d requests are allowed, or the last owner gives no leases", len(as.where(allowed)), len(as))
 		}
 
 		began := time.Now()
-		d, _ := s.replicas[0].TakeAtMost(s.Context(), q.rule, q.key, 60_000)
+		d, _ := s.Replicas[0].TakeAtMost(s.Context(), q.rule, q.key, 60_000)
 		passed := d.Receipt.Tokens()
-		for _, r := range s.replicas {
-			for r.take(q.rule, q.key, 20).Allowed {
+		for _, r := range s.Replicas {
+			for r.MustTake(q.rule, q.key, 20).Allowed {
 				passed += 20
 			}
 		}
@@ -67,15 +68,15 @@ func TestLeasesKeepBothBoundsWhileMembersChange(t *testing.T) {
 }
 
 func TestBlockEndsLeases(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
-		l, q := s.heat()
-		if err := s.replicas[1].Block(s.Context(), q.rule, q.key, time.Minute); err != nil {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		l, q := heat(s)
+		if err := s.Replicas[1].Block(s.Context(), q.rule, q.key, time.Minute); err != nil {
 			s.Fatal(err)
 		}
 		blocked := time.Now()
 		time.Sleep(100 * time.Millisecond)
 		for _, a := range l.end().where(allowed) {
-			if after := a.sent.Sub(blocked); after > 50*time.Millisecond || after > 0 && a.asker != s.replicas[2] {
+			if after := a.sent.Sub(blocked); after > 50*time.Millisecond || after > 0 && a.asker != s.Replicas[2] {
 				s.Fatalf("%s admits a request %v after the block", a.asker.Name(), after)
 			}
 		}
@@ -83,10 +84,10 @@ func TestBlockEndsLeases(t *testing.T) {
 }
 
 func TestALeaseIsNoDebtUnderALowerLimit(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
-		l, q := s.heat()
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		l, q := heat(s)
 		l.end()
-		if left := s.replicas[1].left(bucket.MustRule("hot", "100/minute"), q.key); left < 95 {
+		if left := s.Replicas[1].Left(bucket.MustRule("hot", "100/minute"), q.key); left < 95 {
 			s.Errorf("%d of 100 tokens are left", left)
 		}
 	})

@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"context"
@@ -12,17 +12,18 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // waiters call Wait in a loop, one on each replica, and note the time of each turn.
 type waiters struct {
 	sync.WaitGroup
 	mu    sync.Mutex
-	turns map[*replica][]time.Time
+	turns map[*sim.Replica][]time.Time
 }
 
-func (s *sim) wait(rule *bucket.Rule, key string, replicas []*replica, until time.Time) *waiters {
-	w := &waiters{turns: map[*replica][]time.Time{}}
+func wait(s *sim.Cluster, rule *bucket.Rule, key string, replicas []*sim.Replica, until time.Time) *waiters {
+	w := &waiters{turns: map[*sim.Replica][]time.Time{}}
 	for _, r := range replicas {
 		w.Go(func() {
 			for time.Now().Before(until) {
@@ -53,14 +54,14 @@ func (w *waiters) all() (all []time.Time) {
 func TestWaitersGetEqualShares(t *testing.T) {
 	for _, text := range []string{"10/second burst 1", "10/second", "10/second sliding", "10/second leaky"} {
 		t.Run(text, func(t *testing.T) {
-			simulateReplicas(t, 4, func(s *sim) {
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 				rule := bucket.MustRule("provider", text)
-				owner, askers, began := s.replicas[3], s.replicas[:3:3], time.Now()
-				w := s.wait(rule, owner.keyOf(rule, 0), askers, began.Add(20*time.Second))
+				owner, askers, began := s.Replicas[3], s.Replicas[:3:3], time.Now()
+				w := wait(s, rule, owner.KeyOf(rule, 0), askers, began.Add(20*time.Second))
 				time.Sleep(5 * time.Second)
-				s.join()
+				s.Join()
 				time.Sleep(5 * time.Second)
-				s.leave(owner)
+				s.Leave(owner)
 				w.Wait()
 				total := len(w.all())
 				for _, r := range askers {
@@ -78,10 +79,10 @@ func TestWaitersGetEqualShares(t *testing.T) {
 
 // A caller who gives up, gives the place back.
 func TestCanceledWait(t *testing.T) {
-	simulateReplicas(t, 2, func(s *sim) {
-		r, rule := s.replicas[0], bucket.MustRule("provider", "1/second burst 1")
-		key := s.replicas[1].keyOf(rule, 0)
-		r.take(rule, key, 1)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		r, rule := s.Replicas[0], bucket.MustRule("provider", "1/second burst 1")
+		key := s.Replicas[1].KeyOf(rule, 0)
+		r.MustTake(rule, key, 1)
 		ctx, cancel := context.WithCancel(s.Context())
 		var waiting sync.WaitGroup
 		for range 5 {
@@ -105,12 +106,12 @@ func TestCanceledWait(t *testing.T) {
 
 // During a block nobody has a turn, and afterwards the turns follow the limit again.
 func TestBlockHoldsWaitersBack(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule, began := bucket.MustRule("provider", "10/second burst 1"), time.Now()
-		key := s.replicas[2].keyOf(rule, 0)
-		w := s.wait(rule, key, slices.Repeat(s.replicas[:2], 10), began.Add(8*time.Second))
+		key := s.Replicas[2].KeyOf(rule, 0)
+		w := wait(s, rule, key, slices.Repeat(s.Replicas[:2], 10), began.Add(8*time.Second))
 		time.Sleep(2 * time.Second)
-		if err := s.replicas[0].Block(s.Context(), rule, key, 3*time.Second); err != nil {
+		if err := s.Replicas[0].Block(s.Context(), rule, key, 3*time.Second); err != nil {
 			t.Fatal(err)
 		}
 		blocked := time.Now()
@@ -133,15 +134,15 @@ func TestBlockHoldsWaitersBack(t *testing.T) {
 // However many callers of low priority wait, the others have their turns at once. The callers of low
 // priority get the rest.
 func TestWaitWithLowPriority(t *testing.T) {
-	simulateReplicas(t, 3, func(s *sim) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule, began := bucket.MustRule("provider", "10/second"), time.Now()
-		key := s.replicas[2].keyOf(rule, 0)
-		exports := s.wait(rule.LowPriority(50), key, slices.Repeat(s.replicas[:2], 20), began.Add(10*time.Second))
+		key := s.Replicas[2].KeyOf(rule, 0)
+		exports := wait(s, rule.LowPriority(50), key, slices.Repeat(s.Replicas[:2], 20), began.Add(10*time.Second))
 		for range 40 {
 			time.Sleep(time.Second / 4)
 			asked := time.Now()
-			d, err := s.replicas[0].Wait(s.Context(), rule, key, 1)
-			if waited := time.Since(asked); err != nil || waited > 2*roundTrip || d.Remaining < 4 {
+			d, err := s.Replicas[0].Wait(s.Context(), rule, key, 1)
+			if waited := time.Since(asked); err != nil || waited > 2*sim.RoundTrip || d.Remaining < 4 {
 				t.Errorf("after %v: %+v, %v", waited, d, err)
 			}
 		}
@@ -160,8 +161,8 @@ func TestTurnsUnderSeveralLimits(t *testing.T) {
 		"2/second fixed; 20/minute fixed":      2,
 	} {
 		t.Run(text, func(t *testing.T) {
-			simulate(t, func(s *sim) {
-				w := s.wait(bucket.MustRule("provider", text), "a", slices.Repeat([]*replica{s.startAlone()}, 20), time.Now().Add(130*time.Second))
+			sim.Run(t, func(s *sim.Cluster) {
+				w := wait(s, bucket.MustRule("provider", text), "a", slices.Repeat([]*sim.Replica{s.StartAlone()}, 20), time.Now().Add(130*time.Second))
 				w.Wait()
 				turns := w.all()
 				for i := range turns[most:] {
@@ -179,15 +180,15 @@ func TestTurnsUnderSeveralLimits(t *testing.T) {
 
 // Callers that wait for an hour notice within a second that they can go on.
 func TestWaitersNoticeChanges(t *testing.T) {
-	simulate(t, func(s *sim) {
-		r, rule := s.startAlone(), bucket.MustRule("provider", "1/hour")
+	sim.Run(t, func(s *sim.Cluster) {
+		r, rule := s.StartAlone(), bucket.MustRule("provider", "1/hour")
 		for name, change := range map[string]func() error{
 			"all limits are off": func() error { return r.SetMode(nil, bucket.Off, "alice") },
 			"a higher limit":     func() error { return r.SetRule(rule, "3/hour", "alice") },
 			"the end of a block": func() error { return r.Block(s.Context(), rule, "blocked", 0) },
 		} {
 			key := "a"
-			if r.take(rule, key, 1); name == "the end of a block" {
+			if r.MustTake(rule, key, 1); name == "the end of a block" {
 				key = "blocked"
 			}
 			if err := r.Block(s.Context(), rule, "blocked", time.Hour); err != nil {
@@ -216,9 +217,9 @@ func TestWaitersNoticeChanges(t *testing.T) {
 // The worst case of cancellations: five callers give up, and a new caller follows each. All new callers
 // share the turn of the last caller. No more callers do, and the total stays within the limit.
 func TestBoundAfterCanceledWaits(t *testing.T) {
-	simulate(t, func(s *sim) {
+	sim.Run(t, func(s *sim.Cluster) {
 		const canceled = 5
-		r, rule := s.startAlone(), bucket.MustRule("provider", "1/second burst 1")
+		r, rule := s.StartAlone(), bucket.MustRule("provider", "1/second burst 1")
 		began, turns := time.Now(), make(chan time.Duration, 3*canceled)
 		var waiting sync.WaitGroup
 		arrive := func() context.CancelFunc {
@@ -255,11 +256,11 @@ func TestBoundAfterCanceledWaits(t *testing.T) {
 
 // The rule changes while the request is on the way to the owner.
 func TestChangeBeforeTheTurnIsKnown(t *testing.T) {
-	simulateReplicas(t, 2, func(s *sim) {
-		rule, asker := bucket.MustRule("provider", "1/minute"), s.replicas[0]
-		key := s.replicas[1].keyOf(rule, 0)
-		asker.take(rule, key, 1)
-		s.net.SetLatency(5 * time.Millisecond)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rule, asker := bucket.MustRule("provider", "1/minute"), s.Replicas[0]
+		key := s.Replicas[1].KeyOf(rule, 0)
+		asker.MustTake(rule, key, 1)
+		s.Net.SetLatency(5 * time.Millisecond)
 		time.AfterFunc(time.Millisecond, func() { _ = rule.SetMode(bucket.Off) })
 		began := time.Now()
 		if _, err := asker.Wait(s.Context(), rule, key, 1); err != nil || time.Since(began) > time.Second {

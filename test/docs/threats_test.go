@@ -1,4 +1,4 @@
-package test
+package docs_test
 
 import (
 	"regexp"
@@ -12,7 +12,7 @@ func TestThreatsHaveTests(t *testing.T) {
 	for _, text := range readFiles(t, `_test\.go$`) {
 		tests += text
 	}
-	const doc = "../docs/security.md"
+	const doc = "docs/security.md"
 	rows := regexp.MustCompile(`(?m)^\| (.*?\.) \|.*\| *(.*?) *\|$`).FindAllStringSubmatch(readFiles(t, doc)[doc], -1)
 	if len(rows) < 20 {
 		t.Errorf("only %d rows", len(rows))

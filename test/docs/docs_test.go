@@ -1,4 +1,5 @@
-package test
+// These tests compare the documentation and the rules for imports with the code.
+package docs_test
 
 import (
 	"fmt"
@@ -13,13 +14,22 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// readFiles returns the texts of the files whose paths from here match a pattern.
+// TestMain runs the tests in the root of the repository.
+func TestMain(m *testing.M) {
+	if err := os.Chdir("../.."); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+// readFiles returns the texts of the files whose paths match a pattern.
 func readFiles(t *testing.T, pattern string) map[string]string {
 	t.Helper()
 	files, paths := map[string]string{}, regexp.MustCompile(pattern)
-	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !paths.MatchString(path) {
 			return err
 		}
@@ -37,7 +47,7 @@ func readFiles(t *testing.T, pattern string) map[string]string {
 func inDocs(t *testing.T, pattern string, minimum int, check func(page, found string)) {
 	t.Helper()
 	count := 0
-	for page, text := range readFiles(t, `^\.\./([^/]+|docs/.+)\.md$`) {
+	for page, text := range readFiles(t, `^([^/]+|docs/.+)\.md$`) {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 			count++
 			check(page, m[1])
@@ -56,7 +66,7 @@ func TestDocsHaveTestedCode(t *testing.T) {
 		return strings.Join(strings.Fields(code), " ")
 	}
 	examples := ""
-	for _, text := range readFiles(t, `/example\w*_test\.go$|/cmd/hello/main\.go$`) {
+	for _, text := range readFiles(t, `/example\w*_test\.go$|^cmd/hello/main\.go$`) {
 		examples += words(text)
 	}
 	inDocs(t, "(?ms)^ *```go\n(.*?)^ *```$", 10, func(page, code string) {
@@ -79,14 +89,14 @@ func TestDocsHaveValidLimits(t *testing.T) {
 
 // A table says how many requests pass in the first and in the second minute.
 func TestDocsKnowTheFirstMinutes(t *testing.T) {
-	simulate(t, func(s *sim) {
-		r := s.startAlone()
+	sim.Run(t, func(s *sim.Cluster) {
+		r := s.StartAlone()
 		inDocs(s.T, "(?m)^\\| `(10/minute[ a-z0-9]*` \\| \\d+ \\| \\d+) \\|", 5, func(page, row string) {
 			text, want, _ := strings.Cut(row, "` | ")
 			rule := bucket.MustRule(text, text)
 			var passed [2]int
 			for i := range 1200 {
-				if r.take(rule, "alice", 1).Allowed {
+				if r.MustTake(rule, "alice", 1).Allowed {
 					passed[i/600]++
 				}
 				time.Sleep(100 * time.Millisecond)
@@ -132,7 +142,7 @@ func TestDocsHaveValidCommands(t *testing.T) {
 	isPath := regexp.MustCompile(`^(\.|test/|cmd/)`)
 	check := func(page, line string) {
 		words := strings.Fields(line)
-		folder, program := "..", ""
+		folder, program := ".", ""
 		for i := 1; i < len(words); i++ {
 			previous, word := words[i-1], words[i]
 			path := filepath.Join(folder, strings.TrimSuffix(word, "/..."))

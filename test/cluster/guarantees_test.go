@@ -1,4 +1,4 @@
-package test
+package cluster_test
 
 import (
 	"fmt"
@@ -7,13 +7,14 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 // situation is a row in the table of guarantees (docs/guarantees.md). All numbers are tokens.
 type situation struct {
 	name   string
-	happen func(s *sim) // requests continue meanwhile
+	happen func(s *sim.Cluster) // requests continue meanwhile
 	// over is how much more than burst + rate·t may pass, for some time.
 	over int64
 	// early is how often a key may be denied although less was asked than the limit allows,
@@ -30,70 +31,70 @@ type situation struct {
 const busyRate, busyBurst = 100, 20
 
 var situations = []situation{
-	{name: "stable members", happen: func(s *sim) { time.Sleep(time.Second) }},
-	{name: "join", happen: func(s *sim) { s.join() }},
-	{name: "leave", happen: func(s *sim) { s.leave(s.any()) }},
-	{name: "rolling restart", happen: func(s *sim) {
-		for _, r := range s.replicas {
-			s.restart(r)
-			s.settle()
+	{name: "stable members", happen: func(s *sim.Cluster) { time.Sleep(time.Second) }},
+	{name: "join", happen: func(s *sim.Cluster) { s.Join() }},
+	{name: "leave", happen: func(s *sim.Cluster) { s.Leave(s.Any()) }},
+	{name: "rolling restart", happen: func(s *sim.Cluster) {
+		for _, r := range s.Replicas {
+			s.Restart(r)
+			s.Settle()
 		}
 	}},
-	{name: "broken streams and late messages", happen: func(s *sim) {
+	{name: "broken streams and late messages", happen: func(s *sim.Cluster) {
 		time.Sleep(time.Second) // only a stream older than 1 s is replaced at once
 		for range 2 {
-			for i, a := range s.replicas {
-				for _, b := range s.replicas[:i] {
-					s.net.SetLatency(s.between(0, 1500*time.Microsecond)) // a new stream needs four round trips
-					time.Sleep(s.between(150*time.Millisecond, 250*time.Millisecond))
-					s.net.Reset(a.host, b.host)
+			for i, a := range s.Replicas {
+				for _, b := range s.Replicas[:i] {
+					s.Net.SetLatency(s.Between(0, 1500*time.Microsecond)) // a new stream needs four round trips
+					time.Sleep(s.Between(150*time.Millisecond, 250*time.Millisecond))
+					s.Net.Reset(a.Host, b.Host)
 				}
 			}
 		}
 	}},
-	{name: "late messages, join and leave", happen: func(s *sim) {
-		s.net.SetLatency(1500 * time.Microsecond)
-		s.join()
-		s.leave(s.replicas[0])
+	{name: "late messages, join and leave", happen: func(s *sim.Cluster) {
+		s.Net.SetLatency(1500 * time.Microsecond)
+		s.Join()
+		s.Leave(s.Replicas[0])
 	}},
-	{name: "lost packets and a join", happen: func(s *sim) { s.net.SetLoss(0.1); s.join() }},
-	{name: "one link is cut", happen: func(s *sim) {
-		s.net.Cut(s.replicas[0].host, s.replicas[1].host)
+	{name: "lost packets and a join", happen: func(s *sim.Cluster) { s.Net.SetLoss(0.1); s.Join() }},
+	{name: "one link is cut", happen: func(s *sim.Cluster) {
+		s.Net.Cut(s.Replicas[0].Host, s.Replicas[1].Host)
 		time.Sleep(5 * time.Second)
 	}, slow: true},
-	{name: "silent owner", happen: func(s *sim) {
-		for _, r := range s.replicas[1:] {
-			s.net.Hush(s.replicas[0].host, r.host)
+	{name: "silent owner", happen: func(s *sim.Cluster) {
+		for _, r := range s.Replicas[1:] {
+			s.Net.Hush(s.Replicas[0].Host, r.Host)
 		}
 		time.Sleep(time.Second)
 	}, over: busyBurst + 2*busyRate, early: 100},
-	{name: "all replicas are silent", happen: func(s *sim) {
-		for i, a := range s.replicas {
-			for _, b := range s.replicas[:i] {
-				s.net.Hush(a.host, b.host)
+	{name: "all replicas are silent", happen: func(s *sim.Cluster) {
+		for i, a := range s.Replicas {
+			for _, b := range s.Replicas[:i] {
+				s.Net.Hush(a.Host, b.Host)
 			}
 		}
 		time.Sleep(time.Second)
 	}, over: busyBurst + 2*busyRate, early: 100},
-	{name: "busy machines", happen: func(s *sim) {
+	{name: "busy machines", happen: func(s *sim.Cluster) {
 		for range 20 {
-			s.any().host.SetDelay(s.between(0, 40*time.Millisecond))
+			s.Any().Host.SetDelay(s.Between(0, 40*time.Millisecond))
 			time.Sleep(50 * time.Millisecond)
 		}
 	}, over: busyBurst + 2*busyRate, early: 100},
-	{name: "killed owner", happen: func(s *sim) { s.kill(s.replicas[0]) }, over: 20, forgotten: 60, lost: 20},
-	{name: "crashed owner", happen: func(s *sim) { s.crash(s.replicas[0]) }, over: 20, forgotten: 60, lost: 20},
-	{name: "flood of new keys", happen: func(s *sim) {
+	{name: "killed owner", happen: func(s *sim.Cluster) { s.Kill(s.Replicas[0]) }, over: 20, forgotten: 60, lost: 20},
+	{name: "crashed owner", happen: func(s *sim.Cluster) { s.Crash(s.Replicas[0]) }, over: 20, forgotten: 60, lost: 20},
+	{name: "flood of new keys", happen: func(s *sim.Cluster) {
 		// Each bucket takes 9 KB of the 1 MB that a replica has.
 		rule := bucket.MustRule("strangers", "1000/day log")
 		for i := range 600 {
-			s.any().take(rule, fmt.Sprint("stranger ", i), 1)
+			s.Any().MustTake(rule, fmt.Sprint("stranger ", i), 1)
 			time.Sleep(time.Millisecond)
 		}
-		s.join()
+		s.Join()
 	}},
-	{name: "split", happen: func(s *sim) {
-		s.net.Partition([]*simnet.Host{s.replicas[0].host}, hosts(s.replicas[1:]))
+	{name: "split", happen: func(s *sim.Cluster) {
+		s.Net.Partition([]*simnet.Host{s.Replicas[0].Host}, sim.Hosts(s.Replicas[1:]))
 		time.Sleep(5 * time.Second)
 	}, over: busyBurst + 7*busyRate, forgotten: 400, early: 100},
 }
@@ -106,23 +107,23 @@ var situations = []situation{
 func TestGuarantees(t *testing.T) {
 	for _, tt := range situations {
 		t.Run(tt.name, func(t *testing.T) {
-			simulate(t, func(s *sim) {
-				s.start(4, func(c *cluster.Config) { c.MaxMemory = 1 << 20 })
-				s.settle()
+			sim.Run(t, func(s *sim.Cluster) {
+				s.Start(4, func(c *cluster.Config) { c.MaxMemory = 1 << 20 })
+				s.Settle()
 				var questions []question
 				for _, rule := range []*bucket.Rule{
 					bucket.MustRule("busy", "100/second burst 20"), bucket.MustRule("calm", "1000/second burst 100"),
 					bucket.MustRule("counted", "2400/day"), bucket.MustRule("exhausted", "20/day"),
 				} {
-					for _, r := range s.replicas {
-						questions = append(questions, question{rule, r.keyOf(rule, 0)})
+					for _, r := range s.Replicas {
+						questions = append(questions, question{rule, r.KeyOf(rule, 0)})
 					}
 				}
-				l := s.startLoad(25*time.Millisecond, questions...)
+				l := startLoad(s, 25*time.Millisecond, questions...)
 				time.Sleep(300 * time.Millisecond)
 				tt.happen(s)
-				s.calm()
-				s.settle()
+				s.Calm()
+				s.Settle()
 				time.Sleep(time.Second)
 				all := l.end()
 				time.Sleep(time.Second)
@@ -156,7 +157,7 @@ func (tt situation) check(l *load, q question, as answers) {
 			l.Errorf("%s: %d of %d requests were denied: %+v", q.key, len(denials), len(as), denials[0])
 		}
 	default:
-		charged := l.charged(q)
+		charged := charged(l.Cluster, q)
 		if forgotten := passed - charged; forgotten > tt.forgotten || -forgotten > tt.lost {
 			l.Errorf("%s: %d tokens passed, and %d were charged", q.key, passed, charged)
 		}
@@ -168,8 +169,8 @@ func (tt situation) check(l *load, q question, as answers) {
 
 // charged returns the charged tokens of a key, including a debt. The limit must be slow, so that no
 // token has come back.
-func (s *sim) charged(q question) int64 {
-	d, err := s.any().Peek(s.Context(), q.rule, q.key, 1)
+func charged(s *sim.Cluster, q question) int64 {
+	d, err := s.Any().Peek(s.Context(), q.rule, q.key, 1)
 	if err != nil || d.Degraded {
 		s.Errorf("%+v, %v", d, err)
 	}

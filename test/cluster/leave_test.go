@@ -1,0 +1,180 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// Four replicas restart, one after the other, and each hands its partitions over. The context of Close
+// has ended, as in a service after a signal. The fifth replica is in trouble.
+func TestLeave(t *testing.T) {
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	for _, tt := range []struct {
+		name    string
+		trouble func(s *sim.Cluster, silent *sim.Replica)
+	}{
+		{"a member answers gossip, but no requests", func(s *sim.Cluster, silent *sim.Replica) {
+			for _, r := range s.Others(silent) {
+				s.Net.Hush(r.Host, silent.Host)
+			}
+		}},
+		{"a member is silent", func(s *sim.Cluster, silent *sim.Replica) { silent.Host.Crash() }},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			sim.RunReplicas(t, 5, func(s *sim.Cluster) {
+				rule := bucket.MustRule("api", "10/day")
+				for i := range 200 {
+					s.Any().MustTake(rule, fmt.Sprint("key ", i), 10)
+				}
+				time.Sleep(sim.CopyTime)
+				silent := s.Replicas[4]
+				tt.trouble(s, silent)
+				time.Sleep(time.Second)
+				for _, r := range s.Others(silent) {
+					began := time.Now()
+					if err := r.Close(ended); err != nil {
+						s.Errorf("%s: Close: %v", r.Name(), err)
+					}
+					if took := time.Since(began); took > 4*time.Second {
+						s.Errorf("%s: Close took %v", r.Name(), took)
+					}
+					if r.Log.Has("level=WARN msg=\"left") || r.Log.Has("has taken the name") {
+						s.Errorf("%s logs a fault:\n%s", r.Name(), r.Log)
+					}
+					s.Remove(r)
+					if err := s.Replace(r, r.Host).WaitReady(s.Context()); err != nil {
+						s.Error(err)
+					}
+				}
+				asker := s.Others(silent)[0]
+				for i := range 200 {
+					key := fmt.Sprint("key ", i)
+					if asker.Owner(rule, key) != silent.Name() && asker.MustTake(rule, key, 1).Allowed {
+						s.Errorf("%s is exhausted, and admits a request", key)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestLeaveWarnsOfMissingStandbys(t *testing.T) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		first, second := s.Replicas[0], s.Replicas[1]
+		s.Leave(first)
+		s.Settle()
+		s.Net.Hush(s.Replicas[1].Host, s.Replicas[2].Host)
+		s.Leave(second)
+		if a, b := first.Log.Has("no standby yet"), second.Log.Has("no standby yet"); a || !b {
+			t.Errorf("a warning in a healthy cluster: %t; while no copy arrives: %t", a, b)
+		}
+	})
+}
+
+// A new owner crashes before its standby has a copy. The leaving replica still has the buckets.
+func TestReceiverCrashesDuringALeave(t *testing.T) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		rule, leaving, receiver := bucket.MustRule("api", "10/day"), s.Replicas[0], s.Replicas[1]
+		var keys []string
+		for i := range 60 {
+			keys = append(keys, leaving.KeyOf(rule, i))
+			leaving.MustTake(rule, keys[i], 10)
+		}
+		time.Sleep(time.Second)
+		for _, r := range s.Others(leaving, receiver) { // no copy arrives
+			s.Net.Hush(receiver.Host, r.Host)
+		}
+		var left sync.WaitGroup
+		left.Go(func() { s.Leave(leaving) })
+		time.Sleep(400 * time.Millisecond)
+		s.Crash(receiver)
+		left.Wait()
+		s.Settle()
+		for _, key := range keys {
+			if n := s.Any().Left(rule, key); n > 0 {
+				t.Errorf("%s was exhausted, and has %d tokens", key, n)
+			}
+		}
+	})
+}
+
+// The last replica can't know whether lost members have crashed, or run beyond a split.
+func TestLastReplicaWarnsOfLostMembers(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		before func(s *sim.Cluster, last *sim.Replica)
+		warns  bool
+	}{
+		{"cut off", func(s *sim.Cluster, last *sim.Replica) {
+			s.Net.Partition(sim.Hosts([]*sim.Replica{last}), sim.Hosts(s.Others(last)))
+			s.SettleWithin(sim.SettleTime, last)
+		}, true},
+		{"the others have left", func(s *sim.Cluster, last *sim.Replica) {
+			for _, r := range s.Others(last) {
+				s.Leave(r)
+			}
+		}, false},
+		{"a member has crashed, and another stays", func(s *sim.Cluster, last *sim.Replica) {
+			s.Crash(s.Others(last)[0])
+			s.Settle()
+		}, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				last := s.Replicas[0]
+				tt.before(s, last)
+				s.Leave(last)
+				if warns := last.Log.Has(`level=WARN msg="no member is left`); warns != tt.warns {
+					s.Errorf("a warning: %t, want %t", warns, tt.warns)
+				}
+			})
+		})
+	}
+}
+
+// No member answers, but gossip has given no member up.
+func TestLeaveFails(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		leaving := s.Replicas[0]
+		for _, r := range s.Others(leaving) {
+			s.Net.Hush(leaving.Host, r.Host)
+		}
+		began := time.Now()
+		err := leaving.Close(s.Context())
+		if took := time.Since(began); err == nil || took > 11*time.Second || !leaving.Log.Has(`level=WARN msg="left before`) {
+			s.Errorf("Close took %v: %v; want an error and a warning", took, err)
+		}
+	})
+}
+
+// The owner refunds, but its answers are lost. The asker repeats the refunds, and becomes the owner meanwhile.
+func TestAskerBecomesTheOwnerDuringARefund(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10/day")
+		receipts := map[string]bucket.Receipt{}
+		for i := range 20 {
+			key := owner.KeyOf(rule, i)
+			asker.MustTake(rule, key, 7)
+			receipts[key] = asker.MustTake(rule, key, 3).Receipt
+		}
+		s.Net.CutOneWay(owner.Host, asker.Host)
+		time.AfterFunc(150*time.Millisecond, s.Net.HealAll)
+		for key, receipt := range receipts {
+			go asker.MustRefund(rule, key, receipt)
+		}
+		s.Leave(owner)
+		time.Sleep(time.Second)
+		for key := range receipts {
+			if left := asker.Left(rule, key); left != 3 {
+				t.Errorf("%s has %d tokens left, want 3", key, left)
+			}
+		}
+	})
+}

@@ -1,0 +1,163 @@
+package cluster_test
+
+import (
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+func takeEach(s *sim.Cluster, keys []string, tokens int64) {
+	for _, key := range keys {
+		s.Any().MustTake(monthly, key, tokens)
+	}
+}
+
+func wantEach(s *sim.Cluster, keys []string, left int64) {
+	s.Helper()
+	for _, key := range keys {
+		wantLeft(s, s.Any(), monthly, key, left)
+	}
+}
+
+func TestStorageIsAwayAtTheStart(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		shared, keys := &mount{disk: newDisk()}, keysOf(20)
+		before, meanwhile := keys[:10], keys[10:]
+		s.Start(1, saved(shared))
+		s.Settle()
+		takeEach(s, before, 60)
+		endAll(s, nil, false)
+
+		shared.gone.Store(true)
+		s.Start(1, saved(shared))
+		s.Start(1, saved(shared))
+		s.Settle()
+		takeEach(s, meanwhile, 30)
+		shared.gone.Store(false)
+		time.Sleep(saveTime)
+		wantEach(s, before, 40)
+		s.Any().MustReset(monthly, before[0])
+		endAll(s, nil, false)
+
+		s.Start(1, saved(shared))
+		s.Settle()
+		wantEach(s, before[:1], 100)
+		wantEach(s, before[1:], 40)
+		wantEach(s, meanwhile, 70)
+	})
+}
+
+// The storage also has the digest key of a standalone replica.
+func TestStorageOfStandaloneReplicaIsAwayAtTheStart(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		folder := &mount{disk: newDisk()}
+		for run := range int64(3) {
+			folder.gone.Store(run < 2)
+			r := startSaved(s, folder)
+			folder.gone.Store(false)
+			time.Sleep(saveTime)
+			wantLeft(s, r, monthly, "alice", 100-10*run)
+			r.MustTake(monthly, "alice", 10)
+			s.Leave(r)
+		}
+	})
+}
+
+// Two processes save without knowing of each other. Neither has the later snapshots.
+func TestUnrelatedSnapshotsAreMerged(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		first, second := newDisk(), newDisk()
+		for key, d := range map[string]*disk{"alice": first, "bob": second} {
+			d.files["shoal-secret"] = []byte("the same in both")
+			r := startSaved(s, d)
+			r.MustTake(monthly, key, 60)
+			s.Leave(r)
+		}
+		maps.Copy(first.files, second.files)
+		r := startSaved(s, first)
+		wantLeft(s, r, monthly, "alice", 40)
+		wantLeft(s, r, monthly, "bob", 40)
+	})
+}
+
+// The replica with the old snapshots starts first, and stays the owner of some partitions.
+func TestSnapshotsOfFormerOwner(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		old, latest, keys := &mount{disk: newDisk()}, newDisk(), keysOf(60)
+		reset, charged, meanwhile := keys[:20], keys[20:40], keys[40:]
+		former := s.Start(1, saved(old))[0]
+		s.Settle()
+		takeEach(s, keys, 60)
+		time.Sleep(saveTime)
+		old.gone.Store(true)
+		s.Start(1, saved(latest))
+		s.Settle()
+		s.Leave(former)
+		for _, key := range reset {
+			s.Any().MustReset(monthly, key)
+		}
+		takeEach(s, charged, 10)
+		endAll(s, nil, false)
+
+		old.gone.Store(false)
+		s.Start(1, saved(old))
+		s.Settle()
+		takeEach(s, meanwhile, 20)
+		s.Start(1, saved(latest))
+		s.Settle()
+		wantEach(s, reset, 100)
+		wantEach(s, charged, 30)
+		wantEach(s, meanwhile, 20)
+	})
+}
+
+func TestSnapshotOfTheWindowBefore(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		folder, hourly := newDisk(), bucket.MustRule("hourly", "100/hour fixed")
+		former, next := startSaved(s, folder), startSaved(s, folder)
+		time.Sleep(saveTime)
+		former.MustTake(hourly, "alice", 90)
+		s.Leave(former)
+		time.Sleep(time.Hour)
+		next.MustTake(hourly, "alice", 10)
+		time.Sleep(saveTime)
+		wantLeft(s, next, hourly, "alice", 90)
+	})
+}
+
+// Charges before the first ownership count on top of the snapshots, whichever member has the snapshots.
+func TestEarlyChargesAreAddedToSnapshots(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		folder, keys := newDisk(), keysOf(20)
+		s.Start(1, saved(folder))
+		s.Settle()
+		takeEach(s, keys, 60)
+		endAll(s, nil, false)
+
+		s.Seeds = []string{"10.0.0.2", "10.0.0.3"}
+		s.Start(1, saved(newDisk()))
+		takeEach(s, keys, 10) // before the replica has found the cluster
+		s.Start(1, saved(folder))
+		s.Settle()
+		wantEach(s, keys, 30)
+	})
+}
+
+// A later snapshot replaces restored buckets, but no charged bucket. Token buckets have their own code for a charge.
+func TestLaterSnapshotKeepsCharges(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		folder, steady := newDisk(), bucket.MustRule("steady", "100/720h")
+		former := startSaved(s, folder)
+		former.MustTake(steady, "alice", 20)
+		time.Sleep(saveTime)
+		next := startSaved(s, folder)
+		former.MustTake(steady, "alice", 10)
+		s.Leave(former)
+		next.MustTake(steady, "alice", 50)
+		time.Sleep(saveTime)
+		wantLeft(s, next, steady, "alice", 30)
+	})
+}

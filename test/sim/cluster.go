@@ -1,0 +1,385 @@
+// Package sim runs clusters of real nodes in simulated time, on the network of package simnet.
+package sim
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/simnet"
+)
+
+const (
+	Latency    = simnet.DefaultLatency // one way
+	RoundTrip  = 2 * Latency
+	GossipPort = ":7946"
+
+	// RequestTimeout is the default of cluster.Config.RequestTimeout.
+	RequestTimeout = 50 * time.Millisecond
+	// SlowTime is the time after which an asker takes the owner for silent, or a bit less.
+	SlowTime = RequestTimeout * 2 / 5
+	// DenialTime is the longest time for which a replica repeats a denial of the owner.
+	DenialTime = 500 * time.Millisecond
+	// CopyTime is the time after which the standby has a change.
+	CopyTime = 110 * time.Millisecond
+	// SettleTime is long enough for any change of the members, a crash included.
+	SettleTime = 15 * time.Second
+)
+
+// Cluster is a cluster with simulated time, on a network in memory. The clock stands still while a
+// goroutine works. The replicas are node-1 on the host 10.0.0.1, node-2 on 10.0.0.2 and so on.
+type Cluster struct {
+	*testing.T
+	Net      *simnet.Net
+	Random   *rand.Rand
+	Seeds    []string // of the replicas that start from now on; nil means some running replicas
+	Replicas []*Replica
+	Started  int
+	past     []*Replica // all replicas so far
+
+	mu sync.Mutex // held while Replicas changes, so that another goroutine can call Ready
+}
+
+// Replica is a node and its host.
+type Replica struct {
+	*cluster.Node
+	sim  *Cluster
+	Host *simnet.Host
+	Log  *Log
+}
+
+// Run runs a test on an empty network. The test fails if a goroutine is left over at the end.
+func Run(t *testing.T, f func(s *Cluster)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { f(New(t)) })
+}
+
+// New returns an empty cluster. Call it inside synctest.Test.
+func New(t *testing.T) *Cluster {
+	t.Cleanup(simnet.Drain)
+	s := &Cluster{T: t, Net: simnet.New(simnet.Options{Seed: 1}), Random: rand.New(rand.NewPCG(1, 1))}
+	t.Cleanup(s.end)
+	return s
+}
+
+// RunReplicas is Run with n replicas that are ready.
+func RunReplicas(t *testing.T, n int, f func(s *Cluster)) {
+	t.Helper()
+	Run(t, func(s *Cluster) {
+		s.Start(n)
+		s.Settle()
+		f(s)
+	})
+}
+
+// Option changes the configuration of a replica.
+type Option func(*cluster.Config)
+
+// Start starts n more replicas at once.
+func (s *Cluster) Start(n int, options ...Option) (started []*Replica) {
+	s.Helper()
+	for range n {
+		s.Started++
+		name := func(c *cluster.Config) { c.Name = fmt.Sprint("node-", s.Started) }
+		started = append(started, s.StartOn(s.Host(s.Started), append([]Option{name}, options...)...))
+	}
+	s.Add(started...)
+	return started
+}
+
+func (s *Cluster) Add(replicas ...*Replica) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.Replicas = append(s.Replicas, replicas...)
+}
+
+func (s *Cluster) Remove(r *Replica) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.Replicas = s.Others(r)
+}
+
+// Ready returns the replicas that receive requests.
+func (s *Cluster) Ready() []*Replica {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(s.Replicas), func(r *Replica) bool { return !r.Ready() })
+}
+
+func (s *Cluster) Host(n int) *simnet.Host { return s.Net.Host(fmt.Sprint("10.0.0.", n)) }
+
+// StartOn starts a replica on a host, and leaves s.Replicas unchanged.
+func (s *Cluster) StartOn(host *simnet.Host, options ...Option) *Replica {
+	s.Helper()
+	r := &Replica{sim: s, Host: host, Log: &Log{}}
+	config := cluster.Config{
+		Cluster: "shoal", Bind: "0.0.0.0" + GossipPort, Seeds: s.findSeeds(), Insecure: true, Network: host,
+		Log: slog.New(slog.NewTextHandler(r.Log, nil)),
+	}
+	for _, change := range options {
+		change(&config)
+	}
+	var err error
+	if r.Node, err = cluster.Start(s.Context(), config); err != nil {
+		s.Fatal(err)
+	}
+	s.past = append(s.past, r)
+	return r
+}
+
+// end closes all replicas at once, on a calm network. So the replicas hear that all members leave, and
+// spend no processor time on transfers.
+func (s *Cluster) end() {
+	s.Calm()
+	var closed sync.WaitGroup
+	for _, r := range s.past {
+		closed.Go(func() { _ = r.Close(context.Background()) }) // an error is certain for some replicas
+	}
+	closed.Wait()
+	for _, r := range s.past {
+		if s.Failed() {
+			s.Logf("log of %s:\n%s", r.Name(), r.Log)
+		}
+	}
+}
+
+// findSeeds returns the seeds for the next replica.
+func (s *Cluster) findSeeds() (seeds []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.Seeds != nil {
+		return s.Seeds
+	}
+	for _, r := range s.Replicas[:min(3, len(s.Replicas))] { // the others hear of the replica by gossip
+		seeds = append(seeds, r.Host.Addr()+GossipPort)
+	}
+	if seeds == nil {
+		seeds = []string{"10.0.0.1" + GossipPort}
+	}
+	return seeds
+}
+
+// StartAlone starts a standalone replica.
+func (s *Cluster) StartAlone() *Replica {
+	return s.StartOn(s.Net.Host("10.0.1.1"), func(c *cluster.Config) { *c = cluster.Config{} })
+}
+
+// Join starts one more replica, and waits until the cluster has settled.
+func (s *Cluster) Join() *Replica {
+	s.Helper()
+	r := s.Start(1)[0]
+	s.Settle()
+	return r
+}
+
+// Leave ends a replica gracefully.
+func (s *Cluster) Leave(r *Replica) {
+	s.Helper()
+	s.Remove(r)
+	if err := r.Close(context.Background()); err != nil {
+		s.Errorf("%s: Close: %v", r.Name(), err)
+	}
+}
+
+// Restart ends a replica gracefully, and starts its successor on the same host.
+func (s *Cluster) Restart(r *Replica) *Replica {
+	s.Helper()
+	s.Leave(r)
+	return s.Replace(r, r.Host)
+}
+
+// Replace starts the successor of a replica that has ended.
+func (s *Cluster) Replace(r *Replica, host *simnet.Host) *Replica {
+	s.Helper()
+	next := s.StartOn(host, func(c *cluster.Config) { c.Name = r.Name() })
+	s.Add(next)
+	return next
+}
+
+// Kill ends the process of a replica, like kill -9.
+func (s *Cluster) Kill(r *Replica) {
+	s.Remove(r)
+	r.Host.Kill()
+	s.Free(r)
+}
+
+// Crash switches the host of a replica off. The other replicas notice only the silence.
+func (s *Cluster) Crash(r *Replica) {
+	s.Remove(r)
+	r.Host.Crash()
+	s.Free(r)
+}
+
+// Free ends the goroutines of a replica whose host is dead. So no replica hears a farewell.
+func (s *Cluster) Free(r *Replica) { go func() { _ = r.Close(context.Background()) }() }
+
+// Others returns the replicas without some of them.
+func (s *Cluster) Others(without ...*Replica) []*Replica {
+	return slices.DeleteFunc(slices.Clone(s.Replicas), func(r *Replica) bool { return slices.Contains(without, r) })
+}
+
+// Any returns a random replica.
+func (s *Cluster) Any() *Replica { return s.Replicas[s.Random.IntN(len(s.Replicas))] }
+
+// Between returns a random time.
+func (s *Cluster) Between(from, to time.Duration) time.Duration {
+	return from + time.Duration(s.Random.Int64N(int64(to-from)))
+}
+
+// Calm ends all troubles of the network.
+func (s *Cluster) Calm() {
+	s.Net.HealAll()
+	s.Net.SetLoss(0)
+	s.Net.SetLatency(Latency)
+	for _, r := range s.Replicas {
+		r.Host.SetDelay(0)
+	}
+}
+
+func Hosts(replicas []*Replica) (hosts []*simnet.Host) {
+	for _, r := range replicas {
+		hosts = append(hosts, r.Host)
+	}
+	return hosts
+}
+
+// Settle waits until the cluster has settled, and returns how long that took.
+func (s *Cluster) Settle() time.Duration {
+	s.Helper()
+	return s.SettleWithin(SettleTime, s.Replicas...)
+}
+
+// SettleWithin waits until some replicas are ready, see exactly each other, and together own
+// each partition once.
+func (s *Cluster) SettleWithin(limit time.Duration, replicas ...*Replica) time.Duration {
+	s.Helper()
+	began := time.Now()
+	for {
+		trouble := unsettled(replicas)
+		if trouble == "" {
+			return time.Since(began)
+		}
+		if time.Since(began) >= limit {
+			s.Fatalf("not settled after %v: %s", limit, trouble)
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// unsettled says why the replicas have not settled as one cluster, or returns "".
+func unsettled(replicas []*Replica) string {
+	owned := 0
+	for _, r := range replicas {
+		m := r.Metrics()
+		owned += m.Ownership.Owned
+		switch {
+		case !r.Sees(replicas):
+			return fmt.Sprintf("%s sees %+v", r.Name(), r.Members())
+		case !m.Ready, m.Unreachable+m.Disagreeing > 0, m.Ownership.Sending+m.Ownership.Uncertain > 0:
+			return fmt.Sprintf("%s: %+v", r.Name(), m)
+		}
+	}
+	if owned != 4096 && len(replicas) > 0 {
+		return fmt.Sprintf("%d of 4096 partitions are owned", owned)
+	}
+	return ""
+}
+
+// Sees reports whether the members for r are exactly these replicas.
+func (r *Replica) Sees(replicas []*Replica) bool {
+	members := r.Members()
+	return len(members) == len(replicas) && !slices.ContainsFunc(replicas, func(other *Replica) bool {
+		return !slices.ContainsFunc(members, func(m cluster.Member) bool {
+			return m.Name == other.Name() && m.Address == other.Address()
+		})
+	})
+}
+
+// Address returns the address for requests of other replicas.
+func (r *Replica) Address() string {
+	for _, m := range r.Members() {
+		if m.Self {
+			return m.Address
+		}
+	}
+	return ""
+}
+
+// KeyOf returns a key that is assigned to the replica: a different key for each n.
+func (r *Replica) KeyOf(rule *bucket.Rule, n int) string {
+	for i := 0; ; i++ {
+		key := fmt.Sprint(rule.Name(), " ", i)
+		if r.Owner(rule, key) != r.Name() {
+			continue
+		}
+		if n == 0 {
+			return key
+		}
+		n--
+	}
+}
+
+// MustTake is Take without an error.
+func (r *Replica) MustTake(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
+	r.sim.Helper()
+	d, err := r.Take(r.sim.Context(), rule, key, tokens)
+	if err != nil {
+		r.sim.Errorf("%s: Take: %v", r.Name(), err)
+	}
+	return d
+}
+
+// Left returns the tokens left in the bucket of a key.
+func (r *Replica) Left(rule *bucket.Rule, key string) int64 {
+	r.sim.Helper()
+	d, err := r.Peek(r.sim.Context(), rule, key, 0)
+	if err != nil || d.Degraded {
+		r.sim.Errorf("%s: Peek: %+v, %v", r.Name(), d, err)
+	}
+	return d.Remaining
+}
+
+func (r *Replica) MustRefund(rule *bucket.Rule, key string, receipt bucket.Receipt) {
+	r.sim.Helper()
+	if err := r.Refund(r.sim.Context(), rule, key, receipt); err != nil {
+		r.sim.Errorf("%s: Refund: %v", r.Name(), err)
+	}
+}
+
+func (r *Replica) MustReset(rule *bucket.Rule, key string) {
+	r.sim.Helper()
+	if err := r.Reset(r.sim.Context(), rule, key); err != nil {
+		r.sim.Errorf("%s: Reset: %v", r.Name(), err)
+	}
+}
+
+// Log keeps the log of a replica.
+type Log struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *Log) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *Log) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
+
+func (l *Log) Has(text string) bool { return strings.Contains(l.String(), text) }
