@@ -59,13 +59,13 @@ func (n *Node) leave(ctx context.Context) error {
 	defer stop()
 	n.members.Announce()
 	err := n.ownership.HandOver(ctx)
-	if lost := n.members.Lost(); len(lost) > 0 && n.members.View().Assigned(0).Leaving { // no member stays
+	if lost := n.members.Lost(); len(lost) > 0 && n.members.Roster().Assigned(0).Leaving { // no member stays
 		n.config.Log.WarnContext(ctx, "no member is left to take the partitions; if lost members still run, some limits may admit more for a while", "lost", lost)
 	}
 	if err == nil {
 		err = n.members.Understood(ctx)
 	}
-	if err == nil && len(n.members.View().Members) > 1 {
+	if err == nil && len(n.members.Roster().Members) > 1 {
 		n.ownership.KeepCopies(keeping)
 		idle.Sleep(ctx, min(max(minLinger, 2*n.config.RequestTimeout), maxLinger))
 	}

@@ -92,7 +92,7 @@ type Config struct {
 	MaxMemory int64
 
 	// Snapshots keeps the consumption of lasting limits over a restart of all replicas, for example
-	// Folder("/var/lib/shoal"). Start restores the snapshots, for at most 30 s. Changes are saved within 5 s,
+	// Dir("/var/lib/shoal"). Start restores the snapshots, for at most 30 s. Changes are saved within 5 s,
 	// and at Close. The key of a bucket is saved as a digest only. With a Secret or a DigestKey the snapshots are
 	// encrypted (AES-256-GCM). Default: nil, nothing is saved.
 	Snapshots Storage

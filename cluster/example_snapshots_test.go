@@ -14,17 +14,17 @@ import (
 )
 
 // A service with one replica keeps its quotas over a deploy.
-func ExampleFolder() {
+func ExampleDir() {
 	ctx := context.Background()
-	folder, err := os.MkdirTemp("", "shoal")
+	dir, err := os.MkdirTemp("", "shoal")
 	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(folder)
+	defer os.RemoveAll(dir)
 	quota := bucket.MustRule("quota", "10000/month")
 
 	for range 2 {
-		node, err := cluster.Start(ctx, cluster.Config{Snapshots: cluster.Folder(folder)})
+		node, err := cluster.Start(ctx, cluster.Config{Snapshots: cluster.Dir(dir)})
 		if err != nil {
 			panic(err)
 		}

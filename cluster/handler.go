@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
-	"github.com/shoal-dev/shoal/cluster/internal/ownership"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
-	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -50,18 +48,18 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 	n := h.node
 	switch kind {
 	case slots.UsageKind, slots.AnswerKind:
-		return n.slots.HandleCall(handoff.Incarnation(from), kind, payload, n.now())
+		return n.slots.HandleCall(replica.Incarnation(from), kind, payload, n.now())
 	case relayKind:
 		return n.relay(ctx, payload)
 	case settingsKind:
 		return n.settings.Merge(payload)
 	}
-	return n.ownership.HandleCall(ctx, handoff.Incarnation(from), kind, payload)
+	return n.ownership.HandleCall(ctx, replica.Incarnation(from), kind, payload)
 }
 
 // viewChanged tells package ownership about the latest view. A replica that still looks for its
 // cluster keeps the view back, since ownership begins with the first view.
-func (n *Node) viewChanged(*membership.View) {
+func (n *Node) viewChanged(*membership.Roster) {
 	n.viewMu.Lock()
 	defer n.viewMu.Unlock()
 	n.changed.Store(n.now())
@@ -69,33 +67,13 @@ func (n *Node) viewChanged(*membership.View) {
 	if !n.members.Formed() {
 		return
 	}
-	v := n.members.View()
+	v := n.members.Roster()
 	if len(n.ownership.RecentViews()) == 0 { // the copies are still at the standbys from before the join
 		if before, err := v.WithoutSelf(); err == nil {
-			n.ownership.AddRecentView(&ownership.View{Standby: standbysIn(before)})
+			n.ownership.AddRecentView(new(before.View()))
 		}
 	}
-	next := ownership.View{Hash: v.Hash, Assigned: make([]handoff.Incarnation, ring.Partitions), Standby: standbysIn(v)}
-	for _, m := range v.Members {
-		next.Members = append(next.Members, m.ID)
-		next.Leaving = next.Leaving || m.Peer == nil && m.Leaving
-	}
-	for p := range ring.Partitions {
-		if m := v.Assigned(p); !m.Leaving {
-			next.Assigned[p] = m.ID
-		}
-	}
-	n.ownership.SetView(next)
-}
-
-// standbysIn returns ownership.View.Standby for a view.
-func standbysIn(v *membership.View) func(partition int) handoff.Incarnation {
-	return func(partition int) handoff.Incarnation {
-		if m := v.Standby(partition); m != nil && !m.Leaving {
-			return m.ID
-		}
-		return 0
-	}
+	n.ownership.SetView(v.View())
 }
 
 // form waits until the replica has found its cluster, or has given up looking for others.
@@ -109,7 +87,7 @@ func (n *Node) form() {
 }
 
 // call sends a call of package ownership to another replica.
-func (n *Node) call(ctx context.Context, to handoff.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+func (n *Node) call(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
 	m := n.member(to)
 	if m == nil || m.Peer == nil {
 		return nil, fmt.Errorf("cluster: incarnation %x is no member", to)
@@ -123,7 +101,7 @@ func (n *Node) call(ctx context.Context, to handoff.Incarnation, kind uint8, pay
 
 // silentSince returns the time since which a member is silent, or 0. A member whose first
 // connection is still being made isn't silent.
-func (n *Node) silentSince(id handoff.Incarnation) int64 {
+func (n *Node) silentSince(id replica.Incarnation) int64 {
 	m := n.member(id)
 	if m == nil || m.Peer == nil || !m.Peer.Tried() {
 		return 0

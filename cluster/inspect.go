@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -23,7 +23,7 @@ func (n *Node) Members() []Member {
 	if n.members == nil {
 		return []Member{{Name: n.config.Name, Partitions: ring.Partitions, Reachable: true, Agrees: true, Self: true}}
 	}
-	v := n.members.View()
+	v := n.members.Roster()
 	members := make([]Member, len(v.Members))
 	for i, m := range v.Members {
 		members[i] = Member{
@@ -56,7 +56,7 @@ func (n *Node) Partitions() []Partition {
 }
 
 // memberName returns the name of a member, or "".
-func (n *Node) memberName(id handoff.Incarnation) string {
+func (n *Node) memberName(id replica.Incarnation) string {
 	if id == 0 {
 		return ""
 	}
@@ -74,7 +74,7 @@ func (n *Node) Owner(rule *bucket.Rule, key string) string {
 	if n.members == nil {
 		return n.config.Name
 	}
-	return n.members.View().Assigned(n.digest(rule, key).Partition()).Name
+	return n.members.Roster().Assigned(n.digest(rule, key).Partition()).Name
 }
 
 // DeniedKey is a key that was denied often.

@@ -243,7 +243,7 @@ func bucketMetrics(s store.Stats) BucketMetrics {
 }
 
 func (m *Metrics) addMembers(n *Node) {
-	v := n.members.View()
+	v := n.members.Roster()
 	m.Members, m.TableHash, m.GossipHealth = len(v.Members), v.Table.Hash(), n.members.Health()
 	for _, member := range v.Members {
 		switch {

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/denials"
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/leases"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/cluster/internal/ownership"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/settings"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/cluster/internal/snapshots"
@@ -123,11 +123,11 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 
 // open connects the parts of the node. A standalone node owns every partition for ever.
 func (n *Node) open(ctx context.Context) error {
-	self := handoff.NewIncarnation()
+	self := replica.NewIncarnation()
 	n.slots = slots.New(slots.Config{
 		Self: self, Owned: n.store.Owns, Call: n.callSlots,
-		Owner:    func(partition int) handoff.Incarnation { return n.ownership.Owner(partition) },
-		Redirect: func(partition int, owner handoff.Incarnation) { n.ownership.Redirect(partition, owner) },
+		Owner:    func(partition int) replica.Incarnation { return n.ownership.Owner(partition) },
+		Redirect: func(partition int, owner replica.Incarnation) { n.ownership.Redirect(partition, owner) },
 		Now:      n.now, Go: n.background, Timeout: n.config.RequestTimeout,
 	})
 	n.settings = n.newSettings(self)
@@ -150,7 +150,7 @@ func (n *Node) open(ctx context.Context) error {
 }
 
 // join opens the port, and looks for other replicas.
-func (n *Node) join(self handoff.Incarnation) (err error) {
+func (n *Node) join(self replica.Incarnation) (err error) {
 	if n.members, err = membership.Open(n.membershipConfig(self)); err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (n *Node) join(self handoff.Incarnation) (err error) {
 	return nil
 }
 
-func (n *Node) membershipConfig(self handoff.Incarnation) membership.Config {
+func (n *Node) membershipConfig(self replica.Incarnation) membership.Config {
 	c := n.config
 	return membership.Config{
 		Config: port.Config{
@@ -241,7 +241,7 @@ func (n *Node) Ready() bool {
 	if n.closing.Load() || n.members == nil {
 		return !n.closing.Load()
 	}
-	v := n.members.View()
+	v := n.members.Roster()
 	if m := v.ByID(n.members.Self().ID); m == nil || m.Peer != nil {
 		return false
 	}
@@ -252,12 +252,12 @@ func (n *Node) Ready() bool {
 }
 
 // hasJoined reports whether the cluster is found, the DigestKey is right, and the view is stable.
-func (n *Node) hasJoined(v *membership.View) bool {
+func (n *Node) hasJoined(v *membership.Roster) bool {
 	return n.members.Formed() && n.members.HasClusterKey() && n.now()-n.changed.Load() >= int64(settleTime) && v.Tried()
 }
 
 // ownsAssigned reports whether this replica owns all its assigned partitions.
-func (n *Node) ownsAssigned(v *membership.View) bool {
+func (n *Node) ownsAssigned(v *membership.Roster) bool {
 	for p := range ring.Partitions {
 		if v.Assigned(p).Peer == nil && !n.store.Owns(p) {
 			return false

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"math/rand/v2"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // relayKind is the kind of a call that a third replica passes on. The payload has the receiver, the sender,
@@ -19,7 +19,7 @@ const relayHeader = 8 + 8 + 1
 // callSlots sends a call of package slots to another replica. After an error, or without an answer after
 // half of the time, a third replica passes the call on. Otherwise a replica without a connection to the
 // owner would lose its slots.
-func (n *Node) callSlots(to handoff.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+func (n *Node) callSlots(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
 	if m := n.member(to); m == nil || m.Peer == nil {
 		return n.call(n.ctx, to, kind, payload) // the error
 	}
@@ -49,7 +49,7 @@ func (n *Node) callSlots(to handoff.Incarnation, kind uint8, payload []byte) ([]
 }
 
 // callThird asks a third replica to pass a call on.
-func (n *Node) callThird(ctx context.Context, to handoff.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+func (n *Node) callThird(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
 	third := n.third(to, rand.IntN(1<<16)) // perhaps the next choice has a connection
 	if third == nil {
 		return nil, errors.New("cluster: no third replica")
@@ -65,8 +65,8 @@ func (n *Node) relay(ctx context.Context, payload []byte) ([]byte, error) {
 		return nil, errors.New("cluster: a relayed call without a header")
 	}
 	to, from := binary.BigEndian.Uint64(payload), binary.BigEndian.Uint64(payload[8:])
-	if handoff.Incarnation(to) != n.slots.Self {
-		return n.call(ctx, handoff.Incarnation(to), relayKind, payload)
+	if replica.Incarnation(to) != n.slots.Self {
+		return n.call(ctx, replica.Incarnation(to), relayKind, payload)
 	}
-	return n.slots.HandleCall(handoff.Incarnation(from), payload[relayHeader-1], payload[relayHeader:], n.now())
+	return n.slots.HandleCall(replica.Incarnation(from), payload[relayHeader-1], payload[relayHeader:], n.now())
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -44,7 +44,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 	c := n.exchanges.Get()
 	defer n.exchanges.Put(c)
 	c.Request, c.ID = r.Request, r.id
-	var answered handoff.Incarnation
+	var answered replica.Incarnation
 	for now, tries := r.asked, 1; now < half; now, tries = n.now(), tries+1 {
 		id := n.ownership.Owner(partition)
 		owner := n.member(id)
@@ -87,7 +87,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 // redirect notes the owner that the answer "not the owner" names. If gossip hasn't told this replica
 // about that owner yet, the replica that has answered is asked to pass the request on.
 func (n *Node) redirect(partition int, c *transport.Exchange) {
-	next := handoff.Incarnation(c.Owner)
+	next := replica.Incarnation(c.Owner)
 	c.Standby = !c.Standby && next != 0 && n.member(next) == nil
 	if !c.Standby {
 		n.ownership.Redirect(partition, next)
@@ -117,8 +117,8 @@ func (n *Node) askStandby(r *request, v *store.Verdict) bool {
 }
 
 // askFormerStandbys asks all further replicas that may have the copy, and then waits for the owner.
-func (n *Node) askFormerStandbys(present handoff.Incarnation, r *request, v *store.Verdict) (decided, ownerAnswered bool) {
-	asked := []handoff.Incarnation{0, present, r.silent}
+func (n *Node) askFormerStandbys(present replica.Incarnation, r *request, v *store.Verdict) (decided, ownerAnswered bool) {
+	asked := []replica.Incarnation{0, present, r.silent}
 	for _, view := range n.ownership.RecentViews() {
 		if n.now() >= r.expire {
 			break
@@ -135,7 +135,7 @@ func (n *Node) askFormerStandbys(present handoff.Incarnation, r *request, v *sto
 
 // standby returns the standby of a silent owner. If the last known owner isn't silent, the result is this
 // owner: after a crash, the former standby decides by its copy until all members have consented to its claim.
-func (n *Node) standby(r *request) handoff.Incarnation {
+func (n *Node) standby(r *request) replica.Incarnation {
 	partition := r.Digest.Partition()
 	if owner := n.ownership.Owner(partition); owner != r.silent {
 		return owner
@@ -149,7 +149,7 @@ func (n *Node) standby(r *request) handoff.Incarnation {
 //
 // If id is this replica, a third replica passes the request on to a silent owner. The copy here decides
 // last, because its answer needs no time. If id is 0, only the owner's answer can come.
-func (n *Node) askAsStandby(id handoff.Incarnation, r *request, v *store.Verdict) (decided, answered bool) {
+func (n *Node) askAsStandby(id replica.Incarnation, r *request, v *store.Verdict) (decided, answered bool) {
 	if n.isAlone() {
 		return false, false
 	}
@@ -192,8 +192,8 @@ func (n *Node) askAsStandby(id handoff.Incarnation, r *request, v *store.Verdict
 
 // third returns a reachable replica besides this replica and another one, or nil. Different numbers spread
 // the requests over all replicas.
-func (n *Node) third(other handoff.Incarnation, number int) *membership.Member {
-	members := n.members.View().Members
+func (n *Node) third(other replica.Incarnation, number int) *membership.Member {
+	members := n.members.Roster().Members
 	for i := range members {
 		m := members[(number+i)%len(members)]
 		if m.Peer != nil && m.ID != other && m.Reachable() {
@@ -252,10 +252,10 @@ func (n *Node) replicas() int {
 	if n.members == nil {
 		return 1
 	}
-	return max(1, len(n.members.View().Members))
+	return max(1, len(n.members.Roster().Members))
 }
 
 // member returns the member with the id, or nil.
-func (n *Node) member(id handoff.Incarnation) *membership.Member {
-	return n.members.View().ByID(id)
+func (n *Node) member(id replica.Incarnation) *membership.Member {
+	return n.members.Roster().ByID(id)
 }

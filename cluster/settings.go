@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/settings"
 )
 
@@ -185,18 +185,18 @@ func (n *Node) settingsChanged(values []settings.Value) {
 // settingsKind is the kind of the calls about settings.
 const settingsKind uint8 = 'c'
 
-func (n *Node) newSettings(self handoff.Incarnation) *settings.Table {
+func (n *Node) newSettings(self replica.Incarnation) *settings.Table {
 	return settings.New(settings.Config{
 		Self: self,
-		Members: func() (others []handoff.Incarnation) { // a standalone replica sends no settings
-			for _, m := range n.members.View().Members {
+		Members: func() (others []replica.Incarnation) { // a standalone replica sends no settings
+			for _, m := range n.members.Roster().Members {
 				if m.Peer != nil {
 					others = append(others, m.ID)
 				}
 			}
 			return others
 		},
-		Call: func(ctx context.Context, to handoff.Incarnation, payload []byte) ([]byte, error) {
+		Call: func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			return n.call(ctx, to, settingsKind, payload)

@@ -5,12 +5,12 @@ import (
 	"crypto/rand"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/snapshots"
 )
 
-// Storage keeps the snapshots of Config.Snapshots as named blobs: files in a [Folder], or objects of an
+// Storage keeps the snapshots of Config.Snapshots as named blobs: files in a [Dir], or objects of an
 // object storage. Any number of replicas may share a Storage. The names have up to 64 letters, digits and
 // dashes. All methods must return when ctx ends. Load is called by several goroutines at a time.
 //
@@ -64,11 +64,11 @@ func (c Config) snapshotKey() []byte {
 
 // restore restores the snapshots. The replica must not own a partition yet, and belongs to no cluster, so
 // nobody waits for the replica.
-func (n *Node) restore(ctx context.Context, self handoff.Incarnation) {
+func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
 	c := snapshots.Config{
 		Storage: n.config.Snapshots, Key: n.findSnapshotKey(), Self: self, Buckets: n.ownership, Settings: n.settings,
 		Changed: n.ownership.Changed(), Log: n.config.Log,
-		IsMember: func(i handoff.Incarnation) bool { return n.members != nil && n.members.View().ByID(i) != nil },
+		IsMember: func(i replica.Incarnation) bool { return n.members != nil && n.members.Roster().ByID(i) != nil },
 	}
 	if n.config.Bind == "" {
 		c.Alone, c.Changed = true, n.store.Changed()

@@ -14,17 +14,17 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/ownership"
 )
 
-// watchedFolder knows whether a save is under way.
-type watchedFolder struct {
-	Folder
+// watchedDir knows whether a save is under way.
+type watchedDir struct {
+	Dir
 	begun, ended atomic.Int64 // files
 	since        time.Time    // the begin of the present save
 	took         atomic.Int64 // the last save, in nanoseconds
 }
 
-func (f *watchedFolder) Save(ctx context.Context, name string, data []byte) error {
+func (f *watchedDir) Save(ctx context.Context, name string, data []byte) error {
 	if name == "shoal-secret" {
-		return f.Folder.Save(ctx, name, data)
+		return f.Dir.Save(ctx, name, data)
 	}
 	if f.begun.Add(1)%ownership.Groups == 1 {
 		f.since = time.Now()
@@ -33,11 +33,11 @@ func (f *watchedFolder) Save(ctx context.Context, name string, data []byte) erro
 		f.took.Store(int64(time.Since(f.since)))
 		f.ended.Add(1)
 	}()
-	return f.Folder.Save(ctx, name, data)
+	return f.Dir.Save(ctx, name, data)
 }
 
 // isSaving reports whether a save is under way. Each save has all groups, because all keys change.
-func (f *watchedFolder) isSaving() bool {
+func (f *watchedDir) isSaving() bool {
 	begun := f.begun.Load()
 	return begun%ownership.Groups > 0 || begun != f.ended.Load()
 }
@@ -52,14 +52,14 @@ func BenchmarkSnapshots(b *testing.B) {
 
 func saveAndRestore(b *testing.B, keys int) {
 	rule := bucket.MustRule("quota", "10000/month")
-	folder := &watchedFolder{Folder: Folder(b.TempDir())}
-	node, err := Start(b.Context(), Config{Snapshots: folder})
+	dir := &watchedDir{Dir: Dir(b.TempDir())}
+	node, err := Start(b.Context(), Config{Snapshots: dir})
 	if err != nil {
 		b.Fatal(err)
 	}
 	var quiet, saving []int64
 	var early int64 // files that were saved before all keys had a bucket
-	for i := 0; folder.ended.Load() < early+3*ownership.Groups || folder.isSaving(); i++ {
+	for i := 0; dir.ended.Load() < early+3*ownership.Groups || dir.isSaving(); i++ {
 		key := strconv.Itoa(i * 7919 % keys)
 		began := time.Now()
 		if d, err := node.Take(b.Context(), rule, key, 1); err != nil || !d.Allowed {
@@ -67,14 +67,14 @@ func saveAndRestore(b *testing.B, keys int) {
 		}
 		switch took := int64(time.Since(began)); {
 		case i < keys:
-			early = folder.ended.Load()
-		case folder.isSaving():
+			early = dir.ended.Load()
+		case dir.isSaving():
 			saving = append(saving, took)
 		default:
 			quiet = append(quiet, took)
 		}
 	}
-	b.ReportMetric(float64(folder.took.Load())/1e6, "ms/save")
+	b.ReportMetric(float64(dir.took.Load())/1e6, "ms/save")
 	b.ReportMetric(percentile99(quiet), "ns-p99")
 	b.ReportMetric(percentile99(saving), "ns-p99-saving")
 	b.ReportMetric(percentile99(saving)/percentile99(quiet), "p99-ratio")
@@ -83,12 +83,12 @@ func saveAndRestore(b *testing.B, keys int) {
 		b.Fatal(err)
 	}
 	began := time.Now()
-	node, err = Start(b.Context(), Config{Snapshots: folder.Folder})
+	node, err = Start(b.Context(), Config{Snapshots: dir.Dir})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.ReportMetric(float64(time.Since(began))/1e6, "ms/load")
-	b.ReportMetric(float64(size(b, string(folder.Folder)))/1e6, "MB")
+	b.ReportMetric(float64(size(b, string(dir.Dir)))/1e6, "MB")
 	if n := node.Metrics().Buckets.Buckets; n != keys {
 		b.Errorf("%d buckets restored", n)
 	}
@@ -101,8 +101,8 @@ func percentile99(times []int64) float64 {
 }
 
 // size returns the bytes of all snapshots.
-func size(b *testing.B, folder string) (bytes int64) {
-	files, err := filepath.Glob(filepath.Join(folder, "shoal-*-*-*"))
+func size(b *testing.B, dir string) (bytes int64) {
+	files, err := filepath.Glob(filepath.Join(dir, "shoal-*-*-*"))
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// startSaving starts a standalone replica that saves to the folder.
-func startSaving(t *testing.T, c Config, folder string) *Node {
+// startSaving starts a standalone replica that saves to the directory.
+func startSaving(t *testing.T, c Config, dir string) *Node {
 	t.Helper()
-	c.Snapshots = Folder(folder)
+	c.Snapshots = Dir(dir)
 	n, err := Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
@@ -23,14 +23,14 @@ func startSaving(t *testing.T, c Config, folder string) *Node {
 }
 
 func TestSnapshotsHaveNoKeys(t *testing.T) {
-	folder := filepath.Join(t.TempDir(), "a", "b")
+	dir := filepath.Join(t.TempDir(), "a", "b")
 	rule, key := bucket.MustRule("secret rule", "10/day"), "alice@example.com"
-	n := startSaving(t, Config{}, folder)
+	n := startSaving(t, Config{}, dir)
 	if d, err := n.Take(t.Context(), rule, key, 10); !d.Allowed || err != nil {
 		t.Fatal(d, err)
 	}
 	_ = n.Close(t.Context())
-	files, _ := filepath.Glob(filepath.Join(folder, "*"))
+	files, _ := filepath.Glob(filepath.Join(dir, "*"))
 	if len(files) < 2 {
 		t.Fatalf("files: %q", files)
 	}
@@ -52,7 +52,7 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 		config            Config
 		allowed, unusable bool
 	}{{Config{}, false, false}, {Config{DigestKey: []byte("another secret of 32 random byte")}, true, true}, {Config{}, false, true}} {
-		n := startSaving(t, tt.config, folder)
+		n := startSaving(t, tt.config, dir)
 		if d, err := n.Take(t.Context(), rule, key, 1); d.Allowed != tt.allowed || err != nil {
 			t.Errorf("%v: %+v, %v", tt.config, d, err)
 		}
@@ -64,29 +64,29 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 }
 
 // A crashed process leaves files that are not complete.
-func TestFolderRemovesPartsOfFiles(t *testing.T) {
-	folder := Folder(t.TempDir())
+func TestDirRemovesPartsOfFiles(t *testing.T) {
+	dir := Dir(t.TempDir())
 	for _, name := range []string{"new" + partSuffix, "old" + partSuffix} {
-		if err := os.WriteFile(folder.path(name), nil, 0o600); err != nil {
+		if err := os.WriteFile(dir.path(name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	longAgo := time.Now().Add(-2 * partTime)
-	if err := os.Chtimes(folder.path("old"+partSuffix), longAgo, longAgo); err != nil {
+	if err := os.Chtimes(dir.path("old"+partSuffix), longAgo, longAgo); err != nil {
 		t.Fatal(err)
 	}
-	if err := folder.Save(t.Context(), "a", []byte("data")); err != nil {
+	if err := dir.Save(t.Context(), "a", []byte("data")); err != nil {
 		t.Fatal(err)
 	}
-	if names, err := folder.List(t.Context()); len(names) != 1 || names[0] != "a" || err != nil {
+	if names, err := dir.List(t.Context()); len(names) != 1 || names[0] != "a" || err != nil {
 		t.Errorf("names %q, %v", names, err)
 	}
-	files, _ := os.ReadDir(string(folder))
+	files, _ := os.ReadDir(string(dir))
 	if len(files) != 2 { // a, and the new part
 		t.Errorf("files: %v", files)
 	}
 	for range 2 {
-		if err := folder.Delete(t.Context(), "a"); err != nil {
+		if err := dir.Delete(t.Context(), "a"); err != nil {
 			t.Error(err)
 		}
 	}

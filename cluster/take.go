@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -62,7 +62,7 @@ type request struct {
 	expire      int64               // the time by which the caller needs the decision; set when other replicas are asked
 	owner       *transport.Exchange // still waits for the owner; nil if the owner can't answer any more
 	isSentTwice bool                // a standby was asked, and may have charged the request
-	silent      handoff.Incarnation // was asked as the owner, and hasn't answered; or 0
+	silent      replica.Incarnation // was asked as the owner, and hasn't answered; or 0
 }
 
 // takeOptions are the fields of store.Request that few callers set.

@@ -119,7 +119,7 @@ func wantLeft(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string, wan
 
 func TestStandaloneReplicaKeepsQuotas(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
-		folder := cluster.Folder(t.TempDir())
+		folder := cluster.Dir(t.TempDir())
 		r := startSaved(s, folder)
 		r.MustTake(monthly, "alice", 60)
 		r.MustTake(monthly, "bob", 60)
@@ -223,9 +223,9 @@ func TestEachReplicaHasADisk(t *testing.T) {
 }
 
 // A deploy may start the new process before the old process ends.
-func TestTwoStandaloneProcessesWithOneFolder(t *testing.T) {
+func TestTwoStandaloneProcessesWithOneDir(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
-		folder := cluster.Folder(t.TempDir())
+		folder := cluster.Dir(t.TempDir())
 		former := startSaved(s, folder)
 		former.MustTake(monthly, "alice", 20)
 		time.Sleep(saveTime)

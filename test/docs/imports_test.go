@@ -25,16 +25,17 @@ var allowedImports = map[string][]string{
 	"internal/store":              {"internal/wire", "internal/limit"},
 	"bucket":                      {"internal/limit"},
 	"transport":                   {"internal/limit", "internal/store", "ring"},
-	"cluster/internal/handoff":    {},
+	"cluster/internal/replica":    {},
+	"cluster/internal/handoff":    {"cluster/internal/replica"},
 	"cluster/internal/idle":       {},
 	"cluster/internal/denials":    {"internal/limit", "internal/store"},
 	"cluster/internal/leases":     {"internal/limit", "internal/store"},
 	"cluster/internal/stats":      {"internal/store"},
-	"cluster/internal/slots":      {"internal/store", "ring", "cluster/internal/handoff", "cluster/internal/idle"},
+	"cluster/internal/slots":      {"internal/store", "ring", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/port":       {"cluster/internal/idle"},
-	"cluster/internal/membership": {"ring", "transport", "cluster/internal/handoff", "cluster/internal/idle", "cluster/internal/port"},
-	"cluster/internal/ownership":  {"internal/wire", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/idle"},
-	"cluster/internal/snapshots":  {"cluster/internal/handoff", "cluster/internal/idle"},
+	"cluster/internal/membership": {"ring", "transport", "cluster/internal/replica", "cluster/internal/idle", "cluster/internal/port"},
+	"cluster/internal/ownership":  {"internal/wire", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/idle"},
+	"cluster/internal/snapshots":  {"cluster/internal/replica", "cluster/internal/idle"},
 	"cluster":                     {"bucket", "internal/store", "ring", "transport", "cluster/internal"},
 	"internal/clientaddr":         {},
 	"internal/ratelimitfields":    {"bucket"},
@@ -53,7 +54,7 @@ var allowedModules = []string{
 }
 
 // clockFree are the packages that get the time as an argument.
-var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/denials", "cluster/internal/leases", "cluster/internal/stats"}
+var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/denials", "cluster/internal/leases", "cluster/internal/stats"}
 
 // sourceFile is a parsed Go file below one of the folders in allowedImports.
 type sourceFile struct {

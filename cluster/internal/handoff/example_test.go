@@ -4,14 +4,15 @@ import (
 	"fmt"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 func Example() {
 	// Replica 1 starts alone and owns the partition. Then replica 2 joins.
 	var p, q handoff.Partition
-	p.StartClaim(&handoff.View{Self: 1, Members: []handoff.Incarnation{1}, Hash: 1})
-	view1 := &handoff.View{Self: 1, Members: []handoff.Incarnation{1, 2}, Hash: 12}
-	view2 := &handoff.View{Self: 2, Members: []handoff.Incarnation{1, 2}, Hash: 12}
+	p.StartClaim(&replica.View{Self: 1, Members: []replica.Incarnation{1}, Hash: 1})
+	view1 := &replica.View{Self: 1, Members: []replica.Incarnation{1, 2}, Hash: 12}
+	view2 := &replica.View{Self: 2, Members: []replica.Incarnation{1, 2}, Hash: 12}
 	p.ViewChanged(view1)
 	fmt.Println(p.State(), q.State())
 

@@ -37,21 +37,12 @@
 // and replicas join, leave, restart and crash. Without any of the rules a test fails.
 package handoff
 
-import (
-	"math"
-	"math/rand/v2"
-)
-
-// Incarnation is one run of a replica. 0 is no replica.
-type Incarnation uint64
-
-// NewIncarnation returns a random Incarnation.
-func NewIncarnation() Incarnation { return Incarnation(1 + rand.Uint64N(math.MaxUint64)) }
+import "github.com/shoal-dev/shoal/cluster/internal/replica"
 
 // Version orders the events of a partition: by Counter, then by Incarnation.
 type Version struct {
 	Counter     uint64
-	Incarnation Incarnation
+	Incarnation replica.Incarnation
 }
 
 // After reports whether v is later than w.
@@ -82,20 +73,6 @@ func (s State) String() string {
 	return [...]string{"none", "owned", "sending", "uncertain"}[s&3]
 }
 
-// View is one replica's picture of the cluster. All partitions share a View, so a View in use is
-// immutable.
-type View struct {
-	Self    Incarnation
-	Members []Incarnation // all living replicas, also Self and leaving replicas
-	Leaving bool          // Self is leaving and accepts no transfer
-	Hash    uint64        // equal for equal sets of Members
-	// Departed reports whether a replica was a member in an earlier view only. Messages from
-	// departed replicas are ignored. nil means that no replica has departed.
-	Departed func(Incarnation) bool
-}
-
-func (v *View) departed(i Incarnation) bool { return v.Departed != nil && v.Departed(i) }
-
 // Kind is the kind of a Message. The numbers are part of the protocol between replicas.
 type Kind uint8
 
@@ -118,8 +95,8 @@ const (
 // messages to its predecessor.
 type Message struct {
 	Kind    Kind
-	From    Incarnation
-	To      Incarnation
+	From    replica.Incarnation
+	To      replica.Incarnation
 	Version Version // the version of the request, also in the answer
 	Latest  Version // answers only: the latest version that the receiver has seen
 	View    uint64  // Claim only: View.Hash of the sender

@@ -2,7 +2,11 @@
 
 package handoff
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
 
 // news is what a replica can hear about another replica.
 type news uint8
@@ -20,7 +24,7 @@ func (n news) String() string {
 
 // possibleNews returns what i can hear about other now. News reaches each replica separately
 // and in any order.
-func (m *model) possibleNews(c *cluster, i, other Incarnation) (all [2]news) {
+func (m *model) possibleNews(c *cluster, i, other replica.Incarnation) (all [2]news) {
 	r, o := c.at(i), c.at(other)
 	if i == other || r.life != alive || o.life == unborn {
 		return all
@@ -46,7 +50,7 @@ func (m *model) possibleNews(c *cluster, i, other Incarnation) (all [2]news) {
 // a crash is noticed, because detection takes ten times as long as news.
 func (m *model) joinsKnown(c *cluster) bool {
 	known, joined := set(0xff), set(0)
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		r := c.at(i)
 		if r.life != unborn {
 			joined |= only(i)
@@ -59,11 +63,11 @@ func (m *model) joinsKnown(c *cluster) bool {
 }
 
 // superseded reports whether r knows a later incarnation of the same replica.
-func (m *model) superseded(r *replica, i Incarnation) bool {
+func (m *model) superseded(r *process, i replica.Incarnation) bool {
 	return i == m.restarted && has(r.members, replicaD)
 }
 
-func (m *model) hear(c *cluster, i, other Incarnation, news news) {
+func (m *model) hear(c *cluster, i, other replica.Incarnation, news news) {
 	r := c.at(i)
 	before := r.members
 	switch news {
@@ -81,7 +85,7 @@ func (m *model) hear(c *cluster, i, other Incarnation, news news) {
 }
 
 // addMember adds a member to r's view, in place of an earlier incarnation.
-func (m *model) addMember(r *replica, i Incarnation) {
+func (m *model) addMember(r *process, i replica.Incarnation) {
 	if m.superseded(r, i) || i == m.restarted && has(r.departed, replicaD) {
 		r.departed |= only(i)
 		return
@@ -95,8 +99,8 @@ func (m *model) addMember(r *replica, i Incarnation) {
 // event happens once in a scenario, at any time.
 type event struct {
 	kind    eventKind
-	replica Incarnation
-	other   Incarnation // joins: the seed, 0 for any; suspects and forces: the silent replica
+	process replica.Incarnation
+	other   replica.Incarnation // joins: the seed, 0 for any; suspects and forces: the silent replica
 }
 
 type eventKind uint8
@@ -111,34 +115,34 @@ const (
 )
 
 func (e event) String() string {
-	s := e.replica.name() + " " + [...]string{"joins", "leaves", "crashes", "suspects", "stood still", "forces the consent of"}[e.kind]
+	s := nameOf(e.process) + " " + [...]string{"joins", "leaves", "crashes", "suspects", "stood still", "forces the consent of"}[e.kind]
 	if e.other != 0 {
-		s += " " + e.other.name()
+		s += " " + nameOf(e.other)
 	}
 	return s
 }
 
 // happen lets e happen, and reports whether e is possible now. Only a join has a seed.
-func (m *model) happen(c *cluster, e event, seed Incarnation) bool {
-	r := c.at(e.replica)
+func (m *model) happen(c *cluster, e event, seed replica.Incarnation) bool {
+	r := c.at(e.process)
 	if (r.life == alive) == (e.kind == joins) || e.kind == joins && r.life != unborn {
 		return false
 	}
 	switch e.kind {
 	case joins:
-		return m.join(c, e.replica, seed)
+		return m.join(c, e.process, seed)
 	case leaves:
-		r.leaving |= only(e.replica)
+		r.leaving |= only(e.process)
 	case crashes:
-		m.crash(c, e.replica)
+		m.crash(c, e.process)
 	case suspects:
 		if c.at(e.other).life != alive || !has(r.members, e.other) {
 			return false
 		}
-		m.hear(c, e.replica, e.other, hasDeparted)
+		m.hear(c, e.process, e.other, hasDeparted)
 	case forces:
 		part := m.load(r)
-		forced := part.Force(m.view(e.replica, r), e.other)
+		forced := part.Force(m.view(e.process, r), e.other)
 		r.save(part)
 		return forced
 	case suspends:
@@ -150,23 +154,23 @@ func (m *model) happen(c *cluster, e event, seed Incarnation) bool {
 }
 
 // join starts replica i. It sees the members that its seed sees, and the seed sees i.
-func (m *model) join(c *cluster, i, seed Incarnation) bool {
+func (m *model) join(c *cluster, i, seed replica.Incarnation) bool {
 	if seed == i || c.at(seed).life != alive || i == replicaD && c.at(m.restarted).life == alive {
 		return false
 	}
 	s := c.at(seed)
 	m.addMember(s, i)
 	s.leaving &= s.members
-	*c.at(i) = replica{life: alive, members: s.members, leaving: s.leaving}
+	*c.at(i) = process{life: alive, members: s.members, leaving: s.leaving}
 	m.changeView(c, seed)
 	return true
 }
 
 // crash ends replica i. Charges that no staying replica has copied may be lost.
-func (m *model) crash(c *cluster, i Incarnation) {
-	*c.at(i) = replica{life: crashed}
+func (m *model) crash(c *cluster, i replica.Incarnation) {
+	*c.at(i) = process{life: crashed}
 	copied := set(0)
-	for other := Incarnation(1); other <= replicas; other++ {
+	for other := replica.Incarnation(1); other <= replicas; other++ {
 		if r := c.at(other); r.life == alive && !m.willLeave(other) {
 			copied |= r.charges
 		}
@@ -174,17 +178,17 @@ func (m *model) crash(c *cluster, i Incarnation) {
 	c.required &= copied
 }
 
-func (s *scenario) willLeave(i Incarnation) bool {
+func (s *scenario) willLeave(i replica.Incarnation) bool {
 	for _, e := range s.events {
-		if e.kind == leaves && e.replica == i {
+		if e.kind == leaves && e.process == i {
 			return true
 		}
 	}
 	return false
 }
 
-func (m *model) exit(c *cluster, i Incarnation) { *c.at(i) = replica{life: left} }
+func (m *model) exit(c *cluster, i replica.Incarnation) { *c.at(i) = process{life: left} }
 
-func heard(i, other Incarnation, n news) string {
-	return fmt.Sprintf("%s hears that %s %v", i.name(), other.name(), n)
+func heard(i, other replica.Incarnation, n news) string {
+	return fmt.Sprintf("%s hears that %s %v", nameOf(i), nameOf(other), n)
 }

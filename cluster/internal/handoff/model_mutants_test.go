@@ -2,7 +2,11 @@
 
 package handoff
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
 
 // mutant is the protocol without one rule.
 type mutant struct {
@@ -12,12 +16,12 @@ type mutant struct {
 	alter      func(*rules)
 }
 
-type receiver = func(*View, Message) (Message, Effect)
+type receiver = func(*replica.View, Message) (Message, Effect)
 
 // onReceive calls f in place of Partition.Receive.
-func onReceive(f func(p *Partition, v *View, msg Message, receive receiver) (Message, Effect)) func(*rules) {
+func onReceive(f func(p *Partition, v *replica.View, msg Message, receive receiver) (Message, Effect)) func(*rules) {
 	return func(r *rules) {
-		r.receive = func(_ *model, p *Partition, v *View, msg Message) (Message, Effect) {
+		r.receive = func(_ *model, p *Partition, v *replica.View, msg Message) (Message, Effect) {
 			return f(p, v, msg, p.Receive)
 		}
 	}
@@ -26,7 +30,7 @@ func onReceive(f func(p *Partition, v *View, msg Message, receive receiver) (Mes
 // onDeparture changes the next state of a sender whose receiver has departed.
 func onDeparture(next State) func(*rules) {
 	return func(r *rules) {
-		r.viewChanged = func(p *Partition, v *View) {
+		r.viewChanged = func(p *Partition, v *replica.View) {
 			sending := p.state == Sending
 			p.ViewChanged(v)
 			if sending && p.state == Uncertain {
@@ -39,17 +43,17 @@ func onDeparture(next State) func(*rules) {
 func mutants() []mutant {
 	return []mutant{
 		{"a repeated transfer gets the same answer", "owner of two leaves", 0,
-			onReceive(func(p *Partition, v *View, msg Message, receive receiver) (Message, Effect) {
+			onReceive(func(p *Partition, v *replica.View, msg Message, receive receiver) (Message, Effect) {
 				p.accepted, p.dropped = nil, Version{}
 				return receive(v, msg)
 			})},
 		{"Forgotten", "one of three suspects the owner", 12,
-			onReceive(func(p *Partition, v *View, msg Message, receive receiver) (Message, Effect) {
+			onReceive(func(p *Partition, v *replica.View, msg Message, receive receiver) (Message, Effect) {
 				p.dropped = Version{}
 				return receive(v, msg)
 			})},
 		{"old transfers are rejected", "join of a third", 17,
-			onReceive(func(p *Partition, v *View, msg Message, receive receiver) (Message, Effect) {
+			onReceive(func(p *Partition, v *replica.View, msg Message, receive receiver) (Message, Effect) {
 				if msg.Kind == Transfer {
 					fence := p.fence
 					p.fence = Version{}
@@ -58,7 +62,7 @@ func mutants() []mutant {
 				return receive(v, msg)
 			})},
 		{"a consent is a promise, Outbid, OtherView", "join of a third", 17,
-			onReceive(func(p *Partition, v *View, msg Message, receive receiver) (Message, Effect) {
+			onReceive(func(p *Partition, v *replica.View, msg Message, receive receiver) (Message, Effect) {
 				if msg.Kind == Claim && (p.state == None || p.state == Uncertain) {
 					version, fence, claim := p.version, p.fence, p.claim
 					p.version, msg.View = Version{}, v.Hash
@@ -67,7 +71,7 @@ func mutants() []mutant {
 				return receive(v, msg)
 			})},
 		{"a change of the view ends a claim", "two joins, owner leaves", 0, func(r *rules) {
-			r.viewChanged = func(p *Partition, v *View) {
+			r.viewChanged = func(p *Partition, v *replica.View) {
 				claim := p.claim
 				p.ViewChanged(v)
 				if p.claim = claim; claim != nil {
@@ -76,7 +80,7 @@ func mutants() []mutant {
 			}
 		}},
 		{"claimant and member see the same members", "one of three suspects the owner", 0,
-			onReceive(func(_ *Partition, v *View, msg Message, receive receiver) (Message, Effect) {
+			onReceive(func(_ *Partition, v *replica.View, msg Message, receive receiver) (Message, Effect) {
 				if msg.Kind == Claim {
 					msg.View = v.Hash
 				}
@@ -84,14 +88,14 @@ func mutants() []mutant {
 			})},
 		{"messages from departed replicas are ignored", "join, owner crashes", 5, func(r *rules) {
 			r.hearDeparted = true
-			r.receive = func(_ *model, p *Partition, v *View, msg Message) (Message, Effect) {
+			r.receive = func(_ *model, p *Partition, v *replica.View, msg Message) (Message, Effect) {
 				all := *v
 				all.Departed = nil
 				return p.Receive(&all, msg)
 			}
 		}},
 		{"all members must consent", "join of a third", 5, func(r *rules) {
-			r.startClaim = func(m *model, p *Partition, v *View) { // asks only the owner without the claimant
+			r.startClaim = func(m *model, p *Partition, v *replica.View) { // asks only the owner without the claimant
 				p.StartClaim(v)
 				if p.claim == nil {
 					return
@@ -115,7 +119,7 @@ func mutants() []mutant {
 		{"a sender without an answer is uncertain", "owner and standby leave", 0, onDeparture(None)},
 		{"a sender never takes a partition back", "owner and standby leave", 0, onDeparture(Owned)},
 		{"an uncertain replica asks the owner", "two suspect each other", 1, func(r *rules) {
-			r.pending = func(p *Partition, v *View, to, assigned Incarnation) (Message, bool) {
+			r.pending = func(p *Partition, v *replica.View, to, assigned replica.Incarnation) (Message, bool) {
 				msg, due := p.Pending(v, to, assigned)
 				return msg, due && msg.Kind != Query
 			}
@@ -125,10 +129,12 @@ func mutants() []mutant {
 		}},
 		{"a leaving replica waits until all know its members", "join, owner leaves", 4, func(r *rules) { r.leaveUnknown = true }},
 		{"only the assigned owner claims", "owner and standby leave", 10, func(r *rules) {
-			r.mayClaim = func(p *Partition, self, assigned Incarnation) bool { return assigned == self || p.State() == Uncertain }
+			r.mayClaim = func(p *Partition, self, assigned replica.Incarnation) bool {
+				return assigned == self || p.State() == Uncertain
+			}
 		}},
 		{"a claimant accepts transfers older than its claim", "join", 1, func(r *rules) {
-			r.startClaim = func(_ *model, p *Partition, v *View) {
+			r.startClaim = func(_ *model, p *Partition, v *replica.View) {
 				p.StartClaim(v)
 				p.fence = p.version
 			}

@@ -2,16 +2,18 @@
 
 package handoff
 
+import "github.com/shoal-dev/shoal/cluster/internal/replica"
+
 // rules are the handlers that the model calls, and the few rules that the caller of this
 // package keeps. A mutant replaces one of them.
 type rules struct {
-	receive      func(m *model, p *Partition, v *View, msg Message) (Message, Effect)
-	viewChanged  func(p *Partition, v *View)
-	startClaim   func(m *model, p *Partition, v *View)
-	pending      func(p *Partition, v *View, to, assigned Incarnation) (Message, bool)
+	receive      func(m *model, p *Partition, v *replica.View, msg Message) (Message, Effect)
+	viewChanged  func(p *Partition, v *replica.View)
+	startClaim   func(m *model, p *Partition, v *replica.View)
+	pending      func(p *Partition, v *replica.View, to, assigned replica.Incarnation) (Message, bool)
 	afterSending func(p *Partition, msg Message)
 	// mayClaim reports whether a replica should claim the partition.
-	mayClaim func(p *Partition, self, assigned Incarnation) bool
+	mayClaim func(p *Partition, self, assigned replica.Incarnation) bool
 	// mayLeave reports whether a leaving replica isn't needed for the partition any more.
 	mayLeave func(p *Partition) bool
 	// leaveUnknown lets a replica leave before all others know the members that it knows.
@@ -22,12 +24,12 @@ type rules struct {
 
 func allRules() rules {
 	return rules{
-		receive:      func(_ *model, p *Partition, v *View, msg Message) (Message, Effect) { return p.Receive(v, msg) },
+		receive:      func(_ *model, p *Partition, v *replica.View, msg Message) (Message, Effect) { return p.Receive(v, msg) },
 		viewChanged:  (*Partition).ViewChanged,
-		startClaim:   func(_ *model, p *Partition, v *View) { p.StartClaim(v) },
+		startClaim:   func(_ *model, p *Partition, v *replica.View) { p.StartClaim(v) },
 		pending:      (*Partition).Pending,
 		afterSending: func(*Partition, Message) {},
-		mayClaim:     func(_ *Partition, self, assigned Incarnation) bool { return assigned == self },
+		mayClaim:     func(_ *Partition, self, assigned replica.Incarnation) bool { return assigned == self },
 		mayLeave:     func(p *Partition) bool { return p.State() == None },
 	}
 }
@@ -38,12 +40,12 @@ type model struct {
 	rules
 	assignment assignment
 
-	views *[replicas][2][1 << replicas][1 << replicas]*View // see view
+	views *[replicas][2][1 << replicas][1 << replicas]*replica.View // see view
 	// Memory for load.
 	partition Partition
 	accepted  [replicas + 1]transfer
 	claim     claim
-	consented [replicas + 1]Incarnation
+	consented [replicas + 1]replica.Incarnation
 }
 
 // assignment stands for the ring: the owner of each set of replica names. The model tries
@@ -63,11 +65,11 @@ func assignments() []assignment {
 }
 
 // assigned returns the owner that r's ring names, 0 for none.
-func (m *model) assigned(r *replica) Incarnation { return m.assignedOf(r.members &^ r.leaving) }
+func (m *model) assigned(r *process) replica.Incarnation { return m.assignedOf(r.members &^ r.leaving) }
 
-func (m *model) assignedOf(ring set) Incarnation {
+func (m *model) assignedOf(ring set) replica.Incarnation {
 	names := set(0)
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		if has(ring, i) {
 			names |= 1 << m.nameOf(i)
 		}
@@ -75,7 +77,7 @@ func (m *model) assignedOf(ring set) Incarnation {
 	if names == 0 {
 		return 0
 	}
-	for i := Incarnation(replicas); i > 0; i-- {
+	for i := replica.Incarnation(replicas); i > 0; i-- {
 		if has(ring, i) && m.nameOf(i) == m.assignment[names] {
 			return i
 		}
@@ -84,7 +86,7 @@ func (m *model) assignedOf(ring set) Incarnation {
 }
 
 // nameOf returns the stable name of an incarnation.
-func (s *scenario) nameOf(i Incarnation) uint8 {
+func (s *scenario) nameOf(i replica.Incarnation) uint8 {
 	if i == replicaD {
 		return uint8(s.restarted - 1)
 	}
@@ -92,15 +94,15 @@ func (s *scenario) nameOf(i Incarnation) uint8 {
 }
 
 // view returns the View of r, which is replica i. The hash of a view is its members.
-func (m *model) view(i Incarnation, r *replica) *View {
+func (m *model) view(i replica.Incarnation, r *process) *replica.View {
 	at := &m.views[i-1][r.leaving>>(i-1)&1][r.members][r.departed]
 	if *at != nil {
 		return *at
 	}
 	departed := r.departed
-	v := &View{Self: i, Leaving: has(r.leaving, i), Hash: uint64(r.members)}
-	v.Departed = func(i Incarnation) bool { return i != 0 && has(departed, i) }
-	for member := Incarnation(1); member <= replicas; member++ {
+	v := &replica.View{Self: i, Leaving: has(r.leaving, i), Hash: uint64(r.members)}
+	v.Departed = func(i replica.Incarnation) bool { return i != 0 && has(departed, i) }
+	for member := replica.Incarnation(1); member <= replicas; member++ {
 		if has(r.members, member) {
 			v.Members = append(v.Members, member)
 		}
@@ -110,18 +112,18 @@ func (m *model) view(i Incarnation, r *replica) *View {
 }
 
 // load makes a Partition of r. The Partition is valid until the next load.
-func (m *model) load(r *replica) *Partition {
+func (m *model) load(r *process) *Partition {
 	p := &m.partition
 	*p = Partition{state: r.state, version: r.version.version(), fence: r.fence.version(), dropped: r.dropped.version(),
-		sent: r.sent.version(), receiver: Incarnation(r.receiver), accepted: m.accepted[:0]}
+		sent: r.sent.version(), receiver: replica.Incarnation(r.receiver), accepted: m.accepted[:0]}
 	for i, v := range r.accepted {
 		if v != 0 {
-			p.accepted = append(p.accepted, transfer{Incarnation(i + 1), v.version()})
+			p.accepted = append(p.accepted, transfer{replica.Incarnation(i + 1), v.version()})
 		}
 	}
 	if r.claim != 0 {
 		m.claim = claim{version: r.claim.version(), consented: m.consented[:0]}
-		for i := Incarnation(1); i <= replicas; i++ {
+		for i := replica.Incarnation(1); i <= replicas; i++ {
 			if has(r.consented, i) {
 				m.claim.consented = append(m.claim.consented, i)
 			}
@@ -132,7 +134,7 @@ func (m *model) load(r *replica) *Partition {
 }
 
 // save is the reverse of load. Fields without a meaning in the present state are zero.
-func (r *replica) save(p *Partition) {
+func (r *process) save(p *Partition) {
 	r.state, r.version, r.sent, r.receiver = p.state, stampOf(p.version), 0, 0
 	r.fence, r.dropped = stampOf(p.fence), stampOf(p.dropped)
 	if p.state == Sending || p.state == Uncertain {
@@ -156,7 +158,7 @@ func (r *replica) save(p *Partition) {
 
 // receive delivers p and returns the answer, of kind 0 if there is none.
 func (m *model) receive(c *cluster, p packet) packet {
-	i := Incarnation(p.to)
+	i := replica.Incarnation(p.to)
 	r := c.at(i)
 	if r.life != alive || !m.hearDeparted && has(r.departed, p.from) {
 		return packet{}
@@ -177,7 +179,7 @@ func (m *model) receive(c *cluster, p packet) packet {
 }
 
 // pendingPacket returns what i must send to another replica now.
-func (m *model) pendingPacket(c *cluster, i, to Incarnation) (packet, bool) {
+func (m *model) pendingPacket(c *cluster, i, to replica.Incarnation) (packet, bool) {
 	r := c.at(i)
 	if i == to || !has(r.members, to) {
 		return packet{}, false
@@ -189,28 +191,28 @@ func (m *model) pendingPacket(c *cluster, i, to Incarnation) (packet, bool) {
 	return pack(msg, r.charges), true
 }
 
-func (m *model) sent(r *replica, p packet) {
+func (m *model) sent(r *process, p packet) {
 	part := m.load(r)
 	m.afterSending(part, p.message())
 	r.save(part)
 }
 
-func (m *model) canRelease(r *replica, i Incarnation) bool {
+func (m *model) canRelease(r *process, i replica.Incarnation) bool {
 	assigned := m.assigned(r)
 	return r.state == Owned && assigned != i && assigned != 0
 }
 
-func (m *model) canClaim(r *replica, i Incarnation) bool {
+func (m *model) canClaim(r *process, i replica.Incarnation) bool {
 	return (r.state == None || r.state == Uncertain) && r.claim == 0 && !has(r.leaving, i) && m.mayClaim(m.load(r), i, m.assigned(r))
 }
 
-func (m *model) release(r *replica, i, to Incarnation) {
+func (m *model) release(r *process, i, to replica.Incarnation) {
 	part := m.load(r)
 	part.Release(m.view(i, r), to)
 	r.save(part)
 }
 
-func (m *model) claimFor(r *replica, i Incarnation) {
+func (m *model) claimFor(r *process, i replica.Incarnation) {
 	part := m.load(r)
 	m.startClaim(m, part, m.view(i, r))
 	r.save(part)
@@ -218,7 +220,7 @@ func (m *model) claimFor(r *replica, i Incarnation) {
 
 // canExit is the rule for the end of a leaving replica. The replica exits when it is needed
 // for no partition and all members know the members that it knows, or if all members leave.
-func (m *model) canExit(c *cluster, i Incarnation) bool {
+func (m *model) canExit(c *cluster, i replica.Incarnation) bool {
 	r := c.at(i)
 	switch {
 	case r.life != alive || !has(r.leaving, i):
@@ -230,7 +232,7 @@ func (m *model) canExit(c *cluster, i Incarnation) bool {
 	case m.leaveUnknown:
 		return true
 	}
-	for other := Incarnation(1); other <= replicas; other++ {
+	for other := replica.Incarnation(1); other <= replicas; other++ {
 		if o := c.at(other); has(r.members, other) && o.life == alive && r.members&^o.known() != 0 {
 			return false
 		}
@@ -238,7 +240,7 @@ func (m *model) canExit(c *cluster, i Incarnation) bool {
 	return true
 }
 
-func (m *model) changeView(c *cluster, i Incarnation) {
+func (m *model) changeView(c *cluster, i replica.Incarnation) {
 	r := c.at(i)
 	part := m.load(r)
 	m.viewChanged(part, m.view(i, r))

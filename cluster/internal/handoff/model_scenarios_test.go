@@ -6,6 +6,8 @@ import (
 	"flag"
 	"testing"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 var (
@@ -17,9 +19,9 @@ var (
 // scenario says what happens to a cluster, at any time and in any order.
 type scenario struct {
 	name      string
-	start     set         // the replicas that know each other from the start
-	owner     Incarnation // at the start; 0 is none
-	restarted Incarnation // replicaD is a later incarnation of this one
+	start     set                 // the replicas that know each other from the start
+	owner     replica.Incarnation // at the start; 0 is none
+	restarted replica.Incarnation // replicaD is a later incarnation of this one
 	events    []event
 
 	split   bool // two owners are allowed, and charges of one of them may be lost
@@ -80,20 +82,20 @@ func (s *scenario) bound(flying, versions, charges int) *scenario {
 }
 
 func (s *scenario) model(a assignment, r rules) *model {
-	return &model{scenario: s, rules: r, assignment: a, views: new([replicas][2][1 << replicas][1 << replicas]*View)}
+	return &model{scenario: s, rules: r, assignment: a, views: new([replicas][2][1 << replicas][1 << replicas]*replica.View)}
 }
 
 // assignments returns the functions that differ for the scenario's replicas.
 func (s *scenario) assignments() []assignment {
 	names := set(0)
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		if has(s.start, i) {
 			names |= 1 << s.nameOf(i)
 		}
 	}
 	for _, e := range s.events {
 		if e.kind == joins {
-			names |= 1 << s.nameOf(e.replica)
+			names |= 1 << s.nameOf(e.process)
 		}
 	}
 	var all []assignment

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // result is the result of a search.
@@ -38,11 +40,11 @@ func (m *model) fault(c *cluster) string {
 		return ""
 	}
 	owners := 0
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		if r := c.at(i); r.life == alive && r.state == Owned {
 			owners++
 			if c.required&^r.charges != 0 {
-				return fmt.Sprintf("%s owns the partition and lacks %d charges", i.name(), (c.required &^ r.charges).size())
+				return fmt.Sprintf("%s owns the partition and lacks %d charges", nameOf(i), (c.required &^ r.charges).size())
 			}
 		}
 	}
@@ -148,9 +150,9 @@ func (s *search) trace(i int) []string {
 // begin returns the cluster at the start of the scenario.
 func (m *model) begin() cluster {
 	var c cluster
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		if has(m.start, i) {
-			*c.at(i) = replica{life: alive, members: m.start}
+			*c.at(i) = process{life: alive, members: m.start}
 		}
 	}
 	if m.owner != 0 {

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // continuation continues from a cluster without further events, charges or losses. Each
@@ -60,7 +62,7 @@ func (m *model) settle(c cluster, seed uint64) (fault string, trace []string) {
 // versionsExhausted reports whether claims have outbid each other until the model's short
 // versions ended.
 func (r *continuation) versionsExhausted() bool {
-	return slices.ContainsFunc(r.cluster.replicas[:], func(r replica) bool { return r.version>>3 >= maxCounter })
+	return slices.ContainsFunc(r.cluster.replicas[:], func(r process) bool { return r.version>>3 >= maxCounter })
 }
 
 func (r *continuation) note(format string, args ...any) {
@@ -82,7 +84,7 @@ func (r *continuation) runRound() {
 		}
 	}
 	for _, n := range r.random.Perm(replicas) {
-		if i := Incarnation(n + 1); r.cluster.at(i).life == alive {
+		if i := replica.Incarnation(n + 1); r.cluster.at(i).life == alive {
 			r.act(i)
 		}
 	}
@@ -95,9 +97,9 @@ func (r *continuation) deliver(p packet) {
 }
 
 // act is one round of replica i.
-func (r *continuation) act(i Incarnation) {
+func (r *continuation) act(i replica.Incarnation) {
 	for _, n := range r.random.Perm(replicas) {
-		other := Incarnation(n + 1)
+		other := replica.Incarnation(n + 1)
 		if news := r.possibleNews(&r.cluster, i, other); news[0] != 0 && r.random.IntN(2) == 0 {
 			r.hear(&r.cluster, i, other, news[0])
 			r.note("%s", heard(i, other, news[0]))
@@ -107,16 +109,16 @@ func (r *continuation) act(i Incarnation) {
 	switch {
 	case r.canExit(&r.cluster, i):
 		r.exit(&r.cluster, i)
-		r.note("%s exits", i.name())
+		r.note("%s exits", nameOf(i))
 		return
 	case r.canRelease(self, i):
 		r.release(self, i, r.assigned(self))
-		r.note("%s releases", i.name())
+		r.note("%s releases", nameOf(i))
 	case r.canClaim(self, i):
 		r.claimFor(self, i)
-		r.note("%s starts a claim", i.name())
+		r.note("%s starts a claim", nameOf(i))
 	}
-	for to := Incarnation(1); to <= replicas; to++ {
+	for to := replica.Incarnation(1); to <= replicas; to++ {
 		if p, due := r.pendingPacket(&r.cluster, i, to); due {
 			r.sent(self, p)
 			r.deliver(p)
@@ -130,25 +132,25 @@ func (r *continuation) unsettled() string {
 	c := &r.cluster
 	var missing []string
 	living := set(0)
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		if c.at(i).life == alive {
 			living |= only(i)
 		}
 	}
 	owner := r.assignedOf(living)
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		s := c.at(i)
 		switch {
 		case s.life != alive:
 		case s.leaving != 0:
-			missing = append(missing, s.leaving.names()+" hasn't left for "+i.name())
+			missing = append(missing, s.leaving.names()+" hasn't left for "+nameOf(i))
 		case s.members != living:
-			missing = append(missing, i.name()+" sees another cluster")
+			missing = append(missing, nameOf(i)+" sees another cluster")
 		case s.state == Owned && i != owner, s.state != Owned && i == owner, s.state == Sending, s.state == Uncertain:
-			missing = append(missing, fmt.Sprintf("%s is in state %v", i.name(), s.state))
+			missing = append(missing, fmt.Sprintf("%s is in state %v", nameOf(i), s.state))
 		}
 		if s.life == alive && i == owner && !r.split && c.required&^s.charges != 0 {
-			missing = append(missing, i.name()+" lacks charges")
+			missing = append(missing, nameOf(i)+" lacks charges")
 		}
 	}
 	return strings.Join(missing, ", ")

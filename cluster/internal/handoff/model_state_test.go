@@ -5,6 +5,8 @@ package handoff
 import (
 	"fmt"
 	"strings"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // The model_ files are an explicit-state checker. The checker runs the handlers of this
@@ -18,7 +20,7 @@ const (
 
 // The replicas of the model. D is a later incarnation of scenario.restarted.
 const (
-	replicaA Incarnation = iota + 1
+	replicaA replica.Incarnation = iota + 1
 	replicaB
 	replicaC
 	replicaD
@@ -26,16 +28,16 @@ const (
 
 // cluster is the whole state of the model: equal values are equal situations.
 type cluster struct {
-	replicas [replicas]replica
+	replicas [replicas]process
 	flying   [maxFlying]packet // in ascending order, empty packets last
 	required set               // the charges that an owner must know
 	charges  uint8             // made so far
 	happened events            // events of the scenario that have happened
 }
 
-// replica is a Partition in short form with the replica's view. charges stands for the
+// process is a Partition in short form with the replica's view. charges stands for the
 // buckets: the set of charges in the replica's copy.
-type replica struct {
+type process struct {
 	life                       life
 	state                      State
 	version, fence, sent       stamp
@@ -72,8 +74,8 @@ type (
 	events uint16
 )
 
-func only[I ~uint8 | Incarnation](i I) set        { return 1 << (i - 1) }
-func has[I ~uint8 | Incarnation](s set, i I) bool { return s>>(i-1)&1 != 0 }
+func only[I ~uint8 | replica.Incarnation](i I) set        { return 1 << (i - 1) }
+func has[I ~uint8 | replica.Incarnation](s set, i I) bool { return s>>(i-1)&1 != 0 }
 
 func (s set) size() int {
 	n := 0
@@ -95,12 +97,12 @@ func stampOf(v Version) stamp {
 	return stamp(v.Counter<<3) | stamp(v.Incarnation)
 }
 
-func (s stamp) version() Version { return Version{uint64(s >> 3), Incarnation(s & 7)} }
+func (s stamp) version() Version { return Version{uint64(s >> 3), replica.Incarnation(s & 7)} }
 
-func (c *cluster) at(i Incarnation) *replica { return &c.replicas[i-1] }
+func (c *cluster) at(i replica.Incarnation) *process { return &c.replicas[i-1] }
 
 // known returns all replicas that r has ever heard of.
-func (r *replica) known() set { return r.members | r.departed }
+func (r *process) known() set { return r.members | r.departed }
 
 // hash stands for the cluster in the set of visited states. Two of ten million states have
 // the same hash with a probability of 3 in a million.
@@ -147,7 +149,7 @@ func pack(m Message, charges set) packet {
 }
 
 func (p packet) message() Message {
-	return Message{Kind: p.kind, From: Incarnation(p.from), To: Incarnation(p.to), Version: p.version.version(),
+	return Message{Kind: p.kind, From: replica.Incarnation(p.from), To: replica.Incarnation(p.to), Version: p.version.version(),
 		Latest: p.latest.version(), View: uint64(p.view)}
 }
 
@@ -185,12 +187,12 @@ func (k Kind) name() string {
 	return [...]string{"", "Transfer", "Claim", "Query", "Accepted", "Rejected", "Forgotten", "Consent", "OwnedHere", "SendingHere", "Outbid", "OtherView"}[k]
 }
 
-func (i Incarnation) name() string { return string(rune('A' + i - 1)) }
+func nameOf(i replica.Incarnation) string { return string(rune('A' + i - 1)) }
 
-func (s stamp) String() string { return fmt.Sprintf("%d%s", s>>3, Incarnation(s&7).name()) }
+func (s stamp) String() string { return fmt.Sprintf("%d%s", s>>3, nameOf(replica.Incarnation(s&7))) }
 
 func (p packet) String() string {
-	s := fmt.Sprintf("%s %s→%s %v", p.kind.name(), Incarnation(p.from).name(), Incarnation(p.to).name(), p.version)
+	s := fmt.Sprintf("%s %s→%s %v", p.kind.name(), nameOf(replica.Incarnation(p.from)), nameOf(replica.Incarnation(p.to)), p.version)
 	if p.kind == Transfer || p.kind == Consent {
 		s += fmt.Sprintf(" with %d charges", p.charges.size())
 	}
@@ -199,9 +201,9 @@ func (p packet) String() string {
 
 func (s set) names() string {
 	var b strings.Builder
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		if has(s, i) {
-			b.WriteString(i.name())
+			b.WriteString(nameOf(i))
 		}
 	}
 	return b.String()
@@ -209,12 +211,12 @@ func (s set) names() string {
 
 func (c *cluster) String() string {
 	var all []string
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		r := c.at(i)
 		if r.life != alive {
 			continue
 		}
-		s := fmt.Sprintf("%s %v %d/%d sees %s", i.name(), r.state, (r.charges & c.required).size(), c.required.size(), r.members.names())
+		s := fmt.Sprintf("%s %v %d/%d sees %s", nameOf(i), r.state, (r.charges & c.required).size(), c.required.size(), r.members.names())
 		if r.leaving != 0 {
 			s += fmt.Sprintf(" (%s leaves)", r.leaving.names())
 		}

@@ -2,7 +2,11 @@
 
 package handoff
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
 
 // step is one transition of the cluster, for traces. Only few steps are printed, so only String
 // formats the packets.
@@ -39,7 +43,7 @@ func (m *model) expand(c *cluster, visit func(step, *cluster)) {
 			m.expandEvent(c, i, e, visit)
 		}
 	}
-	for i := Incarnation(1); i <= replicas; i++ {
+	for i := replica.Incarnation(1); i <= replicas; i++ {
 		if c.at(i).life == alive {
 			m.expandReplica(c, i, visit)
 			m.expandNews(c, i, visit)
@@ -62,7 +66,7 @@ func (m *model) expand(c *cluster, visit func(step, *cluster)) {
 }
 
 func (m *model) expandEvent(c *cluster, i int, e event, visit func(step, *cluster)) {
-	for seed := Incarnation(1); seed <= replicas; seed++ {
+	for seed := replica.Incarnation(1); seed <= replicas; seed++ {
 		if e.kind == joins && e.other != 0 && seed != e.other {
 			continue
 		}
@@ -79,13 +83,13 @@ func (m *model) expandEvent(c *cluster, i int, e event, visit func(step, *cluste
 }
 
 // expandReplica visits what replica i can do by itself.
-func (m *model) expandReplica(c *cluster, i Incarnation, visit func(step, *cluster)) {
+func (m *model) expandReplica(c *cluster, i replica.Incarnation, visit func(step, *cluster)) {
 	r := c.at(i)
 	if m.canExit(c, i) {
 		next := *c
 		m.exit(&next, i)
 		m.sweep(&next)
-		visit(step{text: i.name() + " exits"}, &next)
+		visit(step{text: nameOf(i) + " exits"}, &next)
 	}
 	if r.state == Owned && int(c.charges) < m.charges {
 		next := *c
@@ -93,28 +97,28 @@ func (m *model) expandReplica(c *cluster, i Incarnation, visit func(step, *clust
 		next.at(i).charges |= charge
 		next.required |= charge
 		next.charges++
-		visit(step{text: i.name() + " charges"}, &next)
+		visit(step{text: nameOf(i) + " charges"}, &next)
 	}
 	if r.version>>3 >= stamp(m.versions) {
 		return
 	}
-	for to := Incarnation(1); to <= replicas; to++ {
+	for to := replica.Incarnation(1); to <= replicas; to++ {
 		if m.canRelease(r, i) && (to == m.assigned(r) || m.anywhere && to != i && has(r.members, to)) {
 			next := *c
 			m.release(next.at(i), i, to)
-			visit(step{text: i.name() + " releases to " + to.name()}, &next)
+			visit(step{text: nameOf(i) + " releases to " + nameOf(to)}, &next)
 		}
 	}
 	if m.canClaim(r, i) {
 		next := *c
 		m.claimFor(next.at(i), i)
 		m.sweep(&next)
-		visit(step{text: i.name() + " starts a claim"}, &next)
+		visit(step{text: nameOf(i) + " starts a claim"}, &next)
 	}
 }
 
-func (m *model) expandNews(c *cluster, i Incarnation, visit func(step, *cluster)) {
-	for other := Incarnation(1); other <= replicas; other++ {
+func (m *model) expandNews(c *cluster, i replica.Incarnation, visit func(step, *cluster)) {
+	for other := replica.Incarnation(1); other <= replicas; other++ {
 		for _, news := range m.possibleNews(c, i, other) {
 			if news != 0 {
 				next := *c
@@ -128,8 +132,8 @@ func (m *model) expandNews(c *cluster, i Incarnation, visit func(step, *cluster)
 
 // expandSending visits the messages that replica i can send, and the copies to standbys. A
 // copy takes one step, because the order of copies is not the subject of this package.
-func (m *model) expandSending(c *cluster, i Incarnation, visit func(step, *cluster)) {
-	for to := Incarnation(1); to <= replicas; to++ {
+func (m *model) expandSending(c *cluster, i replica.Incarnation, visit func(step, *cluster)) {
+	for to := replica.Incarnation(1); to <= replicas; to++ {
 		r, o := c.at(i), c.at(to)
 		if to == i || o.life != alive || !has(r.members, to) {
 			continue
@@ -137,7 +141,7 @@ func (m *model) expandSending(c *cluster, i Incarnation, visit func(step, *clust
 		if r.state == Owned && m.standby && r.charges&^o.charges != 0 {
 			next := *c
 			next.at(to).charges |= r.charges
-			visit(step{text: i.name() + " copies to " + to.name()}, &next)
+			visit(step{text: nameOf(i) + " copies to " + nameOf(to)}, &next)
 		}
 		if p, due := m.pendingPacket(c, i, to); due && !c.isFlying(p) && !m.isUseless(c, p) {
 			next := *c
@@ -182,11 +186,11 @@ func (m *model) sweep(c *cluster) {
 // isUseless reports whether p can't have an effect, now or later. Versions only grow, and no
 // two transfers or claims have the same version.
 func (m *model) isUseless(c *cluster, p packet) bool {
-	r := c.at(Incarnation(p.to))
+	r := c.at(replica.Incarnation(p.to))
 	if r.life != alive {
 		return true
 	}
-	if !m.hearDeparted && has(r.departed, p.from) && c.at(Incarnation(p.from)).life != alive {
+	if !m.hearDeparted && has(r.departed, p.from) && c.at(replica.Incarnation(p.from)).life != alive {
 		return true
 	}
 	switch p.kind {

@@ -1,6 +1,10 @@
 package handoff
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
 
 // Partition is the relation of one replica to one partition. The zero value belongs to a new
 // replica. A Partition is not safe for concurrent use.
@@ -9,20 +13,20 @@ type Partition struct {
 	version  Version // the latest version seen
 	fence    Version // transfers up to this version are rejected
 	sent     Version // Sending, Uncertain: the version at the end of the ownership
-	receiver Incarnation
+	receiver replica.Incarnation
 	accepted []transfer // the latest transfer from each sender
 	dropped  Version    // the latest version removed from accepted
 	claim    *claim     // nil if no claim is under way
 }
 
 type transfer struct {
-	from    Incarnation
+	from    replica.Incarnation
 	version Version
 }
 
 type claim struct {
 	version   Version
-	consented []Incarnation
+	consented []replica.Incarnation
 }
 
 // State returns the present state.
@@ -40,7 +44,7 @@ func (p *Partition) Claiming() bool { return p.claim != nil }
 
 // Release begins a transfer. From now on the replica decides nothing, and Pending returns the
 // transfer. Release does nothing without the ownership.
-func (p *Partition) Release(v *View, receiver Incarnation) {
+func (p *Partition) Release(v *replica.View, receiver replica.Incarnation) {
 	if p.state != Owned || receiver == v.Self || receiver == 0 {
 		return
 	}
@@ -52,7 +56,7 @@ func (p *Partition) Release(v *View, receiver Incarnation) {
 // StartClaim begins to ask all members for consent. Only the assigned owner may call StartClaim:
 // several claimants would outbid each other for ever. The only member of a view owns the
 // partition at once.
-func (p *Partition) StartClaim(v *View) {
+func (p *Partition) StartClaim(v *replica.View) {
 	if v.Leaving || p.state == Owned || p.state == Sending {
 		return
 	}
@@ -70,13 +74,13 @@ func (p *Partition) Suspend() {
 }
 
 // ViewChanged must be called after each change of the members.
-func (p *Partition) ViewChanged(v *View) {
+func (p *Partition) ViewChanged(v *replica.View) {
 	p.claim = nil
-	if p.state == Sending && v.departed(p.receiver) {
+	if p.state == Sending && v.HasDeparted(p.receiver) {
 		p.state, p.sent = Uncertain, p.version
 	}
 	p.accepted = slices.DeleteFunc(p.accepted, func(t transfer) bool {
-		departed := v.departed(t.from)
+		departed := v.HasDeparted(t.from)
 		if departed {
 			p.dropped = later(p.dropped, t.version)
 		}
@@ -86,7 +90,7 @@ func (p *Partition) ViewChanged(v *View) {
 
 // Pending returns the message to a replica that is due now, if any. The message stays due until
 // Receive gets an answer. assigned is the owner in the ring.
-func (p *Partition) Pending(v *View, to, assigned Incarnation) (Message, bool) {
+func (p *Partition) Pending(v *replica.View, to, assigned replica.Incarnation) (Message, bool) {
 	m := Message{From: v.Self, To: to, Version: p.sent}
 	switch {
 	case to == v.Self:
@@ -106,7 +110,7 @@ func (p *Partition) Pending(v *View, to, assigned Incarnation) (Message, bool) {
 // Force counts a silent member as consenting, so that a dead link can't block a claim for ever.
 // The silent member may be the owner. So Force has the guarantees of a network split, and is only
 // for members with a long silence. Force reports whether a claim waited for the member.
-func (p *Partition) Force(v *View, silent Incarnation) bool {
+func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
 	if p.claim == nil || slices.Contains(p.claim.consented, silent) || !slices.Contains(v.Members, silent) {
 		return false
 	}
@@ -116,7 +120,7 @@ func (p *Partition) Force(v *View, silent Incarnation) bool {
 }
 
 // completeClaim begins the ownership if all members have consented.
-func (p *Partition) completeClaim(v *View) {
+func (p *Partition) completeClaim(v *replica.View) {
 	for _, m := range v.Members {
 		if m != v.Self && !slices.Contains(p.claim.consented, m) {
 			return

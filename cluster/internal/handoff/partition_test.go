@@ -3,23 +3,27 @@ package handoff
 import (
 	"slices"
 	"testing"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // In these tests this replica is 2, and the other replica is 1.
 
-func at(counter uint64, i Incarnation) Version { return Version{counter, i} }
+func at(counter uint64, i replica.Incarnation) Version { return Version{counter, i} }
 
-func pair() *View { return &View{Self: 2, Members: []Incarnation{1, 2}, Hash: 12} }
+func pair() *replica.View {
+	return &replica.View{Self: 2, Members: []replica.Incarnation{1, 2}, Hash: 12}
+}
 
-func leavingPair() *View {
+func leavingPair() *replica.View {
 	v := pair()
 	v.Leaving = true
 	return v
 }
 
 // viewAfter is the view when some replicas have departed.
-func viewAfter(departed ...Incarnation) *View {
-	return &View{Self: 2, Members: []Incarnation{2}, Departed: func(i Incarnation) bool { return slices.Contains(departed, i) }}
+func viewAfter(departed ...replica.Incarnation) *replica.View {
+	return &replica.View{Self: 2, Members: []replica.Incarnation{2}, Departed: func(i replica.Incarnation) bool { return slices.Contains(departed, i) }}
 }
 
 // before returns a partition in each state: the latest version is 5.
@@ -76,7 +80,7 @@ func TestReceive(t *testing.T) {
 	departed.dropped = at(4, 2)
 	for _, c := range []struct {
 		message string
-		view    *View
+		view    *replica.View
 		before  Partition
 		m       Message
 		after   State
@@ -129,11 +133,11 @@ func TestReceive(t *testing.T) {
 
 func TestPending(t *testing.T) {
 	consented := claiming(None)
-	consented.claim.consented = []Incarnation{1}
+	consented.claim.consented = []replica.Incarnation{1}
 	for _, c := range []struct {
 		name         string
 		p            Partition
-		to, assigned Incarnation
+		to, assigned replica.Incarnation
 		want         Kind // 0 is none
 	}{
 		{"transfer", before(Sending), 1, 1, Transfer},

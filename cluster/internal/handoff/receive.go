@@ -1,6 +1,10 @@
 package handoff
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
 
 // Effect is the effect of a message on the buckets of a partition.
 type Effect uint8
@@ -14,8 +18,8 @@ const (
 
 // Receive handles a message, request or answer. The caller must send the answer unless the
 // answer's Kind is 0, and must apply the effect before the next decision.
-func (p *Partition) Receive(v *View, m Message) (answer Message, effect Effect) {
-	if m.To != v.Self || v.departed(m.From) {
+func (p *Partition) Receive(v *replica.View, m Message) (answer Message, effect Effect) {
+	if m.To != v.Self || v.HasDeparted(m.From) {
 		return Message{}, Nothing
 	}
 	answer = Message{From: v.Self, To: m.From, Version: m.Version}
@@ -37,7 +41,7 @@ func (p *Partition) Receive(v *View, m Message) (answer Message, effect Effect) 
 	return answer, effect
 }
 
-func (p *Partition) receiveTransfer(v *View, m Message) (Kind, Effect) {
+func (p *Partition) receiveTransfer(v *replica.View, m Message) (Kind, Effect) {
 	switch {
 	case !m.Version.After(p.acceptedFrom(m.From)):
 		return Accepted, Nothing // a repetition
@@ -55,7 +59,7 @@ func (p *Partition) receiveTransfer(v *View, m Message) (Kind, Effect) {
 	}
 }
 
-func (p *Partition) acceptedFrom(sender Incarnation) Version {
+func (p *Partition) acceptedFrom(sender replica.Incarnation) Version {
 	for _, t := range p.accepted {
 		if t.from == sender {
 			return t.version
@@ -72,7 +76,7 @@ func (p *Partition) accept(m Message) {
 
 // receiveClaim returns the answer to a claim. A consent is also the promise to reject older
 // transfers.
-func (p *Partition) receiveClaim(v *View, m Message) Kind {
+func (p *Partition) receiveClaim(v *replica.View, m Message) Kind {
 	switch {
 	case p.state == Owned:
 		p.version = later(p.version, m.Version)
@@ -89,7 +93,7 @@ func (p *Partition) receiveClaim(v *View, m Message) Kind {
 	return Consent
 }
 
-func (p *Partition) receiveAnswer(v *View, m Message) {
+func (p *Partition) receiveAnswer(v *replica.View, m Message) {
 	p.version = later(p.version, m.Latest)
 	switch {
 	case p.claim != nil && p.claim.version == m.Version:
@@ -107,7 +111,7 @@ func (p *Partition) receiveAnswer(v *View, m Message) {
 }
 
 // receiveClaimAnswer counts a consent. Any other answer ends the claim.
-func (p *Partition) receiveClaimAnswer(v *View, m Message) {
+func (p *Partition) receiveClaimAnswer(v *replica.View, m Message) {
 	if m.Kind == Consent {
 		if !slices.Contains(p.claim.consented, m.From) {
 			p.claim.consented = append(p.claim.consented, m.From)

@@ -58,7 +58,7 @@ func TestSearchGoesOnAfterAnotherAddress(t *testing.T) {
 		}
 		t.Cleanup(b.Close)
 		net.Host("10.0.0.2").Move("10.0.0.3")
-		b.Start(silentHandler{}, func(*View) {})
+		b.Start(silentHandler{}, func(*Roster) {})
 		time.Sleep(time.Second)
 		a := start(t, seed)
 		within(t, formTime-time.Second, "both have met", func() bool { return agree([]*Membership{a, b}, 2) })
@@ -72,7 +72,7 @@ func TestOwnAddressIsSilent(t *testing.T) {
 		c := at(net, "10.0.0.2", "b")
 		c.Advertise = "one.test.:7946"
 		start(t, c)
-		within(t, time.Second/2, "b has met a", func() bool { return a.View().names() == "a b" })
+		within(t, time.Second/2, "b has met a", func() bool { return a.Roster().names() == "a b" })
 	})
 }
 

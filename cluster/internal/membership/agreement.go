@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -22,7 +22,7 @@ import (
 // hashes identify a view.
 type hashes struct{ members, table uint64 }
 
-func (v *View) hashes() hashes { return hashes{v.Hash, v.Table.Hash()} }
+func (v *Roster) hashes() hashes { return hashes{v.Hash, v.Table.Hash()} }
 
 // encode returns the version of the protocol and both hashes. All replicas read the result, so later
 // versions may only add bytes at the end.
@@ -40,7 +40,7 @@ func decodeHashes(b []byte) (h hashes, ok bool) {
 
 // Agrees reports whether the member has the same view as v, as far as the member has said
 // since v was made.
-func (v *View) Agrees(m *Member) bool {
+func (v *Roster) Agrees(m *Member) bool {
 	reported := m.reported.Load()
 	return reported == nil || *reported == v.hashes()
 }
@@ -50,7 +50,7 @@ type pings struct{ m *Membership }
 
 // AckPayload returns what is sent with each answer to a probe.
 func (p pings) AckPayload() []byte {
-	v := p.m.View()
+	v := p.m.Roster()
 	if v == nil {
 		return nil // memberlist starts before the first view
 	}
@@ -65,11 +65,11 @@ const spreadTime = 2 * time.Second
 func (p pings) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload []byte) {
 	h, ok := decodeHashes(payload)
 	_, id, _ := port.ParseNodeName(to.Name)
-	v := p.m.View()
-	if !ok || v == nil || v.byID[handoff.Incarnation(id)] == nil || p.m.config.Now()-v.made < int64(spreadTime) {
+	v := p.m.Roster()
+	if !ok || v == nil || v.byID[replica.Incarnation(id)] == nil || p.m.config.Now()-v.made < int64(spreadTime) {
 		return
 	}
-	v.byID[handoff.Incarnation(id)].reported.Store(&h)
+	v.byID[replica.Incarnation(id)].reported.Store(&h)
 	if h != v.hashes() {
 		p.m.search.Send()
 	}
@@ -94,12 +94,12 @@ const awaitTime = 900 * time.Millisecond
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	limited, cancel := context.WithTimeout(ctx, awaitTime)
 	defer cancel()
-	sender, err := h.m.known.await(limited, handoff.Incarnation(from))
+	sender, err := h.m.known.await(limited, replica.Incarnation(from))
 	switch {
 	case err != nil:
 		return nil, err
 	case kind == viewKind:
-		return h.m.View().hashes().encode(), nil
+		return h.m.Roster().hashes().encode(), nil
 	case kind == tunnelKind:
 		return nil, h.m.receiveTunneled(limited, from, sender.address, payload)
 	}
@@ -117,8 +117,8 @@ func (m *Membership) Understood(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, spreadTime)
 	defer cancel()
 	for ; limited.Err() == nil; idle.Sleep(limited, pause) {
-		v := m.View()
-		if m.allAgree(limited, v) && m.View() == v {
+		v := m.Roster()
+		if m.allAgree(limited, v) && m.Roster() == v {
 			return nil
 		}
 	}
@@ -126,7 +126,7 @@ func (m *Membership) Understood(ctx context.Context) error {
 }
 
 // allAgree asks all reachable members at once whether they have the view v. A silent member agrees.
-func (m *Membership) allAgree(ctx context.Context, v *View) bool {
+func (m *Membership) allAgree(ctx context.Context, v *Roster) bool {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	var differs atomic.Bool

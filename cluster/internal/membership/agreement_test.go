@@ -17,9 +17,9 @@ func TestUnderstood(t *testing.T) {
 		c := at(net, "10.0.0.4", "d")
 		c.Seeds = []string{"10.0.0.2:7946"}
 		d := start(t, c)
-		within(t, time.Second, "b has met d", func() bool { return all[1].View().names() == "a b c d" })
+		within(t, time.Second, "b has met d", func() bool { return all[1].Roster().names() == "a b c d" })
 		if err := all[1].Understood(t.Context()); err != nil || !agree(append(all, d), 4) {
-			t.Errorf("understood by %q and %q: %v", all[0].View().names(), all[2].View().names(), err)
+			t.Errorf("understood by %q and %q: %v", all[0].Roster().names(), all[2].Roster().names(), err)
 		}
 		net.Host("10.0.0.1").Crash()
 		time.Sleep(3 * time.Second)
@@ -36,12 +36,12 @@ func TestAgreement(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		all := startAll(t, net, 4)
 		a, b, c := all[0], all[1], all[2]
-		sees := func(m, other *Membership) bool { return m.View().Agrees(m.View().byID[other.Self().ID]) }
+		sees := func(m, other *Membership) bool { return m.Roster().Agrees(m.Roster().byID[other.Self().ID]) }
 		time.Sleep(5 * time.Second)
 		if !sees(b, a) || !sees(b, c) {
 			t.Error("equal views disagree")
 		}
-		lost := a.View().Members[3]
+		lost := a.Roster().Members[3]
 		a.known.NotifyLeave(nodeOf(lost.Name, lost.ID)) // a misses a member
 		time.Sleep(5 * time.Second)
 		if sees(b, a) || !sees(b, c) || sees(a, b) {

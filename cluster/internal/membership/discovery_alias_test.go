@@ -42,7 +42,7 @@ func TestSeedsAreAliases(t *testing.T) {
 		calls.Store(0)
 		time.Sleep(time.Minute)
 		if most := int64(2 * 2 * 3); calls.Load() > most || !agree(all, 2) { // replicas, seeds, searches
-			t.Errorf("%d calls in a minute, want at most %d; members: %s", calls.Load(), most, all[0].View().names())
+			t.Errorf("%d calls in a minute, want at most %d; members: %s", calls.Load(), most, all[0].Roster().names())
 		}
 		if rejected := all[0].PortCounts().Rejected; rejected != 0 {
 			t.Errorf("%d connections count as rejected", rejected)

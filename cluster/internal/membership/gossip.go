@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // The probes detect a crash within 1.2 s (median), without false alarms at up to 5 % packet
@@ -29,7 +29,7 @@ const unnamed = "no name"
 
 // setSelf notes the address at which other replicas reach the local replica.
 func (m *Membership) setSelf(address string) {
-	m.self.Store(&Member{Name: cmp.Or(m.config.Name, address), ID: handoff.Incarnation(m.config.Incarnation), Address: address})
+	m.self.Store(&Member{Name: cmp.Or(m.config.Name, address), ID: replica.Incarnation(m.config.Incarnation), Address: address})
 }
 
 // move continues with another address. The incarnation stays, because the replica still has its buckets.

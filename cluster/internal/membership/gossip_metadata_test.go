@@ -7,8 +7,9 @@ import (
 	"testing"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -64,6 +65,6 @@ func FuzzDecodeMetadata(f *testing.F) {
 }
 
 // nodeOf returns an incarnation as memberlist reports it.
-func nodeOf(name string, id handoff.Incarnation) *memberlist.Node {
+func nodeOf(name string, id replica.Incarnation) *memberlist.Node {
 	return &memberlist.Node{Name: port.NodeName(name, uint64(id)), Meta: metadata{address: fmt.Sprintf("10.0.0.%d:7946", byte(id))}.encode()}
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // formerTime is how long a replica is remembered after its end. Gossip may be wrong: until then
@@ -28,19 +28,19 @@ type replicas struct {
 
 	mu    sync.Mutex
 	own   metadata
-	byID  map[handoff.Incarnation]replica
+	byID  map[replica.Incarnation]peerNews
 	added chan struct{} // closed and replaced when an incarnation is added
 }
 
-// replica is the latest news of an incarnation.
-type replica struct {
+// peerNews is the latest news of an incarnation.
+type peerNews struct {
 	metadata
 	name  string
 	ended int64 // when gossip gave the incarnation up; 0 if the incarnation is alive
 }
 
 func newReplicas(own metadata, log *slog.Logger, now func() int64) *replicas {
-	return &replicas{log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[handoff.Incarnation]replica{}}
+	return &replicas{log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[replica.Incarnation]peerNews{}}
 }
 
 // members returns all living incarnations with the digest key of the local replica, without a Peer. With
@@ -94,13 +94,13 @@ func (r *replicas) locate(node memberlist.Address) memberlist.Address {
 	_, id, _ := port.ParseNodeName(node.Name)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	node.Addr = cmp.Or(r.byID[handoff.Incarnation(id)].address, node.Addr)
+	node.Addr = cmp.Or(r.byID[replica.Incarnation(id)].address, node.Addr)
 	return node
 }
 
 // await waits until gossip has told of an incarnation. The news of a new member is usually less than
 // 0.1 s later than the first call of the member.
-func (r *replicas) await(ctx context.Context, id handoff.Incarnation) (replica, error) {
+func (r *replicas) await(ctx context.Context, id replica.Incarnation) (peerNews, error) {
 	for {
 		r.mu.Lock()
 		news, known := r.byID[id]
@@ -112,7 +112,7 @@ func (r *replicas) await(ctx context.Context, id handoff.Incarnation) (replica, 
 		select {
 		case <-added:
 		case <-ctx.Done():
-			return replica{}, errNotMember
+			return peerNews{}, errNotMember
 		}
 	}
 }
@@ -149,7 +149,7 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 		r.log.Error("ignoring a replica with another DigestKey; only replicas with the DigestKey of the oldest replica become ready; stop the replicas with the wrong DigestKey", "replica", name, "address", data.address)
 	}
 	r.mu.Lock()
-	r.byID[handoff.Incarnation(id)] = replica{metadata: data, name: name}
+	r.byID[replica.Incarnation(id)] = peerNews{metadata: data, name: name}
 	close(r.added)
 	r.added = make(chan struct{})
 	r.mu.Unlock()
@@ -162,7 +162,7 @@ func (r *replicas) NotifyUpdate(n *memberlist.Node) { r.NotifyJoin(n) }
 // NotifyLeave notes the end of an incarnation, and forgets incarnations that ended long ago.
 func (r *replicas) NotifyLeave(n *memberlist.Node) {
 	_, number, _ := port.ParseNodeName(n.Name)
-	id, now := handoff.Incarnation(number), r.now()
+	id, now := replica.Incarnation(number), r.now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known, ok := r.byID[id]
@@ -171,7 +171,7 @@ func (r *replicas) NotifyLeave(n *memberlist.Node) {
 	}
 	known.ended = max(now, 1)
 	r.byID[id] = known
-	maps.DeleteFunc(r.byID, func(_ handoff.Incarnation, known replica) bool {
+	maps.DeleteFunc(r.byID, func(_ replica.Incarnation, known peerNews) bool {
 		return known.ended != 0 && now-known.ended > int64(formerTime)
 	})
 	r.changes.Send()

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // gossipPort is the transport of memberlist. memberlist keeps the first address of a member for ever. So
@@ -41,11 +41,11 @@ const (
 // tunnel sends a message as a call, if datagrams may get lost. Like a datagram, the call may fail.
 func (m *Membership) tunnel(message []byte, node string) {
 	_, id, _ := port.ParseNodeName(node)
-	state, v := m.port.TunnelTo(id), m.View()
+	state, v := m.port.TunnelTo(id), m.Roster()
 	if state == port.NoTunnel || v == nil {
 		return
 	}
-	member := v.ByID(handoff.Incarnation(id))
+	member := v.ByID(replica.Incarnation(id))
 	if member == nil || member.Peer == nil {
 		return
 	}

@@ -1,17 +1,17 @@
 // Package membership finds the replicas of a cluster and connects to them.
 //
 //	m, err := membership.Open(config)     // opens the port; m.Self() has the name and the id
-//	m.Start(handler, func(v *membership.View) { ... })
+//	m.Start(handler, func(v *membership.Roster) { ... })
 //	...
-//	owner := m.View().Assigned(partition) // a lock-free read
+//	owner := m.Roster().Assigned(partition) // a lock-free read
 //	...
 //	m.Announce()                          // the replica will leave: no partition is assigned to it
 //	m.Leave()                             // the farewell
 //	m.Close()
 //
 // Replicas gossip by hashicorp/memberlist (file gossip.go). The callbacks of memberlist only
-// wake a goroutine, and the goroutine makes the next [View] from all replicas that are alive
-// (view.go, view_update.go). A View is immutable. Each member of a View has a
+// wake a goroutine, and the goroutine makes the next [Roster] from all replicas that are alive
+// (roster.go, roster_update.go). A Roster is immutable. Each member of a Roster has a
 // [transport.Peer], which is kept as long as the member lives (peers.go).
 //
 // Each run of a replica is an incarnation with a random id. A restarted replica therefore is
@@ -35,9 +35,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -67,7 +67,7 @@ type Membership struct {
 	gossip   *memberlist.Memberlist
 	known    *replicas // the news of gossip
 	dialing  *transport.Dialing
-	changed  func(*View)
+	changed  func(*Roster)
 	met      atomic.Bool // a view has had another member
 	triedAll atomic.Bool // no search is trying a new seed, or has left a seed out
 	formed   atomic.Bool // see Formed
@@ -79,10 +79,10 @@ type Membership struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	view atomic.Pointer[View]
-	mu   sync.Mutex // held while the view changes
+	roster atomic.Pointer[Roster]
+	mu     sync.Mutex // held while the view changes
 	// connected has each member with an open Peer, also members that gossip has given up.
-	connected map[handoff.Incarnation]*Member
+	connected map[replica.Incarnation]*Member
 }
 
 // Open opens the port. The first view has the local replica alone. The local replica takes
@@ -99,8 +99,8 @@ func Open(c Config) (*Membership, error) {
 		telling:   make(chan struct{}, 1),
 		search:    idle.NewSignal(),
 		dialing:   transport.NewDialing(),
-		changed:   func(*View) {},
-		connected: map[handoff.Incarnation]*Member{},
+		changed:   func(*Roster) {},
+		connected: map[replica.Incarnation]*Member{},
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	noWait, cancel := context.WithTimeout(m.ctx, 0) // a name server may be slow, and LookupSRV heeds only deadlines
@@ -121,9 +121,9 @@ func Open(c Config) (*Membership, error) {
 // Start opens the local replica for requests of members, and looks for other replicas. Start
 // calls changed with the present view. Later a single goroutine calls changed with each new view.
 // h gets no calls of the kinds 254 and 255.
-func (m *Membership) Start(h transport.Handler, changed func(*View)) {
+func (m *Membership) Start(h transport.Handler, changed func(*Roster)) {
 	m.changed = changed
-	changed(m.View())
+	changed(m.Roster())
 	m.server = transport.NewServer(handler{h, m}, m.config.Answers, m.config.Incarnation, m.port.Credentials(0))
 	m.run("taking requests of peers", func() {
 		if err := m.server.Serve(m.port); err != nil {
@@ -158,12 +158,12 @@ func forAll[T any](m *Membership, name string, items []T, f func(T)) {
 }
 
 // Self returns the name, the id and the address of the local replica. The address may change, and the
-// name if Config.Name is empty. The present state is in View().ByID(Self().ID), or nil after another
+// name if Config.Name is empty. The present state is in Roster().ByID(Self().ID), or nil after another
 // replica has taken the name.
 func (m *Membership) Self() *Member { return m.self.Load() }
 
-// View returns the present view. The cost is one atomic load.
-func (m *Membership) View() *View { return m.view.Load() }
+// Roster returns the present members. The cost is one atomic load.
+func (m *Membership) Roster() *Roster { return m.roster.Load() }
 
 // formTime is how long a replica with seeds looks for a cluster. Then the replica is a cluster.
 const formTime = 3 * time.Second

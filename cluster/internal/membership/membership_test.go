@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/test/simnet"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -35,7 +35,7 @@ func at(net *simnet.Net, ip, name string) Config {
 	started := time.Now()
 	return Config{
 		Config: port.Config{
-			Incarnation: uint64(handoff.NewIncarnation()), Cluster: "test", Bind: ":7946", Network: net.Host(ip),
+			Incarnation: uint64(replica.NewIncarnation()), Cluster: "test", Bind: ":7946", Network: net.Host(ip),
 			Log: slog.New(slog.DiscardHandler), Go: func(_ string, f func()) { go f() },
 		},
 		Name: name, Seeds: []string{"10.0.0.1:7946"}, Timeout: 50 * time.Millisecond,
@@ -60,7 +60,7 @@ func start(t *testing.T, c Config) *Membership {
 		t.Fatal(err)
 	}
 	t.Cleanup(m.Close)
-	m.Start(silentHandler{}, func(*View) {})
+	m.Start(silentHandler{}, func(*Roster) {})
 	return m
 }
 
@@ -78,7 +78,7 @@ func startAll(t *testing.T, net *simnet.Net, count int) []*Membership {
 // agree reports whether all replicas have the same view with count members.
 func agree(all []*Membership, count int) bool {
 	for _, m := range all {
-		if len(m.View().Members) != count || m.View().hashes() != all[0].View().hashes() {
+		if len(m.Roster().Members) != count || m.Roster().hashes() != all[0].Roster().hashes() {
 			return false
 		}
 	}
@@ -96,7 +96,7 @@ func within(t *testing.T, limit time.Duration, what string, condition func() boo
 }
 
 // names returns the names of the members, for example "a b c".
-func (v *View) names() string {
+func (v *Roster) names() string {
 	var names []string
 	for _, m := range v.Members {
 		names = append(names, m.Name)
@@ -108,7 +108,7 @@ func TestReplicasFindEachOther(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		all := startAll(t, net, 5)
 		for _, m := range all {
-			self := m.View().ByID(m.Self().ID)
+			self := m.Roster().ByID(m.Self().ID)
 			if self == nil || self.Name != m.Self().Name || self.Address != m.Self().Address || self.Peer != nil {
 				t.Errorf("%s sees itself as %+v", m.Self().Name, self)
 			}
@@ -118,7 +118,7 @@ func TestReplicasFindEachOther(t *testing.T) {
 		}
 		within(t, time.Second, "all are connected", func() bool {
 			for _, m := range all {
-				for _, other := range m.View().Members {
+				for _, other := range m.Roster().Members {
 					if !other.Reachable() {
 						return false
 					}
@@ -163,8 +163,8 @@ func TestManyJoinsMakeFewViews(t *testing.T) {
 		}
 		t.Cleanup(m.Close)
 		views := 0
-		m.Start(silentHandler{}, func(v *View) {
-			if v != m.View() {
+		m.Start(silentHandler{}, func(v *Roster) {
+			if v != m.Roster() {
 				t.Error("the view isn't the present view")
 			}
 			views++
@@ -172,7 +172,7 @@ func TestManyJoinsMakeFewViews(t *testing.T) {
 		for i := range 8 {
 			start(t, at(net, fmt.Sprint("10.0.0.", i+2), string(rune('b'+i))))
 		}
-		within(t, time.Second, "all are members", func() bool { return m.View().names() == "a b c d e f g h i" })
+		within(t, time.Second, "all are members", func() bool { return m.Roster().names() == "a b c d e f g h i" })
 		synctest.Wait()
 		if views > 5 {
 			t.Errorf("%d views", views)
@@ -204,7 +204,7 @@ func TestRestartedReplicaReplacesItsFormerSelf(t *testing.T) {
 				all[1] = latter
 				replaced := func() bool {
 					for _, m := range all {
-						if m.View().names() != "a b c" || m.View().byID[latter.Self().ID] == nil {
+						if m.Roster().names() != "a b c" || m.Roster().byID[latter.Self().ID] == nil {
 							return false
 						}
 					}
@@ -212,8 +212,8 @@ func TestRestartedReplicaReplacesItsFormerSelf(t *testing.T) {
 				}
 				within(t, time.Second, "all see the later incarnation", replaced)
 				time.Sleep(10 * time.Second)
-				if generation := latter.View().byID[latter.Self().ID].generation; !replaced() || generation != ahead+1 {
-					t.Errorf("later: members %s, generation %d, want %d", latter.View().names(), generation, ahead+1)
+				if generation := latter.Roster().byID[latter.Self().ID].generation; !replaced() || generation != ahead+1 {
+					t.Errorf("later: members %s, generation %d, want %d", latter.Roster().names(), generation, ahead+1)
 				}
 			})
 		})
@@ -248,7 +248,7 @@ func TestForeignProgramIsNoMember(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		if !agree(all, 2) || !strings.Contains(log.String(), "member=foreign") {
-			t.Errorf("members %q; log:\n%s", all[0].View().names(), &log)
+			t.Errorf("members %q; log:\n%s", all[0].Roster().names(), &log)
 		}
 	})
 }
@@ -284,7 +284,7 @@ func TestSplitHeals(t *testing.T) {
 			net.Partition(sides[0], sides[1])
 			time.Sleep(length)
 			if !agree(all[:3], 3) || !agree(all[3:], 2) {
-				t.Errorf("split for %v: %q and %q", length, all[0].View().names(), all[4].View().names())
+				t.Errorf("split for %v: %q and %q", length, all[0].Roster().names(), all[4].Roster().names())
 			}
 			net.HealAll()
 			within(t, 10*time.Second, "the split is healed", func() bool { return agree(all, 5) })
@@ -302,7 +302,7 @@ func TestSplitHealsWithoutSeeds(t *testing.T) {
 		net.Cut(net.Host("10.0.0.2"), net.Host("10.0.0.3"))
 		time.Sleep(5 * time.Minute)
 		if !agree(all[1:2], 1) || !agree(all[2:], 1) {
-			t.Errorf("members %q and %q", all[1].View().names(), all[2].View().names())
+			t.Errorf("members %q and %q", all[1].Roster().names(), all[2].Roster().names())
 		}
 		net.HealAll()
 		within(t, 10*time.Second, "the split is healed", func() bool { return agree(all[1:], 2) })
@@ -316,7 +316,7 @@ func TestLeave(t *testing.T) {
 		leaving.Announce()
 		within(t, 500*time.Millisecond, "all assign the partitions to others", func() bool {
 			for _, m := range all {
-				if d := m.View().ByID(leaving.Self().ID); !d.Leaving || m.View().Partitions(d) != 0 {
+				if d := m.Roster().ByID(leaving.Self().ID); !d.Leaving || m.Roster().Partitions(d) != 0 {
 					return false
 				}
 			}
@@ -340,14 +340,14 @@ func TestPeersOutliveViews(t *testing.T) {
 		all := startAll(t, net, 3)
 		a, b, c := all[0], all[1], all[2]
 		peerOf := func(m *Membership) *transport.Peer {
-			if found := a.View().ByID(m.Self().ID); found != nil {
+			if found := a.Roster().ByID(m.Self().ID); found != nil {
 				return found.Peer
 			}
 			return nil
 		}
 		peerB, peerC := peerOf(b), peerOf(c)
 		net.Host("10.0.0.2").SetDelay(5 * time.Second)
-		within(t, 5*time.Second, "gossip gives up b", func() bool { return a.View().names() == "a c" })
+		within(t, 5*time.Second, "gossip gives up b", func() bool { return a.Roster().names() == "a c" })
 		if peerOf(b) != peerB || !peerB.Alive() {
 			t.Error("the peer of b was closed, although b answers")
 		}
@@ -355,7 +355,7 @@ func TestPeersOutliveViews(t *testing.T) {
 		within(t, 10*time.Second, "b is back", func() bool { return agree(all, 3) })
 		c.Leave()
 		c.Close()
-		within(t, time.Second, "c has left", func() bool { return a.View().names() == "a b" })
+		within(t, time.Second, "c has left", func() bool { return a.Roster().names() == "a b" })
 		time.Sleep(mistakeTime + 2*retireTime)
 		if peerOf(b) != peerB || !peerB.Alive() {
 			t.Error("b has another peer")

@@ -44,8 +44,8 @@ func testMove(t *testing.T, net *simnet.Net, name string, loss float64, unnotice
 	net.SetLoss(0)
 	time.Sleep(15 * time.Second)
 	for _, m := range all {
-		if moved := m.View().byID[all[2].Self().ID]; !agree(all, 3) || moved.Address != "10.0.0.4:7946" || moved.Name != all[2].Self().Name {
-			t.Errorf("%s sees %s", m.Self().Name, m.View().names())
+		if moved := m.Roster().byID[all[2].Self().ID]; !agree(all, 3) || moved.Address != "10.0.0.4:7946" || moved.Name != all[2].Self().Name {
+			t.Errorf("%s sees %s", m.Self().Name, m.Roster().names())
 		}
 	}
 }

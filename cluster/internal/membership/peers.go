@@ -52,7 +52,7 @@ func (m *Membership) retire(former *Member) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if known := m.connected[former.ID]; known != nil && m.View().byID[former.ID] == nil {
+	if known := m.connected[former.ID]; known != nil && m.Roster().byID[former.ID] == nil {
 		delete(m.connected, former.ID)
 		m.run("closing a peer", known.Peer.Close)
 	}

@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 func TestHistoryForgetsTheOldestLives(t *testing.T) {
 	const last = 3 * maxLives
 	var h history
-	life := func(owner handoff.Incarnation) handoff.Version {
+	life := func(owner replica.Incarnation) handoff.Version {
 		return handoff.Version{Counter: 1, Incarnation: owner}
 	}
-	for owner := handoff.Incarnation(1); owner <= last; owner++ {
+	for owner := replica.Incarnation(1); owner <= last; owner++ {
 		p := partition{position: position{life: life(owner), seq: 5}}
 		p.learn(h)
 		h = p.history()

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // Metrics has the fields of cluster.OwnershipMetrics, which explains them.
@@ -56,9 +57,9 @@ func (o *Ownership) Metrics() Metrics {
 // Partition is one partition as this replica sees it.
 type Partition struct {
 	State    string              // "owned", "sending", "uncertain", "copy" or "none"
-	Owner    handoff.Incarnation // the last known owner
-	Assigned handoff.Incarnation // the owner that the ring names
-	Standby  handoff.Incarnation // the standby of the assigned owner
+	Owner    replica.Incarnation // the last known owner
+	Assigned replica.Incarnation // the owner that the ring names
+	Standby  replica.Incarnation // the standby of the assigned owner
 }
 
 // Partitions returns all partitions, in the order of their numbers.

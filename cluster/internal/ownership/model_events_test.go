@@ -5,7 +5,7 @@ package ownership
 import (
 	"fmt"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // kind is the kind of an operation.
@@ -251,7 +251,7 @@ func (s state) move(visit visit, i int) {
 		case leave, give:
 			heir := s.standby(i)
 			s.on(i, func(p *partition, _ *modelBuckets) {
-				p.handoff.Release(&handoff.View{Self: p.self}, incarnation(heir))
+				p.handoff.Release(&replica.View{Self: p.self}, incarnation(heir))
 				p.disown()
 			})
 			r.role, r.heir, r.stays = sending, int8(heir), m == give

@@ -33,7 +33,7 @@ var (
 func (s *state) on(i int, rule func(p *partition, b *modelBuckets)) {
 	r := &s.replicas[i]
 	p := r.load(i)
-	rule(p, &modelBuckets{replica: r})
+	rule(p, &modelBuckets{process: r})
 	r.save(p)
 }
 
@@ -232,7 +232,7 @@ func (s *state) transfer(i int) {
 func (s *state) endTransfer(i int) {
 	r := &s.replicas[i]
 	if !r.stays {
-		*r = replica{role: gone}
+		*r = process{role: gone}
 		return
 	}
 	r.role, r.changed = other, false
@@ -280,7 +280,7 @@ func (s *state) claim(i int) {
 			s.sent[x] = 0
 		}
 	}
-	s.replicas[i] = replica{role: gone}
+	s.replicas[i] = process{role: gone}
 }
 
 // merge gives the partition of one owner to another, after a split.

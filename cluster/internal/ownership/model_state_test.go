@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
@@ -24,7 +25,7 @@ const (
 
 // state is the whole state of the model. Equal values are equal situations.
 type state struct {
-	replicas [replicas]replica
+	replicas [replicas]process
 	copies   [2]sentCopy
 	phase    [operations]phase
 	noted    int8              // the replica that admitted operation 0 without the owner, plus 1
@@ -50,8 +51,8 @@ const (
 	gone
 )
 
-// replica is a partition in short form, with the bucket and the answers.
-type replica struct {
+// process is a partition in short form, with the bucket and the answers.
+type process struct {
 	role      role
 	heir      int8 // of a sender
 	stays     bool // after the transfer
@@ -108,13 +109,13 @@ type stamp uint8
 func stampOf(v handoff.Version) stamp { return stamp(v.Counter)<<2 | stamp(v.Incarnation) }
 
 func (s stamp) version() handoff.Version {
-	return handoff.Version{Counter: uint64(s >> 2), Incarnation: handoff.Incarnation(s & 3)}
+	return handoff.Version{Counter: uint64(s >> 2), Incarnation: replica.Incarnation(s & 3)}
 }
 
-func incarnation(i int) handoff.Incarnation { return handoff.Incarnation(i + 1) }
+func incarnation(i int) replica.Incarnation { return replica.Incarnation(i + 1) }
 
 func begin() (s state) {
-	s.replicas[0] = replica{role: owner, version: stampOf(handoff.Version{Counter: 1, Incarnation: 1}), term: stampOf(handoff.Version{Counter: 1, Incarnation: 1}), current: true}
+	s.replicas[0] = process{role: owner, version: stampOf(handoff.Version{Counter: 1, Incarnation: 1}), term: stampOf(handoff.Version{Counter: 1, Incarnation: 1}), current: true}
 	return s
 }
 
@@ -136,7 +137,7 @@ var oneToken = &store.Request{Rule: modelRule, Tokens: 1}
 var oneRefund = &store.Request{Rule: modelRule, Op: store.Settle, Receipt: limit.Receipt{Tokens: 1}}
 
 // load makes a partition of r, which is replica i, at time 0.
-func (r *replica) load(i int) *partition {
+func (r *process) load(i int) *partition {
 	p := &partition{self: incarnation(i), usable: r.current, position: position{term: r.term.version(), seq: uint64(r.seq)}}
 	p.handoff = relation(i, r.role, r.version.version(), incarnation(int(r.heir)))
 	p.lastReports = countsFrom(r.charged)
@@ -155,8 +156,8 @@ func (r *replica) load(i int) *partition {
 }
 
 // relation makes a handoff.Partition with a version, in the state that belongs to a role.
-func relation(i int, r role, v handoff.Version, heir handoff.Incarnation) (p handoff.Partition) {
-	view := &handoff.View{Self: incarnation(i), Members: []handoff.Incarnation{incarnation(i)}}
+func relation(i int, r role, v handoff.Version, heir replica.Incarnation) (p handoff.Partition) {
+	view := &replica.View{Self: incarnation(i), Members: []replica.Incarnation{incarnation(i)}}
 	switch r {
 	case owner:
 		p.Observe(handoff.Version{Counter: v.Counter - 1})
@@ -193,7 +194,7 @@ func noteStateOf(n *note) (s noteState) {
 }
 
 // save is the reverse of load. Role, bucket and answers stay.
-func (r *replica) save(p *partition) {
+func (r *process) save(p *partition) {
 	r.version, r.term, r.seq, r.current = stampOf(p.handoff.Version()), stampOf(p.position.term), int8(p.position.seq), p.usable
 	r.charged = countsOf(p.lastReports)
 	r.written, r.confirmed = int8(p.notes.written), int8(p.notes.acknowledged)
@@ -207,15 +208,15 @@ func (r *replica) save(p *partition) {
 }
 
 func countsOf(c counts) (numbers [replicas]int8) {
-	for replica, number := range c {
-		numbers[replica-1] = int8(number)
+	for process, number := range c {
+		numbers[process-1] = int8(number)
 	}
 	return numbers
 }
 
 // modelBuckets are the buckets of a replica, for the rules of type partition.
 type modelBuckets struct {
-	*replica
+	*process
 	counted uint8 // for the checks: the last charges for which the rules asked answered
 }
 

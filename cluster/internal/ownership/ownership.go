@@ -27,6 +27,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
@@ -34,16 +35,16 @@ import (
 
 // Config connects an Ownership with its replica. All fields are required.
 type Config struct {
-	Self    handoff.Incarnation
+	Self    replica.Incarnation
 	Store   *store.Store // with Config.Track
 	Answers *transport.Answers
 	Slots   Slots
 
 	// Call sends a payload to HandleCall of a member, and returns the answer.
-	Call func(ctx context.Context, to handoff.Incarnation, kind uint8, payload []byte) ([]byte, error)
+	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
 	// SilentSince returns the time of a member's last sign of life if the member can't be
 	// reached or owes an answer, and otherwise 0. Before the first connection the result is 0.
-	SilentSince func(handoff.Incarnation) int64
+	SilentSince func(replica.Incarnation) int64
 	Now         func() int64 // monotonic clock in nanoseconds
 	Go          func(name string, f func())
 	Log         *slog.Logger
@@ -59,29 +60,18 @@ type Slots interface {
 // CallKind is the kind of all calls of this package.
 const CallKind uint8 = 'o'
 
-// View is the local replica's picture of the cluster. A View is immutable.
-type View struct {
-	Members  []handoff.Incarnation // all living replicas, also the local replica and leaving replicas
-	Hash     uint64                // equal for equal sets of Members
-	Leaving  bool                  // the local replica is leaving
-	Assigned []handoff.Incarnation // by partition: the owner that the ring assigns; 0 if all replicas leave
-	// Standby returns the next owner of a partition if the assigned owner fails, or 0. The first call
-	// for each assigned owner may take 10 ms. Standby is called by several goroutines.
-	Standby func(partition int) handoff.Incarnation
-}
-
 // Ownership knows the owner of each partition, and has the partitions of the local replica. An
 // Ownership is safe for concurrent use.
 type Ownership struct {
 	Config
 
-	view    atomic.Pointer[View]
-	recent  atomic.Pointer[[]*View]        // see RecentViews
-	owners  [ring.Partitions]atomic.Uint64 // see Owner
-	hasCopy [ring.Partitions]atomic.Bool   // see DecideByCopy
-	reports [ring.Partitions]atomic.Bool   // see Reporting
-	pulse   atomic.Int64                   // see Suspended
-	arrival atomic.Value                   // chan struct{}
+	view    atomic.Pointer[replica.View]
+	recent  atomic.Pointer[[]*replica.View] // see RecentViews
+	owners  [ring.Partitions]atomic.Uint64  // see Owner
+	hasCopy [ring.Partitions]atomic.Bool    // see DecideByCopy
+	reports [ring.Partitions]atomic.Bool    // see Reporting
+	pulse   atomic.Int64                    // see Suspended
+	arrival atomic.Value                    // chan struct{}
 
 	unnotedMu sync.Mutex
 	unnoted   []unnotedCharge
@@ -91,13 +81,13 @@ type Ownership struct {
 
 	mu          sync.Mutex // locked by lock; never held during a call
 	partitions  [ring.Partitions]partition
-	members     *handoff.View
-	departed    map[handoff.Incarnation]int64 // the time when a member departed
-	calling     map[handoff.Incarnation]bool  // members with a call of startCalls
-	failing     map[handoff.Incarnation]bool  // members that didn't answer the last call
-	receivers   []handoff.Incarnation         // the result of findReceivers at the time checked
+	members     *replica.View
+	departed    map[replica.Incarnation]int64 // the time when a member departed
+	calling     map[replica.Incarnation]bool  // members with a call of startCalls
+	failing     map[replica.Incarnation]bool  // members that didn't answer the last call
+	receivers   []replica.Incarnation         // the result of findReceivers at the time checked
 	checked     int64
-	outboxes    map[handoff.Incarnation]*outbox
+	outboxes    map[replica.Incarnation]*outbox
 	updated     storeBuckets // of the running update; saves an allocation
 	hasStandbys bool         // each owned partition has the right standby; see checkStandbys
 	noted       int          // the sum of notes.size
@@ -120,11 +110,11 @@ func New(c Config) *Ownership {
 		maxNotes: cmp.Or(c.Store.Stats().MaxBytes/bytesPerNote, defaultMaxNotes),
 		Config:   c,
 		moves:    idle.NewSignal(), copies: idle.NewSignal(), charges: idle.NewSignal(), saves: idle.NewSignal(),
-		members: &handoff.View{Self: c.Self}, departed: map[handoff.Incarnation]int64{},
-		calling: map[handoff.Incarnation]bool{}, failing: map[handoff.Incarnation]bool{}, checked: -int64(leaveInterval), outboxes: map[handoff.Incarnation]*outbox{},
+		members: &replica.View{Self: c.Self}, departed: map[replica.Incarnation]int64{},
+		calling: map[replica.Incarnation]bool{}, failing: map[replica.Incarnation]bool{}, checked: -int64(leaveInterval), outboxes: map[replica.Incarnation]*outbox{},
 	}
 	o.arrival.Store(make(chan struct{}))
-	o.recent.Store(new([]*View))
+	o.recent.Store(new([]*replica.View))
 	for i := range o.partitions {
 		o.partitions[i].self = c.Self
 	}
@@ -134,8 +124,8 @@ func New(c Config) *Ownership {
 // OwnAll makes the replica the owner of all partitions. Only a standalone replica may call
 // OwnAll.
 func (o *Ownership) OwnAll() {
-	self := slices.Repeat([]handoff.Incarnation{o.Self}, ring.Partitions)
-	o.SetView(View{Members: self[:1], Assigned: self, Standby: func(int) handoff.Incarnation { return 0 }})
+	self := slices.Repeat([]replica.Incarnation{o.Self}, ring.Partitions)
+	o.SetView(replica.View{Members: self[:1], Assigned: self, Standby: func(int) replica.Incarnation { return 0 }})
 	o.lock()
 	defer o.mu.Unlock()
 	for i := range o.partitions {
@@ -149,14 +139,15 @@ const departedTime = 10 * time.Minute
 // SetView sets the members and the assigned owners. From the first view on, the replica claims
 // partitions without an owner. So a joining replica must not call SetView before the end of its
 // search for a cluster.
-func (o *Ownership) SetView(v View) {
+func (o *Ownership) SetView(v replica.View) {
 	o.lock()
 	defer o.mu.Unlock()
 	now := o.Now()
 	o.noteDepartures(v.Members, now)
+	v.Self, v.Departed = o.Self, o.hasDeparted
+	o.members = &v
 	o.view.Store(&v)
 	o.AddRecentView(&v)
-	o.members = &handoff.View{Self: o.Self, Members: v.Members, Leaving: v.Leaving, Hash: v.Hash, Departed: o.hasDeparted}
 	isMember := slices.Contains(v.Members, o.Self) // false if a later incarnation has the same name
 	for i := range o.partitions {
 		o.update(i, now, func(p *partition, _ buckets) {
@@ -166,13 +157,13 @@ func (o *Ownership) SetView(v View) {
 			}
 			p.pace.claim = 0
 		})
-		o.Redirect(i, handoff.Incarnation(o.owners[i].Load()))
+		o.Redirect(i, replica.Incarnation(o.owners[i].Load()))
 	}
 	o.moves.Send()
 	o.copies.Send()
 }
 
-func (o *Ownership) noteDepartures(members []handoff.Incarnation, now int64) {
+func (o *Ownership) noteDepartures(members []replica.Incarnation, now int64) {
 	if last := o.view.Load(); last != nil {
 		for _, m := range last.Members {
 			o.departed[m] = now
@@ -194,8 +185,8 @@ func (o *Ownership) noteDepartures(members []handoff.Incarnation, now int64) {
 }
 
 // hasDeparted reports whether a replica was a member before the present view. o.mu is held.
-func (o *Ownership) hasDeparted(replica handoff.Incarnation) bool {
-	_, departed := o.departed[replica]
+func (o *Ownership) hasDeparted(id replica.Incarnation) bool {
+	_, departed := o.departed[id]
 	return departed
 }
 
@@ -203,13 +194,13 @@ func (o *Ownership) hasDeparted(replica handoff.Incarnation) bool {
 // owner. The result may be the local replica although Store doesn't own the partition: then a
 // transfer or a claim is under way, and Arrival tells its end. Before the first view Owner
 // returns 0.
-func (o *Ownership) Owner(partition int) handoff.Incarnation {
-	return handoff.Incarnation(o.owners[partition].Load())
+func (o *Ownership) Owner(partition int) replica.Incarnation {
+	return replica.Incarnation(o.owners[partition].Load())
 }
 
 // Standby returns the replica to ask instead of a silent owner, or 0. The result may be the
 // local replica.
-func (o *Ownership) Standby(partition int) handoff.Incarnation {
+func (o *Ownership) Standby(partition int) replica.Incarnation {
 	v := o.view.Load()
 	if v == nil {
 		return 0
@@ -226,18 +217,18 @@ const recentViews = 5
 // RecentViews returns the latest views, the present view first. The caller must not change the result. Only an
 // owner sends the copy to a new standby. So if the view changes after a crash of the owner, the copy stays with
 // the standby of an earlier view.
-func (o *Ownership) RecentViews() []*View { return *o.recent.Load() }
+func (o *Ownership) RecentViews() []*replica.View { return *o.recent.Load() }
 
 // AddRecentView adds a view to RecentViews, as SetView does. Only Standby must be set. Calls of AddRecentView and
 // SetView must not overlap.
-func (o *Ownership) AddRecentView(v *View) {
+func (o *Ownership) AddRecentView(v *replica.View) {
 	recent := o.RecentViews()
-	o.recent.Store(new(append([]*View{v}, recent[:min(len(recent), recentViews-1)]...)))
+	o.recent.Store(new(append([]*replica.View{v}, recent[:min(len(recent), recentViews-1)]...)))
 }
 
 // Redirect notes the owner named by an answer "not the owner", or 0. If an answer names the local
 // replica, the answer is older than the last transfer.
-func (o *Ownership) Redirect(partition int, owner handoff.Incarnation) {
+func (o *Ownership) Redirect(partition int, owner replica.Incarnation) {
 	v := o.view.Load()
 	switch {
 	case v == nil:

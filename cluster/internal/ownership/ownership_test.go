@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
@@ -226,7 +226,7 @@ func TestFewCallsOfStandby(t *testing.T) {
 		for _, m := range g.all {
 			v := viewOf(g.all...)
 			find := v.Standby
-			v.Standby = func(partition int) handoff.Incarnation {
+			v.Standby = func(partition int) replica.Incarnation {
 				if v.Assigned[partition] != m.Self {
 					t.Errorf("%s looks for the standby of partition %d", m.name, partition)
 				}
@@ -243,9 +243,9 @@ func TestFewCallsOfStandby(t *testing.T) {
 // Replica 1 has sent all partitions to replica 2. Late answers name another owner.
 func TestRedirect(t *testing.T) {
 	o := New(Config{Self: 1, Store: store.New(store.Config{}), Answers: new(transport.Answers), Now: func() int64 { return 1 }})
-	assigned := slices.Repeat([]handoff.Incarnation{2}, ring.Partitions)
-	o.SetView(View{Members: []handoff.Incarnation{1, 2, 3}, Assigned: assigned})
-	for named, want := range map[handoff.Incarnation]handoff.Incarnation{0: 2, 1: 2, 2: 2, 3: 3, 4: 2} {
+	assigned := slices.Repeat([]replica.Incarnation{2}, ring.Partitions)
+	o.SetView(replica.View{Members: []replica.Incarnation{1, 2, 3}, Assigned: assigned})
+	for named, want := range map[replica.Incarnation]replica.Incarnation{0: 2, 1: 2, 2: 2, 3: 3, 4: 2} {
 		if o.Redirect(0, named); o.Owner(0) != want {
 			t.Errorf("after an answer with owner %d: owner %d, want %d", named, o.Owner(0), want)
 		}

@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -14,7 +15,7 @@ import (
 // A replica without the ownership keeps the last copy. The replica's own notes are charged on
 // top, as long as the copy lacks them.
 type partition struct {
-	self    handoff.Incarnation
+	self    replica.Incarnation
 	handoff handoff.Partition
 	notes   notes
 
@@ -116,15 +117,15 @@ func (p *partition) disown() {
 }
 
 // counts has a number for each of some replicas.
-type counts map[handoff.Incarnation]uint64
+type counts map[replica.Incarnation]uint64
 
 // raise sets the number of a replica, unless the replica has a higher number.
-func (numbers *counts) raise(replica handoff.Incarnation, number uint64) {
-	if number <= (*numbers)[replica] {
+func (numbers *counts) raise(id replica.Incarnation, number uint64) {
+	if number <= (*numbers)[id] {
 		return
 	}
 	if *numbers == nil {
 		*numbers = counts{}
 	}
-	(*numbers)[replica] = number
+	(*numbers)[id] = number
 }

@@ -5,11 +5,12 @@ import (
 	"fmt"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
 // HandleCall answers a call of another replica.
-func (o *Ownership) HandleCall(_ context.Context, from handoff.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
 	if kind != CallKind {
 		return nil, fmt.Errorf("ownership: unknown kind of call %d", kind)
 	}
@@ -18,10 +19,10 @@ func (o *Ownership) HandleCall(_ context.Context, from handoff.Incarnation, kind
 
 // receiveBatch handles a batch of messages, and returns a batch of answers. If the answers become
 // too long, receiveBatch ignores the rest, and the sender repeats the messages.
-func (o *Ownership) receiveBatch(from handoff.Incarnation, batch []byte) ([]byte, error) {
+func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte, error) {
 	now := o.Now()
 	c := wire.Codec{B: batch, Reading: true, Now: now}
-	var to handoff.Incarnation
+	var to replica.Incarnation
 	if wire.Number(&c, &to); to != o.Self {
 		return nil, fmt.Errorf("ownership: the batch is for incarnation %x, not %x", to, o.Self)
 	}

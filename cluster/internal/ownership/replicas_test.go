@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
@@ -31,7 +32,7 @@ type group struct {
 
 	mu     sync.Mutex
 	all    []*member                        // in the order of their start, also those that have ended
-	cut    map[[2]handoff.Incarnation]int64 // the time since which a link is cut
+	cut    map[[2]replica.Incarnation]int64 // the time since which a link is cut
 	delay  time.Duration
 	loss   float64
 	random *rand.Rand
@@ -57,7 +58,7 @@ func (noSlots) Merge(int, []byte, int64) error         { return nil }
 
 // newGroup starts replicas with the names "a", "b" and so on.
 func newGroup(t *testing.T, size int) *group {
-	g := &group{t: t, began: time.Now(), cut: map[[2]handoff.Incarnation]int64{}, delay: time.Millisecond, random: rand.New(rand.NewPCG(1, 2))}
+	g := &group{t: t, began: time.Now(), cut: map[[2]replica.Incarnation]int64{}, delay: time.Millisecond, random: rand.New(rand.NewPCG(1, 2))}
 	for i := range size {
 		g.join(string(rune('a' + i)))
 	}
@@ -83,11 +84,11 @@ func (g *group) join(name string) *member {
 func (g *group) start(name string) *member {
 	m := &member{name: name}
 	m.Ownership = New(Config{
-		Self: handoff.Incarnation(len(g.all) + 1), Store: store.New(store.Config{Track: true}), Answers: &m.answers, Slots: noSlots{},
-		Call: func(ctx context.Context, to handoff.Incarnation, kind uint8, b []byte) ([]byte, error) {
+		Self: replica.Incarnation(len(g.all) + 1), Store: store.New(store.Config{Track: true}), Answers: &m.answers, Slots: noSlots{},
+		Call: func(ctx context.Context, to replica.Incarnation, kind uint8, b []byte) ([]byte, error) {
 			return g.call(ctx, m, to, kind, b)
 		},
-		SilentSince: func(to handoff.Incarnation) int64 { return g.silentSince(m.Self, to) },
+		SilentSince: func(to replica.Incarnation) int64 { return g.silentSince(m.Self, to) },
 		Now:         g.now, Go: func(_ string, f func()) { g.running.Go(f) }, Log: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -146,9 +147,9 @@ func (g *group) living() []*member {
 }
 
 // viewOf returns the view of a replica that sees the given members.
-func viewOf(members ...*member) View {
-	v := View{Assigned: make([]handoff.Incarnation, ring.Partitions), Standby: func(int) handoff.Incarnation { return 0 }}
-	byName := map[string]handoff.Incarnation{}
+func viewOf(members ...*member) replica.View {
+	v := replica.View{Assigned: make([]replica.Incarnation, ring.Partitions), Standby: func(int) replica.Incarnation { return 0 }}
+	byName := map[string]replica.Incarnation{}
 	var names []string
 	hash := fnv.New64()
 	for _, m := range members {
@@ -170,11 +171,11 @@ func viewOf(members ...*member) View {
 	for p := range v.Assigned {
 		v.Assigned[p] = byName[table.Owner(p)]
 	}
-	v.Standby = func(p int) handoff.Incarnation { return byName[table.Standby(p)] }
+	v.Standby = func(p int) replica.Incarnation { return byName[table.Standby(p)] }
 	return v
 }
 
-func (g *group) find(id handoff.Incarnation) *member {
+func (g *group) find(id replica.Incarnation) *member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.all[id-1]
@@ -184,7 +185,7 @@ var errBroken = errors.New("the connection is broken")
 
 // call delivers a call. TCP repeats what is lost on a cut link. If the connection breaks, the
 // caller gets an error, and the call may have been handled.
-func (g *group) call(ctx context.Context, from *member, to handoff.Incarnation, kind uint8, b []byte) ([]byte, error) {
+func (g *group) call(ctx context.Context, from *member, to replica.Incarnation, kind uint8, b []byte) ([]byte, error) {
 	g.calls.Add(1)
 	g.mu.Lock()
 	target, delay := g.all[to-1], g.delay
@@ -208,14 +209,14 @@ func (g *group) call(ctx context.Context, from *member, to handoff.Incarnation, 
 func (g *group) isCut(from, to *member) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return from.gone != 0 || to.gone != 0 || g.cut[[2]handoff.Incarnation{from.Self, to.Self}] != 0
+	return from.gone != 0 || to.gone != 0 || g.cut[[2]replica.Incarnation{from.Self, to.Self}] != 0
 }
 
-func (g *group) silentSince(from, to handoff.Incarnation) int64 {
+func (g *group) silentSince(from, to replica.Incarnation) int64 {
 	g.looks.Add(1)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return max(g.all[to-1].gone, g.cut[[2]handoff.Incarnation{from, to}])
+	return max(g.all[to-1].gone, g.cut[[2]replica.Incarnation{from, to}])
 }
 
 func (g *group) setFaults(delay time.Duration, loss float64) {
@@ -234,7 +235,7 @@ func (g *group) any(random *rand.Rand) *member {
 func (g *group) block(from, to *member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.cut[[2]handoff.Incarnation{from.Self, to.Self}] = math.MaxInt64
+	g.cut[[2]replica.Incarnation{from.Self, to.Self}] = math.MaxInt64
 }
 
 func (g *group) setCut(a, b *member, cut bool) {
@@ -244,7 +245,7 @@ func (g *group) setCut(a, b *member, cut bool) {
 	if cut {
 		since = g.now()
 	}
-	g.cut[[2]handoff.Incarnation{a.Self, b.Self}], g.cut[[2]handoff.Incarnation{b.Self, a.Self}] = since, since
+	g.cut[[2]replica.Incarnation{a.Self, b.Self}], g.cut[[2]replica.Incarnation{b.Self, a.Self}] = since, since
 }
 
 // settle waits until each partition is where the ring wants it, and a standby has a copy.
@@ -356,7 +357,7 @@ func (g *group) admit(random *rand.Rand, asker *member, rule *limit.Rule, key st
 		m.answers.Remember(id, partition, 1, &v, g.now())
 		return m == asker || random.IntN(10) > 0
 	}
-	for _, to := range []handoff.Incarnation{asker.Owner(partition), asker.Standby(partition)} {
+	for _, to := range []replica.Incarnation{asker.Owner(partition), asker.Standby(partition)} {
 		if to != 0 && decide(g.find(to)) {
 			return
 		}

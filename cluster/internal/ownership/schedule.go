@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 const (
@@ -99,7 +100,7 @@ func (o *Ownership) startCalls(ctx context.Context) (busy bool) {
 	return len(active) > 0
 }
 
-func (o *Ownership) silentMembers(now int64, time time.Duration) (silent []handoff.Incarnation) {
+func (o *Ownership) silentMembers(now int64, time time.Duration) (silent []replica.Incarnation) {
 	for _, m := range o.members.Members {
 		if m != o.Self && o.isSilent(m, now, time) {
 			silent = append(silent, m)
@@ -108,14 +109,14 @@ func (o *Ownership) silentMembers(now int64, time time.Duration) (silent []hando
 	return silent
 }
 
-func (o *Ownership) isSilent(member handoff.Incarnation, now int64, time time.Duration) bool {
+func (o *Ownership) isSilent(member replica.Incarnation, now int64, time time.Duration) bool {
 	since := o.SilentSince(member)
 	return since != 0 && now-since >= int64(time)
 }
 
 // step starts a claim, and ends waits that last too long. A partition is active until the
 // assigned owner owns the partition, and all charges are reported.
-func (o *Ownership) step(i int, silent []handoff.Incarnation, now int64) (active bool) {
+func (o *Ownership) step(i int, silent []replica.Incarnation, now int64) (active bool) {
 	p, assigned := &o.partitions[i], o.view.Load().Assigned[i]
 	state := p.handoff.State()
 	if state == handoff.Owned {
@@ -147,7 +148,7 @@ func (o *Ownership) step(i int, silent []handoff.Incarnation, now int64) (active
 }
 
 // isDue reports whether a message about a partition must go to a member now.
-func (o *Ownership) isDue(i int, to handoff.Incarnation, now int64) bool {
+func (o *Ownership) isDue(i int, to replica.Incarnation, now int64) bool {
 	p, v := &o.partitions[i], o.view.Load()
 	if p.handoff.State() == handoff.Owned {
 		return o.nextOwner(i, now) == to
@@ -161,14 +162,14 @@ func (o *Ownership) isDue(i int, to handoff.Incarnation, now int64) bool {
 // isTurn reports whether a member gets a claim now. The standby of the claimant comes first: the
 // standby owned the partition before the claimant joined. An owner's answer ends the claim, and
 // no member sends a copy in vain.
-func (o *Ownership) isTurn(i int, to handoff.Incarnation) bool {
+func (o *Ownership) isTurn(i int, to replica.Incarnation) bool {
 	first := o.view.Load().Standby(i)
 	_, due := o.partitions[i].handoff.Pending(o.members, first, o.Self)
 	return first == to || !due
 }
 
 // nextOwner returns the receiver of a transfer that is due now, or 0.
-func (o *Ownership) nextOwner(i int, now int64) handoff.Incarnation {
+func (o *Ownership) nextOwner(i int, now int64) replica.Incarnation {
 	v, pace := o.view.Load(), &o.partitions[i].pace
 	if now < pace.transfer || !v.Leaving && !pace.requested && now-pace.displaced < int64(releaseDelay) {
 		return 0
@@ -186,7 +187,7 @@ func (o *Ownership) nextOwner(i int, now int64) handoff.Incarnation {
 
 // reachable returns a member with assigned partitions that isn't silent, or 0. If possible, the
 // member has answered the last call. For different partitions the results differ.
-func (o *Ownership) reachable(i int, now int64) handoff.Incarnation {
+func (o *Ownership) reachable(i int, now int64) replica.Incarnation {
 	if now-o.checked >= int64(leaveInterval) {
 		o.checked, o.receivers = now, o.findReceivers(now)
 	}
@@ -197,14 +198,14 @@ func (o *Ownership) reachable(i int, now int64) handoff.Incarnation {
 }
 
 // findReceivers returns all possible results of reachable.
-func (o *Ownership) findReceivers(now int64) (receivers []handoff.Incarnation) {
+func (o *Ownership) findReceivers(now int64) (receivers []replica.Incarnation) {
 	v := o.view.Load()
 	for _, m := range v.Members {
 		if m != o.Self && slices.Contains(v.Assigned, m) && !o.isSilent(m, now, shortSilence) {
 			receivers = append(receivers, m)
 		}
 	}
-	isFailing := func(m handoff.Incarnation) bool { return o.failing[m] }
+	isFailing := func(m replica.Incarnation) bool { return o.failing[m] }
 	if answering := slices.DeleteFunc(slices.Clone(receivers), isFailing); len(answering) > 0 {
 		return answering
 	}
@@ -213,7 +214,7 @@ func (o *Ownership) findReceivers(now int64) (receivers []handoff.Incarnation) {
 
 // call sends the messages about some partitions to a member. A transfer stops all decisions for
 // its partition until the member answers. So an empty batch first makes sure of an answer.
-func (o *Ownership) call(ctx context.Context, to handoff.Incarnation, due []int) {
+func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int) {
 	defer func() {
 		o.lock()
 		defer o.mu.Unlock()
@@ -240,7 +241,7 @@ func (o *Ownership) call(ctx context.Context, to handoff.Incarnation, due []int)
 }
 
 // send sends a batch and handles the answers.
-func (o *Ownership) send(ctx context.Context, to handoff.Incarnation, batch []byte) error {
+func (o *Ownership) send(ctx context.Context, to replica.Incarnation, batch []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, callTime+time.Duration(len(batch))*byteTime)
 	defer cancel()
 	answers, err := o.Call(ctx, to, CallKind, batch)
@@ -257,7 +258,7 @@ func (o *Ownership) send(ctx context.Context, to handoff.Incarnation, batch []by
 }
 
 // appendDue appends the message about a partition, unless the message isn't due any more.
-func (o *Ownership) appendDue(batch []byte, i int, to handoff.Incarnation) []byte {
+func (o *Ownership) appendDue(batch []byte, i int, to replica.Incarnation) []byte {
 	o.lock()
 	defer o.mu.Unlock()
 	now := o.Now()

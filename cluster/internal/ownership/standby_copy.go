@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -25,7 +26,7 @@ const maxOutbox = 2 << 20
 
 // standby is the receiver of the copies of an owned partition.
 type standby struct {
-	replica handoff.Incarnation // 0 until a whole copy is on its way
+	replica replica.Incarnation // 0 until a whole copy is on its way
 	since   int64               // the time since which no replica has a whole copy, or 0
 }
 
@@ -151,7 +152,7 @@ func (o *Ownership) collectChanges(now int64) {
 }
 
 // copyWhole sends a whole copy to a new standby. The result is true if the copy must wait.
-func (o *Ownership) copyWhole(i int, silent []handoff.Incarnation, now int64) (waits bool) {
+func (o *Ownership) copyWhole(i int, silent []replica.Incarnation, now int64) (waits bool) {
 	p := &o.partitions[i]
 	to := o.chooseStandby(i, silent, now)
 	if p.standby.replica != to {
@@ -181,7 +182,7 @@ func (o *Ownership) loseStandby(p *partition, now int64) {
 
 // chooseStandby returns the standby for an owned partition, or 0: the standby of the ring, or any
 // member instead of a silent standby. While a partition waits for a transfer, the standby stays.
-func (o *Ownership) chooseStandby(i int, silent []handoff.Incarnation, now int64) handoff.Incarnation {
+func (o *Ownership) chooseStandby(i int, silent []replica.Incarnation, now int64) replica.Incarnation {
 	v := o.view.Load()
 	if len(v.Members) == 1 {
 		return 0
@@ -215,7 +216,7 @@ func (o *Ownership) putCopy(i int, s snapshot, now int64) {
 	}
 }
 
-func (o *Ownership) outboxOf(to handoff.Incarnation) *outbox {
+func (o *Ownership) outboxOf(to replica.Incarnation) *outbox {
 	box := o.outboxes[to]
 	if box == nil {
 		box = &outbox{}
@@ -227,7 +228,7 @@ func (o *Ownership) outboxOf(to handoff.Incarnation) *outbox {
 	return box
 }
 
-func (o *Ownership) startCopying(ctx context.Context, to handoff.Incarnation, box *outbox) {
+func (o *Ownership) startCopying(ctx context.Context, to replica.Incarnation, box *outbox) {
 	batch, copied, began := box.batch, box.copied, o.Now()
 	*box = outbox{calling: true, sent: box.since, failing: box.failing}
 	o.Go("copying to a standby", func() {
@@ -266,7 +267,7 @@ func (o *Ownership) dropOtherCopies(i int) {
 	}
 }
 
-func (o *Ownership) putDrop(i int, to handoff.Incarnation) {
+func (o *Ownership) putDrop(i int, to replica.Incarnation) {
 	box := o.outboxOf(to)
 	m := message{Message: handoff.Message{Kind: dropCopy}, partition: i, snapshot: snapshot{position: o.partitions[i].position}}
 	box.batch = appendMessage(box.batch, &m, 0)
@@ -275,7 +276,7 @@ func (o *Ownership) putDrop(i int, to handoff.Incarnation) {
 
 // repeatCopy sends a lost message again: a whole copy to the standby, or dropCopy to another
 // member.
-func (o *Ownership) repeatCopy(i int, to handoff.Incarnation) {
+func (o *Ownership) repeatCopy(i int, to replica.Incarnation) {
 	switch p := &o.partitions[i]; {
 	case p.handoff.State() != handoff.Owned:
 	case p.standby.replica == to:

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
@@ -27,7 +27,7 @@ type notes struct {
 
 // report is a list of notes for the owner.
 type report struct {
-	from   handoff.Incarnation
+	from   replica.Incarnation
 	number uint64 // from 1 on, for each partition and each replica
 	notes  []*note
 }

@@ -17,8 +17,8 @@ func (p *partition) receiveTransfer(s *snapshot, chargeOf func(transport.ID) int
 
 // mergeOwner unites the buckets with the buckets of a second owner, after a network split.
 func (p *partition) mergeOwner(s *snapshot, b buckets) error {
-	for replica, number := range s.lastReports {
-		p.lastReports.raise(replica, number)
+	for id, number := range s.lastReports {
+		p.lastReports.raise(id, number)
 	}
 	p.learn(s.history())
 	p.nextPosition(b.now())

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/wire"
 	"github.com/shoal-dev/shoal/ring"
@@ -34,7 +35,7 @@ const (
 type message struct {
 	handoff.Message
 	partition int
-	owner     handoff.Incarnation // the last owner that the sender knows, or 0
+	owner     replica.Incarnation // the last owner that the sender knows, or 0
 	snapshot                      // Transfer, Consent, copyBuckets; a Claim has only the history of the sender
 	reports   []report            // Consent, sendReports
 	saved     []savedCopy         // Consent, sendReports
@@ -53,7 +54,7 @@ func appendMessage(batch []byte, m *message, now int64) []byte {
 }
 
 // newBatch returns a batch without messages: the incarnation of the receiver. The batch uses the memory of b.
-func newBatch(b []byte, to handoff.Incarnation) []byte {
+func newBatch(b []byte, to replica.Incarnation) []byte {
 	return binary.AppendUvarint(b[:0], uint64(to))
 }
 
@@ -91,7 +92,7 @@ func (s *savedCopy) code(c *wire.Codec) {
 	}
 }
 
-func (r *report) code(c *wire.Codec, from handoff.Incarnation) {
+func (r *report) code(c *wire.Codec, from replica.Incarnation) {
 	if c.Reading {
 		r.from = from
 	}
@@ -131,15 +132,15 @@ func (n *note) code(c *wire.Codec) {
 }
 
 func (numbers *counts) code(c *wire.Codec) {
-	var replicas []handoff.Incarnation
-	for replica := range *numbers {
-		replicas = append(replicas, replica)
+	var replicas []replica.Incarnation
+	for from := range *numbers {
+		replicas = append(replicas, from)
 	}
-	wire.List(c, &replicas, func(replica *handoff.Incarnation) {
-		wire.Number(c, replica)
-		n := (*numbers)[*replica]
+	wire.List(c, &replicas, func(from *replica.Incarnation) {
+		wire.Number(c, from)
+		n := (*numbers)[*from]
 		wire.Number(c, &n)
-		numbers.raise(*replica, n)
+		numbers.raise(*from, n)
 	})
 }
 

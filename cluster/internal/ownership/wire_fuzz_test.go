@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/internal/wire"
@@ -22,8 +23,8 @@ func inAllStates() *Ownership {
 	claim := func(p *partition, _ buckets) { p.handoff.StartClaim(o.members) }
 	o.update(0, 1, claim) // succeeds, because the replica doesn't know the other yet
 	o.update(2, 1, claim)
-	nobody := make([]handoff.Incarnation, ring.Partitions)
-	o.SetView(View{Members: []handoff.Incarnation{1, 2}, Assigned: nobody, Standby: func(int) handoff.Incarnation { return 0 }})
+	nobody := make([]replica.Incarnation, ring.Partitions)
+	o.SetView(replica.View{Members: []replica.Incarnation{1, 2}, Assigned: nobody, Standby: func(int) replica.Incarnation { return 0 }})
 	o.Note(requestIn(1), transport.ID{Asker: 1, First: 2, Counter: 1}, 1)
 	o.update(2, 1, func(p *partition, _ buckets) { p.handoff.Release(o.members, 2) })
 	o.update(3, 1, claim)
@@ -64,7 +65,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 		_ = o.Restore("snapshot", batch, 1)
 		answers, _ := o.receiveBatch(2, batch)
 		if c := (wire.Codec{B: answers, Reading: true}); len(answers) > 0 {
-			var to handoff.Incarnation
+			var to replica.Incarnation
 			for wire.Number(&c, &to); len(c.B) > 0; {
 				new(message).code(&c)
 			}

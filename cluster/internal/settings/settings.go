@@ -24,15 +24,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // Config connects a Table with the replica. All fields are required.
 type Config struct {
-	Self    handoff.Incarnation
-	Members func() []handoff.Incarnation // the other replicas
-	Call    func(ctx context.Context, to handoff.Incarnation, payload []byte) ([]byte, error)
+	Self    replica.Incarnation
+	Members func() []replica.Incarnation // the other replicas
+	Call    func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error)
 	Changed func([]Value) // receives all values after each change, the oldest first; one call at a time
 	Urgent  string        // the key of a setting that can be changed although the table is full
 }
@@ -53,7 +53,7 @@ var errFull = errors.New("settings: the table is full")
 type entry struct {
 	Value   json.RawMessage
 	Counter uint64
-	From    handoff.Incarnation
+	From    replica.Incarnation
 }
 
 // compare returns 1 if e is a later change than other, and -1 if e is an earlier change.
@@ -69,12 +69,12 @@ type Table struct {
 	mu      sync.Mutex
 	entries map[string]entry
 	version uint64                         // rises with each change of entries
-	known   map[handoff.Incarnation]uint64 // the version that a member has
+	known   map[replica.Incarnation]uint64 // the version that a member has
 }
 
 // New returns an empty table.
 func New(c Config) *Table {
-	return &Table{config: c, wake: idle.NewSignal(), entries: map[string]entry{}, known: map[handoff.Incarnation]uint64{}}
+	return &Table{config: c, wake: idle.NewSignal(), entries: map[string]entry{}, known: map[replica.Incarnation]uint64{}}
 }
 
 // Set changes a setting here at once, and on all other replicas soon. A nil value removes the setting,
@@ -170,8 +170,8 @@ func (t *Table) send(ctx context.Context) (done bool) {
 	members := t.config.Members()
 	t.mu.Lock()
 	version, table := t.version, encode(t.entries)
-	maps.DeleteFunc(t.known, func(id handoff.Incarnation, _ uint64) bool { return !slices.Contains(members, id) })
-	missing := slices.DeleteFunc(members, func(id handoff.Incarnation) bool { return t.known[id] == version })
+	maps.DeleteFunc(t.known, func(id replica.Incarnation, _ uint64) bool { return !slices.Contains(members, id) })
+	missing := slices.DeleteFunc(members, func(id replica.Incarnation) bool { return t.known[id] == version })
 	t.mu.Unlock()
 	var calls sync.WaitGroup
 	for _, id := range missing {
@@ -190,5 +190,5 @@ func (t *Table) send(ctx context.Context) (done bool) {
 	calls.Wait()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return !slices.ContainsFunc(missing, func(id handoff.Incarnation) bool { return t.known[id] != version })
+	return !slices.ContainsFunc(missing, func(id replica.Incarnation) bool { return t.known[id] != version })
 }

@@ -11,10 +11,10 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-func newTable(self handoff.Incarnation) *Table {
+func newTable(self replica.Incarnation) *Table {
 	return New(Config{Self: self, Changed: func([]Value) {}})
 }
 
@@ -66,13 +66,13 @@ func TestRunSendsChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		others := map[handoff.Incarnation]*Table{2: newTable(2), 3: newTable(3)}
+		others := map[replica.Incarnation]*Table{2: newTable(2), 3: newTable(3)}
 		var calls, silent atomic.Int64
 		a := New(Config{
 			Self:    1,
-			Members: func() []handoff.Incarnation { return []handoff.Incarnation{2, 3} },
+			Members: func() []replica.Incarnation { return []replica.Incarnation{2, 3} },
 			Changed: func([]Value) {},
-			Call: func(_ context.Context, to handoff.Incarnation, payload []byte) ([]byte, error) {
+			Call: func(_ context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
 				if calls.Add(1); int64(to) == silent.Load() {
 					return nil, errors.New("silent")
 				}

@@ -3,11 +3,11 @@ package slots
 import (
 	"slices"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // HandleCall answers a payload from Config.Call of another replica.
-func (t *Table) HandleCall(from handoff.Incarnation, kind uint8, payload []byte, now int64) ([]byte, error) {
+func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte, now int64) ([]byte, error) {
 	if kind == AnswerKind {
 		answers, err := decode[answer](payload)
 		var usages []usage
@@ -29,7 +29,7 @@ func (t *Table) HandleCall(from handoff.Incarnation, kind uint8, payload []byte,
 
 // answer answers the usage of another replica, if this replica owns the partition and no later
 // usage is known.
-func (t *Table) answer(from handoff.Incarnation, u usage, now int64) answer {
+func (t *Table) answer(from replica.Incarnation, u usage, now int64) answer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.Owned(u.Digest.Partition()) {
@@ -59,7 +59,7 @@ func (t *Table) decide(k *key, u usage, now int64) answer {
 
 // grant grants free slots to waiting callers of all replicas, in the order of the calls. decide tells
 // the replica asks about its slots, and a message tells every other replica. t.mu is held.
-func (t *Table) grant(k *key, asks handoff.Incarnation, now int64) {
+func (t *Table) grant(k *key, asks replica.Incarnation, now int64) {
 	for {
 		if asks != t.Self {
 			k.note(t.usage(k, now))
@@ -83,23 +83,23 @@ func (t *Table) grant(k *key, asks handoff.Incarnation, now int64) {
 		u.Running += granted
 		u.Granted += granted
 		u.Waiting -= granted
-		switch replica := u.Replica; replica {
+		switch id := u.Replica; id {
 		case asks:
 		case t.Self:
 			t.accept(k, k.answerTo(t.Self, now), nil, now)
 		default:
-			t.Go("slots", func() { t.tellGranted(k, replica) })
+			t.Go("slots", func() { t.tellGranted(k, id) })
 		}
 	}
 }
 
 // answerTo returns the answer to the last usage of a replica.
-func (k *key) answerTo(replica handoff.Incarnation, now int64) answer {
+func (k *key) answerTo(id replica.Incarnation, now int64) answer {
 	a := answer{Decided: true, Digest: k.digest}
 	for _, u := range k.usages {
 		a.Free -= u.Running
 		switch {
-		case u.Replica == replica:
+		case u.Replica == id:
 			a.Number, a.Granted = u.Number, u.Granted
 			a.Free += u.Limit
 		case u.Waiting > 0:
@@ -112,7 +112,7 @@ func (k *key) answerTo(replica handoff.Incarnation, now int64) answer {
 
 // tellGranted tells another replica about slots for waiting callers. After a lost message the owner
 // grants the slots anew when the next usage arrives.
-func (t *Table) tellGranted(k *key, to handoff.Incarnation) {
+func (t *Table) tellGranted(k *key, to replica.Incarnation) {
 	t.mu.Lock()
 	a := k.answerTo(to, t.Now())
 	t.mu.Unlock()
@@ -127,8 +127,8 @@ func (t *Table) tellGranted(k *key, to handoff.Incarnation) {
 }
 
 // place returns the place of a replica in k.usages, or -1.
-func (k *key) place(replica handoff.Incarnation) int {
-	return slices.IndexFunc(k.usages, func(u usage) bool { return u.Replica == replica })
+func (k *key) place(id replica.Incarnation) int {
+	return slices.IndexFunc(k.usages, func(u usage) bool { return u.Replica == id })
 }
 
 // note replaces the usage of a replica. The result is false if a later usage is known.

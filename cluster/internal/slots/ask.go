@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // retry is the first pause before callers ask again if nobody has decided, for example while the
@@ -69,7 +69,7 @@ func (t *Table) usage(k *key, now int64) usage {
 }
 
 // send sends the prepared usages of some keys in one call.
-func (t *Table) send(to handoff.Incarnation, keys []*key) {
+func (t *Table) send(to replica.Incarnation, keys []*key) {
 	now := t.Now()
 	usages := make([]usage, len(keys))
 	for i, k := range keys {

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -20,7 +20,7 @@ const (
 // ownership of a partition. Times in messages are relative to the time of the message.
 type usage struct {
 	Digest  store.Digest
-	Replica handoff.Incarnation
+	Replica replica.Incarnation
 	Number  uint64 // rises with every usage that a replica makes
 	Limit   int64
 	Running int64 // requests that have a slot
@@ -41,7 +41,7 @@ func (u usage) shift(d int64) usage {
 // answer is the answer of the owner to a usage. The zero answer decides nothing.
 type answer struct {
 	Decided bool
-	Owner   handoff.Incarnation // if nothing was decided: the replica to ask next, or 0
+	Owner   replica.Incarnation // if nothing was decided: the replica to ask next, or 0
 	Digest  store.Digest
 	Number  uint64 // of the usage
 	Granted int64  // slots that were granted after the usage

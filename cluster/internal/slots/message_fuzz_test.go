@@ -3,7 +3,7 @@ package slots
 import (
 	"testing"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // After any message from another replica, the answers are possible, and the table still works.
@@ -14,7 +14,7 @@ func FuzzSlotsMessages(f *testing.F) {
 		table := New(Config{
 			Self:  1,
 			Owned: func(int) bool { return true },
-			Owner: func(int) handoff.Incarnation { return 1 },
+			Owner: func(int) replica.Incarnation { return 1 },
 			Now:   func() int64 { return 1 },
 			Go:    func(string, func()) {},
 		})

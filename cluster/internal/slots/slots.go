@@ -35,8 +35,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -50,19 +50,19 @@ const (
 
 // Config connects a Table with its replica. All fields are required.
 type Config struct {
-	Self handoff.Incarnation
+	Self replica.Incarnation
 	// Owned reports whether this replica owns the partition now. The Table calls Owned under
 	// the lock that Append and Merge take. So Owned must not wait for a caller of Append or
 	// Merge.
 	Owned func(partition int) bool
 	// Owner returns the replica to ask about a partition, or 0.
-	Owner func(partition int) handoff.Incarnation
+	Owner func(partition int) replica.Incarnation
 	// Redirect notes that the replica returned by Owner is not the owner. The replica has
 	// named another replica, or 0.
-	Redirect func(partition int, owner handoff.Incarnation)
+	Redirect func(partition int, owner replica.Incarnation)
 	// Call gives the payload to HandleCall of another replica, once or twice, and returns the answer.
 	// Call fails after some time, and at once for Self and for an unknown replica.
-	Call func(to handoff.Incarnation, kind uint8, payload []byte) ([]byte, error)
+	Call func(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
 	// Now returns the time in nanoseconds on a monotonic clock.
 	Now func() int64
 	// Go starts a goroutine.
@@ -111,7 +111,7 @@ func (t *Table) Run(ctx context.Context) {
 // replicas to others, and deletes unused keys. The result is the time until the next call, or 0
 // if the table is empty.
 func (t *Table) renew(now int64) (pause time.Duration) {
-	calls := map[handoff.Incarnation][]*key{}
+	calls := map[replica.Incarnation][]*key{}
 	next := int64(math.MaxInt64)
 	for p := range t.keys {
 		due, again := t.due(p, now)

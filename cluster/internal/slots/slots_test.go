@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -28,7 +28,7 @@ var (
 type replicas struct {
 	*testing.T
 	sync.WaitGroup // of all goroutines
-	tables         map[handoff.Incarnation]*Table
+	tables         map[replica.Incarnation]*Table
 	owner          atomic.Uint64
 	silent         sync.Map // the replicas that no call reaches or leaves
 	loss           int      // percent of all calls that fail; the message may arrive later
@@ -39,17 +39,17 @@ type replicas struct {
 // simulate runs a test with n replicas on simulated time. The first replica is the owner.
 func simulate(t *testing.T, n int, test func(*replicas)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &replicas{T: t, tables: map[handoff.Incarnation]*Table{}, start: time.Now()}
+		r := &replicas{T: t, tables: map[replica.Incarnation]*Table{}, start: time.Now()}
 		r.owner.Store(1)
 		t.Cleanup(r.Wait)
 		for i := range n {
-			self := handoff.Incarnation(i + 1)
+			self := replica.Incarnation(i + 1)
 			r.tables[self] = New(Config{
 				Self:     self,
 				Owned:    func(int) bool { return r.owner.Load() == uint64(self) },
-				Owner:    func(int) handoff.Incarnation { return handoff.Incarnation(r.owner.Load()) },
-				Redirect: func(int, handoff.Incarnation) {},
-				Call: func(to handoff.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+				Owner:    func(int) replica.Incarnation { return replica.Incarnation(r.owner.Load()) },
+				Redirect: func(int, replica.Incarnation) {},
+				Call: func(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
 					return r.call(self, to, kind, payload)
 				},
 				Now:     r.now,
@@ -66,12 +66,12 @@ func simulate(t *testing.T, n int, test func(*replicas)) {
 
 func (r *replicas) now() int64 { return int64(time.Since(r.start)) }
 
-func (r *replicas) call(from, to handoff.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+func (r *replicas) call(from, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
 	r.calls.Add(1)
 	if r.tables[to] == nil || to == from {
 		return nil, errors.New("no such replica")
 	}
-	for _, end := range []handoff.Incarnation{from, to} {
+	for _, end := range []replica.Incarnation{from, to} {
 		if _, silent := r.silent.Load(end); silent {
 			time.Sleep(timeout)
 			return nil, errors.New("no answer")
@@ -92,17 +92,17 @@ func (r *replicas) call(from, to handoff.Incarnation, kind uint8, payload []byte
 }
 
 // acquire asks for one of limit slots of key1.
-func (r *replicas) acquire(replica handoff.Incarnation, limit int64) (granted bool, release func()) {
+func (r *replicas) acquire(id replica.Incarnation, limit int64) (granted bool, release func()) {
 	r.Helper()
-	granted, _, release, answered := r.tables[replica].Acquire(key1, limit, r.now()+int64(timeout))
+	granted, _, release, answered := r.tables[id].Acquire(key1, limit, r.now()+int64(timeout))
 	if !answered {
-		r.Errorf("replica %d has no answer", replica)
+		r.Errorf("replica %d has no answer", id)
 	}
 	return granted, release
 }
 
 // ask sends a usage of key1. The default of its limit is 1.
-func (r *replicas) ask(from, to handoff.Incarnation, u usage) answer {
+func (r *replicas) ask(from, to replica.Incarnation, u usage) answer {
 	r.Helper()
 	u.Digest, u.Limit = key1, cmp.Or(u.Limit, 1)
 	payload, err := r.tables[to].HandleCall(from, UsageKind, encode(nil, u), r.now())
@@ -120,7 +120,7 @@ func (r *replicas) ask(from, to handoff.Incarnation, u usage) answer {
 func (r *replicas) fill(limit int64) (releases []func()) {
 	r.Helper()
 	for i := 0; ; i++ {
-		granted, release := r.acquire(handoff.Incarnation(i%len(r.tables)+1), limit)
+		granted, release := r.acquire(replica.Incarnation(i%len(r.tables)+1), limit)
 		if !granted {
 			return releases
 		}
@@ -129,16 +129,16 @@ func (r *replicas) fill(limit int64) (releases []func()) {
 }
 
 // move makes another replica the owner, with the list of the previous owner.
-func (r *replicas) move(to handoff.Incarnation) {
+func (r *replicas) move(to replica.Incarnation) {
 	r.Helper()
-	from := handoff.Incarnation(r.owner.Swap(0))
+	from := replica.Incarnation(r.owner.Swap(0))
 	list := r.tables[from].Append(nil, key1Partition, r.now())
 	time.Sleep(5 * latency)
 	r.merge(to, list)
 	r.owner.Store(uint64(to))
 }
 
-func (r *replicas) merge(to handoff.Incarnation, list []byte) {
+func (r *replicas) merge(to replica.Incarnation, list []byte) {
 	r.Helper()
 	if err := r.tables[to].Merge(key1Partition, list, r.now()); err != nil {
 		r.Fatal(err)
@@ -158,7 +158,7 @@ func TestReplicasShareSlots(t *testing.T) {
 			}
 			release()
 			release() // has no effect
-			if granted, _ := r.acquire(handoff.Incarnation(3-i%3), 4); !granted {
+			if granted, _ := r.acquire(replica.Incarnation(3-i%3), 4); !granted {
 				t.Errorf("release %d frees no slot", i)
 			}
 		}
@@ -169,7 +169,7 @@ func TestReplicasShareSlots(t *testing.T) {
 func TestReleasedSlotIsFreeOnAllReplicas(t *testing.T) {
 	simulate(t, 3, func(r *replicas) {
 		for i := range 60 {
-			granted, release := r.acquire(handoff.Incarnation(i%3+1), 1)
+			granted, release := r.acquire(replica.Incarnation(i%3+1), 1)
 			if !granted {
 				t.Errorf("request %d is denied", i)
 			}
@@ -188,7 +188,7 @@ func TestManyCallersUseAllSlots(t *testing.T) {
 				random := rand.New(rand.NewPCG(uint64(i), 1))
 				pause := func() { time.Sleep(time.Duration(random.Int64N(int64(20 * time.Millisecond)))) }
 				for range 30 {
-					ok, release := r.acquire(handoff.Incarnation(random.IntN(5)+1), limit)
+					ok, release := r.acquire(replica.Incarnation(random.IntN(5)+1), limit)
 					if ok {
 						granted.Add(1)
 						n := running.Add(1)
@@ -214,7 +214,7 @@ func TestManyCallersUseAllSlots(t *testing.T) {
 func TestSlotsMoveWithTheOwnership(t *testing.T) {
 	simulate(t, 3, func(r *replicas) {
 		releases := r.fill(6)
-		for _, to := range []handoff.Incarnation{2, 3, 1, 2} {
+		for _, to := range []replica.Incarnation{2, 3, 1, 2} {
 			go r.move(to)
 			synctest.Wait() // the previous owner has made its list
 			if granted, _ := r.acquire(3, 6); granted {
@@ -238,12 +238,12 @@ func TestSlotsMoveWithTheOwnership(t *testing.T) {
 func TestSlotsAfterACrash(t *testing.T) {
 	simulate(t, 3, func(r *replicas) {
 		r.fill(6) // two requests run on each replica
-		r.silent.Store(handoff.Incarnation(1), true)
+		r.silent.Store(replica.Incarnation(1), true)
 		r.merge(2, r.tables[3].Append(nil, key1Partition, r.now()))
 		r.owner.Store(2)
 		time.Sleep(term)
 		for i, want := range []bool{true, true, false} {
-			if granted, _ := r.acquire(handoff.Incarnation(2+i%2), 6); granted != want {
+			if granted, _ := r.acquire(replica.Incarnation(2+i%2), 6); granted != want {
 				t.Errorf("request %d: granted is %t", i, granted)
 			}
 		}
@@ -252,7 +252,7 @@ func TestSlotsAfterACrash(t *testing.T) {
 
 func TestSlotsWithoutTheOwner(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
-		r.silent.Store(handoff.Incarnation(1), true)
+		r.silent.Store(replica.Incarnation(1), true)
 		began := time.Now()
 		_, _, release, answered := r.tables[2].Acquire(key1, 4, r.now()+int64(timeout))
 		release()
@@ -289,7 +289,7 @@ func TestSlotOfAGoneCallerIsFree(t *testing.T) {
 // Replica 1 has granted the only slot to replica 2, and the answer is under way. Whoever owns
 // the key next must not grant the slot again, also if replica 1 has crashed.
 func TestSlotWhoseAnswerIsUnderWay(t *testing.T) {
-	for _, next := range []handoff.Incarnation{2, 3} {
+	for _, next := range []replica.Incarnation{2, 3} {
 		simulate(t, 3, func(r *replicas) {
 			answered := make(chan bool)
 			go func() {
@@ -314,7 +314,7 @@ func TestSlotWhoseAnswerIsUnderWay(t *testing.T) {
 func TestReleaseWhileTheOwnerIsSilent(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
 		_, release := r.acquire(2, 1)
-		r.silent.Store(handoff.Incarnation(1), true)
+		r.silent.Store(replica.Incarnation(1), true)
 		began := time.Now()
 		release()
 		if took := time.Since(began); took != timeout {

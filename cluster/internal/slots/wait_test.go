@@ -11,17 +11,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 func fixed(limit int) func() int64 { return func() int64 { return int64(limit) } }
 
 // wait waits for one of limit slots of key1, until the end of the test.
-func (r *replicas) wait(replica handoff.Incarnation, limit int) (release func()) {
+func (r *replicas) wait(id replica.Incarnation, limit int) (release func()) {
 	r.Helper()
-	release, err := r.tables[replica].Wait(r.Context(), key1, fixed(limit))
+	release, err := r.tables[id].Wait(r.Context(), key1, fixed(limit))
 	if err != nil && r.Context().Err() == nil {
-		r.Errorf("replica %d: %v", replica, err)
+		r.Errorf("replica %d: %v", id, err)
 	}
 	return release
 }
@@ -33,7 +33,7 @@ func TestWaitingCallersRunInOrder(t *testing.T) {
 		var order []int
 		for i := range 20 {
 			r.Go(func() {
-				release := r.wait(2+rand.N(handoff.Incarnation(3)), 1)
+				release := r.wait(2+rand.N(replica.Incarnation(3)), 1)
 				order = append(order, i) // the slot is a lock
 				time.Sleep(10 * time.Millisecond)
 				release()
@@ -59,7 +59,7 @@ func TestManyFreeSlotsKeepTheOrder(t *testing.T) {
 		var mu sync.Mutex
 		for i := range 12 {
 			r.Go(func() {
-				r.wait([]handoff.Incarnation{2, 3, 3, 1, 2, 1, 3, 2, 2, 1, 1, 3}[i], 5)
+				r.wait([]replica.Incarnation{2, 3, 3, 1, 2, 1, 3, 2, 2, 1, 1, 3}[i], 5)
 				mu.Lock()
 				defer mu.Unlock()
 				order = append(order, i)
@@ -83,9 +83,9 @@ func TestCancelledCallerLeavesTheQueue(t *testing.T) {
 		release := r.wait(1, 1)
 		ctx, cancel := context.WithCancelCause(r.Context())
 		cancelled := make(chan error)
-		for _, replica := range []handoff.Incarnation{1, 2} {
+		for _, id := range []replica.Incarnation{1, 2} {
 			r.Go(func() {
-				release, err := r.tables[replica].Wait(ctx, key1, fixed(1))
+				release, err := r.tables[id].Wait(ctx, key1, fixed(1))
 				release()
 				cancelled <- err
 			})
@@ -158,7 +158,7 @@ func TestHigherLimitWakesCallers(t *testing.T) {
 		limit.Store(1)
 		for i := range 12 {
 			r.Go(func() {
-				if _, err := r.tables[handoff.Incarnation(i%3+1)].Wait(r.Context(), key1, limit.Load); err == nil {
+				if _, err := r.tables[replica.Incarnation(i%3+1)].Wait(r.Context(), key1, limit.Load); err == nil {
 					running.Add(1)
 				}
 			})
@@ -198,25 +198,25 @@ type jobs struct {
 	bound time.Duration
 
 	mu   sync.Mutex
-	runs map[handoff.Incarnation]int
-	wait map[handoff.Incarnation]int
+	runs map[replica.Incarnation]int
+	wait map[replica.Incarnation]int
 	idle time.Time // a slot is free since then although a request waits, or zero
 }
 
 func newJobs(r *replicas, limit int, bound time.Duration) *jobs {
-	return &jobs{replicas: r, limit: limit, bound: bound, runs: map[handoff.Incarnation]int{}, wait: map[handoff.Incarnation]int{}}
+	return &jobs{replicas: r, limit: limit, bound: bound, runs: map[replica.Incarnation]int{}, wait: map[replica.Incarnation]int{}}
 }
 
 // count adds to the running and waiting requests of a replica, and returns the number of all
 // waiting requests. A silent replica has crashed.
-func (j *jobs) count(replica handoff.Incarnation, run, wait int) (waiting int) {
+func (j *jobs) count(id replica.Incarnation, run, wait int) (waiting int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if _, silent := j.silent.Load(replica); silent {
-		run, wait = -j.runs[replica], -j.wait[replica]
+	if _, silent := j.silent.Load(id); silent {
+		run, wait = -j.runs[id], -j.wait[id]
 	}
-	j.runs[replica] += run
-	j.wait[replica] += wait
+	j.runs[id] += run
+	j.wait[id] += wait
 	running := 0
 	for id := range j.tables {
 		running += j.runs[id]
@@ -238,27 +238,27 @@ func (j *jobs) count(replica handoff.Incarnation, run, wait int) (waiting int) {
 }
 
 // run waits until ctx ends, and then runs for the time d.
-func (j *jobs) run(ctx context.Context, replica handoff.Incarnation, d time.Duration) {
-	j.count(replica, 0, 1)
-	release, err := j.tables[replica].Wait(ctx, key1, fixed(j.limit))
+func (j *jobs) run(ctx context.Context, id replica.Incarnation, d time.Duration) {
+	j.count(id, 0, 1)
+	release, err := j.tables[id].Wait(ctx, key1, fixed(j.limit))
 	defer release()
 	if err != nil {
-		j.count(replica, 0, -1)
+		j.count(id, 0, -1)
 		return
 	}
-	j.count(replica, 1, -1)
+	j.count(id, 1, -1)
 	time.Sleep(d)
-	j.count(replica, -1, 0)
+	j.count(id, -1, 0)
 }
 
 // crash silences a replica. If the replica was the owner, the next owner takes over.
-func (j *jobs) crash(replica, next handoff.Incarnation) {
+func (j *jobs) crash(id, next replica.Incarnation) {
 	j.mu.Lock()
 	j.idle = time.Time{} // the bound counts from the last crash
 	j.mu.Unlock()
-	j.silent.Store(replica, true)
-	j.count(replica, 0, 0)
-	if !j.owner.CompareAndSwap(uint64(replica), 0) {
+	j.silent.Store(id, true)
+	j.count(id, 0, 0)
+	if !j.owner.CompareAndSwap(uint64(id), 0) {
 		return
 	}
 	time.Sleep(time.Second)
@@ -272,10 +272,10 @@ func (j *jobs) crash(replica, next handoff.Incarnation) {
 
 // A crashed replica has running and waiting requests, before the callers of other replicas.
 func TestCrashedReplicaDoesNotBlockTheQueue(t *testing.T) {
-	for first := range handoff.Incarnation(3) {
+	for first := range replica.Incarnation(3) {
 		simulate(t, 3, func(r *replicas) {
 			j := newJobs(r, 2, term)
-			for i := range handoff.Incarnation(12) {
+			for i := range replica.Incarnation(12) {
 				r.Go(func() { j.run(r.Context(), (first+i/3)%3+1, 10*time.Second) })
 				time.Sleep(100 * time.Millisecond)
 			}
@@ -295,7 +295,7 @@ func TestWaitingDuringFaults(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 1))
 			r.loss = random.IntN(20)
 			j := newJobs(r, 1+random.IntN(3), term+renewal)
-			for i := range handoff.Incarnation(25) {
+			for i := range replica.Incarnation(25) {
 				r.Go(func() {
 					for r.Context().Err() == nil {
 						ctx, cancel := context.WithTimeout(r.Context(), rand.N(2*time.Second))
@@ -304,7 +304,7 @@ func TestWaitingDuringFaults(t *testing.T) {
 					}
 				})
 			}
-			for i := range handoff.Incarnation(30) {
+			for i := range replica.Incarnation(30) {
 				time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
 				if next := 3 + i%3; i == 10 || i == 20 {
 					j.crash(i/10, next)

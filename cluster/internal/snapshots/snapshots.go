@@ -19,8 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 const (
@@ -39,8 +39,8 @@ type Config struct {
 	// Key returns 32 bytes, to encrypt the snapshots. After an error the Saver asks again, perhaps before
 	// the end of the last call.
 	Key      func(context.Context) ([]byte, error)
-	IsMember func(handoff.Incarnation) bool
-	Self     handoff.Incarnation
+	IsMember func(replica.Incarnation) bool
+	Self     replica.Incarnation
 	Buckets  Buckets
 	Settings Settings
 	Changed  <-chan struct{} // receives when Buckets.Unsaved has a group again
@@ -119,7 +119,7 @@ func (s *Saver) Metrics() Metrics {
 
 // snapshotName is the name of a snapshot.
 type snapshotName struct {
-	self          handoff.Incarnation
+	self          replica.Incarnation
 	group, number int
 }
 

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 // disk is a Storage in memory. Each call returns err.
@@ -24,7 +24,7 @@ type disk struct {
 	files  map[string][]byte
 	err    error
 	calls  int
-	member handoff.Incarnation // the process that all others see
+	member replica.Incarnation // the process that all others see
 }
 
 func (d *disk) Save(_ context.Context, name string, data []byte) error {
@@ -149,7 +149,7 @@ type process struct {
 	end func()
 }
 
-var incarnations handoff.Incarnation
+var incarnations replica.Incarnation
 
 // start starts a process that saves to the disk.
 func start(t *testing.T, d *disk, key string) *process {
@@ -158,7 +158,7 @@ func start(t *testing.T, d *disk, key string) *process {
 	p.Saver = New(Config{
 		Storage: d, Self: incarnations, Buckets: p.counter, Settings: p.counter,
 		Key:      func(context.Context) ([]byte, error) { return bytes.Repeat([]byte(key), 32), nil },
-		IsMember: func(i handoff.Incarnation) bool { return i == d.member },
+		IsMember: func(i replica.Incarnation) bool { return i == d.member },
 		Changed:  p.changed, Log: slog.New(slog.NewTextHandler(&p.log, nil)),
 	})
 	p.Saver.Restore(t.Context())

@@ -63,7 +63,7 @@ func runReplica(text string, in io.Reader, out io.Writer) error {
 	}
 	node, err := cluster.Start(context.Background(), cluster.Config{
 		Name: o.Name, Cluster: "hosts", Bind: o.Bind, Advertise: o.Advertise, Seeds: o.Seeds, Secret: o.Secret,
-		Snapshots: cluster.Folder(o.Snapshots),
+		Snapshots: cluster.Dir(o.Snapshots),
 		Log:       slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {

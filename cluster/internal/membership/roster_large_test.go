@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/ring"
 )
 
@@ -16,9 +16,9 @@ import (
 func TestMembersBeyondTheTableOwnNothing(t *testing.T) {
 	var alive []*Member
 	for i := range ring.MaxMembers + 2 {
-		alive = append(alive, incarnation(fmt.Sprintf("replica-%03d", i), 1, handoff.Incarnation(i+1)))
+		alive = append(alive, incarnation(fmt.Sprintf("replica-%03d", i), 1, replica.Incarnation(i+1)))
 	}
-	v := mustView(t, alive...)
+	v := mustRoster(t, alive...)
 	sum := 0
 	for i, m := range v.Members {
 		sum += v.Partitions(m)

@@ -5,17 +5,17 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/ring"
 )
 
-func incarnation(name string, generation uint64, id handoff.Incarnation) *Member {
+func incarnation(name string, generation uint64, id replica.Incarnation) *Member {
 	return &Member{Name: name, ID: id, generation: generation, Address: fmt.Sprint("10.0.0.1:", id)}
 }
 
-func mustView(t *testing.T, alive ...*Member) *View {
+func mustRoster(t *testing.T, alive ...*Member) *Roster {
 	t.Helper()
-	v, err := newView(alive)
+	v, err := newRoster(alive)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,10 +28,10 @@ func TestNewestIncarnationIsTheMember(t *testing.T) {
 		incarnation("b", 7, 4), incarnation("b", 7, 6), incarnation("b", 7, 5), // or else the highest id
 		incarnation("c", 0, 7),
 	}
-	want := mustView(t, alive[1], alive[4], alive[6])
+	want := mustRoster(t, alive[1], alive[4], alive[6])
 	for range 50 {
 		rand.Shuffle(len(alive), func(i, j int) { alive[i], alive[j] = alive[j], alive[i] })
-		if v := mustView(t, alive...); !v.sameAs(want) || v.hashes() != want.hashes() {
+		if v := mustRoster(t, alive...); !v.sameAs(want) || v.hashes() != want.hashes() {
 			t.Fatalf("members %v", v.Members)
 		}
 	}
@@ -41,18 +41,18 @@ func TestNewestIncarnationIsTheMember(t *testing.T) {
 }
 
 func TestChangedViews(t *testing.T) {
-	v := mustView(t, incarnation("a", 1, 1), incarnation("b", 1, 2))
+	v := mustRoster(t, incarnation("a", 1, 1), incarnation("b", 1, 2))
 	leaving := incarnation("b", 1, 2)
 	leaving.Leaving = true
 	for _, tt := range []struct {
 		name       string
-		other      *View
+		other      *Roster
 		same, hash bool
 	}{
-		{"the same incarnations", mustView(t, incarnation("b", 1, 2), incarnation("a", 1, 1), incarnation("a", 0, 9)), true, true},
-		{"a restart", mustView(t, incarnation("a", 1, 1), incarnation("b", 2, 3)), false, false},
-		{"a member less", mustView(t, incarnation("a", 1, 1)), false, false},
-		{"a leaving member", mustView(t, incarnation("a", 1, 1), leaving), false, true},
+		{"the same incarnations", mustRoster(t, incarnation("b", 1, 2), incarnation("a", 1, 1), incarnation("a", 0, 9)), true, true},
+		{"a restart", mustRoster(t, incarnation("a", 1, 1), incarnation("b", 2, 3)), false, false},
+		{"a member less", mustRoster(t, incarnation("a", 1, 1)), false, false},
+		{"a leaving member", mustRoster(t, incarnation("a", 1, 1), leaving), false, true},
 	} {
 		if v.sameAs(tt.other) != tt.same || (v.Hash == tt.other.Hash) != tt.hash {
 			t.Errorf("%s: same %v, hash %x and %x", tt.name, v.sameAs(tt.other), v.Hash, tt.other.Hash)
@@ -63,8 +63,8 @@ func TestChangedViews(t *testing.T) {
 func TestAssignment(t *testing.T) {
 	leaving := incarnation("c", 1, 3)
 	leaving.Leaving = true
-	v := mustView(t, incarnation("a", 1, 1), incarnation("b", 1, 2), leaving, incarnation("d", 1, 4))
-	owned := map[handoff.Incarnation]int{}
+	v := mustRoster(t, incarnation("a", 1, 1), incarnation("b", 1, 2), leaving, incarnation("d", 1, 4))
+	owned := map[replica.Incarnation]int{}
 	for p := range ring.Partitions {
 		owner, standby := v.Assigned(p), v.Standby(p)
 		if owner.Name != v.Table.Owner(p) || standby.Name != v.Table.Standby(p) || owner.ID == standby.ID {
@@ -77,7 +77,7 @@ func TestAssignment(t *testing.T) {
 			t.Errorf("%s has %d partitions, counted %d", m.Name, v.Partitions(m), owned[m.ID])
 		}
 	}
-	if alone := mustView(t, leaving); alone.Assigned(0).ID != leaving.ID || alone.Standby(0) != nil {
+	if alone := mustRoster(t, leaving); alone.Assigned(0).ID != leaving.ID || alone.Standby(0) != nil {
 		t.Error("the last member must keep its partitions while it leaves")
 	}
 }

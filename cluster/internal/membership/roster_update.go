@@ -51,11 +51,11 @@ func (m *Membership) update() error {
 	if len(alive) == 0 {
 		return nil // the last replica has said farewell
 	}
-	next, err := newView(alive)
+	next, err := newRoster(alive)
 	if err != nil {
 		return fmt.Errorf("cluster: %d members: %w", len(alive), err)
 	}
-	last := m.View()
+	last := m.Roster()
 	if next.sameAs(last) {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (m *Membership) update() error {
 }
 
 // publish connects to the members of a view and makes the view the present one.
-func (m *Membership) publish(next *View) {
+func (m *Membership) publish(next *Roster) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, member := range next.Members {
@@ -86,7 +86,7 @@ func (m *Membership) publish(next *View) {
 	}
 	next.made = m.config.Now()
 	next.connected = maps.Clone(m.connected)
-	last := m.view.Swap(next)
+	last := m.roster.Swap(next)
 	for id, member := range m.connected {
 		if next.byID[id] == nil && last.byID[id] != nil {
 			m.run("retiring a peer", func() { m.retire(member) })
@@ -96,7 +96,7 @@ func (m *Membership) publish(next *View) {
 
 // checkName warns if a newer replica has taken the name of the local replica. The successor of a
 // leaving replica may have the name.
-func (m *Membership) checkName(last, next *View) {
+func (m *Membership) checkName(last, next *Roster) {
 	if m.known.ownMetadata().leaving || last == nil || last.byID[m.Self().ID] == nil || next.byID[m.Self().ID] != nil {
 		return
 	}

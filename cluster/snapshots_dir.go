@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Folder keeps blobs as files in a folder. Save makes the folder if necessary.
-type Folder string
+// Dir keeps blobs as files in a directory. Save makes the directory if necessary.
+type Dir string
 
 const (
 	// partSuffix marks files that are not complete.
@@ -21,20 +21,20 @@ const (
 )
 
 // Save writes a file. After a crash of the machine the file is whole, or missing.
-func (f Folder) Save(_ context.Context, name string, data []byte) error {
-	if err := os.MkdirAll(string(f), 0o700); err != nil {
+func (d Dir) Save(_ context.Context, name string, data []byte) error {
+	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
-	part := f.path(name) + partSuffix
+	part := d.path(name) + partSuffix
 	err := write(part, data)
 	if err == nil {
-		err = os.Rename(part, f.path(name))
+		err = os.Rename(part, d.path(name))
 	}
 	if err != nil {
 		_ = os.Remove(part) // the first error says more
 		return err
 	}
-	return f.sync()
+	return d.sync()
 }
 
 func write(path string, data []byte) error {
@@ -46,24 +46,24 @@ func write(path string, data []byte) error {
 	return errors.Join(err, file.Sync(), file.Close())
 }
 
-// sync makes the new name of a file safe. Some file systems can't sync a folder, and need no sync.
-func (f Folder) sync() error {
-	folder, err := os.Open(string(f))
+// sync makes the new name of a file safe. Some file systems can't sync a directory, and need no sync.
+func (d Dir) sync() error {
+	dir, err := os.Open(string(d))
 	if err != nil {
 		return err
 	}
-	_ = folder.Sync()
-	return folder.Close()
+	_ = dir.Sync()
+	return dir.Close()
 }
 
 // Load reads a file.
-func (f Folder) Load(_ context.Context, name string) ([]byte, error) {
-	return os.ReadFile(f.path(name))
+func (d Dir) Load(_ context.Context, name string) ([]byte, error) {
+	return os.ReadFile(d.path(name))
 }
 
 // List returns the names of all files, and removes files of crashed processes that are not complete.
-func (f Folder) List(context.Context) (names []string, err error) {
-	files, err := os.ReadDir(string(f))
+func (d Dir) List(context.Context) (names []string, err error) {
+	files, err := os.ReadDir(string(d))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -71,19 +71,19 @@ func (f Folder) List(context.Context) (names []string, err error) {
 		if !strings.HasSuffix(file.Name(), partSuffix) {
 			names = append(names, file.Name())
 		} else if info, err := file.Info(); err == nil && time.Since(info.ModTime()) > partTime {
-			_ = os.Remove(f.path(file.Name())) // another replica may have removed the file
+			_ = os.Remove(d.path(file.Name())) // another replica may have removed the file
 		}
 	}
 	return names, err
 }
 
 // Delete removes a file.
-func (f Folder) Delete(_ context.Context, name string) error {
-	err := os.Remove(f.path(name))
+func (d Dir) Delete(_ context.Context, name string) error {
+	err := os.Remove(d.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-func (f Folder) path(name string) string { return filepath.Join(string(f), name) }
+func (d Dir) path(name string) string { return filepath.Join(string(d), name) }

@@ -10,15 +10,15 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// Member is an incarnation of a replica. Each View has new Members, so compare members by ID.
+// Member is an incarnation of a replica. Each Roster has new Members, so compare members by ID.
 type Member struct {
 	Name    string // stable over restarts
-	ID      handoff.Incarnation
+	ID      replica.Incarnation
 	Address string          // host:port
 	Leaving bool            // the member hands its partitions over and takes no more
 	Peer    *transport.Peer // nil for the local replica
@@ -46,8 +46,9 @@ func (m *Member) sameAs(other *Member) bool {
 
 func (m *Member) address() netip.AddrPort { return netip.MustParseAddrPort(m.Address) }
 
-// View is the local replica's picture of the cluster. A View never changes.
-type View struct {
+// Roster lists the members that the local replica knows, with their names, addresses and
+// connections. A Roster never changes.
+type Roster struct {
 	// Members are sorted by name, and include the local replica until a newer incarnation has
 	// the same name.
 	Members []*Member
@@ -57,92 +58,116 @@ type View struct {
 	Hash uint64
 
 	assigned  []*Member // the members of Table, in the same order
-	byID      map[handoff.Incarnation]*Member
-	connected map[handoff.Incarnation]*Member // with an open Peer, also if gossip has given the member up
+	byID      map[replica.Incarnation]*Member
+	connected map[replica.Incarnation]*Member // with an open Peer, also if gossip has given the member up
 	made      int64                           // on the clock Config.Now
 }
 
-// newView makes a view of all living incarnations. Of several incarnations with the same name only
+// newRoster makes a roster of all living incarnations. Of several incarnations with the same name only
 // the newest is a member. Gossip will soon report the end of the older incarnations.
-func newView(alive []*Member) (*View, error) {
+func newRoster(alive []*Member) (*Roster, error) {
 	newest := map[string]*Member{}
 	for _, m := range alive {
 		if known := newest[m.Name]; known == nil || m.newerThan(known) {
 			newest[m.Name] = m
 		}
 	}
-	v := &View{byID: map[handoff.Incarnation]*Member{}}
+	r := &Roster{byID: map[replica.Incarnation]*Member{}}
 	for _, name := range slices.Sorted(maps.Keys(newest)) {
 		m := newest[name]
-		v.Members = append(v.Members, m)
-		v.byID[m.ID] = m
+		r.Members = append(r.Members, m)
+		r.byID[m.ID] = m
 		if !m.Leaving {
-			v.assigned = append(v.assigned, m)
+			r.assigned = append(r.assigned, m)
 		}
 	}
-	ids, _ := binary.Append(nil, binary.BigEndian, slices.Sorted(maps.Keys(v.byID))) // never fails for numbers
-	v.Hash = xxhash.Sum64(ids)
-	if len(v.assigned) == 0 { // all members are leaving, so nobody can take over
-		v.assigned = v.Members
+	ids, _ := binary.Append(nil, binary.BigEndian, slices.Sorted(maps.Keys(r.byID))) // never fails for numbers
+	r.Hash = xxhash.Sum64(ids)
+	if len(r.assigned) == 0 { // all members are leaving, so nobody can take over
+		r.assigned = r.Members
 	}
-	v.assigned = v.assigned[:min(len(v.assigned), ring.MaxMembers)]
-	names := make([]string, len(v.assigned))
-	for i, m := range v.assigned {
+	r.assigned = r.assigned[:min(len(r.assigned), ring.MaxMembers)]
+	names := make([]string, len(r.assigned))
+	for i, m := range r.assigned {
 		names[i] = m.Name
 	}
 	var err error
-	v.Table, err = ring.New(names)
-	return v, err
+	r.Table, err = ring.New(names)
+	return r, err
 }
 
-// WithoutSelf returns the view without the local replica: the cluster before the join. WithoutSelf fails if the
+// WithoutSelf returns the roster without the local replica: the cluster before the join. WithoutSelf fails if the
 // local replica is the only member.
-func (v *View) WithoutSelf() (*View, error) {
-	return newView(slices.DeleteFunc(slices.Clone(v.Members), func(m *Member) bool { return m.Peer == nil }))
+func (r *Roster) WithoutSelf() (*Roster, error) {
+	return newRoster(slices.DeleteFunc(slices.Clone(r.Members), func(m *Member) bool { return m.Peer == nil }))
+}
+
+// View returns what the roster means for the ownership of partitions.
+func (r *Roster) View() replica.View {
+	view := replica.View{Hash: r.Hash, Assigned: make([]replica.Incarnation, ring.Partitions)}
+	for _, m := range r.Members {
+		view.Members = append(view.Members, m.ID)
+		if m.Peer == nil {
+			view.Self, view.Leaving = m.ID, m.Leaving
+		}
+	}
+	for p := range view.Assigned {
+		view.Assigned[p] = stayingID(r.Assigned(p))
+	}
+	view.Standby = func(p int) replica.Incarnation { return stayingID(r.Standby(p)) }
+	return view
+}
+
+// stayingID returns the id of a member, or 0 if it is nil or leaving.
+func stayingID(m *Member) replica.Incarnation {
+	if m == nil || m.Leaving {
+		return 0
+	}
+	return m.ID
 }
 
 // Assigned returns the member to which the ring assigns the partition.
-func (v *View) Assigned(partition int) *Member { return v.assigned[v.Table.OwnerIndex(partition)] }
+func (r *Roster) Assigned(partition int) *Member { return r.assigned[r.Table.OwnerIndex(partition)] }
 
 // Standby returns the assigned owner of the partition in a cluster without Assigned(partition),
 // or nil. The first call for each assigned owner takes long: about 1 ms in a cluster of 10, and
 // 10 ms in a cluster of 100.
-func (v *View) Standby(partition int) *Member {
-	i, found := slices.BinarySearchFunc(v.assigned, v.Table.Standby(partition), func(m *Member, name string) int {
+func (r *Roster) Standby(partition int) *Member {
+	i, found := slices.BinarySearchFunc(r.assigned, r.Table.Standby(partition), func(m *Member, name string) int {
 		return cmp.Compare(m.Name, name)
 	})
 	if !found {
 		return nil
 	}
-	return v.assigned[i]
+	return r.assigned[i]
 }
 
 // ByID returns the member with the id, or nil. A member that gossip has given up is found as
 // long as its Peer is alive, because gossip may be wrong.
-func (v *View) ByID(id handoff.Incarnation) *Member {
-	if m := v.byID[id]; m != nil {
+func (r *Roster) ByID(id replica.Incarnation) *Member {
+	if m := r.byID[id]; m != nil {
 		return m
 	}
-	if m := v.connected[id]; m.Reachable() {
+	if m := r.connected[id]; m.Reachable() {
 		return m
 	}
 	return nil
 }
 
 // Partitions returns how many partitions are assigned to the member.
-func (v *View) Partitions(m *Member) int {
-	i := slices.IndexFunc(v.assigned, func(a *Member) bool { return a.ID == m.ID })
+func (r *Roster) Partitions(m *Member) int {
+	i := slices.IndexFunc(r.assigned, func(a *Member) bool { return a.ID == m.ID })
 	if i < 0 {
 		return 0
 	}
-	return v.Table.Owned(i)
+	return r.Table.Owned(i)
 }
 
 // Tried reports whether the local replica has tried to connect to every member.
-func (v *View) Tried() bool {
-	return !slices.ContainsFunc(v.Members, func(m *Member) bool { return m.Peer != nil && !m.Peer.Tried() })
+func (r *Roster) Tried() bool {
+	return !slices.ContainsFunc(r.Members, func(m *Member) bool { return m.Peer != nil && !m.Peer.Tried() })
 }
 
-func (v *View) sameAs(last *View) bool {
-	return last != nil && slices.EqualFunc(v.Members, last.Members, (*Member).sameAs)
+func (r *Roster) sameAs(last *Roster) bool {
+	return last != nil && slices.EqualFunc(r.Members, last.Members, (*Member).sameAs)
 }
