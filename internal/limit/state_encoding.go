@@ -1,6 +1,7 @@
 package limit
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/shoal-dev/shoal/internal/wire"
@@ -19,6 +20,36 @@ func (s *State) Code(c *wire.Codec) {
 		s.Log = new(Log)
 	}
 	wire.List(c, s.Log, func(charged *int64) { wire.Time(c, charged) })
+}
+
+// EncodeStates packs the states of a rule's limits.
+func EncodeStates(states []State, now int64) []byte {
+	c := wire.Codec{Now: now}
+	wire.Header(&c)
+	wire.List(&c, &states, func(s *State) { s.Code(&c) })
+	return c.B
+}
+
+var errStates = errors.New("limit: malformed states")
+
+// DecodeStates reads the result of EncodeStates, and checks that it has a possible state for each
+// limit of the rule.
+func (r *Rule) DecodeStates(b []byte, now int64) (states []State, err error) {
+	c := wire.Codec{B: b, Reading: true, Now: now}
+	wire.Header(&c)
+	wire.List(&c, &states, func(s *State) { s.Code(&c) })
+	if c.Err != nil {
+		return nil, c.Err
+	}
+	if len(states) != len(r.Parts)-r.Penalties {
+		return nil, errStates
+	}
+	for i, s := range states {
+		if !r.Parts[i].IsPossible(s, now) {
+			return nil, errStates
+		}
+	}
+	return states, nil
 }
 
 // IsPossible reports whether the algorithm can have made the state. Other states could make

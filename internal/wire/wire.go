@@ -1,5 +1,5 @@
-// Package wire encodes rules, copies and messages about partitions. One function lists the fields of a type, and
-// serves for writing and for reading. So the writer and the reader always agree.
+// Package wire packs rules and buckets, where protobuf would be too large and too slow. One function lists the fields
+// of a type, and serves for writing and for reading. So the writer and the reader always agree.
 //
 //	func (p *point) code(c *wire.Codec) {
 //		wire.Number(c, &p.x)
@@ -15,6 +15,7 @@ package wire
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 )
 
@@ -22,6 +23,7 @@ import (
 type Codec struct {
 	B       []byte // written so far, or left to read
 	Reading bool
+	Version uint8 // of the bytes; see Header
 	Now     int64 // see Time
 	Err     error // the bytes are malformed; then B is empty
 }
@@ -34,6 +36,25 @@ func (c *Codec) Check(ok bool) bool {
 		c.B, c.Err = nil, errMalformed
 	}
 	return ok
+}
+
+// The versions of packed data that this release reads, and the one that it writes. Nobody tells the
+// writer of a snapshot who will read it. So one release learns to read a new version, and only the
+// next release writes it.
+const (
+	oldestVersion  = 1
+	latestVersion  = 1
+	writtenVersion = 1
+)
+
+// Header is the version with which all packed data begins. It sets c.Version, so that a field of a
+// later version can be coded under a condition.
+func Header(c *Codec) {
+	c.Version = writtenVersion
+	Number(c, &c.Version)
+	if c.Version < oldestVersion || c.Version > latestVersion {
+		c.B, c.Err = nil, fmt.Errorf("wire: the data has version %d, but this release reads %d to %d", c.Version, oldestVersion, latestVersion)
+	}
 }
 
 // Number is an unsigned varint: 1 byte up to 127, and 10 bytes for a negative number.

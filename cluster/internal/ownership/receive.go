@@ -6,7 +6,6 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
-	"github.com/shoal-dev/shoal/internal/wire"
 )
 
 // HandleCall answers a call of another replica.
@@ -21,10 +20,9 @@ func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind
 // too long, receiveBatch ignores the rest, and the sender repeats the messages.
 func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte, error) {
 	now := o.Now()
-	c := wire.Codec{B: batch, Reading: true, Now: now}
-	var to replica.Incarnation
-	if wire.Number(&c, &to); to != o.Self {
-		return nil, fmt.Errorf("ownership: the batch is for incarnation %x, not %x", to, o.Self)
+	messages, err := decodeBatch(batch, from, o.Self, now)
+	if err != nil {
+		return nil, fmt.Errorf("ownership: %w", err)
 	}
 	answers := newBatch(nil, from)
 	hasMoves := false
@@ -33,10 +31,9 @@ func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte
 			o.moves.Send()
 		}
 	}()
-	for len(c.B) > 0 && len(answers) <= maxBatch {
-		m := message{Message: handoff.Message{From: from, To: to}}
-		if m.code(&c); c.Err != nil {
-			return answers, c.Err
+	for _, m := range messages {
+		if len(answers) > maxBatch {
+			break
 		}
 		hasMoves = hasMoves || m.Kind < copyBuckets
 		answer, err := o.receive(&m, now)

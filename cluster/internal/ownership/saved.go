@@ -1,12 +1,16 @@
 package ownership
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
-	"github.com/shoal-dev/shoal/internal/wire"
+	"github.com/shoal-dev/shoal/ring"
 )
 
 // A snapshot has copies of partitions, each with its history. Any replica may load a snapshot at any time. The
@@ -85,22 +89,26 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 		if p.handoff.State() == handoff.Owned && p.standby.replica == 0 {
 			p.position.seq++ // otherwise the copies for the standby count the changes
 		}
-		b = appendMessage(b, &message{partition: i, snapshot: snapshot{position: p.position, past: p.past, buckets: copy}}, now)
+		saved := &pb.SavedPartition{Partition: uint32(i), Copy: encodeCopy(&snapshot{position: p.position, past: p.past, buckets: copy})}
+		b = pb.Append(b, &pb.SavedPartitions{Partitions: []*pb.SavedPartition{saved}})
 	})
 	return b
 }
 
 // Restore brings the buckets of a snapshot to their owners. Of two snapshots of one replica, restore the
-// later first. Restore keeps the memory of copies.
+// later first.
 func (o *Ownership) Restore(name string, copies []byte, age time.Duration) error {
 	defer o.moves.Send()
-	c, saved := wire.Codec{B: copies, Reading: true}, o.Now()-int64(age)
-	for len(c.B) > 0 {
-		var m message
-		if m.code(&c); c.Err != nil {
-			return c.Err
+	var saved pb.SavedPartitions
+	if err := proto.Unmarshal(copies, &saved); err != nil {
+		return fmt.Errorf("ownership: %w", err)
+	}
+	made := o.Now() - int64(age)
+	for _, p := range saved.Partitions {
+		if p.Partition >= ring.Partitions {
+			return fmt.Errorf("ownership: there is no partition %d", p.Partition)
 		}
-		o.restore(m.partition, savedCopy{m.snapshot, saved, name})
+		o.restore(int(p.Partition), savedCopy{decodeCopy(p.Copy), made, name})
 	}
 	return nil
 }

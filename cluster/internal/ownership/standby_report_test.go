@@ -11,7 +11,6 @@ import (
 
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
-	"github.com/shoal-dev/shoal/internal/wire"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -190,11 +189,9 @@ func TestEveryNoteCanBeRead(t *testing.T) {
 			}
 			tokens := anySize(63) * int64(random.IntN(3)-1)
 			r.Receipt = limit.Receipt{Tokens: max(0, -tokens), Age: anySize(40)}
-			sent, w := n.add(&r, charge{tokens: tokens}, limit.Time{Now: now}), wire.Codec{Now: now + anySize(40)}
-			sent.code(&w)
-			c := wire.Codec{B: w.B, Reading: true, Now: anySize(50)}
-			if new(note).code(&c); c.Err != nil {
-				t.Fatalf("%+v under %+v: %v", sent.alone, r.Rule.Parts[0].Spec, c.Err)
+			sent := n.add(&r, charge{tokens: tokens}, limit.Time{Now: now})
+			if _, err := decodeNote(encodeNote(sent, now+anySize(40)), anySize(50)); err != nil {
+				t.Fatalf("%+v under %+v: %v", sent.alone, r.Rule.Parts[0].Spec, err)
 			}
 		}
 	}

@@ -1,37 +1,31 @@
 package ownership
 
 import (
-	"encoding/binary"
+	"fmt"
 	"math"
-	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
-	"github.com/shoal-dev/shoal/internal/limit"
-	"github.com/shoal-dev/shoal/internal/wire"
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// The kinds of messages besides the kinds of package handoff:
-//
-//	kind            from, to                contents                        answer
-//	copyBuckets     owner, standby          changed buckets, or all         none, or sendAgain
-//	dropCopy        owner, further members  the position of the last copy   none, or sendAgain
-//	sendAgain       any replica, owner      none                            a whole copy, or dropCopy
-//	sendReports     any replica, owner      numbered reports, saved copies  reportsCharged or notOwner
-//	reportsCharged  owner, reporter         last report's number, history   none
-//	notOwner        any replica, reporter   the last known owner            none
+// This file converts messages to and from protobuf. transport/shoal.proto explains all kinds and
+// fields.
+
+// The kinds of messages besides those of package handoff.
 const (
-	copyBuckets handoff.Kind = 100 + iota
-	dropCopy
-	sendAgain
-	sendReports
-	reportsCharged
-	notOwner
+	copyBuckets    = handoff.Kind(pb.PartitionMessage_COPY_BUCKETS)
+	dropCopy       = handoff.Kind(pb.PartitionMessage_DROP_COPY)
+	sendAgain      = handoff.Kind(pb.PartitionMessage_SEND_AGAIN)
+	sendReports    = handoff.Kind(pb.PartitionMessage_SEND_REPORTS)
+	reportsCharged = handoff.Kind(pb.PartitionMessage_REPORTS_CHARGED)
+	notOwner       = handoff.Kind(pb.PartitionMessage_NOT_OWNER)
 )
 
-// message is a message about one partition. Each kind uses only some fields. An unused field
-// takes one byte.
+// message is a message about one partition. Each kind uses only some fields.
 type message struct {
 	handoff.Message
 	partition int
@@ -43,114 +37,126 @@ type message struct {
 	slots     []byte              // Transfer, Consent: of Config.Slots
 }
 
-// appendMessage appends a message to a batch.
-func appendMessage(batch []byte, m *message, now int64) []byte {
-	if cap(batch)-len(batch) < 256 { // append would grow a long batch in many small steps
-		batch = slices.Grow(batch, len(batch)+256)
-	}
-	c := wire.Codec{B: batch, Now: now}
-	m.code(&c)
-	return c.B
-}
-
-// newBatch returns a batch without messages: the incarnation of the receiver. The batch uses the memory of b.
+// newBatch returns a batch without messages, in the memory of b.
 func newBatch(b []byte, to replica.Incarnation) []byte {
-	return binary.AppendUvarint(b[:0], uint64(to))
+	return pb.Append(b[:0], &pb.Batch{To: uint64(to)})
 }
 
-// code writes or reads the message. From and To belong to the batch.
-func (m *message) code(c *wire.Codec) {
-	wire.Number(c, &m.Kind)
-	wire.Number(c, &m.partition)
-	wire.Number(c, &m.owner)
-	codeVersion(c, &m.Version)
-	codeVersion(c, &m.Latest)
-	wire.Number(c, &m.View)
-	m.snapshot.code(c)
-	wire.List(c, &m.reports, func(r *report) { r.code(c, m.From) })
-	wire.List(c, &m.saved, func(s *savedCopy) { s.code(c) })
-	wire.Bytes(c, &m.answers)
-	wire.Bytes(c, &m.slots)
-	c.Check(0 <= m.partition && m.partition < ring.Partitions)
-}
-
-func (s *snapshot) code(c *wire.Codec) {
-	s.position.code(c)
-	wire.List(c, &s.past, func(p *position) { p.code(c) })
-	wire.Flag(c, &s.whole)
-	wire.Number(c, &s.refundAge)
-	s.lastReports.code(c)
-	wire.Bytes(c, &s.buckets)
-}
-
-func (s *savedCopy) code(c *wire.Codec) {
-	s.snapshot.code(c)
-	wire.Time(c, &s.time)
-	if c.Reading {
-		s.time = min(max(s.time, math.MinInt64/2), c.Now)
-		s.buckets = slices.Clone(s.buckets) // the copy outlives the batch
+// appendMessage appends a message to a batch. From and To belong to the batch.
+func appendMessage(batch []byte, m *message, now int64) []byte {
+	w := &pb.PartitionMessage{
+		Kind:      pb.PartitionMessage_Kind(m.Kind),
+		Partition: uint32(m.partition),
+		Owner:     uint64(m.owner),
+		Version:   encodeVersion(m.Version),
+		Latest:    encodeVersion(m.Latest),
+		View:      m.View,
+		Copy:      encodeCopy(&m.snapshot),
+		Answers:   m.answers,
+		Slots:     m.slots,
 	}
+	for _, r := range m.reports {
+		w.Reports = append(w.Reports, encodeReport(r, now))
+	}
+	for _, s := range m.saved {
+		w.Saved = append(w.Saved, &pb.SavedCopy{Copy: encodeCopy(&s.snapshot), Age: now - s.time})
+	}
+	return pb.Append(batch, &pb.Batch{Messages: []*pb.PartitionMessage{w}})
 }
 
-func (r *report) code(c *wire.Codec, from replica.Incarnation) {
-	if c.Reading {
-		r.from = from
+// decodeBatch returns the messages of a batch from one replica to another. It skips the kinds that
+// only later releases know.
+func decodeBatch(batch []byte, from, to replica.Incarnation, now int64) ([]message, error) {
+	var w pb.Batch
+	if err := proto.Unmarshal(batch, &w); err != nil {
+		return nil, err
 	}
-	wire.Number(c, &r.number)
-	wire.List(c, &r.notes, func(n **note) {
-		if c.Reading {
-			*n = new(note)
+	if replica.Incarnation(w.To) != to {
+		return nil, fmt.Errorf("the batch is for incarnation %x, not %x", w.To, to)
+	}
+	messages := make([]message, 0, len(w.Messages))
+	for _, encoded := range w.Messages {
+		if _, known := pb.PartitionMessage_Kind_name[int32(encoded.Kind)]; !known {
+			continue
 		}
-		(*n).code(c)
-	})
-}
-
-func (n *note) code(c *wire.Codec) {
-	if c.Reading {
-		var encoded []byte
-		wire.Bytes(c, &encoded)
-		n.rule, _ = limit.DecodeRule(encoded)
-	} else {
-		wire.Bytes(c, &n.rule.Encoded)
-	}
-	wire.Fixed(c, &n.digest.Hi)
-	wire.Fixed(c, &n.digest.Lo)
-	wire.Number(c, &n.tokens)
-	wire.List(c, &n.alone, func(s *limit.State) { s.Code(c) })
-	if c.Reading && c.Check(n.rule != nil && len(n.alone) == len(n.rule.Parts)-n.rule.Penalties) {
-		for i, s := range n.alone {
-			c.Check(n.rule.Parts[i].IsPossible(s, c.Now))
+		m, err := decodeMessage(encoded, from, to, now)
+		if err != nil {
+			return nil, err
 		}
+		messages = append(messages, m)
 	}
-	wire.List(c, &n.charges, func(e *charge) {
-		wire.Fixed(c, &e.id.Asker)
-		wire.Fixed(c, &e.id.First)
-		wire.Number(c, &e.id.Counter)
-		wire.Number(c, &e.tokens)
-		wire.Flag(c, &e.isFinal)
-	})
+	return messages, nil
 }
 
-func (numbers *counts) code(c *wire.Codec) {
-	var replicas []replica.Incarnation
-	for from := range *numbers {
-		replicas = append(replicas, from)
+func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now int64) (message, error) {
+	if w.Partition >= ring.Partitions {
+		return message{}, fmt.Errorf("there is no partition %d", w.Partition)
 	}
-	wire.List(c, &replicas, func(from *replica.Incarnation) {
-		wire.Number(c, from)
-		n := (*numbers)[*from]
-		wire.Number(c, &n)
-		numbers.raise(*from, n)
-	})
+	m := message{
+		Message: handoff.Message{
+			Kind: handoff.Kind(w.Kind), From: from, To: to,
+			Version: decodeVersion(w.Version), Latest: decodeVersion(w.Latest), View: w.View,
+		},
+		partition: int(w.Partition),
+		owner:     replica.Incarnation(w.Owner),
+		snapshot:  decodeCopy(w.Copy),
+		answers:   w.Answers,
+		slots:     w.Slots,
+	}
+	for _, encoded := range w.Reports {
+		r, err := decodeReport(encoded, from, now)
+		if err != nil {
+			return message{}, err
+		}
+		m.reports = append(m.reports, r)
+	}
+	for _, s := range w.Saved {
+		age := min(max(s.Age, 0), math.MaxInt64/2) // so that no sum of times overflows
+		m.saved = append(m.saved, savedCopy{snapshot: decodeCopy(s.Copy), time: now - age})
+	}
+	return m, nil
 }
 
-func (p *position) code(c *wire.Codec) {
-	codeVersion(c, &p.term)
-	wire.Number(c, &p.seq)
-	codeVersion(c, &p.life)
+func encodeCopy(s *snapshot) *pb.Copy {
+	w := &pb.Copy{Position: encodePosition(s.position), Whole: s.whole, RefundAge: s.refundAge, Buckets: s.buckets}
+	for _, p := range s.past {
+		w.Past = append(w.Past, encodePosition(p))
+	}
+	if len(s.lastReports) > 0 {
+		w.LastReports = make(map[uint64]uint64, len(s.lastReports))
+	}
+	for reporter, number := range s.lastReports {
+		w.LastReports[uint64(reporter)] = number
+	}
+	return w
 }
 
-func codeVersion(c *wire.Codec, v *handoff.Version) {
-	wire.Number(c, &v.Counter)
-	wire.Number(c, &v.Incarnation)
+func decodeCopy(w *pb.Copy) snapshot {
+	s := snapshot{position: decodePosition(w.GetPosition()), whole: w.GetWhole(), refundAge: w.GetRefundAge(), buckets: w.GetBuckets()}
+	for _, p := range w.GetPast() {
+		s.past = append(s.past, decodePosition(p))
+	}
+	for reporter, number := range w.GetLastReports() {
+		s.lastReports.raise(replica.Incarnation(reporter), number)
+	}
+	return s
+}
+
+func encodePosition(p position) *pb.Position {
+	return &pb.Position{Term: encodeVersion(p.term), Seq: p.seq, Life: encodeVersion(p.life)}
+}
+
+func decodePosition(w *pb.Position) position {
+	return position{term: decodeVersion(w.GetTerm()), seq: w.GetSeq(), life: decodeVersion(w.GetLife())}
+}
+
+func encodeVersion(v handoff.Version) *pb.Version {
+	if v == (handoff.Version{}) {
+		return nil
+	}
+	return &pb.Version{Counter: v.Counter, Incarnation: uint64(v.Incarnation)}
+}
+
+func decodeVersion(w *pb.Version) handoff.Version {
+	return handoff.Version{Counter: w.GetCounter(), Incarnation: replica.Incarnation(w.GetIncarnation())}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
-	"github.com/shoal-dev/shoal/internal/wire"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -49,7 +49,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 			snapshot: snapshot{position: position, whole: true, lastReports: counts{1: 1}, buckets: other.AppendCopy(nil, int(partition), 1)},
 			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, alone: make([]limit.State, len(r.Rule.Parts)), charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2, true}}}}}},
 		}
-		f.Add(appendMessage(nil, &full, 1)) // a snapshot
+		f.Add(pb.Append(nil, &pb.SavedPartitions{Partitions: []*pb.SavedPartition{{Partition: uint32(partition), Copy: encodeCopy(&full.snapshot)}}}))
 		full.saved = []savedCopy{{snapshot: snapshot{position: position, past: history{position}, buckets: full.buckets}}}
 		for _, kind := range []handoff.Kind{
 			handoff.Transfer, handoff.Claim, handoff.Query, handoff.Accepted, handoff.Rejected, handoff.Forgotten, handoff.Consent,
@@ -64,14 +64,8 @@ func FuzzOwnershipMessages(f *testing.F) {
 		o := inAllStates()
 		_ = o.Restore("snapshot", batch, 1)
 		answers, _ := o.receiveBatch(2, batch)
-		if c := (wire.Codec{B: answers, Reading: true}); len(answers) > 0 {
-			var to replica.Incarnation
-			for wire.Number(&c, &to); len(c.B) > 0; {
-				new(message).code(&c)
-			}
-			if c.Err != nil {
-				t.Errorf("answers %x: %v", answers, c.Err)
-			}
+		if _, err := decodeBatch(answers, 1, 2, 1); err != nil && len(answers) > 0 {
+			t.Errorf("answers %x: %v", answers, err)
 		}
 		for partition := range uint64(4) {
 			var v store.Verdict
