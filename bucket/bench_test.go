@@ -12,11 +12,3 @@ func BenchmarkParseRule(b *testing.B) {
 		bucket.MustRule("tenant", "10/second; 1000/day")
 	}
 }
-
-func BenchmarkComplete(b *testing.B) {
-	rule, d := bucket.MustRule("r", "10/second"), new(bucket.Decision)
-	for b.Loop() {
-		*d = bucket.Decision{Allowed: true, Remaining: 3}
-		rule.Complete(d, 0, rule.Mode())
-	}
-}

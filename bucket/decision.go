@@ -38,19 +38,6 @@ type Decision struct {
 	Receipt Receipt
 }
 
-// Complete adds the Limit to a decision, and applies the mode. The place counts the limits, then
-// the penalties. In the mode Off, Complete writes the whole decision. For package cluster only.
-func (r *Rule) Complete(d *Decision, place int, m Mode) {
-	switch m {
-	case Shadow:
-		d.Allowed, d.WouldDeny, d.Delay = true, !d.Allowed, 0
-	case Off:
-		place = r.smallest()
-		*d = Decision{Allowed: true, Remaining: r.limits[place].Capacity()}
-	}
-	d.Limit = r.limits[place]
-}
-
 // Charge is an element of the list for Node.TakeAll of package cluster, which charges several keys
 // together or none.
 type Charge struct {

@@ -10,29 +10,30 @@ import (
 // Algorithm says how a limit counts. The zero value is TokenBucket.
 type Algorithm uint8
 
+// The algorithms.
 const (
 	// TokenBucket holds up to Burst tokens. Count tokens come back in each Per, evenly. In every
 	// interval of length t at most Burst + t·Count/Per tokens pass.
-	TokenBucket Algorithm = Algorithm(limit.TokenBucket)
+	TokenBucket Algorithm = iota
 	// LeakyBucket is a queue for up to Burst tokens. Count tokens leave the queue in each Per,
 	// evenly. If the queue has room, a request is allowed, and Decision.Delay says how long
 	// the request waits for its turn.
-	LeakyBucket Algorithm = Algorithm(limit.LeakyBucket)
+	LeakyBucket
 	// FixedWindow allows Count tokens in a window of length Per. The first request of a key
 	// begins the window, unless Aligned or Calendar is set. Around the end of a window up to
 	// twice Count can pass within Per.
-	FixedWindow Algorithm = Algorithm(limit.FixedWindow)
+	FixedWindow
 	// SlidingWindow counts the current window, and a share of the window before: the part within
 	// the last Per. So about Count tokens pass in every interval of length Per, and at most
 	// Count in each window. Count is at most 4294967295.
-	SlidingWindow Algorithm = Algorithm(limit.SlidingWindow)
+	SlidingWindow
 	// SlidingLog remembers the time of each token. So at most Count tokens pass in every interval
 	// of length Per. Count is at most 1024, and each token takes 9 bytes of memory for the time
 	// Per. A SlidingLog never has a debt: a charge without room in the log is forgotten.
-	SlidingLog Algorithm = Algorithm(limit.SlidingLog)
+	SlidingLog
 	// Concurrent allows Count requests to run at the same time. A Concurrent limit stands alone
 	// in its rule.
-	Concurrent Algorithm = Algorithm(limit.Concurrent)
+	Concurrent
 )
 
 var algorithms = enum[Algorithm]{"algorithm", []string{
@@ -100,7 +101,7 @@ func (l Limit) spec() limit.Spec {
 		zone = ""
 	}
 	return limit.Spec{
-		Kind:     limit.Kind(l.Algorithm),
+		Kind:     limit.Kind(l.Algorithm), // both types have the same numbers
 		Aligned:  l.Aligned,
 		Calendar: l.Calendar,
 		FirstDay: uint8(min(uint(l.FirstDay), math.MaxUint8)), // package limit rejects days above 31

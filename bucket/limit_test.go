@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
 // drawAnyLimit draws a limit whose fields may contradict each other.
@@ -53,7 +54,7 @@ func TestLimitsAreValidOrExplained(t *testing.T) {
 		if err != nil || same.String() != rule.String() || again.Capacity() != limit.Capacity() {
 			t.Fatalf("%+v became %s, and that %+v, %v", limit, text, again, err)
 		}
-		if compiled := rule.Compiled(); compiled != nil && compiled.Encoded != same.Compiled().Encoded {
+		if compiled := opaque.Rule(rule).Compiled; compiled != nil && compiled.Encoded != opaque.Rule(same).Compiled.Encoded {
 			t.Fatalf("%+v and %+v decide differently", limit, again)
 		}
 	})

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
-// MaxLimits is the largest number of limits and penalties in a rule: 8.
-const MaxLimits = limit.MaxParts
+// MaxLimits is the largest number of limits and penalties in a rule.
+const MaxLimits = 8
 
 const (
 	maxRuleName  = 256 // bytes
@@ -26,15 +26,16 @@ const (
 // the order do. The numbers of a limit are not part of the identity, so a changed limit keeps the
 // consumption.
 type Rule struct {
+	compiledRule
 	name      string
-	nameHash  [2]uint64
 	limits    []Limit // the limits, then the penalties
 	penalties int     // the number of penalties
 	policy    FailurePolicy
-	kept      int // percent of the tokens; see LowPriority
-	compiled  *limit.Rule
+	kept      int            // percent of the tokens; see LowPriority
 	mode      *atomic.Uint32 // all copies of the Rule share the Mode
 }
+
+type compiledRule = opaque.InRule[Limit]
 
 // RuleOption changes one setting of a new rule.
 type RuleOption func(*Rule) error
@@ -128,7 +129,13 @@ func (r *Rule) FailurePolicy() FailurePolicy { return r.policy }
 
 // Capacity returns the largest number of tokens for one request: the smallest capacity of all
 // limits.
-func (r *Rule) Capacity() int64 { return r.limits[r.smallest()].Capacity() }
+func (r *Rule) Capacity() int64 {
+	least := r.limits[0].Capacity()
+	for _, l := range r.limits[:r.firstPenalty()] {
+		least = min(least, l.Capacity())
+	}
+	return least
+}
 
 // Concurrent returns the Count of a rule with a Concurrent limit. Use such a rule with
 // Node.Acquire of package cluster.
@@ -140,13 +147,3 @@ func (r *Rule) Concurrent() (limit int64, ok bool) {
 }
 
 func (r *Rule) firstPenalty() int { return len(r.limits) - r.penalties }
-
-// smallest returns the place of the limit with the smallest capacity.
-func (r *Rule) smallest() (place int) {
-	for i, l := range r.limits[:r.firstPenalty()] {
-		if l.Capacity() < r.limits[place].Capacity() {
-			place = i
-		}
-	}
-	return place
-}

@@ -9,19 +9,15 @@ import (
 	"github.com/dchest/siphash"
 
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/opaque"
 )
-
-// Compiled returns the rule for the owner of a key, or nil for a Concurrent limit. For package
-// cluster only.
-func (r *Rule) Compiled() *limit.Rule { return r.compiled }
-
-// NameHash returns a hash of the name, which the caller must not change. For package cluster only.
-func (r *Rule) NameHash() *[2]uint64 { return &r.nameHash }
 
 // compile translates the limits for the owners of keys, and explains all faults.
 func (r *Rule) compile() (faults []error) {
 	sum := sha256.Sum256([]byte(r.name))
-	r.nameHash = [2]uint64{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}
+	data := opaque.Rule(r)
+	*data = opaque.RuleData[Limit]{Limits: r.limits}
+	data.NameHash = [2]uint64{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}
 	if r.firstPenalty() == 0 {
 		return []error{fmt.Errorf("0 limits; a rule has 1 to %d", MaxLimits)}
 	}
@@ -48,7 +44,7 @@ func (r *Rule) compile() (faults []error) {
 		return append(faults, r.explain(err)...)
 	}
 	if _, concurrent := r.Concurrent(); !concurrent {
-		r.compiled = compiled
+		data.Compiled = compiled
 	}
 	return faults
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
 var long = strings.Repeat("long ", 100)
@@ -111,7 +112,7 @@ func TestMustRulePanics(t *testing.T) {
 // A limit keeps its identity when its numbers, its place or the rule's name change.
 func TestIdentities(t *testing.T) {
 	identities := func(text string) (ids []uint64) {
-		for _, part := range bucket.MustRule("r", text).Compiled().Parts {
+		for _, part := range opaque.Rule(bucket.MustRule("r", text)).Compiled.Parts {
 			ids = append(ids, part.ID)
 		}
 		return ids
@@ -138,15 +139,15 @@ func TestIdentities(t *testing.T) {
 		t.Errorf("identities have changed: %#x", got)
 	}
 	// So rules for many tenants share their compiled form between replicas.
-	if a, b := bucket.MustRule("a", "5/second").Compiled(), bucket.MustRule("b", "5/second").Compiled(); a.Encoded != b.Encoded {
+	if a, b := opaque.Rule(bucket.MustRule("a", "5/second")).Compiled, opaque.Rule(bucket.MustRule("b", "5/second")).Compiled; a.Encoded != b.Encoded {
 		t.Error("the encoded form depends on the rule's name")
 	}
 }
 
 func TestConcurrentRules(t *testing.T) {
 	rule := bucket.MustRule("uploads", "slots = 2 concurrent; policy deny; mode shadow")
-	if limit, ok := rule.Concurrent(); limit != 2 || !ok || rule.Compiled() != nil || rule.String() != "uploads: slots = 2 concurrent; policy deny; mode shadow" {
-		t.Errorf("%v: %d, %v, %v", rule, limit, ok, rule.Compiled())
+	if limit, ok := rule.Concurrent(); limit != 2 || !ok || opaque.Rule(rule).Compiled != nil || rule.String() != "uploads: slots = 2 concurrent; policy deny; mode shadow" {
+		t.Errorf("%v: %d, %v, %v", rule, limit, ok, opaque.Rule(rule).Compiled)
 	}
 	for _, rule := range []*bucket.Rule{bucket.MustRule("r", "9 /day; 5/second"), {}} {
 		if limit, ok := rule.Concurrent(); limit != 0 || ok {
@@ -156,8 +157,8 @@ func TestConcurrentRules(t *testing.T) {
 }
 
 func TestNameHash(t *testing.T) {
-	hash := *bucket.MustRule("a", "1/day").NameHash()
-	if *bucket.MustRule("a", "5/hour").NameHash() != hash || *bucket.MustRule("b", "1/day").NameHash() == hash {
+	hash := opaque.Rule(bucket.MustRule("a", "1/day")).NameHash
+	if opaque.Rule(bucket.MustRule("a", "5/hour")).NameHash != hash || opaque.Rule(bucket.MustRule("b", "1/day")).NameHash == hash {
 		t.Error("the hash must depend on the name alone")
 	}
 }
@@ -166,11 +167,11 @@ func TestLowPriority(t *testing.T) {
 	rule := bucket.MustRule("api", "10/second; 1/minute; 5000000000000000000/day; penalty 5/hour")
 	low := rule.LowPriority(25)
 	for i, want := range []int64{2, 0, 1250000000000000000, 0} {
-		if got := low.Compiled().Parts[i].Kept; got != want {
+		if got := opaque.Rule(low).Compiled.Parts[i].Kept; got != want {
 			t.Errorf("limit %d keeps %d tokens, want %d", i, got, want)
 		}
 	}
-	if rule.Compiled().Parts[0].Kept != 0 || low.Name() != rule.Name() || low.String() != rule.String() {
+	if opaque.Rule(rule).Compiled.Parts[0].Kept != 0 || low.Name() != rule.Name() || low.String() != rule.String() {
 		t.Errorf("%v became %v", rule, low)
 	}
 	if err := rule.SetMode(bucket.Off); err != nil || low.Mode() != bucket.Off {

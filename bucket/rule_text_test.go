@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
 func TestRuleText(t *testing.T) {
@@ -136,7 +137,7 @@ func TestRulesAsJSON(t *testing.T) {
 
 func sameRule(a, b *bucket.Rule) bool {
 	return a.Name() == b.Name() && a.String() == b.String() && a.FailurePolicy() == b.FailurePolicy() && a.Mode() == b.Mode() &&
-		(a.Compiled() == nil) == (b.Compiled() == nil) && (a.Compiled() == nil || a.Compiled().Encoded == b.Compiled().Encoded)
+		(opaque.Rule(a).Compiled == nil) == (opaque.Rule(b).Compiled == nil) && (opaque.Rule(a).Compiled == nil || opaque.Rule(a).Compiled.Encoded == opaque.Rule(b).Compiled.Encoded)
 }
 
 func FuzzRuleText(f *testing.F) {

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -128,7 +129,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
 	}
-	n.decisions.Add(rule.Name(), rule.NameHash()[0], digest, uint8(path), uint8(outcome))
+	n.decisions.Add(rule.Name(), opaque.Rule(rule).NameHash[0], digest, uint8(path), uint8(outcome))
 	return release, err
 }
 

@@ -18,8 +18,7 @@ const maxBlock = 366 * 24 * time.Hour
 
 // Block denies every request for key under the rule, on all replicas, for up to a year. Of several
 // blocks the longest counts. A duration of 0 ends the block, and so does Reset. Tokens are neither
-// charged nor refunded. Requests that wait for their turn wait for the end of the block. Other replicas may
-// admit a very hot key for 50 ms more, by their leases.
+// charged nor refunded. Requests that wait for their turn wait for the end of the block.
 //
 // The errors are those of Reset, ErrNoMemory, and an error for a duration out of range.
 func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {

@@ -12,8 +12,8 @@
 //
 // The keys are divided into 4096 partitions. Each partition has one owner among the
 // replicas, and only the owner charges its buckets. Take in the file take.go shows the
-// whole path: the owner decides; a denial that the owner gave lately is repeated; a lease
-// admits a very hot key; if the owner is silent for half of the time, the standby is asked too;
+// whole path: the owner decides; a denial that the owner gave lately is repeated;
+// if the owner is silent for half of the time, the standby is asked too;
 // otherwise the failure policy of the rule decides. So a caller has an answer by its deadline
 // in every case.
 //

@@ -6,6 +6,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -25,13 +26,11 @@ const (
 	PathPolicy
 	// PathOff: the rule is off, so every request passes.
 	PathOff
-	// PathLeased: this replica, by a lease for a very hot key.
-	PathLeased
 )
 
 var pathNames = [...]string{
 	PathLocal: "local", PathDenied: "denied", PathForwarded: "forwarded",
-	PathStandby: "standby", PathPolicy: "policy", PathOff: "off", PathLeased: "leased",
+	PathStandby: "standby", PathPolicy: "policy", PathOff: "off",
 }
 
 // String returns the name that metrics use, such as "local".
@@ -201,7 +200,7 @@ func (n *Node) count(d *bucket.Decision, rule *bucket.Rule, key string, r *reque
 	case !d.Allowed:
 		outcome = Denied
 	}
-	n.decisions.Add(rule.Name(), rule.NameHash()[0], r.Digest, uint8(path), uint8(outcome))
+	n.decisions.Add(rule.Name(), opaque.Rule(rule).NameHash[0], r.Digest, uint8(path), uint8(outcome))
 	if outcome != Allowed {
 		n.topDenied.Add(r.Digest, rule.Name(), key, r.asked)
 	}
@@ -218,7 +217,7 @@ func (n *Node) Metrics() Metrics {
 		Ownership: OwnershipMetrics(n.ownership.Metrics()), Panics: n.panics.Load(), Settings: n.Settings(),
 	}
 	m.Forwarding.Bounds, m.Forwarding.Counts, m.Forwarding.Sum = n.forwarding.Read()
-	for _, c := range n.decisions.List(n.store) {
+	for _, c := range n.decisions.List() {
 		m.Decisions = append(m.Decisions, Decisions{c.Rule, Path(c.Path), Outcome(c.Outcome), c.Count})
 	}
 	m.Buckets.Forgiven += n.ownership.Forgiven()

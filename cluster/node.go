@@ -14,7 +14,6 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/denials"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
-	"github.com/shoal-dev/shoal/cluster/internal/leases"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/cluster/internal/ownership"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
@@ -37,7 +36,6 @@ type Node struct {
 	store     *store.Store // the buckets of this replica's partitions, and copies for others
 	shares    *store.Store // the buckets of local shares, for the policy LocalShare
 	denials   denials.Cache
-	leases    leases.Table
 	ownership *ownership.Ownership
 	slots     *slots.Table
 	snapshots *snapshots.Saver // nil without Config.Snapshots

@@ -48,7 +48,7 @@ func (n *Node) decideAfterPanic(p any, d *bucket.Decision, rule *bucket.Rule) {
 		if rule.FailurePolicy() == bucket.Deny {
 			d.Allowed, d.RetryAfter = false, denyRetry
 		}
-		rule.Complete(d, 0, rule.Mode())
+		complete(d, rule, 0, rule.Mode())
 	}
 }
 

@@ -38,7 +38,7 @@ func (n *Node) askOwner(ctx context.Context, r *request, v *store.Verdict) bool 
 		return false
 	}
 	partition := r.Digest.Partition()
-	r.Counts, r.owner, r.silent = nil, nil, 0 // from here on the path is not PathLocal
+	r.owner, r.silent = nil, 0
 	r.expire = n.expiry(ctx, r.asked)
 	half := r.asked + (r.expire-r.asked)/2
 	c := n.exchanges.Get()

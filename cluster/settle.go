@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -40,7 +41,7 @@ var (
 // ErrNoOwner. After Close the error is ErrClosed. The other errors are those of Take.
 func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
-	charge := receipt.Charge(n.now())
+	charge := opaque.Receipt(&receipt).Charge(n.now())
 	if receipt == (bucket.Receipt{}) { // stands for a charge of just now
 		charge.Tokens, charge.Age, tokens = -max(min(tokens, 0), -math.MaxInt64), 0, max(tokens, 0)
 	}
@@ -77,7 +78,7 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 	if err == nil {
 		n.writeDecision(&d, rule, &r, &v)
 		if d.Receipt = receipt; !receipt.IsFree() {
-			d.Receipt.Record(n.now()-r.Receipt.Age, tokens, v.Degraded)
+			opaque.Receipt(&d.Receipt).Record(n.now()-r.Receipt.Age, tokens, v.Degraded)
 		}
 	}
 	return d, err
@@ -110,7 +111,7 @@ func (n *Node) Refund(ctx context.Context, rule *bucket.Rule, key string, receip
 // false if the owner has a report about the charge, or if the standby has admitted the charge.
 func (n *Node) refundDegraded(r *request, rule *bucket.Rule, key string, v *store.Verdict) bool {
 	now := n.now()
-	r.Rule, r.Digest = rule.Compiled(), n.digest(rule, key)
+	r.Rule, r.Digest = opaque.Rule(rule).Compiled, n.digest(rule, key)
 	n.decideByShare(r.Request, now, v)
 	v.Degraded = true
 	return n.ownership.Cancel(&r.Request, now)
@@ -140,7 +141,7 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 	if rule = n.InForce(rule); isConcurrent(rule) {
 		return ErrConcurrent
 	}
-	r.Rule, r.Digest = rule.Compiled(), n.digest(rule, key)
+	r.Rule, r.Digest = opaque.Rule(rule).Compiled, n.digest(rule, key)
 	end := n.now() + int64(changeTime)
 	if deadline, ok := ctx.Deadline(); ok {
 		end = min(end, int64(deadline.Sub(n.started)))
@@ -161,7 +162,6 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *req
 		}
 		if isDone || n.askOwner(ctx, r, v) || n.askStandby(r, v) {
 			n.denials.Remove(r.Digest, n.now())
-			n.leases.Remove(r.Digest)
 			return nil
 		}
 		time.Sleep(firstPause) // also after a cancellation, which has no effect here

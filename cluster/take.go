@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -79,19 +80,16 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 			n.decideAfterPanic(recover(), d, rule)
 		}
 	}()
-	if rule == nil || rule.Compiled() == nil || tokens < 0 || ctx.Err() != nil {
+	if rule == nil || opaque.Rule(rule).Compiled == nil || tokens < 0 || ctx.Err() != nil {
 		return cmp.Or(n.check(ctx, rule, tokens), ErrConcurrent)
 	}
 	rule = n.InForce(rule)
 	var r request // a composite literal would be built elsewhere and then copied
 	waits := o.maxWait > 0
-	r.Rule, r.Digest, r.Tokens, r.Op = rule.Compiled(), n.digest(rule, key), tokens, op
+	r.Rule, r.Digest, r.Tokens, r.Op = opaque.Rule(rule).Compiled, n.digest(rule, key), tokens, op
 	r.AtMost, r.MaxWait, r.mode = o.atMost, o.maxWait, rule.Mode()
 	if waits && (r.mode != bucket.Enforce || rule.IsLowPriority()) {
 		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
-	}
-	if op == store.Take {
-		r.Counts = n.decisions.Owned(rule.Name(), rule.NameHash()[0])
 	}
 	r.asked = n.now()
 	r.answered = r.asked
@@ -105,8 +103,6 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 		path = PathLocal
 	case n.denials.Decide(&r.Request, r.asked, &v): // the owner has denied the same request lately
 		path = PathDenied
-	case !n.closed.Load() && n.leases.Decide(&r.Request, r.asked, &v): // the owner has lent tokens of a very hot key
-		path = PathLeased
 	case n.askOwner(ctx, &r, &v): // one message, half of the time that is left
 		path = PathForwarded
 	case n.askStandby(&r, &v): // passes the request on to the owner, or decides by its copy
@@ -117,16 +113,11 @@ func (n *Node) decide(ctx context.Context, d *bucket.Decision, rule *bucket.Rule
 		n.applyPolicy(&r, rule.FailurePolicy(), &v) // a local share, allow or deny
 		path = PathPolicy
 	}
-	if r.Lease {
-		n.leases.Add(&r.Request, &v, r.asked)
-	}
 	n.writeDecision(d, rule, &r, &v)
 	if waits && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil {
 		return nil // Wait asks again, and counts as one request
 	}
-	if path != PathLocal || !v.Allowed || r.Counts == nil { // otherwise the store has counted the decision
-		n.count(d, rule, key, &r, path)
-	}
+	n.count(d, rule, key, &r, path)
 	isDecided = true
 	return nil
 }
@@ -136,23 +127,23 @@ func (n *Node) writeDecision(d *bucket.Decision, rule *bucket.Rule, r *request, 
 	// The flags are apart, or the compiler would read both at once, and the processor would wait for their writes.
 	d.Allowed, d.Remaining, d.Degraded = v.Allowed, v.Remaining, v.Degraded
 	d.RetryAfter, d.ResetAfter, d.Delay = v.RetryAfter, v.ResetAfter, v.Delay
-	rule.Complete(d, int(v.Limit), r.mode)
+	complete(d, rule, int(v.Limit), r.mode)
 	switch {
 	case r.Op != store.Take || !d.Allowed:
 	case !v.Allowed || v.Charged < min(r.Tokens, 1):
-		d.Receipt.RecordFree(r.Tokens)
+		opaque.Receipt(&d.Receipt).RecordFree(r.Tokens)
 	default:
 		charged := r.answered + v.Late // with an earlier time, the charge could seem older than its window
 		if r.MaxWait > 0 {             // until its turn, a request can give all back
 			charged += int64(v.Delay)
 		}
-		d.Receipt.Record(charged, v.Charged, v.Degraded)
+		opaque.Receipt(&d.Receipt).Record(charged, v.Charged, v.Degraded)
 	}
 }
 
 // digest returns the identity of the key's buckets.
 func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
-	return n.digestKey.Load().Digest(rule.NameHash(), key)
+	return n.digestKey.Load().Digest(&opaque.Rule(rule).NameHash, key)
 }
 
 func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -46,7 +47,7 @@ const lookInterval = time.Second
 // window of a limit, if another limit of the rule has a smaller burst. After a change of the rule all
 // waiting callers ask again. In the modes Shadow and Off nobody waits.
 func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (d bucket.Decision, err error) {
-	if rule == nil || rule.Compiled() == nil {
+	if rule == nil || opaque.Rule(rule).Compiled == nil {
 		return d, cmp.Or(n.check(ctx, rule, tokens), ErrConcurrent)
 	}
 	for {
@@ -113,7 +114,7 @@ type terms struct {
 // terms returns the present terms of a rule.
 func (n *Node) terms(rule *bucket.Rule) terms {
 	rule = n.InForce(rule)
-	return terms{rule.Mode(), rule.Compiled().Encoded}
+	return terms{rule.Mode(), opaque.Rule(rule).Compiled.Encoded}
 }
 
 // isBlocked asks the owner whether the key was blocked while the request waited.

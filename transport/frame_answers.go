@@ -37,7 +37,7 @@ func (e *encodedAnswer) encode(a *Answer) {
 		return
 	}
 	v := &a.Verdict
-	e[1], e[2], e[3] = v.Limit, flagIf(v.Allowed, 1), flagIf(v.Degraded, flagDegraded)|flagIf(v.Leased, flagLease)
+	e[1], e[2], e[3] = v.Limit, flagIf(v.Allowed, 1), flagIf(v.Degraded, flagDegraded)
 	binary.BigEndian.PutUint64(e[4:], uint64(v.Remaining))
 	binary.BigEndian.PutUint64(e[12:], uint64(v.RetryAfter+v.Delay)) // a denial has no Delay
 	binary.BigEndian.PutUint64(e[20:], uint64(v.ResetAfter))
@@ -62,7 +62,7 @@ func (e *encodedAnswer) decode(c *Exchange) error {
 		return fmt.Errorf("%w: %w", ErrUnavailable, malformed("limit %d of %d", e[1], len(c.Request.Rule.Parts)))
 	}
 	v := &c.Verdict
-	v.Limit, v.Allowed, v.Degraded, v.Leased = e[1], e[2] != 0, e[3]&flagDegraded != 0, e[3]&flagLease != 0
+	v.Limit, v.Allowed, v.Degraded = e[1], e[2] != 0, e[3]&flagDegraded != 0
 	v.Remaining = int64(remaining)
 	wait := time.Duration(binary.BigEndian.Uint64(e[12:]))
 	if v.Allowed {

@@ -22,7 +22,6 @@ const (
 	flagStandby  = 1 << 1
 	flagDegraded = 1 << 2 // of the receipt; in an answer, of the verdict
 	flagAtMost   = 1 << 3
-	flagLease    = 1 << 4
 )
 
 // The size of a full frame, in requests, rules or bytes.
@@ -61,7 +60,7 @@ func (f *requestFrame) add(w *waiter, hasID bool) bool {
 	r := &c.Request
 	hasDetails := hasID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0
 	flags := flagIf(hasDetails, flagDetails) | flagIf(c.Standby, flagStandby) | flagIf(r.Receipt.Degraded, flagDegraded) |
-		flagIf(r.AtMost, flagAtMost) | flagIf(r.Lease, flagLease)
+		flagIf(r.AtMost, flagAtMost)
 	f.buf = f.pool.grow(f.buf, maxRequestBytes)
 	b := *f.buf
 	b = binary.BigEndian.AppendUint64(b, r.Digest.Hi)
@@ -154,7 +153,6 @@ func (r *requestReader) next(c *Exchange) (number uint32, left time.Duration, er
 	c.Request.Tokens = int64(binary.BigEndian.Uint32(f[28:]))
 	c.Request.Op = store.Op(f[34])
 	c.Request.AtMost = f[35]&flagAtMost != 0
-	c.Request.Lease = f[35]&flagLease != 0
 	c.Request.Receipt, c.Request.MaxWait = limit.Receipt{}, 0
 	// The record has the low half of the counter, which is at most r.last.
 	c.ID = ID{Asker: r.asker, First: r.receiver, Counter: r.last - uint64(uint32(r.last)-number)}

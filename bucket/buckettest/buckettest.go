@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
 // Limiter allows every request, except for the rules given to Deny, and counts the charges. The zero
@@ -86,7 +87,7 @@ func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucke
 func (l *Limiter) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
 	if !receipt.IsFree() {
 		l.add(rule, key, tokens-receipt.Tokens())
-		receipt.Record(0, tokens, false)
+		opaque.Receipt(&receipt).Record(0, tokens, false)
 	}
 	d := l.decide(rule, key, 0)
 	d.Allowed, d.Receipt = true, receipt
@@ -96,7 +97,7 @@ func (l *Limiter) Settle(ctx context.Context, rule *bucket.Rule, key string, rec
 // Acquire counts a running request until release is called, unless the rule is denied.
 func (l *Limiter) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	d = l.decide(rule, key, 1)
-	slots := d.Receipt.Charge(0).Tokens
+	slots := opaque.Receipt(&d.Receipt).Charge(0).Tokens
 	d.Receipt = bucket.Receipt{} // release gives the slot back, not a refund
 	return sync.OnceFunc(func() { l.add(rule, key, -slots) }), d, ctx.Err()
 }
@@ -128,14 +129,20 @@ func (l *Limiter) decide(rule *bucket.Rule, key string, tokens int64) (d bucket.
 	} else {
 		if rule.Mode() != bucket.Off {
 			l.add(rule, key, tokens)
-			d.Receipt.Record(0, tokens, false)
+			opaque.Receipt(&d.Receipt).Record(0, tokens, false)
 		}
 		used := min(l.Charged(rule.Name(), key), rule.Capacity())
 		d.Allowed, d.Remaining, d.ResetAfter = true, rule.Capacity()-used, refill(limits[place], used)
 	}
-	rule.Complete(&d, place, rule.Mode())
+	switch rule.Mode() {
+	case bucket.Shadow:
+		d.Allowed, d.WouldDeny = true, !d.Allowed
+	case bucket.Off:
+		d = bucket.Decision{Allowed: true, Remaining: rule.Capacity()}
+	}
+	d.Limit = limits[place]
 	if tokens > 0 && (d.WouldDeny || rule.Mode() == bucket.Off) {
-		d.Receipt.RecordFree(tokens)
+		opaque.Receipt(&d.Receipt).RecordFree(tokens)
 	}
 	return d
 }

@@ -56,7 +56,6 @@ type State struct {
 }
 
 // Log has the times of charged tokens, oldest first. No algorithm changes an existing Log.
-// State has a pointer to Log, because Go keeps structs of up to four words in registers.
 type Log []int64
 
 // IsFull reports whether the bucket is full. The store can drop a full bucket.

@@ -20,7 +20,6 @@ type Rule struct {
 	Penalties int    // the number of penalties at the end of Parts
 	Yields    bool   // a limit has Kept tokens
 	Encoded   string // the rule for DecodeRule; equal for two rules that decide alike
-	Single    *GCRA  // the algorithm, if the rule is one TokenBucket and nothing else; or nil
 
 	share atomic.Pointer[share]
 }
@@ -61,9 +60,6 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 		p.code(&encoded, new(i >= limits))
 	}
 	r.Encoded = string(encoded.B)
-	if len(parts) == 1 && parts[0].Spec.Kind == TokenBucket && parts[0].Kept == 0 {
-		r.Single, _ = r.Parts[0].Algorithm.(*GCRA)
-	}
 	return r, nil
 }
 

@@ -213,26 +213,3 @@ func TestSharesAddUp(t *testing.T) {
 		}
 	})
 }
-
-// Single decides like the only part of the rule.
-func TestSingle(t *testing.T) {
-	for _, r := range []*Rule{newRule(t, 0, perDay), newRule(t, 1, perMinute, perMinute), newRule(t, 0, Spec{Per: 1}), newRule(t, 0, Spec{Kind: LeakyBucket, Count: 1, Per: 1, Burst: 1})} {
-		if r.Single != nil {
-			t.Errorf("%+v is no single TokenBucket", r.Parts)
-		}
-	}
-	rapid.Check(t, func(t *rapid.T) {
-		p := drawPartOf(t, TokenBucket)
-		s, now := drawState(t, p)
-		n := drawTokens(t, p)
-		want, wantWait := p.Take(s, n, at(now))
-		wantRemaining, wantReset := p.Left(want, at(now))
-		single := newRule(t, 0, p.Spec).Single
-		got, wait := single.Take(s, n, now)
-		remaining := single.Remaining(got, now)
-		if reset := got.FullAt - now; wait != wantWait || remaining != wantRemaining || reset != wantReset {
-			t.Fatalf("%+v: %d tokens of %+v: got wait %d, %d left, full after %d; want %d, %d, %d",
-				p.Spec, n, s, wait, remaining, reset, wantWait, wantRemaining, wantReset)
-		}
-	})
-}

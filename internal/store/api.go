@@ -29,23 +29,14 @@ type Request struct {
 	Tokens  int64 // at least 0
 	Op      Op
 	AtMost  bool          // Take only: charge as many tokens as every limit has, but at least 1
-	Lease   bool          // simple requests only: the asker wants a lease; see package leases
 	MaxWait time.Duration // Take only: charge also tokens that come back within this time
 	Receipt limit.Receipt // Settle only; the zero Receipt has no charge
-	Counts  *Counts       // counts the request if Decide allows the request; may be nil
-}
-
-// IsSimple reports whether the request takes a possible number of tokens from a single token bucket, at once or
-// not at all. Most requests are simple.
-func (r *Request) IsSimple() bool {
-	return r.Rule.Single != nil && r.Op == Take && !r.AtMost && r.MaxWait <= 0 && r.Tokens <= r.Rule.Parts[0].Spec.Burst
 }
 
 // Verdict is the answer to a Request. Settle and Reset are always allowed.
 type Verdict struct {
 	Allowed    bool
 	Degraded   bool  // decided without the owner
-	Leased     bool  // the tokens that come back between ResetAfter and GCRA.LeaseTerm belong to the asker
 	Limit      uint8 // the place in Rule.Parts of the limit that denied, or is nearest to denying
 	Remaining  int64
 	RetryAfter time.Duration

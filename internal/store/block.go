@@ -14,9 +14,6 @@ import (
 // the longest possible, so a snapshot has all blocks.
 var blockPart = newBlockPart()
 
-// blockNumber is the number of blockPart.Spec in every Store.
-const blockNumber = 1
-
 func newBlockPart() limit.Part {
 	r, err := limit.NewRule([]limit.Part{{ID: 0x5ea1ed, Spec: limit.Spec{Kind: limit.FixedWindow, Count: 1, Per: math.MaxInt64 / 4, Burst: 1}}}, 0)
 	if err != nil {

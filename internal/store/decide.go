@@ -10,50 +10,15 @@ import (
 
 // Decide decides a request and writes the answer to v. Decide does nothing and returns false
 // if the store doesn't own the key's partition.
-//
-// The body is a faster version of decideOwned, for a simple request whose bucket has an entry. A hot key has an
-// entry, so only this way gives leases. All cores wait for the lock of a hot key, so Remaining is computed
-// without the lock.
 func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
 	partition := r.Digest.Partition()
-	if !s.Owns(partition) { // the first look needs no lock: in a large cluster most keys have another owner
-		return false
-	}
-	sh, algorithm, part := s.shard(partition), r.Rule.Single, &r.Rule.Parts[0]
+	sh := s.shard(partition)
 	sh.mu.Lock()
-	e := sh.find(bucketID(r.Digest, part))
-	if e == nil || !r.IsSimple() || !s.Owns(partition) || !s.specOf(e).SameSpec(part) || sh.blocks > 0 && s.blocked(sh, r.Digest, now) > 0 {
-		return s.decideOwned(sh, r, now, v)
-	}
-	asked, now := now, sh.advance(now)
-	next, wait := algorithm.Take(limit.State{FullAt: e.full, Detail: e.used}, r.Tokens, now)
-	*v = Verdict{}
-	if wait == 0 {
-		e.full, e.used = next.FullAt, next.Detail
-		if r.Lease && e.full < now+algorithm.LeaseTerm && now >= sh.leaseFrom {
-			e.full, e.used, v.Leased = now+algorithm.LeaseTerm, 0, true
-			e.spec |= leasedFlag
-		}
-		v.Allowed, v.Charged = true, r.Tokens
-		s.touch(sh, e)
-		sh.count(r.Counts, partition)
-	}
-	sh.mu.Unlock()
-	v.RetryAfter, v.ResetAfter = time.Duration(wait), time.Duration(next.FullAt-now)
-	v.Remaining, v.Late = algorithm.Remaining(next, now), now-asked
-	return true
-}
-
-// decideOwned is Decide for all operations and rules. decideOwned unlocks the shard, also after a panic.
-func (s *Store) decideOwned(sh *shard, r *Request, now int64, v *Verdict) bool {
 	defer sh.mu.Unlock()
-	partition := r.Digest.Partition()
-	if !s.Owns(partition) {
+	if !s.Owns(partition) { // under the lock, or the charge could follow Disown and miss the transfer
 		return false
 	}
-	if s.decide(sh, r, now, v); v.Allowed {
-		sh.count(r.Counts, partition)
-	}
+	s.decide(sh, r, now, v)
 	return true
 }
 
@@ -68,10 +33,8 @@ func (s *Store) DecideCopy(r *Request, now int64, v *Verdict) {
 
 // decide decides a request for a key in the shard.
 func (s *Store) decide(sh *shard, r *Request, asked int64, v *Verdict) {
-	now, blocked := sh.advance(asked), time.Duration(0)
-	if sh.blocks > 0 {
-		blocked = s.blocked(sh, r.Digest, now)
-	}
+	now := sh.advance(asked)
+	blocked := s.blocked(sh, r.Digest, now)
 	if blocked > 0 && (r.Op == Take || r.Op == Peek) {
 		*v = Verdict{RetryAfter: blocked, ResetAfter: blocked, Late: now - asked}
 		return

@@ -81,9 +81,8 @@ func (s *Store) merge(sh *shard, r *record, now int64) *entry {
 	}
 	if e := sh.find(r.id); e != nil {
 		t := s.Time(now)
-		restored := r.flag & e.spec & restoredFlag
 		r.state = r.part.Merge(s.load(sh, e, r.part, t), r.state, t)
-		r.flag = restored | (r.flag|e.spec)&leasedFlag
+		r.flag &= e.spec & restoredFlag
 	}
 	return s.replace(sh, r, now)
 }

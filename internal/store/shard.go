@@ -6,13 +6,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// shard has the buckets of 16 partitions. Most requests write only to the first 64 bytes, a
-// cache line. mu guards all fields.
+// shard has the buckets of 16 partitions. mu guards all fields.
 type shard struct {
-	mu       sync.Mutex
-	latest   int64   // the time of the last decision
-	counting *Counts // of the last counted request
-	allowed  int64   // requests that counting still lacks
+	mu     sync.Mutex
+	latest int64 // the time of the last decision
 	table
 
 	changed    []Digest              // ids of changed buckets, for Changes
@@ -21,9 +18,7 @@ type shard struct {
 	shared     int                   // number of shared buckets
 	evictAt    int                   // the slot where makeRoom continues
 	refundFrom [perShard]int64       // see Own
-	leaseFrom  int64                 // see leasePause
 	counts     counts
-	_          [24]byte // fills the last cache line
 }
 
 // advance returns the time for a decision. A caller reads the clock before the lock, so a later request can
@@ -50,7 +45,6 @@ func (sh *shard) state(e *entry) limit.State {
 func (s *Store) load(sh *shard, e *entry, part *limit.Part, t limit.Time) limit.State {
 	state := sh.state(e)
 	if from := s.specOf(e); !from.SameSpec(part) {
-		state.FullAt -= sh.forgetLease(e, &from.Part, t.Now)
 		state = part.Convert(state, &from.Part, t)
 		s.save(sh, e, part, state)
 		s.touch(sh, e)
@@ -117,16 +111,10 @@ func (s *Store) insert(sh *shard, id Digest, part *limit.Part, now int64) *entry
 
 func (s *Store) setSpec(sh *shard, e *entry, number uint32) {
 	e.spec = e.spec&^specMask | number
-	if number == blockNumber {
-		sh.blocks++
-	}
 	sh.logBytes += s.specOf(e).logBytes
 }
 
 func (s *Store) releaseSpec(sh *shard, e *entry) {
-	if e.spec&specMask == blockNumber {
-		sh.blocks--
-	}
 	sh.logBytes -= s.specOf(e).logBytes
 	s.specs.release(e.spec & specMask)
 }
@@ -165,7 +153,7 @@ func (s *Store) resize(sh *shard, now int64) {
 		}
 	}
 	old := sh.slots
-	sh.table = table{slots: make([]entry, s.slotsFor(sh, live)), salt: s.salt, blocks: sh.blocks}
+	sh.table = table{slots: make([]entry, s.slotsFor(sh, live)), salt: s.salt}
 	for i := range old {
 		switch e := &old[i]; {
 		case e.spec == 0:

@@ -32,7 +32,6 @@ type spec struct {
 func newSpecs(lasting time.Duration) *specs {
 	s := &specs{lasting: lasting, index: make(map[limit.Spec]uint32), encoded: make(map[string]*spec)}
 	s.list.Store(&[]*spec{nil})
-	s.acquire(&blockPart) // gets blockNumber for ever
 	return s
 }
 

@@ -44,7 +44,7 @@ func TestConcurrentSpecs(t *testing.T) {
 		})
 	}
 	entries.Wait()
-	if len(s.index) != 1 || len(*s.list.Load()) > 6 { // the Spec of blocks stays
+	if len(s.index) != 0 || len(*s.list.Load()) > 6 {
 		t.Errorf("%d Specs are left, %d numbers are in use", len(s.index), len(*s.list.Load()))
 	}
 }

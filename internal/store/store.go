@@ -54,7 +54,7 @@ type Config struct {
 // Store has the buckets of all keys. All methods are safe for concurrent use. now is always a
 // time of one monotonic clock, in nanoseconds.
 type Store struct {
-	shards [shardCount]shard // first, so that all shards are aligned to cache lines
+	shards [shardCount]shard
 	owned  [partitions / 64]atomic.Uint64
 	specs  *specs
 

@@ -22,10 +22,9 @@ const (
 	changedFlag  = 1 << 31 // shard.changed has the entry
 	logFlag      = 1 << 30 // shard.logs has limit.State.Log
 	restoredFlag = 1 << 29 // the bucket comes from a snapshot, and no owner has changed the bucket since
-	leasedFlag   = 1 << 28 // an owner has given a lease under the present Spec
-	specMask     = leasedFlag - 1
+	specMask     = restoredFlag - 1
 
-	copiedFlags = restoredFlag | leasedFlag
+	copiedFlags = restoredFlag
 )
 
 // bucketID identifies the bucket of a key under one limit. The partition stays in Hi.
@@ -34,10 +33,9 @@ func bucketID(d Digest, part *limit.Part) Digest { return Digest{d.Hi, d.Lo ^ pa
 // table is a hash table with open addressing and linear probing. Multiplication maps an id to a
 // slot, so a table may have any length. The zero table is empty.
 type table struct {
-	slots  []entry
-	used   int32
-	blocks int32  // entries of blocks; see Store.block
-	salt   uint64 // see Config.Salt
+	slots []entry
+	used  int32
+	salt  uint64 // see Config.Salt
 }
 
 // minSlots is the length of a table with one entry.

@@ -21,9 +21,6 @@ func TestEntriesAreSmallAndWithoutPointers(t *testing.T) {
 			t.Errorf("field %s has the type %s", field.Name, field.Type)
 		}
 	}
-	if size := unsafe.Sizeof(shard{}); size%64 != 0 {
-		t.Errorf("a shard has %d bytes, so shards share cache lines", size)
-	}
 }
 
 // drawID draws one of a few ids. Most of them collide: in the middle of a table, at the end,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -33,7 +34,7 @@ type decider struct {
 
 func newDecider() decider {
 	rule := benchRule()
-	d := decider{rule.Compiled(), rule.NameHash(), store.Key{}, store.New(store.Config{}), time.Now()}
+	d := decider{opaque.Rule(rule).Compiled, &opaque.Rule(rule).NameHash, store.Key{}, store.New(store.Config{}), time.Now()}
 	for p := range ring.Partitions {
 		d.store.Own(p, 0)
 	}

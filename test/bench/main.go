@@ -4,7 +4,7 @@
 //	export GOWORK=off
 //	go run .                                         # 3 and 10 replicas, at most 4 minutes
 //	go run . -replicas 3 -rates 1000 -rounds 1       # a short look
-//	go run . -replicas 3 -rates 33333 -together 16 -keys 1 -systems shoal-leases,shoal  # one very hot key
+//	go run . -replicas 3 -rates 33333 -together 16 -keys 1 -systems shoal  # one very hot key
 //	go run . -pin -callers 64,256 -systems shoal,shoal-transport,tcp,tcp-idle
 //	go run . -pin -callers 1 -systems stream-echo,shoal,tcp
 //	go run . -pin -callers 64 -work 16 -systems tcp,shoal  # other work fills the cache
@@ -58,7 +58,7 @@
 // nothing. On a busy machine the output begins with a warning.
 //
 // Denied requests, decisions without the owner, and unanswered requests count as failed. The limit is
-// far away, and no bucket is ever full, except with shoal-leases.
+// far away, and no bucket is ever full.
 //
 // # Adding a system
 //

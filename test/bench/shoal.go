@@ -10,15 +10,7 @@ import (
 
 // shoal is the whole product: nodes that find each other by gossip. With a secret all connections
 // are mutual TLS.
-type shoal struct{ secure, leases bool }
-
-// rule returns the rule of all requests. The tokens of benchRule come back too slowly for leases.
-func (s shoal) rule() *bucket.Rule {
-	if s.leases {
-		return bucket.MustRule("bench", "1000000000/second")
-	}
-	return benchRule()
-}
+type shoal struct{ secure bool }
 
 func (s shoal) start(name, bind string, seeds []string) (*cluster.Node, error) {
 	c := cluster.Config{Name: name, Cluster: "bench", Bind: bind, Seeds: seeds}
@@ -34,10 +26,10 @@ func (s shoal) join(ctx context.Context, addresses []string, replica, keys int) 
 	if err != nil {
 		return nil, err
 	}
-	return shoalAsker{n, s.rule(), keyNames(keys)}, settled(ctx, n, len(addresses))
+	return shoalAsker{n, benchRule(), keyNames(keys)}, settled(ctx, n, len(addresses))
 }
 
-// shoalAlone has standalone nodes, which share no limit. No lease can cost less.
+// shoalAlone has standalone nodes, which share no limit. No cluster can cost less.
 type shoalAlone struct{}
 
 func (shoalAlone) join(ctx context.Context, _ []string, _, keys int) (asker, error) {
@@ -72,7 +64,7 @@ func (s shoal) connect(ctx context.Context, address string, keys int) (asker, er
 	if err := settled(ctx, n, 2); err != nil {
 		return nil, err
 	}
-	rule := s.rule()
+	rule := benchRule()
 	return answering(ctx, forwardingAsker{shoalAsker{n, rule, keysOfOthers(n, rule, keys)}})
 }
 

@@ -69,7 +69,6 @@ func systems() []entry {
 	return []entry{
 		{"shoal", "cluster.Node.Take with mutual TLS; without a service the other node owns all keys", shoal{secure: true}},
 		{"shoal-plain", "the same without TLS", shoal{}},
-		{"shoal-leases", "shoal under a limit that is high enough for leases; use -keys 1", shoal{secure: true, leases: true}},
 		{"shoal-alone", "standalone nodes without shared limits; needs -replicas", shoalAlone{}},
 		{"redis_rate", "go-redis/redis_rate: a script in Redis, one round trip for each decision", redisRate{}},
 		{"redis-pipelined", "the same arithmetic in Redis, the commands of all callers in one pipeline", pipelined{}},

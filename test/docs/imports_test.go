@@ -24,13 +24,13 @@ var allowedImports = map[string][]string{
 	"internal/wire":               {},
 	"internal/limit":              {"internal/wire"},
 	"internal/store":              {"internal/wire", "internal/limit"},
-	"bucket":                      {"internal/limit"},
+	"internal/opaque":             {"internal/limit"},
+	"bucket":                      {"internal/opaque", "internal/limit"},
 	"transport":                   {"internal/pb", "internal/limit", "internal/store", "ring"},
 	"cluster/internal/replica":    {},
 	"cluster/internal/handoff":    {"cluster/internal/replica"},
 	"cluster/internal/idle":       {},
 	"cluster/internal/denials":    {"internal/limit", "internal/store"},
-	"cluster/internal/leases":     {"internal/limit", "internal/store"},
 	"cluster/internal/stats":      {"internal/store"},
 	"cluster/internal/slots":      {"internal/pb", "internal/store", "ring", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/port":       {"cluster/internal/idle"},
@@ -55,7 +55,7 @@ var allowedModules = []string{
 }
 
 // clockFree are the packages that get the time as an argument.
-var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/denials", "cluster/internal/leases", "cluster/internal/stats"}
+var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/denials", "cluster/internal/stats"}
 
 // sourceFile is a parsed Go file below one of the folders in allowedImports.
 type sourceFile struct {

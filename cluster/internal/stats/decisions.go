@@ -43,7 +43,6 @@ type ruleCounters struct {
 	hash     uint64
 	name     string
 	counters [stripes][paths][outcomes]atomic.Int64 // each stripe fills three cache lines
-	owned    store.Counts
 }
 
 // Count is the number of decisions with the same rule name, path and outcome.
@@ -57,11 +56,6 @@ type Count struct {
 // different names need different hashes.
 func (d *Decisions) Add(rule string, hash uint64, digest store.Digest, path, outcome uint8) {
 	d.counters(rule, hash).counters[digest.Lo%stripes][path][outcome].Add(1)
-}
-
-// Owned returns the counters of a rule for the requests that this replica's store allows as owner.
-func (d *Decisions) Owned(rule string, hash uint64) *store.Counts {
-	return &d.counters(rule, hash).owned
 }
 
 func (d *Decisions) counters(rule string, hash uint64) *ruleCounters {
@@ -89,26 +83,22 @@ func (d *Decisions) fill(place *atomic.Pointer[ruleCounters], rule string, hash 
 	return cmp.Or(place.Load(), &d.other)
 }
 
-// List returns all counts above 0, sorted by rule, path and outcome. The decisions that s counted by
-// Owned have the path 0 and the outcome 0.
-func (d *Decisions) List(s *store.Store) []Count {
-	all := d.other.list(nil, s)
+// List returns all counts above 0, sorted by rule, path and outcome.
+func (d *Decisions) List() []Count {
+	all := d.other.list(nil)
 	for i := range d.rules {
 		if c := d.rules[i].Load(); c != nil {
-			all = c.list(all, s)
+			all = c.list(all)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Count) int { return cmp.Compare(a.Rule, b.Rule) })
 	return all
 }
 
-func (c *ruleCounters) list(all []Count, s *store.Store) []Count {
+func (c *ruleCounters) list(all []Count) []Count {
 	for path := range uint8(paths) {
 		for outcome := range uint8(outcomes) {
 			n := int64(0)
-			if path == 0 && outcome == 0 {
-				n = s.ReadCounts(&c.owned)
-			}
 			for stripe := range c.counters {
 				n += c.counters[stripe][path][outcome].Load()
 			}

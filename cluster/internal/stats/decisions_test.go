@@ -17,7 +17,7 @@ func TestDecisionsAreSorted(t *testing.T) {
 		c := want[i]
 		d.Add(c.Rule, uint64(c.Rule[0]), store.Digest{Lo: uint64(i)}, c.Path, c.Outcome)
 	}
-	if got := d.List(store.New(store.Config{})); !slices.Equal(got, want) {
+	if got := d.List(); !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
 }
@@ -35,7 +35,7 @@ func TestDecisionsOfManyRules(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	list := d.List(store.New(store.Config{}))
+	list := d.List()
 	if len(list) != maxRules+1 || list[0] != (Count{"", 1, 1, 4 * (names - maxRules)}) {
 		t.Fatalf("%d counts, and the first is %+v", len(list), list[0])
 	}

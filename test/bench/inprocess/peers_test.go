@@ -27,6 +27,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -86,7 +87,7 @@ func openStore(*testing.B) func() take {
 	}
 	return func() take {
 		return func(key string) bool {
-			r, v := store.Request{Rule: rule.Compiled(), Digest: digestKey.Digest(rule.NameHash(), key), Tokens: 1}, store.Verdict{}
+			r, v := store.Request{Rule: opaque.Rule(rule).Compiled, Digest: digestKey.Digest(&opaque.Rule(rule).NameHash, key), Tokens: 1}, store.Verdict{}
 			return s.Decide(&r, int64(time.Since(began)), &v) && v.Allowed
 		}
 	}
@@ -104,7 +105,7 @@ func openFloor(*testing.B) func() take {
 	rule, began := bucket.MustRule("api", limit), time.Now()
 	return func() take {
 		return func(key string) bool {
-			shard, now := &shards[uint8(digestKey.Digest(rule.NameHash(), key).Hi)], time.Since(began)
+			shard, now := &shards[uint8(digestKey.Digest(&opaque.Rule(rule).NameHash, key).Hi)], time.Since(began)
 			shard.Lock()
 			shard.last = now
 			shard.Unlock()

@@ -38,7 +38,6 @@ func TestHosts(t *testing.T) {
 			rows = append(rows, l.row)
 		})
 	}
-	l.test(t, "leases", l.leaseHotKey)
 	l.test(t, "one port", l.checkPorts)
 	l.test(t, "idle keys", l.tellStories)
 	l.test(t, "restart of all", l.restartAll)

@@ -33,10 +33,9 @@ type addressing struct {
 // command is a command to a replica. The replies come in the order of the commands.
 type command struct {
 	Do       string // a case in handle
-	Scenario int    // load; the hot key: the round
+	Scenario int    // load
 	Part     int    // load and the stories: the number of this replica
 	Tokens   int64  // the quotas: see useQuotas and checkQuotas
-	Until    int64  // the hot key: see useHotKey
 }
 
 // reply is the reply to a command.
@@ -47,8 +46,7 @@ type reply struct {
 	Ownership cluster.OwnershipMetrics
 	Ready     bool
 	Snapshots cluster.SnapshotMetrics
-	Leased    int64 // decisions by leases
-	Settled   bool  // no partition is moving, and the standbys have all changes but the latest
+	Settled   bool // no partition is moving, and the standbys have all changes but the latest
 }
 
 // runReplica runs a replica, and handles commands until the input ends.
@@ -99,7 +97,7 @@ func (r *replica) handle(c command) (a reply) {
 		o := m.Ownership
 		a.Members, a.Hash, a.Ready = r.node.Members(), m.TableHash, m.Ready
 		a.Settled = o.Sending+o.Uncertain == 0 && o.CopyLag < 2*replication
-		a.Ownership, a.Snapshots, a.Leased = o, m.Snapshots, leased(m.Decisions)
+		a.Ownership, a.Snapshots = o, m.Snapshots
 	case "load":
 		r.load = startLoad(r.node, r.journal, c.Scenario, c.Part)
 	case "stop":
@@ -114,8 +112,6 @@ func (r *replica) handle(c command) (a reply) {
 		err = useQuotas(r.node, c.Tokens)
 	case "check quotas":
 		err = checkQuotas(r.node, c.Tokens)
-	case "use hot key":
-		err = (&load{node: r.node, journal: r.journal}).useHotKey(hotTarget(c.Scenario), c.Until)
 	case "close": // the load continues meanwhile
 		if r.load != nil {
 			r.load.closing.Store(true)

@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+func TestCompleteFollowsTheMode(t *testing.T) {
+	rule := bucket.MustRule("r", "5/hour leaky; 2/day; penalty 3/day fixed")
+	limits, penalty := rule.Limits(), rule.Penalties()[0]
+	for name, c := range map[string]struct {
+		mode       bucket.Mode
+		place      int
+		made, want bucket.Decision
+	}{
+		"an allowed request": {bucket.Enforce, 0,
+			bucket.Decision{Allowed: true, Remaining: 3, Delay: time.Second},
+			bucket.Decision{Allowed: true, Remaining: 3, Delay: time.Second, Limit: limits[0]}},
+		"a denial by a penalty": {bucket.Enforce, 2,
+			bucket.Decision{RetryAfter: time.Hour, ResetAfter: time.Hour, Degraded: true},
+			bucket.Decision{RetryAfter: time.Hour, ResetAfter: time.Hour, Degraded: true, Limit: penalty}},
+		"a denial in the shadow": {bucket.Shadow, 1,
+			bucket.Decision{RetryAfter: time.Hour},
+			bucket.Decision{RetryAfter: time.Hour, Allowed: true, WouldDeny: true, Limit: limits[1]}},
+		"an allowed request in the shadow waits for nothing": {bucket.Shadow, 0,
+			bucket.Decision{Allowed: true, Delay: time.Second},
+			bucket.Decision{Allowed: true, Limit: limits[0]}},
+		"a rule that is off": {bucket.Off, 0,
+			bucket.Decision{RetryAfter: time.Hour},
+			bucket.Decision{Allowed: true, Remaining: 2, Limit: limits[1]}},
+	} {
+		d := c.made
+		if complete(&d, rule, c.place, c.mode); d != c.want {
+			t.Errorf("%s:\ngot  %+v\nwant %+v", name, d, c.want)
+		}
+	}
+}

@@ -1,0 +1,62 @@
+// Package opaque has the parts of bucket.Rule and bucket.Receipt that Shoal's own packages need and
+// that users must not depend on.
+//
+// Each of the two public types embeds a type of this package without exported fields or methods.
+// Embedding also promotes unexported methods, so the functions here can reach the contents, and no code
+// outside of Shoal can:
+//
+//	compiled := opaque.Rule(rule).Compiled
+//	opaque.Receipt(&decision.Receipt).Record(now, tokens, false)
+package opaque
+
+import "github.com/shoal-dev/shoal/internal/limit"
+
+// RuleData is the content of a bucket.Rule. It doesn't change after the rule is made. L is
+// bucket.Limit, which this package can't import.
+type RuleData[L any] struct {
+	Compiled *limit.Rule // for the owner of a key; nil for a concurrency limit and for the zero Rule
+	NameHash [2]uint64
+	Limits   []L // the limits, then the penalties, in the order of Compiled.Parts
+}
+
+// InRule is embedded in bucket.Rule.
+type InRule[L any] struct{ data RuleData[L] }
+
+func (r *InRule[L]) ruleData() *RuleData[L] { return &r.data }
+
+// Rule returns the content of a *bucket.Rule, which must not be nil.
+func Rule[L any](rule interface{ ruleData() *RuleData[L] }) *RuleData[L] { return rule.ruleData() }
+
+// ReceiptData is the content of a bucket.Receipt.
+type ReceiptData struct {
+	Time     int64 // of the charge, in nanoseconds on the node's clock
+	Tokens   int64
+	Degraded bool // the charge was made without the owner
+	Free     bool // the request passed, and nothing was charged
+}
+
+// InReceipt is embedded in bucket.Receipt.
+type InReceipt struct{ data ReceiptData }
+
+func (r *InReceipt) receiptData() *ReceiptData { return &r.data }
+
+// Receipt returns the content of a *bucket.Receipt.
+func Receipt(receipt interface{ receiptData() *ReceiptData }) *ReceiptData {
+	return receipt.receiptData()
+}
+
+// Record notes a charge.
+func (r *ReceiptData) Record(time, tokens int64, degraded bool) {
+	*r = ReceiptData{Time: time, Tokens: tokens, Degraded: degraded}
+}
+
+// RecordFree notes a request that passed free of charge.
+func (r *ReceiptData) RecordFree(tokens int64) { *r = ReceiptData{Tokens: tokens, Free: true} }
+
+// Charge returns the recorded charge as the owner of the key needs it.
+func (r *ReceiptData) Charge(now int64) limit.Receipt {
+	if r.Free {
+		return limit.Receipt{}
+	}
+	return limit.Receipt{Tokens: r.Tokens, Age: max(0, now-r.Time), Degraded: r.Degraded}
+}
