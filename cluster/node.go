@@ -22,6 +22,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/cluster/internal/snapshots"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
@@ -31,6 +32,7 @@ import (
 type Node struct {
 	config    Config
 	started   time.Time                 // time 0 of the node's clock
+	clock     *clock.Clock              // the wall clock
 	digestKey atomic.Pointer[store.Key] // see findSnapshotKey
 
 	store     *store.Store // the buckets of this replica's partitions, and copies for others
@@ -86,20 +88,21 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTime)
 	defer cancel()
-	started := time.Now()
+	started, wall := time.Now(), clock.From(ctx)
 	sharesMemory := c.MaxMemory / 8
 	n := &Node{
 		config:     c,
 		started:    started,
-		store:      store.New(store.Config{Epoch: started.UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, Lasting: c.SnapshotLimits}),
-		shares:     store.New(store.Config{Epoch: started.UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
+		clock:      wall,
+		store:      store.New(store.Config{Epoch: wall.Wall().UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, Lasting: c.SnapshotLimits}),
+		shares:     store.New(store.Config{Epoch: wall.Wall().UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
 		stopped:    idle.NewSignal(),
 		ended:      make(chan struct{}),
 	}
 	n.setDigestKey(c)
-	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.ctx, n.cancel = context.WithCancel(clock.With(context.Background(), wall))
 	n.waits, n.endWaits = context.WithCancel(n.ctx)
 	if err := n.open(ctx); err != nil {
 		n.cancel()
@@ -164,7 +167,7 @@ func (n *Node) membershipConfig(self replica.Incarnation) membership.Config {
 	return membership.Config{
 		Config: port.Config{
 			Bind: c.Bind, Incarnation: uint64(self), Cluster: c.Cluster, Secret: c.Secret, AcceptSecrets: c.AcceptSecrets, TLS: c.TLS,
-			Network: c.Network, Log: c.Log, Go: n.background,
+			Network: c.Network, Clock: n.clock, Log: c.Log, Go: n.background,
 		},
 		Name: c.Name, Advertise: c.Advertise, Seeds: c.Seeds, Discover: c.Discover,
 		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Meter: &n.meter, Answers: &n.answers, Now: n.now,

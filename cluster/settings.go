@@ -70,7 +70,7 @@ func (n *Node) set(key string, rule *bucket.Rule, text, by string) error {
 	if n.closed.Load() {
 		return ErrClosed
 	}
-	s := Setting{Text: text, By: by, At: time.Now().UTC().Truncate(time.Second)}
+	s := Setting{Text: text, By: by, At: n.clock.Wall().UTC().Truncate(time.Second)}
 	if rule != nil && text != "" {
 		s.Rule, s.Replaces = rule.Name(), programText(rule)
 		replacement, err := rule.Replace(text)

@@ -67,7 +67,7 @@ func (c Config) snapshotKey() []byte {
 func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
 	c := snapshots.Config{
 		Storage: n.config.Snapshots, Key: n.findSnapshotKey(), Self: self, Buckets: n.ownership, Settings: n.settings,
-		Changed: n.ownership.Changed(), Log: n.config.Log,
+		Changed: n.ownership.Changed(), Clock: n.clock, Log: n.config.Log,
 		IsMember: func(i replica.Incarnation) bool { return n.members != nil && n.members.Roster().ByID(i) != nil },
 	}
 	if n.config.Bind == "" {

@@ -21,6 +21,7 @@ const module = "github.com/shoal-dev/shoal/"
 var allowedImports = map[string][]string{
 	"ring":                        {},
 	"internal/pb":                 {},
+	"internal/clock":              {},
 	"internal/wire":               {},
 	"internal/limit":              {"internal/wire"},
 	"internal/store":              {"internal/wire", "internal/limit"},
@@ -29,15 +30,15 @@ var allowedImports = map[string][]string{
 	"transport":                   {"internal/pb", "internal/limit", "internal/store", "ring"},
 	"cluster/internal/replica":    {},
 	"cluster/internal/handoff":    {"cluster/internal/replica"},
-	"cluster/internal/idle":       {},
+	"cluster/internal/idle":       {"internal/clock"},
 	"cluster/internal/denials":    {"internal/limit", "internal/store"},
 	"cluster/internal/stats":      {"internal/store"},
 	"cluster/internal/slots":      {"internal/pb", "internal/store", "ring", "cluster/internal/replica", "cluster/internal/idle"},
-	"cluster/internal/port":       {"cluster/internal/idle"},
+	"cluster/internal/port":       {"internal/clock", "cluster/internal/idle"},
 	"cluster/internal/membership": {"internal/pb", "ring", "transport", "cluster/internal/replica", "cluster/internal/idle", "cluster/internal/port"},
-	"cluster/internal/ownership":  {"internal/pb", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/idle"},
-	"cluster/internal/snapshots":  {"internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
-	"cluster":                     {"internal/pb", "bucket", "internal/store", "ring", "transport", "cluster/internal"},
+	"cluster/internal/ownership":  {"internal/clock", "internal/pb", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/idle"},
+	"cluster/internal/snapshots":  {"internal/clock", "internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
+	"cluster":                     {"internal/clock", "internal/pb", "bucket", "internal/store", "ring", "transport", "cluster/internal"},
 	"internal/clientaddr":         {},
 	"internal/ratelimitfields":    {"bucket"},
 	"internal/middleware":         {"bucket"},
@@ -80,14 +81,12 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// A clock that is set changes no limit. So only the start of a node reads the wall clock, the code that
-// notices a suspended process, the port for the age of gossip, and a file for its age. Everything else measures durations.
+// The simulator can step only the wall clock of package clock. So no other code of a node reads one.
 func TestWallClock(t *testing.T) {
-	readers := []string{"cluster/node.go", "cluster/internal/membership/membership.go", "cluster/internal/port/datagram.go", "cluster/internal/port/hello.go", "cluster/internal/ownership/suspension.go", "cluster/internal/snapshots/seal.go"}
-	wall := regexp.MustCompile(`\.Unix(Nano|Micro|Milli)?\(\)|\.Round\(0\)`)
+	wall := regexp.MustCompile(`time\.Now\(\)\.(Unix|UTC|In\(|Local)|\.Round\(0\)`)
 	for name, text := range readFiles(t, `^(cluster|transport)/.*\.go$`) {
-		if wall.MatchString(text) != slices.Contains(readers, name) && !strings.HasSuffix(name, "_test.go") {
-			t.Errorf("%s: reads the wall clock: %t", name, wall.MatchString(text))
+		if wall.MatchString(text) && !strings.HasSuffix(name, "_test.go") {
+			t.Errorf("%s reads the wall clock; use clock.Clock.Wall", name)
 		}
 	}
 }

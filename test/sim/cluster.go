@@ -65,6 +65,14 @@ func Run(t *testing.T, f func(s *Cluster)) {
 	synctest.Test(t, func(t *testing.T) { f(New(t)) })
 }
 
+// Long skips a test under go test -short.
+func Long(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too long for -short")
+	}
+}
+
 // New returns an empty cluster. Call it inside synctest.Test.
 func New(t *testing.T) *Cluster {
 	t.Cleanup(simnet.Drain)

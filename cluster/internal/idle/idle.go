@@ -12,6 +12,8 @@ package idle
 import (
 	"context"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 // Signal wakes a goroutine. Several signals during the work wake the goroutine only once.
@@ -34,6 +36,7 @@ func Wait(ctx context.Context, c <-chan struct{}) bool {
 	case <-ctx.Done():
 	case <-c:
 	}
+	clock.From(ctx).Hold()
 	return ctx.Err() == nil
 }
 
@@ -44,6 +47,7 @@ func WaitAtMost(ctx context.Context, c <-chan struct{}, d time.Duration) bool {
 	case <-c:
 	case <-time.After(d):
 	}
+	clock.From(ctx).Hold()
 	return ctx.Err() == nil
 }
 

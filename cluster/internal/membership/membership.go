@@ -107,7 +107,7 @@ func Open(c Config) (*Membership, error) {
 	defer cancel()
 	seeds, _ := resolve(noWait, c.Seeds)
 	m.setSelf(m.advertise(noWait, seeds, netip.AddrPort{}).String())
-	m.known = newReplicas(metadata{generation: uint64(time.Now().UnixMilli()), fingerprint: c.Fingerprint, address: m.Self().Address}, c.Log, c.Now)
+	m.known = newReplicas(metadata{generation: uint64(c.Clock.Wall().UnixMilli()), fingerprint: c.Fingerprint, address: m.Self().Address}, c.Log, c.Now)
 	if m.gossip, err = memberlist.Create(m.gossipConfig()); err == nil {
 		err = m.update()
 	}

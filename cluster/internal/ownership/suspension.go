@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 const (
@@ -16,14 +17,15 @@ const (
 
 // pulseLoop notices a pause of the process or of the machine.
 func (o *Ownership) pulseLoop(ctx context.Context) {
-	for last := time.Now(); ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
-		now := time.Now()
+	wall := clock.From(ctx)
+	for last, lastWall := time.Now(), wall.Wall(); ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
+		now, nowWall := time.Now(), wall.Wall()
 		// The monotonic clock may stand still with the machine. The wall clock doesn't.
-		if pause := max(now.Sub(last), now.Round(0).Sub(last.Round(0))); pause > maxPause {
+		if pause := max(now.Sub(last), nowWall.Sub(lastWall)); pause > maxPause {
 			o.Log.Warn("this process stood still, and asks who owns its partitions", "time", pause)
 			o.suspend()
 		}
-		last = now
+		last, lastWall = now, nowWall
 		o.pulse.Store(max(o.Now(), 1))
 	}
 	o.pulse.Store(0)

@@ -40,7 +40,7 @@ const (
 
 // sealFor returns the datagram with a message for an incarnation.
 func (p *Port) sealFor(receiver uint64, message []byte) []byte {
-	plain := append(binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixMilli())), message...)
+	plain := append(binary.BigEndian.AppendUint64(nil, uint64(p.config.Clock.Wall().UnixMilli())), message...)
 	b := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
 	return p.seal.Seal(b, nil, plain, binary.BigEndian.AppendUint64(nil, receiver))
 }
@@ -59,7 +59,7 @@ func (p *Port) open(b []byte) (message []byte, ok bool) {
 	if plain == nil || sender == p.config.Incarnation {
 		return nil, false
 	}
-	late := time.Now().UnixMilli() - int64(binary.BigEndian.Uint64(plain))
+	late := p.config.Clock.Wall().UnixMilli() - int64(binary.BigEndian.Uint64(plain))
 	p.update(sender, func(r *remote) {
 		late += r.ahead
 		isCertified := p.config.TLS == nil || time.Since(r.greeted) <= maxConnAge+maxAge

@@ -26,6 +26,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 // Config configures a Port.
@@ -40,6 +42,7 @@ type Config struct {
 	TLS           *tls.Config // the user's certificates; nil means certificates under Secret
 
 	Network Network // nil means the operating system
+	Clock   *clock.Clock
 	Log     *slog.Logger
 	Go      func(name string, f func()) // starts a goroutine
 }

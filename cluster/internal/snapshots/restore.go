@@ -132,7 +132,7 @@ func (s *Saver) restore(n snapshotName, data []byte) error {
 	}
 	// Only the wall clock knows how long all replicas were away. If the clock went backwards, no token
 	// comes back.
-	if err := s.Buckets.Restore(n.String(), text, max(0, time.Since(saved))); err != nil {
+	if err := s.Buckets.Restore(n.String(), text, max(0, s.Clock.Wall().Sub(saved))); err != nil {
 		return err
 	}
 	s.restored = append(s.restored, n)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
@@ -80,7 +79,7 @@ func (s *Saver) saveChanges(ctx context.Context) error {
 func (s *Saver) saveGroup(ctx context.Context, group int, text []byte) error {
 	s.number++
 	name := snapshotName{s.Self, group, s.number}.String()
-	data := seal(s.cipher, text, time.Now())
+	data := seal(s.cipher, text, s.Clock.Wall())
 	_, err := call(ctx, s, func(ctx context.Context) (any, error) { return nil, s.Storage.Save(ctx, name, data) })
 	if err != nil {
 		return err

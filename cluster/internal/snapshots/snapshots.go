@@ -21,6 +21,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 const (
@@ -47,6 +48,7 @@ type Config struct {
 	// Alone: the replica belongs to no cluster. So a second process with the same storage is a split, and
 	// the Saver unites the buckets of both.
 	Alone bool
+	Clock *clock.Clock
 	Log   *slog.Logger
 }
 

@@ -1,0 +1,64 @@
+// Package clock is the seam through which the simulator steps the wall clock of one node, and pauses
+// its background loops. The simulator passes a [Clock] in the context of cluster.Start. Everywhere
+// else the Clock is nil, which stands for the operating system.
+//
+// A node reads the wall clock only through [Clock.Wall]. It measures durations with package time.
+package clock
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// Clock is the wall clock and the scheduler of one process. It is safe for concurrent use.
+type Clock struct {
+	ahead   atomic.Int64                  // the sum of all steps
+	resumed atomic.Pointer[chan struct{}] // closed at the end of the pause; nil while the process runs
+}
+
+type contextKey struct{}
+
+// With returns a context that carries c.
+func With(ctx context.Context, c *Clock) context.Context {
+	return context.WithValue(ctx, contextKey{}, c)
+}
+
+// From returns the Clock of a context, or nil.
+func From(ctx context.Context) *Clock {
+	c, _ := ctx.Value(contextKey{}).(*Clock)
+	return c
+}
+
+// Wall returns the time of the wall clock, without a monotonic reading. c may be nil.
+func (c *Clock) Wall() time.Time {
+	now := time.Now().Round(0)
+	if c == nil {
+		return now
+	}
+	return now.Add(time.Duration(c.ahead.Load()))
+}
+
+// Step sets the wall clock forwards, or backwards if d is negative. The monotonic clock doesn't change.
+func (c *Clock) Step(d time.Duration) { c.ahead.Add(int64(d)) }
+
+// Pause makes Hold wait until resume is called. Both clocks go on, as after SIGSTOP. Pauses must not overlap.
+func (c *Clock) Pause() (resume func()) {
+	resumed := make(chan struct{})
+	c.resumed.Store(&resumed)
+	return func() {
+		c.resumed.Store(nil)
+		close(resumed)
+	}
+}
+
+// Hold waits while the process is paused. Call it without a lock: simulated time stands still as long
+// as a goroutine waits for a mutex. c may be nil.
+func (c *Clock) Hold() {
+	if c == nil {
+		return
+	}
+	if resumed := c.resumed.Load(); resumed != nil {
+		<-*resumed
+	}
+}

@@ -1,0 +1,108 @@
+// Package promise is the table of what Shoal promises in each situation. The simulator, the tests
+// of real processes and the demo's dashboard take their bounds from here, and a test compares the
+// table in docs/guarantees.md with [Markdown].
+//
+// The yardstick is a single replica with the same rule. All bounds are tokens of one key:
+//
+//   - over: admitted although the single replica would deny them,
+//   - early: denied although the single replica would admit them,
+//   - forgotten: charged, and then gone for good.
+//
+// Bounds of overlapping faults add up until they allow anything. So judge a key only by the faults
+// that touched its owner, its standby or its asker, and only while they lasted.
+package promise
+
+import (
+	"math"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// Unbounded is the bound of a cell that promises no number. Use [Sum] to add bounds.
+const Unbounded = math.MaxInt64
+
+// The times in the table and its footnotes.
+const (
+	// CopyTime is the usual time until the standby has a change.
+	CopyTime = 100 * time.Millisecond
+	// TakeoverTime is the longest time from a crash until the partitions have an owner and a standby again.
+	TakeoverTime = 3 * time.Second
+	// SaveTime is the time within which a change is in a snapshot.
+	SaveTime = 5 * time.Second
+	// DenialTime is the longest time for which a replica repeats a denial of the owner.
+	DenialTime = 500 * time.Millisecond
+)
+
+// MaxDebt is the largest debt that a report leaves, in bursts.
+const MaxDebt = 3
+
+// Situation is a row of the table.
+type Situation uint8
+
+// The situations, in the order of the table. The String method has the whole text of each.
+const (
+	Healthy Situation = iota
+	MembersChange
+	Slack
+	SilentOwner
+	Crash
+	CopiesLost
+	Split
+	FullMemory
+)
+
+// Facts describe one key during one situation. A row reads only the fields that it needs.
+type Facts struct {
+	Limit    bucket.Limit  // b and r
+	Lasted   time.Duration // t
+	Replicas int           // N
+
+	// Slack is S. Starts is the number of replicas that started, Vanished the number that crashed.
+	Slack            int64
+	Starts, Vanished int
+
+	// Uncopied are the tokens that were admitted, but not yet copied or reported, at a crash.
+	Uncopied int64
+
+	// Sides is the number of sides of a split. Zero means two.
+	Sides int
+}
+
+// Over returns how many tokens may be admitted beyond the limit.
+func (s Situation) Over(f Facts) int64 { return table[s].over.bound(f) }
+
+// Early returns how many tokens may be denied although the limit has them.
+func (s Situation) Early(f Facts) int64 { return table[s].early.bound(f) }
+
+// Forgotten returns how many charged tokens may be gone for good.
+func (s Situation) Forgotten(f Facts) int64 { return table[s].forgotten.bound(f) }
+
+// String returns the first cell of the row.
+func (s Situation) String() string { return table[s].situation }
+
+// Sum adds bounds. The sum is Unbounded if one of them is.
+func Sum(bounds ...int64) int64 {
+	var sum int64
+	for _, b := range bounds {
+		if b > Unbounded-sum {
+			return Unbounded
+		}
+		sum += b
+	}
+	return sum
+}
+
+// burst is b.
+func (f Facts) burst() int64 { return f.Limit.Capacity() }
+
+// refill is r·t, rounded up.
+func (f Facts) refill() int64 {
+	return int64(math.Ceil(float64(f.Limit.Count) * float64(f.Lasted) / float64(f.Limit.Per)))
+}
+
+// allowance is the part of the slack that one replica may use, rounded up.
+func (f Facts) allowance() int64 {
+	n := int64(max(f.Replicas, 1))
+	return (f.Slack + n - 1) / n
+}

@@ -1,0 +1,48 @@
+package promise
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+func TestDocsHaveTheTable(t *testing.T) {
+	page, err := os.ReadFile("../../docs/guarantees.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(string(page), "\n\n"+Markdown()+"\n") {
+		t.Errorf("docs/guarantees.md must have this table:\n\n%s", Markdown())
+	}
+}
+
+func TestBounds(t *testing.T) {
+	facts := Facts{
+		Limit: bucket.Limit{Count: 10, Per: time.Second, Burst: 4}, Lasted: 1050 * time.Millisecond,
+		Replicas: 5, Slack: 12, Starts: 2, Vanished: 1, Uncopied: 7, Sides: 3,
+	}
+	for situation, want := range [len(table)][3]int64{
+		Slack:       {12 + 2*3, 12, 3},
+		SilentOwner: {5 + 11, Unbounded, 0},
+		Crash:       {5 + 11, Unbounded, 7},
+		CopiesLost:  {4, 0, Unbounded},
+		Split:       {2 * (4 + 11), 0, 2 * (4 + 11)},
+	} {
+		s := Situation(situation)
+		if got := [3]int64{s.Over(facts), s.Early(facts), s.Forgotten(facts)}; got != want {
+			t.Errorf("%v: over, early and forgotten are %d, want %d", s, got, want)
+		}
+	}
+}
+
+func TestSum(t *testing.T) {
+	if got := Sum(1, 2); got != 3 {
+		t.Errorf("1 + 2 = %d", got)
+	}
+	if got := Sum(1, Unbounded, Unbounded); got != Unbounded {
+		t.Errorf("a sum with Unbounded is %d", got)
+	}
+}
