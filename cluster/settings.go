@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,9 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/settings"
+	"github.com/shoal-dev/shoal/internal/pb"
 )
 
 // Setting is a change of a rule, or of all rules, that holds on all replicas.
@@ -85,7 +87,7 @@ func (n *Node) set(key string, rule *bucket.Rule, text, by string) error {
 		n.config.Log.Info("removing a setting of the cluster", "setting", key, "by", by)
 		return n.settings.Set(key, nil)
 	}
-	return n.settings.Set(key, s)
+	return n.settings.Set(key, s.encode())
 }
 
 func isConcurrent(rule *bucket.Rule) bool {
@@ -165,8 +167,8 @@ func (r *replacements) textsFor(rule *bucket.Rule) (texts []string) {
 func (n *Node) settingsChanged(values []settings.Value) {
 	r := new(replacements)
 	for _, v := range values {
-		var s Setting
-		if err := json.Unmarshal(v.Value, &s); err != nil {
+		s, err := decodeSetting(v.Value)
+		if err != nil {
 			n.config.Log.Warn("a setting of the cluster can't be read", "setting", v.Key, "error", err)
 			continue
 		}
@@ -182,8 +184,18 @@ func (n *Node) settingsChanged(values []settings.Value) {
 	}
 }
 
+func (s Setting) encode() []byte {
+	return pb.Append(nil, &pb.Setting{Rule: []byte(s.Rule), Replaces: []byte(s.Replaces), Text: []byte(s.Text), By: []byte(s.By), At: s.At.Unix()})
+}
+
+func decodeSetting(b []byte) (Setting, error) {
+	var w pb.Setting
+	err := proto.Unmarshal(b, &w)
+	return Setting{Rule: string(w.Rule), Replaces: string(w.Replaces), Text: string(w.Text), By: string(w.By), At: time.Unix(w.At, 0).UTC()}, err
+}
+
 // settingsKind is the kind of the calls about settings.
-const settingsKind uint8 = 'c'
+const settingsKind = uint8(pb.CallKind_CALL_SETTINGS)
 
 func (n *Node) newSettings(self replica.Incarnation) *settings.Table {
 	return settings.New(settings.Config{

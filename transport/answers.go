@@ -1,12 +1,15 @@
 package transport
 
 import (
-	"encoding/binary"
+	"fmt"
 	"maps"
 	"math"
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -17,35 +20,35 @@ import (
 // The methods wait for requests that are being decided. So no caller may hold a lock that
 // Handler.Decide needs.
 type Answers struct {
-	mu        sync.Mutex
-	histories map[pair]*history
+	mu    sync.Mutex
+	pairs map[pair]*recent
 }
 
 // pair is the common part of the IDs of all requests from one replica to another.
 type pair struct{ asker, first uint64 }
 
 const (
-	historySize = 2048 // answers
-	pageSize    = 64   // answers
+	recentSize = 2048 // answers
+	pageSize   = 64   // answers
 
-	// maxHistories bounds the memory, to 128 MB in the worst case.
-	maxHistories = 1024
-	// historyTime is the time after which an unused history is dropped.
-	historyTime = int64(2 * time.Minute)
+	// maxPairs bounds the memory, to 128 MB in the worst case.
+	maxPairs = 1024
+	// pairTime is the time after which an unused pair is dropped.
+	pairTime = int64(2 * time.Minute)
 	// reportTime is the time after the asker's deadline in which a replica may report a charge
 	// for the same request. Append leaves out older answers.
 	reportTime = int64(time.Minute)
-	// maxAppend bounds the bytes that Append adds.
-	maxAppend = 1 << 20
+	// maxAppend bounds the answers that Append adds. Each takes less than 100 bytes.
+	maxAppend = 10_000
 )
 
-// history has the last answers for one pair. The answer to a request has the place
-// ID.Counter % historySize.
-type history struct {
+// recent has the last answers for one pair. The answer to a request has the place
+// ID.Counter % recentSize.
+type recent struct {
 	used int64 // belongs to Answers.mu
 
 	mu    sync.Mutex
-	pages [historySize / pageSize]*[pageSize]remembered // made at the first use
+	pages [recentSize / pageSize]*[pageSize]remembered // made at the first use
 }
 
 // remembered is the answer to one request.
@@ -57,49 +60,49 @@ type remembered struct {
 	partition uint16
 }
 
-// lock returns the locked history of a pair.
-func (a *Answers) lock(p pair, now int64) *history {
-	h := a.history(p, now)
+// lock returns the locked answers of a pair.
+func (a *Answers) lock(p pair, now int64) *recent {
+	h := a.recent(p, now)
 	h.mu.Lock()
 	return h
 }
 
-func (a *Answers) history(p pair, now int64) *history {
+func (a *Answers) recent(p pair, now int64) *recent {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	h := a.histories[p]
+	h := a.pairs[p]
 	if h == nil {
 		a.makeRoom(now)
-		h = new(history)
-		a.histories[p] = h
+		h = new(recent)
+		a.pairs[p] = h
 	}
 	h.used = now
 	return h
 }
 
-// makeRoom drops unused histories, and the least recently used history if maxHistories are left.
+// makeRoom drops unused pairs, and the least recently used pair if maxPairs are left.
 // a.mu is held.
 func (a *Answers) makeRoom(now int64) {
-	if a.histories == nil {
-		a.histories = make(map[pair]*history)
+	if a.pairs == nil {
+		a.pairs = make(map[pair]*recent)
 	}
 	var oldest pair
 	used := int64(math.MaxInt64)
-	for p, h := range a.histories {
-		if now-h.used > historyTime {
-			delete(a.histories, p)
+	for p, h := range a.pairs {
+		if now-h.used > pairTime {
+			delete(a.pairs, p)
 		} else if h.used < used {
 			oldest, used = p, h.used
 		}
 	}
-	if len(a.histories) >= maxHistories {
-		delete(a.histories, oldest)
+	if len(a.pairs) >= maxPairs {
+		delete(a.pairs, oldest)
 	}
 }
 
 // find returns the answer to the request with a counter, or nil. h.mu is held.
-func (h *history) find(counter uint64) *remembered {
-	place := counter % historySize
+func (h *recent) find(counter uint64) *remembered {
+	place := counter % recentSize
 	page := h.pages[place/pageSize]
 	if page == nil || counter == 0 || page[place%pageSize].counter != counter {
 		return nil
@@ -110,14 +113,17 @@ func (h *history) find(counter uint64) *remembered {
 // remember keeps an answer, unless its place has the answer to a later request. Of two answers to
 // one request the larger charge counts: the owner may deny a request that another replica admits.
 // h.mu is held.
-func (h *history) remember(r *remembered) {
-	place := r.counter % historySize
+func (h *recent) remember(r *remembered) {
+	place := r.counter % recentSize
 	page := &h.pages[place/pageSize]
 	if *page == nil {
 		*page = new([pageSize]remembered)
 	}
-	if slot := &(*page)[place%pageSize]; slot.counter < r.counter || slot.counter == r.counter && slot.tokens < r.tokens {
-		*slot = *r
+	known := &(*page)[place%pageSize]
+	isLater := r.counter > known.counter
+	isLarger := r.counter == known.counter && r.tokens > known.tokens
+	if isLater || isLarger {
+		*known = *r
 	}
 }
 
@@ -125,7 +131,7 @@ func (h *history) remember(r *remembered) {
 // false if no answer to the request is remembered.
 func (a *Answers) Find(id ID) (tokens int64, known bool) {
 	a.mu.Lock()
-	h := a.histories[pair{id.Asker, id.First}]
+	h := a.pairs[pair{id.Asker, id.First}]
 	a.mu.Unlock()
 	if h == nil {
 		return 0, false
@@ -162,9 +168,11 @@ func (a *Answers) Once(id ID, r *store.Request, now int64, v *store.Verdict, dec
 	h := a.lock(pair{id.Asker, id.First}, now)
 	defer h.mu.Unlock()
 	c := Exchange{Request: *r}
-	if known := h.find(id.Counter); known != nil && known.answer.decode(&c) == nil {
-		*v = c.Verdict
-		return true
+	if known := h.find(id.Counter); known != nil {
+		if err := known.answer.decode(&c); err == nil {
+			*v = c.Verdict
+			return true
+		}
 	}
 	if !decide() {
 		return false
@@ -175,25 +183,29 @@ func (a *Answers) Once(id ID, r *store.Request, now int64, v *store.Verdict, dec
 	return true
 }
 
-// Append appends the answers about a partition that the next owner may need to b, up to 1 MiB.
-// The result has every charge that was made before the call.
+// Append appends the answers about a partition that the next owner may need to b, as
+// RememberedAnswers of up to 1 MiB. The result has every charge that was made before the call.
 func (a *Answers) Append(b []byte, partition int, now int64) []byte {
 	a.mu.Lock()
-	histories := maps.Clone(a.histories)
+	pairs := maps.Clone(a.pairs)
 	a.mu.Unlock()
-	end := len(b) + maxAppend
-	for p, h := range histories {
-		b = h.append(b, p, uint16(partition), now, end)
+	var list pb.RememberedAnswers
+	for p, h := range pairs {
+		for _, r := range h.about(partition, now) {
+			if len(list.Answers) == maxAppend {
+				break
+			}
+			list.Answers = append(list.Answers, &pb.RememberedAnswer{
+				Id:     &pb.RequestID{Asker: p.asker, First: p.first, Counter: r.counter},
+				Tokens: r.tokens, Expire: r.expire - now, Answer: r.answer[:], FrameVersion: Oldest,
+			})
+		}
 	}
-	return b
+	return pb.Append(b, &list)
 }
 
-// copyBytes is the size of an answer in the result of Append: asker, first, counter, tokens,
-// time until expire, answer.
-const copyBytes = 5*8 + len(encodedAnswer{})
-
-// append appends the recent answers about a partition, as long as b is shorter than end.
-func (h *history) append(b []byte, p pair, partition uint16, now int64, end int) []byte {
+// about returns the answers about a partition for which a report may still come.
+func (h *recent) about(partition int, now int64) (answers []remembered) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, page := range h.pages {
@@ -202,28 +214,30 @@ func (h *history) append(b []byte, p pair, partition uint16, now int64, end int)
 		}
 		for i := range page {
 			r := &page[i]
-			if r.partition != partition || r.counter == 0 || r.expire+reportTime < now || len(b)+copyBytes > end {
+			if r.counter == 0 || int(r.partition) != partition {
 				continue
 			}
-			for _, n := range [...]uint64{p.asker, p.first, r.counter, uint64(r.tokens), uint64(r.expire - now)} {
-				b = binary.BigEndian.AppendUint64(b, n)
+			if now <= r.expire+reportTime {
+				answers = append(answers, *r)
 			}
-			b = append(b, r.answer[:]...)
 		}
 	}
-	return b
+	return answers
 }
 
 // Merge adds the result of Append at the previous owner.
 func (a *Answers) Merge(partition int, b []byte, now int64) error {
-	if len(b)%copyBytes != 0 {
-		return malformed("%d bytes of answers", len(b))
+	var list pb.RememberedAnswers
+	if err := proto.Unmarshal(b, &list); err != nil {
+		return fmt.Errorf("transport: remembered answers: %w", err)
 	}
-	for ; len(b) > 0; b = b[copyBytes:] {
-		field := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
-		r := remembered{counter: field(2), tokens: int64(field(3)), expire: now + int64(field(4)), partition: uint16(partition)}
-		copy(r.answer[:], b[5*8:])
-		h := a.lock(pair{field(0), field(1)}, now)
+	for _, w := range list.Answers {
+		if w.FrameVersion > Latest {
+			continue
+		}
+		r := remembered{counter: w.Id.GetCounter(), tokens: w.Tokens, expire: now + w.Expire, partition: uint16(partition)}
+		copy(r.answer[:], w.Answer)
+		h := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, now)
 		h.remember(&r)
 		h.mu.Unlock()
 	}

@@ -18,11 +18,11 @@ func remember(a *Answers, from, n int, now int64) {
 
 func TestLastAnswersAreKnown(t *testing.T) {
 	var a Answers
-	const first, n = 1_000_000, 3 * historySize
+	const first, n = 1_000_000, 3 * recentSize
 	remember(&a, first, n, 0)
 	for i := first - 1; i <= first+n; i++ {
 		tokens, known := a.Find(id(i))
-		isLast := i >= first+n-historySize && i < first+n
+		isLast := i >= first+n-recentSize && i < first+n
 		if known != isLast || known && tokens != int64(i) {
 			t.Fatalf("request %d: %d tokens, known %v", i, tokens, known)
 		}
@@ -36,13 +36,13 @@ func TestLastAnswersAreKnown(t *testing.T) {
 
 func TestFirstAnswerStays(t *testing.T) {
 	var a Answers
-	remember(&a, historySize+5, 1, 0)
+	remember(&a, recentSize+5, 1, 0)
 	for _, tt := range []struct {
 		name    string
 		counter int
-	}{{"the same request", historySize + 5}, {"an earlier request", 5}} {
+	}{{"the same request", recentSize + 5}, {"an earlier request", 5}} {
 		a.Remember(id(tt.counter), 0, 99, &store.Verdict{}, 0)
-		if tokens, known := a.Find(id(historySize + 5)); !known || tokens != historySize+5 {
+		if tokens, known := a.Find(id(recentSize + 5)); !known || tokens != recentSize+5 {
 			t.Errorf("after %s: %d tokens, known %v", tt.name, tokens, known)
 		}
 	}
@@ -73,7 +73,7 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 	if b := next.Append(nil, 1, 100*second+reportTime+1); len(b) > 0 {
 		t.Errorf("%d bytes of old answers", len(b))
 	}
-	if err := next.Merge(1, b[1:], 0); err == nil {
+	if err := next.Merge(1, b[:len(b)-1], 0); err == nil {
 		t.Error("no error for a part of an answer")
 	}
 }
@@ -81,17 +81,17 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 func TestTransferOfAnswersIsBounded(t *testing.T) {
 	var a Answers
 	for asker := range uint64(10) {
-		for i := range uint64(historySize) {
+		for i := range uint64(recentSize) {
 			a.Remember(ID{asker, 2, i + 1}, 7, 1, &store.Verdict{}, 0)
 		}
 	}
 	prefix := []byte("prefix")
-	if b := a.Append(prefix, 7, 0); len(b) > len(prefix)+maxAppend || len(b) < maxAppend-copyBytes {
+	if b := a.Append(prefix, 7, 0); len(b) > len(prefix)+1<<20 || len(b) < 60*maxAppend {
 		t.Errorf("%d bytes", len(b))
 	}
 }
 
-func TestUnusedHistoriesAreDropped(t *testing.T) {
+func TestUnusedPairsAreDropped(t *testing.T) {
 	var a Answers
 	ask := func(asker int, now int64) {
 		a.Remember(ID{uint64(asker), 2, 1}, 0, 1, &store.Verdict{}, now)
@@ -101,15 +101,15 @@ func TestUnusedHistoriesAreDropped(t *testing.T) {
 		return known
 	}
 	ask(1, 0)
-	ask(2, historyTime)
-	ask(3, historyTime+1)
+	ask(2, pairTime)
+	ask(3, pairTime+1)
 	if known(1) || !known(2) || !known(3) {
 		t.Errorf("asker 1: %v, 2: %v, 3: %v", known(1), known(2), known(3))
 	}
-	for i := range 2 * maxHistories {
-		ask(10+i, historyTime+2+int64(i))
+	for i := range 2 * maxPairs {
+		ask(10+i, pairTime+2+int64(i))
 	}
-	if n := len(a.histories); n != maxHistories || known(2) || known(9+maxHistories) || !known(10+maxHistories) {
-		t.Errorf("%d histories", n)
+	if n := len(a.pairs); n != maxPairs || known(2) || known(9+maxPairs) || !known(10+maxPairs) {
+		t.Errorf("%d pairs", n)
 	}
 }

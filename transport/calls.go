@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"google.golang.org/grpc"
@@ -39,15 +38,15 @@ func callFrame(version, frameKind, kind uint8, payload []byte) *message {
 	return &message{out: &b}
 }
 
-func readCall(b []byte, frameKind uint8) (kind uint8, payload []byte, err error) {
+func readCall(b []byte, frameKind uint8) (version, kind uint8, payload []byte, err error) {
 	f, err := unseal(b, frameKind, callHeader)
 	if err != nil {
-		return 0, nil, err
+		return 0, 0, nil, err
 	}
-	return f[2], f[callHeader:], nil
+	return f[0], f[2], f[callHeader:], nil
 }
 
-// Call sends a payload to the peer's Handler and returns the answer. Payload and answer have at
+// Call sends a payload of a kind (CallKind in shoal.proto) to the peer's Handler and returns the answer. Payload and answer have at
 // most 64 MiB. Calls have a connection of their own, so requests don't wait for them. The
 // server handles 32 calls of a peer at a time.
 //
@@ -68,19 +67,17 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 	s := p.takeCallStream()
 	stop := context.AfterFunc(ctx, s.close)
 	answer, err := p.callOver(s, conn, kind, payload)
-	if stop() && err == nil {
-		s.idle.Reset(callStreamIdle)
-		s = p.spare.Swap(s)
-	}
-	if s != nil {
-		s.idle.Stop()
+	isOpen := stop()
+	if isOpen && err == nil {
+		p.keepCallStream(s)
+	} else {
 		s.close()
 	}
 	if err != nil {
 		return nil, p.callError(ctx, err)
 	}
 	defer answer.Free()
-	_, payload, err = readCall(answer.ReadOnlyData(), kindCallAnswer)
+	_, _, payload, err = readCall(answer.ReadOnlyData(), kindCallAnswer)
 	return bytes.Clone(payload), err
 }
 
@@ -90,18 +87,29 @@ type callStream struct {
 	grpc.ClientStream // nil before the first call
 	ctx               context.Context
 	close             context.CancelFunc
-	idle              *time.Timer // closes the stream; stopped during a call
+	idle              *time.Timer // closes the stream while it is the spare one
 }
 
 // takeCallStream returns the stream of the last call, or a new stream.
 func (p *Peer) takeCallStream() *callStream {
-	if s := p.spare.Swap(nil); s != nil && s.idle.Stop() {
-		return s
+	if spare := p.spare.Swap(nil); spare != nil {
+		isOpen := spare.idle.Stop() // false if the timer has closed the stream
+		if isOpen {
+			return spare
+		}
 	}
 	s := new(callStream)
 	s.ctx, s.close = context.WithCancel(p.ctx)
-	s.idle = time.AfterFunc(math.MaxInt64, s.close)
 	return s
+}
+
+// keepCallStream keeps a stream for the next call, in place of any other.
+func (p *Peer) keepCallStream(s *callStream) {
+	s.idle = time.AfterFunc(callStreamIdle, s.close)
+	if other := p.spare.Swap(s); other != nil {
+		other.idle.Stop()
+		other.close()
+	}
 }
 
 // callOver sends a call, and waits for the answer. If the stream has broken since the last call, nothing is
@@ -112,8 +120,8 @@ func (p *Peer) callOver(s *callStream, conn *connection, kind uint8, payload []b
 			return answer, err
 		}
 	}
-	ctx := p.config.withHello(s.ctx)
-	if s.ClientStream, err = conn.newStream(ctx, methodCall); err != nil {
+	s.ClientStream, err = conn.newStream(s.ctx, methodCall)
+	if err != nil {
 		return nil, err
 	}
 	answer, _, err = s.call(p.config.Version, kind, payload)
@@ -158,20 +166,20 @@ func (p *Peer) callError(ctx context.Context, err error) error {
 }
 
 // call answers the calls of one stream. The first error ends the stream.
-func (s *Server) call(stream grpc.ServerStream, from uint64, version uint8) (err error) {
+func (s *Server) call(stream grpc.ServerStream, from uint64) (err error) {
 	for err == nil {
-		err = s.answerCall(stream, from, version)
+		err = s.answerCall(stream, from)
 	}
 	return err
 }
 
-func (s *Server) answerCall(stream grpc.ServerStream, from uint64, version uint8) error {
+func (s *Server) answerCall(stream grpc.ServerStream, from uint64) error {
 	var in message
 	if err := stream.RecvMsg(&in); err != nil {
 		return err
 	}
 	defer in.in.Free()
-	kind, payload, err := readCall(in.in.ReadOnlyData(), kindCall)
+	version, kind, payload, err := readCall(in.in.ReadOnlyData(), kindCall)
 	if err != nil {
 		return status.Error(codes.Unknown, err.Error())
 	}

@@ -68,7 +68,7 @@ func (s *simulation) slowPeer(d time.Duration, a Answer) *Peer {
 			answer := stream.echo(frame)
 			var e encodedAnswer
 			e.encode(&a)
-			copy(answer[answersStart+4:], e[:])
+			copy(answer[answersStart+8:], e[:])
 			stream.answers <- answer
 		})
 	}
@@ -86,7 +86,7 @@ func TestPendingFromAPeer(t *testing.T) {
 		stream := newFakeStream(t)
 		stream.serve = func(frame []byte) {
 			answer := stream.echo(frame)
-			answer[answersStart+4] = statusPending
+			answer[answersStart+8] = statusPending
 			stream.answers <- answer
 		}
 		p := s.fakePeer()

@@ -6,11 +6,12 @@ import (
 	"fmt"
 )
 
-// Versions of the protocol between replicas. Each release knows its own version and the version of the
-// release before, so both can run beside each other during a rolling deployment. Two replicas use the
-// latest version that both know. A replica learns the latest version of a peer by gossip.
+// The versions of frames that this release reads and writes. An asker writes the latest version
+// that both replicas know, which it learns by gossip, and the answer has the version of its
+// question. Keep the version of the previous release, so that both can run side by side during a
+// rolling deploy.
 const (
-	Latest = 1 // raise Latest with each change of a message
+	Latest = 1 // raise Latest with each change of a frame's layout
 	Oldest = 1
 )
 
@@ -41,7 +42,7 @@ func seal(b []byte, version, kind uint8) {
 }
 
 // unseal returns a frame without the envelope, if the frame has the kind and at least as many
-// bytes as the header of that kind.
+// bytes as the header of that kind. The first byte of the result is the version.
 func unseal(b []byte, kind uint8, header int) ([]byte, error) {
 	if len(b) == 0 || b[0] != 1<<3|2 {
 		return nil, malformed("no protobuf message with field 1")
@@ -54,8 +55,10 @@ func unseal(b []byte, kind uint8, header int) ([]byte, error) {
 	switch {
 	case len(f) < header:
 		return nil, malformed("%d bytes are too few for a header", len(f))
-	case f[0] < Oldest || f[0] > Latest || f[1] != kind:
-		return nil, malformed("version %d, kind %d", f[0], f[1])
+	case f[0] < Oldest || f[0] > Latest:
+		return nil, malformed("version %d, but this release reads %d to %d", f[0], Oldest, Latest)
+	case f[1] != kind:
+		return nil, malformed("kind %d instead of %d", f[1], kind)
 	}
 	return f, nil
 }

@@ -3,6 +3,7 @@ package transport
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -11,14 +12,14 @@ import (
 // Their answers follow, each in a frame of its own.
 const (
 	answersHeader = 5  // version, kind, count u16, 1 if the oldest unanswered frame is answered
-	answerBytes   = 40 // number of the request u32, encodedAnswer
+	answerBytes   = 44 // number of the request u64, encodedAnswer
 
 	answersStart = envelopeBytes + answersHeader
 )
 
 // encodedAnswer is an answer in a frame: status, limit, allowed, flags, remaining i64,
 // wait i64, reset i64, charged i64. Times are in nanoseconds.
-type encodedAnswer [answerBytes - 4]byte
+type encodedAnswer [answerBytes - 8]byte
 
 // The status of an answer.
 const (
@@ -76,8 +77,8 @@ func (e *encodedAnswer) decode(c *Exchange) error {
 }
 
 // appendAnswer appends an answer to a frame. The first answersStart bytes are for sealAnswers.
-func appendAnswer(frame []byte, number uint32, e *encodedAnswer) []byte {
-	return append(binary.BigEndian.AppendUint32(frame, number), e[:]...)
+func appendAnswer(frame []byte, number uint64, e *encodedAnswer) []byte {
+	return append(binary.BigEndian.AppendUint64(frame, number), e[:]...)
 }
 
 // sealAnswers completes a frame. isReply says that the frame answers a frame of requests.
@@ -88,15 +89,24 @@ func sealAnswers(frame []byte, version uint8, isReply bool) {
 	seal(frame, version, kindAnswers)
 }
 
-// readAnswers returns the records of a frame.
-func readAnswers(b []byte) (records []byte, isReply bool, err error) {
+// numberedAnswer is a record of a frame of answers.
+type numberedAnswer struct {
+	number uint64
+	answer encodedAnswer
+}
+
+// readAnswers appends the records of a frame to answers.
+func readAnswers(answers []numberedAnswer, b []byte) (_ []numberedAnswer, isReply bool, err error) {
 	f, err := unseal(b, kindAnswers, answersHeader)
 	if err != nil {
 		return nil, false, err
 	}
-	records = f[answersHeader:]
+	records := f[answersHeader:]
 	if count := int(binary.BigEndian.Uint16(f[2:])); len(records) != count*answerBytes {
 		return nil, false, malformed("%d answers in %d bytes", count, len(records))
 	}
-	return records, f[4] != 0, nil
+	for record := range slices.Chunk(records, answerBytes) {
+		answers = append(answers, numberedAnswer{binary.BigEndian.Uint64(record), encodedAnswer(record[8:])})
+	}
+	return answers, f[4] != 0, nil
 }

@@ -13,8 +13,8 @@ import (
 // record with this rule. Details follow the record if the request isn't ordinary. An ordinary
 // request has this receiver as the first, less than 2^32 tokens, no receipt and no wait.
 const (
-	requestsHeader = 20 // version, kind, count u16, last number given u64, time of sending i64
-	requestBytes   = 36 // digest 16, expiry i64, number u32, tokens u32, rule u16, operation, flags
+	requestsHeader = 12 // version, kind, count u16, time of sending i64
+	requestBytes   = 40 // digest 16, expiry i64, number u64, tokens u32, rule u16, operation, flags
 	ruleHeader     = 2  // length u16
 	detailsBytes   = 56 // ID 24, tokens i64, receipt 16, the longest wait i64
 
@@ -26,7 +26,7 @@ const (
 
 // The size of a full frame, in requests, rules or bytes.
 const (
-	maxRequests = 1024
+	maxRequests = 1000
 	maxRules    = 64
 	fullFrame   = 40 << 10
 )
@@ -51,7 +51,7 @@ func newRequestFrame(pool *bufferPool) *requestFrame {
 
 // add appends a request, and reports whether the frame had room. The frame has the request's ID
 // only if hasID is set. Otherwise the ID follows from the number.
-func (f *requestFrame) add(w *waiter, hasID bool) bool {
+func (f *requestFrame) add(w waiter, hasID bool) bool {
 	c := w.call
 	rule := f.place(c.Request.Rule)
 	if f.count == maxRequests || rule == maxRules || len(*f.buf) >= fullFrame {
@@ -66,7 +66,7 @@ func (f *requestFrame) add(w *waiter, hasID bool) bool {
 	b = binary.BigEndian.AppendUint64(b, r.Digest.Hi)
 	b = binary.BigEndian.AppendUint64(b, r.Digest.Lo)
 	b = binary.BigEndian.AppendUint64(b, uint64(w.expire))
-	b = binary.BigEndian.AppendUint32(b, uint32(w.number))
+	b = binary.BigEndian.AppendUint64(b, w.number)
 	b = binary.BigEndian.AppendUint32(b, uint32(r.Tokens))
 	b = binary.BigEndian.AppendUint16(b, uint16(rule))
 	b = append(b, uint8(r.Op), flags)
@@ -103,12 +103,11 @@ func appendDetails(b []byte, c *Exchange) []byte {
 	return b
 }
 
-// seal completes the frame, which is sent at the time now. No request has a number above last.
-func (f *requestFrame) seal(version uint8, last uint64, now int64) {
+// seal completes the frame, which is sent at the time now.
+func (f *requestFrame) seal(version uint8, now int64) {
 	b := *f.buf
 	binary.BigEndian.PutUint16(b[envelopeBytes+2:], uint16(f.count))
-	binary.BigEndian.PutUint64(b[envelopeBytes+4:], last)
-	binary.BigEndian.PutUint64(b[envelopeBytes+12:], uint64(now))
+	binary.BigEndian.PutUint64(b[envelopeBytes+4:], uint64(now))
 	seal(b, version, kindRequests)
 }
 
@@ -117,11 +116,11 @@ type requestReader struct {
 	asker, receiver uint64 // incarnations
 	decoded         ruleCache
 
-	count int    // requests that are left in the frame
-	last  uint64 // no request has a higher number
-	sent  int64  // when the frame was sent, on the asker's clock
-	rest  []byte // that has not been read
-	rules []*limit.Rule
+	count   int    // requests that are left in the frame
+	version uint8  // of the frame
+	sent    int64  // when the frame was sent, on the asker's clock
+	rest    []byte // that has not been read
+	rules   []*limit.Rule
 }
 
 // begin reads the header of a frame.
@@ -131,8 +130,8 @@ func (r *requestReader) begin(b []byte) error {
 		return err
 	}
 	r.count = int(binary.BigEndian.Uint16(f[2:]))
-	r.last = binary.BigEndian.Uint64(f[4:])
-	r.sent = int64(binary.BigEndian.Uint64(f[12:]))
+	r.version = f[0]
+	r.sent = int64(binary.BigEndian.Uint64(f[4:]))
 	r.rest, r.rules = f[requestsHeader:], r.rules[:0]
 	if r.count > maxRequests || len(r.rest) < r.count*requestBytes {
 		return malformed("%d requests in %d bytes", r.count, len(r.rest))
@@ -142,33 +141,36 @@ func (r *requestReader) begin(b []byte) error {
 
 // next reads the next request to c. The answer must repeat the number. left is the time that the
 // asker had left when the frame was sent, at most maxLeft.
-func (r *requestReader) next(c *Exchange) (number uint32, left time.Duration, err error) {
+func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, err error) {
 	f, err := r.cut(requestBytes)
 	if err != nil {
 		return 0, 0, err
 	}
 	r.count--
-	number = binary.BigEndian.Uint32(f[24:])
+	number = binary.BigEndian.Uint64(f[24:])
+	flags := f[39]
 	c.Request.Digest = store.Digest{Hi: binary.BigEndian.Uint64(f[0:]), Lo: binary.BigEndian.Uint64(f[8:])}
-	c.Request.Tokens = int64(binary.BigEndian.Uint32(f[28:]))
-	c.Request.Op = store.Op(f[34])
-	c.Request.AtMost = f[35]&flagAtMost != 0
+	c.Request.Tokens = int64(binary.BigEndian.Uint32(f[32:]))
+	c.Request.Op = store.Op(f[38])
+	c.Request.AtMost = flags&flagAtMost != 0
 	c.Request.Receipt, c.Request.MaxWait = limit.Receipt{}, 0
-	// The record has the low half of the counter, which is at most r.last.
-	c.ID = ID{Asker: r.asker, First: r.receiver, Counter: r.last - uint64(uint32(r.last)-number)}
-	c.Standby = f[35]&flagStandby != 0
-	if c.Request.Rule, err = r.rule(int(binary.BigEndian.Uint16(f[32:]))); err != nil {
+	c.ID = ID{Asker: r.asker, First: r.receiver, Counter: number}
+	c.Standby = flags&flagStandby != 0
+	c.Request.Rule, err = r.rule(int(binary.BigEndian.Uint16(f[36:])))
+	if err != nil {
 		return 0, 0, err
 	}
-	if f[35]&flagDetails != 0 {
-		err = r.readDetails(c)
+	if flags&flagDetails != 0 {
+		if err := r.readDetails(c); err != nil {
+			return 0, 0, err
+		}
 	}
-	c.Request.Receipt.Degraded = f[35]&flagDegraded != 0
-	if err == nil && (c.Request.Op > store.Reset || c.Request.Tokens < 0) {
-		err = malformed("operation %d with %d tokens", c.Request.Op, c.Request.Tokens)
+	c.Request.Receipt.Degraded = flags&flagDegraded != 0
+	if c.Request.Op > store.Reset || c.Request.Tokens < 0 {
+		return 0, 0, malformed("operation %d with %d tokens", c.Request.Op, c.Request.Tokens)
 	}
 	left = time.Duration(int64(binary.BigEndian.Uint64(f[16:])) - r.sent)
-	return number, min(left, maxLeft), err
+	return number, min(left, maxLeft), nil
 }
 
 // cut returns the next n bytes of the frame.

@@ -58,12 +58,12 @@ func writeFrame(calls []*Exchange, last uint64, now int64) (frame []byte, writte
 		if !hasID {
 			c.ID = ID{1, 2, w.number}
 		}
-		if !f.add(&w, hasID) {
+		if !f.add(w, hasID) {
 			break
 		}
 		written++
 	}
-	f.seal(Latest, last, now)
+	f.seal(Latest, now)
 	return *f.buf, written
 }
 
@@ -90,7 +90,7 @@ func TestRequestsArriveAsSent(t *testing.T) {
 		for i, sent := range calls {
 			var got Exchange
 			number, left, err := r.next(&got)
-			if err != nil || number != uint32(last)-uint32(i) || left != time.Duration(i) {
+			if err != nil || number != last-uint64(i) || left != time.Duration(i) {
 				t.Fatalf("request %d: number %d, %v left: %v", i, number, left, err)
 			}
 			want := Exchange{Request: sent.Request, ID: sent.ID, Standby: sent.Standby}
@@ -118,7 +118,7 @@ func TestFrameOfRequestsIsBounded(t *testing.T) {
 		want  int
 	}{
 		{"ordinary requests", one, ID{}, maxRequests},
-		{"requests with details", one, ID{3, 4, 5}, 445},
+		{"requests with details", one, ID{3, 4, 5}, 426},
 		{"many rules", many, ID{}, maxRules},
 	} {
 		calls := make([]*Exchange, 2*maxRequests)
@@ -142,14 +142,14 @@ func TestAnswersArriveAsSent(t *testing.T) {
 	} {
 		var e encodedAnswer
 		e.encode(&want)
-		frame := appendAnswer(make([]byte, answersStart), 0xfffffffe, &e)
+		frame := appendAnswer(make([]byte, answersStart), math.MaxUint64-1, &e)
 		sealAnswers(frame, Latest, true)
-		records, isReply, err := readAnswers(frame)
-		if err != nil || !isReply || len(records) != answerBytes {
+		records, isReply, err := readAnswers(nil, frame)
+		if err != nil || !isReply || len(records) != 1 || records[0].number != math.MaxUint64-1 {
 			t.Fatalf("%d bytes, %v, %v", len(records), isReply, err)
 		}
 		got := Exchange{Request: store.Request{Rule: testRule(t, 1)}}
-		read := encodedAnswer(records[4:])
+		read := records[0].answer
 		if err := read.decode(&got); err != nil || got.Answer != want {
 			t.Errorf("got %+v, %v, want %+v", got.Answer, err, want)
 		}
@@ -224,11 +224,11 @@ func TestMalformedFrames(t *testing.T) {
 		{"more requests than bytes", change(envelopeBytes+2, 0, 200)},
 		{"too many requests", change(envelopeBytes+2, 4, 1)},
 		{"half a request", cut(1)},
-		{"a rule that is skipped", change(record+32, 0, 1)},
+		{"a rule that is skipped", change(record+36, 0, 1)},
 		{"a rule beyond the end", change(record+requestBytes, 0xff, 0xff)},
-		{"a rule that makes no sense", change(record+requestBytes+ruleHeader+8, 0xff)},
+		{"a rule that makes no sense", change(record+requestBytes+ruleHeader+9, 0xff)},
 		{"details beyond the end", change(len(good)-1, flagDetails)},
-		{"an unknown operation", change(record+34, 9)},
+		{"an unknown operation", change(record+38, 9)},
 	} {
 		if err := readAll(tt.frame); !errors.Is(err, errMalformed) {
 			t.Errorf("%s: error %v", tt.name, err)
@@ -273,22 +273,20 @@ func FuzzFrames(f *testing.F) {
 	sealAnswers(answers, Latest, true)
 	f.Add(answers)
 	f.Add(*callFrame(Latest, kindCall, 1, []byte("payload")).out)
-	f.Add(validHello())
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		readHello(t, frame)
 		if err := readAll(frame); err != nil && !errors.Is(err, errMalformed) {
 			t.Error(err)
 		}
-		if records, _, err := readAnswers(frame); err == nil {
-			for ; len(records) > 0; records = records[answerBytes:] {
-				e := encodedAnswer(records[4:])
+		if records, _, err := readAnswers(nil, frame); err == nil {
+			for _, record := range records {
+				e := record.answer
 				c := Exchange{Request: store.Request{Rule: rules[0]}}
 				if err := e.decode(&c); err == nil && int(c.Verdict.Limit) >= len(rules[0].Parts) {
 					t.Errorf("limit %d", c.Verdict.Limit)
 				}
 			}
 		}
-		if _, payload, err := readCall(frame, kindCall); err == nil && len(payload) > len(frame) {
+		if _, _, payload, err := readCall(frame, kindCall); err == nil && len(payload) > len(frame) {
 			t.Error("the payload is longer than the frame")
 		}
 		_ = new(Answers).Merge(1, frame, 0)

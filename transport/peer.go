@@ -19,11 +19,12 @@ import (
 type PeerConfig struct {
 	Name        string // for the log
 	Address     string // of the peer's Server, host:port
-	Incarnation uint64 // of the peer; another process at the address is rejected
-	Version     uint8  // the latest version of the protocol that the peer knows; 0 means Latest
+	Incarnation uint64 // of the peer
+	Version     uint8  // the latest version of frames that the peer knows; 0 means Latest
 	Dial        func(ctx context.Context, address string) (net.Conn, error)
 	Now         func() int64 // monotonic clock in nanoseconds
 	Self        uint64       // the incarnation of this replica, not 0
+	// Credentials must refuse any other process at the address than Incarnation.
 	Credentials credentials.TransportCredentials
 	// Silence is how long the peer may leave a frame unanswered before requests fail at once.
 	Silence time.Duration
@@ -44,7 +45,7 @@ type Peer struct {
 	wg      sync.WaitGroup
 	timer   *time.Timer                // wakes watch; changed under mu
 	message message                    // being sent; belongs to the goroutine that has claimed
-	callers []chan<- encodedAnswer     // of the frame being read; belongs to receive
+	answers []numberedAnswer           // of the frame being read; belongs to receive
 	spare   atomic.Pointer[callStream] // for the next call, or nil
 
 	mu         sync.Mutex
@@ -87,7 +88,7 @@ func newPeer(c PeerConfig) *Peer {
 	c.Version = min(cmp.Or(c.Version, Latest), Latest)
 	now := c.Now()
 	p := &Peer{config: c, silence: int64(c.Silence), timer: time.NewTimer(math.MaxInt64), heard: now, wake: never, due: never, distant: true}
-	p.waiters.last = uint64(max(now, 0))
+	p.waiters = waiters{byNumber: map[uint64]waiter{}, last: uint64(max(now, 0))}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }

@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 )
@@ -52,7 +53,7 @@ func (p *Peer) connect() {
 			p.config.Log.Info("stream to peer broke", "peer", p.config.Name, "error", reason(err))
 			continue
 		}
-		p.config.Log.Log(p.ctx, level(err, delay), "can't reach peer", "peer", p.config.Name, "error", reason(err))
+		p.config.Log.Log(p.ctx, level(delay), "can't reach peer", "peer", p.config.Name, "error", reason(err))
 		p.fail(ErrUnavailable)
 		select {
 		case <-p.ctx.Done():
@@ -62,16 +63,13 @@ func (p *Peer) connect() {
 	}
 }
 
-// level returns the log level of a failed attempt. A rejection is a mistake in the configuration.
-// An unreachable peer may have left. Repeated failures are for debugging.
-func level(err error, delay time.Duration) slog.Level {
-	switch {
-	case delay != firstBackoff:
-		return slog.LevelDebug
-	case status.Code(err) == codes.FailedPrecondition:
-		return slog.LevelWarn
+// level returns the log level of a failed attempt. An unreachable peer may have left, and repeated
+// failures are for debugging.
+func level(delay time.Duration) slog.Level {
+	if delay == firstBackoff {
+		return slog.LevelInfo
 	}
-	return slog.LevelInfo
+	return slog.LevelDebug
 }
 
 // reason returns the text of an error without gRPC's prefix.
@@ -83,11 +81,11 @@ func (p *Peer) attempt(limit time.Duration) (connected bool, err error) {
 	conn := p.newConn(limit, 0, answersStart+maxRequests*answerBytes)
 	defer conn.close()
 
-	ctx, cancel := context.WithCancelCause(p.config.withHello(p.ctx))
+	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
 	opened := p.config.Dialing.begin(ctx)
 	dialing := time.AfterFunc(limit, func() { cancel(context.DeadlineExceeded) })
-	stream, err := conn.open(ctx)
+	stream, err := conn.newStream(ctx, methodAsk)
 	opened()
 	if !dialing.Stop() {
 		err = context.DeadlineExceeded
@@ -154,19 +152,7 @@ func (p *Peer) newConn(limit, idle time.Duration, size int) *connection {
 	return c
 }
 
-// open opens the stream, and waits until the peer has accepted the hello.
-func (c *connection) open(ctx context.Context) (grpc.ClientStream, error) {
-	stream, err := c.newStream(ctx, methodAsk)
-	if err != nil {
-		return nil, err
-	}
-	header, err := stream.Header()
-	if err == nil && header == nil { // the server has rejected the stream, and the reason comes as an error
-		err = stream.RecvMsg(new(message))
-	}
-	return stream, err
-}
-
+// newStream waits until the handshake of the connection has ended, and opens a stream.
 func (c *connection) newStream(ctx context.Context, method string) (grpc.ClientStream, error) {
 	return c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+serviceName+"/"+method)
 }
@@ -179,10 +165,8 @@ func (p *Peer) begin(stream grpc.ClientStream, hangUp func()) (mustSend bool) {
 	defer p.mu.Unlock()
 	p.setStream(stream, nil)
 	p.hangUp, p.heard, p.silent = hangUp, now, false
-	for i := range p.waiters.table {
-		if w := &p.waiters.table[i]; w.call != nil {
-			p.write(w)
-		}
+	for _, number := range slices.Sorted(maps.Keys(p.waiters.byNumber)) {
+		p.write(p.waiters.byNumber[number])
 	}
 	return p.claim()
 }

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"encoding/binary"
 	"runtime"
 	"slices"
 	"time"
@@ -31,43 +30,27 @@ func (p *Peer) receive(stream grpc.ClientStream) error {
 // deliver gives the answers of a frame to the callers. isReply says that the frame answers the
 // oldest unanswered frame.
 func (p *Peer) deliver(b []byte) (isReply bool, err error) {
-	records, isReply, err := readAnswers(b)
+	p.answers, isReply, err = readAnswers(p.answers[:0], b)
 	if err != nil {
 		return false, err
 	}
-	if err := p.takeCallers(records, isReply); err != nil {
-		return false, err
-	}
-	for i, done := range p.callers {
-		if done != nil {
-			e := encodedAnswer(records[i*answerBytes+4 : (i+1)*answerBytes])
-			e[0] = min(e[0], statusUnavailable) // with statusPending the caller would wait for ever
-			done <- e
-		}
-	}
-	return isReply, nil
-}
-
-// takeCallers sets p.callers to the callers that wait for the answers, or to nil where a caller
-// has given up.
-func (p *Peer) takeCallers(records []byte, isReply bool) error {
 	now := p.config.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if isReply && len(p.sent) == 0 {
-		return malformed("an answer without a question")
-	}
 	if isReply {
+		if len(p.sent) == 0 {
+			return false, malformed("an answer without a question")
+		}
 		// The fastest round trip counts, because a busy peer needs large batches.
 		sent := p.sent[0].time
 		p.distant = time.Duration(now-sent)-p.trips.measure(sent, now) > distantTrip
 	}
 	p.heard, p.silent = now, false
-	p.callers = p.callers[:0]
-	for ; len(records) > 0; records = records[answerBytes:] {
-		p.callers = append(p.callers, p.waiters.take(binary.BigEndian.Uint32(records), now))
+	for _, a := range p.answers {
+		a.answer[0] = min(a.answer[0], statusUnavailable) // with statusPending the caller would wait for ever
+		p.waiters.answer(a.number, a.answer, now)
 	}
-	return nil
+	return isReply, nil
 }
 
 // received ends the wait for the oldest unanswered frame, if isReply is set. If mustSend is set,

@@ -30,7 +30,7 @@ func (p *Peer) enqueue(c *Exchange, until, expire int64) (mustSend bool, err err
 		return false, p.refusal
 	case p.silent:
 		return false, ErrUnavailable
-	case p.waiters.count == maxWaiters:
+	case len(p.waiters.byNumber) == maxWaiters:
 		p.config.Meter.full.Add(1)
 		return false, ErrFull
 	}
@@ -51,7 +51,7 @@ func (p *Peer) id(number uint64) ID {
 }
 
 // write writes a request into the last frame of the queue. p.mu is held.
-func (p *Peer) write(w *waiter) {
+func (p *Peer) write(w waiter) {
 	p.queued++
 	hasID := w.call.ID != p.id(w.number)
 	if n := len(p.queue); n > 0 && p.queue[n-1].add(w, hasID) {
@@ -68,13 +68,26 @@ func (p *Peer) write(w *waiter) {
 // A queue never waits in vain: either a goroutine is sending and looks again, or a frame is
 // unanswered and its answer leads to the next claim.
 func (p *Peer) claim() bool {
-	isWorthwhile := p.queued >= minBatch || p.distant && len(p.sent) < minBatch
-	mayLeave := len(p.sent) == 0 || isWorthwhile && p.unanswered < maxUnanswered
-	if p.stream == nil || p.sending || p.queued == 0 || !mayLeave {
+	if p.sending || !p.mayLeave() {
 		return false
 	}
 	p.sending = true
 	return true
+}
+
+// mayLeave reports whether the next frame may leave now. p.mu is held.
+func (p *Peer) mayLeave() bool {
+	switch {
+	case p.stream == nil || p.queued == 0:
+		return false
+	case len(p.sent) == 0:
+		return true
+	case p.unanswered >= maxUnanswered:
+		return false
+	case p.queued >= minBatch:
+		return true
+	}
+	return p.distant && len(p.sent) < minBatch
 }
 
 // send sends frames as long as one may leave. The caller has claimed before.
@@ -102,7 +115,7 @@ func (p *Peer) next(now int64) (grpc.ClientStream, *[]byte) {
 		return nil, nil
 	}
 	f := p.dequeue()
-	f.seal(p.config.Version, p.waiters.last, now)
+	f.seal(p.config.Version, now)
 	p.config.Meter.frame(f.count)
 	if len(p.sent) == 0 {
 		p.heard = now

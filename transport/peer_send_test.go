@@ -107,9 +107,9 @@ func (s *simulation) wantIdle(p *Peer) {
 	synctest.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.waiters.count != 0 || len(p.queue) != 0 || p.queued != 0 || len(p.sent) != 0 || p.unanswered != 0 || p.sending {
+	if len(p.waiters.byNumber) != 0 || len(p.queue) != 0 || p.queued != 0 || len(p.sent) != 0 || p.unanswered != 0 || p.sending {
 		s.Errorf("left: %d waiters, %d requests in %d frames, %d frames of %d bytes, sending %v",
-			p.waiters.count, p.queued, len(p.queue), len(p.sent), p.unanswered, p.sending)
+			len(p.waiters.byNumber), p.queued, len(p.queue), len(p.sent), p.unanswered, p.sending)
 	}
 }
 
@@ -257,11 +257,11 @@ func TestWhenFramesLeave(t *testing.T) {
 		answer()
 		want("both answered", 10)
 		add(20 * minBatch)
-		full := slices.Repeat([]int{minBatch}, 11)
+		full := slices.Repeat([]int{minBatch}, 10)
 		want("too many bytes", append([]int{10}, full...)...)
 		answer()
 		answer()
-		want("room again", append(full[1:], 9*minBatch)...)
+		want("room again", append(full[1:], 10*minBatch)...)
 		for len(frames) > 0 {
 			answer()
 		}

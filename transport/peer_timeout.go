@@ -34,7 +34,7 @@ func (p *Peer) setTimer(due, now int64) {
 // rest stops the timer if nothing is unanswered. Otherwise each lone request would wake the process once
 // more. p.mu is held.
 func (p *Peer) rest() {
-	if p.waiters.count == 0 && len(p.sent) == 0 {
+	if len(p.waiters.byNumber) == 0 && len(p.sent) == 0 {
 		p.wake, p.due = never, never
 		p.timer.Stop()
 	}

@@ -9,8 +9,7 @@ import (
 // a waiter hears at its time until that no answer has come.
 func TestWaitersInAnyOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 0))
-	var w waiters
-	w.last = 1<<32 - 100 // the short numbers begin again at 0
+	w := waiters{byNumber: map[uint64]waiter{}}
 	waiting := map[uint64]*Exchange{}
 	until := map[uint64]int64{} // of the waiters that have heard nothing yet
 	end := func(number uint64, status uint8) {
@@ -32,10 +31,12 @@ func TestWaitersInAnyOrder(t *testing.T) {
 		}
 		for number := range waiting { // any one
 			if rng.IntN(3) == 0 {
-				w.take(uint32(number), 0) <- encodedAnswer{9}
+				c := waiting[number]
+				w.answer(number, encodedAnswer{9}, 0)
 				end(number, 9)
-				if w.take(uint32(number), 0) != nil {
-					t.Fatalf("waiter %d was taken twice", number)
+				w.answer(number, encodedAnswer{9}, 0)
+				if len(c.done) > 0 {
+					t.Fatalf("waiter %d has two answers", number)
 				}
 			}
 			break
@@ -43,7 +44,7 @@ func TestWaitersInAnyOrder(t *testing.T) {
 		if now%100 == 0 {
 			next := w.end(now, statusLate)
 			for number, c := range waiting {
-				if w.place(number).number != number {
+				if w.byNumber[number].number != number {
 					end(number, statusLate)
 				} else if at, ok := until[number]; ok && at <= now {
 					delete(until, number)
@@ -55,14 +56,14 @@ func TestWaitersInAnyOrder(t *testing.T) {
 					t.Fatalf("waiter %d heard too much", number)
 				}
 			}
-			for i := range w.table {
-				if one := &w.table[i]; one.call != nil && (one.expire <= now || one.expire < next || one.until < next) {
+			for _, one := range w.byNumber {
+				if one.expire <= now || one.expire < next || one.until < next {
 					t.Fatalf("at %d: a waiter ends at %d, the next at %d", now, one.expire, next)
 				}
 			}
 		}
-		if w.count != len(waiting) {
-			t.Fatalf("%d waiters, want %d", w.count, len(waiting))
+		if len(w.byNumber) != len(waiting) {
+			t.Fatalf("%d waiters, want %d", len(w.byNumber), len(waiting))
 		}
 	}
 }

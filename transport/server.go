@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
 
@@ -32,18 +33,19 @@ type Handler interface {
 // Server answers the requests and calls of all peers. A panic in a method of the Handler ends
 // the stream or the call, and the peer receives the text.
 type Server struct {
-	handler Handler
-	answers *Answers
-	self    uint64 // the incarnation of this replica
-	grpc    *grpc.Server
-	buffers bufferPool
-	calls   Exchanges // of requests that are passed on
+	handler  Handler
+	answers  *Answers
+	self     uint64 // the incarnation of this replica
+	identify func(*peer.Peer) uint64
+	grpc     *grpc.Server
+	buffers  bufferPool
+	calls    Exchanges // of requests that are passed on
 }
 
 // NewServer returns a Server for the incarnation self. All answers are remembered in answers. The
-// credentials admit the peers.
-func NewServer(h Handler, answers *Answers, self uint64, admit credentials.TransportCredentials) *Server {
-	s := &Server{handler: h, answers: answers, self: self}
+// credentials admit the peers, and identify returns the incarnation of an admitted peer.
+func NewServer(h Handler, answers *Answers, self uint64, admit credentials.TransportCredentials, identify func(*peer.Peer) uint64) *Server {
+	s := &Server{handler: h, answers: answers, self: self, identify: identify}
 	s.grpc = grpc.NewServer(
 		grpc.Creds(admit),
 		grpc.ForceServerCodecV2(frameCodec{&s.buffers}),
@@ -71,15 +73,12 @@ const (
 	methodCall  = "Call"
 )
 
-// method describes a method of the service. serve gets each stream with a matching hello.
-func (s *Server) method(name string, serve func(stream grpc.ServerStream, from uint64, version uint8) error) grpc.StreamDesc {
+// method describes a method of the service. serve gets each stream with the incarnation of its sender.
+func (s *Server) method(name string, serve func(stream grpc.ServerStream, from uint64) error) grpc.StreamDesc {
 	handler := func(_ any, stream grpc.ServerStream) (err error) {
 		defer recovered(&err)
-		from, version, err := checkHello(stream.Context(), s.self)
-		if err != nil {
-			return err
-		}
-		return serve(stream, from, version)
+		sender, _ := peer.FromContext(stream.Context()) // a server's stream always has a peer
+		return serve(stream, s.identify(sender))
 	}
 	return grpc.StreamDesc{StreamName: name, Handler: handler, ServerStreams: true, ClientStreams: true}
 }

@@ -13,12 +13,11 @@ import (
 type serverStream struct {
 	*Server
 	stream  grpc.ServerStream
-	version uint8 // of all frames
 	reader  requestReader
 	delay   delayMeter
 	call    Exchange // being decided
-	pair    pair     // of history
-	history *history // locked while a frame is decided, otherwise nil
+	pair    pair     // of recent
+	recent  *recent  // locked while a frame is decided, otherwise nil
 	passing sync.WaitGroup
 
 	message message // being sent; belongs to the goroutine that has set sending
@@ -28,11 +27,8 @@ type serverStream struct {
 }
 
 // ask answers the requests of one stream.
-func (s *Server) ask(stream grpc.ServerStream, from uint64, version uint8) error {
-	if err := stream.SendHeader(nil); err != nil { // accepts the hello
-		return err
-	}
-	a := &serverStream{Server: s, stream: stream, version: version, reader: requestReader{asker: from, receiver: s.self}}
+func (s *Server) ask(stream grpc.ServerStream, from uint64) error {
+	a := &serverStream{Server: s, stream: stream, reader: requestReader{asker: from, receiver: s.self}}
 	defer a.passing.Wait()
 	var m message
 	for {
@@ -72,31 +68,31 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 		answers = appendAnswer(answers, number, &e)
 	}
 	*frame = answers
-	sealAnswers(answers, s.version, true)
+	sealAnswers(answers, s.reader.version, true)
 	return frame, nil
 }
 
-// lock returns the locked history for a request. The history stays locked until a request with
-// another history comes, or unlock. So Answers.Append sees every charge that was made before.
-func (s *serverStream) lock(id ID, now int64) *history {
+// lock returns the locked answers for a request. They stay locked until a request with
+// another pair comes, or unlock. So Answers.Append sees every charge that was made before.
+func (s *serverStream) lock(id ID, now int64) *recent {
 	p := pair{id.Asker, id.First}
-	if s.history == nil || s.pair != p {
+	if s.recent == nil || s.pair != p {
 		s.unlock()
-		s.pair, s.history = p, s.answers.lock(p, now)
+		s.pair, s.recent = p, s.answers.lock(p, now)
 	}
-	return s.history
+	return s.recent
 }
 
 func (s *serverStream) unlock() {
-	if s.history != nil {
-		s.history.mu.Unlock()
-		s.history = nil
+	if s.recent != nil {
+		s.recent.mu.Unlock()
+		s.recent = nil
 	}
 }
 
 // decide writes the answer to the request of c to e. A request that was answered before has
 // the same answer again. If owner isn't nil, the owner must be asked instead. h is locked.
-func (s *Server) decide(h *history, c *Exchange, now, expire int64, e *encodedAnswer) (owner *Peer) {
+func (s *Server) decide(h *recent, c *Exchange, now, expire int64, e *encodedAnswer) (owner *Peer) {
 	if known := h.find(c.ID.Counter); known != nil {
 		*e = known.answer
 		return nil
@@ -120,13 +116,14 @@ func (s *Server) decide(h *history, c *Exchange, now, expire int64, e *encodedAn
 }
 
 // passOn sends the answer to s.call as soon as askOwner returns.
-func (s *serverStream) passOn(owner *Peer, number uint32, expire int64) {
+func (s *serverStream) passOn(owner *Peer, number uint64, expire int64) {
 	c := s.calls.Get()
 	c.Request, c.ID = s.call.Request, s.call.ID
+	version := s.reader.version
 	s.passing.Go(func() {
 		e := s.askOwner(owner, c, expire)
 		s.calls.Put(c)
-		s.sendLate(number, &e)
+		s.sendLate(version, number, &e)
 	})
 }
 
@@ -139,7 +136,8 @@ func (s *Server) askOwner(owner *Peer, c *Exchange, expire int64) (e encodedAnsw
 		}
 	}()
 	half := (expire - s.handler.Now()) / 2
-	if err := owner.Ask(c, owner.config.Now()+half); err == nil && !c.NotOwner {
+	err := owner.Ask(c, owner.config.Now()+half)
+	if err == nil && !c.NotOwner {
 		e.encode(&c.Answer)
 		return e
 	}
@@ -151,10 +149,10 @@ func (s *Server) askOwner(owner *Peer, c *Exchange, expire int64) (e encodedAnsw
 	return e
 }
 
-func (s *serverStream) sendLate(number uint32, e *encodedAnswer) {
+func (s *serverStream) sendLate(version uint8, number uint64, e *encodedAnswer) {
 	frame := s.buffers.Get(answersStart + answerBytes)
 	*frame = appendAnswer((*frame)[:answersStart], number, e)
-	sealAnswers(*frame, s.version, false)
+	sealAnswers(*frame, version, false)
 	s.send(frame)
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -180,9 +179,9 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 		peer := s.dial(1, 2)
 		conn := peer.newConn(dialTime, 0, 1000)
 		defer conn.Close()
-		ctx, cancel := context.WithCancel((&PeerConfig{Self: 1, Incarnation: 2, Version: Latest}).withHello(s.Context()))
+		ctx, cancel := context.WithCancel(s.Context())
 		defer cancel()
-		stream, err := conn.open(ctx)
+		stream, err := conn.newStream(ctx, methodAsk)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -202,54 +201,4 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestHello(t *testing.T) {
-	headers := func(sender, receiver uint64, change ...string) metadata.MD {
-		md, _ := metadata.FromOutgoingContext((&PeerConfig{Self: sender, Incarnation: receiver, Version: Latest}).withHello(t.Context()))
-		for i := 0; i < len(change); i += 2 {
-			md.Set(change[i], change[i+1])
-		}
-		return md
-	}
-	const other = 1
-	for _, tt := range []struct {
-		md   metadata.MD
-		want string // part of the error
-	}{
-		{headers(other, 2), ""},
-		{headers(other, 3), `wants to reach incarnation "0000000000000003"`},
-		{headers(0, 2), "incarnation"},
-		{headers(other, 2, headerVersion, "2"), `version "2"`},
-		{headers(other, 2, headerIncarnation, "no number"), `incarnation is "no number"`},
-		{nil, `version ""`},
-	} {
-		from, _, err := checkHello(metadata.NewIncomingContext(context.Background(), tt.md), 2)
-		if tt.want == "" && (err != nil || from != 1) || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
-			t.Errorf("%v: from %d, error %v, want %q", tt.md, from, err, tt.want)
-		}
-	}
-}
-
-// A peer that is rejected isn't connected, and nothing is decided.
-func TestRejectedPeer(t *testing.T) {
-	for name, change := range map[string]func(*PeerConfig){
-		"another incarnation": func(c *PeerConfig) { c.Incarnation = 3 },
-		"no incarnation":      func(c *PeerConfig) { c.Self = 0 },
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(s *simulation) {
-				owner := &echo{s: s}
-				s.serve(2, owner)
-				peer := s.dial(1, 2, change)
-				s.ask(peer, 1, time.Second, ErrUnavailable)
-				if _, err := peer.Call(s.Context(), 1, nil); !errors.Is(err, ErrUnavailable) {
-					t.Errorf("call: %v", err)
-				}
-				if peer.Condition().Connected || len(owner.decided) > 0 {
-					t.Errorf("%+v, decided %v", peer.Condition(), owner.decided)
-				}
-			})
-		})
-	}
 }

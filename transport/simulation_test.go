@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/peer"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -46,6 +48,11 @@ func (s *simulation) host(replica int) *simnet.Host {
 	return s.net.Host(fmt.Sprint("10.0.0.", replica))
 }
 
+// byAddress identifies a replica by the last byte of its IP.
+func byAddress(p *peer.Peer) uint64 {
+	return uint64(netip.MustParseAddrPort(p.Addr.String()).Addr().As4()[3])
+}
+
 // serve starts the Server of a replica.
 func (s *simulation) serve(replica int, h Handler) *Server {
 	s.Helper()
@@ -53,7 +60,7 @@ func (s *simulation) serve(replica int, h Handler) *Server {
 	if err != nil {
 		s.Fatal(err)
 	}
-	server := NewServer(h, new(Answers), uint64(replica), insecure.NewCredentials())
+	server := NewServer(h, new(Answers), uint64(replica), insecure.NewCredentials(), byAddress)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	s.Cleanup(func() {

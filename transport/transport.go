@@ -1,5 +1,6 @@
-// Package transport carries requests to the replicas that own their keys, and the answers
-// back. [Peer] is the asking end, and [Server] is the answering end:
+// Package transport is a part of package cluster, and not for users: its API may change in any
+// release. It carries requests to the replicas that own their keys, and the answers back.
+// shoal.proto lists all messages. [Peer] is the asking end, and [Server] is the answering end:
 //
 //	peer := transport.Dial(transport.PeerConfig{Address: "10.0.0.2:7946", ...})
 //	exchange := exchanges.Get()

@@ -39,6 +39,7 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 	}
 	r := &Rule{Parts: slices.Clone(parts), Penalties: penalties}
 	encoded := wire.Codec{B: make([]byte, 0, 32*len(parts))}
+	wire.Header(&encoded)
 	for i := range r.Parts {
 		p := &r.Parts[i]
 		var err error

@@ -8,9 +8,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
-// MaxRuleBytes bounds the length of Rule.Encoded. A part has an ID, four large numbers, six single bytes
+// MaxRuleBytes bounds the length of Rule.Encoded. After the version, each part has an ID, four large numbers, six single bytes
 // and a zone.
-const MaxRuleBytes = MaxParts * (8 + 4*binary.MaxVarintLen64 + 6 + maxZone)
+const MaxRuleBytes = 1 + MaxParts*(8+4*binary.MaxVarintLen64+6+maxZone)
 
 // code writes or reads a part of Rule.Encoded.
 func (p *Part) code(c *wire.Codec, isPenalty *bool) {
@@ -35,6 +35,10 @@ func DecodeRule(b []byte) (*Rule, error) {
 	var parts []Part
 	penalties := 0
 	c := wire.Codec{B: b, Reading: true}
+	wire.Header(&c)
+	if c.Err != nil {
+		return nil, fmt.Errorf("%w: %w", errMalformed, c.Err)
+	}
 	for len(c.B) > 0 && len(parts) < MaxParts {
 		var p Part
 		var isPenalty bool

@@ -34,6 +34,7 @@ var (
 func TestEncodedRule(t *testing.T) {
 	r := newRule(t, 1, perMinute, perDay, aligned)
 	want := strings.Join([]string{
+		"01",
 		"0000000000000001", "0000", "0a", "80b09dc2df01", "14", "00000000", "00",
 		"0000000000000002", "0200", "05", "8080bc8ac9d213", "05", "00000100", "0a", hex.EncodeToString([]byte("Asia/Tokyo")),
 		"0000000000000003", "0301", "05", "8094ebdc03", "05", "00010000", "00",
@@ -115,15 +116,16 @@ func TestImpossibleRules(t *testing.T) {
 func TestMalformedRules(t *testing.T) {
 	minute, tokyo := newRule(t, 0, perMinute).Encoded, newRule(t, 0, perDay).Encoded
 	for name, encoded := range map[string]string{
-		"a byte":                  minute[:1],
+		"a byte":                  minute[:2],
 		"a byte too few":          minute[:len(minute)-1],
 		"a byte too many":         minute + "\x00",
 		"an unknown flag":         strings.Replace(tokyo, "\x01\x00\x0aAsia", "\x08\x00\x0aAsia", 1),
-		"a limit after a penalty": newRule(t, 1, perMinute, perDay).Encoded + strings.Replace(minute, "\x01", "\x03", 1),
+		"a limit after a penalty": newRule(t, 1, perMinute, perDay).Encoded + strings.Replace(minute[1:], "\x01", "\x03", 1),
 		"no limit":                "",
-		"only a penalty":          minute[:9] + "\x01" + minute[10:],
-		"an ID twice":             minute + minute,
-		"nine parts":              newRule(t, 0, slices.Repeat([]Spec{perMinute}, 8)...).Encoded + strings.Replace(minute, "\x01", "\x09", 1),
+		"only a penalty":          minute[:10] + "\x01" + minute[11:],
+		"an ID twice":             minute + minute[1:],
+		"a later version":         "\x02" + minute[1:],
+		"nine parts":              newRule(t, 0, slices.Repeat([]Spec{perMinute}, 8)...).Encoded + strings.Replace(minute[1:], "\x01", "\x09", 1),
 		"no zone":                 strings.TrimSuffix(tokyo, "\x0aAsia/Tokyo"),
 		"a zone cut short":        tokyo[:len(tokyo)-1],
 	} {

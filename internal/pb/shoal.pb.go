@@ -29,6 +29,69 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// CallKind says which message a call has, and which message answers it. A call of an unknown kind
+// gets an error.
+type CallKind int32
+
+const (
+	CallKind_CALL_UNKNOWN      CallKind = 0
+	CallKind_CALL_PARTITIONS   CallKind = 1 // Batch, answered by Batch
+	CallKind_CALL_SLOT_USAGES  CallKind = 2 // to the owner: SlotUsages, answered by SlotAnswers
+	CallKind_CALL_SLOT_ANSWERS CallKind = 3 // from the owner, for waiting callers: SlotAnswers, answered by SlotUsages
+	CallKind_CALL_SETTINGS     CallKind = 4 // Settings, answered by Settings
+	CallKind_CALL_VIEW         CallKind = 5 // empty, answered by ViewHashes
+	CallKind_CALL_GOSSIP       CallKind = 6 // TunneledGossip, with an empty answer
+)
+
+// Enum value maps for CallKind.
+var (
+	CallKind_name = map[int32]string{
+		0: "CALL_UNKNOWN",
+		1: "CALL_PARTITIONS",
+		2: "CALL_SLOT_USAGES",
+		3: "CALL_SLOT_ANSWERS",
+		4: "CALL_SETTINGS",
+		5: "CALL_VIEW",
+		6: "CALL_GOSSIP",
+	}
+	CallKind_value = map[string]int32{
+		"CALL_UNKNOWN":      0,
+		"CALL_PARTITIONS":   1,
+		"CALL_SLOT_USAGES":  2,
+		"CALL_SLOT_ANSWERS": 3,
+		"CALL_SETTINGS":     4,
+		"CALL_VIEW":         5,
+		"CALL_GOSSIP":       6,
+	}
+)
+
+func (x CallKind) Enum() *CallKind {
+	p := new(CallKind)
+	*p = x
+	return p
+}
+
+func (x CallKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CallKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_shoal_v1_shoal_proto_enumTypes[0].Descriptor()
+}
+
+func (CallKind) Type() protoreflect.EnumType {
+	return &file_shoal_v1_shoal_proto_enumTypes[0]
+}
+
+func (x CallKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CallKind.Descriptor instead.
+func (CallKind) EnumDescriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{0}
+}
+
 type PartitionMessage_Kind int32
 
 const (
@@ -108,11 +171,11 @@ func (x PartitionMessage_Kind) String() string {
 }
 
 func (PartitionMessage_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_shoal_v1_shoal_proto_enumTypes[0].Descriptor()
+	return file_shoal_v1_shoal_proto_enumTypes[1].Descriptor()
 }
 
 func (PartitionMessage_Kind) Type() protoreflect.EnumType {
-	return &file_shoal_v1_shoal_proto_enumTypes[0]
+	return &file_shoal_v1_shoal_proto_enumTypes[1]
 }
 
 func (x PartitionMessage_Kind) Number() protoreflect.EnumNumber {
@@ -121,26 +184,31 @@ func (x PartitionMessage_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PartitionMessage_Kind.Descriptor instead.
 func (PartitionMessage_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{2, 0}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{5, 0}
 }
 
-// Frame has the bytes of one frame. Integers are big-endian. A frame begins with the protocol's
-// version u8 and the kind u8: 1 requests, 2 answers, 3 call, 4 answer to a call.
+// Frame has the bytes of one frame. Frames are the hot path, so Shoal packs them by hand. Integers
+// are big-endian. Each frame begins with its version u8 and its kind u8. An answer has the version
+// of its question.
 //
-// Requests: count u16, last number given u64, time of sending i64 (ns, on the asker's clock). Then for each request: digest 16, expiry i64 (ns, on the asker's clock), number u32,
-// tokens u32, rule u16, operation u8 (0 take, 1 peek, 2 settle, 3 block, 4 reset), flags u8. The
-// rule is an index into the rules of the frame. A rule follows its first request: length u16 and
-// the bytes of limit.Rule.Encoded. If flag 1 is set, details follow: asker u64, first receiver u64,
-// counter u64, tokens i64, the receipt (tokens i64, age i64 in ns), the longest wait i64 (ns). Without
-// details the number is the end of the counter, which is at most the last number given. Flag 2: the receiver is asked as the standby.
-// Flag 4: the receipt is degraded. Flag 8: take at most the tokens. Flag 16: the asker wants a lease.
+// Kind 1, requests (frame_requests.go):
 //
-// Answers: count u16, 1 if the frame answers the oldest unanswered frame of requests u8. Then for
-// each answer: number of the request u32, status u8 (0 decided, 1 not the owner, 2 late, 3
-// unavailable), limit u8, allowed u8, flags u8 (4 degraded, 16 with a lease), remaining i64 (with status 1 the incarnation
-// of the owner, or 0), retry-after or delay i64 (ns), reset-after i64 (ns), charged tokens i64.
+//	header   count u16, time of sending i64 (ns, on the asker's clock)
+//	request  digest 16, expiry i64 (ns, on the asker's clock), number u64, tokens u32, rule u16,
+//	         operation u8 (store.Op), flags u8
+//	rule     length u16, limit.Rule.Encoded. It follows the first request with this index.
+//	details  RequestID 24, tokens i64, the receipt's tokens i64 and age i64, the longest wait i64.
+//	         They follow if flag 1 is set. Without details the number is the counter of the id.
+//	flags    1 details, 2 asked as the standby, 4 the receipt is degraded, 8 take at most the tokens
 //
-// Call and its answer: kind of the call u8, and up to 64 MiB of payload. A stream carries one call at a time.
+// Kind 2, answers (frame_answers.go):
+//
+//	header   count u16, u8: 1 if the frame answers the oldest unanswered frame of requests
+//	answer   number of the request u64, status u8, limit u8, allowed u8, flags u8 (4 degraded),
+//	         remaining i64, retry-after or delay i64, reset-after i64, charged tokens i64
+//	status   0 decided, 1 not the owner (remaining is the owner, or 0), 2 late, 3 unavailable
+//
+// Kinds 3 and 4, a call and its answer (calls.go): CallKind u8, and a message of up to 64 MiB.
 type Frame struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	B             []byte                 `protobuf:"bytes,1,opt,name=b,proto3" json:"b,omitempty"`
@@ -185,6 +253,190 @@ func (x *Frame) GetB() []byte {
 	return nil
 }
 
+// Metadata is what a replica tells of itself by gossip, besides its name and its incarnation.
+// memberlist allows 512 bytes.
+type Metadata struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FrameVersion  uint32                 `protobuf:"varint,1,opt,name=frame_version,json=frameVersion,proto3" json:"frame_version,omitempty"` // the latest version of frames that the replica knows
+	Generation    uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`                         // orders the incarnations of one name: the highest is alive
+	Fingerprint   uint64                 `protobuf:"fixed64,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`                      // of the digest key
+	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	Address       string                 `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"` // IP:port
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Metadata) Reset() {
+	*x = Metadata{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Metadata) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Metadata) ProtoMessage() {}
+
+func (x *Metadata) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Metadata.ProtoReflect.Descriptor instead.
+func (*Metadata) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Metadata) GetFrameVersion() uint32 {
+	if x != nil {
+		return x.FrameVersion
+	}
+	return 0
+}
+
+func (x *Metadata) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Metadata) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
+}
+
+func (x *Metadata) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
+func (x *Metadata) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+// ViewHashes identify a replica's view. They also travel with each answer to a probe of gossip.
+type ViewHashes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Members       uint64                 `protobuf:"fixed64,1,opt,name=members,proto3" json:"members,omitempty"`
+	Table         uint64                 `protobuf:"fixed64,2,opt,name=table,proto3" json:"table,omitempty"` // of the assignment of partitions
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ViewHashes) Reset() {
+	*x = ViewHashes{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ViewHashes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ViewHashes) ProtoMessage() {}
+
+func (x *ViewHashes) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ViewHashes.ProtoReflect.Descriptor instead.
+func (*ViewHashes) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ViewHashes) GetMembers() uint64 {
+	if x != nil {
+		return x.Members
+	}
+	return 0
+}
+
+func (x *ViewHashes) GetTable() uint64 {
+	if x != nil {
+		return x.Table
+	}
+	return 0
+}
+
+// TunneledGossip is a datagram of gossip that travels as a call, because UDP may be blocked.
+type TunneledGossip struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Message       []byte                 `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	BothWays      bool                   `protobuf:"varint,2,opt,name=both_ways,json=bothWays,proto3" json:"both_ways,omitempty"` // the sender asks the receiver to use the tunnel, too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TunneledGossip) Reset() {
+	*x = TunneledGossip{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TunneledGossip) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TunneledGossip) ProtoMessage() {}
+
+func (x *TunneledGossip) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TunneledGossip.ProtoReflect.Descriptor instead.
+func (*TunneledGossip) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TunneledGossip) GetMessage() []byte {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+func (x *TunneledGossip) GetBothWays() bool {
+	if x != nil {
+		return x.BothWays
+	}
+	return false
+}
+
 // Batch has messages about partitions. The concatenation of two encoded batches is a batch.
 type Batch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -196,7 +448,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[1]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -208,7 +460,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[1]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -221,7 +473,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{1}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Batch) GetTo() uint64 {
@@ -259,7 +511,7 @@ type PartitionMessage struct {
 
 func (x *PartitionMessage) Reset() {
 	*x = PartitionMessage{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[2]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -271,7 +523,7 @@ func (x *PartitionMessage) String() string {
 func (*PartitionMessage) ProtoMessage() {}
 
 func (x *PartitionMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[2]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -284,7 +536,7 @@ func (x *PartitionMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMessage.ProtoReflect.Descriptor instead.
 func (*PartitionMessage) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{2}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PartitionMessage) GetKind() PartitionMessage_Kind {
@@ -375,7 +627,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +639,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +652,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{3}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Version) GetCounter() uint64 {
@@ -429,7 +681,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +693,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +706,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{4}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Position) GetTerm() *Version {
@@ -493,7 +745,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -505,7 +757,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -518,7 +770,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{5}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Copy) GetPosition() *Position {
@@ -574,7 +826,7 @@ type SavedCopy struct {
 
 func (x *SavedCopy) Reset() {
 	*x = SavedCopy{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +838,7 @@ func (x *SavedCopy) String() string {
 func (*SavedCopy) ProtoMessage() {}
 
 func (x *SavedCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +851,7 @@ func (x *SavedCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedCopy.ProtoReflect.Descriptor instead.
 func (*SavedCopy) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{6}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SavedCopy) GetCopy() *Copy {
@@ -627,7 +879,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +891,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +904,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Report) GetNumber() uint64 {
@@ -683,7 +935,7 @@ type Note struct {
 
 func (x *Note) Reset() {
 	*x = Note{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +947,7 @@ func (x *Note) String() string {
 func (*Note) ProtoMessage() {}
 
 func (x *Note) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +960,7 @@ func (x *Note) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Note.ProtoReflect.Descriptor instead.
 func (*Note) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{8}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Note) GetRule() []byte {
@@ -758,7 +1010,7 @@ type Charge struct {
 
 func (x *Charge) Reset() {
 	*x = Charge{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -770,7 +1022,7 @@ func (x *Charge) String() string {
 func (*Charge) ProtoMessage() {}
 
 func (x *Charge) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -783,7 +1035,7 @@ func (x *Charge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Charge.ProtoReflect.Descriptor instead.
 func (*Charge) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{9}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Charge) GetId() *RequestID {
@@ -818,7 +1070,7 @@ type Digest struct {
 
 func (x *Digest) Reset() {
 	*x = Digest{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +1082,7 @@ func (x *Digest) String() string {
 func (*Digest) ProtoMessage() {}
 
 func (x *Digest) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +1095,7 @@ func (x *Digest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Digest.ProtoReflect.Descriptor instead.
 func (*Digest) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{10}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Digest) GetHi() uint64 {
@@ -872,7 +1124,7 @@ type RequestID struct {
 
 func (x *RequestID) Reset() {
 	*x = RequestID{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1136,7 @@ func (x *RequestID) String() string {
 func (*RequestID) ProtoMessage() {}
 
 func (x *RequestID) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1149,7 @@ func (x *RequestID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestID.ProtoReflect.Descriptor instead.
 func (*RequestID) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{11}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RequestID) GetAsker() uint64 {
@@ -921,6 +1173,621 @@ func (x *RequestID) GetCounter() uint64 {
 	return 0
 }
 
+// RememberedAnswers go to the next owner of a partition, so that it charges no request again.
+type RememberedAnswers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answers       []*RememberedAnswer    `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RememberedAnswers) Reset() {
+	*x = RememberedAnswers{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RememberedAnswers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RememberedAnswers) ProtoMessage() {}
+
+func (x *RememberedAnswers) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RememberedAnswers.ProtoReflect.Descriptor instead.
+func (*RememberedAnswers) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RememberedAnswers) GetAnswers() []*RememberedAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+// RememberedAnswer is the answer to one request.
+type RememberedAnswer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            *RequestID             `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Tokens        int64                  `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`                                 // that were charged
+	Expire        int64                  `protobuf:"zigzag64,3,opt,name=expire,proto3" json:"expire,omitempty"`                               // when the asker's time ends
+	Answer        []byte                 `protobuf:"bytes,4,opt,name=answer,proto3" json:"answer,omitempty"`                                  // as in a Frame, without the number
+	FrameVersion  uint32                 `protobuf:"varint,5,opt,name=frame_version,json=frameVersion,proto3" json:"frame_version,omitempty"` // of answer
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RememberedAnswer) Reset() {
+	*x = RememberedAnswer{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RememberedAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RememberedAnswer) ProtoMessage() {}
+
+func (x *RememberedAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RememberedAnswer.ProtoReflect.Descriptor instead.
+func (*RememberedAnswer) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RememberedAnswer) GetId() *RequestID {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *RememberedAnswer) GetTokens() int64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
+func (x *RememberedAnswer) GetExpire() int64 {
+	if x != nil {
+		return x.Expire
+	}
+	return 0
+}
+
+func (x *RememberedAnswer) GetAnswer() []byte {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+func (x *RememberedAnswer) GetFrameVersion() uint32 {
+	if x != nil {
+		return x.FrameVersion
+	}
+	return 0
+}
+
+// SlotUsages is a list. The concatenation of two encoded lists has the elements of both.
+type SlotUsages struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Usages        []*SlotUsage           `protobuf:"bytes,1,rep,name=usages,proto3" json:"usages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotUsages) Reset() {
+	*x = SlotUsages{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotUsages) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotUsages) ProtoMessage() {}
+
+func (x *SlotUsages) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotUsages.ProtoReflect.Descriptor instead.
+func (*SlotUsages) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SlotUsages) GetUsages() []*SlotUsage {
+	if x != nil {
+		return x.Usages
+	}
+	return nil
+}
+
+// SlotUsage tells the owner of a key how many requests of a replica run and wait.
+type SlotUsage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Digest        *Digest                `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	Replica       uint64                 `protobuf:"fixed64,2,opt,name=replica,proto3" json:"replica,omitempty"`
+	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"` // rises with every usage that a replica makes
+	Limit         int64                  `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Running       int64                  `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`  // requests that have a slot
+	Wanted        int64                  `protobuf:"varint,6,opt,name=wanted,proto3" json:"wanted,omitempty"`    // callers that want a slot now or not at all
+	Waiting       int64                  `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`  // callers that wait for a slot
+	Since         int64                  `protobuf:"zigzag64,8,opt,name=since,proto3" json:"since,omitempty"`    // when the first of them began to wait
+	Granted       int64                  `protobuf:"varint,9,opt,name=granted,proto3" json:"granted,omitempty"`  // slots that were granted after this usage
+	Expire        int64                  `protobuf:"zigzag64,10,opt,name=expire,proto3" json:"expire,omitempty"` // the usage is void from this time on
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotUsage) Reset() {
+	*x = SlotUsage{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotUsage) ProtoMessage() {}
+
+func (x *SlotUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotUsage.ProtoReflect.Descriptor instead.
+func (*SlotUsage) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *SlotUsage) GetDigest() *Digest {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *SlotUsage) GetReplica() uint64 {
+	if x != nil {
+		return x.Replica
+	}
+	return 0
+}
+
+func (x *SlotUsage) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SlotUsage) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *SlotUsage) GetRunning() int64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *SlotUsage) GetWanted() int64 {
+	if x != nil {
+		return x.Wanted
+	}
+	return 0
+}
+
+func (x *SlotUsage) GetWaiting() int64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *SlotUsage) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *SlotUsage) GetGranted() int64 {
+	if x != nil {
+		return x.Granted
+	}
+	return 0
+}
+
+func (x *SlotUsage) GetExpire() int64 {
+	if x != nil {
+		return x.Expire
+	}
+	return 0
+}
+
+// SlotAnswers is a list.
+type SlotAnswers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answers       []*SlotAnswer          `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotAnswers) Reset() {
+	*x = SlotAnswers{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotAnswers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotAnswers) ProtoMessage() {}
+
+func (x *SlotAnswers) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotAnswers.ProtoReflect.Descriptor instead.
+func (*SlotAnswers) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *SlotAnswers) GetAnswers() []*SlotAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+// SlotAnswer is the owner's answer to a SlotUsage.
+type SlotAnswer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Decided       bool                   `protobuf:"varint,1,opt,name=decided,proto3" json:"decided,omitempty"`
+	Owner         uint64                 `protobuf:"fixed64,2,opt,name=owner,proto3" json:"owner,omitempty"` // if nothing was decided: the replica to ask next
+	Digest        *Digest                `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	Number        uint64                 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`   // of the usage
+	Granted       int64                  `protobuf:"varint,5,opt,name=granted,proto3" json:"granted,omitempty"` // slots that were granted after the usage
+	Before        int64                  `protobuf:"zigzag64,6,opt,name=before,proto3" json:"before,omitempty"` // they are only for callers that asked until this time
+	Free          int64                  `protobuf:"varint,7,opt,name=free,proto3" json:"free,omitempty"`       // slots that are left
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotAnswer) Reset() {
+	*x = SlotAnswer{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotAnswer) ProtoMessage() {}
+
+func (x *SlotAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotAnswer.ProtoReflect.Descriptor instead.
+func (*SlotAnswer) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *SlotAnswer) GetDecided() bool {
+	if x != nil {
+		return x.Decided
+	}
+	return false
+}
+
+func (x *SlotAnswer) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+func (x *SlotAnswer) GetDigest() *Digest {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *SlotAnswer) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SlotAnswer) GetGranted() int64 {
+	if x != nil {
+		return x.Granted
+	}
+	return 0
+}
+
+func (x *SlotAnswer) GetBefore() int64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+func (x *SlotAnswer) GetFree() int64 {
+	if x != nil {
+		return x.Free
+	}
+	return 0
+}
+
+// Settings is the whole table of changed rules and modes, in a call or in a snapshot.
+type Settings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Entries       []*SettingEntry        `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Settings) Reset() {
+	*x = Settings{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Settings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Settings) ProtoMessage() {}
+
+func (x *Settings) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Settings.ProtoReflect.Descriptor instead.
+func (*Settings) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Settings) GetEntries() []*SettingEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// SettingEntry is the latest change for a key. The larger pair of counter and replica wins.
+type SettingEntry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// An encoded Setting, or empty after a removal. As bytes it keeps its new fields on the way
+	// through an older replica.
+	Value         []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Counter       uint64 `protobuf:"varint,3,opt,name=counter,proto3" json:"counter,omitempty"`
+	Replica       uint64 `protobuf:"fixed64,4,opt,name=replica,proto3" json:"replica,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettingEntry) Reset() {
+	*x = SettingEntry{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettingEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettingEntry) ProtoMessage() {}
+
+func (x *SettingEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettingEntry.ProtoReflect.Descriptor instead.
+func (*SettingEntry) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *SettingEntry) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *SettingEntry) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *SettingEntry) GetCounter() uint64 {
+	if x != nil {
+		return x.Counter
+	}
+	return 0
+}
+
+func (x *SettingEntry) GetReplica() uint64 {
+	if x != nil {
+		return x.Replica
+	}
+	return 0
+}
+
+// Setting is cluster.Setting. Texts of users are bytes, because they needn't be UTF-8.
+type Setting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rule          []byte                 `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
+	Replaces      []byte                 `protobuf:"bytes,2,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	Text          []byte                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	By            []byte                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	At            int64                  `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"` // Unix time in seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Setting) Reset() {
+	*x = Setting{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Setting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Setting) ProtoMessage() {}
+
+func (x *Setting) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Setting.ProtoReflect.Descriptor instead.
+func (*Setting) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Setting) GetRule() []byte {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *Setting) GetReplaces() []byte {
+	if x != nil {
+		return x.Replaces
+	}
+	return nil
+}
+
+func (x *Setting) GetText() []byte {
+	if x != nil {
+		return x.Text
+	}
+	return nil
+}
+
+func (x *Setting) GetBy() []byte {
+	if x != nil {
+		return x.By
+	}
+	return nil
+}
+
+func (x *Setting) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
 // SavedPartitions is the content of a snapshot of buckets. The concatenation of two encoded
 // messages has the partitions of both.
 type SavedPartitions struct {
@@ -932,7 +1799,7 @@ type SavedPartitions struct {
 
 func (x *SavedPartitions) Reset() {
 	*x = SavedPartitions{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1811,7 @@ func (x *SavedPartitions) String() string {
 func (*SavedPartitions) ProtoMessage() {}
 
 func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1824,7 @@ func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartitions.ProtoReflect.Descriptor instead.
 func (*SavedPartitions) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{12}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SavedPartitions) GetPartitions() []*SavedPartition {
@@ -978,7 +1845,7 @@ type SavedPartition struct {
 
 func (x *SavedPartition) Reset() {
 	*x = SavedPartition{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1857,7 @@ func (x *SavedPartition) String() string {
 func (*SavedPartition) ProtoMessage() {}
 
 func (x *SavedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1870,7 @@ func (x *SavedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartition.ProtoReflect.Descriptor instead.
 func (*SavedPartition) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{13}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SavedPartition) GetPartition() uint32 {
@@ -1026,7 +1893,22 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\n" +
 	"\x14shoal/v1/shoal.proto\x12\bshoal.v1\"\x15\n" +
 	"\x05Frame\x12\f\n" +
-	"\x01b\x18\x01 \x01(\fR\x01b\"O\n" +
+	"\x01b\x18\x01 \x01(\fR\x01b\"\xa5\x01\n" +
+	"\bMetadata\x12#\n" +
+	"\rframe_version\x18\x01 \x01(\rR\fframeVersion\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12 \n" +
+	"\vfingerprint\x18\x03 \x01(\x06R\vfingerprint\x12\x18\n" +
+	"\aleaving\x18\x04 \x01(\bR\aleaving\x12\x18\n" +
+	"\aaddress\x18\x05 \x01(\tR\aaddress\"<\n" +
+	"\n" +
+	"ViewHashes\x12\x18\n" +
+	"\amembers\x18\x01 \x01(\x06R\amembers\x12\x14\n" +
+	"\x05table\x18\x02 \x01(\x06R\x05table\"G\n" +
+	"\x0eTunneledGossip\x12\x18\n" +
+	"\amessage\x18\x01 \x01(\fR\amessage\x12\x1b\n" +
+	"\tboth_ways\x18\x02 \x01(\bR\bbothWays\"O\n" +
 	"\x05Batch\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x06R\x02to\x126\n" +
 	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\xa9\x05\n" +
@@ -1107,14 +1989,69 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\tRequestID\x12\x14\n" +
 	"\x05asker\x18\x01 \x01(\x06R\x05asker\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x06R\x05first\x12\x18\n" +
-	"\acounter\x18\x03 \x01(\x04R\acounter\"K\n" +
+	"\acounter\x18\x03 \x01(\x04R\acounter\"I\n" +
+	"\x11RememberedAnswers\x124\n" +
+	"\aanswers\x18\x01 \x03(\v2\x1a.shoal.v1.RememberedAnswerR\aanswers\"\xa4\x01\n" +
+	"\x10RememberedAnswer\x12#\n" +
+	"\x02id\x18\x01 \x01(\v2\x13.shoal.v1.RequestIDR\x02id\x12\x16\n" +
+	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\x12\x16\n" +
+	"\x06expire\x18\x03 \x01(\x12R\x06expire\x12\x16\n" +
+	"\x06answer\x18\x04 \x01(\fR\x06answer\x12#\n" +
+	"\rframe_version\x18\x05 \x01(\rR\fframeVersion\"9\n" +
+	"\n" +
+	"SlotUsages\x12+\n" +
+	"\x06usages\x18\x01 \x03(\v2\x13.shoal.v1.SlotUsageR\x06usages\"\x91\x02\n" +
+	"\tSlotUsage\x12(\n" +
+	"\x06digest\x18\x01 \x01(\v2\x10.shoal.v1.DigestR\x06digest\x12\x18\n" +
+	"\areplica\x18\x02 \x01(\x06R\areplica\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\x03R\x05limit\x12\x18\n" +
+	"\arunning\x18\x05 \x01(\x03R\arunning\x12\x16\n" +
+	"\x06wanted\x18\x06 \x01(\x03R\x06wanted\x12\x18\n" +
+	"\awaiting\x18\a \x01(\x03R\awaiting\x12\x14\n" +
+	"\x05since\x18\b \x01(\x12R\x05since\x12\x18\n" +
+	"\agranted\x18\t \x01(\x03R\agranted\x12\x16\n" +
+	"\x06expire\x18\n" +
+	" \x01(\x12R\x06expire\"=\n" +
+	"\vSlotAnswers\x12.\n" +
+	"\aanswers\x18\x01 \x03(\v2\x14.shoal.v1.SlotAnswerR\aanswers\"\xc4\x01\n" +
+	"\n" +
+	"SlotAnswer\x12\x18\n" +
+	"\adecided\x18\x01 \x01(\bR\adecided\x12\x14\n" +
+	"\x05owner\x18\x02 \x01(\x06R\x05owner\x12(\n" +
+	"\x06digest\x18\x03 \x01(\v2\x10.shoal.v1.DigestR\x06digest\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x18\n" +
+	"\agranted\x18\x05 \x01(\x03R\agranted\x12\x16\n" +
+	"\x06before\x18\x06 \x01(\x12R\x06before\x12\x12\n" +
+	"\x04free\x18\a \x01(\x03R\x04free\"<\n" +
+	"\bSettings\x120\n" +
+	"\aentries\x18\x01 \x03(\v2\x16.shoal.v1.SettingEntryR\aentries\"j\n" +
+	"\fSettingEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
+	"\acounter\x18\x03 \x01(\x04R\acounter\x12\x18\n" +
+	"\areplica\x18\x04 \x01(\x06R\areplica\"m\n" +
+	"\aSetting\x12\x12\n" +
+	"\x04rule\x18\x01 \x01(\fR\x04rule\x12\x1a\n" +
+	"\breplaces\x18\x02 \x01(\fR\breplaces\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\fR\x04text\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\fR\x02by\x12\x0e\n" +
+	"\x02at\x18\x05 \x01(\x03R\x02at\"K\n" +
 	"\x0fSavedPartitions\x128\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x18.shoal.v1.SavedPartitionR\n" +
 	"partitions\"R\n" +
 	"\x0eSavedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\"\n" +
-	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy2d\n" +
+	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy*\x91\x01\n" +
+	"\bCallKind\x12\x10\n" +
+	"\fCALL_UNKNOWN\x10\x00\x12\x13\n" +
+	"\x0fCALL_PARTITIONS\x10\x01\x12\x14\n" +
+	"\x10CALL_SLOT_USAGES\x10\x02\x12\x15\n" +
+	"\x11CALL_SLOT_ANSWERS\x10\x03\x12\x11\n" +
+	"\rCALL_SETTINGS\x10\x04\x12\r\n" +
+	"\tCALL_VIEW\x10\x05\x12\x0f\n" +
+	"\vCALL_GOSSIP\x10\x062d\n" +
 	"\aReplica\x12+\n" +
 	"\x03Ask\x12\x0f.shoal.v1.Frame\x1a\x0f.shoal.v1.Frame(\x010\x01\x12,\n" +
 	"\x04Call\x12\x0f.shoal.v1.Frame\x1a\x0f.shoal.v1.Frame(\x010\x01B(Z&github.com/shoal-dev/shoal/internal/pbb\x06proto3"
@@ -1131,55 +2068,75 @@ func file_shoal_v1_shoal_proto_rawDescGZIP() []byte {
 	return file_shoal_v1_shoal_proto_rawDescData
 }
 
-var file_shoal_v1_shoal_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_shoal_v1_shoal_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_shoal_v1_shoal_proto_goTypes = []any{
-	(PartitionMessage_Kind)(0), // 0: shoal.v1.PartitionMessage.Kind
-	(*Frame)(nil),              // 1: shoal.v1.Frame
-	(*Batch)(nil),              // 2: shoal.v1.Batch
-	(*PartitionMessage)(nil),   // 3: shoal.v1.PartitionMessage
-	(*Version)(nil),            // 4: shoal.v1.Version
-	(*Position)(nil),           // 5: shoal.v1.Position
-	(*Copy)(nil),               // 6: shoal.v1.Copy
-	(*SavedCopy)(nil),          // 7: shoal.v1.SavedCopy
-	(*Report)(nil),             // 8: shoal.v1.Report
-	(*Note)(nil),               // 9: shoal.v1.Note
-	(*Charge)(nil),             // 10: shoal.v1.Charge
-	(*Digest)(nil),             // 11: shoal.v1.Digest
-	(*RequestID)(nil),          // 12: shoal.v1.RequestID
-	(*SavedPartitions)(nil),    // 13: shoal.v1.SavedPartitions
-	(*SavedPartition)(nil),     // 14: shoal.v1.SavedPartition
-	nil,                        // 15: shoal.v1.Copy.LastReportsEntry
+	(CallKind)(0),              // 0: shoal.v1.CallKind
+	(PartitionMessage_Kind)(0), // 1: shoal.v1.PartitionMessage.Kind
+	(*Frame)(nil),              // 2: shoal.v1.Frame
+	(*Metadata)(nil),           // 3: shoal.v1.Metadata
+	(*ViewHashes)(nil),         // 4: shoal.v1.ViewHashes
+	(*TunneledGossip)(nil),     // 5: shoal.v1.TunneledGossip
+	(*Batch)(nil),              // 6: shoal.v1.Batch
+	(*PartitionMessage)(nil),   // 7: shoal.v1.PartitionMessage
+	(*Version)(nil),            // 8: shoal.v1.Version
+	(*Position)(nil),           // 9: shoal.v1.Position
+	(*Copy)(nil),               // 10: shoal.v1.Copy
+	(*SavedCopy)(nil),          // 11: shoal.v1.SavedCopy
+	(*Report)(nil),             // 12: shoal.v1.Report
+	(*Note)(nil),               // 13: shoal.v1.Note
+	(*Charge)(nil),             // 14: shoal.v1.Charge
+	(*Digest)(nil),             // 15: shoal.v1.Digest
+	(*RequestID)(nil),          // 16: shoal.v1.RequestID
+	(*RememberedAnswers)(nil),  // 17: shoal.v1.RememberedAnswers
+	(*RememberedAnswer)(nil),   // 18: shoal.v1.RememberedAnswer
+	(*SlotUsages)(nil),         // 19: shoal.v1.SlotUsages
+	(*SlotUsage)(nil),          // 20: shoal.v1.SlotUsage
+	(*SlotAnswers)(nil),        // 21: shoal.v1.SlotAnswers
+	(*SlotAnswer)(nil),         // 22: shoal.v1.SlotAnswer
+	(*Settings)(nil),           // 23: shoal.v1.Settings
+	(*SettingEntry)(nil),       // 24: shoal.v1.SettingEntry
+	(*Setting)(nil),            // 25: shoal.v1.Setting
+	(*SavedPartitions)(nil),    // 26: shoal.v1.SavedPartitions
+	(*SavedPartition)(nil),     // 27: shoal.v1.SavedPartition
+	nil,                        // 28: shoal.v1.Copy.LastReportsEntry
 }
 var file_shoal_v1_shoal_proto_depIdxs = []int32{
-	3,  // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
-	0,  // 1: shoal.v1.PartitionMessage.kind:type_name -> shoal.v1.PartitionMessage.Kind
-	4,  // 2: shoal.v1.PartitionMessage.version:type_name -> shoal.v1.Version
-	4,  // 3: shoal.v1.PartitionMessage.latest:type_name -> shoal.v1.Version
-	6,  // 4: shoal.v1.PartitionMessage.copy:type_name -> shoal.v1.Copy
-	8,  // 5: shoal.v1.PartitionMessage.reports:type_name -> shoal.v1.Report
-	7,  // 6: shoal.v1.PartitionMessage.saved:type_name -> shoal.v1.SavedCopy
-	4,  // 7: shoal.v1.Position.term:type_name -> shoal.v1.Version
-	4,  // 8: shoal.v1.Position.life:type_name -> shoal.v1.Version
-	5,  // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
-	5,  // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
-	15, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
-	6,  // 12: shoal.v1.SavedCopy.copy:type_name -> shoal.v1.Copy
-	9,  // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
-	11, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
-	10, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge
-	12, // 16: shoal.v1.Charge.id:type_name -> shoal.v1.RequestID
-	14, // 17: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
-	6,  // 18: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
-	1,  // 19: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
-	1,  // 20: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
-	1,  // 21: shoal.v1.Replica.Ask:output_type -> shoal.v1.Frame
-	1,  // 22: shoal.v1.Replica.Call:output_type -> shoal.v1.Frame
-	21, // [21:23] is the sub-list for method output_type
-	19, // [19:21] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	7,  // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
+	1,  // 1: shoal.v1.PartitionMessage.kind:type_name -> shoal.v1.PartitionMessage.Kind
+	8,  // 2: shoal.v1.PartitionMessage.version:type_name -> shoal.v1.Version
+	8,  // 3: shoal.v1.PartitionMessage.latest:type_name -> shoal.v1.Version
+	10, // 4: shoal.v1.PartitionMessage.copy:type_name -> shoal.v1.Copy
+	12, // 5: shoal.v1.PartitionMessage.reports:type_name -> shoal.v1.Report
+	11, // 6: shoal.v1.PartitionMessage.saved:type_name -> shoal.v1.SavedCopy
+	8,  // 7: shoal.v1.Position.term:type_name -> shoal.v1.Version
+	8,  // 8: shoal.v1.Position.life:type_name -> shoal.v1.Version
+	9,  // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
+	9,  // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
+	28, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
+	10, // 12: shoal.v1.SavedCopy.copy:type_name -> shoal.v1.Copy
+	13, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
+	15, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
+	14, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge
+	16, // 16: shoal.v1.Charge.id:type_name -> shoal.v1.RequestID
+	18, // 17: shoal.v1.RememberedAnswers.answers:type_name -> shoal.v1.RememberedAnswer
+	16, // 18: shoal.v1.RememberedAnswer.id:type_name -> shoal.v1.RequestID
+	20, // 19: shoal.v1.SlotUsages.usages:type_name -> shoal.v1.SlotUsage
+	15, // 20: shoal.v1.SlotUsage.digest:type_name -> shoal.v1.Digest
+	22, // 21: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
+	15, // 22: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
+	24, // 23: shoal.v1.Settings.entries:type_name -> shoal.v1.SettingEntry
+	27, // 24: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
+	10, // 25: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
+	2,  // 26: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
+	2,  // 27: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
+	2,  // 28: shoal.v1.Replica.Ask:output_type -> shoal.v1.Frame
+	2,  // 29: shoal.v1.Replica.Call:output_type -> shoal.v1.Frame
+	28, // [28:30] is the sub-list for method output_type
+	26, // [26:28] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_shoal_v1_shoal_proto_init() }
@@ -1192,8 +2149,8 @@ func file_shoal_v1_shoal_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shoal_v1_shoal_proto_rawDesc), len(file_shoal_v1_shoal_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   15,
+			NumEnums:      2,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
-// record is one bucket in a copy. A copy is a list of records. Only durations travel, so the time on the way
+// record is one bucket in a copy. A copy is empty, or has a wire.Header and records. Only durations travel, so the time on the way
 // makes a copy stricter, never looser.
 type record struct {
 	id     Digest
@@ -36,6 +36,7 @@ func (r *record) code(c *wire.Codec) {
 // copyWriter writes a copy.
 type copyWriter struct {
 	b     []byte
+	start int      // of the copy in b
 	specs []uint32 // numbers in Store.specs, in the order of the copy
 }
 
@@ -49,7 +50,10 @@ func (w *copyWriter) add(s *Store, sh *shard, id Digest, e *entry, now int64) {
 		r.number = uint32(1 + slices.Index(w.specs, e.spec&specMask))
 		r.flag, r.state = e.spec&copiedFlags, sh.state(e)
 	}
-	c := wire.Codec{B: w.b, Now: now}
+	c := wire.Codec{B: w.b, Now: now, Version: wire.WrittenVersion}
+	if len(w.b) == w.start {
+		wire.Header(&c)
+	}
 	r.code(&c)
 	w.b = c.B
 }
@@ -59,7 +63,7 @@ func (s *Store) AppendCopy(b []byte, partition int, now int64) []byte {
 	sh := s.shard(partition)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	w := copyWriter{b: b}
+	w := copyWriter{b: b, start: len(b)}
 	for i := range sh.slots {
 		if e := &sh.slots[i]; e.spec != 0 && e.full > now && e.id.Partition() == partition && !isShared(e.id) {
 			w.add(s, sh, e.id, e, now)
@@ -74,6 +78,12 @@ var errCopy = errors.New("store: malformed copy")
 // process. s.copies.mu is held.
 func (s *Store) readCopy(b []byte, partition int, made int64) ([]record, error) {
 	c := wire.Codec{B: b, Reading: true, Now: made}
+	if len(b) > 0 {
+		wire.Header(&c)
+	}
+	if c.Err != nil {
+		return nil, c.Err
+	}
 	records := s.copies.records[:0]
 	parts := make([]*limit.Part, 1, limit.MaxParts) // by record.number
 	for len(c.B) > 0 {

@@ -163,15 +163,16 @@ func TestMalformedCopiesChangeNothing(t *testing.T) {
 		return bad
 	}
 	for name, bad := range map[string][]byte{
-		"a byte":                {0},
+		"a byte":                {1, 0},
+		"a later version":       wrong(0, 2),
 		"cut short":             good[:len(good)-1],
-		"another partition":     wrong(0, 1),
-		"an unknown Spec":       wrong(16, 2),
-		"a Spec without a kind": wrong(26, 100),
-		"a Spec of 4 GB":        slices.Concat(good[:17], huge, good[18:]),
+		"another partition":     wrong(1, 1),
+		"an unknown Spec":       wrong(17, 2),
+		"a Spec without a kind": wrong(28, 100),
+		"a Spec of 4 GB":        slices.Concat(good[:18], huge, good[19:]),
 		"a log of 32 GB":        slices.Concat(log[:len(log)-9], huge, log[len(log)-8:]),
 		"an empty log":          slices.Concat(log[:len(log)-9], []byte{0}),
-		"an unknown flag":       wrong(18+int(good[17]), 1),
+		"an unknown flag":       wrong(19+int(good[18]), 1),
 	} {
 		for _, whole := range []bool{false, true} {
 			s := newStore(0)

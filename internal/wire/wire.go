@@ -44,13 +44,13 @@ func (c *Codec) Check(ok bool) bool {
 const (
 	oldestVersion  = 1
 	latestVersion  = 1
-	writtenVersion = 1
+	WrittenVersion = 1
 )
 
 // Header is the version with which all packed data begins. It sets c.Version, so that a field of a
 // later version can be coded under a condition.
 func Header(c *Codec) {
-	c.Version = writtenVersion
+	c.Version = WrittenVersion
 	Number(c, &c.Version)
 	if c.Version < oldestVersion || c.Version > latestVersion {
 		c.B, c.Err = nil, fmt.Errorf("wire: the data has version %d, but this release reads %d to %d", c.Version, oldestVersion, latestVersion)

@@ -7,6 +7,8 @@ import (
 	"net"
 	"time"
 
+	"google.golang.org/grpc/peer"
+
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -28,7 +30,7 @@ func (s peerOnly) serve() (address string, err error) {
 	if err != nil {
 		return "", err
 	}
-	server := transport.NewServer(handler{newDecider()}, new(transport.Answers), ownerIncarnation, creds)
+	server := transport.NewServer(handler{newDecider()}, new(transport.Answers), ownerIncarnation, creds, func(*peer.Peer) uint64 { return askerIncarnation })
 	go func() { _ = server.Serve(l) }()
 	return l.Addr().String(), nil
 }

@@ -2,16 +2,17 @@ package membership
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -24,18 +25,15 @@ type hashes struct{ members, table uint64 }
 
 func (v *Roster) hashes() hashes { return hashes{v.Hash, v.Table.Hash()} }
 
-// encode returns the version of the protocol and both hashes. All replicas read the result, so later
-// versions may only add bytes at the end.
 func (h hashes) encode() []byte {
-	b := binary.BigEndian.AppendUint64([]byte{transport.Latest}, h.members)
-	return binary.BigEndian.AppendUint64(b, h.table)
+	return pb.Append(nil, &pb.ViewHashes{Members: h.members, Table: h.table})
 }
 
+// decodeHashes returns false if b is empty or malformed.
 func decodeHashes(b []byte) (h hashes, ok bool) {
-	if len(b) < 17 || b[0] < transport.Oldest {
-		return hashes{}, false
-	}
-	return hashes{binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])}, true
+	var w pb.ViewHashes
+	err := proto.Unmarshal(b, &w)
+	return hashes{w.Members, w.Table}, err == nil && len(b) > 0
 }
 
 // Agrees reports whether the member has the same view as v, as far as the member has said
@@ -64,19 +62,26 @@ const spreadTime = 2 * time.Second
 // the node may be read.
 func (p pings) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload []byte) {
 	h, ok := decodeHashes(payload)
-	_, id, _ := port.ParseNodeName(to.Name)
 	v := p.m.Roster()
-	if !ok || v == nil || v.byID[replica.Incarnation(id)] == nil || p.m.config.Now()-v.made < int64(spreadTime) {
+	if !ok || v == nil {
 		return
 	}
-	v.byID[replica.Incarnation(id)].reported.Store(&h)
+	if p.m.config.Now()-v.made < int64(spreadTime) {
+		return
+	}
+	_, id, _ := port.ParseNodeName(to.Name)
+	member := v.byID[replica.Incarnation(id)]
+	if member == nil {
+		return
+	}
+	member.reported.Store(&h)
 	if h != v.hashes() {
 		p.m.search.Send()
 	}
 }
 
 // viewKind is the kind of a call that asks for the hashes of a view.
-const viewKind = 255
+const viewKind = uint8(pb.CallKind_CALL_VIEW)
 
 // handler answers the calls of this package. The embedded Handler answers everything else.
 type handler struct {
@@ -135,7 +140,10 @@ func (m *Membership) allAgree(ctx context.Context, v *Roster) bool {
 			return
 		}
 		answer, err := member.Peer.Call(ctx, viewKind, nil)
-		if h, _ := decodeHashes(answer); h != v.hashes() && !errors.Is(err, transport.ErrDeadline) {
+		if errors.Is(err, transport.ErrDeadline) {
+			return
+		}
+		if h, _ := decodeHashes(answer); h != v.hashes() {
 			differs.Store(true)
 		}
 	})

@@ -1,55 +1,51 @@
 package membership
 
 import (
-	"encoding/binary"
-	"errors"
+	"fmt"
 	"net/netip"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/transport"
 )
 
 // metadata is everything that a replica tells by gossip, besides the name and the incarnation.
 // memberlist allows 512 bytes, and sends all bytes with every change.
-//
-//	version (1 byte) | generation (8) | fingerprint (8) | flags (1) | length of the address (1) | address
-//
-// All replicas read the metadata. So later versions may only add bytes at the end.
 type metadata struct {
-	version     uint8  // received only: the latest version of the protocol that the replica knows
+	version     uint8  // received only: the latest version of frames that both replicas know
 	generation  uint64 // orders the incarnations of one name: the highest is alive
 	fingerprint uint64 // of the digest key
 	leaving     bool
 	address     string // IP:port, at which other replicas reach the replica now
 }
 
-const (
-	metadataBytes = 19 // without the address
-	flagLeaving   = 1 << 0
-)
-
-var errMetadata = errors.New("cluster: an old version of the protocol, or malformed metadata")
-
 func (d metadata) encode() []byte {
-	b := []byte{transport.Latest}
-	b = binary.BigEndian.AppendUint64(b, d.generation)
-	b = binary.BigEndian.AppendUint64(b, d.fingerprint)
-	var flags byte
-	if d.leaving {
-		flags = flagLeaving
-	}
-	return append(append(b, flags, byte(len(d.address))), d.address...)
+	return pb.Append(nil, &pb.Metadata{
+		FrameVersion: transport.Latest,
+		Generation:   d.generation,
+		Fingerprint:  d.fingerprint,
+		Leaving:      d.leaving,
+		Address:      d.address,
+	})
 }
 
-func decodeMetadata(b []byte) (d metadata, err error) {
-	if len(b) < metadataBytes || b[0] < transport.Oldest || len(b) < metadataBytes+int(b[18]) {
-		return metadata{}, errMetadata
+func decodeMetadata(b []byte) (metadata, error) {
+	var w pb.Metadata
+	if err := proto.Unmarshal(b, &w); err != nil {
+		return metadata{}, err
 	}
-	address := string(b[metadataBytes:][:b[18]])
-	if _, err := netip.ParseAddrPort(address); err != nil {
-		return metadata{}, errMetadata
+	if w.FrameVersion < transport.Oldest {
+		return metadata{}, fmt.Errorf("its frames have version %d, but this release needs at least %d; upgrade one release at a time", w.FrameVersion, transport.Oldest)
+	}
+	if _, err := netip.ParseAddrPort(w.Address); err != nil {
+		return metadata{}, err
 	}
 	return metadata{
-		version: b[0], generation: binary.BigEndian.Uint64(b[1:]), fingerprint: binary.BigEndian.Uint64(b[9:]),
-		leaving: b[17]&flagLeaving != 0, address: address,
+		version:     uint8(min(w.FrameVersion, transport.Latest)),
+		generation:  w.Generation,
+		fingerprint: w.Fingerprint,
+		leaving:     w.Leaving,
+		address:     w.Address,
 	}, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -17,25 +18,29 @@ func TestMetadata(t *testing.T) {
 	for _, want := range []metadata{{address: "10.0.0.1:1"}, {generation: 1, fingerprint: 2, address: "10.0.0.1:7946"}, {generation: math.MaxUint64, leaving: true, address: "[fd00::1]:7946"}} {
 		b := want.encode()
 		want.version = transport.Latest
-		extended := append(bytes.Clone(b), "a later field"...)
-		for _, b := range [][]byte{b, extended} {
+		const laterField = "\xa0\x06\x01" // number 100
+		for _, b := range [][]byte{b, append(bytes.Clone(b), laterField...)} {
 			if got, err := decodeMetadata(b); got != want || err != nil {
 				t.Errorf("%+v became %+v, %v", want, got, err)
 			}
 		}
-		for end := range b {
-			if got, err := decodeMetadata(b[:end]); err == nil {
-				t.Errorf("%d of %d bytes gave %+v", end, len(b), got)
-			}
+		if got, err := decodeMetadata(b[:len(b)-1]); err == nil {
+			t.Errorf("a part of the bytes gave %+v", got)
 		}
-		b[0]++
-		if got, err := decodeMetadata(b); err != nil || got.version != transport.Latest+1 {
-			t.Errorf("a later version became %+v, %v", got, err)
+	}
+}
+
+func TestVersionInMetadata(t *testing.T) {
+	decode := func(version uint32) (metadata, error) {
+		return decodeMetadata(pb.Append(nil, &pb.Metadata{FrameVersion: version, Address: "10.0.0.1:1"}))
+	}
+	for _, later := range []uint32{transport.Latest + 1, 256} {
+		if got, err := decode(later); err != nil || got.version != transport.Latest {
+			t.Errorf("version %d became %+v, %v", later, got, err)
 		}
-		b[0] = transport.Oldest - 1
-		if _, err := decodeMetadata(b); err == nil {
-			t.Error("an old version was accepted")
-		}
+	}
+	if _, err := decode(transport.Oldest - 1); err == nil {
+		t.Error("an old version was accepted")
 	}
 }
 
@@ -47,9 +52,7 @@ func FuzzDecodeMetadata(f *testing.F) {
 	f.Add(metadata{generation: 7, address: "10.0.0.1:7946"}.encode())
 	f.Add([]byte{transport.Latest, 0, 0, 0, 0, 0, 0, 0, 0, 255})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if h, ok := decodeHashes(b); ok && !bytes.HasPrefix(b[1:], h.encode()[1:]) {
-			t.Errorf("%x gave %+v", b, h)
-		}
+		decodeHashes(b)
 		if name, id, err := port.ParseNodeName(string(b)); err == nil && (name == "" || id == 0) {
 			t.Errorf("%q gave %q, %d", b, name, id)
 		}

@@ -3,14 +3,17 @@ package membership
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
 )
 
 // gossipPort is the transport of memberlist. memberlist keeps the first address of a member for ever. So
@@ -32,8 +35,8 @@ func (p gossipPort) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 }
 
 const (
-	// tunnelKind is the kind of a call with a port.Tunnel and a message of memberlist.
-	tunnelKind = 254
+	// tunnelKind is the kind of a call with a message of memberlist.
+	tunnelKind = uint8(pb.CallKind_CALL_GOSSIP)
 	// tunnelTime is enough for a new connection. A later message would be useless.
 	tunnelTime = time.Second
 )
@@ -49,7 +52,7 @@ func (m *Membership) tunnel(message []byte, node string) {
 	if member == nil || member.Peer == nil {
 		return
 	}
-	payload := append([]byte{byte(state)}, message...)
+	payload := pb.Append(nil, &pb.TunneledGossip{Message: message, BothWays: state == port.TunnelBothWays})
 	m.config.Go("tunneling gossip", func() {
 		ctx, cancel := context.WithTimeout(m.ctx, tunnelTime)
 		defer cancel()
@@ -59,10 +62,18 @@ func (m *Membership) tunnel(message []byte, node string) {
 
 // receiveTunneled answers a call of tunnel.
 func (m *Membership) receiveTunneled(ctx context.Context, from uint64, address string, payload []byte) error {
-	if len(payload) < 2 {
+	var w pb.TunneledGossip
+	if err := proto.Unmarshal(payload, &w); err != nil {
+		return fmt.Errorf("cluster: tunneled gossip: %w", err)
+	}
+	if len(w.Message) == 0 {
 		return errors.New("cluster: a tunneled message is empty")
 	}
 	sender := net.UDPAddrFromAddrPort(netip.MustParseAddrPort(address)) // decodeMetadata has checked the address
-	m.port.ReceiveTunneled(ctx, from, sender, port.Tunnel(payload[0]), payload[1:])
+	state := port.TunnelOneWay
+	if w.BothWays {
+		state = port.TunnelBothWays
+	}
+	m.port.ReceiveTunneled(ctx, from, sender, state, w.Message)
 	return nil
 }

@@ -120,11 +120,11 @@ func Open(c Config) (*Membership, error) {
 
 // Start opens the local replica for requests of members, and looks for other replicas. Start
 // calls changed with the present view. Later a single goroutine calls changed with each new view.
-// h gets no calls of the kinds 254 and 255.
+// Calls about views and gossip don't reach h.
 func (m *Membership) Start(h transport.Handler, changed func(*Roster)) {
 	m.changed = changed
 	changed(m.Roster())
-	m.server = transport.NewServer(handler{h, m}, m.config.Answers, m.config.Incarnation, m.port.Credentials(0))
+	m.server = transport.NewServer(handler{h, m}, m.config.Answers, m.config.Incarnation, m.port.Credentials(0), port.Identify)
 	m.run("taking requests of peers", func() {
 		if err := m.server.Serve(m.port); err != nil {
 			m.config.Log.Error("no longer taking requests of peers", "error", err)

@@ -28,6 +28,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
@@ -58,7 +59,7 @@ type Slots interface {
 }
 
 // CallKind is the kind of all calls of this package.
-const CallKind uint8 = 'o'
+const CallKind = uint8(pb.CallKind_CALL_PARTITIONS)
 
 // Ownership knows the owner of each partition, and has the partitions of the local replica. An
 // Ownership is safe for concurrent use.

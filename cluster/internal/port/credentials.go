@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
 )
 
 // The protocols of a connection, as TLS negotiates them (ALPN, RFC 7301).
@@ -18,10 +19,20 @@ const (
 )
 
 // Credentials returns the credentials of gRPC, for the server and for a client. A client closes the
-// connection unless the given incarnation answers. The incarnation has no meaning for a server.
+// connection unless the given incarnation answers. gRPC reads the first bytes of the server before it
+// opens a stream, so no request reaches another incarnation. The incarnation has no meaning for a server.
 func (p *Port) Credentials(remote uint64) credentials.TransportCredentials {
 	return portCredentials{p, remote}
 }
+
+// authInfo is what the handshake of a server has proved.
+type authInfo struct {
+	credentials.TLSInfo
+	incarnation uint64
+}
+
+// Identify returns the incarnation of a peer that a server with Credentials has admitted.
+func Identify(p *peer.Peer) uint64 { return p.AuthInfo.(authInfo).incarnation }
 
 type portCredentials struct {
 	port   *Port
@@ -39,7 +50,7 @@ func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.Au
 		return nil, nil, err // gRPC closes raw
 	}
 	if conn.ConnectionState().NegotiatedProtocol == protocolRequests {
-		return conn, credentials.TLSInfo{State: conn.ConnectionState()}, nil
+		return conn, authInfo{credentials.TLSInfo{State: conn.ConnectionState()}, conn.remote}, nil
 	}
 	accepted.dispatched.Store(true)
 	p.acceptGossip(conn)

@@ -23,7 +23,7 @@ import (
 // Tunnel says whether messages to a member need the tunnel.
 type Tunnel uint8
 
-// The states of a tunnel. The numbers are part of the protocol between replicas.
+// The states of a tunnel.
 const (
 	NoTunnel       Tunnel = iota
 	TunnelOneWay          // the member may get no datagrams

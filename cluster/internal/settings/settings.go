@@ -16,7 +16,6 @@ package settings
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -24,8 +23,11 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
 )
 
 // Config connects a Table with the replica. All fields are required.
@@ -40,7 +42,7 @@ type Config struct {
 // Value is a setting that was not removed.
 type Value struct {
 	Key   string
-	Value json.RawMessage
+	Value []byte
 }
 
 // maxBytes bounds the encoded table.
@@ -48,10 +50,10 @@ const maxBytes = 1 << 20
 
 var errFull = errors.New("settings: the table is full")
 
-// entry is a setting. A removed setting stays in the table with the value null, so that the removal wins
+// entry is a setting. A removed setting stays in the table with an empty value, so that the removal wins
 // over older changes.
 type entry struct {
-	Value   json.RawMessage
+	Value   []byte
 	Counter uint64
 	From    replica.Incarnation
 }
@@ -77,13 +79,9 @@ func New(c Config) *Table {
 	return &Table{config: c, wake: idle.NewSignal(), entries: map[string]entry{}, known: map[replica.Incarnation]uint64{}}
 }
 
-// Set changes a setting here at once, and on all other replicas soon. A nil value removes the setting,
+// Set changes a setting here at once, and on all other replicas soon. An empty value removes the setting,
 // also from a full table.
-func (t *Table) Set(key string, value any) error {
-	encoded, err := json.Marshal(value)
-	if err != nil {
-		return fmt.Errorf("settings: %w", err)
-	}
+func (t *Table) Set(key string, value []byte) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	last := uint64(0)
@@ -91,8 +89,9 @@ func (t *Table) Set(key string, value any) error {
 		last = max(last, e.Counter)
 	}
 	changed := maps.Clone(t.entries)
-	changed[key] = entry{encoded, last + 1, t.config.Self}
-	if value != nil && key != t.config.Urgent && len(encode(changed)) > maxBytes {
+	changed[key] = entry{value, last + 1, t.config.Self}
+	mayExceed := len(value) == 0 || key == t.config.Urgent
+	if !mayExceed && len(encode(changed)) > maxBytes {
 		return errFull
 	}
 	t.update(changed)
@@ -105,7 +104,7 @@ func (t *Table) update(changed map[string]entry) {
 	t.version++
 	values := make([]Value, 0, len(t.entries))
 	for key, e := range t.entries {
-		if string(e.Value) != "null" {
+		if len(e.Value) > 0 {
 			values = append(values, Value{key, e.Value})
 		}
 	}
@@ -124,18 +123,23 @@ func (t *Table) Encode() []byte {
 }
 
 func encode(entries map[string]entry) []byte {
-	all, err := json.Marshal(entries)
-	if err != nil {
-		panic(err) // impossible: Set and Merge accept only valid values
+	var table pb.Settings
+	for _, key := range slices.Sorted(maps.Keys(entries)) {
+		e := entries[key]
+		table.Entries = append(table.Entries, &pb.SettingEntry{Key: []byte(key), Value: e.Value, Counter: e.Counter, Replica: uint64(e.From)})
 	}
-	return all
+	return pb.Append(nil, &table)
 }
 
 // Merge adds the later changes of another table, and returns the result.
 func (t *Table) Merge(encoded []byte) ([]byte, error) {
-	var received map[string]entry
-	if err := json.Unmarshal(encoded, &received); err != nil {
+	var table pb.Settings
+	if err := proto.Unmarshal(encoded, &table); err != nil {
 		return nil, fmt.Errorf("settings: malformed table: %w", err)
+	}
+	received := map[string]entry{}
+	for _, e := range table.Entries {
+		received[string(e.Key)] = entry{e.Value, e.Counter, replica.Incarnation(e.Replica)}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

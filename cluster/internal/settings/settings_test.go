@@ -1,9 +1,11 @@
 package settings
 
 import (
+	"bytes"
 	"context"
 	"errors"
-	"strings"
+	"fmt"
+	"math"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -34,9 +36,9 @@ func TestTablesConverge(t *testing.T) {
 		}
 		for i := range 30 {
 			if key := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "key"); rapid.Bool().Draw(t, "set") {
-				var value any
+				var value []byte
 				if rapid.Bool().Draw(t, "remove") {
-					value = i
+					value = fmt.Append(nil, i)
 				}
 				if err := pick().Set(key, value); err != nil {
 					t.Fatal(err)
@@ -48,13 +50,13 @@ func TestTablesConverge(t *testing.T) {
 		exchange(tables[0], tables[1])
 		exchange(tables[1], tables[2])
 		exchange(tables[2], tables[0])
-		if err := tables[1].Set("a", "last"); err != nil {
+		if err := tables[1].Set("a", []byte("last")); err != nil {
 			t.Fatal(err)
 		}
 		exchange(tables[1], tables[0])
 		exchange(tables[0], tables[2])
 		for _, other := range tables {
-			if string(other.Encode()) != string(tables[0].Encode()) || string(other.entries["a"].Value) != `"last"` {
+			if string(other.Encode()) != string(tables[0].Encode()) || string(other.entries["a"].Value) != "last" {
 				t.Fatalf("%s and %s", tables[0].Encode(), other.Encode())
 			}
 		}
@@ -88,12 +90,12 @@ func TestRunSendsChanges(t *testing.T) {
 			}
 		}
 		want(0)
-		_ = a.Set("a", 1)
+		_ = a.Set("a", []byte("1"))
 		want(2)
 		a.Wake()
 		want(0)
 		silent.Store(3)
-		_ = a.Set("a", 2)
+		_ = a.Set("a", []byte("2"))
 		time.Sleep(time.Minute)
 		silent.Store(0)
 		time.Sleep(time.Minute)
@@ -107,27 +109,24 @@ func TestRunSendsChanges(t *testing.T) {
 
 func TestFullTable(t *testing.T) {
 	a := newTable(1)
-	if err := a.Set("a", strings.Repeat("x", maxBytes)); !errors.Is(err, errFull) || string(a.Encode()) != "{}" {
+	if err := a.Set("a", bytes.Repeat([]byte("x"), maxBytes)); !errors.Is(err, errFull) || len(a.Encode()) > 0 {
 		t.Errorf("%v; the table is %.100s", err, a.Encode())
 	}
-	if err := a.Set("f", func() {}); err == nil {
-		t.Error("a function is no setting")
-	}
 	a.config.Urgent = "off"
-	if err := errors.Join(a.Set("a", strings.Repeat("x", maxBytes-100)), a.Set("off", "all limits, because of an emergency")); err != nil {
+	if err := errors.Join(a.Set("a", bytes.Repeat([]byte("x"), maxBytes-100)), a.Set("off", []byte("all limits, because of an emergency"))); err != nil {
 		t.Error(err)
 	}
-	if err := a.Set("b", strings.Repeat("x", 100)); !errors.Is(err, errFull) {
+	if err := a.Set("b", bytes.Repeat([]byte("x"), 100)); !errors.Is(err, errFull) {
 		t.Errorf("full: %v", err)
 	}
 }
 
 func FuzzMerge(f *testing.F) {
 	a := newTable(1)
-	_ = a.Set("a", 1)
+	_ = a.Set("a", []byte("1"))
 	_ = a.Set("b", nil)
 	f.Add(a.Encode())
-	f.Add([]byte(`{"a":{"Value":null,"Counter":18446744073709551615,"From":7}}`))
+	f.Add(encode(map[string]entry{"a": {Counter: math.MaxUint64, From: 7}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		table := newTable(2)
 		merged, err := table.Merge(b)
@@ -143,14 +142,14 @@ func FuzzMerge(f *testing.F) {
 // Two sides of a split can fill a table beyond its bound. Only removals make room again.
 func TestRemovalFromFullTable(t *testing.T) {
 	a, b := newTable(1), newTable(2)
-	third := strings.Repeat("x", maxBytes/3)
+	third := bytes.Repeat([]byte("x"), maxBytes/3)
 	if err := errors.Join(a.Set("a", third), a.Set("b", third), b.Set("c", third), b.Set("d", third)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.Merge(b.Encode()); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(a.Set("a", nil), a.Set("b", nil), a.Set("e", 1)); err != nil {
+	if err := errors.Join(a.Set("a", nil), a.Set("b", nil), a.Set("e", []byte("1"))); err != nil {
 		t.Error(err)
 	}
 }

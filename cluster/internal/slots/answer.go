@@ -9,14 +9,14 @@ import (
 // HandleCall answers a payload from Config.Call of another replica.
 func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte, now int64) ([]byte, error) {
 	if kind == AnswerKind {
-		answers, err := decode[answer](payload)
+		answers, err := decodeAnswers(payload)
 		var usages []usage
 		for _, a := range answers {
 			usages = append(usages, t.acceptLater(a)...)
 		}
-		return encode(nil, usages...), err
+		return appendUsages(nil, usages...), err
 	}
-	usages, err := decode[usage](payload)
+	usages, err := decodeUsages(payload)
 	answers := make([]answer, len(usages))
 	for i, u := range usages {
 		answers[i] = t.answer(from, u, now)
@@ -24,7 +24,7 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 			answers[i].Owner = t.Owner(u.Digest.Partition())
 		}
 	}
-	return encode(nil, answers...), err
+	return appendAnswers(nil, answers...), err
 }
 
 // answer answers the usage of another replica, if this replica owns the partition and no later
@@ -117,8 +117,8 @@ func (t *Table) tellGranted(k *key, to replica.Incarnation) {
 	a := k.answerTo(to, t.Now())
 	t.mu.Unlock()
 	for a.Granted > 0 {
-		payload, _ := t.Call(to, AnswerKind, encode(nil, a))
-		next, _ := decode[usage](payload)
+		payload, _ := t.Call(to, AnswerKind, appendAnswers(nil, a))
+		next, _ := decodeUsages(payload)
 		if len(next) == 0 {
 			return
 		}
@@ -153,7 +153,7 @@ func (t *Table) Append(b []byte, partition int, now int64) []byte {
 	for _, k := range t.keys[partition] {
 		k.note(t.usage(k, now))
 		for _, u := range k.usages {
-			b = encode(b, u.shift(-now))
+			b = appendUsages(b, u.shift(-now))
 		}
 	}
 	return b
@@ -161,7 +161,7 @@ func (t *Table) Append(b []byte, partition int, now int64) []byte {
 
 // Merge adds a list that Append has made on another replica. The digests name the partition.
 func (t *Table) Merge(_ int, b []byte, now int64) error {
-	list, err := decode[usage](b)
+	list, err := decodeUsages(b)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, u := range list {

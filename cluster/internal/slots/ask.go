@@ -75,8 +75,8 @@ func (t *Table) send(to replica.Incarnation, keys []*key) {
 	for i, k := range keys {
 		usages[i] = k.question.shift(-now)
 	}
-	payload, err := t.Call(to, UsageKind, encode(nil, usages...))
-	answers, _ := decode[answer](payload)
+	payload, err := t.Call(to, UsageKind, appendUsages(nil, usages...))
+	answers, _ := decodeAnswers(payload)
 	if err != nil || len(answers) != len(keys) {
 		answers = make([]answer, len(keys))
 	}

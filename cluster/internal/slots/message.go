@@ -1,18 +1,20 @@
 package slots
 
 import (
-	"encoding/binary"
 	"fmt"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // The kinds of calls. An asker sends usages and receives answers. An owner that grants slots to
 // waiting callers sends answers and receives usages.
 const (
-	UsageKind  uint8 = 's'
-	AnswerKind uint8 = 'g'
+	UsageKind  = uint8(pb.CallKind_CALL_SLOT_USAGES)
+	AnswerKind = uint8(pb.CallKind_CALL_SLOT_ANSWERS)
 )
 
 // usage tells the owner of a key how many requests of a replica run and wait. The owner keeps the
@@ -49,19 +51,57 @@ type answer struct {
 	Free    int64  // slots that are left
 }
 
-// encode appends a list in big endian to b.
-func encode[T usage | answer](b []byte, list ...T) []byte {
-	b, _ = binary.Append(b, binary.BigEndian, list) // fails only for types of a variable size
-	return b
+// appendUsages appends usages to b, which is empty or has the result of an earlier call.
+func appendUsages(b []byte, usages ...usage) []byte {
+	var list pb.SlotUsages
+	for _, u := range usages {
+		list.Usages = append(list.Usages, &pb.SlotUsage{
+			Digest: &pb.Digest{Hi: u.Digest.Hi, Lo: u.Digest.Lo}, Replica: uint64(u.Replica), Number: u.Number,
+			Limit: u.Limit, Running: u.Running, Wanted: u.Wanted, Waiting: u.Waiting,
+			Since: u.Since, Granted: u.Granted, Expire: u.Expire,
+		})
+	}
+	return pb.Append(b, &list)
 }
 
-func decode[T usage | answer](b []byte) ([]T, error) {
-	var zero T
-	size := binary.Size(zero)
-	if len(b)%size != 0 {
-		return nil, fmt.Errorf("slots: a list of %d bytes has incomplete elements of %d bytes", len(b), size)
+func decodeUsages(b []byte) (usages []usage, err error) {
+	var list pb.SlotUsages
+	if err := proto.Unmarshal(b, &list); err != nil {
+		return nil, fmt.Errorf("slots: %w", err)
 	}
-	list := make([]T, len(b)/size)
-	_, err := binary.Decode(b, binary.BigEndian, list)
-	return list, err
+	for _, u := range list.Usages {
+		usages = append(usages, usage{
+			Digest: decodeDigest(u.Digest), Replica: replica.Incarnation(u.Replica), Number: u.Number,
+			Limit: u.Limit, Running: u.Running, Wanted: u.Wanted, Waiting: u.Waiting,
+			Since: u.Since, Granted: u.Granted, Expire: u.Expire,
+		})
+	}
+	return usages, nil
 }
+
+func appendAnswers(b []byte, answers ...answer) []byte {
+	var list pb.SlotAnswers
+	for _, a := range answers {
+		list.Answers = append(list.Answers, &pb.SlotAnswer{
+			Decided: a.Decided, Owner: uint64(a.Owner), Digest: &pb.Digest{Hi: a.Digest.Hi, Lo: a.Digest.Lo},
+			Number: a.Number, Granted: a.Granted, Before: a.Before, Free: a.Free,
+		})
+	}
+	return pb.Append(b, &list)
+}
+
+func decodeAnswers(b []byte) (answers []answer, err error) {
+	var list pb.SlotAnswers
+	if err := proto.Unmarshal(b, &list); err != nil {
+		return nil, fmt.Errorf("slots: %w", err)
+	}
+	for _, a := range list.Answers {
+		answers = append(answers, answer{
+			Decided: a.Decided, Owner: replica.Incarnation(a.Owner), Digest: decodeDigest(a.Digest),
+			Number: a.Number, Granted: a.Granted, Before: a.Before, Free: a.Free,
+		})
+	}
+	return answers, nil
+}
+
+func decodeDigest(d *pb.Digest) store.Digest { return store.Digest{Hi: d.GetHi(), Lo: d.GetLo()} }

@@ -8,8 +8,8 @@ import (
 
 // After any message from another replica, the answers are possible, and the table still works.
 func FuzzSlotsMessages(f *testing.F) {
-	f.Add(encode(nil, usage{Digest: key1, Number: 1, Limit: 3, Running: 1, Wanted: 4, Waiting: 2}, usage{Digest: key1, Number: 2}))
-	f.Add(encode(nil, answer{Decided: true, Digest: key1, Number: 1, Granted: 5}))
+	f.Add(appendUsages(nil, usage{Digest: key1, Number: 1, Limit: 3, Running: 1, Wanted: 4, Waiting: 2}, usage{Digest: key1, Number: 2}))
+	f.Add(appendAnswers(nil, answer{Decided: true, Digest: key1, Number: 1, Granted: 5}))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		table := New(Config{
 			Self:  1,
@@ -23,8 +23,8 @@ func FuzzSlotsMessages(f *testing.F) {
 			k.queue = append(k.queue, &caller{wants: true, limit: fixed(2), done: make(chan struct{})})
 		}
 		if b, err := table.HandleCall(2, UsageKind, payload, 1); err == nil {
-			usages, _ := decode[usage](payload)
-			answers, err := decode[answer](b)
+			usages, _ := decodeUsages(payload)
+			answers, err := decodeAnswers(b)
 			if err != nil || len(answers) != len(usages) {
 				t.Fatalf("%d answers to %d usages, %v", len(answers), len(usages), err)
 			}

@@ -105,11 +105,11 @@ func (r *replicas) acquire(id replica.Incarnation, limit int64) (granted bool, r
 func (r *replicas) ask(from, to replica.Incarnation, u usage) answer {
 	r.Helper()
 	u.Digest, u.Limit = key1, cmp.Or(u.Limit, 1)
-	payload, err := r.tables[to].HandleCall(from, UsageKind, encode(nil, u), r.now())
+	payload, err := r.tables[to].HandleCall(from, UsageKind, appendUsages(nil, u), r.now())
 	if err != nil {
 		r.Fatal(err)
 	}
-	answers, err := decode[answer](payload)
+	answers, err := decodeAnswers(payload)
 	if err != nil || len(answers) != 1 {
 		r.Fatal(answers, err)
 	}
