@@ -7,38 +7,47 @@
 //		Timeout:   10 * time.Second,
 //	}
 //
-// Each request waits for its turn: first come, first served over all replicas. If the turn comes
-// after the deadline of the request, the request fails at once. A request without a deadline waits
-// for up to an hour.
+// A [Transport], or an [Interceptor] for gRPC, does two things: it paces requests, and it pauses when the
+// provider asks for a pause. By default it never sends a request twice.
 //
-// # Pauses
+// # Pacing
 //
-// A provider can ask for a pause. Then no replica sends a request until the end of the pause, except
-// requests that are already under way. If the provider has refused a request, the request waits
-// again and is sent again. [Transport.MaxTries] and the deadline bound the tries.
-//
-//	the answer                                                        pause    sent again
-//	429 or 503 with Retry-After                                       yes      yes
-//	429 or 503 with RateLimit: "name";r=0;t=seconds                   yes      yes
-//	another status with RateLimit: "name";r=0;t=seconds               yes      no
-//	gRPC: RESOURCE_EXHAUSTED or UNAVAILABLE with RetryInfo            yes      yes
-//	another answer                                                    no       no
-//
-// A request with a body is sent again only if the body can be read again. http.NewRequest sets
-// GetBody for a bytes.Buffer, a bytes.Reader and a strings.Reader. In all other cases the caller
-// gets the provider's answer.
-//
-// After a crash of its owner, a key has no owner for a second or two. A pause that begins in this time
-// stops only the Transport or Interceptor that has got the answer. The others pause after their own refusal.
-//
-// # The limit
+// Each request waits for its turn: first come, first served over all replicas. If the turn would come
+// after the request's deadline, the request fails at once with a [WaitError]. A request without a
+// deadline waits for a minute at most; see [Transport.MaxWait].
 //
 // A rule such as "20/second" allows 20 requests at once after a rest, and 40 within the first second.
 // Many providers count strictly. For them add "burst 1".
 //
 // The key is the provider's host, so a rule can serve several providers. Requests that can wait, such
 // as exports, get a Transport of their own, with rule.LowPriority(20) as the Rule: they leave 20 % of
-// the burst to the others, and never stand before the others in the queue.
+// the burst to the others, and never stand before them in the queue.
 //
-// For gRPC see [Interceptor].
+// # Pauses
+//
+// When a response asks for a pause (see [RetryAfter] and [RetryInfo]), its caller gets it at once, and
+// no replica sends another request until the pause ends. Only requests that are already under way still
+// arrive. A pause is a block of the key, so Node.Usage shows it, and Node.Reset ends it.
+//
+// After a crash of its owner, a key has no owner for a second or two. A pause that begins in this time
+// may stop only the Transport that got the response. The others pause after their own refusal.
+//
+// # Requests, tokens and parallel calls
+//
+// Providers of language models limit all three. Give Rule the tokens, with an estimate from Cost, and
+// set Requests and Concurrent. [WithSettle] replaces the estimate by the true cost. A request that the
+// provider refuses counts as a request, but gets its tokens back.
+//
+// # Retries and signatures
+//
+// Put the Transport below an SDK's retries, and above whatever signs a request:
+//
+//	SDK with retries → outgoing.Transport → signature or access token → network
+//
+// Each retry of the SDK then waits for a turn and for the end of a pause, and a signature doesn't expire
+// in the queue. Give the SDK an http.Client with the Transport, and give the signing RoundTripper, such
+// as oauth2.Transport, as Base. If the SDK signs by itself, as AWS's does, keep the wait shorter than the
+// life of a signature. An SDK's timeout for one attempt includes the wait.
+//
+// Without an SDK, [Transport.MaxTries] resends refused requests, but only idempotent ones.
 package outgoing

@@ -1,12 +1,16 @@
 package outgoing_test
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -50,6 +54,78 @@ func ExampleTransport() {
 	// 200 OK
 	// 200 OK
 	// at least 100 ms: true
+}
+
+// A provider of language models limits tokens, requests and parallel calls. A call is charged an
+// estimate, and then its true cost.
+func ExampleWithSettle() {
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"usage": {"total_tokens": 1800}}`)
+	}))
+	defer provider.Close()
+	ctx := context.Background()
+	node, err := cluster.Start(ctx, cluster.Config{}) // a standalone replica
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close(ctx)
+
+	transport := &outgoing.Transport{
+		Limiter:    node,
+		Rule:       bucket.MustRule("model tokens", "90000/minute"),
+		Cost:       func(r *http.Request) int64 { return r.ContentLength/4 + 500 }, // the question, and a usual answer
+		Requests:   bucket.MustRule("model requests", "500/minute burst 5"),
+		Concurrent: bucket.MustRule("model calls", "20 concurrent"),
+	}
+	// An SDK takes the place of this function. Give it &http.Client{Transport: transport}.
+	ask := func(ctx context.Context, question string) (answer completion, err error) {
+		r, err := http.NewRequestWithContext(ctx, "POST", provider.URL, strings.NewReader(question))
+		if err != nil {
+			return answer, err
+		}
+		response, err := (&http.Client{Transport: transport}).Do(r)
+		if err != nil {
+			return answer, err
+		}
+		defer response.Body.Close()
+		err = json.NewDecoder(response.Body).Decode(&answer)
+		return answer, err
+	}
+
+	ctx, settle := outgoing.WithSettle(ctx)
+	answer, err := ask(ctx, "Why do fish swim in shoals?")
+	if err == nil {
+		err = settle(answer.Usage.TotalTokens)
+	}
+	fmt.Println(answer.Usage.TotalTokens, err)
+
+	// Output: 1800 <nil>
+}
+
+type completion struct {
+	Usage struct {
+		TotalTokens int64 `json:"total_tokens"`
+	}
+}
+
+// Shopify's GraphQL API refuses with status 200 and an error in the body. A short function adds such
+// a way to ask for a pause.
+func ExampleTransport_pause() {
+	pause := func(r *http.Response) time.Duration {
+		body, _ := io.ReadAll(r.Body)
+		r.Body.Close()
+		r.Body = io.NopCloser(bytes.NewReader(body)) // for the caller
+		if bytes.Contains(body, []byte(`"code":"THROTTLED"`)) {
+			return time.Second
+		}
+		return outgoing.RetryAfter(r)
+	}
+	transport := &outgoing.Transport{Pause: pause} // with Limiter and Rule
+
+	throttled := `{"errors":[{"message":"Throttled","extensions":{"code":"THROTTLED"}}]}`
+	fmt.Println(transport.Pause(&http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(throttled))}))
+
+	// Output: 1s
 }
 
 // Calls to a gRPC server wait for their turn, too.

@@ -2,12 +2,16 @@ package outgoing
 
 import (
 	"context"
+	"errors"
+	"io"
+	"strconv"
 	"sync"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -20,63 +24,174 @@ import (
 //		grpc.WithChainUnaryInterceptor(limit.Unary()),
 //		grpc.WithChainStreamInterceptor(limit.Stream()))
 //
-// A call without a turn fails with DEADLINE_EXCEEDED, CANCELLED or RESOURCE_EXHAUSTED. An Interceptor
-// is safe for concurrent use. The fields must not change after the first call.
+// A call that gets no turn fails with a *WaitError, which has a gRPC status. The retries of a gRPC
+// service config happen below all interceptors, so they are not paced; an interceptor that retries
+// belongs before this one in the chain.
+//
+// An Interceptor is safe for concurrent use. The fields must not change after the first call. Those
+// without a comment are as in Transport.
 type Interceptor struct {
-	Limiter Limiter      // a *cluster.Node
-	Rule    *bucket.Rule // such as bucket.MustRule("provider", "20/second burst 1")
-	// Key returns the key under which a call is counted. method is the full method,
-	// "/package.Service/Method". Default: the target of the connection.
-	Key func(ctx context.Context, method string) string
-	// Cost returns the cost of a call in tokens, at least 0. request is nil for a stream. Default: 1.
-	Cost func(ctx context.Context, method string, request any) int64
-	// MaxPause is the longest pause. After a longer RetryInfo the calls start again earlier.
-	// Default: an hour.
-	MaxPause time.Duration
-	// MaxTries is the largest number of times that a call is sent. Default: 5.
-	MaxTries int
+	Limiter Limiter
+	Rule    *bucket.Rule
+	// Cost returns the tokens that a call takes from Rule. method is the full method,
+	// "/package.Service/Method". request is nil for a stream.
+	Cost       func(ctx context.Context, method string, request any) int64
+	Requests   *bucket.Rule
+	Concurrent *bucket.Rule
 
-	pauses sync.Map // see turns
+	// Key returns the key under which a call is counted and paused. Default: the target of the connection.
+	Key func(ctx context.Context, method string) string
+	// Pause returns the time for which a failed call asks all calls to pause, or 0. Default: RetryInfo.
+	Pause func(err error, trailer metadata.MD) time.Duration
+
+	MaxWait  time.Duration
+	MaxPause time.Duration
+	// MaxTries is the largest number of times that a unary call is sent. Default: 1. A call is sent again
+	// only if the provider has asked for a pause that ends in time, and if its method is Idempotent.
+	MaxTries int
+	// Idempotent reports whether it is safe to call a method twice. MaxTries above 1 requires it.
+	Idempotent func(method string) bool
+
+	pauses pauses
 }
 
 // Unary returns the interceptor for unary calls.
 func (i *Interceptor) Unary() grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		turns := i.turns(ctx, method, request, conn)
+		c, err := i.newCall(ctx, method, request, conn)
+		if err != nil {
+			return err
+		}
 		for {
-			if err := turns.wait(ctx); err != nil {
+			release, err := c.start(ctx)
+			if err != nil {
 				return err
 			}
-			err := invoke(ctx, method, request, reply, conn, opts...)
-			if !turns.pause(ctx, retryInfo(err), status.Code(err).String()) {
+			var trailer metadata.MD
+			err = invoke(ctx, method, request, reply, conn, append([]grpc.CallOption{grpc.Trailer(&trailer)}, opts...)...)
+			a := i.answer(err, trailer)
+			c.finish(ctx, a)
+			release()
+			if !c.canRetry(ctx, a) || !i.Idempotent(method) {
 				return err
 			}
 		}
 	}
 }
 
-func (i *Interceptor) turns(ctx context.Context, method string, request any, conn *grpc.ClientConn) *turns {
-	turns := &turns{limiter: i.Limiter, pauses: &i.pauses, rule: i.Rule, tokens: 1, maxPause: i.MaxPause, maxTries: i.MaxTries}
-	if i.Key != nil {
-		turns.key = i.Key(ctx, method)
-	} else {
-		turns.key = conn.Target()
+// Stream returns the interceptor for streams. A stream is one call, whatever the number of its messages,
+// and is never opened again. It holds its slot until RecvMsg has reported its end, or its context ends.
+func (i *Interceptor) Stream() grpc.StreamClientInterceptor {
+	return func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		c, err := i.newCall(ctx, method, nil, conn)
+		if err != nil {
+			return nil, err
+		}
+		release, err := c.start(ctx)
+		if err != nil {
+			return nil, err
+		}
+		inner, err := open(ctx, desc, conn, method, opts...)
+		if err != nil {
+			c.finish(ctx, i.answer(err, nil))
+			release()
+			return nil, err
+		}
+		return &stream{ClientStream: inner, interceptor: i, call: c, ctx: ctx, hasOneReply: !desc.ServerStreams,
+			release: release, stopWatching: context.AfterFunc(ctx, release)}, nil
 	}
-	if i.Cost != nil {
-		turns.tokens = i.Cost(ctx, method, request)
-	}
-	return turns
 }
 
-// retryInfo returns the time for which the status of a call asks to pause, or 0.
-func retryInfo(err error) time.Duration {
+// stream notices the end of a ClientStream.
+type stream struct {
+	grpc.ClientStream
+	interceptor  *Interceptor
+	call         *call
+	ctx          context.Context
+	hasOneReply  bool
+	hasReplied   bool
+	release      func()
+	stopWatching func() bool // ctx
+	ended        sync.Once
+}
+
+func (s *stream) SendMsg(message any) error {
+	err := s.ClientStream.SendMsg(message)
+	if err != nil && err != io.EOF { // after io.EOF, RecvMsg has the status
+		s.end(answer{})
+	}
+	return err
+}
+
+func (s *stream) RecvMsg(message any) error {
+	err := s.ClientStream.RecvMsg(message)
+	switch {
+	case err == nil && !s.hasOneReply:
+		s.hasReplied = true
+	case err == nil, err == io.EOF:
+		s.end(answer{})
+	default:
+		a := s.interceptor.answer(err, s.Trailer())
+		a.refused = a.refused && !s.hasReplied // work that was done keeps its charge
+		s.end(a)
+	}
+	return err
+}
+
+func (s *stream) end(a answer) {
+	s.ended.Do(func() {
+		s.call.finish(s.ctx, a)
+		s.stopWatching()
+		s.release()
+	})
+}
+
+func (i *Interceptor) newCall(ctx context.Context, method string, request any, conn *grpc.ClientConn) (*call, error) {
+	if i.MaxTries > 1 && i.Idempotent == nil {
+		return nil, errors.New("outgoing: MaxTries is above 1, but the field Idempotent is nil; say which methods are safe to call twice")
+	}
+	key, cost := conn.Target(), int64(1)
+	if i.Key != nil {
+		key = i.Key(ctx, method)
+	}
+	if i.Cost != nil {
+		cost = i.Cost(ctx, method, request)
+	}
+	return newCall(ctx, limits{
+		limiter: i.Limiter, rule: i.Rule, requests: i.Requests, concurrent: i.Concurrent, hasCost: i.Cost != nil,
+		maxWait: i.MaxWait, maxPause: i.MaxPause, maxTries: i.MaxTries, pauses: &i.pauses,
+	}, key, cost)
+}
+
+func (i *Interceptor) answer(err error, trailer metadata.MD) answer {
+	if err == nil {
+		return answer{}
+	}
+	pauseOf := i.Pause
+	if pauseOf == nil {
+		pauseOf = RetryInfo
+	}
+	pause := pauseOf(err, trailer)
+	return answer{pause: pause, refused: pause > 0}
+}
+
+// RetryInfo returns the time for which a failed call asks to pause, or 0. The status must be
+// RESOURCE_EXHAUSTED or UNAVAILABLE, and the time is in a google.rpc.RetryInfo among its details, or in
+// the trailer grpc-retry-pushback-ms (gRFC A6). The status alone asks for no pause: gRPC also uses
+// RESOURCE_EXHAUSTED for a message that is too large.
+func RetryInfo(err error, trailer metadata.MD) time.Duration {
 	s := status.Convert(err)
 	if s.Code() != codes.ResourceExhausted && s.Code() != codes.Unavailable {
 		return 0
 	}
 	for _, detail := range s.Details() {
 		if info, ok := detail.(*errdetails.RetryInfo); ok {
-			return info.GetRetryDelay().AsDuration()
+			return max(0, info.GetRetryDelay().AsDuration())
+		}
+	}
+	for _, value := range trailer.Get("grpc-retry-pushback-ms") {
+		if ms, err := strconv.ParseUint(value, 10, 32); err == nil {
+			return time.Duration(ms) * time.Millisecond
 		}
 	}
 	return 0

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	testgrpc "google.golang.org/grpc/interop/grpc_testing"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -40,8 +41,12 @@ func (s *server) decide() error {
 	return nil
 }
 
-func (s *server) UnaryCall(context.Context, *testgrpc.SimpleRequest) (*testgrpc.SimpleResponse, error) {
-	return &testgrpc.SimpleResponse{Username: "answer"}, s.decide()
+func (s *server) UnaryCall(ctx context.Context, _ *testgrpc.SimpleRequest) (*testgrpc.SimpleResponse, error) {
+	err := s.decide()
+	if errors.Is(err, errPushback) {
+		_ = grpc.SetTrailer(ctx, metadata.Pairs("grpc-retry-pushback-ms", "3000"))
+	}
+	return &testgrpc.SimpleResponse{Username: "answer"}, err
 }
 
 // StreamingOutputCall sends two messages. If the request has a size, the refusal comes after the first.
@@ -62,6 +67,9 @@ func (s *server) StreamingOutputCall(r *testgrpc.StreamingOutputCallRequest, str
 }
 
 func (s *server) FullDuplexCall(testgrpc.TestService_FullDuplexCallServer) error { return s.decide() }
+
+// errPushback is a refusal that has its pause in a trailer.
+var errPushback = status.Error(codes.ResourceExhausted, "push back")
 
 // refusal returns a status with RetryInfo.
 func refusal(code codes.Code, after time.Duration) error {
@@ -111,7 +119,7 @@ func receive(ctx context.Context, c testgrpc.TestServiceClient, p []*testgrpc.Re
 	}
 }
 
-// Each case makes a call, and after its end a unary call.
+// Each case makes a call, and after its end a unary call, which needs the slot of the first.
 func TestInterceptor(t *testing.T) {
 	const s = time.Second
 	exhausted, unavailable := refusal(codes.ResourceExhausted, 2*s), refusal(codes.Unavailable, s/2)
@@ -120,6 +128,7 @@ func TestInterceptor(t *testing.T) {
 		call     func(context.Context, testgrpc.TestServiceClient) (int, error)
 		refusals []error
 		timeout  time.Duration
+		unsafe   bool // the method isn't idempotent
 		received int
 		code     codes.Code
 		times    times // at which the provider gets calls
@@ -127,11 +136,13 @@ func TestInterceptor(t *testing.T) {
 		"unary":                      {call: unary, received: 1, times: times{0, 0}},
 		"unary, refused twice":       {call: unary, refusals: []error{exhausted, unavailable}, received: 1, times: times{0, 2 * s, 2*s + s/2, 2*s + s/2}},
 		"unary, refused often":       {call: unary, refusals: slices.Repeat([]error{exhausted}, 3), code: codes.ResourceExhausted, times: times{0, 2 * s, 4 * s, 6 * s}},
+		"unary, not idempotent":      {call: unary, refusals: []error{unavailable}, unsafe: true, code: codes.Unavailable, times: times{0, s / 2}},
+		"unary, pushback":            {call: unary, refusals: []error{errPushback}, received: 1, times: times{0, 3 * s, 3 * s}},
 		"unary, no RetryInfo":        {call: unary, refusals: []error{status.Error(codes.ResourceExhausted, "")}, code: codes.ResourceExhausted, times: times{0, 0}},
 		"unary, another code":        {call: unary, refusals: []error{refusal(codes.Aborted, s)}, code: codes.Aborted, times: times{0, 0}},
 		"unary, deadline":            {call: unary, refusals: []error{exhausted}, timeout: s, code: codes.ResourceExhausted, times: times{0, 2 * s}},
 		"output stream":              {call: output, received: 2, times: times{0, 0}},
-		"output stream, refused":     {call: output, refusals: []error{exhausted, unavailable}, received: 2, times: times{0, 2 * s, 2*s + s/2, 2*s + s/2}},
+		"output stream, refused":     {call: output, refusals: []error{exhausted}, code: codes.ResourceExhausted, times: times{0, 2 * s}},
 		"output stream, interrupted": {call: broken, refusals: []error{exhausted}, received: 1, code: codes.ResourceExhausted, times: times{0, 2 * s}},
 		"duplex stream":              {call: duplex, times: times{0, 0}},
 		"duplex stream, refused":     {call: duplex, refusals: []error{exhausted}, code: codes.ResourceExhausted, times: times{0, 2 * s}},
@@ -139,7 +150,10 @@ func TestInterceptor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				provider := &server{refusals: tt.refusals, began: time.Now()}
-				limit := &outgoing.Interceptor{Limiter: node, Rule: bucket.MustRule("provider", "10/second"), MaxTries: 3}
+				limit := &outgoing.Interceptor{
+					Limiter: node, Rule: bucket.MustRule("provider", "10/second"), Concurrent: bucket.MustRule("calls", "1 concurrent"),
+					MaxTries: 3, Idempotent: func(string) bool { return !tt.unsafe },
+				}
 				client, stop := connect(t, provider, limit)
 				defer stop()
 				ctx := t.Context()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -86,7 +87,7 @@ func withNode(t *testing.T, f func(t *testing.T, node *cluster.Node)) {
 	})
 }
 
-// Each case sends two requests, one after the other.
+// Each case sends two idempotent requests, one after the other, with up to five tries for each.
 func TestTransport(t *testing.T) {
 	const s = time.Second
 	type times = []time.Duration
@@ -101,7 +102,7 @@ func TestTransport(t *testing.T) {
 		"no pause":               {answers: []http.Response{fine}, statuses: []int{200, 200}, times: times{0, 0}},
 		"refused twice":          {answers: []http.Response{busy, busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 4 * s, 4 * s}},
 		"unavailable":            {answers: []http.Response{answer(503, "Retry-After", "1"), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
-		"refused without a time": {answers: []http.Response{answer(429), fine}, statuses: []int{429, 200}, times: times{0, 0}},
+		"refused without a time": {answers: []http.Response{answer(429), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
 		"no tokens left":         {answers: []http.Response{answer(200, "RateLimit", `"a";r=0;t=3`), fine}, statuses: []int{200, 200}, times: times{0, 3 * s}},
 		"a shorter pause later": {answers: []http.Response{answer(429, "Retry-After", "9"), answer(429, "Retry-After", "1"), fine}, statuses: []int{429, 200}, times: times{0, 9 * s, 10 * s},
 			timeout: 5 * s},
@@ -116,6 +117,8 @@ func TestTransport(t *testing.T) {
 			change: func(t *outgoing.Transport) { t.Limiter = forgetful{t.Limiter} }},
 		"MaxTries": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s, 4 * s, 6 * s},
 			change: func(t *outgoing.Transport) { t.MaxTries = 2 }},
+		"one try by default": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s},
+			change: func(t *outgoing.Transport) { t.MaxTries = 0 }},
 		"MaxPause": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, s, s},
 			change: func(t *outgoing.Transport) { t.MaxPause = s }},
 		"Pause": {answers: []http.Response{answer(403, "X-Wait", "4s"), fine}, statuses: []int{200, 200}, times: times{0, 4 * s, 4 * s},
@@ -133,7 +136,7 @@ func TestTransport(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				p := &provider{answers: tt.answers, began: time.Now()}
-				transport := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second burst 5"), Base: p}
+				transport := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second burst 5"), Base: p, MaxTries: 5}
 				if tt.change != nil {
 					tt.change(transport)
 				}
@@ -143,7 +146,8 @@ func TestTransport(t *testing.T) {
 					if tt.body != nil {
 						body = tt.body()
 					}
-					w, err := client.Post(url, "text/plain", body)
+					r, _ := http.NewRequest(http.MethodPut, url, body)
+					w, err := client.Do(r)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -179,10 +183,12 @@ func TestTransportErrors(t *testing.T) {
 			{&outgoing.Transport{MaxTries: -1}, nil, "the field Limiter is nil; give a *cluster.Node\nthe field Rule is nil; give a rule such as bucket.MustRule(\"provider\", \"20/second burst 1\")\nthe field MaxTries is -1"},
 			{&outgoing.Transport{Limiter: node, Rule: once, MaxPause: -1}, nil, "the field MaxPause is -1ns"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return -1 }}, nil, "Cost returned -1; give at least 0"},
-			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return 2 }}, cluster.ErrNever, "outgoing: no turn: "},
-			{&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("running", "2 concurrent")}, cluster.ErrConcurrent, ""},
+			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return 2 }}, cluster.ErrNever, "outgoing: not sent: "},
+			{&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("running", "2 concurrent")}, nil, "give that rule as Concurrent"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Concurrent: once}, nil, "the field Concurrent is a rate"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Requests: once}, nil, "Rule and Requests have the same name"},
 			{&outgoing.Transport{Limiter: node, Rule: once}, nil, ""},
-			{&outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: no turn: cluster: 1m0s to wait"},
+			{&outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: not sent: cluster: 1m0s to wait"},
 		} {
 			tt.transport.Base = p
 			open, began := 1, time.Now()
@@ -234,7 +240,7 @@ func (s slowRefusals) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestRefusalWithASlowBody(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
 		p := &provider{answers: []http.Response{busy, fine}, began: time.Now()}
-		client := &http.Client{Transport: &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second"), Base: slowRefusals{p}}}
+		client := &http.Client{Transport: &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second"), Base: slowRefusals{p}, MaxTries: 2}}
 		w, err := client.Get("https://api.example.com")
 		if err != nil {
 			t.Fatal(err)
@@ -246,37 +252,149 @@ func TestRefusalWithASlowBody(t *testing.T) {
 	})
 }
 
-func TestRetryAfter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // begins on 2000-01-01 at midnight UTC
-		const s = time.Second
-		for _, tt := range []struct {
-			response http.Response
-			want     time.Duration
-		}{
-			{answer(429, "Retry-After", "120"), 120 * s},
-			{answer(429, "Retry-After", " 7 "), 7 * s},
-			{answer(429, "Retry-After", "0"), s},
-			{answer(503, "Retry-After", "Sat, 01 Jan 2000 00:01:00 GMT"), 60 * s},
-			{answer(503, "Retry-After", "Sat, 01 Jan 2000 00:01:00 GMT", "Date", "Sat, 01 Jan 2000 00:00:50 GMT"), 10 * s},
-			{answer(503, "Retry-After", "Fri, 31 Dec 1999 23:59:59 GMT"), s},
-			{answer(429, "Retry-After", "99999999999999"), 9223372036 * s},
-			{answer(429, "Retry-After", "-5"), 0},
-			{answer(429, "Retry-After", "soon"), 0},
-			{answer(429), 0},
-			{answer(500, "Retry-After", "5"), 0},
-			{answer(301, "Retry-After", "5"), 0},
-			{answer(429, "RateLimit", `"a";r=0;t=1`), s},
-			{answer(429, "Retry-After", "3", "RateLimit", `"a";r=0;t=9`), 3 * s},
-			{answer(200, "RateLimit", `"a";r=0;t=1`), 0},
-			{answer(200, "RateLimit", `"a";r=0;t=5`), 5 * s},
-			{answer(200, "RateLimit", `"a";r=1;t=5`), 0},
-			{answer(200, "RateLimit", `"a";r=0`), 0},
-			{answer(200, "RateLimit", `"a";r=0;t=5, "b"; r=0 ; t=8;pk=:cHsdsRa894==:`, "RateLimit", `"c";r=2;t=90`), 8 * s},
-			{answer(200, "RateLimit", `"a, \";r=0;t=5";r=4;t=6`), 0},
-		} {
-			if got := outgoing.RetryAfter(&tt.response); got != tt.want {
-				t.Errorf("%d %v: got %v, want %v", tt.response.StatusCode, tt.response.Header, got, tt.want)
-			}
+// A request is sent again only if the user has asked for that, and only if it is safe.
+func TestOnlySafeRequestsAreResent(t *testing.T) {
+	refusals := []http.Response{busy, answer(503, "Retry-After", "1"), answer(429), answer(403, "Retry-After", "1")}
+	for _, tt := range []struct {
+		method, key    string
+		maxTries, sent int
+	}{
+		{"POST", "", 0, 1}, {"GET", "", 0, 1}, {"POST", "7", 0, 1},
+		{"POST", "", 3, 1}, {"PATCH", "", 3, 1}, {"PURGE", "", 3, 1},
+		{"POST", "7", 3, 3}, {"GET", "", 3, 3}, {"DELETE", "", 3, 3},
+	} {
+		for _, refusal := range refusals {
+			withNode(t, func(t *testing.T, node *cluster.Node) {
+				p := &provider{answers: []http.Response{refusal}}
+				transport := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second"), Base: p, MaxTries: tt.maxTries}
+				r, _ := http.NewRequest(tt.method, "https://pay.example.com", strings.NewReader("100 €"))
+				r.Header.Set("Idempotency-Key", tt.key)
+				w, err := transport.RoundTrip(r)
+				if err != nil || w.StatusCode != refusal.StatusCode || len(p.times) != tt.sent {
+					t.Errorf("%+v, status %d: sent %d times: %v, %v", tt, refusal.StatusCode, len(p.times), w, err)
+				}
+			})
 		}
-	})
+	}
+}
+
+// No caller hangs in a long pause: the first gets the refusal, and the others hear of the pause.
+func TestLongPause(t *testing.T) {
+	for _, pause := range []time.Duration{2 * time.Minute, 50 * time.Minute, 24 * time.Hour} {
+		for _, losesBlocks := range []bool{true} {
+			withNode(t, func(t *testing.T, node *cluster.Node) {
+				p := &provider{answers: []http.Response{answer(429, "Retry-After", fmt.Sprint(pause.Seconds())), fine}, began: time.Now()}
+				newClient := func(l outgoing.Limiter) *http.Client {
+					return &http.Client{Transport: &outgoing.Transport{Limiter: l, Rule: bucket.MustRule("provider", "10/second"), Base: p, MaxTries: 5}}
+				}
+				first, other := newClient(node), newClient(node)
+				if losesBlocks {
+					first = newClient(forgetful{node})
+					other = first
+				}
+				if w, err := first.Get("https://api.example.com"); err != nil || w.StatusCode != 429 {
+					t.Fatal(w, err)
+				}
+				_, err := other.Get("https://api.example.com")
+				wait, ok := errors.AsType[*outgoing.WaitError](err)
+				if !ok || !wait.Paused || wait.RetryAfter != pause || time.Since(p.began) > 0 {
+					t.Errorf("a pause of %v: %v after %v", pause, err, time.Since(p.began))
+				}
+				time.Sleep(pause - 30*time.Second)
+				if _, err := other.Get("https://api.example.com"); err != nil || !slices.Equal(p.times, []time.Duration{0, pause}) {
+					t.Errorf("near the end of %v: %v, requests at %v", pause, err, p.times)
+				}
+			})
+		}
+	}
+}
+
+// modelTransport has a limit of each kind. Its requests have an estimate of 4,000 tokens.
+func modelTransport(node *cluster.Node, base http.RoundTripper) *outgoing.Transport {
+	return &outgoing.Transport{
+		Limiter: node, Base: base,
+		Rule:       bucket.MustRule("tokens", "100000/day fixed"),
+		Cost:       func(*http.Request) int64 { return 4000 },
+		Requests:   bucket.MustRule("requests", "10/day fixed"),
+		Concurrent: bucket.MustRule("calls", "1 concurrent"),
+	}
+}
+
+// used returns the tokens that the key of the tests has used under a rule.
+func used(t *testing.T, node *cluster.Node, rule *bucket.Rule) int64 {
+	t.Helper()
+	d, err := node.Peek(t.Context(), rule, "api.example.com", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rule.Capacity() - d.Remaining
+}
+
+// Each case tries like an SDK until the answers end, and then settles 1,500 tokens, twice.
+func TestTokensAndRequests(t *testing.T) {
+	for name, tt := range map[string]struct {
+		answers          []http.Response
+		tokens, requests int64
+	}{
+		"accepted":              {[]http.Response{fine}, 1500, 1},
+		"refused four times":    {[]http.Response{busy, busy, answer(429), answer(503, "Retry-After", "1"), fine}, 1500, 5},
+		"never accepted":        {[]http.Response{busy, busy}, 0, 2},
+		"accepted with a pause": {[]http.Response{answer(200, "RateLimit", `"a";r=0;t=3`)}, 1500, 1},
+		"failed, then accepted": {[]http.Response{answer(500), fine}, 5500, 2},
+		"no turn as a request":  {slices.Repeat([]http.Response{busy}, 12), 0, 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNode(t, func(t *testing.T, node *cluster.Node) {
+				transport := modelTransport(node, &provider{answers: tt.answers})
+				ctx, cancel := context.WithCancel(t.Context())
+				ctx, settle := outgoing.WithSettle(ctx)
+				for range tt.answers {
+					r, _ := http.NewRequestWithContext(ctx, "POST", "https://api.example.com", nil)
+					if w, err := transport.RoundTrip(r); err == nil {
+						_ = w.Body.Close()
+					}
+				}
+				cancel()
+				if err := errors.Join(settle(1500), settle(1500)); err != nil {
+					t.Error(err)
+				}
+				time.Sleep(time.Minute)
+				if tokens, requests := used(t, node, transport.Rule), used(t, node, transport.Requests); tokens != tt.tokens || requests != tt.requests {
+					t.Errorf("used %d tokens and %d requests, want %d and %d", tokens, requests, tt.tokens, tt.requests)
+				}
+			})
+		})
+	}
+}
+
+// A request holds its slot until its response has ended, in whichever way.
+func TestSlotOfARequest(t *testing.T) {
+	for name, end := range map[string]func(*http.Response, context.CancelFunc){
+		"closed":    func(w *http.Response, _ context.CancelFunc) { _ = w.Body.Close() },
+		"read":      func(w *http.Response, _ context.CancelFunc) { _, _ = io.ReadAll(w.Body) },
+		"cancelled": func(_ *http.Response, cancel context.CancelFunc) { cancel() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNode(t, func(t *testing.T, node *cluster.Node) {
+				p := &provider{answers: []http.Response{fine}, began: time.Now()}
+				client := &http.Client{Transport: modelTransport(node, p)}
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				r, _ := http.NewRequestWithContext(ctx, "GET", "https://api.example.com", nil)
+				first, err := client.Do(r)
+				if err != nil {
+					t.Fatal(err)
+				}
+				time.AfterFunc(10*time.Second, func() { end(first, cancel) })
+				second, err := client.Get("https://api.example.com")
+				if err != nil {
+					t.Fatal(err)
+				}
+				_ = second.Body.Close()
+				if p.times[1].Truncate(time.Second) != 10*time.Second {
+					t.Errorf("requests at %v", p.times)
+				}
+			})
+		})
+	}
 }

@@ -1,0 +1,159 @@
+package outgoing
+
+import (
+	"bytes"
+	"cmp"
+	"io"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// RetryAfter returns the time for which a response asks to pause, or 0. The first line that fits counts:
+//
+//	Retry-After-Ms: 250                  with status 403, 429 or 503 (OpenAI, Azure)
+//	Retry-After: 2                       the same; also "2.0" (Shopify) or a date (RFC 9110)
+//	RateLimit: "name";r=0;t=2            with any status (draft-ietf-httpapi-ratelimit-headers-11)
+//	X-RateLimit-Remaining: 0             with any status, and X-RateLimit-Reset in seconds or as
+//	                                     a Unix time (GitHub); also without "X-"
+//	GitHub's secondary rate limit        a minute
+//	status 429                           a second (Stripe), except for Stripe's lock timeouts
+//
+// A time of 0 or in the past counts as a second. A response that isn't a refusal asks for no pause of a
+// second or less, because providers round up, and may have more tokens after a few milliseconds.
+//
+// Only GitHub's refusals have their reason in the body. RetryAfter reads the start of such a body, and
+// replaces r.Body so that the caller still gets all of it.
+func RetryAfter(r *http.Response) time.Duration {
+	if mayBeRefusal(r) || isFromGitHub(r) { // GitHub's GraphQL API refuses with status 200
+		if d := retryAfterField(r.Header); d > 0 {
+			return d
+		}
+	}
+	reset := max(rateLimitField(r.Header), resetField(r.Header, "X-RateLimit-"), resetField(r.Header, "RateLimit-"))
+	switch {
+	case reset > time.Second:
+		return reset
+	case !mayBeRefusal(r):
+		return 0
+	case reset > 0:
+		return reset
+	case isSecondaryLimit(r):
+		return time.Minute
+	case r.StatusCode == http.StatusTooManyRequests && !isLockTimeout(r):
+		return time.Second
+	}
+	return 0
+}
+
+func mayBeRefusal(r *http.Response) bool {
+	switch r.StatusCode {
+	case http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		return true
+	}
+	return false
+}
+
+// retryAfterField returns the time in Retry-After-Ms or Retry-After, or 0.
+func retryAfterField(h http.Header) time.Duration {
+	if ms, ok := parseNumber(h.Get("Retry-After-Ms")); ok {
+		return seconds(ms / 1000)
+	}
+	value := strings.TrimSpace(h.Get("Retry-After"))
+	if s, ok := parseNumber(value); ok {
+		return seconds(s)
+	}
+	if end, err := http.ParseTime(value); err == nil {
+		return seconds(end.Sub(providerTime(h)).Seconds())
+	}
+	return 0
+}
+
+// resetField returns the time in the field prefix+"Reset" if the field prefix+"Remaining" is 0, or else 0.
+func resetField(h http.Header, prefix string) time.Duration {
+	if remaining, ok := parseNumber(h.Get(prefix + "Remaining")); !ok || remaining > 0 {
+		return 0
+	}
+	reset, ok := parseNumber(h.Get(prefix + "Reset"))
+	if !ok {
+		return 0
+	}
+	// No provider asks for a pause of 30 years, so the size of the number tells its meaning.
+	now := float64(providerTime(h).UnixMilli()) / 1000
+	switch {
+	case reset > 9e11:
+		return seconds(reset/1000 - now)
+	case reset > 9e8:
+		return seconds(reset - now)
+	}
+	return seconds(reset)
+}
+
+// providerTime returns the time of a response by the provider's clock, which may differ from ours.
+func providerTime(h http.Header) time.Time {
+	if date, err := http.ParseTime(h.Get("Date")); err == nil {
+		return date
+	}
+	return time.Now()
+}
+
+// quoted is a string of a structured field (RFC 9651, section 3.3.3).
+var quoted = regexp.MustCompile(`"(?:\\.|[^"\\])*"`)
+
+// rateLimitField returns the time until all limits in the field RateLimit have tokens, or 0 if they have now.
+func rateLimitField(h http.Header) (longest time.Duration) {
+	list := quoted.ReplaceAllLiteralString(strings.Join(h.Values("RateLimit"), ","), "")
+	for limit := range strings.SplitSeq(list, ",") {
+		parameters := map[string]string{}
+		for p := range strings.SplitSeq(limit, ";") {
+			name, value, _ := strings.Cut(strings.TrimSpace(p), "=")
+			parameters[name] = value
+		}
+		if s, ok := parseNumber(parameters["t"]); ok && parameters["r"] == "0" {
+			longest = max(longest, seconds(s))
+		}
+	}
+	return longest
+}
+
+func isFromGitHub(r *http.Response) bool { return r.Header.Get("X-GitHub-Request-Id") != "" }
+
+// isSecondaryLimit tells GitHub's refusals for too many requests at once from those for a missing permission.
+func isSecondaryLimit(r *http.Response) bool {
+	looksLikeGitHub := isFromGitHub(r) || r.Header.Get("X-RateLimit-Remaining") != ""
+	if !looksLikeGitHub || r.Body == nil {
+		return false
+	}
+	start, _ := io.ReadAll(io.LimitReader(r.Body, 1024)) // the caller's next Read gets the error again
+	r.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(start), r.Body), r.Body}
+	return bytes.Contains(start, []byte("secondary rate limit"))
+}
+
+// isLockTimeout reports whether a 429 is Stripe's answer for one busy object, which concerns no other request.
+func isLockTimeout(r *http.Response) bool {
+	return r.Header.Get("Stripe-Version") != "" && r.Header.Get("Stripe-Rate-Limited-Reason") == ""
+}
+
+var decimal = regexp.MustCompile(`^\d+(\.\d+)?$`)
+
+// parseNumber reads a decimal number without a sign or an exponent.
+func parseNumber(s string) (n float64, ok bool) {
+	s = strings.TrimSpace(s)
+	if !decimal.MatchString(s) {
+		return 0, false
+	}
+	n, _ = strconv.ParseFloat(s, 64) // a number out of range is +Inf
+	return n, true
+}
+
+// seconds converts a provider's time to a pause, which is above 0 and at most a year.
+func seconds(s float64) time.Duration {
+	const year = 365 * 24 * 3600
+	d := time.Duration(min(max(0, s), year) * float64(time.Second))
+	return cmp.Or(d.Round(time.Microsecond), time.Second)
+}

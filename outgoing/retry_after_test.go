@@ -1,0 +1,93 @@
+package outgoing_test
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/outgoing"
+)
+
+func TestRetryAfter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // begins on 2000-01-01 at midnight UTC
+		const s = time.Second
+		for _, tt := range []struct {
+			response http.Response
+			want     time.Duration
+		}{
+			{answer(429, "Retry-After", "120"), 120 * s},
+			{answer(429, "Retry-After", " 7 "), 7 * s},
+			{answer(429, "Retry-After", "0"), s},
+			{answer(503, "Retry-After", "Sat, 01 Jan 2000 00:01:00 GMT"), 60 * s},
+			{answer(503, "Retry-After", "Sat, 01 Jan 2000 00:01:00 GMT", "Date", "Sat, 01 Jan 2000 00:00:50 GMT"), 10 * s},
+			{answer(503, "Retry-After", "Fri, 31 Dec 1999 23:59:59 GMT"), s},
+			{answer(429, "Retry-After", "99999999999999"), 365 * 24 * time.Hour},
+			{answer(429, "Retry-After", "-5"), s},
+			{answer(429, "Retry-After", "soon"), s},
+			{answer(429), s},
+			{answer(503), 0},
+			{answer(403), 0},
+			{answer(503, "Retry-After", "NaN"), 0},
+			{answer(429, "Retry-After", "2.0"), 2 * s},
+			{answer(429, "Retry-After", "0.25"), s / 4},
+			{answer(429, "Retry-After", "1", "Retry-After-Ms", "120"), 120 * time.Millisecond},
+			{answer(403, "Retry-After", "60"), 60 * s},
+			{answer(202, "Retry-After", "60"), 0},
+			{answer(200, "Retry-After", "60", "X-GitHub-Request-Id", "1"), 60 * s},
+			{answer(403, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "946684890"), 90 * s},
+			{answer(200, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "946684890"), 90 * s},
+			{answer(403, "X-RateLimit-Remaining", "7", "X-RateLimit-Reset", "946684890"), 0},
+			{answer(403, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "946684000"), s},
+			{answer(429, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "946684890", "Date", "Sat, 01 Jan 2000 00:01:00 GMT"), 30 * s},
+			{answer(429, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "946684890500"), 90*s + s/2},
+			{answer(429, "RateLimit-Remaining", "0", "RateLimit-Reset", "30"), 30 * s},
+			{answer(429, "Stripe-Version", "2025-09-30", "Stripe-Rate-Limited-Reason", "global-rate"), s},
+			{answer(429, "Stripe-Version", "2025-09-30"), 0},
+			{answer(500, "Retry-After", "5"), 0},
+			{answer(301, "Retry-After", "5"), 0},
+			{answer(429, "RateLimit", `"a";r=0;t=1`), s},
+			{answer(429, "Retry-After", "3", "RateLimit", `"a";r=0;t=9`), 3 * s},
+			{answer(200, "RateLimit", `"a";r=0;t=1`), 0},
+			{answer(200, "RateLimit", `"a";r=0;t=5`), 5 * s},
+			{answer(200, "RateLimit", `"a";r=1;t=5`), 0},
+			{answer(200, "RateLimit", `"a";r=0`), 0},
+			{answer(200, "RateLimit", `"a";r=0;t=5, "b"; r=0 ; t=8;pk=:cHsdsRa894==:`, "RateLimit", `"c";r=2;t=90`), 8 * s},
+			{answer(200, "RateLimit", `"a, \";r=0;t=5";r=4;t=6`), 0},
+		} {
+			if got := outgoing.RetryAfter(&tt.response); got != tt.want {
+				t.Errorf("%d %v: got %v, want %v", tt.response.StatusCode, tt.response.Header, got, tt.want)
+			}
+		}
+	})
+}
+
+// GitHub tells a secondary rate limit from a missing permission only in the body, which the caller still needs.
+func TestRetryAfterReadsGitHubsReason(t *testing.T) {
+	for body, want := range map[string]time.Duration{
+		`{"message":"You have exceeded a secondary rate limit."}` + strings.Repeat(" ", 5000): time.Minute,
+		`{"message":"Resource not accessible by integration"}`:                                0,
+	} {
+		w := answer(403, "X-GitHub-Request-Id", "1", "X-RateLimit-Remaining", "4000")
+		w.Body = io.NopCloser(strings.NewReader(body))
+		got := outgoing.RetryAfter(&w)
+		if left, _ := io.ReadAll(w.Body); got != want || string(left) != body {
+			t.Errorf("%.50s: a pause of %v, and %d bytes for the caller", body, got, len(left))
+		}
+	}
+}
+
+// Whatever a provider answers, the pause is between 0 and a year.
+func FuzzRetryAfter(f *testing.F) {
+	f.Add(429, "9223372036854775807", "", "", "")
+	f.Add(503, "Fri, 31 Dec 9999 23:59:59 GMT", "Sat, 01 Jan 2000 00:00:05 GMT", "", "")
+	f.Add(200, "", "", `"a,\"";r=0;t=2, "b";r=1`, strings.Repeat("9", 400))
+	f.Fuzz(func(t *testing.T, status int, after, date, limits, reset string) {
+		w := answer(status, "Retry-After", after, "Date", date, "RateLimit", limits, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", reset)
+		if d := outgoing.RetryAfter(&w); d < 0 || d > 365*24*time.Hour {
+			t.Errorf("%d %q: a pause of %v", status, w.Header, d)
+		}
+	})
+}

@@ -1,0 +1,79 @@
+package outgoing
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// WithSettle returns a context for one call to a provider whose cost is known only afterwards. The call
+// is charged the estimate from Cost, and settle replaces the estimate by the true number of tokens:
+//
+//	ctx, settle := outgoing.WithSettle(ctx)
+//	completion, err := client.Chat.Completions.New(ctx, question)
+//	if err == nil {
+//		err = settle(completion.Usage.TotalTokens)
+//	}
+//
+// If an SDK sends several requests with the context, settle applies to the last one. It does nothing if
+// the provider has refused that request, if none was sent, or if it was settled before. settle works even
+// if ctx has ended, and is safe for concurrent use. Its errors are those of Node.Settle, which also says
+// how much of an unused estimate comes back.
+func WithSettle(ctx context.Context) (_ context.Context, settle func(tokens int64) error) {
+	s := new(settlement)
+	return context.WithValue(ctx, settlementKey{}, s), func(tokens int64) error {
+		if tokens < 0 {
+			return fmt.Errorf("outgoing: a cost of %d tokens; give at least 0", tokens)
+		}
+		c, receipt := s.take()
+		if c == nil {
+			return nil
+		}
+		_, err := c.limiter.Settle(context.WithoutCancel(ctx), c.rule, c.key, receipt, tokens)
+		return err
+	}
+}
+
+type settlementKey struct{}
+
+// settlement holds the last charge that was made with a context of WithSettle.
+type settlement struct {
+	mu      sync.Mutex
+	call    *call // nil if there is nothing to settle
+	receipt bucket.Receipt
+}
+
+// settlementOf returns the settlement of ctx, or one that nobody reads.
+func settlementOf(ctx context.Context) *settlement {
+	if s, ok := ctx.Value(settlementKey{}).(*settlement); ok {
+		return s
+	}
+	return new(settlement)
+}
+
+func (s *settlement) record(c *call) {
+	if !c.hasCost {
+		return // for example a request for an access token, through another Transport
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.call, s.receipt = c, c.receipt
+}
+
+func (s *settlement) forget(c *call) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.call == c {
+		s.call = nil
+	}
+}
+
+func (s *settlement) take() (*call, bucket.Receipt) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.call
+	s.call = nil
+	return c, s.receipt
+}
