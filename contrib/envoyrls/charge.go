@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,80 +13,96 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// decideAll decides all parts at once, and reports whether the request is over the limit. After a
-// denial or an error, all charges are refunded. Node.TakeAll is not enough, because a part with
-// Quota can be over its limit while the request passes.
+// returnTime is the part of Envoy's deadline that is reserved for the way back.
+const returnTime = 2 * time.Millisecond
+
+// decideAll decides all parts at once, and reports whether the request is over the limit. An error in one
+// part never hides the denial of another, because Envoy lets a request pass after an error.
 func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err error) {
-	err = forEach(parts, func(p *part) error { return s.decide(ctx, p) })
-	over = err == nil && isOver(parts)
-	if err != nil || over && !s.options.ChargeDenied {
-		// If a refund fails, the charge stays. The response is the same.
-		_ = forEach(parts, func(p *part) error { return s.refund(context.WithoutCancel(ctx), p) })
-		return over, err
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-returnTime))
+		defer cancel()
 	}
-	return over, forEach(parts, func(p *part) error { return s.finish(ctx, p) })
+	forEach(len(parts), func(i int) {
+		p := &parts[i]
+		p.decision, p.err = s.decide(ctx, p)
+	})
+	over = isOver(parts)
+	s.correct(ctx, parts, over)
+	if over {
+		return true, nil
+	}
+	for i := range parts {
+		err = errors.Join(err, parts[i].err)
+	}
+	return false, err
 }
 
-func (s *Service) decide(ctx context.Context, p *part) (err error) {
+func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) {
 	switch {
 	case p.Rule == nil:
+		return bucket.Decision{}, nil
 	case p.tokens < 0: // never over the limit
-		p.decision, err = s.limiter.Peek(ctx, p.Rule, p.Key, 0)
-		p.decision.Allowed, p.decision.WouldDeny = true, false
-	case p.tokens == 0:
-		p.decision, err = s.peek(ctx, p)
-	default:
-		p.decision, err = s.limiter.Take(ctx, p.Rule, p.Key, p.tokens)
-	}
-	return err
-}
-
-// peek decides as for one token. Remaining includes this token.
-func (s *Service) peek(ctx context.Context, p *part) (bucket.Decision, error) {
-	d, err := s.limiter.Peek(ctx, p.Rule, p.Key, 1)
-	if d.Allowed && !d.WouldDeny {
-		d.Remaining = min(d.Remaining+1, d.Limit.Capacity())
-	}
-	return d, err
-}
-
-// finish gives tokens back, or charges the rest, after the decision about the request.
-func (s *Service) finish(ctx context.Context, p *part) (err error) {
-	switch {
-	case p.Rule != nil && p.tokens < 0:
-		p.decision, err = s.limiter.Settle(ctx, p.Rule, p.Key, bucket.Receipt{}, p.tokens)
-	case s.options.ChargeDenied:
-		err = s.chargeRest(ctx, p)
-	}
-	return err
-}
-
-// maxRestAttempts is the number of attempts to charge the remaining tokens while other requests
-// charge the same key.
-const maxRestAttempts = 3
-
-// chargeRest charges the remaining tokens if the cost was higher.
-func (s *Service) chargeRest(ctx context.Context, p *part) error {
-	d := p.decision
-	for range maxRestAttempts {
-		if p.Rule == nil || p.tokens == 0 || d.Allowed && !d.WouldDeny || d.Degraded || d.Remaining <= 0 {
-			break
+		d, err := s.limiter.Peek(ctx, p.Rule, p.Key, 0)
+		d.Allowed, d.WouldDeny = true, false
+		return d, err
+	case p.tokens == 0: // decided as for one token, which stays in Remaining
+		d, err := s.limiter.Peek(ctx, p.Rule, p.Key, 1)
+		if d.Allowed && !d.WouldDeny {
+			d.Remaining = min(d.Remaining+1, d.Limit.Capacity())
 		}
-		var err error
-		if d, err = s.limiter.Take(ctx, p.Rule, p.Key, min(d.Remaining, p.tokens)); err != nil {
-			return nil // the decision about the request stands
-		}
-		p.decision.Remaining = d.Remaining
+		return d, err
 	}
-	return nil
+	return s.limiter.Take(ctx, p.Rule, p.Key, p.tokens)
 }
 
-func (s *Service) refund(ctx context.Context, p *part) error {
-	if p.decision.Receipt.Tokens() == 0 {
+// correct makes the charges and refunds that depend on the decisions. The response doesn't depend on
+// their results, so it waits for them only until ctx ends. The Limiter bounds their time.
+func (s *Service) correct(ctx context.Context, parts []part, over bool) {
+	var corrections []func(context.Context)
+	for i := range parts {
+		if f := s.correction(&parts[i], over); f != nil {
+			corrections = append(corrections, f)
+		}
+	}
+	if len(corrections) == 0 {
+		return
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		forEach(len(corrections), func(i int) { corrections[i](context.WithoutCancel(ctx)) })
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// correction returns what is left to do for a part, or nil, and sets the part's remaining tokens to what
+// they will be afterwards. Nobody could act on the error of a correction; the node counts lost refunds.
+func (s *Service) correction(p *part, requestIsOver bool) func(context.Context) {
+	if !p.isDecided() {
 		return nil
 	}
-	_, err := s.limiter.Settle(ctx, p.Rule, p.Key, p.decision.Receipt, 0)
-	return err
+	d := p.decision
+	exceeds := !d.Allowed || d.WouldDeny
+	undo := requestIsOver && s.options.RefundDenied
+	switch {
+	case exceeds && p.tokens > 0 && d.Remaining > 0:
+		// Envoy may be reporting the cost of a response that it has sent already. Without this charge,
+		// a client whose responses cost more than what is left would never be stopped.
+		p.decision.Remaining = 0
+		return func(ctx context.Context) { _, _ = s.limiter.TakeAtMost(ctx, p.Rule, p.Key, p.tokens) }
+	case !exceeds && p.tokens > 0 && undo:
+		p.decision.Remaining = min(d.Remaining+p.tokens, d.Limit.Capacity())
+		return func(ctx context.Context) { _, _ = s.limiter.Settle(ctx, p.Rule, p.Key, d.Receipt, 0) }
+	case p.tokens < 0 && !undo:
+		p.decision.Remaining = min(d.Remaining-p.tokens, d.Limit.Capacity())
+		return func(ctx context.Context) { _, _ = s.limiter.Settle(ctx, p.Rule, p.Key, bucket.Receipt{}, p.tokens) }
+	}
+	return nil
 }
 
 // isOver reports whether a request is over the limit.
@@ -106,16 +123,22 @@ func isOver(parts []part) bool {
 	return quotas > 0 && quotasOver == quotas
 }
 
-// forEach calls f for all parts at once, and joins the errors.
-func forEach(parts []part, f func(*part) error) error {
-	errs := make([]error, len(parts))
+// maxParallel bounds the goroutines for one request.
+const maxParallel = 256
+
+// forEach calls f for 0 to n-1 in parallel.
+func forEach(n int, f func(i int)) {
 	var wg sync.WaitGroup
-	for i := 1; i < len(parts); i++ {
-		wg.Go(func() { errs[i] = f(&parts[i]) })
+	work := func(first int) {
+		for i := first; i < n; i += maxParallel {
+			f(i)
+		}
 	}
-	errs[0] = f(&parts[0])
+	for first := 1; first < min(n, maxParallel); first++ {
+		wg.Go(func() { work(first) })
+	}
+	work(0)
 	wg.Wait()
-	return errors.Join(errs...)
 }
 
 // statusOf returns the status for an error of the limiter.

@@ -12,9 +12,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// MaxSize is the largest size of one file in bytes, as for a Kubernetes ConfigMap.
-const MaxSize = 1 << 20
-
 // Config is a Source with a configuration in the format of envoyproxy/ratelimit. A Config is
 // immutable.
 //
@@ -49,14 +46,16 @@ const MaxSize = 1 << 20
 // stays after a change of the numbers, and after a change to a rules file. The end of a name with
 // more than 256 bytes is replaced by a digest.
 type Config struct {
-	domains map[string]*tree
-	rules   []*bucket.Rule
+	domains  map[string]*tree
+	rules    []*bucket.Rule
+	warnings []error
 }
 
 // ParseConfig reads the content of one file with one domain. name is the name of the file in
 // errors. All rules get the options, such as bucket.WithFailurePolicy.
 // bucket.WithMode(bucket.Shadow) is the global shadow mode of envoyproxy/ratelimit. The error joins
-// a *rules.Fault, with line and column, for each of the first 100 mistakes.
+// a *rules.Fault, with line and column, for each of the first 100 mistakes. What
+// envoyproxy/ratelimit ignores is no mistake; see Config.Warnings.
 func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Config, error) {
 	b := newBuilder(options)
 	b.read(name, data)
@@ -64,13 +63,14 @@ func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Confi
 }
 
 // LoadConfig reads all files that match a pattern of filepath.Glob, in the order of their names.
-// Several files may have parts of one domain. The errors are those of ParseConfig and of package
+// It skips directories. Several files may have parts of one domain. The errors are those of ParseConfig and of package
 // os. A pattern without a file is an error.
 func LoadConfig(pattern string, options ...bucket.RuleOption) (*Config, error) {
 	paths, err := filepath.Glob(pattern)
 	if err != nil {
 		return nil, fmt.Errorf("envoyrls: %q: %w", pattern, err)
 	}
+	paths = slices.DeleteFunc(paths, isDir) // such as ..data in a volume of Kubernetes
 	if len(paths) == 0 {
 		return nil, fmt.Errorf("envoyrls: no file matches %q", pattern)
 	}
@@ -87,6 +87,11 @@ func LoadConfig(pattern string, options ...bucket.RuleOption) (*Config, error) {
 	return b.config()
 }
 
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
 func readFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	switch {
@@ -94,8 +99,6 @@ func readFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("envoyrls: %w", err)
 	case !info.Mode().IsRegular(): // the read of a pipe could block
 		return nil, fmt.Errorf("envoyrls: %s is not a regular file", path)
-	case info.Size() > MaxSize:
-		return nil, fmt.Errorf("envoyrls: %s is over 1 MiB; split it", path)
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -108,6 +111,10 @@ func readFile(path string) ([]byte, error) {
 func (c *Config) Find(domain string, entries []*common.RateLimitDescriptor_Entry) (Match, bool) {
 	return search(c.domains, domain, entries)
 }
+
+// Warnings returns a *rules.Fault for each of the first 100 parts of the files that have no effect, here
+// as in envoyproxy/ratelimit: a field at the wrong level, a repeated field, a second document. Log them.
+func (c *Config) Warnings() []error { return slices.Clone(c.warnings) }
 
 // All returns the rules in the order of the files, for example to change their modes.
 func (c *Config) All() iter.Seq[*bucket.Rule] { return slices.Values(c.rules) }

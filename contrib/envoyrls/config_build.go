@@ -1,8 +1,8 @@
 package envoyrls
 
 import (
-	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 
@@ -12,8 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// maxDepth is the largest number of levels of descriptors.
-const maxDepth = maxEntries
+// maxDepth is the largest number of levels of descriptors. It ends a cycle of aliases.
+const maxDepth = 100
 
 // builder makes a Config from one or more files.
 type builder struct {
@@ -38,12 +38,13 @@ func (b *builder) config() (*Config, error) {
 	if err := b.err(); err != nil {
 		return nil, err
 	}
+	b.result.warnings = b.warnings
 	return &b.result, nil
 }
 
 // read adds the content of a file.
 func (b *builder) read(name string, data []byte) {
-	b.file, b.left = name, maxAliased+len(data) // each node has at least one byte
+	b.file, b.left = name, maxNodes(len(data))
 	root := b.document(data)
 	if root == nil {
 		return
@@ -51,7 +52,7 @@ func (b *builder) read(name string, data []byte) {
 	fields := b.fields(root, "", "domain", "descriptors")
 	domain := b.text(fields["domain"], "domain")
 	if domain == "" {
-		b.fault(root, "domain", "no domain; write domain: and a name at the begin of the file")
+		b.fault(root, "domain", "no domain; write domain: and a name at the start of the file")
 		return
 	}
 	t := b.result.domains[domain]
@@ -67,7 +68,7 @@ func (b *builder) descriptors(list *yaml.Node, t *tree, at, path string, depth i
 	for i, n := range b.items(list, at) {
 		at := fmt.Sprintf("%s[%d]", at, i+1)
 		if depth == 0 {
-			b.fault(n, at, "more than %d levels of descriptors; a request has fewer entries", maxDepth)
+			b.fault(n, at, "more than %d levels of descriptors; look for an alias that contains itself", maxDepth)
 			return
 		}
 		fields := b.fields(n, at, "key", "value", "rate_limit", "descriptors", "shadow_mode", "quota_mode",
@@ -81,7 +82,7 @@ func (b *builder) descriptors(list *yaml.Node, t *tree, at, path string, depth i
 			continue
 		}
 		shared := b.flag(fields["share_threshold"], at+".share_threshold")
-		if shared && !strings.Contains(value, "*") {
+		if shared && !strings.Contains(key+value, "*") {
 			b.fault(fields["share_threshold"], at+".share_threshold", "share_threshold needs a value with *; leave it out")
 		}
 		child := b.child(t, n, at, key, value, shared)
@@ -108,12 +109,12 @@ func (b *builder) child(t *tree, n *yaml.Node, at, key, value string, shared boo
 	}
 	b.places[p] = fmt.Sprintf("%s:%d", b.file, n.Line)
 	switch {
+	case strings.Contains(key+value, "*"):
+		w := newWildcard(key, value, shared)
+		t.wild = append(t.wild, w)
+		return w.child
 	case value == "":
 		return t.childAlone(key)
-	case strings.Contains(value, "*"):
-		child := &tree{strict: true}
-		t.wild = append(t.wild, wildcard{key, strings.Split(value, "*"), shared, child})
-		return child
 	}
 	return t.child(key, value)
 }
@@ -138,7 +139,8 @@ func (b *builder) leaf(fields map[string]*yaml.Node, at, path string) (m Match) 
 	m.Replaces = b.replaces(limit["replaces"], at+".replaces", m.Name)
 	word := b.text(limit["unit"], at+".unit")
 	u, known := unitOf(word)
-	if m.Unlimited = b.flag(limit["unlimited"], at+".unlimited"); m.Unlimited {
+	m.Unlimited = b.flag(limit["unlimited"], at+".unlimited")
+	if m.Unlimited {
 		if known {
 			b.fault(limit["unit"], at+".unit", "a unit for an unlimited descriptor; leave out unit or unlimited")
 		}
@@ -147,20 +149,32 @@ func (b *builder) leaf(fields map[string]*yaml.Node, at, path string) (m Match) 
 	if !known {
 		b.fault(or(limit["unit"], n), at+".unit", "unknown unit %q; choose second, minute, hour, day, week, month or year", shorten(word))
 	}
-	count, err := strconv.ParseUint(b.text(limit["requests_per_unit"], at+".requests_per_unit"), 10, 32)
-	if err != nil {
-		b.fault(or(limit["requests_per_unit"], n), at+".requests_per_unit", "expected a whole number up to 4294967295")
-	}
-	if !known || err != nil {
+	count, ok := b.count(limit["requests_per_unit"], n, at+".requests_per_unit")
+	if !known || !ok {
 		return m
 	}
-	m.Rule, err = bucket.NewRule(bounded(path), []bucket.Limit{window(int64(count), u.per)}, options...)
+	rule, err := bucket.NewRule(bounded(path), []bucket.Limit{window(count, u.per)}, options...)
 	if err != nil { // an error in the caller's options
 		b.fault(n, at, "%v", err)
 		return m
 	}
-	b.result.rules = append(b.result.rules, m.Rule)
+	m.Rule = rule
+	b.result.rules = append(b.result.rules, rule)
 	return m
+}
+
+// count reads a number of requests in any notation of YAML 1.1, such as 1_000 or 0x10.
+func (b *builder) count(n, parent *yaml.Node, at string) (count int64, ok bool) {
+	if isBlank(n) {
+		b.warn(parent, at, "no number, so the limit is 0 and denies every request")
+		return 0, true
+	}
+	count, err := strconv.ParseInt(strings.ReplaceAll(b.text(n, at), "_", ""), 0, 64)
+	if err != nil || count < 0 || count > math.MaxUint32 {
+		b.fault(n, at, "expected a whole number up to 4294967295")
+		return 0, false
+	}
+	return count, true
 }
 
 // replaces reads the names of the limits that a limit replaces.
@@ -194,7 +208,7 @@ func (b *builder) metadata(n *yaml.Node, at string) *structpb.Struct {
 	}
 	s, err := structpb.NewStruct(tree)
 	if err != nil {
-		b.fault(n, at, "%s", strings.ReplaceAll(errors.Unwrap(err).Error(), "\u00a0", " "))
+		b.fault(n, at, "%s", strings.ReplaceAll(err.Error(), "\u00a0", " "))
 		return nil
 	}
 	return s

@@ -2,6 +2,7 @@ package envoyrls_test
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -26,15 +27,11 @@ func TestFaults(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"", "c:1:1: the file is empty; write domain: and descriptors:"},
 		{"a: [", "c:2:1: not YAML: "},
-		{"\xff", "c: an invalid byte; write the file in UTF-8"},
-		{strings.Repeat("#", envoyrls.MaxSize+1), "c: the file is over 1 MiB; split it"},
-		{"domain: d\n---\ndomain: e\n", "c:2:1: a second document; write each domain in a separate file"},
-		{"domain: d\n---\n[", "c:4:1: not YAML: "},
+		{"\xff", "not YAML: "},
 		{"x", "c:1:1: expected a mapping with domain, descriptors"},
-		{"descriptors: []", "c:1:1: domain: no domain; write domain: and a name at the begin of the file"},
+		{"descriptors: []", "c:1:1: domain: no domain; write domain: and a name at the start of the file"},
 		{"domain: [d]", "c:1:9: domain: expected a text, not a list or a mapping"},
 		{"domain: d\ndomains: e", `c:2:1: unknown field "domains"; the fields are domain, descriptors`},
-		{"domain: d\ndomain: e", `c:2:1: a second "domain", after line 1; keep one`},
 		{"domain: d\n[a]: e", `c:2:1: unknown field ""; the fields are domain, descriptors`},
 		{"domain: d\ndescriptors: {key: a}", "c:2:14: descriptors: expected a list with a dash before each item"},
 		{"domain: d\ndescriptors:\n  - a", "c:3:5: descriptors[1]: expected a mapping with key, value, "},
@@ -50,7 +47,6 @@ func TestFaults(t *testing.T) {
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {requests_per_unit: 5}", `c:4:17: descriptors[1].rate_limit.unit: unknown unit ""; choose second, minute, hour, day, week, month or year`},
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: fortnight, requests_per_unit: 5}", `c:4:24: descriptors[1].rate_limit.unit: unknown unit "fortnight"`},
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: unknown, requests_per_unit: 5}", `unknown unit "unknown"`},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day}", "c:4:17: descriptors[1].rate_limit.requests_per_unit: expected a whole number up to 4294967295"},
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day, requests_per_unit: 4294967296}", "c:4:48: descriptors[1].rate_limit.requests_per_unit: expected"},
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day, requests_per_unit: -1}", "c:4:48: "},
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day, unlimited: true}", "c:4:24: descriptors[1].rate_limit.unit: a unit for an unlimited descriptor"},
@@ -58,7 +54,8 @@ func TestFaults(t *testing.T) {
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unlimited: true, replaces: [{}]}", "c:4:46: descriptors[1].rate_limit.replaces[1].name: no name"},
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unlimited: true, replaces: [b]}", "c:4:46: descriptors[1].rate_limit.replaces[1]: expected a mapping with name"},
 		{"domain: d\ndescriptors:\n  - {key: a, metadata: [b]}", "c:3:24: descriptors[1].metadata: expected a mapping"},
-		{"domain: d\ndescriptors: &a\n  - {key: a, descriptors: *a}", "more than 32 levels of descriptors"},
+		{"&a {domain: d, <<: *a}", "expected a mapping after <<"},
+		{"domain: d\ndescriptors: &a\n  - {key: a, descriptors: *a}", "more than 100 levels of descriptors"},
 		{"domain: d\ndescriptors:\n  - {key: a, metadata: &m {b: *m}}", "descriptors[1].metadata: too many nodes, or too many levels; write less"},
 	} {
 		_, err := envoyrls.ParseConfig("c", []byte(c.text))
@@ -68,6 +65,52 @@ func TestFaults(t *testing.T) {
 		}
 		if _, ok := errors.AsType[*rules.Fault](err); !ok {
 			t.Errorf("%.80q: %T", c.text, err)
+		}
+	}
+}
+
+// envoyproxy/ratelimit loads all of these files, with this limit for the entry a=b.
+func TestFilesThatTheReferenceLoads(t *testing.T) {
+	const head, five = "domain: d\ndescriptors:\n", "rate_limit: {unit: day, requests_per_unit: 5}"
+	limit := func(text string) string { return head + "  - {key: a, rate_limit: {unit: day, " + text + "}}\n" }
+	plain := limit("requests_per_unit: 5")
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(plain, ""), "\x00") + "\x00"
+	for name, c := range map[string]struct {
+		text    string
+		count   int64
+		warning string
+	}{
+		"underscores":        {limit("requests_per_unit: 1_000"), 1000, ""},
+		"hexadecimal":        {limit("requests_per_unit: 0x10"), 16, ""},
+		"octal":              {limit("requests_per_unit: 010"), 8, ""},
+		"a sign":             {limit("requests_per_unit: +5"), 5, ""},
+		"no number":          {limit(""), 0, "denies every request"},
+		"y and n":            {limit("requests_per_unit: 5, unlimited: n"), 5, ""},
+		"a repeated field":   {limit("requests_per_unit: 4, requests_per_unit: 5"), 5, `a second "requests_per_unit" replaces that of line 3`},
+		"the wrong level":    {limit("requests_per_unit: 5, shadow_mode: true"), 5, `c:3:60: descriptors[1].rate_limit: "shadow_mode" has no effect at this level`},
+		"a name at the top":  {"name: mine\n" + plain, 5, `"name" has no effect`},
+		"a second document":  {plain + "---\ndomain: e\n", 5, "only the first document"},
+		"a broken document":  {plain + "---\n[", 5, "only the first document"},
+		"markers":            {"---\n" + plain + "---\n", 5, ""},
+		"a merge key":        {head + "  - {key: x, rate_limit: &r {unit: day, requests_per_unit: 4}}\n  - {key: a, rate_limit: {<<: *r, requests_per_unit: 5}}", 5, ""},
+		"a list of merges":   {limit("<<: [{requests_per_unit: 5}, {requests_per_unit: 4}]"), 5, ""},
+		"a merge comes last": {limit("requests_per_unit: 4, <<: {requests_per_unit: 5}"), 5, ""},
+		"UTF-16":             {utf16, 5, ""},
+		"2 MiB":              {plain + strings.Repeat("# "+strings.Repeat("x", 1022)+"\n", 2048), 5, ""},
+		"an asterisk as key": {head + "  - {key: '*', share_threshold: true, " + five + "}", 5, ""},
+		"a key with one":     {head + "  - {key: 'a*', value: b, " + five + "}", 5, ""},
+	} {
+		loaded, err := envoyrls.ParseConfig("c", []byte(c.text))
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			continue
+		}
+		if m, _ := loaded.Find("d", request("d", "a=b").Descriptors[0].Entries); m.Rule == nil || m.Rule.Capacity() != c.count || m.Rule.Mode() != bucket.Enforce {
+			t.Errorf("%s: the rule is %v", name, m.Rule)
+		}
+		warnings := errors.Join(loaded.Warnings()...)
+		if (warnings == nil) != (c.warning == "") || !strings.Contains(fmt.Sprint(warnings), c.warning) {
+			t.Errorf("%s: the warnings are %v, want %s", name, warnings, c.warning)
 		}
 	}
 }
@@ -163,19 +206,18 @@ func TestLoadConfig(t *testing.T) {
 	write("b.yaml", "{domain: d, descriptors: [{key: b, "+limit+"}]}")
 	write("a.yaml", "{domain: d, descriptors: [{key: a, "+limit+"}]}")
 	write("c.yml", "does not match")
+	ok(t, os.Mkdir(filepath.Join(dir, "e.yaml"), 0o700))
 	c, err := envoyrls.LoadConfig(dir + "/*.yaml")
 	ok(t, err)
 	if got := ruleTexts(c); got != "d/a: 1 per 1 day fixed aligned\nd/b: 1 per 1 day fixed aligned\n" {
 		t.Error(got)
 	}
 	write("c.yaml", "{domain: d, descriptors: [{key: a}, {}]}")
-	write("d.yaml", strings.Repeat("#", envoyrls.MaxSize+1))
-	ok(t, os.Mkdir(filepath.Join(dir, "e.yaml"), 0o700))
 	ok(t, os.Symlink("nowhere", filepath.Join(dir, "f.yaml")))
 	_, err = envoyrls.LoadConfig(dir + "/*.yaml")
 	for _, says := range []string{
 		`c.yaml:1:27: descriptors[1]: a second key "a" with the value "", after ` + dir + "/a.yaml:1", "c.yaml:1:37: descriptors[2].key: ",
-		"d.yaml is over 1 MiB; split it", "e.yaml is not a regular file", "f.yaml: no such file",
+		"f.yaml: no such file",
 	} {
 		if !strings.Contains(err.Error(), says) {
 			t.Errorf("%v\nlacks %s", err, says)

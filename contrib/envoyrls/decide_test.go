@@ -1,6 +1,7 @@
 package envoyrls_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -46,9 +47,9 @@ func TestRequests(t *testing.T) {
 			{key: to_number, rate_limit: {unit: day, requests_per_unit: 3}}]}`, []step{
 			{0, "message_type=marketing to_number=1, to_number=1", "OK: OK 1, OK 2"},
 			{0, "message_type=marketing to_number=1, to_number=1", "OK: OK 0, OK 1"},
-			{0, "message_type=marketing to_number=1, to_number=1", "OVER_LIMIT: OVER_LIMIT 0, OK 0"},
+			{0, "message_type=marketing to_number=1, to_number=1", "OVER_LIMIT: OVER_LIMIT 0, OK 1"},
 			{0, "to_number=1", "OK: OK 0"}, // the denied request was not charged
-			{0, "message_type=marketing to_number=2, to_number=1", "OVER_LIMIT: OK 1, OVER_LIMIT 0"},
+			{0, "message_type=marketing to_number=2, to_number=1", "OVER_LIMIT: OK 2, OVER_LIMIT 0"},
 			{0, "message_type=marketing to_number=2", "OK: OK 1"},
 			{0, "message_type=marketing", noRule}, {0, "message_type=news to_number=1", noRule},
 		}},
@@ -88,7 +89,7 @@ func TestRequests(t *testing.T) {
 			{key: all, rate_limit: {unit: minute, requests_per_unit: 3}}]}`, []step{
 			{0, "service=one, service=two, all=1", "OK: OK 0, OK 1, OK 2"},
 			{0, "service=one, service=two, all=1", "OK: OVER_LIMIT 0, OK 0, OK 1"},
-			{0, "service=one, service=two, all=1", "OVER_LIMIT: OVER_LIMIT 0, OVER_LIMIT 0, OK 0"},
+			{0, "service=one, service=two, all=1", "OVER_LIMIT: OVER_LIMIT 0, OVER_LIMIT 0, OK 1"},
 			{0, "all=1", "OK: OK 0"},
 			{0, "service=one, all=1", "OVER_LIMIT: OVER_LIMIT 0, OVER_LIMIT 0"},
 		}},
@@ -106,7 +107,7 @@ func TestRequests(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := service(t, newNode(t), config(t, c.config), envoyrls.Options{})
+				s := service(t, newNode(t), config(t, c.config), envoyrls.Options{RefundDenied: true})
 				for _, step := range c.steps {
 					time.Sleep(step.after)
 					expect(t, s, request("d", step.descriptors), step.want)
@@ -123,7 +124,7 @@ func TestHits(t *testing.T) {
 		node := newNode(t)
 		for _, chargeDenied := range []bool{false, true} {
 			time.Sleep(time.Minute)
-			s := service(t, node, config(t, text), envoyrls.Options{ChargeDenied: chargeDenied})
+			s := service(t, node, config(t, text), envoyrls.Options{RefundDenied: !chargeDenied})
 			r := request("d", "a=1, a=3")
 			r.HitsAddend = 3
 			expect(t, s, r, "OK: OK 7, OK 7")
@@ -132,25 +133,51 @@ func TestHits(t *testing.T) {
 			expect(t, s, r, "OK: OK 1, OK 7")
 			r = request("d", "a=1")
 			r.HitsAddend = 2
-			if !chargeDenied {
-				expect(t, s, r, "OVER_LIMIT: OVER_LIMIT 1")
-				expect(t, s, request("d", "a=1"), "OK: OK 0")
-			} else {
-				expect(t, s, r, denied) // charges the last token
-			}
+			expect(t, s, r, denied) // charges the last token
 			r.Descriptors[0].HitsAddend = wrapperspb.UInt64(0)
 			expect(t, s, r, denied)
-			expect(t, s, request("d", "b=1, a=2"), "OVER_LIMIT: OVER_LIMIT 0, OK 9")
-			want := "OK: OK 9"
+			left := 10
 			if chargeDenied {
-				want = "OK: OK 8"
+				left = 9
 			}
-			expect(t, s, request("d", "a=2"), want)
+			expect(t, s, request("d", "b=1, a=2"), fmt.Sprint("OVER_LIMIT: OVER_LIMIT 0, OK ", left))
+			expect(t, s, request("d", "a=2"), fmt.Sprint("OK: OK ", left-1))
 		}
 	})
 }
 
-// Negative hits give tokens back, up to the whole limit, unless the request is denied.
+// Envoy asks before each request, and reports the cost after the response. The last cost is more than is left.
+func TestCostsAfterTheResponse(t *testing.T) {
+	configured := func(t *testing.T) envoyrls.Source {
+		return config(t, "{domain: d, descriptors: [{key: a, rate_limit: {unit: day, requests_per_unit: 300000}}]}")
+	}
+	twoLimits := func(t *testing.T) envoyrls.Source {
+		return ruleSource(t, "rules: {d/a: 300000/hour; 900000/day fixed}")
+	}
+	for _, source := range []func(*testing.T) envoyrls.Source{configured, twoLimits} {
+		for _, options := range []envoyrls.Options{{}, {RefundDenied: true}} {
+			for cost, want := range map[uint64]int{70_000: 5, 299_999: 2, 300_001: 1, 1 << 63: 1} {
+				synctest.Test(t, func(t *testing.T) {
+					s := service(t, newNode(t), source(t), options)
+					passes := func(hits uint64) bool {
+						r := request("d", "a=1")
+						r.Descriptors[0].HitsAddend = wrapperspb.UInt64(hits)
+						return strings.HasPrefix(text(s.ShouldRateLimit(t.Context(), r)), "OK")
+					}
+					responses := 0
+					for ; responses < 100 && passes(0); responses++ {
+						passes(cost)
+					}
+					if responses != want {
+						t.Errorf("%d responses of %d hits with %+v, want %d", responses, cost, options, want)
+					}
+				})
+			}
+		}
+	}
+}
+
+// Negative hits give tokens back, up to the whole limit. With RefundDenied, a denied request changes nothing.
 func TestNegativeHits(t *testing.T) {
 	const text = `{domain: d, descriptors: [{key: a, rate_limit: {unit: minute, requests_per_unit: 10}}, {key: b, rate_limit: {unit: minute, requests_per_unit: 0}}]}`
 	for _, tt := range []struct {
@@ -161,7 +188,7 @@ func TestNegativeHits(t *testing.T) {
 		{true, "OVER_LIMIT: OK 7, OVER_LIMIT 0", "OK: OK 6"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := service(t, newNode(t), config(t, text), envoyrls.Options{ChargeDenied: tt.chargeDenied})
+			s := service(t, newNode(t), config(t, text), envoyrls.Options{RefundDenied: !tt.chargeDenied})
 			for _, step := range []struct {
 				hits        uint32
 				isNegative  bool // for the first descriptor
@@ -203,7 +230,7 @@ func TestOverrides(t *testing.T) {
 		ask("x=1 y=2", 1, envoytype.RateLimitUnit_YEAR, "OK: OK 0")
 		ask("x=1 y=2", 1, envoytype.RateLimitUnit_YEAR, denied)
 		expect(t, s, request("d", "a=1"), "OK: OK 9")
-		ask("a=1", 1, envoytype.RateLimitUnit_UNKNOWN, "rpc error: code = InvalidArgument desc = envoyrls: descriptors[0]: the limit has the unit UNKNOWN; give SECOND to YEAR")
+		ask("a=1", 1, envoytype.RateLimitUnit_UNKNOWN, "OK: OK 8") // the configured rule
 		elsewhere := request("elsewhere", "a=1")
 		elsewhere.Descriptors[0].Limit = &common.RateLimitDescriptor_RateLimitOverride{Unit: envoytype.RateLimitUnit_HOUR}
 		expect(t, s, elsewhere, noRule)

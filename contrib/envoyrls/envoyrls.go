@@ -25,19 +25,25 @@
 //
 // # Decisions
 //
-// The response is OVER_LIMIT if any descriptor is over its limit. Then no descriptor is charged,
-// unless Options.ChargeDenied is set. hits_addend is the cost of the request, by default 1. A
-// descriptor with its own hits_addend of 0 is decided, but not charged. A descriptor with
-// is_negative_hits gives tokens back, up to the whole limit, unless the request is denied. A limit in a descriptor (an
-// override) replaces the rule, if the source knows the domain.
+// The response is OVER_LIMIT if any descriptor is over its limit. As in envoyproxy/ratelimit, all
+// descriptors are charged even so, and one that costs more than is left uses up the rest; see
+// Options.RefundDenied. hits_addend is the cost of the request, by default 1. A descriptor with its own
+// hits_addend of 0 is decided, but not charged. A descriptor with is_negative_hits gives tokens back, up
+// to the whole limit. A limit in a descriptor (an override) replaces the rule, if the source knows the domain.
 //
-// Envoy waits 20 ms for the response by default, and sends the deadline with the request. If the
-// owner of a key is silent, the failure policy of the rule decides in time. So Envoy's
-// failure_mode_deny matters only if no replica can be reached.
+// # Envoy's deadline
 //
-// The errors are:
+// Set the filter's timeout above the node's RequestTimeout (50 ms by default), for example to 0.1s. The
+// rule's failure policy decides only after the owner and the standby of a key have been silent for
+// RequestTimeout. With a shorter timeout, such as Envoy's default of 20 ms, a request can end in
+// DeadlineExceeded before that, and then Envoy's failure_mode_deny decides.
 //
-//	InvalidArgument     the request is malformed
+// # Errors
+//
+// After an error Envoy lets the request pass, by default. So a descriptor that is over its limit always
+// gives OVER_LIMIT, whatever the other descriptors contain. The errors are:
+//
+//	InvalidArgument     the request has no domain or no descriptors
 //	Unavailable         the node is closed
 //	FailedPrecondition  the rule has a concurrency limit
 //	Canceled, DeadlineExceeded
@@ -55,7 +61,6 @@ import (
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -64,6 +69,7 @@ import (
 // Limiter decides about requests. *cluster.Node is a Limiter.
 type Limiter interface {
 	Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
+	TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
 	Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
 	Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error)
 }
@@ -92,11 +98,11 @@ type Match struct {
 
 // Options configures a Service. The zero value has useful defaults.
 type Options struct {
-	// ChargeDenied charges all descriptors of a denied request. If the cost is above the remaining
-	// tokens, the remaining tokens are charged. envoyproxy/ratelimit does the same by default.
-	// ChargeDenied is for costs that are known only after the response, as with Envoy's
-	// apply_on_stream_done. Default: a denied request is not charged.
-	ChargeDenied bool
+	// RefundDenied doesn't charge a denied request to those of its descriptors that are within their
+	// limits, like STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT of envoyproxy/ratelimit. Then a client that is
+	// over its own limit can't use up a limit that it shares with others. Leave it off if Envoy reports
+	// costs after the response (apply_on_stream_done). Default: all descriptors are charged.
+	RefundDenied bool
 	// Headers sets header fields for the response to the client. Headers gets the decision with the
 	// longest RetryAfter, or for an allowed request the decision with the fewest tokens left. Use
 	// httpmw.SetHeaders (RateLimit, RateLimit-Policy and Retry-After), [RateLimitHeaders] or an own
@@ -136,12 +142,6 @@ func New(limiter Limiter, source Source, options Options) (*Service, error) {
 	s := &Service{limiter: limiter, options: options}
 	s.Use(source)
 	return s, nil
-}
-
-// Register registers the service as envoy.service.ratelimit.v3.RateLimitService. Call Register
-// before server.Serve.
-func Register(server grpc.ServiceRegistrar, s *Service) {
-	rls.RegisterRateLimitServiceServer(server, s)
 }
 
 // Use replaces the source for all further requests, for example after a change of the

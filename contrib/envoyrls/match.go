@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"iter"
+	"slices"
 	"strings"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
@@ -20,28 +21,56 @@ type tree struct {
 
 type pair struct{ key, value string }
 
-// wildcard matches values by a pattern with asterisks.
+// wildcard matches entries by a pattern with asterisks.
 type wildcard struct {
-	key    string
+	key    string   // or "" if the key has an asterisk; then the pattern is for "key_value"
 	parts  []string // the texts between the asterisks
 	shared bool     // all values share a bucket
 	child  *tree
 }
 
-// children returns the children that match an entry, the most specific first. free is true if each
-// value has its own bucket.
-func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, bool] {
-	return func(yield func(child *tree, free bool) bool) {
-		if child := t.exact[pair{e.GetKey(), e.GetValue()}]; child != nil && !yield(child, false) {
+func newWildcard(key, value string, shared bool) wildcard {
+	pattern := value
+	if strings.Contains(key, "*") {
+		pattern, key = key, ""
+		if value != "" {
+			pattern += "_" + value
+		}
+	}
+	return wildcard{key, strings.Split(pattern, "*"), shared, &tree{strict: true}}
+}
+
+// match returns the text that tells the buckets of matching entries apart.
+func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (free []string, ok bool) {
+	text := e.GetValue()
+	if w.key == "" {
+		text = e.GetKey() + "_" + text
+	} else if w.key != e.GetKey() {
+		return nil, false
+	}
+	if !matches(w.parts, text) {
+		return nil, false
+	}
+	if w.shared {
+		return nil, true
+	}
+	return []string{text}, true
+}
+
+// children returns the children that match an entry, the most specific first, each with what the entry
+// adds to the key: nothing, or its value.
+func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, []string] {
+	return func(yield func(child *tree, free []string) bool) {
+		if child := t.exact[pair{e.GetKey(), e.GetValue()}]; child != nil && !yield(child, nil) {
 			return
 		}
 		for _, w := range t.wild {
-			if w.key == e.GetKey() && matches(w.parts, e.GetValue()) && !yield(w.child, !w.shared) {
+			if free, ok := w.match(e); ok && !yield(w.child, free) {
 				return
 			}
 		}
 		if child := t.alone[e.GetKey()]; child != nil {
-			yield(child, true)
+			yield(child, []string{e.GetValue()})
 		}
 	}
 }
@@ -54,11 +83,8 @@ func (t *tree) find(entries []*common.RateLimitDescriptor_Entry, values []string
 		return m, m.Rule != nil || m.Unlimited
 	}
 	for child, free := range t.children(entries[0]) {
-		below := values
-		if free {
-			below = append(values[:len(values):len(values)], entries[0].GetValue())
-		}
-		if m, ok = child.find(entries[1:], below); ok || t.strict {
+		m, ok := child.find(entries[1:], slices.Concat(values, free))
+		if ok || t.strict {
 			return m, ok
 		}
 	}

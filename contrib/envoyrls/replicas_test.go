@@ -63,7 +63,7 @@ func start(t *testing.T, host, envoy *simnet.Host, source envoyrls.Source) *repl
 	})
 	ok(t, err)
 	r := &replica{Node: node, host: host, server: grpc.NewServer()}
-	envoyrls.Register(r.server, service(t, node, source, envoyrls.Options{}))
+	envoyrls.Register(r.server, service(t, node, source, envoyrls.Options{RefundDenied: true}))
 	listener, err := host.Listen(":8081")
 	ok(t, err)
 	go r.server.Serve(listener) // returns after Stop

@@ -41,7 +41,7 @@ func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
 	case p.Unlimited:
 		s.LimitRemaining = math.MaxUint32
 		return s
-	case p.Rule == nil:
+	case !p.isDecided():
 		return s
 	case p.over():
 		s.Code = rls.RateLimitResponse_OVER_LIMIT
@@ -77,10 +77,10 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	var best *part
 	for i := range parts {
 		p := &parts[i]
-		if p.Rule == nil || p.over() != over {
+		if !p.isDecided() || p.over() != over {
 			continue
 		}
-		if best == nil || over && p.decision.RetryAfter > best.decision.RetryAfter || !over && p.decision.Remaining < best.decision.Remaining {
+		if best == nil || p.isStricterThan(best) {
 			best = p
 		}
 	}
@@ -92,11 +92,22 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	var values []*core.HeaderValue
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		for _, value := range fields[name] {
-			values = append(values, &core.HeaderValue{Key: strings.ToLower(name), Value: value})
+			values = append(values, &core.HeaderValue{Key: strings.ToLower(name), Value: validText(value)})
 		}
 	}
 	return values
 }
+
+// isStricterThan compares two parts that are both over their limits, or both within them.
+func (p *part) isStricterThan(other *part) bool {
+	if p.over() {
+		return p.decision.RetryAfter > other.decision.RetryAfter
+	}
+	return p.decision.Remaining < other.decision.Remaining
+}
+
+// validText replaces bytes that aren't UTF-8. With them, the response could not be encoded.
+func validText(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 // RateLimitHeaders is for Options.Headers. RateLimitHeaders sets RateLimit-Limit,
 // RateLimit-Remaining, and RateLimit-Reset in seconds (draft-ietf-httpapi-ratelimit-headers-03), as

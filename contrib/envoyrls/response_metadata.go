@@ -25,7 +25,7 @@ func metadata(request *rls.RateLimitRequest, parts []part) *structpb.Struct {
 	}
 	matches := &structpb.Struct{}
 	for i := range parts {
-		if p := &parts[i]; !p.over() {
+		if p := &parts[i]; p.isDecided() && !p.over() {
 			merge(matches, p.Metadata)
 		}
 	}
@@ -38,14 +38,14 @@ func metadata(request *rls.RateLimitRequest, parts []part) *structpb.Struct {
 // describe returns the fields of one descriptor.
 func describe(d *common.RateLimitDescriptor) *structpb.Struct {
 	entries := &structpb.ListValue{}
-	for _, e := range d.Entries {
-		entries.Values = append(entries.Values, structpb.NewStringValue(e.GetKey()+"="+e.GetValue()))
+	for _, e := range d.GetEntries() {
+		entries.Values = append(entries.Values, structpb.NewStringValue(validText(e.GetKey()+"="+e.GetValue())))
 	}
 	fields := map[string]*structpb.Value{"entries": structpb.NewListValue(entries)}
-	if l := d.Limit; l != nil {
+	if l := d.GetLimit(); l != nil {
 		fields["limit"] = structpb.NewStringValue(fmt.Sprintf("requests_per_unit:%d unit:%s", l.RequestsPerUnit, l.Unit))
 	}
-	if d.HitsAddend != nil {
+	if d.GetHitsAddend() != nil {
 		fields["hitsAddend"] = structpb.NewNumberValue(float64(d.HitsAddend.Value))
 	}
 	return &structpb.Struct{Fields: fields}

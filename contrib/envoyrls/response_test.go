@@ -62,7 +62,7 @@ descriptors:
 			{"code": "OK"}
 		]}`)
 		checkResponse(t, s, `{"domain": "envoy", "hitsAddend": 4, "descriptors": [{"entries": [{"key": "generic_key", "value": "some_value"}]}]}`,
-			`{"overallCode": "OVER_LIMIT", "statuses": [{"code": "OVER_LIMIT", "currentLimit": {"name": "api", "requestsPerUnit": 4, "unit": "HOUR"}, "limitRemaining": 3, "durationUntilReset": "3590s"}]}`)
+			`{"overallCode": "OVER_LIMIT", "statuses": [{"code": "OVER_LIMIT", "currentLimit": {"name": "api", "requestsPerUnit": 4, "unit": "HOUR"}, "durationUntilReset": "3590s"}]}`)
 		checkResponse(t, s, `{"domain": "envoy", "descriptors": [{"entries": [{"key": "remote_address", "value": "10.0.0.1"}], "limit": {"requestsPerUnit": 7, "unit": "MONTH"}}]}`,
 			`{"overallCode": "OK", "statuses": [{"code": "OK", "currentLimit": {"requestsPerUnit": 7, "unit": "MONTH"}, "limitRemaining": 6, "durationUntilReset": "`+untilMonth()+`s"}]}`)
 	})
