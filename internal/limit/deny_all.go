@@ -3,20 +3,11 @@ package limit
 import "math"
 
 // denyAll is the algorithm of a limit with a Count of 0. The store also denies all requests
-// under a Concurrent limit. State.Used has the consumption from before a change to 0.
+// under a Concurrent limit. It has no state: after a change to 0 a Bucket stays under its former limit.
 type denyAll struct{}
 
-func (denyAll) Wait(State, int64, Time) int64                    { return math.MaxInt64 }
-func (denyAll) Charge(s State, _ int64, _ Time) State            { return s }
-func (denyAll) Refund(s State, _ int64, _ Receipt, _ Time) State { return s }
-
-func (denyAll) Used(s State, t Time) int64 {
-	if s.IsFull(t.Now) {
-		return 0
-	}
-	return int64(s.Detail)
-}
-
-func (denyAll) Convert(s State, from *Part, t Time) State {
-	return State{FullAt: s.FullAt, Detail: uint64(from.Used(s, t))}
-}
+func (denyAll) Until(State, int64, Time) int64           { return math.MaxInt64 }
+func (denyAll) Charge(State, int64, Time) State          { return State{} }
+func (denyAll) Refund(State, int64, Receipt, Time) State { return State{} }
+func (denyAll) Used(State, Time) int64                   { return 0 }
+func (denyAll) Convert(State, *Part, Time) State         { return State{} }

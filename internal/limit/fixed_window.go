@@ -5,8 +5,8 @@ import "sort"
 // fixedWindow is the algorithm of FixedWindow. At the end of a window, Count tokens come back.
 // If the window has used more, the excess counts in the next window.
 //
-// State.Used is the consumption at the time of the last charge. State.Full is the end of the last
-// window in which a part of State.Used counts.
+// State.Detail is the consumption at the time of the last charge. State.FullAt is the end of the last
+// window in which a part of it counts.
 type fixedWindow struct {
 	Spec
 	windows
@@ -20,9 +20,9 @@ func newFixedWindow(s Spec) (Algorithm, error) {
 	return &fixedWindow{s, c}, err
 }
 
-func (f *fixedWindow) Wait(s State, n int64, t Time) int64 {
+func (f *fixedWindow) Until(s State, most int64, t Time) int64 {
 	used, end := f.current(s, t)
-	excess := used - f.Count + n
+	excess := used - most
 	if excess <= 0 {
 		return 0
 	}
@@ -45,8 +45,8 @@ func (f *fixedWindow) Used(s State, t Time) int64 {
 	return used
 }
 
-// Convert keeps the end of the window if only the Count changes. New aligned windows and calendar
-// windows have fixed ends. For other windows, a window that is half over stays half over.
+// Convert keeps the beginning of the window, which then ends one new period later. Aligned windows and
+// calendar windows end when the clock says.
 func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*fixedWindow)
 	if !ok {
@@ -56,11 +56,13 @@ func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	withNewCount := old.Spec
 	withNewCount.Count, withNewCount.Burst = f.Count, f.Burst
 	switch {
-	case withNewCount == f.Spec:
-	case f.Aligned || f.Calendar:
+	case withNewCount == f.Spec: // the window keeps its end, even if the clocks of replicas differ
+	case f.FollowsClock() || old.FollowsClock():
+		// A window of the clock began before its first request. Counting from there would give tokens
+		// back for time in which they weren't used.
 		end = t.Now + f.left(t)
 	default:
-		end = t.Now + mulDiv(min(end-t.Now, old.Per), f.Per, old.Per)
+		end = old.after(end, -1, t) + f.Per // if that is over, each window since then has given Count back
 	}
 	return f.state(used, end, t)
 }
@@ -71,7 +73,7 @@ func (f *fixedWindow) current(s State, t Time) (used, end int64) {
 		return 0, t.Now + f.left(t)
 	}
 	used = int64(s.Detail)
-	windows := int((used - 1) / f.Count) // after the window of the last charge, until s.Full
+	windows := int((used - 1) / f.Count) // after the window of the last charge, until s.FullAt
 	left := sort.Search(windows, func(i int) bool { return f.after(s.FullAt, int64(-i-1), t) <= t.Now })
 	return used - int64(windows-left)*f.Count, f.after(s.FullAt, int64(-left), t)
 }

@@ -26,9 +26,12 @@ func newPart(t interface{ Fatal(...any) }, s Spec) *Part {
 	return &r.Parts[0]
 }
 
+// kinds are the algorithms that the property tests draw.
+var kinds = []Kind{TokenBucket, LeakyBucket, FixedWindow, SlidingWindow, SlidingLog}
+
 // drawPart draws a limit of any algorithm, with small numbers, large numbers and primes.
 func drawPart(t *rapid.T) *Part {
-	return drawPartOf(t, rapid.SampledFrom([]Kind{TokenBucket, LeakyBucket, FixedWindow, SlidingWindow, SlidingLog}).Draw(t, "kind"))
+	return drawPartOf(t, rapid.SampledFrom(kinds).Draw(t, "kind"))
 }
 
 func drawPartOf(t *rapid.T, kind Kind) *Part {

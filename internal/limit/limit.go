@@ -5,11 +5,16 @@
 //	rule, err := limit.NewRule([]limit.Part{{ID: 1, Spec: limit.Spec{Kind: limit.TokenBucket, Count: 10, Per: 1e9, Burst: 10}}}, 0)
 //	next, wait := rule.Parts[0].Take(state, 1, now)
 //
+// A [Bucket] is a state together with its limit, and says what happens when a limit changes.
+//
 // To add an algorithm:
 //
 //  1. Write one file with one type that implements [Algorithm].
-//  2. Add a [Kind], and its cases in [New] and in Spec.isPossible.
-//  3. Add the word and the checks for users to package bucket: limit.go and limit_check.go.
+//  2. Append a [Kind], and add its cases to [New] and Spec.isPossible.
+//  3. Check that the questions in part.go have the right answers for it: CanOwe, IsSteady, Queues and
+//     ExtraBytes. No other package looks at the Kind. If the state uses State.Log, see Part.IsPossible.
+//  4. Append the constant, its word and the checks for users in package bucket: limit.go and limit_check.go.
+//  5. Add the Kind to kinds in helpers_test.go. The property tests then check all laws for it.
 package limit
 
 import "fmt"
@@ -74,9 +79,9 @@ type Receipt struct {
 // at least 0, and the time never runs backwards by more than the delay of a request.
 // [Part] has further methods, which are the same for all algorithms.
 type Algorithm interface {
-	// Wait returns the time in nanoseconds until the bucket has n tokens, or 0 if the bucket
-	// has them now. n is at most the capacity.
-	Wait(s State, n int64, t Time) int64
+	// Until returns the time in nanoseconds until the consumption is at most used tokens, or 0 if
+	// it is so now. used is at least 0.
+	Until(s State, used int64, t Time) int64
 	// Charge charges n tokens, even if the bucket then has a debt. A debt may be as large as
 	// the tokens of 146 years.
 	Charge(s State, n int64, t Time) State
@@ -87,8 +92,8 @@ type Algorithm interface {
 	// with a debt has used more than its capacity.
 	Used(s State, t Time) int64
 	// Convert returns the state for this limit after a change of the numbers. s is a state of
-	// the limit from. The consumption stays the same. During a rolling deploy Convert is
-	// called back and forth, and neither creates nor loses tokens.
+	// the limit from. The consumption stays, except for tokens that this limit would have given back
+	// by now. Bucket decides whether to convert.
 	Convert(s State, from *Part, t Time) State
 }
 

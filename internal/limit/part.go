@@ -20,6 +20,17 @@ type Part struct {
 // SameSpec reports whether two parts of rules have equal Specs, by one comparison of pointers.
 func (p *Part) SameSpec(q *Part) bool { return p.spec == q.spec }
 
+// Queues reports whether an allowed request waits until the earlier charges are back.
+func (p *Part) Queues() bool { return p.Spec.Kind == LeakyBucket }
+
+// ExtraBytes returns the most memory that a state can have outside of the State itself.
+func (p *Part) ExtraBytes() int {
+	if p.Spec.Kind != SlidingLog {
+		return 0
+	}
+	return 100 + 9*int(p.Spec.Burst) // with its entry in a map, and what the allocator rounds up
+}
+
 // CanOwe reports whether the bucket can have a debt.
 func (p *Part) CanOwe() bool { return p.Spec.Kind != SlidingLog && p.Spec.Count > 0 }
 
@@ -30,14 +41,18 @@ func (p *Part) IsSteady() bool { return p.Spec.Kind == TokenBucket || p.Spec.Kin
 // wait is the time in nanoseconds until the same request can pass, or math.MaxInt64 if
 // no time is long enough. A request for 0 tokens passes unless the bucket has a debt.
 func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
-	if n > p.Spec.Burst-p.Kept || p.Spec.Burst == 0 {
+	if !p.canHold(n) {
 		return s, math.MaxInt64
 	}
-	if wait = p.Wait(s, n+p.Kept, t); wait > 0 {
+	wait = p.Until(s, p.Spec.Burst-p.Kept-n, t)
+	if wait > 0 {
 		return s, wait
 	}
 	return p.Charge(s, n, t), 0
 }
+
+// canHold reports whether a full bucket would allow a request for n tokens.
+func (p *Part) canHold(n int64) bool { return p.Spec.Burst > 0 && n <= p.Spec.Burst-p.Kept }
 
 // Left returns the number of whole tokens in the bucket, and the time until the bucket
 // is full.

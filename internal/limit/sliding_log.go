@@ -9,9 +9,9 @@ import (
 // token is back after the time Per. A SlidingLog never has a debt.
 type slidingLog struct{ Spec }
 
-func (l *slidingLog) Wait(s State, n int64, t Time) int64 {
+func (l *slidingLog) Until(s State, used int64, t Time) int64 {
 	log := l.current(s, t)
-	excess := int64(len(log)) - l.Count + n
+	excess := int64(len(log)) - used
 	if excess <= 0 {
 		return 0
 	}
@@ -45,17 +45,13 @@ func (l *slidingLog) Refund(s State, n int64, r Receipt, t Time) State {
 
 func (l *slidingLog) Used(s State, t Time) int64 { return int64(len(l.current(s, t))) }
 
-// Convert keeps the share of the time that is over for each token.
+// Convert keeps the times of the tokens.
 func (l *slidingLog) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*slidingLog)
 	if !ok {
 		return l.append(nil, min(from.Used(s, t), maxLog), t)
 	}
-	log := slices.Clone(old.current(s, t))
-	for i, charged := range log {
-		log[i] = t.Now + mulDiv(charged+old.Per-t.Now, l.Per, old.Per) - l.Per
-	}
-	return l.state(log)
+	return l.state(l.current(l.state(old.current(s, t)), t))
 }
 
 // current returns the log without the tokens that are back.

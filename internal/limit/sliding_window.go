@@ -15,9 +15,9 @@ type windowPair struct {
 	elapsed         int64 // since the current window began
 }
 
-func (w *slidingWindow) Wait(s State, n int64, t Time) int64 {
+func (w *slidingWindow) Until(s State, used int64, t Time) int64 {
 	p := w.pair(s, t)
-	return max(0, w.until(p, w.Count-n)-p.elapsed)
+	return max(0, w.until(p, used)-p.elapsed)
 }
 
 func (w *slidingWindow) Charge(s State, n int64, t Time) State {
@@ -42,15 +42,17 @@ func (w *slidingWindow) Used(s State, t Time) int64 {
 	return p.current + p.before - mulDiv(p.before, p.elapsed, w.Per)
 }
 
-// Convert keeps the share of the window that is over. So aligned windows with another Per are
+// Convert keeps the beginning of the window. So aligned windows with another Per are
 // not aligned until the bucket is full.
 func (w *slidingWindow) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*slidingWindow)
-	if !ok {
+	if !ok || old.Aligned && old.Per != w.Per { // see fixedWindow.Convert
 		return w.Charge(State{}, from.Used(s, t), t)
 	}
 	p := old.pair(s, t)
-	p.elapsed = w.Per - mulDiv(old.Per-p.elapsed, w.Per, old.Per)
+	if old.Per != w.Per { // the window before would get another weight
+		p = w.next(windowPair{current: old.Used(s, t), elapsed: p.elapsed}, p.elapsed/w.Per)
+	}
 	return w.state(p, t)
 }
 

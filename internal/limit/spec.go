@@ -35,6 +35,9 @@ func (s Spec) isPossible() bool {
 	return false
 }
 
+// FollowsClock reports whether windows begin and end at fixed times of the wall clock.
+func (s Spec) FollowsClock() bool { return s.Aligned || s.Calendar }
+
 // fillsInTime reports whether Burst·Per/Count ≤ maxFill.
 func (s Spec) fillsInTime() bool {
 	hi, lo := bits.Mul64(uint64(s.Burst), uint64(s.Per))

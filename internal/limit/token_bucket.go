@@ -33,8 +33,8 @@ func newGCRA(s Spec) *gcra {
 	return g
 }
 
-func (g *gcra) Wait(s State, n int64, t Time) int64 {
-	return g.excess(g.add(owed(s, t.Now), g.cost(n)))
+func (g *gcra) Until(s State, used int64, t Time) int64 {
+	return max(0, g.sub(owed(s, t.Now), g.cost(used)).nanos)
 }
 
 func (g *gcra) Charge(s State, n int64, t Time) State {
@@ -132,12 +132,6 @@ func (g *gcra) divide(owed span) (tokens, rest uint64) {
 		return math.MaxInt64, 0
 	}
 	return bits.Div64(hi, lo, g.period)
-}
-
-// excess returns how much longer a is than the time in which an empty bucket becomes full, in
-// nanoseconds, rounded up. The result is 0 if a is not longer.
-func (g *gcra) excess(a span) int64 {
-	return max(0, g.sub(a, g.all).nanos)
 }
 
 func (g *gcra) add(a, b span) span {

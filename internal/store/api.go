@@ -7,7 +7,7 @@ import (
 )
 
 // Digest stands for a key under a rule. A Digest is a keyed hash, so strangers can't aim keys
-// at one owner.
+// at one owner. The upper half of Lo is a tag that is equal for all keys of a rule.
 type Digest struct{ Hi, Lo uint64 }
 
 // Op is the operation of a request on the buckets of a key.
@@ -15,11 +15,12 @@ type Op uint8
 
 // The operations. The numbers are part of the protocol between replicas.
 const (
-	Take   Op = iota // charge the tokens if every limit has them
-	Peek             // decide like Take, and charge nothing
-	Settle           // change the charge of the Receipt to Tokens; the buckets may then have a debt
-	Block            // deny every request for the time MaxWait
-	Reset            // make every bucket of the key full, and end a block
+	Take    Op = iota // charge the tokens if every limit has them
+	Peek              // decide like Take, and charge nothing
+	Settle            // change the charge of the Receipt to Tokens; the buckets may then have a debt
+	Block             // deny every request for the time MaxWait
+	Reset             // make every bucket of the key full, and end a block
+	Inspect           // change nothing, and answer with the Usage of Rule.Parts[Tokens]
 )
 
 // Request is one question to the owner of a key.
@@ -33,11 +34,25 @@ type Request struct {
 	Receipt limit.Receipt // Settle only; the zero Receipt has no charge
 }
 
+// Reason says why a request is denied.
+type Reason uint8
+
+// The reasons, with the numbers of bucket.Reason. They are part of the protocol between replicas.
+const (
+	NotDenied Reason = iota
+	ByLimit
+	ByPenalty
+	ByBlock
+	BySharedBucket
+	ByPolicy // never from a Store
+)
+
 // Verdict is the answer to a Request. Settle and Reset are always allowed.
 type Verdict struct {
 	Allowed    bool
-	Degraded   bool  // decided without the owner
-	Limit      uint8 // the place in Rule.Parts of the limit that denied, or is nearest to denying
+	Degraded   bool   // decided without the owner
+	Reason     Reason // of a denial
+	Limit      uint8  // the place in Rule.Parts of the limit that denied, or is nearest to denying
 	Remaining  int64
 	RetryAfter time.Duration
 	ResetAfter time.Duration

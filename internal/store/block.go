@@ -22,31 +22,34 @@ func newBlockPart() limit.Part {
 	return r.Parts[0]
 }
 
+// blockID is the id of a key's block. Its tag differs from the rule's, so blocks find room while the rule is flooded.
+func blockID(d Digest) Digest { return bucketID(Digest{d.Hi, d.Lo ^ 1<<63}, &blockPart) }
+
 // block denies all requests for a key for some time. A longer block stays, so the order of blocks
 // doesn't matter. The length 0 ends the block. The result is false if the memory is full.
 func (s *Store) block(sh *shard, d Digest, now int64, length time.Duration) bool {
 	if length > 0 {
 		length = max(length, s.blocked(sh, d, now))
 	}
-	id := bucketID(d, &blockPart)
+	id := blockID(d)
 	e := sh.find(id)
 	if e == nil {
 		if length <= 0 {
 			return true
 		}
-		if !s.makeRoom(sh, roomBytes, nil, now) {
+		if !s.makeRoom(sh, id, roomBytes, knownKey, now) {
 			return false
 		}
 		e = s.insert(sh, id, &blockPart, now)
 	}
-	s.save(sh, e, &blockPart, limit.State{FullAt: now + int64(length), Detail: 1})
+	s.save(sh, e, limit.Bucket{Part: &blockPart, State: limit.State{FullAt: now + int64(length), Detail: 1}})
 	s.touch(sh, e)
 	return true
 }
 
 // blocked returns the time until the block of a key ends, or 0.
 func (s *Store) blocked(sh *shard, d Digest, now int64) time.Duration {
-	e := sh.find(bucketID(d, &blockPart))
+	e := sh.find(blockID(d))
 	if e == nil {
 		return 0
 	}

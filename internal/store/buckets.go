@@ -4,73 +4,74 @@ import "github.com/shoal-dev/shoal/internal/limit"
 
 // bucket is a bucket of the key of a request, under one part of the rule.
 type bucket struct {
-	id    Digest // of the key's own entry, or of the shared entry
-	state limit.State
-	next  limit.State // after the request
+	id     Digest       // of the key's own entry, or of a shared entry
+	part   *limit.Part  // of the request's rule
+	before limit.Bucket // as stored
+	after  limit.Bucket // the request
+	isDue  bool         // write must store after
 }
 
-// read appends the buckets of a key to the slice, one for each part of the rule.
-func (s *Store) read(buckets []bucket, sh *shard, rule *limit.Rule, d Digest, t limit.Time) []bucket {
-	missing, needed := 0, 0
+// set gives the bucket a state to store.
+func (b *bucket) set(after limit.Bucket) { b.after, b.isDue = after, true }
+
+// keyBuckets are the buckets of one key, in the order of the rule.
+type keyBuckets struct {
+	limits, penalties []bucket
+	isShared          bool // the key has found no room, so a limit uses a shared bucket
+}
+
+// at returns the bucket of Rule.Parts[i].
+func (k keyBuckets) at(i int) *bucket {
+	if i < len(k.limits) {
+		return &k.limits[i]
+	}
+	return &k.penalties[i-len(k.limits)]
+}
+
+// read returns the buckets of a key. They are appended to buf, which lets the caller keep them on its stack.
+func (s *Store) read(buf []bucket, sh *shard, rule *limit.Rule, d Digest, t limit.Time) keyBuckets {
 	for i := range rule.Parts {
 		part := &rule.Parts[i]
-		b := bucket{id: bucketID(d, part)}
-		if e := sh.find(b.id); e != nil {
-			b.state = s.load(sh, e, part, t)
-		} else {
-			missing++
-			needed += roomBytes + logBytes(&part.Spec)
-		}
-		buckets = append(buckets, b)
+		id := bucketID(d, part)
+		stored := s.load(sh, sh.find(id))
+		buf = append(buf, bucket{id: id, part: part, before: stored, after: stored})
 	}
-	if missing == 0 || s.shardBytes == 0 {
-		return buckets
-	}
-	newRule := rule
-	if missing < len(buckets) {
-		newRule = nil
-	}
-	hasRoom := s.makeRoom(sh, needed, newRule, t.Now)
-	if !hasRoom || newRule != nil && sh.shared > 0 {
-		s.readShared(buckets, sh, rule, d, hasRoom, t)
-	}
-	return buckets
+	limits := len(buf) - rule.Penalties
+	k := keyBuckets{limits: buf[:limits], penalties: buf[limits:]}
+	k.isShared = s.share(sh, k.limits, d, t.Now)
+	return k
 }
 
-// readShared gives buckets without an entry the states of the shared buckets, because the key
-// may have used the shared buckets before. If hasRoom is false, write will use them, too.
-func (s *Store) readShared(buckets []bucket, sh *shard, rule *limit.Rule, d Digest, hasRoom bool, t limit.Time) {
-	for i := range buckets {
-		b, part := &buckets[i], &rule.Parts[i]
-		if sh.find(b.id) != nil {
-			continue
-		}
-		id := bucketID(sharedDigest(d), part)
-		if e := sh.find(id); e != nil {
-			b.state = s.load(sh, e, part, t)
-		}
-		if !hasRoom {
-			b.id = id
+// write stores the buckets that are due.
+func (s *Store) write(sh *shard, k keyBuckets, now int64) {
+	for i := range k.limits {
+		s.writeBucket(sh, &k.limits[i], now)
+	}
+	for i := range k.penalties {
+		if s.hasRoomForPenalty(sh, k, &k.penalties[i], now) {
+			s.writeBucket(sh, &k.penalties[i], now)
 		}
 	}
-	if !hasRoom {
+	if k.isShared {
 		sh.counts.overflow++
 	}
 }
 
-// write stores the next states of some buckets.
-func (s *Store) write(sh *shard, parts []limit.Part, buckets []bucket, now int64) {
-	for i := range buckets {
-		b := &buckets[i]
-		e := sh.find(b.id)
-		if b.next.IsFull(now) && (e == nil || isShared(b.id)) {
-			s.markChanged(sh, b.id) // a full bucket needs no entry, and one key can't fill a shared bucket
-			continue
-		}
-		if e == nil {
-			e = s.insert(sh, b.id, &parts[i], now)
-		}
-		s.save(sh, e, &parts[i], b.next)
-		s.touch(sh, e)
+func (s *Store) writeBucket(sh *shard, b *bucket, now int64) {
+	if !b.isDue {
+		return
 	}
+	e := sh.find(b.id)
+	isFull := b.after.IsFull(now)
+	switch {
+	case isFull && isShared(b.id): // one key's reset must not fill the bucket of many
+		return
+	case isFull && e == nil: // needs no entry, but the standby may still have one
+		s.markChanged(sh, b.id)
+		return
+	case e == nil:
+		e = s.insert(sh, b.id, b.after.Part, now)
+	}
+	s.save(sh, e, b.after)
+	s.touch(sh, e)
 }

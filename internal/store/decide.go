@@ -2,13 +2,15 @@ package store
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// Decide decides a request and writes the answer to v. Decide does nothing and returns false
+// usualParts is the number of limits and penalties up to which a decision allocates nothing.
+const usualParts = 4
+
+// Decide decides a request and writes the answer to v. It does nothing and returns false
 // if the store doesn't own the key's partition.
 func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
 	partition := r.Digest.Partition()
@@ -18,7 +20,7 @@ func (s *Store) Decide(r *Request, now int64, v *Verdict) bool {
 	if !s.Owns(partition) { // under the lock, or the charge could follow Disown and miss the transfer
 		return false
 	}
-	s.decide(sh, r, now, v)
+	*v = s.decide(sh, r, now)
 	return true
 }
 
@@ -28,156 +30,88 @@ func (s *Store) DecideCopy(r *Request, now int64, v *Verdict) {
 	sh := s.shard(r.Digest.Partition())
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	s.decide(sh, r, now, v)
+	*v = s.decide(sh, r, now)
 }
 
-// decide decides a request for a key in the shard.
-func (s *Store) decide(sh *shard, r *Request, asked int64, v *Verdict) {
-	now := sh.advance(asked)
-	blocked := s.blocked(sh, r.Digest, now)
+// decide reads the key's buckets, computes their next states, and writes them.
+func (s *Store) decide(sh *shard, r *Request, asked int64) (v Verdict) {
+	t := s.Time(sh.advance(asked))
+	late := t.Now - asked
+	blocked := s.blocked(sh, r.Digest, t.Now)
 	if blocked > 0 && (r.Op == Take || r.Op == Peek) {
-		*v = Verdict{RetryAfter: blocked, ResetAfter: blocked, Late: now - asked}
-		return
+		return Verdict{Reason: ByBlock, RetryAfter: blocked, ResetAfter: blocked, Late: late}
 	}
-	s.decideAll(sh, r, now, v)
-	v.Delay, v.Late = v.Delay+blocked, now-asked
-}
-
-// decideAll reads the key's buckets, computes the next states, and writes either all limits or
-// all penalties or nothing.
-func (s *Store) decideAll(sh *shard, r *Request, now int64, v *Verdict) {
-	t := s.Time(now)
-	limits := len(r.Rule.Parts) - r.Rule.Penalties
-	buckets := s.read(make([]bucket, 0, 4), sh, r.Rule, r.Digest, t)
-	from, to := 0, limits // the range of the buckets to write
-	*v = Verdict{Allowed: true}
+	k := s.read(make([]bucket, 0, usualParts), sh, r.Rule, r.Digest, t)
 	switch r.Op {
+	case Inspect:
+		return k.usage(r.Tokens, blocked, t).verdict()
 	case Take, Peek:
-		from, to = take(r, buckets, t, v)
+		v = k.take(r, t)
 	case Settle:
-		v.Charged = r.Tokens - r.Receipt.Tokens
-		if v.Charged < 0 && !r.Receipt.Degraded && now-r.Receipt.Age < sh.refundFrom[r.Digest.Partition()/shardCount] {
-			v.Charged = 0 // see Own
-		}
-		for i := range limits {
-			buckets[i].settle(&r.Rule.Parts[i], v.Charged, r.Receipt, t)
-		}
+		v = k.settle(sh.settlement(r, t.Now), r.Receipt, t)
 	case Block:
-		to = 0
-		v.Allowed = s.block(sh, r.Digest, now, r.MaxWait)
+		v.Allowed = s.block(sh, r.Digest, t.Now, r.MaxWait)
 	case Reset:
-		to = len(buckets) // with the penalties; the next state is the zero State, a full bucket
-		s.block(sh, r.Digest, now, 0)
+		v = k.reset()
+		s.block(sh, r.Digest, t.Now, 0)
 	}
-	v.describe(r.Rule, buckets, t)
-	if r.Op == Settle || r.MaxWait > 0 && v.Delay > 0 {
-		sh.countDebt(r.Rule.Parts[:limits], buckets, t)
+	v = k.describe(v, t)
+	v.Delay, v.Late = v.Delay+blocked, late
+	if r.Op == Peek {
+		v.Charged = 0
+		return v
 	}
-	if r.Op != Peek {
-		s.write(sh, r.Rule.Parts[from:to], buckets[from:to], now)
+	if r.Op == Settle || v.Delay > 0 {
+		sh.countDebt(k.limits, t)
 	}
+	s.write(sh, k, t.Now)
+	return v
 }
 
-// take charges the tokens to all limits. If a limit lacks the tokens, take denies the request and
-// charges one token to all penalties. The result is the range of the charged buckets.
-func take(r *Request, buckets []bucket, t limit.Time, v *Verdict) (from, to int) {
-	rule, n, delay := r.Rule, r.Tokens, int64(0)
-	limits := len(buckets) - rule.Penalties
-	if r.AtMost {
-		n = min(n, max(1, available(rule.Parts[:limits], buckets, t)))
+// settlement returns the tokens that a Settle adds to its charge. They are negative for a refund.
+func (sh *shard) settlement(r *Request, now int64) int64 {
+	change := r.Tokens - r.Receipt.Tokens
+	mayBeMissing := !r.Receipt.Degraded && now-r.Receipt.Age < sh.refundFrom[r.Digest.Partition()/shardCount]
+	if change < 0 && mayBeMissing {
+		// The charge is older than a crash of the former owner. If no copy had it, the refund would
+		// free the tokens of other requests.
+		return 0
 	}
-	for i := range limits {
-		b, part := &buckets[i], &rule.Parts[i]
-		wait := b.take(part, n, t)
-		if part.Spec.Kind == limit.LeakyBucket {
-			delay = max(delay, b.state.FullAt-t.Now)
-		}
-		if 0 < wait && wait <= int64(r.MaxWait) && hasTurns(rule.Parts[:limits], part) {
-			b.next = part.Charge(b.state, n, t)
-			delay, wait = max(delay, wait), 0
-		}
-		v.deny(i, wait)
-	}
-	isPenalty := false
-	for i := limits; i < len(buckets); i++ {
-		wait := buckets[i].take(&rule.Parts[i], 1, t)
-		v.deny(i, wait)
-		isPenalty = isPenalty || wait > 0
-	}
-	if v.Allowed {
-		v.Delay = time.Duration(delay)
-	}
-	switch {
-	case n == 0 || isPenalty: // denials by a penalty cost nothing, so the penalty ends
-		return 0, 0
-	case !v.Allowed && (r.MaxWait > 0 || rule.Yields): // penalties are for callers who don't wait
-		return 0, 0
-	case v.Allowed && r.Op == Take:
-		v.Charged = n
-		return 0, limits
-	case v.Allowed:
-		return 0, limits
-	}
-	for i := limits; i < len(buckets); i++ { // without a further token the penalty begins
-		_, wait := rule.Parts[i].Take(buckets[i].next, 1, t)
-		v.deny(i, wait)
-	}
-	return limits, len(buckets)
+	return change
 }
 
-// hasTurns reports whether requests can have turns under a limit that lacks tokens. At the beginning of a
-// window, Count requests have their turns together, and these may be too many for another limit.
-func hasTurns(limits []limit.Part, part *limit.Part) bool {
-	return part.CanOwe() && (part.IsSteady() || !slices.ContainsFunc(limits, func(other limit.Part) bool {
-		return other.Spec.Burst < part.Spec.Count
-	}))
-}
-
-// available returns the number of tokens that a request can take from every limit.
-func available(parts []limit.Part, buckets []bucket, t limit.Time) int64 {
-	least := int64(math.MaxInt64)
-	for i := range parts {
-		remaining, _ := parts[i].Left(buckets[i].state, t)
-		least = min(least, remaining-parts[i].Kept)
+func (k keyBuckets) settle(change int64, r limit.Receipt, t limit.Time) Verdict {
+	for i := range k.limits {
+		b := &k.limits[i]
+		b.set(b.before.Settle(b.part, change, r, t))
 	}
-	return least
+	return Verdict{Allowed: true, Charged: change}
 }
 
-func (b *bucket) take(part *limit.Part, n int64, t limit.Time) (wait int64) {
-	b.next, wait = part.Take(b.state, n, t)
-	return wait
-}
-
-// settle charges n tokens, or refunds a negative number of tokens.
-func (b *bucket) settle(part *limit.Part, n int64, r limit.Receipt, t limit.Time) {
-	if n < 0 {
-		b.next = part.Refund(b.state, -n, r, t)
-	} else {
-		b.next = part.Charge(b.state, n, t)
+func (k keyBuckets) reset() Verdict {
+	for i := range len(k.limits) + len(k.penalties) {
+		k.at(i).set(limit.Bucket{})
 	}
+	return Verdict{Allowed: true}
 }
 
-// deny denies the request if part i of the rule needs the time wait. The longest time counts.
-func (v *Verdict) deny(i int, wait int64) {
-	if time.Duration(wait) > v.RetryAfter {
-		v.Allowed, v.Limit, v.RetryAfter = false, uint8(i), time.Duration(wait)
-	}
-}
-
-// describe sets the other fields of v. An allowed request shows the limit with the fewest tokens.
-func (v *Verdict) describe(rule *limit.Rule, buckets []bucket, t limit.Time) {
+// describe completes a verdict. An allowed request shows the limit with the fewest tokens.
+func (k keyBuckets) describe(v Verdict, t limit.Time) Verdict {
 	if !v.Allowed {
-		remaining, reset := rule.Parts[v.Limit].Left(buckets[v.Limit].next, t)
+		b := k.at(int(v.Limit))
+		remaining, reset := b.after.Left(b.part, t)
 		v.Remaining, v.ResetAfter = remaining, time.Duration(reset)
-		return
+		return v
 	}
-	for i := range len(buckets) - rule.Penalties {
-		part := &rule.Parts[i]
-		remaining, reset := part.Left(buckets[i].next, t)
-		if i == 0 || remaining < v.Remaining || remaining == v.Remaining && time.Duration(reset) > v.ResetAfter {
+	for i := range k.limits {
+		b := &k.limits[i]
+		remaining, reset := b.after.Left(b.part, t)
+		resetsLater := remaining == v.Remaining && time.Duration(reset) > v.ResetAfter
+		if i == 0 || remaining < v.Remaining || resetsLater {
 			v.Limit, v.Remaining, v.ResetAfter = uint8(i), remaining, time.Duration(reset)
 		}
 	}
+	return v
 }
 
 // ChargeUpTo charges tokens that another replica has admitted. The consumption under a limit
@@ -192,20 +126,21 @@ func (s *Store) ChargeUpTo(rule *limit.Rule, d Digest, tokens int64, alone []lim
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	t := s.Time(now)
-	buckets := s.read(make([]bucket, 0, 4), sh, rule, d, t)
-	buckets = buckets[:len(buckets)-rule.Penalties]
+	k := s.read(make([]bucket, 0, usualParts), sh, rule, d, t)
 	charged = tokens
-	for i := range buckets {
-		b, part, owed := &buckets[i], &rule.Parts[i], tokens
-		if alone != nil && b.state.IsFull(now) {
-			owed = min(tokens, part.Used(alone[i], t))
+	for i := range k.limits {
+		b := &k.limits[i]
+		current, owed := b.before.Under(b.part, t), tokens
+		if alone != nil && current.IsFull(now) {
+			owed = min(tokens, b.part.Used(alone[i], t))
 		}
-		used, most := part.Used(b.state, t), maxBursts*min(part.Spec.Burst, math.MaxInt64/maxBursts)
-		b.next = part.Charge(b.state, min(owed, max(0, most-used)), t)
-		charged = min(charged, tokens-owed+part.Used(b.next, t)-used)
+		used := current.Used(t)
+		most := maxBursts * min(current.Part.Spec.Burst, math.MaxInt64/maxBursts)
+		b.set(current.Charge(min(owed, max(0, most-used)), t))
+		charged = min(charged, tokens-owed+b.after.Used(t)-used)
 	}
-	sh.countDebt(rule.Parts, buckets, t)
-	s.write(sh, rule.Parts, buckets, now)
+	sh.countDebt(k.limits, t)
+	s.write(sh, k, now)
 	sh.counts.forgiven += tokens - charged
 	return charged
 }

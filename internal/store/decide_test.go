@@ -126,23 +126,23 @@ func TestPenalties(t *testing.T) {
 	}{
 		"3 denials an hour, then nothing": {newRule(t, 1, tokenBucket(2, second), fixed), []step{
 			{0, 2, store.Verdict{Allowed: true, Charged: 2, ResetAfter: s}},
-			{0, 1, store.Verdict{Remaining: 0, RetryAfter: s / 2, ResetAfter: s}},
-			{0, 1, store.Verdict{Remaining: 0, RetryAfter: s / 2, ResetAfter: s}},
+			{0, 1, store.Verdict{Reason: store.ByLimit, Remaining: 0, RetryAfter: s / 2, ResetAfter: s}},
+			{0, 1, store.Verdict{Reason: store.ByLimit, Remaining: 0, RetryAfter: s / 2, ResetAfter: s}},
 			{minute, 2, store.Verdict{Allowed: true, Charged: 2, ResetAfter: s}},
-			{minute, 1, store.Verdict{Limit: 1, RetryAfter: 59 * m, ResetAfter: 59 * m}},
-			{2 * minute, 1, store.Verdict{Limit: 1, RetryAfter: 58 * m, ResetAfter: 58 * m}},
+			{minute, 1, store.Verdict{Reason: store.ByPenalty, Limit: 1, RetryAfter: 59 * m, ResetAfter: 59 * m}},
+			{2 * minute, 1, store.Verdict{Reason: store.ByPenalty, Limit: 1, RetryAfter: 58 * m, ResetAfter: 58 * m}},
 			{hour, 1, store.Verdict{Allowed: true, Charged: 1, Remaining: 1, ResetAfter: s / 2}},
 		}},
 		"a penalty doesn't prolong itself": {newRule(t, 1, tokenBucket(1, second), tokenBucket(1, 10*second)), []step{
 			{0, 1, store.Verdict{Allowed: true, Charged: 1, ResetAfter: s}},
-			{0, 1, store.Verdict{Limit: 1, RetryAfter: 10 * s, ResetAfter: 10 * s}},
-			{5 * second, 1, store.Verdict{Limit: 1, RetryAfter: 5 * s, ResetAfter: 5 * s}},
+			{0, 1, store.Verdict{Reason: store.ByPenalty, Limit: 1, RetryAfter: 10 * s, ResetAfter: 10 * s}},
+			{5 * second, 1, store.Verdict{Reason: store.ByPenalty, Limit: 1, RetryAfter: 5 * s, ResetAfter: 5 * s}},
 			{10 * second, 1, store.Verdict{Allowed: true, Charged: 1, ResetAfter: s}},
 		}},
 		"too many tokens": {newRule(t, 1, tokenBucket(1, second), tokenBucket(2, minute)), []step{
-			{0, 2, store.Verdict{Remaining: 1, RetryAfter: math.MaxInt64}},
-			{0, 2, store.Verdict{Remaining: 1, RetryAfter: math.MaxInt64}},
-			{0, 1, store.Verdict{Limit: 1, RetryAfter: 30 * s, ResetAfter: m}},
+			{0, 2, store.Verdict{Reason: store.ByLimit, Remaining: 1, RetryAfter: math.MaxInt64}},
+			{0, 2, store.Verdict{Reason: store.ByLimit, Remaining: 1, RetryAfter: math.MaxInt64}},
+			{0, 1, store.Verdict{Reason: store.ByPenalty, Limit: 1, RetryAfter: 30 * s, ResetAfter: m}},
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

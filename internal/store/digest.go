@@ -11,18 +11,22 @@ import (
 // package ring.
 const partitionBits = 12
 
+// tagMask selects the tag in Digest.Lo: 32 bits of the hash of the rule's name. The store needs it to
+// keep a flood of keys under one rule away from the others.
+const tagMask uint64 = 0xffff_ffff << 32
+
 // Partition returns the partition of the digest, below 4096.
 func (d Digest) Partition() int { return int(d.Hi >> (64 - partitionBits)) }
 
 // Key is the secret key for digests. All replicas of a cluster derive equal Keys.
 type Key [16]byte
 
-// Digest returns the SipHash-2-4 with 128 bits (Aumasson and Bernstein 2012). The key of SipHash is k XOR
+// Digest returns 96 bits of the SipHash-2-4 (Aumasson and Bernstein 2012), and the tag of the rule. The key of SipHash is k XOR
 // rule. rule comes from the SHA-256 of the rule's name, so nobody can choose the difference of two such keys.
 func (k *Key) Digest(rule *[2]uint64, key string) Digest {
 	bytes := unsafe.Slice(unsafe.StringData(key), len(key)) // without a copy
 	hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(k[:8])^rule[0], binary.LittleEndian.Uint64(k[8:])^rule[1], bytes)
-	return Digest{hi, lo}
+	return Digest{hi, lo&^tagMask | rule[0]&tagMask}
 }
 
 // Fingerprint distinguishes Keys and reveals nothing about them. Replicas compare fingerprints

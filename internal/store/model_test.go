@@ -1,6 +1,9 @@
 package store_test
 
 import (
+	"cmp"
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,34 +14,16 @@ import (
 )
 
 // model is a store as one would explain it: a map that forgets nothing.
-type model map[modelKey]modelBucket
+type model map[modelKey]limit.Bucket
 
 type modelKey struct {
 	key  string
 	part uint64
 }
 
-type modelBucket struct {
-	part  *limit.Part
-	state limit.State
-}
+func (m model) get(key string, part *limit.Part) limit.Bucket { return m[modelKey{key, part.ID}] }
 
-// state returns the state of a bucket in the numbers of part.
-func (m model) state(key string, part *limit.Part, t limit.Time) limit.State {
-	b, ok := m[modelKey{key, part.ID}]
-	if !ok || b.state.IsFull(t.Now) {
-		return limit.State{}
-	}
-	if b.part.Spec != part.Spec {
-		b.state = part.Convert(b.state, b.part, t)
-		m.set(key, part, b.state)
-	}
-	return b.state
-}
-
-func (m model) set(key string, part *limit.Part, s limit.State) {
-	m[modelKey{key, part.ID}] = modelBucket{part, s}
-}
+func (m model) set(key string, part *limit.Part, b limit.Bucket) { m[modelKey{key, part.ID}] = b }
 
 // denial says that a part of a rule denies a request.
 type denial struct {
@@ -46,65 +31,53 @@ type denial struct {
 	wait int64
 }
 
-func (m model) take(key string, rule *limit.Rule, n int64, isPeek bool, t limit.Time) store.Verdict {
+func (m model) take(key string, rule *limit.Rule, n int64, t limit.Time) store.Verdict {
 	limits := rule.Parts[:len(rule.Parts)-rule.Penalties]
-	states := make([]limit.State, len(rule.Parts))
-	var denials, penalties []denial
+	next := make([]limit.Bucket, len(rule.Parts))
+	var denials []denial
+	isPenalized := false
 	for i := range rule.Parts {
-		cost, list := n, &denials
+		part, cost := &rule.Parts[i], n
 		if i >= len(limits) {
-			cost, list = 1, &penalties
+			cost = 1
 		}
-		states[i] = m.state(key, &rule.Parts[i], t)
-		if _, wait := rule.Parts[i].Take(states[i], cost, t); wait > 0 {
-			*list = append(*list, denial{i, wait})
-		}
-	}
-	if len(denials)+len(penalties) == 0 {
-		v := m.tightest(limits, states, n, t)
-		if isPeek {
-			v.Charged = 0
-		}
-		for i := range limits {
-			if !isPeek && n > 0 {
-				m.set(key, &limits[i], limits[i].Charge(states[i], n, t))
-			}
-		}
-		return v
-	}
-	if len(penalties) == 0 && n > 0 {
-		for i := len(limits); i < len(states); i++ {
-			part := &rule.Parts[i]
-			states[i] = part.Charge(states[i], 1, t)
-			if _, wait := part.Take(states[i], 1, t); wait > 0 {
-				penalties = append(penalties, denial{i, wait})
-			}
-			if !isPeek {
-				m.set(key, part, states[i])
-			}
+		var wait int64
+		if next[i], wait = m.get(key, part).Take(part, cost, t); wait > 0 {
+			denials, isPenalized = append(denials, denial{i, wait}), isPenalized || i >= len(limits)
+			m.set(key, part, next[i])
 		}
 	}
-	var longest denial
-	for _, d := range append(denials, penalties...) {
-		if d.wait > longest.wait {
-			longest = d
+	if len(denials) == 0 {
+		return m.charge(key, limits, next, n, t)
+	}
+	for i := len(limits); i < len(next) && !isPenalized && n > 0; i++ {
+		m.set(key, &rule.Parts[i], next[i])
+		if _, wait := next[i].Take(&rule.Parts[i], 1, t); wait > 0 {
+			denials = append(denials, denial{i, wait})
 		}
 	}
-	remaining, reset := rule.Parts[longest.part].Left(states[longest.part], t)
-	return store.Verdict{Limit: uint8(longest.part), Remaining: remaining, RetryAfter: time.Duration(longest.wait), ResetAfter: time.Duration(reset)}
+	longest := slices.MaxFunc(denials, func(a, b denial) int { return cmp.Compare(a.wait, b.wait) })
+	remaining, reset := next[longest.part].Left(&rule.Parts[longest.part], t)
+	v := store.Verdict{Reason: store.ByLimit, Limit: uint8(longest.part), Remaining: remaining, RetryAfter: time.Duration(longest.wait), ResetAfter: time.Duration(reset)}
+	if longest.part >= len(limits) {
+		v.Reason = store.ByPenalty
+	}
+	return v
 }
 
-// tightest describes the limit with the fewest tokens after a charge.
-func (m model) tightest(limits []limit.Part, states []limit.State, n int64, t limit.Time) store.Verdict {
+// charge stores the charged buckets, and describes the limit with the fewest tokens.
+func (m model) charge(key string, limits []limit.Part, next []limit.Bucket, n int64, t limit.Time) store.Verdict {
 	v := store.Verdict{Allowed: true, Charged: n}
 	for i := range limits {
-		remaining, reset := limits[i].Left(limits[i].Charge(states[i], n, t), t)
+		part := &limits[i]
+		remaining, reset := next[i].Left(part, t)
 		if i == 0 || remaining < v.Remaining || remaining == v.Remaining && time.Duration(reset) > v.ResetAfter {
 			v.Limit, v.Remaining, v.ResetAfter = uint8(i), remaining, time.Duration(reset)
 		}
-		if _, ahead := limits[i].Left(states[i], t); limits[i].Spec.Kind == limit.LeakyBucket {
+		if _, ahead := m.get(key, part).Under(part, t).Left(part, t); part.Spec.Kind == limit.LeakyBucket {
 			v.Delay = max(v.Delay, time.Duration(ahead))
 		}
+		m.set(key, part, next[i])
 	}
 	return v
 }
@@ -183,11 +156,6 @@ func TestModel(t *testing.T) {
 			at := limit.Time{Now: now, Wall: epoch + now}
 			limits := rule.Parts[:len(rule.Parts)-penalties]
 			operation := rapid.IntRange(0, 15).Draw(t, "operation")
-			for i := range rule.Parts { // every request expresses the buckets in the numbers of its rule
-				if operation > 2 {
-					m.state(key, &rule.Parts[i], at)
-				}
-			}
 			switch operation {
 			case 0:
 				owner.Sweep(now + owner.clock)
@@ -202,25 +170,28 @@ func TestModel(t *testing.T) {
 				r.Op, r.Receipt = store.Settle, limit.Receipt{Tokens: r.Tokens + 1, Age: rapid.Int64Range(0, now).Draw(t, "age")}
 				ask(t, owner.Store, r, now+owner.clock)
 				for i := range limits {
-					m.set(key, &limits[i], limits[i].Refund(m.state(key, &limits[i], at), 1, r.Receipt, at))
+					m.set(key, &limits[i], m.get(key, &limits[i]).Settle(&limits[i], -1, r.Receipt, at))
 				}
 			case 4:
 				r.Op = store.Reset
 				ask(t, owner.Store, r, now+owner.clock)
 				for i := range rule.Parts {
-					m.set(key, &rule.Parts[i], limit.State{})
+					m.set(key, &rule.Parts[i], limit.Bucket{})
 				}
 			case 5:
 				r.Op = store.Settle
 				ask(t, owner.Store, r, now+owner.clock)
 				for i := range limits {
-					m.set(key, &limits[i], limits[i].Charge(m.state(key, &limits[i], at), r.Tokens, at))
+					m.set(key, &limits[i], m.get(key, &limits[i]).Settle(&limits[i], r.Tokens, r.Receipt, at))
 				}
 			default:
-				if operation == 6 {
-					r.Op = store.Peek
+				var want store.Verdict
+				if operation == 6 { // the model looks at a copy of itself
+					r.Op, want = store.Peek, maps.Clone(m).take(key, rule, r.Tokens, at)
+					want.Charged = 0
+				} else {
+					want = m.take(key, rule, r.Tokens, at)
 				}
-				want := m.take(key, rule, r.Tokens, r.Op == store.Peek, at)
 				if got := ask(t, owner.Store, r, now+owner.clock); got != want {
 					t.Fatalf("%d tokens of %s at %d under %+v:\nthe store says %+v\nthe model says %+v", r.Tokens, key, now, rule.Parts, got, want)
 				}

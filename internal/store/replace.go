@@ -7,22 +7,27 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
+// ErrNoRoom says that Config.MaxBytes had no room for some buckets of a copy. The store has all other
+// buckets of the copy, and Stats counts the missing ones as Lost. The sender must keep its copy.
+var ErrNoRoom = errors.New("store: MaxMemory has no room for all buckets")
+
 // Replace overwrites buckets of a partition with a copy, whether the consumption rises or
 // falls. If whole is set, Replace also removes all buckets that the copy lacks. After an error
-// the partition is as before.
+// other than ErrNoRoom the partition is as before.
 func (s *Store) Replace(partition int, copy []byte, whole bool, now int64) error {
 	return s.receive(partition, copy, now, func(sh *shard, records []record) {
 		if whole {
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.id.Partition() == partition })
 		}
 		for i := range records {
-			s.replace(sh, &records[i], now)
+			r := &records[i]
+			s.replace(sh, r.id, r.bucket(), r.flag, now)
 		}
 	})
 }
 
 // Merge unites the buckets of a partition with the copy of a second owner, after a network
-// split. The larger consumption stays.
+// split. The larger consumption stays. The errors are those of Replace.
 func (s *Store) Merge(partition int, copy []byte, now int64) error {
 	return s.receive(partition, copy, now, func(sh *shard, records []record) {
 		for i := range records {
@@ -33,28 +38,19 @@ func (s *Store) Merge(partition int, copy []byte, now int64) error {
 	})
 }
 
-var errNoRoom = errors.New("store: MaxMemory has no room for all buckets")
-
 // Restore merges a copy from a snapshot that was made at the time saved. isLatest says that the snapshot is
 // later than all snapshots restored so far. Then the buckets of those snapshots are removed first, unless an
-// owner has changed them. Changes doesn't report the buckets.
+// owner has changed them. Changes doesn't report the buckets. The errors are those of Replace.
 func (s *Store) Restore(partition int, copy []byte, isLatest bool, saved, now int64) error {
-	hasLost := false
-	err := s.receive(partition, copy, saved, func(sh *shard, records []record) {
+	return s.receive(partition, copy, saved, func(sh *shard, records []record) {
 		if isLatest {
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.spec&restoredFlag != 0 && e.id.Partition() == partition })
 		}
-		lost := sh.counts.lost
 		for i := range records {
 			records[i].flag |= restoredFlag
 			s.merge(sh, &records[i], now)
 		}
-		hasLost = sh.counts.lost > lost
 	})
-	if hasLost {
-		return errNoRoom
-	}
-	return err
 }
 
 // receive checks a whole copy first, and then calls apply under the lock of the shard.
@@ -65,45 +61,48 @@ func (s *Store) receive(partition int, copy []byte, made int64, apply func(*shar
 	if err != nil {
 		return err
 	}
+	defer clear(records) // frees the copy
 	sh := s.shard(partition)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
+	lostBefore := sh.counts.lost
 	apply(sh, records)
-	clear(records) // frees the copy
+	if sh.counts.lost > lostBefore {
+		return ErrNoRoom
+	}
 	return nil
 }
+
+func (r *record) bucket() limit.Bucket { return limit.Bucket{Part: r.part, State: r.state} }
 
 // merge keeps the larger consumption of one bucket. The result is nil if the received bucket is full or
 // finds no room.
 func (s *Store) merge(sh *shard, r *record, now int64) *entry {
-	if r.part == nil || r.state.IsFull(now) {
+	b, flags := r.bucket(), r.flag
+	if b.Part == nil || b.IsFull(now) {
 		return nil
 	}
 	if e := sh.find(r.id); e != nil {
-		t := s.Time(now)
-		r.state = r.part.Merge(s.load(sh, e, r.part, t), r.state, t)
-		r.flag &= e.spec & restoredFlag
+		b = s.load(sh, e).Merge(b, s.Time(now))
+		flags &= e.spec // restored only if both are
 	}
-	return s.replace(sh, r, now)
+	return s.replace(sh, r.id, b, flags, now)
 }
 
-// replace overwrites one bucket. The result is nil if the bucket needs no entry or finds no
-// room.
-func (s *Store) replace(sh *shard, r *record, now int64) *entry {
-	e := sh.find(r.id)
-	switch {
-	case r.part == nil:
-		if e != nil {
-			s.save(sh, e, &s.specOf(e).Part, limit.State{})
+// replace overwrites one bucket. The result is nil if the bucket needs no entry or finds no room.
+func (s *Store) replace(sh *shard, id Digest, b limit.Bucket, flags uint32, now int64) *entry {
+	e := sh.find(id)
+	if e == nil {
+		if b.Part == nil {
+			return nil
 		}
-		return e
-	case e == nil && !s.makeRoom(sh, roomBytes+logBytes(&r.part.Spec), nil, now):
-		sh.counts.lost++
-		return nil
-	case e == nil:
-		e = s.insert(sh, r.id, r.part, now)
+		if !s.makeRoom(sh, id, bucketBytes(b.Part), knownKey, now) {
+			sh.counts.lost++
+			return nil
+		}
+		e = s.insert(sh, id, b.Part, now)
 	}
-	s.save(sh, e, r.part, r.state)
-	e.spec = e.spec&^copiedFlags | r.flag
+	s.save(sh, e, b)
+	e.spec = e.spec&^copiedFlags | flags
 	return e
 }

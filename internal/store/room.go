@@ -1,71 +1,132 @@
 package store
 
-import "github.com/shoal-dev/shoal/internal/limit"
+import (
+	"sync/atomic"
+
+	"github.com/shoal-dev/shoal/internal/limit"
+)
 
 const (
 	// roomBytes is the memory of an entry in a table with as many entries as allowed.
 	roomBytes = 46
 	// evictSlots is the number of slots where makeRoom looks for full buckets.
 	evictSlots = 16
-	// maxCrowd bounds the memory for the new keys of one limit: maxCrowd times the free memory.
-	// So one limit can take 3/4 of Config.MaxBytes, and two limits 3/7 each. The rest is for
-	// other limits, for keys that need a further bucket, and for copies from other replicas
-	// (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
-	// Switches, 1998).
-	maxCrowd = 3
 )
 
-// logBytes returns the memory of the longest log that a limit allows. The store reserves so
-// much for each bucket, because the log of a live key must always find room.
-func logBytes(spec *limit.Spec) int {
-	if spec.Kind != limit.SlidingLog {
-		return 0
-	}
-	return 100 + 9*int(spec.Burst) // with the entry of shard.logs, and what the allocator rounds up
-}
+// priority bounds the memory of one rule: a further bucket finds room only while the rule's buckets take
+// at most priority times the free memory. So no rule can take all memory, and the bound needs no
+// setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet Switches, 1998).
+type priority int
 
-// sharedDigest stands for all keys in d's partition that find no room. A real key has such a
-// digest with a probability of 2^-52.
-func sharedDigest(d Digest) Digest {
-	partition := d.Hi >> (64 - partitionBits) << (64 - partitionBits)
-	return Digest{partition, partition}
-}
+const (
+	// newKey lets one flooded rule take 3/4 of the memory, and two rules 3/7 each.
+	newKey priority = 3
+	// knownKey is for further buckets of a key, for blocks, and for copies. One rule can take 15/16.
+	knownKey priority = 15
+)
 
-func isShared(id Digest) bool { return id.Hi<<partitionBits == 0 }
+// ruleBytes has the memory of each rule's buckets, by the first bits of the rule's tag. A rule's
+// blocks count as another rule. Two rules in 4096 have the same counter, and then share one bound.
+type ruleBytes [1 << 12]atomic.Int64
 
-// makeRoom reports whether so many bytes are free for further buckets. If necessary, makeRoom
-// removes some full buckets first. newRule is the rule of a key without buckets. newRule is nil
-// for other keys and for copies.
-func (s *Store) makeRoom(sh *shard, bytes int, newRule *limit.Rule, now int64) bool {
-	if s.shardBytes == 0 || s.hasRoom(sh, bytes, newRule) {
+func (r *ruleBytes) of(id Digest) *atomic.Int64 { return &r[id.Lo>>(64-12)] }
+
+// bucketBytes returns the memory that the store reserves for a bucket. A log gets room for its greatest
+// length, because the log of a live key must always be able to grow.
+func bucketBytes(part *limit.Part) int { return roomBytes + part.ExtraBytes() }
+
+// makeRoom reports whether so many bytes are free for buckets of the rule that id belongs to. If
+// necessary, it removes some full buckets first.
+func (s *Store) makeRoom(sh *shard, id Digest, bytes int, p priority, now int64) bool {
+	if s.hasRoom(sh, id, bytes, p) {
 		return true
 	}
 	sh.evictAt = s.removeIf(sh, sh.evictAt, evictSlots, func(e *entry) bool { return e.full <= now })
 	if sh.evictAt >= len(sh.slots) {
 		sh.evictAt = 0
 	}
-	return s.hasRoom(sh, bytes, newRule)
+	return s.hasRoom(sh, id, bytes, p)
 }
 
-func (s *Store) hasRoom(sh *shard, bytes int, newRule *limit.Rule) bool {
-	free := s.shardBytes - int(sh.used)*roomBytes - sh.logBytes - bytes
-	if newRule == nil || free < 0 || s.shardBytes-free <= maxCrowd*free {
-		return free >= 0
+func (s *Store) hasRoom(sh *shard, id Digest, bytes int, p priority) bool {
+	if s.shardBytes == 0 {
+		return true
 	}
-	for i := range newRule.Parts {
-		if s.specs.bytes(&newRule.Parts[i])/shardCount > maxCrowd*free {
-			return false
+	used := sh.bytes - sh.sharedBytes
+	free := s.shardBytes - used - bytes
+	// Keys are spread evenly, so each shard has about the same part of a rule's buckets.
+	ofRule := min(used, int(s.ruleBytes.of(id).Load()/shardCount))
+	return ofRule <= int(p)*free
+}
+
+// hasRoomForPenalty reports whether write may store a penalty. Penalties are never shared: a few
+// denials would lock all keys of the bucket out.
+func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64) bool {
+	if !b.isDue || b.after.IsFull(now) || sh.find(b.id) != nil {
+		return true
+	}
+	return !k.isShared && s.makeRoom(sh, b.id, bucketBytes(b.part), knownKey, now)
+}
+
+// share makes room for the limits of a key that have no entry. Without room it gives them the ids
+// of shared buckets, and reports true. In both cases they start with the state of the shared buckets,
+// because the key may have used those before.
+func (s *Store) share(sh *shard, limits []bucket, d Digest, now int64) bool {
+	p, needed := newKey, 0
+	for i := range limits {
+		if limits[i].before.Part == nil {
+			needed += bucketBytes(limits[i].part)
+		} else {
+			p = knownKey
 		}
 	}
-	return true
+	if needed == 0 {
+		return false
+	}
+	hasRoom := s.makeRoom(sh, d, needed, p, now)
+	if hasRoom && (p == knownKey || sh.shared == 0) {
+		return false
+	}
+	for i := range limits {
+		b := &limits[i]
+		if b.before.Part != nil {
+			continue
+		}
+		id := sharedID(d, b.part)
+		if !hasRoom {
+			if sh.find(id) == nil && !s.hasRoomToShare(sh) {
+				id = sharedID(Digest{Hi: d.Hi}, b.part) // without the tag: for all rules that lack room
+			}
+			b.id = id
+		}
+		b.before = s.load(sh, sh.find(id))
+		b.after = b.before
+	}
+	return !hasRoom
 }
+
+// sharedID returns the id of the bucket for all keys of d's rule and partition that find no room.
+func sharedID(d Digest, part *limit.Part) Digest {
+	partition := d.Hi >> (64 - partitionBits) << (64 - partitionBits)
+	return bucketID(Digest{partition, d.Lo & tagMask}, part)
+}
+
+// hasRoomToShare reports whether a further rule can have shared buckets of its own. They take a sixteenth
+// of Config.MaxBytes on top, and even the smallest store has room for those of four limits.
+func (s *Store) hasRoomToShare(sh *shard) bool {
+	return sh.sharedBytes < max(s.shardBytes/16, 4*perShard*roomBytes)
+}
+
+// isShared reports whether an id is that of a shared bucket. A real key has such an id with a
+// probability of 2^-52.
+func isShared(id Digest) bool { return id.Hi<<partitionBits == 0 }
 
 // slotsFor returns the length of a table for so many entries. A third of the slots is free,
 // if Config.MaxBytes allows.
 func (s *Store) slotsFor(sh *shard, entries int) int {
 	slots := entries + entries/2
 	if s.shardBytes > 0 {
-		slots = min(slots, (s.shardBytes-sh.logBytes)/entryBytes)
+		slots = min(slots, (s.shardBytes-sh.logBytes())/entryBytes)
 	}
 	return max(slots, entries+entries/7+minSlots)
 }

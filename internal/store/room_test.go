@@ -1,10 +1,12 @@
 package store_test
 
 import (
+	"errors"
 	"math"
 	"runtime"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -56,18 +58,122 @@ func TestKnownKeysDoNotShare(t *testing.T) {
 	}
 }
 
-// A flood of keys under one limit leaves room for new keys under another.
-func TestFloodUnderOneLimit(t *testing.T) {
-	s := newStore(2 << 20)
-	flood(t, s, newRule(t, 0, tokenBucket(5, hour)), 0, second/20)
-	other, err := limit.NewRule([]limit.Part{{ID: 99, Spec: tokenBucket(10, hour)}}, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range 1000 {
-		if v := take(t, s, other, strconv.Itoa(i), 10, second/20); !v.Allowed {
-			t.Fatalf("key %d shares a bucket: %+v", i, v)
+// otherRule returns the digest of a key under another rule than that of digest.
+func otherRule(rule int, key string) store.Digest {
+	var k store.Key
+	return k.Digest(&[2]uint64{uint64(rule) * 0x9e3779b97f4a7c15}, key)
+}
+
+// However the memory is flooded under one rule, the new keys of another rule get buckets of their own, even
+// under the same limit. Blocks find room, old blocks stay, and both reach the standby.
+func TestFloodStaysInItsRule(t *testing.T) {
+	daily := newRule(t, 0, tokenBucket(10, day))
+	send := func(s *store.Store, r store.Request, keys int) {
+		for i := range keys {
+			r.Digest = digest(strconv.Itoa(i))
+			ask(t, s, r, 0)
 		}
+	}
+	for name, fill := range map[string]func(*store.Store){
+		"new keys": func(s *store.Store) { send(s, store.Request{Rule: daily, Tokens: 10}, 50_000) },
+		"four limits": func(s *store.Store) {
+			send(s, store.Request{Rule: newRule(t, 0, tokenBucket(10, day), specs["fixed window"], specs["sliding window"], tokenBucket(10, hour)), Tokens: 10}, 25_000)
+		},
+		"logs": func(s *store.Store) {
+			send(s, store.Request{Rule: newRule(t, 0, specs["sliding log"]), Tokens: 10}, 20_000)
+		},
+		"penalties": func(s *store.Store) {
+			rule := newRule(t, 1, tokenBucket(10, day), tokenBucket(5, day))
+			send(s, store.Request{Rule: rule, Tokens: 10}, 40_000)
+			send(s, store.Request{Rule: rule, Tokens: 10}, 40_000)
+		},
+		"debts": func(s *store.Store) { send(s, store.Request{Rule: daily, Op: store.Settle, Tokens: 100}, 50_000) },
+		"copies": func(s *store.Store) {
+			large := newStore(0)
+			send(large, store.Request{Rule: daily, Tokens: 10}, 50_000)
+			for partition := range partitions {
+				_ = s.Merge(partition, large.AppendCopy(nil, partition, 0), 0) // most lack room
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, standby := newStore(2<<20), newStore(2<<20)
+			block := func(key string) {
+				if v := ask(t, s, store.Request{Rule: daily, Digest: digest(key), Op: store.Block, MaxWait: time.Hour}, 0); !v.Allowed {
+					t.Errorf("no room to block %s", key)
+				}
+			}
+			block("early")
+			fill(s)
+			if stats := s.Stats(); stats.Overflow+stats.Lost == 0 {
+				t.Fatal("all keys have found room")
+			}
+			block("late")
+			for i := range 200 {
+				r := store.Request{Rule: daily, Digest: otherRule(1, strconv.Itoa(i)), Tokens: 10}
+				if v := ask(t, s, r, 0); !v.Allowed {
+					t.Fatalf("key %d of the other rule: %+v", i, v)
+				}
+				if v := ask(t, s, r, 0); v.Reason != store.ByLimit {
+					t.Fatalf("key %d of the other rule has no bucket of its own: %+v", i, v)
+				}
+			}
+			for _, key := range []string{"early", "late"} {
+				transfer(t, s, standby, key, 0)
+				if v := take(t, standby, daily, key, 1, 0); v.Reason != store.ByBlock {
+					t.Errorf("the %s block is gone: %+v", key, v)
+				}
+			}
+		})
+	}
+}
+
+// A key in a shared bucket hears so, and gets no penalty for the requests of others.
+func TestSharedBucketsSaySo(t *testing.T) {
+	s, rule := newStore(1<<20), newRule(t, 1, tokenBucket(1, day), tokenBucket(1, day))
+	flood(t, s, rule, 0, second/15)
+	for range 3 {
+		if v := take(t, s, rule, "alice", 1, second); v.Reason != store.BySharedBucket {
+			t.Errorf("%+v", v)
+		}
+	}
+	v := ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Inspect}, second)
+	if u := v.Usage(); !u.IsShared || u.Used != 1 {
+		t.Errorf("%+v", u)
+	}
+}
+
+// Each way to receive a copy says so if buckets were left out.
+func TestNoRoomIsReported(t *testing.T) {
+	large, rule := newStore(0), newRule(t, 0, tokenBucket(10, day))
+	for i := range uint64(200) {
+		ask(t, large, store.Request{Rule: rule, Digest: store.Digest{Hi: i + 1, Lo: i}, Tokens: 1}, 0)
+	}
+	all := large.AppendCopy(nil, 0, 0)
+	for name, receive := range map[string]func(*store.Store) error{
+		"Replace": func(s *store.Store) error { return s.Replace(0, all, true, 0) },
+		"Merge":   func(s *store.Store) error { return s.Merge(0, all, 0) },
+		"Restore": func(s *store.Store) error { return s.Restore(0, all, true, 0, 0) },
+	} {
+		small := newStore(1 << 20)
+		err := receive(small)
+		if stats := small.Stats(); !errors.Is(err, store.ErrNoRoom) || stats.Buckets+int(stats.Lost) != 200 {
+			t.Errorf("%s: %v, %+v", name, err, stats)
+		}
+		if err := receive(newStore(4 << 20)); err != nil {
+			t.Errorf("%s with room: %v", name, err)
+		}
+	}
+}
+
+// A flood under ever new rules gets no shared buckets for each of them.
+func TestFloodOfRules(t *testing.T) {
+	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(10, day))
+	for i := range 100_000 {
+		ask(t, s, store.Request{Rule: rule, Digest: otherRule(i, "alice"), Tokens: 1}, 0)
+	}
+	if stats := s.Stats(); stats.Bytes > 2<<20 {
+		t.Errorf("%+v", stats)
 	}
 }
 
@@ -118,7 +224,7 @@ func TestMemoryOfAFlood(t *testing.T) {
 		rule := newRule(t, 0, spec)
 		var v store.Verdict
 		for i := range uint64(100_000) {
-			d := store.Digest{Hi: i * 0x9e3779b97f4a7c15, Lo: i * 0xd1342543de82ef95}
+			d := store.Digest{Hi: i * 0x9e3779b97f4a7c15, Lo: i * 0xd1342543de82ef95 >> 32}
 			s.DecideCopy(&store.Request{Rule: rule, Digest: d, Tokens: 1}, 0, &v)
 		}
 		if grown, stats := heap()-before, s.Stats(); grown > maxBytes+fixed || stats.Bytes > maxBytes+fixed {

@@ -12,13 +12,14 @@ type shard struct {
 	latest int64 // the time of the last decision
 	table
 
-	changed    []Digest              // ids of changed buckets, for Changes
-	logs       map[Digest]*limit.Log // limit.State.Log by id
-	logBytes   int                   // memory that is reserved for logs
-	shared     int                   // number of shared buckets
-	evictAt    int                   // the slot where makeRoom continues
-	refundFrom [perShard]int64       // see Own
-	counts     counts
+	changed     []Digest              // ids of changed buckets, for Changes
+	logs        map[Digest]*limit.Log // limit.State.Log by id
+	bytes       int                   // reserved for the entries and their logs
+	shared      int                   // number of shared buckets
+	sharedBytes int                   // their part of bytes
+	evictAt     int                   // the slot where makeRoom continues
+	refundFrom  [perShard]int64       // see Own
+	counts      counts
 }
 
 // advance returns the time for a decision. A caller reads the clock before the lock, so a later request can
@@ -27,6 +28,9 @@ func (sh *shard) advance(now int64) int64 {
 	sh.latest = max(sh.latest, now)
 	return sh.latest
 }
+
+// logBytes returns the memory that is reserved for logs.
+func (sh *shard) logBytes() int { return sh.bytes - int(sh.used)*roomBytes }
 
 // specOf returns the Spec of an entry.
 func (s *Store) specOf(e *entry) *spec { return s.specs.at(e.spec & specMask) }
@@ -40,22 +44,19 @@ func (sh *shard) state(e *entry) limit.State {
 	return state
 }
 
-// load returns the state of an entry. If the numbers of the limit have changed, load converts
-// the entry. Otherwise a window would keep the former length until the next charge.
-func (s *Store) load(sh *shard, e *entry, part *limit.Part, t limit.Time) limit.State {
-	state := sh.state(e)
-	if from := s.specOf(e); !from.SameSpec(part) {
-		state = part.Convert(state, &from.Part, t)
-		s.save(sh, e, part, state)
-		s.touch(sh, e)
+// load returns the bucket in an entry, or a full bucket without a Part for nil.
+func (s *Store) load(sh *shard, e *entry) limit.Bucket {
+	if e == nil {
+		return limit.Bucket{}
 	}
-	return state
+	return limit.Bucket{Part: &s.specOf(e).Part, State: sh.state(e)}
 }
 
-// save writes a state to an entry. touch must follow, unless the state is a copy.
-func (s *Store) save(sh *shard, e *entry, part *limit.Part, state limit.State) {
-	if !s.specOf(e).SameSpec(part) {
-		number := s.specs.acquire(part)
+// save writes a bucket to an entry. touch must follow, unless the bucket is a copy.
+func (s *Store) save(sh *shard, e *entry, b limit.Bucket) {
+	state := b.State
+	if b.Part != nil && !s.specOf(e).SameSpec(b.Part) {
+		number := s.specs.acquire(b.Part)
 		s.releaseSpec(sh, e)
 		s.setSpec(sh, e, number)
 	}
@@ -101,9 +102,6 @@ func (s *Store) insert(sh *shard, id Digest, part *limit.Part, now int64) *entry
 	if sh.used == 0 {
 		signal(s.filled)
 	}
-	if isShared(id) {
-		sh.shared++
-	}
 	e := entry{id: id}
 	s.setSpec(sh, &e, s.specs.acquire(part))
 	return sh.place(e)
@@ -111,12 +109,24 @@ func (s *Store) insert(sh *shard, id Digest, part *limit.Part, now int64) *entry
 
 func (s *Store) setSpec(sh *shard, e *entry, number uint32) {
 	e.spec = e.spec&^specMask | number
-	sh.logBytes += s.specOf(e).logBytes
+	s.reserve(sh, e, +1)
 }
 
 func (s *Store) releaseSpec(sh *shard, e *entry) {
-	sh.logBytes -= s.specOf(e).logBytes
+	s.reserve(sh, e, -1)
 	s.specs.release(e.spec & specMask)
+}
+
+// reserve adds the memory of an entry to the sums of its shard and its rule, or subtracts it if sign is -1.
+func (s *Store) reserve(sh *shard, e *entry, sign int) {
+	bytes := sign * bucketBytes(&s.specOf(e).Part)
+	sh.bytes += bytes
+	if isShared(e.id) {
+		sh.shared += sign
+		sh.sharedBytes += bytes
+		return
+	}
+	s.ruleBytes.of(e.id).Add(int64(bytes))
 }
 
 // release frees all that an entry has outside of the table.
@@ -124,9 +134,6 @@ func (s *Store) release(sh *shard, e *entry) {
 	s.releaseSpec(sh, e)
 	if e.spec&logFlag != 0 {
 		delete(sh.logs, e.id)
-	}
-	if isShared(e.id) {
-		sh.shared--
 	}
 }
 

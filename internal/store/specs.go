@@ -24,7 +24,6 @@ type specs struct {
 type spec struct {
 	limit.Part        // without an ID
 	encoded    []byte // for limit.DecodeRule
-	logBytes   int    // see the function logBytes
 	lasting    bool   // see Config
 	entries    atomic.Int64
 }
@@ -63,7 +62,7 @@ func (s *specs) add(numbers limit.Spec) (i uint32) {
 	if err != nil {
 		panic(err) // impossible: the Spec comes from another rule
 	}
-	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), logBytes: logBytes(&numbers), lasting: fillTime(&numbers) >= s.lasting}
+	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), lasting: fillTime(&numbers) >= s.lasting}
 	list := *s.list.Load()
 	if last := len(s.free) - 1; last >= 0 {
 		i, s.free = s.free[last], s.free[:last]
@@ -112,15 +111,4 @@ func (s *specs) decode(encoded []byte) (*limit.Part, error) {
 		return nil, errCopy
 	}
 	return &rule.Parts[0], nil
-}
-
-// bytes returns the memory of all buckets with a limit's Spec.
-func (s *specs) bytes(part *limit.Part) int {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	i, ok := s.index[part.Spec]
-	if !ok {
-		return 0
-	}
-	return int(s.at(i).entries.Load()) * (roomBytes + s.at(i).logBytes)
 }

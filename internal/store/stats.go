@@ -6,11 +6,11 @@ import "github.com/shoal-dev/shoal/internal/limit"
 type counts struct{ overflow, owed, forgiven, lost int64 }
 
 // countDebt counts the tokens of a charge above the contents of a bucket.
-func (sh *shard) countDebt(parts []limit.Part, buckets []bucket, t limit.Time) {
+func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 	most := int64(0)
-	for i := range parts[:min(len(parts), len(buckets))] {
-		part, b := &parts[i], &buckets[i]
-		most = max(most, part.Used(b.next, t)-max(part.Spec.Burst, part.Used(b.state, t)))
+	for i := range limits {
+		b := &limits[i]
+		most = max(most, b.after.Debt(t)-b.before.Debt(t))
 	}
 	sh.counts.owed += most
 }
@@ -35,7 +35,7 @@ func (s *Store) Stats() Stats {
 		sh.mu.Lock()
 		stats.Buckets += int(sh.used)
 		stats.Shared += sh.shared
-		stats.Bytes += len(sh.slots)*entryBytes + sh.logBytes
+		stats.Bytes += len(sh.slots)*entryBytes + sh.logBytes()
 		stats.Overflow += sh.counts.overflow
 		stats.Owed += sh.counts.owed
 		stats.Forgiven += sh.counts.forgiven

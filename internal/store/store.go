@@ -14,9 +14,9 @@
 // # Memory
 //
 // A full bucket needs no memory. Only full buckets are removed, so a flood of new keys
-// resets no limit. When Config.MaxBytes is reached, all keys of a partition that find no
-// room share one bucket for each limit, and may be denied early. Keys with a bucket notice
-// nothing. Shared buckets always find room, 190 kB for each limit, and stay on their replica.
+// resets no limit. Nor can one rule take all of Config.MaxBytes. The new keys of a flooded rule
+// share one bucket for each limit and partition, and may be denied early. Keys with a bucket, blocks
+// and other rules notice nothing. Shared buckets stay on their replica.
 package store
 
 import (
@@ -54,9 +54,10 @@ type Config struct {
 // Store has the buckets of all keys. All methods are safe for concurrent use. now is always a
 // time of one monotonic clock, in nanoseconds.
 type Store struct {
-	shards [shardCount]shard
-	owned  [partitions / 64]atomic.Uint64
-	specs  *specs
+	shards    [shardCount]shard
+	owned     [partitions / 64]atomic.Uint64
+	specs     *specs
+	ruleBytes ruleBytes
 
 	epoch      int64
 	salt       uint64

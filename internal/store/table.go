@@ -27,8 +27,10 @@ const (
 	copiedFlags = restoredFlag
 )
 
-// bucketID identifies the bucket of a key under one limit. The partition stays in Hi.
-func bucketID(d Digest, part *limit.Part) Digest { return Digest{d.Hi, d.Lo ^ part.ID} }
+// bucketID identifies the bucket of a key under one limit. The partition and the tag stay.
+func bucketID(d Digest, part *limit.Part) Digest {
+	return Digest{d.Hi, d.Lo ^ (part.ID^part.ID>>32)&^tagMask}
+}
 
 // table is a hash table with open addressing and linear probing. Multiplication maps an id to a
 // slot, so a table may have any length. The zero table is empty.
@@ -43,7 +45,7 @@ const minSlots = 8
 
 // home returns the slot where the search for an id begins.
 func (t *table) home(id Digest) int {
-	i, _ := bits.Mul64(id.Lo*(t.salt|1), uint64(len(t.slots)))
+	i, _ := bits.Mul64((id.Hi^id.Lo)*(t.salt|1), uint64(len(t.slots)))
 	return int(i)
 }
 

@@ -44,7 +44,7 @@ func TestTooLongToWait(t *testing.T) {
 		want    store.Verdict
 	}{
 		{0, store.Verdict{Allowed: true, Limit: 1, Charged: 1, ResetAfter: time.Minute}},
-		{time.Minute - 1, store.Verdict{Limit: 1, RetryAfter: time.Minute, ResetAfter: time.Minute}},
+		{time.Minute - 1, store.Verdict{Reason: store.ByLimit, Limit: 1, RetryAfter: time.Minute, ResetAfter: time.Minute}},
 		{time.Minute, store.Verdict{Allowed: true, Limit: 1, Charged: 1, Delay: time.Minute, ResetAfter: 2 * time.Minute}},
 	} {
 		if got := ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Tokens: 1, MaxWait: c.maxWait}, 0); got != c.want {

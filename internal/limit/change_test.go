@@ -1,0 +1,203 @@
+package limit
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// shapes are all ways of counting. The laws of Bucket are checked for each pair of them.
+func shapes() map[string]Spec {
+	all := map[string]Spec{
+		"fixed aligned":   {Kind: FixedWindow, Aligned: true},
+		"sliding aligned": {Kind: SlidingWindow, Aligned: true},
+		"calendar":        {Kind: FixedWindow, Calendar: true, Zone: "Europe/Berlin"},
+	}
+	for _, kind := range kinds {
+		all[fmt.Sprint("kind ", kind)] = Spec{Kind: kind}
+	}
+	return all
+}
+
+// forAllPairs calls check with random numbers for each pair of shapes. The seeds are fixed.
+func forAllPairs(t *testing.T, check func(t *testing.T, random *rand.Rand, a, b *Part)) {
+	rounds := uint64(60)
+	if testing.Short() {
+		rounds = 10
+	}
+	for nameA, a := range shapes() {
+		for nameB, b := range shapes() {
+			t.Run(nameA+" to "+nameB, func(t *testing.T) {
+				for seed := range rounds {
+					random := rand.New(rand.NewPCG(seed, uint64(a.Kind)<<8|uint64(b.Kind)))
+					check(t, random, withNumbers(t, random, a), withNumbers(t, random, b))
+				}
+			})
+		}
+	}
+}
+
+func withNumbers(t *testing.T, random *rand.Rand, s Spec) *Part {
+	periods := []time.Duration{day, day, week, month, time.Hour, 25 * time.Hour}
+	if s.Calendar {
+		periods = periods[:4]
+	}
+	s.Per = int64(periods[random.IntN(len(periods))])
+	s.Count = 1 + random.Int64N([]int64{3, 30, 1000}[random.IntN(3)])
+	if (s.Kind == TokenBucket || s.Kind == LeakyBucket) && random.IntN(2) == 0 {
+		s.Burst = 1 + random.Int64N(2*s.Count)
+	}
+	return newPart(t, s)
+}
+
+// randomBucket returns a bucket after some requests. Some buckets have a debt.
+func randomBucket(random *rand.Rand, p *Part) (b Bucket, now int64) {
+	now = random.Int64N(int64(year))
+	for range 1 + random.IntN(4) {
+		now += random.Int64N(p.Spec.Per / 2)
+		b, _ = b.Take(p, 1+random.Int64N(p.Spec.Burst), at(now))
+	}
+	if random.IntN(4) == 0 {
+		b = b.Settle(p, random.Int64N(3*p.Spec.Burst), Receipt{}, at(now))
+	}
+	return b, now + random.Int64N(p.Spec.Per/4)
+}
+
+// After a change a key waits no longer than until its bucket is full under the old limit, however
+// often it asks. It passes when it was told, and each denial keeps that promise.
+func TestChangeLocksNobodyOut(t *testing.T) {
+	forAllPairs(t, func(t *testing.T, random *rand.Rand, old, changed *Part) {
+		b, now := randomBucket(random, old)
+		promised, n := max(now, b.FullAt), 1+random.Int64N(changed.Spec.Burst)
+		for {
+			next, wait := b.Take(changed, n, at(now))
+			if wait == 0 {
+				if used := next.Used(at(now)); used > changed.Spec.Burst || !next.IsUnder(changed) {
+					t.Fatalf("%+v to %+v: passed with %d tokens used", old.Spec, changed.Spec, used)
+				}
+				return
+			}
+			if wait > promised-now {
+				t.Fatalf("%+v to %+v: %d tokens wait %v, but were promised in %v", old.Spec, changed.Spec, n, time.Duration(wait), time.Duration(promised-now))
+			}
+			b, promised = next, now+wait
+			now += 1 + wait/2 + random.Int64N(wait-wait/2)
+		}
+	})
+}
+
+// The cost of a request that the old limit admitted is paid off no later than the old limit would.
+func TestSettlementAfterAChange(t *testing.T) {
+	forAllPairs(t, func(t *testing.T, random *rand.Rand, old, changed *Part) {
+		b, now := randomBucket(random, old)
+		if b.IsFull(now) || !old.CanOwe() {
+			return
+		}
+		cost := random.Int64N(2 * old.Spec.Burst)
+		unchanged := b.Charge(cost, at(now))
+		_, wait := b.Settle(changed, cost, Receipt{Tokens: 1}, at(now)).Take(changed, 1, at(now))
+		if most := max(unchanged.FullAt-now, changed.Spec.Per*32/30+int64(time.Hour)); wait > most { // a month has up to 31 days
+			t.Fatalf("%+v to %+v: waits %v, at most %v", old.Spec, changed.Spec, time.Duration(wait), time.Duration(most))
+		}
+	})
+}
+
+// A change of the count keeps the consumption in both directions, even by way of 0.
+func TestChangeKeepsTheConsumption(t *testing.T) {
+	forAllPairs(t, func(t *testing.T, random *rand.Rand, a, b *Part) {
+		parts := []*Part{a, b, newPart(t, Spec{Per: 1})}
+		now := at(random.Int64N(int64(year)))
+		var bucket Bucket
+		used := int64(0)
+		for range 20 {
+			p, n := parts[random.IntN(3)], random.Int64N(1+a.Spec.Burst/4)
+			var wait int64
+			bucket, wait = bucket.Take(p, n, now)
+			if want := p.Spec.Burst > 0 && used+n <= p.Spec.Burst; (wait == 0) != want {
+				t.Fatalf("%+v and %+v: %d tokens after %d under %+v wait %d", a.Spec, b.Spec, n, used, p.Spec, wait)
+			}
+			if wait == 0 {
+				used += n
+			}
+			if got := bucket.Used(now); got != used {
+				t.Fatalf("%+v and %+v: %d tokens used, want %d", a.Spec, b.Spec, got, used)
+			}
+		}
+	})
+}
+
+// A greedy client chooses between two limits as it likes. In every interval it gets at most the larger
+// burst, and the larger rate. A window adds a second burst at its end, as it does alone.
+//
+// A window that is tied to the clock ends however short it was. If only such a window's end refills
+// in addition to another limit's time, both rates count.
+func TestAlternatingLimitsCreateNoTokens(t *testing.T) {
+	rate := func(p *Part) float64 { return float64(p.Spec.Count) / float64(shortestWindow(p.Spec)) }
+	forAllPairs(t, func(t *testing.T, random *rand.Rand, a, b *Part) {
+		burst, mostRate := float64(max(a.Spec.Burst, b.Spec.Burst)), max(rate(a), rate(b))
+		if !a.IsSteady() || !b.IsSteady() {
+			burst *= 2
+		}
+		if hasOwnBoundaries(a.Spec, b.Spec) || hasOwnBoundaries(b.Spec, a.Spec) {
+			mostRate = rate(a) + rate(b)
+		}
+		var bucket Bucket
+		parts, now := []*Part{a, b}, random.Int64N(int64(year))
+		pause := parts[random.IntN(2)].Spec.Per / []int64{1, 3, 20}[random.IntN(3)]
+		owed := 0.0 // the most that an interval until now has above the rate
+		for range 150 {
+			passed := random.Int64N(2 * pause)
+			now, owed = now+passed, max(0, owed-mostRate*float64(passed))
+			for range 3 {
+				p := parts[random.IntN(2)]
+				n, _ := bucket.Under(p, at(now)).Left(p, at(now))
+				var wait int64
+				if bucket, wait = bucket.Take(p, max(1, n), at(now)); wait == 0 {
+					owed += float64(max(1, n))
+				}
+			}
+			if owed > burst+0.001 {
+				t.Fatalf("%+v and %+v: %.1f tokens above the rate, at most %.0f", a.Spec, b.Spec, owed, burst)
+			}
+		}
+	})
+}
+
+func shortestWindow(s Spec) int64 {
+	switch {
+	case s.Calendar && s.Per == int64(month):
+		return int64(28*day - time.Hour)
+	case s.Calendar:
+		return s.Per - int64(time.Hour)
+	}
+	return s.Per
+}
+
+// hasOwnBoundaries reports whether the windows of a end at times of the clock that b doesn't share.
+func hasOwnBoundaries(a, b Spec) bool {
+	a.Count, a.Burst = b.Count, b.Burst
+	return (a.Aligned || a.Calendar) && a != b
+}
+
+// A window ends one period after its beginning, also if the period has changed since.
+func TestChangedPeriod(t *testing.T) {
+	const second = int64(time.Second)
+	for _, c := range []struct {
+		kind      Kind
+		per, want int64
+	}{
+		{FixedWindow, 8 * second, 7 * second},
+		{FixedWindow, 3 * second, 2 * second},
+		{FixedWindow, second, 0},
+		{SlidingLog, 8 * second, 7 * second},
+		{SlidingLog, 3 * second, 2 * second},
+		{SlidingWindow, 8 * second, 7*second + 1},
+	} {
+		old, changed := newPart(t, Spec{Kind: c.kind, Count: 10, Per: 5 * second}), newPart(t, Spec{Kind: c.kind, Count: 10, Per: c.per})
+		b, _ := Bucket{}.Take(old, 1, at(0))
+		if _, reset := b.Under(changed, at(second)).Left(changed, at(second)); reset != c.want {
+			t.Errorf("%+v: full after %v", c, time.Duration(reset))
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package store
+
+import (
+	"math"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/limit"
+)
+
+// take charges the tokens to all limits, or to none. If a limit denies the request, it takes one
+// token from each penalty instead.
+func (k keyBuckets) take(r *Request, t limit.Time) Verdict {
+	tokens := r.Tokens
+	if r.AtMost {
+		tokens = min(tokens, max(1, k.available(t)))
+	}
+	v := Verdict{Allowed: true, Charged: tokens}
+	var waits [limit.MaxParts]int64
+	var longestDelay time.Duration
+	for i := range k.limits {
+		delay, wait := k.tryLimit(&k.limits[i], tokens, r.MaxWait, t)
+		longestDelay, waits[i] = max(longestDelay, delay), wait
+		v = k.deny(v, i, wait)
+	}
+	isPenalized := false
+	for i := range k.penalties {
+		b, place := &k.penalties[i], len(k.limits)+i
+		b.after, waits[place] = b.before.Take(b.part, 1, t)
+		v = k.deny(v, place, waits[place])
+		isPenalized = isPenalized || waits[place] > 0
+	}
+	if v.Allowed {
+		v.Delay = longestDelay
+		for i := range k.limits {
+			b := &k.limits[i]
+			b.isDue = tokens > 0 || b.isConverted(t)
+		}
+		return v
+	}
+
+	for i := range len(k.limits) + len(k.penalties) {
+		// A limit that denies has charged nothing, but it may have converted the bucket. RetryAfter
+		// depends on that.
+		b := k.at(i)
+		b.isDue = waits[i] > 0 && b.isConverted(t)
+	}
+	// A denial by a penalty costs nothing, so that the penalty ends. And penalties are not for
+	// callers who wait or yield.
+	if tokens == 0 || isPenalized || r.MaxWait > 0 || r.Rule.Yields {
+		return v
+	}
+	return k.penalize(v, t)
+}
+
+// tryLimit sets b.after to the bucket with the tokens charged, and returns the time until the request's
+// turn. If the limit denies the request, wait is above 0 and nothing is charged.
+func (k keyBuckets) tryLimit(b *bucket, tokens int64, maxWait time.Duration, t limit.Time) (delay time.Duration, wait int64) {
+	b.after, wait = b.before.Take(b.part, tokens, t)
+	if wait == 0 {
+		return b.queueTime(t), 0
+	}
+	if maxWait <= 0 || !k.hasTurns(b.part) {
+		return 0, wait
+	}
+	current := b.before.Under(b.part, t)
+	if !current.IsUnder(b.part) { // turns under the former limit would keep the former rate for ever
+		return 0, wait
+	}
+	_, turn := b.part.Take(current.State, tokens, t)
+	if turn > int64(maxWait) || turn == math.MaxInt64 {
+		return 0, wait
+	}
+	b.after = current.Charge(tokens, t)
+	return max(time.Duration(turn), b.queueTime(t)), 0
+}
+
+// queueTime returns the time until the earlier requests have left the queue of a LeakyBucket.
+func (b *bucket) queueTime(t limit.Time) time.Duration {
+	if !b.part.Queues() {
+		return 0
+	}
+	_, reset := b.before.Under(b.part, t).Left(b.part, t)
+	return time.Duration(reset)
+}
+
+// isConverted reports whether the request has moved the bucket from a former limit to its own.
+func (b *bucket) isConverted(t limit.Time) bool {
+	return !b.before.IsFull(t.Now) && !b.before.IsUnder(b.after.Part)
+}
+
+// penalize keeps the token that take has taken from each penalty. A penalty without a further
+// token begins now.
+func (k keyBuckets) penalize(v Verdict, t limit.Time) Verdict {
+	if k.isShared { // the key may be innocent
+		return v
+	}
+	for i := range k.penalties {
+		b := &k.penalties[i]
+		b.isDue = true
+		_, wait := b.after.Take(b.part, 1, t)
+		v = k.deny(v, len(k.limits)+i, wait)
+	}
+	return v
+}
+
+// hasTurns reports whether requests can have turns under a limit that lacks tokens. At the beginning of a
+// window, Count requests have their turns together, and these may be too many for another limit.
+func (k keyBuckets) hasTurns(part *limit.Part) bool {
+	if !part.CanOwe() {
+		return false
+	}
+	if part.IsSteady() {
+		return true
+	}
+	for i := range k.limits {
+		if k.limits[i].part.Spec.Burst < part.Spec.Count {
+			return false
+		}
+	}
+	return true
+}
+
+// available returns the number of tokens that a request can take from every limit.
+func (k keyBuckets) available(t limit.Time) int64 {
+	least := int64(math.MaxInt64)
+	for i := range k.limits {
+		b := &k.limits[i]
+		remaining, _ := b.before.Under(b.part, t).Left(b.part, t)
+		least = min(least, remaining-b.part.Kept)
+	}
+	return least
+}
+
+// deny returns the verdict after a part of the rule has asked for a wait. The longest wait counts.
+func (k keyBuckets) deny(v Verdict, place int, wait int64) Verdict {
+	if time.Duration(wait) <= v.RetryAfter {
+		return v
+	}
+	reason := ByLimit
+	switch {
+	case place >= len(k.limits):
+		reason = ByPenalty
+	case isShared(k.limits[place].id) && wait < math.MaxInt64:
+		reason = BySharedBucket
+	}
+	return Verdict{Reason: reason, Limit: uint8(place), RetryAfter: time.Duration(wait)}
+}

@@ -1,0 +1,38 @@
+package store
+
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/limit"
+)
+
+// Usage is the answer to an Inspect: the state of a key under one limit or penalty.
+type Usage struct {
+	Used       int64 // tokens, with the debt
+	Debt       int64
+	ResetAfter time.Duration // until the bucket is full
+	Blocked    time.Duration // until the block of the key ends
+	IsShared   bool          // the numbers are those of a shared bucket
+}
+
+// usage returns the state of the bucket at a place of the rule, as the next request would find it.
+func (k keyBuckets) usage(place int64, blocked time.Duration, t limit.Time) Usage {
+	b := k.at(int(min(place, int64(len(k.limits)+len(k.penalties)-1))))
+	current := b.before.Under(b.part, t)
+	_, reset := current.Left(b.part, t)
+	return Usage{Used: current.Used(t), Debt: current.Debt(t), ResetAfter: time.Duration(reset), Blocked: blocked, IsShared: isShared(b.id)}
+}
+
+// verdict packs the usage into a Verdict, so that it travels like every other answer.
+func (u Usage) verdict() Verdict {
+	v := Verdict{Allowed: true, Remaining: u.Used, Charged: -u.Debt, ResetAfter: u.ResetAfter, Delay: u.Blocked}
+	if u.IsShared {
+		v.Reason = BySharedBucket
+	}
+	return v
+}
+
+// Usage unpacks the answer to an Inspect.
+func (v *Verdict) Usage() Usage {
+	return Usage{Used: v.Remaining, Debt: -v.Charged, ResetAfter: v.ResetAfter, Blocked: v.Delay, IsShared: v.Reason == BySharedBucket}
+}
