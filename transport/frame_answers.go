@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // A frame of answers has a header and a record for each answer. The server answers each frame
@@ -20,6 +22,9 @@ const (
 // encodedAnswer is an answer in a frame: status, limit, allowed, flags, remaining i64,
 // wait i64, reset i64, charged i64. Times are in nanoseconds.
 type encodedAnswer [answerBytes - 8]byte
+
+// reasonShift is the place of the reason of a denial in the flags of an answer.
+const reasonShift = 4
 
 // The status of an answer.
 const (
@@ -38,7 +43,7 @@ func (e *encodedAnswer) encode(a *Answer) {
 		return
 	}
 	v := &a.Verdict
-	e[1], e[2], e[3] = v.Limit, flagIf(v.Allowed, 1), flagIf(v.Degraded, flagDegraded)
+	e[1], e[2], e[3] = v.Limit, flagIf(v.Allowed, 1), flagIf(v.Degraded, flagDegraded)|uint8(v.Reason)<<reasonShift
 	binary.BigEndian.PutUint64(e[4:], uint64(v.Remaining))
 	binary.BigEndian.PutUint64(e[12:], uint64(v.RetryAfter+v.Delay)) // a denial has no Delay
 	binary.BigEndian.PutUint64(e[20:], uint64(v.ResetAfter))
@@ -64,7 +69,7 @@ func (e *encodedAnswer) decode(c *Exchange) error {
 	}
 	v := &c.Verdict
 	v.Limit, v.Allowed, v.Degraded = e[1], e[2] != 0, e[3]&flagDegraded != 0
-	v.Remaining = int64(remaining)
+	v.Reason, v.Remaining = store.Reason(e[3]>>reasonShift), int64(remaining)
 	wait := time.Duration(binary.BigEndian.Uint64(e[12:]))
 	if v.Allowed {
 		v.Delay = wait

@@ -166,7 +166,7 @@ func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, er
 		}
 	}
 	c.Request.Receipt.Degraded = flags&flagDegraded != 0
-	if c.Request.Op > store.Reset || c.Request.Tokens < 0 {
+	if c.Request.Op > store.Inspect || c.Request.Tokens < 0 {
 		return 0, 0, malformed("operation %d with %d tokens", c.Request.Op, c.Request.Tokens)
 	}
 	left = time.Duration(int64(binary.BigEndian.Uint64(f[16:])) - r.sent)

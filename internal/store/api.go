@@ -23,6 +23,9 @@ const (
 	Inspect           // change nothing, and answer with the Usage of Rule.Parts[Tokens]
 )
 
+// IsReadOnly reports whether the operation never changes a bucket.
+func (op Op) IsReadOnly() bool { return op == Peek || op == Inspect }
+
 // Request is one question to the owner of a key.
 type Request struct {
 	Rule    *limit.Rule

@@ -3,6 +3,7 @@ package ownership
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -47,10 +48,20 @@ func (b *storeBuckets) clocks() limit.Time { return b.o.Store.Time(b.time) }
 func (b *storeBuckets) copy() []byte { return b.o.Store.AppendCopy(nil, b.partition, b.time) }
 
 func (b *storeBuckets) replace(copy []byte, whole bool) error {
-	return b.o.Store.Replace(b.partition, copy, whole, b.time)
+	return acceptLoss(b.o.Store.Replace(b.partition, copy, whole, b.time))
 }
 
-func (b *storeBuckets) merge(copy []byte) error { return b.o.Store.Merge(b.partition, copy, b.time) }
+func (b *storeBuckets) merge(copy []byte) error {
+	return acceptLoss(b.o.Store.Merge(b.partition, copy, b.time))
+}
+
+// acceptLoss returns every error but a lack of room, which the store counts.
+func acceptLoss(err error) error {
+	if errors.Is(err, store.ErrNoRoom) {
+		return nil
+	}
+	return err
+}
 
 func (b *storeBuckets) restore(c *savedCopy, isLatest bool) {
 	if err := b.o.Store.Restore(b.partition, c.buckets, isLatest, c.time, b.time); err != nil {

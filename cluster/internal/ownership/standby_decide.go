@@ -29,7 +29,7 @@ func (o *Ownership) DecideByCopy(r *store.Request, id transport.ID, now int64, v
 	}
 	o.Store.DecideCopy(r, now, v)
 	v.Degraded = true
-	if v.Allowed && r.Op != store.Peek {
+	if v.Allowed && !r.Op.IsReadOnly() {
 		o.keep(unnotedCharge{*r, charge{id: id, tokens: v.Charged}, now})
 		o.reports[r.Digest.Partition()].Store(true)
 	}
