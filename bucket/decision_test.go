@@ -14,7 +14,7 @@ import (
 func TestReceipt(t *testing.T) {
 	var d bucket.Decision
 	opaque.Receipt(&d.Receipt).Record(100, 5, true)
-	if charge := opaque.Receipt(&d.Receipt).Charge(120); d.Receipt.Tokens() != 5 || charge != (limit.Receipt{Tokens: 5, Age: 20, Degraded: true}) {
+	if charge := opaque.Receipt(&d.Receipt).Charge(120); d.Receipt.Tokens() != 5 || charge != (limit.Receipt{Tokens: 5, Age: 20}) {
 		t.Errorf("got %+v", charge)
 	}
 	if charge := opaque.Receipt(&d.Receipt).Charge(90); charge.Age != 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/opaque"
@@ -33,45 +34,60 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	if !ok {
 		return release, d, ErrNotConcurrent
 	}
-	defer func() { n.decideAfterPanic(recover(), &d, rule) }()
-	r := request{Request: store.Request{Digest: n.digest(rule, key), Op: store.Take}, mode: rule.Mode(), asked: n.now()}
-	r.expire = n.expiry(ctx, r.asked)
-	var v store.Verdict
-	path := PathForwarded
-	if r.mode == bucket.Off {
-		path = PathOff
-	} else {
-		if n.store.Owns(r.Digest.Partition()) {
-			path = PathLocal
-		}
-		answered := false
-		if !n.closed.Load() {
-			v.Allowed, v.Remaining, release, answered = n.slots.Acquire(r.Digest, limit, r.expire)
-		}
-		if !answered {
-			path = PathPolicy
-			release = n.acquireByPolicy(&r, rule.FailurePolicy(), limit, &v)
-		}
+	defer n.recoverDecision(&d, rule)
+	r := request{Request: store.Request{Digest: n.digest(rule, key), Op: store.Take}, rule: rule, mode: rule.Mode(), asked: n.now()}
+	a := answer{result: decided, path: PathOff}
+	if r.mode != bucket.Off {
+		a, release = n.acquire(ctx, &r, limit)
 		r.mode = rule.Mode() // a job may run for long, so the latest mode counts
 	}
-	r.answered = n.now()
-	n.writeDecision(&d, rule, &r, &v)
-	n.count(&d, rule, key, &r, path)
+	if a.result == abandoned {
+		return release, d, context.DeadlineExceeded
+	}
+	a.time = n.now()
+	d = r.decision(a)
+	n.count(&r, key, a, &d)
 	return release, d, nil
 }
 
-// acquireByPolicy decides without the owner of the key.
-func (n *Node) acquireByPolicy(r *request, policy bucket.FailurePolicy, limit int64, v *store.Verdict) (release func()) {
-	share := max(1, limit/int64(n.replicas()))
+// acquire asks the owner of the key for a slot.
+func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, release func()) {
+	if !n.canAsk() {
+		return n.acquireByPolicy(r, limit)
+	}
+	a = answer{result: decided, path: PathForwarded}
+	if n.store.Owns(r.Digest.Partition()) {
+		a.path = PathLocal
+	}
+	patience := n.config.RequestTimeout - returnTime
+	deadline, hasDeadline := ctx.Deadline()
+	isHurried := hasDeadline && time.Until(deadline) < patience
+	if isHurried {
+		patience = time.Until(deadline)
+	}
+	var isAnswered bool
+	a.verdict.Allowed, a.verdict.Remaining, release, isAnswered = n.slots.Acquire(r.Digest, limit, r.asked+int64(patience))
 	switch {
+	case isAnswered:
+		return a, release
+	case isHurried: // the owner had no fair time, and a client must not be able to choose the policy
+		return answer{result: abandoned}, release
+	}
+	return n.acquireByPolicy(r, limit)
+}
+
+// acquireByPolicy decides without the owner of the key.
+func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func()) {
+	share := max(1, limit/int64(n.replicas()))
+	switch policy := r.rule.FailurePolicy(); {
 	case limit == 0 || policy == bucket.Deny:
 		share = 0
 	case policy == bucket.Allow:
 		share = math.MaxInt64
 	}
-	v.Degraded = true
-	v.Allowed, v.Remaining, release = n.slots.AcquireShare(r.Digest, share)
-	return release
+	a = answer{result: decided, path: PathPolicy, verdict: store.Verdict{Degraded: true}}
+	a.verdict.Allowed, a.verdict.Remaining, release = n.slots.AcquireShare(r.Digest, share)
+	return a, release
 }
 
 // AcquireWait waits for a free slot of the rule's concurrency limit, and starts a request of key.

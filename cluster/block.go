@@ -25,8 +25,7 @@ func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.
 	if d < 0 || d > maxBlock {
 		return fmt.Errorf("cluster: a block of %v; give 0 to %v", d, maxBlock)
 	}
-	var v store.Verdict
-	err := n.change(ctx, rule, key, &request{Request: store.Request{Op: store.Block, MaxWait: d}}, &v)
+	v, err := n.change(ctx, rule, key, store.Request{Op: store.Block, MaxWait: d})
 	if err == nil && !v.Allowed {
 		return ErrNoMemory
 	}

@@ -69,6 +69,7 @@ func (n *Node) leave(ctx context.Context) error {
 		n.ownership.KeepCopies(keeping)
 		idle.Sleep(ctx, min(max(minLinger, 2*n.config.RequestTimeout), maxLinger))
 	}
+	n.refunds.drain()
 	n.members.Leave()
 	if err != nil {
 		n.config.Log.WarnContext(ctx, "left before all partitions have moved, so some limits may admit more for a while", "error", err)

@@ -5,7 +5,38 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/opaque"
+	"github.com/shoal-dev/shoal/internal/store"
 )
+
+// decision translates the answer to a request into the words of its rule.
+func (r *request) decision(a answer) bucket.Decision {
+	v := a.verdict
+	d := newDecision(r.rule, r.mode, v)
+	if r.Op != store.Take || !d.Allowed {
+		return d
+	}
+	isCharged := v.Allowed && (v.Charged > 0 || r.Tokens == 0)
+	if !isCharged {
+		opaque.Receipt(&d.Receipt).RecordFree(r.Tokens)
+		return d
+	}
+	charged := a.time + v.Late // with an earlier time, the charge could seem older than its window
+	if r.MaxWait > 0 {
+		charged += int64(v.Delay) // until its turn, a request can give all its tokens back
+	}
+	opaque.Receipt(&d.Receipt).Record(charged, v.Charged, v.Degraded)
+	return d
+}
+
+// newDecision returns the decision for a verdict in a mode, without a Receipt.
+func newDecision(rule *bucket.Rule, mode bucket.Mode, v store.Verdict) bucket.Decision {
+	d := bucket.Decision{
+		Allowed: v.Allowed, Remaining: v.Remaining, Degraded: v.Degraded,
+		RetryAfter: v.RetryAfter, ResetAfter: v.ResetAfter, Delay: v.Delay,
+	}
+	complete(&d, rule, int(v.Limit), mode)
+	return d
+}
 
 // complete adds the Limit to a decision, and applies the mode. The place counts the limits, then
 // the penalties. In the mode Off, complete writes the whole decision.

@@ -16,28 +16,25 @@ type handler struct{ node *Node }
 
 func (h handler) Now() int64 { return h.node.now() }
 
-// Decide answers a request if this replica owns the partition. As the standby of a silent owner
-// this replica first lets the owner decide, if the owner answers here, and then decides by its
-// copy. A refund must not reach the owner before the report about the charge, so the refund goes
-// into the same report. Otherwise the asker learns the owner that this replica knows.
-func (h handler) Decide(c *transport.Exchange, now int64) (ask *transport.Peer) {
+// Decide answers a request if this replica owns the partition. As a standby, it first passes the
+// request on to the owner, and decides by its copy if the owner doesn't. Otherwise the asker learns
+// the owner that this replica knows.
+func (h handler) Decide(c *transport.Exchange, now int64) (passOn *transport.Peer) {
 	n := h.node
-	if !n.ownership.Suspended(now) && n.store.Decide(&c.Request, now, &c.Verdict) {
+	if n.decideIfOwner(&c.Request, now, &c.Verdict) {
 		return nil
 	}
-	partition := c.Request.Digest.Partition()
-	owner := n.member(n.ownership.Owner(partition))
-	if c.Standby {
-		isReported := !c.Request.Receipt.Degraded || !n.ownership.Reporting(partition)
-		if !c.Final && isReported && owner != nil && owner.Peer != nil && owner.Reachable() {
-			return owner.Peer
-		}
-		if n.ownership.DecideByCopy(&c.Request, c.ID, now, &c.Verdict) {
-			return nil
-		}
+	owner := n.member(n.ownership.Owner(c.Request.Digest.Partition()))
+	isElsewhere := owner != nil && owner.Peer != nil
+	mayPassOn := c.Standby && !c.Final
+	if mayPassOn && isElsewhere && owner.Reachable() {
+		return owner.Peer
+	}
+	if c.Standby && n.ownership.DecideByCopy(&c.Request, c.ID, now, &c.Verdict) {
+		return nil
 	}
 	c.NotOwner = true
-	if owner != nil && owner.Peer != nil {
+	if isElsewhere {
 		c.Owner = uint64(owner.ID)
 	}
 	return nil
@@ -49,8 +46,6 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 	switch kind {
 	case slots.UsageKind, slots.AnswerKind:
 		return n.slots.HandleCall(replica.Incarnation(from), kind, payload, n.now())
-	case relayKind:
-		return n.relay(ctx, payload)
 	case settingsKind:
 		return n.settings.Merge(payload)
 	}
@@ -97,6 +92,13 @@ func (n *Node) call(ctx context.Context, to replica.Incarnation, kind uint8, pay
 		err = fmt.Errorf("calling %s: %w", m.Name, err)
 	}
 	return answer, err
+}
+
+// callSlots sends a call of package slots to another replica.
+func (n *Node) callSlots(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(n.ctx, n.config.RequestTimeout)
+	defer cancel()
+	return n.call(ctx, to, kind, payload)
 }
 
 // silentSince returns the time since which a member is silent, or 0. A member whose first

@@ -1,14 +1,13 @@
 package cluster
 
 import (
-	"encoding/binary"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 )
 
-// FuzzCalls reads any bytes as a relayed call, and as settings with their rules. The node must go on
+// FuzzCalls reads any bytes as a call about slots, and as settings with their rules. The node must go on
 // without a panic.
 func FuzzCalls(f *testing.F) {
 	rule := bucket.MustRule("api", "10/hour")
@@ -27,13 +26,8 @@ func FuzzCalls(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(sender.settings.Encode())
-	f.Add(make([]byte, relayHeader))
-	f.Add(append(binary.BigEndian.AppendUint64(nil, 2), slots.UsageKind))
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		if _, err := n.relay(t.Context(), payload); err == nil {
-			t.Error("a call for an unknown replica has an answer")
-		}
-		_, _ = n.relay(t.Context(), append(binary.BigEndian.AppendUint64(nil, uint64(n.slots.Self)), payload...))
+		_, _ = handler{n}.Call(t.Context(), 2, slots.UsageKind, payload)
 		receiver := withoutSettings()
 		_, _ = handler{receiver}.Call(t.Context(), 2, settingsKind, payload)
 		_, _ = n.Peek(t.Context(), receiver.InForce(rule), "alice", 1) // a setting may cause an error

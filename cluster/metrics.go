@@ -129,6 +129,9 @@ type Metrics struct {
 	Snapshots       SnapshotMetrics
 	// Settings are the changes of rules that hold on all replicas.
 	Settings []Setting
+	// IgnoredRefunds counts the tokens that callers of this replica refunded in vain: the charge was
+	// degraded, or the owner has crashed, stood still or was not reached.
+	IgnoredRefunds int64
 	// Panics counts panics in the limiter.
 	Panics int64
 	// CertificateExpires is the end of the present certificate in Config.TLS, or zero.
@@ -189,7 +192,8 @@ func newForwardingHistogram() *stats.Histogram {
 }
 
 // count counts a decision for the metrics.
-func (n *Node) count(d *bucket.Decision, rule *bucket.Rule, key string, r *request, path Path) {
+func (n *Node) count(r *request, key string, a answer, d *bucket.Decision) {
+	rule, path := r.rule, a.path
 	if r.Op == store.Peek {
 		return
 	}
@@ -205,7 +209,7 @@ func (n *Node) count(d *bucket.Decision, rule *bucket.Rule, key string, r *reque
 		n.topDenied.Add(r.Digest, rule.Name(), key, r.asked)
 	}
 	if path >= PathForwarded && path <= PathPolicy {
-		n.forwarding.Add(r.answered - r.asked)
+		n.forwarding.Add(a.time - r.asked)
 	}
 }
 
@@ -220,6 +224,7 @@ func (n *Node) Metrics() Metrics {
 	for _, c := range n.decisions.List() {
 		m.Decisions = append(m.Decisions, Decisions{c.Rule, Path(c.Path), Outcome(c.Outcome), c.Count})
 	}
+	m.IgnoredRefunds = n.refunds.ignored.Load()
 	m.Buckets.Forgiven += n.ownership.Forgiven()
 	if n.snapshots != nil {
 		m.Snapshots = SnapshotMetrics(n.snapshots.Metrics())

@@ -38,6 +38,7 @@ type Node struct {
 	store     *store.Store // the buckets of this replica's partitions, and copies for others
 	shares    *store.Store // the buckets of local shares, for the policy LocalShare
 	denials   denials.Cache
+	refunds   refunds
 	ownership *ownership.Ownership
 	slots     *slots.Table
 	snapshots *snapshots.Saver // nil without Config.Snapshots
@@ -96,6 +97,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		clock:      wall,
 		store:      store.New(store.Config{Epoch: wall.Wall().UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, Lasting: c.SnapshotLimits}),
 		shares:     store.New(store.Config{Epoch: wall.Wall().UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
+		refunds:    refunds{running: make(chan struct{}, maxLateRefunds)},
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
 		stopped:    idle.NewSignal(),

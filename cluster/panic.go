@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // A panic in Shoal must not end the process of the service. There are two cases:
@@ -39,17 +40,19 @@ func (n *Node) logPanic(where string, value any) {
 	n.config.Log.Error("panic in the limiter", "where", where, "panic", fmt.Sprint(value), "stack", string(debug.Stack()))
 }
 
-// decideAfterPanic lets the failure policy decide a request during which the node has panicked. p is the result
-// of recover.
-func (n *Node) decideAfterPanic(p any, d *bucket.Decision, rule *bucket.Rule) {
-	if p != nil {
-		n.logPanic("deciding a request", p)
-		*d = bucket.Decision{Degraded: true, Allowed: true}
-		if rule.FailurePolicy() == bucket.Deny {
-			d.Allowed, d.RetryAfter = false, denyRetry
-		}
-		complete(d, rule, 0, rule.Mode())
+// recoverDecision lets the failure policy decide a request during which the node has panicked.
+// It must be deferred.
+func (n *Node) recoverDecision(d *bucket.Decision, rule *bucket.Rule) {
+	p := recover()
+	if p == nil {
+		return
 	}
+	n.logPanic("deciding a request", p)
+	v := store.Verdict{Allowed: true, Degraded: true}
+	if rule.FailurePolicy() == bucket.Deny {
+		v.Allowed, v.RetryAfter = false, denyRetry
+	}
+	*d = newDecision(rule, rule.Mode(), v)
 }
 
 // recoverChange returns an error from a refund or a reset during which the node has panicked.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/opaque"
@@ -29,59 +28,79 @@ var (
 //	...
 //	_, err = node.Settle(ctx, rule, key, d.Receipt, cost)
 //
-// With the zero Receipt the whole cost is charged. The bucket may then have a debt: later requests
-// are denied until the debt is paid. A SlidingLog can't have a debt, so a higher cost under such a
-// limit is ErrNoDebt. If the Receipt is lost, a negative number with the zero Receipt gives so many
-// tokens back, as if they had been charged just now. No bucket gets more than its capacity. Requests that
-// passed free of charge stay free; see bucket.Receipt.
+// A higher cost is always charged. If the owner doesn't answer, it gets a report later. The bucket
+// may then have a debt: later requests are denied until the debt is paid. A SlidingLog can't have a
+// debt, so a higher cost under such a limit is ErrNoDebt. A lower cost is a refund; see Refund.
 //
-// The Decision shows the state of the key afterwards, and is always Allowed. Its Receipt replaces
-// the used Receipt. The documentation of Refund has the rules for a lower cost. If no replica that
-// knows the key answers within a second, a higher cost is charged later, and a lower cost is
-// ErrNoOwner. After Close the error is ErrClosed. The other errors are those of Take.
+// With the zero Receipt the whole cost is charged, and a negative number gives so many tokens back,
+// as if they had been charged just now. Requests that passed free of charge stay free; see
+// bucket.Receipt.
+//
+// The Decision is always Allowed, and its Receipt replaces the used Receipt. If the owner was asked,
+// the Decision shows the state of the key afterwards.
+//
+// Settle returns within Config.RequestTimeout. It works even if ctx has ended, because the cost has
+// arisen all the same. The errors are ErrNilRule, ErrBadCost, ErrConcurrent, ErrNoDebt, ErrClosed,
+// and ErrNoOwner for a lower cost.
 func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
-	charge := opaque.Receipt(&receipt).Charge(n.now())
-	if receipt == (bucket.Receipt{}) { // stands for a charge of just now
-		charge.Tokens, charge.Age, tokens = -max(min(tokens, 0), -math.MaxInt64), 0, max(tokens, 0)
-	}
-	if err := n.check(ctx, rule, tokens); err != nil {
+	ctx, now := context.WithoutCancel(ctx), n.now()
+	earlier, cost := earlierCharge(receipt, tokens, now)
+	if err := n.checkRate(ctx, rule, cost); err != nil {
 		return d, err
 	}
-	if rule = n.InForce(rule); isConcurrent(rule) {
-		return d, ErrConcurrent
-	}
+	rule = n.InForce(rule)
 	mode := rule.Mode()
-	isOff := mode == bucket.Off
-	if isOff && receipt == (bucket.Receipt{}) {
-		charge.Tokens = 0 // a request of just now was free
-	}
-	if isOff || receipt.IsFree() { // nothing is charged
-		tokens = min(tokens, charge.Tokens)
-	}
-	if tokens > charge.Tokens && !canOwe(rule) {
-		return d, ErrNoDebt
-	}
-	r := request{Request: store.Request{Op: store.Settle, Tokens: tokens, Receipt: charge}, mode: mode}
-	var v store.Verdict
+	isRefund := cost < earlier.Tokens
+	// While a rule is off, nothing is charged. But a real charge from before can still be refunded.
+	refundsRealCharge := isRefund && receipt != (bucket.Receipt{})
+	isFree := earlier.Free || mode == bucket.Off && !refundsRealCharge
+
+	q := n.newQuestion(store.Request{
+		Rule: opaque.Rule(rule).Compiled, Digest: n.digest(rule, key),
+		Op: store.Settle, Tokens: cost, Receipt: earlier.Charge(now),
+	}, now)
+	var a answer
 	switch {
-	case isOff && tokens == charge.Tokens: // needs no owner, who may be the reason for the mode
-	case !charge.Degraded || tokens >= charge.Tokens || !n.refundDegraded(&r, rule, key, &v):
-		err = n.change(ctx, rule, key, &r, &v)
+	case isFree:
+		return unchanged(rule, mode, receipt), nil
+	case isRefund && earlier.Degraded:
+		// A degraded charge is final. Its report may not have reached the owner yet, so the
+		// refund would free the tokens of other requests.
+		n.refunds.ignored.Add(earlier.Tokens - cost)
+		return unchanged(rule, mode, receipt), nil
+	case isRefund:
+		a, err = n.refund(ctx, q)
+	case cost > earlier.Tokens && !canOwe(rule):
+		err = ErrNoDebt
+	default:
+		a, err = n.chargeMore(ctx, q)
 	}
-	if errors.Is(err, ErrNoOwner) && tokens > charge.Tokens {
-		n.decideByShare(r.Request, n.now(), &v)
-		r.Tokens -= charge.Tokens
-		n.ownership.Note(&r.Request, r.id, n.now())
-		v, err = store.Verdict{Allowed: true, Degraded: true}, nil
+	if err != nil {
+		return d, err
 	}
-	if err == nil {
-		n.writeDecision(&d, rule, &r, &v)
-		if d.Receipt = receipt; !receipt.IsFree() {
-			opaque.Receipt(&d.Receipt).Record(n.now()-r.Receipt.Age, tokens, v.Degraded)
-		}
+	d = newDecision(rule, mode, a.verdict)
+	opaque.Receipt(&d.Receipt).Record(earlier.Time, cost, earlier.Degraded || a.verdict.Degraded)
+	return d, nil
+}
+
+// earlierCharge returns the charge that Settle changes, and the cost that replaces it. The zero
+// Receipt stands for a charge of just now.
+func earlierCharge(receipt bucket.Receipt, tokens, now int64) (earlier opaque.ReceiptData, cost int64) {
+	switch {
+	case receipt != (bucket.Receipt{}):
+		return *opaque.Receipt(&receipt), tokens
+	case tokens < 0:
+		return opaque.ReceiptData{Time: now, Tokens: -max(tokens, -math.MaxInt64)}, 0
 	}
-	return d, err
+	return opaque.ReceiptData{Time: now}, tokens
+}
+
+// unchanged returns the Decision of a Settle that has nothing to tell the owner.
+func unchanged(rule *bucket.Rule, mode bucket.Mode, receipt bucket.Receipt) bucket.Decision {
+	d := newDecision(rule, mode, store.Verdict{Allowed: true, Degraded: opaque.Receipt(&receipt).Degraded})
+	d.Receipt = receipt
+	return d
 }
 
 // canOwe reports whether all limits of a rule can have a debt.
@@ -89,89 +108,53 @@ func canOwe(rule *bucket.Rule) bool {
 	return !slices.ContainsFunc(rule.Limits(), func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog })
 }
 
+// chargeMore raises a charge. If nobody answers, the difference goes into a report. The owner may
+// have got the request all the same, but then it knows the id, and doesn't charge twice.
+func (n *Node) chargeMore(ctx context.Context, q question) (answer, error) {
+	if n.closed.Load() {
+		return answer{}, ErrClosed
+	}
+	if a := q.attemptChange(ctx); a.result == decided {
+		return a, nil
+	}
+	now := n.now()
+	n.decideByShare(q.requestAt(now), now)
+	n.ownership.Note(&q.request, q.id, q.request.Tokens-q.request.Receipt.Tokens, now)
+	return answer{decided, store.Verdict{Allowed: true, Degraded: true}, PathPolicy, now}, nil
+}
+
 // Refund gives the tokens of a decision back to key, except tokens that have come back by
 // themselves. Use the Receipt of the decision once. The zero Receipt refunds nothing.
 //
 // Windows and logs are exact. A token bucket gives back the share 1 - age/T of the charge. T is the
-// time in which an empty bucket becomes full.
+// time in which an empty bucket becomes full. Other replicas may deny the key for up to 0.5 s longer,
+// because denials are cached.
 //
-// Other replicas may deny the key for up to 0.5 s longer, because denials are cached. After a
-// crash of the owner, refunds of charges before the crash are ignored. Refund returns within a
-// second. An error that wraps ErrNoOwner says that the refund may be lost. The other errors are
-// ErrClosed and those of Take.
+// A refund still works after the partition has moved to another owner. It is ignored if the decision
+// was Degraded, or if the owner has crashed or stood still since: the present owner may then lack the
+// charge. Metrics.IgnoredRefunds counts such tokens.
+//
+// Refund returns within Config.RequestTimeout, and works even if ctx has ended. After ErrNoOwner the
+// node keeps trying for a second, so don't repeat the call. The other errors are those of Settle.
 func (n *Node) Refund(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt) error {
 	if receipt.Tokens() == 0 || receipt.IsFree() {
-		return n.check(ctx, rule, 0)
+		return n.check(context.WithoutCancel(ctx), rule, 0)
 	}
 	_, err := n.Settle(ctx, rule, key, receipt, 0)
 	return err
 }
 
-// refundDegraded refunds a charge that this replica has admitted without the owner. The result is
-// false if the owner has a report about the charge, or if the standby has admitted the charge.
-func (n *Node) refundDegraded(r *request, rule *bucket.Rule, key string, v *store.Verdict) bool {
-	now := n.now()
-	r.Rule, r.Digest = opaque.Rule(rule).Compiled, n.digest(rule, key)
-	n.decideByShare(r.Request, now, v)
-	v.Degraded = true
-	return n.ownership.Cancel(&r.Request, now)
-}
-
-// Reset makes every bucket of key full, under all limits and penalties of the rule.
-//
-// Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges
-// that were made without the owner, and are reported after the Reset, still count. Reset returns
-// within a second. An error that wraps ErrNoOwner says that the reset may be lost; try again.
-// The other errors are ErrClosed and those of Take.
-func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
-	return n.change(ctx, rule, key, &request{Request: store.Request{Op: store.Reset}}, new(store.Verdict))
-}
-
-// changeTime is the time for a settlement, a block or a reset. The time is longer than a caller of Take waits,
-// because no failure policy can replace the owner's answer.
-const changeTime = time.Second
-
-// change sends a settlement, a block or a reset to the owner until the owner answers. The request keeps its
-// id, so a repeated request has one effect.
-func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r *request, v *store.Verdict) (err error) {
-	defer n.recoverChange(&err)
-	if err := n.check(ctx, rule, 0); err != nil {
-		return err
+// refund lowers a charge. Only the owner can do that. It ignores a refund that is older than its
+// unbroken knowledge of the partition; see refundFrom in packages ownership and store.
+func (n *Node) refund(ctx context.Context, q question) (answer, error) {
+	if n.closed.Load() {
+		return answer{}, ErrClosed
 	}
-	if rule = n.InForce(rule); isConcurrent(rule) {
-		return ErrConcurrent
+	a := q.attemptChange(ctx)
+	if a.result != decided {
+		n.refundLater(q)
+		return a, ErrNoOwner
 	}
-	r.Rule, r.Digest = opaque.Rule(rule).Compiled, n.digest(rule, key)
-	end := n.now() + int64(changeTime)
-	if deadline, ok := ctx.Deadline(); ok {
-		end = min(end, int64(deadline.Sub(n.started)))
-	}
-	if r.Op == store.Reset {
-		n.decideByShare(r.Request, n.now(), v)
-	}
-	r.aged = n.now()
-	for r.asked = r.aged; r.asked < end; r.asked = n.now() {
-		if n.closed.Load() {
-			return ErrClosed
-		}
-		r.expire = n.expiry(ctx, r.asked)
-		isDone := n.decideAsNewOwner(r, r.asked, v)
-		if !isDone && r.Receipt.Degraded { // the standby may have admitted the charge, and reports the charge before the refund
-			r.silent = n.ownership.Owner(r.Digest.Partition())
-			isDone, _ = n.askAsStandby(n.standby(r), r, v)
-		}
-		if isDone || n.askOwner(ctx, r, v) || n.askStandby(r, v) {
-			n.denials.Remove(r.Digest, n.now())
-			return nil
-		}
-		time.Sleep(firstPause) // also after a cancellation, which has no effect here
-	}
-	return ErrNoOwner
-}
-
-// age brings the age of the receipt up to date, before each attempt. With an old age a refund would free too much.
-func (r *request) age(now int64) {
-	if r.Receipt.Tokens > 0 {
-		r.Receipt.Age, r.aged = r.Receipt.Age+now-r.aged, now
-	}
+	n.refunds.count(&q.request, a.verdict)
+	return a, nil
 }

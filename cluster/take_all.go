@@ -15,11 +15,11 @@ import (
 // denied for lack of these tokens.
 //
 // TakeAll asks all owners at once, and takes as long as a Take and a Refund. An error of any
-// charge is an error of all, and nothing stays charged. The errors are those of Take; ErrNoOwner
-// says that a refund may be lost.
+// charge is an error of all, and the others are refunded. As in Refund, a degraded charge stays. The
+// errors are those of Take; ErrNoOwner says that a refund may be lost.
 func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
 	decisions := make([]bucket.Decision, len(charges))
-	err := n.forEach(charges, func(i int) (err error) {
+	err := inParallel(len(charges), func(i int) (err error) {
 		c := charges[i]
 		decisions[i], err = n.Take(ctx, c.Rule, c.Key, c.Tokens)
 		return err
@@ -31,13 +31,13 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 	if allowed {
 		return decisions, nil
 	}
-	refundErr := n.forEach(charges, func(i int) error {
+	refundErr := inParallel(len(charges), func(i int) error {
 		receipt := decisions[i].Receipt
 		decisions[i].Receipt = bucket.Receipt{}
 		if receipt.Tokens() == 0 || receipt.IsFree() {
 			return nil
 		}
-		d, err := n.Settle(context.WithoutCancel(ctx), charges[i].Rule, charges[i].Key, receipt, 0)
+		d, err := n.Settle(ctx, charges[i].Rule, charges[i].Key, receipt, 0)
 		if err == nil {
 			d.Receipt = bucket.Receipt{}
 			decisions[i] = d
@@ -47,21 +47,12 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 	return decisions, errors.Join(err, refundErr)
 }
 
-// forEach calls f for each charge, and joins the errors. A new goroutine costs more than a local decision, so
-// only charges with another owner get a goroutine, and the last charge never.
-func (n *Node) forEach(charges []bucket.Charge, f func(i int) error) error {
-	errs := make([]error, len(charges))
+// inParallel calls f for 0 to n-1 at the same time, and joins the errors.
+func inParallel(n int, f func(i int) error) error {
+	errs := make([]error, n)
 	var wg sync.WaitGroup
-	here := make([]int, 0, 8)
-	for i, c := range charges {
-		if i == len(charges)-1 || isEmpty(c.Rule) || n.store.Owns(n.digest(c.Rule, c.Key).Partition()) {
-			here = append(here, i)
-		} else {
-			wg.Go(func() { errs[i] = f(i) })
-		}
-	}
-	for _, i := range here { // last, because a partition may have just begun to move
-		errs[i] = f(i)
+	for i := range n {
+		wg.Go(func() { errs[i] = f(i) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)

@@ -55,8 +55,8 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 		if deadline, ok := ctx.Deadline(); ok {
 			longest = min(maxWait, max(1, time.Until(deadline)))
 		}
-		d = bucket.Decision{}
-		if err := n.decide(ctx, &d, rule, key, tokens, store.Take, takeOptions{maxWait: longest}); err != nil {
+		d, err = n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: longest})
+		if err != nil {
 			return d, err
 		}
 		if !d.Allowed {

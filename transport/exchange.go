@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"context"
 	"sync"
+	"time"
 
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -23,7 +25,7 @@ type Answer struct {
 
 // Exchange is a request together with its answer. Take an Exchange from Exchanges, fill
 // in Request, and give the Exchange to Peer.Ask. Afterwards the same Exchange may ask another peer,
-// with the same ID. After ErrPending the Exchange belongs to the peer until First or Last has read the
+// with the same ID. After Peer.Send the Exchange belongs to the peer until Await has read the
 // answer. An Exchange isn't safe for concurrent use.
 type Exchange struct {
 	Request store.Request
@@ -36,7 +38,8 @@ type Exchange struct {
 	Answered int64 // when the Answer came, on the clock PeerConfig.Now
 
 	waits bool               // a peer has the Exchange, and will send the answer to done
-	done  chan encodedAnswer // has room for statusPending and the answer, so a peer never blocks
+	done  chan encodedAnswer // has room for the answer, so a peer never blocks
+	err   error              // with which the exchange has ended
 }
 
 // Exchanges is a pool. The zero value is ready for use, and safe for concurrent use.
@@ -47,7 +50,7 @@ func (p *Exchanges) Get() *Exchange {
 	if c, ok := p.pool.Get().(*Exchange); ok {
 		return c
 	}
-	return &Exchange{done: make(chan encodedAnswer, 2)}
+	return &Exchange{done: make(chan encodedAnswer, 1)}
 }
 
 // Put takes back an Exchange that is no longer used. An Exchange that still waits for an answer
@@ -60,59 +63,51 @@ func (p *Exchanges) Put(c *Exchange) {
 	p.pool.Put(c)
 }
 
-// wait waits for the answer, or for the time at which the caller wants to hear from the peer.
-func (c *Exchange) wait() error {
-	e := <-c.done
-	if e[0] == statusPending {
-		if len(c.done) == 0 {
-			c.Answer = Answer{}
-			return ErrPending
-		}
-		e = <-c.done // this goroutine was late
-	}
-	return c.receive(&e)
+// IsWaiting reports whether the exchange was sent, and Await hasn't read its answer yet. c may be nil.
+func (c *Exchange) IsWaiting() bool { return c != nil && c.waits }
+
+// IsDecided reports whether the exchange has ended with a Verdict. c may be nil.
+func (c *Exchange) IsDecided() bool { return c != nil && !c.waits && c.err == nil && !c.NotOwner }
+
+func (c *Exchange) receive(e encodedAnswer) {
+	c.waits, c.err = false, e.decode(c)
 }
 
-func (c *Exchange) receive(e *encodedAnswer) error {
-	c.waits = false
-	return e.decode(c)
+// answers returns the channel with the answer, or nil if no answer will come.
+func (c *Exchange) answers() <-chan encodedAnswer {
+	if !c.IsWaiting() {
+		return nil
+	}
+	return c.done
 }
 
-// receiveDecision receives an answer, and reports whether the answer is a decision.
-func (c *Exchange) receiveDecision(e encodedAnswer) bool { return c.receive(&e) == nil && !c.NotOwner }
-
-// First returns the first of two exchanges with a decision. The result is nil as soon as the standby has
-// answered without a decision, or its time is over. Then the owner may still wait, for Last or for another
-// First. Both exchanges have the same request, and were sent by Peer.Send or have ErrPending. If both
-// decisions are there, the owner's decision counts. First ignores an Exchange that no peer has, and owner may
-// be nil.
-func First(owner, standby *Exchange) *Exchange {
-	if owner == nil {
-		owner = new(Exchange)
+// poll reads the answer if it is there.
+func (c *Exchange) poll() bool {
+	select {
+	case e := <-c.answers():
+		c.receive(e)
+		return true
+	default:
+		return false
 	}
-	for standby.waits {
-		select {
-		case e := <-owner.done:
-			if owner.receiveDecision(e) {
-				return owner
-			}
-		case e := <-standby.done:
-			if !standby.receiveDecision(e) {
-				continue
-			}
-			if len(owner.done) > 0 && owner.receiveDecision(<-owner.done) {
-				return owner
-			}
-			return standby
-		}
-	}
-	return nil
 }
 
-// Last waits for an Exchange with ErrPending. The result is the Exchange, or nil without a decision. owner may be nil.
-func Last(owner *Exchange) *Exchange {
-	if owner != nil && owner.waits && owner.receiveDecision(<-owner.done) {
-		return owner
+// Await waits until one of two exchanges ends: by an answer, an error or its expiry. It reads all
+// answers that are there by then. The result is false if ctx ends or timeout fires first. An
+// exchange that is nil or isn't waiting is ignored.
+func Await(ctx context.Context, timeout <-chan time.Time, a, b *Exchange) bool {
+	hasEnded := true
+	select {
+	case e := <-a.answers():
+		a.receive(e)
+	case e := <-b.answers():
+		b.receive(e)
+	case <-ctx.Done():
+		hasEnded = false
+	case <-timeout:
+		hasEnded = false
 	}
-	return nil
+	// If this goroutine woke up late, select chose at random among several events.
+	endedA, endedB := a.poll(), b.poll()
+	return hasEnded || endedA || endedB
 }

@@ -30,19 +30,24 @@ func TestFirstDecision(t *testing.T) {
 				owner.Request, standby.Request = s.request(1), s.request(1)
 				var first *Exchange
 				s.took(tt.took-2*ms, tt.took, func() {
-					switch err := toOwner.AskUntil(owner, s.now()+int64(20*ms), s.now()+int64(60*ms)); err {
-					case nil:
-						first = owner
-					case ErrPending:
+					if err := toOwner.Send(owner, s.now()+int64(60*ms)); err != nil {
+						t.Error(err)
+					}
+					if !Await(t.Context(), time.After(20*ms), owner, nil) {
 						if err := toStandby.Send(standby, s.now()+int64(40*ms)); err != nil {
 							t.Error(err)
 						}
 						time.Sleep(12 * ms) // until both answers are there
-						if first = First(owner, standby); first == nil {
-							first = Last(owner)
+					}
+					for first == nil && (owner.IsWaiting() || owner.IsDecided() || standby.IsWaiting()) {
+						if !owner.IsDecided() {
+							Await(t.Context(), nil, owner, standby)
 						}
-					default:
-						t.Error(err)
+						if owner.IsDecided() {
+							first = owner
+						} else if standby.IsDecided() {
+							first = standby
+						}
 					}
 				})
 				if want := map[uint64]*Exchange{2: owner, 3: standby}[tt.by]; first != want {
@@ -79,14 +84,13 @@ func (s *simulation) slowPeer(d time.Duration, a Answer) *Peer {
 	return p
 }
 
-// A peer can't make a caller wait for ever.
-func TestPendingFromAPeer(t *testing.T) {
+func TestUnknownStatusFromAPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &simulation{T: t, start: time.Now(), rule: testRule(t, 1)}
 		stream := newFakeStream(t)
 		stream.serve = func(frame []byte) {
 			answer := stream.echo(frame)
-			answer[answersStart+8] = statusPending
+			answer[answersStart+8] = 200
 			stream.answers <- answer
 		}
 		p := s.fakePeer()

@@ -32,7 +32,6 @@ const (
 	statusNotOwner    // remaining is the incarnation that may be the owner, or 0
 	statusLate        // nothing was decided, because the time was over
 	statusUnavailable // the peer can't be reached; never sent
-	statusPending     // the caller wants to hear that the answer isn't there; never sent
 )
 
 func (e *encodedAnswer) encode(a *Answer) {

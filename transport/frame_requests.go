@@ -20,7 +20,7 @@ const (
 
 	flagDetails  = 1 << 0
 	flagStandby  = 1 << 1
-	flagDegraded = 1 << 2 // of the receipt; in an answer, of the verdict
+	flagDegraded = 1 << 2 // only in an answer
 	flagAtMost   = 1 << 3
 )
 
@@ -59,7 +59,7 @@ func (f *requestFrame) add(w waiter, hasID bool) bool {
 	}
 	r := &c.Request
 	hasDetails := hasID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0
-	flags := flagIf(hasDetails, flagDetails) | flagIf(c.Standby, flagStandby) | flagIf(r.Receipt.Degraded, flagDegraded) |
+	flags := flagIf(hasDetails, flagDetails) | flagIf(c.Standby, flagStandby) |
 		flagIf(r.AtMost, flagAtMost)
 	f.buf = f.pool.grow(f.buf, maxRequestBytes)
 	b := *f.buf
@@ -165,7 +165,6 @@ func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, er
 			return 0, 0, err
 		}
 	}
-	c.Request.Receipt.Degraded = flags&flagDegraded != 0
 	if c.Request.Op > store.Inspect || c.Request.Tokens < 0 {
 		return 0, 0, malformed("operation %d with %d tokens", c.Request.Op, c.Request.Tokens)
 	}

@@ -105,23 +105,18 @@ func (p *Peer) start(name string, f func()) {
 // Ask sends the request of c to the peer, and waits for c.Answer. Ask returns by the time
 // expire on the clock Now. The errors are ErrClosed, ErrDeadline, ErrFull and ErrUnavailable.
 // After an error c.Answer is zero, and the peer may have decided the request or not.
-func (p *Peer) Ask(c *Exchange, expire int64) error { return p.AskUntil(c, expire, expire) }
-
-// AskUntil is Ask, but returns ErrPending at the time until if the answer isn't there. Then the
-// peer has time until expire, and First or Last waits for the answer.
-func (p *Peer) AskUntil(c *Exchange, until, expire int64) error {
-	if err := p.submit(c, until, expire); err != nil {
+func (p *Peer) Ask(c *Exchange, expire int64) error {
+	if err := p.Send(c, expire); err != nil {
 		return err
 	}
-	return c.wait()
+	c.receive(<-c.done)
+	return c.err
 }
 
-// Send sends the request of c to the peer, and returns at once. First waits for the answer. The
+// Send sends the request of c to the peer, and returns at once. Await waits for the answer. The
 // errors are those of Ask.
-func (p *Peer) Send(c *Exchange, expire int64) error { return p.submit(c, expire, expire) }
-
-func (p *Peer) submit(c *Exchange, until, expire int64) error {
-	mustSend, err := p.enqueue(c, until, expire)
+func (p *Peer) Send(c *Exchange, expire int64) error {
+	mustSend, err := p.enqueue(c, expire)
 	if err != nil {
 		c.Answer = Answer{}
 		return err

@@ -47,7 +47,6 @@ func (p *Peer) deliver(b []byte) (isReply bool, err error) {
 	}
 	p.heard, p.silent = now, false
 	for _, a := range p.answers {
-		a.answer[0] = min(a.answer[0], statusUnavailable) // with statusPending the caller would wait for ever
 		p.waiters.answer(a.number, a.answer, now)
 	}
 	return isReply, nil

@@ -22,7 +22,7 @@ const (
 )
 
 // enqueue adds the request of c to the queue. If mustSend is set, the caller must call send.
-func (p *Peer) enqueue(c *Exchange, until, expire int64) (mustSend bool, err error) {
+func (p *Peer) enqueue(c *Exchange, expire int64) (mustSend bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -34,11 +34,11 @@ func (p *Peer) enqueue(c *Exchange, until, expire int64) (mustSend bool, err err
 		p.config.Meter.full.Add(1)
 		return false, ErrFull
 	}
-	w := p.waiters.add(c, until, expire)
+	w := p.waiters.add(c, expire)
 	if c.ID == (ID{}) {
 		c.ID = p.id(w.number)
 	}
-	p.wakeAt(min(until, expire))
+	p.wakeAt(expire)
 	if p.stream != nil { // otherwise begin writes the request
 		p.write(w)
 	}

@@ -3,22 +3,21 @@ package transport
 // waiter is a caller that waits for an answer.
 type waiter struct {
 	call   *Exchange
-	until  int64 // when the caller gets statusPending; never afterwards
 	expire int64
 	number uint64
 }
 
-// waiters has the waiting callers of one Peer. Each gets exactly one answer, through Exchange.done,
-// and at most one statusPending before. Then the Exchange belongs to the caller again.
+// waiters has the waiting callers of one Peer. Each gets exactly one answer, through Exchange.done.
+// Then the Exchange belongs to the caller again.
 type waiters struct {
 	byNumber map[uint64]waiter
 	last     uint64 // the number of the last waiter
 }
 
 // add adds a waiter with the next number.
-func (w *waiters) add(c *Exchange, until, expire int64) waiter {
+func (w *waiters) add(c *Exchange, expire int64) waiter {
 	w.last++
-	one := waiter{call: c, until: until, expire: expire, number: w.last}
+	one := waiter{call: c, expire: expire, number: w.last}
 	w.byNumber[one.number] = one
 	c.waits = true
 	return one
@@ -45,12 +44,7 @@ func (w *waiters) end(now int64, status uint8) (next int64) {
 			one.call.done <- encodedAnswer{status}
 			continue
 		}
-		if one.until <= now {
-			one.until = never
-			w.byNumber[number] = one
-			one.call.done <- encodedAnswer{statusPending}
-		}
-		next = min(next, one.until, one.expire)
+		next = min(next, one.expire)
 	}
 	return next
 }

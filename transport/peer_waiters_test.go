@@ -5,15 +5,12 @@ import (
 	"testing"
 )
 
-// Each waiter gets one answer: the answer to its number, or the status with which it ended. Before,
-// a waiter hears at its time until that no answer has come.
+// Each waiter gets one answer: the answer to its number, or the status with which it ended.
 func TestWaitersInAnyOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 0))
 	w := waiters{byNumber: map[uint64]waiter{}}
 	waiting := map[uint64]*Exchange{}
-	until := map[uint64]int64{} // of the waiters that have heard nothing yet
 	end := func(number uint64, status uint8) {
-		delete(until, number)
 		if e := <-waiting[number].done; e[0] != status {
 			t.Fatalf("waiter %d ended with %d, want %d", number, e[0], status)
 		}
@@ -22,12 +19,11 @@ func TestWaitersInAnyOrder(t *testing.T) {
 	for now := range int64(20_000) {
 		if rng.IntN(3) < 2 {
 			c := new(Exchanges).Get()
-			early := now + rng.Int64N(2000)
-			number := w.add(c, early, early+rng.Int64N(200)).number
+			number := w.add(c, now+rng.Int64N(2000)).number
 			if waiting[number] != nil {
 				t.Fatalf("number %d was given twice", number)
 			}
-			waiting[number], until[number] = c, early
+			waiting[number] = c
 		}
 		for number := range waiting { // any one
 			if rng.IntN(3) == 0 {
@@ -46,18 +42,13 @@ func TestWaitersInAnyOrder(t *testing.T) {
 			for number, c := range waiting {
 				if w.byNumber[number].number != number {
 					end(number, statusLate)
-				} else if at, ok := until[number]; ok && at <= now {
-					delete(until, number)
-					if e := <-c.done; e[0] != statusPending {
-						t.Fatalf("waiter %d heard %d at its time", number, e[0])
-					}
 				}
 				if len(c.done) > 0 {
 					t.Fatalf("waiter %d heard too much", number)
 				}
 			}
 			for _, one := range w.byNumber {
-				if one.expire <= now || one.expire < next || one.until < next {
+				if one.expire <= now || one.expire < next {
 					t.Fatalf("at %d: a waiter ends at %d, the next at %d", now, one.expire, next)
 				}
 			}

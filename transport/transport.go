@@ -21,7 +21,7 @@
 //
 // Each request has an [ID]. If the stream breaks, the peer sends the unanswered requests again on
 // the next stream. If the owner is slow, the asker sends the same request to the standby, and
-// [First] returns the first decision. The server remembers its last [Answers], so a request is
+// [Await] waits for both. The server remembers its last [Answers], so a request is
 // charged once.
 //
 // # Time
@@ -50,8 +50,6 @@ var (
 	ErrDeadline = errors.New("transport: deadline passed")
 	// ErrFull: too many requests wait for this peer.
 	ErrFull = errors.New("transport: queue full")
-	// ErrPending: the answer may still come. See Peer.AskUntil.
-	ErrPending = errors.New("transport: no answer yet")
 	// ErrClosed: the Peer is closed.
 	ErrClosed = errors.New("transport: closed")
 )

@@ -70,9 +70,6 @@ func (s State) IsFull(now int64) bool { return s.FullAt <= now }
 type Receipt struct {
 	Tokens int64 // at least 0
 	Age    int64 // nanoseconds since the charge, at least 0
-
-	// Degraded: the charge was made without the owner, and reported to the next owner.
-	Degraded bool
 }
 
 // Algorithm counts the tokens of one limit. All methods are pure. The number of tokens is

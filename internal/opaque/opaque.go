@@ -58,5 +58,5 @@ func (r *ReceiptData) Charge(now int64) limit.Receipt {
 	if r.Free {
 		return limit.Receipt{}
 	}
-	return limit.Receipt{Tokens: r.Tokens, Age: max(0, now-r.Time), Degraded: r.Degraded}
+	return limit.Receipt{Tokens: r.Tokens, Age: max(0, now-r.Time)}
 }

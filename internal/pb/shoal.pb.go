@@ -199,7 +199,7 @@ func (PartitionMessage_Kind) EnumDescriptor() ([]byte, []int) {
 //	rule     length u16, limit.Rule.Encoded. It follows the first request with this index.
 //	details  RequestID 24, tokens i64, the receipt's tokens i64 and age i64, the longest wait i64.
 //	         They follow if flag 1 is set. Without details the number is the counter of the id.
-//	flags    1 details, 2 asked as the standby, 4 the receipt is degraded, 8 take at most the tokens
+//	flags    1 details, 2 asked as the standby, 8 take at most the tokens
 //
 // Kind 2, answers (frame_answers.go):
 //
@@ -1003,7 +1003,6 @@ type Charge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            *RequestID             `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Tokens        int64                  `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`
-	Final         bool                   `protobuf:"varint,3,opt,name=final,proto3" json:"final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1050,13 +1049,6 @@ func (x *Charge) GetTokens() int64 {
 		return x.Tokens
 	}
 	return 0
-}
-
-func (x *Charge) GetFinal() bool {
-	if x != nil {
-		return x.Final
-	}
-	return false
 }
 
 // Digest stands for a key. Keys never leave a replica.
@@ -1978,11 +1970,10 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x06digest\x18\x02 \x01(\v2\x10.shoal.v1.DigestR\x06digest\x12\x16\n" +
 	"\x06tokens\x18\x03 \x01(\x03R\x06tokens\x12\x14\n" +
 	"\x05alone\x18\x04 \x01(\fR\x05alone\x12*\n" +
-	"\acharges\x18\x05 \x03(\v2\x10.shoal.v1.ChargeR\acharges\"[\n" +
+	"\acharges\x18\x05 \x03(\v2\x10.shoal.v1.ChargeR\acharges\"E\n" +
 	"\x06Charge\x12#\n" +
 	"\x02id\x18\x01 \x01(\v2\x13.shoal.v1.RequestIDR\x02id\x12\x16\n" +
-	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\x12\x14\n" +
-	"\x05final\x18\x03 \x01(\bR\x05final\"(\n" +
+	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\"(\n" +
 	"\x06Digest\x12\x0e\n" +
 	"\x02hi\x18\x01 \x01(\x06R\x02hi\x12\x0e\n" +
 	"\x02lo\x18\x02 \x01(\x06R\x02lo\"Q\n" +

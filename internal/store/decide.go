@@ -71,7 +71,7 @@ func (s *Store) decide(sh *shard, r *Request, asked int64) (v Verdict) {
 // settlement returns the tokens that a Settle adds to its charge. They are negative for a refund.
 func (sh *shard) settlement(r *Request, now int64) int64 {
 	change := r.Tokens - r.Receipt.Tokens
-	mayBeMissing := !r.Receipt.Degraded && now-r.Receipt.Age < sh.refundFrom[r.Digest.Partition()/shardCount]
+	mayBeMissing := now-r.Receipt.Age < sh.refundFrom[r.Digest.Partition()/shardCount]
 	if change < 0 && mayBeMissing {
 		// The charge is older than a crash of the former owner. If no copy had it, the refund would
 		// free the tokens of other requests.

@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -235,78 +234,6 @@ func TestStandbyPassesRequestsOn(t *testing.T) {
 	})
 }
 
-// The standby has admitted a request, and the asker reaches the owner earlier than the standby does.
-// The owner must hear of the charge before the refund.
-func TestRefundBeforeTheReport(t *testing.T) {
-	for _, pause := range []time.Duration{0, 300 * time.Millisecond, time.Second} {
-		t.Run(pause.String(), func(t *testing.T) {
-			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-				rule, asker, owner := bucket.MustRule("api", "10/day"), s.Replicas[0], s.Replicas[1]
-				for n := range 6 {
-					key := owner.KeyOf(rule, n)
-					for _, r := range s.Others(owner) {
-						s.Net.Hush(owner.Host, r.Host)
-					}
-					d := asker.MustTake(rule, key, 5)
-					time.Sleep(sim.RequestTimeout) // so the owner ignores the request itself
-					s.Net.Heal(asker.Host, owner.Host)
-					time.Sleep(pause)
-					if _, err := asker.Settle(s.Context(), rule, key, d.Receipt, 2); err != nil || !d.Degraded {
-						t.Errorf("%+v, %v", d, err)
-					}
-					s.Net.HealAll()
-					time.Sleep(5 * time.Second)
-					if charged := charged(s, question{rule, key}); charged != 2 {
-						t.Errorf("%s: %d tokens are charged, want 2; the decision was %+v", key, charged, d)
-					}
-				}
-			})
-		})
-	}
-}
-
-// The link between two replicas is cut, and some callers have nearly no time. So the standby or a
-// local share decides for hurried callers, and the owner charges the tokens afterwards. Callers with
-// normal deadlines notice nothing.
-func TestHurriedCallers(t *testing.T) {
-	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		rule := bucket.MustRule("api", "20/day")
-		passed := map[string]int64{}
-		for i := range 100 {
-			key := fmt.Sprint("user ", i)
-			s.Any().MustTake(rule, key, 20)
-			passed[key] = 20
-		}
-		time.Sleep(sim.DenialTime)
-		s.Net.Cut(s.Replicas[0].Host, s.Replicas[1].Host)
-		for range 5 {
-			time.Sleep(100 * time.Millisecond)
-			for key := range passed {
-				ctx, cancel := context.WithTimeout(s.Context(), s.Between(2*time.Millisecond, 4*time.Millisecond))
-				if d, err := s.Any().Take(ctx, rule, key, 1); err == nil && d.Allowed {
-					passed[key]++
-				}
-				cancel()
-				if d := s.Replicas[2].MustTake(rule, key, 1); d.Allowed || d.Degraded {
-					t.Errorf("%s: %+v", key, d)
-				}
-			}
-		}
-		s.Net.HealAll()
-		time.Sleep(2 * time.Second)
-		all := int64(0)
-		for key, n := range passed {
-			if charged := charged(s, question{rule, key}); charged != n {
-				t.Errorf("%s: %d tokens passed, and %d were charged", key, n, charged)
-			}
-			all += n - 20
-		}
-		if all == 0 {
-			t.Error("no hurried caller passed, which tests nothing")
-		}
-	})
-}
-
 // A service charges only failed logins. The first charge and refund happen at the replica's time 0.
 func TestRefundInTheFirstNanosecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -369,13 +296,12 @@ func TestChargeAgesWhileTheRefundWaits(t *testing.T) {
 		s.Net.Hush(asker.Host, owner.Host)
 		time.AfterFunc(150*time.Millisecond, func() { owner.MustTake(rule, key, 10) })
 		time.AfterFunc(300*time.Millisecond, s.Net.HealAll)
-		settled, err := asker.Settle(s.Context(), rule, key, d.Receipt, 2)
-		if err != nil || settled.Remaining != 0 {
-			t.Errorf("%d tokens are left, want 0; %v", settled.Remaining, err)
+		if err := asker.Refund(s.Context(), rule, key, d.Receipt); !errors.Is(err, cluster.ErrNoOwner) {
+			t.Errorf("the refund didn't wait: %v", err)
 		}
-		asker.MustRefund(rule, key, settled.Receipt)
-		if left := owner.Left(rule, key); left != 0 {
-			t.Errorf("%d tokens are left after the second refund, want 0", left)
+		time.Sleep(500 * time.Millisecond)
+		if left, ignored := owner.Left(rule, key), asker.Metrics().IgnoredRefunds; left != 0 || ignored != 0 {
+			t.Errorf("%d tokens are left, want 0; %d tokens were ignored", left, ignored)
 		}
 	})
 }

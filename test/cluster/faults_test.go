@@ -27,15 +27,11 @@ var faults = []fault{
 	},
 	{
 		"the asker waits for a new owner that gossip hasn't announced", "TestClusterEqualsOneReplica/graceful",
-		"cluster/route.go", "c.Standby = !c.Standby && next != 0", "c.Standby = partition < 0",
+		"cluster/question.go", "if isStranger && !mayStandIn {", "if isStranger && false {",
 	},
 	{
 		"a local share isn't reported to the owner", "TestGuarantees/all_replicas_are_silent",
-		"cluster/route.go", "if v.Charged > 0 {", "if v.Charged > 0 && r.asked < 0 {",
-	},
-	{
-		"a denied request stays charged", "TestOwnerAndStandbyDecide",
-		"cluster/route.go", "if v.Degraded || r.isSentTwice && first != c {", "if r.asked < 0 {",
+		"cluster/policy.go", "if v.Charged > 0 {", "if v.Charged > 0 && now < 0 {",
 	},
 	{
 		"the standby doesn't report to the owner", "TestGuarantees/silent_owner",
@@ -67,7 +63,7 @@ var faults = []fault{
 	},
 	{
 		"a denial is repeated after a refund", "TestRefundsEndDenials",
-		"cluster/settle.go", "n.denials.Remove(r.Digest, n.now())", "",
+		"cluster/change.go", "q.node.denials.Remove(q.request.Digest, q.node.now())", "",
 	},
 	{
 		"a timer runs in an idle replica", "TestIdleStandaloneReplica",

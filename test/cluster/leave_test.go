@@ -167,7 +167,7 @@ func TestAskerBecomesTheOwnerDuringARefund(t *testing.T) {
 		s.Net.CutOneWay(owner.Host, asker.Host)
 		time.AfterFunc(150*time.Millisecond, s.Net.HealAll)
 		for key, receipt := range receipts {
-			go asker.MustRefund(rule, key, receipt)
+			go func() { _ = asker.Refund(s.Context(), rule, key, receipt) }() // ends in the background
 		}
 		s.Leave(owner)
 		time.Sleep(time.Second)

@@ -10,7 +10,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
-	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 // acquire acquires as many slots as there are, by all replicas in turn.
@@ -155,43 +154,23 @@ func TestWaitingOutlivesTheOwner(t *testing.T) {
 	}
 }
 
-// A replica without a connection to the owner keeps its slot, and waits for its turn like all others.
+// For slots, a cut link to the owner counts as a silent owner: the failure policy decides, and
+// AcquireWait waits until the link is back.
 func TestSlotsWithoutAConnectionToTheOwner(t *testing.T) {
-	for name, cut := range map[string]func(*simnet.Net, *simnet.Host, *simnet.Host){
-		"both ways":      (*simnet.Net).Cut,
-		"to the owner":   (*simnet.Net).CutOneWay,
-		"from the owner": func(n *simnet.Net, a, b *simnet.Host) { n.CutOneWay(b, a) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-				rule, asker, began := bucket.MustRule("export", "1 concurrent"), s.Replicas[1], time.Now()
-				key := s.Replicas[0].KeyOf(rule, 0)
-				acquire := func(r *sim.Replica) func() {
-					release, err := r.AcquireWait(s.Context(), rule, key)
-					if err != nil {
-						t.Error(err)
-					}
-					return release
-				}
-				release := acquire(asker)
-				cut(s.Net, asker.Host, s.Replicas[0].Host)
-				time.AfterFunc(10*time.Second, release)
-				if _, d, err := asker.Acquire(s.Context(), rule, key); err != nil || d.Allowed || d.Degraded {
-					t.Errorf("while the slot is taken: %+v, %v", d, err)
-				}
-				release = acquire(s.Replicas[2])
-				if after := time.Since(began); after < 10*time.Second || after > 12*time.Second {
-					t.Errorf("the second job began after %v, while the first job took 10 s", after)
-				}
-				time.AfterFunc(10*time.Second, release)
-				acquire(asker)()
-				acquire(asker)() // while the slot is free
-				if after := time.Since(began); after < 20*time.Second || after > 22*time.Second {
-					t.Errorf("the third job began after %v, while the others took 20 s", after)
-				}
-			})
-		})
-	}
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		rule, asker, began := bucket.MustRule("export", "1 concurrent; policy deny"), s.Replicas[1], time.Now()
+		key := s.Replicas[0].KeyOf(rule, 0)
+		s.Net.Cut(asker.Host, s.Replicas[0].Host)
+		time.AfterFunc(5*time.Second, s.Net.HealAll)
+		if _, d, err := asker.Acquire(s.Context(), rule, key); err != nil || d.Allowed || !d.Degraded {
+			t.Errorf("while the link is cut: %+v, %v", d, err)
+		}
+		release, err := asker.AcquireWait(s.Context(), rule, key)
+		release()
+		if after := time.Since(began); err != nil || after < 5*time.Second || after > 8*time.Second {
+			t.Errorf("the job began after %v, while the link was cut for 5 s: %v", after, err)
+		}
+	})
 }
 
 // The mode changes from Shadow to Enforce while the owner is asked. The caller waits for the slot.

@@ -43,7 +43,8 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 }
 
 // Some replicas are slow, so keys are decided by the owner, by the standby, by both or by neither.
-// Each token that passed is charged once, in whatever order the reports arrive.
+// Each token that passed is charged once, in whatever order the reports arrive. A request that one
+// replica admits and another denies may be charged too, but that must stay rare.
 func TestOwnerAndStandbyDecide(t *testing.T) {
 	rule := bucket.MustRule("api", "50/day")
 	for seed := range 5 {
@@ -67,11 +68,16 @@ func TestOwnerAndStandbyDecide(t *testing.T) {
 				s.Calm()
 				time.Sleep(5 * time.Second)
 				t.Logf("%d of %d decisions are degraded", len(all.where(degraded)), len(all))
+				excess := int64(0)
 				for _, q := range questions {
-					passed := int64(len(all.where(about(q), allowed)))
-					if charged := charged(s, q); charged != passed || passed < 50 {
+					passed, charged := int64(len(all.where(about(q), allowed))), charged(s, q)
+					if charged < passed || charged < 50 {
 						t.Errorf("%s: %d tokens passed, and %d are charged", q.key, passed, charged)
 					}
+					excess += charged - passed
+				}
+				if excess > 30 { // without request ids it is about 400
+					t.Errorf("%d of about 1000 tokens are charged although they didn't pass", excess)
 				}
 			})
 		})

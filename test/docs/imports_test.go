@@ -38,7 +38,7 @@ var allowedImports = map[string][]string{
 	"cluster/internal/membership": {"internal/pb", "ring", "transport", "cluster/internal/replica", "cluster/internal/idle", "cluster/internal/port"},
 	"cluster/internal/ownership":  {"internal/clock", "internal/pb", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/snapshots":  {"internal/clock", "internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
-	"cluster":                     {"internal/clock", "internal/pb", "bucket", "internal/store", "ring", "transport", "cluster/internal"},
+	"cluster":                     {"internal/clock", "internal/pb", "bucket", "internal/opaque", "internal/store", "ring", "transport", "cluster/internal"},
 	"internal/clientaddr":         {},
 	"internal/ratelimitfields":    {"bucket"},
 	"internal/middleware":         {"bucket"},

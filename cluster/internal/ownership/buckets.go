@@ -25,11 +25,9 @@ type buckets interface {
 	restore(c *savedCopy, isLatest bool)
 	// contains reports whether a copy has the buckets of the note's key.
 	contains(copy []byte, n *note) bool
-	// charge charges tokens, or refunds a negative number. The next copy for the standby has the
+	// charge charges tokens. The next copy for the standby has the
 	// key in any case.
 	charge(n *note, tokens int64)
-	// settle changes the charge of the request's Receipt.
-	settle(r *store.Request)
 	// allow remembers a request as allowed, and returns the tokens that were charged for the request before.
 	allow(c charge) (earlier int64)
 }
@@ -77,19 +75,10 @@ func (b *storeBuckets) contains(copy []byte, n *note) bool {
 }
 
 func (b *storeBuckets) charge(n *note, tokens int64) {
-	if tokens >= 0 {
-		b.o.Store.ChargeUpTo(n.rule, n.digest, tokens, n.alone, maxBursts, b.time)
-		return
-	}
-	b.settle(&store.Request{Rule: n.rule, Digest: n.digest, Op: store.Settle, Receipt: limit.Receipt{Tokens: -tokens}})
+	b.o.Store.ChargeUpTo(n.rule, n.digest, tokens, n.alone, maxBursts, b.time)
 }
-
-func (b *storeBuckets) settle(r *store.Request) { b.o.Store.DecideCopy(r, b.time, new(store.Verdict)) }
 
 func (b *storeBuckets) allow(c charge) (earlier int64) {
 	v := store.Verdict{Allowed: true, Degraded: true, Charged: c.tokens}
-	if c.isFinal {
-		c.tokens = finalCharge
-	}
 	return b.o.Answers.Remember(c.id, b.partition, c.tokens, &v, b.time)
 }

@@ -86,7 +86,7 @@ func TestOneChargeForEachRequest(t *testing.T) {
 		standby.DecideByCopy(&r, id, g.now(), &v)
 		for _, m := range g.all {
 			if m != owner && m != standby {
-				m.Note(&r, id, g.now())
+				m.Note(&r, id, r.Tokens, g.now())
 			}
 		}
 		time.Sleep(500 * time.Millisecond)
@@ -103,7 +103,7 @@ func TestOneChargeByANewOwner(t *testing.T) {
 		owner, standby := g.owner("k"), g.standby("k")
 		r, id := store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 1}, g.nextID(owner)
 		for _, m := range []*member{owner, standby, owner} {
-			m.Note(&r, id, g.now())
+			m.Note(&r, id, r.Tokens, g.now())
 			time.Sleep(500 * time.Millisecond)
 		}
 		if used := usedOf(owner, "k"); used != 1 {
@@ -112,75 +112,12 @@ func TestOneChargeByANewOwner(t *testing.T) {
 	})
 }
 
-// The caller of a request was denied, and the owner hears of the denial at any time: before or after
-// its own decision, and before or after the report of a standby that has admitted the request.
-func TestNoChargeAfterADenial(t *testing.T) {
-	for _, order := range []string{"ODS", "OSD", "DOS", "DSO", "SOD", "SDO"} {
-		for _, allowed := range []bool{false, true} {
-			t.Run(fmt.Sprint(order, " owner allows ", allowed), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					g := newGroup(t, 3)
-					owner, standby := g.owner("k"), g.standby("k")
-					asker := g.all[slices.IndexFunc(g.all, func(m *member) bool { return m != owner && m != standby })]
-					r, id := store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 3}, g.nextID(asker)
-					for _, step := range order {
-						v := store.Verdict{Allowed: allowed}
-						_, known := owner.Answers.Find(id)
-						switch {
-						case step == 'D':
-							asker.NoteDenial(&r, id, g.now())
-						case step == 'S':
-							standby.DecideByCopy(&r, id, g.now(), &v)
-						case !known && allowed:
-							owner.Store.Decide(&r, g.now(), &v)
-							owner.Answers.Remember(id, r.Digest.Partition(), 3, &v, g.now())
-						case !known:
-							owner.Answers.Remember(id, r.Digest.Partition(), 0, &v, g.now())
-						}
-						time.Sleep(500 * time.Millisecond)
-					}
-					if used, copied := usedOf(owner, "k"), usedOf(standby, "k"); used != 0 || copied != 0 {
-						t.Errorf("%d tokens are charged, and %d in the copy", used, copied)
-					}
-				})
-			})
-		}
-	}
-}
-
-// A caller gets a refund before the owner knows the charge, or afterwards.
-func TestCancel(t *testing.T) {
-	for _, pause := range []time.Duration{0, 70 * time.Millisecond, 10 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
-			g := newGroup(t, 3)
-			owner, standby := g.owner("k"), g.standby("k")
-			r := store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 3}
-			var v store.Verdict
-			standby.DecideByCopy(&r, g.nextID(standby), g.now(), &v)
-			time.Sleep(pause)
-			refund := r
-			refund.Tokens, refund.Op, refund.Receipt = 0, store.Settle, limit.Receipt{Tokens: 3, Degraded: true}
-			canceled := standby.Cancel(&refund, g.now())
-			if !canceled {
-				g.do(standby, twentyPerDay, "k", store.Settle, 3)
-			}
-			if pause != 70*time.Millisecond && canceled != (pause == 0) {
-				t.Errorf("after %v: canceled %v", pause, canceled)
-			}
-			time.Sleep(time.Second)
-			if used := usedOf(owner, "k") + usedOf(standby, "k"); used != 0 {
-				t.Errorf("after %v: %d tokens are charged", pause, used)
-			}
-		})
-	}
-}
-
 // A report can't cause more than 4 bursts of consumption.
 func TestDebtIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3)
 		owner, other := g.owner("k"), g.standby("k")
-		other.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 1000}, transport.ID{}, g.now())
+		other.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, transport.ID{}, 1000, g.now())
 		g.take(owner, twentyPerDay, "k", 1)
 		time.Sleep(300 * time.Millisecond)
 		if used := usedOf(owner, "k"); used != 80 {
@@ -476,7 +413,7 @@ func TestChargesBeforeTheFirstView(t *testing.T) {
 			t.Error("there is an owner before the first view")
 		}
 		for range 4 {
-			m.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 1}, g.nextID(m), g.now())
+			m.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, g.nextID(m), 1, g.now())
 		}
 		g.spread()
 		g.settle()
@@ -497,7 +434,7 @@ func TestNoDeadlock(t *testing.T) {
 		if allowed := g.takeByCopy(standby, twentyPerDay, "k", 3); allowed != 3 {
 			t.Errorf("%d of 3 requests are allowed", allowed)
 		}
-		standby.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 1}, transport.ID{}, g.now())
+		standby.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, transport.ID{}, 1, g.now())
 		standby.mu.Unlock()
 		time.Sleep(time.Second)
 		if used := usedOf(g.owner("k"), "k"); used != 4 {
@@ -511,7 +448,7 @@ func TestNotesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := New(Config{Store: store.New(store.Config{MaxBytes: 1 << 20}), Answers: new(transport.Answers), Now: func() int64 { return 1 }})
 		for i := range 2000 {
-			o.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(fmt.Sprint(i)), Tokens: 1}, transport.ID{}, 1)
+			o.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(fmt.Sprint(i))}, transport.ID{}, 1, 1)
 		}
 		if m := o.Metrics(); m.Unreported != 1024 || o.Forgiven() != 976 {
 			t.Errorf("%d notes, %d tokens forgiven", m.Unreported, o.Forgiven())

@@ -101,7 +101,7 @@ func (s state) ask(visit visit, x int) {
 	case s.waits(x):
 	case s.phase[x] != unasked || x > 0 && s.phase[x-1] == unasked || current.kinds[x] != take && s.phase[0] != answeredYes:
 		return
-	case current.kinds[x] == refund && s.cancelNoted(visit, x):
+	case current.kinds[x] == refund && s.noted != 0: // a degraded charge is final
 		return
 	case s.owner() < 0:
 		s.phase[x] = askedOwner
@@ -116,24 +116,6 @@ func (s state) ask(visit visit, x int) {
 			visit(at(i, "is sent", x), t)
 		}
 	}
-}
-
-// cancelNoted refunds operation 0 at the replica that admitted it without the owner. The
-// result is false if the owner must refund.
-func (s state) cancelNoted(visit visit, x int) bool {
-	if s.noted == 0 {
-		return false
-	}
-	i := int(s.noted - 1)
-	if s.replicas[i].role != gone && s.replicas[i].role != owner && !s.cancel(i) {
-		return false
-	}
-	if s.replicas[i].role == owner {
-		return false
-	}
-	s.phase[x] = answeredYes
-	visit(at(i, "cancels its note by", x), s)
-	return true
 }
 
 // giveUp ends the wait for the owner, or for the standby.

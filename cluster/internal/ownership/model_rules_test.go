@@ -88,7 +88,7 @@ func (s *state) decideAlone(i, x int) bool {
 	r.bucket.counts[x]++
 	r.answers[x] = allowed
 	s.on(i, func(p *partition, b *modelBuckets) {
-		p.note(oneToken, charge{id: operationID(x), tokens: 1}, b)
+		p.notes.add(oneToken, charge{id: operationID(x), tokens: 1}, b.clocks())
 	})
 	if s.admitted>>x&1 == 0 {
 		r.alone++
@@ -107,22 +107,6 @@ func (s *state) admit(x int, alone bool) {
 	if alone {
 		s.alone |= 1 << x
 	}
-}
-
-// cancel refunds operation 0 at replica i, which admitted it without the owner.
-func (s *state) cancel(i int) (canceled bool) {
-	s.on(i, func(p *partition, b *modelBuckets) {
-		used := b.bucket.used
-		before := b.bucket.counts
-		canceled = p.cancel(oneRefund, b)
-		if b.bucket.counts = before; b.bucket.used < used {
-			b.bucket.counts[0]--
-		}
-	})
-	if canceled {
-		s.consumed = max(0, s.consumed-1)
-	}
-	return canceled
 }
 
 // sendCopy sends the owner's bucket to the standby: a whole copy if the standby may lack an

@@ -89,7 +89,7 @@ const (
 // noteState is a note in short form.
 type noteState struct {
 	ids    uint8
-	tokens int8 // fewer than ids after a refund
+	tokens int8
 	owed   int8 // tokens that have not come back
 }
 
@@ -132,9 +132,6 @@ func operationID(x int) transport.ID { return transport.ID{Asker: 3, First: 1, C
 
 // oneToken is the request of every operation.
 var oneToken = &store.Request{Rule: modelRule, Tokens: 1}
-
-// oneRefund is the refund of an operation.
-var oneRefund = &store.Request{Rule: modelRule, Op: store.Settle, Receipt: limit.Receipt{Tokens: 1}}
 
 // load makes a partition of r, which is replica i, at time 0.
 func (r *process) load(i int) *partition {
@@ -274,16 +271,9 @@ func (m *modelBuckets) charge(n *note, tokens int64) {
 			m.bucket.counts[x]++
 		}
 	}
-	refunded := int8(int64(len(n.charges)) - n.tokens) // of operation 0
-	m.bucket.counts[0] = max(0, m.bucket.counts[0]-refunded)
 	m.counted = 0
 	m.bucket.used = max(0, m.bucket.used+int8(tokens))
 	m.changed = m.changed || rules.echo || tokens != 0
-}
-
-func (m *modelBuckets) settle(r *store.Request) {
-	m.bucket.used = max(0, m.bucket.used-int8(r.Receipt.Tokens))
-	m.changed = true
 }
 
 func (m *modelBuckets) chargeOf(id transport.ID) int64 { return m.answeredBy(m.answers)(id) }

@@ -70,7 +70,6 @@ type Ownership struct {
 	recent  atomic.Pointer[[]*replica.View] // see RecentViews
 	owners  [ring.Partitions]atomic.Uint64  // see Owner
 	hasCopy [ring.Partitions]atomic.Bool    // see DecideByCopy
-	reports [ring.Partitions]atomic.Bool    // see Reporting
 	pulse   atomic.Int64                    // see Suspended
 	arrival atomic.Value                    // chan struct{}
 
@@ -212,6 +211,22 @@ func (o *Ownership) Standby(partition int) replica.Incarnation {
 	return v.Standby(partition)
 }
 
+// Standbys returns the replicas that may have the copy of a partition: first Standby, which may be
+// 0, and then former standbys.
+func (o *Ownership) Standbys(partition int) []replica.Incarnation {
+	if o.hasCopy[partition].Load() {
+		return []replica.Incarnation{o.Self}
+	}
+	owner, standbys := o.Owner(partition), []replica.Incarnation{o.Standby(partition)}
+	for _, v := range o.RecentViews() {
+		former := v.Standby(partition)
+		if former != owner && !slices.Contains(standbys, former) {
+			standbys = append(standbys, former)
+		}
+	}
+	return standbys
+}
+
 // recentViews is enough for a crash, a join and a leave at the same time. A leave makes two views.
 const recentViews = 5
 
@@ -283,7 +298,6 @@ func (o *Ownership) update(i int, now int64, rule func(p *partition, b buckets))
 	if !p.handoff.Claiming() {
 		p.consents = nil
 	}
-	o.reports[i].Store(p.notes.isWaiting())
 	o.hasCopy[i].Store(p.usable && after == handoff.None)
 	o.noted += p.notes.size - size
 }

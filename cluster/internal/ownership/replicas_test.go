@@ -362,7 +362,7 @@ func (g *group) admit(random *rand.Rand, asker *member, rule *limit.Rule, key st
 			return
 		}
 	}
-	asker.Note(&r, id, g.now())
+	asker.Note(&r, id, r.Tokens, g.now())
 }
 
 // take charges tokens to a key through the given replica, and reports whether the request was

@@ -36,26 +36,22 @@ type report struct {
 type note struct {
 	rule    *limit.Rule
 	digest  store.Digest
-	tokens  int64         // negative if refunds are larger
+	tokens  int64
 	alone   []limit.State // for each limit: a bucket with only these charges
 	charges []charge      // the newest charges with an id
 }
 
-// charge is the charge of one request. Replicas can decide a request differently. The final charge counts, and
-// otherwise the largest charge.
+// charge is the charge of one request. Replicas can decide a request differently, and the largest
+// charge counts.
 type charge struct {
-	id      transport.ID
-	tokens  int64
-	isFinal bool // the asker says what the caller got: tokens of a local share, or 0 after a denial
+	id     transport.ID
+	tokens int64
 }
-
-// finalCharge stands for a final charge in the owner's answers. The answers keep the largest charge of a request.
-const finalCharge = math.MaxInt64
 
 // maxCharges is the number of answers in an owner's memory for each asker.
 const maxCharges = 2048
 
-// add adds a charge, or a refund with a negative number of tokens. The id may be zero.
+// add adds a charge. The id may be zero.
 func (n *notes) add(r *store.Request, c charge, t limit.Time) *note {
 	e := n.fresh[r.Digest]
 	if e == nil {
@@ -97,23 +93,11 @@ func (n *note) add(r *store.Request, tokens int64, t limit.Time) {
 		switch part := &r.Rule.Parts[i]; {
 		case i >= len(n.alone) || !part.SameSpec(&n.rule.Parts[i]):
 			alone[i] = part.Charge(limit.State{}, max(n.tokens, 0), t)
-		case tokens < 0:
-			alone[i] = part.Refund(n.alone[i], -tokens, r.Receipt, t)
 		default:
 			alone[i] = part.Charge(n.alone[i], tokens, t)
 		}
 	}
 	n.rule, n.alone = r.Rule, alone
-}
-
-// waiting returns the tokens of a key in all notes.
-func (n *notes) waiting(d store.Digest) (tokens int64) {
-	for _, e := range n.all {
-		if e.digest == d {
-			tokens += e.tokens
-		}
-	}
-	return tokens
 }
 
 // unreported returns the number of tokens that the owner has not acknowledged.
@@ -183,11 +167,7 @@ func (n *notes) all(yield func(acknowledged bool, e *note) bool) {
 func (n *note) chargeTo(b buckets, chargeOf func(transport.ID) int64) {
 	tokens := n.tokens
 	for _, c := range n.charges {
-		if earlier := chargeOf(c.id); earlier == finalCharge || !c.isFinal && earlier > max(c.tokens, 0) {
-			tokens -= c.tokens
-		} else {
-			tokens -= earlier
-		}
+		tokens -= min(c.tokens, chargeOf(c.id))
 	}
 	b.charge(n, tokens)
 }

@@ -22,7 +22,7 @@ func TestLateReportUnderTwoLimits(t *testing.T) {
 		rule := ruleOf(twentyPerDay.Parts[0].Spec, limit.Spec{Count: 2, Per: int64(10 * time.Second), Burst: 2})
 		early := g.start("b")
 		for range 8 {
-			early.Note(&store.Request{Rule: rule, Digest: digestOf("k"), Tokens: 1}, transport.ID{}, g.now())
+			early.Note(&store.Request{Rule: rule, Digest: digestOf("k")}, transport.ID{}, 1, g.now())
 			time.Sleep(10 * time.Second)
 		}
 		g.spread()
@@ -40,7 +40,7 @@ func TestLateReportWithinAWindow(t *testing.T) {
 		early, rules := g.start("b"), map[string]*limit.Rule{}
 		for key, kind := range map[string]limit.Kind{"fixed": limit.FixedWindow, "sliding": limit.SlidingWindow, "log": limit.SlidingLog} {
 			rules[key] = ruleOf(limit.Spec{Kind: kind, Count: 600, Per: int64(time.Minute), Burst: 600})
-			early.Note(&store.Request{Rule: rules[key], Digest: digestOf(key), Tokens: 20}, transport.ID{}, g.now())
+			early.Note(&store.Request{Rule: rules[key], Digest: digestOf(key)}, transport.ID{}, 20, g.now())
 		}
 		time.Sleep(2 * time.Second)
 		g.spread()
@@ -61,7 +61,7 @@ func TestReportOfHugeCosts(t *testing.T) {
 		costs := map[string][]int64{"large": {3_000_000}, "largest": {math.MaxInt64, math.MaxInt64}}
 		for key := range costs {
 			for _, cost := range costs[key] {
-				early.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(key), Tokens: cost}, transport.ID{}, g.now())
+				early.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(key)}, transport.ID{}, cost, g.now())
 			}
 		}
 		g.spread()
@@ -74,29 +74,13 @@ func TestReportOfHugeCosts(t *testing.T) {
 	})
 }
 
-// A caller asks for at most 20 tokens, and is denied. The standby has given the last 3 tokens to the request.
-func TestDenialRefundsOnlyTheCharge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 2)
-		owner, standby := g.owner("k"), g.standby("k")
-		g.take(owner, twentyPerDay, "k", 17)
-		r, id := store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 20, AtMost: true}, g.nextID(owner)
-		owner.NoteDenial(&r, id, g.now())
-		time.Sleep(500 * time.Millisecond)
-		standby.DecideByCopy(&r, id, g.now(), new(store.Verdict))
-		time.Sleep(500 * time.Millisecond)
-		if used := usedOf(owner, "k"); used != 17 {
-			t.Errorf("%d tokens are charged, want 17", used)
-		}
-	})
-}
-
-// Several replicas give different numbers of tokens to one call of TakeAtMost. The owner gives 10 tokens.
+// Several replicas give different numbers of tokens to one call of TakeAtMost. The owner gives 10 tokens, and the
+// largest charge counts.
 func TestDifferentDecisionsForOneRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)
 		for key, want := range map[string]int64{
-			"standby": 10, "share": 5, "standby share": 5, "share standby": 5, "standby denial": 0, "denial standby": 0,
+			"standby": 10, "share": 12, "standby share": 12, "share standby": 12,
 		} {
 			owner, standby := g.owner(key), g.standby(key)
 			r, id := store.Request{Rule: twentyPerDay, Digest: digestOf(key)}, g.nextID(owner)
@@ -108,10 +92,8 @@ func TestDifferentDecisionsForOneRequest(t *testing.T) {
 					r.Tokens = 3
 					standby.DecideByCopy(&r, id, g.now(), new(store.Verdict))
 				case "share":
-					r.Tokens = 5
-					owner.Note(&r, id, g.now())
-				case "denial":
-					owner.NoteDenial(&r, id, g.now())
+					r.Tokens = 12
+					owner.Note(&r, id, r.Tokens, g.now())
 				}
 				time.Sleep(500 * time.Millisecond)
 			}
@@ -138,31 +120,12 @@ func TestAnswerAfterAReport(t *testing.T) {
 	})
 }
 
-// The refund of a charge from the last window frees no token of the present window.
-func TestOldRefundInANote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1)
-		rule := ruleOf(limit.Spec{Kind: limit.FixedWindow, Count: 10, Per: int64(time.Minute), Burst: 10})
-		early, r := g.start("b"), store.Request{Rule: rule, Digest: digestOf("k"), Tokens: 4}
-		early.Note(&r, transport.ID{}, g.now())
-		time.Sleep(61 * time.Second)
-		early.Note(&r, transport.ID{}, g.now())
-		r.Op, r.Tokens, r.Receipt = store.Settle, 0, limit.Receipt{Tokens: 4, Age: int64(61 * time.Second), Degraded: true}
-		early.Cancel(&r, g.now())
-		g.spread()
-		g.settle()
-		if left := g.left(rule, "k"); left != 6 {
-			t.Errorf("%d tokens are left, want 6", left)
-		}
-	})
-}
-
 func TestNotesWithLogsAreBounded(t *testing.T) {
 	const memory = 1 << 20
 	o := New(Config{Store: store.New(store.Config{MaxBytes: memory}), Answers: new(transport.Answers), Now: func() int64 { return 1 }})
 	rule := ruleOf(limit.Spec{Kind: limit.SlidingLog, Count: 1000, Per: int64(time.Hour), Burst: 1000})
 	for i := range 1000 {
-		o.Note(&store.Request{Rule: rule, Digest: digestOf(fmt.Sprint(i / 2)), Tokens: 500}, transport.ID{}, 1)
+		o.Note(&store.Request{Rule: rule, Digest: digestOf(fmt.Sprint(i / 2))}, transport.ID{}, 500, 1)
 	}
 	if bytes := 8 * o.Metrics().Unreported; bytes > memory/7 {
 		t.Errorf("the logs of the notes take %d of %d bytes", bytes, memory)
@@ -187,8 +150,7 @@ func TestEveryNoteCanBeRead(t *testing.T) {
 			if count := anySize(10); i%10 == 0 {
 				r.Rule = ruleOf(limit.Spec{Kind: limit.Kind(random.IntN(int(limit.Concurrent))), Count: count, Per: 1 + anySize(50), Burst: count})
 			}
-			tokens := anySize(63) * int64(random.IntN(3)-1)
-			r.Receipt = limit.Receipt{Tokens: max(0, -tokens), Age: anySize(40)}
+			tokens := anySize(63)
 			sent := n.add(&r, charge{tokens: tokens}, limit.Time{Now: now})
 			if _, err := decodeNote(encodeNote(sent, now+anySize(40)), anySize(50)); err != nil {
 				t.Fatalf("%+v under %+v: %v", sent.alone, r.Rule.Parts[0].Spec, err)

@@ -25,7 +25,7 @@ func inAllStates() *Ownership {
 	o.update(2, 1, claim)
 	nobody := make([]replica.Incarnation, ring.Partitions)
 	o.SetView(replica.View{Members: []replica.Incarnation{1, 2}, Assigned: nobody, Standby: func(int) replica.Incarnation { return 0 }})
-	o.Note(requestIn(1), transport.ID{Asker: 1, First: 2, Counter: 1}, 1)
+	o.Note(requestIn(1), transport.ID{Asker: 1, First: 2, Counter: 1}, 1, 1)
 	o.update(2, 1, func(p *partition, _ buckets) { p.handoff.Release(o.members, 2) })
 	o.update(3, 1, claim)
 	return o
@@ -47,7 +47,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 		full := message{
 			partition: int(partition), owner: 2,
 			snapshot: snapshot{position: position, whole: true, lastReports: counts{1: 1}, buckets: other.AppendCopy(nil, int(partition), 1)},
-			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, alone: make([]limit.State, len(r.Rule.Parts)), charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2, true}}}}}},
+			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, alone: make([]limit.State, len(r.Rule.Parts)), charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2}}}}}},
 		}
 		f.Add(pb.Append(nil, &pb.SavedPartitions{Partitions: []*pb.SavedPartition{{Partition: uint32(partition), Copy: encodeCopy(&full.snapshot)}}}))
 		full.saved = []savedCopy{{snapshot: snapshot{position: position, past: history{position}, buckets: full.buckets}}}

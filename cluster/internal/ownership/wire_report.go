@@ -37,7 +37,7 @@ func encodeNote(n *note, now int64) *pb.Note {
 	}
 	for _, c := range n.charges {
 		id := &pb.RequestID{Asker: c.id.Asker, First: c.id.First, Counter: c.id.Counter}
-		w.Charges = append(w.Charges, &pb.Charge{Id: id, Tokens: c.tokens, Final: c.isFinal})
+		w.Charges = append(w.Charges, &pb.Charge{Id: id, Tokens: c.tokens})
 	}
 	return w
 }
@@ -54,7 +54,7 @@ func decodeNote(w *pb.Note, now int64) (*note, error) {
 	n := &note{rule: rule, digest: store.Digest{Hi: w.Digest.GetHi(), Lo: w.Digest.GetLo()}, tokens: w.Tokens, alone: alone}
 	for _, c := range w.Charges {
 		id := transport.ID{Asker: c.Id.GetAsker(), First: c.Id.GetFirst(), Counter: c.Id.GetCounter()}
-		n.charges = append(n.charges, charge{id: id, tokens: c.Tokens, isFinal: c.Final})
+		n.charges = append(n.charges, charge{id: id, tokens: c.Tokens})
 	}
 	return n, nil
 }

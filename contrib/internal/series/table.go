@@ -33,6 +33,7 @@ func decisions() []Metric {
 		gauge("shoal.tokens.unreported", "{token}", "Tokens that this replica admitted without the owner, and has not reported yet.", func(m *cluster.Metrics) float64 { return float64(m.Ownership.Unreported) }),
 		counter("shoal.tokens.reported", "{token}", "Tokens that other replicas admitted without this owner, and reported.", func(m *cluster.Metrics) int64 { return m.Ownership.Reported }),
 		counter("shoal.tokens.owed", "{token}", "Tokens that were charged although the bucket lacked them.", func(m *cluster.Metrics) int64 { return m.Buckets.Owed }),
+		counter("shoal.refunds.ignored", "{token}", "Tokens that were refunded in vain, because the charge was degraded or the owner has failed.", func(m *cluster.Metrics) int64 { return m.IgnoredRefunds }),
 		counter("shoal.tokens.forgiven", "{token}", "Tokens that were admitted without the owner and never charged.", func(m *cluster.Metrics) int64 { return m.Buckets.Forgiven }),
 	}
 }

@@ -1,0 +1,70 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/internal/opaque"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// Reset makes every bucket of key full, under all limits and penalties of the rule, and ends a block.
+//
+// Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges
+// that were made without the owner, and are reported after the Reset, still count. Reset returns
+// within a second. An error that wraps ErrNoOwner says that the reset may be lost; try again.
+// The other errors are ErrClosed and those of Take.
+func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
+	_, err := n.change(ctx, rule, key, store.Request{Op: store.Reset})
+	return err
+}
+
+// change has the owner of a key carry out a reset or a block. It fills in the rule and the digest of r.
+func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r store.Request) (v store.Verdict, err error) {
+	defer n.recoverChange(&err)
+	if err := n.checkRate(ctx, rule, 0); err != nil {
+		return v, err
+	}
+	rule = n.InForce(rule)
+	r.Rule, r.Digest = opaque.Rule(rule).Compiled, n.digest(rule, key)
+	if r.Op == store.Reset {
+		n.decideByShare(r, n.now())
+	}
+	q := n.newQuestion(r, n.now())
+	a, err := q.insist(ctx)
+	return a.verdict, err
+}
+
+// changeTime is the time for a refund, a block or a reset. It is longer than a caller of Take
+// waits, because no failure policy can replace the owner's answer.
+const changeTime = time.Second
+
+// insist asks until a replica decides, for changeTime since the question was made. The request
+// keeps its id, so it has one effect however often it is sent.
+func (q *question) insist(ctx context.Context) (answer, error) {
+	n := q.node
+	for time.Duration(n.now()-q.made) < changeTime {
+		if n.closed.Load() {
+			return answer{}, ErrClosed
+		}
+		if a := q.attemptChange(ctx); a.result == decided {
+			return a, nil
+		}
+		if !idle.Sleep(ctx, maxPause) {
+			return answer{}, fmt.Errorf("%w: %w", ErrNoOwner, ctx.Err())
+		}
+	}
+	return answer{}, ErrNoOwner
+}
+
+// attemptChange is attempt for a request that makes earlier denials of the key obsolete.
+func (q *question) attemptChange(ctx context.Context) answer {
+	a := q.attempt(ctx)
+	if a.result == decided {
+		q.node.denials.Remove(q.request.Digest, q.node.now())
+	}
+	return a
+}

@@ -1,0 +1,243 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/membership"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// result says how asking has ended.
+type result uint8
+
+const (
+	silent    result = iota // nobody was reached, or nobody answered in time
+	undecided               // a replica answered, but it neither owns the partition nor has a usable copy
+	decided
+	abandoned // the caller's context ended first
+)
+
+// answer is the result of asking. The other fields are set if the result is decided.
+type answer struct {
+	result  result
+	verdict store.Verdict
+	path    Path
+	time    int64 // of the decision, on the node's clock
+}
+
+// decidedByOthers returns the answer for a verdict of the owner or of a standby.
+func decidedByOthers(v store.Verdict, now int64) answer {
+	if v.Degraded {
+		return answer{decided, v, PathStandby, now}
+	}
+	return answer{decided, v, PathForwarded, now}
+}
+
+// A question is one request on its way through the cluster. route.go decides whom it asks. Only one
+// goroutine at a time may use a question.
+type question struct {
+	node    *Node
+	request store.Request
+	made    int64 // when the age of the request's receipt was right
+	// id is given by the first replica that is asked. All others get the same id, so the owner
+	// charges the request once, whoever admits it.
+	id transport.ID
+
+	// The present attempt.
+	half, expiry int64
+	slowOwner    *transport.Exchange // the owner didn't answer in its time, but still may; or nil
+	stoodStill   bool                // this process woke up late
+}
+
+func (n *Node) newQuestion(r store.Request, now int64) question {
+	return question{node: n, request: r, made: now}
+}
+
+// returnTime is the part of RequestTimeout that is left for the way back to the caller: inaccurate
+// timers and the failure policy.
+const returnTime = 2 * time.Millisecond
+
+// begin begins an attempt.
+func (q *question) begin() {
+	now, length := q.node.now(), int64(q.node.config.RequestTimeout-returnTime)
+	q.half, q.expiry, q.stoodStill = now+length/2, now+length, false
+}
+
+// end ends an attempt. A late answer goes to the garbage collector.
+func (q *question) end() {
+	q.slowOwner = nil
+	q.noteWakeUp(q.expiry)
+}
+
+func (q *question) isFirstHalf() bool { return q.node.now() < q.half }
+
+func (q *question) isExpired() bool { return q.node.now() >= q.expiry }
+
+// untilNextHalf returns the time until the present half of the attempt ends.
+func (q *question) untilNextHalf() time.Duration {
+	now := q.node.now()
+	if now < q.half {
+		return time.Duration(q.half - now)
+	}
+	return time.Duration(q.expiry - now)
+}
+
+// noteWakeUp notices if this process runs much later than planned, as under a CPU limit.
+func (q *question) noteWakeUp(planned int64) {
+	if late := time.Duration(q.node.now() - planned); late > q.node.config.RequestTimeout/5 {
+		q.stoodStill = true
+	}
+}
+
+// requestAt returns the request with the present age of its receipt. With an old age, a refund
+// would free tokens that have come back by themselves.
+func (q *question) requestAt(now int64) store.Request {
+	r := q.request
+	if r.Receipt.Tokens > 0 {
+		r.Receipt.Age += now - q.made
+	}
+	return r
+}
+
+// ask asks one replica.
+func (q *question) ask(ctx context.Context, t target) answer {
+	isSelf := t.id == q.node.ownership.Self
+	switch {
+	case t.role == asSlowOwner:
+		return q.awaitSlowOwner(ctx)
+	case isSelf && t.role == asOwner:
+		return q.askSelf(q.node.decideIfOwner)
+	case isSelf:
+		return q.askSelf(q.decideByOwnCopy)
+	case t.role == asOwner:
+		// In the second half, a replica that is still claiming the partition may use its copy.
+		return q.askOwner(ctx, t.id, !q.isFirstHalf())
+	}
+	return q.askStandby(ctx, t.id)
+}
+
+// askOwner waits for the owner for half of the time that is left. After that, the exchange becomes
+// q.slowOwner. mayStandIn is transport.Exchange.Standby.
+func (q *question) askOwner(ctx context.Context, owner replica.Incarnation, mayStandIn bool) answer {
+	c := q.send(owner, mayStandIn)
+	if c == nil {
+		return answer{result: silent}
+	}
+	now := q.node.now()
+	patience := (q.expiry - now) / 2
+	timer := time.NewTimer(time.Duration(patience))
+	defer timer.Stop()
+	if !transport.Await(ctx, timer.C, c, nil) {
+		if ctx.Err() != nil {
+			return answer{result: abandoned}
+		}
+		q.noteWakeUp(now + patience)
+		q.slowOwner = c
+		return answer{result: silent}
+	}
+	defer q.node.exchanges.Put(c)
+	next := replica.Incarnation(c.Owner)
+	isStranger := next != 0 && q.node.member(next) == nil
+	if isStranger && !mayStandIn {
+		// The partition has moved to a replica that gossip hasn't told us about yet. The
+		// former owner knows it, and can pass the request on.
+		return q.askOwner(ctx, owner, true)
+	}
+	return q.readOwner(c)
+}
+
+// askStandby waits for a standby, or for a slow owner that decides first. The standby passes the
+// request on to the owner if it can, and otherwise decides by its copy.
+func (q *question) askStandby(ctx context.Context, standby replica.Incarnation) answer {
+	c := q.send(standby, true)
+	if c == nil {
+		return answer{result: silent}
+	}
+	defer q.node.exchanges.Put(c)
+	for c.IsWaiting() {
+		if !transport.Await(ctx, nil, q.slowOwner, c) {
+			return answer{result: abandoned}
+		}
+		if q.slowOwner.IsDecided() {
+			return q.read(q.slowOwner)
+		}
+	}
+	return q.read(c)
+}
+
+// awaitSlowOwner gives a slow owner the rest of the time.
+func (q *question) awaitSlowOwner(ctx context.Context) answer {
+	c := q.slowOwner
+	if c == nil {
+		return answer{result: silent}
+	}
+	if c.IsWaiting() && !transport.Await(ctx, nil, c, nil) {
+		return answer{result: abandoned}
+	}
+	q.slowOwner = nil
+	return q.readOwner(c)
+}
+
+// decideByOwnCopy decides by this replica's buckets, whether it is their standby or has become
+// their owner meanwhile.
+func (q *question) decideByOwnCopy(r *store.Request, now int64, v *store.Verdict) bool {
+	return q.node.decideIfOwner(r, now, v) || q.node.ownership.DecideByCopy(r, q.id, now, v)
+}
+
+// askSelf lets this replica decide. Another replica may have decided the same request and handed
+// the partition over since. Its answer has then come with the partition, and is repeated.
+func (q *question) askSelf(decide func(*store.Request, int64, *store.Verdict) bool) answer {
+	now := q.node.now()
+	r := q.requestAt(now)
+	var v store.Verdict
+	if !q.node.answers.Once(q.id, &r, now, &v, func() bool { return decide(&r, now, &v) }) {
+		return answer{result: undecided}
+	}
+	return decidedByOthers(v, now)
+}
+
+// send sends the request to a replica. The result is nil if the replica can't be reached, is known
+// to be silent, or has no time left.
+func (q *question) send(to replica.Incarnation, standby bool) *transport.Exchange {
+	m := q.node.member(to)
+	if m == nil || q.isExpired() {
+		return nil
+	}
+	c := q.node.exchanges.Get()
+	c.Request, c.ID, c.Standby = q.requestAt(q.node.now()), q.id, standby
+	if err := m.Peer.Send(c, q.expiry); err != nil {
+		q.node.exchanges.Put(c)
+		return nil
+	}
+	q.id = c.ID
+	return c
+}
+
+// readOwner is read for the owner's answer. If the partition has moved, the next round asks its
+// new owner.
+func (q *question) readOwner(c *transport.Exchange) answer {
+	if c.NotOwner {
+		q.node.ownership.Redirect(q.request.Digest.Partition(), replica.Incarnation(c.Owner))
+	}
+	return q.read(c)
+}
+
+// read translates an exchange that has ended.
+func (q *question) read(c *transport.Exchange) answer {
+	switch {
+	case c.IsDecided():
+		q.node.denials.Add(&q.request, &c.Verdict, q.made, c.Answered)
+		return decidedByOthers(c.Verdict, c.Answered)
+	case c.NotOwner:
+		return answer{result: undecided}
+	}
+	return answer{result: silent}
+}
+
+// member returns the member with the id, or nil.
+func (n *Node) member(id replica.Incarnation) *membership.Member {
+	return n.members.Roster().ByID(id)
+}

@@ -1,0 +1,238 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// The tests of this file check one rule: the failure policy decides only if the owner and the
+// standby are unreachable, or have been silent for RequestTimeout. Nothing that a client sends can
+// cause it. No response waits longer than that for another replica, unless its own process stood still.
+
+// operations are the ways to ask for a decision.
+var operations = map[string]func(context.Context, *sim.Replica, *bucket.Rule, string) (bucket.Decision, error){
+	"Take": func(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string) (bucket.Decision, error) {
+		return r.Take(ctx, rule, key, 1)
+	},
+	"TakeAtMost": func(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string) (bucket.Decision, error) {
+		return r.TakeAtMost(ctx, rule, key, 5)
+	},
+	"Peek": func(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string) (bucket.Decision, error) {
+		return r.Peek(ctx, rule, key, 2)
+	},
+	"Wait": func(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string) (bucket.Decision, error) {
+		return r.Wait(ctx, rule, key, 1)
+	},
+	"TakeAll": func(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string) (bucket.Decision, error) {
+		all, err := r.TakeAll(ctx, []bucket.Charge{{Rule: rule, Key: key, Tokens: 3}})
+		return all[0], err
+	},
+}
+
+// A blocked key gets a denial or the context's error with every deadline, also if a link is cut or
+// the partition is moving.
+func TestNoDeadlineGetsPastABlock(t *testing.T) {
+	for name, happen := range map[string]func(*sim.Cluster){
+		"calm":     func(*sim.Cluster) {},
+		"cut link": func(s *sim.Cluster) { s.Net.Cut(s.Replicas[0].Host, s.Replicas[1].Host) },
+		"slow":     func(s *sim.Cluster) { s.Net.SetLatency(8 * time.Millisecond) },
+		"join":     func(s *sim.Cluster) { s.Start(2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				asker, owner := s.Replicas[0], s.Replicas[1]
+				rule := bucket.MustRule("api", "90/day; policy allow")
+				var keys []string
+				for i := range 16 {
+					keys = append(keys, owner.KeyOf(rule, i))
+					if err := owner.Block(s.Context(), rule, keys[i], time.Hour); err != nil {
+						s.Fatal(err)
+					}
+				}
+				happen(s)
+				errorsSeen := 0
+				for i := range 120 {
+					deadline := 50 * time.Microsecond << (i % 11) // up to 51 ms
+					for operation, ask := range operations {
+						ctx, cancel := context.WithTimeout(s.Context(), deadline)
+						began := time.Now()
+						d, err := ask(ctx, asker, rule, keys[i%len(keys)])
+						cancel()
+						if d.Allowed || d.Degraded || err != nil && !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > deadline {
+							s.Fatalf("%s with %v to go, after %v: %+v, %v", operation, deadline, time.Since(began), d, err)
+						}
+						if err != nil && operation != "Wait" {
+							errorsSeen++
+						}
+					}
+				}
+				if errorsSeen == 0 {
+					t.Error("every deadline was long enough, which tests nothing")
+				}
+			})
+		})
+	}
+}
+
+// A deadline that is just long enough for one round trip gets the owner's decision.
+func TestShortDeadlineGetsTheOwnersDecision(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		rule := bucket.MustRule("api", "10/day")
+		ctx, cancel := context.WithTimeout(s.Context(), sim.RoundTrip+time.Microsecond)
+		defer cancel()
+		if d, err := s.Replicas[0].Take(ctx, rule, s.Replicas[1].KeyOf(rule, 0), 1); err != nil || d.Remaining != 9 || d.Degraded {
+			t.Errorf("%+v, %v", d, err)
+		}
+	})
+}
+
+// Once the owner and the standby are known to be silent, the policy decides for hurried callers, too.
+// Those callers alone are enough to find out.
+func TestShortDeadlinesDuringAnOutage(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		asker, rule := s.Replicas[0], bucket.MustRule("api", "10/day")
+		key := s.Replicas[1].KeyOf(rule, 0)
+		s.Crash(s.Replicas[1])
+		for began := time.Now(); time.Since(began) < 300*time.Millisecond; time.Sleep(time.Millisecond) {
+			ctx, cancel := context.WithTimeout(s.Context(), time.Millisecond)
+			d, err := asker.Take(ctx, rule, key, 1)
+			cancel()
+			if err != nil {
+				continue
+			}
+			if took := time.Since(began); took < sim.RequestTimeout || !d.Degraded {
+				t.Errorf("after %v: %+v", took, d)
+			}
+			return
+		}
+		t.Error("hurried callers get only errors")
+	})
+}
+
+// pausing is a context whose caller stands still when it begins to wait.
+type pausing struct {
+	context.Context
+	pause func()
+}
+
+func (p pausing) Done() <-chan struct{} {
+	p.pause()
+	return p.Context.Done()
+}
+
+// The asker's process is throttled while it asks. The others are healthy, so the policy must not decide.
+func TestAskerStandsStill(t *testing.T) {
+	for _, pause := range []time.Duration{45 * time.Millisecond, 70 * time.Millisecond} {
+		t.Run(pause.String(), func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				asker, rule := s.Replicas[0], bucket.MustRule("api", "10/day; policy deny")
+				for i := range 6 {
+					key := s.Replicas[1].KeyOf(rule, i)
+					for _, r := range s.Others(asker) {
+						s.Net.Hush(asker.Host, r.Host)
+					}
+					ctx := pausing{s.Context(), sync.OnceFunc(func() {
+						time.Sleep(pause)
+						time.AfterFunc(5*time.Millisecond, s.Net.HealAll)
+					})}
+					if d, err := asker.Take(ctx, rule, key, 1); err != nil || !d.Allowed {
+						t.Errorf("%+v, %v", d, err)
+					}
+					time.Sleep(time.Second)
+					if left := asker.Left(rule, key); left != 9 {
+						t.Errorf("%d tokens are left, want 9", left)
+					}
+				}
+			})
+		})
+	}
+}
+
+// Settle and Refund return within RequestTimeout, whatever has happened to the owner.
+func TestSettlementsDontHoldTheResponse(t *testing.T) {
+	for name, happen := range map[string]func(*sim.Cluster){
+		"owner killed":  func(s *sim.Cluster) { s.Kill(s.Replicas[1]) },
+		"owner crashed": func(s *sim.Cluster) { s.Crash(s.Replicas[1]) },
+		"asker cut off": func(s *sim.Cluster) { s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:])) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				asker, rule := s.Replicas[0], bucket.MustRule("login", "100/day; policy allow")
+				key := s.Replicas[1].KeyOf(rule, 0)
+				before := asker.MustTake(rule, key, 5).Receipt
+				happen(s)
+				during := asker.MustTake(rule, key, 5).Receipt
+				for _, receipt := range []bucket.Receipt{before, during, {}} {
+					for _, cost := range []int64{0, 5, 9} {
+						began := time.Now()
+						_, err := asker.Settle(s.Context(), rule, key, receipt, cost)
+						if took := time.Since(began); took > sim.RequestTimeout || cost > 0 && err != nil {
+							t.Errorf("%d tokens for %+v: %v after %v", cost, receipt, err, took)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+// A refund that has missed the owner goes on in the background, and Close waits for it.
+func TestRefundEndsInTheBackground(t *testing.T) {
+	for _, outage := range []time.Duration{700 * time.Millisecond, 1500 * time.Millisecond} {
+		t.Run(outage.String(), func(t *testing.T) {
+			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+				asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("login", "10/day fixed")
+				key := owner.KeyOf(rule, 0)
+				owner.MustTake(rule, key, 1)
+				time.Sleep(time.Second)
+				receipt := asker.MustTake(rule, key, 4).Receipt
+				s.Net.Hush(asker.Host, owner.Host)
+				time.AfterFunc(outage, s.Net.HealAll)
+				ended, cancel := context.WithCancel(s.Context())
+				cancel()
+				_ = asker.Refund(ended, rule, key, receipt)
+				want := int64(0)
+				if outage > time.Second {
+					want = 4
+					time.Sleep(outage + time.Second)
+				}
+				s.Leave(asker)
+				ignored := asker.Metrics().IgnoredRefunds
+				if left := owner.Left(rule, key); ignored != want || left != 9-want {
+					t.Errorf("%d tokens are left and %d are counted as ignored, want %d ignored", left, ignored, want)
+				}
+			})
+		})
+	}
+}
+
+// A degraded charge is final: it can rise, but not fall. The metric counts what was ignored.
+func TestDegradedChargeIsFinal(t *testing.T) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		rule, asker, owner := bucket.MustRule("api", "10/day"), s.Replicas[0], s.Replicas[1]
+		for n, cost := range []int64{0, 2, 5, 8} {
+			key := owner.KeyOf(rule, n)
+			for _, r := range s.Others(owner) {
+				s.Net.Hush(owner.Host, r.Host)
+			}
+			d := asker.MustTake(rule, key, 5)
+			s.Net.HealAll()
+			if _, err := asker.Settle(s.Context(), rule, key, d.Receipt, cost); err != nil || !d.Degraded {
+				t.Errorf("%+v, %v", d, err)
+			}
+			time.Sleep(2 * time.Second)
+			if left := owner.Left(rule, key); left != 10-max(5, cost) {
+				t.Errorf("%d tokens are left after the cost %d", left, cost)
+			}
+		}
+		if got := asker.Metrics().IgnoredRefunds; got != 8 {
+			t.Errorf("%d tokens are counted as ignored, want 5 + 3", got)
+		}
+	})
+}
