@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -145,7 +144,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
 	}
-	n.decisions.Add(rule.Name(), opaque.Rule(rule).NameHash[0], digest, uint8(path), uint8(outcome))
+	n.decisions.Add(rule.Name(), digest, uint8(path), uint8(outcome))
 	return release, err
 }
 

@@ -10,9 +10,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
-	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -20,6 +18,11 @@ import (
 )
 
 // Config configures a [Node]. The zero value is a standalone replica without sockets.
+// [ConfigFromEnv] reads the plain fields from the environment.
+//
+// In all addresses, put an IPv6 address in brackets, with or without a port: Start refuses
+// fd00::1:7946, which could be read in two ways. Brackets are allowed around IPv4 addresses, too, so
+// "[$(POD_IP)]" is right for every pod.
 type Config struct {
 	// Name is the stable name of this replica, for example the name of its pod or host. No
 	// other replica may have the same name. Keys are assigned to names, so a name should
@@ -106,14 +109,21 @@ type Config struct {
 	DeniedKeys int
 
 	// Log receives events of the cluster, never keys or secrets. Equal messages are limited to 10
-	// at once and then 1 per second. Default: no log.
+	// at once and then 1 per second. Default: warnings and errors go to slog.Default(), and a
+	// healthy start, deploy and stop have none. For no log at all, give slog.New(slog.DiscardHandler).
 	Log *slog.Logger
 	// Network opens sockets. Default: the operating system.
 	Network Network
 }
 
 // Network opens the sockets of a node. Tests replace the operating system's network.
-type Network = port.Network
+type Network interface {
+	// Open opens a port for TCP and UDP at host:port. Port 0 takes any number that is free for
+	// both.
+	Open(bind string) (net.Listener, net.PacketConn, error)
+	// Dial connects to the port of another replica over TCP.
+	Dial(ctx context.Context, address string) (net.Conn, error)
+}
 
 const (
 	defaultCluster        = "shoal"
@@ -158,7 +168,7 @@ func (c Config) withDefaults() Config {
 	if c.Advertise != "" {
 		c.Advertise = c.withPort(c.Advertise)
 	}
-	if host, _, _ := net.SplitHostPort(c.Advertise); c.Cluster == "" && (c.Bind == "" || isLoopback(c.Bind) && (host == "" || isLoopback(c.Advertise))) {
+	if c.Cluster == "" && c.isLocal() {
 		c.Cluster = defaultCluster
 	}
 	// An environment variable that isn't set gives an empty secret.
@@ -171,57 +181,54 @@ func (c Config) withDefaults() Config {
 	c.MaxMemory = cmp.Or(c.MaxMemory, defaultMaxMemory)
 	c.SnapshotLimits = cmp.Or(c.SnapshotLimits, defaultSnapshotLimits)
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, defaultRequestTimeout)
-	c.Log = throttled(cmp.Or(c.Log, slog.New(slog.DiscardHandler)))
+	c.Log = throttled(cmp.Or(c.Log, defaultLogger()))
 	c.Seeds = c.withPorts(c.Seeds)
-	if discover := c.Discover; discover != nil {
-		c.Discover = func(ctx context.Context) (_ []string, err error) {
-			defer func() {
-				if p := recover(); p != nil { // the user's code
-					err = fmt.Errorf("cluster: Config.Discover: panic: %v", p)
-				}
-			}()
-			addresses, err := discover(ctx)
-			return c.withPorts(addresses), err
-		}
+	if c.Discover != nil {
+		c.Discover = c.discoverSafely()
 	}
 	return c
 }
 
-func (c Config) withPorts(addresses []string) []string {
-	result := make([]string, len(addresses))
-	for i, address := range addresses {
-		result[i] = c.withPort(address)
-	}
-	return result
-}
+// fieldError is an error in one field of a Config.
+type fieldError struct{ field, text string }
 
-// withPort adds the port of Bind to a host name or an IP without a port.
-func (c Config) withPort(address string) string {
-	host := strings.Trim(address, "[]")
-	if _, err := netip.ParseAddr(host); err != nil && (host == "" || strings.Contains(host, ":")) {
-		return address
-	}
-	_, port, _ := net.SplitHostPort(c.Bind)
-	return net.JoinHostPort(host, port)
-}
+func (e fieldError) Error() string { return fmt.Sprintf("cluster: Config.%s: %s", e.field, e.text) }
 
-// faults collects the faults of a configuration, so that the user sees all of them at once.
-type faults []error
+// faults collects the errors of a configuration, so that the user sees all of them at once.
+type faults []fieldError
 
 func (f *faults) add(field, format string, args ...any) {
-	*f = append(*f, fmt.Errorf("cluster: Config.%s: %s", field, fmt.Sprintf(format, args...)))
+	*f = append(*f, fieldError{field, fmt.Sprintf(format, args...)})
 }
 
-// validate reports all faults, each with its field and a remedy. The defaults are in place.
+// validate reports all errors, each with its field and a remedy. The defaults are in place.
 func (c Config) validate() error {
 	var f faults
+	c.validateValues(&f)
+	c.validateSecrets(&f)
+	if c.Bind == "" {
+		c.validateStandalone(&f)
+	} else {
+		c.validateExposure(&f)
+	}
+	errs := make([]error, len(f))
+	for i, e := range f {
+		errs[i] = e
+	}
+	return errors.Join(errs...)
+}
+
+// validateValues reports the errors that no other field could remedy.
+func (c Config) validateValues(f *faults) {
 	if len(c.Name) > maxNameBytes || !printable(c.Name) || strings.Contains(c.Name, " ") {
 		f.add("Name", "%q must be printable ASCII without spaces, at most %d bytes", c.Name, maxNameBytes)
 	}
 	if len(c.Cluster) > maxClusterBytes || !printable(c.Cluster) {
 		f.add("Cluster", "%q must be printable ASCII, at most %d bytes", c.Cluster, maxClusterBytes)
 	}
-	if parts := strings.Split(c.Cluster, "/"); len(parts) == 2 && slices.Contains(parts, "") || strings.Contains(c.Cluster, "$") {
+	parts := strings.Split(c.Cluster, "/")
+	hasEmptyPart := len(parts) == 2 && slices.Contains(parts, "")
+	if hasEmptyPart || strings.Contains(c.Cluster, "$") {
 		f.add("Cluster", "%q has an empty part or an unexpanded variable, so two environments could merge; set the missing environment variable", c.Cluster)
 	}
 	if c.MaxMemory < minMaxMemory || c.MaxMemory > math.MaxInt {
@@ -236,16 +243,6 @@ func (c Config) validate() error {
 	if c.DeniedKeys < 0 || c.DeniedKeys > maxDeniedKeys {
 		f.add("DeniedKeys", "%d is not between 0 and %d", c.DeniedKeys, maxDeniedKeys)
 	}
-	c.validateSecrets(&f)
-	if c.Bind == "" {
-		c.validateStandalone(&f)
-	} else {
-		c.validateAddresses(&f)
-	}
-	return errors.Join(f...)
-}
-
-func (c Config) validateSecrets(f *faults) {
 	check := func(field string, secret []byte) {
 		if err := checkSecret(secret); secret != nil && err != nil {
 			f.add(field, "%v", err)
@@ -256,6 +253,13 @@ func (c Config) validateSecrets(f *faults) {
 	}
 	check("DigestKey", c.DigestKey)
 	check("Secret", c.Secret)
+	if c.Bind != "" {
+		c.validateAddresses(f)
+	}
+}
+
+// validateSecrets reports secrets that are missing.
+func (c Config) validateSecrets(f *faults) {
 	switch {
 	case len(c.AcceptSecrets) == 0:
 	case c.Secret == nil:
@@ -287,68 +291,6 @@ func (c Config) validateStandalone(f *faults) {
 	forbid("AcceptSecrets", len(c.AcceptSecrets) > 0, protects)
 	forbid("TLS", c.TLS != nil, protects)
 	forbid("Advertise", c.Advertise != "", "has no meaning for a standalone replica")
-}
-
-func (c Config) validateAddresses(f *faults) {
-	if c.Cluster == "" {
-		f.add("Cluster", "is required because other hosts can reach %s, and two services with one name would share their limits; name the service and its environment, for example \"billing/production\"", c.Bind)
-	}
-	c.validateBind(f)
-	if c.Advertise != "" {
-		host, _, _ := net.SplitHostPort(c.Advertise)
-		ip, _ := netip.ParseAddr(host)
-		if err := checkAddress(c.Advertise); err != nil {
-			f.add("Advertise", "%v", err)
-		} else if ip.Unmap().IsUnspecified() || ip.Zone() != "" {
-			f.add("Advertise", "no replica can be reached at %s; leave the field out, and the replica finds its address", host)
-		} else if c.Secret == nil && !c.Insecure && host != "" && !isLoopback(c.Advertise) {
-			f.add("Advertise", "sends other hosts to %s; set Secret, or set Insecure if the network itself keeps strangers out", c.Advertise)
-		}
-	}
-	for i, seed := range c.Seeds {
-		field := fmt.Sprintf("Seeds[%d]", i)
-		host, port, _ := net.SplitHostPort(seed)
-		if err := checkAddress(seed); err != nil {
-			f.add(field, "%v", err)
-		} else if host == "" || port == "0" && !strings.HasPrefix(host, "_") {
-			f.add(field, "no replica can be reached at %q; give host:port, or a host alone if Bind has a port", seed)
-		}
-	}
-}
-
-func (c Config) validateBind(f *faults) {
-	if err := checkAddress(c.Bind); err != nil {
-		f.add("Bind", "%v", err)
-		return
-	}
-	host, port, _ := net.SplitHostPort(c.Bind)
-	if _, err := netip.ParseAddr(host); err != nil && host != "" {
-		f.add("Bind", `%s is a name, and a replica waits for no name server; give an IP, or give ":%s" and set Advertise to the name`, host, port)
-	}
-	if c.Secret == nil && !c.Insecure && !isLoopback(c.Bind) {
-		f.add("Bind", "%s is reachable from other hosts; set Secret to the same random bytes on all replicas, or set Insecure if the network itself keeps strangers out, or bind to loopback", c.Bind)
-	}
-}
-
-func checkAddress(address string) error {
-	host, number, err := net.SplitHostPort(address)
-	if err != nil {
-		return fmt.Errorf("%q is not host:port, such as 10.0.0.1:7946: %w", address, err)
-	}
-	if _, err := strconv.ParseUint(number, 10, 16); err != nil {
-		return fmt.Errorf("%q has the port %q; a port is a number from 0 to 65535", address, number)
-	}
-	if strings.ContainsAny(host, " /,") {
-		return fmt.Errorf("%q has a host that is neither a name nor an IP", address)
-	}
-	return nil
-}
-
-// isLoopback reports whether only this host reaches the address.
-func isLoopback(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
-	ip, _ := netip.ParseAddr(host)
-	return host == "localhost" || ip.IsLoopback()
 }
 
 func printable(s string) bool {

@@ -45,7 +45,14 @@ func TestConfigFaults(t *testing.T) {
 
 		{Config{Bind: "7946"}, []string{"Bind", "is not host:port"}},
 		{Config{Bind: "127.0.0.1"}, []string{"Bind", "is not host:port"}},
-		{Config{Bind: "::1:7946"}, []string{"Bind", "is not host:port"}},
+		{Config{Bind: "::1:7946"}, []string{"Bind", "in brackets: [::1]:7946 or [::1:7946]"}},
+		{Config{Bind: ":7946", Insecure: true, Advertise: "fd00:77::1:7946"}, []string{"Advertise", "in brackets: [fd00:77::1]:7946 or"}},
+		{Config{Bind: ":7946", Insecure: true, Advertise: "fd00:77::1:17946"}, []string{"Advertise", "such as 10.0.0.1:7946 or [fd00::1]:7946"}},
+		{Config{Bind: ":7946", Insecure: true, Advertise: "7946"}, []string{"Advertise", "neither a name nor an IP"}},
+		{Config{Bind: ":7946", Insecure: true, Advertise: "$(POD_IP):7946"}, []string{"Advertise", "neither a name nor an IP"}},
+		{Config{Bind: ":7946", Insecure: true, Seeds: []string{"fd00::5", "fd00::5:80", "fe80::1%eth0:7946", "010.0.0.1", "10.1:7946", "[fd00:1]:7946"}}, []string{
+			"Seeds[1]", "in brackets", "Seeds[2]", "in brackets", "Seeds[3]", "neither a name", "Seeds[4]", "neither a name", "Seeds[5]", "neither a name",
+		}},
 		{Config{Bind: "[::1]"}, []string{"Bind", "is not host:port"}},
 		{Config{Bind: "127.0.0.1:"}, []string{"Bind", "a number from 0 to 65535"}},
 		{Config{Bind: "127.0.0.1:gossip"}, []string{"Bind", "a number from 0 to 65535"}},
@@ -121,6 +128,7 @@ func TestValidConfigs(t *testing.T) {
 		{Bind: "localhost:7946"},
 		{Bind: "[::1]:7946", Seeds: []string{"::1"}},
 		{Bind: "[::ffff:127.0.0.1]:7946"},
+		{Bind: ":7946", Insecure: true, Advertise: "[10.0.0.1]:7946", Seeds: []string{"[10.0.0.2]", "[fd00::1:7946]", "[fd00::1]:7946", "fd00::1:a", "1:2:3:4:5:6:7:8"}},
 		{Bind: "0.0.0.0:7946", Insecure: true},
 		{Bind: "0.0.0.0:7946", Secret: []byte("sixteen bytes ..")},
 		{Bind: ":7946", Advertise: "10.0.0.1:7946", Insecure: true},

@@ -3,7 +3,6 @@ package cluster
 import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
-	"github.com/shoal-dev/shoal/cluster/internal/stats"
 	"github.com/shoal-dev/shoal/ring"
 )
 
@@ -78,9 +77,21 @@ func (n *Node) Owner(rule *bucket.Rule, key string) string {
 }
 
 // DeniedKey is a key that was denied often.
-type DeniedKey = stats.TopKey
+type DeniedKey struct {
+	Rule string
+	Key  string // the first 128 bytes
+	// Denials is the number of denials, which is halved every minute. Up to Error of them may
+	// belong to other keys that were in the list before.
+	Denials, Error int64
+}
 
 // DeniedKeys returns the keys that this replica has denied most, in descending order, if
 // Config.DeniedKeys is above 0. Keys may be personal data; no log and no other replica has their
 // text.
-func (n *Node) DeniedKeys() []DeniedKey { return n.topDenied.List(n.now()) }
+func (n *Node) DeniedKeys() []DeniedKey {
+	var keys []DeniedKey
+	for _, key := range n.topDenied.List(n.now()) {
+		keys = append(keys, DeniedKey(key))
+	}
+	return keys
+}

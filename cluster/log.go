@@ -15,6 +15,24 @@ const (
 	maxLogKinds = 256         // different messages that are counted separately
 )
 
+// defaultLogger returns a logger that passes warnings and errors to slog.Default.
+func defaultLogger() *slog.Logger { return slog.New(warningsOnly{slog.Default().Handler()}) }
+
+// warningsOnly is a slog.Handler that drops all levels below warnings.
+type warningsOnly struct{ slog.Handler }
+
+func (w warningsOnly) Enabled(ctx context.Context, level slog.Level) bool {
+	return level >= slog.LevelWarn && w.Handler.Enabled(ctx, level)
+}
+
+func (w warningsOnly) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return warningsOnly{w.Handler.WithAttrs(attrs)}
+}
+
+func (w warningsOnly) WithGroup(name string) slog.Handler {
+	return warningsOnly{w.Handler.WithGroup(name)}
+}
+
 // throttled returns a logger that limits equal messages, so that a faulty peer can't fill the
 // disk. Messages are equal if their level and their text before the first colon are equal. The
 // next message that passes has the number of dropped messages as "suppressed".

@@ -90,3 +90,13 @@ func TestPanicInUsersLogHandler(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestOnlyWarningsGoToTheDefaultLogger(t *testing.T) {
+	text := defaultLog(t)
+	log := Config{}.withDefaults().Log.With("a", 1)
+	log.Info("news")
+	log.Warn("trouble")
+	if got := text.String(); strings.Contains(got, "news") || !strings.Contains(got, "trouble") {
+		t.Errorf("the log has %q", got)
+	}
+}

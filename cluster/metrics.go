@@ -6,7 +6,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
-	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -119,7 +118,6 @@ type Metrics struct {
 	Peers                            []PeerMetrics
 	// DatagramsDropped counts gossip that did not come from a replica of this cluster, or came more
 	// than 12 s late. ConnectionsRejected counts connections of programs that are no such replica.
-	// After a restart at the same address, both also count some messages for the former replica.
 	DatagramsDropped, ConnectionsRejected int64
 
 	// Buckets describes the memory of this replica's buckets, with the copies for other replicas.
@@ -204,7 +202,7 @@ func (n *Node) count(r *request, key string, a answer, d *bucket.Decision) {
 	case !d.Allowed:
 		outcome = Denied
 	}
-	n.decisions.Add(rule.Name(), opaque.Rule(rule).NameHash[0], r.Digest, uint8(path), uint8(outcome))
+	n.decisions.Add(rule.Name(), r.Digest, uint8(path), uint8(outcome))
 	if outcome != Allowed {
 		n.topDenied.Add(r.Digest, rule.Name(), key, r.asked)
 	}

@@ -1,4 +1,5 @@
-// Package ring assigns partitions to replicas.
+// Package ring is a part of package cluster, and not for users: its API may change in any release.
+// It assigns partitions to replicas.
 //
 //	table, err := ring.New([]string{"replica-a", "replica-b", "replica-c"})
 //	owner := table.Owner(ring.Partition(digest.Hi))

@@ -1,7 +1,7 @@
 // Command hello is the smallest service with limits. All running copies share them:
 //
-//	go run . -listen 127.0.0.1:8000 -bind 127.0.0.1:7946
-//	go run . -listen 127.0.0.1:8001 -bind 127.0.0.1:7947
+//	SHOAL_BIND=127.0.0.1:7946 SHOAL_SEEDS=127.0.0.1:7946 go run .
+//	SHOAL_BIND=127.0.0.1:7947 SHOAL_SEEDS=127.0.0.1:7946 go run . -listen 127.0.0.1:8001
 package main
 
 import (
@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"log"
 	"net/http"
-	"strings"
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
@@ -18,11 +17,13 @@ import (
 
 func main() {
 	listen := flag.String("listen", "127.0.0.1:8000", "address for clients")
-	bind := flag.String("bind", "127.0.0.1:7946", "address for the other replicas")
-	seeds := flag.String("seeds", "127.0.0.1:7946", "addresses of some replicas")
 	flag.Parse()
 
-	node, err := cluster.Start(context.Background(), cluster.Config{Bind: *bind, Seeds: strings.Fields(*seeds)})
+	config, err := cluster.ConfigFromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	node, err := cluster.Start(context.Background(), config)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -22,8 +22,8 @@ func TestMain(m *testing.M) {
 func TestHello(t *testing.T) {
 	addresses := freeAddresses(t, 4)
 	for i := range 2 {
-		program := exec.Command(os.Args[0], "-listen", addresses[i], "-bind", addresses[2+i], "-seeds", addresses[2])
-		program.Env = append(os.Environ(), "HELLO=1")
+		program := exec.Command(os.Args[0], "-listen", addresses[i])
+		program.Env = append(os.Environ(), "HELLO=1", "SHOAL_BIND="+addresses[2+i], "SHOAL_SEEDS="+addresses[2])
 		program.Stderr = os.Stderr
 		if err := program.Start(); err != nil {
 			t.Fatal(err)

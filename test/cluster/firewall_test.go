@@ -66,7 +66,7 @@ func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
 					s.Settle()
 				}
 				count := func(text string) int { return strings.Count(s.Replicas[0].Log.String(), text) }
-				views := func() int { return count("view of the cluster changed") }
+				views := func() int { return count("a replica has joined") + count("lost a replica") }
 				before, rule, passed := views(), bucket.MustRule("api", "10/day"), 0
 				for i := range 20 * 30 {
 					if s.Any().MustTake(rule, fmt.Sprint("user ", i%20), 1).Allowed {

@@ -180,7 +180,7 @@ func TestReplicaWithAnExpiredCertificateIsNoMember(t *testing.T) {
 		s.Settle()
 		time.Sleep(12 * time.Minute)
 		s.SettleWithin(0, others...)
-		if views := strings.Count(others[0].Log.String(), "view of the cluster changed"); views > 4 {
+		if views := strings.Count(others[0].Log.String(), " members="); views > 4 {
 			s.Errorf("%d views, although the other certificates are valid", views)
 		}
 	})

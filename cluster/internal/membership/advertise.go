@@ -37,7 +37,8 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 		if err != nil && last.IsValid() {
 			return last // the name server may be silent for a while
 		}
-		if named = slices.DeleteFunc(named, func(answer netip.Addr) bool { return isMisleading(host, answer, ip) }); len(named) > 0 {
+		named = slices.DeleteFunc(named, func(answer netip.Addr) bool { return isMisleading(host, answer, ip) })
+		if len(named) > 0 {
 			candidates = named
 		}
 	}
@@ -48,13 +49,17 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 // the bound address. For example, /etc/hosts of Debian gives 127.0.1.1 for the name of the host.
 func isMisleading(host string, answer, bound netip.Addr) bool {
 	_, err := netip.ParseAddr(host)
-	return err != nil && host != "localhost" && answer.IsLoopback() && !bound.IsLoopback()
+	isName := err != nil && host != "localhost"
+	return isName && answer.IsLoopback() && !bound.IsLoopback()
 }
 
 // chooseIP returns the last choice if possible, or else the first candidate. Without a candidate the
 // result is an address of the local host: private, or else public, or else loopback.
 func chooseIP(candidates []netip.Addr, last netip.Addr, local []netip.Addr) netip.Addr {
-	if slices.Contains(candidates, last) || len(candidates) == 0 && slices.Contains(local, last) {
+	if slices.Contains(candidates, last) {
+		return last
+	}
+	if len(candidates) == 0 && slices.Contains(local, last) {
 		return last
 	}
 	private := slices.DeleteFunc(slices.Clone(local), func(ip netip.Addr) bool { return !ip.IsPrivate() })

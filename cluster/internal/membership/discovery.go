@@ -32,10 +32,10 @@ const (
 // discovery joins replicas without news in gossip. memberlist alone never heals a split: after
 // each side has given up the other side, neither side tries again.
 type discovery struct {
-	m      *Membership
-	joined bool // a search has reached another replica
-	warned bool
-	tried  map[string]bool // the seeds since the replica is alone
+	m       *Membership
+	joined  bool            // a search has reached another replica
+	checked bool            // warnIfAlone has looked at the end of the first search for a cluster
+	tried   map[string]bool // the seeds since the replica is alone
 }
 
 // discover searches for missing replicas until Close.
@@ -78,18 +78,20 @@ func jitter(d time.Duration) time.Duration { return d*4/5 + rand.N(d*2/5) }
 
 // search joins missing replicas, and reports whether the search is complete.
 func (d *discovery) search() (complete bool) {
-	seeds, err := d.m.findSeeds(d.m.ctx)
+	seeds, seedsErr := d.m.findSeeds(d.m.ctx)
 	if address := d.m.advertise(d.m.ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
 		d.m.move(address.String())
 	}
 	alive, lost := d.m.known.addresses()
-	missing := slices.DeleteFunc(seeds, func(address string) bool { return alive[address] })
+	missing := slices.DeleteFunc(slices.Clone(seeds), func(address string) bool { return alive[address] })
 	disagreeing := d.disagreeing()
 	chosen, leavesOut := d.widen(choose(missing, lost), missing)
-	answered := d.join(append(chosen, disagreeing...))
+	joinErr := d.join(append(chosen, disagreeing...))
 	d.m.triedAll.Store(!leavesOut)
-	d.warn(missing, err)
-	return (len(missing) == 0 || answered) && len(disagreeing) == 0 && (d.m.met.Load() || d.m.isFirst())
+	d.warnIfAlone(seeds, errors.Join(seedsErr, joinErr))
+	reachesSeeds := len(missing) == 0 || joinErr == nil
+	hasCluster := d.m.met.Load() || d.m.isFirst()
+	return reachesSeeds && hasCluster && len(disagreeing) == 0
 }
 
 // widen adds all untried seeds to the chosen addresses, if the replica is still alone after some tries. Most seeds
@@ -101,14 +103,14 @@ func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
 	}
 	isFirstTry := len(d.tried) == 0
 	for _, seed := range seeds {
-		switch {
-		case d.tried[seed]:
+		if d.tried[seed] {
 			continue
-		case slices.Contains(chosen, seed):
-		case isFirstTry:
-			leavesOut = true
-			continue
-		default:
+		}
+		if !slices.Contains(chosen, seed) {
+			if isFirstTry {
+				leavesOut = true
+				continue
+			}
 			chosen = append(chosen, seed)
 		}
 		d.tried[seed] = true
@@ -155,37 +157,49 @@ func (d *discovery) disagreeing() (join []string) {
 	v := d.m.Roster()
 	for _, member := range v.Members {
 		if member.Reachable() && !v.Agrees(member) {
-			d.m.config.Log.Warn("a member has a different view of the cluster; joining the member again", "member", member.Name)
+			d.m.config.Log.Info("a member has a different view of the cluster; joining the member again", "member", member.Name)
 			join = append(join, member.Address)
 		}
 	}
 	return join
 }
 
-// join joins all addresses at once, and reports whether a replica has answered at each address.
-func (d *discovery) join(addresses []string) (answered bool) {
-	var reached, failed atomic.Bool
+// join joins all addresses at once. The result is nil if a replica has answered at each address, and
+// otherwise one of the errors.
+func (d *discovery) join(addresses []string) error {
+	var reached atomic.Bool
+	var failure atomic.Pointer[error]
 	isStarting := d.m.age() < formTime || !d.m.Formed()
 	forAll(d.m, "joining", addresses, func(address string) {
-		if err := d.m.join(address); err == nil {
+		switch err := d.m.join(address); {
+		case err == nil:
 			reached.Store(true)
 			if !d.joined && isStarting {
 				d.m.replaceFormer()
 			}
-		} else if !strings.Contains(err.Error(), port.ErrSelf.Error()) { // memberlist keeps only the text
-			failed.Store(true)
+		case !strings.Contains(err.Error(), port.ErrSelf.Error()): // memberlist keeps only the text
+			failure.Store(&err)
 		}
 	})
 	d.joined = d.joined || reached.Load()
-	return !failed.Load()
+	if err := failure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
-// warn reports once that a replica with seeds is alone. The cause may be a typing error.
-func (d *discovery) warn(missing []string, err error) {
-	if d.warned || d.m.met.Load() || !d.m.Formed() || d.m.isFirst() {
+// warnIfAlone warns once if a replica with seeds has given up waiting for its cluster. err is the
+// error of the last search.
+func (d *discovery) warnIfAlone(seeds []string, err error) {
+	if d.checked || !d.m.Formed() {
 		return
 	}
-	d.warned = true
-	d.m.config.Log.Warn("found no other replica, so this replica counts alone, and keeps looking; replicas with another Secret or Cluster don't answer",
-		"seeds", d.m.config.Seeds, "addresses", missing, "error", err)
+	d.checked = true
+	hasCluster := len(d.m.known.members()) > 1 || d.m.met.Load() || d.m.isFirst()
+	isOwnSeed := len(seeds) > 0 && err == nil // as the first or only replica is
+	if hasCluster || isOwnSeed {
+		return
+	}
+	d.m.config.Log.Warn("found no other replica, so this replica counts alone, and keeps looking; check Seeds, the firewall, and that all replicas have the same Secret and Cluster",
+		"seeds", d.m.config.Seeds, "addresses", seeds, "error", err)
 }

@@ -2,6 +2,8 @@ package membership
 
 import (
 	"cmp"
+	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -42,6 +44,9 @@ func (m *Membership) move(address string) {
 // join exchanges all news with the replica at the address. After a failure discovery tries again.
 func (m *Membership) join(address string) error {
 	_, err := m.gossip.Join([]string{address})
+	if cause := errors.Unwrap(err); cause != nil { // the list around it takes several lines
+		err = cause
+	}
 	if err != nil {
 		m.config.Log.Debug("can't join", "address", address, "error", err)
 	}
@@ -65,7 +70,9 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.HandoffQueueDepth = 4096
 	c.EnableCompression = false // the messages are tiny
 	c.Delegate, c.Events, c.Ping = m.known, m.known, pings{m}
-	c.Logger = gossipLogger(m.config.Log)
+	// memberlist reports each lost packet of a normal restart as an error. logChanges has the events
+	// that matter.
+	c.Logger = slog.NewLogLogger(m.config.Log.Handler(), slog.LevelDebug)
 	return c
 }
 

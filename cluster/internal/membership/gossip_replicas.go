@@ -3,6 +3,7 @@ package membership
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"sync"
@@ -65,7 +66,8 @@ func (r *replicas) oldest() metadata {
 	defer r.mu.Unlock()
 	oldest := r.own
 	for _, known := range r.byID {
-		if known.ended == 0 && cmp.Or(cmp.Compare(known.generation, oldest.generation), cmp.Compare(known.fingerprint, oldest.fingerprint)) < 0 {
+		isOlder := cmp.Or(cmp.Compare(known.generation, oldest.generation), cmp.Compare(known.fingerprint, oldest.fingerprint)) < 0
+		if known.ended == 0 && isOlder {
 			oldest = known.metadata
 		}
 	}
@@ -87,6 +89,13 @@ func (r *replicas) addresses() (alive, lost map[string]bool) {
 	}
 	maps.DeleteFunc(lost, func(address string, _ bool) bool { return alive[address] })
 	return alive, lost
+}
+
+// hasAnnounced reports whether an incarnation has said that it will leave.
+func (r *replicas) hasAnnounced(id replica.Incarnation) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byID[id].leaving
 }
 
 // locate returns the latest address of a node. A seed and an unknown node keep their address.
@@ -136,10 +145,10 @@ func (r *replicas) NodeMeta(int) []byte { return r.ownMetadata().encode() }
 // NotifyJoin notes a new incarnation. No function besides NotifyJoin, NotifyUpdate and
 // NotifyLeave may read a *memberlist.Node, because memberlist writes to nodes under its lock.
 func (r *replicas) NotifyJoin(n *memberlist.Node) {
-	name, id, err := port.ParseNodeName(n.Name)
-	data, err2 := decodeMetadata(n.Meta)
-	if err != nil || err2 != nil {
-		r.log.Warn("ignoring a member of the gossip with an unknown format", "member", n.Name, "address", n.Address())
+	name, id, nameErr := port.ParseNodeName(n.Name)
+	data, dataErr := decodeMetadata(n.Meta)
+	if err := errors.Join(nameErr, dataErr); err != nil {
+		r.log.Warn("ignoring a member of the gossip with an unknown format", "member", n.Name, "address", n.Address(), "error", err)
 		return
 	}
 	if name == unnamed {

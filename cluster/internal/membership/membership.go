@@ -108,7 +108,8 @@ func Open(c Config) (*Membership, error) {
 	seeds, _ := resolve(noWait, c.Seeds)
 	m.setSelf(m.advertise(noWait, seeds, netip.AddrPort{}).String())
 	m.known = newReplicas(metadata{generation: uint64(c.Clock.Wall().UnixMilli()), fingerprint: c.Fingerprint, address: m.Self().Address}, c.Log, c.Now)
-	if m.gossip, err = memberlist.Create(m.gossipConfig()); err == nil {
+	m.gossip, err = memberlist.Create(m.gossipConfig())
+	if err == nil {
 		err = m.update()
 	}
 	if err != nil {
@@ -172,7 +173,8 @@ const formTime = 3 * time.Second
 // replica has met another, has no seeds, or has looked for 3 s and has tried all seeds. No call of
 // changed follows when the result becomes true, and the result stays true.
 func (m *Membership) Formed() bool {
-	if m.met.Load() || m.isFirst() || m.age() >= formTime && m.triedAll.Load() {
+	hasGivenUp := m.age() >= formTime && m.triedAll.Load()
+	if m.met.Load() || m.isFirst() || hasGivenUp {
 		m.formed.Store(true)
 	}
 	return m.formed.Load()

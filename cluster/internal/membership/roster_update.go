@@ -69,8 +69,7 @@ func (m *Membership) update() error {
 	if m.met.Load() { // until then discovery has shorter pauses anyway
 		m.search.Send()
 	}
-	m.config.Log.Info("view of the cluster changed", "members", len(next.Members), "table", fmt.Sprintf("%016x", next.Table.Hash()))
-	m.checkName(last, next)
+	m.logChanges(last, next)
 	return nil
 }
 
@@ -90,19 +89,6 @@ func (m *Membership) publish(next *Roster) {
 	for id, member := range m.connected {
 		if next.byID[id] == nil && last.byID[id] != nil {
 			m.run("retiring a peer", func() { m.retire(member) })
-		}
-	}
-}
-
-// checkName warns if a newer replica has taken the name of the local replica. The successor of a
-// leaving replica may have the name.
-func (m *Membership) checkName(last, next *Roster) {
-	if m.known.ownMetadata().leaving || last == nil || last.byID[m.Self().ID] == nil || next.byID[m.Self().ID] != nil {
-		return
-	}
-	for _, member := range next.Members {
-		if member.Name == m.Self().Name {
-			m.config.Log.Error("a newer replica has taken the name of this replica; give each replica a Config.Name of its own", "name", member.Name, "address", member.Address)
 		}
 	}
 }

@@ -22,6 +22,7 @@ const (
 // connLimit is a listener for gRPC with a limited number of connections.
 type connLimit struct {
 	net.Listener
+	closed atomic.Bool
 
 	mu        sync.Mutex
 	open      int            // all connections
@@ -55,6 +56,7 @@ func (l *connLimit) Accept() (net.Conn, error) {
 
 // Close closes the listener, and ends all handshakes.
 func (l *connLimit) Close() error {
+	l.closed.Store(true)
 	err := l.Listener.Close()
 	l.mu.Lock()
 	strangers := slices.Clone(l.strangers)

@@ -5,7 +5,9 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -44,9 +46,7 @@ func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.Au
 	p, accepted := c.port, raw.(*acceptedConn)
 	conn, err := p.accept(accepted.limitedConn)
 	if err != nil {
-		if !errors.Is(err, ErrSelf) { // a seed may lead to the local replica
-			p.rejected.Add(1)
-		}
+		p.noteRejection(raw.RemoteAddr(), err)
 		return nil, nil, err // gRPC closes raw
 	}
 	if conn.ConnectionState().NegotiatedProtocol == protocolRequests {
@@ -55,6 +55,24 @@ func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.Au
 	accepted.dispatched.Store(true)
 	p.acceptGossip(conn)
 	return nil, nil, credentials.ErrConnDispatched
+}
+
+// noteRejection counts and logs a failed handshake, unless it has a harmless cause.
+func (p *Port) noteRejection(from net.Addr, err error) {
+	if errors.Is(err, ErrSelf) { // a seed may lead to the local replica
+		return
+	}
+	if p.closed.Load() {
+		return
+	}
+	// A health check hangs up, and so does a member that wants the previous replica at this address.
+	for _, hangUp := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
+		if errors.Is(err, hangUp) {
+			return
+		}
+	}
+	p.rejected.Add(1)
+	p.config.Log.Warn("rejected a connection; it comes from a replica with another Secret or Cluster, or from another program", "from", from.String(), "error", err)
 }
 
 // accept makes the handshake of a server, and checks the hello of the client. gRPC has set a

@@ -14,10 +14,9 @@ import (
 
 // A datagram is
 //
-//	incarnation of the sender (8) | nonce (12) | sealed: time (8), message | tag (16)
+//	incarnation of the sender (8) | nonce (12) | sealed: time (8), incarnation of the receiver (8), message | tag (16)
 //
-// The time is the clock of the sender in ms. The incarnation of the receiver is associated data, and
-// isn't sent.
+// The time is the clock of the sender in ms.
 const (
 	incarnationBytes = 8
 	timeBytes        = 8
@@ -25,7 +24,7 @@ const (
 	tagBytes         = 16
 
 	// Overhead is the difference between the sizes of a datagram and of the message.
-	Overhead = incarnationBytes + nonceBytes + timeBytes + tagBytes
+	Overhead = incarnationBytes + nonceBytes + timeBytes + incarnationBytes + tagBytes
 
 	// maxDatagram is more than the largest datagram of memberlist, see Config.UDPBufferSize there.
 	maxDatagram = 2048
@@ -38,44 +37,63 @@ const (
 	errorPause = 10 * time.Millisecond
 )
 
+var (
+	errStranger    = errors.New("the datagram is forged or replayed, or comes from another cluster")
+	errPredecessor = errors.New("the datagram is for a replica that had this address before")
+)
+
 // sealFor returns the datagram with a message for an incarnation.
 func (p *Port) sealFor(receiver uint64, message []byte) []byte {
-	plain := append(binary.BigEndian.AppendUint64(nil, uint64(p.config.Clock.Wall().UnixMilli())), message...)
+	plain := binary.BigEndian.AppendUint64(nil, uint64(p.config.Clock.Wall().UnixMilli()))
+	plain = binary.BigEndian.AppendUint64(plain, receiver)
 	b := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
-	return p.seal.Seal(b, nil, plain, binary.BigEndian.AppendUint64(nil, receiver))
+	return p.seal.Seal(b, nil, append(plain, message...), nil)
 }
 
-// open returns the message of a datagram, in new memory. ok is false unless another replica has
-// sealed the datagram for the local incarnation, at most maxAge ago.
-//
-// A datagram has no certificate. So under Config.TLS the sender needs a recent connection. Otherwise a replica
-// with a revoked certificate would stay a member.
-func (p *Port) open(b []byte) (message []byte, ok bool) {
+// open returns the message of a datagram, in new memory, if another replica has sealed the datagram
+// for the local incarnation at most maxAge ago. The errors are errStranger and errPredecessor.
+func (p *Port) open(b []byte) (message []byte, err error) {
 	if len(b) < Overhead {
-		return nil, false
+		return nil, errStranger
 	}
 	sender := binary.BigEndian.Uint64(b)
 	plain := p.unseal(sender, b[incarnationBytes:])
-	if plain == nil || sender == p.config.Incarnation {
-		return nil, false
+	if plain == nil {
+		return nil, errStranger
 	}
-	late := p.config.Clock.Wall().UnixMilli() - int64(binary.BigEndian.Uint64(plain))
-	p.update(sender, func(r *remote) {
-		late += r.ahead
-		isCertified := p.config.TLS == nil || time.Since(r.greeted) <= maxConnAge+maxAge
-		if ok = isCertified && max(late, -late) <= maxAge.Milliseconds(); ok {
-			r.tunnel.noteDatagram()
+	if !p.isFresh(sender, int64(binary.BigEndian.Uint64(plain))) {
+		return nil, errStranger
+	}
+	if receiver := binary.BigEndian.Uint64(plain[timeBytes:]); receiver != p.config.Incarnation {
+		if p.hasMet(receiver) {
+			return nil, errStranger
 		}
-	})
-	return plain[timeBytes:], ok
+		return nil, errPredecessor // gossip writes to it for a while, even this replica's own
+	}
+	p.update(sender, func(r *remote) { r.tunnel.noteDatagram() })
+	return plain[timeBytes+incarnationBytes:], nil
 }
+
+// isFresh reports whether a datagram is at most maxAge old. sent is the sender's clock in ms.
+func (p *Port) isFresh(sender uint64, sent int64) bool {
+	r := p.remoteOf(sender)
+	// A datagram has no certificate. So under Config.TLS the sender needs a recent connection, or a
+	// replica with a revoked certificate would stay a member.
+	if p.config.TLS != nil && time.Since(r.greeted) > maxConnAge+maxAge {
+		return false
+	}
+	late := p.config.Clock.Wall().UnixMilli() + r.ahead - sent
+	return max(late, -late) <= maxAge.Milliseconds()
+}
+
+// hasMet reports whether an incarnation has sent a hello.
+func (p *Port) hasMet(incarnation uint64) bool { return !p.remoteOf(incarnation).greeted.IsZero() }
 
 // unseal returns the plain text of a datagram from the sender, or nil. Datagrams are so rare that keys
 // need no cache.
 func (p *Port) unseal(sender uint64, b []byte) []byte {
-	receiver := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
 	for _, k := range p.keys {
-		if plain, err := k.datagramKey(sender).Open(nil, nil, b, receiver); err == nil {
+		if plain, err := k.datagramKey(sender).Open(nil, nil, b, nil); err == nil {
 			return plain
 		}
 	}
@@ -89,12 +107,18 @@ func (p *Port) receive() {
 	for {
 		n, from, err := p.datagrams.ReadFrom(buffer)
 		now := time.Now()
-		if errors.Is(err, net.ErrClosed) || err != nil && !idle.Sleep(p.ctx, errorPause) {
+		if errors.Is(err, net.ErrClosed) || p.ctx.Err() != nil {
 			return
 		}
-		message, ok := p.open(buffer[:n])
-		if !ok {
+		if err != nil {
+			idle.Sleep(p.ctx, errorPause)
+			continue
+		}
+		message, err := p.open(buffer[:n])
+		if err == errStranger {
 			p.dropped.Add(1)
+		}
+		if err != nil {
 			continue
 		}
 		select {

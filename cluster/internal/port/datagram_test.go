@@ -24,8 +24,8 @@ func TestDatagrams(t *testing.T) {
 		sealed := a.sealFor(2, message)
 		expect := func(what string, p *Port, datagram []byte, want bool) {
 			t.Helper()
-			if got, ok := p.open(datagram); ok != want || ok && !bytes.Equal(got, message) {
-				t.Errorf("%s: opened %v, %q", what, ok, got)
+			if got, err := p.open(datagram); (err == nil) != want || want && !bytes.Equal(got, message) {
+				t.Errorf("%s: opened %v, %q", what, err, got)
 			}
 		}
 		if len(sealed) != len(message)+Overhead || bytes.Contains(sealed, message) {
@@ -63,7 +63,7 @@ func TestManyRemotes(t *testing.T) {
 			t.Fatalf("%d replicas", len(p.remotes))
 		}
 	}
-	if _, ok := p.open(newPort(t, 2, ours).sealFor(1, nil)); !ok {
+	if _, err := p.open(newPort(t, 2, ours).sealFor(1, nil)); err != nil {
 		t.Error("a datagram wasn't opened")
 	}
 }
@@ -81,8 +81,8 @@ func FuzzDatagram(f *testing.F) {
 			changed[(int(at)+i)%len(changed)] ^= c
 		}
 		for _, d := range [][]byte{changed, change, append(bytes.Clone(sealed), change...)} {
-			if _, ok := b.open(d); ok != bytes.Equal(d, sealed) {
-				t.Errorf("%x: opened %v", d, ok)
+			if _, err := b.open(d); (err == nil) != bytes.Equal(d, sealed) {
+				t.Errorf("%x: opened %v", d, err)
 			}
 		}
 	})

@@ -34,7 +34,8 @@ type gossipConn struct {
 // Read implements net.Conn.
 func (c *gossipConn) Read(b []byte) (int, error) {
 	n, err := c.conn.Read(b)
-	if n > 0 && (c.read == 0 && b[0] == compressed || c.read+n > maxGossip) {
+	isCompressed := c.read == 0 && n > 0 && b[0] == compressed
+	if isCompressed || c.read+n > maxGossip {
 		_ = c.Close()
 		return 0, errGossip
 	}

@@ -167,7 +167,7 @@ func TestDelayedHello(t *testing.T) {
 				sealed := from.sealFor(to.config.Incarnation, nil)
 				_, fresh := to.open(sealed)
 				time.Sleep(maxAge + time.Millisecond)
-				if _, old := to.open(sealed); !fresh || old {
+				if _, old := to.open(sealed); fresh != nil || old == nil {
 					s.Errorf("write %d of end %d is late: a fresh datagram opens: %v, an old datagram: %v", late/2, late%2, fresh, old)
 				}
 			}

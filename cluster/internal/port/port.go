@@ -91,10 +91,12 @@ func Open(c Config) (*Port, error) {
 	}
 	p.seal = p.keys[0].datagramKey(c.Incarnation)
 	var err error
-	if p.own, err = newCertificate(p.keys); err != nil {
+	p.own, err = newCertificate(p.keys)
+	if err != nil {
 		return nil, err
 	}
-	if p.Listener, p.datagrams, err = c.Network.Open(c.Bind); err != nil {
+	p.Listener, p.datagrams, err = c.Network.Open(c.Bind)
+	if err != nil {
 		return nil, err
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -114,12 +116,22 @@ func (p *Port) Shutdown() error {
 
 // Counts are numbers since Open.
 type Counts struct {
-	Dropped  int64 // datagrams that were not for this replica, not from a replica, or too old
+	Dropped  int64 // datagrams that were not from a replica of this cluster, replayed, or too old
 	Rejected int64 // connections without a valid certificate and hello
 }
 
 // Counts returns the present numbers.
 func (p *Port) Counts() Counts { return Counts{p.dropped.Load(), p.rejected.Load()} }
+
+// remoteOf returns what the Port knows about another replica.
+func (p *Port) remoteOf(incarnation uint64) remote {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.remotes[incarnation]; r != nil {
+		return *r
+	}
+	return remote{}
+}
 
 // update changes what the Port knows about another replica.
 func (p *Port) update(incarnation uint64, change func(*remote)) {

@@ -65,14 +65,14 @@ func recoverUser(err *error) {
 	}
 }
 
-// CheckTLS reports the faults of a user's configuration and of the present certificate.
+// CheckTLS reports the errors of a user's configuration and of the present certificate.
 func CheckTLS(c *tls.Config) []error {
 	c, err := currentTLS(c, clientHello(c))
 	if err != nil {
 		return []error{fmt.Errorf("GetConfigForClient: %w", err)}
 	}
-	if faults := checkFields(c); faults != nil {
-		return faults
+	if errs := checkFields(c); errs != nil {
+		return errs
 	}
 	if err := checkChain(c); err != nil {
 		return []error{err}
@@ -83,7 +83,8 @@ func CheckTLS(c *tls.Config) []error {
 // Validity returns when the user's present certificate is valid. In a chain, the certificate with the
 // first end counts.
 func Validity(c *tls.Config) (begin, end time.Time, err error) {
-	if c, err = currentTLS(c, clientHello(c)); err != nil {
+	c, err = currentTLS(c, clientHello(c))
+	if err != nil {
 		return begin, end, err
 	}
 	chain, err := ownChain(c)
@@ -99,7 +100,8 @@ func ownChain(c *tls.Config) (chain []*x509.Certificate, err error) {
 	defer recoverUser(&err)
 	var own *tls.Certificate
 	if c.GetCertificate != nil {
-		if own, err = c.GetCertificate(clientHello(c)); err != nil {
+		own, err = c.GetCertificate(clientHello(c))
+		if err != nil {
 			return nil, fmt.Errorf("GetCertificate: %w", err)
 		}
 	} else if len(c.Certificates) > 0 {
@@ -110,7 +112,8 @@ func ownChain(c *tls.Config) (chain []*x509.Certificate, err error) {
 	}
 	chain = make([]*x509.Certificate, len(own.Certificate))
 	for i, der := range own.Certificate {
-		if chain[i], err = x509.ParseCertificate(der); err != nil {
+		chain[i], err = x509.ParseCertificate(der)
+		if err != nil {
 			return nil, fmt.Errorf("the certificate can't be read: %w", err)
 		}
 	}
@@ -142,22 +145,22 @@ func checkChain(c *tls.Config) (err error) {
 }
 
 // checkFields reports missing and forbidden fields.
-func checkFields(c *tls.Config) (faults []error) {
-	fault := func(text string) { faults = append(faults, errors.New(text)) }
+func checkFields(c *tls.Config) (errs []error) {
+	fail := func(text string) { errs = append(errs, errors.New(text)) }
 	if len(c.Certificates) == 0 && c.GetCertificate == nil {
-		fault("has no certificate; set Certificates or GetCertificate")
+		fail("has no certificate; set Certificates or GetCertificate")
 	}
 	if c.RootCAs == nil {
-		fault("has no RootCAs; set RootCAs to the authorities that sign the certificates of replicas, or any public certificate would do")
+		fail("has no RootCAs; set RootCAs to the authorities that sign the certificates of replicas, or any public certificate would do")
 	}
 	if c.ServerName == "" {
-		fault("has no ServerName; set ServerName to the name that the certificates of all replicas have, for example \"limiter.internal\"")
+		fail("has no ServerName; set ServerName to the name that the certificates of all replicas have, for example \"limiter.internal\"")
 	}
 	if c.InsecureSkipVerify {
-		fault("has InsecureSkipVerify, which admits every program; leave the field out, VerifyConnection is called as well")
+		fail("has InsecureSkipVerify, which admits every program; leave the field out, VerifyConnection is called as well")
 	}
 	if c.MaxVersion != 0 && c.MaxVersion < tls.VersionTLS13 {
-		fault("has a MaxVersion below TLS 1.3; leave the field out")
+		fail("has a MaxVersion below TLS 1.3; leave the field out")
 	}
-	return faults
+	return errs
 }

@@ -1,14 +1,14 @@
 // Package stats counts what a replica does, for its metrics.
 //
 //	var decisions stats.Decisions
-//	decisions.Add("login", hash, digest, path, outcome)
+//	decisions.Add("login", digest, path, outcome)
 //	counts := decisions.List()
 //
 // The meaning of paths and outcomes belongs to the caller.
 package stats
 
 import (
-	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -32,16 +32,14 @@ const (
 // counters, and all other rules share the counters of the name "". The zero Decisions is ready
 // for use. All methods are safe for concurrent use.
 type Decisions struct {
-	rules [2 * maxRules]atomic.Pointer[ruleCounters] // a hash table with linear probing
+	// rules is copied for each new rule, so that a decision takes no lock.
+	rules atomic.Pointer[map[string]*ruleCounters]
+	mu    sync.Mutex // held while a rule is added
 	other ruleCounters
-	mu    sync.Mutex // for adding a rule
-	used  int        // places of rules in use
 }
 
 // ruleCounters are the counters of one rule.
 type ruleCounters struct {
-	hash     uint64
-	name     string
 	counters [stripes][paths][outcomes]atomic.Int64 // each stripe fills three cache lines
 }
 
@@ -52,50 +50,56 @@ type Count struct {
 	Count         int64
 }
 
-// Add counts one decision about the key with the digest. hash is a hash of the rule's name;
-// different names need different hashes.
-func (d *Decisions) Add(rule string, hash uint64, digest store.Digest, path, outcome uint8) {
-	d.counters(rule, hash).counters[digest.Lo%stripes][path][outcome].Add(1)
-}
-
-func (d *Decisions) counters(rule string, hash uint64) *ruleCounters {
-	for i := hash; ; i++ {
-		place := &d.rules[i%uint64(len(d.rules))]
-		c := place.Load()
-		if c == nil {
-			c = d.fill(place, rule, hash)
-		}
-		if c.hash == hash || c == &d.other {
-			return c
-		}
+// Add counts one decision about the key with the digest.
+func (d *Decisions) Add(rule string, digest store.Digest, path, outcome uint8) {
+	c := d.find(rule)
+	if c == nil {
+		c = d.addRule(rule)
 	}
+	c.counters[digest.Lo%stripes][path][outcome].Add(1)
 }
 
-// fill gives an empty place to a rule, and returns the counters there. Another rule may have been
-// faster. After maxRules the place stays empty, and the result is d.other.
-func (d *Decisions) fill(place *atomic.Pointer[ruleCounters], rule string, hash uint64) *ruleCounters {
+// known returns the rules with counters of their own. The map never changes.
+func (d *Decisions) known() map[string]*ruleCounters {
+	if rules := d.rules.Load(); rules != nil {
+		return *rules
+	}
+	return nil
+}
+
+// find returns the counters for a rule, or nil if the rule is new and there is room for it.
+func (d *Decisions) find(rule string) *ruleCounters {
+	rules := d.known()
+	c := rules[rule]
+	if c == nil && len(rules) == maxRules {
+		return &d.other
+	}
+	return c
+}
+
+func (d *Decisions) addRule(rule string) *ruleCounters {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if place.Load() == nil && d.used < maxRules {
-		place.Store(&ruleCounters{hash: hash, name: rule})
-		d.used++
+	if c := d.find(rule); c != nil { // another caller has added the rule, or taken the last place
+		return c
 	}
-	return cmp.Or(place.Load(), &d.other)
+	rules := map[string]*ruleCounters{rule: new(ruleCounters)}
+	maps.Copy(rules, d.known())
+	d.rules.Store(&rules)
+	return rules[rule]
 }
 
 // List returns all counts above 0, sorted by rule, path and outcome.
 func (d *Decisions) List() []Count {
-	all := d.other.list(nil)
-	for i := range d.rules {
-		if c := d.rules[i].Load(); c != nil {
-			all = c.list(all)
-		}
+	all := d.other.appendTo(nil, "")
+	rules := d.known()
+	for _, rule := range slices.Sorted(maps.Keys(rules)) {
+		all = rules[rule].appendTo(all, rule)
 	}
-	slices.SortStableFunc(all, func(a, b Count) int { return cmp.Compare(a.Rule, b.Rule) })
 	return all
 }
 
-func (c *ruleCounters) list(all []Count) []Count {
+func (c *ruleCounters) appendTo(all []Count, rule string) []Count {
 	for path := range uint8(paths) {
 		for outcome := range uint8(outcomes) {
 			n := int64(0)
@@ -103,7 +107,7 @@ func (c *ruleCounters) list(all []Count) []Count {
 				n += c.counters[stripe][path][outcome].Load()
 			}
 			if n > 0 {
-				all = append(all, Count{c.name, path, outcome, n})
+				all = append(all, Count{rule, path, outcome, n})
 			}
 		}
 	}

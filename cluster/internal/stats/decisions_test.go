@@ -15,7 +15,7 @@ func TestDecisionsAreSorted(t *testing.T) {
 	want := []Count{{"a", 0, 0, 1}, {"a", 0, 2, 1}, {"a", 7, 1, 2}, {"b", 1, 1, 1}}
 	for _, i := range []int{3, 2, 0, 1, 2} {
 		c := want[i]
-		d.Add(c.Rule, uint64(c.Rule[0]), store.Digest{Lo: uint64(i)}, c.Path, c.Outcome)
+		d.Add(c.Rule, store.Digest{Lo: uint64(i)}, c.Path, c.Outcome)
 	}
 	if got := d.List(); !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
@@ -30,7 +30,7 @@ func TestDecisionsOfManyRules(t *testing.T) {
 	for i := range uint64(4) {
 		callers.Go(func() {
 			for name := range names {
-				d.Add(fmt.Sprint("rule ", name), uint64(name)*300, store.Digest{Lo: i}, 1, 1)
+				d.Add(fmt.Sprint("rule ", name), store.Digest{Lo: i}, 1, 1)
 			}
 		})
 	}
@@ -46,19 +46,41 @@ func TestDecisionsOfManyRules(t *testing.T) {
 	}
 }
 
+// A rule for each tenant costs neither memory nor a lock.
+func TestFurtherRulesAreFree(t *testing.T) {
+	var d Decisions
+	names := make([]string, 100_000)
+	for i := range names {
+		names[i] = fmt.Sprint("tenant ", i)
+	}
+	for _, name := range names[:maxRules] {
+		d.Add(name, store.Digest{}, 0, 0)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	allocations := testing.AllocsPerRun(1, func() {
+		for _, name := range names {
+			d.Add(name, store.Digest{}, 0, 0)
+		}
+	})
+	if counts := len(d.List()); allocations > 0 || counts != maxRules+1 {
+		t.Errorf("%v allocations, %d counts", allocations, counts)
+	}
+}
+
 func BenchmarkDecisions(b *testing.B) {
-	for _, rules := range []int{1, 8, 128} {
+	for _, rules := range []int{1, 8, 128, 100_000} {
 		b.Run(fmt.Sprintf("rules=%d", rules), func(b *testing.B) {
 			var d Decisions
 			names := make([]string, rules)
 			for i := range names {
 				names[i] = fmt.Sprint("rule ", i)
-				d.Add(names[i], uint64(i), store.Digest{}, 0, 0)
+				d.Add(names[i], store.Digest{}, 0, 0)
 			}
 			i := uint64(0)
 			for b.Loop() {
 				i++
-				d.Add(names[i%uint64(rules)], i%uint64(rules), store.Digest{Lo: i}, 1, 1)
+				d.Add(names[i%uint64(rules)], store.Digest{Lo: i}, 1, 1)
 			}
 		})
 	}

@@ -1,0 +1,198 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+)
+
+// ConfigFromEnv returns the configuration that the environment describes, so that the same program
+// runs on a laptop and in a cluster. Without any variable the result is the zero Config: a
+// standalone replica. An empty variable counts as not set.
+//
+//	variable               field           example
+//	SHOAL_NAME             Name            api-0
+//	SHOAL_CLUSTER          Cluster         billing/production
+//	SHOAL_BIND             Bind            :7946
+//	SHOAL_ADVERTISE        Advertise       10.0.0.1 or [fd00::1]
+//	SHOAL_SEEDS            Seeds           10.0.0.1,api.internal:7946
+//	SHOAL_SECRET           Secret          the output of openssl rand -hex 32
+//	SHOAL_ACCEPT_SECRETS   AcceptSecrets   one secret on each line
+//	SHOAL_DIGEST_KEY       DigestKey       the output of openssl rand -hex 32
+//	SHOAL_INSECURE         Insecure        true
+//	SHOAL_REQUEST_TIMEOUT  RequestTimeout  50ms
+//	SHOAL_MAX_MEMORY       MaxMemory       64MiB, 64Mi, 64MB or 67108864
+//	SHOAL_SNAPSHOTS        Snapshots       /var/lib/shoal, for a [Dir]
+//	SHOAL_SNAPSHOT_LIMITS  SnapshotLimits  1m
+//	SHOAL_DENIED_KEYS      DeniedKeys      20
+//
+// SHOAL_SECRET_FILE, SHOAL_ACCEPT_SECRETS_FILE and SHOAL_DIGEST_KEY_FILE name a file that has the
+// value instead. White space around a value is ignored.
+//
+// The error names every variable with a wrong value, and never has a secret. The program may set
+// further fields, so only [Start] checks whether the fields fit together. An unknown variable that
+// begins with SHOAL_ gets a warning in [slog.Default], unless Kubernetes sets it for a Service.
+func ConfigFromEnv() (Config, error) {
+	var c Config
+	env := environment{known: map[string]bool{}}
+	read(&env, "SHOAL_NAME", &c.Name, parseText)
+	read(&env, "SHOAL_CLUSTER", &c.Cluster, parseText)
+	read(&env, "SHOAL_BIND", &c.Bind, parseText)
+	read(&env, "SHOAL_ADVERTISE", &c.Advertise, parseText)
+	read(&env, "SHOAL_SEEDS", &c.Seeds, parseList)
+	read(&env, "SHOAL_INSECURE", &c.Insecure, parseBool)
+	read(&env, "SHOAL_REQUEST_TIMEOUT", &c.RequestTimeout, parseDuration)
+	read(&env, "SHOAL_MAX_MEMORY", &c.MaxMemory, parseSize)
+	read(&env, "SHOAL_SNAPSHOTS", &c.Snapshots, parseDir)
+	read(&env, "SHOAL_SNAPSHOT_LIMITS", &c.SnapshotLimits, parseDuration)
+	read(&env, "SHOAL_DENIED_KEYS", &c.DeniedKeys, parseInt)
+	c.Secret = env.secret("SHOAL_SECRET")
+	c.DigestKey = env.secret("SHOAL_DIGEST_KEY")
+	for line := range bytes.Lines(env.secret("SHOAL_ACCEPT_SECRETS")) {
+		c.AcceptSecrets = append(c.AcceptSecrets, bytes.TrimSpace(line))
+	}
+	env.warnOfUnknown()
+
+	var wrong faults
+	c.withDefaults().validateValues(&wrong)
+	for _, w := range wrong {
+		env.fail(variableOf(w.field), w.text)
+	}
+	if len(env.errs) > 0 {
+		return Config{}, errors.Join(env.errs...)
+	}
+	return c, nil
+}
+
+// variableOf returns the variable for a field of Config, or for an element such as Seeds[1].
+func variableOf(field string) string {
+	field, _, _ = strings.Cut(field, "[")
+	return "SHOAL" + strings.ToUpper(regexp.MustCompile(`[A-Z]`).ReplaceAllString(field, "_$0"))
+}
+
+// environment reads variables, and collects their errors.
+type environment struct {
+	known map[string]bool // the variables that were asked for
+	errs  []error
+}
+
+func (e *environment) get(name string) string {
+	e.known[name] = true
+	return strings.TrimSpace(os.Getenv(name))
+}
+
+func (e *environment) fail(name, text string) {
+	e.errs = append(e.errs, fmt.Errorf("cluster: %s: %s", name, text))
+}
+
+// read sets a field, if its variable is set and well-formed.
+func read[T any](e *environment, name string, field *T, parse func(string) (T, error)) {
+	text := e.get(name)
+	if text == "" {
+		return
+	}
+	value, err := parse(text)
+	if err != nil {
+		e.fail(name, err.Error())
+		return
+	}
+	*field = value
+}
+
+// secret returns the value of a variable, or the contents of the file in name_FILE, or nil.
+func (e *environment) secret(name string) []byte {
+	fileName := name + "_FILE"
+	value, path := e.get(name), e.get(fileName)
+	switch {
+	case value != "" && path != "":
+		e.fail(name, fileName+" is set as well; set only one of them")
+		return nil
+	case value != "":
+		return []byte(value)
+	case path == "":
+		return nil
+	}
+	contents, err := os.ReadFile(path)
+	if err != nil {
+		// The path stays out of the error, because it may be the secret in the wrong variable.
+		e.errs = append(e.errs, fmt.Errorf("cluster: %s: can't read the file: %w", fileName, errors.Unwrap(err)))
+		return nil
+	}
+	contents = bytes.TrimSpace(contents)
+	if len(contents) == 0 {
+		e.fail(fileName, path+" is empty; write the secret to it, or leave the variable out")
+		return nil
+	}
+	return contents
+}
+
+// warnOfUnknown warns of variables that may be misspelled.
+func (e *environment) warnOfUnknown() {
+	// For a Service named shoal or shoal-peers, Kubernetes sets SHOAL_PORT, SHOAL_PEERS_SERVICE_HOST,
+	// SHOAL_PEERS_PORT_7946_TCP_ADDR and their kin.
+	ofService := regexp.MustCompile(`^SHOAL_PORT=|^\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=\w+://)`)
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		isUnknown := strings.HasPrefix(name, "SHOAL_") && !e.known[name]
+		if isUnknown && !ofService.MatchString(variable) {
+			slog.Warn("ignoring an unknown environment variable; see the documentation of Shoal's cluster.ConfigFromEnv", "variable", name)
+		}
+	}
+}
+
+func parseText(text string) (string, error) { return text, nil }
+
+func parseDir(text string) (Storage, error) {
+	if strings.Contains(text, "://") {
+		return nil, errors.New("is a URL; give a directory, or set Config.Snapshots to a Storage of your own")
+	}
+	return Dir(text), nil
+}
+
+func parseList(text string) ([]string, error) {
+	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }), nil
+}
+
+func parseBool(text string) (bool, error) {
+	value, err := strconv.ParseBool(text)
+	if err != nil {
+		return false, fmt.Errorf("%q is neither true nor false", text)
+	}
+	return value, nil
+}
+
+func parseInt(text string) (int, error) {
+	value, err := strconv.Atoi(text)
+	if err != nil {
+		return 0, fmt.Errorf("%q is not a whole number", text)
+	}
+	return value, nil
+}
+
+func parseDuration(text string) (time.Duration, error) {
+	value, err := time.ParseDuration(text)
+	if err != nil {
+		return 0, fmt.Errorf("%q is not a duration with a unit, such as 50ms or 1m", text)
+	}
+	return value, nil
+}
+
+// parseSize reads a number of bytes, with the units of GOMEMLIMIT or of Kubernetes.
+func parseSize(text string) (int64, error) {
+	units := map[string]int64{"": 1, "k": 1e3, "K": 1e3, "M": 1e6, "G": 1e9, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30}
+	suffix := strings.TrimLeft(text, "0123456789")
+	number, err := strconv.ParseInt(strings.TrimSuffix(text, suffix), 10, 64)
+	unit, isUnit := units[strings.TrimSuffix(strings.TrimSpace(suffix), "B")]
+	if err != nil || !isUnit || number > math.MaxInt64/unit {
+		return 0, fmt.Errorf("%q is not a size, such as 64MiB or 1Gi", text)
+	}
+	return number * unit, nil
+}

@@ -1,0 +1,154 @@
+package cluster
+
+import (
+	"bytes"
+	"fmt"
+	"log"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const (
+	envSecret  = "9f2c47d1e8b3a605c1d97e42"
+	envSecret2 = "a41e70bc93d5f826e0b7c359"
+)
+
+// setEnv leaves only these SHOAL_ variables set. Each has the form NAME=value.
+func setEnv(t *testing.T, variables ...string) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "SHOAL_") {
+			t.Setenv(name, "") // restores the value after the test
+			os.Unsetenv(name)
+		}
+	}
+	for _, variable := range variables {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+}
+
+// defaultLog returns what slog.Default receives until the end of the test.
+func defaultLog(t *testing.T) *bytes.Buffer {
+	logger, writer, flags := slog.Default(), log.Writer(), log.Flags()
+	t.Cleanup(func() {
+		slog.SetDefault(logger)
+		log.SetOutput(writer)
+		log.SetFlags(flags)
+	})
+	text := new(bytes.Buffer)
+	slog.SetDefault(slog.New(slog.NewTextHandler(text, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	return text
+}
+
+func secretFile(t *testing.T, contents string) string {
+	path := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(path, []byte(contents), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestEveryPlainFieldHasAVariable(t *testing.T) {
+	source, err := os.ReadFile("config_env.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	samples := map[reflect.Type]string{
+		reflect.TypeFor[string](): "127.0.0.1:7946", reflect.TypeFor[[]string](): "127.0.0.1:7946",
+		reflect.TypeFor[[]byte](): envSecret, reflect.TypeFor[[][]byte](): envSecret,
+		reflect.TypeFor[bool](): "true", reflect.TypeFor[int](): "2", reflect.TypeFor[int64](): "2Mi",
+		reflect.TypeFor[time.Duration](): "2s", reflect.TypeFor[Storage](): "data",
+	}
+	for field := range reflect.TypeFor[Config]().Fields() {
+		if slices.Contains([]string{"Discover", "TLS", "Log", "Network"}, field.Name) || !field.IsExported() {
+			continue
+		}
+		variable := variableOf(field.Name)
+		setEnv(t, variable+"="+samples[field.Type])
+		c, err := ConfigFromEnv()
+		if err != nil {
+			t.Errorf("%s: %v", variable, err)
+		}
+		for other, value := range reflect.ValueOf(c).Fields() {
+			if isSet := !value.IsZero(); isSet != (other.Name == field.Name) {
+				t.Errorf("with %s, Config.%s is %v", variable, other.Name, value)
+			}
+		}
+		if !regexp.MustCompile(`//\t` + variable + ` +` + field.Name + ` `).Match(source) {
+			t.Errorf("the documentation of ConfigFromEnv lacks %s", variable)
+		}
+	}
+}
+
+func TestConfigFromEnv(t *testing.T) {
+	for _, tt := range []struct {
+		env  []string
+		want Config
+	}{
+		{nil, Config{}},
+		{[]string{"SHOAL_SECRET=", "SHOAL_MAX_MEMORY= ", "SHOAL_SNAPSHOTS="}, Config{}},
+		{[]string{"SHOAL_SEEDS=a, b:1 [::1],"}, Config{Seeds: []string{"a", "b:1", "[::1]"}}},
+		{[]string{"SHOAL_MAX_MEMORY=64MiB"}, Config{MaxMemory: 64 << 20}},
+		{[]string{"SHOAL_MAX_MEMORY=1G"}, Config{MaxMemory: 1e9}},
+		{[]string{"SHOAL_MAX_MEMORY=2000000"}, Config{MaxMemory: 2e6}},
+		{[]string{"SHOAL_SECRET=" + envSecret + "\n"}, Config{Secret: []byte(envSecret)}},
+		{[]string{"SHOAL_SECRET_FILE=" + secretFile(t, envSecret+"\r\n")}, Config{Secret: []byte(envSecret)}},
+		{
+			[]string{"SHOAL_ACCEPT_SECRETS_FILE=" + secretFile(t, envSecret+"\r\n"+envSecret2+"\n")},
+			Config{AcceptSecrets: [][]byte{[]byte(envSecret), []byte(envSecret2)}},
+		},
+		{[]string{"SHOAL_BIND=:7946"}, Config{Bind: ":7946"}}, // the program may add the secret
+	} {
+		setEnv(t, tt.env...)
+		if got, err := ConfigFromEnv(); err != nil || !reflect.DeepEqual(got, tt.want) {
+			t.Errorf("%q: got %v, %v; want %v", tt.env, got, err, tt.want)
+		}
+	}
+}
+
+func TestAllWrongVariablesAreReported(t *testing.T) {
+	for _, env := range [][]string{
+		{"SHOAL_INSECURE=yes", "SHOAL_REQUEST_TIMEOUT=50", "SHOAL_MAX_MEMORY=64m", "SHOAL_DENIED_KEYS=many", "SHOAL_SECRET=too short"},
+		{"SHOAL_REQUEST_TIMEOUT=1h", "SHOAL_MAX_MEMORY=64", "SHOAL_NAME=a b", "SHOAL_BIND=7946", "SHOAL_SEEDS=a,fd00::1:7946"},
+		{"SHOAL_MAX_MEMORY=99999999999Gi", "SHOAL_SNAPSHOTS=s3://bucket", "SHOAL_SECRET_FILE=" + envSecret, "SHOAL_DIGEST_KEY_FILE=" + secretFile(t, "\n")},
+		{"SHOAL_SECRET=" + envSecret, "SHOAL_SECRET_FILE=" + secretFile(t, envSecret)},
+	} {
+		setEnv(t, env...)
+		_, err := ConfigFromEnv()
+		for _, variable := range env {
+			if name, _, _ := strings.Cut(variable, "="); !strings.Contains(fmt.Sprint(err), name) {
+				t.Errorf("%s is missing in: %v", name, err)
+			}
+		}
+		if text := fmt.Sprint(err); strings.Contains(text, envSecret) || strings.Contains(text, "too short") {
+			t.Errorf("a secret is in: %v", err)
+		}
+	}
+}
+
+func TestUnknownVariables(t *testing.T) {
+	for variable, warns := range map[string]bool{
+		"SHOAL_SEED=" + envSecret: true, "SHOAL_BIND_PORT=7946": true, "SHOAL_NAME_FILE=name": true,
+		"SHOAL_SEEDS=a": false, "SHOALS=1": false,
+		"SHOAL_PORT=tcp://10.0.0.1:80": false, "SHOAL_SERVICE_HOST=10.0.0.1": false, "SHOAL_SERVICE_PORT=80": false,
+		"SHOAL_SERVICE_PORT_HTTP=80": false, "SHOAL_PORT_80_TCP=tcp://10.0.0.1:80": false, "SHOAL_PORT_80_TCP_PROTO=tcp": false,
+		"SHOAL_DEMO_PORT=udp://[fd00::1]:53": false, "SHOAL_DEMO_PEERS_PORT_7946_UDP_ADDR=10.0.0.1": false,
+	} {
+		setEnv(t, variable)
+		text := defaultLog(t)
+		if _, err := ConfigFromEnv(); err != nil {
+			t.Error(err)
+		}
+		name, _, _ := strings.Cut(variable, "=")
+		if strings.Contains(text.String(), name) != warns || strings.Contains(text.String(), envSecret) {
+			t.Errorf("%s: the log has %q", variable, text)
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package membership
+
+// logChanges tells who has joined, who is leaving, and who is gone. last is nil before the first
+// roster.
+func (m *Membership) logChanges(last, next *Roster) {
+	if last == nil {
+		return
+	}
+	log := m.config.Log.With("members", len(next.Members))
+	for _, member := range last.Members {
+		if member.Peer == nil || next.byID[member.ID] != nil {
+			continue
+		}
+		about := log.With("replica", member.Name, "address", member.Address)
+		// The roster may lack the announcement, if the farewell has followed it at once.
+		if m.known.hasAnnounced(member.ID) {
+			about.Info("a replica has left")
+		} else {
+			about.Warn("lost a replica, which has crashed or is cut off; its standbys take over its keys, but may lack its last charges")
+		}
+	}
+	for _, member := range next.Members {
+		if member.Peer == nil {
+			continue
+		}
+		about := log.With("replica", member.Name, "address", member.Address)
+		switch before := last.byID[member.ID]; {
+		case before == nil:
+			about.Info("a replica has joined")
+		case member.Leaving && !before.Leaving:
+			about.Info("a replica is leaving, and hands its keys over with their counts")
+		}
+	}
+	m.checkName(last, next)
+}
+
+// checkName warns if a newer replica has taken the name of the local replica.
+func (m *Membership) checkName(last, next *Roster) {
+	if m.known.ownMetadata().leaving { // the successor may have the name
+		return
+	}
+	self := m.Self()
+	wasReplaced := last.byID[self.ID] != nil && next.byID[self.ID] == nil
+	if !wasReplaced {
+		return
+	}
+	for _, member := range next.Members {
+		if member.Name == self.Name {
+			m.config.Log.Error("a newer replica has taken the name of this replica; give each replica a Config.Name of its own", "name", member.Name, "address", member.Address)
+		}
+	}
+}

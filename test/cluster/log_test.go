@@ -1,0 +1,163 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// warnings returns the warnings and errors in a replica's log.
+func warnings(r *sim.Replica) []string {
+	return regexp.MustCompile(`level=(WARN|ERROR).*`).FindAllString(r.Log.String(), -1)
+}
+
+func wantLogged(s *sim.Cluster, r *sim.Replica, pattern string) {
+	s.Helper()
+	if !regexp.MustCompile(pattern).MatchString(r.Log.String()) {
+		s.Errorf("the log of %s lacks %s", r.Name(), pattern)
+	}
+}
+
+func wantNoStrangers(s *sim.Cluster, r *sim.Replica) {
+	s.Helper()
+	if m := r.Metrics(); m.DatagramsDropped+m.ConnectionsRejected > 0 {
+		s.Errorf("%s has dropped %d datagrams and rejected %d connections", r.Name(), m.DatagramsDropped, m.ConnectionsRejected)
+	}
+}
+
+func TestHealthyClusterHasNoWarnings(t *testing.T) {
+	sim.Long(t)
+	leaveAtOnce := func(s *sim.Cluster, replicas []*sim.Replica, gap time.Duration) {
+		var all sync.WaitGroup
+		for _, r := range replicas {
+			all.Go(func() { s.Leave(r) })
+			time.Sleep(gap)
+		}
+		all.Wait()
+	}
+	// Each story begins with three replicas, and returns the further replicas that it has started.
+	for name, story := range map[string]func(s *sim.Cluster, first []*sim.Replica) []*sim.Replica{
+		"restarts in place": func(s *sim.Cluster, first []*sim.Replica) (started []*sim.Replica) {
+			for _, r := range first {
+				started = append(started, s.Restart(r))
+				s.Settle()
+			}
+			return started
+		},
+		"a deploy with a surge": func(s *sim.Cluster, first []*sim.Replica) (started []*sim.Replica) {
+			for _, r := range first {
+				started = append(started, s.Join())
+				s.Leave(r)
+			}
+			return started
+		},
+		"all stop at once": func(s *sim.Cluster, first []*sim.Replica) []*sim.Replica {
+			leaveAtOnce(s, first, 0)
+			return nil
+		},
+		"all stop within a second": func(s *sim.Cluster, first []*sim.Replica) []*sim.Replica {
+			leaveAtOnce(s, first, 300*time.Millisecond)
+			return nil
+		},
+		"two stop while one starts": func(s *sim.Cluster, first []*sim.Replica) []*sim.Replica {
+			started := s.Start(1)
+			leaveAtOnce(s, first[1:], 0)
+			return started
+		},
+		"health checks connect": func(s *sim.Cluster, first []*sim.Replica) []*sim.Replica {
+			conn, err := s.Host(99).Dial(s.Context(), first[0].Address())
+			if err != nil {
+				s.Fatal(err)
+			}
+			_ = conn.Close()
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				first := s.Start(1)
+				time.Sleep(5 * time.Second) // alone, and its own seed
+				first = append(first, s.Start(2)...)
+				s.Settle()
+				first[0].MustTake(bucket.MustRule("api", "10/day"), "alice", 1)
+				all := slices.Concat(first, story(s, first))
+				time.Sleep(6 * time.Second)
+				for _, r := range slices.Clone(s.Replicas) {
+					s.Leave(r)
+				}
+				for _, r := range all {
+					wantNoStrangers(s, r)
+					if found := warnings(r); found != nil {
+						s.Errorf("%s: %q", r.Name(), found)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestLogNamesWhoComesAndGoes(t *testing.T) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		witness, leaver, crashed, restarted := s.Replicas[0], s.Replicas[1], s.Replicas[2], s.Replicas[3]
+		wantLogged(s, witness, `INFO msg="a replica has joined" members=\d replica=node-2 address=10.0.0.2:7946`)
+		s.Leave(leaver)
+		s.Settle()
+		wantLogged(s, witness, `INFO msg="a replica is leaving.* replica=node-2 `)
+		wantLogged(s, witness, `INFO msg="a replica has left" members=3 replica=node-2 `)
+		s.Crash(crashed)
+		s.Settle()
+		wantLogged(s, witness, `WARN msg="lost a replica, which has crashed.* replica=node-3 `)
+
+		s.Kill(restarted)
+		time.Sleep(time.Second)
+		restarted.Host.Restart()
+		successor := s.Replace(restarted, restarted.Host)
+		time.Sleep(10 * time.Second)
+		wantLogged(s, witness, `WARN msg="lost a replica, which has crashed.* replica=node-4 `)
+		wantNoStrangers(s, successor)
+		if found := slices.Concat(warnings(witness), warnings(successor)); len(found) != 2 {
+			s.Errorf("warnings: %q", found)
+		}
+	})
+}
+
+func TestReplicaThatCountsAloneSaysWhy(t *testing.T) {
+	seeds := func(seeds ...string) sim.Option { return func(c *cluster.Config) { c.Seeds = seeds } }
+	finds := func(err error) sim.Option {
+		return func(c *cluster.Config) {
+			c.Seeds, c.Discover = nil, func(context.Context) ([]string, error) { return nil, err }
+		}
+	}
+	for name, tt := range map[string]struct {
+		option sim.Option
+		cause  string
+	}{
+		"a wrong port":        {seeds("10.0.0.1:7947"), "10.0.0.1:7947"},
+		"a wrong host":        {seeds("10.0.0.9"), "10.0.0.9:7946"},
+		"itself and a typo":   {seeds("10.0.0.2", "10.0.0.9"), "10.0.0.9:7946"},
+		"a wrong secret":      {secret(ours), "doesn't belong to this cluster"},
+		"a wrong cluster":     {func(c *cluster.Config) { c.Cluster = "other" }, "doesn't belong to this cluster"},
+		"Discover fails":      {finds(errors.New("access denied")), "access denied"},
+		"Discover finds none": {finds(nil), ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+				r := s.Start(1, tt.option)[0]
+				time.Sleep(7 * time.Second)
+				wantLogged(s, r, `WARN msg="found no other replica.*error=.*`+tt.cause)
+				if strings.Contains(tt.cause, "cluster") {
+					wantLogged(s, s.Replicas[0], `WARN msg="rejected a connection.*from=10.0.0.2:`)
+				}
+			})
+		})
+	}
+}
