@@ -22,6 +22,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/cluster/internal/snapshots"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
+	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
@@ -30,6 +31,8 @@ import (
 
 // Node is one replica of a service. All methods are safe for concurrent use.
 type Node struct {
+	routes // the limits that httpmw and grpcmw have made on this node
+
 	config    Config
 	started   time.Time                 // time 0 of the node's clock
 	clock     *clock.Clock              // the wall clock
@@ -72,6 +75,9 @@ type Node struct {
 	ended    chan struct{} // closed at the end of Close
 	closeErr error         // the result of Close
 }
+
+// routes gives the embedded catalog a field name that isn't exported.
+type routes = catalog.Catalog
 
 // Start starts a replica. The replica looks for others in the background; see WaitReady. ctx
 // only matters until Start returns. The error names every fault of the configuration, or the

@@ -9,7 +9,7 @@
 //		grpc.ChainStreamInterceptor(limits.Stream()))
 //
 // A service makes one [Limits] with [New], and says there who decides (a cluster.Node) and under which
-// key a call is counted: see [ClientIP] and [Metadata]; [All] and [FirstOf] combine keys. The words are
+// key a call is counted: see [ClientIP], [Metadata], [Bearer] and [ContextValue]; [All] and [FirstOf] combine keys. The words are
 // those of package httpmw.
 //
 // # Methods
@@ -19,7 +19,7 @@
 //
 //	grpcmw.New(node, key, grpcmw.Except("/grpc.health.v1.Health/", "/grpc.reflection.v1.ServerReflection/"))
 //
-// All([Method](), key) as the key of a limit gives each method a bucket of its own. [Limits.Penalty]
+// [PerMethod] gives each method a bucket of its own. [Limits.Penalty]
 // denies a key on all methods after too many denials. A denied call charges no limit.
 //
 // # Status and metadata
@@ -31,8 +31,9 @@
 //	                    allows. If a KeyFunc or CostFunc returns a status, the client gets that status
 //	UNAVAILABLE         there is no decision, for example because the owner of the key is silent and
 //	                    the failure policy of the rule is Deny
-//	DEADLINE_EXCEEDED   the call waits in the queue of a leaky bucket, but its context ends earlier;
-//	                    CANCELLED if the client has canceled the call
+//	DEADLINE_EXCEEDED   the deadline is too short for a decision, or for the call's turn under a leaky
+//	                    bucket; CANCELLED if the client has canceled the call. The failure policy has no
+//	                    say in this, so no deadline gets a call past a limit
 //
 // The details of RESOURCE_EXHAUSTED are a QuotaFailure with the names of the rules and limits, never
 // the key, and a RetryInfo with the time after which the same call can pass. RetryInfo is exact to the

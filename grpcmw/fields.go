@@ -24,8 +24,8 @@ const (
 // fields returns the metadata about all limits of the call.
 func (q *request) fields() metadata.MD {
 	md := metadata.MD{}
-	for i := range q.Parts {
-		if p := &q.Parts[i]; p.Decided && !(p.Limit.IsPenalty && p.Decision.Allowed) {
+	for _, p := range q.Parts {
+		if p.IsShown() {
 			q.addFields(md, p)
 		}
 	}
@@ -39,11 +39,11 @@ func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
 	if rule.Mode() == bucket.Off {
 		return
 	}
-	texts, d := q.limits.service.texts.Get(rule, ratelimitfields.New), p.State()
-	name := texts.Name(&d.Limit)
+	d := p.State()
+	name := ratelimitfields.Name(d.Limit)
 	more, known := ratelimitfields.UntilMore(d)
-	limit := string(ratelimitfields.AppendLimit(nil, name, d, more, known))
-	md[fieldPolicy] = []string{ratelimitfields.AddPolicies(md[fieldPolicy], texts.Policy)}
+	limit := ratelimitfields.Limit(name, d, more, known)
+	md[fieldPolicy] = []string{ratelimitfields.AddPolicies(md[fieldPolicy], ratelimitfields.Policy(rule))}
 	md[fieldLimit] = []string{ratelimitfields.AddLimit(md[fieldLimit], limit, name, d.Remaining, !d.Allowed)}
 }
 
@@ -63,7 +63,9 @@ func (q *request) addDenial(md metadata.MD, longest *middleware.Part[*Call]) {
 // after the deadline.
 func pushback(ctx context.Context, d time.Duration) string {
 	ms := ratelimitfields.RoundUp(d, time.Millisecond)
-	if deadline, ok := ctx.Deadline(); ms > math.MaxInt32 || ok && time.Until(deadline) < d {
+	deadline, hasDeadline := ctx.Deadline()
+	isTooLate := hasDeadline && time.Until(deadline) < d
+	if isTooLate || ms > math.MaxInt32 {
 		ms = -1
 	}
 	return strconv.FormatInt(ms, 10)

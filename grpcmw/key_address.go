@@ -1,8 +1,9 @@
 package grpcmw
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/shoal-dev/shoal/internal/clientaddr"
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
@@ -24,7 +26,7 @@ var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
 // A connection without an IP address, for example over a Unix socket, has no key. If the addresses of
 // the proxies are unknown, see [TrustHops] and [TrustHeader].
 func ClientIP(trusted ...netip.Prefix) KeyFunc {
-	return addressKey("ClientIP", "x-forwarded-for", clientaddr.Config{Proxies: trusted})
+	return mustAddress("ClientIP", AddressConfig{TrustedProxies: trusted})
 }
 
 // TrustHops counts by the address of the client, as [ClientIP] does, behind n proxies whose addresses
@@ -35,7 +37,7 @@ func TrustHops(n int) KeyFunc {
 	if n < 1 {
 		panic(fmt.Sprintf("grpcmw: TrustHops: %d hops; give at least 1, or use ClientIP() without proxies", n))
 	}
-	return addressKey("TrustHops", "x-forwarded-for", clientaddr.Config{Hops: n})
+	return mustAddress("TrustHops", AddressConfig{TrustedHops: n})
 }
 
 // TrustHeader counts by the address of the client, as [ClientIP] does, in a header that the platform
@@ -45,32 +47,98 @@ func TrustHeader(name string) KeyFunc {
 	if name == "" {
 		panic("grpcmw: TrustHeader needs the name of a header")
 	}
-	return addressKey("TrustHeader", strings.ToLower(name), clientaddr.Config{Hops: 1, Syntax: clientaddr.SyntaxOf(name)})
+	return mustAddress("TrustHeader", AddressConfig{TrustedHops: 1, Header: name})
 }
 
-func addressKey(function, header string, cfg clientaddr.Config) KeyFunc {
-	finder, err := clientaddr.New(cfg)
-	if err != nil {
-		mustBeValid(function, []error{err})
-	}
-	return func(c *Call) (string, error) {
-		address, ok := peerAddress(c)
-		if !ok {
-			return "", errNoAddress
-		}
-		return finder.Key(finder.Client(address, metadata.ValueFromIncomingContext(c, header))), nil
-	}
+func mustAddress(function string, cfg AddressConfig) KeyFunc {
+	a, err := NewAddress(cfg)
+	mustBeValid(function, []error{err})
+	return a.Key
 }
 
-// peerAddress returns the address of the other end of the connection.
-func peerAddress(c *Call) (netip.Addr, bool) {
+// AddressConfig says how to find the client of a call. The zero value trusts no metadata.
+type AddressConfig struct {
+	// TrustedProxies has the addresses from which the service's own proxies connect. Header is trusted
+	// only on connections from these addresses.
+	TrustedProxies []netip.Prefix
+
+	// TrustedHops is the number of proxies in front of the server, which are trusted whatever their
+	// addresses are. See TrustHops.
+	TrustedHops int
+
+	// TrustUnix trusts connections over Unix sockets, for example from a sidecar. By default a call over
+	// a Unix socket has no address.
+	TrustUnix bool
+
+	// Header is the name of the metadata with the client's address. Default: x-forwarded-for. This and
+	// forwarded (RFC 7239) are lists, to which each proxy appends. Any other name has one address, and the
+	// outermost proxy must overwrite it.
+	Header string
+
+	// PrefixV4 and PrefixV6 are the numbers of bits of an address that count: 1 to 32, and 1 to 128.
+	// Default: 32 and 64.
+	PrefixV4, PrefixV6 int
+}
+
+// Address finds the address of a call's client, by the same rules as httpmw.Address. An Address is safe
+// for concurrent use.
+type Address struct {
+	finder *clientaddr.Finder
+	key    KeyFunc
+	unix   bool
+	header string // in lower case
+}
+
+// NewAddress returns an Address. The error names every invalid field of cfg.
+func NewAddress(cfg AddressConfig) (*Address, error) {
+	header := cmp.Or(strings.ToLower(cfg.Header), "x-forwarded-for")
+	finder, err := clientaddr.New(clientaddr.Config{
+		Proxies: cfg.TrustedProxies, Hops: cfg.TrustedHops, Syntax: clientaddr.SyntaxOf(header), PrefixV4: cfg.PrefixV4, PrefixV6: cfg.PrefixV6,
+	})
+	errs := []error{err}
+	if strings.Trim(header, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
+		errs = append(errs, fmt.Errorf("Header %q is not a valid name of metadata", cfg.Header))
+	}
+	trustsProxies := len(cfg.TrustedProxies) > 0 || cfg.TrustedHops != 0 || cfg.TrustUnix
+	if cfg.Header != "" && !trustsProxies {
+		errs = append(errs, fmt.Errorf("Header %q is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or leave Header out", cfg.Header))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, fmt.Errorf("grpcmw: AddressConfig: %w", err)
+	}
+	a := &Address{finder: finder, unix: cfg.TrustUnix, header: header}
+	a.key = keyFunc(middleware.Address(finder, a.Of))
+	return a, nil
+}
+
+// Key counts by the client's address; Key is a [KeyFunc]. The key is the address, or its prefix if not all
+// bits count.
+func (a *Address) Key(c *Call) (string, error) { return a.key(c) }
+
+// Of returns the client's whole address. The error wraps [ErrNoKey].
+func (a *Address) Of(c *Call) (netip.Addr, error) {
 	p, ok := peer.FromContext(c)
 	if !ok || p.Addr == nil {
-		return netip.Addr{}, false
+		return netip.Addr{}, errNoAddress
 	}
-	if tcp, ok := p.Addr.(*net.TCPAddr); ok {
-		a := tcp.AddrPort().Addr().Unmap().WithZone("")
-		return a, a.IsValid()
+	other, ok := clientaddr.Parse(p.Addr.String())
+	isTrustedSocket := a.unix && p.Addr.Network() == "unix"
+	if !ok && !isTrustedSocket {
+		return netip.Addr{}, errNoAddress
 	}
-	return clientaddr.Parse(p.Addr.String())
+	client := a.finder.Client(other, metadata.ValueFromIncomingContext(c, a.header))
+	if !client.IsValid() {
+		return netip.Addr{}, errNoAddress
+	}
+	return client, nil
+}
+
+// In returns a function that reports whether the client's address is in one of the networks, for example
+// for [SkipIf]. The function returns false for a call without an address.
+func (a *Address) In(networks ...netip.Prefix) func(*Call) bool {
+	list := clientaddr.NewPrefixes(networks)
+	return func(c *Call) bool {
+		client, err := a.Of(c)
+		return err == nil && list.Contain(client)
+	}
 }

@@ -123,7 +123,7 @@ func TestKeys(t *testing.T) {
 	} {
 		key, err := x.key(x.call)
 		if name == "hashed" { // the digest itself is tested in httpmw
-			x.want, _ = httpmw.Hashed(httpmw.Const("ann"))(nil)
+			x.want, _ = httpmw.Hashed(httpmw.Const("ann"))(&http.Request{})
 		}
 		if key != x.want || !errors.Is(err, x.err) {
 			t.Errorf("%s: got %q, %v, want %q, %v", name, key, err, x.want, x.err)

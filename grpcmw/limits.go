@@ -10,7 +10,6 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/middleware"
-	"github.com/shoal-dev/shoal/internal/ratelimitfields"
 )
 
 // Limiter decides about calls. *cluster.Node is a Limiter. Package buckettest has a Limiter for tests.
@@ -61,7 +60,6 @@ type Limits struct {
 type service struct {
 	*middleware.Service
 	limiter Limiter
-	texts   middleware.Cache[*ratelimitfields.Fields]
 }
 
 // New returns a Limits without a limit, from which a service makes all its limits. l decides, and is
@@ -69,16 +67,18 @@ type service struct {
 // for all limits.
 //
 // New and the methods of Limits panic if an argument is wrong, as grpc.Server.RegisterService does. The
-// message names every fault, with a remedy.
+// message names every error, with a remedy.
 func New(l Limiter, key KeyFunc, opts ...Option) *Limits {
 	limits := &Limits{service: &service{Service: middleware.NewService("grpcmw", l), limiter: l}}
-	limits.base.Key, limits.base.Cost = key, 1
+	limits.base.Cost = 1
 	var errs []error
 	if l == nil {
 		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))
 	}
 	if key == nil {
 		errs = append(errs, errors.New("no key function; give New a function such as ClientIP()"))
+	} else {
+		limits.base.Key = describe(key)
 	}
 	mustBeValid("New", append(errs, limits.apply(&limits.base, opts)...))
 	return limits
@@ -103,8 +103,8 @@ func (l *Limits) Rule(rule *bucket.Rule, opts ...Option) *Limits {
 }
 
 // RuleBy adds the limits of a rule that f chooses for each call, for example by the user's plan. A call
-// with the rule nil is not limited. f should return the same rules again and again: a rule that is made
-// for each call works, but costs more. f must be safe for concurrent use.
+// with the rule nil is not limited. Limits keeps no rules, so they may come and go, and each tenant may
+// have its own. f must be safe for concurrent use.
 func (l *Limits) RuleBy(f func(*Call) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
 		mustBeValid("RuleBy", []error{errors.New("no function; call Limit for a limit that is always the same")})
@@ -132,11 +132,11 @@ func (l *Limits) parse(method, name, text string, isPenalty bool, opts []Option)
 func (l *Limits) add(method string, more middleware.Limit[*Call], opts []Option) *Limits {
 	added, c := *l, l.base
 	c.Limit = l.base.With(more.Rule, more.RuleBy, more.IsPenalty)
-	errs := append(added.apply(&c, opts), c.faults()...)
-	if c.Rule != nil {
-		errs = append(errs, l.service.Register(c.Rule))
+	mustBeValid(method, append(added.apply(&c, opts), c.validate()...))
+	if c.PerRoute {
+		c.Key = middleware.All(describe(Method()), c.Key)
 	}
-	mustBeValid(method, errs)
+	mustBeValid(method, []error{l.service.Register(c.Rule, c.Key.Source)})
 	if c.perMessage {
 		added.messages = append(slices.Clip(l.messages), c.Limit)
 	} else {
@@ -163,18 +163,21 @@ func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 //		return nil, err
 //	}
 //
-// The error is the same status as that of the interceptors. The metadata is in the trailer. A slot of a
-// concurrency limit is free again when the call ends. Options that charge by the response, such as
-// [CostAfter], have no effect, and the log has a warning. Limits with [PerMessage] are ignored.
+// The error is the same status as that of the interceptors. The metadata is in the trailer. Limits with
+// [PerMessage] are ignored.
+//
+// Allow sees neither the response nor the end of the handler. Under options such as [OnlyStatus] every call
+// is charged. A slot of a concurrency limit is free again when the handler inside of an interceptor of this
+// package returns, or without one when the client cancels the call. The log has a warning in both cases.
 func (l *Limits) Allow(ctx context.Context) error {
 	method, _ := grpc.Method(ctx)
 	q := request{limits: l}
 	if err := q.admit(l.calls, &Call{Context: ctx, Method: method}); err != nil {
 		return err
 	}
-	q.ReportNoResponse()
+	q.SettleAllowed()
 	_ = grpc.SetTrailer(ctx, q.fields()) // fails only in a test without a server
-	context.AfterFunc(ctx, q.Release)
+	q.ReleaseWithHandler()
 	return nil
 }
 

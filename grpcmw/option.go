@@ -27,7 +27,7 @@ func (key KeyFunc) apply(_ *Limits, c *limit) error {
 	if key == nil {
 		return errors.New("the key function is nil; leave it out")
 	}
-	c.Key = key
+	c.Key = describe(key)
 	return nil
 }
 
@@ -37,13 +37,13 @@ type limit struct {
 	perMessage bool
 }
 
-// faults reports contradictory settings.
-func (c *limit) faults() []error {
-	errs := c.Faults()
+// validate reports contradictory settings.
+func (c *limit) validate() []error {
+	errs := c.Validate()
 	if !c.perMessage {
 		return errs
 	}
-	if c.CostAfter != nil || c.CostByHandler || c.Statuses != nil {
+	if c.ByResponse() {
 		errs = append(errs, errors.New("a message is charged before its handler knows the cost; leave PerMessage or the cost by the response out"))
 	}
 	if c.IsPenalty {
@@ -55,6 +55,15 @@ func (c *limit) faults() []error {
 		}
 	}
 	return errs
+}
+
+// PerMethod gives each method a bucket of its own, as All(Method(), key) does. So one limit can be the
+// default of many methods.
+func PerMethod() Option {
+	return option(func(_ *Limits, c *limit) error {
+		c.PerRoute = true
+		return nil
+	})
 }
 
 // CostFunc returns the cost of a call or a message in tokens, at least 0. After an error or a negative
@@ -90,10 +99,12 @@ func CostBy(f CostFunc) Option {
 // returned, the true cost replaces this charge, up or down. A higher cost may leave a debt, and later
 // calls are denied until the debt is paid.
 //
-// If the handler panics, the status is INTERNAL.
+// If the limit doesn't see how the call has ended, f can only raise the charge. That is so after a panic
+// (the status is INTERNAL), after CANCELLED and DEADLINE_EXCEEDED, after any error once the context has
+// ended, and after an error that is no status, because an outer interceptor may still translate it.
 //
-// While a call runs, its first charge can deny other calls, even if the true cost is 0 later.
-// [LookFirst] is the opposite choice.
+// A call that is denied only by the first charges of running calls queues behind them, on any replica, for
+// at most 5 seconds. [LookFirst] is the opposite choice.
 func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
@@ -121,7 +132,7 @@ func CostByHandler() Option {
 //	limits.Limit("login", "5/minute", grpcmw.OnlyStatus(codes.Unauthenticated))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
-// guesses, and no more.
+// guesses, and no more. A call stays charged if the limit doesn't see how it has ended; see [CostAfter].
 func OnlyStatus(statuses ...codes.Code) Option {
 	list := make([]int, len(statuses))
 	for i, s := range statuses {
@@ -182,8 +193,9 @@ func Wait() Option {
 // wait waits until it's the turn of a call. If the turn comes too late, the decision is a denial.
 func (s *service) wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	d, err := s.limiter.Wait(ctx, rule, key, tokens)
-	if err != nil && !d.Allowed && d.Limit != (bucket.Limit{}) && ctx.Err() == nil {
-		err = nil
+	isDenial := !d.Allowed && d.Limit != (bucket.Limit{})
+	if isDenial && ctx.Err() == nil {
+		return d, nil
 	}
 	return d, err
 }

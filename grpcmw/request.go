@@ -1,9 +1,12 @@
 package grpcmw
 
 import (
+	"errors"
 	"log/slog"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
@@ -27,7 +30,7 @@ func (q *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	if denial == nil {
 		return nil
 	}
-	p := &q.Parts[denial.Place]
+	p := q.Parts[denial.Place]
 	if log := q.limits.service.Log(); log.Enabled(c, slog.LevelDebug) {
 		log.DebugContext(c, "grpcmw: denied", "rule", p.Rule.Name(), "limit", p.Decision.Limit.String(), "method", c.Method)
 	}
@@ -43,6 +46,24 @@ func (q *request) finish(err error, response any) {
 	if err != nil {
 		response = nil // not an interface with a nil pointer
 	}
-	q.Settle(int(codeOf(err)), err != nil, response)
+	code := codeOf(err)
+	q.Settle(middleware.Outcome{Status: int(code), Failed: err != nil, Response: response, Unseen: q.isUnseen(err, code)})
 	q.SettleCost()
+}
+
+// isUnseen reports whether the result err may not tell how the handler's work has ended. A client can cut
+// a handler short, and an outer interceptor can make any status of a panic or of a plain error.
+func (q *request) isUnseen(err error, code codes.Code) bool {
+	if err == nil {
+		return false
+	}
+	gaveUp := code == codes.Canceled || code == codes.DeadlineExceeded
+	if gaveUp || q.Err() != nil || errors.Is(err, errPanic) {
+		return true
+	}
+	if _, isStatus := status.FromError(err); !isStatus {
+		q.ReportUnseen("the handler has returned an error without a status. Return a status, or put the limit before the interceptor that makes one")
+		return true
+	}
+	return false
 }

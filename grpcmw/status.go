@@ -26,17 +26,17 @@ const undecidedText = "the rate limit can't be decided at present"
 
 // undecidedStatus returns the status for a call without a decision.
 func undecidedStatus(err error) error {
-	var fault *middleware.RequestError
-	if !errors.As(err, &fault) {
+	var bad *middleware.RequestError
+	if !errors.As(err, &bad) {
 		if s := status.FromContextError(err); s.Code() != codes.Unknown {
 			return s.Err()
 		}
 		return status.Error(codes.Unavailable, undecidedText)
 	}
-	if s, ok := status.FromError(fault.Err); ok && s.Code() != codes.OK {
-		return fault.Err
+	if s, ok := status.FromError(bad.Err); ok && s.Code() != codes.OK {
+		return bad.Err
 	}
-	if fault.ByCost {
+	if bad.ByCost {
 		return status.Error(codes.InvalidArgument, "the call does not say how much it asks for")
 	}
 	return status.Error(codes.InvalidArgument, middleware.WithMissing("the call does not identify its client", err))
@@ -71,8 +71,8 @@ func (q *request) deniedStatus(d *middleware.Denial) error {
 // quotaFailure names the rules and limits that have denied the call.
 func (q *request) quotaFailure() *errdetails.QuotaFailure {
 	f := &errdetails.QuotaFailure{}
-	for i := range q.Parts {
-		if p := &q.Parts[i]; p.IsDenied() {
+	for _, p := range q.Parts {
+		if p.IsDenied() {
 			f.Violations = append(f.Violations, &errdetails.QuotaFailure_Violation{Subject: p.Rule.Name(), Description: p.Decision.Limit.String()})
 		}
 	}

@@ -58,9 +58,11 @@ func (s *stream) RecvMsg(message any) error {
 	}
 	q := request{limits: limits}
 	q.IsMessage = true
-	if err = q.admit(limits.messages, &Call{Context: s.Context(), Method: s.method, Request: message}); err != nil {
+	err = q.admit(limits.messages, &Call{Context: s.Context(), Method: s.method, Request: message})
+	if err != nil {
 		s.denial.Store(&err)
 	}
+	q.Release() // RuleBy may have chosen a concurrency limit
 	return err
 }
 

@@ -25,9 +25,12 @@ func (l *Limits) Unary() grpc.UnaryServerInterceptor {
 		defer func() {
 			q.finish(err, response)
 			fields := q.fields()
-			if err != nil || grpc.SetHeader(ctx, fields) != nil { // fails if the handler has sent the header
-				_ = grpc.SetTrailer(ctx, fields) // fails only in a test without a server
+			if err == nil {
+				if headerErr := grpc.SetHeader(ctx, fields); headerErr == nil { // fails if the handler has sent the header
+					return
+				}
 			}
+			_ = grpc.SetTrailer(ctx, fields) // fails only in a test without a server
 		}()
 		return handler(q, r)
 	}

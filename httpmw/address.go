@@ -9,6 +9,7 @@ import (
 	"net/netip"
 
 	"github.com/shoal-dev/shoal/internal/clientaddr"
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
@@ -102,11 +103,12 @@ type AddressConfig struct {
 // ignored.
 type Address struct {
 	finder *clientaddr.Finder
+	key    KeyFunc
 	unix   bool
 	header string // in canonical form
 }
 
-// NewAddress returns an Address. The error names every fault of cfg.
+// NewAddress returns an Address. The error names every invalid field of cfg.
 func NewAddress(cfg AddressConfig) (*Address, error) {
 	a := &Address{unix: cfg.TrustUnix, header: http.CanonicalHeaderKey(cfg.Header)}
 	if a.header == "" {
@@ -120,32 +122,28 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 	if !isToken(a.header) {
 		errs = append(errs, fmt.Errorf("Header %q is not a valid header name", cfg.Header))
 	}
-	if cfg.Header != "" && len(cfg.TrustedProxies) == 0 && cfg.TrustedHops == 0 && !cfg.TrustUnix {
+	trustsProxies := len(cfg.TrustedProxies) > 0 || cfg.TrustedHops != 0 || cfg.TrustUnix
+	if cfg.Header != "" && !trustsProxies {
 		errs = append(errs, fmt.Errorf("Header %q is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or leave Header out", cfg.Header))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("httpmw: AddressConfig: %w", err)
 	}
+	a.key = keyFunc(middleware.Address(a.finder, a.Of))
 	return a, nil
 }
 
 // Key counts by the client's address; Key is a [KeyFunc]. The key is the address, or its prefix if
 // not all bits count. A request without an address, for example over a Unix socket, has no key.
 func (a *Address) Key(r *http.Request) (string, error) {
-	if key, ok := a.finder.DirectKey(r.RemoteAddr); ok {
-		return key, nil
-	}
-	client, err := a.Of(r)
-	if err != nil {
-		return "", err
-	}
-	return a.finder.Key(client), nil
+	return a.key(r)
 }
 
 // Of returns the client's whole address. The error wraps [ErrNoKey].
 func (a *Address) Of(r *http.Request) (netip.Addr, error) {
 	peer, ok := clientaddr.Parse(r.RemoteAddr)
-	if !ok && !(a.unix && overUnix(r.Context())) {
+	isTrustedSocket := a.unix && overUnix(r.Context())
+	if !ok && !isTrustedSocket {
 		return netip.Addr{}, errNoAddress
 	}
 	client := a.finder.Client(peer, r.Header[a.header])

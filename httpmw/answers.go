@@ -44,6 +44,7 @@ type Answers struct {
 
 	// Refused writes the whole refusal. Message and ByAccept must be empty then. The headers are
 	// already set. If Refused doesn't call WriteHeader, the response has the Refusal's Status.
+	// If Refused writes nothing at all, a client of gRPC or Connect gets the error of its protocol.
 	Refused func(http.ResponseWriter, *http.Request, Refusal)
 }
 
@@ -61,7 +62,7 @@ func SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
 
 // SetHeaders does the same as the function SetHeaders, in the form of a.
 func (a Answers) SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
-	newFields(rule, &a).set(h, &d, nil)
+	a.setFields(h, rule, &d)
 }
 
 func (a *Answers) validate() error {
@@ -72,7 +73,8 @@ func (a *Answers) validate() error {
 	if a.Jitter < 0 {
 		errs = append(errs, fmt.Errorf("Answers.Jitter is %v; it must be at least 0", a.Jitter))
 	}
-	if a.Refused != nil && (a.Message != nil || a.ByAccept) {
+	shapesBody := a.Message != nil || a.ByAccept
+	if a.Refused != nil && shapesBody {
 		errs = append(errs, errors.New("Answers.Refused would never use Message or ByAccept; leave one or the other out"))
 	}
 	return errors.Join(append(errs, a.X.validate())...)

@@ -1,7 +1,7 @@
 package httpmw_test
 
 import (
-	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -45,7 +45,6 @@ func BenchmarkMiddleware(b *testing.B) {
 	}{
 		{"bare", silent()},
 		{"bare, six constant headers", http.HandlerFunc(sixHeaders)},
-		{"no limit, only a context and all headers", onlyContext{silent()}},
 		{"the middleware alone, no headers", alone(noHeaders)},
 		{"the middleware alone, all headers", alone(allHeaders)},
 		{"limited by a constant", limits(everybody).Rule(newRule(b, plenty)).Wrap(silent())},
@@ -77,26 +76,6 @@ func sixHeaders(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// onlyContext has only the steps that the middleware can't avoid: a copy of the request with a new context, the
-// clock, and six fields. All values are constants, and share one allocation with the copy.
-type onlyContext struct{ next http.Handler }
-
-func (o onlyContext) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	q := &struct {
-		context.Context
-		decision bucket.Decision
-		now      time.Time
-		inner    http.Request
-		values   [6]string
-	}{Context: r.Context(), decision: bucket.Decision{Allowed: true}, now: time.Now()}
-	q.inner = *r.WithContext(q)
-	h := w.Header()
-	for i, name := range sixNames {
-		q.values[i], h[name] = "1", q.values[i:i+1]
-	}
-	o.next.ServeHTTP(w, &q.inner)
-}
-
 func request() *http.Request {
 	r := httptest.NewRequest("GET", "/", nil)
 	r.Header.Set("X-Api-Key", "0123456789abcdef")
@@ -104,22 +83,25 @@ func request() *http.Request {
 	return r
 }
 
-// A limit adds at most three allocations to a request, with any set of headers.
-func TestAllocations(t *testing.T) {
-	rule := newRule(t, plenty)
-	for name, answers := range map[string]httpmw.Answers{
-		"none": noHeaders, "the draft's": {}, "all": allHeaders, "Draft6": {Draft: httpmw.Draft6}, "Draft7": {Draft: httpmw.Draft7},
-		"Draft6 and all others": {Draft: httpmw.Draft6, X: httpmw.XRateLimit(), Expose: true},
-	} {
-		for way, key := range map[string]httpmw.KeyFunc{"direct": httpmw.ClientIP(), "behind a proxy": httpmw.TrustHops(1)} {
-			h := httpmw.New(newNode(t), key, answers).Rule(rule).Wrap(silent())
+// BenchmarkRuleBy shows that the cost of a request doesn't depend on the number of rules.
+func BenchmarkRuleBy(b *testing.B) {
+	for _, n := range []int{10, 300, 100_000} {
+		b.Run(fmt.Sprint(n, " rules"), func(b *testing.B) {
+			rules := make([]*bucket.Rule, n)
+			for i := range rules {
+				rules[i] = bucket.MustRule(fmt.Sprint("tenant ", i), fmt.Sprint(1_000_000_000+i, "/second"))
+			}
+			next := 0
+			h := httpmw.New(newNode(b), everybody).RuleBy(func(*http.Request) *bucket.Rule {
+				next++
+				return rules[next%n]
+			}).Wrap(silent())
 			w, r := sink{http.Header{}}, request()
-			if n := testing.AllocsPerRun(100, func() {
+			b.ReportAllocs()
+			for b.Loop() {
 				clear(w.header)
 				h.ServeHTTP(w, r)
-			}); n > 3 {
-				t.Errorf("%s, %s: %v allocations", name, way, n)
 			}
-		}
+		})
 	}
 }

@@ -78,13 +78,29 @@
 // [OnlyStatus] charges only some responses, and [CostAfter] charges the true cost. There are two ways:
 //
 //	                    beyond the limit pass          a request that costs nothing is denied
-//	charge in advance   no requests                    if others run for more than a second, or on
-//	                                                   other replicas, and hold all tokens
+//	charge in advance   no requests                    if others hold all tokens for more than 5 seconds
 //	[LookFirst]         all requests that run at once  never
 //
 // To charge in advance is the default, and right for failed logins: a client that tries a thousand
 // passwords at once gets no guess more than the limit allows. LookFirst is right if nobody gains by
 // parallel requests, for example to count requests for pages that don't exist.
+//
+// A charge is lowered only if the limit has seen how the request has ended. So the charge stays
+//
+//   - after a panic, and after the status 499 or 504
+//   - after any error status, if the client has hung up or the context has ended
+//   - if the handler writes nothing, or hijacks the connection without a request for an upgrade; the log
+//     has a warning then
+//
+// Handlers write nothing behind the middleware adaptor of Fiber, and when they return an error to echo.
+// See "Other routers" in docs/recipes.md.
+//
+// # gRPC and Connect
+//
+// A handler of connect-go, grpc-go or a gRPC-Web proxy can be wrapped like any other. The limits read the
+// status of a call from its trailers or its last frame, whichever protocol the client has chosen, and
+// translate it as the Connect protocol does: OnlyStatus(401) counts UNAUTHENTICATED. A refusal is an error
+// in the client's protocol: RESOURCE_EXHAUSTED for 429, UNAVAILABLE for 503, and INVALID_ARGUMENT otherwise.
 //
 // # Queues and running requests
 //

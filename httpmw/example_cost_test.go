@@ -51,7 +51,7 @@ func ExampleLookFirst() {
 	defer node.Close(context.Background())
 	limits := httpmw.New(node, httpmw.ClientIP())
 	mux := http.NewServeMux()
-	mux.HandleFunc("/page", func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "a page") })
 	handler := limits.Limit("not found", "2/minute", httpmw.OnlyStatus(http.StatusNotFound), httpmw.LookFirst()).Wrap(mux)
 
 	for _, path := range []string{"/page", "/a", "/b", "/c", "/page"} {

@@ -333,7 +333,9 @@ func Example_deductWhen() {
 	login := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Password") != "sesame" {
 			http.Error(w, "wrong", http.StatusUnauthorized)
+			return
 		}
+		fmt.Fprintln(w, "welcome")
 	})
 	limits := httpmw.New(node, httpmw.ClientIP())
 	handler := limits.Limit("login", "2/minute", httpmw.OnlyStatus(http.StatusUnauthorized)).Wrap(login)

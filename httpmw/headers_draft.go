@@ -2,6 +2,7 @@ package httpmw
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -42,38 +43,29 @@ func draft6Fields() XFields {
 	return XFields{Limit: "RateLimit-Limit", Remaining: "RateLimit-Remaining", Reset: "RateLimit-Reset", Delta: true}
 }
 
-func (f *fields) setDraft6(v *values, d *bucket.Decision, jitter time.Duration) {
-	v.set(fieldPolicy, addQuotas(v.header[fieldPolicy], f.policy))
-	f.draft6.set(v, d, jitter)
-}
-
-func (f *fields) setDraft7(v *values, d *bucket.Decision, jitter time.Duration) {
-	v.set(fieldPolicy, addQuotas(v.header[fieldPolicy], f.policy))
-	if i := nearestLine(v.header[fieldLimit], d); i >= 0 {
-		keepLine(v.header, i, fieldLimit)
+// setDraft7 sets RateLimit, unless the field already shows a limit with fewer tokens left.
+func setDraft7(h http.Header, d *bucket.Decision, jitter time.Duration) {
+	if i := nearestLine(h[fieldLimit], d); i >= 0 {
+		keepLine(h, i, fieldLimit)
 		return
 	}
-	text := make([]byte, 0, 128)
-	text = ratelimitfields.AppendCount(append(text, "limit="...), d.Limit.Capacity())
-	text = ratelimitfields.AppendCount(append(text, ", remaining="...), d.Remaining)
+	text := "limit=" + ratelimitfields.Count(d.Limit.Capacity()) + ", remaining=" + ratelimitfields.Count(d.Remaining)
 	if reset, known := untilReset(d); known {
-		text = ratelimitfields.AppendCount(append(text, ", reset="...), seconds(addTime(reset, jitter)))
+		text += ", reset=" + ratelimitfields.Count(seconds(addTime(reset, jitter)))
 	}
-	v.set(fieldLimit, v.keep(text))
+	h.Set(fieldLimit, text)
 }
 
-// addQuotas adds the quotas of a policy to the list of an outer layer, each quota once.
-func addQuotas(others []string, policy string) string {
-	if len(others) == 0 {
-		return policy
-	}
-	list := others
-	for quota := range strings.SplitSeq(policy, ", ") {
-		if all := ", " + strings.Join(list, ", ") + ", "; !strings.Contains(all, ", "+quota+", ") {
-			list = append(list[:len(list):len(list)], quota)
+// addQuotas adds the quotas of a rule to RateLimit-Policy, except those that an outer layer has listed.
+func addQuotas(h http.Header, rule *bucket.Rule) {
+	list := slices.Clip(h[fieldPolicy])
+	others := ", " + strings.Join(list, ", ") + ", "
+	for _, l := range rule.Limits() {
+		if quota := ratelimitfields.Quota(l); !strings.Contains(others, ", "+quota+", ") {
+			list = append(list, quota)
 		}
 	}
-	return strings.Join(list, ", ")
+	h.Set(fieldPolicy, strings.Join(list, ", "))
 }
 
 // XFields has the names of the header fields that services used before the draft. An empty name
@@ -92,33 +84,24 @@ func XRateLimit() XFields {
 	return XFields{Limit: "X-RateLimit-Limit", Remaining: "X-RateLimit-Remaining", Reset: "X-RateLimit-Reset"}
 }
 
-// canonical returns the names in the canonical form of http.Header.
-func (x XFields) canonical() XFields {
-	for _, name := range []*string{&x.Limit, &x.Remaining, &x.Reset} {
-		*name = http.CanonicalHeaderKey(*name)
-	}
-	return x
-}
-
-// set sets the fields, unless the fields already show a limit with fewer tokens left. The names
-// must be canonical.
-func (x *XFields) set(v *values, d *bucket.Decision, jitter time.Duration) {
-	if i := nearestLine(v.header[x.Remaining], d); i >= 0 {
-		keepLine(v.header, i, x.Limit, x.Remaining, x.Reset)
+// set sets the fields, unless the fields already show a limit with fewer tokens left.
+func (x XFields) set(h http.Header, d *bucket.Decision, jitter time.Duration) {
+	if i := nearestLine(h.Values(x.Remaining), d); i >= 0 {
+		keepLine(h, i, x.Limit, x.Remaining, x.Reset)
 		return
 	}
-	v.setCount(x.Limit, d.Limit.Capacity())
-	v.setCount(x.Remaining, d.Remaining)
+	setCount(h, x.Limit, d.Limit.Capacity())
+	setCount(h, x.Remaining, d.Remaining)
 	reset, known := untilReset(d)
 	if !known {
-		delete(v.header, x.Reset)
+		h.Del(x.Reset)
 		return
 	}
 	reset = addTime(reset, jitter)
 	if x.Delta {
-		v.setCount(x.Reset, seconds(reset))
+		setCount(h, x.Reset, seconds(reset))
 	} else {
-		v.setCount(x.Reset, unixSeconds(reset))
+		setCount(h, x.Reset, unixSeconds(reset))
 	}
 }
 
@@ -140,7 +123,7 @@ func nearestLine(lines []string, d *bucket.Decision) int {
 // keepLine removes all lines of the fields except line i. A reverse proxy adds lines to present fields.
 func keepLine(h http.Header, i int, names ...string) {
 	for _, name := range names {
-		if lines := h[name]; len(lines) > 1 {
+		if lines := h.Values(name); len(lines) > 1 {
 			h.Set(name, lines[min(i, len(lines)-1)])
 		}
 	}

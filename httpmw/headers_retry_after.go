@@ -12,14 +12,14 @@ import (
 
 // setRetryAfter sets Retry-After (RFC 9110, section 10.2.3) to the time after wait, rounded up, in
 // seconds or as a date. A later time in the header stays.
-func setRetryAfter(v *values, wait time.Duration, asDate bool) {
-	if present := v.header[fieldRetryAfter]; len(present) > 0 && isLater(present[0], wait) {
+func setRetryAfter(h http.Header, wait time.Duration, asDate bool) {
+	if present := h[fieldRetryAfter]; len(present) > 0 && isLater(present[0], wait) {
 		return
 	}
 	if asDate {
-		v.set(fieldRetryAfter, time.Unix(unixSeconds(wait), 0).UTC().Format(http.TimeFormat))
+		h.Set(fieldRetryAfter, time.Unix(unixSeconds(wait), 0).UTC().Format(http.TimeFormat))
 	} else {
-		v.setCount(fieldRetryAfter, seconds(wait))
+		setCount(h, fieldRetryAfter, seconds(wait))
 	}
 }
 
@@ -34,29 +34,23 @@ func isLater(value string, d time.Duration) bool {
 
 const fieldExpose = "Access-Control-Expose-Headers"
 
-// setExposed adds names to the fields that a script from another origin may read.
-func setExposed(v *values, names string) {
-	others := v.header[fieldExpose]
-	switch {
-	case names == "" || len(others) == 1 && others[0] == names:
-		return
-	case len(others) == 0:
-		v.set(fieldExpose, names)
-		return
-	}
-	list := strings.Join(others, ", ")
-	for name := range strings.SplitSeq(names, ", ") {
-		if !containsName(list, name) {
-			list += ", " + name
+// expose adds names to the fields that a script from another origin may read.
+func expose(h http.Header, names []string) {
+	list := slices.Clip(h[fieldExpose])
+	others := strings.Join(list, ", ")
+	for _, name := range names {
+		if !containsName(others, name) {
+			list = append(list, name)
 		}
 	}
-	v.set(fieldExpose, list)
+	h.Set(fieldExpose, strings.Join(list, ", "))
 }
 
 // containsName reports whether a list contains the name or "*".
 func containsName(list, name string) bool {
 	for n := range strings.SplitSeq(list, ",") {
-		if n = strings.TrimSpace(n); n == "*" || strings.EqualFold(n, name) {
+		n = strings.TrimSpace(n)
+		if n == "*" || strings.EqualFold(n, name) {
 			return true
 		}
 	}

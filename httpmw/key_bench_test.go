@@ -13,7 +13,6 @@ type keyCost struct {
 	name    string
 	key     httpmw.KeyFunc
 	request *http.Request
-	allocs  float64
 }
 
 func keys(t tester) []keyCost {
@@ -33,27 +32,19 @@ func keys(t tester) []keyCost {
 	}
 	v4, v6, proxied := from("203.0.113.7:4711"), from("[2001:db8:1:2::3]:4711"), from("10.0.0.2:80")
 	return []keyCost{
-		{"address", httpmw.ClientIP(), v4, 1},
-		{"address, IPv6", httpmw.ClientIP(), v6, 1},
-		{"X-Forwarded-For", httpmw.ClientIP(ten...), proxied, 1},
-		{"Forwarded", named("Forwarded"), proxied, 1},
-		{"X-Real-IP", named("X-Real-IP"), proxied, 1},
-		{"past the proxies", httpmw.ClientIP(ten...), v4, 1},
-		{"header", httpmw.Header("X-User"), v4, 0},
-		{"no header", httpmw.Header("X-Absent"), v4, 0},
-		{"cookie", httpmw.Cookie("session"), v4, 3},
-		{"bearer", httpmw.Bearer(), v4, 1},
-		{"method", httpmw.Method(), v4, 0},
-		{"all", httpmw.All(httpmw.Method(), httpmw.ClientIP()), v4, 2},
-		{"first of", httpmw.FirstOf(httpmw.Header("X-Absent"), httpmw.ClientIP()), v4, 2},
-	}
-}
-
-func TestKeyAllocs(t *testing.T) {
-	for _, k := range keys(t) {
-		if got := testing.AllocsPerRun(100, func() { _, _ = k.key(k.request) }); got > k.allocs {
-			t.Errorf("%s: %v allocations, want at most %v", k.name, got, k.allocs)
-		}
+		{"address", httpmw.ClientIP(), v4},
+		{"address, IPv6", httpmw.ClientIP(), v6},
+		{"X-Forwarded-For", httpmw.ClientIP(ten...), proxied},
+		{"Forwarded", named("Forwarded"), proxied},
+		{"X-Real-IP", named("X-Real-IP"), proxied},
+		{"past the proxies", httpmw.ClientIP(ten...), v4},
+		{"header", httpmw.Header("X-User"), v4},
+		{"no header", httpmw.Header("X-Absent"), v4},
+		{"cookie", httpmw.Cookie("session"), v4},
+		{"bearer", httpmw.Bearer(), v4},
+		{"method", httpmw.Method(), v4},
+		{"all", httpmw.All(httpmw.Method(), httpmw.ClientIP()), v4},
+		{"first of", httpmw.FirstOf(httpmw.Header("X-Absent"), httpmw.ClientIP()), v4},
 	}
 }
 

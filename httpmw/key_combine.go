@@ -14,7 +14,7 @@ import (
 // inside a part. Keys of more than 256 bytes are replaced by a digest. All panics without a
 // function or if a function is nil.
 func All(keys ...KeyFunc) KeyFunc {
-	return middleware.All(mustKeys("All", keys...))
+	return keyFunc(middleware.All(mustKeys("All", keys...)...))
 }
 
 // FirstOf uses the first function that has a key for the request. So there are several ways to
@@ -35,13 +35,13 @@ func All(keys ...KeyFunc) KeyFunc {
 // address into the header X-User doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
 func FirstOf(keys ...KeyFunc) KeyFunc {
-	return middleware.FirstOf(mustKeys("FirstOf", keys...), (*http.Request).Context)
+	return keyFunc(middleware.FirstOf(mustKeys("FirstOf", keys...), (*http.Request).Context))
 }
 
 // Exempt exempts every request from the limit, by the error [ErrExempt]. Exempt is for the end of
 // [FirstOf].
 func Exempt() KeyFunc {
-	return func(*http.Request) (string, error) { return "", ErrExempt }
+	return keyFunc(middleware.Exempt[*http.Request]())
 }
 
 // Hashed counts by a digest of the key: the first 128 bits of SHA-256, in hexadecimal. Use Hashed
@@ -53,9 +53,23 @@ func Exempt() KeyFunc {
 // Other credentials have several spellings if the service decodes them before the check, for example
 // from base64 or hexadecimal. Count by the verified user then.
 func Hashed(key KeyFunc) KeyFunc {
-	return middleware.Hashed(mustKeys("Hashed", key)[0])
+	return keyFunc(middleware.Hashed(mustKeys("Hashed", key)[0]))
 }
 
-func mustKeys(function string, keys ...KeyFunc) []KeyFunc {
-	return middleware.MustKeys("httpmw: "+function, keys...)
+// IgnoreCase gives one bucket to all spellings of a key that differ only in case, or in white space at the
+// ends: "alice", "Alice" and "ALICE ". Use it for names and e-mail addresses that the service compares in
+// this way, and inside of [Hashed]. IgnoreCase panics if key is nil.
+func IgnoreCase(key KeyFunc) KeyFunc {
+	return keyFunc(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
+}
+
+// Normalize counts by f of the key. Give it the function with which the service finds the account for a
+// name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an e-mail address
+// with a "+tag". An empty result means that there is no key. f must be safe for concurrent use. Normalize
+// panics if key or f is nil.
+func Normalize(key KeyFunc, f func(string) string) KeyFunc {
+	if f == nil {
+		panic("httpmw: Normalize needs a function")
+	}
+	return keyFunc(middleware.Map("normalized", mustKeys("Normalize", key)[0], f))
 }

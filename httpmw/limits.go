@@ -40,10 +40,8 @@ type KeyFunc func(*http.Request) (key string, err error)
 type Limits struct {
 	service *service
 	answers Answers
-	base    limit                     // the settings of further limits
-	limits  []limit                   // the first limit is the outermost group's
-	fields  []*fields                 // of the rules in limits; nil if RuleBy chooses the rule
-	known   middleware.Cache[*fields] // of the rules that RuleBy or an operator has chosen
+	base    limit   // the settings of further limits
+	limits  []limit // the first limit is the outermost group's
 }
 
 // New returns a Limits without a limit, from which a service makes all its limits. l decides, and
@@ -51,15 +49,17 @@ type Limits struct {
 // are valid for all limits.
 //
 // New and the methods of Limits panic if an argument is wrong, as http.ServeMux.Handle does. The
-// message names every fault, with a remedy.
+// message names every error, with a remedy.
 func New(l Limiter, key KeyFunc, opts ...Option) *Limits {
-	limits := &Limits{service: &service{Service: middleware.NewService("httpmw", l)}, base: limit{Key: key, Cost: 1}}
+	limits := &Limits{service: &service{Service: middleware.NewService("httpmw", l), mounts: map[route]string{}}, base: limit{Cost: 1}}
 	var errs []error
 	if l == nil {
 		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))
 	}
 	if key == nil {
 		errs = append(errs, errors.New("no key function; give New a function such as ClientIP()"))
+	} else {
+		limits.base.Key = describe(key)
 	}
 	mustBeValid("New", append(errs, limits.apply(&limits.base, opts)...))
 	return limits
@@ -68,6 +68,9 @@ func New(l Limiter, key KeyFunc, opts ...Option) *Limits {
 // Limit adds a limit, for example Limit("search", "5/minute; 100/day"). The name identifies the
 // buckets: all routes and all replicas with this name share the limit. The text is explained at
 // bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then [Limits.Rule].
+//
+// So one name must have one text and one key function. Two texts cause a panic, or a warning in the log if
+// they come from different calls of New on one node. Two key functions cause a warning.
 //
 // All limits of a Limits are charged together, or none if a limit denies the request. Make limits
 // when the service starts, not for each request.
@@ -88,9 +91,8 @@ func (l *Limits) Rule(rule *bucket.Rule, opts ...Option) *Limits {
 }
 
 // RuleBy adds the limits of a rule that f chooses for each request, for example by the user's plan. A
-// request with the rule nil is not limited. The rules may come and go, for example with a file that is
-// reloaded. But f should return the same rules again and again: a rule that is made for each request
-// works, but costs more. f must be safe for concurrent use.
+// request with the rule nil is not limited. Limits keeps no rules, so they may come and go, and each tenant
+// may have its own. f must be safe for concurrent use.
 func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
 		mustBeValid("RuleBy", []error{errors.New("no function; call Limit for a limit that is always the same")})
@@ -117,21 +119,12 @@ func (l *Limits) Penalty(name, text string, opts ...Option) *Limits {
 func (l *Limits) add(method string, more limit, opts []Option) *Limits {
 	added := &Limits{service: l.service, answers: l.answers, base: l.base}
 	c := l.base.With(more.Rule, more.RuleBy, more.IsPenalty)
-	errs := append(added.apply(&c, opts), c.Faults()...)
-	if c.Rule != nil {
-		errs = append(errs, l.service.Register(c.Rule))
-	}
-	mustBeValid(method, errs)
+	mustBeValid(method, append(added.apply(&c, opts), c.Validate()...))
 	if c.PerRoute {
-		c.Key = All(Route(), c.Key)
+		c.Key = middleware.All(describe(Route()), c.Key)
 	}
+	mustBeValid(method, []error{l.service.Register(c.Rule, c.Key.Source)})
 	added.limits = append(slices.Clone(l.limits), c)
-	added.fields = make([]*fields, len(added.limits))
-	for i, c := range added.limits {
-		if c.Rule != nil {
-			added.fields[i] = newFields(c.Rule, &added.answers) // the form of the fields may be new
-		}
-	}
 	return added
 }
 
@@ -175,8 +168,9 @@ func (l *Limits) Wrap(next http.Handler) http.Handler {
 //
 // Allow sees neither the response nor the end of the handler:
 //   - Allow panics if an option charges by the response, such as [OnlyStatus].
-//   - A slot of a concurrency limit is free again when the context of the request ends, also if the
-//     client hangs up while the handler runs.
+//   - A slot of a concurrency limit is free again when the handler inside of an outer Wrap returns.
+//     Without an outer Wrap it is free when the context of the request ends, also if the client hangs
+//     up while the handler runs, and the log has a warning.
 //   - A reverse proxy adds the fields of its service to the fields of Allow. Only a limit around the
 //     handler can merge them.
 //
@@ -192,11 +186,8 @@ func (l *Limits) Allow(w http.ResponseWriter, r *http.Request) bool {
 		return false
 	}
 	q.setFields(w.Header())
-	for i := range q.Parts {
-		if _, concurrent := q.Parts[i].Rule.Concurrent(); concurrent {
-			context.AfterFunc(r.Context(), q.Release)
-			break
-		}
+	if !q.releaseWithFastHTTP() {
+		q.ReleaseWithHandler()
 	}
 	return true
 }

@@ -21,13 +21,13 @@ func (key KeyFunc) apply(_ *Limits, c *limit) error {
 	if key == nil {
 		return errors.New("the key function is nil; leave it out")
 	}
-	c.Key = key
+	c.Key = describe(key)
 	return nil
 }
 
 // PerRoute gives each route a bucket of its own, as All(Route(), key) does. So one limit can be the
 // default of many routes. Put the limit around each handler: around an inner mux, all its routes have
-// the pattern of the outer mux.
+// the pattern of the outer mux, and the log has a warning.
 func PerRoute() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PerRoute = true
@@ -86,12 +86,15 @@ func ContentLength(unit int64) CostFunc {
 // true cost replaces this charge, up or down. A higher cost may leave a debt, and later requests are
 // denied until the debt is paid.
 //
-// The client receives the response after the true cost is charged. If the handler panics before, the
-// status is 500. If the handler takes over the connection, the status is 101.
+// The client receives the response after the true cost is charged. Calls of gRPC and Connect have the
+// status that stands for their code, such as 401 for UNAUTHENTICATED, and are charged at their end.
 //
-// If a request is denied while others run, whose charge may become smaller, the request waits for their
-// responses, for a second at most. Requests that run on other replicas have no such effect. [LookFirst]
-// is the opposite choice.
+// If the limit doesn't see how the request has ended, f can only raise the charge; see "Failed requests"
+// in the package documentation. The status is then 500 after a panic, 101 for a hijacked connection, and
+// 200 if the handler has written nothing.
+//
+// A request that is denied only by the first charges of running requests queues behind them, on any
+// replica, for at most 5 seconds. [LookFirst] is the opposite choice.
 func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
@@ -123,12 +126,16 @@ func CostByHandler() Option {
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
 // guesses, and no more.
 //
-// The status must be written inside of the limit. The router echo writes the errors of its handlers
-// later; see "Other routers" in docs/recipes.md.
+// A request stays charged if the limit doesn't see how it has ended; see "Failed requests" in the package
+// documentation. If all statuses are errors, 503 is charged, too: http.TimeoutHandler sends it while the
+// handler still checks the password.
 func OnlyStatus(statuses ...int) Option {
-	statuses = slices.Clone(statuses)
+	charged := slices.Clone(statuses)
+	if len(statuses) > 0 && slices.Min(statuses) >= http.StatusBadRequest {
+		charged = append(charged, http.StatusServiceUnavailable)
+	}
 	return option(func(_ *Limits, c *limit) error {
-		c.Statuses = statuses
+		c.Statuses = charged
 		if len(statuses) == 0 {
 			return errors.New("OnlyStatus has no status, so nothing would be charged; name a status such as http.StatusNotFound")
 		}

@@ -39,7 +39,7 @@ func (f Refusal) Penalized() bool { return f.penalized }
 
 // deny refuses a request that at least one limit has denied.
 func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Denial) {
-	p := &q.Parts[d.Place]
+	p := q.Parts[d.Place]
 	why := Refusal{
 		Status:    http.StatusTooManyRequests,
 		Decided:   Decided{Rule: p.Rule.Name(), Key: p.Key, Decision: p.Decision},
@@ -54,7 +54,7 @@ func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Den
 	}
 	q.setFields(w.Header())
 	if len(q.Parts) > 1 {
-		q.fieldsOf(p).set(w.Header(), &p.Decision, nil) // again, so that this limit comes first
+		q.limits.answers.setFields(w.Header(), q.limits.service.InForce(p.Rule), &p.Decision) // again, so that this limit comes first
 	}
 	if d.Impossible {
 		w.Header().Del("Retry-After") // of another limit; no wait helps
@@ -67,17 +67,23 @@ func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Den
 
 // refuse answers a request that doesn't reach its handler.
 func (q *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
-	a := &q.limits.answers
+	a, protocol := &q.limits.answers, clientProtocol(r)
 	if a.Refused != nil {
 		answer := &response{ResponseWriter: w, status: why.Status}
 		w.Header().Set("Cache-Control", "no-store")
 		a.Refused(answer.withMethods(), r, why)
-		answer.writeHeader()
-		return
+		if answer.committed || protocol == plainHTTP {
+			answer.writeHeader()
+			return
+		}
 	}
 	p := newProblem(why)
 	if a.Message != nil {
 		p.Detail = a.Message(r, why)
+	}
+	if protocol != plainHTTP {
+		p.writeRPC(w, r, protocol, why)
+		return
 	}
 	p.write(w, a.form(r))
 }

@@ -57,9 +57,10 @@ func newProblem(why Refusal) problem {
 func (p problem) write(w http.ResponseWriter, f form) {
 	body := p.body(f)
 	h := w.Header()
-	values := []string{contentTypes[f], "no-store", strconv.Itoa(len(body)), "nosniff"}
-	h["Content-Type"], h["Cache-Control"] = values[:1:1], values[1:2:2]
-	h["Content-Length"], h["X-Content-Type-Options"] = values[2:3:3], values[3:]
+	h.Set("Content-Type", contentTypes[f])
+	h.Set("Content-Length", strconv.Itoa(len(body)))
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(p.Status)
 	_, _ = w.Write(body) // fails if the client has gone
 }

@@ -5,25 +5,23 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// request is an HTTP request on its way through the limits of one Wrap. The request is also the
-// context of the handler, and contains the ResponseWriter of the handler, which saves allocations.
+// request is an HTTP request on its way through the limits of one Wrap. It is also the context of
+// the handler.
 type request struct {
 	middleware.Request[*http.Request]
-	limits   *Limits
-	response response
-	values   [usualValues]string // the space of the header fields in the usual case
-	inner    http.Request        // the copy with this context, for key functions and the handler
+	limits *Limits
+	inner  *http.Request // the copy with this context, for key functions and the handler
+	rpc    *rpcResponse  // nil unless the response has its true status at the end
 }
 
 // admit charges the request. If the result is false, admit has refused the request.
 func (q *request) admit(w http.ResponseWriter, r *http.Request) bool {
-	q.inner = *r.WithContext(q)
-	denial, err := q.Admit(r.Context(), q.limits.service.Service, q.limits.limits, &q.inner)
-	passBackBody(r, &q.inner)
+	q.inner = r.WithContext(q)
+	denial, err := q.Admit(r.Context(), q.limits.service.Service, q.limits.limits, q.inner)
+	passBackBody(r, q.inner)
 	switch {
 	case err != nil:
 		q.refuse(w, r, Refusal{Status: statusOf(err), Err: err})
@@ -37,9 +35,9 @@ func (q *request) admit(w http.ResponseWriter, r *http.Request) bool {
 
 // statusOf returns the status for a request without a decision.
 func statusOf(err error) int {
-	var fault *middleware.RequestError
+	var bad *middleware.RequestError
 	switch {
-	case !errors.As(err, &fault):
+	case !errors.As(err, &bad):
 		return http.StatusServiceUnavailable
 	case errors.Is(err, ErrNoLength):
 		return http.StatusLengthRequired
@@ -48,47 +46,117 @@ func statusOf(err error) int {
 	}
 }
 
-// finish settles the charges by the response, and sets the header fields. The response calls finish
-// once, just before the header is sent.
-func (q *request) finish(status int, h http.Header) {
-	q.Settle(status, status >= http.StatusBadRequest, h)
+// serve calls the handler for an admitted request.
+func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	response := &response{ResponseWriter: w, request: q, status: http.StatusOK}
+	pattern, returned := r.Pattern, false
+	defer q.release(response) // also if the function of CostAfter panics
+	defer func() {
+		q.end(response, returned)
+		q.SettleCost()
+		q.checkRoute(pattern)
+		passBack(r, q.inner)
+	}()
+	next.ServeHTTP(response.withMethods(), q.inner)
+	returned = true
+}
+
+// beginResponse is called once, just before the header h is sent. It settles the charges, unless the true
+// status comes at the end of the response, and sets the header fields.
+func (q *request) beginResponse(status int, h http.Header) {
+	q.rpc = newRPCResponse(status, h)
+	if q.rpc == nil {
+		q.Settle(q.outcome(status, h))
+	}
 	q.setFields(h)
+}
+
+// end settles the charges that are still open when the handler has returned or panicked.
+func (q *request) end(w *response, returned bool) {
+	h := w.Header()
+	switch {
+	case w.committed && q.rpc == nil: // beginResponse has settled them
+		return
+	case !returned:
+		q.Settle(unseen(http.StatusInternalServerError, h))
+	case q.rpc != nil || h.Get(fieldGRPCStatus) != "":
+		status, ok := q.rpc.status(h)
+		if !ok {
+			q.ReportUnseen("the status at the end of a gRPC or Connect response is missing, or its compression isn't gzip")
+			q.Settle(unseen(http.StatusOK, h))
+			break
+		}
+		q.Settle(q.outcome(status, h))
+	default:
+		q.ReportUnseen("the handler has written no response. Let it call WriteHeader; if a router or an adaptor writes the response later, put the limit around the router")
+		q.Settle(unseen(http.StatusOK, h))
+	}
+	if !w.committed {
+		q.setFields(h)
+	}
+}
+
+// statusClientClosed is the status of nginx and Connect for a request that the client has canceled.
+const statusClientClosed = 499
+
+// outcome returns the outcome for a status that the handler has written. A client can cut a handler short,
+// by hanging up or by a timeout in a header. The resulting error says nothing about the work so far.
+func (q *request) outcome(status int, h http.Header) middleware.Outcome {
+	failed := status >= http.StatusBadRequest
+	wasCanceled := failed && q.Err() != nil
+	gaveUp := status == statusClientClosed || status == http.StatusGatewayTimeout
+	return middleware.Outcome{Status: status, Failed: failed, Response: h, Unseen: wasCanceled || gaveUp}
+}
+
+// unseen returns the outcome for a status that is only assumed.
+func unseen(status int, h http.Header) middleware.Outcome {
+	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: true}
+}
+
+// hijacked is called in place of beginResponse when the handler takes over the connection, and writes the
+// status itself. After a request for an upgrade this is how a WebSocket is accepted.
+func (q *request) hijacked(h http.Header) {
+	if q.inner.Header.Get("Upgrade") != "" {
+		q.Settle(q.outcome(http.StatusSwitchingProtocols, h))
+		return
+	}
+	q.ReportUnseen("the handler has hijacked the connection. Let it call WriteHeader first")
+	q.Settle(unseen(http.StatusSwitchingProtocols, h))
+}
+
+// release frees the slots at the end of the request.
+func (q *request) release(w *response) {
+	if w.committed || !q.releaseWithFastHTTP() {
+		q.Release()
+	}
+}
+
+// releaseWithFastHTTP keeps the slots until fasthttp has finished the request, if the server is fasthttp.
+// The adaptor of Fiber calls the true handler only after the middleware has returned, and the context of a
+// fasthttp request never ends. But fasthttp closes the user values of a finished request.
+func (q *request) releaseWithFastHTTP() (ok bool) {
+	ctx, ok := q.Outermost().(interface{ SetUserValue(key, value any) })
+	if !ok || !q.HasSlots() {
+		return false
+	}
+	ctx.SetUserValue(q, closer(q.Release))
+	return true
+}
+
+// closer makes an io.Closer of a function.
+type closer func()
+
+func (f closer) Close() error {
+	f()
+	return nil
 }
 
 // setFields sets the header fields for all decisions.
 func (q *request) setFields(h http.Header) {
-	space := q.values[:]
-	for i := range q.Parts {
-		if p := &q.Parts[i]; p.Decided && !(p.Limit.IsPenalty && p.Decision.Allowed) {
-			q.fieldsOf(p).set(h, p.State(), space)
-			space = nil
+	for _, p := range q.Parts {
+		if p.IsShown() {
+			q.limits.answers.setFields(h, q.limits.service.InForce(p.Rule), p.State())
 		}
-	}
-}
-
-func (q *request) fieldsOf(p *middleware.Part[*http.Request]) *fields {
-	rule := q.limits.service.InForce(p.Rule)
-	if f := q.limits.fields[p.Place]; f != nil && f.rule == rule {
-		return f
-	}
-	return q.limits.known.Get(rule, func(rule *bucket.Rule) *fields { return newFields(rule, &q.limits.answers) })
-}
-
-// serve calls the handler for an admitted request.
-func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	inner := &q.inner
-	status := http.StatusInternalServerError // after a panic
-	defer q.Release()                        // also if the function of CostAfter panics
-	defer func() {
-		q.response.commit(status, w.Header())
-		q.SettleCost()
-		passBack(r, inner)
-	}()
-	q.response = response{ResponseWriter: w, request: q, status: http.StatusOK}
-	next.ServeHTTP(q.response.withMethods(), inner)
-	status = http.StatusOK
-	if !q.response.committed {
-		q.ReportNoStatus()
 	}
 }
 
@@ -108,7 +176,8 @@ func passBack(r, inner *http.Request) {
 // a function parses the form, or replaces the body by a copy. Only changes are written, because other
 // goroutines may read r.
 func passBackBody(r, inner *http.Request) {
-	if r.PostForm == nil && inner.PostForm != nil || r.MultipartForm != inner.MultipartForm {
+	parsedForm := r.PostForm == nil && inner.PostForm != nil
+	if parsedForm || r.MultipartForm != inner.MultipartForm {
 		r.Form, r.PostForm, r.MultipartForm = inner.Form, inner.PostForm, inner.MultipartForm
 	}
 	if !isSameBody(r.Body, inner.Body) {

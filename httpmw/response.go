@@ -19,18 +19,27 @@ type response struct {
 
 // commit does the work before the header is sent. No lock is necessary, because only one goroutine
 // at a time may use a ResponseWriter of net/http.
-func (w *response) commit(status int, h http.Header) {
-	if !w.committed {
-		w.committed = true
-		if w.request != nil {
-			w.request.finish(status, h)
-		}
+func (w *response) commit(status int) {
+	if w.committed {
+		return
 	}
+	w.committed = true
+	if w.request != nil {
+		w.request.beginResponse(status, w.Header())
+	}
+}
+
+// rpc returns the reader of the body, or nil if the body doesn't matter.
+func (w *response) rpc() *rpcResponse {
+	if w.request == nil {
+		return nil
+	}
+	return w.request.rpc
 }
 
 func (w *response) WriteHeader(status int) {
 	if status >= 200 || status == http.StatusSwitchingProtocols { // a smaller status is informational
-		w.commit(status, w.Header())
+		w.commit(status)
 	}
 	w.ResponseWriter.WriteHeader(status)
 }
@@ -44,25 +53,37 @@ func (w *response) writeHeader() {
 
 func (w *response) Write(b []byte) (int, error) {
 	w.writeHeader()
+	if rpc := w.rpc(); rpc != nil {
+		rpc.follow(b)
+	}
 	return w.ResponseWriter.Write(b)
 }
 
 // WriteString implements io.StringWriter.
 func (w *response) WriteString(s string) (int, error) {
 	w.writeHeader()
+	if w.rpc() != nil {
+		return w.Write([]byte(s))
+	}
 	return io.WriteString(w.ResponseWriter, s)
 }
 
 // ReadFrom lets io.Copy give a file to the original writer, which may send the file without a copy
 // in memory. The first bytes go through Write, so the status stays open if r fails at once.
 func (w *response) ReadFrom(r io.Reader) (n int64, err error) {
-	const first = 512 // net/http detects the content type by so many bytes
+	const first = 512               // net/http detects the content type by so many bytes
+	plain := struct{ io.Writer }{w} // without this method
 	if !w.committed {
-		if n, err = io.Copy(struct{ io.Writer }{w}, io.LimitReader(r, first)); err != nil || n < first {
+		n, err = io.Copy(plain, io.LimitReader(r, first))
+		if err != nil || n < first {
 			return n, err
 		}
 	}
-	rest, err := io.Copy(w.ResponseWriter, r)
+	var to io.Writer = w.ResponseWriter
+	if w.rpc() != nil {
+		to = plain
+	}
+	rest, err := io.Copy(to, r)
 	return n + rest, err
 }
 
@@ -93,8 +114,7 @@ func (w *response) Push(target string, opts *http.PushOptions) error {
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // Handlers look for the methods Flush and Hijack, and do something else without them. So the writer
-// has the same of these methods as the original writer. Each type is a single pointer, which needs
-// no allocation.
+// has the same of these methods as the original writer.
 type (
 	flushing  struct{ *response }
 	hijacking struct{ *response }
@@ -103,16 +123,12 @@ type (
 
 func (w *response) withMethods() http.ResponseWriter {
 	var canFlush, canHijack bool
-	for inner, ok := w.ResponseWriter, true; ok; { // http.ResponseController, too, looks for the methods inside
+	for inner := w.ResponseWriter; inner != nil; inner = unwrap(inner) { // as http.ResponseController does
 		if _, ok := inner.(http.Flusher); ok {
 			canFlush = true
 		}
 		if _, ok := inner.(http.Hijacker); ok {
 			canHijack = true
-		}
-		var outer interface{ Unwrap() http.ResponseWriter }
-		if outer, ok = inner.(interface{ Unwrap() http.ResponseWriter }); ok {
-			inner = outer.Unwrap()
 		}
 	}
 	switch {
@@ -126,6 +142,14 @@ func (w *response) withMethods() http.ResponseWriter {
 	return w
 }
 
+// unwrap returns the writer inside of w, or nil.
+func unwrap(w http.ResponseWriter) http.ResponseWriter {
+	if outer, ok := w.(interface{ Unwrap() http.ResponseWriter }); ok {
+		return outer.Unwrap()
+	}
+	return nil
+}
+
 // Flush implements http.Flusher.
 func (w flushing) Flush() { _ = w.FlushError() }
 
@@ -137,8 +161,12 @@ func (w both) Hijack() (net.Conn, *bufio.ReadWriter, error) { return w.hijack() 
 
 func (w *response) hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, rw, err := http.NewResponseController(w.ResponseWriter).Hijack()
-	if err == nil { // the fields go into a copy, because a reverse proxy adds those of its service later
-		w.commit(http.StatusSwitchingProtocols, w.Header().Clone())
+	if err != nil || w.committed {
+		return conn, rw, err
 	}
-	return conn, rw, err
+	w.committed = true
+	if w.request != nil {
+		w.request.hijacked(w.Header())
+	}
+	return conn, rw, nil
 }

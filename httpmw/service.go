@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"sync"
 
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
@@ -12,7 +13,12 @@ import (
 type limit = middleware.Limit[*http.Request]
 
 // service is what all limits of a service share.
-type service struct{ *middleware.Service }
+type service struct {
+	*middleware.Service
+
+	mu     sync.Mutex
+	mounts map[route]string // see firstMount
+}
 
 // Log sets the log for mistakes that show only at a request, for example a key function that fails.
 // Each mistake is logged once, at the level Warn. Denials are logged at the level Debug, without

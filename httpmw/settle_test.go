@@ -168,7 +168,7 @@ func TestOnlyStatusSeesTheFinalStatus(t *testing.T) {
 				h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
 			}()
 			want := int64(5)
-			if charged {
+			if isUnseen := name == "nothing" || name == "a panic"; charged || isUnseen {
 				want = 4
 			}
 			if left := remaining(t, node, rule, "everybody"); calls != 1 || left != want || !strings.Contains(w.Header().Get("RateLimit"), fmt.Sprintf("r=%d", want)) {
@@ -328,7 +328,7 @@ func TestLoginsOfUsersAndAddresses(t *testing.T) {
 	})
 }
 
-// A denied request waits for the responses to others, which may bring tokens back, for a second at most.
+// A denied request waits for the responses to others, which may bring tokens back, for 5 seconds at most.
 func TestDeniedRequestsWaitForResponses(t *testing.T) {
 	for name, x := range map[string]struct {
 		runs     time.Duration // of the first request
@@ -337,9 +337,9 @@ func TestDeniedRequestsWaitForResponses(t *testing.T) {
 		status   int           // of the second request
 		waited   time.Duration
 	}{
-		"a success":             {100 * time.Millisecond, 200, 0, 200, 100 * time.Millisecond},
-		"a failure":             {100 * time.Millisecond, 401, 0, 429, 100 * time.Millisecond},
-		"a slow success":        {time.Minute, 200, 0, 429, time.Second},
+		"a success":             {95 * time.Millisecond, 200, 0, 200, 100 * time.Millisecond},
+		"a failure":             {95 * time.Millisecond, 401, 0, 429, 100 * time.Millisecond},
+		"a slow success":        {time.Minute, 200, 0, 429, 5 * time.Second},
 		"the client hangs up":   {time.Minute, 200, 200 * time.Millisecond, 429, 200 * time.Millisecond},
 		"no request is running": {0, 401, 0, 429, 0},
 	} {

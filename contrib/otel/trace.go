@@ -34,6 +34,9 @@ func Trace(l Limiter) Limiter { return traced{l} }
 
 type traced struct{ Limiter }
 
+// Unwrap lets the middlewares find the node, for the rules in force and for the admin page.
+func (t traced) Unwrap() any { return t.Limiter }
+
 func (t traced) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	d, err := t.Limiter.Take(ctx, rule, key, tokens)
 	setAttributes(ctx, rule, &d, err)

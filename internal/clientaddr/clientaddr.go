@@ -68,7 +68,7 @@ type Finder struct {
 	hops    hopList // nil for Single
 }
 
-// New returns a Finder. The error names every fault of cfg by its field.
+// New returns a Finder. The error names every invalid field of cfg.
 func New(cfg Config) (*Finder, error) {
 	f := &Finder{proxies: NewPrefixes(cfg.Proxies), cfg: cfg, hops: [...]hopList{forwardedFor{}, forwarded{}, nil}[cfg.Syntax]}
 	if f.cfg.PrefixV4 == 0 {
@@ -152,23 +152,14 @@ func (f *Finder) Key(client netip.Addr) string {
 	if client.Is6() {
 		bits = f.cfg.PrefixV6
 	}
-	var text [len("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff/128")]byte
 	if bits == client.BitLen() {
-		return string(client.AppendTo(text[:0]))
+		return client.String()
 	}
-	return string(netip.PrefixFrom(client, bits).Masked().AppendTo(text[:0]))
+	return netip.PrefixFrom(client, bits).Masked().String()
 }
 
-// DirectKey returns the result of Key for an IPv4 client that connects without a trusted proxy. An IPv4
-// address has only one valid spelling, so the key is a part of peer. ok is false for other peers.
-func (f *Finder) DirectKey(peer string) (key string, ok bool) {
-	host, port, _ := strings.Cut(peer, ":")
-	if f.cfg.PrefixV4 != ipv4Bits || !strings.Contains(host, ".") || !isPort(port) {
-		return "", false
-	}
-	a, err := netip.ParseAddr(host)
-	return host, err == nil && !f.trusts(a, 0)
-}
+// Bits returns the numbers of bits of an address that count.
+func (f *Finder) Bits() (v4, v6 int) { return f.cfg.PrefixV4, f.cfg.PrefixV6 }
 
 // Prefixes of IPv6 addresses that contain the IPv4 address of the client.
 var (

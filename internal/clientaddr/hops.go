@@ -43,16 +43,22 @@ func parseAddress(s string, isPort func(string) bool) (netip.Addr, bool) {
 	}
 	if inner, bracketed := strings.CutPrefix(s, "["); bracketed {
 		host, port, closed := strings.Cut(inner, "]")
-		if !closed || !strings.Contains(host, ":") || port != "" && !(port[0] == ':' && isPort(port[1:])) {
+		number, hasColon := strings.CutPrefix(port, ":")
+		hasPort := hasColon && isPort(number)
+		if port != "" && !hasPort {
+			return netip.Addr{}, false
+		}
+		if !closed || !strings.Contains(host, ":") {
 			return netip.Addr{}, false
 		}
 		return parseHost(host)
 	}
 	colon := strings.LastIndexByte(s, ':')
-	if colon < 0 || colon != strings.IndexByte(s, ':') {
-		if a, ok := parseHost(s); ok || colon < 0 {
-			return a, ok
-		}
+	if colon < 0 {
+		return parseHost(s)
+	}
+	if a, ok := parseHost(s); ok {
+		return a, true
 	}
 	if !isPort(s[colon+1:]) {
 		return netip.Addr{}, false

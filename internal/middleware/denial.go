@@ -3,7 +3,6 @@ package middleware
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
@@ -19,42 +18,66 @@ type Denial struct {
 
 // denial describes the denial of q, and counts it under the penalties.
 func (q *Request[R]) denial() *Denial {
-	d := &Denial{Place: -1, Undecided: true}
-	var longest time.Duration
-	for i := range q.Parts {
-		p := &q.Parts[i]
+	d := &Denial{Place: slices.IndexFunc(q.Parts, (*Part[R]).IsDenied), Undecided: true}
+	for i, p := range q.Parts {
 		if !p.IsDenied() {
 			continue
 		}
-		if d.Place < 0 || p.Decision.RetryAfter > longest {
-			d.Place, longest = i, p.Decision.RetryAfter
+		if p.Decision.RetryAfter > q.Parts[d.Place].Decision.RetryAfter {
+			d.Place = i
 		}
 		d.Violated = append(d.Violated, p.Decision.Limit.String())
-		d.Undecided = d.Undecided && p.Decision.Degraded && q.service.InForce(p.Rule).FailurePolicy() == bucket.Deny
+		d.Undecided = d.Undecided && q.failedClosed(p)
 	}
-	p := &q.Parts[d.Place]
-	rule, l := q.service.InForce(p.Rule), p.Decision.Limit
-	d.Penalized = p.Limit.IsPenalty || slices.Contains(rule.Penalties(), l) && !slices.Contains(rule.Limits(), l)
-	d.Impossible = !d.Undecided && longest == bucket.Never && l.Capacity() > 0
-	q.countDenial(!d.Penalized && !d.Undecided)
+	longest := q.Parts[d.Place]
+	d.Penalized = q.isPenalized(longest)
+	isTooCostly := longest.Decision.RetryAfter == bucket.Never && longest.Decision.Limit.Capacity() > 0
+	d.Impossible = isTooCostly && !d.Undecided
+	if !d.Penalized && !d.Undecided {
+		q.chargePenalties()
+	}
 	return d
 }
 
-// countDenial tells all limits around the request about a denial, and charges their penalties. The
-// request around a denied message was not denied, and stays charged.
-func (q *Request[R]) countDenial(penalties bool) {
-	isInside := !q.IsMessage
+// failedClosed reports whether the failure policy Deny has denied p.
+func (q *Request[R]) failedClosed(p *Part[R]) bool {
+	return p.Decision.Degraded && q.service.InForce(p.Rule).FailurePolicy() == bucket.Deny
+}
+
+// isPenalized reports whether a penalty has denied p.
+func (q *Request[R]) isPenalized(p *Part[R]) bool {
+	if p.Limit.IsPenalty {
+		return true
+	}
+	rule, l := q.service.InForce(p.Rule), p.Decision.Limit
+	return slices.Contains(rule.Penalties(), l) && !slices.Contains(rule.Limits(), l)
+}
+
+// markDenied tells the requests around q that q doesn't go on. The request around a denied message was
+// not denied, and stays charged.
+func (q *Request[R]) markDenied() {
+	if q.IsMessage {
+		return
+	}
 	for ; q != nil; q = q.outer {
-		if isInside {
-			q.deniedInside.Store(true)
-		}
-		for i := range q.Parts {
-			if p := &q.Parts[i]; p.Limit.IsPenalty && penalties {
-				_, err := q.service.limiter.Take(context.WithoutCancel(q.Context), p.Rule, p.Key, 1)
-				if err != nil {
-					q.service.report(q, "a denial is not counted", p.Rule.Name(), err)
-				}
+		q.deniedInside.Store(true)
+	}
+}
+
+// chargePenalties counts a denial under the penalties of q and of the requests around q.
+func (q *Request[R]) chargePenalties() {
+	var calls []func()
+	for o := q; o != nil; o = o.outer {
+		for _, p := range o.Parts {
+			if !p.Limit.IsPenalty {
+				continue
 			}
+			calls = append(calls, func() {
+				if _, err := o.service.limiter.Take(context.WithoutCancel(o.Context), p.Rule, p.Key, 1); err != nil {
+					o.service.Report(o, "a denial is not counted", p.Rule.Name(), "error", err)
+				}
+			})
 		}
 	}
+	inParallel(calls)
 }

@@ -42,59 +42,67 @@ func WithMissing(text string, err error) string {
 const maxKey = 256
 
 // All combines keys. Different lists of keys have different results.
-func All[K ~func(R) (string, error), R any](keys []K) K {
+func All[R any](keys ...Key[R]) Key[R] {
 	if len(keys) == 1 {
 		return keys[0]
 	}
+	source, ofRequest, ofValues := combined("all", keys)
+	source.Key = joined(ofValues)
+	return Key[R]{Of: joined(ofRequest), Source: source}
+}
+
+func joined[R any](keys []func(R) (string, error)) func(R) (string, error) {
 	return func(r R) (string, error) {
 		parts := make([]string, len(keys))
 		for i, key := range keys {
-			var err error
-			if parts[i], err = KeyOf(key, r); err != nil {
+			part, err := keyOf(key, r)
+			if err != nil {
 				return "", err
 			}
+			parts[i] = part
 		}
 		return joinKeys(parts), nil
 	}
 }
 
 // Hashed replaces keys by their digests.
-func Hashed[K ~func(R) (string, error), R any](key K) K {
+func Hashed[R any](key Key[R]) Key[R] {
+	return Map("hashed", key, func(text string) string { return digest(text) })
+}
+
+// IgnoreCase makes one key of all spellings that differ only in case, or in white space at the ends.
+func IgnoreCase[R any](key Key[R]) Key[R] {
+	return Map("ignore case", key, func(text string) string {
+		return strings.ToLower(strings.ToUpper(strings.TrimSpace(text))) // upper case first, for letters such as ſ and ı
+	})
+}
+
+// Map applies f to the keys of a function. name describes f.
+func Map[R any](name string, key Key[R], f func(string) string) Key[R] {
+	source, _, _ := combined(name, []Key[R]{key})
+	source.Key = mapped(key.Source.Key, f)
+	return Key[R]{Of: mapped(key.Of, f), Source: source}
+}
+
+func mapped[R any](key func(R) (string, error), f func(string) string) func(R) (string, error) {
 	return func(r R) (string, error) {
-		text, err := KeyOf(key, r)
+		text, err := keyOf(key, r)
 		if err != nil {
 			return "", err
 		}
-		return digest(text), nil
+		return orMissing(f(text), errEmptyKey)
 	}
 }
 
-// FieldKey returns the key for the value of a header field. The key lacks the parts of a credential that
-// have several valid spellings: the scheme Bearer, and the signature of a JWT.
-func FieldKey(name, value string) string {
-	if strings.EqualFold(name, "Authorization") {
-		if scheme, rest, _ := strings.Cut(value, " "); rest != "" && strings.EqualFold(scheme, "Bearer") {
-			value = strings.Trim(rest, " \t")
-		}
-	}
-	return WithoutSignature(value)
-}
+var errEmptyKey = fmt.Errorf("%w: empty", ErrNoKey)
 
-// WithoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Other texts stay the same.
-func WithoutSignature(text string) string {
-	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
-		return text[:strings.LastIndexByte(text, '.')]
-	}
-	return text
-}
-
-// KeyOf calls key, and returns an error for an empty key.
-func KeyOf[K ~func(R) (string, error), R any](key K, r R) (string, error) {
+// keyOf calls key, and returns an error for an empty key.
+func keyOf[R any](key func(R) (string, error), r R) (string, error) {
 	text, err := key(r)
-	if err == nil && text == "" {
-		err = fmt.Errorf("%w: empty", ErrNoKey)
+	if err != nil {
+		return "", err
 	}
-	return text, err
+	return orMissing(text, errEmptyKey)
 }
 
 // joinKeys combines at least two keys. Different keys have different results. A digest contains no
@@ -149,16 +157,17 @@ func digest(texts ...string) string {
 	return hex.EncodeToString(h.Sum(block[:0])[:16])
 }
 
-// MustKeys returns a copy of keys, and panics if keys is empty or a key is nil. function is the name of
-// the caller.
-func MustKeys[K ~func(R) (string, error), R any](function string, keys ...K) []K {
+// MustKeys describes keys, and panics if keys is empty or a key is nil. function is the name of the caller.
+func MustKeys[F ~func(R) (string, error), R any](function string, describe func(F) Key[R], keys []F) []Key[R] {
 	if len(keys) == 0 {
 		panic(function + " needs a key function")
 	}
+	described := make([]Key[R], len(keys))
 	for i, key := range keys {
 		if key == nil {
 			panic(fmt.Sprintf("%s: key function %d is nil", function, i))
 		}
+		described[i] = describe(key)
 	}
-	return append([]K(nil), keys...)
+	return described
 }

@@ -12,7 +12,7 @@ import (
 type Limit[R any] struct {
 	Rule     *bucket.Rule
 	RuleBy   func(R) *bucket.Rule // chooses the rule, or nil
-	Key      func(R) (string, error)
+	Key      Key[R]
 	PerRoute bool           // Key is to contain the route
 	Skips    []func(R) bool // exempt requests
 
@@ -34,15 +34,16 @@ type WaitFunc func(ctx context.Context, rule *bucket.Rule, key string, tokens in
 // With returns the settings c for a further rule. Costs that are set for all limits of a service have no
 // meaning for penalties and for limits on running requests, and a penalty counts the denials of all routes.
 func (c Limit[R]) With(rule *bucket.Rule, ruleBy func(R) *bucket.Rule, isPenalty bool) Limit[R] {
-	if isPenalty || rule != nil && isConcurrent(rule) {
+	takesSlots := rule != nil && isConcurrent(rule)
+	if isPenalty || takesSlots {
 		c = Limit[R]{Key: c.Key, Skips: c.Skips, Cost: 1, PerRoute: c.PerRoute && !isPenalty}
 	}
 	c.Rule, c.RuleBy, c.IsPenalty = rule, ruleBy, isPenalty
 	return c
 }
 
-// Faults reports contradictory settings.
-func (c *Limit[R]) Faults() (errs []error) {
+// Validate reports contradictory settings.
+func (c *Limit[R]) Validate() (errs []error) {
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
 			errs = append(errs, fmt.Errorf(format, args...))
@@ -59,7 +60,8 @@ func (c *Limit[R]) Faults() (errs []error) {
 	check(!c.LookFirst || ways > 0, "LookFirst charges nothing without a cost by the response; add CostAfter or OnlyStatus, or leave LookFirst out")
 	hasCost := c.HasCost || c.CostBy != nil || ways > 0
 	check(!c.IsPenalty || !hasCost, "a penalty counts denials, and each denial costs one token; leave the cost out")
-	check(c.Wait == nil || !c.LookFirst && !c.IsPenalty, "Wait has no effect on a penalty or with LookFirst; leave one out")
+	onlyLooks := c.LookFirst || c.IsPenalty
+	check(c.Wait == nil || !onlyLooks, "Wait has no effect on a penalty or with LookFirst; leave one out")
 	if c.Rule == nil {
 		return errs
 	}
@@ -80,8 +82,11 @@ func (c *Limit[R]) Faults() (errs []error) {
 
 // ByResponse reports whether the true cost is known only after the handler.
 func (c *Limit[R]) ByResponse() bool {
-	return c.CostAfter != nil || c.Statuses != nil || c.CostByHandler
+	return c.byStatus() || c.CostByHandler
 }
+
+// byStatus reports whether the true cost depends on the status of the response.
+func (c *Limit[R]) byStatus() bool { return c.CostAfter != nil || c.Statuses != nil }
 
 func isConcurrent(rule *bucket.Rule) bool {
 	_, ok := rule.Concurrent()

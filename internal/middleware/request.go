@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,32 +14,54 @@ import (
 // Request is a request on its way through the limits of one middleware. A Request is also the context
 // for the handler, so that the handler and the middlewares inside find the Request.
 type Request[R any] struct {
-	context.Context           // of the client's request
-	Parts           []Part[R] // the charges
+	context.Context            // of the client's request
+	Parts           []*Part[R] // the charges
 	// IsMessage marks a message within an admitted request. The message has charges of its own, even
 	// if a middleware around the message has the same limit.
 	IsMessage bool
 
-	deniedInside atomic.Bool // a limit inside of the handler has denied the request
 	service      *Service
 	limits       []Limit[R]
 	outer        *Request[R]           // of the next middleware around this one, or nil
-	one          [1]Part[R]            // the space of Parts in the usual case
+	deniedInside atomic.Bool           // a limit inside of the handler has denied the request
 	cost         atomic.Pointer[int64] // set by SetCost, or nil
+	stalled      atomic.Bool           // the response has already waited for a silent replica
+
+	mu       sync.Mutex // guards the fields below
+	releases []func()   // free the slots
+	released bool
 }
 
 // Part is a charge under one limit, with its decision.
 type Part[R any] struct {
 	Limit    *Limit[R]
-	Place    int // of Limit in the list given to Admit
 	Rule     *bucket.Rule
 	Key      string // may be a credential
 	Decision bucket.Decision
 	Decided  bool // Decision is valid
-	running  bool // the true cost is unknown, and denied requests may wait for it
-	tokens   int64
-	settled  *bucket.Decision // after the true cost was charged, or nil
-	release  func()           // frees the slot, or nil
+
+	tokens  int64            // the cost before the response
+	settled *bucket.Decision // the state after the last settlement that was answered, or nil
+	pending *int64           // the cost of a settlement that wasn't answered, or nil
+}
+
+// IsDenied reports whether the limit has denied the request.
+func (p *Part[R]) IsDenied() bool { return p.Decided && !p.Decision.Allowed }
+
+// IsShown reports whether the client is told about the limit. A penalty shows only when it denies.
+func (p *Part[R]) IsShown() bool {
+	if p.Limit.IsPenalty {
+		return p.IsDenied()
+	}
+	return p.Decided
+}
+
+// State returns the decision, or the state of the key after the true cost was charged.
+func (p *Part[R]) State() *bucket.Decision {
+	if p.settled != nil {
+		return p.settled
+	}
+	return &p.Decision
 }
 
 // requestKey is the key of a Request in its own context.
@@ -61,9 +84,18 @@ func From[R any](ctx context.Context) *Request[R] {
 	return q
 }
 
+// Outermost returns the context that the first middleware around the request was given.
+func (q *Request[R]) Outermost() context.Context {
+	for q.outer != nil {
+		q = q.outer
+	}
+	return q.Context
+}
+
 // Admit charges the request r under the limits, or under none of them. If the result is nil and nil,
 // the request may go on; the caller must call Release at the end. The error is a [*RequestError] if r
-// can't be charged, or else the reason why there is no decision.
+// can't be charged, or else the reason why there is no decision. A request without a decision never
+// goes on, whatever the failure policies are: a client can cause this by a short deadline.
 //
 // ctx is the context of the client's request. The context of r must be q, so that key functions find the log.
 func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r R) (*Denial, error) {
@@ -71,216 +103,140 @@ func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r
 	if err := q.addParts(r); err != nil {
 		return nil, err
 	}
-	var err error
-	if q.canShrink() {
-		err = q.decideInTurn()
-	} else {
-		err = q.decide()
-	}
+	err := q.decideOrQueue()
 	if err == nil && !q.isDenied() {
-		q.begin() // others may count on the response while this request waits
-		if err = q.waitForTurn(); err == nil {
-			return nil, nil
-		}
+		err = q.waitForTurn()
 	}
-	q.refund()
-	q.Release()
-	if err != nil {
-		q.countDenial(false) // the limits around q give their charges back, too
+	switch {
+	case err != nil:
+		q.giveBack()
+		q.markDenied() // the limits around q give their charges back, too
 		return nil, err
+	case q.isDenied():
+		q.giveBack()
+		q.markDenied()
+		return q.denial(), nil
 	}
-	return q.denial(), nil
+	return nil, nil
 }
 
 // addParts finds the charges for the request r: a part for each limit, except for exemptions and for
 // charges by an outer middleware.
 func (q *Request[R]) addParts(r R) error {
-	space, n := q.one[:], 0
-	if len(q.limits) > 1 {
-		space = make([]Part[R], len(q.limits))
-	}
 	for i := range q.limits {
-		c, p := &q.limits[i], &space[n]
-		if c.skip(r) {
+		limit := &q.limits[i]
+		if limit.skip(r) {
 			continue
 		}
-		p.Limit, p.Place, p.Rule = c, i, c.Rule
-		if c.RuleBy != nil {
-			if p.Rule = c.RuleBy(r); p.Rule == nil {
-				continue
-			}
+		p, err := q.newPart(limit, r)
+		// A function that looks up the user or the plan finds nothing once the context has ended. The
+		// client decides when that is, and must not become exempt by it.
+		if ended := q.ended(); ended != nil {
+			return ended
 		}
-		err := p.fill(r)
-		switch {
-		case errors.Is(err, ErrExempt):
-			continue
-		case err != nil && q.service.InForce(p.Rule).Mode() != bucket.Enforce:
-			q.service.report(q, "a request can't be charged, and would be refused in the mode enforce", p.Rule.Name(), err)
-		case err != nil:
-			q.service.report(q, "a request can't be charged, and is refused; check the functions for key and cost, or give such requests a key with FirstOf", p.Rule.Name(), err)
+		if err != nil {
 			return err
-		case q.IsMessage || !q.hasCharged(p.Rule, p.Key):
-			n++
-			q.Parts = space[:n]
+		}
+		if p == nil {
+			continue
+		}
+		if q.IsMessage || !q.hasCharged(p) {
+			q.Parts = append(q.Parts, p)
 		}
 	}
 	return nil
+}
+
+// ended is Err, but doesn't wait for the timer of the deadline: a database may notice the deadline first.
+func (q *Request[R]) ended() error {
+	if deadline, ok := q.Deadline(); ok && time.Until(deadline) <= 0 {
+		return context.DeadlineExceeded
+	}
+	return q.Err()
+}
+
+// newPart returns the charge for r under a limit, or nil if r is exempt.
+func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
+	p := &Part[R]{Limit: limit, Rule: limit.Rule}
+	if limit.RuleBy != nil {
+		p.Rule = limit.RuleBy(r)
+		if p.Rule == nil {
+			return nil, nil
+		}
+		q.service.noteChoice(q, p.Rule, &limit.Key.Source)
+	}
+	err := p.fill(r)
+	switch {
+	case err == nil:
+		return p, nil
+	case errors.Is(err, ErrExempt), q.ended() != nil:
+		return nil, nil
+	case q.service.InForce(p.Rule).Mode() != bucket.Enforce:
+		q.service.Report(q, "a request can't be charged, and would be refused in the mode enforce", p.Rule.Name(), "error", err)
+		return nil, nil
+	}
+	q.service.Report(q, "a request can't be charged, and is refused; check the functions for key and cost, or give such requests a key with FirstOf", p.Rule.Name(), "error", err)
+	return nil, err
 }
 
 // fill sets the key and the tokens of p.
-func (p *Part[R]) fill(r R) (err error) {
-	if p.Key, err = KeyOf(p.Limit.Key, r); err != nil {
+func (p *Part[R]) fill(r R) error {
+	key, err := keyOf(p.Limit.Key.Of, r)
+	if err != nil {
 		return &RequestError{Err: err}
 	}
-	if p.tokens, err = p.Limit.tokens(r); err != nil {
+	tokens, err := p.Limit.tokens(r)
+	if err != nil {
 		return &RequestError{Err: err, ByCost: true}
 	}
+	p.Key, p.tokens = key, tokens
 	return nil
 }
 
-// hasCharged reports whether q or a request around q has a charge for the key under the rule.
-func (q *Request[R]) hasCharged(rule *bucket.Rule, key string) bool {
+// hasCharged reports whether q or a request around q has a charge for the key and the rule of p.
+func (q *Request[R]) hasCharged(p *Part[R]) bool {
+	name := p.Rule.Name()
 	for outer := q; outer != nil; outer = outer.outer {
-		for i := range outer.Parts {
-			p := &outer.Parts[i]
-			if p.Key != key || p.Rule.Name() != rule.Name() {
+		for _, other := range outer.Parts {
+			if other.Key != p.Key || other.Rule.Name() != name {
 				continue
 			}
-			if p.Rule == rule || p.Rule.Text() == rule.Text() {
-				q.service.report(q, "a limit is applied twice, and only the first counts, with its cost and options; leave one out", rule.Name(), nil)
+			if other.Rule == p.Rule || other.Rule.Text() == p.Rule.Text() {
+				q.service.Report(q, "a limit is applied twice, and only the first counts, with its cost and options; leave one out", name)
 				return true
 			}
-			q.service.report(q, "two rules with one name have different limits, and share their buckets; rename one", rule.Name(), nil)
+			q.service.Report(q, differentLimits, name, "first", other.Rule.Text(), "second", p.Rule.Text())
 		}
 	}
 	return false
 }
 
-// decide decides the parts. First come the questions that need no refund if another limit denies the
-// request: penalties, looks, slots. Last come the limits under which the request waits.
-func (q *Request[R]) decide() error {
-	limiter := q.service.limiter
-	rates, rate, waits := 0, 0, false
-	for i := range q.Parts {
-		p := &q.Parts[i]
-		var err error
-		switch {
-		case p.Limit.IsPenalty || p.Limit.LookFirst:
-			p.Decision, err = limiter.Peek(q.Context, p.Rule, p.Key, 1)
-		case isConcurrent(p.Rule):
-			p.release, p.Decision, err = limiter.Acquire(q.Context, p.Rule, p.Key)
-		case p.Limit.Wait != nil:
-			waits = true
-			continue
-		default:
-			rates, rate = rates+1, i
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if p.Decided = true; !p.Decision.Allowed {
-			return nil
+// Nearest returns the part that is nearest to a denial, among all limits around the handler with the
+// context ctx. The result is nil if no limit has decided the request.
+func Nearest[R any](ctx context.Context) (nearest *Part[R]) {
+	for q := From[R](ctx); q != nil; q = q.outer {
+		for _, p := range q.Parts {
+			if !p.Decided || p.Limit.IsPenalty {
+				continue
+			}
+			if nearest == nil || p.Decision.Remaining < nearest.Decision.Remaining {
+				nearest = p
+			}
 		}
 	}
-	var err error
-	switch rates {
-	case 0:
-	case 1:
-		p := &q.Parts[rate]
-		p.Decision, err = limiter.Take(q.Context, p.Rule, p.Key, p.tokens)
-		p.Decided = err == nil
-	default:
-		err = q.takeAll(rates)
-	}
-	if err != nil || !waits || q.isDenied() {
-		return err
-	}
-	return q.waitForTokens()
+	return nearest
 }
 
-// takeAll decides all n parts without a decision and without a wait.
-func (q *Request[R]) takeAll(n int) error {
-	charges, parts := make([]bucket.Charge, 0, n), make([]*Part[R], 0, n)
-	for i := range q.Parts {
-		if p := &q.Parts[i]; !p.Decided && p.Limit.Wait == nil {
-			charges, parts = append(charges, bucket.Charge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens}), append(parts, p)
-		}
+// inParallel calls the functions, and returns when all have returned. Each may wait for another replica,
+// and a response should wait only once.
+func inParallel(calls []func()) {
+	if len(calls) == 0 {
+		return
 	}
-	decisions, err := q.service.limiter.TakeAll(q.Context, charges)
-	if err == nil && len(decisions) != n {
-		err = fmt.Errorf("TakeAll returned %d decisions for %d charges", len(decisions), n)
+	var others sync.WaitGroup
+	for _, call := range calls[1:] {
+		others.Go(call)
 	}
-	if err != nil {
-		return err
-	}
-	for i, p := range parts {
-		p.Decision, p.Decided = decisions[i], true
-	}
-	return nil
-}
-
-// waitForTokens decides the parts that wait.
-func (q *Request[R]) waitForTokens() (err error) {
-	for i := range q.Parts {
-		p := &q.Parts[i]
-		if p.Decided {
-			continue
-		}
-		if p.Decision, err = p.Limit.Wait(q.Context, p.Rule, p.Key, p.tokens); err != nil {
-			return err
-		}
-		if p.Decided = true; !p.Decision.Allowed {
-			return nil
-		}
-	}
-	return nil
-}
-
-func (q *Request[R]) isDenied() bool { return q.firstDenied() != nil }
-
-func (q *Request[R]) firstDenied() *Part[R] {
-	for i := range q.Parts {
-		if p := &q.Parts[i]; p.IsDenied() {
-			return p
-		}
-	}
-	return nil
-}
-
-// IsDenied reports whether the limit has denied the request.
-func (p *Part[R]) IsDenied() bool { return p.Decided && !p.Decision.Allowed }
-
-// waitForTurn waits for the turn of the request in all queues. waitForTurn returns an error if the
-// context ends earlier, and returns at once if the deadline is too early.
-func (q *Request[R]) waitForTurn() error {
-	var delay time.Duration
-	for i := range q.Parts {
-		if p := &q.Parts[i]; p.Limit.Wait == nil {
-			delay = max(delay, p.Decision.Delay)
-		}
-	}
-	if delay == 0 {
-		return nil
-	}
-	if deadline, ok := q.Deadline(); ok && time.Until(deadline) < delay {
-		return context.DeadlineExceeded
-	}
-	select {
-	case <-time.After(delay):
-		return nil
-	case <-q.Done():
-		return q.Err()
-	}
-}
-
-// Release frees the slots of the request. A second call has no effect.
-func (q *Request[R]) Release() {
-	q.end()
-	for i := range q.Parts {
-		if release := q.Parts[i].release; release != nil {
-			q.Parts[i].release = nil
-			release()
-		}
-	}
+	calls[0]()
+	others.Wait()
 }

@@ -4,7 +4,7 @@
 //	var q middleware.Request[*http.Request]
 //	denial, err := q.Admit(r.Context(), service, limits, r.WithContext(&q))
 //	... // answer the request, or call its handler with the context q
-//	q.Settle(status, failed, response)
+//	q.Settle(outcome)
 //	q.Release()
 package middleware
 
@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
 // Limiter decides about requests. *cluster.Node is a Limiter. The methods are explained at
@@ -31,19 +32,41 @@ type Limiter interface {
 // Service is what all limits of a service share. A Service is safe for concurrent use.
 type Service struct {
 	limiter Limiter
-	name    string       // of the package that reports mistakes
-	log     *slog.Logger // nil for slog.Default
-
-	unsettled unsettled
+	node    any              // the limiter without its wrappers
+	catalog *catalog.Catalog // shared with the other services of the node
+	name    string           // of the package that reports mistakes
+	log     *slog.Logger     // nil for slog.Default
+	queues  queues
 
 	mu       sync.Mutex // guards the fields below
 	rules    map[string]*bucket.Rule
-	reported map[[2]string]bool
+	reported map[mistake]bool
 }
+
+// mistake is a warning about a rule.
+type mistake struct{ message, rule string }
+
+// maxReports bounds the memory for reports about rules that a service makes for each request.
+const maxReports = 1000
 
 // NewService returns a Service whose messages in the log begin with name.
 func NewService(name string, l Limiter) *Service {
-	return &Service{limiter: l, name: name, rules: map[string]*bucket.Rule{}, reported: map[[2]string]bool{}}
+	node := unwrap(l)
+	return &Service{
+		limiter: l, node: node, catalog: catalog.Of(node), name: name,
+		rules: map[string]*bucket.Rule{}, reported: map[mistake]bool{},
+	}
+}
+
+// unwrap returns the limiter inside of wrappers such as that of contrib/otel.
+func unwrap(limiter any) any {
+	for {
+		wrapper, ok := limiter.(interface{ Unwrap() any })
+		if !ok {
+			return limiter
+		}
+		limiter = wrapper.Unwrap()
+	}
 }
 
 // SetLog replaces slog.Default. SetLog must be called before the first request.
@@ -60,7 +83,7 @@ func (s *Service) Log() *slog.Logger {
 // InForce returns the rule by which the limiter decides. An operator can replace the rules of a
 // cluster.Node.
 func (s *Service) InForce(rule *bucket.Rule) *bucket.Rule {
-	if node, ok := s.limiter.(replacer); ok {
+	if node, ok := s.node.(replacer); ok {
 		return node.InForce(rule)
 	}
 	return rule
@@ -70,35 +93,69 @@ type replacer interface {
 	InForce(*bucket.Rule) *bucket.Rule
 }
 
-// report logs a mistake once for each rule.
-func (s *Service) report(ctx context.Context, message, rule string, err error) {
-	mistake := [2]string{message, rule}
+// Report logs a mistake once for each rule. args are further attributes, as for slog.
+func (s *Service) Report(ctx context.Context, message, rule string, args ...any) {
+	m := mistake{message, rule}
 	s.mu.Lock()
-	again := s.reported[mistake] || len(s.reported) == maxReports
-	if !again {
-		s.reported[mistake] = true
+	isNew := !s.reported[m] && len(s.reported) < maxReports
+	if isNew {
+		s.reported[m] = true
 	}
 	s.mu.Unlock()
-	if !again {
-		s.Log().WarnContext(ctx, s.name+": "+message, "rule", rule, "error", err)
+	if isNew {
+		s.Log().WarnContext(ctx, s.name+": "+message, append([]any{"rule", rule}, args...)...)
 	}
 }
 
-// maxReports bounds the memory for reports about rules that a service makes for each request.
-const maxReports = 1000
+// Warnings about limits that share buckets.
+const (
+	differentLimits = "two rules with one name have different limits, and share their buckets; rename one"
+	differentKeys   = "one rule is used with two key functions: one client can get two buckets, and two clients can get the same; give each key function a rule with its own name, or combine the functions with FirstOf"
+)
 
-// Register reports a rule that has the name of another rule, but not the same limits. Rules with the
-// same name share their buckets.
-func (s *Service) Register(rule *bucket.Rule) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first := s.rules[rule.Name()]
-	if first == nil {
-		s.rules[rule.Name()] = rule
+// Register adds a limit to the catalog of the node. rule is nil for RuleBy.
+//
+// Rules with the same name share their buckets, so different limits under one name are an error within
+// a service. Between services they are a warning, because a program may build its handlers again with
+// new limits.
+func (s *Service) Register(rule *bucket.Rule, source catalog.Source) error {
+	if rule == nil {
+		catalog.Add(s.catalog, catalog.Entry{Source: source})
 		return nil
 	}
-	if !slices.Equal(first.Limits(), rule.Limits()) || !slices.Equal(first.Penalties(), rule.Penalties()) || first.FailurePolicy() != rule.FailurePolicy() {
+	if first := s.firstWithName(rule); !haveSameLimits(first, rule) {
 		return fmt.Errorf("two rules with one name share their buckets, but %q and %q have different limits; choose another name", first, rule)
 	}
+	ctx := context.Background()
+	for _, other := range catalog.Add(s.catalog, catalog.Entry{Rule: rule, Source: source}) {
+		if !haveSameLimits(other.Rule, rule) {
+			s.Report(ctx, differentLimits, rule.Name(), "first", other.Rule.Text(), "second", rule.Text())
+		}
+		if other.Source.Text != source.Text {
+			s.Report(ctx, differentKeys, rule.Name(), "first", other.Source.Text, "second", source.Text)
+		}
+	}
 	return nil
+}
+
+// firstWithName returns the first registered rule with the name of rule, which may be rule itself.
+func (s *Service) firstWithName(rule *bucket.Rule) *bucket.Rule {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.rules[rule.Name()] == nil {
+		s.rules[rule.Name()] = rule
+	}
+	return s.rules[rule.Name()]
+}
+
+// noteChoice is Register for a rule that RuleBy has chosen. Such rules may differ in their limits: the
+// plans of a product share a name, so that a customer keeps the usage.
+func (s *Service) noteChoice(ctx context.Context, rule *bucket.Rule, source *catalog.Source) {
+	if first := catalog.NoteChoice(s.catalog, rule.Name(), source); first != source.Text {
+		s.Report(ctx, differentKeys, rule.Name(), "first", first, "second", source.Text)
+	}
+}
+
+func haveSameLimits(a, b *bucket.Rule) bool {
+	return slices.Equal(a.Limits(), b.Limits()) && slices.Equal(a.Penalties(), b.Penalties()) && a.FailurePolicy() == b.FailurePolicy()
 }

@@ -2,133 +2,174 @@ package middleware
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// Settle replaces the charges by the true costs, when the status and the response are known. failed
-// says whether the status is an error.
-func (q *Request[R]) Settle(status int, failed bool, response any) {
-	for i := range q.Parts {
-		p := &q.Parts[i]
-		if cost, known := q.trueCost(p, status, failed, response); known {
-			q.settle(p, cost)
-		}
-	}
-	q.end()
+// Outcome says how a request has ended.
+type Outcome struct {
+	Status   int  // of HTTP or gRPC
+	Failed   bool // Status is an error
+	Response any  // for Limit.CostAfter
+	// Unseen means that Status may not be the result of the handler's work: the handler has panicked or
+	// was cut short, or its result is written outside of the middleware. Such an outcome lowers no charge.
+	Unseen bool
 }
 
-// ReportNoStatus logs the limits that charge by the status, after a handler has written no response.
-func (q *Request[R]) ReportNoStatus() {
-	for i := range q.Parts {
-		if p := &q.Parts[i]; p.Limit.Statuses != nil || p.Limit.CostAfter != nil {
-			q.service.report(q, "a handler has written no response, and is charged as for the status 200; if the router writes errors later, put the limit around the router", p.Rule.Name(), nil)
+// Settle replaces the charges by the true costs. Call it at most once.
+func (q *Request[R]) Settle(o Outcome) {
+	var calls []func()
+	for _, p := range q.Parts {
+		cost, known := q.trueCost(p, o)
+		if !known {
+			continue
+		}
+		calls = q.appendSettlement(calls, p, cost)
+		if p.hasLedger() && cost > 0 && !p.Decision.Degraded {
+			calls = append(calls, func() { q.chargeLedger(p, cost) })
 		}
 	}
+	inParallel(calls)
 }
 
-// ReportNoResponse logs the limits that charge by the response, for Allow of grpcmw. A panic, as in httpmw,
-// would end the process.
-func (q *Request[R]) ReportNoResponse() {
-	for i := range q.Parts {
-		if p := &q.Parts[i]; p.Limit.ByResponse() {
-			q.service.report(q, "a limit charges by the response, which Allow doesn't see; use the interceptors, or leave the option out", p.Rule.Name(), nil)
-		}
-	}
-}
-
-// trueCost returns the cost of a request by its response; known is false if the first charge stays.
-func (q *Request[R]) trueCost(p *Part[R], status int, failed bool, response any) (cost int64, known bool) {
+// trueCost returns the cost of a request by its outcome; known is false if the outcome says nothing about it.
+func (q *Request[R]) trueCost(p *Part[R], o Outcome) (cost int64, known bool) {
+	wasDenied := q.deniedInside.Load() && o.Failed
 	switch {
-	case !p.Limit.ByResponse() && !q.deniedInside.Load(), !q.canSettle(p):
+	case !p.Limit.ByResponse() && !wasDenied:
+		return 0, false
+	case !q.canSettle(p):
 		return 0, false
 	case p.Limit.CostByHandler && q.cost.Load() != nil:
 		return *q.cost.Load(), true
-	case slices.Contains(p.Limit.Statuses, status):
+	case slices.Contains(p.Limit.Statuses, o.Status):
 		return p.tokens, true
-	case p.Limit.Statuses != nil || q.deniedInside.Load() && failed:
+	case wasDenied:
 		return 0, true
-	case p.Limit.CostAfter != nil:
-		return max(0, p.Limit.CostAfter(status, response)), true
+	case !p.Limit.byStatus():
+		return 0, false
 	}
-	return 0, false
+	if p.Limit.CostAfter != nil {
+		cost = max(0, p.Limit.CostAfter(o.Status, o.Response))
+	}
+	if o.Unseen {
+		cost = max(cost, p.tokens)
+	}
+	return cost, true
 }
 
 // canSettle reports whether p was charged tokens, or would have been.
 func (q *Request[R]) canSettle(p *Part[R]) bool {
-	return !p.Limit.IsPenalty && !isConcurrent(p.Rule) && !p.Decision.WouldDeny && q.service.InForce(p.Rule).Mode() != bucket.Off
+	if p.Limit.IsPenalty || isConcurrent(p.Rule) {
+		return false
+	}
+	isFree := p.Decision.WouldDeny || p.Decision.Receipt.IsFree()
+	return !isFree && q.service.InForce(p.Rule).Mode() != bucket.Off
 }
 
-// settle replaces the charge of p by the true cost. If the limiter doesn't answer, the charge stays.
-func (q *Request[R]) settle(p *Part[R], cost int64) {
-	receipt := p.State().Receipt
-	if cost == receipt.Tokens() {
-		return
-	}
-	d, err := q.service.limiter.Settle(context.WithoutCancel(q.Context), p.Rule, p.Key, receipt, cost)
-	if err != nil {
-		q.service.report(q, "the true cost of a request is not charged", p.Rule.Name(), err)
-		return
-	}
-	d.Allowed = true
-	p.settled = &d
+// ChargesByStatus reports whether a limit of the request needs its status.
+func (q *Request[R]) ChargesByStatus() bool {
+	return slices.ContainsFunc(q.Parts, func(p *Part[R]) bool { return p.Limit.byStatus() })
 }
 
-// refund gives all charges back.
-func (q *Request[R]) refund() {
-	for i := range q.Parts {
-		q.settle(&q.Parts[i], 0)
+// ReportUnseen logs, once for each limit that charges by the status, that the service hides the status.
+// cause says how, and what to do.
+func (q *Request[R]) ReportUnseen(cause string) {
+	for _, p := range q.Parts {
+		if p.Limit.byStatus() {
+			q.service.Report(q, "a limit can't see how a request has ended, so the request stays charged: "+cause, p.Rule.Name())
+		}
 	}
 }
 
-// State returns the decision, or the state of the key after the true cost was charged.
-func (p *Part[R]) State() *bucket.Decision {
-	if p.settled != nil {
-		return p.settled
+// SettleAllowed is Settle for Allow of grpcmw, which sees no response. A panic, as in httpmw, would end
+// the process.
+func (q *Request[R]) SettleAllowed() {
+	var calls []func()
+	for _, p := range q.Parts {
+		if !p.Limit.ByResponse() || !q.canSettle(p) {
+			continue
+		}
+		q.service.Report(q, "a limit charges by the response, which Allow doesn't see, so every call is charged; use the interceptors, or leave the option out", p.Rule.Name())
+		calls = q.appendSettlement(calls, p, p.tokens)
 	}
-	return &p.Decision
+	inParallel(calls)
+}
+
+// giveBack undoes the charges of a request that doesn't go on, and frees its slots.
+func (q *Request[R]) giveBack() {
+	var calls []func()
+	for _, p := range q.Parts {
+		if !p.Decision.Receipt.IsFree() {
+			calls = q.appendSettlement(calls, p, 0)
+		}
+	}
+	inParallel(calls)
+	q.freeSlots()
+}
+
+// appendSettlement appends the call that replaces the charge of p by cost, if one is needed.
+func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []func() {
+	receipt, tokens := p.State().Receipt, cost
+	if p.pending != nil {
+		// The node may still finish the earlier settlement, so the receipt is spent. Only a surplus can
+		// be charged without one.
+		receipt, tokens = bucket.Receipt{}, max(0, cost-*p.pending)
+	}
+	if tokens == receipt.Tokens() {
+		return calls
+	}
+	return append(calls, func() {
+		d, err := q.service.limiter.Settle(context.WithoutCancel(q.Context), p.Rule, p.Key, receipt, tokens)
+		if err != nil || d.Degraded {
+			q.stalled.Store(true)
+		}
+		if err != nil {
+			q.service.Report(q, "the true cost of a request may not be charged", p.Rule.Name(), "error", err)
+		}
+		if err != nil || p.pending != nil {
+			p.pending = &cost
+			return
+		}
+		d.Allowed = true
+		p.settled = &d
+	})
 }
 
 // SetCost sets the true cost for all limits with CostByHandler around the handler with the context ctx.
 func SetCost[R any](ctx context.Context, tokens int64) {
 	tokens = max(0, tokens)
 	q := From[R](ctx)
-	isUsed := q == nil // without limits, for example in the test of a handler
+	if q == nil { // without limits, for example in the test of a handler
+		return
+	}
+	isUsed := false
 	for o := q; o != nil; o = o.outer {
 		o.cost.Store(&tokens)
-		isUsed = isUsed || slices.ContainsFunc(o.limits, func(c Limit[R]) bool { return c.CostByHandler })
+		if slices.ContainsFunc(o.limits, func(c Limit[R]) bool { return c.CostByHandler }) {
+			isUsed = true
+		}
 	}
 	if !isUsed {
-		q.service.report(ctx, "SetCost has no effect", "", errors.New("no limit has the option CostByHandler; add it to the limit that counts the cost"))
+		q.service.Report(ctx, "SetCost has no effect, because no limit has the option CostByHandler; add it to the limit that counts the cost", "")
 	}
 }
 
 // SettleCost charges the cost of SetCost when the handler has returned. The response may have been sent
 // earlier. Without a cost the estimate counts, which LookFirst has not charged yet.
 func (q *Request[R]) SettleCost() {
+	var calls []func()
 	cost := q.cost.Load()
-	for i := range q.Parts {
-		switch p := &q.Parts[i]; {
-		case !p.Limit.CostByHandler || !q.canSettle(p):
-		case cost != nil:
-			q.settle(p, *cost)
-		case p.Limit.LookFirst && !q.deniedInside.Load():
-			q.settle(p, p.tokens)
+	for _, p := range q.Parts {
+		if !p.Limit.CostByHandler || !q.canSettle(p) {
+			continue
+		}
+		if cost != nil {
+			calls = q.appendSettlement(calls, p, *cost)
+		} else if p.Limit.LookFirst && !q.deniedInside.Load() {
+			calls = q.appendSettlement(calls, p, p.tokens)
 		}
 	}
-}
-
-// Nearest returns the part that is nearest to a denial, among all limits around the handler with the
-// context ctx. The result is nil if no limit has decided the request.
-func Nearest[R any](ctx context.Context) (nearest *Part[R]) {
-	for q := From[R](ctx); q != nil; q = q.outer {
-		for i := range q.Parts {
-			if p := &q.Parts[i]; p.Decided && !p.Limit.IsPenalty && (nearest == nil || p.Decision.Remaining < nearest.Decision.Remaining) {
-				nearest = p
-			}
-		}
-	}
-	return nearest
+	inParallel(calls)
 }

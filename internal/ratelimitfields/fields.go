@@ -17,32 +17,18 @@ import (
 // MaxInteger is the largest integer of a structured field (RFC 9651, section 3.3.1).
 const MaxInteger = 999_999_999_999_999
 
-// Fields has the texts that all decisions under a rule share.
-type Fields struct {
-	// Policy is the value of RateLimit-Policy: the limits of the rule without the penalties.
-	Policy string
-
-	limits []bucket.Limit // the limits and then the penalties
-	names  []string       // for each of limits: its name as a structured-field string
-}
-
-// New returns the texts for a rule.
-func New(rule *bucket.Rule) *Fields {
-	f := &Fields{limits: append(rule.Limits(), rule.Penalties()...)}
+// Policy returns the value of RateLimit-Policy: the limits of the rule without the penalties.
+func Policy(rule *bucket.Rule) string {
 	var policies []string
-	for i, l := range f.limits {
-		f.names = append(f.names, quote(l.String()))
-		if i < len(rule.Limits()) {
-			policies = append(policies, f.names[i]+";q="+Quota(l))
-		}
+	for _, l := range rule.Limits() {
+		policies = append(policies, Name(l)+";q="+Quota(l))
 	}
-	f.Policy = strings.Join(policies, ", ")
-	return f
+	return strings.Join(policies, ", ")
 }
 
 // Quota returns the count of a limit with the parameter for the unit or the window.
 func Quota(l bucket.Limit) string {
-	quota := string(AppendCount(nil, l.Count))
+	quota := Count(l.Count)
 	switch {
 	case l.Algorithm == bucket.Concurrent:
 		return quota + `;qu="concurrent-requests"`
@@ -53,27 +39,20 @@ func Quota(l bucket.Limit) string {
 }
 
 // Name returns the name of a limit as a structured-field string.
-func (f *Fields) Name(l *bucket.Limit) string {
-	for i := range f.limits {
-		if f.limits[i] == *l {
-			return f.names[i]
-		}
-	}
-	return quote(l.String())
-}
+func Name(l bucket.Limit) string { return quote(l.String()) }
 
-// AppendLimit appends the element of RateLimit for a decision about a limit with the name. more is the
-// result of [UntilMore], perhaps with an additional time.
-func AppendLimit(b []byte, name string, d *bucket.Decision, more time.Duration, known bool) []byte {
-	b = AppendCount(append(append(b, name...), ";r="...), d.Remaining)
+// Limit returns the element of RateLimit for a decision about a limit with the name. more is the result of
+// [UntilMore], perhaps with an additional time.
+func Limit(name string, d *bucket.Decision, more time.Duration, known bool) string {
+	element := name + ";r=" + Count(d.Remaining)
 	if known {
-		b = strconv.AppendInt(append(b, ";t="...), RoundUp(more, time.Second), 10)
+		element += ";t=" + Count(RoundUp(more, time.Second))
 	}
-	return b
+	return element
 }
 
-// AppendCount appends a number, at most MaxInteger.
-func AppendCount(b []byte, n int64) []byte { return strconv.AppendInt(b, min(n, MaxInteger), 10) }
+// Count formats a number, at most MaxInteger.
+func Count(n int64) string { return strconv.FormatInt(min(n, MaxInteger), 10) }
 
 // UntilMore returns the time until the client can have more: the denied request, or else one more
 // token. The time is unknown for a limit on running requests.

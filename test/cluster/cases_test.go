@@ -243,7 +243,7 @@ func TestRefundInTheFirstNanosecond(t *testing.T) {
 		}
 		defer node.Close(t.Context())
 		failures := httpmw.New(node, httpmw.ClientIP()).Limit("login", "2/minute", httpmw.OnlyStatus(http.StatusUnauthorized))
-		login := failures.Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		login := failures.Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) }))
 		for range 3 {
 			w := httptest.NewRecorder()
 			login.ServeHTTP(w, httptest.NewRequest("POST", "/login", nil))

@@ -79,7 +79,12 @@ func (c *Cache) Decide(r *store.Request, now int64, v *store.Verdict) bool {
 // The owner decided at an unknown time between asked and answered. So the denial ends at
 // asked + RetryAfter, and no request is denied too long. Clients are told to wait until
 // answered + RetryAfter, and are then admitted.
+//
+// An admission that leaves the tokens of a remembered denial ends the denial: they have come back early.
 func (c *Cache) Add(r *store.Request, v *store.Verdict, asked, answered int64) {
+	if v.Allowed && !v.Degraded {
+		c.outdate(r.Digest, v.Remaining)
+	}
 	end := asked + int64(min(v.RetryAfter, maxAge))
 	if v.Allowed || v.Degraded || end <= answered || !decides(r) {
 		return
@@ -91,6 +96,14 @@ func (c *Cache) Add(r *store.Request, v *store.Verdict, asked, answered int64) {
 	}
 	c.places[r.Digest.Lo%size].denial.Store(&denial{r.Digest, r.Rule.Encoded, r.Tokens, asked, answered, end, *v})
 	for last := c.end.Load(); last < end && !c.end.CompareAndSwap(last, end); last = c.end.Load() {
+	}
+}
+
+// outdate forgets the denial of a key if the remaining tokens cover the denied request.
+func (c *Cache) outdate(key store.Digest, remaining int64) {
+	p := &c.places[key.Lo%size]
+	if d := p.denial.Load(); d != nil && d.digest == key && d.tokens <= remaining {
+		p.denial.CompareAndSwap(d, nil)
 	}
 }
 

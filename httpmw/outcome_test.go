@@ -1,0 +1,215 @@
+package httpmw_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+// A limit on failed logins keeps the charge unless it has seen a good end.
+func TestUnseenOutcomesStayCharged(t *testing.T) {
+	answer := func(status int) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
+	}
+	for name, x := range map[string]struct {
+		handler http.Handler
+		charged bool
+		warns   bool
+	}{
+		"a success":                  {handler: answer(204)},
+		"another error":              {handler: answer(500)},
+		"an outer layer writes 401":  {http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), true, true},
+		"a panic":                    {handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("unauthorized") }), charged: true},
+		"a timeout from a header":    {handler: answer(504), charged: true},
+		"a canceled call":            {handler: answer(499), charged: true},
+		"TimeoutHandler gives up":    {handler: http.TimeoutHandler(afterContext(answer(401)), time.Millisecond, ""), charged: true},
+		"an error after a hang-up":   {handler: afterContext(answer(500)), charged: true},
+		"a success after a hang-up":  {handler: afterContext(answer(200))},
+		"gRPC without a status":      {rpc("application/grpc", frame(0, "message")), true, true},
+		"gRPC-Web with half a frame": {rpc("application/grpc-web", frame(0x80, "grpc-status: 0\r\nx: y\r\n")[:21]), true, true},
+		"gRPC-Web in base64":         {rpc("application/grpc-web-text", frame(0x80, "grpc-status: 0\r\n")), true, true},
+		"an unknown compression":     {rpc("application/connect+proto", frame(3, "{}")), true, true},
+		"a forged end in a message":  {handler: rpc("application/connect+json", frame(0, string(frame(2, "{}"))), frame(2, `{"error":{"code":"unauthenticated"}}`)), charged: true},
+		"a very long last frame":     {rpc("application/grpc-web", frame(0x80, "grpc-status: 0\r\n"+strings.Repeat("x: y\r\n", 20_000))), true, true},
+	} {
+		for _, way := range [][]httpmw.Option{
+			{httpmw.OnlyStatus(401)},
+			{httpmw.OnlyStatus(401), httpmw.LookFirst()},
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
+				h := httpmw.New(node, everybody, logTo(&log)).Rule(rule, way...).Wrap(x.handler)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				func() {
+					defer func() { _ = recover() }()
+					h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/", nil))
+				}()
+				charged, warns := remaining(t, node, rule, "everybody") == 4, strings.Contains(log.String(), "stays charged")
+				if charged != x.charged || warns != x.warns {
+					t.Errorf("%s, %d options: charged %t, log %q", name, len(way), charged, log.String())
+				}
+			})
+		}
+	}
+}
+
+// afterContext calls next when the context has ended.
+func afterContext(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		<-r.Context().Done()
+		synctest.Wait()
+		next.ServeHTTP(w, r)
+	})
+}
+
+// rpc returns a handler that writes the chunks of a body.
+func rpc(contentType string, chunks ...[]byte) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", contentType)
+		for i, chunk := range chunks {
+			switch i % 3 {
+			case 0:
+				_, _ = w.Write(chunk)
+			case 1:
+				_, _ = io.WriteString(w, string(chunk))
+			default:
+				_, _ = w.(io.ReaderFrom).ReadFrom(bytes.NewReader(chunk))
+			}
+		}
+	})
+}
+
+func frame(flags byte, payload string) []byte {
+	return append(binary.BigEndian.AppendUint32([]byte{flags}, uint32(len(payload))), payload...)
+}
+
+// The status at the end of a body is found after any messages, however the body is cut into writes.
+func TestStatusInTheLastFrame(t *testing.T) {
+	node := newNode(t)
+	rapid.Check(t, func(t *rapid.T) {
+		x := rapid.SampledFrom([]struct {
+			contentType string
+			flags       byte
+			end         string
+			status      int
+		}{
+			{"application/grpc-web+proto", 0x80, "grpc-status: 0\r\n", 200},
+			{"application/grpc-web", 0x80, "grpc-message: grpc-status: 0\r\nGrpc-Status:16\r\n", 401},
+			{"Application/Connect+JSON; charset=utf-8", 2, `{"metadata":{}}`, 200},
+			{"application/connect+proto", 2, `{"error":{"code":"not_found"}}`, 404},
+		}).Draw(t, "end")
+		var body []byte
+		for _, message := range rapid.SliceOf(rapid.SliceOf(rapid.Byte())).Draw(t, "messages") {
+			body = append(body, frame(0, string(message))...)
+		}
+		if rapid.Bool().Draw(t, "gzip") {
+			var zipped bytes.Buffer
+			w := gzip.NewWriter(&zipped)
+			fmt.Fprint(w, x.end)
+			_ = w.Close()
+			x.flags, x.end = x.flags|1, zipped.String()
+		}
+		body = append(body, frame(x.flags, x.end)...)
+		var chunks [][]byte
+		for len(body) > 0 {
+			n := rapid.IntRange(1, len(body)).Draw(t, "write")
+			chunks, body = append(chunks, body[:n]), body[n:]
+		}
+		var got int
+		var log strings.Builder
+		h := httpmw.New(node, everybody, logTo(&log)).Limit("calls", "1000000/second", httpmw.CostAfter(func(status int, _ http.Header) int64 {
+			got = status
+			return 0
+		})).Wrap(rpc(x.contentType, chunks...))
+		send(h, "POST", "/")
+		if got != x.status || log.Len() > 0 {
+			t.Fatalf("got %d, want %d\n%s", got, x.status, log.String())
+		}
+	})
+}
+
+// A proxy that asks for permission passes on the client's headers, and takes 200 for a yes.
+func TestOnlyCallsAreRefusedWith200(t *testing.T) {
+	h := httpmw.New(newNode(t), everybody).Limit("none", "0/second").Wrap(unserved(t))
+	if w := send(h, "GET", "/", "Content-Type", "application/grpc"); w.Code != 429 {
+		t.Errorf("GET: got %d", w.Code)
+	}
+	if w := send(h, "POST", "/", "Content-Type", "application/grpc"); w.Code != 200 || w.Header().Get("Grpc-Status") != "8" {
+		t.Errorf("POST: got %d %v", w.Code, w.Header())
+	}
+}
+
+// Inside of a Wrap, a client can't free the slot of Allow by hanging up.
+func TestAllowKeepsItsSlotUntilTheHandlerReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
+		limits := httpmw.New(node, everybody)
+		ctx, hangUp := context.WithCancel(t.Context())
+		h := limits.Limit("app", "9/hour").Wrap(allowing(limits.Rule(slots), http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			hangUp()
+			synctest.Wait()
+			if freeSlots(t, node, slots, "everybody") != 0 {
+				t.Error("the slot is free while the handler runs")
+			}
+		})))
+		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		if freeSlots(t, node, slots, "everybody") != 1 {
+			t.Error("the slot is taken after the handler")
+		}
+	})
+}
+
+// A client can't become exempt by a deadline that makes the look-up of its user or plan fail.
+func TestDeadlineExemptsNobody(t *testing.T) {
+	lookUp := func(r *http.Request) (string, error) {
+		<-r.Context().Done()
+		return "", r.Context().Err()
+	}
+	noPlan := func(r *http.Request) *bucket.Rule {
+		<-r.Context().Done()
+		return nil
+	}
+	synctest.Test(t, func(t *testing.T) {
+		limits := httpmw.New(newNode(t), everybody, logTo(io.Discard))
+		for _, l := range []*httpmw.Limits{limits.RuleBy(noPlan), limits.Limit("api", "1/hour", httpmw.FirstOf(lookUp, httpmw.Exempt()))} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			w := httptest.NewRecorder()
+			l.Wrap(unserved(t)).ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+			cancel()
+			if w.Code != http.StatusServiceUnavailable {
+				t.Errorf("got %d", w.Code)
+			}
+		}
+	})
+}
+
+// If other routes have spent the tokens, one request waits in vain, and later ones don't.
+func TestQueueLearnsOfSpentTokens(t *testing.T) {
+	for _, text := range []string{"2/hour", "2/hour log"} {
+		synctest.Test(t, func(t *testing.T) {
+			limits := httpmw.New(newNode(t), everybody)
+			wantStatuses(t, limits.Limit("login", text).Wrap(silent()), []string{"/"}, 200, 200)
+			start := time.Now()
+			wantStatuses(t, limits.Limit("login", text, httpmw.OnlyStatus(401)).Wrap(login), []string{"/"}, 429, 429, 429)
+			if waited := time.Since(start); waited != 5*time.Second {
+				t.Errorf("%s: three requests have waited %v", text, waited)
+			}
+		})
+	}
+}

@@ -1,0 +1,114 @@
+// Package catalog lists the limits that httpmw and grpcmw have made on one node: their rules, and where
+// their keys come from. The middlewares use the list to find limits that share buckets by accident,
+// and the admin page uses it to make a customer's key as the route does.
+package catalog
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// maxNames bounds the number of rule names in a Catalog, and maxVariants the number of entries for one
+// name. A service with more of them makes its limits dynamically; further ones aren't listed.
+const (
+	maxNames    = 1000
+	maxVariants = 16
+)
+
+// Source describes a key function.
+type Source struct {
+	// Text is the same for functions that make the same keys, for example "hashed(header X-Api-Key)".
+	Text string
+	// Fields names the parts of a request that the function reads, for example "header X-Api-Key".
+	Fields []string
+	// Key returns the key of a request with these values.
+	Key func(Values) (string, error)
+}
+
+// Values has the parts of a request as a person types them, by the names in Source.Fields.
+type Values map[string]string
+
+// Entry is a limit of a middleware.
+type Entry struct {
+	Rule   *bucket.Rule // nil if a function chooses the rule for each request
+	Source Source
+}
+
+// Catalog is a set of entries. The zero value is empty, and a Catalog is safe for concurrent use.
+//
+// cluster.Node embeds a Catalog. A Catalog therefore has no exported methods: they would become
+// methods of the node.
+type Catalog struct {
+	mu      sync.RWMutex
+	entries map[string][]Entry // by the name of the rule, or "" without a rule
+	chosen  map[string]string  // by the name of a rule that a function has chosen: Source.Text
+}
+
+func (c *Catalog) catalog() *Catalog { return c }
+
+// Of returns the catalog of a limiter, or a new one if the limiter has none.
+func Of(limiter any) *Catalog {
+	if holder, ok := limiter.(interface{ catalog() *Catalog }); ok {
+		return holder.catalog()
+	}
+	return new(Catalog)
+}
+
+// Add adds an entry to c, and returns the earlier entries whose rules have the same name. The entry
+// replaces an earlier one with the same name and source.
+func Add(c *Catalog, e Entry) (earlier []Entry) {
+	name := ""
+	if e.Rule != nil {
+		name = e.Rule.Name()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	earlier = c.entries[name]
+	others := slices.DeleteFunc(slices.Clone(earlier), func(o Entry) bool { return o.Source.Text == e.Source.Text })
+	hasRoom := earlier != nil || len(c.entries) < maxNames
+	if hasRoom && len(others) < maxVariants {
+		if c.entries == nil {
+			c.entries = map[string][]Entry{}
+		}
+		c.entries[name] = append(others, e)
+	}
+	return earlier
+}
+
+// NoteChoice notes that a function has chosen the rule with this name for keys from source. It returns
+// the Text of the first source that was used with the name.
+func NoteChoice(c *Catalog, name string, source *Source) (first string) {
+	c.mu.RLock()
+	first, known := c.chosen[name]
+	if static := c.entries[name]; static != nil {
+		first, known = static[0].Source.Text, true
+	}
+	isFull := len(c.chosen) >= maxNames
+	c.mu.RUnlock()
+	if known {
+		return first
+	}
+	if isFull {
+		return source.Text
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.chosen == nil {
+		c.chosen = map[string]string{}
+	}
+	c.chosen[name] = source.Text
+	return source.Text
+}
+
+// List returns the entries of c, sorted by the names of their rules.
+func List(c *Catalog) (all []Entry) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, name := range slices.Sorted(maps.Keys(c.entries)) {
+		all = append(all, c.entries[name]...)
+	}
+	return all
+}

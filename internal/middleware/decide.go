@@ -1,0 +1,125 @@
+package middleware
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// decide decides the parts, up to the first denial. First come the questions that need no refund if
+// another limit denies the request. Last come the limits under which the request waits.
+func (q *Request[R]) decide() error {
+	for _, step := range []func() error{q.peekAndAcquire, q.take, q.waitForTokens} {
+		if err := step(); err != nil {
+			return err
+		}
+		if q.isDenied() {
+			break
+		}
+	}
+	return nil
+}
+
+// peekAndAcquire decides the penalties, the limits with LookFirst and the limits on running requests.
+func (q *Request[R]) peekAndAcquire() error {
+	for _, p := range q.Parts {
+		var err error
+		switch {
+		case p.Limit.IsPenalty || p.Limit.LookFirst:
+			err = p.record(q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1))
+		case isConcurrent(p.Rule):
+			err = p.record(q.acquire(p))
+		}
+		if err != nil || p.IsDenied() {
+			return err
+		}
+	}
+	return nil
+}
+
+// take decides the remaining parts that don't wait, all or nothing.
+func (q *Request[R]) take() error {
+	var parts []*Part[R]
+	for _, p := range q.Parts {
+		if !p.Decided && p.Limit.Wait == nil {
+			parts = append(parts, p)
+		}
+	}
+	switch len(parts) {
+	case 0:
+		return nil
+	case 1:
+		p := parts[0]
+		return p.record(q.service.limiter.Take(q.Context, p.Rule, p.Key, p.tokens))
+	}
+	charges := make([]bucket.Charge, len(parts))
+	for i, p := range parts {
+		charges[i] = bucket.Charge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens}
+	}
+	decisions, err := q.service.limiter.TakeAll(q.Context, charges)
+	if err != nil {
+		return err
+	}
+	if len(decisions) != len(parts) {
+		return fmt.Errorf("TakeAll returned %d decisions for %d charges", len(decisions), len(parts))
+	}
+	for i, p := range parts {
+		p.Decision, p.Decided = decisions[i], true
+	}
+	return nil
+}
+
+// waitForTokens decides the parts that wait.
+func (q *Request[R]) waitForTokens() error {
+	for _, p := range q.Parts {
+		if p.Decided {
+			continue
+		}
+		err := p.record(p.Limit.Wait(q.Context, p.Rule, p.Key, p.tokens))
+		if err != nil || p.IsDenied() {
+			return err
+		}
+	}
+	return nil
+}
+
+// record stores the result of a question to the limiter, and returns its error.
+func (p *Part[R]) record(d bucket.Decision, err error) error {
+	if err == nil {
+		p.Decision, p.Decided = d, true
+	}
+	return err
+}
+
+func (q *Request[R]) isDenied() bool { return slices.ContainsFunc(q.Parts, (*Part[R]).IsDenied) }
+
+// waitForTurn waits for the turn of the request under all leaky buckets. It returns an error if the
+// context ends earlier, and returns at once if the deadline is too early.
+func (q *Request[R]) waitForTurn() error {
+	var delay time.Duration
+	for _, p := range q.Parts {
+		if p.Limit.Wait == nil {
+			delay = max(delay, p.Decision.Delay)
+		}
+	}
+	if delay == 0 {
+		return nil
+	}
+	if deadline, ok := q.Deadline(); ok && time.Until(deadline) < delay {
+		return context.DeadlineExceeded
+	}
+	return sleep(q, delay)
+}
+
+// sleep waits for d, or returns the error of ctx.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,182 @@
+package middleware
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// Under OnlyStatus and CostAfter a request is charged an estimate in advance, so that parallel guesses
+// can't exceed a limit on failed logins. But the estimates of good logins would deny other good logins.
+// A denied request therefore queues while the tokens are held only by running requests.
+//
+// Those may run on any replica. To tell them from spent tokens, each such key has a second bucket, its
+// ledger, which is charged only the final costs:
+//
+//	the key's bucket   the ledger   the request
+//	allows             -            passes
+//	denies             allows       queues, until the bucket allows or the ledger denies
+//	denies             denies       is denied at once
+//
+// The ledger never admits a request. If it is wrong, a request waits in vain, or doesn't wait.
+
+const (
+	// maxQueueTime is the longest time for which a request queues.
+	maxQueueTime = 5 * time.Second
+	// pollInterval is the time between two looks at the bucket. On each replica, only the first request
+	// in the queue of a key looks.
+	pollInterval = 10 * time.Millisecond
+)
+
+// hasLedger reports whether the charge of p is an estimate that the response may lower.
+func (p *Part[R]) hasLedger() bool { return p.Limit.byStatus() && !p.Limit.LookFirst }
+
+// ledgerKey returns the key of the ledger of p.
+func (p *Part[R]) ledgerKey() string { return "\x00ledger\x00" + p.Key }
+
+// decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
+func (q *Request[R]) decideOrQueue() error {
+	if err := q.decide(); err != nil {
+		return err
+	}
+	p := q.heldByRunning()
+	if p == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(q.Context, maxQueueTime)
+	defer cancel()
+	q.giveBack()
+	leave, ok := q.service.queues.enter(ctx, queueKey{p.Rule.Name(), p.Key})
+	if !ok {
+		return nil
+	}
+	defer leave()
+	sawTokens := false
+	for ; p != nil; p = q.heldByRunning() {
+		if q.hasTokens(p) {
+			sawTokens = true
+			if err := q.decideAgain(); err != nil || !q.isDenied() {
+				return err
+			}
+			q.giveBack()
+		}
+		if sleep(ctx, pollInterval) != nil {
+			if !sawTokens && q.Err() == nil {
+				q.closeLedger(p)
+			}
+			break
+		}
+	}
+	return nil
+}
+
+// heldByRunning returns a denied part if all denials of q are due to running requests, or else nil.
+func (q *Request[R]) heldByRunning() (first *Part[R]) {
+	for _, p := range q.Parts {
+		if !p.IsDenied() {
+			continue
+		}
+		if !p.hasLedger() || !isLackOfTokens(&p.Decision) {
+			return nil
+		}
+		ledger, err := q.service.limiter.Peek(q.Context, p.Rule, p.ledgerKey(), p.tokens)
+		if err != nil || !ledger.Allowed || ledger.Degraded {
+			return nil
+		}
+		if first == nil {
+			first = p
+		}
+	}
+	return first
+}
+
+// isLackOfTokens reports whether a refund could turn a denial into an admission.
+func isLackOfTokens(d *bucket.Decision) bool {
+	return !d.Degraded && d.RetryAfter != bucket.Never
+}
+
+// hasTokens reports whether the bucket of p has the tokens for the request. It asks about 0 tokens, because
+// for the denied cost the node would repeat the denial from its cache.
+func (q *Request[R]) hasTokens(p *Part[R]) bool {
+	d, err := q.service.limiter.Peek(q.Context, p.Rule, p.Key, 0)
+	return err == nil && d.Allowed && d.Remaining >= p.tokens
+}
+
+func (q *Request[R]) decideAgain() error {
+	for _, p := range q.Parts {
+		p.Decision, p.Decided, p.settled, p.pending = bucket.Decision{}, false, nil, nil
+	}
+	return q.decide()
+}
+
+// closeLedger uses up the ledger of p after a whole wait in vain, so that later requests don't wait. The
+// tokens were spent without the ledger: by another route, or on a replica that has crashed.
+func (q *Request[R]) closeLedger(p *Part[R]) {
+	if d, err := q.service.limiter.Peek(q.Context, p.Rule, p.ledgerKey(), 0); err == nil && d.Remaining > 0 {
+		q.chargeLedger(p, d.Remaining)
+	}
+}
+
+// chargeLedger adds a final cost to the ledger of p. An error is harmless; see closeLedger.
+func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
+	ctx := context.WithoutCancel(q.Context)
+	isLog := func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog }
+	if slices.ContainsFunc(q.service.InForce(p.Rule).Limits(), isLog) { // Settle can't charge a log
+		_, _ = q.service.limiter.Take(ctx, p.Rule, p.ledgerKey(), cost)
+		return
+	}
+	_, _ = q.service.limiter.Settle(ctx, p.Rule, p.ledgerKey(), bucket.Receipt{}, cost)
+}
+
+// queues has a first-in, first-out queue for each key with waiting requests. The zero value is ready for use.
+type queues struct {
+	mu    sync.Mutex
+	byKey map[queueKey]*queue
+}
+
+type queueKey struct{ rule, key string }
+
+type queue struct {
+	head   chan struct{} // full while a request is the first in the queue
+	length int
+}
+
+// enter waits until the caller is the first in the queue of a key, which it stays until it calls leave.
+// ok is false if ctx ends earlier.
+func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok bool) {
+	key.key = strings.Clone(key.key) // fasthttp reuses the memory of a request's strings
+	q := qs.grow(key, 1)
+	select {
+	case q.head <- struct{}{}:
+		return func() {
+			<-q.head
+			qs.grow(key, -1)
+		}, true
+	case <-ctx.Done():
+		qs.grow(key, -1)
+		return nil, false
+	}
+}
+
+// grow changes the length of a queue. Empty queues take no memory.
+func (qs *queues) grow(key queueKey, by int) *queue {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if qs.byKey == nil {
+		qs.byKey = map[queueKey]*queue{}
+	}
+	q := qs.byKey[key]
+	if q == nil {
+		q = &queue{head: make(chan struct{}, 1)}
+		qs.byKey[key] = q
+	}
+	q.length += by
+	if q.length == 0 {
+		delete(qs.byKey, key)
+	}
+	return q
+}

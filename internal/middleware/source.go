@@ -1,0 +1,240 @@
+package middleware
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"path"
+	"reflect"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/shoal-dev/shoal/internal/catalog"
+	"github.com/shoal-dev/shoal/internal/clientaddr"
+)
+
+// Key is a key function with its description.
+type Key[R any] struct {
+	Of     func(R) (string, error)
+	Source catalog.Source
+}
+
+// Description is the result of a key function of httpmw or grpcmw that is called with a nil request. A
+// KeyFunc is a plain function, so this is the only way to attach a description to it.
+type Description[R any] struct{ Key Key[R] }
+
+func (Description[R]) Error() string { return "no request" }
+
+// Describe returns the Key for f. Only the functions of Shoal are asked for their [Description]: builtin has
+// a sample of each kind, and values of one method share their code. Any other function is described by its
+// name, and an operator must enter its result.
+func Describe[F ~func(R) (string, error), R any](f F, builtin ...F) Key[R] {
+	code := reflect.ValueOf(f).Pointer()
+	if slices.ContainsFunc(builtin, func(b F) bool { return reflect.ValueOf(b).Pointer() == code }) {
+		var none R
+		_, err := f(none)
+		if d, ok := errors.AsType[Description[R]](err); ok {
+			return d.Key
+		}
+	}
+	name := "result of " + strings.TrimSuffix(path.Base(runtime.FuncForPC(code).Name()), "-fm")
+	return Key[R]{Of: f, Source: typed(name, ErrNoKey, unchanged)}
+}
+
+// Field returns the key function for a part of a request. read finds the value in a request, and clean
+// turns a value into the key, also a value that an operator has typed. Without a key the error is missing.
+func Field[R any](name string, missing error, read func(R) string, clean func(string) string) Key[R] {
+	return Key[R]{
+		Of:     func(r R) (string, error) { return orMissing(clean(read(r)), missing) },
+		Source: typed(name, missing, clean),
+	}
+}
+
+// typed returns the source with one field.
+func typed(name string, missing error, clean func(string) string) catalog.Source {
+	return catalog.Source{Text: name, Fields: []string{name}, Key: func(v catalog.Values) (string, error) {
+		return orMissing(clean(v[name]), missing)
+	}}
+}
+
+// Plain is Field for a value that is the key as it stands.
+func Plain[R any](name string, missing error, read func(R) string) Key[R] {
+	return Field(name, missing, read, unchanged)
+}
+
+func unchanged(s string) string { return s }
+
+func orMissing(key string, missing error) (string, error) {
+	if key == "" {
+		return "", missing
+	}
+	return key, nil
+}
+
+// Header counts by a header of HTTP, or by metadata of gRPC. The key lacks the parts of a credential that
+// have several valid spellings: the scheme Bearer, and the signature of a JWT.
+func Header[R any](name string, missing error, read func(R) string) Key[R] {
+	name = http.CanonicalHeaderKey(name)
+	return Field("header "+name, missing, read, func(value string) string {
+		value = trim(value)
+		if token := afterBearer(value); name == "Authorization" && token != "" {
+			value = token
+		}
+		return withoutSignature(value)
+	})
+}
+
+// Cookie counts by a digest of a cookie. header returns the lines of the header Cookie.
+func Cookie[R any](name string, header func(R) []string) Key[R] {
+	read := func(r R) string {
+		c, err := (&http.Request{Header: http.Header{"Cookie": header(r)}}).Cookie(name)
+		if err != nil {
+			return ""
+		}
+		return c.Value
+	}
+	return Hashed(Field("cookie "+name, Missing("cookie "+name+" missing"), read, func(value string) string {
+		return withoutSignature(strings.Trim(value, `"`))
+	}))
+}
+
+// Bearer counts by a digest of a bearer token. authorization returns the header Authorization.
+func Bearer[R any](authorization func(R) string) Key[R] {
+	read := func(r R) string {
+		token := afterBearer(trim(authorization(r)))
+		if strings.ContainsAny(token, " \t,") {
+			return ""
+		}
+		return token
+	}
+	return Hashed(Field("bearer token", Missing("bearer token missing"), read, func(value string) string {
+		if token := afterBearer(value); token != "" { // an operator has copied the whole header
+			value = token
+		}
+		return withoutSignature(value)
+	}))
+}
+
+// BasicUser counts by the user name of Basic authentication. authorization returns the header Authorization.
+func BasicUser[R any](authorization func(R) string) Key[R] {
+	return Plain("user name", Missing("user name of Basic authentication missing"), func(r R) string {
+		user, _, _ := (&http.Request{Header: http.Header{"Authorization": {authorization(r)}}}).BasicAuth()
+		return user
+	})
+}
+
+// afterBearer returns the text after the scheme Bearer, or "".
+func afterBearer(value string) string {
+	scheme, token, _ := strings.Cut(value, " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
+	}
+	return trim(token)
+}
+
+// withoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Other texts stay the same.
+func withoutSignature(text string) string {
+	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
+		return text[:strings.LastIndexByte(text, '.')]
+	}
+	return text
+}
+
+// trim removes the white space that RFC 9110 allows around a value.
+func trim(s string) string { return strings.Trim(s, " \t") }
+
+// ContextValue counts by the value of key in the context. value returns it for a request.
+func ContextValue[R any](key any, value func(R) any) Key[R] {
+	missing := fmt.Errorf("%w: context value %T missing", ErrNoKey, key)
+	name := fmt.Sprintf("context value %T", key)
+	if text, _ := textOf(key); text != "" {
+		name += " " + text
+	}
+	return Key[R]{Source: typed(name, missing, unchanged), Of: func(r R) (string, error) {
+		v := value(r)
+		text, ok := textOf(v)
+		if !ok {
+			return "", fmt.Errorf("%w: context value %T is a %T; use a string, an integer or a fmt.Stringer", errKeyType, key, v)
+		}
+		return orMissing(text, missing)
+	}}
+}
+
+// textOf returns the key for a value; ok is false if the type of the value is not supported.
+func textOf(v any) (key string, ok bool) {
+	rv := reflect.ValueOf(v)
+	if !rv.IsValid() {
+		return "", true
+	}
+	if rv.Kind() == reflect.Pointer && rv.IsNil() {
+		return "", true
+	}
+	if s, ok := v.(fmt.Stringer); ok {
+		return s.String(), true
+	}
+	switch {
+	case rv.Kind() == reflect.String:
+		return rv.String(), true
+	case rv.CanInt():
+		return strconv.FormatInt(rv.Int(), 10), true
+	case rv.CanUint():
+		return strconv.FormatUint(rv.Uint(), 10), true
+	}
+	return "", false
+}
+
+// Address counts by the address of the client, which client finds.
+func Address[R any](finder *clientaddr.Finder, client func(R) (netip.Addr, error)) Key[R] {
+	const field = "address"
+	v4, v6 := finder.Bits()
+	source := catalog.Source{Text: fmt.Sprintf("%s/%d/%d", field, v4, v6), Fields: []string{field}}
+	source.Key = func(v catalog.Values) (string, error) {
+		if v[field] == "" {
+			return "", Missing("address missing")
+		}
+		if prefix, err := netip.ParsePrefix(v[field]); err == nil && finder.Key(prefix.Addr()) == prefix.Masked().String() {
+			return prefix.Masked().String(), nil // the key itself
+		}
+		address, ok := clientaddr.Parse(v[field])
+		if !ok {
+			return "", fmt.Errorf("%s: %q is not an IP address such as 203.0.113.7 or 2001:db8::7", field, v[field])
+		}
+		return finder.Key(address), nil
+	}
+	return Key[R]{Source: source, Of: func(r R) (string, error) {
+		address, err := client(r)
+		if err != nil {
+			return "", err
+		}
+		return finder.Key(address), nil
+	}}
+}
+
+// Const gives every request the same key. Two constants never share a bucket by accident, so they have the
+// same description.
+func Const[R any](key string) Key[R] { return constant[R]("constant", key, nil) }
+
+// Exempt exempts every request.
+func Exempt[R any]() Key[R] { return constant[R]("exempt", "", ErrExempt) }
+
+func constant[R any](text, key string, err error) Key[R] {
+	return Key[R]{
+		Of:     func(R) (string, error) { return key, err },
+		Source: catalog.Source{Text: text, Key: func(catalog.Values) (string, error) { return key, err }},
+	}
+}
+
+// combined returns the description of a function that combines keys, and the functions of their sources.
+func combined[R any](name string, keys []Key[R]) (source catalog.Source, ofRequest []func(R) (string, error), ofValues []func(catalog.Values) (string, error)) {
+	var texts []string
+	for _, k := range keys {
+		texts = append(texts, k.Source.Text)
+		source.Fields = append(source.Fields, k.Source.Fields...)
+		ofRequest, ofValues = append(ofRequest, k.Of), append(ofValues, k.Source.Key)
+	}
+	source.Text = name + "(" + strings.Join(texts, ", ") + ")"
+	return source, ofRequest, ofValues
+}
