@@ -46,18 +46,21 @@ const changeTime = time.Second
 // keeps its id, so it has one effect however often it is sent.
 func (q *question) insist(ctx context.Context) (answer, error) {
 	n := q.node
-	for time.Duration(n.now()-q.made) < changeTime {
+	for {
 		if n.closed.Load() {
 			return answer{}, ErrClosed
 		}
 		if a := q.attemptChange(ctx); a.result == decided {
 			return a, nil
 		}
+		timeLeft := changeTime - time.Duration(n.now()-q.made)
+		if timeLeft < maxPause+n.config.RequestTimeout {
+			return answer{}, ErrNoOwner // another attempt could end too late
+		}
 		if !idle.Sleep(ctx, maxPause) {
 			return answer{}, fmt.Errorf("%w: %w", ErrNoOwner, ctx.Err())
 		}
 	}
-	return answer{}, ErrNoOwner
 }
 
 // attemptChange is attempt for a request that makes earlier denials of the key obsolete.

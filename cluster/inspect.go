@@ -76,6 +76,19 @@ func (n *Node) Owner(rule *bucket.Rule, key string) string {
 	return n.members.Roster().Assigned(n.digest(rule, key).Partition()).Name
 }
 
+// Standby returns the name of the replica that keeps a copy of the key's buckets for [Node.Owner], or ""
+// if there is no second replica.
+func (n *Node) Standby(rule *bucket.Rule, key string) string {
+	if n.members == nil {
+		return ""
+	}
+	standby := n.members.Roster().Standby(n.digest(rule, key).Partition())
+	if standby == nil {
+		return ""
+	}
+	return standby.Name
+}
+
 // DeniedKey is a key that was denied often.
 type DeniedKey struct {
 	Rule string

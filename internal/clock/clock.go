@@ -42,23 +42,30 @@ func (c *Clock) Wall() time.Time {
 // Step sets the wall clock forwards, or backwards if d is negative. The monotonic clock doesn't change.
 func (c *Clock) Step(d time.Duration) { c.ahead.Add(int64(d)) }
 
-// Pause makes Hold wait until resume is called. Both clocks go on, as after SIGSTOP. Pauses must not overlap.
-func (c *Clock) Pause() (resume func()) {
+// Pause makes Hold wait until Resume. Both clocks go on, as after SIGSTOP. A second call has no effect.
+func (c *Clock) Pause() {
 	resumed := make(chan struct{})
-	c.resumed.Store(&resumed)
-	return func() {
-		c.resumed.Store(nil)
-		close(resumed)
+	c.resumed.CompareAndSwap(nil, &resumed)
+}
+
+// Resume ends a pause.
+func (c *Clock) Resume() {
+	if resumed := c.resumed.Swap(nil); resumed != nil {
+		close(*resumed)
 	}
 }
 
-// Hold waits while the process is paused. Call it without a lock: simulated time stands still as long
-// as a goroutine waits for a mutex. c may be nil.
-func (c *Clock) Hold() {
+// Hold waits while the Clock of ctx is paused, or until ctx ends. Call it without a lock: simulated time
+// stands still as long as a goroutine waits for a mutex.
+func Hold(ctx context.Context) {
+	c := From(ctx)
 	if c == nil {
 		return
 	}
 	if resumed := c.resumed.Load(); resumed != nil {
-		<-*resumed
+		select {
+		case <-*resumed:
+		case <-ctx.Done():
+		}
 	}
 }

@@ -65,8 +65,15 @@ type Facts struct {
 	// Uncopied are the tokens that were admitted, but not yet copied or reported, at a crash.
 	Uncopied int64
 
-	// Sides is the number of sides of a split. Zero means two.
-	Sides int
+	// Snapshots says that snapshots could be written and read. Unsaved are the tokens that were admitted
+	// within SaveTime before the copies were lost.
+	Snapshots bool
+	Unsaved   int64
+
+	// Sides is the number of sides of a split; zero means two. SmallerCount are the tokens that all
+	// sides but the busiest have admitted.
+	Sides        int
+	SmallerCount int64
 }
 
 // Over returns how many tokens may be admitted beyond the limit.

@@ -22,14 +22,14 @@ func TestDocsHaveTheTable(t *testing.T) {
 func TestBounds(t *testing.T) {
 	facts := Facts{
 		Limit: bucket.Limit{Count: 10, Per: time.Second, Burst: 4}, Lasted: 1050 * time.Millisecond,
-		Replicas: 5, Slack: 12, Starts: 2, Vanished: 1, Uncopied: 7, Sides: 3,
+		Replicas: 5, Slack: 12, Starts: 2, Vanished: 1, Uncopied: 7, Snapshots: true, Unsaved: 8, Sides: 3, SmallerCount: 9,
 	}
 	for situation, want := range [len(table)][3]int64{
 		Slack:       {12 + 2*3, 12, 3},
 		SilentOwner: {5 + 11, Unbounded, 0},
 		Crash:       {5 + 11, Unbounded, 7},
-		CopiesLost:  {4, 0, Unbounded},
-		Split:       {2 * (4 + 11), 0, 2 * (4 + 11)},
+		CopiesLost:  {4, 0, 8},
+		Split:       {2 * (4 + 11), 0, 9},
 	} {
 		s := Situation(situation)
 		if got := [3]int64{s.Over(facts), s.Early(facts), s.Forgotten(facts)}; got != want {

@@ -51,13 +51,13 @@ var table = [...]row{
 		situation: "owner and standby both crash before a takeover (1 to 3 s); or all replicas restart",
 		over:      cell{"≤ b", Facts.burst},
 		early:     cell{"0", zero},
-		forgotten: cell{"those buckets; survivors count and log it. With snapshots that can be written: the last 5 s, and none after `Close`", unbounded},
+		forgotten: cell{"those buckets; survivors count and log it. With snapshots that can be written: the last 5 s, and none after `Close`", unsaved},
 	},
 	Split: {
 		situation: "a network split, with each side at or above `MinReplicas`",
 		over:      cell{"each side admits the whole limit, again in each split", otherSides},
 		early:     cell{"0", zero},
-		forgotten: cell{"the smaller of the two counts", otherSides},
+		forgotten: cell{"the smaller of the two counts", smallerCount},
 	},
 	FullMemory: {
 		situation: "memory is full",
@@ -74,6 +74,14 @@ func slack(f Facts) int64              { return f.Slack }
 func slackOver(f Facts) int64          { return f.Slack + int64(f.Starts)*f.allowance() }
 func vanishedAllowances(f Facts) int64 { return int64(f.Vanished) * f.allowance() }
 func uncopied(f Facts) int64           { return f.Uncopied }
+func smallerCount(f Facts) int64       { return f.SmallerCount }
+
+func unsaved(f Facts) int64 {
+	if !f.Snapshots {
+		return Unbounded
+	}
+	return f.Unsaved
+}
 
 // withoutOwner is what the standby, or all local shares together, admit. A local share has at least one token.
 func withoutOwner(f Facts) int64 { return max(f.burst(), int64(f.Replicas)) + f.refill() }

@@ -35,7 +35,7 @@ var allowedImports = map[string][]string{
 	"cluster/internal/stats":      {"internal/store"},
 	"cluster/internal/slots":      {"internal/pb", "internal/store", "ring", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/port":       {"internal/clock", "cluster/internal/idle"},
-	"cluster/internal/membership": {"internal/pb", "ring", "transport", "cluster/internal/replica", "cluster/internal/idle", "cluster/internal/port"},
+	"cluster/internal/membership": {"internal/clock", "internal/pb", "ring", "transport", "cluster/internal/replica", "cluster/internal/idle", "cluster/internal/port"},
 	"cluster/internal/ownership":  {"internal/clock", "internal/pb", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/snapshots":  {"internal/clock", "internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster":                     {"internal/clock", "internal/pb", "bucket", "internal/catalog", "internal/opaque", "internal/store", "ring", "transport", "cluster/internal"},

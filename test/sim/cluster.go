@@ -1,21 +1,18 @@
-// Package sim runs clusters of real nodes in simulated time, on the network of package simnet.
 package sim
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -48,14 +45,6 @@ type Cluster struct {
 	past     []*Replica // all replicas so far
 
 	mu sync.Mutex // held while Replicas changes, so that another goroutine can call Ready
-}
-
-// Replica is a node and its host.
-type Replica struct {
-	*cluster.Node
-	sim  *Cluster
-	Host *simnet.Host
-	Log  *Log
 }
 
 // Run runs a test on an empty network. The test fails if a goroutine is left over at the end.
@@ -106,12 +95,14 @@ func (s *Cluster) Start(n int, options ...Option) (started []*Replica) {
 	return started
 }
 
+// Add lets replicas receive requests.
 func (s *Cluster) Add(replicas ...*Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.Replicas = append(s.Replicas, replicas...)
 }
 
+// Remove ends the requests to a replica.
 func (s *Cluster) Remove(r *Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,12 +116,13 @@ func (s *Cluster) Ready() []*Replica {
 	return slices.DeleteFunc(slices.Clone(s.Replicas), func(r *Replica) bool { return !r.Ready() })
 }
 
+// Host returns the host 10.0.0.n.
 func (s *Cluster) Host(n int) *simnet.Host { return s.Net.Host(fmt.Sprint("10.0.0.", n)) }
 
 // StartOn starts a replica on a host, and leaves s.Replicas unchanged.
 func (s *Cluster) StartOn(host *simnet.Host, options ...Option) *Replica {
 	s.Helper()
-	r := &Replica{sim: s, Host: host, Log: &Log{}}
+	r := &Replica{sim: s, Host: host, Log: &Log{}, Clock: &clock.Clock{}}
 	config := cluster.Config{
 		Cluster: "shoal", Bind: "0.0.0.0" + GossipPort, Seeds: s.findSeeds(), Insecure: true, Network: host,
 		Log: slog.New(slog.NewTextHandler(r.Log, nil)),
@@ -139,9 +131,11 @@ func (s *Cluster) StartOn(host *simnet.Host, options ...Option) *Replica {
 		change(&config)
 	}
 	var err error
-	if r.Node, err = cluster.Start(s.Context(), config); err != nil {
+	if r.Node, err = cluster.Start(clock.With(s.Context(), r.Clock), config); err != nil {
 		s.Fatal(err)
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.past = append(s.past, r)
 	return r
 }
@@ -230,7 +224,12 @@ func (s *Cluster) Crash(r *Replica) {
 }
 
 // Free ends the goroutines of a replica whose host is dead. So no replica hears a farewell.
-func (s *Cluster) Free(r *Replica) { go func() { _ = r.Close(context.Background()) }() }
+func (s *Cluster) Free(r *Replica) {
+	r.Clock.Pause() // or the replica would spend processor time on taking all partitions over
+	r.Host.Resume()
+	r.Log.end()
+	go func() { _ = r.Close(context.Background()) }()
+}
 
 // Others returns the replicas without some of them.
 func (s *Cluster) Others(without ...*Replica) []*Replica {
@@ -255,6 +254,7 @@ func (s *Cluster) Calm() {
 	}
 }
 
+// Hosts returns the hosts of the replicas.
 func Hosts(replicas []*Replica) (hosts []*simnet.Host) {
 	for _, r := range replicas {
 		hosts = append(hosts, r.Host)
@@ -303,91 +303,3 @@ func unsettled(replicas []*Replica) string {
 	}
 	return ""
 }
-
-// Sees reports whether the members for r are exactly these replicas.
-func (r *Replica) Sees(replicas []*Replica) bool {
-	members := r.Members()
-	return len(members) == len(replicas) && !slices.ContainsFunc(replicas, func(other *Replica) bool {
-		return !slices.ContainsFunc(members, func(m cluster.Member) bool {
-			return m.Name == other.Name() && m.Address == other.Address()
-		})
-	})
-}
-
-// Address returns the address for requests of other replicas.
-func (r *Replica) Address() string {
-	for _, m := range r.Members() {
-		if m.Self {
-			return m.Address
-		}
-	}
-	return ""
-}
-
-// KeyOf returns a key that is assigned to the replica: a different key for each n.
-func (r *Replica) KeyOf(rule *bucket.Rule, n int) string {
-	for i := 0; ; i++ {
-		key := fmt.Sprint(rule.Name(), " ", i)
-		if r.Owner(rule, key) != r.Name() {
-			continue
-		}
-		if n == 0 {
-			return key
-		}
-		n--
-	}
-}
-
-// MustTake is Take without an error.
-func (r *Replica) MustTake(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
-	r.sim.Helper()
-	d, err := r.Take(r.sim.Context(), rule, key, tokens)
-	if err != nil {
-		r.sim.Errorf("%s: Take: %v", r.Name(), err)
-	}
-	return d
-}
-
-// Left returns the tokens left in the bucket of a key.
-func (r *Replica) Left(rule *bucket.Rule, key string) int64 {
-	r.sim.Helper()
-	d, err := r.Peek(r.sim.Context(), rule, key, 0)
-	if err != nil || d.Degraded {
-		r.sim.Errorf("%s: Peek: %+v, %v", r.Name(), d, err)
-	}
-	return d.Remaining
-}
-
-func (r *Replica) MustRefund(rule *bucket.Rule, key string, receipt bucket.Receipt) {
-	r.sim.Helper()
-	if err := r.Refund(r.sim.Context(), rule, key, receipt); err != nil {
-		r.sim.Errorf("%s: Refund: %v", r.Name(), err)
-	}
-}
-
-func (r *Replica) MustReset(rule *bucket.Rule, key string) {
-	r.sim.Helper()
-	if err := r.Reset(r.sim.Context(), rule, key); err != nil {
-		r.sim.Errorf("%s: Reset: %v", r.Name(), err)
-	}
-}
-
-// Log keeps the log of a replica.
-type Log struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *Log) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-func (l *Log) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
-func (l *Log) Has(text string) bool { return strings.Contains(l.String(), text) }

@@ -30,6 +30,7 @@ type Host struct {
 	ip        netip.Addr
 	state     state
 	delay     time.Duration // of sent packets and segments, besides the latency
+	resumed   chan struct{} // closed at the end of a pause; nil while the program runs
 	firewall  bool          // no packet arrives
 	listeners map[uint16]*listener
 	packets   map[uint16]*packetConn

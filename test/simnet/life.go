@@ -66,6 +66,41 @@ func (h *Host) Restart() {
 	}
 }
 
+// Pause stops the program of the host, like SIGSTOP. Its streams stand still in both directions, and its
+// calls for packets wait until Resume. Packets to the host wait in its queue.
+func (h *Host) Pause() {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	if h.resumed == nil {
+		h.resumed = make(chan struct{})
+	}
+}
+
+// Resume ends a pause.
+func (h *Host) Resume() {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	if h.resumed == nil {
+		return
+	}
+	close(h.resumed)
+	h.resumed = nil
+	for _, other := range h.net.hosts {
+		h.net.resumeLocked(link{other, h})
+		h.net.resumeLocked(link{h, other})
+	}
+}
+
+// hold waits while the host is paused.
+func (h *Host) hold() {
+	h.net.mu.Lock()
+	resumed := h.resumed
+	h.net.mu.Unlock()
+	if resumed != nil {
+		<-resumed
+	}
+}
+
 // Move gives the host another IP, like a new lease of DHCP. The ports stay open, and all streams break.
 func (h *Host) Move(addr string) {
 	ip := netip.MustParseAddr(addr).Unmap()

@@ -51,6 +51,7 @@ func (p *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	case <-p.closed:
 		return 0, nil, p.opError("read", net.ErrClosed)
 	case next := <-p.queue:
+		p.host.hold()
 		return copy(b, next.data), next.from, nil
 	}
 }
@@ -64,6 +65,7 @@ func (p *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	if len(b) > maxPacket {
 		return 0, p.opError("write", os.NewSyscallError("sendto", syscall.EMSGSIZE))
 	}
+	p.host.hold()
 	n := p.host.net
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -95,6 +95,9 @@ func (c *conn) deliver() {
 // blockedLocked reports whether the link to the peer is broken for this stream.
 func (c *conn) blockedLocked() bool {
 	n, l := c.host.net, link{c.host, c.peer.host}
+	if l.from.resumed != nil || l.to.resumed != nil {
+		return true
+	}
 	return n.blockedLocked(l) || n.hushes[l] || n.mutes[l] && c.wire[0].kind == syn
 }
 

@@ -38,6 +38,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -102,7 +103,7 @@ func Open(c Config) (*Membership, error) {
 		changed:   func(*Roster) {},
 		connected: map[replica.Incarnation]*Member{},
 	}
-	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.ctx, m.cancel = context.WithCancel(clock.With(context.Background(), c.Clock))
 	noWait, cancel := context.WithTimeout(m.ctx, 0) // a name server may be slow, and LookupSRV heeds only deadlines
 	defer cancel()
 	seeds, _ := resolve(noWait, c.Seeds)

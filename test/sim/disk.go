@@ -1,0 +1,70 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// disk keeps snapshots in memory.
+type disk struct {
+	mu    sync.Mutex
+	files map[string][]byte
+}
+
+// storageTrouble is what is wrong with all disks.
+type storageTrouble struct {
+	delay   atomic.Int64 // of each call
+	failing atomic.Bool
+}
+
+// mount is the access of one process to a disk. It implements cluster.Storage.
+type mount struct {
+	disk    *disk
+	trouble *storageTrouble
+	dead    atomic.Bool // a killed process saves nothing
+}
+
+var errStorage = errors.New("the storage has failed")
+
+// access calls f with the files, unless the storage fails or takes too long.
+func (m *mount) access(ctx context.Context, f func(files map[string][]byte)) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(time.Duration(m.trouble.delay.Load())):
+	}
+	if m.dead.Load() || m.trouble.failing.Load() {
+		return errStorage
+	}
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	f(m.disk.files)
+	return nil
+}
+
+func (m *mount) Save(ctx context.Context, name string, data []byte) error {
+	return m.access(ctx, func(files map[string][]byte) { files[name] = slices.Clone(data) })
+}
+
+func (m *mount) Load(ctx context.Context, name string) (data []byte, err error) {
+	err = m.access(ctx, func(files map[string][]byte) { data = slices.Clone(files[name]) })
+	if err == nil && data == nil {
+		return nil, fs.ErrNotExist
+	}
+	return data, err
+}
+
+func (m *mount) List(ctx context.Context) (names []string, err error) {
+	err = m.access(ctx, func(files map[string][]byte) { names = slices.Collect(maps.Keys(files)) })
+	return names, err
+}
+
+func (m *mount) Delete(ctx context.Context, name string) error {
+	return m.access(ctx, func(files map[string][]byte) { delete(files, name) })
+}

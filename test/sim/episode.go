@@ -1,0 +1,160 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/promise"
+)
+
+// episode is a time of trouble: from an event in a calm cluster until the cluster has settled again.
+// Each of its faults counts as lasting until its end.
+type episode struct {
+	began, ended time.Duration // ended is 0 while the episode lasts
+	faults       []*fault
+	calm         *placement            // before the episode
+	placements   map[string]*placement // by the members of a view
+	divided      bool                  // a replica took a living replica for dead
+}
+
+// fault is an event that has happened. An event without Nodes hits all replicas.
+type fault struct {
+	Event
+	situation    promise.Situation // if the fault comes alone
+	began, ended time.Duration     // ended differs from began only for a Close
+	closeErr     error
+	hasDetour    bool // a broken link leaves a way through a third replica
+}
+
+// placement says where the keys belong in one view.
+type placement struct {
+	holders [][2]string     // the owner and the standby of each key
+	seenBy  map[string]bool // the names of the replicas that had the view
+}
+
+// hits reports whether the fault hits the replica with the name.
+func (f *fault) hits(name string) bool {
+	return f.Nodes == nil || slices.ContainsFunc(f.Nodes, func(n int) bool { return nameOf(n) == name })
+}
+
+// record notes the beginning of a fault.
+func (r *round) record(e Event, situation promise.Situation) *fault {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := &fault{Event: e, situation: situation, began: r.now(), ended: r.now()}
+	if r.openEpisode() == nil {
+		r.episodes = append(r.episodes, &episode{began: f.began, calm: r.calm, placements: map[string]*placement{}})
+	}
+	open := r.openEpisode()
+	open.faults = append(open.faults, f)
+	return f
+}
+
+// openEpisode returns the episode that lasts, or nil. The caller holds the lock.
+func (r *round) openEpisode() *episode {
+	if n := len(r.episodes); n > 0 && r.episodes[n-1].ended == 0 {
+		return r.episodes[n-1]
+	}
+	return nil
+}
+
+// watch follows the views of the replicas and ends episodes, until all events are done and the cluster
+// has settled. The result is false if the cluster doesn't settle, or if no replica is left.
+func (r *round) watch(done *atomic.Bool) (recovered bool) {
+	lastEvent := r.now()
+	for tick := time.Duration(0); ; tick += lookInterval {
+		time.Sleep(lookInterval)
+		synctest.Wait() // so no view changes during the look
+		r.mu.Lock()
+		open, happening := r.openEpisode(), r.happening > 0
+		r.mu.Unlock()
+		if open == nil && done.Load() {
+			return len(r.serving()) > 0
+		}
+		if open == nil {
+			continue
+		}
+		r.look(open)
+		if happening {
+			lastEvent = r.now()
+			continue
+		}
+		if tick%settleInterval != 0 {
+			continue
+		}
+		trouble := r.unsettled()
+		if trouble == "" {
+			r.endEpisode(open)
+		} else if r.now()-lastEvent > SettleTime && done.Load() {
+			r.violate(Unsettled, nil, "%v after the last event: %s", SettleTime, trouble)
+			return false
+		}
+	}
+}
+
+func (r *round) endEpisode(e *episode) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e.ended = r.now()
+	if serving := r.serving(); len(serving) > 0 {
+		r.calm = r.place(serving[0])
+	}
+}
+
+// look notes the views of the replicas.
+func (r *round) look(e *episode) {
+	established := slices.DeleteFunc(r.living(), func(p *process) bool { return !p.Ready() })
+	for _, p := range r.living() {
+		var names, staying []string
+		for _, m := range p.Members() {
+			names = append(names, m.Name)
+			if !m.Leaving {
+				staying = append(staying, m.Name)
+			}
+		}
+		view := strings.Join(staying, " ")
+		if e.placements[view] == nil {
+			e.placements[view] = r.place(p)
+		}
+		e.placements[view].seenBy[p.Name()] = true
+
+		isMissing := func(other *process) bool { return !slices.Contains(names, other.Name()) }
+		if slices.Contains(established, p) && slices.ContainsFunc(established, isMissing) {
+			e.divided = true
+		}
+	}
+}
+
+// place returns the placement in the present view of a process.
+func (r *round) place(p *process) *placement {
+	holders := make([][2]string, len(r.keys))
+	for i, k := range r.keys {
+		holders[i] = [2]string{p.Owner(k.rule, k.name), p.Standby(k.rule, k.name)}
+	}
+	return &placement{holders: holders, seenBy: map[string]bool{}}
+}
+
+// holdersHit returns the owners and standbys of a key that a fault hits. Only the views of other replicas
+// count, because a replica that is cut off takes itself for the owner of every key.
+func (e *episode) holdersHit(f *fault, k *key) (names []string) {
+	add := func(p *placement) {
+		for _, name := range p.holders[k.index] {
+			if name != "" && f.hits(name) && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	add(e.calm)
+	for _, p := range e.placements {
+		for name := range p.seenBy {
+			if !f.hits(name) {
+				add(p)
+				break
+			}
+		}
+	}
+	return names
+}

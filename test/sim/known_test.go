@@ -1,0 +1,58 @@
+package sim_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// knownViolation is a bug that isn't fixed yet. After the fix, move its schedule to the regressions.
+type knownViolation struct {
+	name    string
+	promise sim.Promise
+	// kinds are the events that the bug needs. A random schedule with one of each list may break the promise.
+	kinds    [][]string
+	schedule sim.Schedule
+}
+
+var crashes = []string{"kill", "kill and restart", "power loss"}
+
+var known = []knownViolation{
+	{
+		"a replica without room drops buckets", sim.Forgotten, [][]string{{"small replica"}},
+		sim.Schedule{Seed: 29, Setup: sim.Setup{Replicas: 4}, Bursts: []sim.Burst{{
+			{Kind: "small replica", Nodes: []int{6}, For: 1645 * time.Millisecond},
+		}}},
+	},
+	{
+		"no log names the loss of owner and standby", sim.Silent, [][]string{crashes},
+		sim.Schedule{Seed: 14, Setup: sim.Setup{Replicas: 6}, Bursts: []sim.Burst{{
+			{Kind: "power loss", Nodes: []int{1, 2}},
+		}}},
+	},
+}
+
+// isKnown reports whether a known bug may have caused the violation.
+func isKnown(s sim.Schedule, v sim.Violation) bool {
+	isMissing := func(kinds []string) bool {
+		return !slices.ContainsFunc(slices.Concat(s.Bursts...), func(e sim.Event) bool { return slices.Contains(kinds, e.Kind) })
+	}
+	return slices.ContainsFunc(known, func(k knownViolation) bool {
+		return k.promise == v.Promise && !slices.ContainsFunc(k.kinds, isMissing)
+	})
+}
+
+// The list of known violations has only bugs that still exist.
+func TestKnownViolations(t *testing.T) {
+	sim.Long(t)
+	for _, k := range known {
+		t.Run(k.name, func(t *testing.T) {
+			t.Parallel()
+			if _, found := sim.Reproduce(t, k.schedule, runs, func(v sim.Violation) bool { return v.Promise == k.promise }); !found {
+				t.Error("the bug is gone; move its schedule to the regressions")
+			}
+		})
+	}
+}
