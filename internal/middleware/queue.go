@@ -35,8 +35,8 @@ const (
 // hasLedger reports whether the charge of p is an estimate that the response may lower.
 func (p *Part[R]) hasLedger() bool { return p.Limit.byStatus() && !p.Limit.LookFirst }
 
-// ledgerKey returns the key of the ledger of p.
-func (p *Part[R]) ledgerKey() string { return "\x00ledger\x00" + p.Key }
+// LedgerKey returns the key of the ledger for a key.
+func LedgerKey(key string) string { return "\x00ledger\x00" + key }
 
 // decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
 func (q *Request[R]) decideOrQueue() error {
@@ -83,7 +83,7 @@ func (q *Request[R]) heldByRunning() (first *Part[R]) {
 		if !p.hasLedger() || !isLackOfTokens(&p.Decision) {
 			return nil
 		}
-		ledger, err := q.service.limiter.Peek(q.Context, p.Rule, p.ledgerKey(), p.tokens)
+		ledger, err := q.service.limiter.Peek(q.Context, p.Rule, LedgerKey(p.Key), p.tokens)
 		if err != nil || !ledger.Allowed || ledger.Degraded {
 			return nil
 		}
@@ -116,7 +116,7 @@ func (q *Request[R]) decideAgain() error {
 // closeLedger uses up the ledger of p after a whole wait in vain, so that later requests don't wait. The
 // tokens were spent without the ledger: by another route, or on a replica that has crashed.
 func (q *Request[R]) closeLedger(p *Part[R]) {
-	if d, err := q.service.limiter.Peek(q.Context, p.Rule, p.ledgerKey(), 0); err == nil && d.Remaining > 0 {
+	if d, err := q.service.limiter.Peek(q.Context, p.Rule, LedgerKey(p.Key), 0); err == nil && d.Remaining > 0 {
 		q.chargeLedger(p, d.Remaining)
 	}
 }
@@ -125,11 +125,14 @@ func (q *Request[R]) closeLedger(p *Part[R]) {
 func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
 	ctx := context.WithoutCancel(q.Context)
 	isLog := func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog }
+	var d bucket.Decision
+	var err error
 	if slices.ContainsFunc(q.service.InForce(p.Rule).Limits(), isLog) { // Settle can't charge a log
-		_, _ = q.service.limiter.Take(ctx, p.Rule, p.ledgerKey(), cost)
-		return
+		d, err = q.service.limiter.Take(ctx, p.Rule, LedgerKey(p.Key), cost)
+	} else {
+		d, err = q.service.limiter.Settle(ctx, p.Rule, LedgerKey(p.Key), bucket.Receipt{}, cost)
 	}
-	_, _ = q.service.limiter.Settle(ctx, p.Rule, p.ledgerKey(), bucket.Receipt{}, cost)
+	q.noteSilence(d, err)
 }
 
 // queues has a first-in, first-out queue for each key with waiting requests. The zero value is ready for use.

@@ -122,9 +122,7 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 	}
 	return append(calls, func() {
 		d, err := q.service.limiter.Settle(context.WithoutCancel(q.Context), p.Rule, p.Key, receipt, tokens)
-		if err != nil || d.Degraded {
-			q.stalled.Store(true)
-		}
+		q.noteSilence(d, err)
 		if err != nil {
 			q.service.Report(q, "the true cost of a request may not be charged", p.Rule.Name(), "error", err)
 		}
@@ -135,6 +133,13 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 		d.Allowed = true
 		p.settled = &d
 	})
+}
+
+// noteSilence notes if the result of a call shows that the response has waited for a silent replica.
+func (q *Request[R]) noteSilence(d bucket.Decision, err error) {
+	if err != nil || d.Degraded {
+		q.stalled.Store(true)
+	}
 }
 
 // SetCost sets the true cost for all limits with CostByHandler around the handler with the context ctx.

@@ -53,7 +53,7 @@ func (l *logins) try(n int, client, password string) (int, time.Duration) {
 func TestParallelLogins(t *testing.T) {
 	failed := httpmw.OnlyStatus(http.StatusUnauthorized)
 	one := func(text string) func(*httpmw.Limits) *httpmw.Limits {
-		return func(l *httpmw.Limits) *httpmw.Limits { return l.Limit("login", text, failed) }
+		return func(l *httpmw.Limits) *httpmw.Limits { return l.Limit("login "+text, text, failed) }
 	}
 	limits := map[string]func(*httpmw.Limits) *httpmw.Limits{
 		"token bucket": one("5/minute"), "fixed": one("5/day fixed"), "sliding": one("5/day sliding"), "log": one("5/day log"),
