@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
@@ -29,7 +30,7 @@ const (
 // is right even if a signal ends ctx. Close usually takes 1 s, and at most 11 s. If not all
 // partitions have moved by then, the cluster loses as much as after a crash; Config.Log and the
 // error say so. The log gets the values of ctx. A second call waits for the first, and returns the
-// same error. Config.Snapshots may take 10 s more.
+// same error. Config.Snapshots may take 10 s more, and the error also says if changes remain unsaved.
 //
 // The last replica of a cluster hands nothing over, and returns no error. But the log warns if the replica
 // has lost members within the last hour, because such members may still run beyond a split.
@@ -48,6 +49,7 @@ func (n *Node) Close(ctx context.Context) error {
 	for n.running.Load() > 0 {
 		<-n.stopped
 	}
+	n.closeErr = errors.Join(n.closeErr, n.saveErr)
 	return n.closeErr
 }
 

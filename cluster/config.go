@@ -97,7 +97,7 @@ type Config struct {
 	// Snapshots keeps the consumption of lasting limits over a restart of all replicas, for example
 	// Dir("/var/lib/shoal"). Start restores the snapshots, for at most 30 s. Changes are saved within 5 s,
 	// and at Close. The key of a bucket is saved as a digest only. With a Secret or a DigestKey the snapshots are
-	// encrypted (AES-256-GCM). Default: nil, nothing is saved.
+	// encrypted and authenticated (AES-256-GCM), by a key that changes with Secret. Default: nil, nothing is saved.
 	Snapshots Storage
 	// SnapshotLimits is the shortest time of a lasting limit: the time in which an empty bucket becomes
 	// full. Buckets of other limits are not saved, since they would be full soon after a restart. Default: 1

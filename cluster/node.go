@@ -36,7 +36,7 @@ type Node struct {
 	config    Config
 	started   time.Time                 // time 0 of the node's clock
 	clock     *clock.Clock              // the wall clock
-	digestKey atomic.Pointer[store.Key] // see findSnapshotKey
+	digestKey atomic.Pointer[store.Key] // see findSnapshotKeys
 
 	store     *store.Store // the buckets of this replica's partitions, and copies for others
 	shares    *store.Store // the buckets of local shares, for the policy LocalShare
@@ -74,13 +74,14 @@ type Node struct {
 	shutDown sync.Once
 	ended    chan struct{} // closed at the end of Close
 	closeErr error         // the result of Close
+	saveErr  error         // the result of saveSnapshots
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
 type routes = catalog.Catalog
 
 // Start starts a replica. The replica looks for others in the background; see WaitReady. ctx
-// only matters until Start returns. The error names every fault of the configuration, or the
+// only matters until Start returns. The error names every error of the configuration, or the
 // address that can't be opened.
 func Start(ctx context.Context, c Config) (*Node, error) {
 	if err := ctx.Err(); err != nil {
@@ -118,15 +119,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	}
 	// All keys are derived. Package fmt prints the fields of a Node that is in an unexported field.
 	n.config.Secret, n.config.AcceptSecrets, n.config.DigestKey = nil, nil, nil
-	if n.snapshots != nil {
-		n.background("saving snapshots", n.saveSnapshots)
-	}
-	n.background("sweeping buckets", func() { n.sweep(n.store) })
-	n.background("sweeping local shares", func() { n.sweep(n.shares) })
-	n.background("renewing slots", func() { n.slots.Run(n.ctx) })
-	if n.config.TLS != nil {
-		n.background("watching the certificate", n.watchCertificate)
-	}
+	n.startLoops()
 	return n, nil
 }
 
@@ -160,13 +153,11 @@ func (n *Node) open(ctx context.Context) error {
 
 // join opens the port, and looks for other replicas.
 func (n *Node) join(self replica.Incarnation) (err error) {
-	if n.members, err = membership.Open(n.membershipConfig(self)); err != nil {
+	n.members, err = membership.Open(n.membershipConfig(self))
+	if err != nil {
 		return err
 	}
 	n.members.Start(handler{n}, n.viewChanged)
-	n.background("looking for the cluster", n.form)
-	n.background("sending settings", func() { n.settings.Run(n.ctx) })
-	n.background("moving partitions", func() { n.ownership.Run(n.ctx) })
 	return nil
 }
 
@@ -233,13 +224,8 @@ func (n *Node) GossipAddress() string {
 	return n.members.Self().Address
 }
 
-// sweep frees the memory of full buckets. sweep sleeps while the store is empty.
-func (n *Node) sweep(s *store.Store) {
-	idle.Repeat(n.ctx, s.Filled(), func() time.Duration { return s.Sweep(n.now()) })
-}
-
-// settleTime is how long the view must be unchanged before the replica is ready.
-const settleTime = 500 * time.Millisecond
+// stableTime is how long the view must be unchanged before the replica is ready.
+const stableTime = 500 * time.Millisecond
 
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
 // joined the cluster (or has found no other replica for 3 s), the view is stable, and all
@@ -262,7 +248,7 @@ func (n *Node) Ready() bool {
 
 // hasJoined reports whether the cluster is found, the DigestKey is right, and the view is stable.
 func (n *Node) hasJoined(v *membership.Roster) bool {
-	return n.members.Formed() && n.members.HasClusterKey() && n.now()-n.changed.Load() >= int64(settleTime) && v.Tried()
+	return n.members.Formed() && n.members.HasClusterKey() && n.now()-n.changed.Load() >= int64(stableTime) && v.Tried()
 }
 
 // ownsAssigned reports whether this replica owns all its assigned partitions.

@@ -15,26 +15,6 @@ import (
 //     its connections like after a crash and hands nothing over. From then on the failure
 //     policy decides every request.
 
-// background runs f in a goroutine. Close waits for the goroutine. A sync.WaitGroup would panic, because
-// the release of a slot can start a goroutine during that wait.
-func (n *Node) background(name string, f func()) {
-	n.running.Add(1)
-	go func() {
-		defer func() {
-			if p := recover(); p != nil {
-				n.logPanic(name, p)
-				n.failed.Store(true)
-				n.closed.Store(true)
-				go n.shut() // shut waits for other goroutines, and perhaps they wait for this goroutine
-			}
-			if n.running.Add(-1) == 0 {
-				n.stopped.Send()
-			}
-		}()
-		f()
-	}()
-}
-
 func (n *Node) logPanic(where string, value any) {
 	n.panics.Add(1)
 	n.config.Log.Error("panic in the limiter", "where", where, "panic", fmt.Sprint(value), "stack", string(debug.Stack()))

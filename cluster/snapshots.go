@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"crypto/rand"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/port"
@@ -12,14 +14,15 @@ import (
 
 // Storage keeps the snapshots of Config.Snapshots as named blobs: files in a [Dir], or objects of an
 // object storage. Any number of replicas may share a Storage. The names have up to 64 letters, digits and
-// dashes. All methods must return when ctx ends. Load is called by several goroutines at a time.
+// dashes. All methods must return when ctx ends, and be safe for concurrent use.
 //
 // An error has no effect on requests. Shoal tries again later, and reports the error in Config.Log and
-// Metrics.
+// Metrics. Close returns an error if changes remain unsaved.
 type Storage interface {
 	// Save stores a blob: whole, or not at all.
 	Save(ctx context.Context, name string, data []byte) error
 	// Load returns a blob. The error of a missing blob is fs.ErrNotExist, or wraps fs.ErrNotExist.
+	// An error that wraps fs.ErrInvalid says that the blob is no snapshot, for example because it is too large.
 	Load(ctx context.Context, name string) ([]byte, error)
 	// List returns the names of all blobs. Names of foreign blobs do no harm.
 	List(ctx context.Context) ([]string, error)
@@ -30,43 +33,50 @@ type Storage interface {
 // restoreTime bounds the time for snapshots in Start.
 const restoreTime = 30 * time.Second
 
-// findSnapshotKey returns the function for snapshots.Config.Key. A standalone replica without a DigestKey
+// findSnapshotKeys returns the function for snapshots.Config.Keys. A standalone replica without a DigestKey
 // takes the key from the storage, and uses its own random key until the storage answers. If the storage then
 // has another key, the saved buckets count, and the charges so far are lost.
-func (n *Node) findSnapshotKey() func(context.Context) ([]byte, error) {
+func (n *Node) findSnapshotKeys(storage Storage) func(context.Context) ([][]byte, error) {
 	c := n.config
 	if c.Bind != "" || c.DigestKey != nil {
-		return func(context.Context) ([]byte, error) { return c.snapshotKey(), nil }
+		keys := c.snapshotKeys()
+		return func(context.Context) ([][]byte, error) { return keys, nil }
 	}
 	c.DigestKey = []byte(rand.Text())
 	n.setDigestKey(c)
-	return func(ctx context.Context) ([]byte, error) {
-		secret, err := snapshots.Secret(ctx, c.Snapshots, c.DigestKey)
+	return func(ctx context.Context) ([][]byte, error) {
+		secret, err := snapshots.Secret(ctx, storage, c.DigestKey)
 		if err != nil {
 			return nil, err
 		}
 		found := c // a call that hangs may still use c
 		found.DigestKey = secret
 		n.setDigestKey(found)
-		return found.snapshotKey(), nil
+		return found.snapshotKeys(), nil
 	}
 }
 
-// snapshotKey returns the key that encrypts the snapshots. The key derives from the same secret as the
-// digests, and so outlives a change of Secret.
-func (c Config) snapshotKey() []byte {
-	secret := c.DigestKey
-	if secret == nil {
-		secret = c.Secret
+// snapshotKeys returns the keys of the snapshots: for Secret, and then for each of AcceptSecrets. So
+// a retired secret can neither read nor forge a snapshot. The keys also depend on the digest key,
+// because buckets are useless under another.
+func (c Config) snapshotKeys() (keys [][]byte) {
+	purpose := fmt.Sprintf("snapshots %x", c.digestKey())
+	for _, secret := range append([][]byte{c.Secret}, c.AcceptSecrets...) {
+		keys = append(keys, port.DeriveKey(secret, c.Cluster, purpose))
 	}
-	return port.DeriveKey(secret, c.Cluster, "snapshots")
+	return keys
 }
 
 // restore restores the snapshots. The replica must not own a partition yet, and belongs to no cluster, so
 // nobody waits for the replica.
 func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
+	storage := n.config.Snapshots
+	if dir, ok := storage.(Dir); ok {
+		// A snapshot has a sixteenth of the buckets of a replica.
+		storage = boundedDir{dir, max(n.config.MaxMemory/8, minSnapshotBound)}
+	}
 	c := snapshots.Config{
-		Storage: n.config.Snapshots, Key: n.findSnapshotKey(), Self: self, Buckets: n.ownership, Settings: n.settings,
+		Storage: storage, Keys: n.findSnapshotKeys(storage), Self: self, Buckets: n.ownership, Settings: n.settings,
 		Changed: n.ownership.Changed(), Clock: n.clock, Log: n.config.Log,
 		IsMember: func(i replica.Incarnation) bool { return n.members != nil && n.members.Roster().ByID(i) != nil },
 	}
@@ -77,17 +87,25 @@ func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
 	n.snapshots.Restore(ctx)
 }
 
-// saveSnapshots saves all changes until Close, and then once more. After a panic the buckets may be wrong.
+// saveSnapshots saves all changes until Close, and then once more.
 func (n *Node) saveSnapshots() {
+	// After a panic, here or elsewhere, the buckets may be wrong.
+	n.saveErr = errors.New("cluster: the last changes are not in the snapshots, because of a panic")
 	n.snapshots.Run(n.ctx)
-	if !n.failed.Load() {
-		n.snapshots.Finish()
+	if n.failed.Load() {
+		return
+	}
+	n.saveErr = n.snapshots.Finish()
+	if n.saveErr != nil {
+		n.saveErr = fmt.Errorf("cluster: the last changes are not in the snapshots: %w", n.saveErr)
 	}
 }
 
 // SnapshotMetrics describes the snapshots of Config.Snapshots.
 type SnapshotMetrics struct {
 	// SavedBytes counts the bytes of all saved snapshots. Errors counts calls of the Storage that
-	// failed, and Unusable counts snapshots that Start could not restore.
+	// failed, and Unusable counts snapshots that could not be restored.
 	SavedBytes, Errors, Unusable int64
+	// Unsaved is the time for which saves have been failing, or 0.
+	Unsaved time.Duration
 }

@@ -3,14 +3,17 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 )
 
-// Dir keeps blobs as files in a directory. Save makes the directory if necessary.
+// Dir keeps blobs as files in a directory. Save makes the directory if necessary. Others may
+// write to the directory, too: Dir follows no link out of it, and reads only regular files.
 type Dir string
 
 const (
@@ -18,32 +21,37 @@ const (
 	partSuffix = ".shoal-part"
 	// partTime is the time after which no process writes to an incomplete file any more.
 	partTime = time.Hour
+
+	// The bound for the size of a file is an eighth of Config.MaxMemory, but at least
+	// minSnapshotBound. A Dir inside another Storage knows no Config, and has defaultSnapshotBound.
+	minSnapshotBound     = 16 << 20
+	defaultSnapshotBound = 1 << 30
 )
 
 // Save writes a file. After a crash of the machine the file is whole, or missing.
 func (d Dir) Save(_ context.Context, name string, data []byte) error {
+	path, err := d.path(name)
+	if err != nil {
+		return err
+	}
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
-	part := d.path(name) + partSuffix
-	err := write(part, data)
+	// The name is random, and the file must be new. So nobody can plant a link in its place.
+	part, err := os.CreateTemp(string(d), name+"-*"+partSuffix)
+	if err != nil {
+		return err
+	}
+	_, err = part.Write(data)
+	err = errors.Join(err, part.Sync(), part.Close())
 	if err == nil {
-		err = os.Rename(part, d.path(name))
+		err = os.Rename(part.Name(), path)
 	}
 	if err != nil {
-		_ = os.Remove(part) // the first error says more
+		_ = os.Remove(part.Name()) // the first error says more
 		return err
 	}
 	return d.sync()
-}
-
-func write(path string, data []byte) error {
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(data)
-	return errors.Join(err, file.Sync(), file.Close())
 }
 
 // sync makes the new name of a file safe. Some file systems can't sync a directory, and need no sync.
@@ -56,9 +64,49 @@ func (d Dir) sync() error {
 	return dir.Close()
 }
 
-// Load reads a file.
-func (d Dir) Load(_ context.Context, name string) ([]byte, error) {
-	return os.ReadFile(d.path(name))
+// Load reads a file. If it is no regular file, or far too large for a snapshot, the error wraps
+// fs.ErrInvalid.
+func (d Dir) Load(ctx context.Context, name string) ([]byte, error) {
+	return boundedDir{d, defaultSnapshotBound}.Load(ctx, name)
+}
+
+// boundedDir is a Dir that loads only files of up to maxBytes.
+type boundedDir struct {
+	Dir
+	maxBytes int64
+}
+
+func (d boundedDir) Load(_ context.Context, name string) ([]byte, error) {
+	path, err := d.path(name)
+	if err != nil {
+		return nil, err
+	}
+	info, err := os.Lstat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%w: %s is not a regular file", fs.ErrInvalid, path)
+	}
+	if info.Size() > d.maxBytes {
+		return nil, fmt.Errorf("%w: %s has %d bytes, and Config.MaxMemory allows %d", fs.ErrInvalid, path, info.Size(), d.maxBytes)
+	}
+	// Somebody may have replaced the file since Lstat: by a link, a named pipe, or a larger file.
+	root, err := os.OpenRoot(string(d.Dir))
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	file, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	data := make([]byte, info.Size())
+	if _, err := file.ReadAt(data, 0); err != nil {
+		return nil, fmt.Errorf("reading %s: %w", path, err)
+	}
+	return data, nil
 }
 
 // List returns the names of all files, and removes files of crashed processes that are not complete.
@@ -71,7 +119,7 @@ func (d Dir) List(context.Context) (names []string, err error) {
 		if !strings.HasSuffix(file.Name(), partSuffix) {
 			names = append(names, file.Name())
 		} else if info, err := file.Info(); err == nil && time.Since(info.ModTime()) > partTime {
-			_ = os.Remove(d.path(file.Name())) // another replica may have removed the file
+			_ = os.Remove(filepath.Join(string(d), file.Name())) // another replica may have removed the file
 		}
 	}
 	return names, err
@@ -79,11 +127,21 @@ func (d Dir) List(context.Context) (names []string, err error) {
 
 // Delete removes a file.
 func (d Dir) Delete(_ context.Context, name string) error {
-	err := os.Remove(d.path(name))
+	path, err := d.path(name)
+	if err != nil {
+		return err
+	}
+	err = os.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
+// path returns the path of a file in the directory.
+func (d Dir) path(name string) (string, error) {
+	if !filepath.IsLocal(name) || filepath.Base(name) != name {
+		return "", fmt.Errorf("%w: %q is not the name of a file", fs.ErrInvalid, name)
+	}
+	return filepath.Join(string(d), name), nil
+}

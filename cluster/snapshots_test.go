@@ -67,12 +67,12 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 func TestDirRemovesPartsOfFiles(t *testing.T) {
 	dir := Dir(t.TempDir())
 	for _, name := range []string{"new" + partSuffix, "old" + partSuffix} {
-		if err := os.WriteFile(dir.path(name), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(string(dir), name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	longAgo := time.Now().Add(-2 * partTime)
-	if err := os.Chtimes(dir.path("old"+partSuffix), longAgo, longAgo); err != nil {
+	if err := os.Chtimes(filepath.Join(string(dir), "old"+partSuffix), longAgo, longAgo); err != nil {
 		t.Fatal(err)
 	}
 	if err := dir.Save(t.Context(), "a", []byte("data")); err != nil {

@@ -26,6 +26,13 @@ groups:
         annotations:
           summary: "The replicas of {{ $labels.job }} have {{ $value }} different views"
           description: The network is split, or the job has replicas with another secret or another Cluster. Each part admits up to the whole limit.
+      - alert: ShoalCountsAlone
+        expr: shoal_members == 1 and on (job) count by (job) (shoal_members) > 1
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.replica }} sees none of the other replicas of {{ $labels.job }}"
+          description: It admits up to the whole limit by itself. Its log says whether the seeds, the firewall, the Secret or the Cluster is wrong.
       - alert: ShoalNotReady
         expr: shoal_ready == 0
         for: 2m
@@ -77,13 +84,19 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.replica }} expires in {{ $value | humanizeDuration }}"
           description: Then the other replicas reject the replica, and it counts alone.
+      - alert: ShoalSnapshotsUnsaved
+        expr: shoal_snapshots_unsaved_seconds > 60
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.replica }} hasn't saved its changes for {{ $value | humanizeDuration }}"
+          description: A restart of all replicas would forget the charges of this time. The log has the error.
       - alert: ShoalSnapshotErrors
         expr: increase(shoal_snapshots_errors_total[5m]) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.replica }} can't save its snapshots"
-          description: A restart of all replicas would forget the charges since the last save. The log has the error.
+          summary: "{{ $labels.replica }} keeps getting errors from the storage of its snapshots"
+          description: Some snapshots can't be loaded, saved or deleted. The log has the error.
       - alert: ShoalCopyLag
         expr: shoal_copy_lag_seconds > 2
         for: 1m

@@ -51,6 +51,7 @@ func TestTwoNodesInOneRegistry(t *testing.T) {
 	for _, want := range []string{
 		`shoal_decisions_total{outcome="allowed",path="local",replica="a",rule="login"} 2`,
 		`shoal_decisions_total{outcome="denied",path="local",replica="a",rule="login"} 1`,
+		`shoal_decisions_total{outcome="denied",path="policy",replica="a",rule="login"} 0`,
 		`shoal_forwarding_seconds_bucket{replica="b",le="0.0001"} 0`,
 		`shoal_partitions{replica="b",state="owned"} 4096`,
 		`shoal_ready{replica="a"} 1`,
@@ -84,15 +85,16 @@ func TestCardinalityIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := lines(); got != 1 {
-		t.Errorf("%d series of decisions after many keys", got)
+	perRule := lines() // each path with each possible outcome
+	if perRule > 20 {
+		t.Errorf("%d series of decisions after many keys", perRule)
 	}
 	for i := range 1000 {
 		if _, err := n.Take(t.Context(), bucket.MustRule(fmt.Sprint("rule ", i), "1/hour"), "a", 1); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := lines(); got != 129 || !strings.Contains(scrape(t, registry), `rule="(other)"} 873`) {
+	if got := lines(); got != 129*perRule || !strings.Contains(scrape(t, registry), `rule="(other)"} 873`) {
 		t.Errorf("%d series of decisions after many rules", got)
 	}
 }

@@ -204,7 +204,7 @@ func (PartitionMessage_Kind) EnumDescriptor() ([]byte, []int) {
 // Kind 2, answers (frame_answers.go):
 //
 //	header   count u16, u8: 1 if the frame answers the oldest unanswered frame of requests
-//	answer   number of the request u64, status u8, limit u8, allowed u8, flags u8 (4 degraded),
+//	answer   number of the request u64, status u8, limit u8, allowed u8, flags u8 (4 degraded; store.Reason in the upper half),
 //	         remaining i64, retry-after or delay i64, reset-after i64, charged tokens i64
 //	status   0 decided, 1 not the owner (remaining is the owner, or 0), 2 late, 3 unavailable
 //
@@ -1780,6 +1780,59 @@ func (x *Setting) GetAt() int64 {
 	return 0
 }
 
+// Snapshot is what a file in Config.Snapshots has under its seal (cluster/internal/snapshots/seal.go).
+type Snapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Saved         int64                  `protobuf:"varint,1,opt,name=saved,proto3" json:"saved,omitempty"`    // Unix time in nanoseconds
+	Content       []byte                 `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"` // SavedPartitions or Settings, as the file's name says
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Snapshot) Reset() {
+	*x = Snapshot{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Snapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Snapshot) ProtoMessage() {}
+
+func (x *Snapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
+func (*Snapshot) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Snapshot) GetSaved() int64 {
+	if x != nil {
+		return x.Saved
+	}
+	return 0
+}
+
+func (x *Snapshot) GetContent() []byte {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
 // SavedPartitions is the content of a snapshot of buckets. The concatenation of two encoded
 // messages has the partitions of both.
 type SavedPartitions struct {
@@ -1791,7 +1844,7 @@ type SavedPartitions struct {
 
 func (x *SavedPartitions) Reset() {
 	*x = SavedPartitions{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1803,7 +1856,7 @@ func (x *SavedPartitions) String() string {
 func (*SavedPartitions) ProtoMessage() {}
 
 func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1816,7 +1869,7 @@ func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartitions.ProtoReflect.Descriptor instead.
 func (*SavedPartitions) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SavedPartitions) GetPartitions() []*SavedPartition {
@@ -1837,7 +1890,7 @@ type SavedPartition struct {
 
 func (x *SavedPartition) Reset() {
 	*x = SavedPartition{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1902,7 @@ func (x *SavedPartition) String() string {
 func (*SavedPartition) ProtoMessage() {}
 
 func (x *SavedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1915,7 @@ func (x *SavedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartition.ProtoReflect.Descriptor instead.
 func (*SavedPartition) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SavedPartition) GetPartition() uint32 {
@@ -2027,7 +2080,10 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\breplaces\x18\x02 \x01(\fR\breplaces\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\fR\x04text\x12\x0e\n" +
 	"\x02by\x18\x04 \x01(\fR\x02by\x12\x0e\n" +
-	"\x02at\x18\x05 \x01(\x03R\x02at\"K\n" +
+	"\x02at\x18\x05 \x01(\x03R\x02at\":\n" +
+	"\bSnapshot\x12\x14\n" +
+	"\x05saved\x18\x01 \x01(\x03R\x05saved\x12\x18\n" +
+	"\acontent\x18\x02 \x01(\fR\acontent\"K\n" +
 	"\x0fSavedPartitions\x128\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x18.shoal.v1.SavedPartitionR\n" +
@@ -2060,7 +2116,7 @@ func file_shoal_v1_shoal_proto_rawDescGZIP() []byte {
 }
 
 var file_shoal_v1_shoal_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_shoal_v1_shoal_proto_goTypes = []any{
 	(CallKind)(0),              // 0: shoal.v1.CallKind
 	(PartitionMessage_Kind)(0), // 1: shoal.v1.PartitionMessage.Kind
@@ -2088,9 +2144,10 @@ var file_shoal_v1_shoal_proto_goTypes = []any{
 	(*Settings)(nil),           // 23: shoal.v1.Settings
 	(*SettingEntry)(nil),       // 24: shoal.v1.SettingEntry
 	(*Setting)(nil),            // 25: shoal.v1.Setting
-	(*SavedPartitions)(nil),    // 26: shoal.v1.SavedPartitions
-	(*SavedPartition)(nil),     // 27: shoal.v1.SavedPartition
-	nil,                        // 28: shoal.v1.Copy.LastReportsEntry
+	(*Snapshot)(nil),           // 26: shoal.v1.Snapshot
+	(*SavedPartitions)(nil),    // 27: shoal.v1.SavedPartitions
+	(*SavedPartition)(nil),     // 28: shoal.v1.SavedPartition
+	nil,                        // 29: shoal.v1.Copy.LastReportsEntry
 }
 var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	7,  // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
@@ -2104,7 +2161,7 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	8,  // 8: shoal.v1.Position.life:type_name -> shoal.v1.Version
 	9,  // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
 	9,  // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
-	28, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
+	29, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
 	10, // 12: shoal.v1.SavedCopy.copy:type_name -> shoal.v1.Copy
 	13, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
 	15, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
@@ -2117,7 +2174,7 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	22, // 21: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
 	15, // 22: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
 	24, // 23: shoal.v1.Settings.entries:type_name -> shoal.v1.SettingEntry
-	27, // 24: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
+	28, // 24: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
 	10, // 25: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
 	2,  // 26: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
 	2,  // 27: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
@@ -2141,7 +2198,7 @@ func file_shoal_v1_shoal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shoal_v1_shoal_proto_rawDesc), len(file_shoal_v1_shoal_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

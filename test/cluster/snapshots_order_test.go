@@ -95,7 +95,8 @@ func TestSnapshotsOfFormerOwner(t *testing.T) {
 		old.gone.Store(true)
 		s.Start(1, saved(latest))
 		s.Settle()
-		s.Leave(former)
+		s.Remove(former)
+		_ = former.Close(s.Context()) // its disk is gone
 		for _, key := range reset {
 			s.Any().MustReset(monthly, key)
 		}

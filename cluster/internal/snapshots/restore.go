@@ -7,153 +7,240 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"sync"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
-// Restore loads all snapshots. An error is only logged, because the service must start, and Run tries again.
-// Call Restore before the replica owns a partition.
+const (
+	// loadsAtOnce is the number of snapshots that are loaded at the same time. An object storage may
+	// need 100 ms for each.
+	loadsAtOnce = 8
+	// maxAge keeps sums of times within an int64.
+	maxAge = 100 * 365 * 24 * time.Hour
+)
+
+// loading is what a replica knows of the snapshots of other processes.
+type loading struct {
+	listed   map[snapshotName]bool // found in the storage at the last look
+	unread   []snapshotName        // listed, and not loaded yet
+	restored []snapshotName        // loaded, and not discarded yet
+	orphans  map[snapshotName]bool // see retireDelivered
+	retireAt time.Time             // restoredTime after the last load; zero if nothing is due
+	failing  bool
+}
+
+// Restore loads all snapshots. An error is only logged, because the service must start, and Tidy
+// tries again. Call Restore before the replica owns a partition.
 func (s *Saver) Restore(ctx context.Context) {
-	err := s.loadOthers(ctx)
-	if err == nil && len(s.listed) == 0 {
+	s.load(ctx, func(snapshotName) bool { return true })
+	if !s.loading.failing && len(s.loading.listed) == 0 {
 		s.Log.Info("the storage has no snapshots, so this replica restores no limits")
 	}
-	s.retire(func(snapshotName) bool { return true })
-	s.report(ctx, cmp.Or(err, s.delete(ctx, &s.former)))
+	s.retire(func(snapshotName) bool { return true }) // as far as other snapshots supersede them
 }
 
-// retire marks chosen snapshots of other processes for deletion, unless an owner needs them.
+// Reload restores the snapshots of all replicas that are no members, also if they were restored
+// before. It returns at once.
+func (s *Saver) Reload() {
+	s.mustReload.Store(true)
+	s.chores.Send()
+}
+
+// Tidy loads late snapshots and deletes obsolete ones until ctx ends.
+func (s *Saver) Tidy(ctx context.Context) {
+	for {
+		s.deleteObsolete(ctx)
+		if !s.awaitChores(ctx) {
+			return
+		}
+		if s.mustReload.Swap(false) {
+			s.loading.listed = nil
+			s.mustList.Store(true)
+		}
+		if at := s.loading.retireAt; !at.IsZero() && !time.Now().Before(at) {
+			s.retireDelivered()
+		}
+		s.load(ctx, s.isOrphan)
+	}
+}
+
+// awaitChores sleeps until Tidy has something to do. The result is false if ctx has ended.
+func (s *Saver) awaitChores(ctx context.Context) bool {
+	switch {
+	case s.loading.failing:
+		return idle.WaitAtMost(ctx, s.chores, saveInterval)
+	case !s.loading.retireAt.IsZero():
+		return idle.WaitAtMost(ctx, s.chores, time.Until(s.loading.retireAt))
+	}
+	return idle.Wait(ctx, s.chores)
+}
+
+// isOrphan reports whether the writer of a snapshot is gone. A member deletes its own snapshots.
+func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.self) }
+
+// retireDelivered discards the orphans whose buckets the owners have saved again.
+func (s *Saver) retireDelivered() {
+	l := &s.loading
+	l.retireAt = time.Now().Add(restoredTime)
+	if s.isFailing() { // the old snapshots may be the last
+		return
+	}
+	// A writer may have left a moment ago, and then the next owners haven't saved its partitions yet.
+	// So a new orphan waits for the next round.
+	s.retire(func(n snapshotName) bool { return l.orphans[n] })
+	known := l.orphans
+	l.orphans = map[snapshotName]bool{}
+	hasNew := false
+	for _, n := range l.restored {
+		if s.isOrphan(n) {
+			l.orphans[n] = true
+			hasNew = hasNew || !known[n]
+		}
+	}
+	if !hasNew {
+		l.retireAt = time.Time{}
+	}
+	// In a deploy, the last replica of the old release leaves after the last start. Nobody else would
+	// delete its snapshots before their secret is retired.
+	s.mustList.Store(true)
+}
+
+// retire discards chosen snapshots of other processes, unless an owner needs them.
 func (s *Saver) retire(isChosen func(snapshotName) bool) {
-	s.restored = slices.DeleteFunc(s.restored, func(n snapshotName) bool {
-		retires := isChosen(n) && !s.Buckets.Needs(n.String())
-		if retires {
-			s.former = append(s.former, n.String())
+	var kept []snapshotName
+	for _, n := range s.loading.restored {
+		if isChosen(n) && !s.Buckets.Needs(n.String()) {
+			s.discard(n.String())
+		} else {
+			kept = append(kept, n)
 		}
-		return retires
-	})
+	}
+	s.loading.restored = kept
 }
 
-// loadOthers restores the snapshots of other processes, each once. After an error, the next call does the rest.
-func (s *Saver) loadOthers(ctx context.Context) error {
-	if s.cipher == nil {
-		key, err := call(ctx, s, s.Key)
-		if err != nil {
-			return err
-		}
-		s.cipher = newCipher(key)
+// load restores the chosen snapshots that are new, and logs the first of several errors. After an
+// error, the next call does the rest.
+func (s *Saver) load(ctx context.Context, isChosen func(snapshotName) bool) {
+	keys, err := s.keyring(ctx)
+	if err == nil {
+		err = s.list(ctx, isChosen)
 	}
-	if !s.isListed {
-		all, err := call(ctx, s, s.Storage.List)
-		if err != nil {
-			return err
-		}
-		s.findUnread(all)
+	if err == nil {
+		err = s.loadUnread(ctx, keys)
 	}
-	return s.loadUnread(ctx)
+	wasFailing := s.loading.failing
+	s.loading.failing = err != nil
+	if err != nil && !wasFailing && !isStopped(ctx) {
+		s.Log.Error("snapshots can't be loaded, so some limits have full buckets for now; requests go on, and the replica tries again", "error", err)
+	}
 }
 
-// findUnread finds new snapshots of other processes among all blobs. The latest snapshot of each replica comes first.
-func (s *Saver) findUnread(all []string) {
-	var names []snapshotName
+// list finds the chosen snapshots of other processes that are new, if a look is due. The latest
+// snapshot of each replica comes first.
+func (s *Saver) list(ctx context.Context, isChosen func(snapshotName) bool) error {
+	if !s.mustList.Swap(false) {
+		return nil
+	}
+	all, err := call(ctx, s, s.Storage.List)
+	if err != nil {
+		s.mustList.Store(true)
+		return fmt.Errorf("listing: %w", err)
+	}
+	l, listed := &s.loading, map[snapshotName]bool{}
 	for _, text := range all {
-		if n, ok := parseName(text); ok && n.self != s.Self {
-			names = append(names, n)
-			if !slices.Contains(s.listed, n) {
-				s.unread = append(s.unread, n)
-			}
+		n, ok := parseName(text)
+		if !ok || n.self == s.Self {
+			continue
+		}
+		if l.listed[n] {
+			listed[n] = true
+		} else if isChosen(n) {
+			listed[n] = true
+			l.unread = append(l.unread, n)
 		}
 	}
-	s.listed, s.isListed = names, true
-	slices.SortFunc(s.unread, func(a, b snapshotName) int {
+	l.listed = listed
+	slices.SortFunc(l.unread, func(a, b snapshotName) int {
 		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.self, b.self))
 	})
+	l.unread = slices.Compact(l.unread)
+	return nil
 }
 
 // loadUnread returns the first error of the Storage.
-func (s *Saver) loadUnread(ctx context.Context) (first error) {
-	names, before := s.unread, len(s.restored)
-	s.unread = nil
-	var unusable []error
+func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
+	names := s.loading.unread
+	s.loading.unread = nil
+	var restored, unusable int
+	var firstUnusable error
 	for some := range slices.Chunk(names, loadsAtOnce) {
-		results := s.load(ctx, some)
-		for i, n := range some {
-			switch l := &results[i]; {
-			case l.err != nil:
-				s.unread, first = append(s.unread, n), cmp.Or(first, l.err)
-			case l.value != nil:
-				if err := s.restore(n, *l.value); err != nil {
-					unusable = append(unusable, fmt.Errorf("%s: %w", n, err))
-				}
+		if ctx.Err() != nil {
+			s.loading.unread, first = append(s.loading.unread, some...), cmp.Or(first, ctx.Err())
+			continue
+		}
+		for i, r := range callEach(ctx, s, some, s.loadBlob) {
+			n := some[i]
+			if r.err != nil {
+				s.loading.unread, first = append(s.loading.unread, n), cmp.Or(first, fmt.Errorf("loading %s: %w", n, r.err))
+				continue
+			}
+			switch err := s.restore(keys, n, r.value); {
+			case err == nil:
+				restored++
+			case !errors.Is(err, fs.ErrNotExist): // a missing snapshot has a successor
+				unusable++
+				firstUnusable = cmp.Or(firstUnusable, fmt.Errorf("%s: %w", n, err))
 			}
 		}
 	}
-	if len(unusable) > 0 {
-		s.unusable.Add(int64(len(unusable)))
-		s.Log.Warn("snapshots can't be restored, so some limits start with full buckets. Delete the files, or give the replica their secret and cluster name", "snapshots", len(unusable), "first", unusable[0])
+	if unusable > 0 {
+		s.unusable.Add(int64(unusable))
+		s.Log.Warn("snapshots can't be restored, so some limits may start with full buckets; delete the files, or give the replica their secret and cluster name", "snapshots", unusable, "first", firstUnusable)
 	}
-	if len(s.restored) > before {
-		s.tidy = time.After(restoredTime)
-		s.Log.Info("restored limits from snapshots", "snapshots", len(s.restored)-before)
+	if restored > 0 {
+		s.loading.retireAt = time.Now().Add(restoredTime)
+		s.Log.Info("restored limits from snapshots", "snapshots", restored)
+		s.Wake()
 	}
 	return first
 }
 
-// loadsAtOnce is the number of snapshots that are loaded at the same time. An object storage may need 100 ms for
-// each.
-const loadsAtOnce = 8
-
-// load loads some snapshots at the same time. A value is nil if the snapshot has a successor meanwhile.
-func (s *Saver) load(ctx context.Context, names []snapshotName) []result[*[]byte] {
-	all := make([]result[*[]byte], len(names))
-	var calls sync.WaitGroup
-	for i, n := range names {
-		load := func(ctx context.Context) (*[]byte, error) {
-			data, err := s.Storage.Load(ctx, n.String())
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil, nil
-			}
-			return &data, err
-		}
-		calls.Go(func() { all[i].value, all[i].err = call(ctx, s, load) })
-	}
-	calls.Wait()
-	return all
+// blob is the final answer of the Storage for a name: data, or an error that no retry would change.
+type blob struct {
+	data []byte
+	err  error
 }
 
-func (s *Saver) restore(n snapshotName, data []byte) error {
-	text, saved, err := open(s.cipher, data)
+func (s *Saver) loadBlob(ctx context.Context, n snapshotName) (blob, error) {
+	data, err := s.Storage.Load(ctx, n.String())
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
+		return blob{err: err}, nil
+	}
+	return blob{data: data}, err
+}
+
+func (s *Saver) restore(keys keyring, n snapshotName, b blob) error {
+	if b.err != nil {
+		return b.err
+	}
+	content, saved, err := keys.open(n, b.data)
 	if err != nil {
 		return err
 	}
 	if n.group == settingsGroup {
-		s.merged = append(s.merged, n.String())
-		_, err := s.Settings.Merge(text)
-		return err
+		if _, err := s.Settings.Merge(content); err != nil {
+			return err
+		}
+		s.merged.add(n.String())
+		return nil
 	}
 	// Only the wall clock knows how long all replicas were away. If the clock went backwards, no token
 	// comes back.
-	if err := s.Buckets.Restore(n.String(), text, max(0, s.Clock.Wall().Sub(saved))); err != nil {
+	age := min(max(0, s.Clock.Wall().Sub(saved)), maxAge)
+	if err := s.Buckets.Restore(n.String(), content, age); err != nil {
 		return err
 	}
-	s.restored = append(s.restored, n)
+	s.loading.restored = append(s.loading.restored, n)
 	return nil
-}
-
-// secretName is the name of the blob with the secret of standalone replicas.
-const secretName = "shoal-secret"
-
-// Secret returns the secret that all processes with this Storage share. The first process saves its own.
-// Secret never replaces a secret that can't be read: all snapshots would be lost with the former secret.
-func Secret(ctx context.Context, storage Storage, own []byte) ([]byte, error) {
-	secret, err := storage.Load(ctx, secretName)
-	if isMissing := errors.Is(err, fs.ErrNotExist) || err == nil && len(secret) == 0; !isMissing {
-		return secret, err
-	}
-	if ctx.Err() != nil { // the answer is late, and another process may have saved since
-		return nil, ctx.Err()
-	}
-	if err := storage.Save(ctx, secretName, own); err != nil {
-		return nil, err
-	}
-	return storage.Load(ctx, secretName) // another process may have saved at the same time
 }

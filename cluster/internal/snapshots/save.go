@@ -4,114 +4,170 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
+const (
+	// batchBytes bounds the memory of the snapshots that are saved at the same time. Usually all
+	// groups fit.
+	batchBytes = 8 << 20
+
+	// Finish makes lastAttempts to save, and then has lastDeleteTime for deletions.
+	lastAttempts   = 3
+	lastPause      = 200 * time.Millisecond
+	lastDeleteTime = time.Second
+)
+
+// saving is what a replica knows of its own snapshots.
+type saving struct {
+	number   int            // of the last snapshot
+	present  map[int]string // the names of the latest snapshots, by group
+	replaced []string       // the snapshots that got a successor in the last save
+	settings []byte         // as last saved
+}
+
+// sealed is a snapshot that is ready to be saved.
+type sealed struct {
+	name snapshotName
+	data []byte
+	done func(isSaved bool)
+}
+
 // Run saves all changes until ctx ends. Run sleeps while there is nothing to save.
 func (s *Saver) Run(ctx context.Context) {
-	for ctx.Err() == nil {
-		if !s.failing {
-			s.awaitWork(ctx)
+	for {
+		if !s.isFailing() {
+			select {
+			case <-ctx.Done():
+			case <-s.Changed:
+			case <-s.wake:
+			}
 		}
-		if idle.Sleep(ctx, saveInterval) {
-			s.report(ctx, s.save(ctx, false))
+		if !idle.Sleep(ctx, saveInterval) {
+			return
+		}
+		if s.Alone && len(s.Buckets.Unsaved()) > 0 { // a second process may be counting, too
+			s.mustList.Store(true)
+			s.chores.Send()
+		}
+		err := s.save(ctx)
+		if !isStopped(ctx) { // otherwise Finish tries again
+			s.report(err)
 		}
 	}
 }
 
-// awaitWork waits for a change, or for the time to delete restored snapshots. A member deletes its own
-// snapshots.
-func (s *Saver) awaitWork(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-s.Changed:
-	case <-s.wake:
-	case <-s.tidy:
-		s.retire(func(n snapshotName) bool { return !s.IsMember(n.self) })
-	}
-}
-
-// Finish saves the last changes after the end of Run.
-func (s *Saver) Finish() {
+// Finish saves the last changes after the end of Run, within 10 s. The error says that some are
+// not saved.
+func (s *Saver) Finish() error {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
-	s.report(ctx, s.save(ctx, true))
-}
-
-// save saves all changes. A standalone replica first adds what a second process has saved meanwhile. A
-// snapshot that can't be loaded or deleted doesn't stop the save.
-func (s *Saver) save(ctx context.Context, last bool) error {
-	if s.Alone && (last || len(s.Buckets.Unsaved()) > 0) {
-		s.isListed = false
-	}
-	err := s.loadOthers(ctx)
-	if s.cipher == nil {
-		return err
-	}
-	return cmp.Or(err, s.delete(ctx, &s.former), s.saveChanges(ctx))
-}
-
-func (s *Saver) saveChanges(ctx context.Context) error {
-	for _, group := range s.Buckets.Unsaved() {
-		text := s.Buckets.AppendSnapshot(textStart(), group)
-		if len(text) == len(textStart()) {
-			continue // other replicas own all partitions
+	err := s.save(ctx)
+	for range lastAttempts - 1 {
+		if err == nil || !idle.Sleep(ctx, lastPause) {
+			break
 		}
-		if err := s.saveGroup(ctx, group, text); err != nil {
-			s.Buckets.SaveAgain(group)
-			return err
-		}
+		err = s.save(ctx)
 	}
-	settings := s.Settings.Encode()
-	if bytes.Equal(settings, s.settings) {
-		return nil
-	}
-	if err := s.saveGroup(ctx, settingsGroup, append(textStart(), settings...)); err != nil {
-		return err
-	}
-	s.settings = settings
-	return s.delete(ctx, &s.merged)
+	s.report(err)
+
+	deleting, stop := context.WithTimeout(ctx, lastDeleteTime)
+	defer stop()
+	s.delete(deleting, s.obsolete.take()) // the next start deletes what is left
+	return err
 }
 
-// saveGroup replaces the snapshot of a group. The former snapshot stays until the next save: by then, the
-// next owners of partitions that have moved have saved the partitions, too.
-func (s *Saver) saveGroup(ctx context.Context, group int, text []byte) error {
-	s.number++
-	name := snapshotName{s.Self, group, s.number}.String()
-	data := seal(s.cipher, text, s.Clock.Wall())
-	_, err := call(ctx, s, func(ctx context.Context) (any, error) { return nil, s.Storage.Save(ctx, name, data) })
+// save saves all changes, and returns the first error.
+func (s *Saver) save(ctx context.Context) error {
+	keys, err := s.keyring(ctx)
 	if err != nil {
 		return err
 	}
-	s.saved.Add(int64(len(data)))
-	if former := s.present[group]; former != "" {
-		s.former = append(s.former, former)
+	// A replaced snapshot stays for one more save. By then, the next owners of partitions that have
+	// moved have saved them, too.
+	replaced := s.saving.replaced
+	s.saving.replaced = nil
+
+	batch, size := s.sealSettings(keys), 0
+	for _, group := range s.Buckets.Unsaved() {
+		content := s.Buckets.AppendSnapshot(nil, group)
+		if len(content) == 0 {
+			continue // other replicas own all partitions
+		}
+		batch = append(batch, s.seal(keys, group, content, func(isSaved bool) {
+			if !isSaved {
+				s.Buckets.SaveAgain(group)
+			}
+		}))
+		size += len(content)
+		if size >= batchBytes {
+			err = cmp.Or(err, s.write(ctx, batch))
+			batch, size = nil, 0
+		}
 	}
-	s.present[group] = name
-	return nil
+	err = cmp.Or(err, s.write(ctx, batch))
+	s.discard(replaced...)
+	return err
 }
 
-// report logs the first of several errors, and the end of the fault.
-func (s *Saver) report(ctx context.Context, err error) {
+// sealSettings returns the snapshot of the settings, if one is due.
+func (s *Saver) sealSettings(keys keyring) []sealed {
+	merged := s.merged.take() // before Encode, so that the new snapshot contains all of these
+	settings := s.Settings.Encode()
+	if len(merged) == 0 && bytes.Equal(settings, s.saving.settings) {
+		return nil
+	}
+	return []sealed{s.seal(keys, settingsGroup, settings, func(isSaved bool) {
+		if !isSaved {
+			s.merged.add(merged...)
+			return
+		}
+		s.saving.settings = settings
+		s.discard(merged...)
+	})}
+}
+
+// seal makes the next snapshot of a group. done will learn whether the snapshot was saved.
+func (s *Saver) seal(keys keyring, group int, content []byte, done func(isSaved bool)) sealed {
+	s.saving.number++
+	name := snapshotName{s.Self, group, s.saving.number}
+	return sealed{name, keys.seal(name, content, s.Clock.Wall()), done}
+}
+
+// write saves some snapshots at the same time, and returns the first error.
+func (s *Saver) write(ctx context.Context, batch []sealed) (first error) {
+	results := callEach(ctx, s, batch, func(ctx context.Context, one sealed) (any, error) {
+		return nil, s.Storage.Save(ctx, one.name.String(), one.data)
+	})
+	for i, one := range batch {
+		err := results[i].err
+		one.done(err == nil)
+		if err != nil {
+			first = cmp.Or(first, fmt.Errorf("saving %s: %w", one.name, err))
+			continue
+		}
+		s.saved.Add(int64(len(one.data)))
+		if former := s.saving.present[one.name.group]; former != "" {
+			s.saving.replaced = append(s.saving.replaced, former)
+		}
+		s.saving.present[one.name.group] = one.name.String()
+	}
+	return first
+}
+
+func (s *Saver) isFailing() bool { return s.unsavedSince.Load() != nil }
+
+// report logs the first of several failed saves, and the first save that succeeds again.
+func (s *Saver) report(err error) {
 	switch {
-	case err != nil && ctx.Err() == context.Canceled: // Finish tries again
-	case err != nil && !s.failing:
-		s.failing = true
-		s.Log.Error("snapshots can't be saved, loaded or deleted, so a restart of all replicas may forget charges. Requests go on, and the replica tries again", "error", err)
-	case err == nil && s.failing:
-		s.failing = false
+	case err != nil && !s.isFailing():
+		s.unsavedSince.Store(new(time.Now()))
+		s.Log.Error("snapshots can't be saved, so a restart of all replicas may forget charges; requests go on, and the replica tries again", "error", err)
+	case err == nil && s.isFailing():
+		s.unsavedSince.Store(nil)
 		s.Log.Info("snapshots can be saved again")
 	}
-}
-
-// delete deletes snapshots. After an error, the remaining names stay in the list for another attempt.
-func (s *Saver) delete(ctx context.Context, names *[]string) error {
-	for _, name := range *names {
-		if _, err := call(ctx, s, func(ctx context.Context) (any, error) { return nil, s.Storage.Delete(ctx, name) }); err != nil {
-			return err
-		}
-		*names = (*names)[1:]
-	}
-	return nil
 }

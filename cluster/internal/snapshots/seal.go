@@ -1,61 +1,80 @@
 package snapshots
 
 import (
+	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
-	"encoding/binary"
 	"errors"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// A snapshot is header and a text that is sealed by AES-256-GCM. The text has the time when the
-// snapshot was saved, in nanoseconds since 1970 UTC, and the copies. The key derives from the secret of the
-// digests. So the seal is also the checksum, and tells the snapshots of other clusters apart. Without a secret,
-// everybody can make the key, and the seal is a checksum only.
+// A snapshot is the header, and then the message Snapshot of transport/shoal.proto, sealed by
+// AES-256-GCM. The seal also covers the name, so a snapshot can't pose as another. The key derives
+// from the secret. So the seal is also the checksum, and tells the snapshots of other clusters apart.
+// Without a secret, everybody can make the key, and the seal is only a checksum.
+//
+// The version changes only with the seal. New contents are new fields.
 const (
 	magic   = "shoal snapshot "
-	version = "3"
+	version = "4"
 	header  = magic + version
 )
 
 var (
 	errForeign = errors.New("the file is no snapshot")
 	errVersion = errors.New("another version of Shoal saved the snapshot")
-	errDamaged = errors.New("the snapshot is damaged, or comes from a replica with another secret or cluster name")
+	errDamaged = errors.New("the snapshot is damaged or renamed, or comes from a replica with another secret or cluster name")
 )
 
-func newCipher(key []byte) cipher.AEAD {
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		panic(err) // impossible with 32 bytes
+// keyring has the key that seals, and then further keys that only open.
+type keyring []cipher.AEAD
+
+func newKeyring(keys ...[]byte) (ring keyring) {
+	for _, key := range keys {
+		block, err := aes.NewCipher(key)
+		if err != nil {
+			panic(err) // impossible with 32 bytes
+		}
+		aead, err := cipher.NewGCMWithRandomNonce(block)
+		if err != nil {
+			panic(err) // impossible with AES
+		}
+		ring = append(ring, aead)
 	}
-	sealed, err := cipher.NewGCMWithRandomNonce(block)
-	if err != nil {
-		panic(err) // impossible with AES
-	}
-	return sealed
+	return ring
 }
 
-// textStart returns the start of a text: free bytes for the time.
-func textStart() []byte { return make([]byte, 8) }
-
-// seal returns a snapshot. The text begins with textStart.
-func seal(key cipher.AEAD, text []byte, saved time.Time) []byte {
-	binary.BigEndian.PutUint64(text, uint64(saved.UnixNano()))
-	return key.Seal([]byte(header), nil, text, []byte(header))
+// seal returns a snapshot.
+func (k keyring) seal(name snapshotName, content []byte, saved time.Time) []byte {
+	plain := pb.Append(nil, &pb.Snapshot{Saved: saved.UnixNano(), Content: content})
+	return k[0].Seal([]byte(header), nil, plain, associatedData(name))
 }
 
-// open returns the copies in a snapshot.
-func open(key cipher.AEAD, b []byte) (copies []byte, saved time.Time, err error) {
-	switch {
-	case len(b) < len(header) || string(b[:len(magic)]) != magic:
+// open returns the content of a snapshot.
+func (k keyring) open(name snapshotName, b []byte) (content []byte, saved time.Time, err error) {
+	if !bytes.HasPrefix(b, []byte(magic)) {
 		return nil, time.Time{}, errForeign
-	case string(b[:len(header)]) != header:
+	}
+	encrypted, ok := bytes.CutPrefix(b, []byte(header))
+	if !ok {
 		return nil, time.Time{}, errVersion
 	}
-	text, err := key.Open(nil, nil, b[len(header):], []byte(header))
-	if err != nil || len(text) < 8 {
-		return nil, time.Time{}, errDamaged
+	for _, key := range k {
+		plain, err := key.Open(nil, nil, encrypted, associatedData(name))
+		if err != nil {
+			continue
+		}
+		var snapshot pb.Snapshot
+		if err := proto.Unmarshal(plain, &snapshot); err != nil {
+			return nil, time.Time{}, err
+		}
+		return snapshot.Content, time.Unix(0, snapshot.Saved), nil
 	}
-	return text[8:], time.Unix(0, int64(binary.BigEndian.Uint64(text))), nil
+	return nil, time.Time{}, errDamaged
 }
+
+func associatedData(name snapshotName) []byte { return []byte(header + name.String()) }

@@ -9,21 +9,24 @@ import (
 // FuzzSnapshot reads any bytes as the name of a snapshot, as a snapshot, and as the sealed text: without
 // a secret every program can seal a text. FuzzOwnershipMessages reads the copies in the text.
 func FuzzSnapshot(f *testing.F) {
-	key := newCipher(make([]byte, 32))
-	f.Add([]byte(snapshotName{1, 2, 3}.String()))
-	f.Add(seal(key, append(textStart(), "copies"...), time.Unix(1, 0)))
+	keys, name := newKeyring(make([]byte, 32)), snapshotName{1, 2, 3}
+	f.Add([]byte(name.String()))
+	f.Add(keys.seal(name, []byte("copies"), time.Unix(1, 0)))
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if n, ok := parseName(string(b)); ok && n.String() != string(b) {
 			t.Errorf("the name %q became %v", b, n)
 		}
-		if copies, saved, err := open(key, b); err == nil && (string(copies) != "copies" || saved.UnixNano() != 1e9) {
-			t.Errorf("a changed snapshot has %q from %v", copies, saved)
+		content, saved, err := keys.open(name, b)
+		if err == nil && (string(content) != "copies" || saved.UnixNano() != 1e9) {
+			t.Errorf("a changed snapshot has %q from %v", content, saved)
 		}
-		start := len(textStart())
-		copies, _, err := open(key, key.Seal([]byte(header), nil, b, []byte(header)))
-		if (err == nil) != (len(b) >= start) || err == nil && !bytes.Equal(copies, b[start:]) {
-			t.Errorf("the text %x became %x, %v", b, copies, err)
+		if _, _, err := keys.open(snapshotName{1, settingsGroup, 3}, b); err == nil {
+			t.Error("a renamed snapshot was opened")
+		}
+		content, _, _ = keys.open(name, keys[0].Seal([]byte(header), nil, b, associatedData(name)))
+		if !bytes.Contains(b, content) {
+			t.Errorf("the text %x became %x", b, content)
 		}
 	})
 }

@@ -1,21 +1,26 @@
 // Package snapshots saves buckets to a [Storage], and restores them after a restart of all replicas.
 //
-//	s := snapshots.New(snapshots.Config{Storage: storage, Key: key, Buckets: ownership, ...})
-//	s.Restore(ctx) // before the first request
-//	s.Run(ctx)     // saves changes until ctx ends
-//	s.Finish()     // saves the last changes
+//	s := snapshots.New(snapshots.Config{Storage: storage, Keys: keys, Buckets: ownership, ...})
+//	s.Restore(ctx)    // before the first request
+//	go s.Tidy(ctx)    // loads and deletes snapshots until ctx ends
+//	s.Run(ctx)        // saves changes until ctx ends
+//	err := s.Finish() // saves the last changes
 //
 // Each replica saves the partitions that it owns, in snapshots of some partitions each. The name of a
 // snapshot is new each time, and has the incarnation. So replicas with a common storage need no lock, and
 // neither do the old and the new process of a deploy. A replica that starts loads all snapshots. Package
 // ownership brings their copies to the owners. Snapshots that nobody needs any more are deleted.
+//
+// A storage may be slow, fail for a single name, or contain anything. So saving (save.go) never
+// waits for loading or deleting (restore.go, delete.go), one name never holds up the others, and
+// only a snapshot with the right seal is read or deleted (seal.go).
 package snapshots
 
 import (
 	"context"
-	"crypto/cipher"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,8 +33,6 @@ const (
 	// saveInterval is the time from a change to its snapshot. A crash of all replicas loses the charges of
 	// this time, and of the time to save: less than 5 s.
 	saveInterval = 3 * time.Second
-	// callTime bounds each call of a Storage.
-	callTime = 10 * time.Second
 	// restoredTime is the time in which the owners have surely saved restored buckets in their own snapshots.
 	restoredTime = time.Minute
 )
@@ -37,9 +40,9 @@ const (
 // Config connects a Saver with its replica.
 type Config struct {
 	Storage Storage
-	// Key returns 32 bytes, to encrypt the snapshots. After an error the Saver asks again, perhaps before
-	// the end of the last call.
-	Key      func(context.Context) ([]byte, error)
+	// Keys returns keys of 32 bytes. The first seals the snapshots, and all open them. Until a call
+	// succeeds the Saver asks again, also from several goroutines at a time.
+	Keys     func(context.Context) ([][]byte, error)
 	IsMember func(replica.Incarnation) bool
 	Self     replica.Incarnation
 	Buckets  Buckets
@@ -82,41 +85,86 @@ const settingsGroup = 99
 // Saver saves and restores the buckets of one replica, and the settings.
 type Saver struct {
 	Config
-	cipher   cipher.AEAD      // nil until Key succeeds
-	number   int              // of the last snapshot
-	present  map[int]string   // the names of this replica's latest snapshots, by group
-	former   []string         // the names of snapshots with a successor
-	listed   []snapshotName   // the snapshots in the storage at the last look
-	isListed bool             // no further look is due
-	unread   []snapshotName   // listed, and not loaded yet
-	restored []snapshotName   // loaded, and not deleted yet
-	tidy     <-chan time.Time // receives restoredTime after the last load
-	failing  bool
-	wake     idle.Signal // see Wake
-	settings []byte      // as last saved
-	merged   []string    // the names of snapshots whose settings are in Settings
+	keys atomic.Pointer[keyring] // nil until Keys succeeds
 
-	saved, errors, unusable atomic.Int64 // see Metrics
+	saving  saving  // belongs to Run and Finish
+	loading loading // belongs to Restore and Tidy
+
+	wake, chores idle.Signal // wake Run and Tidy
+	mustList     atomic.Bool // the storage may have new snapshots
+	mustReload   atomic.Bool // see Reload
+	obsolete     nameList    // snapshots to delete
+	merged       nameList    // snapshots whose settings are in Settings, and not yet in a snapshot of this replica
+
+	unsavedSince            atomic.Pointer[time.Time] // nil unless the last save has failed
+	saved, errors, unusable atomic.Int64
+	warnOfLeftovers         sync.Once
 }
 
-// Metrics has counts since the start.
+// Metrics has the fields of cluster.SnapshotMetrics, which explains them.
 type Metrics struct {
-	SavedBytes int64
-	Errors     int64 // calls of Storage that failed
-	Unusable   int64 // snapshots that could not be restored
+	SavedBytes, Errors, Unusable int64
+	Unsaved                      time.Duration
 }
 
-// New returns a Saver. No other goroutine may use the Saver, except for Metrics.
+// New returns a Saver. Wake, Reload and Metrics are safe for concurrent use, and Tidy runs beside
+// Run and Finish.
 func New(c Config) *Saver {
-	return &Saver{Config: c, present: map[int]string{}, wake: idle.NewSignal(), settings: c.Settings.Encode()}
+	s := &Saver{
+		Config: c,
+		saving: saving{present: map[int]string{}, settings: c.Settings.Encode()},
+		wake:   idle.NewSignal(),
+		chores: idle.NewSignal(),
+	}
+	s.mustList.Store(true)
+	return s
 }
 
-// Wake must be called after each change of the settings. Wake is safe for concurrent use.
+// Wake must be called after each change of the settings.
 func (s *Saver) Wake() { s.wake.Send() }
 
-// Metrics is safe for concurrent use.
+// Metrics returns the present numbers.
 func (s *Saver) Metrics() Metrics {
-	return Metrics{SavedBytes: s.saved.Load(), Errors: s.errors.Load(), Unusable: s.unusable.Load()}
+	m := Metrics{SavedBytes: s.saved.Load(), Errors: s.errors.Load(), Unusable: s.unusable.Load()}
+	if since := s.unsavedSince.Load(); since != nil {
+		m.Unsaved = time.Since(*since)
+	}
+	return m
+}
+
+// keyring returns the keys. It asks for them if no call has succeeded yet.
+func (s *Saver) keyring(ctx context.Context) (keyring, error) {
+	if keys := s.keys.Load(); keys != nil {
+		return *keys, nil
+	}
+	secrets, err := call(ctx, s, s.Keys)
+	if err != nil {
+		return nil, err
+	}
+	keys := newKeyring(secrets...)
+	s.keys.Store(&keys)
+	return keys, nil
+}
+
+// nameList passes names of snapshots from one goroutine to another.
+type nameList struct {
+	mu    sync.Mutex
+	names []string
+}
+
+func (l *nameList) add(names ...string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.names = append(l.names, names...)
+}
+
+// take empties the list, and returns the names.
+func (l *nameList) take() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	names := l.names
+	l.names = nil
+	return names
 }
 
 // snapshotName is the name of a snapshot.
@@ -134,37 +182,4 @@ func (n snapshotName) String() string {
 func parseName(text string) (n snapshotName, ok bool) {
 	_, err := fmt.Sscanf(text, nameFormat, &n.self, &n.group, &n.number)
 	return n, err == nil && n.String() == text
-}
-
-// result is the result of a call of the Storage.
-type result[T any] struct {
-	value T
-	err   error
-}
-
-// call runs f, which calls the user's Storage, and counts errors. A panic is an error. call returns in time even
-// if f ignores ctx, as a hung network drive does.
-func call[T any](ctx context.Context, s *Saver, f func(context.Context) (T, error)) (T, error) {
-	within, cancel := context.WithTimeout(ctx, callTime)
-	defer cancel()
-	done := make(chan result[T], 1)
-	go func() {
-		defer func() {
-			if p := recover(); p != nil {
-				done <- result[T]{err: fmt.Errorf("panic in the storage of snapshots: %v", p)}
-			}
-		}()
-		value, err := f(within)
-		done <- result[T]{value, err}
-	}()
-	var r result[T]
-	select {
-	case r = <-done:
-	case <-within.Done():
-		r.err = within.Err()
-	}
-	if r.err != nil && ctx.Err() != context.Canceled { // the end of Run is no error of the Storage
-		s.errors.Add(1)
-	}
-	return r.value, r.err
 }

@@ -16,21 +16,27 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 // disk is a Storage in memory. Each call returns err.
 type disk struct {
 	sync.Mutex
-	files  map[string][]byte
-	err    error
-	calls  int
-	member replica.Incarnation // the process that all others see
+	files   map[string][]byte
+	err     error
+	calls   int
+	cramped bool                // only the groups 0 and 1 have room
+	member  replica.Incarnation // the process that all others see
 }
 
 func (d *disk) Save(_ context.Context, name string, data []byte) error {
 	d.Lock()
 	defer d.Unlock()
-	if d.calls++; d.err == nil {
+	d.calls++
+	if n, _ := parseName(name); d.cramped && n.group > 1 {
+		return errors.New("disk full")
+	}
+	if d.err == nil {
 		d.files[name] = data
 	}
 	return d.err
@@ -157,20 +163,23 @@ func start(t *testing.T, d *disk, key string) *process {
 	p := &process{counter: &counter{texts: map[int]string{}, unsaved: map[int]bool{}, from: map[int]string{}, changed: make(chan struct{}, 1)}}
 	p.Saver = New(Config{
 		Storage: d, Self: incarnations, Buckets: p.counter, Settings: p.counter,
-		Key:      func(context.Context) ([]byte, error) { return bytes.Repeat([]byte(key), 32), nil },
-		IsMember: func(i replica.Incarnation) bool { return i == d.member },
-		Changed:  p.changed, Log: slog.New(slog.NewTextHandler(&p.log, nil)),
+		Keys:  func(context.Context) ([][]byte, error) { return [][]byte{bytes.Repeat([]byte(key), 32)}, nil },
+		Clock: new(clock.Clock),
+		IsMember: func(i replica.Incarnation) bool {
+			d.Lock()
+			defer d.Unlock()
+			return i == d.member
+		},
+		Changed: p.changed, Log: slog.New(slog.NewTextHandler(&p.log, nil)),
 	})
 	p.Saver.Restore(t.Context())
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		p.Run(ctx)
-	}()
+	var loops sync.WaitGroup
+	loops.Go(func() { p.Run(ctx) })
+	loops.Go(func() { p.Tidy(ctx) })
 	p.end = func() {
 		cancel()
-		<-ended
+		loops.Wait()
 	}
 	t.Cleanup(p.end)
 	return p
@@ -221,7 +230,7 @@ func TestChangesAreSaved(t *testing.T) {
 	})
 }
 
-func TestFaultyStorage(t *testing.T) {
+func TestFailingStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}, err: errors.New("disk full")}
 		p := start(t, d, "k")
@@ -231,33 +240,23 @@ func TestFaultyStorage(t *testing.T) {
 		if n := p.logged("can't be saved"); n != 1 || !strings.Contains(p.log.String(), "disk full") {
 			t.Errorf("the log says %d times that snapshots can't be saved:\n%s", n, &p.log)
 		}
-		if p.Saver.Metrics().Errors < 10 || len(d.files) > 0 {
+		if m := p.Saver.Metrics(); m.Errors < 10 || m.Unsaved < 50*time.Second || len(d.files) > 0 {
 			t.Errorf("%+v, %d files", p.Saver.Metrics(), len(d.files))
 		}
 		d.set(nil)
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		if len(d.files) != 1 || p.logged("can be saved again") != 1 {
+		if len(d.files) != 1 || p.Saver.Metrics().Unsaved != 0 || p.logged("can be saved again") != 1 {
 			t.Errorf("%d files after the fault; the log:\n%s", len(d.files), &p.log)
 		}
 	})
 }
 
-// cramped has room for the first group only.
-type cramped struct{ Storage }
-
-func (c cramped) Save(ctx context.Context, name string, data []byte) error {
-	if n, _ := parseName(name); n.group > 1 {
-		return errors.New("disk full")
-	}
-	return c.Storage.Save(ctx, name, data)
-}
-
-func TestLastingFaultIsLoggedOnce(t *testing.T) {
+func TestRepeatedErrorIsLoggedOnce(t *testing.T) {
 	for name, begin := range map[string]func(*process, *disk){
 		"read-only":   func(_ *process, d *disk) { d.set(fs.ErrPermission) },
 		"removed":     func(_ *process, d *disk) { d.set(fs.ErrNotExist) },
-		"nearly full": func(p *process, _ *disk) { p.Storage = cramped{p.Storage} },
+		"nearly full": func(_ *process, d *disk) { d.cramped = true },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &disk{files: map[string][]byte{}}
@@ -293,7 +292,7 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 			p.end()
 			p.set(group, "a")
 			p.Finish()
-			names = append(names, p.present[group])
+			names = append(names, p.saving.present[group])
 			if group == ofMember {
 				d.member = p.Self
 			}
@@ -302,7 +301,7 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 		p.Lock()
 		p.from = map[int]string{needed: names[needed]}
 		p.Unlock()
-		time.Sleep(2 * restoredTime)
+		time.Sleep(3 * restoredTime)
 		if left, _ := d.List(t.Context()); !slices.Equal(left, names[delivered+1:]) {
 			t.Errorf("%q are left of %q", left, names)
 		}
@@ -397,8 +396,8 @@ func TestHangingStorage(t *testing.T) {
 		p.Storage = hanging{p.Storage}
 		p.counter.set(1, "a")
 		began := time.Now()
-		p.Finish()
-		if took := time.Since(began); took > 10*time.Second || p.logged("can't be saved") != 1 || p.Saver.Metrics().Errors != 1 {
+		err := p.Finish()
+		if took := time.Since(began); err == nil || took > 10*time.Second || p.logged("can't be saved") != 1 || p.Saver.Metrics().Errors != 1 {
 			t.Errorf("ended after %v, %+v; the log:\n%s", took, p.Saver.Metrics(), &p.log)
 		}
 	})
@@ -415,8 +414,8 @@ func (hanging) Save(ctx context.Context, _ string, _ []byte) error {
 func TestClockWentBackwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}
-		key := newCipher(bytes.Repeat([]byte("k"), 32))
-		d.files[snapshotName{7, 1, 1}.String()] = seal(key, append(textStart(), "1 a"...), time.Now().Add(time.Hour))
+		keys, name := newKeyring(bytes.Repeat([]byte("k"), 32)), snapshotName{7, 1, 1}
+		d.files[name.String()] = keys.seal(name, []byte("1 a"), time.Now().Add(time.Hour))
 		if p := start(t, d, "k"); p.texts[1] != "a" || p.age != 0 {
 			t.Errorf("restored %v after %v", p.texts, p.age)
 		}
@@ -427,5 +426,66 @@ func TestClockWentBackwards(t *testing.T) {
 func TestPanickingStorage(t *testing.T) {
 	if _, err := call(t.Context(), new(Saver), func(context.Context) (any, error) { panic("boom") }); err == nil || !strings.Contains(err.Error(), "boom") {
 		t.Error(err)
+	}
+}
+
+// Reload brings back the buckets of a replica that has gone, even if they were restored before.
+func TestReload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{files: map[string][]byte{}}
+		gone, member := start(t, d, "k"), start(t, d, "k")
+		d.Lock()
+		d.member = member.Self
+		d.Unlock()
+		gone.set(1, "a")
+		member.set(2, "a")
+		time.Sleep(5 * time.Second)
+		p := start(t, d, "k")
+		p.Lock()
+		clear(p.texts)
+		p.Unlock()
+		p.Reload()
+		synctest.Wait()
+		if !maps.Equal(p.texts, map[int]string{1: "a"}) {
+			t.Errorf("restored %v", p.texts)
+		}
+	})
+}
+
+// The snapshots of other processes may be the last copies, until their buckets are saved again.
+func TestRestoredSnapshotsStayUntilSavedAgain(t *testing.T) {
+	for name, happen := range map[string]func(*process, *disk){
+		"saves fail": func(p *process, _ *disk) {
+			p.set(2, "a")
+			time.Sleep(time.Hour)
+		},
+		"the writer has just left": func(_ *process, d *disk) {
+			time.Sleep(restoredTime - time.Second)
+			d.Lock()
+			d.member = 0
+			d.Unlock()
+			time.Sleep(10 * time.Second)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &disk{files: map[string][]byte{}}
+			writer := start(t, d, "k")
+			writer.set(1, "a")
+			time.Sleep(5 * time.Second)
+			d.Lock()
+			d.cramped = name == "saves fail"
+			if !d.cramped {
+				d.member = writer.Self
+			}
+			d.Unlock()
+			p := start(t, d, "k")
+			p.Lock()
+			clear(p.from) // delivered
+			p.Unlock()
+			happen(p, d)
+			if left, _ := d.List(t.Context()); len(left) != 1 {
+				t.Errorf("%s: %q are left", name, left)
+			}
+		})
 	}
 }

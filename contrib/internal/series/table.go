@@ -21,7 +21,7 @@ func decisions() []Metric {
 			Name: "shoal.decisions", Unit: "{decision}", Kind: Counter, Labels: []string{"rule", "path", "outcome"},
 			Help: "Decisions for callers of this replica.",
 			Values: func(m *cluster.Metrics, add Add) {
-				for _, d := range m.Decisions {
+				for _, d := range withZeros(m.Decisions) {
 					add(float64(d.Count), ruleLabel(d.Rule), d.Path.String(), d.Outcome.String())
 				}
 			},
@@ -73,6 +73,7 @@ func members() []Metric {
 		gauge("shoal.gossip.health", "", "Score of this replica by memberlist, from 0 (healthy) to 7.", func(m *cluster.Metrics) float64 { return float64(m.GossipHealth) }),
 		counter("shoal.suspensions", "{suspension}", "Times that this process stood still for more than a second.", func(m *cluster.Metrics) int64 { return m.Ownership.Suspensions }),
 		counter("shoal.snapshots.saved", "By", "Bytes of saved snapshots.", func(m *cluster.Metrics) int64 { return m.Snapshots.SavedBytes }),
+		gauge("shoal.snapshots.unsaved", "s", "Time for which snapshots have failed to be saved, or 0.", func(m *cluster.Metrics) float64 { return m.Snapshots.Unsaved.Seconds() }),
 		counter("shoal.snapshots.errors", "{error}", "Calls of the storage of snapshots that failed.", func(m *cluster.Metrics) int64 { return m.Snapshots.Errors }),
 		counter("shoal.snapshots.unusable", "{snapshot}", "Snapshots that could not be restored.", func(m *cluster.Metrics) int64 { return m.Snapshots.Unusable }),
 		counter("shoal.panics", "{panic}", "Panics in the limiter.", func(m *cluster.Metrics) int64 { return m.Panics }),

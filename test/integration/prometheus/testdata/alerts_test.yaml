@@ -26,6 +26,10 @@ tests:
       - {series: 'shoal_panics_total{job="shoal", instance="1", replica="a"}', values: '1x40'}
       - {series: 'shoal_certificate_expiry_seconds{job="shoal", instance="1", replica="a"}', values: '1000000000x40'}
       - {series: 'shoal_snapshots_errors_total{job="shoal", instance="1", replica="a"}', values: '5x40'}
+      - {series: 'shoal_snapshots_unsaved_seconds{job="shoal", instance="1", replica="a"}', values: '6x40'}
+      - {series: 'shoal_members{job="shoal", instance="1", replica="a"}', values: '2x40'}
+      - {series: 'shoal_members{job="shoal", instance="2", replica="b"}', values: '2x40'}
+      - {series: 'shoal_members{job="single", instance="1", replica="a"}', values: '1x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: []}
   - name: a tenth of the decisions is degraded
@@ -84,7 +88,21 @@ tests:
       - {series: 'shoal_certificate_expiry_seconds{job="shoal", instance="1", replica="a"}', values: '86400x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalCertificateExpires", severity="ticket"}', value: 1}]}
+  - name: a replica counts alone
+    interval: 30s
+    input_series:
+      - {series: 'shoal_members{job="shoal", instance="1", replica="a"}', values: '2x40'}
+      - {series: 'shoal_members{job="shoal", instance="2", replica="b"}', values: '2x40'}
+      - {series: 'shoal_members{job="shoal", instance="3", replica="c"}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalCountsAlone", severity="page"}', value: 1}]}
   - name: snapshots can't be saved
+    interval: 30s
+    input_series:
+      - {series: 'shoal_snapshots_unsaved_seconds{job="shoal", instance="1", replica="a"}', values: '0+30x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSnapshotsUnsaved", severity="page"}', value: 1}]}
+  - name: the storage has errors
     interval: 30s
     input_series:
       - {series: 'shoal_snapshots_errors_total{job="shoal", instance="1", replica="a"}', values: '0+1x40'}

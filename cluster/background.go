@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// This file lists everything that runs in the background. Each goroutine has a name, which the log
+// shows after a panic, and starts through [Node.background]. So Close waits for all of them.
+// Close first leaves the cluster, and then calls shut, which ends n.ctx and closes n.members.
+//
+// Loops that end with n.ctx:
+//
+//	"sweeping buckets"          frees the memory of full buckets
+//	"sweeping local shares"     the same for the policy LocalShare
+//	"renewing slots"            tells the owners which requests still run
+//	"saving snapshots"          saves changes, and once more after the end of n.ctx
+//	"tidying snapshots"         loads late snapshots, and deletes obsolete ones
+//	"watching the certificate"  warns before the certificate in Config.TLS expires
+//	"looking for the cluster"   passes the first view to package ownership, and ends
+//	"sending settings"          sends changed settings to the members
+//	"moving partitions"         transfers and claims partitions, and sends reports; it starts the next three
+//	"copying to standbys"       sends changed buckets ten times a second
+//	"collecting charges"        wakes "moving partitions" once for many degraded charges
+//	"watching the clock"        notices that the process has stood still
+//
+// Loops that Membership.Close stops:
+//
+//	"receiving gossip"          opens datagrams for memberlist
+//	"taking requests of peers"  the gRPC server
+//	"following gossip"          makes the next roster and view after a change of the members
+//	"discovery"                 joins seeds and lost members
+//	"connection to a peer"      one for each member: connects, and reads answers
+//	"timeouts of a peer"        one for each member: ends late requests, and notices silence
+//
+// Tasks that end by themselves, and at the latest in shut:
+//
+//	package cluster     "repeating a refund"
+//	package ownership   "calling about partitions", "copying to a standby", "logging"
+//	package slots       "slots"
+//	package membership  "joining", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"
+//
+// memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only a call
+// of a Storage that ignores its context can outlive Close.
+
+// startLoops starts the loops that end with n.ctx.
+func (n *Node) startLoops() {
+	n.background("sweeping buckets", func() { n.sweep(n.store) })
+	n.background("sweeping local shares", func() { n.sweep(n.shares) })
+	n.background("renewing slots", func() { n.slots.Run(n.ctx) })
+	if n.snapshots != nil {
+		n.background("saving snapshots", n.saveSnapshots)
+		n.background("tidying snapshots", func() { n.snapshots.Tidy(n.ctx) })
+	}
+	if n.config.TLS != nil {
+		n.background("watching the certificate", n.watchCertificate)
+	}
+	if n.members != nil {
+		n.background("looking for the cluster", n.form)
+		n.background("sending settings", func() { n.settings.Run(n.ctx) })
+		n.background("moving partitions", func() { n.ownership.Run(n.ctx) })
+	}
+}
+
+// background runs f in a goroutine that Close waits for. A panic in f stops the node; see panic.go.
+func (n *Node) background(name string, f func()) {
+	// A sync.WaitGroup would panic, because the release of a slot can start a goroutine while Close waits.
+	n.running.Add(1)
+	go func() {
+		defer func() {
+			if p := recover(); p != nil {
+				n.logPanic(name, p)
+				n.failed.Store(true)
+				n.closed.Store(true)
+				go n.shut() // shut waits for other goroutines, and perhaps they wait for this goroutine
+			}
+			running := n.running.Add(-1)
+			if running == 0 {
+				n.stopped.Send()
+			}
+		}()
+		f()
+	}()
+}
+
+// sweep frees the memory of full buckets. sweep sleeps while the store is empty.
+func (n *Node) sweep(s *store.Store) {
+	idle.Repeat(n.ctx, s.Filled(), func() time.Duration { return s.Sweep(n.now()) })
+}

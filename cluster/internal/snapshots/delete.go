@@ -1,0 +1,64 @@
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+)
+
+const (
+	deletesAtOnce = 32
+	// deleteAttempts bounds the work for a storage that allows no deletions. The next replica that
+	// starts finds the snapshot again.
+	deleteAttempts = 3
+)
+
+// discard lets Tidy delete snapshots.
+func (s *Saver) discard(names ...string) {
+	if len(names) > 0 {
+		s.obsolete.add(names...)
+		s.chores.Send()
+	}
+}
+
+// deleteObsolete deletes the discarded snapshots.
+func (s *Saver) deleteObsolete(ctx context.Context) {
+	left, err := s.delete(ctx, s.obsolete.take())
+	for range deleteAttempts - 1 {
+		if len(left) == 0 || !idle.Sleep(ctx, lastPause) {
+			break
+		}
+		left, err = s.delete(ctx, left)
+	}
+	if len(left) == 0 {
+		return
+	}
+	if isStopped(ctx) {
+		s.obsolete.add(left...) // for Finish
+		return
+	}
+	s.warnOfLeftovers.Do(func() {
+		s.Log.Warn("old snapshots can't be deleted; no count is lost, but they take space and slow a start down", "first", left[0], "error", err)
+	})
+}
+
+// delete makes one attempt for each name. It returns the names that are left, and the first error.
+func (s *Saver) delete(ctx context.Context, names []string) (left []string, first error) {
+	for some := range slices.Chunk(names, deletesAtOnce) {
+		if ctx.Err() != nil {
+			left = append(left, some...)
+			continue
+		}
+		results := callEach(ctx, s, some, func(ctx context.Context, name string) (any, error) {
+			return nil, s.Storage.Delete(ctx, name)
+		})
+		for i, r := range results {
+			if r.err != nil {
+				left, first = append(left, some[i]), cmp.Or(first, r.err)
+			}
+		}
+	}
+	return left, first
+}

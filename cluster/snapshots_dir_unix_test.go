@@ -1,0 +1,81 @@
+//go:build unix
+
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// Somebody else can write to the directory.
+func TestPlantedFiles(t *testing.T) {
+	const precious = "a file of the service"
+	sparse := func(path string, size int64) error {
+		return errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, size))
+	}
+	for name, plant := range map[string]func(path, outside string) error{
+		"a symbolic link":  func(path, outside string) error { return os.Symlink(outside, path) },
+		"a hard link":      func(path, outside string) error { return os.Link(outside, path) },
+		"a dangling link":  func(path, outside string) error { return os.Symlink(outside+".new", path) },
+		"an endless file":  func(path, _ string) error { return os.Symlink("/dev/zero", path) },
+		"a named pipe":     func(path, _ string) error { return syscall.Mkfifo(path, 0o600) },
+		"a directory":      func(path, _ string) error { return os.Mkdir(path, 0o700) },
+		"a file of 100 MB": func(path, _ string) error { return sparse(path, 100e6) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "outside")
+			const snapshot = "shoal-0000000000000007-01-1"
+			err := errors.Join(os.WriteFile(outside, []byte(precious), 0o600),
+				plant(filepath.Join(dir, snapshot), outside), plant(filepath.Join(dir, "next"+partSuffix), outside))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := Dir(dir).Save(t.Context(), "next", []byte("data")); err != nil {
+				t.Error(err)
+			}
+
+			var log bytes.Buffer
+			rule := bucket.MustRule("api", "1/day")
+			for _, allowed := range []bool{true, false} {
+				n := startSaving(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, dir)
+				if d, err := n.Take(t.Context(), rule, "alice", 1); d.Allowed != allowed || err != nil {
+					t.Errorf("%+v, %v", d, err)
+				}
+				if err := n.Close(t.Context()); err != nil {
+					t.Error(err)
+				}
+				if m := n.Metrics().Snapshots; m.Unusable != 1 || m.Errors != 0 {
+					t.Errorf("%+v", m)
+				}
+			}
+			// Only a small regular file is read at all.
+			if wasRead := strings.Contains(log.String(), "is no snapshot"); wasRead != (name == "a hard link") || !strings.Contains(log.String(), snapshot) {
+				t.Errorf("the log:\n%s", &log)
+			}
+			files, _ := filepath.Glob(outside + "*")
+			if text, _ := os.ReadFile(outside); string(text) != precious || len(files) != 1 {
+				t.Errorf("outside of the directory: %q in %q", text, files)
+			}
+		})
+	}
+}
+
+func TestDirTakesNoPaths(t *testing.T) {
+	dir := Dir(filepath.Join(t.TempDir(), "inside"))
+	for _, name := range []string{"../outside", "/outside", "a/b", "..", ""} {
+		_, loadErr := dir.Load(t.Context(), name)
+		for _, err := range []error{loadErr, dir.Save(t.Context(), name, nil), dir.Delete(t.Context(), name)} {
+			if !errors.Is(err, os.ErrInvalid) {
+				t.Errorf("%q: %v", name, err)
+			}
+		}
+	}
+}
