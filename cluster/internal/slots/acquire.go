@@ -30,6 +30,14 @@ type caller struct {
 	done      chan struct{} // closed after the answer, or in key.queue with the slot
 }
 
+// isObsolete reports whether the owner needn't be asked for this caller any more.
+func (c *caller) isObsolete(now int64) bool {
+	if c.wants {
+		return c.gone
+	}
+	return now-c.asked > int64(renewal) // from now on the renewals repeat the numbers
+}
+
 // Acquire asks the owner of a key for one of limit slots. Acquire doesn't wait until a slot
 // becomes free. If answered is false, the owner has not answered by the time expire, and the
 // caller may use AcquireShare. remaining is the number of slots that are still free.

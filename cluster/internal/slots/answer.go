@@ -2,6 +2,7 @@ package slots
 
 import (
 	"slices"
+	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
@@ -36,7 +37,7 @@ func (t *Table) answer(from replica.Incarnation, u usage, now int64) answer {
 		return answer{}
 	}
 	u = u.shift(now)
-	u.Replica, u.Granted, u.Expire = from, 0, now+int64(term)
+	u.Replica, u.Granted, u.Expire = from, 0, now+int64(lifetime)
 	return t.decide(t.key(u.Digest), u, now)
 }
 
@@ -57,26 +58,19 @@ func (t *Table) decide(k *key, u usage, now int64) answer {
 	return k.answerTo(u.Replica, now)
 }
 
-// grant grants free slots to waiting callers of all replicas, in the order of the calls. decide tells
-// the replica asks about its slots, and a message tells every other replica. t.mu is held.
+// grant grants free slots to waiting callers of all replicas, in the order of the calls. asks is the
+// replica whose usage is being decided, or 0. t.mu is held.
 func (t *Table) grant(k *key, asks replica.Incarnation, now int64) {
 	for {
 		if asks != t.Self {
 			k.note(t.usage(k, now))
 		}
 		k.usages = slices.DeleteFunc(k.usages, func(u usage) bool { return u.Expire <= now })
-		first, running := -1, int64(0)
-		for i, u := range k.usages {
-			running += u.Running
-			if u.Waiting > 0 && (first < 0 || u.Since < k.usages[first].Since) {
-				first = i
-			}
-		}
-		if first < 0 {
+		u := k.firstInLine()
+		if u == nil {
 			return
 		}
-		u := &k.usages[first]
-		granted := min(u.Waiting, u.Limit-running)
+		granted := min(u.Waiting, u.Limit-k.runningEverywhere())
 		if granted <= 0 {
 			return
 		}
@@ -84,13 +78,34 @@ func (t *Table) grant(k *key, asks replica.Incarnation, now int64) {
 		u.Granted += granted
 		u.Waiting -= granted
 		switch id := u.Replica; id {
-		case asks:
+		case asks: // gets the slots with the answer to its usage
 		case t.Self:
 			t.accept(k, k.answerTo(t.Self, now), nil, now)
 		default:
 			t.Go("slots", func() { t.tellGranted(k, id) })
 		}
 	}
+}
+
+// firstInLine returns the usage of the replica whose caller has waited longest, or nil.
+func (k *key) firstInLine() (first *usage) {
+	for i := range k.usages {
+		u := &k.usages[i]
+		if u.Waiting <= 0 {
+			continue
+		}
+		if first == nil || u.Since < first.Since {
+			first = u
+		}
+	}
+	return first
+}
+
+func (k *key) runningEverywhere() (running int64) {
+	for _, u := range k.usages {
+		running += u.Running
+	}
+	return running
 }
 
 // answerTo returns the answer to the last usage of a replica.
@@ -110,20 +125,35 @@ func (k *key) answerTo(id replica.Incarnation, now int64) answer {
 	return a
 }
 
-// tellGranted tells another replica about slots for waiting callers. After a lost message the owner
-// grants the slots anew when the next usage arrives.
+// tellGranted tells another replica about slots for its waiting callers. The reply is that replica's
+// next usage, which may get further slots.
 func (t *Table) tellGranted(k *key, to replica.Incarnation) {
 	t.mu.Lock()
 	a := k.answerTo(to, t.Now())
 	t.mu.Unlock()
 	for a.Granted > 0 {
-		payload, _ := t.Call(to, AnswerKind, appendAnswers(nil, a))
-		next, _ := decodeUsages(payload)
+		next := t.deliver(to, a)
 		if len(next) == 0 {
 			return
 		}
 		a = t.answer(to, next[0], t.Now())
 	}
+}
+
+// deliver sends an answer until it arrives, and returns the reply. An owner that has just joined may
+// not know the receiver yet, and meanwhile the slot is idle. deliver gives up when the receiver's next
+// renewal is due, because that makes the owner grant the slot again.
+func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
+	began := t.Now()
+	for t.Now()-began < int64(renewal) && !t.stopped.Load() {
+		payload, err := t.Call(to, AnswerKind, appendAnswers(nil, a))
+		if err == nil {
+			next, _ := decodeUsages(payload)
+			return next
+		}
+		time.Sleep(t.retryPause(began))
+	}
+	return nil
 }
 
 // place returns the place of a replica in k.usages, or -1.

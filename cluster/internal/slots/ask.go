@@ -7,9 +7,11 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// retry is the first pause before callers ask again if nobody has decided, for example while the
-// ownership moves. Later pauses are an eighth of the time since the first call.
-const retry = 2 * time.Millisecond
+// retryPause returns the pause before a message is sent again, for example while the ownership moves:
+// an eighth of the time since the first try.
+func (t *Table) retryPause(firstTry int64) time.Duration {
+	return max(2*time.Millisecond, time.Duration(t.Now()-firstTry)/8)
+}
 
 // tell tells the owner the numbers of running and waiting requests. If wants is true, the caller asks
 // for a slot at once. t.mu is held.
@@ -23,13 +25,13 @@ func (t *Table) tell(k *key, wants bool) *caller {
 // ask asks the owner of a key on behalf of all callers. While a call is under way, the callers
 // wait for the next call. t.mu is held.
 func (t *Table) ask(k *key) {
-	if k.question.Number != 0 {
+	if k.isAsking() {
 		return
 	}
 	p, now := k.digest.Partition(), t.Now()
 	t.prepare(k, now)
 	if t.Owned(p) {
-		t.settle(k, t.decide(k, k.question, now))
+		t.endCall(k, t.decide(k, k.question, now))
 		return
 	}
 	t.Go("slots", func() { t.send(t.Owner(p), []*key{k}) })
@@ -37,9 +39,7 @@ func (t *Table) ask(k *key) {
 
 // prepare makes the usage for the next call about a key. t.mu is held.
 func (t *Table) prepare(k *key, now int64) {
-	k.asking = slices.DeleteFunc(k.callers, func(c *caller) bool {
-		return c.wants && c.gone || !c.wants && now-c.asked > int64(renewal) // renewals repeat the numbers
-	})
+	k.asking = slices.DeleteFunc(k.callers, func(c *caller) bool { return c.isObsolete(now) })
 	k.callers = nil
 	u := t.usage(k, now)
 	for _, c := range k.asking {
@@ -56,7 +56,7 @@ func (t *Table) prepare(k *key, now int64) {
 func (t *Table) usage(k *key, now int64) usage {
 	t.number++
 	k.number, k.granted = t.number, 0
-	u := usage{Digest: k.digest, Replica: t.Self, Number: t.number, Running: k.running, Expire: now + int64(term)}
+	u := usage{Digest: k.digest, Replica: t.Self, Number: t.number, Running: k.running, Expire: now + int64(lifetime)}
 	if len(k.queue) > 0 {
 		first := k.queue[0]
 		k.limit, u.Waiting, u.Since = first.limit(), int64(len(k.queue)), first.asked
@@ -85,26 +85,28 @@ func (t *Table) send(to replica.Incarnation, keys []*key) {
 			t.Redirect(k.digest.Partition(), answers[i].Owner)
 		}
 		t.mu.Lock()
-		t.settle(k, answers[i])
+		t.endCall(k, answers[i])
 		t.mu.Unlock()
 	}
 }
 
-// settle ends a call about a key. If nobody has decided, the callers ask again after a pause.
+// endCall ends a call about a key. If nobody has decided, the callers ask again after a pause.
 // t.mu is held.
-func (t *Table) settle(k *key, a answer) {
+func (t *Table) endCall(k *key, a answer) {
 	asked, callers := k.question, k.asking
 	k.question, k.asking = usage{}, nil
-	if !a.Decided || k.number != asked.Number {
+	// After a later usage, a new owner may count on that one, which lacks the slots of this answer.
+	isVoid := k.number != asked.Number
+	if !a.Decided || isVoid {
 		k.callers = append(callers, k.callers...)
 		if len(k.callers) > 0 {
-			pause := max(retry, time.Duration(t.Now()-k.callers[0].asked)/8)
+			pause := t.retryPause(k.callers[0].asked)
 			t.Go("slots", func() { t.askLater(k, pause) })
 		}
 		return
 	}
 	if asked.Running+asked.Waiting+a.Granted == 0 {
-		k.expire = 0
+		k.expire = 0 // the owner knows that nothing runs or waits here
 	}
 	left := t.accept(k, a, callers, t.Now())
 	for _, c := range callers {
@@ -129,41 +131,54 @@ func (t *Table) askLater(k *key, pause time.Duration) {
 // accept gives the granted slots to the queue, and then to callers. The result is the number of
 // slots without a caller. t.mu is held.
 func (t *Table) accept(k *key, a answer, callers []*caller, now int64) (left int64) {
-	left = a.Granted - k.granted
+	left = a.Granted - k.granted // a second answer to a usage includes the slots of the first
 	k.granted = max(k.granted, a.Granted)
-	grant := func(c *caller) bool {
-		c.granted = left > 0 && c.wants && !c.gone && c.asked <= now+a.Before
-		if c.granted {
-			k.running++
+	lastInTurn := now + a.Before // later callers come after a caller of another replica
+
+	for left > 0 && len(k.queue) > 0 && k.queue[0].asked <= lastInTurn {
+		first := k.queue[0]
+		k.queue = slices.Delete(k.queue, 0, 1)
+		k.start(first)
+		close(first.done)
+		left--
+	}
+	for _, c := range callers {
+		isWaiting := c.wants && !c.gone
+		if left > 0 && isWaiting && c.asked <= lastInTurn {
+			k.start(c)
 			left--
 		}
-		return c.granted
-	}
-	k.queue = slices.DeleteFunc(k.queue, func(c *caller) bool {
-		if grant(c) {
-			close(c.done)
-		}
-		return c.granted
-	})
-	for _, c := range callers {
-		grant(c)
 	}
 	return left
 }
 
-// acceptLater accepts slots that the owner has granted some time after the last usage, and returns
-// the next usage. While a call is under way, acceptLater returns none: with another usage, the answer
-// to the call would become void.
+// start gives a slot to a caller.
+func (k *key) start(c *caller) {
+	c.granted = true
+	k.running++
+}
+
+// acceptLater accepts slots that the owner has granted some time after the last usage. It returns the
+// next usage, or none if that travels in a call of this replica.
 func (t *Table) acceptLater(a answer) []usage {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.keys[a.Digest.Partition()][a.Digest]
-	if k == nil || k.number != a.Number {
+	if k == nil {
 		return nil
 	}
 	now := t.Now()
-	t.accept(k, a, nil, now)
-	if k.question.Number != 0 {
+	unused := a.Granted
+	if k.number == a.Number {
+		unused = t.accept(k, a, nil, now)
+	}
+	switch {
+	case unused > 0:
+		// Others may wait for these slots. The sender may have handed the key over by the time of
+		// our reply, so give them back by a call, which is repeated until an owner has heard it.
+		t.tell(k, false)
+		return nil
+	case k.isAsking(): // with another usage, the answer to that call would become void
 		return nil
 	}
 	return []usage{t.usage(k, now).shift(-now)}

@@ -20,7 +20,7 @@
 //
 //	event at the owner          next message
 //	a usage arrives             the answer, with slots for this replica
-//	a slot is free for another  a second answer to the last usage of that replica
+//	a slot is free for another  a second answer to the last usage of that replica, repeated until it arrives
 //
 // A usage has all numbers, and not the change. So a repeated message does no harm. The owner ignores a
 // usage after a later usage. A replica ignores an answer after a later usage, also if the later usage
@@ -33,6 +33,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
@@ -42,8 +43,8 @@ import (
 )
 
 const (
-	renewal = time.Second // the interval at which all numbers are repeated
-	term    = 3 * renewal // the owner forgets a replica after this time
+	renewal  = time.Second // the interval at which all numbers are repeated
+	lifetime = 3 * renewal // of a usage: the owner forgets a replica after this time
 	// maxUsages is the largest number of keys in one call.
 	maxUsages = 1024
 )
@@ -75,7 +76,8 @@ type Config struct {
 // replicas. All methods are safe for concurrent use.
 type Table struct {
 	Config
-	wake idle.Signal // after a key was added
+	wake    idle.Signal // after a key was added
+	stopped atomic.Bool // Run has returned, so nothing is tried again
 
 	mu     sync.Mutex
 	keys   [ring.Partitions]map[store.Digest]*key
@@ -98,12 +100,21 @@ type key struct {
 	expire   int64     // until then the owner may count requests of this replica
 }
 
+// isAsking reports whether a call about the key is under way.
+func (k *key) isAsking() bool { return k.question.Number != 0 }
+
+// concernsOwner reports whether the owner counts requests of this replica, or has to.
+func (k *key) concernsOwner(now int64) bool {
+	return k.running > 0 || len(k.queue) > 0 || k.expire > now
+}
+
 // New returns an empty Table.
 func New(c Config) *Table { return &Table{Config: c, wake: idle.NewSignal()} }
 
 // Run repeats the numbers of this replica each second, until ctx is done. Run sleeps while
 // the table is empty.
 func (t *Table) Run(ctx context.Context) {
+	defer t.stopped.Store(true)
 	idle.Repeat(ctx, t.wake, func() time.Duration { return t.renew(t.Now()) })
 }
 
@@ -144,24 +155,32 @@ func (t *Table) due(partition int, now int64) (due []*key, again int64) {
 			t.grant(k, 0, now)
 		}
 		k.usages = slices.DeleteFunc(k.usages, func(u usage) bool { return u.Expire <= now || u.Replica == t.Self })
-		running := k.running + int64(len(k.queue))
 		switch {
-		case k.question.Number != 0 || len(k.callers) > 0: // a call is under way, or follows soon
-		case running == 0 && k.expire <= now && len(k.usages) == 0:
+		case k.isAsking(), len(k.callers) > 0: // a call is under way, or follows soon
+		case !k.concernsOwner(now) && len(k.usages) == 0:
 			delete(t.keys[partition], d)
 			continue
-		case !owned && (running > 0 || k.expire > now):
+		case k.concernsOwner(now) && !owned:
 			t.prepare(k, now)
 			due = append(due, k)
 		}
 		again = min(again, now+int64(renewal))
-		for _, u := range k.usages {
-			if owned && u.Running+u.Waiting > 0 {
-				again = min(again, u.Expire)
-			}
+		if owned {
+			again = min(again, k.nextExpiry())
 		}
 	}
 	return due, again
+}
+
+// nextExpiry returns the time at which the slots or the place in the queue of a silent replica become free.
+func (k *key) nextExpiry() int64 {
+	next := int64(math.MaxInt64)
+	for _, u := range k.usages {
+		if u.Running+u.Waiting > 0 {
+			next = min(next, u.Expire)
+		}
+	}
+	return next
 }
 
 // key returns the state of a key. t.mu is held.

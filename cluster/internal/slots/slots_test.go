@@ -241,7 +241,7 @@ func TestSlotsAfterACrash(t *testing.T) {
 		r.silent.Store(replica.Incarnation(1), true)
 		r.merge(2, r.tables[3].Append(nil, key1Partition, r.now()))
 		r.owner.Store(2)
-		time.Sleep(term)
+		time.Sleep(lifetime)
 		for i, want := range []bool{true, true, false} {
 			if granted, _ := r.acquire(replica.Incarnation(2+i%2), 6); granted != want {
 				t.Errorf("request %d: granted is %t", i, granted)
@@ -358,7 +358,7 @@ func TestNothingHappensWhileNothingRuns(t *testing.T) {
 			release()
 		}
 		before := r.calls.Load()
-		time.Sleep(2 * term)
+		time.Sleep(2 * lifetime)
 		for id, table := range r.tables {
 			if table.renew(r.now()) > 0 {
 				t.Errorf("replica %d still has a key", id)

@@ -274,7 +274,7 @@ func (j *jobs) crash(id, next replica.Incarnation) {
 func TestCrashedReplicaDoesNotBlockTheQueue(t *testing.T) {
 	for first := range replica.Incarnation(3) {
 		simulate(t, 3, func(r *replicas) {
-			j := newJobs(r, 2, term)
+			j := newJobs(r, 2, lifetime)
 			for i := range replica.Incarnation(12) {
 				r.Go(func() { j.run(r.Context(), (first+i/3)%3+1, 10*time.Second) })
 				time.Sleep(100 * time.Millisecond)
@@ -294,7 +294,7 @@ func TestWaitingDuringFaults(t *testing.T) {
 		simulate(t, 5, func(r *replicas) {
 			random := rand.New(rand.NewPCG(seed, 1))
 			r.loss = random.IntN(20)
-			j := newJobs(r, 1+random.IntN(3), term+renewal)
+			j := newJobs(r, 1+random.IntN(3), lifetime+renewal)
 			for i := range replica.Incarnation(25) {
 				r.Go(func() {
 					for r.Context().Err() == nil {
@@ -311,6 +311,33 @@ func TestWaitingDuringFaults(t *testing.T) {
 				} else {
 					r.move(next)
 				}
+			}
+		})
+	}
+}
+
+// A slot is granted, but the waiting replica can't use the message. Nobody waits for the next renewal.
+func TestGrantIsNotLost(t *testing.T) {
+	for name, disturb := range map[string]func(r *replicas){
+		"the owner can't reach the replica yet": func(r *replicas) {
+			r.silent.Store(replica.Incarnation(2), true)
+			time.AfterFunc(10*latency, r.silent.Clear)
+		},
+		"the replica has made a later usage for a claim": func(r *replicas) { r.tables[2].Append(nil, key1Partition, r.now()) },
+	} {
+		simulate(t, 2, func(r *replicas) {
+			release := r.wait(1, 1)
+			var got atomic.Bool
+			r.Go(func() {
+				r.wait(2, 1)
+				got.Store(true)
+			})
+			time.Sleep(renewal + 10*latency)
+			disturb(r)
+			release()
+			time.Sleep(2 * timeout)
+			if !got.Load() {
+				t.Errorf("%s: the slot is idle", name)
 			}
 		})
 	}
