@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -20,9 +19,10 @@ var ErrNotConcurrent = errors.New("cluster: the rule limits no concurrency; give
 // after Config.RequestTimeout.
 //
 // Acquire doesn't wait for a free slot; see AcquireWait. A decision has no RetryAfter, since the
-// end of running requests is unknown. If the owner of the key doesn't answer within Config.RequestTimeout, the
-// rule's failure policy decides, with a share of the limit for this replica. The slots of a
-// crashed replica are free after 3 s. The errors are those of Take, and ErrNotConcurrent.
+// end of running requests is unknown. If the owner of the key doesn't answer within
+// Config.RequestTimeout, the rule's failure policy decides, with a share of the limit for this
+// replica. If ctx ends earlier, the error is that of ctx, and no slot is taken. The slots of a
+// crashed replica are free after 3 s. The other errors are those of Take, and ErrNotConcurrent.
 func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	release = func() {}
 	if err := n.check(ctx, rule, 1); err != nil {
@@ -41,7 +41,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 		r.mode = rule.Mode() // a job may run for long, so the latest mode counts
 	}
 	if a.result == abandoned {
-		return release, d, context.DeadlineExceeded
+		return release, d, ctx.Err()
 	}
 	a.time = n.now()
 	d = r.decision(a)
@@ -54,25 +54,23 @@ func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, 
 	if !n.canAsk() {
 		return n.acquireByPolicy(r, limit)
 	}
-	a = answer{result: decided, path: PathForwarded}
-	if n.store.Owns(r.Digest.Partition()) {
-		a.path = PathLocal
-	}
-	patience := n.config.RequestTimeout - returnTime
-	deadline, hasDeadline := ctx.Deadline()
-	isHurried := hasDeadline && time.Until(deadline) < patience
-	if isHurried {
-		patience = time.Until(deadline)
-	}
+	a = answer{result: decided, path: n.pathOfSlots(r.Digest)}
 	var isAnswered bool
-	a.verdict.Allowed, a.verdict.Remaining, release, isAnswered = n.slots.Acquire(r.Digest, limit, r.asked+int64(patience))
+	a.verdict.Allowed, a.verdict.Remaining, release, isAnswered = n.slots.Acquire(ctx, r.Digest, limit)
 	switch {
 	case isAnswered:
 		return a, release
-	case isHurried: // the owner had no fair time, and a client must not be able to choose the policy
+	case ctx.Err() != nil: // the owner had no fair time, and a client must not be able to choose the policy
 		return answer{result: abandoned}, release
 	}
 	return n.acquireByPolicy(r, limit)
+}
+
+func (n *Node) pathOfSlots(d store.Digest) Path {
+	if n.store.Owns(d.Partition()) {
+		return PathLocal
+	}
+	return PathForwarded
 }
 
 // acquireByPolicy decides without the owner of the key.
@@ -109,8 +107,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	if err := n.check(ctx, rule, 1); err != nil {
 		return release, err
 	}
-	limit := func() int64 { return n.runningLimit(rule) }
-	if limit() == math.MaxInt64 { // Acquire denies only if the mode has become Enforce meanwhile
+	if n.InForce(rule).Mode() != bucket.Enforce { // Acquire denies only if the mode has become Enforce meanwhile
 		if release, d, err := n.Acquire(ctx, rule, key); err != nil || d.Allowed {
 			return release, err
 		}
@@ -118,7 +115,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	switch {
 	case !isConcurrent(rule):
 		return release, ErrNotConcurrent
-	case limit() == 0:
+	case n.runningLimit(rule) == 0:
 		return release, ErrNever
 	case n.waits.Err() != nil:
 		return release, ErrClosed
@@ -128,16 +125,14 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	defer cancel(nil)
 	defer context.AfterFunc(n.waits, func() { cancel(ErrClosed) })()
 	release, err = n.slots.Wait(open, digest, func() int64 {
-		if limit() == 0 { // an operator has changed the limit
+		limit := n.runningLimit(rule)
+		if limit == 0 { // an operator has changed the limit
 			cancel(ErrNever)
 		}
-		return limit()
+		return limit
 	})
 
-	path, outcome := PathForwarded, Allowed
-	if n.store.Owns(digest.Partition()) {
-		path = PathLocal
-	}
+	path, outcome := n.pathOfSlots(digest), Allowed
 	if err != nil {
 		outcome = Denied
 	}

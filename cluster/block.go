@@ -25,7 +25,7 @@ func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.
 	if d < 0 || d > maxBlock {
 		return fmt.Errorf("cluster: a block of %v; give 0 to %v", d, maxBlock)
 	}
-	v, err := n.change(ctx, rule, key, store.Request{Op: store.Block, MaxWait: d})
+	v, err := n.change(ctx, rule, key, store.Request{Op: store.Block, BlockFor: d})
 	if err == nil && !v.Allowed {
 		return ErrNoMemory
 	}

@@ -21,10 +21,11 @@ func (r *request) decision(a answer) bucket.Decision {
 		return d
 	}
 	charged := a.time + v.Late // with an earlier time, the charge could seem older than its window
-	if r.MaxWait > 0 {
-		charged += int64(v.Delay) // until its turn, a request can give all its tokens back
+	receipt := opaque.Receipt(&d.Receipt)
+	receipt.Record(charged, v.Charged, v.Degraded)
+	if r.MaxWait > 0 || d.Delay > 0 {
+		receipt.Time, receipt.IsTurn = charged+int64(v.Delay), true
 	}
-	opaque.Receipt(&d.Receipt).Record(charged, v.Charged, v.Degraded)
 	return d
 }
 

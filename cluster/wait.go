@@ -1,14 +1,12 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -27,102 +25,139 @@ var (
 // maxWait bounds the time that the waiting requests of a key need together.
 const maxWait = time.Hour
 
-// lookInterval is the time in which waiting callers notice a change of the rule, and the end of a block.
-const lookInterval = time.Second
+// pollInterval is the time in which waiting callers notice a change of the rule, and the early end of a block.
+const pollInterval = time.Second
 
 // Wait charges tokens to key, and returns when it's the turn of the request. The owner gives turns in
 // the order in which the requests of all replicas arrive. The tokens are charged at once, so the
 // bucket has a debt while requests wait.
 //
-// If ctx ends before the turn, Wait gives the tokens back. New callers get these tokens at the end of the
-// queue, and the free turn stays unused. So the end of the queue can exceed the limit for a moment, by at
-// most the tokens that came back.
+// A turn is given to one caller only. If ctx ends before the turn, its tokens come back as soon as nobody
+// waits for a later turn; until then the turn stays unused. The same holds for a Refund with the Receipt
+// of Wait. A caller whose turn falls into a block, or whose rule changes, goes to the end of the queue.
+// Only Reset forgets the queue.
 //
 // Wait returns an error at once if the request can never pass (ErrNever), if the deadline of ctx is too
-// early (context.DeadlineExceeded), or if the turn is more than an hour away (ErrQueueFull). The other
+// early (context.DeadlineExceeded), or if the turn is more than an hour away (ErrQueueFull). The Decision
+// then says why and for how long the request is denied. Close ends all waits with ErrClosed. The other
 // errors are those of Take.
 //
 // Wait asks again when tokens are back, and promises no order, in three cases: under a SlidingLog, which
 // can't have a debt; for a rule of LowPriority, so that others have their turns first; and until the next
-// window of a limit, if another limit of the rule has a smaller burst. After a change of the rule all
-// waiting callers ask again. In the modes Shadow and Off nobody waits.
-func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (d bucket.Decision, err error) {
-	if rule == nil || opaque.Rule(rule).Compiled == nil {
-		return d, cmp.Or(n.check(ctx, rule, tokens), ErrConcurrent)
+// window of a limit, if another limit of the rule has a smaller burst. In the modes Shadow and Off nobody
+// waits.
+func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	if err := n.checkRate(ctx, rule, tokens); err != nil {
+		return bucket.Decision{}, err
 	}
 	for {
-		longest, terms := maxWait, n.terms(rule)
-		if deadline, ok := ctx.Deadline(); ok {
-			longest = min(maxWait, max(1, time.Until(deadline)))
+		version := n.versionOf(rule) // before the request, so that a change during it is noticed
+		if version.mode == bucket.Enforce && n.waits.Err() != nil {
+			return bucket.Decision{}, ErrClosed
 		}
-		d, err = n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: longest})
+		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: patience(ctx)})
 		if err != nil {
 			return d, err
 		}
 		if !d.Allowed {
-			if err := checkWait(ctx, d.RetryAfter); err != nil {
+			if err := n.waitToAskAgain(ctx, d.RetryAfter); err != nil {
 				return d, err
 			}
-			idle.Sleep(ctx, min(d.RetryAfter, lookInterval))
 			continue
 		}
-		isTurn, err := n.waitForTurn(ctx, rule, key, terms, &d)
-		if err != nil {
-			return bucket.Decision{}, err
-		}
+		isTurn, err := n.waitForTurn(ctx, rule, key, version, d.Delay)
 		if isTurn {
 			return d, nil
 		}
-	}
-}
-
-// waitForTurn sleeps until the turn of an allowed request. If ctx ends or the rule changes earlier, or if
-// the key is blocked at the turn, waitForTurn gives the tokens back.
-func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, terms terms, d *bucket.Decision) (isTurn bool, err error) {
-	if d.Delay == 0 {
-		return true, nil
-	}
-	turn := time.Now().Add(d.Delay)
-	err = checkWait(ctx, d.Delay) // the deadline can be too early for the queue of a LeakyBucket
-	for err == nil && n.terms(rule) == terms {
-		left := time.Until(turn)
-		if left <= 0 {
-			isTurn = !n.isBlocked(ctx, rule, key, d)
-			break
+		n.cancelTurn(ctx, rule, key, version, d.Receipt)
+		if err != nil {
+			return bucket.Decision{}, err
 		}
-		idle.Sleep(ctx, min(left, lookInterval))
-		err = ctx.Err()
 	}
-	if isTurn {
-		return true, nil
-	}
-	// If the owner is silent for the usual time, the refund is lost. The caller would return too late.
-	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.config.RequestTimeout)
-	defer cancel()
-	if refundErr := n.Refund(within, rule, key, d.Receipt); !errors.Is(refundErr, ErrNoOwner) {
-		err = errors.Join(err, refundErr)
-	}
-	return false, err
 }
 
-// terms are the parts of a rule that matter to waiting callers.
-type terms struct {
+// patience returns the longest wait for a turn. It is above 0, which marks a request that can wait.
+func patience(ctx context.Context) time.Duration {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return maxWait
+	}
+	return min(maxWait, max(1, time.Until(deadline)))
+}
+
+func (n *Node) waitToAskAgain(ctx context.Context, retryAfter time.Duration) error {
+	if err := checkWait(ctx, retryAfter); err != nil {
+		return err
+	}
+	return n.sleep(ctx, min(retryAfter, pollInterval))
+}
+
+// waitForTurn sleeps until a reserved turn. The turn is void if the rule changes earlier, or if the key is
+// blocked by then.
+func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, version ruleVersion, delay time.Duration) (isTurn bool, err error) {
+	if delay == 0 {
+		return true, nil
+	}
+	if err := checkWait(ctx, delay); err != nil { // the queue of a LeakyBucket can be longer than MaxWait
+		return false, err
+	}
+	for turn := time.Now().Add(delay); time.Now().Before(turn); {
+		if n.versionOf(rule) != version {
+			return false, nil
+		}
+		if err := n.sleep(ctx, min(time.Until(turn), pollInterval)); err != nil {
+			return false, err
+		}
+	}
+	blocked, err := n.isBlocked(ctx, rule, key)
+	return err == nil && !blocked, err
+}
+
+// isBlocked asks the owner or the standby. If both are silent, the answer is no.
+func (n *Node) isBlocked(ctx context.Context, rule *bucket.Rule, key string) (blocked bool, err error) {
+	defer n.recoverChange(&err)
+	rule = n.InForce(rule)
+	q := n.newQuestion(store.Request{Op: store.Inspect, Rule: opaque.Rule(rule).Compiled, Digest: n.digest(rule, key)}, n.now())
+	a := q.askOthers(ctx)
+	if a.result == abandoned {
+		return false, ctx.Err()
+	}
+	return a.verdict.Usage().Blocked > 0, nil
+}
+
+// cancelTurn gives a turn back. If that fails, the turn stays unused, which is safe.
+func (n *Node) cancelTurn(ctx context.Context, rule *bucket.Rule, key string, version ruleVersion, receipt bucket.Receipt) {
+	if n.versionOf(rule).limits != version.limits {
+		// Under other numbers, the time of the turn doesn't tell its place in the queue. As a turn of
+		// just now, it is refunded only by limits without a queue.
+		opaque.Receipt(&receipt).Time = n.now()
+	}
+	_ = n.Refund(ctx, rule, key, receipt)
+}
+
+// sleep returns early with the error of ctx, or with ErrClosed.
+func (n *Node) sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-n.waits.Done():
+		return ErrClosed
+	}
+}
+
+// ruleVersion has the parts of a rule that matter to waiting callers. Operators can change them at any time.
+type ruleVersion struct {
 	mode   bucket.Mode
 	limits string
 }
 
-// terms returns the present terms of a rule.
-func (n *Node) terms(rule *bucket.Rule) terms {
+func (n *Node) versionOf(rule *bucket.Rule) ruleVersion {
 	rule = n.InForce(rule)
-	return terms{rule.Mode(), opaque.Rule(rule).Compiled.Encoded}
-}
-
-// isBlocked asks the owner whether the key was blocked while the request waited.
-func (n *Node) isBlocked(ctx context.Context, rule *bucket.Rule, key string, d *bucket.Decision) bool {
-	ctx, cancel := context.WithTimeout(ctx, n.config.RequestTimeout)
-	defer cancel()
-	now, err := n.Settle(ctx, rule, key, d.Receipt, d.Receipt.Tokens())
-	return err == nil && now.Delay > 0
+	return ruleVersion{rule.Mode(), opaque.Rule(rule).Compiled.Encoded}
 }
 
 // checkWait returns an error if nobody should wait for so long.

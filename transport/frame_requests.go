@@ -16,12 +16,13 @@ const (
 	requestsHeader = 12 // version, kind, count u16, time of sending i64
 	requestBytes   = 40 // digest 16, expiry i64, number u64, tokens u32, rule u16, operation, flags
 	ruleHeader     = 2  // length u16
-	detailsBytes   = 56 // ID 24, tokens i64, receipt 16, the longest wait i64
+	detailsBytes   = 64 // ID 24, tokens i64, receipt 16, the longest wait i64, the length of a block i64
 
 	flagDetails  = 1 << 0
 	flagStandby  = 1 << 1
 	flagDegraded = 1 << 2 // only in an answer
 	flagAtMost   = 1 << 3
+	flagTurn     = 1 << 4 // of the receipt
 )
 
 // The size of a full frame, in requests, rules or bytes.
@@ -58,9 +59,9 @@ func (f *requestFrame) add(w waiter, hasID bool) bool {
 		return false
 	}
 	r := &c.Request
-	hasDetails := hasID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0
+	hasDetails := hasID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0 || r.BlockFor != 0
 	flags := flagIf(hasDetails, flagDetails) | flagIf(c.Standby, flagStandby) |
-		flagIf(r.AtMost, flagAtMost)
+		flagIf(r.AtMost, flagAtMost) | flagIf(r.Receipt.IsTurn, flagTurn)
 	f.buf = f.pool.grow(f.buf, maxRequestBytes)
 	b := *f.buf
 	b = binary.BigEndian.AppendUint64(b, r.Digest.Hi)
@@ -97,7 +98,7 @@ func (f *requestFrame) place(r *limit.Rule) int {
 
 func appendDetails(b []byte, c *Exchange) []byte {
 	r := &c.Request.Receipt
-	for _, n := range [...]uint64{c.ID.Asker, c.ID.First, c.ID.Counter, uint64(c.Request.Tokens), uint64(r.Tokens), uint64(r.Age), uint64(c.Request.MaxWait)} {
+	for _, n := range [...]uint64{c.ID.Asker, c.ID.First, c.ID.Counter, uint64(c.Request.Tokens), uint64(r.Tokens), uint64(r.Age), uint64(c.Request.MaxWait), uint64(c.Request.BlockFor)} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
 	return b
@@ -153,7 +154,7 @@ func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, er
 	c.Request.Tokens = int64(binary.BigEndian.Uint32(f[32:]))
 	c.Request.Op = store.Op(f[38])
 	c.Request.AtMost = flags&flagAtMost != 0
-	c.Request.Receipt, c.Request.MaxWait = limit.Receipt{}, 0
+	c.Request.Receipt, c.Request.MaxWait, c.Request.BlockFor = limit.Receipt{}, 0, 0
 	c.ID = ID{Asker: r.asker, First: r.receiver, Counter: number}
 	c.Standby = flags&flagStandby != 0
 	c.Request.Rule, err = r.rule(int(binary.BigEndian.Uint16(f[36:])))
@@ -161,7 +162,7 @@ func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, er
 		return 0, 0, err
 	}
 	if flags&flagDetails != 0 {
-		if err := r.readDetails(c); err != nil {
+		if err := r.readDetails(c, flags&flagTurn != 0); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -203,7 +204,7 @@ func (r *requestReader) rule(place int) (*limit.Rule, error) {
 	return rule, err
 }
 
-func (r *requestReader) readDetails(c *Exchange) error {
+func (r *requestReader) readDetails(c *Exchange, isTurn bool) error {
 	f, err := r.cut(detailsBytes)
 	if err != nil {
 		return err
@@ -211,9 +212,10 @@ func (r *requestReader) readDetails(c *Exchange) error {
 	field := func(i int) uint64 { return binary.BigEndian.Uint64(f[8*i:]) }
 	c.ID = ID{Asker: field(0), First: field(1), Counter: field(2)}
 	c.Request.Tokens = int64(field(3))
-	c.Request.Receipt = limit.Receipt{Tokens: int64(field(4)), Age: int64(field(5))}
-	c.Request.MaxWait = time.Duration(field(6))
-	if c.Request.Receipt.Tokens < 0 || c.Request.Receipt.Age < 0 {
+	c.Request.Receipt = limit.Receipt{Tokens: int64(field(4)), Age: int64(field(5)), IsTurn: isTurn}
+	c.Request.MaxWait, c.Request.BlockFor = time.Duration(field(6)), time.Duration(field(7))
+	isTooEarly := c.Request.Receipt.Age < 0 && !isTurn
+	if c.Request.Receipt.Tokens < 0 || isTooEarly {
 		return malformed("a charge of %d tokens %d ns ago", c.Request.Receipt.Tokens, c.Request.Receipt.Age)
 	}
 	return nil

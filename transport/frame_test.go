@@ -35,7 +35,11 @@ func randomCall(rng *rand.Rand, rules []*limit.Rule) *Exchange {
 		Op:     store.Op(rng.IntN(int(store.Reset) + 1)),
 	}
 	c.Standby = rng.IntN(2) == 0
-	switch rng.IntN(6) {
+	switch rng.IntN(8) {
+	case 4:
+		c.Request.BlockFor = time.Duration(rng.Int64())
+	case 5:
+		c.Request.Receipt = limit.Receipt{Tokens: rng.Int64(), Age: -rng.Int64(), IsTurn: true}
 	case 0:
 		c.Request.Tokens = rng.Int64()
 	case 1:
@@ -118,7 +122,7 @@ func TestFrameOfRequestsIsBounded(t *testing.T) {
 		want  int
 	}{
 		{"ordinary requests", one, ID{}, maxRequests},
-		{"requests with details", one, ID{3, 4, 5}, 426},
+		{"requests with details", one, ID{3, 4, 5}, 394},
 		{"many rules", many, ID{}, maxRules},
 	} {
 		calls := make([]*Exchange, 2*maxRequests)

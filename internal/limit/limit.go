@@ -69,7 +69,9 @@ func (s State) IsFull(now int64) bool { return s.FullAt <= now }
 // Receipt describes an earlier charge.
 type Receipt struct {
 	Tokens int64 // at least 0
-	Age    int64 // nanoseconds since the charge, at least 0
+	Age    int64 // nanoseconds since the charge; at least 0 for an Algorithm
+	// IsTurn: the request waits in a queue. Age counts from its turn, and is negative before it.
+	IsTurn bool
 }
 
 // Algorithm counts the tokens of one limit. All methods are pure. The number of tokens is

@@ -33,6 +33,7 @@ type ReceiptData struct {
 	Tokens   int64
 	Degraded bool // the charge was made without the owner
 	Free     bool // the request passed, and nothing was charged
+	IsTurn   bool // the request waits in a queue, and Time is that of its turn
 }
 
 // InReceipt is embedded in bucket.Receipt.
@@ -57,6 +58,9 @@ func (r *ReceiptData) RecordFree(tokens int64) { *r = ReceiptData{Tokens: tokens
 func (r *ReceiptData) Charge(now int64) limit.Receipt {
 	if r.Free {
 		return limit.Receipt{}
+	}
+	if r.IsTurn {
+		return limit.Receipt{Tokens: r.Tokens, Age: now - r.Time, IsTurn: true}
 	}
 	return limit.Receipt{Tokens: r.Tokens, Age: max(0, now-r.Time)}
 }

@@ -18,7 +18,7 @@ const (
 	Take    Op = iota // charge the tokens if every limit has them
 	Peek              // decide like Take, and charge nothing
 	Settle            // change the charge of the Receipt to Tokens; the buckets may then have a debt
-	Block             // deny every request for the time MaxWait
+	Block             // deny every request for the time BlockFor
 	Reset             // make every bucket of the key full, and end a block
 	Inspect           // change nothing, and answer with the Usage of Rule.Parts[Tokens]
 )
@@ -28,13 +28,14 @@ func (op Op) IsReadOnly() bool { return op == Peek || op == Inspect }
 
 // Request is one question to the owner of a key.
 type Request struct {
-	Rule    *limit.Rule
-	Digest  Digest
-	Tokens  int64 // at least 0
-	Op      Op
-	AtMost  bool          // Take only: charge as many tokens as every limit has, but at least 1
-	MaxWait time.Duration // Take only: charge also tokens that come back within this time
-	Receipt limit.Receipt // Settle only; the zero Receipt has no charge
+	Rule     *limit.Rule
+	Digest   Digest
+	Tokens   int64 // at least 0
+	Op       Op
+	AtMost   bool          // Take only: charge as many tokens as every limit has, but at least 1
+	MaxWait  time.Duration // Take only: charge also tokens that come back within this time
+	BlockFor time.Duration // Block only; 0 ends the block
+	Receipt  limit.Receipt // Settle only; the zero Receipt has no charge
 }
 
 // Reason says why a request is denied.

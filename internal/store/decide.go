@@ -48,15 +48,16 @@ func (s *Store) decide(sh *shard, r *Request, asked int64) (v Verdict) {
 	case Take, Peek:
 		v = k.take(r, t)
 	case Settle:
-		v = k.settle(sh.settlement(r, t.Now), r.Receipt, t)
+		v = sh.settle(k, r, t)
 	case Block:
-		v.Allowed = s.block(sh, r.Digest, t.Now, r.MaxWait)
+		v.Allowed = s.block(sh, r.Digest, t.Now, r.BlockFor)
 	case Reset:
 		v = k.reset()
+		sh.forgetCancelled(k)
 		s.block(sh, r.Digest, t.Now, 0)
 	}
 	v = k.describe(v, t)
-	v.Delay, v.Late = v.Delay+blocked, late
+	v.Late = late
 	if r.Op == Peek {
 		v.Charged = 0
 		return v
@@ -80,10 +81,16 @@ func (sh *shard) settlement(r *Request, now int64) int64 {
 	return change
 }
 
-func (k keyBuckets) settle(change int64, r limit.Receipt, t limit.Time) Verdict {
+func (sh *shard) settle(k keyBuckets, r *Request, t limit.Time) Verdict {
+	change, receipt := sh.settlement(r, t.Now), r.Receipt
+	refundsAll := change < 0 && r.Tokens == 0
+	if receipt.IsTurn && refundsAll {
+		return sh.cancel(k, receipt, t)
+	}
+	receipt.Age = max(0, receipt.Age)
 	for i := range k.limits {
 		b := &k.limits[i]
-		b.set(b.before.Settle(b.part, change, r, t))
+		b.set(b.before.Settle(b.part, change, receipt, t))
 	}
 	return Verdict{Allowed: true, Charged: change}
 }

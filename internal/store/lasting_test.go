@@ -26,7 +26,7 @@ func TestCopyLasting(t *testing.T) {
 	for key, rule := range rules {
 		take(t, s, rule, key, 60, 0)
 	}
-	ask(t, s, store.Request{Rule: rules["blocked"], Digest: digest("blocked"), Op: store.Block, MaxWait: time.Hour}, 0)
+	ask(t, s, store.Request{Rule: rules["blocked"], Digest: digest("blocked"), Op: store.Block, BlockFor: time.Hour}, 0)
 	changed := map[int]bool{}
 	s.Changes(0, func(partition int, lasting bool) bool {
 		changed[partition] = changed[partition] || lasting

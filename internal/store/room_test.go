@@ -99,7 +99,7 @@ func TestFloodStaysInItsRule(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, standby := newStore(2<<20), newStore(2<<20)
 			block := func(key string) {
-				if v := ask(t, s, store.Request{Rule: daily, Digest: digest(key), Op: store.Block, MaxWait: time.Hour}, 0); !v.Allowed {
+				if v := ask(t, s, store.Request{Rule: daily, Digest: digest(key), Op: store.Block, BlockFor: time.Hour}, 0); !v.Allowed {
 					t.Errorf("no room to block %s", key)
 				}
 			}

@@ -20,6 +20,9 @@ type shard struct {
 	evictAt     int                   // the slot where makeRoom continues
 	refundFrom  [perShard]int64       // see Own
 	counts      counts
+
+	cancelled      map[Digest]cancelledTurns // by the id of the bucket; see turns.go
+	cancelledCount int                       // of all turns in cancelled
 }
 
 // advance returns the time for a decision. A caller reads the clock before the lock, so a later request can

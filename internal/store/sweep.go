@@ -43,6 +43,9 @@ func (s *Store) sweepShard(sh *shard, now int64, isFull func(*entry) bool) (slot
 		sh.mu.Lock()
 		slots = s.removeIf(sh, slots, lockedSlots, isFull)
 		isDone := slots >= len(sh.slots)
+		if isDone {
+			sh.sweepCancelled(now)
+		}
 		if isDone && len(sh.slots) > 4*int(sh.used)+minSlots {
 			s.resize(sh, now)
 		}

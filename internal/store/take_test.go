@@ -94,7 +94,7 @@ func TestBlock(t *testing.T) {
 		for move, moveTo := range moves {
 			rule, owner, standby := newRule(t, 0, spec), newStore(0), newStore(0)
 			block := func(s *store.Store, d time.Duration, now int64) {
-				ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Block, MaxWait: d}, now)
+				ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Block, BlockFor: d}, now)
 			}
 			want := func(s *store.Store, now int64, blocked time.Duration) {
 				t.Helper()

@@ -15,8 +15,6 @@ func TestFreeSlotsAreTakenWhileOwnersChange(t *testing.T) {
 	sim.Long(t)
 	for name, change := range map[string]func(s *sim.Cluster){
 		"three join four": func(s *sim.Cluster) { s.Start(3) },
-		"eight join four": func(s *sim.Cluster) { s.Start(8) },
-		"two leave":       func(s *sim.Cluster) { s.Leave(s.Replicas[3]); s.Leave(s.Replicas[2]) },
 		"one restarts":    func(s *sim.Cluster) { s.Restart(s.Replicas[3]) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -3,11 +3,9 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -125,7 +123,7 @@ func TestBlockHoldsWaitersBack(t *testing.T) {
 				late++
 			}
 		}
-		if len(turns) < 50 || late > 3 {
+		if len(turns) < 50 || late > 0 {
 			t.Errorf("%d turns, %d less than 95 ms after the last", len(turns), late)
 		}
 	})
@@ -210,46 +208,6 @@ func TestWaitersNoticeChanges(t *testing.T) {
 			if err := errors.Join(r.SetMode(nil, bucket.Enforce, "alice"), r.SetRule(rule, "", "alice"), r.Reset(s.Context(), rule, "a"), r.Reset(s.Context(), rule, "blocked")); err != nil {
 				t.Fatal(err)
 			}
-		}
-	})
-}
-
-// The worst case of cancellations: five callers give up, and a new caller follows each. All new callers
-// share the turn of the last caller. No more callers do, and the total stays within the limit.
-func TestBoundAfterCanceledWaits(t *testing.T) {
-	sim.Run(t, func(s *sim.Cluster) {
-		const canceled = 5
-		r, rule := s.StartAlone(), bucket.MustRule("provider", "1/second burst 1")
-		began, turns := time.Now(), make(chan time.Duration, 3*canceled)
-		var waiting sync.WaitGroup
-		arrive := func() context.CancelFunc {
-			ctx, cancel := context.WithCancel(s.Context())
-			waiting.Go(func() {
-				if _, err := r.Wait(ctx, rule, "a", 1); err == nil {
-					turns <- time.Since(began)
-				}
-			})
-			synctest.Wait()
-			return cancel
-		}
-		var cancels []context.CancelFunc
-		for range canceled + 2 {
-			cancels = append(cancels, arrive())
-		}
-		for _, cancel := range cancels[1 : 1+canceled] {
-			cancel()
-			synctest.Wait()
-			arrive()
-		}
-		arrive()
-		waiting.Wait()
-		close(turns)
-		got := map[time.Duration]int{}
-		for turn := range turns {
-			got[turn]++
-		}
-		if want := (map[time.Duration]int{0: 1, 6 * time.Second: 1 + canceled, 7 * time.Second: 1}); !maps.Equal(got, want) {
-			t.Errorf("the turns are %v, want %v", got, want)
 		}
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -39,18 +38,19 @@ func (c *caller) isObsolete(now int64) bool {
 }
 
 // Acquire asks the owner of a key for one of limit slots. Acquire doesn't wait until a slot
-// becomes free. If answered is false, the owner has not answered by the time expire, and the
-// caller may use AcquireShare. remaining is the number of slots that are still free.
+// becomes free. If answered is false, the owner has not answered before ctx ended or within
+// Config.Timeout. Only in the second case may the caller use AcquireShare.
+// remaining is the number of slots that are still free.
 //
 // release is never nil, and may be called more than once. release waits until the owner
 // knows that the slot is free, but not longer than Config.Timeout.
-func (t *Table) Acquire(d store.Digest, limit, expire int64) (granted bool, remaining int64, release func(), answered bool) {
+func (t *Table) Acquire(ctx context.Context, d store.Digest, limit int64) (granted bool, remaining int64, release func(), answered bool) {
 	t.mu.Lock()
 	k := t.key(d)
 	k.limit = limit
 	c := t.tell(k, true)
 	t.mu.Unlock()
-	if !t.wait(c, expire) {
+	if !t.wait(ctx, c) {
 		return false, 0, func() {}, false
 	}
 	if !c.granted {
@@ -116,13 +116,13 @@ func (t *Table) releaseOnce(k *key) func() {
 		k.running--
 		c := t.tell(k, false)
 		t.mu.Unlock()
-		t.wait(c, t.Now()+int64(t.Timeout))
+		t.wait(context.Background(), c)
 	})
 }
 
-// wait returns false if the owner has not answered by the time expire.
-func (t *Table) wait(c *caller, expire int64) (answered bool) {
-	idle.WaitAtMost(context.Background(), c.done, time.Duration(expire-t.Now()))
+// wait returns false if the owner has not answered before ctx ended or within Config.Timeout.
+func (t *Table) wait(ctx context.Context, c *caller) (answered bool) {
+	idle.WaitAtMost(ctx, c.done, t.Timeout)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.gone = true

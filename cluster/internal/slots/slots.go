@@ -1,7 +1,7 @@
 // Package slots counts the requests that run under concurrency limits, such as "2
 // concurrent", over all replicas. Callers can wait for their turn.
 //
-//	granted, remaining, release, answered := table.Acquire(digest, 2, expire)
+//	granted, remaining, release, answered := table.Acquire(ctx, digest, 2)
 //	if granted {
 //		defer release()
 //	}
@@ -68,7 +68,7 @@ type Config struct {
 	Now func() int64
 	// Go starts a goroutine.
 	Go func(name string, f func())
-	// Timeout is the longest time that a release waits for the owner.
+	// Timeout is the longest time that Acquire or a release waits for the owner.
 	Timeout time.Duration
 }
 

@@ -2,6 +2,7 @@ package slots
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"math/rand/v2"
 	"sync"
@@ -94,7 +95,7 @@ func (r *replicas) call(from, to replica.Incarnation, kind uint8, payload []byte
 // acquire asks for one of limit slots of key1.
 func (r *replicas) acquire(id replica.Incarnation, limit int64) (granted bool, release func()) {
 	r.Helper()
-	granted, _, release, answered := r.tables[id].Acquire(key1, limit, r.now()+int64(timeout))
+	granted, _, release, answered := r.tables[id].Acquire(r.Context(), key1, limit)
 	if !answered {
 		r.Errorf("replica %d has no answer", id)
 	}
@@ -254,7 +255,7 @@ func TestSlotsWithoutTheOwner(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
 		r.silent.Store(replica.Incarnation(1), true)
 		began := time.Now()
-		_, _, release, answered := r.tables[2].Acquire(key1, 4, r.now()+int64(timeout))
+		_, _, release, answered := r.tables[2].Acquire(r.Context(), key1, 4)
 		release()
 		if took := time.Since(began); answered || took != timeout {
 			t.Errorf("a silent owner has answered: %t, after %v", answered, took)
@@ -276,7 +277,9 @@ func TestSlotsWithoutTheOwner(t *testing.T) {
 // The owner has granted a slot, but the caller has gone before the answer.
 func TestSlotOfAGoneCallerIsFree(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
-		if _, _, _, answered := r.tables[2].Acquire(key1, 1, r.now()+int64(latency)); answered {
+		ctx, cancel := context.WithTimeout(r.Context(), latency)
+		defer cancel()
+		if _, _, _, answered := r.tables[2].Acquire(ctx, key1, 1); answered {
 			t.Fatal("the answer came too early for this test")
 		}
 		time.Sleep(5 * latency)

@@ -1,0 +1,111 @@
+package store
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/shoal-dev/shoal/internal/limit"
+)
+
+// A bucket knows only where its queue ends, and a refund moves that end forward. If a turn in the middle
+// were refunded, the next caller would get the same turn as the last one. So only the last turn is
+// refunded. A cancelled turn in the middle is remembered, and is refunded if it becomes the last one.
+//
+// That memory is neither copied nor handed over. Without it a turn stays unused, which is safe.
+
+// maxCancelled bounds the cancelled turns that a shard remembers.
+const maxCancelled = 4096
+
+// turn is the place of a request in the queue of one bucket.
+type turn struct {
+	time, tokens int64
+}
+
+// cancelledTurns are the cancelled turns of one bucket that later turns still stand behind.
+type cancelledTurns struct {
+	part  *limit.Part // under other numbers the times mean nothing
+	turns []turn      // sorted by time
+}
+
+// cancel gives the turn of a receipt back, under each limit as far as that is safe.
+func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
+	cancelled := turn{time: t.Now - r.Age, tokens: r.Tokens}
+	for i := range k.limits {
+		b := &k.limits[i]
+		if b.before.IsFull(t.Now) {
+			continue
+		}
+		waiting := sh.takeCancelled(b.id, b.before.Part, t.Now)
+		if isLast(b.before, cancelled, t) {
+			b.set(refundTurn(b.before, cancelled, t))
+		} else if cancelled.time > t.Now && sh.cancelledCount+len(waiting) < maxCancelled {
+			place, _ := slices.BinarySearchFunc(waiting, cancelled, func(a, b turn) int { return cmp.Compare(a.time, b.time) })
+			waiting = slices.Insert(waiting, place, cancelled)
+		}
+		for len(waiting) > 0 && isLast(b.after, waiting[len(waiting)-1], t) {
+			b.set(refundTurn(b.after, waiting[len(waiting)-1], t))
+			waiting = waiting[:len(waiting)-1]
+		}
+		sh.putCancelled(b.id, b.before.Part, waiting)
+	}
+	return Verdict{Allowed: true, Charged: -r.Tokens}
+}
+
+// isLast reports whether nobody waits for a later turn than u in a bucket.
+func isLast(b limit.Bucket, u turn, t limit.Time) bool {
+	if b.IsFull(t.Now) || !b.Part.CanOwe() {
+		return true
+	}
+	// A request has its turn when the debt is paid, or in a leaky bucket when only its own tokens are left.
+	usedAtTurn := b.Part.Spec.Burst
+	if b.Part.Queues() {
+		usedAtTurn = min(u.tokens, usedAtTurn)
+	}
+	return b.Part.Until(b.State, usedAtTurn, t) <= max(0, u.time-t.Now)
+}
+
+func refundTurn(b limit.Bucket, u turn, t limit.Time) limit.Bucket {
+	return b.Settle(b.Part, -u.tokens, limit.Receipt{Tokens: u.tokens, Age: max(0, t.Now-u.time)}, t)
+}
+
+// takeCancelled removes the cancelled turns of a bucket from the shard, and returns those that are still ahead.
+func (sh *shard) takeCancelled(id Digest, part *limit.Part, now int64) []turn {
+	c, ok := sh.cancelled[id]
+	if !ok {
+		return nil
+	}
+	delete(sh.cancelled, id)
+	sh.cancelledCount -= len(c.turns)
+	if part == nil || !c.part.SameSpec(part) {
+		return nil
+	}
+	return slices.DeleteFunc(c.turns, func(u turn) bool { return u.time <= now })
+}
+
+func (sh *shard) putCancelled(id Digest, part *limit.Part, turns []turn) {
+	if len(turns) == 0 {
+		return
+	}
+	if sh.cancelled == nil {
+		sh.cancelled = map[Digest]cancelledTurns{}
+	}
+	own := *part // the store reuses its own Parts for other numbers
+	sh.cancelled[id] = cancelledTurns{&own, turns}
+	sh.cancelledCount += len(turns)
+}
+
+// forgetCancelled drops the cancelled turns of a key whose queue has been reset.
+func (sh *shard) forgetCancelled(k keyBuckets) {
+	for i := range k.limits {
+		sh.takeCancelled(k.limits[i].id, nil, 0)
+	}
+}
+
+// sweepCancelled drops the buckets' cancelled turns once they have all passed.
+func (sh *shard) sweepCancelled(now int64) {
+	for id, c := range sh.cancelled {
+		if c.turns[len(c.turns)-1].time <= now {
+			sh.takeCancelled(id, nil, now)
+		}
+	}
+}
