@@ -6,6 +6,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
+	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -105,7 +106,8 @@ type Metrics struct {
 	// GossipHealth is memberlist's score of this replica, from 0 (healthy) to 7.
 	GossipHealth int
 
-	// Decisions has all decisions of Take and Acquire, sorted by rule, path and outcome.
+	// Decisions has all decisions of Take and Acquire, sorted by rule, path and outcome. The rule of
+	// a middleware is listed from the start, with a Count of 0.
 	Decisions []Decisions
 	// Forwarding has the waiting times of callers for other replicas, in nanoseconds.
 	Forwarding Histogram
@@ -219,6 +221,11 @@ func (n *Node) Metrics() Metrics {
 		Ownership: OwnershipMetrics(n.ownership.Metrics()), Panics: n.panics.Load(), Settings: n.Settings(),
 	}
 	m.Forwarding.Bounds, m.Forwarding.Counts, m.Forwarding.Sum = n.forwarding.Read()
+	for _, route := range catalog.List(&n.routes) {
+		if route.Rule != nil {
+			n.decisions.Declare(route.Rule.Name())
+		}
+	}
 	for _, c := range n.decisions.List() {
 		m.Decisions = append(m.Decisions, Decisions{c.Rule, Path(c.Path), Outcome(c.Outcome), c.Count})
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/prom"
+	"github.com/shoal-dev/shoal/httpmw"
 )
 
 func standalone(t *testing.T, name string) *cluster.Node {
@@ -47,8 +48,10 @@ func TestTwoNodesInOneRegistry(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	httpmw.New(a, httpmw.ClientIP()).Limit("unused", "1/hour")
 	page := scrape(t, registry)
 	for _, want := range []string{
+		`shoal_decisions_total{outcome="denied",path="forwarded",replica="a",rule="unused"} 0`,
 		`shoal_decisions_total{outcome="allowed",path="local",replica="a",rule="login"} 2`,
 		`shoal_decisions_total{outcome="denied",path="local",replica="a",rule="login"} 1`,
 		`shoal_decisions_total{outcome="denied",path="policy",replica="a",rule="login"} 0`,

@@ -52,12 +52,11 @@ type Count struct {
 
 // Add counts one decision about the key with the digest.
 func (d *Decisions) Add(rule string, digest store.Digest, path, outcome uint8) {
-	c := d.find(rule)
-	if c == nil {
-		c = d.addRule(rule)
-	}
-	c.counters[digest.Lo%stripes][path][outcome].Add(1)
+	d.counters(rule).counters[digest.Lo%stripes][path][outcome].Add(1)
 }
+
+// Declare makes List name a rule before its first decision.
+func (d *Decisions) Declare(rule string) { d.counters(rule) }
 
 // known returns the rules with counters of their own. The map never changes.
 func (d *Decisions) known() map[string]*ruleCounters {
@@ -77,7 +76,10 @@ func (d *Decisions) find(rule string) *ruleCounters {
 	return c
 }
 
-func (d *Decisions) addRule(rule string) *ruleCounters {
+func (d *Decisions) counters(rule string) *ruleCounters {
+	if c := d.find(rule); c != nil {
+		return c
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c := d.find(rule); c != nil { // another caller has added the rule, or taken the last place
@@ -89,17 +91,22 @@ func (d *Decisions) addRule(rule string) *ruleCounters {
 	return rules[rule]
 }
 
-// List returns all counts above 0, sorted by rule, path and outcome.
+// List returns all counts above 0, sorted by rule, path and outcome. A rule without decisions has
+// one count of 0.
 func (d *Decisions) List() []Count {
-	all := d.other.appendTo(nil, "")
+	all := d.other.list("")
 	rules := d.known()
 	for _, rule := range slices.Sorted(maps.Keys(rules)) {
-		all = rules[rule].appendTo(all, rule)
+		counts := rules[rule].list(rule)
+		if counts == nil {
+			counts = []Count{{Rule: rule}}
+		}
+		all = append(all, counts...)
 	}
 	return all
 }
 
-func (c *ruleCounters) appendTo(all []Count, rule string) []Count {
+func (c *ruleCounters) list(rule string) (all []Count) {
 	for path := range uint8(paths) {
 		for outcome := range uint8(outcomes) {
 			n := int64(0)

@@ -2,7 +2,7 @@ package series
 
 import "github.com/shoal-dev/shoal/cluster"
 
-// withZeros returns the counts of all possible paths and outcomes for each rule with a decision. A
+// withZeros returns the counts of all possible paths and outcomes for each rule in the list. A
 // series that appeared with its first denial would hide that denial from rate() and increase().
 func withZeros(counted []cluster.Decisions) []cluster.Decisions {
 	var all []cluster.Decisions

@@ -1,184 +1,171 @@
-// Package upgrade tests a rolling deployment from one version of the protocol to the next.
+// Package upgrade tests deploys from this release to a next release, and back.
 package upgrade
 
 import (
-	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
+	"maps"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
-
-	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 )
 
-// TestMain runs a replica in the processes that the test starts.
-func TestMain(m *testing.M) {
-	if os.Getenv("REPLICA") != "" {
-		replica(os.Getenv("REPLICA"), os.Getenv("SEED"))
-		return
-	}
-	flag.Parse()
-	os.Exit(m.Run())
-}
-
-var rule = bucket.MustRule("api", "50/day")
-
-// replica answers GET /KEY with the number of remaining tokens, and leaves after SIGTERM.
-func replica(name, seed string) {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	defer stop()
-	node, err := cluster.Start(ctx, cluster.Config{Name: name, Bind: "127.0.0.1:0", Seeds: strings.Fields(seed), RequestTimeout: 5 * time.Second})
-	if err != nil {
-		panic(err)
-	}
-	defer node.Close(ctx)
-	if err := node.WaitReady(ctx); err != nil {
-		panic(err)
-	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		panic(err)
-	}
-	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		d, err := node.Take(r.Context(), rule, r.URL.Path, 1)
-		fmt.Fprintln(w, d.Allowed, d.Degraded, err, len(node.Members()))
-	}))
-	fmt.Println(node.GossipAddress(), listener.Addr())
-	<-ctx.Done()
-}
-
-// process is a running replica.
-type process struct {
-	*exec.Cmd
-	gossip, http string
-}
-
-func start(t *testing.T, program, name, seed string) *process {
-	p := &process{Cmd: exec.Command(program)}
-	p.Env = append(os.Environ(), "REPLICA="+name, "SEED="+seed)
-	p.Stderr = os.Stderr
-	out, err := p.StdoutPipe()
-	if err == nil {
-		err = p.Start()
-	}
-	if err == nil {
-		_, err = fmt.Fscan(out, &p.gossip, &p.http)
-	}
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
-	}
-	t.Cleanup(func() { p.Process.Kill() })
-	return p
-}
-
-// stop ends a replica as a deployment does.
-func (p *process) stop(t *testing.T) {
-	if err := p.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Wait(); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// take sends a request, and returns whether it was allowed, decided without the owner, and the members.
-func (p *process) take(t *testing.T, key int) (allowed, degraded bool, members int) {
-	response, err := http.Get(fmt.Sprintf("http://%s/%d", p.http, key))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body)
-	var fault string
-	if _, err := fmt.Sscan(string(body), &allowed, &degraded, &fault, &members); err != nil || fault != "<nil>" {
-		t.Fatalf("%s, %v", body, err)
-	}
-	return allowed, degraded, members
-}
-
-// buildNext builds this test with the next version of the protocol. In that version all frames have other
-// kinds, so the two versions can't read each other's frames.
+// buildNext builds this test as the next release. All its protobuf messages have a new field, and
+// its frames have a new version with other kinds, which this release can't read.
 func buildNext(t *testing.T) (program string) {
-	original, err := filepath.Abs("../../../transport/frame.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(original)
-	if err != nil {
-		t.Fatal(err)
-	}
-	next := string(text)
-	for _, change := range [][2]string{
-		{"Latest = 1", "Latest = 2"},
-		{"b[envelopeBytes], b[envelopeBytes+1] = version, kind", "b[envelopeBytes], b[envelopeBytes+1] = version, kind^(version-1)<<7"},
-		{"f[1] != kind", "f[1] != kind^(f[0]-1)<<7"},
-	} {
-		if strings.Count(next, change[0]) != 1 {
-			t.Fatalf("frame.go has not once: %s", change[0])
-		}
-		next = strings.Replace(next, change[0], change[1], 1)
-	}
-	dir := t.TempDir()
-	changed, overlay := filepath.Join(dir, "frame.go"), filepath.Join(dir, "overlay.json")
-	list, err := json.Marshal(map[string]map[string]string{"Replace": {original: changed}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, content := range map[string]string{changed: next, overlay: string(list)} {
-		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	program = filepath.Join(dir, "next")
+	here, err := os.Getwd()
+	must(err)
+	root, dir := filepath.Join(here, "../../.."), t.TempDir()
+	original, changed := filepath.Join(root, "transport/frame.go"), filepath.Join(dir, "frame.go")
+	text, err := os.ReadFile(original)
+	must(err)
+	next := string(text)
+	for before, after := range map[string]string{
+		"Latest = 1":      "Latest = 2",
+		"= version, kind": "= version, kind^(version-1)<<7",
+		"f[1] != kind":    "f[1] != kind^(f[0]-1)<<7",
+	} {
+		if strings.Count(next, before) != 1 {
+			t.Fatalf("frame.go has not once: %s", before)
+		}
+		next = strings.Replace(next, before, after, 1)
+	}
+	must(os.WriteFile(changed, []byte(next), 0o600))
+	list, err := json.Marshal(map[string]map[string]string{"Replace": {
+		original:                                 changed,
+		filepath.Join(root, "internal/pb/pb.go"): filepath.Join(here, "testdata/pb.go"),
+	}})
+	must(err)
+	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "next")
+	must(os.WriteFile(overlay, list, 0o600))
 	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s", "-overlay="+overlay, "-o", program, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return program
 }
 
-// Three replicas are replaced by the next version, one after the other, while clients use up their limits.
-// Each key gets exactly its limit, and the owner makes every decision.
-func TestRollingUpgrade(t *testing.T) {
-	next := buildNext(t)
-	replicas := []*process{start(t, os.Args[0], "a", "")}
-	for _, name := range []string{"b", "c"} {
-		replicas = append(replicas, start(t, os.Args[0], name, replicas[0].gossip))
+// service is a cluster whose keys have all used the same number of tokens.
+type service struct {
+	t        *testing.T
+	env      []string
+	replicas map[string]*process
+	used     int64
+}
+
+func newService(t *testing.T, env ...string) *service {
+	return &service{t: t, env: env, replicas: map[string]*process{}}
+}
+
+// start starts replicas of a program.
+func (s *service) start(program string, names ...string) {
+	s.t.Helper()
+	for _, name := range names {
+		seeds := "SHOAL_SEEDS="
+		for _, p := range s.replicas {
+			seeds += p.gossip + ","
+		}
+		s.replicas[name] = start(s.t, program, name, append(slices.Clone(s.env), seeds)...)
+		s.await()
 	}
-	const keys = 20
-	admitted, requests := [keys]int{}, 0
-	load := func(each int) {
-		for range each {
-			for key := range keys {
-				allowed, degraded, members := replicas[requests%3].take(t, key)
-				if requests++; degraded || members != 3 {
-					t.Errorf("request %d for key %d: degraded %t, %d members", requests, key, degraded, members)
-				}
-				if allowed {
-					admitted[key]++
-				}
+}
+
+// await waits until all replicas are ready and see each other, and all partitions have an owner.
+func (s *service) await() {
+	s.t.Helper()
+	for _, p := range s.replicas {
+		p.await("the cluster", func(own state) bool {
+			owned := 0
+			for _, other := range s.replicas {
+				owned += get[state](other, "/state").Ownership.Owned
+			}
+			return own.Ready && own.Members == len(s.replicas) && owned == 4096
+		})
+	}
+}
+
+// remove takes replicas out of the service.
+func (s *service) remove(names ...string) (removed []*process) {
+	for _, name := range names {
+		removed = append(removed, s.replicas[name])
+		delete(s.replicas, name)
+	}
+	return removed
+}
+
+func (s *service) hasSetting(of state) bool {
+	return len(of.Settings) == 1 && of.Settings[0].By == fmt.Sprint(s.used)
+}
+
+// check charges each key and changes a setting at each replica, and expects all earlier changes.
+func (s *service) check(after string) {
+	s.t.Helper()
+	s.await()
+	for _, p := range s.replicas {
+		if s.used > 0 {
+			p.await("the last setting", s.hasSetting)
+		}
+		s.used++
+		get[any](p, fmt.Sprint("/set/", s.used))
+		for key := range 50 {
+			if d := get[decision](p, fmt.Sprint("/take/", key)); d.Degraded || d.Remaining != limit-s.used {
+				s.t.Fatalf("after %s, key %d at %s: %+v, want %d remaining", after, key, p.name, d, limit-s.used)
 			}
 		}
 	}
-	load(12)
-	for i, name := range []string{"a", "b", "c"} {
-		replicas[i].stop(t)
-		replicas[i] = start(t, next, name, replicas[(i+1)%3].gossip)
-		load(15)
+	for _, p := range s.replicas {
+		p.await("the last setting", s.hasSetting)
 	}
-	for key, n := range admitted {
-		if n != 50 {
-			t.Errorf("key %d: %d of 57 requests were allowed, want 50", key, n)
+}
+
+// Nothing is forgotten when buckets pass from one release to the other, in either direction.
+func TestUpgradeAndRollback(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too long for -short")
+	}
+	this, next, written := os.Args[0], buildNext(t), t.TempDir()
+	t.Run("transfers", func(t *testing.T) {
+		s := newService(t, "WRITTEN="+written)
+		s.start(this, "a", "b")
+		s.check("the start")
+		for _, program := range []string{next, this} {
+			for _, name := range []string{"a", "b"} {
+				stop(s.remove(name)...)
+				s.start(program, name)
+				s.check("a restart of " + name)
+			}
+		}
+	})
+	t.Run("copies", func(t *testing.T) {
+		s := newService(t, "WRITTEN="+written)
+		s.start(this, "a")
+		for _, program := range []string{next, this} {
+			former := slices.Collect(maps.Keys(s.replicas))[0]
+			s.start(program, former+"a")
+			s.check("a join")
+			s.remove(former)[0].crash()
+			s.check("the crash of " + former)
+		}
+	})
+	t.Run("snapshots", func(t *testing.T) {
+		s := newService(t, "WRITTEN="+written, "SHOAL_SNAPSHOTS="+t.TempDir())
+		for _, program := range []string{this, next, this} {
+			s.start(program, "a")
+			s.check("a restart of all")
+			stop(s.remove("a")...)
+		}
+	})
+	for _, message := range []string{"TRANSFER", "COPY_BUCKETS", "Copy", "Snapshot", "SavedPartition", "Metadata", "Setting"} {
+		if _, err := os.Stat(filepath.Join(written, message)); err != nil {
+			t.Errorf("the next release has never written the new field in %s", message)
 		}
 	}
 }
