@@ -1,19 +1,16 @@
+//go:build programs
+
 // Package browser tests the middleware with curl and Chromium, and the demo's dashboard with
-// Chromium. The package is a separate module, so that Shoal's go.mod doesn't need the driver of the
-// browser.
+// Chromium.
 //
 // In the tests of the middleware, an API denies the first request of a client. The client must wait
 // as long as Retry-After says, and send the request again. The tests check that no client comes back
 // too early, and don't limit the time after that.
-//
-// A test is skipped if its program isn't installed. With SHOAL_BROWSER=required the test fails
-// instead. The script .ci/browser installs the programs and sets the variable.
 package browser
 
 import (
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -32,19 +29,15 @@ const (
 	policy    = limitName + ";q=1;w=2"
 )
 
-// program returns the path of the first installed program.
-func program(t *testing.T, names ...string) string {
+// lookPath returns the path of the first installed program.
+func lookPath(t *testing.T, names ...string) string {
 	t.Helper()
 	for _, name := range names {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
 		}
 	}
-	why := "not installed: " + strings.Join(names, ", ")
-	if os.Getenv("SHOAL_BROWSER") == "required" {
-		t.Fatal(why)
-	}
-	t.Skip(why)
+	t.Fatal("not installed: " + strings.Join(names, ", "))
 	return ""
 }
 

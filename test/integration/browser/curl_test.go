@@ -1,3 +1,5 @@
+//go:build programs
+
 package browser
 
 import (
@@ -9,7 +11,7 @@ import (
 
 // curl --retry waits as long as Retry-After says, as seconds or as a date.
 func TestCurl(t *testing.T) {
-	curl := program(t, "curl")
+	curl := lookPath(t, "curl")
 	for name, answers := range map[string]httpmw.Answers{
 		"seconds": {},
 		"a date":  {RetryDate: true},

@@ -1,20 +1,21 @@
+//go:build programs
+
 package browser
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 // patience is much longer than anything in these tests takes, also on a busy machine.
@@ -24,45 +25,13 @@ const patience = time.Minute
 // the demo must end without an error.
 func startDemo(t *testing.T) string {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), "demo")
-	build := exec.Command("go", "build", "-o", program, ".")
-	build.Dir = "../../../cmd/demo"
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	demo := exec.Command(program, "-listen", "127.0.0.1:0")
-	var stderr strings.Builder
-	demo.Stderr = &stderr
-	stdout, err := demo.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := demo.Start(); err != nil {
-		t.Fatal(err)
-	}
-	address := make(chan string, 1)
-	read := make(chan struct{})
-	go func() {
-		defer close(read)
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if m := regexp.MustCompile(`dashboard +(http://\S+)`).FindStringSubmatch(lines.Text()); m != nil {
-				address <- m[1]
-			}
-		}
-		close(address)
-	}()
+	demo := program.Start(t, exec.Command(program.BuildDemo(t), "-listen", "127.0.0.1:0"))
 	t.Cleanup(func() {
-		_ = demo.Process.Signal(os.Interrupt)
-		<-read
-		if err := demo.Wait(); err != nil || stderr.String() != "" {
-			t.Errorf("the demo: %v\n%s", err, stderr.String())
+		if err := demo.Stop(os.Interrupt); err != nil || demo.Stderr.String() != "" {
+			t.Errorf("the demo: %v\n%s", err, &demo.Stderr)
 		}
 	})
-	url, ok := <-address
-	if !ok {
-		t.Fatal("the demo has not started")
-	}
-	return url
+	return demo.Printed(`dashboard +(http://\S+)\s`)
 }
 
 // openDashboard opens the dashboard in a window of a certain size. scheme is "light" or "dark".

@@ -1,3 +1,5 @@
+//go:build programs
+
 package browser
 
 import (
@@ -92,7 +94,7 @@ func openPage(t *testing.T) page {
 // newTab opens a browser with one tab, until the end of the test.
 func newTab(t *testing.T) page {
 	t.Helper()
-	path := program(t, "chromium", "chromium-browser", "google-chrome")
+	path := lookPath(t, "chromium", "chromium-browser", "google-chrome")
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.ExecPath(path),
 		chromedp.NoSandbox) // root has no sandbox, and the browser opens only pages of this test

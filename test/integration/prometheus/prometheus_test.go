@@ -1,3 +1,5 @@
+//go:build programs
+
 // Package prometheus tests the dashboard and the alerts of contrib/prom with a real Prometheus.
 //
 // The server scrapes three replicas, and must answer every query of the dashboard and of the
@@ -8,9 +10,6 @@
 // The programs prometheus and promtool are in Debian's package prometheus. The test starts its own
 // server with its own configuration and directory on a free port. promtool runs the tests in
 // testdata.
-//
-// Without these programs the tests are skipped. With SHOAL_PROMETHEUS=required, as in
-// .ci/prometheus, the tests fail instead.
 package prometheus
 
 import (
@@ -37,14 +36,10 @@ const maxWait = 90 * time.Second
 func program(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
-	if err == nil {
-		return path
-	}
-	if os.Getenv("SHOAL_PROMETHEUS") == "required" {
+	if err != nil {
 		t.Fatal(err)
 	}
-	t.Skip(err)
-	return ""
+	return path
 }
 
 // All queries of the dashboard return data. Grafana replaces the variables in the same way.

@@ -1,0 +1,86 @@
+//go:build unix
+
+package demo
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+)
+
+// replica is a process of "demo replica".
+type replica struct {
+	*program.Process
+	url, gossip string
+}
+
+func startReplica(t *testing.T, path, name, seeds string) replica {
+	t.Helper()
+	p := program.Start(t, exec.Command(path, "replica", "-name", name, "-http", "127.0.0.1:0", "-bind", "127.0.0.1:0", "-seeds", seeds))
+	r := replica{p, p.Printed(`(http://\S+),`), p.Printed(`gossip (\S+)\n`)}
+	program.Await(t, func() error { return get(r.url + "/readyz").is(200) })
+	return r
+}
+
+// Three replicas and a load balancer each have a process. One replica is killed while it holds slots.
+func TestSeparateProcesses(t *testing.T) {
+	path := program.BuildDemo(t)
+	a := startReplica(t, path, "a", "")
+	b := startReplica(t, path, "b", a.gossip)
+	c := startReplica(t, path, "c", a.gossip)
+	awaitMembers(t, 3, a.url, b.url, c.url)
+	addresses := strings.ReplaceAll(a.url+","+b.url+","+c.url, "http://", "")
+	balancer := program.Start(t, exec.Command(path, "balance", "-listen", "127.0.0.1:0", "-replicas", addresses))
+	front := balancer.Printed(`balancer: (http://[^\s,]+)[\s,]`)
+	program.Await(t, func() error {
+		served := map[string]int{}
+		for range 9 {
+			served[get(front+"/test").header.Get("X-Served-By")]++
+		}
+		if !maps.Equal(served, map[string]int{"a": 3, "b": 3, "c": 3}) {
+			return fmt.Errorf("the balancer doesn't use the replicas in turn: %v", served)
+		}
+		return nil
+	})
+
+	get(a.url+"/resource/test").want(t, 200)
+	for _, r := range []replica{b, c, a} {
+		get(r.url+"/resource/test").want(t, 429)
+	}
+
+	users := []string{"dora", "ed", "flo", "gus"} // b owns only some of them
+	awaitSlots := func(status int) {
+		t.Helper()
+		for _, user := range users {
+			program.Await(t, func() error { return get(a.url + "/slow?ms=0&user=" + user).is(status) })
+			program.Await(t, func() error { return get(c.url + "/slow?ms=0&user=" + user).is(status) })
+		}
+	}
+	for _, user := range users {
+		holdSlots(t.Context(), t, b.url, user)
+	}
+	awaitSlots(429)
+
+	_ = b.Stop(os.Kill)
+	for key := range 100 {
+		for _, url := range []string{a.url, c.url, front} {
+			get(fmt.Sprint(url, "/try?limit=1000/hour&key=", key)).want(t, 200)
+		}
+	}
+	awaitMembers(t, 2, a.url, c.url)
+	awaitSlots(200)
+
+	b = startReplica(t, path, "b", a.gossip)
+	awaitMembers(t, 3, a.url, b.url, c.url)
+	for _, p := range []*program.Process{balancer, a.Process, b.Process, c.Process} {
+		if err := p.Stop(syscall.SIGTERM); err != nil {
+			t.Errorf("after SIGTERM: %v", err)
+		}
+	}
+}
