@@ -1,6 +1,8 @@
 package loadtest
 
 import (
+	"bytes"
+	"encoding/binary"
 	"math/bits"
 	"sync/atomic"
 	"time"
@@ -23,12 +25,54 @@ func (l *Latency) Add(d time.Duration) {
 	ns := max(int64(d), 0)
 	l.counts[slotOf(uint64(ns))].Add(1)
 	l.total.Add(1)
+	l.raiseMax(ns)
+}
+
+func (l *Latency) raiseMax(ns int64) {
 	for {
 		old := l.max.Load()
 		if ns <= old || l.max.CompareAndSwap(old, ns) {
 			return
 		}
 	}
+}
+
+// Count returns the number of times.
+func (l *Latency) Count() int64 { return l.total.Load() }
+
+// Merge adds all times of another histogram.
+func (l *Latency) Merge(other *Latency) {
+	for i := range l.counts {
+		n := other.counts[i].Load()
+		l.counts[i].Add(n)
+		l.total.Add(n)
+	}
+	l.raiseMax(other.max.Load())
+}
+
+// MarshalBinary encodes the histogram for another process.
+func (l *Latency) MarshalBinary() ([]byte, error) {
+	b := binary.AppendVarint(nil, l.max.Load())
+	for i := range l.counts {
+		b = binary.AppendVarint(b, l.counts[i].Load())
+	}
+	return b, nil
+}
+
+// UnmarshalBinary replaces the histogram by the result of MarshalBinary.
+func (l *Latency) UnmarshalBinary(b []byte) error {
+	r := bytes.NewReader(b)
+	longest, err := binary.ReadVarint(r)
+	total := int64(0)
+	for i := 0; i < len(l.counts) && err == nil; i++ {
+		var n int64
+		n, err = binary.ReadVarint(r)
+		l.counts[i].Store(n)
+		total += n
+	}
+	l.max.Store(longest)
+	l.total.Store(total)
+	return err
 }
 
 // slotOf returns the slot of a number. Each number below slotsPerPower has its own slot.

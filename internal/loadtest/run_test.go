@@ -117,3 +117,25 @@ func TestLatency(t *testing.T) {
 		}
 	}
 }
+
+// A histogram arrives in another process, and is merged there.
+func TestLatencyMerge(t *testing.T) {
+	var short, long, received Latency
+	short.Add(10)
+	long.Add(20)
+	long.Add(time.Hour)
+	b, err := long.MarshalBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if received.UnmarshalBinary(b[:len(b)-1]) == nil {
+		t.Error("a short encoding is no error")
+	}
+	if err := received.UnmarshalBinary(b); err != nil {
+		t.Fatal(err)
+	}
+	short.Merge(&received)
+	if short.Count() != 3 || short.Quantile(1) != 10 || short.Quantile(500) != 20 || short.Quantile(1000) != time.Hour {
+		t.Errorf("%d times, median %v, longest %v", short.Count(), short.Quantile(500), short.Quantile(1000))
+	}
+}

@@ -182,7 +182,8 @@ func testExitCodes(t *testing.T, path, front string) {
 		cmd.Stderr = &stderr
 		out, _ := cmd.Output()
 		cancel()
-		if got := cmd.ProcessState.ExitCode(); got != want || strings.Count(stderr.String(), "\n") != min(want, 1) {
+		message := regexp.MustCompile(`(?m)^ +[\d.]+ s .*\n`).ReplaceAllString(stderr.String(), "") // without the progress of a load
+		if got := cmd.ProcessState.ExitCode(); got != want || strings.Count(message, "\n") != min(want, 1) {
 			t.Errorf("demo %s: exit code %d, want %d\n%s%s", args, got, want, out, &stderr)
 		}
 	}

@@ -1,9 +1,7 @@
 // Package child starts copies of the running program as child processes, and calls their methods by net/rpc
 // over standard input and output. The program begins with
 //
-//	if child.Is() {
-//		return child.Serve(new(Worker))
-//	}
+//	child.Main(new(Worker))
 //
 // and calls a method Count of Worker in a child by
 //
@@ -13,6 +11,7 @@
 package child
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +19,7 @@ import (
 	"net/rpc"
 	"os"
 	"os/exec"
+	"slices"
 	"sync"
 )
 
@@ -31,6 +31,18 @@ type None struct{}
 
 // Is reports whether this process is a child.
 func Is() bool { return len(os.Args) == 2 && os.Args[1] == argument }
+
+// Main returns at once in the parent. In a child it serves the receiver's methods, and then exits.
+func Main(receiver any) {
+	if !Is() {
+		return
+	}
+	if err := Serve(receiver); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
 
 // Serve answers calls of the receiver's methods until the parent closes the connection.
 func Serve(receiver any) error {
@@ -62,14 +74,27 @@ type Process struct {
 // HasMethods reports whether the process was made by Start. Other programs have no methods for Call.
 func (p *Process) HasMethods() bool { return p.client != nil }
 
+// Options change how a child starts. The zero value starts the running program.
+type Options struct {
+	Program string    // another build of the program
+	Prefix  []string  // a command that turns into the program, such as "ip netns exec NAME"
+	Stderr  io.Writer // the default is os.Stderr
+}
+
 // Start starts a child. The end of ctx kills the child.
 func Start(ctx context.Context, name string) (*Process, error) {
-	program, err := os.Executable()
+	return StartWith(ctx, name, Options{})
+}
+
+// StartWith is like Start, with options.
+func StartWith(ctx context.Context, name string, o Options) (*Process, error) {
+	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	p := &Process{Name: name, Command: exec.CommandContext(ctx, program, argument), ctx: ctx}
-	p.Command.Stderr = os.Stderr
+	line := slices.Concat(o.Prefix, []string{cmp.Or(o.Program, self), argument})
+	p := &Process{Name: name, Command: exec.CommandContext(ctx, line[0], line[1:]...), ctx: ctx}
+	p.Command.Stderr = cmp.Or[io.Writer](o.Stderr, os.Stderr)
 	input, err := p.Command.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -90,6 +115,27 @@ func (p *Process) End() error {
 	}
 	return nil
 }
+
+// Kill ends the process like kill -9, and waits for its end.
+func (p *Process) Kill() {
+	_ = p.Command.Process.Kill()
+	_ = p.Command.Wait() // the error says that the process was killed
+}
+
+// Do calls a method without a result.
+func Do[A any](p *Process, method string, a A) error {
+	_, err := Call[A, None](p, method, a)
+	return err
+}
+
+// DoAll calls a method without a result in several children at the same time.
+func DoAll[A any](ps []*Process, method string, a func(i int) A) error {
+	_, err := CallAll[A, None](ps, method, a)
+	return err
+}
+
+// Same gives all children of CallAll or DoAll the same argument.
+func Same[A any](a A) func(int) A { return func(int) A { return a } }
 
 // Call calls a method in a child. After the end of the child's context, the error is the cause.
 func Call[A, R any](p *Process, method string, a A) (result R, err error) {

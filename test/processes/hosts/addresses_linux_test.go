@@ -1,3 +1,5 @@
+//go:build root
+
 package hosts
 
 import (
@@ -11,6 +13,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
 // testAddresses starts the replicas on hosts with unusual addresses. The replicas must find each other,
@@ -18,7 +21,7 @@ import (
 func (l *testbed) testAddresses(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
-		config  func(h *host) addressing
+		config  func(h *host) replica.Config
 		address string        // of the first replica for the others; "" if each replica counts alone
 		change  func(*host)   // the host, before the start
 		later   func([]*host) // 2 s after the start
@@ -26,7 +29,7 @@ func (l *testbed) testAddresses(t *testing.T) {
 		{
 			// Each host has another address that is the same everywhere, as with Docker.
 			name:   "two interfaces, and names that are known 2 s after the start",
-			config: func(*host) addressing { return addressing{Bind: "[::]" + port, Seeds: []string{"api.test"}} },
+			config: func(*host) replica.Config { return replica.Config{Bind: "[::]" + port, Seeds: []string{"api.test"}} },
 			change: func(h *host) {
 				h.addInterface("172.17.0.1/16")
 				h.setNames("")
@@ -39,15 +42,15 @@ func (l *testbed) testAddresses(t *testing.T) {
 			address: "10.77.0.1:7946",
 		}, {
 			name: "IPv6",
-			config: func(h *host) addressing {
-				return addressing{Bind: port, Advertise: h.v6(), Seeds: []string{l.hosts[0].v6(), l.hosts[1].v6()}}
+			config: func(h *host) replica.Config {
+				return replica.Config{Bind: port, Advertise: h.v6(), Seeds: []string{l.hosts[0].v6(), l.hosts[1].v6()}}
 			},
 			change:  func(h *host) { l.must("", "ip", "-n", h.ns, "addr", "add", h.v6()+"/64", "dev", "eth0", "nodad") },
 			address: "[fd77::1]:7946",
 		}, {
 			name: "another port outside, and a name in Advertise",
-			config: func(h *host) addressing {
-				return addressing{Bind: port, Advertise: h.name + ".test:30946", Seeds: []string{"10.77.0.1:30946"}}
+			config: func(h *host) replica.Config {
+				return replica.Config{Bind: port, Advertise: h.name + ".test:30946", Seeds: []string{"10.77.0.1:30946"}}
 			},
 			change: func(h *host) {
 				h.setNames(h.ip + " " + h.name + ".test\n")
@@ -57,7 +60,7 @@ func (l *testbed) testAddresses(t *testing.T) {
 			address: "10.77.0.1:30946",
 		}, {
 			name:   "a public address only, and a silent name server",
-			config: func(*host) addressing { return addressing{Bind: "0.0.0.0" + port, Seeds: manyNames} },
+			config: func(*host) replica.Config { return replica.Config{Bind: "0.0.0.0" + port, Seeds: manyNames} },
 			change: func(h *host) {
 				h.setNames("")
 				l.must("", "ip", "-n", h.ns, "link", "set", "eth0", "down")
@@ -66,15 +69,13 @@ func (l *testbed) testAddresses(t *testing.T) {
 			},
 		}, {
 			name:   "no network",
-			config: func(*host) addressing { return addressing{Bind: "0.0.0.0" + port, Seeds: manyNames} },
+			config: func(*host) replica.Config { return replica.Config{Bind: "0.0.0.0" + port, Seeds: manyNames} },
 			change: func(h *host) { l.must("", "ip", "-n", h.ns, "link", "set", "eth0", "down") },
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			l.T = t
-			for _, h := range l.running() {
-				h.kill()
-			}
+			l.killAll()
 			for _, h := range l.hosts {
 				l.must("", "ip", "-n", h.ns, "link", "del", "eth0")
 				l.must("", "ip", "netns", "del", h.ns)
@@ -84,16 +85,11 @@ func (l *testbed) testAddresses(t *testing.T) {
 			}
 			for _, h := range l.hosts {
 				tt.change(h)
-				h.addressing = tt.config(h)
+				h.config = tt.config(h)
 			}
 			began := clock()
-			for _, h := range l.hosts {
-				h.start()
-			}
-			for _, h := range l.hosts {
-				h.ask(command{Do: "state"})
-			}
-			if took := time.Duration(clock() - began); took > 3*time.Second {
+			l.startAll(l.hosts)
+			if took := clock() - began; took > 3*time.Second {
 				t.Errorf("the start took %v", took)
 			}
 			if tt.later != nil {
@@ -101,21 +97,27 @@ func (l *testbed) testAddresses(t *testing.T) {
 				tt.later(l.hosts)
 			}
 			if tt.address == "" {
-				l.settle()
-				for _, h := range l.hosts {
-					if m := h.ask(command{Do: "state"}).Members; len(m) != 1 || strings.HasPrefix(m[0].Address, "0.0.0.0") || strings.HasPrefix(m[0].Address, "[::]") {
-						t.Errorf("%s sees %+v", h.name, m)
-					}
-				}
+				l.checkAlone()
 				return
 			}
-			l.agree(0)
 			l.settle()
-			if m := l.hosts[4].ask(command{Do: "state"}).Members; !slices.ContainsFunc(m, func(m cluster.Member) bool { return m.Address == tt.address }) {
+			if m := l.states()[4].View; !slices.ContainsFunc(m, func(m cluster.Member) bool { return m.Address == tt.address }) {
 				t.Errorf("no member has the address %s: %+v", tt.address, m)
 			}
 		})
 		l.T = t
+	}
+}
+
+// checkAlone checks that each replica becomes a cluster of its own, with a usable address.
+func (l *testbed) checkAlone() {
+	for _, p := range l.processes() {
+		l.check(replica.Await(replica.Settled, p))
+	}
+	for _, s := range l.states() {
+		if address := s.View[0].Address; strings.HasPrefix(address, "0.0.0.0") || strings.HasPrefix(address, "[::]") {
+			l.Errorf("%s has the address %s", s.Name, address)
+		}
 	}
 }
 

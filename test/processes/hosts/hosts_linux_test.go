@@ -1,42 +1,29 @@
+//go:build root
+
 package hosts
 
 import (
-	"flag"
-	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/test/processes/child"
+	"github.com/shoal-dev/shoal/test/processes/judge"
+	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
-var figuresFile = flag.String("figures", "", "write the table of figures to this file")
-
-// TestMain runs a replica if the environment has a setup.
 func TestMain(m *testing.M) {
-	if text, ok := os.LookupEnv(setupVariable); ok {
-		if err := runReplica(text, os.Stdin, os.Stdout); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
+	child.Main(new(Replica))
 	os.Exit(m.Run())
 }
 
 // TestHosts runs all scenarios on one testbed; see the documentation of the package.
 func TestHosts(t *testing.T) {
-	if os.Getenv("SHOAL_HOSTS") == "" {
-		t.Skip("takes minutes and needs root; see .ci/hosts")
-	}
 	l := newTestbed(t, newRun(t))
-	var rows []row
 	for i, s := range scenarios {
-		l.test(t, s.name, func() {
-			l.row = row{scenario: s.name}
-			l.play(i, s)
-			rows = append(rows, l.row)
-		})
+		l.test(t, s.name, func() { l.play(i, s) })
 	}
 	l.test(t, "one port", l.checkPorts)
 	l.test(t, "idle keys", l.tellStories)
@@ -44,12 +31,6 @@ func TestHosts(t *testing.T) {
 	l.test(t, "faulty disk", l.useFaultyDisk)
 	l.test(t, "30 starved replicas", l.starve)
 	l.testAddresses(t)
-	t.Logf("figures\n%s", table(rows))
-	if *figuresFile != "" {
-		if err := os.WriteFile(*figuresFile, []byte(table(rows)), 0o644); err != nil {
-			t.Error(err)
-		}
-	}
 }
 
 // test runs a subtest with five replicas that have settled. After a failure the next subtest gets new
@@ -63,53 +44,90 @@ func (l *testbed) test(t *testing.T, name string, f func()) {
 	l.T = t
 	if !passed {
 		l.heal()
-		for _, h := range l.running() {
-			h.kill()
-		}
+		l.killAll()
 	}
 }
 
-// calm is the time of load before and after a fault.
-const calm = 1500 * time.Millisecond
+const (
+	// calm is the time of load before and after a fault.
+	calm = 1500 * time.Millisecond
+	// deadline is the default of cluster.Config.RequestTimeout, and 100 ms for waits that are too short
+	// for the journal.
+	deadline = 150 * time.Millisecond
+)
 
-// play runs a scenario under load, and checks the guarantee.
+// play runs a scenario under load, and judges all requests.
 func (l *testbed) play(number int, s scenario) {
 	began := clock()
 	l.scenario = number
 	l.load(l.running()...)
 	l.hold(calm)
-	fault := span{from: l.note("the fault begins")}
+	fault := judge.Fault{Situation: s.situation}
+	fault.From = l.note("the fault begins")
 	s.happen(l)
 	l.settle()
-	fault.to = l.note("all replicas have settled")
+	fault.To = l.note("all replicas have settled")
 	l.hold(calm)
-	if s.guarantee == parted {
+	if s.situation == promise.SilentOwner || s.situation == promise.Split {
 		l.hold(2 * calm) // until the debts are paid
 	}
-	l.all(func(int) command { return command{Do: "stop"} })
-	l.judge(s.guarantee, fault, began)
-	l.Log(l.row)
+	l.check(child.DoAll(l.processes(), "StopLoad", child.Same(child.None{})))
+
+	run := l.readRun(began)
+	run.Faults = []judge.Fault{fault}
+	v := run.Judge()
+	l.Log(v)
+	for _, text := range v.Violations {
+		l.Error(text)
+	}
+	if v.Failed > 0 {
+		l.Errorf("%d requests failed", v.Failed)
+	}
+	if v.Admitted == 0 || v.Admitted > v.Requests*9/10 {
+		l.Errorf("%d of %d requests were admitted, which shows nothing", v.Admitted, v.Requests)
+	}
 	if l.Failed() {
-		for _, h := range l.running() {
-			l.Logf("%s: %+v", h.name, h.ask(command{Do: "state"}).Ownership)
+		for _, state := range l.states() {
+			l.Logf("%s: %+v", state.Name, state.Ownership)
 		}
 	}
+}
+
+// readRun collects the requests and the stalls since a time, from the journals of all processes.
+func (l *testbed) readRun(since time.Duration) judge.Run {
+	run := judge.Run{Replicas: replicas, Deadline: deadline}
+	for _, t := range targets() {
+		run.Limits = append(run.Limits, t.rule.Limits()[0])
+	}
+	for i, p := range l.past {
+		if p.ended < since {
+			continue
+		}
+		requests, stalls, err := readJournal(p.journal, p.ended)
+		l.check(err)
+		for _, r := range requests {
+			if r.From >= since {
+				r.Asker = i
+				run.Requests = append(run.Requests, r)
+			}
+		}
+		run.Stalls = append(run.Stalls, slices.DeleteFunc(stalls, func(s judge.Span) bool { return s.To < since })...)
+	}
+	return run
 }
 
 // load starts requests on some replicas.
 func (l *testbed) load(hs ...*host) {
 	l.Helper()
 	for _, h := range hs {
-		h.ask(command{Do: "load", Scenario: l.scenario, Part: slices.Index(l.hosts, h)})
+		l.check(child.Do(h.process.Process, "StartLoad", Loading{Scenario: l.scenario, Part: slices.Index(l.hosts, h)}))
 	}
 }
 
 // restart starts a replica, and adds the load.
 func (l *testbed) restart(h *host) {
 	l.Helper()
-	now := clock()
 	h.start()
-	l.agree(now)
 	l.settle()
 	l.load(h)
 }
@@ -117,58 +135,29 @@ func (l *testbed) restart(h *host) {
 // start starts all replicas that don't run, and waits until all have settled.
 func (l *testbed) start() {
 	l.Helper()
-	for _, h := range l.hosts {
-		if h.process == nil {
-			h.start()
-		}
-	}
-	l.agree(0)
+	l.startAll(l.others(l.running()...))
 	l.settle()
 }
 
-// judge compares all requests of the scenario with the limits.
-func (l *testbed) judge(g guarantee, fault span, began int64) {
+// settle waits until all running replicas are one cluster, and no partition is moving.
+func (l *testbed) settle() {
 	l.Helper()
-	var histories []history
-	for i, p := range l.past {
-		if p.ended < began {
-			continue
+	l.check(replica.Await(replica.Settled, l.processes()...))
+}
+
+// hold fails the test if the views of the running replicas differ within a time.
+func (l *testbed) hold(d time.Duration) {
+	l.Helper()
+	for end := clock() + d; clock() < end; time.Sleep(100 * time.Millisecond) {
+		if err := replica.Agreed(l.states()); err != nil {
+			l.Fatalf("the views should not have changed: %v", err)
 		}
-		h, err := readJournal(p.journal, p.ended)
-		if err != nil {
-			l.Fatal(err)
-		}
-		for j := range h.requests {
-			h.requests[j].by = i
-		}
-		histories = append(histories, h)
-	}
-	all := targets(l.scenario)
-	var limits []limit
-	for _, t := range all {
-		limits = append(limits, t.bucket())
-	}
-	r := &l.row
-	evidence := r.judge(histories, all[0].number, limits, g, fault, l.made)
-	for _, text := range evidence[:min(len(evidence), 20)] {
-		l.Error(text)
-	}
-	if len(evidence) > 20 {
-		l.Errorf("and %d more", len(evidence)-20)
-	}
-	if r.errors > 0 {
-		l.Errorf("%d requests failed", r.errors)
-	}
-	if r.requests == 0 || r.admitted == 0 || r.admitted == r.requests {
-		l.Errorf("%d of %d requests were admitted, which shows nothing", r.admitted, r.requests)
 	}
 }
 
-// ips returns the addresses of hosts as a set for nft.
-func ips(hs []*host) string {
-	var all []string
-	for _, h := range hs {
-		all = append(all, h.ip)
-	}
-	return "{ " + strings.Join(all, ", ") + " }"
+func (l *testbed) states() []replica.State {
+	l.Helper()
+	states, err := replica.States(l.processes()...)
+	l.check(err)
+	return states
 }

@@ -6,22 +6,25 @@ import (
 	"os"
 	"sync/atomic"
 	"syscall"
+	"time"
 	"unsafe"
+
+	"github.com/shoal-dev/shoal/test/processes/judge"
 )
 
-// clock reads CLOCK_MONOTONIC, in nanoseconds.
-func clock() int64 {
+// clock reads CLOCK_MONOTONIC.
+func clock() time.Duration {
 	const monotonic = 1
 	var now syscall.Timespec
 	if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, monotonic, uintptr(unsafe.Pointer(&now)), 0); errno != 0 {
 		panic(errno)
 	}
-	return now.Nano()
+	return time.Duration(now.Nano())
 }
 
 // record is a request or a stall in a journal.
 type record struct {
-	from, to int64
+	from, to time.Duration
 	key      uint32
 	flags    atomic.Uint32 // 0 until the request ends; written last
 }
@@ -29,6 +32,7 @@ type record struct {
 const (
 	stallKey     = 1<<32 - 1
 	degradedFlag = 1 << 8
+	endedFlag    = 1 << 9
 	headerSize   = 8
 	recordSize   = int64(unsafe.Sizeof(record{}))
 	maxRecords   = 1 << 20
@@ -70,9 +74,9 @@ func (j *journal) begin(key int) *record {
 }
 
 // end notes the result of the request.
-func (r *record) end(o outcome, degraded bool) {
+func (r *record) end(o judge.Outcome, degraded bool) {
 	r.to = clock()
-	flags := uint32(o)
+	flags := uint32(o) | endedFlag
 	if degraded {
 		flags |= degradedFlag
 	}
@@ -80,35 +84,35 @@ func (r *record) end(o outcome, degraded bool) {
 }
 
 // stall notes that the process stood still until now.
-func (j *journal) stall(from int64) {
+func (j *journal) stall(from time.Duration) {
 	r := j.begin(stallKey)
 	r.from = from
-	r.end(standstill, false)
+	r.end(judge.Unknown, false)
 }
 
-// readJournal returns the history of a process that has ended or sends no requests. Requests without
+// readJournal returns the records of a process that has ended or sends no requests. Requests without
 // a result get the end of the process as their end.
-func readJournal(name string, end int64) (history, error) {
-	var h history
+func readJournal(name string, end time.Duration) (requests []judge.Request, stalls []judge.Span, err error) {
 	data, err := os.ReadFile(name)
 	if err != nil {
-		return h, err
+		return nil, nil, err
 	}
-	count := int64(binary.NativeEndian.Uint64(data))
+	count := binary.NativeEndian.Uint64(data)
 	for data := data[headerSize:]; count > 0; count-- {
-		from, to := int64(binary.NativeEndian.Uint64(data)), int64(binary.NativeEndian.Uint64(data[8:]))
+		span := judge.Span{From: time.Duration(binary.NativeEndian.Uint64(data)), To: time.Duration(binary.NativeEndian.Uint64(data[8:]))}
 		key, flags := binary.NativeEndian.Uint32(data[16:]), binary.NativeEndian.Uint32(data[20:])
 		data = data[recordSize:]
+		ended := flags&endedFlag != 0
+		if !ended {
+			span.To = end
+		}
 		switch {
-		case from == 0: // killed before the request
-		case key == stallKey:
-			h.stalls = append(h.stalls, span{from, to})
-		case outcome(flags) == standstill:
-		case flags == 0:
-			h.requests = append(h.requests, request{at: from, end: end, key: int(key), outcome: open})
-		default:
-			h.requests = append(h.requests, request{at: from, end: to, key: int(key), outcome: outcome(flags), degraded: flags&degradedFlag != 0})
+		case span.From == 0: // killed before the request
+		case key != stallKey:
+			requests = append(requests, judge.Request{Span: span, Key: int(key), Outcome: judge.Outcome(flags), Degraded: flags&degradedFlag != 0})
+		case ended:
+			stalls = append(stalls, span)
 		}
 	}
-	return h, nil
+	return requests, stalls, nil
 }

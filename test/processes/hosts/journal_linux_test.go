@@ -2,44 +2,36 @@ package hosts
 
 import (
 	"path/filepath"
-	"reflect"
+	"slices"
 	"testing"
+
+	"github.com/shoal-dev/shoal/test/processes/judge"
 )
 
-// The file has each record at once, without a flush.
-func TestJournalKeepsCalls(t *testing.T) {
+// Another reader sees all records, also that of a request without an answer.
+func TestJournal(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "journal")
 	j, err := openJournal(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := clock()
-	j.begin(3).end(allowed, false)
-	j.begin(4).end(denied, true)
-	j.begin(5)
-	j.begin(6).end(standstill, false)
-	j.stall(before)
-	j.count.Add(1) // killed at once
-	after := clock()
+	began := clock()
+	first, second, third := j.begin(1), j.begin(2), j.begin(3)
+	first.end(judge.Allowed, true)
+	third.end(judge.Denied, false)
+	j.stall(began)
+	end := clock()
 
-	h, err := readJournal(name, after+1)
-	if err != nil {
-		t.Fatal(err)
+	requests, stalls, err := readJournal(name, end)
+	want := []judge.Request{
+		{Span: judge.Span{From: first.from, To: first.to}, Key: 1, Outcome: judge.Allowed, Degraded: true},
+		{Span: judge.Span{From: second.from, To: end}, Key: 2, Outcome: judge.Unknown},
+		{Span: judge.Span{From: third.from, To: third.to}, Key: 3, Outcome: judge.Denied},
 	}
-	for i, c := range h.requests {
-		if c.at < before || c.end < c.at || c.end > after+1 {
-			t.Errorf("request %d was from %d to %d, the test from %d to %d", i, c.at, c.end, before, after)
-		}
-		h.requests[i].at, h.requests[i].end = 0, 0
+	if err != nil || !slices.Equal(requests, want) {
+		t.Errorf("requests %+v, %v; want %+v", requests, err, want)
 	}
-	want := []request{{key: 3, outcome: allowed}, {key: 4, outcome: denied, degraded: true}, {key: 5, outcome: open}}
-	if !reflect.DeepEqual(h.requests, want) {
-		t.Errorf("requests are %+v, want %+v", h.requests, want)
-	}
-	if len(h.stalls) != 1 || h.stalls[0].from != before || h.stalls[0].to < before {
-		t.Errorf("stalls are %v, want one from %d", h.stalls, before)
-	}
-	if _, err := openJournal(name); err == nil {
-		t.Error("a second process may write into the journal of the first")
+	if len(stalls) != 1 || stalls[0].From != began || stalls[0].To < third.to || stalls[0].To > end {
+		t.Errorf("stalls %v, want one from %v", stalls, began)
 	}
 }

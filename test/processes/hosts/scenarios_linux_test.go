@@ -1,71 +1,87 @@
+//go:build root
+
 package hosts
 
-import "time"
+import (
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/test/processes/child"
+	"github.com/shoal-dev/shoal/test/processes/replica"
+)
 
 // scenario is something that happens to five replicas under load.
 type scenario struct {
 	name      string
-	guarantee guarantee
+	situation promise.Situation
 	happen    func(l *testbed)
 }
 
 var scenarios = []scenario{
-	{"stable members", exact, func(l *testbed) { l.hold(2 * calm) }},
-	{"a leave and a join", exact, func(l *testbed) {
+	{"stable members", promise.Healthy, func(l *testbed) { l.hold(2 * calm) }},
+	{"a leave and a join", promise.MembersChange, func(l *testbed) {
 		fifth := l.hosts[4]
 		fifth.close()
-		l.agree(0)
+		l.settle()
 		l.hold(calm)
 		l.restart(fifth)
 	}},
-	{"rolling restart of all five", exact, func(l *testbed) {
+	{"rolling restart of all five", promise.MembersChange, func(l *testbed) {
 		for _, h := range l.hosts {
 			h.close()
 			l.restart(h)
 		}
 	}},
-	{"kill -9 of one", crashed, func(l *testbed) { l.agree(l.hosts[1].kill()) }},
+	{"kill -9 of one", promise.Crash, func(l *testbed) { l.hosts[1].kill() }},
 	// The other replicas take over the partitions. After its return the replica must not decide for them.
-	{"one stopped for 6 s (SIGSTOP)", parted, func(l *testbed) {
-		l.hosts[1].suspend()
+	{"one stopped for 6 s", promise.SilentOwner, func(l *testbed) {
+		l.hosts[1].signal(syscall.SIGSTOP)
 		time.Sleep(6 * time.Second)
-		l.agree(l.hosts[1].resume())
+		l.hosts[1].signal(syscall.SIGCONT)
 	}},
 	// Gossip and requests take other ways.
-	{"one link cut for 6 s", exact, func(l *testbed) {
+	{"one link cut for 6 s", promise.Healthy, func(l *testbed) {
 		l.hosts[0].cut(l.hosts[1])
 		l.hold(6 * time.Second)
 		l.heal()
 	}},
-	{"split 2\\|3 for 8 s", parted, func(l *testbed) {
+	{"split into 2 and 3 for 8 s", promise.Split, func(l *testbed) {
 		for _, h := range l.hosts[:2] {
 			h.cut(l.hosts[2:]...)
 		}
 		time.Sleep(8 * time.Second)
-		l.agree(l.heal())
+		l.heal()
 	}},
-	{"20 % loss for 6 s", parted, func(l *testbed) { l.filter("numgen random mod 100 < 20 drop", l.hosts...) }},
-	{"one receives nothing for 6 s", parted, func(l *testbed) { l.filter("drop", l.hosts[1]) }},
-	{"UDP blocked for 6 s", parted, func(l *testbed) { l.filter("meta l4proto udp drop", l.hosts...) }},
+	{"20 percent loss for 6 s", promise.SilentOwner, func(l *testbed) { l.filter("numgen random mod 100 < 20 drop", l.hosts...) }},
+	// Without answers the replica can have no conversation, so it is a side of its own.
+	{"one receives nothing for 6 s", promise.Split, func(l *testbed) { l.filter("drop", l.hosts[1]) }},
+	{"UDP blocked for 6 s", promise.Healthy, func(l *testbed) { l.filter("meta l4proto udp drop", l.hosts...) }},
 }
 
 // filter adds a rule to the packet filters of some hosts for 6 s.
 func (l *testbed) filter(rule string, hs ...*host) {
 	l.Helper()
 	for _, h := range hs {
-		h.rules("add rule inet f in ip saddr " + ips(l.others(h)) + " " + rule)
+		var senders []string
+		for _, other := range l.others(h) {
+			senders = append(senders, other.ip)
+		}
+		h.rules("add rule inet f in ip saddr { " + strings.Join(senders, ", ") + " } " + rule)
 	}
 	time.Sleep(6 * time.Second)
-	l.agree(l.heal())
+	l.heal()
 }
 
 // tellStories checks idle keys after each leave, join and crash; see story.
 func (l *testbed) tellStories() {
-	l.all(func(i int) command { return command{Do: "begin stories", Part: i} })
+	part := func(i int) int { return i }
+	l.check(child.DoAll(l.processes(), "BeginStories", part))
 	time.Sleep(time.Second) // until the short windows have ended
 	check := func(after string) {
 		l.note("checks after " + after)
-		l.all(func(int) command { return command{Do: "check stories"} })
+		l.check(child.DoAll(l.processes(), "CheckStories", child.Same(child.None{})))
 	}
 	check("the beginning")
 	for _, h := range l.hosts {
@@ -76,12 +92,11 @@ func (l *testbed) tellStories() {
 		l.settle()
 		check("a join")
 	}
-	time.Sleep(2 * replication)
-	l.settle()
+	l.check(replica.Await(replica.AtRest, l.processes()...))
 	l.hosts[1].kill()
 	check("a crash")
-	l.agree(0)
+	l.settle()
 	l.start()
 	check("the return")
-	l.all(func(i int) command { return command{Do: "end stories", Part: i} })
+	l.check(child.DoAll(l.processes(), "EndStories", part))
 }

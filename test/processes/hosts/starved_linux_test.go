@@ -1,3 +1,5 @@
+//go:build root
+
 package hosts
 
 import (
@@ -5,62 +7,45 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
+
+	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
 const (
 	starvedReplicas = 30
-	millicores      = 65               // of each replica, as in a container with a tight limit
-	starvedTime     = 90 * time.Second // the longest time until all have settled
+	millicores      = 65 // of each replica, as in a container with a tight limit
 )
 
 // starve starts many replicas with hardly any processor time. The replicas must settle.
 func (l *testbed) starve() {
 	l.Helper()
+	l.killAll()
+	defer func(dir string) { l.snapshots = dir }(l.snapshots)
+	l.snapshots = ""
 	first := l.hosts[0]
 	var all []*host
 	address := func(i int) string { return fmt.Sprint("127.0.0.1:", 21000+i) }
 	for i := range starvedReplicas {
 		h := &host{testbed: l, name: fmt.Sprint("starved-", i), ns: first.ns}
-		h.addressing = addressing{Bind: address(i), Seeds: []string{address(0), address(1), address(2)}}
+		h.config = replica.Config{Bind: address(i), Seeds: []string{address(0), address(1), address(2)}}
 		all = append(all, h)
 	}
 	began := clock()
 	for _, h := range all {
 		group := l.newLimit(h.name)
-		h.start()
+		h.launch()
 		defer func() {
-			h.process.end()
+			h.kill()
 			_ = os.Remove(group)
 			_ = os.Remove(filepath.Dir(group)) // succeeds after the last replica
 		}()
-		if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(fmt.Sprint(h.process.cmd.Process.Pid)), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(fmt.Sprint(h.process.Command.Process.Pid)), 0o644); err != nil {
 			l.Fatal(err)
 		}
 	}
-	for {
-		trouble := l.unsettled(all)
-		took := time.Duration(clock() - began)
-		if trouble == "" {
-			l.Logf("%d starved replicas have settled after %v", len(all), took)
-			return
-		}
-		if took > starvedTime {
-			l.Errorf("not settled after %v: %s", took, trouble)
-			return
-		}
-		time.Sleep(time.Second)
-	}
-}
-
-// unsettled says why some replicas have not settled, or returns "".
-func (l *testbed) unsettled(hs []*host) string {
-	for _, h := range hs {
-		if state := h.ask(command{Do: "state"}); len(state.Members) != len(hs) || !state.Ready || !state.Settled {
-			return fmt.Sprintf("%s sees %d members; ready %v, %+v", h.name, len(state.Members), state.Ready, state.Ownership)
-		}
-	}
-	return ""
+	l.startNodes(all)
+	l.check(replica.Await(replica.Settled, processesOf(all)...))
+	l.Logf("%d starved replicas have settled after %v", len(all), clock()-began)
 }
 
 // newLimit makes a control group for the processor time of a process. The group has a higher weight than

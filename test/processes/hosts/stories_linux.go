@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
 // story is the life of a key that is idle while replicas join, leave and crash. Afterwards the bucket
@@ -66,13 +67,13 @@ func eachStory(part int, f func(s story, rule *bucket.Rule, key string) error) e
 	return errors.Join(errs...)
 }
 
-// beginStories brings the keys of one replica to the state before the members change.
-func beginStories(n *cluster.Node, part int) error {
-	ctx := context.Background()
+// BeginStories brings a part of the keys to the state before the members change.
+func (r *Replica) BeginStories(part int, _ *child.None) error {
+	ctx, n := context.Background(), r.Node
 	return eachStory(part, func(s story, rule *bucket.Rule, key string) error {
 		receipts, err := s.begin(n, rule, key)
 		for err == nil && len(receipts) < s.take { // start over
-			time.Sleep(reportTime)
+			time.Sleep(time.Second) // until the report has arrived
 			if err = n.Reset(ctx, rule, key); err == nil {
 				receipts, err = s.begin(n, rule, key)
 			}
@@ -81,8 +82,8 @@ func beginStories(n *cluster.Node, part int) error {
 		case err != nil:
 			return err
 		case s.then == "refund":
-			for _, r := range receipts {
-				err = errors.Join(err, n.Refund(ctx, rule, key, r))
+			for _, receipt := range receipts {
+				err = errors.Join(err, n.Refund(ctx, rule, key, receipt))
 			}
 		case s.then == "reset":
 			err = n.Reset(ctx, rule, key)
@@ -106,6 +107,12 @@ func (s story) begin(n *cluster.Node, rule *bucket.Rule, key string) (receipts [
 	}
 	return receipts, nil
 }
+
+// CheckStories checks all keys, and changes none.
+func (r *Replica) CheckStories(child.None, *child.None) error { return checkStories(-1, r.Node.Peek) }
+
+// EndStories takes all tokens from a part of the keys.
+func (r *Replica) EndStories(part int, _ *child.None) error { return checkStories(part, r.Node.Take) }
 
 // checkStories checks that each bucket has exactly the tokens that must be left. ask is Peek or Take.
 func checkStories(part int, ask func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error)) error {

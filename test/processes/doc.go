@@ -1,0 +1,13 @@
+// Package processes holds the tests in which each replica is a process, with real sockets and real time.
+//
+// Three packages serve all of them: child starts a process and calls its methods, replica runs a
+// cluster.Node in such a process, and judge compares requests with the table of promises. The load
+// comes from internal/loadtest.
+//
+//	go test ./test/processes/upgrade               a rolling deploy to the next version of the protocol
+//	go test -tags long ./test/processes/losses     a zone is killed; thirty replicas start at once
+//	go test -tags root ./test/processes/hosts      network namespaces: kills, pauses, splits, packet loss
+//	go run ./test/processes/scale                  a million buckets move under load
+//	go run ./test/processes/soak                   nothing grows in half an hour
+//	go run ./test/processes/idle                   the CPU time of a replica without requests
+package processes

@@ -1,0 +1,87 @@
+package judge
+
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/promise"
+)
+
+// messageTime is the longest time for a message, or for a signal, on a machine without stalls.
+const messageTime = 25 * time.Millisecond
+
+// judgeOver checks the admissions of the owners alone, and then all admissions.
+func (v *Verdict) judgeOver(k key) {
+	byOwners, when := k.over(k.where(func(r Request) bool { return r.Outcome == Allowed && !r.Degraded }))
+	ownersMay := k.ownersMay()
+	if byOwners > ownersMay {
+		v.report(k, when, "owners admitted %d tokens too many, want at most %d", byOwners, ownersMay)
+	}
+
+	over, when := k.over(k.where(func(r Request) bool { return r.Outcome == Allowed }))
+	may := promise.Sum(ownersMay, k.othersMay())
+	if over > may && byOwners <= ownersMay {
+		v.report(k, when, "%d tokens too many were admitted, want at most %d", over, may)
+	}
+	v.Over += over
+	if over > v.Worst {
+		v.Worst, v.WorstMay = over, may
+	}
+}
+
+// over returns how many admissions are beyond b + r·t, and the span from the first of these to the last.
+func (k key) over(admitted []Request) (tokens int64, when Span) {
+	checker := loadtest.NewChecker([]loadtest.Bound{{Count: k.limit.Count, Per: k.limit.Per, Burst: k.limit.Capacity()}}, 1)
+	for _, r := range admitted {
+		if !checker.Admit(0, int64(r.From), int64(r.To)) {
+			continue
+		}
+		if checker.Over() == 1 {
+			when.From = r.From
+		}
+		when.To = r.To
+	}
+	return checker.Over(), when
+}
+
+func (k key) facts(s Span) promise.Facts {
+	return promise.Facts{Limit: k.limit, Lasted: s.length(), Replicas: k.run.Replicas}
+}
+
+// ownersMay returns the tokens beyond the limit that owners may admit, because another replica took
+// the key over without all its charges.
+func (k key) ownersMay() (tokens int64) {
+	for _, f := range k.run.Faults {
+		facts := k.facts(f.Span)
+		if f.Situation == promise.Crash { // before the takeover no owner decides; see othersMay
+			facts.Uncopied = k.uncopied(f.From)
+			tokens = promise.Sum(tokens, f.Forgotten(facts))
+		} else {
+			tokens = promise.Sum(tokens, f.Over(facts))
+		}
+	}
+	return tokens
+}
+
+// uncopied returns the admissions that the standby may lack after a crash.
+func (k key) uncopied(crash time.Duration) int64 {
+	delay := messageTime + stalled(Span{crash - promise.CopyTime - messageTime, crash}, k.run.Stalls)
+	lastMoment := Span{crash - promise.CopyTime - delay, crash + messageTime}
+	return int64(len(k.where(func(r Request) bool { return r.Outcome == Allowed && r.touches(lastMoment) })))
+}
+
+// othersMay returns the tokens beyond the limit that standbys and local shares may admit. Each silence
+// has the bound of the table, but excuses no more than the degraded admissions in it.
+func (k key) othersMay() (tokens int64) {
+	for _, s := range k.silences {
+		degraded := k.where(func(r Request) bool { return r.Outcome == Allowed && r.Degraded && r.touches(s) })
+		may := promise.SilentOwner.Over(k.facts(s))
+		for _, f := range k.run.Faults {
+			if f.Situation == promise.SilentOwner && f.touches(s) { // ownersMay has this part of the bound
+				may = max(0, may-f.Over(k.facts(f.Span)))
+			}
+		}
+		tokens += min(may, int64(len(degraded)))
+	}
+	return tokens
+}

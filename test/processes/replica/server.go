@@ -1,0 +1,140 @@
+// Package replica runs a cluster.Node in a child process. The program begins with
+//
+//	child.Main(new(replica.Server))
+//
+// and then calls [Start] for each replica. To run more code beside the node, embed [Server] in a type
+// with further methods, and call these by child.Call.
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/processes/child"
+)
+
+// Config has the fields of cluster.Config that tests set.
+type Config struct {
+	Name           string
+	Bind           string // the default is a free port on loopback
+	Advertise      string
+	Seeds          []string
+	Snapshots      string // a directory; the default is none
+	RequestTimeout time.Duration
+	DeniedKeys     int
+	LogLevel       slog.Level
+}
+
+// Server has the methods that the parent process calls.
+type Server struct {
+	Node *cluster.Node // nil before Start
+}
+
+// Start starts the node, and returns its address for Config.Seeds.
+func (s *Server) Start(c Config, address *string) (err error) {
+	config := cluster.Config{
+		Name: c.Name, Cluster: "test", Secret: []byte("S3cret of the test processes"),
+		Bind: c.Bind, Advertise: c.Advertise, Seeds: c.Seeds,
+		RequestTimeout: c.RequestTimeout, DeniedKeys: c.DeniedKeys,
+		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.LogLevel})),
+	}
+	if c.Bind == "" {
+		config.Bind = "127.0.0.1:0"
+	}
+	if c.Snapshots != "" {
+		config.Snapshots = cluster.Dir(c.Snapshots)
+	}
+	s.Node, err = cluster.Start(context.Background(), config)
+	if err != nil {
+		return err
+	}
+	*address = s.Node.GossipAddress()
+	return nil
+}
+
+// Close lets the node leave the cluster.
+func (s *Server) Close(child.None, *child.None) error { return s.Node.Close(context.Background()) }
+
+// State is what a replica knows about itself and the others.
+type State struct {
+	cluster.Metrics
+	View []cluster.Member
+}
+
+// State returns the present state.
+func (s *Server) State(_ child.None, state *State) error {
+	*state = State{s.Node.Metrics(), s.Node.Members()}
+	return nil
+}
+
+// Keys are Count keys under one limit, beginning with the number First.
+type Keys struct {
+	Limit        string
+	First, Count int
+}
+
+// Rule returns the rule of the keys. Its name is the limit.
+func (k Keys) Rule() *bucket.Rule { return bucket.MustRule(k.Limit, k.Limit) }
+
+// Key returns the text of key i, for i from 0 to Count-1.
+func (k Keys) Key(i int) string { return "user " + strconv.Itoa(k.First+i) }
+
+// Charge is the argument of Server.Charge.
+type Charge struct {
+	Keys
+	Tokens int64
+}
+
+// Charge takes tokens from each key, until the owner has decided.
+func (s *Server) Charge(c Charge, _ *child.None) error {
+	return c.askOwners(s.Node.Take, c.Tokens, func(int, bucket.Decision) {})
+}
+
+// Remaining returns the tokens that each key has left according to its owner.
+func (s *Server) Remaining(k Keys, tokens *[]int64) error {
+	*tokens = make([]int64, k.Count)
+	return k.askOwners(s.Node.Peek, 0, func(i int, d bucket.Decision) { (*tokens)[i] = d.Remaining })
+}
+
+// operation is Take or Peek of a node.
+type operation func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error)
+
+// askOwners calls decided with the owner's decision for each key. Several calls run at once.
+func (k Keys) askOwners(ask operation, tokens int64, decided func(i int, d bucket.Decision)) error {
+	const workers = 64
+	var wg sync.WaitGroup
+	rule, errs := k.Rule(), make([]error, workers)
+	for w := range workers {
+		wg.Go(func() {
+			for i := w; i < k.Count; i += workers {
+				d, err := AskOwner(func() (bucket.Decision, error) { return ask(context.Background(), rule, k.Key(i), tokens) })
+				if err != nil {
+					errs[w] = fmt.Errorf("%s: %w", k.Key(i), err)
+					return
+				}
+				decided(i, d)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// AskOwner calls ask until the decision is the owner's. On a busy machine an owner is sometimes late.
+func AskOwner(ask func() (bucket.Decision, error)) (bucket.Decision, error) {
+	for began := time.Now(); time.Since(began) < Patience; time.Sleep(pollTime) {
+		d, err := ask()
+		if err != nil || !d.Degraded {
+			return d, err
+		}
+	}
+	return bucket.Decision{}, fmt.Errorf("no owner has answered for %v", Patience)
+}
