@@ -137,20 +137,6 @@ func TestBalancerFindsReplicas(t *testing.T) {
 	waitForReplicas(t, c, b, one)
 }
 
-// In Compose and Kubernetes all replicas have one name.
-func TestBalancerWithOneName(t *testing.T) {
-	t.Parallel()
-	one := newFakeReplica(t, "127.0.0.1:0")
-	_, port, _ := net.SplitHostPort(one.address())
-	newClient(t, "127.0.0.2")
-	two := newFakeReplica(t, net.JoinHostPort("127.0.0.2", port))
-	names := &nameServer{addresses: map[string][]string{"replica": {"127.0.0.1", "127.0.0.2"}}}
-	b := newTestBalance(t, names, "replica:"+port)
-	waitForReplicas(t, newClient(t, ""), b, one, two)
-	names.set(map[string][]string{"replica": {"127.0.0.2"}})
-	waitForReplicas(t, newClient(t, ""), b, two)
-}
-
 // If a connection breaks, a GET is sent again, and a POST is not.
 func TestBalancerRepeatsOnlyGet(t *testing.T) {
 	t.Parallel()

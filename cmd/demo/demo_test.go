@@ -24,7 +24,6 @@ func TestDemo(t *testing.T) {
 		{"status", testStatus},
 		{"index", testIndex},
 		{"invalid requests", testInvalidRequests},
-		{"forged addresses", testForgedAddresses},
 		{"balance command", testBalanceCommand},
 		{"changing replicas", testChangingReplicas}, // the last test, because one replica is left
 	} {

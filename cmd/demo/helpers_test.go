@@ -80,18 +80,13 @@ type client struct {
 	http *http.Client
 }
 
-// newClient returns a client with an address of this host, or "" for the default. If the host
-// lacks the address, the test is skipped: only Linux has all addresses of 127.0.0.0/8.
+// newClient returns a client with an address of this host, or "" for the default. Only Linux
+// has all addresses of 127.0.0.0/8.
 func newClient(t *testing.T, ip string) client {
 	t.Helper()
 	var d net.Dialer
 	if ip != "" {
 		d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(ip)}
-		l, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
-		if err != nil {
-			t.Skipf("this host has no address %s: %v", ip, err)
-		}
-		l.Close()
 	}
 	transport := &http.Transport{DialContext: d.DialContext, MaxIdleConnsPerHost: 50}
 	t.Cleanup(transport.CloseIdleConnections)

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -20,39 +19,30 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/prom"
+	"github.com/shoal-dev/shoal/test/processes/child"
+	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
-// The environment variables of a replica: its name, and the seeds.
-const nameVariable, seedsVariable = "SHOAL_REPLICA", "SHOAL_SEEDS"
-
 func TestMain(m *testing.M) {
-	if os.Getenv(nameVariable) == "" {
-		os.Exit(m.Run())
-	}
-	if err := replica(os.Getenv(nameVariable), strings.Fields(os.Getenv(seedsVariable))); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
+	child.Main(new(Replica))
+	os.Exit(m.Run())
 }
 
-// replica runs a replica until the process is killed. replica prints the addresses for gossip and
-// for metrics.
-func replica(name string, seeds []string) error {
-	node, err := cluster.Start(context.Background(), cluster.Config{Name: name, Bind: "127.0.0.1:0", Seeds: seeds})
-	if err != nil {
-		return err
-	}
+// Replica has the methods that the test calls in a child process.
+type Replica struct{ replica.Server }
+
+// ServeMetrics starts some load, and returns the address for /metrics.
+func (r *Replica) ServeMetrics(_ child.None, address *string) error {
 	registry := client.NewRegistry()
-	registry.MustRegister(prom.New(node))
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	registry.MustRegister(prom.New(r.Node))
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
-	fmt.Println(node.GossipAddress(), listener.Addr())
-	go load(node)
-	return http.Serve(listener, mux)
+	*address = listener.Addr().String()
+	go load(r.Node)
+	go http.Serve(listener, promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	return nil
 }
 
 // load sends requests for keys of all owners. The rules allow, deny and would deny requests.
@@ -74,37 +64,27 @@ func load(node *cluster.Node) {
 
 // startReplicas starts four replicas, kills the last after all have joined, and returns the
 // addresses for the metrics of the others.
-func startReplicas(t *testing.T) (metrics []string) {
+func startReplicas(t *testing.T) (targets []string) {
 	t.Helper()
 	var seeds []string
-	var last *exec.Cmd
+	var last *child.Process
 	for _, name := range []string{"a", "b", "c", "d"} {
-		last = exec.Command(os.Args[0])
-		last.Env = append(os.Environ(), nameVariable+"="+name, seedsVariable+"="+strings.Join(seeds, " "))
-		out, in, err := os.Pipe()
+		p, seed, err := replica.Start(t.Context(), replica.Config{Name: name, Seeds: seeds, LogLevel: replica.Quiet}, child.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer out.Close()
-		last.Stdout = in
-		start(t, last)
-		_ = in.Close()
-		line, err := bufio.NewReader(out).ReadString('\n')
-		fields := strings.Fields(line)
-		if err != nil || len(fields) != 2 {
-			t.Fatalf("%s printed %q, %v", name, line, err)
+		t.Cleanup(p.Kill)
+		target, err := child.Call[child.None, string](p, "ServeMetrics", child.None{})
+		if err != nil {
+			t.Fatal(err)
 		}
-		seeds, metrics = append(seeds, fields[0]), append(metrics, "http://"+fields[1]+"/metrics")
+		last, seeds, targets = p, append(seeds, seed), append(targets, target)
 	}
-	for _, address := range metrics {
-		await(t, address, func() bool { return ready(page(address)) })
+	for _, target := range targets {
+		await(t, target, func() bool { return ready(page("http://" + target + "/metrics")) })
 	}
-	_ = last.Process.Kill()
-	targets := make([]string, 3)
-	for i := range targets {
-		targets[i] = strings.TrimSuffix(strings.TrimPrefix(metrics[i], "http://"), "/metrics")
-	}
-	return targets
+	last.Kill()
+	return targets[:3]
 }
 
 // page returns the page at an address, or the text of the error.

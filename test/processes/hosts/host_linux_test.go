@@ -31,7 +31,7 @@ type process struct {
 	ended        time.Duration // MaxInt64 while the process runs
 }
 
-// launch starts a process on the host, without a node. It has a higher priority than other programs.
+// launch starts a process on the host, without a node.
 func (h *host) launch() {
 	l := h.testbed
 	l.Helper()
@@ -40,7 +40,7 @@ func (h *host) launch() {
 	log, err := os.Create(p.log)
 	l.check(err)
 	defer log.Close()
-	p.Process, err = child.StartWith(context.Background(), h.name, child.Options{Prefix: []string{"nice", "-n", "-15", "ip", "netns", "exec", h.ns}, Stderr: log})
+	p.Process, err = child.StartWith(context.Background(), h.name, child.Options{Prefix: []string{"ip", "netns", "exec", h.ns}, Stderr: log})
 	l.check(err)
 	h.process = p
 	l.note(fmt.Sprintf("%s starts as asker %d", h.name, len(l.past)))
@@ -52,6 +52,7 @@ func (l *testbed) startAll(hs []*host) {
 	l.Helper()
 	for _, h := range hs {
 		h.launch()
+		h.moveTo(l.newGroup("replicas", 0))
 		l.check(child.Do(h.process.Process, "OpenJournal", h.process.journal))
 	}
 	l.startNodes(hs)

@@ -12,14 +12,11 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"flag"
 	"fmt"
 	"io"
 	"log"
-	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"syscall"
@@ -27,7 +24,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/processes/child"
+	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
 const settleTime = 6 * time.Second // replicas check the new view for some seconds
@@ -36,18 +34,11 @@ const settleTime = 6 * time.Second // replicas check the new view for some secon
 const maxDifference = 0.2
 
 func main() {
+	child.Main(new(Replica))
 	sizes := flag.String("sizes", "1,3,10", "`numbers` of replicas")
 	runs := flag.Int("runs", 5, "runs for each number and kind")
 	during := flag.Duration("time", 10*time.Second, "time of a run")
-	child := flag.String("child", "", "internal: the kind of this process")
-	seed := flag.String("seed", "", "internal: the address of another process")
 	flag.Parse()
-	if *child != "" {
-		if err := serve(kinds[*child], *seed); err != nil {
-			log.Fatal(err)
-		}
-		return
-	}
 	fmt.Println("CPU time of one idle replica, in percent of a core")
 	fmt.Printf("%8s %8s %10s %10s\n", "replicas", "Shoal", "memberlist", "difference")
 	worst := 0.0
@@ -58,8 +49,8 @@ func main() {
 		}
 		var mean [2]float64
 		for range *runs {
-			for i, kind := range []string{"shoal", "memberlist"} {
-				percent, err := measure(kind, n, *during)
+			for i, start := range []string{"Start", "StartMemberlist"} {
+				percent, err := measure(start, n, *during)
 				if err != nil {
 					log.Fatal(err)
 				}
@@ -74,23 +65,23 @@ func main() {
 	}
 }
 
-// measure starts n processes of a kind, and returns the CPU time of a process in percent of a core.
-func measure(kind string, n int, during time.Duration) (percent float64, err error) {
-	var all []*process
-	defer func() {
-		for _, p := range all {
-			p.stop()
+// measure starts n processes by a method of Replica, and returns the CPU time of a process in percent of a core.
+func measure(start string, n int, during time.Duration) (percent float64, err error) {
+	var all []*child.Process
+	var seeds []string
+	for i := range n {
+		p, err := child.Start(context.Background(), fmt.Sprint("replica-", i))
+		if err != nil {
+			return 0, err
 		}
-	}()
-	seed := ""
-	for range n {
-		p, err := startProcess(kind, seed)
+		defer p.Kill()
+		address, err := child.Call[replica.Config, string](p, start, replica.Config{Name: p.Name, Seeds: seeds, LogLevel: replica.Quiet})
 		if err != nil {
 			return 0, err
 		}
 		all = append(all, p)
-		if seed == "" {
-			seed = p.address
+		if i == 0 {
+			seeds = []string{address}
 		}
 	}
 	time.Sleep(settleTime)
@@ -103,103 +94,35 @@ func measure(kind string, n int, during time.Duration) (percent float64, err err
 	return 100 * float64(after-before) / float64(during) / float64(n), err
 }
 
-// process is a replica. The process answers each line on stdin with its CPU time, and ends with stdin.
-type process struct {
-	cmd     *exec.Cmd
-	in      io.WriteCloser
-	out     *bufio.Scanner
-	address string
-}
-
-func startProcess(kind, seed string) (*process, error) {
-	p := &process{cmd: exec.Command(os.Args[0], "-child", kind, "-seed", seed)}
-	p.cmd.Stderr = os.Stderr
-	out, err := p.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	if err := p.cmd.Start(); err != nil {
-		return nil, err
-	}
-	p.out = bufio.NewScanner(out)
-	p.address, err = p.line()
-	return p, err
-}
-
-func (p *process) line() (string, error) {
-	if !p.out.Scan() {
-		return "", fmt.Errorf("process %d has ended", p.cmd.Process.Pid)
-	}
-	return p.out.Text(), nil
-}
-
-func (p *process) stop() {
-	_ = p.in.Close()
-	_ = p.cmd.Wait()
-}
-
-func cpuTime(all []*process) (sum time.Duration, err error) {
-	for _, p := range all {
-		if _, err := fmt.Fprintln(p.in); err != nil {
-			return 0, err
-		}
-		text, err := p.line()
-		if err != nil {
-			return 0, err
-		}
-		used, err := time.ParseDuration(text)
-		if err != nil {
-			return 0, err
-		}
+func cpuTime(all []*child.Process) (sum time.Duration, err error) {
+	each, err := child.CallAll[child.None, time.Duration](all, "CPUTime", child.Same(child.None{}))
+	for _, used := range each {
 		sum += used
 	}
-	return sum, nil
+	return sum, err
 }
 
-// kinds are the functions that start a replica and return its address.
-var kinds = map[string]func(seed string) (address string, err error){
-	"shoal": func(seed string) (string, error) {
-		c := cluster.Config{Bind: "127.0.0.1:0", Secret: []byte("S3cret of idle replicas")}
-		if seed != "" {
-			c.Seeds = []string{seed}
-		}
-		node, err := cluster.Start(context.Background(), c)
-		if err != nil {
-			return "", err
-		}
-		return node.GossipAddress(), nil
-	},
-	"memberlist": func(seed string) (string, error) {
-		c := memberlist.DefaultLANConfig()
-		c.Name, c.BindAddr, c.BindPort, c.LogOutput = strconv.Itoa(os.Getpid()), "127.0.0.1", 0, io.Discard
-		c.ProbeInterval, c.ProbeTimeout = 200*time.Millisecond, 100*time.Millisecond // as in package membership
-		list, err := memberlist.Create(c)
-		if err == nil && seed != "" {
-			_, err = list.Join([]string{seed})
-		}
-		if err != nil {
-			return "", err
-		}
-		return list.LocalNode().Address(), nil
-	},
-}
+// Replica has the methods that the parent process calls.
+type Replica struct{ replica.Server }
 
-// serve starts a replica, and answers the parent process.
-func serve(start func(seed string) (string, error), seed string) error {
-	address, err := start(seed)
+// StartMemberlist is like Start, but starts bare memberlist.
+func (*Replica) StartMemberlist(r replica.Config, address *string) error {
+	c := memberlist.DefaultLANConfig()
+	c.Name, c.BindAddr, c.BindPort, c.LogOutput = r.Name, "127.0.0.1", 0, io.Discard
+	c.ProbeInterval, c.ProbeTimeout = 200*time.Millisecond, 100*time.Millisecond // as in package membership
+	list, err := memberlist.Create(c)
 	if err != nil {
 		return err
 	}
-	fmt.Println(address)
-	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		var u syscall.Rusage
-		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-			return err
-		}
-		fmt.Println(time.Duration(u.Utime.Nano() + u.Stime.Nano()))
-	}
-	return nil
+	*address = list.LocalNode().Address()
+	_, err = list.Join(r.Seeds)
+	return err
+}
+
+// CPUTime returns the CPU time of the process so far.
+func (*Replica) CPUTime(_ child.None, used *time.Duration) error {
+	var u syscall.Rusage
+	err := syscall.Getrusage(syscall.RUSAGE_SELF, &u)
+	*used = time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	return err
 }

@@ -33,6 +33,9 @@ type Config struct {
 	LogLevel       slog.Level
 }
 
+// Quiet is the LogLevel for tests whose faults are meant to cause warnings.
+const Quiet = slog.LevelError
+
 // Server has the methods that the parent process calls.
 type Server struct {
 	Node *cluster.Node // nil before Start

@@ -17,7 +17,7 @@ import (
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
-// The script .ci/scale runs these tests with 100 nodes. That takes a minute and some gigabytes, and
+// The nightly run has these tests with 100 nodes. That takes a minute and some gigabytes, and
 // ten times as long with the race detector.
 var maxNodes = flag.Int("nodes", 10, "`number` of nodes in the largest cluster")
 
@@ -204,4 +204,14 @@ func TestTrafficAtRest(t *testing.T) {
 			})
 		})
 	}
+}
+
+// copies returns the partitions whose copy is at a node.
+func copies(n *cluster.Node) (partitions []int) {
+	for i, p := range n.Partitions() {
+		if p.State == "copy" {
+			partitions = append(partitions, i)
+		}
+	}
+	return partitions
 }

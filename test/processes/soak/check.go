@@ -9,14 +9,14 @@ import (
 // figure is a measurement that must not grow.
 type figure struct {
 	name, unit string
-	value      func(sample) float64
+	value      func(Sample) float64
 	tolerance  float64 // for a few connections
 }
 
 var figures = [...]figure{
-	{"goroutines", "", func(s sample) float64 { return float64(s.Goroutines) }, 15},
-	{"file descriptors", "", func(s sample) float64 { return float64(s.Files) }, 8},
-	{"heap after collection", "MB", func(s sample) float64 { return float64(s.Heap) / 1e6 }, 1.5},
+	{"goroutines", "", func(s Sample) float64 { return float64(s.Goroutines) }, 15},
+	{"file descriptors", "", func(s Sample) float64 { return float64(s.Files) }, 8},
+	{"heap after collection", "MB", func(s Sample) float64 { return float64(s.Heap) / 1e6 }, 1.5},
 }
 
 func (f figure) title() string {
@@ -61,7 +61,7 @@ func (s *soak) check() error {
 
 // fit returns the mean of a figure, and the rise of the line of least squares from the first
 // sample to the last.
-func fit(times []time.Duration, samples []sample, value func(sample) float64) (mean, rise float64) {
+func fit(times []time.Duration, samples []Sample, value func(Sample) float64) (mean, rise float64) {
 	n := float64(len(samples))
 	var meanTime float64
 	for i, s := range samples {

@@ -1,7 +1,7 @@
 // Command soak runs a cluster of processes under load for a long time, and checks that no replica
 // uses more and more memory, goroutines or file descriptors.
 //
-//	bash test/processes/soak/run -minutes 30
+//	go run ./test/processes/soak -minutes 30
 //
 // There are five replicas with a secret. Three of them run the whole time. The other two are
 // replaced again and again: soak stops or kills the process, and starts a new process with the
@@ -10,7 +10,7 @@
 // Each replica sends requests for four kinds of keys: hot keys that all replicas use, keys with
 // steady use, idle keys with one request per minute, and random keys that never return.
 //
-// Each replica measures itself every second, after a garbage collection. The first half of the
+// Each staying replica is measured every second, after a garbage collection. The first half of the
 // time is for warming up. For the second half, soak computes a line of least squares for each
 // figure. The line may rise by a tenth of the mean, or by the needs of a few connections. No
 // decision may fail.
@@ -28,12 +28,12 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
-// replicaCommand is the argument with which the program starts itself as a replica.
-const replicaCommand = "replica"
-
 func main() {
+	child.Main(new(Replica))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout); err != nil {
@@ -43,9 +43,8 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
-	if len(args) > 0 && args[0] == replicaCommand {
-		return runReplica(ctx, os.Stdin, out)
-	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	flags := flag.NewFlagSet("soak", flag.ContinueOnError)
 	minutes := flags.Float64("minutes", 30, "duration of the test")
 	interval := flags.Duration("every", 10*time.Second, "time between two replacements")

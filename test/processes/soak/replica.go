@@ -2,92 +2,88 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
-	"log/slog"
+	"math/rand/v2"
 	"os"
 	"runtime"
 	"runtime/metrics"
-	"sync"
+	"strconv"
 	"sync/atomic"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/test/processes/child"
+	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
-// options are sent to the standard input of a replica.
-type options struct {
-	Name   string
-	Seeds  []string
-	Secret []byte
-	Rate   int
+const (
+	hotKeys    = 4
+	steadyKeys = 2000
+	idleKeys   = 3000 // each gets a request once a minute
+)
+
+// Replica has the methods that the parent process calls.
+type Replica struct {
+	replica.Server
+	decisions, degraded, errors atomic.Int64
 }
 
-// sample is a measurement. A replica writes one line of JSON each second.
-type sample struct {
-	Gossip                      string // address for the Seeds of other replicas
-	Ready                       bool
+// StartLoad sends rate requests per second, as long as the process runs.
+func (r *Replica) StartLoad(rate int, _ *child.None) error {
+	hot, steady := bucket.MustRule("hot", "1000/second"), bucket.MustRule("steady", "5/second; 100/minute")
+	idle, random := bucket.MustRule("idle", "10/hour"), bucket.MustRule("random", "1/second; penalty 3/minute")
+	go r.send(rate, func(i int64) (*bucket.Rule, string) {
+		switch i % 3 {
+		case 0:
+			return hot, strconv.FormatInt(i%hotKeys, 10)
+		case 1:
+			return steady, strconv.Itoa(rand.N(steadyKeys))
+		}
+		return random, fmt.Sprintf("%x", rand.Uint64())
+	})
+	go r.send(idleKeys/60, func(i int64) (*bucket.Rule, string) { return idle, strconv.FormatInt(i%idleKeys, 10) })
+	return nil
+}
+
+func (r *Replica) send(rate int, target func(i int64) (*bucket.Rule, string)) {
+	for {
+		loadtest.Run(context.Background(), loadtest.Plan{Rate: rate, Duration: loadtest.MaxDuration}, func(i int64, due time.Time) {
+			if time.Since(due) > 20*time.Millisecond { // a slow machine sends less, rather than piling up goroutines
+				return
+			}
+			rule, key := target(i)
+			d, err := r.Node.Take(context.Background(), rule, key, 1)
+			r.decisions.Add(1)
+			switch {
+			case err != nil:
+				r.errors.Add(1)
+			case d.Degraded:
+				r.degraded.Add(1)
+			}
+		})
+	}
+}
+
+// Sample is a measurement of a replica.
+type Sample struct {
 	Goroutines, Files           int
 	Heap                        uint64 // bytes after a garbage collection
 	Buckets                     int
 	Decisions, Degraded, Errors int64
 }
 
-// runReplica runs a replica until the standard input ends or ctx is done.
-func runReplica(ctx context.Context, in io.Reader, out io.Writer) error {
-	decoder := json.NewDecoder(in)
-	var o options
-	if err := decoder.Decode(&o); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		_ = decoder.Decode(new(options)) // returns when the parent process has ended
-		cancel()
-	}()
-	node, err := cluster.Start(ctx, cluster.Config{
-		Name: o.Name, Bind: "127.0.0.1:0", Seeds: o.Seeds, Secret: o.Secret, DeniedKeys: 100,
-		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
-	})
-	if err != nil {
-		return err
-	}
-	var wg sync.WaitGroup
-	var counts counts
-	wg.Go(func() { sendLoad(ctx, node, o.Rate, &counts) })
-	writeSamples(ctx, node, &counts, json.NewEncoder(out))
-	wg.Wait()
-	closing, closed := context.WithTimeout(context.Background(), 10*time.Second)
-	defer closed()
-	if err := node.Close(closing); err != nil {
-		fmt.Fprintln(os.Stderr, o.Name, err)
+// Measure returns a sample.
+func (r *Replica) Measure(_ child.None, s *Sample) error {
+	goroutines := runtime.NumGoroutine() // requests pile up during the collection
+	runtime.GC()
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	*s = Sample{
+		Goroutines: goroutines, Files: openFiles(), Heap: live[0].Value.Uint64(), Buckets: r.Node.Metrics().Buckets.Buckets,
+		Decisions: r.decisions.Load(), Degraded: r.degraded.Load(), Errors: r.errors.Load(),
 	}
 	return nil
-}
-
-type counts struct{ decisions, degraded, errors atomic.Int64 }
-
-func writeSamples(ctx context.Context, node *cluster.Node, counts *counts, out *json.Encoder) {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		m := node.Metrics()
-		runtime.GC()
-		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		metrics.Read(live)
-		_ = out.Encode(sample{
-			Gossip: node.GossipAddress(), Ready: m.Ready,
-			Goroutines: runtime.NumGoroutine(), Files: openFiles(), Heap: live[0].Value.Uint64(), Buckets: m.Buckets.Buckets,
-			Decisions: counts.decisions.Load(), Degraded: counts.degraded.Load(), Errors: counts.errors.Load(),
-		})
-	}
 }
 
 // openFiles returns the number of file descriptors of this process, or 0 if that is unknown.

@@ -16,7 +16,7 @@ func newRun(rise uint64) *soak {
 	for i := range s.processes {
 		p := &process{name: "r"}
 		for t := range 120 {
-			now := sample{Goroutines: 90 + t%7, Files: 30 + t%3, Heap: 50e6, Decisions: 1}
+			now := Sample{Goroutines: 90 + t%7, Files: 30 + t%3, Heap: 50e6, Decisions: 1}
 			if i == 1 {
 				now.Heap += uint64(t) * rise
 			}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/shoal-dev/shoal/internal/promise"
 )
 
 var errClosed = errors.New("the demo is ending")
@@ -77,7 +79,7 @@ func (d *Dashboard) kill(_ *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 	return d.exclusive(func() (string, error) {
-		lag := copyInterval
+		lag := promise.CopyTime
 		for _, r := range d.cluster.Replicas() {
 			if r.Node.Name() == t.Name {
 				lag += r.Node.Metrics().Ownership.CopyLag

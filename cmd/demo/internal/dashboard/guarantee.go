@@ -5,23 +5,25 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/promise"
 )
 
 const (
-	// copyInterval is the usual time until the standby has a change. A crash loses later changes.
-	copyInterval = 100 * time.Millisecond
-	// crashTime is the time after a crash in which the standbys may decide without an owner.
-	crashTime = 5 * time.Second
+	// crashTime is the time after a crash in which a takeover needs no other explanation.
+	crashTime = 3 * promise.TakeoverTime
+	// silenceGap is the time without degraded admissions that ends a silence.
+	silenceGap = time.Second
 	// maxSamples are the observations of a minute. An older change is always copied.
 	maxSamples = int(time.Minute / lookInterval)
 )
 
 // guarantee computes how many requests of a load may be admitted over the limit, from the
-// crashes and splits so far. The rules are those of docs/guarantees.md. A guarantee is safe for
+// crashes and splits so far. The bounds come from the table of promises. A guarantee is safe for
 // concurrent use.
 type guarantee struct {
-	bound loadtest.Bound
+	limit bucket.Limit
 	keys  int64
 
 	mu      sync.Mutex
@@ -29,13 +31,15 @@ type guarantee struct {
 
 	lostCharges int64         // admitted before a crash, and perhaps not copied
 	lastCrash   time.Duration // 0 if there was no crash
-	alone       int64         // admitted without the owner, and not because of a crash or split
 
-	splits     int64
-	splitCause string        // of the last split
-	splitSince time.Duration // 0 if there is no split
-	splitTime  time.Duration // the length of all earlier splits
-	connected  bool          // the network is whole again, and the replicas may not be one cluster yet
+	silence       silence // the latest
+	silentEarlier int64   // the bound of all earlier silences
+
+	splitsEarlier int64         // the bound of all earlier splits
+	splitCause    string        // of the last split
+	splitSince    time.Duration // 0 if there is no split
+	splitTime     time.Duration // the length of all earlier splits
+	connected     bool          // the network is whole again, and the replicas may not be one cluster yet
 }
 
 // sample is the number of admitted requests at one time.
@@ -44,8 +48,25 @@ type sample struct {
 	admitted int64
 }
 
+// silence is a time in which requests were admitted without their owner.
+type silence struct {
+	from, to time.Duration
+	admitted int64
+}
+
+// newGuarantee returns the guarantee for keys whose admissions are checked against b.
 func newGuarantee(b loadtest.Bound, keys int) *guarantee {
-	return &guarantee{bound: b, keys: int64(keys)}
+	return &guarantee{limit: bucket.Limit{Count: b.Count, Per: b.Per, Burst: b.Burst}, keys: int64(keys)}
+}
+
+// over returns the bound of a situation for all keys.
+func (g *guarantee) over(s promise.Situation, lasted time.Duration) int64 {
+	return g.keys * s.Over(promise.Facts{Limit: g.limit, Lasted: lasted, Replicas: MaxNumber})
+}
+
+// overInSilence returns the bound of the latest silence. Only its own admissions can be over the limit.
+func (g *guarantee) overInSilence() int64 {
+	return min(g.silence.admitted, g.over(promise.SilentOwner, g.silence.to-g.silence.from))
 }
 
 // goOn begins a new count after that of last. A split that lasts goes on, and so does the time
@@ -70,6 +91,7 @@ func (g *guarantee) observe(now time.Duration, admitted int64, whole bool) {
 	g.samples = append(g.samples, sample{now, admitted})
 	if g.splitSince != 0 && g.connected && whole {
 		g.splitTime += now - g.splitSince
+		g.splitsEarlier += g.over(promise.Split, now-g.splitSince)
 		g.splitSince = 0
 	}
 }
@@ -99,7 +121,6 @@ func (g *guarantee) startSplit(now time.Duration, cause string) {
 	g.connected, g.splitCause = false, cause
 	if g.splitSince == 0 {
 		g.splitSince = max(now, 1)
-		g.splits++
 	}
 }
 
@@ -116,7 +137,7 @@ func (g *guarantee) healed() {
 func (g *guarantee) forced(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if afterCrash := g.lastCrash > 0 && now-g.lastCrash < 2*crashTime; !afterCrash && g.splitSince == 0 {
+	if afterCrash := g.lastCrash > 0 && now-g.lastCrash < crashTime; !afterCrash && g.splitSince == 0 {
 		g.startSplit(now, "A replica was silent")
 		g.connected = true
 	}
@@ -126,9 +147,12 @@ func (g *guarantee) forced(now time.Duration) {
 func (g *guarantee) degraded(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.splitSince == 0 && (g.lastCrash == 0 || now-g.lastCrash > crashTime) {
-		g.alone++
+	if now-g.silence.to > silenceGap {
+		g.silentEarlier += g.overInSilence()
+		g.silence = silence{from: now}
 	}
+	g.silence.to = max(g.silence.to, now)
+	g.silence.admitted++
 }
 
 // requests returns "1 request" or "3 requests".
@@ -147,19 +171,19 @@ func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
 		most += n
 		reasons = append(reasons, fmt.Sprintf(format, args...))
 	}
-	if g.splits > 0 {
-		length := g.splitTime
-		if g.splitSince != 0 {
-			length += now - g.splitSince
-		}
-		each := g.splits*g.bound.Burst + int64(length.Seconds()*float64(g.bound.Count)/g.bound.Per.Seconds()) + 1
-		add(g.keys*each, "%s for %s, so two replicas could decide for the same user.", g.splitCause, short(length))
+	inSplits, length := g.splitsEarlier, g.splitTime
+	if g.splitSince != 0 {
+		inSplits += g.over(promise.Split, now-g.splitSince)
+		length += now - g.splitSince
 	}
-	if g.lostCharges > 0 {
-		add(g.lostCharges, "A killed replica can lose the counts of its last moment, here %s.", requests(g.lostCharges))
+	if inSplits > 0 {
+		add(inSplits, "%s for %s, so two replicas could decide for the same user.", g.splitCause, short(length))
 	}
-	if g.alone > 0 {
-		add(g.alone, "The machine was busy, so a replica decided %s alone.", requests(g.alone))
+	if lost := promise.Crash.Forgotten(promise.Facts{Uncopied: g.lostCharges}); lost > 0 {
+		add(lost, "A killed replica can lose the counts of its last moment, here %s.", requests(lost))
+	}
+	if silent := g.silentEarlier + g.overInSilence(); silent > 0 {
+		add(silent, "While an owner didn't answer, other replicas could admit %s in its place.", requests(silent))
 	}
 	return most, reasons
 }

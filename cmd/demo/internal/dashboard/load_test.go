@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/promise"
 )
 
 // At the time 10 s, most returns what the guarantees allow for 2 keys with 10/second burst 20.
@@ -18,10 +19,10 @@ func TestGuarantee(t *testing.T) {
 		reason string
 	}{
 		{"nothing", func(g *guarantee) {}, 0, ""},
-		{"a crash", func(g *guarantee) { g.crashed(5*second, 52, copyInterval) }, 52 - 40, "killed"},
+		{"a crash", func(g *guarantee) { g.crashed(5*second, 52, promise.CopyTime) }, 52 - 40, "killed"},
 		{"a crash before a new standby had its copy", func(g *guarantee) { g.crashed(5*second, 52, 4*second) }, 52 - 10, "killed"},
 		{"a crash after a longer lag", func(g *guarantee) { g.crashed(5*second, 52, time.Minute) }, 52, "killed"},
-		{"a split that lasts", func(g *guarantee) { g.split(5 * second) }, 2 * (20 + 50 + 1), "split for 5.0 s"},
+		{"a split that lasts", func(g *guarantee) { g.split(5 * second) }, 2 * (20 + 50), "split for 5.0 s"},
 		{"a split that has ended", func(g *guarantee) {
 			g.split(2 * second)
 			g.split(3 * second) // no effect
@@ -29,21 +30,26 @@ func TestGuarantee(t *testing.T) {
 			g.healed()
 			g.observe(4*second, 0, false)
 			g.observe(5*second, 0, true)
-		}, 2 * (20 + 30 + 1), "split for 3.0 s"},
+		}, 2 * (20 + 30), "split for 3.0 s"},
 		{"two splits", func(g *guarantee) {
 			for _, at := range []time.Duration{1, 4} {
 				g.split(at * second)
 				g.healed()
 				g.observe((at+1)*second, 0, true)
 			}
-		}, 2 * (40 + 20 + 1), "split for 2.0 s"},
-		{"a silent owner", func(g *guarantee) { g.forced(5 * second); g.observe(6*second, 0, true) }, 2 * (20 + 10 + 1), "silent for 1.0 s"},
-		{"a silent owner that has crashed", func(g *guarantee) { g.crashed(4*second, 33, copyInterval); g.forced(5 * second) }, 3, "killed"},
-		{"a silent owner on the other side of a split", func(g *guarantee) { g.split(10 * second); g.forced(10 * second) }, 2 * 21, "split"},
-		{"a busy machine", func(g *guarantee) { g.degraded(second) }, 1, "was busy"},
-		{"a standby after a crash", func(g *guarantee) { g.crashed(second, 3, copyInterval); g.degraded(2 * second) }, 3, "killed"},
-		{"a standby long after a crash", func(g *guarantee) { g.crashed(second, 3, copyInterval); g.degraded(7 * second) }, 4, "killed"},
-		{"a standby during a split", func(g *guarantee) { g.split(10 * second); g.degraded(10 * second) }, 2 * 21, "split"},
+		}, 2 * (40 + 20), "split for 2.0 s"},
+		{"a silent owner", func(g *guarantee) { g.forced(5 * second); g.observe(6*second, 0, true) }, 2 * (20 + 10), "silent for 1.0 s"},
+		{"a silent owner that has crashed", func(g *guarantee) { g.crashed(4*second, 33, promise.CopyTime); g.forced(5 * second) }, 3, "killed"},
+		{"a silent owner on the other side of a split", func(g *guarantee) { g.split(10 * second); g.forced(10 * second) }, 2 * 20, "split"},
+		{"a degraded admission", func(g *guarantee) { g.degraded(second) }, 1, "in its place"},
+		{"a standby after a crash", func(g *guarantee) { g.crashed(second, 3, promise.CopyTime); g.degraded(2 * second) }, 3 + 1, "in its place"},
+		{"two silences with more admissions than the table permits", func(g *guarantee) {
+			for _, at := range []time.Duration{2, 3, 7} {
+				for range 100 {
+					g.degraded(at * second)
+				}
+			}
+		}, 2*(20+10) + 2*20, "in its place"},
 	} {
 		g := newGuarantee(loadtest.Bound{Count: 10, Per: second, Burst: 20}, 2)
 		for i := range int64(4) {
@@ -63,10 +69,9 @@ func TestGuaranteeGoesOn(t *testing.T) {
 	bound := loadtest.Bound{Count: 10, Per: second, Burst: 20}
 	last := newGuarantee(bound, 2)
 	last.observe(second, 10, true)
-	last.crashed(2*second, 30, copyInterval)
+	last.crashed(2*second, 30, promise.CopyTime)
 	g := newGuarantee(bound, 2)
 	g.goOn(last, 3*second)
-	g.degraded(4 * second)
 	g.forced(4 * second)
 	if most, reasons := g.most(5 * second); most != 0 || reasons != nil {
 		t.Errorf("after a crash: %d, %q", most, reasons)
@@ -74,7 +79,7 @@ func TestGuaranteeGoesOn(t *testing.T) {
 	last.split(5 * second)
 	g = newGuarantee(bound, 2)
 	g.goOn(last, 8*second)
-	if most, _ := g.most(10 * second); most != 2*(20+20+1) {
+	if most, _ := g.most(10 * second); most != 2*(20+20) {
 		t.Errorf("during a split: %d", most)
 	}
 }

@@ -1,9 +1,16 @@
 package main
 
-import "testing"
+import (
+	"net"
+	"testing"
+)
+
+// These tests need several loopback addresses.
 
 // Each client has its own limit, and can't use the address of another client.
-func testForgedAddresses(t *testing.T, d *demo) {
+func TestForgedAddresses(t *testing.T) {
+	t.Parallel()
+	d := newDemo(t)
 	alice := newClient(t, "127.0.0.2")
 	bob := newClient(t, "127.0.0.3")
 	path := "/resource/test"
@@ -31,4 +38,17 @@ func testForgedAddresses(t *testing.T, d *demo) {
 	wantStatus(t, carol.get(replica, "X-Forwarded-For: 127.0.0.5"), 200)
 	dave := newClient(t, "127.0.0.5")
 	wantStatus(t, dave.get(d.balancer.url()+path), 200)
+}
+
+// In Compose and Kubernetes all replicas have one name.
+func TestBalancerWithOneName(t *testing.T) {
+	t.Parallel()
+	one := newFakeReplica(t, "127.0.0.1:0")
+	_, port, _ := net.SplitHostPort(one.address())
+	two := newFakeReplica(t, net.JoinHostPort("127.0.0.2", port))
+	names := &nameServer{addresses: map[string][]string{"replica": {"127.0.0.1", "127.0.0.2"}}}
+	b := newTestBalance(t, names, "replica:"+port)
+	waitForReplicas(t, newClient(t, ""), b, one, two)
+	names.set(map[string][]string{"replica": {"127.0.0.2"}})
+	waitForReplicas(t, newClient(t, ""), b, two)
 }

@@ -21,31 +21,23 @@ type memoryWatch struct {
 	peak Memory
 }
 
-// newMemoryWatch starts a goroutine that runs until the end of the process.
-func newMemoryWatch() *memoryWatch {
-	w := new(memoryWatch)
-	go func() {
-		for range time.Tick(10 * time.Millisecond) {
-			w.peaks()
-		}
-	}()
-	return w
+// watch looks at the memory until the end of the process.
+func (w *memoryWatch) watch() {
+	for range time.Tick(10 * time.Millisecond) {
+		now := readMemory()
+		w.mu.Lock()
+		w.peak = Memory{max(w.peak.Live, now.Live), max(w.peak.Resident, now.Resident)}
+		w.mu.Unlock()
+	}
 }
 
-// peaks returns the peaks since the last reset.
-func (w *memoryWatch) peaks() Memory {
+// reset returns the peaks since the last reset.
+func (w *memoryWatch) reset() (peak Memory) {
 	now := readMemory()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.peak.Live = max(w.peak.Live, now.Live)
-	w.peak.Resident = max(w.peak.Resident, now.Resident)
-	return w.peak
-}
-
-func (w *memoryWatch) reset() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.peak = readMemory()
+	peak, w.peak = w.peak, now
+	return peak
 }
 
 func readMemory() Memory {

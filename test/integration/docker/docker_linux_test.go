@@ -1,0 +1,123 @@
+//go:build root
+
+// Package docker runs cmd/demo/deploy/compose.yaml with a real Docker. It needs root, dockerd and
+// docker-compose. The test starts its own dockerd in a sandbox, and pulls no image.
+package docker
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+	"github.com/shoal-dev/shoal/test/integration/internal/sandbox"
+	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
+)
+
+func TestMain(m *testing.M) { sandbox.Main(m, sandbox.Privileged) }
+
+const balancer = "http://127.0.0.1:8080"
+
+func TestCompose(t *testing.T) {
+	startDaemon(t)
+	docker(t, "build", "-f", "deploy/Dockerfile.binary", "-t", "shoal-demo", "image")
+	if err := os.WriteFile("deploy/secret", []byte(rand.Text()+rand.Text()), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(compose(t, "logs", "--no-color", "--tail", "20"))
+		}
+		compose(t, "down", "--volumes")
+		if left := docker(t, "ps", "--all", "--quiet"); left != "" {
+			t.Errorf("containers are left: %s", left)
+		}
+	})
+	scale(t, 3)
+	if got := docker(t, "inspect", "--format", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}", someReplica(t)); got != "65532:65532 true" {
+		t.Errorf("the user, and whether the file system is read-only: %s", got)
+	}
+
+	t.Run("scale up and down", func(t *testing.T) {
+		tr := traffic.Exhaust(t, balancer)
+		for _, n := range []int{5, 2, 4} {
+			tr.During(promise.MembersChange, func() { scale(t, n) })
+		}
+		tr.Judge()
+	})
+	t.Run("kill a container", func(t *testing.T) {
+		tr := traffic.Exhaust(t, balancer)
+		tr.During(promise.Crash, func() {
+			docker(t, "kill", someReplica(t))
+			awaitServing(t, 3)
+		})
+		tr.During(promise.MembersChange, func() { scale(t, 4) })
+		tr.Judge()
+	})
+}
+
+func startDaemon(t *testing.T) {
+	t.Setenv("DOCKER_BUILDKIT", "0")
+	daemon := program.Start(t, exec.Command("dockerd", "--storage-driver=vfs", "--iptables=false", "--ip6tables=false"))
+	t.Cleanup(func() { _ = daemon.Stop(syscall.SIGTERM) })
+	program.Await(t, func() error {
+		if daemon.Ended() {
+			t.Fatal("dockerd has ended")
+		}
+		_, err := program.Output(exec.Command("docker", "version"))
+		return err
+	})
+}
+
+func docker(t *testing.T, args ...string) string {
+	t.Helper()
+	return program.Must(t, exec.Command("docker", args...))
+}
+
+func compose(t *testing.T, args ...string) string {
+	t.Helper()
+	return program.Must(t, exec.Command("docker-compose", append([]string{"-p", "shoal", "-f", "deploy/compose.yaml"}, args...)...))
+}
+
+// someReplica returns the id of a container.
+func someReplica(t *testing.T) string {
+	t.Helper()
+	return strings.Fields(docker(t, "ps", "--quiet", "--filter", "label=com.docker.compose.service=replica"))[0]
+}
+
+func scale(t *testing.T, n int) {
+	t.Helper()
+	compose(t, "up", "-d", "--no-build", "--no-recreate", "--scale", fmt.Sprint("replica=", n))
+	awaitServing(t, n)
+}
+
+// awaitServing waits until the load balancer uses n replicas, and each knows n members.
+func awaitServing(t *testing.T, n int) {
+	t.Helper()
+	program.Await(t, func() error {
+		servers := map[string]bool{}
+		for range 4 * n {
+			response, err := traffic.Client().Get(balancer + "/test")
+			if err != nil {
+				return err
+			}
+			response.Body.Close()
+			servers[response.Header.Get("X-Served-By")] = true
+		}
+		if len(servers) != n || servers["balancer"] {
+			return fmt.Errorf("%v answer, want %d replicas", servers, n)
+		}
+		for range 2 * n {
+			members, err := traffic.Members(balancer)
+			if members != n {
+				return fmt.Errorf("a replica knows %d members, want %d: %v", members, n, err)
+			}
+		}
+		return nil
+	})
+}

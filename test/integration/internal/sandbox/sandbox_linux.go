@@ -1,0 +1,115 @@
+// Package sandbox runs a test program again in namespaces of its own. There the tests can start daemons,
+// mount file systems and change the network. Nothing leaves the sandbox, and all of it ends with the program.
+package sandbox
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+)
+
+const (
+	insideVariable = "IN_SANDBOX"
+	repository     = "../../.."
+	// firstUser is the user of the machine who is root in an Unprivileged sandbox.
+	firstUser = 100_000
+)
+
+// Privilege says what the root of a sandbox may do to the machine.
+type Privilege bool
+
+const (
+	Privileged   Privilege = true  // it may make control groups
+	Unprivileged Privilege = false // it is an ordinary user, in a user namespace
+)
+
+// Main is the body of TestMain, and needs root. The tests run in a temporary directory with a copy of
+// cmd/demo/deploy as "deploy", and with the program of the demo's image as "image/demo".
+func Main(m *testing.M, p Privilege) {
+	if os.Getenv(insideVariable) != "" {
+		os.Exit(m.Run())
+	}
+	if err := enter(p); err != nil {
+		fmt.Fprintln(os.Stderr, "sandbox:", err)
+		os.Exit(1)
+	}
+}
+
+func enter(p Privilege) error {
+	if os.Geteuid() != 0 {
+		return errors.New("the tests need root")
+	}
+	dir, err := os.MkdirTemp("", "shoal")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if err := stage(dir); err != nil {
+		return err
+	}
+	// The shell stays the first process, and collects orphans.
+	const setup = `mount -t tmpfs none /run && mount -t tmpfs none /var/lib && mount --make-rshared / && ip link set lo up && "$@"; exit`
+	cmd := exec.Command("unshare", slices.Concat(
+		[]string{"--mount", "--net", "--pid", "--uts", "--ipc", "--fork", "--kill-child", "--mount-proc", "sh", "-c", setup, "sh", "./test"},
+		slices.DeleteFunc(os.Args[1:], regexp.MustCompile(`^-test.testlogfile`).MatchString))...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, os.Stdout, os.Stderr
+	cmd.Env = []string{insideVariable + "=1", "PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if p == Unprivileged {
+		ids := []syscall.SysProcIDMap{{HostID: firstUser, Size: 65536}}
+		a := cmd.SysProcAttr
+		a.Cloneflags, a.UidMappings, a.GidMappings, a.GidMappingsEnableSetgroups = syscall.CLONE_NEWUSER, ids, ids, true
+		a.Credential = &syscall.Credential{Uid: 0, Gid: 0}
+		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+			return errors.Join(err, os.Lchown(path, firstUser, firstUser))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return cmd.Run()
+}
+
+// stage fills the directory of the tests. The sandbox has no network for downloads, and perhaps no access
+// to the repository.
+func stage(dir string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	test, err := os.ReadFile(self)
+	if err != nil {
+		return err
+	}
+	return errors.Join(
+		os.Chmod(dir, 0o755),
+		os.WriteFile(filepath.Join(dir, "test"), test, 0o755),
+		os.CopyFS(filepath.Join(dir, "deploy"), os.DirFS(repository+"/cmd/demo/deploy")),
+		buildDemo(dir))
+}
+
+// buildDemo runs the build command of the Dockerfile, in a copy of the files that the Dockerfile copies.
+func buildDemo(dir string) error {
+	dockerfile, err := os.ReadFile(repository + "/cmd/demo/deploy/Dockerfile")
+	if err != nil {
+		return err
+	}
+	build := regexp.MustCompile(`(?m)^RUN (.*go build .*) -o /demo (.*)$`).FindSubmatch(dockerfile)
+	if build == nil {
+		return errors.New("the Dockerfile has no build command")
+	}
+	const script = `mkdir "$1/src"; tar -c --exclude-from=.dockerignore . | tar -x -C "$1/src"; cd "$1/src"; %s -o ../image/demo %s; rm -r "$1/src"`
+	cmd := exec.Command("sh", "-ec", fmt.Sprintf(script, build[1], build[2]), "sh", dir)
+	cmd.Dir, cmd.Env = repository, append(os.Environ(), "GOWORK=")
+	_, err = program.Output(cmd)
+	return err
+}
