@@ -4,6 +4,7 @@
 //	cd test/integration
 //	GOWORK=off go test ./...
 //
-// That command needs only Go. A test that needs a program or root has a build tag, and fails if it
-// can't run; .ci/run installs the programs and sets the tags.
+// That command needs only Go. The build tag "programs" adds the tests that need Chromium, curl, MariaDB
+// or Prometheus, and "root" those that start Docker or Kubernetes. A test that can't run fails.
+// .ci/run installs the programs and sets the tags.
 package integration

@@ -1,9 +1,8 @@
 // Package deploy checks the files in cmd/demo/deploy with the parsers of `docker compose` and
-// `kubectl apply`. An unknown field is an error. The package is a separate module, so that Shoal's
-// go.mod doesn't need the parsers. The tests need no Docker and no Kubernetes.
+// `kubectl apply`. An unknown field is an error. The tests need no Docker and no Kubernetes.
 //
-// Two other tests use the same files: cmd/demo/deploy_test.go compares them with the program, and
-// .ci/docker starts the containers.
+// cmd/demo/deploy_test.go compares the same files with the program, and the packages docker and
+// kubernetes run them.
 package deploy
 
 import (

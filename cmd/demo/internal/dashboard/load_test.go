@@ -49,7 +49,7 @@ func TestGuarantee(t *testing.T) {
 					g.degraded(at * second)
 				}
 			}
-		}, 2*(20+10) + 2*20, "in its place"},
+		}, 2*(MaxNumber+10) + 2*MaxNumber, "in its place"},
 	} {
 		g := newGuarantee(loadtest.Bound{Count: 10, Per: second, Burst: 20}, 2)
 		for i := range int64(4) {
