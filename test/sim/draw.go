@@ -41,6 +41,7 @@ func (d *drawing) drawSetup() Setup {
 	if d.oneIn(3) {
 		s.Disks = []string{"shared", "own"}[d.IntN(2)]
 	}
+	s.Idle = !s.Hurried && d.oneIn(2)
 	return s
 }
 

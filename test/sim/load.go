@@ -125,6 +125,9 @@ func (r *round) startLoad() (stop func()) {
 	var stopped atomic.Bool
 	var clients sync.WaitGroup
 	for _, k := range r.keys {
+		if r.setup.Idle {
+			break
+		}
 		first := r.random.IntN(1000)
 		for i := range k.workload.clients {
 			c := &client{round: r, key: k, Rand: rand.New(rand.NewPCG(r.random.Uint64(), 0))}

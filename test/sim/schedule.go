@@ -23,6 +23,7 @@ type Setup struct {
 	MemoryMiB   int64  // of each replica; 0 means the default
 	Disks       string // for snapshots: "" for none, "shared", or "own" for one disk for each replica
 	Hurried     bool   // some calls have a deadline of a few milliseconds
+	Idle        bool   // no calls during the bursts, so no request and no report hides a bug
 }
 
 // Burst is a list of events that may overlap.
