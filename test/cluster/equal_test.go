@@ -19,7 +19,7 @@ import (
 var seeds = flag.Int("seeds", 1, "the number of random schedules of each kind")
 
 // A cluster with changing members decides exactly like a single replica. The requests follow each
-// other, and the network takes no time. So every difference is a fault: a token too many, or a
+// other, and the network takes no time. So every difference is a bug: a token too many, or a
 // denial too early.
 //
 // For a longer search: go test ./test/cluster -run Equals -seeds 200
@@ -38,11 +38,11 @@ func TestClusterEqualsOneReplica(t *testing.T) {
 				sim.Run(t, func(s *sim.Cluster) {
 					s.Random = rand.New(rand.NewPCG(uint64(seed), 0))
 					s.Net.SetLatency(0)
-					s.Start(4)
+					s.Start(firstReplicas)
 					s.Settle()
 					p := newPair(s)
-					for range 6 {
-						p.change(kind.changes, kind.atOnce)
+					for _, step := range drawSteps(uint64(seed), kind.changes, kind.atOnce) {
+						p.play(step)
 					}
 					p.requests(time.Second)
 					if p.denied < p.count/10 || p.denied > p.count*9/10 || p.count < 500 {
@@ -58,27 +58,59 @@ func TestClusterEqualsOneReplica(t *testing.T) {
 type change struct {
 	name string
 	// begin returns at once. end takes the time of the change.
-	begin func(s *sim.Cluster) (end func())
+	begin func(s *sim.Cluster, r *sim.Replica) (end func())
+	// growth is what the change adds to the number of replicas.
+	growth int
 	// crash means that the next owner lacks the last charges, and ignores refunds of all
 	// earlier charges.
 	crash bool
 }
 
 var (
-	join  = change{"join", func(s *sim.Cluster) func() { s.Start(1); return func() {} }, false}
-	leave = change{"leave", func(s *sim.Cluster) func() {
-		r := s.Any()
+	join  = change{"join", func(s *sim.Cluster, _ *sim.Replica) func() { s.Start(1); return func() {} }, +1, false}
+	leave = change{"leave", func(s *sim.Cluster, r *sim.Replica) func() {
 		s.Remove(r)
 		return func() { s.Leave(r) }
-	}, false}
-	restart = change{"restart", func(s *sim.Cluster) func() {
-		r := s.Any()
+	}, -1, false}
+	restart = change{"restart", func(s *sim.Cluster, r *sim.Replica) func() {
 		s.Remove(r)
 		return func() { s.Restart(r) }
-	}, false}
-	kill  = change{"kill", func(s *sim.Cluster) func() { s.Kill(s.Any()); return func() {} }, true}
-	crash = change{"crash", func(s *sim.Cluster) func() { s.Crash(s.Any()); return func() {} }, true}
+	}, 0, false}
+	kill  = change{"kill", func(s *sim.Cluster, r *sim.Replica) func() { s.Kill(r); return func() {} }, -1, true}
+	crash = change{"crash", func(s *sim.Cluster, r *sim.Replica) func() { s.Crash(r); return func() {} }, -1, true}
 )
+
+// step is a calm time, and then some changes at once.
+type step struct {
+	calm    time.Duration
+	changes []change
+	victims []int // for each change, a place in the list of the replicas, sorted by name
+}
+
+// drawSteps draws all changes in advance, with a generator of their own. The number of requests depends on
+// gossip, so a generator that also drew the requests would tell another story in each run.
+func drawSteps(seed uint64, choices []change, atOnce int) []step {
+	random := rand.New(rand.NewPCG(seed, 1))
+	steps, replicas := make([]step, 4), firstReplicas
+	for i := range steps {
+		s := &steps[i]
+		s.calm = time.Duration(random.Int64N(int64(500 * time.Millisecond)))
+		for range atOnce {
+			c := choices[random.IntN(len(choices))]
+			switch {
+			case replicas > 5:
+				c = leave
+			case replicas < 4:
+				c = join
+			}
+			s.changes, s.victims = append(s.changes, c), append(s.victims, random.IntN(replicas))
+			replicas += c.growth
+		}
+	}
+	return steps
+}
+
+const firstReplicas = 4
 
 // pair sends the same requests to a cluster and to a single replica.
 type pair struct {
@@ -120,25 +152,23 @@ func newPair(s *sim.Cluster) *pair {
 	return p
 }
 
-// change makes some random changes at once, while requests continue.
-func (p *pair) change(changes []change, atOnce int) {
-	p.requests(p.Between(0, 500*time.Millisecond))
-	var wg sync.WaitGroup
+// play makes the changes of a step, while requests continue.
+func (p *pair) play(s step) {
+	p.requests(s.calm)
+	var begun []func()
 	names := ""
-	for range atOnce {
-		c := changes[p.Random.IntN(len(changes))]
-		switch n := len(p.Replicas); {
-		case n > 5:
-			c = leave
-		case n < 4:
-			c = join
-		}
+	for i, c := range s.changes {
 		if c.crash {
 			time.Sleep(sim.CopyTime)
 			p.receipts, p.crashed = nil, true
 		}
 		names += " " + c.name
-		wg.Go(c.begin(p.Cluster))
+		replicas := slices.SortedFunc(slices.Values(p.Replicas), func(a, b *sim.Replica) int { return strings.Compare(a.Name(), b.Name()) })
+		begun = append(begun, c.begin(p.Cluster, replicas[s.victims[i]%len(replicas)]))
+	}
+	var wg sync.WaitGroup
+	for _, end := range begun {
+		wg.Go(end)
 	}
 	done := make(chan struct{})
 	go func() {
