@@ -15,6 +15,7 @@ import (
 // A host gets another address, like a laptop in another network. The replica joins again, and no
 // bucket is lost.
 func TestHostGetsAnotherAddress(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "10/day")
 		keys := map[string]bool{}

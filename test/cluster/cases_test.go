@@ -18,6 +18,7 @@ import (
 
 // A caller sends bursts of requests below the limit. Another replica owns the key.
 func TestCallerBelowTheLimitIsNeverDenied(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		limit string
 		burst int
@@ -80,6 +81,7 @@ func TestRefundsEndDenials(t *testing.T) {
 // Successful requests are refunded after some time. Then all requests fail. At most burst + rate·t
 // failures may pass, however many refunds are under way.
 func TestRefundsOfLongRequests(t *testing.T) {
+	sim.Long(t)
 	for _, text := range []string{"10/second", "10/second leaky", "10/second fixed", "10/second sliding", "10/second log", "10/second; 1000000/day"} {
 		for _, lasts := range []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 900 * time.Millisecond} {
 			t.Run(fmt.Sprint(text, " ", lasts), func(t *testing.T) {
@@ -113,6 +115,7 @@ func TestRefundsOfLongRequests(t *testing.T) {
 // A request charges an estimate, and settles the true cost later. Then the key has as many tokens as
 // another key that was charged the true cost at once.
 func TestSettle(t *testing.T) {
+	sim.Long(t)
 	for _, text := range []string{"1000/minute", "1000/minute leaky", "1000/minute fixed", "1000/minute sliding", "1000/minute; 5000/hour", "1000/minute log"} {
 		t.Run(text, func(t *testing.T) {
 			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
@@ -219,6 +222,7 @@ func TestNegativeCostWhileOff(t *testing.T) {
 // The link between asker and owner is cut, and the standby passes the requests on. If the asker is
 // the standby, another replica does.
 func TestStandbyPassesRequestsOn(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "10/day")
 		asker, owner := s.Replicas[0], s.Replicas[1]
@@ -256,6 +260,7 @@ func TestRefundInTheFirstNanosecond(t *testing.T) {
 
 // The number of rules has no bound, for example with a rule for each tenant.
 func TestManyRules(t *testing.T) {
+	sim.Long(t)
 	node, err := cluster.Start(t.Context(), cluster.Config{})
 	if err != nil {
 		t.Fatal(err)

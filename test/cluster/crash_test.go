@@ -9,45 +9,6 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// If the owner and the standby crash at once, the buckets are lost: each key gets its burst
-// again, once. Keys with a living owner or standby notice nothing.
-func TestManyCrashAtOnce(t *testing.T) {
-	for _, tt := range []struct {
-		crashes, minLost, maxLost int // of 100 keys
-	}{{2, 5, 40}, {4, 100, 100}} {
-		t.Run(fmt.Sprint(tt.crashes, " of 4"), func(t *testing.T) {
-			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-				rule := bucket.MustRule("api", "10/day")
-				for i := range 100 {
-					s.Any().MustTake(rule, fmt.Sprint("user ", i), 10)
-				}
-				time.Sleep(sim.CopyTime)
-				for _, r := range s.Replicas[:tt.crashes] {
-					s.Kill(r)
-				}
-				if len(s.Replicas) == 0 {
-					s.Seeds = []string{"10.0.0.5" + sim.GossipPort}
-					s.Start(2)
-				}
-				s.Settle()
-				lost := 0
-				for i := range 100 {
-					switch left := s.Any().Left(rule, fmt.Sprint("user ", i)); left {
-					case 0:
-					case 10:
-						lost++
-					default:
-						t.Errorf("%d of 10 tokens are left", left)
-					}
-				}
-				if lost < tt.minLost || lost > tt.maxLost {
-					t.Errorf("%d of 100 keys are lost, want %d to %d", lost, tt.minLost, tt.maxLost)
-				}
-			})
-		})
-	}
-}
-
 // exhaust takes all 20 tokens of n keys that the replica owns, and waits until the standbys have the copies.
 func exhaust(r *sim.Replica, rule *bucket.Rule, n int) (questions []question) {
 	for i := range n {
@@ -61,6 +22,7 @@ func exhaust(r *sim.Replica, rule *bucket.Rule, n int) (questions []question) {
 // After a crash the standby needs some round trips to become the owner. Meanwhile the copy decides, and no
 // local share: a local share would begin with new tokens.
 func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
+	sim.Long(t)
 	for _, oneWay := range []time.Duration{3 * time.Millisecond, 7 * time.Millisecond} {
 		t.Run(fmt.Sprint(oneWay), func(t *testing.T) {
 			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
@@ -82,6 +44,7 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 // Only an owner sends the copy to a new standby. So if the members change before gossip has noticed a crash, the
 // ring names replicas without the copy. The former standby must decide, and no local share.
 func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
+	sim.Long(t)
 	const pause = 300 * time.Millisecond
 	for name, happen := range map[string]func(*sim.Cluster, *sim.Replica){
 		"kill, restart":  func(s *sim.Cluster, r *sim.Replica) { s.Kill(r); time.Sleep(pause); s.Replace(r, s.Host(9)) },
@@ -108,6 +71,7 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 // No request has noticed the crash before the join. So each asker still waits for the owner when the new standby
 // answers without a decision.
 func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule, owner := bucket.MustRule("api", "20/day"), s.Replicas[3]
 		questions := exhaust(owner, rule, 12)

@@ -69,6 +69,7 @@ func entrances(r *sim.Replica, rule *bucket.Rule, key string) map[string]func(co
 
 // No deadline and no hang-up gets a client past a block or a full concurrency limit, under any failure policy.
 func TestNoDeadlineOpensTheMiddleware(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		owner := s.Replicas[0]
 		s.Net.SetLatency(time.Millisecond)
@@ -109,6 +110,7 @@ func TestNoDeadlineOpensTheMiddleware(t *testing.T) {
 // If the other replicas die while a handler runs, its response waits for one RequestTimeout at most,
 // however many limits have something to tell them.
 func TestResponseWaitsOnceForSilentReplicas(t *testing.T) {
+	sim.Long(t)
 	failed := httpmw.OnlyStatus(http.StatusUnauthorized)
 	for name, x := range map[string]struct {
 		status int

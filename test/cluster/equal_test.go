@@ -24,6 +24,7 @@ var seeds = flag.Int("seeds", 1, "the number of random schedules of each kind")
 //
 // For a longer search: go test ./test/cluster -run Equals -seeds 200
 func TestClusterEqualsOneReplica(t *testing.T) {
+	sim.Long(t)
 	for _, kind := range []struct {
 		name    string
 		changes []change

@@ -14,6 +14,7 @@ import (
 // A firewall lets only TCP pass. The replicas find each other, and exhausted keys stay exhausted while
 // all replicas restart. The log names the port.
 func TestOnlyTCPPasses(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Net.SetLoss(1)
 		for range 4 {
@@ -53,6 +54,7 @@ func TestOnlyTCPPasses(t *testing.T) {
 
 // Without UDP, a new connection for each probe would be too slow here, and no replica could refute a suspicion.
 func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
+	sim.Long(t)
 	for name, block := range map[string]func(*sim.Cluster){
 		"to all replicas": func(s *sim.Cluster) { s.Net.SetLoss(1) },
 		"to one replica":  func(s *sim.Cluster) { s.Host(2).BlockPackets() },

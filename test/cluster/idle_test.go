@@ -36,6 +36,7 @@ func TestIdleStandaloneReplica(t *testing.T) {
 }
 
 func TestIdleCluster(t *testing.T) {
+	sim.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := sim.New(t)
 		s.Start(3)

@@ -14,6 +14,7 @@ import (
 // Four replicas restart, one after the other, and each hands its partitions over. The context of Close
 // has ended, as in a service after a signal. The fifth replica is in trouble.
 func TestLeave(t *testing.T) {
+	sim.Long(t)
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	for _, tt := range []struct {
@@ -66,6 +67,7 @@ func TestLeave(t *testing.T) {
 }
 
 func TestLeaveWarnsOfMissingStandbys(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		first, second := s.Replicas[0], s.Replicas[1]
 		s.Leave(first)
@@ -80,6 +82,7 @@ func TestLeaveWarnsOfMissingStandbys(t *testing.T) {
 
 // A new owner crashes before its standby has a copy. The leaving replica still has the buckets.
 func TestReceiverCrashesDuringALeave(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule, leaving, receiver := bucket.MustRule("api", "10/day"), s.Replicas[0], s.Replicas[1]
 		var keys []string
@@ -107,6 +110,7 @@ func TestReceiverCrashesDuringALeave(t *testing.T) {
 
 // The last replica can't know whether lost members have crashed, or run beyond a split.
 func TestLastReplicaWarnsOfLostMembers(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		name   string
 		before func(s *sim.Cluster, last *sim.Replica)
@@ -141,6 +145,7 @@ func TestLastReplicaWarnsOfLostMembers(t *testing.T) {
 
 // No member answers, but gossip has given no member up.
 func TestLeaveFails(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		leaving := s.Replicas[0]
 		for _, r := range s.Others(leaving) {

@@ -10,7 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// load has callers who ask all ready replicas, at the same time and without a pause.
+// load has callers who ask all ready replicas, for stories that check more than the table of promises says.
 type load struct {
 	*sim.Cluster
 	began time.Time
@@ -94,9 +94,6 @@ func failed(a *answer) bool  { return a.err != nil }
 
 func degraded(a *answer) bool { return a.Degraded }
 
-// late matches answers after so much time that the owner must have been silent.
-func late(a *answer) bool { return degraded(a) || a.returned.Sub(a.sent) > sim.SlowTime }
-
 func about(q question) func(*answer) bool {
 	return func(a *answer) bool { return a.rule == q.rule && a.key == q.key }
 }
@@ -105,25 +102,17 @@ func askedAt(replicas []*sim.Replica) func(*answer) bool {
 	return func(a *answer) bool { return slices.Contains(replicas, a.asker) }
 }
 
-// excess returns the largest number of tokens that passed beyond burst + rate·t, from the
-// beginning to any time. The limit is a token bucket.
-func (l *load) excess(as answers) (worst int64) {
-	var passed int64
-	for _, a := range as.where(allowed) {
-		passed++
-		worst = max(worst, passed-l.most(&a))
+// charged returns the charged tokens of a key, including a debt. The limit must be slow, so that no
+// token has come back.
+func charged(s *sim.Cluster, q question) int64 {
+	d, err := s.Any().Peek(s.Context(), q.rule, q.key, 1)
+	if err != nil || d.Degraded {
+		s.Errorf("%+v, %v", d, err)
 	}
-	return worst
-}
-
-// lack returns how many tokens fewer than burst + rate·t have passed in the whole time. The
-// callers must have asked for more.
-func (l *load) lack(as answers) int64 {
-	return l.most(&as[len(as)-1]) - int64(len(as.where(allowed)))
-}
-
-// most returns the tokens that the limit allows until an answer.
-func (l *load) most(a *answer) int64 {
-	limit := a.rule.Limits()[0]
-	return limit.Capacity() + int64(a.returned.Sub(l.began))*limit.Count/int64(limit.Per)
+	if d.Allowed {
+		return q.rule.Capacity() - d.Remaining - 1 // the decision is that of a request for 1 token
+	}
+	limit := q.rule.Limits()[0]
+	oneToken := limit.Per / time.Duration(limit.Count)
+	return limit.Capacity() + int64(d.RetryAfter/oneToken)
 }

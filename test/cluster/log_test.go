@@ -106,6 +106,7 @@ func TestHealthyClusterHasNoWarnings(t *testing.T) {
 }
 
 func TestLogNamesWhoComesAndGoes(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		witness, leaver, crashed, restarted := s.Replicas[0], s.Replicas[1], s.Replicas[2], s.Replicas[3]
 		wantLogged(s, witness, `INFO msg="a replica has joined" members=\d replica=node-2 address=10.0.0.2:7946`)

@@ -51,6 +51,7 @@ func (l *logins) try(n int, client, password string) (int, time.Duration) {
 // Good logins queue behind each other, on whichever replicas they run. Guesses still end at the limit, and
 // are then denied without a wait.
 func TestParallelLogins(t *testing.T) {
+	sim.Long(t)
 	failed := httpmw.OnlyStatus(http.StatusUnauthorized)
 	one := func(text string) func(*httpmw.Limits) *httpmw.Limits {
 		return func(l *httpmw.Limits) *httpmw.Limits { return l.Limit("login "+text, text, failed) }

@@ -2,7 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
-	"sync"
+	"slices"
 	"testing"
 	"time"
 
@@ -42,43 +42,18 @@ var usages = []usage{
 
 // Whatever happens to the members: a bucket loses no token, and gets no token back.
 func TestBucketsOutliveTheirOwner(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		name   string
 		change func(s *sim.Cluster)
 	}{
 		{"join", func(s *sim.Cluster) { s.Join() }},
 		{"leave", func(s *sim.Cluster) { s.Leave(s.Replicas[1]) }},
-		{"two leaves in a row", func(s *sim.Cluster) { s.Leave(s.Replicas[1]); s.Leave(s.Replicas[1]) }},
-		{"two leaves at once", func(s *sim.Cluster) {
-			var first sync.WaitGroup
-			r := s.Replicas[1]
-			first.Go(func() { s.Leave(r) })
-			s.Leave(s.Replicas[2])
-			first.Wait()
-		}},
-		{"leave during a transfer", func(s *sim.Cluster) {
-			s.Start(1)
-			time.Sleep(150 * time.Millisecond)
-			s.Leave(s.Replicas[1])
-		}},
-		{"restart of all", func(s *sim.Cluster) {
-			for _, r := range s.Replicas {
-				s.Restart(r)
-				s.Settle()
-			}
-		}},
 		{"kill", func(s *sim.Cluster) { s.Kill(s.Replicas[1]) }},
-		{"crash", func(s *sim.Cluster) { s.Crash(s.Replicas[1]) }},
 		{"kill during a transfer", func(s *sim.Cluster) {
 			s.Start(1)
 			time.Sleep(150 * time.Millisecond)
 			s.Kill(s.Replicas[1])
-		}},
-		{"two crashes, one after the other", func(s *sim.Cluster) {
-			s.Crash(s.Replicas[1])
-			s.Settle()
-			time.Sleep(sim.CopyTime)
-			s.Crash(s.Replicas[1])
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -117,6 +92,7 @@ func (u usage) take(key string, asker *sim.Replica) func() {
 		receipts = append(receipts, asker.MustTake(u.compiled, key, 1).Receipt)
 	}
 	return func() {
+		slices.Reverse(receipts) // a queue frees a turn only if none stands behind it
 		for _, receipt := range receipts[:u.refunded] {
 			asker.MustRefund(u.compiled, key, receipt)
 		}

@@ -66,6 +66,7 @@ func (p *provider) answer(path string, now time.Time) *http.Response {
 // arrive. Each request succeeds, or fails by its deadline. Meanwhile the owner of the key leaves or
 // crashes, just before a refusal. Without an owner, each replica knows only its own refusals.
 func TestOutgoingRequests(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		rule    string
 		end     func(s *sim.Cluster, owner *sim.Replica)

@@ -14,6 +14,7 @@ import (
 
 // Strange hosts open thousands of connections to a replica, and then send nothing, or much. Meanwhile the replica decides, and another one joins.
 func TestStrangersHoldConnections(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Start(2, secret(ours))
 		s.Settle()
@@ -49,6 +50,7 @@ func TestStrangersHoldConnections(t *testing.T) {
 // One replica gets 40,000 requests for a key within 4 ms, more than the queue to the owner takes.
 // The owner and a local share of the limit decide, both in time.
 func TestFloodFillsTheQueue(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		const limit = 10_000
 		rule := bucket.MustRule("api", "10000/hour fixed")

@@ -33,6 +33,7 @@ func secret(own string, accept ...string) sim.Option {
 
 // Two clusters have the same seeds by mistake, a replica of each.
 func TestClustersStayApart(t *testing.T) {
+	sim.Long(t)
 	open := func(*cluster.Config) {}
 	billing := func(c *cluster.Config) { c.Cluster = "billing" }
 	for name, clusters := range map[string][2]sim.Option{
@@ -67,6 +68,7 @@ func (n calledNetwork) Dial(ctx context.Context, address string) (net.Conn, erro
 // Staging has the secret and the names of production, and a replica of staging gets the address of a
 // replica that has left production.
 func TestRecycledAddress(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		var calls sync.Map
 		environment := func(name string) sim.Option {
@@ -98,6 +100,7 @@ func TestRecycledAddress(t *testing.T) {
 // A strange host has recorded all datagrams of a cluster, and sends them again: with a wrong bit, cut
 // short, to the sender, to another replica, and later. All replicas drop and count each of them.
 func TestRecordedDatagrams(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		recorded := record(s)
 		time.Sleep(2 * time.Second)
@@ -138,6 +141,7 @@ func TestRecordedDatagrams(t *testing.T) {
 // A strange host has recorded all connections of a cluster, and sends the bytes of both ends again, also
 // with a wrong bit. The replicas close the connections, and nothing else happens.
 func TestRecordedConnections(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		recorded := record(s)
 		rule := bucket.MustRule("api", "10/day")

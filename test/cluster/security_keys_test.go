@@ -16,6 +16,7 @@ import (
 // A cluster has a crash and a split, and logs everything. No log, error or metric has a key or a
 // secret.
 func TestNothingSecretIsTold(t *testing.T) {
+	sim.Long(t)
 	const key = "alice@example.org"
 	sim.Run(t, func(s *sim.Cluster) {
 		told := &sim.Log{}
@@ -58,6 +59,7 @@ func TestNothingSecretIsTold(t *testing.T) {
 // An attacker knows the names of all replicas, and collects keys with the same owner in another
 // cluster. In a cluster with a secret the same keys have different owners.
 func TestCraftedKeys(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		victims := s.Start(3, secret(ours))
 		s.Seeds = []string{"10.0.0.4" + sim.GossipPort}
@@ -85,6 +87,7 @@ func TestCraftedKeys(t *testing.T) {
 // A replica restarts with another DigestKey. The replica takes no partition and doesn't become ready, so a
 // rolling deploy stops, and the other replicas keep the limits.
 func TestAnotherDigestKey(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "10/day")
 		for i := range 50 {

@@ -63,6 +63,7 @@ func withTLS(t *tls.Config) sim.Option {
 // Three rolling restarts replace the secret of a cluster, or its certificates. Meanwhile the owners
 // decide all requests, and charge each token once.
 func TestSecretsChangeUnderLoad(t *testing.T) {
+	sim.Long(t)
 	before, after := newCertificate(t, nil), newCertificate(t, nil)
 	for name, steps := range map[string][]sim.Option{
 		"secret": {secret(ours), secret(ours, theirs), secret(theirs, ours), secret(theirs)},
@@ -137,6 +138,7 @@ func TestStrangeCertificatesAreRejected(t *testing.T) {
 // A strange host takes over the address of a crashed replica, and offers TLS 1.2 and 1.3 in turn. The
 // other replicas begin a handshake, and send no data.
 func TestNothingIsSentInPlainText(t *testing.T) {
+	sim.Long(t)
 	own, strange := newCertificate(t, nil), newCertificate(t, nil)
 	for name, change := range map[string]sim.Option{"secret": secret(ours), "certificates": withTLS(tlsConfig(own, own))} {
 		t.Run(name, func(t *testing.T) {
@@ -172,6 +174,7 @@ func TestNothingIsSentInPlainText(t *testing.T) {
 
 // Datagrams have no certificate. Even so, a replica with an expired certificate must lose its partitions.
 func TestReplicaWithAnExpiredCertificateIsNoMember(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		good := newCertificate(s.T, nil)
 		short := newCertificate(s.T, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Minute) })

@@ -10,6 +10,7 @@ import (
 
 // A setting of any replica holds on all replicas within a second, and on replicas that join later.
 func TestSettingsReachAllReplicas(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 5, func(s *sim.Cluster) {
 		rule, other := bucket.MustRule("api", "2/day; mode shadow"), bucket.MustRule("other", "1/day")
 		capacity := func(want int64) {

@@ -38,6 +38,7 @@ var operations = map[string]func(context.Context, *sim.Replica, *bucket.Rule, st
 // A blocked key gets a denial or the context's error with every deadline, also if a link is cut or
 // the partition is moving.
 func TestNoDeadlineGetsPastABlock(t *testing.T) {
+	sim.Long(t)
 	for name, happen := range map[string]func(*sim.Cluster){
 		"calm":     func(*sim.Cluster) {},
 		"cut link": func(s *sim.Cluster) { s.Net.Cut(s.Replicas[0].Host, s.Replicas[1].Host) },
@@ -128,6 +129,7 @@ func (p pausing) Done() <-chan struct{} {
 
 // The asker's process is throttled while it asks. The others are healthy, so the policy must not decide.
 func TestAskerStandsStill(t *testing.T) {
+	sim.Long(t)
 	for _, pause := range []time.Duration{45 * time.Millisecond, 70 * time.Millisecond} {
 		t.Run(pause.String(), func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -156,6 +158,7 @@ func TestAskerStandsStill(t *testing.T) {
 
 // Settle and Refund return within RequestTimeout, whatever has happened to the owner.
 func TestSettlementsDontHoldTheResponse(t *testing.T) {
+	sim.Long(t)
 	for name, happen := range map[string]func(*sim.Cluster){
 		"owner killed":  func(s *sim.Cluster) { s.Kill(s.Replicas[1]) },
 		"owner crashed": func(s *sim.Cluster) { s.Crash(s.Replicas[1]) },
@@ -214,6 +217,7 @@ func TestRefundEndsInTheBackground(t *testing.T) {
 
 // A degraded charge is final: it can rise, but not fall. The metric counts what was ignored.
 func TestDegradedChargeIsFinal(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule, asker, owner := bucket.MustRule("api", "10/day"), s.Replicas[0], s.Replicas[1]
 		for n, cost := range []int64{0, 2, 5, 8} {

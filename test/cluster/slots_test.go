@@ -30,6 +30,7 @@ func acquire(s *sim.Cluster, rule *bucket.Rule, key string) (releases []func()) 
 // The slots of running requests stay taken while the members change. The slots of a replica that
 // has ended are free after some seconds.
 func TestSlotsOutliveTheirOwner(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		name   string
 		change func(s *sim.Cluster)
@@ -114,6 +115,7 @@ func (j *jobs) end(r *sim.Replica) {
 
 // One slot is never used twice, and not free for long, while the members change.
 func TestWaitingOutlivesTheOwner(t *testing.T) {
+	sim.Long(t)
 	const messages = 5 * time.Millisecond // until the next caller hears of a free slot
 	for _, tt := range []struct {
 		name   string
@@ -157,6 +159,7 @@ func TestWaitingOutlivesTheOwner(t *testing.T) {
 // For slots, a cut link to the owner counts as a silent owner: the failure policy decides, and
 // AcquireWait waits until the link is back.
 func TestSlotsWithoutAConnectionToTheOwner(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule, asker, began := bucket.MustRule("export", "1 concurrent; policy deny"), s.Replicas[1], time.Now()
 		key := s.Replicas[0].KeyOf(rule, 0)

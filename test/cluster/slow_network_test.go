@@ -12,6 +12,7 @@ import (
 
 // The owner decides if its answer comes by the deadline, also while many callers ask.
 func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
+	sim.Long(t)
 	rule := bucket.MustRule("api", "50/day")
 	for _, replicas := range []int{2, 4} {
 		for _, oneWay := range []time.Duration{13 * time.Millisecond, 22 * time.Millisecond} {
@@ -46,6 +47,7 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 // Each token that passed is charged once, in whatever order the reports arrive. A request that one
 // replica admits and another denies may be charged too, but that must stay rare.
 func TestOwnerAndStandbyDecide(t *testing.T) {
+	sim.Long(t)
 	rule := bucket.MustRule("api", "50/day")
 	for seed := range 5 {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -88,6 +90,7 @@ func TestOwnerAndStandbyDecide(t *testing.T) {
 // refund until an answer comes, and the refund must have one effect. If Refund returns an error, the
 // refund may be lost.
 func TestRefundOnSlowNetwork(t *testing.T) {
+	sim.Long(t)
 	rule := bucket.MustRule("api", "20/day")
 	for _, oneWay := range []time.Duration{5 * time.Millisecond, 15 * time.Millisecond, 30 * time.Millisecond} {
 		t.Run(oneWay.String(), func(t *testing.T) {
@@ -111,6 +114,7 @@ func TestRefundOnSlowNetwork(t *testing.T) {
 
 // The same goes for requests: a request that was denied without the owner must not be charged.
 func TestDenialOnSlowNetwork(t *testing.T) {
+	sim.Long(t)
 	for _, policy := range []bucket.FailurePolicy{bucket.LocalShare, bucket.Deny} {
 		t.Run(fmt.Sprint(policy), func(t *testing.T) {
 			rule := bucket.MustRule("api", "100/day", bucket.WithFailurePolicy(policy))

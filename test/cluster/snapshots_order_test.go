@@ -85,6 +85,7 @@ func TestUnrelatedSnapshotsAreMerged(t *testing.T) {
 
 // The replica with the old snapshots starts first, and stays the owner of some partitions.
 func TestSnapshotsOfFormerOwner(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		old, latest, keys := &mount{disk: newDisk()}, newDisk(), keysOf(60)
 		reset, charged, meanwhile := keys[:20], keys[20:40], keys[40:]

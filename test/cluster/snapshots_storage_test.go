@@ -101,6 +101,7 @@ func closeAll(s *sim.Cluster) error {
 
 // Whatever the storage does, Close has saved all changes, or returns an error.
 func TestCloseSavesOrFails(t *testing.T) {
+	sim.Long(t)
 	for name, tt := range map[string]struct {
 		trouble trouble
 		saves   bool
@@ -146,6 +147,7 @@ func TestCloseSavesOrFails(t *testing.T) {
 
 // A name that can't be deleted or loaded holds up no other name, no save, and no start.
 func TestTroubleWithOneName(t *testing.T) {
+	sim.Long(t)
 	const first = ` shoal-\w+-00-1$` // of each process
 	for name, tt := range map[string]struct {
 		trouble  trouble

@@ -118,6 +118,7 @@ func wantLeft(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string, wan
 }
 
 func TestStandaloneReplicaKeepsQuotas(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		folder := cluster.Dir(t.TempDir())
 		r := startSaved(s, folder)
@@ -167,6 +168,7 @@ func endAll(s *sim.Cluster, mounts []*mount, kill bool) {
 }
 
 func TestQuotasOutliveRestartOfAll(t *testing.T) {
+	sim.Long(t)
 	for _, kill := range []bool{false, true} {
 		t.Run(fmt.Sprint("kill ", kill), func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
@@ -200,6 +202,7 @@ func TestQuotasOutliveRestartOfAll(t *testing.T) {
 // Pods of a StatefulSet start in order: the next starts when the last is ready. So the first owns all
 // partitions for a while, and knows only its own snapshots.
 func TestEachReplicaHasADisk(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		disks, keys := []*disk{newDisk(), newDisk(), newDisk()}, keysOf(40)
 		for run, atOnce := range []bool{true, false, false} {
@@ -248,6 +251,7 @@ func TestTwoStandaloneProcessesWithOneDir(t *testing.T) {
 }
 
 func TestSnapshotsInRollingRestart(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		shared := newDisk()
 		s.Start(3, saved(shared))
@@ -276,6 +280,7 @@ func TestSnapshotsInRollingRestart(t *testing.T) {
 }
 
 func TestSettingsOutliveRestartOfAll(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		shared := newDisk()
 		s.Start(3, saved(shared))

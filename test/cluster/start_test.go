@@ -125,6 +125,7 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 // Most seeds are silent. The replica must try all seeds before the replica counts alone, also if the first
 // lookups fail.
 func TestStaleSeeds(t *testing.T) {
+	sim.Long(t)
 	for _, knownAfter := range []time.Duration{0, time.Second} {
 		t.Run(fmt.Sprint("known after ", knownAfter), func(t *testing.T) {
 			sim.RunReplicas(t, 1, func(s *sim.Cluster) {

@@ -66,6 +66,7 @@ func (q *queue) check(most int, span time.Duration) {
 
 // In any order of arrivals, cancellations, refunds and blocks, the turns keep the limit, and none is in a block.
 func TestTurnIsGivenOnce(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		limit string
 		most  int // turns
@@ -159,6 +160,7 @@ func TestTurnsAfterAChangeOfTheLimit(t *testing.T) {
 
 // If all callers give up, in whichever order and on whichever replicas, no queue is left, and no quota is lost.
 func TestCancelledQueueLeavesNothing(t *testing.T) {
+	sim.Long(t)
 	for _, text := range []string{"1/minute burst 1", "1/minute leaky burst 100", "1/minute fixed", "1/minute sliding", "1/minute burst 1; 31/day fixed"} {
 		t.Run(text, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -186,6 +188,7 @@ func TestCancelledQueueLeavesNothing(t *testing.T) {
 
 // Close ends every kind of wait at once, and no later one begins.
 func TestCloseEndsEveryWait(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		rule      string
 		isBlocked bool
@@ -232,6 +235,7 @@ func TestCloseEndsEveryWait(t *testing.T) {
 
 // However short a caller's deadline or patience is, the failure policy doesn't admit it.
 func TestHurriedCallerGetsNoPolicy(t *testing.T) {
+	sim.Long(t)
 	for _, policy := range []string{"allow", "local share"} {
 		t.Run(policy, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {

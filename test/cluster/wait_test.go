@@ -50,6 +50,7 @@ func (w *waiters) all() (all []time.Time) {
 // Each replica gets an equal share of the turns, and every token is used, while a replica joins and the
 // owner of the key leaves.
 func TestWaitersGetEqualShares(t *testing.T) {
+	sim.Long(t)
 	for _, text := range []string{"10/second burst 1", "10/second", "10/second sliding", "10/second leaky"} {
 		t.Run(text, func(t *testing.T) {
 			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
@@ -104,6 +105,7 @@ func TestCanceledWait(t *testing.T) {
 
 // During a block nobody has a turn, and afterwards the turns follow the limit again.
 func TestBlockHoldsWaitersBack(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule, began := bucket.MustRule("provider", "10/second burst 1"), time.Now()
 		key := s.Replicas[2].KeyOf(rule, 0)
@@ -132,6 +134,7 @@ func TestBlockHoldsWaitersBack(t *testing.T) {
 // However many callers of low priority wait, the others have their turns at once. The callers of low
 // priority get the rest.
 func TestWaitWithLowPriority(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule, began := bucket.MustRule("provider", "10/second"), time.Now()
 		key := s.Replicas[2].KeyOf(rule, 0)

@@ -25,6 +25,7 @@ type kind struct {
 const (
 	cutLink      = "cut link"
 	oneWayLink   = "one-way link"
+	resetLink    = "reset streams"
 	split        = "split"
 	smallReplica = "small replica"
 	closeAll     = "close all"
@@ -48,8 +49,9 @@ var kinds = []kind{
 
 	{cutLink, 4, drawLink, breakLink((*simnet.Net).Cut)},
 	{oneWayLink, 3, drawLink, breakLink((*simnet.Net).CutOneWay)},
-	{"reset streams", 3, func(d *drawing) (Event, bool) { return Event{Nodes: d.some(2)}, true }, resetStreams},
+	{resetLink, 3, func(d *drawing) (Event, bool) { return Event{Nodes: d.some(2)}, true }, resetStreams},
 	{"silent streams", 3, func(d *drawing) (Event, bool) { return d.lasting(d.group(), 3*time.Second) }, silenceStreams},
+	{"all silent", 1, func(d *drawing) (Event, bool) { return d.lasting(nil, 3*time.Second) }, silenceAll},
 	{"lost packets", 2, func(d *drawing) (Event, bool) { return d.lasting(nil, 4*time.Second) }, losePackets},
 	{split, 5, func(d *drawing) (Event, bool) { return d.lasting(d.group(), 6*time.Second) }, splitOff},
 	{"flapping", 2, func(d *drawing) (Event, bool) { return d.lasting(d.some(1), 2*time.Second) }, flap},
@@ -214,6 +216,15 @@ func isolate(r *round, e Event, cut func(a, b *simnet.Host)) {
 
 func silenceStreams(r *round, e Event) { isolate(r, e, r.sim.Net.Hush) }
 func splitOff(r *round, e Event)       { isolate(r, e, r.sim.Net.Cut) }
+
+func silenceAll(r *round, e Event) {
+	r.record(e, promise.SilentOwner)
+	concurrently(r.living(), func(p *process) {
+		r.eachLink([]*process{p}, r.sim.Net.Hush)
+		time.Sleep(e.For)
+		r.eachLink([]*process{p}, r.sim.Net.Heal)
+	})
+}
 
 func flap(r *round, e Event) {
 	for range 3 {

@@ -142,7 +142,7 @@ func (r *round) facts(k *key, since time.Duration, e *episode) promise.Facts {
 
 // situationOf returns the row of a fault for a key, in view of the other faults of the episode.
 func (e *episode) situationOf(f *fault, k *key) promise.Situation {
-	isLink := f.Kind == cutLink || f.Kind == oneWayLink || f.Kind == "reset streams"
+	isLink := f.Kind == cutLink || f.Kind == oneWayLink || f.Kind == resetLink
 	switch {
 	case isLink && (len(e.faults) > 1 || !f.hasDetour || k.isSlot()):
 		return promise.SilentOwner

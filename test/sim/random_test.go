@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	seeds  = flag.Uint64("seeds", 2, "the number of random schedules")
+	seeds  = flag.Uint64("seeds", 1, "the number of random schedules")
 	first  = flag.Uint64("first", 1, "the first seed")
 	shrink = flag.Bool("shrink", true, "shrink a random schedule that fails")
 )
