@@ -16,7 +16,7 @@ import (
 const afterTime = time.Second + promise.DenialTime
 
 // lossWarning matches the line with which a replica reports lost buckets.
-var lossWarning = regexp.MustCompile(`level=(WARN|ERROR) msg="[^"]*(without a(ny)? copy|(buckets|counts) (\w+ )*lost|lost (\w+ )*(buckets|counts))`)
+var lossWarning = regexp.MustCompile(`level=(WARN|ERROR) msg="[^"]*lost their counts`)
 
 // trial is the check of one key, after the cluster has become calm again.
 type trial struct {

@@ -121,12 +121,35 @@ func (r *round) look(e *episode) {
 		}
 		e.placements[view].seenBy[p.Name()] = true
 
-		isMissing := func(other *process) bool { return !slices.Contains(names, other.Name()) }
-		if slices.Contains(established, p) && slices.ContainsFunc(established, isMissing) {
-			e.divided = true
+		for _, other := range established {
+			if slices.Contains(established, p) && !slices.Contains(names, other.Name()) {
+				r.noteDivision(e, p, other)
+			}
 		}
 	}
 }
+
+// noteDivision notes that a replica has given up a living one.
+//
+// A replica that was cut off has taken all others for dead. When it returns, its gossip can make two
+// healthy replicas give each other up for a moment. That is a short split of its own.
+func (r *round) noteDivision(e *episode, by, givenUp *process) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e.divided = true
+	silences := slices.DeleteFunc(slices.Clone(e.faults), func(f *fault) bool { return f.situation != promise.SilentOwner })
+	explains := func(f *fault) bool { return f.hits(givenUp.Name()) || f.hits(by.Name()) && f.Kind != rumor }
+	if len(silences) == 0 || slices.ContainsFunc(silences, explains) {
+		return
+	}
+	began := r.now() - lookInterval
+	e.faults = append(e.faults, &fault{
+		Event: Event{Kind: rumor, Nodes: []int{givenUp.number}}, situation: promise.SilentOwner, began: began, ended: began,
+	})
+}
+
+// rumor is the kind of the fault that noteDivision records.
+const rumor = "false rumor of a crash"
 
 // place returns the placement in the present view of a process.
 func (r *round) place(p *process) *placement {
