@@ -38,7 +38,9 @@ const minRun = 8
 // looksTyped reports whether a person may have made a secret up: the secret has a telling word, or a run.
 func looksTyped(secret []byte) bool {
 	for i, run := 1, 1; i < len(secret); i++ {
-		if run++; secret[i] != secret[i-1]+1 {
+		if secret[i] == secret[i-1]+1 {
+			run++
+		} else {
 			run = 1
 		}
 		if run == minRun {

@@ -16,7 +16,7 @@ func ExampleConfig_kubernetes() {
 		Name:      os.Getenv("POD_NAME"),
 		Cluster:   os.Getenv("POD_NAMESPACE") + "/shop", // replicas of other clusters are ignored
 		Bind:      "0.0.0.0:7946",
-		Advertise: os.Getenv("POD_IP"),
+		Advertise: "[" + os.Getenv("POD_IP") + "]",
 		Seeds:     []string{"shop-peers"},      // the headless Service
 		Secret:    []byte(os.Getenv("SECRET")), // from: openssl rand -base64 32
 		Log:       slog.Default(),

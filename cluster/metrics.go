@@ -213,7 +213,7 @@ func (n *Node) count(r *request, key string, a answer, d *bucket.Decision) {
 	}
 }
 
-// Metrics returns a snapshot. The cost is a fraction of a millisecond.
+// Metrics returns the present numbers. The cost is a fraction of a millisecond.
 func (n *Node) Metrics() Metrics {
 	m := Metrics{
 		Name: n.Name(), Cluster: n.config.Cluster, Ready: n.Ready(), Members: 1,

@@ -1,8 +1,6 @@
 package transport
 
 import (
-	"sync"
-
 	"google.golang.org/grpc/mem"
 )
 
@@ -14,62 +12,39 @@ type message struct {
 
 // frameCodec passes the bytes of frames through. The bytes are a protobuf message already, so
 // the content type is proto.
-type frameCodec struct{ pool *bufferPool }
+type frameCodec struct{}
 
 func (frameCodec) Name() string { return "proto" }
 
-func (c frameCodec) Marshal(v any) (mem.BufferSlice, error) {
-	return mem.BufferSlice{mem.NewBuffer(v.(*message).out, c.pool)}, nil
+func (frameCodec) Marshal(v any) (mem.BufferSlice, error) {
+	return mem.BufferSlice{mem.NewBuffer(v.(*message).out, mem.DefaultBufferPool())}, nil
 }
 
-func (c frameCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	v.(*message).in = data.MaterializeToBuffer(c.pool)
+func (frameCodec) Unmarshal(data mem.BufferSlice, v any) error {
+	v.(*message).in = data.MaterializeToBuffer(mem.DefaultBufferPool())
 	return nil
 }
 
-// bufferPool recycles buffers for frames. The pool of gRPC clears buffers of 32 KiB and more
-// at each use; frames overwrite all bytes, so this pool doesn't.
-type bufferPool struct{ classes [4]sync.Pool }
-
-// minBuffer is the size of the buffers in the first class. Each class has four times the size
-// of the class before.
+// minBuffer is the least capacity of a frame's buffer. gRPC doesn't return small buffers to the pool.
 const minBuffer = 4 << 10
 
-// Get returns a buffer of the given length with arbitrary contents.
-func (p *bufferPool) Get(length int) *[]byte {
-	for i, size := 0, minBuffer; i < len(p.classes); i, size = i+1, 4*size {
-		if length > size {
-			continue
-		}
-		if b, ok := p.classes[i].Get().(*[]byte); ok {
-			*b = (*b)[:length]
-			return b
-		}
-		b := make([]byte, length, size)
-		return &b
-	}
-	b := make([]byte, length)
-	return &b
+// newBuffer returns a buffer of the given length from gRPC's pool.
+func newBuffer(length int) *[]byte {
+	b := mem.DefaultBufferPool().Get(max(length, minBuffer))
+	*b = (*b)[:length]
+	return b
 }
 
-// grow returns a buffer with the contents of b and room for n more bytes. b belongs to the pool
-// afterwards, unless b had the room.
-func (p *bufferPool) grow(b *[]byte, n int) *[]byte {
+func freeBuffer(b *[]byte) { mem.DefaultBufferPool().Put(b) }
+
+// growBuffer returns a buffer with the contents of b and room for n more bytes. Unless b had the
+// room, it is freed.
+func growBuffer(b *[]byte, n int) *[]byte {
 	if cap(*b)-len(*b) >= n {
 		return b
 	}
-	longer := p.Get(len(*b) + n)
+	longer := newBuffer(len(*b) + n)
 	*longer = (*longer)[:copy(*longer, *b)]
-	p.Put(b)
+	freeBuffer(b)
 	return longer
-}
-
-// Put takes back a buffer.
-func (p *bufferPool) Put(b *[]byte) {
-	for i, size := 0, minBuffer; i < len(p.classes); i, size = i+1, 4*size {
-		if cap(*b) == size {
-			p.classes[i].Put(b)
-			return
-		}
-	}
 }

@@ -39,15 +39,14 @@ const maxLeft = time.Hour
 
 // requestFrame is a frame of requests that is being written.
 type requestFrame struct {
-	pool   *bufferPool
 	buf    *[]byte
 	count  int
 	expire int64 // the latest expiry of all requests
 	rules  []*limit.Rule
 }
 
-func newRequestFrame(pool *bufferPool) *requestFrame {
-	return &requestFrame{pool: pool, buf: pool.Get(envelopeBytes + requestsHeader)}
+func newRequestFrame() *requestFrame {
+	return &requestFrame{buf: newBuffer(envelopeBytes + requestsHeader)}
 }
 
 // add appends a request, and reports whether the frame had room. The frame has the request's ID
@@ -62,7 +61,7 @@ func (f *requestFrame) add(w waiter, hasID bool) bool {
 	hasDetails := hasID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0 || r.BlockFor != 0
 	flags := flagIf(hasDetails, flagDetails) | flagIf(c.Standby, flagStandby) |
 		flagIf(r.AtMost, flagAtMost) | flagIf(r.Receipt.IsTurn, flagTurn)
-	f.buf = f.pool.grow(f.buf, maxRequestBytes)
+	f.buf = growBuffer(f.buf, maxRequestBytes)
 	b := *f.buf
 	b = binary.BigEndian.AppendUint64(b, r.Digest.Hi)
 	b = binary.BigEndian.AppendUint64(b, r.Digest.Lo)

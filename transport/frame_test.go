@@ -55,7 +55,7 @@ func randomCall(rng *rand.Rand, rules []*limit.Rule) *Exchange {
 // writeFrame writes a frame from incarnation 1 to 2 with all calls that fit. Call i has the number
 // last-i, and expires i nanoseconds after now.
 func writeFrame(calls []*Exchange, last uint64, now int64) (frame []byte, written int) {
-	f := newRequestFrame(new(bufferPool))
+	f := newRequestFrame()
 	for i, c := range calls {
 		w := waiter{call: c, number: last - uint64(i), expire: now + int64(i)}
 		hasID := c.ID != ID{}

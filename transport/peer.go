@@ -38,8 +38,7 @@ type PeerConfig struct {
 // Peer is the connection to another replica. A Peer is safe for concurrent use.
 type Peer struct {
 	config  PeerConfig
-	silence int64 // PeerConfig.Silence
-	buffers bufferPool
+	silence int64           // PeerConfig.Silence
 	ctx     context.Context // done after Close
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
@@ -151,7 +150,8 @@ func (p *Peer) Alive() bool {
 	now := p.config.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.stream != nil && (len(p.sent) == 0 || now-p.heard <= 3*p.silence)
+	isOverdue := len(p.sent) > 0 && now-p.heard > 3*p.silence
+	return p.stream != nil && !isOverdue
 }
 
 // SilentSince returns the time since which the peer owes an answer or can't be reached, on the

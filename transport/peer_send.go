@@ -57,7 +57,7 @@ func (p *Peer) write(w waiter) {
 	if n := len(p.queue); n > 0 && p.queue[n-1].add(w, hasID) {
 		return
 	}
-	f := newRequestFrame(&p.buffers)
+	f := newRequestFrame()
 	f.add(w, hasID)
 	p.queue = append(p.queue, f)
 }
@@ -109,7 +109,7 @@ func (p *Peer) next(now int64) (grpc.ClientStream, *[]byte) {
 	defer p.mu.Unlock()
 	p.sending = false
 	for len(p.queue) > 0 && p.queue[0].expire <= now { // nobody waits for the answers
-		p.buffers.Put(p.dequeue().buf)
+		freeBuffer(p.dequeue().buf)
 	}
 	if !p.claim() {
 		return nil, nil

@@ -38,7 +38,6 @@ type Server struct {
 	self     uint64 // the incarnation of this replica
 	identify func(*peer.Peer) uint64
 	grpc     *grpc.Server
-	buffers  bufferPool
 	calls    Exchanges // of requests that are passed on
 }
 
@@ -48,7 +47,7 @@ func NewServer(h Handler, answers *Answers, self uint64, admit credentials.Trans
 	s := &Server{handler: h, answers: answers, self: self, identify: identify}
 	s.grpc = grpc.NewServer(
 		grpc.Creds(admit),
-		grpc.ForceServerCodecV2(frameCodec{&s.buffers}),
+		grpc.ForceServerCodecV2(frameCodec{}),
 		grpc.StaticStreamWindowSize(windowBytes),
 		grpc.StaticConnWindowSize(windowBytes),
 		grpc.MaxRecvMsgSize(maxCallFrame),

@@ -51,7 +51,7 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 	}
 	now := s.handler.Now()
 	late := s.delay.measure(s.reader.sent, now)
-	frame = s.buffers.Get(answersStart + s.reader.count*answerBytes)
+	frame = newBuffer(answersStart + s.reader.count*answerBytes)
 	answers := (*frame)[:answersStart]
 	defer s.unlock()
 	for s.reader.count > 0 {
@@ -150,7 +150,7 @@ func (s *Server) askOwner(owner *Peer, c *Exchange, expire int64) (e encodedAnsw
 }
 
 func (s *serverStream) sendLate(version uint8, number uint64, e *encodedAnswer) {
-	frame := s.buffers.Get(answersStart + answerBytes)
+	frame := newBuffer(answersStart + answerBytes)
 	*frame = appendAnswer((*frame)[:answersStart], number, e)
 	sealAnswers(*frame, version, false)
 	s.send(frame)

@@ -166,7 +166,7 @@ func TestKubernetesFile(t *testing.T) {
 	pod := set.Template.Spec
 	c := pod.Containers[0]
 	r, _ := parseCommand(t, c.Args, "10.1.2.3")
-	if v6, _ := parseCommand(t, c.Args, "fd00::3"); v6.cluster.Advertise != "fd00::3" {
+	if v6, _ := parseCommand(t, c.Args, "[fd00::3]"); v6.cluster.Advertise != "fd00::3" {
 		t.Errorf("an IPv6 pod advertises %s", v6.cluster.Advertise)
 	}
 
@@ -198,7 +198,7 @@ func TestKubernetesFile(t *testing.T) {
 	if r.cluster.Cluster != "staging/shoal" {
 		t.Errorf("the cluster %q is not named after the namespace and the service", r.cluster.Cluster)
 	}
-	if r.cluster.Advertise != "10.1.2.3" || r.cluster.Name != "shoal-0" {
+	if r.cluster.Advertise != "[10.1.2.3]" || r.cluster.Name != "shoal-0" {
 		t.Errorf("name %s, advertised address %s", r.cluster.Name, r.cluster.Advertise)
 	}
 

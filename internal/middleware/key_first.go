@@ -24,10 +24,10 @@ func FirstOf[R any](keys []Key[R], contextOf func(R) context.Context) Key[R] {
 		// A typing error must not lead an operator to the bucket of the next function.
 		return first(ofValues, v, func(_ int, err error) bool { return errors.Is(err, ErrNoKey) })
 	}
-	histories := make([]history, len(keys))
+	records := make([]trackRecord, len(keys))
 	return Key[R]{Source: source, Of: func(r R) (string, error) {
 		return first(ofRequest, r, func(i int, err error) bool {
-			if histories[i].isNewMistake(err) {
+			if records[i].isNewMistake(err) {
 				logOf[R](contextOf(r)).Warn("shoal: a key function in FirstOf fails, or has never found a key; check the function, and return ErrNoKey for a request without a key", "place", i, "error", err)
 			}
 			return true
@@ -64,14 +64,14 @@ func logOf[R any](ctx context.Context) *slog.Logger {
 	return slog.Default()
 }
 
-// history has the results of one key function.
-type history struct {
+// trackRecord has the results of one key function.
+type trackRecord struct {
 	hadKey, reported atomic.Bool
 	misses           atomic.Int64
 }
 
 // isNewMistake notes the result of a call, and is true once at most.
-func (h *history) isNewMistake(err error) bool {
+func (h *trackRecord) isNewMistake(err error) bool {
 	if err == nil && !h.hadKey.Load() { // a write for each request would slow down other cores
 		h.hadKey.Store(true)
 	}

@@ -27,7 +27,7 @@ type Stats struct {
 	Lost     int64 // buckets of copies that found no room: after a crash the keys get one burst more
 }
 
-// Stats returns a snapshot. It locks each of 256 shards for some nanoseconds.
+// Stats returns the present numbers. It locks each of 256 shards for some nanoseconds.
 func (s *Store) Stats() Stats {
 	stats := Stats{MaxBytes: s.shardBytes * shardCount}
 	for i := range s.shards {

@@ -31,7 +31,12 @@ type Member struct {
 
 // Reachable reports whether the member answers. The local replica is always reachable, and a nil
 // Member is never reachable.
-func (m *Member) Reachable() bool { return m != nil && (m.Peer == nil || m.Peer.Alive()) }
+func (m *Member) Reachable() bool {
+	if m == nil {
+		return false
+	}
+	return m.Peer == nil || m.Peer.Alive()
+}
 
 // newerThan orders incarnations of one name. Equal generations are unlikely; then the id
 // decides.

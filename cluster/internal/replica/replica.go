@@ -1,4 +1,4 @@
-// Package replica has the two terms that all parts of a cluster share: the [Incarnation] of a
+// Package replica has the two types that all parts of a cluster share: the [Incarnation] of a
 // replica, and its [View] of the cluster. It has no clock, no lock and no I/O.
 package replica
 

@@ -73,7 +73,7 @@ spec:
             - -cluster=$(POD_NAMESPACE)/shoal # so environments with the same Secret stay apart
             - -http=:8080
             - -bind=:7946
-            - -advertise=$(POD_IP) # IPv4 or IPv6
+            - -advertise=[$(POD_IP)] # IPv4 or IPv6
             - -seeds=shoal-peers:7946
             - -secret-file=/etc/shoal/secret
             # Behind an ingress, add the networks of the ingress:
