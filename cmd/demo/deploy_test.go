@@ -166,7 +166,7 @@ func TestKubernetesFile(t *testing.T) {
 	pod := set.Template.Spec
 	c := pod.Containers[0]
 	r, _ := parseCommand(t, c.Args, "10.1.2.3")
-	if v6, _ := parseCommand(t, c.Args, "[fd00::3]"); v6.cluster.Advertise != "fd00::3" {
+	if v6, _ := parseCommand(t, c.Args, "fd00::3"); v6.cluster.Advertise != "[fd00::3]" {
 		t.Errorf("an IPv6 pod advertises %s", v6.cluster.Advertise)
 	}
 
