@@ -8,22 +8,22 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// faults explains each wrong field of the limit, with a remedy. Package limit decides whether a
+// problems explains each wrong field of the limit, with a remedy. Package limit decides whether a
 // limit is valid, but its errors are for programmers.
-func (l Limit) faults() (faults []string) {
+func (l Limit) problems() (problems []string) {
 	if _, err := limit.New(l.spec()); err == nil {
 		return nil
 	}
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
-			faults = append(faults, fmt.Sprintf(format, args...))
+			problems = append(problems, fmt.Sprintf(format, args...))
 		}
 	}
 	check(l.Algorithm <= Concurrent, "field Algorithm is %d; choose TokenBucket, LeakyBucket, FixedWindow, SlidingWindow, SlidingLog or Concurrent", uint8(l.Algorithm))
 	check(l.Count >= 0, "field Count is %d; give at least 0, which denies every request", l.Count)
 	if l.Algorithm == Concurrent {
 		check(l == Limit{Name: l.Name, Algorithm: Concurrent, Count: l.Count}, "a Concurrent limit has no period; leave the fields Per, Burst, Aligned, Calendar, FirstDay and Zone unset")
-		return faults
+		return problems
 	}
 	check(l.Per > 0, "field Per is %v; give a period above 0", l.Per)
 	check(l.Burst >= 0, "field Burst is %d; give at least 1, or 0 for Count", l.Burst)
@@ -40,9 +40,9 @@ func (l Limit) faults() (faults []string) {
 	check(l.FirstDay >= 0 && l.FirstDay <= 31, "field FirstDay is %d; give a day of the month, 1 to 31", l.FirstDay)
 	check(l.FirstDay == 0 || l.Calendar && l.Per == Month, "field FirstDay is set; only a limit with Calendar and a Per of Month has a first day, as in 10/month calendar from 17")
 	check(l.Calendar || l.Zone == "", "field Zone is %q; only a limit with Calendar has a time zone", shorten(l.Zone, 64))
-	check(len(faults) > 0 || l.Algorithm.isBucket(), "field Per is %v; the longest window lasts 73 years", l.Per)
-	check(len(faults) > 0, "%s with a capacity of %d needs more than 146 years to become full; lower Per or Burst", l.appendRate(nil), l.Capacity())
-	return faults
+	check(len(problems) > 0 || l.Algorithm.isBucket(), "field Per is %v; the longest window lasts 73 years", l.Per)
+	check(len(problems) > 0, "%s with a capacity of %d needs more than 146 years to become full; lower Per or Burst", l.appendRate(nil), l.Capacity())
+	return problems
 }
 
 // isZone reports whether this machine knows the time zone.

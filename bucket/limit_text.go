@@ -75,7 +75,7 @@ func (l Limit) MarshalText() ([]byte, error) {
 	if l.Name != "" {
 		return nil, fmt.Errorf("bucket: limit %q: field Name has no place in the text of a limit; leave the field empty, or write a Rule", l.Name)
 	}
-	if faults := l.faults(); faults != nil {
+	if faults := l.problems(); faults != nil {
 		return nil, fmt.Errorf("bucket: limit %q: %s", l.text(), strings.Join(faults, "\n"))
 	}
 	return []byte(l.text()), nil

@@ -22,9 +22,12 @@ const (
 // for UnmarshalText or Set.
 //
 // Two rules with the same name share their buckets, in one process and between replicas. Within
-// a rule, the Name of a limit identifies its buckets. For limits without a Name, the algorithm and
-// the order do. The numbers of a limit are not part of the identity, so a changed limit keeps the
-// consumption.
+// a rule, a limit is identified by its Name, or without a Name by its Algorithm and Per. So
+// adding, removing or reordering limits leaves the others alone, and a limit keeps the usage of its keys
+// when its Count or Burst changes. To keep it when Per or Algorithm changes, the limit needs a Name.
+//
+// A lower limit creates no debt. A key that has used more than the new limit allows is denied, and gets
+// its tokens back as fast as the faster of the two limits gives them.
 type Rule struct {
 	compiledRule
 	name      string

@@ -25,10 +25,10 @@ func TestNewRuleErrors(t *testing.T) {
 		limits []bucket.Limit
 		faults []string // none: the rule is valid
 	}{
-		"eight limits":             {"r", slices.Repeat([]bucket.Limit{good}, 8), nil},
+		"eight limits":             {"r", []bucket.Limit{per(1, 1), per(1, 2), per(1, 3), per(1, 4), per(1, 5), per(1, 6), per(1, 7), good}, nil},
 		"names of rules":           {"\x00\xff" + long[:254], []bucket.Limit{good}, nil},
-		"names of limits":          {"r", []bucket.Limit{named("a"), named("A"), good, good, named(" ~"), named(long[:64])}, nil},
-		"the slowest buckets":      {"r", []bucket.Limit{burst(1, 0, 1<<62), burst(2, 4, 1<<61), burst(math.MaxInt64, math.MaxInt64, 1<<62)}, nil},
+		"names of limits":          {"r", []bucket.Limit{named("a"), named("A"), good, named(" ~"), named(long[:64])}, nil},
+		"the slowest buckets":      {"r", []bucket.Limit{burst(1, 0, 1<<62), burst(2, 4, 1<<61), burst(math.MaxInt64, math.MaxInt64, 1<<62-1)}, nil},
 		"nothing, with any burst":  {"r", []bucket.Limit{burst(0, math.MaxInt64, math.MaxInt64)}, nil},
 		"no name":                  {"", []bucket.Limit{good}, []string{"the name is empty"}},
 		"a long name":              {long[:257], []bucket.Limit{good}, []string{"257 bytes; give at most 256"}},
@@ -109,7 +109,8 @@ func TestMustRulePanics(t *testing.T) {
 	}
 }
 
-// A limit keeps its identity when its numbers, its place or the rule's name change.
+// A limit keeps its identity when its count, its place or its neighbours change. With a name it keeps
+// it in every case.
 func TestIdentities(t *testing.T) {
 	identities := func(text string) (ids []uint64) {
 		for _, part := range opaque.Rule(bucket.MustRule("r", text)).Compiled.Parts {
@@ -117,12 +118,12 @@ func TestIdentities(t *testing.T) {
 		}
 		return ids
 	}
-	base := identities("5/second; 6/second; 7/hour fixed; a = 8/day; penalty 9/hour; penalty 10/hour fixed")
+	base := identities("5/second; 6/minute; 7/hour fixed; a = 8/day; penalty 9/hour; penalty 10/hour fixed")
 	for text, places := range map[string][]int{
-		"1/minute burst 3; 2/year":                   {0, 1},
-		"1/hour fixed; 2/second; 3/second; a=1/hour": {2, 0, 1, 3},
-		"a = 1/hour sliding; 1/day":                  {3, 0},
-		"1/day; penalty 1/hour fixed; penalty 1/day": {0, 5, 4},
+		"1/minute burst 3; 2 per 1000ms":                 {1, 0},
+		"1/hour fixed aligned; 3/minute; a=1/hour":       {2, 1, 3},
+		"a = 1/hour sliding; 0/second":                   {3, 0},
+		"1/minute; penalty 1/hour fixed; penalty 1/hour": {1, 5, 4},
 	} {
 		for i, id := range identities(text) {
 			if id != base[places[i]] {
@@ -130,12 +131,20 @@ func TestIdentities(t *testing.T) {
 			}
 		}
 	}
+	for _, id := range identities("5/hour; 6/second leaky; 7/hour sliding; b = 8/day; 8/day; penalty 5/second") {
+		if slices.Contains(base, id) {
+			t.Errorf("a new limit has the identity %#x of an old one", id)
+		}
+	}
+	if _, err := bucket.ParseRule("r", "5/second; 9/second burst 1"); err == nil || !strings.Contains(err.Error(), "name one of them") {
+		t.Errorf("two limits with one identity: %v", err)
+	}
 	slices.Sort(base)
 	if len(slices.Compact(base)) != 6 {
 		t.Error("two limits have one identity")
 	}
 	// These numbers are part of the protocol between replicas.
-	if got := identities("5/second; a = 5/second"); !slices.Equal(got, []uint64{0x54e761ac4b1ca3de, 0x96c20860cd93a249}) {
+	if got := identities("5/second; a = 5/second"); !slices.Equal(got, []uint64{0x4dcec479d894b56a, 0x96c20860cd93a249}) {
 		t.Errorf("identities have changed: %#x", got)
 	}
 	// So rules for many tenants share their compiled form between replicas.
@@ -189,5 +198,21 @@ func TestLowPriority(t *testing.T) {
 			}()
 			bucket.MustRule("api", x.text).LowPriority(x.percent)
 		}()
+	}
+}
+
+func TestReplaceKeepsWhatItDoesNotMention(t *testing.T) {
+	rule := bucket.MustRule("r", "5/minute; penalty 20/hour; policy deny; mode shadow")
+	for text, want := range map[string]string{
+		"10/minute":                     "10/minute; penalty 20/hour; policy deny; mode shadow",
+		"1/second; 9/day":               "1/second; 9/day; penalty 20/hour; policy deny; mode shadow",
+		"penalty 3/hour":                "5/minute; penalty 3/hour; policy deny; mode shadow",
+		"penalty none":                  "5/minute; policy deny; mode shadow",
+		"10/minute; policy local share": "10/minute; penalty 20/hour; mode shadow",
+		"mode enforce":                  "5/minute; penalty 20/hour; policy deny",
+	} {
+		if got, err := rule.Replace(text); err != nil || got.Text() != bucket.MustRule("r", want).Text() {
+			t.Errorf("%s: %v, %v", text, got, err)
+		}
 	}
 }

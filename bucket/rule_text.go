@@ -20,21 +20,29 @@ func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, l := range p.penalties {
+		p.opts = append(p.opts, WithPenalty(l))
+	}
 	return NewRule(name, p.limits, append(p.opts, opts...)...)
 }
 
-// Replace returns the rule with other limits and settings, of a text for ParseRule. A text without
-// limits, such as "mode shadow", changes nothing else. Both rules share their buckets.
+// Replace returns the rule with the changes in a text for ParseRule. What the text doesn't mention
+// stays: its limits replace all limits, its penalties all penalties, and so do a policy and a mode.
+// "penalty none" removes the penalties. Both rules share their buckets.
 func (r *Rule) Replace(text string) (*Rule, error) {
 	p, err := parseParts(r.name, text)
 	if err != nil {
 		return nil, err
 	}
-	next := *r
-	if len(p.limits) > 0 {
-		next.limits, next.penalties, next.policy = p.limits, 0, LocalShare
+	limits, penalties := p.limits, p.penalties
+	if len(limits) == 0 {
+		limits = r.Limits()
 	}
-	next.limits = slices.Clip(next.limits) // a penalty needs a new array
+	if len(penalties) == 0 && !p.hasNoPenalty {
+		penalties = r.Penalties()
+	}
+	next := *r
+	next.limits, next.penalties = slices.Concat(limits, penalties), len(penalties)
 	if p.hasMode {
 		next.mode = new(atomic.Uint32)
 	}
@@ -53,7 +61,8 @@ func parseParts(name, text string) (p ruleParser, err error) {
 
 // ruleParser collects the parts of a rule. After an error, the parts serve only to find further faults.
 type ruleParser struct {
-	limits             []Limit
+	limits, penalties  []Limit
+	hasNoPenalty       bool // the text has "penalty none"
 	opts               []RuleOption
 	hasPolicy, hasMode bool
 }
@@ -82,8 +91,12 @@ func (p *ruleParser) parse(part string) error {
 		p.hasMode = true
 		p.opts = append(p.opts, WithMode(mode))
 	case "penalty":
+		if strings.EqualFold(rest, "none") {
+			p.hasNoPenalty = true
+			return nil
+		}
 		l, err := parseNamedLimit(rest)
-		p.opts = append(p.opts, WithPenalty(l))
+		p.penalties = append(p.penalties, l)
 		return err
 	default:
 		l, err := parseNamedLimit(part)

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,6 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/settings"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
@@ -40,8 +39,10 @@ func (n *Node) SetMode(rule *bucket.Rule, mode bucket.Mode, by string) error {
 	switch {
 	case err != nil:
 		return err
+	case rule != nil && isEmpty(rule):
+		return ErrNilRule
 	case rule != nil:
-		return n.set("mode of "+rule.Name(), rule, text, by)
+		return n.set(modeKey(rule.Name(), programText(rule)), rule, text, by)
 	case mode == bucket.Enforce:
 		return n.set(allRules, nil, "", by)
 	default:
@@ -52,19 +53,44 @@ func (n *Node) SetMode(rule *bucket.Rule, mode bucket.Mode, by string) error {
 // allRules is the key of the setting for all rules. The keys for a rule have a space.
 const allRules = "all"
 
-// SetRule replaces the limits and settings of a rule on all replicas, as SetMode does with the mode. The
-// text is that of bucket.ParseRule, such as "20/minute; policy deny". An empty text restores the rule and
-// the mode of the program. Keys keep their consumption.
+// ruleKey and modeKey return the keys of the two settings of a rule. They contain the program's text,
+// because the plans of a service are rules with one name.
+func ruleKey(name, replaces string) string { return fmt.Sprintf("rule %q: %s", name, replaces) }
+func modeKey(name, replaces string) string { return "mode of " + ruleKey(name, replaces) }
+
+// SetRule changes a rule on all replicas, as SetMode does with the mode. The text is that of
+// bucket.Rule.Replace, such as "20/minute": the penalties and the failure policy of the program stay
+// unless the text has others. The change replaces an earlier SetRule. Keys keep their usage; see
+// bucket.Rule.
+//
+// Of several rules with one name, such as plans, only those with the same text as rule change. An empty
+// text restores the limits and modes of the program for all rules with the name.
 func (n *Node) SetRule(rule *bucket.Rule, text, by string) error {
 	if isEmpty(rule) {
 		return ErrNilRule
 	}
 	if text == "" {
-		if err := n.set("mode of "+rule.Name(), rule, "", by); err != nil {
-			return err
+		return n.restoreRule(rule, by)
+	}
+	return n.set(ruleKey(rule.Name(), programText(rule)), rule, text, by)
+}
+
+// restoreRule removes all settings for the name of a rule, also those for the texts of former releases.
+func (n *Node) restoreRule(rule *bucket.Rule, by string) error {
+	name, texts := rule.Name(), []string{programText(rule)}
+	for _, s := range n.Settings() {
+		if s.Rule == name && !slices.Contains(texts, s.Replaces) {
+			texts = append(texts, s.Replaces)
 		}
 	}
-	return n.set("rule "+rule.Name(), rule, text, by)
+	for _, text := range texts {
+		for _, key := range []string{modeKey(name, text), ruleKey(name, text)} {
+			if err := n.set(key, nil, "", by); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // set changes a setting. A nil rule stands for all rules, and an empty text removes the setting.
@@ -118,35 +144,22 @@ func (n *Node) InForce(rule *bucket.Rule) *bucket.Rule {
 	return rule
 }
 
-// replacements are the rules in force while the cluster has settings.
-type replacements struct {
-	settings []Setting
-	known    sync.Map // from *bucket.Rule to the rule in force
-	size     atomic.Int64
-}
-
-// maxReplacements bounds the memory for programs that make a rule for each request.
-const maxReplacements = 4096
+// replacements are the settings of the cluster, if it has any. Each change makes a new value.
+type replacements struct{ settings []Setting }
 
 func (r *replacements) inForce(rule *bucket.Rule) *bucket.Rule {
-	if known, ok := r.known.Load(rule); ok {
-		return known.(*bucket.Rule)
-	}
 	if isEmpty(rule) {
 		return rule
 	}
-	result := rule
-	for _, text := range r.textsFor(rule) {
-		if next, err := result.Replace(text); err == nil { // a later version may have a text that this version can't read
-			result = next
+	return opaque.Remember(opaque.Rule(rule).Memo, r, func() *bucket.Rule {
+		result := rule
+		for _, text := range r.textsFor(rule) {
+			if next, err := result.Replace(text); err == nil { // a later version may have a text that this version can't read
+				result = next
+			}
 		}
-	}
-	if r.size.Add(1) > maxReplacements {
-		r.size.Store(1)
-		r.known.Clear()
-	}
-	r.known.Store(rule, result)
-	return result
+		return result
+	})
 }
 
 // textsFor returns the changes of a rule, the oldest first. The mode of all rules comes last.
@@ -214,6 +227,7 @@ func (n *Node) newSettings(self replica.Incarnation) *settings.Table {
 			return n.call(ctx, to, settingsKind, payload)
 		},
 		Changed: n.settingsChanged,
+		Wall:    n.clock.Wall,
 		Urgent:  allRules,
 	})
 }

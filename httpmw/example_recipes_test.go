@@ -26,8 +26,8 @@ func Example_plans() {
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
 	plans := map[string]*bucket.Rule{
-		"free": bucket.MustRule("free plan", "1/minute"),
-		"gold": bucket.MustRule("gold plan", "1000/minute; 100000/day fixed"),
+		"free": bucket.MustRule("api", "1/minute; 1000/month calendar"),
+		"gold": bucket.MustRule("api", "1000/minute; 100000/month calendar"),
 	}
 	sender := func(r *http.Request) customer { // from the authentication, never from a header alone
 		c, _ := r.Context().Value(customerKey{}).(customer)
@@ -37,7 +37,7 @@ func Example_plans() {
 	byPlan := func(r *http.Request) *bucket.Rule { return plans[sender(r).plan] }
 	handler := httpmw.New(node, byID).RuleBy(byPlan).Wrap(page)
 
-	for _, c := range []customer{{"ann", "free"}, {"ann", "free"}, {"bob", "gold"}, {"bob", "gold"}} {
+	for _, c := range []customer{{"ann", "free"}, {"ann", "free"}, {"bob", "gold"}, {"bob", "gold"}, {"ann", "gold"}, {"bob", "free"}} {
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequest("GET", "/", nil).WithContext(context.WithValue(context.Background(), customerKey{}, c)))
 		fmt.Println(c.id, w.Code)
@@ -47,6 +47,8 @@ func Example_plans() {
 	// ann 429
 	// bob 200
 	// bob 200
+	// ann 200
+	// bob 429
 }
 
 // The recipes of the README.

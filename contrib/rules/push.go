@@ -22,8 +22,8 @@ func (s *Set) Push(node Setter, program []*bucket.Rule, by string) error {
 		if !ok {
 			continue
 		}
-		text := e.rule.Text()
-		if text == rule.Text() {
+		text := wholeText(e.rule)
+		if e.rule.Text() == rule.Text() {
 			text = ""
 		}
 		if err := node.SetRule(rule, text, by); err != nil {
@@ -31,4 +31,16 @@ func (s *Set) Push(node Setter, program []*bucket.Rule, by string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// wholeText returns the text of a rule with the defaults that SetRule would take from the program's rule.
+func wholeText(rule *bucket.Rule) string {
+	text := rule.Text()
+	if len(rule.Penalties()) == 0 {
+		text += "; penalty none"
+	}
+	if rule.FailurePolicy() == bucket.LocalShare {
+		text += "; policy " + bucket.LocalShare.String()
+	}
+	return text
 }

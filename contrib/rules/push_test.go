@@ -16,9 +16,9 @@ func TestPush(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close(context.Background())
-	program := []*bucket.Rule{bucket.MustRule("login", "5/minute"), bucket.MustRule("api", "9/second"), bucket.MustRule("jobs", "2 concurrent")}
+	program := []*bucket.Rule{bucket.MustRule("login", "5/minute"), bucket.MustRule("api", "9/second; penalty 5/hour; policy deny"), bucket.MustRule("jobs", "2 concurrent")}
 	for _, c := range []struct{ file, want, fault string }{
-		{"rules: {login: 7/minute; policy deny, other: 1/second}", "7 per 1 minute; policy deny, 9 per 1 second", ""},
+		{"rules: {login: 7/minute; policy deny, other: 1/second}", "7 per 1 minute; policy deny, 9 per 1 second; penalty 5 per 1 hour; policy deny", ""},
 		{"rules: {login: 5/minute, api: 8/second; mode shadow}", "5 per 1 minute, 8 per 1 second; mode shadow", ""},
 		{"rules: {jobs: 5/minute, api: 6/second}", "5 per 1 minute, 6 per 1 second", `rule "jobs"`},
 	} {

@@ -2,6 +2,8 @@ package limit
 
 import (
 	"fmt"
+	"path"
+	"sync"
 	"time"
 )
 
@@ -39,11 +41,26 @@ func newCalendar(s Spec) (calendar, error) {
 	if len(s.Zone) > maxZone || s.Zone == "UTC" || s.Zone == "Local" { // UTC has the name ""
 		return calendar{}, fmt.Errorf("limit: impossible name of a time zone: %q", s.Zone)
 	}
-	zone, err := time.LoadLocation(s.Zone)
+	zone, err := loadZone(s.Zone)
 	if err != nil {
 		return calendar{}, fmt.Errorf("limit: %w", err)
 	}
 	return calendar{unit, int(max(1, s.FirstDay)), zone}, nil
+}
+
+// zones has the results of time.LoadLocation, which reads a file and allocates some kilobytes each time. A
+// service may have a rule for each tenant. The entries never change, and there are about 600 zones.
+var zones sync.Map // from the name to the *time.Location
+
+func loadZone(name string) (*time.Location, error) {
+	if zone, ok := zones.Load(name); ok {
+		return zone.(*time.Location), nil
+	}
+	zone, err := time.LoadLocation(name)
+	if err == nil && (name == "" || name == path.Clean(name)) { // a file has any number of unclean names
+		zones.Store(name, zone)
+	}
+	return zone, err
 }
 
 func (c calendar) left(t Time) int64 {

@@ -1,6 +1,5 @@
 // Package limit has the algorithms that count tokens. Each algorithm is a pure function of
-// a bucket's state, the time and a number of tokens. The package has no clock, no lock and
-// no memory of its own.
+// a bucket's state, the time and a number of tokens. The package has no clock.
 //
 //	rule, err := limit.NewRule([]limit.Part{{ID: 1, Spec: limit.Spec{Kind: limit.TokenBucket, Count: 10, Per: 1e9, Burst: 10}}}, 0)
 //	next, wait := rule.Parts[0].Take(state, 1, now)

@@ -16,7 +16,8 @@ import "github.com/shoal-dev/shoal/internal/limit"
 type RuleData[L any] struct {
 	Compiled *limit.Rule // for the owner of a key; nil for a concurrency limit and for the zero Rule
 	NameHash [2]uint64
-	Limits   []L // the limits, then the penalties, in the order of Compiled.Parts
+	Limits   []L   // the limits, then the penalties, in the order of Compiled.Parts
+	Memo     *Memo // nil for the zero Rule
 }
 
 // InRule is embedded in bucket.Rule.

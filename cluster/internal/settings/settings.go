@@ -6,8 +6,9 @@
 //	t.Set("rule api", value)
 //
 // Each change has a counter above all counters that the replica knows, and the incarnation of the
-// replica. The larger pair (counter, incarnation) wins, so no clock matters (Lamport, Time, Clocks,
-// and the Ordering of Events in a Distributed System, 1978).
+// replica. The larger pair (counter, incarnation) wins. The counter is also at least the wall clock, so
+// that a replica that has just started, and knows no change yet, makes the latest one (Kulkarni et al.,
+// Logical Physical Clocks, 2014).
 //
 // A replica sends its table to each other replica after a change, and to each new member. The answer is
 // the table of the receiver. So both tables are equal afterwards, also after a network split.
@@ -36,7 +37,8 @@ type Config struct {
 	Members func() []replica.Incarnation // the other replicas
 	Call    func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error)
 	Changed func([]Value) // receives all values after each change, the oldest first; one call at a time
-	Urgent  string        // the key of a setting that can be changed although the table is full
+	Wall    func() time.Time
+	Urgent  string // the key of a setting that can be changed although the table is full
 }
 
 // Value is a setting that was not removed.
@@ -84,7 +86,7 @@ func New(c Config) *Table {
 func (t *Table) Set(key string, value []byte) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	last := uint64(0)
+	last := uint64(max(0, t.config.Wall().UnixNano()))
 	for _, e := range t.entries {
 		last = max(last, e.Counter)
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 func newTable(self replica.Incarnation) *Table {
-	return New(Config{Self: self, Changed: func([]Value) {}})
+	return New(Config{Self: self, Wall: func() time.Time { return time.Unix(0, 0) }, Changed: func([]Value) {}})
 }
 
 // Tables that have exchanged their contents in any order are equal, and the latest change wins.
@@ -73,7 +73,7 @@ func TestRunSendsChanges(t *testing.T) {
 		a := New(Config{
 			Self:    1,
 			Members: func() []replica.Incarnation { return []replica.Incarnation{2, 3} },
-			Changed: func([]Value) {},
+			Wall:    func() time.Time { return time.Unix(0, 0) }, Changed: func([]Value) {},
 			Call: func(_ context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
 				if calls.Add(1); int64(to) == silent.Load() {
 					return nil, errors.New("silent")

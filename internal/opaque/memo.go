@@ -1,0 +1,30 @@
+package opaque
+
+import "sync/atomic"
+
+// maxMemos bounds the values in a Memo. A rule rarely has more users than a few middlewares and one node.
+const maxMemos = 8
+
+// Memo keeps values that other packages derive from a rule. The values live as long as the rule, so
+// any number of rules needs neither a cache nor a lock. The zero Memo is empty.
+type Memo struct{ values atomic.Pointer[[]memoValue] }
+
+type memoValue struct{ owner, value any }
+
+// Remember returns the value that m has for an owner, which is usually a pointer. Without one, it
+// calls derive and keeps the result. It is safe for concurrent use, but may call derive again.
+func Remember[V any](m *Memo, owner any, derive func() V) V {
+	var known []memoValue
+	if p := m.values.Load(); p != nil {
+		known = *p
+	}
+	for _, v := range known {
+		if v.owner == owner {
+			return v.value.(V)
+		}
+	}
+	value := derive()
+	next := append([]memoValue{{owner, value}}, known[:min(len(known), maxMemos-1)]...)
+	m.values.Store(&next) // may drop the value of a concurrent call, which is then derived again
+	return value
+}
