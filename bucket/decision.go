@@ -20,6 +20,8 @@ type Decision struct {
 	// WouldDeny means: the rule is in the mode Shadow, and in the mode Enforce the request would
 	// be denied. Limit, Remaining and RetryAfter describe the denial.
 	WouldDeny bool
+	// Reason says why the request was denied, or would be denied in the mode Enforce.
+	Reason Reason
 	// Limit is the limit or penalty with the longest RetryAfter, if the request was denied.
 	// Otherwise Limit is the limit nearest to a denial.
 	Limit Limit

@@ -32,8 +32,14 @@ func (r *request) decision(a answer) bucket.Decision {
 // newDecision returns the decision for a verdict in a mode, without a Receipt.
 func newDecision(rule *bucket.Rule, mode bucket.Mode, v store.Verdict) bucket.Decision {
 	d := bucket.Decision{
-		Allowed: v.Allowed, Remaining: v.Remaining, Degraded: v.Degraded,
+		Allowed: v.Allowed, Reason: bucket.Reason(v.Reason), Remaining: v.Remaining, Degraded: v.Degraded,
 		RetryAfter: v.RetryAfter, ResetAfter: v.ResetAfter, Delay: v.Delay,
+	}
+	if !v.Allowed && v.Reason == store.NotDenied { // slots have no Store to tell the reason
+		d.Reason = bucket.ByLimit
+		if v.Degraded {
+			d.Reason = bucket.ByPolicy
+		}
 	}
 	complete(&d, rule, int(v.Limit), mode)
 	return d

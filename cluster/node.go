@@ -34,7 +34,7 @@ type Node struct {
 	routes // the limits that httpmw and grpcmw have made on this node
 
 	config    Config
-	started   time.Time                 // time 0 of the node's clock
+	timeline  *clock.Timeline
 	clock     *clock.Clock              // the wall clock
 	digestKey atomic.Pointer[store.Key] // see findSnapshotKeys
 
@@ -96,14 +96,17 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTime)
 	defer cancel()
-	started, wall := time.Now(), clock.From(ctx)
+	wall := clock.From(ctx)
 	sharesMemory := c.MaxMemory / 8
-	n := &Node{
+	var n *Node
+	timeline := clock.NewTimeline(wall, func(epoch, now int64) { n.followWallClock(epoch, now) })
+	epoch := timeline.Epoch()
+	n = &Node{
+		timeline:   timeline,
 		config:     c,
-		started:    started,
 		clock:      wall,
-		store:      store.New(store.Config{Epoch: wall.Wall().UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, Lasting: c.SnapshotLimits}),
-		shares:     store.New(store.Config{Epoch: wall.Wall().UnixNano(), Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
+		store:      store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, Lasting: c.SnapshotLimits}),
+		shares:     store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
 		refunds:    refunds{running: make(chan struct{}, maxLateRefunds)},
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
@@ -191,8 +194,14 @@ func (n *Node) setDigestKey(c Config) {
 	n.digestKey.Store(&key)
 }
 
-// now returns the node's clock: monotonic nanoseconds since Start.
-func (n *Node) now() int64 { return int64(time.Since(n.started)) }
+// now returns the node's clock: nanoseconds since Start. No shard of a store may be locked.
+func (n *Node) now() int64 { return n.timeline.Now() }
+
+// followWallClock moves the ends of calendar windows after a step of the wall clock.
+func (n *Node) followWallClock(epoch, now int64) {
+	n.store.SetEpoch(epoch, now)
+	n.shares.SetEpoch(epoch, now)
+}
 
 // Name returns the name of this replica. Without Config.Name the name is the address, and changes
 // with the address.

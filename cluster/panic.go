@@ -30,7 +30,7 @@ func (n *Node) recoverDecision(d *bucket.Decision, rule *bucket.Rule) {
 	n.logPanic("deciding a request", p)
 	v := store.Verdict{Allowed: true, Degraded: true}
 	if rule.FailurePolicy() == bucket.Deny {
-		v.Allowed, v.RetryAfter = false, denyRetry
+		v.Allowed, v.Reason, v.RetryAfter = false, store.ByPolicy, denyRetry
 	}
 	*d = newDecision(rule, rule.Mode(), v)
 }

@@ -33,6 +33,9 @@ func (n *Node) applyPolicy(policy bucket.FailurePolicy, r store.Request, id tran
 		}
 	}
 	v.Degraded = true
+	if !v.Allowed {
+		v.Reason = store.ByPolicy
+	}
 	return answer{decided, v, PathPolicy, now}
 }
 

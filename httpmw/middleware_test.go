@@ -299,7 +299,7 @@ func TestKeysAreSeparate(t *testing.T) {
 func TestParallelRequests(t *testing.T) {
 	var served, passed, denied atomic.Int64
 	next := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served.Add(1) })
-	h := newLimit(newNode(t), newRule(t, bucket.Limit{Count: 10, Per: time.Hour}, bucket.Limit{Count: 1000, Per: time.Hour}), everybody)(next)
+	h := newLimit(newNode(t), newRule(t, bucket.Limit{Count: 10, Per: time.Hour}, bucket.Limit{Count: 1000, Per: bucket.Day}), everybody)(next)
 	start := make(chan struct{})
 	var all sync.WaitGroup
 	for range 100 {

@@ -125,7 +125,7 @@ func (l *Limiter) decide(rule *bucket.Rule, key string, tokens int64) (d bucket.
 	limits := rule.Limits()
 	place := slices.IndexFunc(limits, func(l bucket.Limit) bool { return l.Capacity() == rule.Capacity() })
 	if denied {
-		d.RetryAfter, d.ResetAfter = retryAfter, retryAfter
+		d.Reason, d.RetryAfter, d.ResetAfter = bucket.ByLimit, retryAfter, retryAfter
 	} else {
 		if rule.Mode() != bucket.Off {
 			l.add(rule, key, tokens)

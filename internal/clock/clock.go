@@ -1,5 +1,5 @@
-// Package clock is the seam through which the simulator steps the wall clock of one node, and pauses
-// its background loops. The simulator passes a [Clock] in the context of cluster.Start. Everywhere
+// Package clock has the time of a node, the [Timeline]. It is also the seam through which the simulator
+// steps the wall clock of one node, and pauses its background loops. The simulator passes a [Clock] in the context of cluster.Start. Everywhere
 // else the Clock is nil, which stands for the operating system.
 //
 // A node reads the wall clock only through [Clock.Wall]. It measures durations with package time.
@@ -13,8 +13,9 @@ import (
 
 // Clock is the wall clock and the scheduler of one process. It is safe for concurrent use.
 type Clock struct {
-	ahead   atomic.Int64                  // the sum of all steps
-	resumed atomic.Pointer[chan struct{}] // closed at the end of the pause; nil while the process runs
+	ahead     atomic.Int64                  // the sum of all steps and suspensions
+	suspended atomic.Int64                  // the sum of all suspensions
+	resumed   atomic.Pointer[chan struct{}] // closed at the end of the pause; nil while the process runs
 }
 
 type contextKey struct{}
@@ -31,8 +32,10 @@ func From(ctx context.Context) *Clock {
 }
 
 // Wall returns the time of the wall clock, without a monotonic reading. c may be nil.
-func (c *Clock) Wall() time.Time {
-	now := time.Now().Round(0)
+func (c *Clock) Wall() time.Time { return c.wallAt(time.Now()) }
+
+func (c *Clock) wallAt(now time.Time) time.Time {
+	now = now.Round(0)
 	if c == nil {
 		return now
 	}
@@ -41,6 +44,21 @@ func (c *Clock) Wall() time.Time {
 
 // Step sets the wall clock forwards, or backwards if d is negative. The monotonic clock doesn't change.
 func (c *Clock) Step(d time.Duration) { c.ahead.Add(int64(d)) }
+
+// Suspend lets the time d pass at once, as if the machine had slept: the monotonic clock and the timers
+// of package time miss it.
+func (c *Clock) Suspend(d time.Duration) {
+	c.suspended.Add(int64(d))
+	c.Step(d)
+}
+
+// suspendedTime grows by the length of each suspension. c may be nil.
+func (c *Clock) suspendedTime() time.Duration {
+	if c == nil {
+		return machineSuspended()
+	}
+	return time.Duration(c.suspended.Load())
+}
 
 // Pause makes Hold wait until Resume. Both clocks go on, as after SIGSTOP. A second call has no effect.
 func (c *Clock) Pause() {

@@ -22,8 +22,6 @@ package store
 import (
 	"sync/atomic"
 	"time"
-
-	"github.com/shoal-dev/shoal/internal/limit"
 )
 
 const (
@@ -59,7 +57,7 @@ type Store struct {
 	specs     *specs
 	ruleBytes ruleBytes
 
-	epoch      int64
+	epoch      atomic.Int64
 	salt       uint64
 	track      bool
 	shardBytes int // Config.MaxBytes of one shard
@@ -71,21 +69,19 @@ type Store struct {
 
 // New returns an empty store, which owns no partition.
 func New(c Config) *Store {
-	return &Store{
+	s := &Store{
 		specs:      newSpecs(c.Lasting),
-		epoch:      c.Epoch,
 		salt:       c.Salt,
 		track:      c.Track,
 		shardBytes: c.MaxBytes / shardCount,
 		changed:    make(chan struct{}, 1),
 		filled:     make(chan struct{}, 1),
 	}
+	s.epoch.Store(c.Epoch)
+	return s
 }
 
 func (s *Store) shard(partition int) *shard { return &s.shards[uint(partition)%shardCount] }
-
-// Time adds the wall clock to a time.
-func (s *Store) Time(now int64) limit.Time { return limit.Time{Now: now, Wall: s.epoch + now} }
 
 // Owns reports whether the store owns the partition.
 func (s *Store) Owns(partition int) bool {

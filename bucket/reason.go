@@ -1,0 +1,34 @@
+package bucket
+
+// Reason says why a request was denied.
+type Reason uint8
+
+// The reasons for a denial.
+const (
+	// NotDenied is the Reason of a request within its limits.
+	NotDenied Reason = iota
+	// ByLimit: the key lacks the tokens, or the slot, under Decision.Limit.
+	ByLimit
+	// ByPenalty: the key was denied too often. Decision.Limit is the penalty.
+	ByPenalty
+	// ByBlock: the key is blocked for Decision.RetryAfter, whatever tokens it has.
+	ByBlock
+	// BySharedBucket: the memory has no room for the key, and the bucket that it shares with other
+	// keys lacks the tokens. The key itself may have used none.
+	BySharedBucket
+	// ByPolicy: no replica that knows the key answered, and the FailurePolicy denied the request.
+	ByPolicy
+)
+
+var reasons = enum[Reason]{"reason", []string{
+	NotDenied: "none", ByLimit: "limit", ByPenalty: "penalty", ByBlock: "block", BySharedBucket: "shared bucket", ByPolicy: "failure policy",
+}}
+
+// String returns the reason in lower case, such as "limit" or "shared bucket".
+func (r Reason) String() string { return reasons.string(r) }
+
+// MarshalText implements encoding.TextMarshaler, by String.
+func (r Reason) MarshalText() ([]byte, error) { return reasons.marshal(r) }
+
+// UnmarshalText implements encoding.TextUnmarshaler, for the texts of String.
+func (r *Reason) UnmarshalText(text []byte) error { return reasons.unmarshal(text, r) }

@@ -1,0 +1,33 @@
+package bucket
+
+import "time"
+
+// Usage is the state of one key under a rule, for a customer's usage page or for an operator. See
+// Node.Usage of package cluster.
+type Usage struct {
+	// Limits and Penalties have the order of the rule. The tokens of a penalty are denials.
+	Limits, Penalties []LimitUsage
+	// BlockedFor is the time until the block of the key ends, or 0 without a block.
+	BlockedFor time.Duration
+	// Shared means: the owner's memory has no room for the key, so the numbers are those of a bucket
+	// that it shares with other keys.
+	Shared bool
+	// Degraded means: the owner didn't answer, so the numbers come from the standby's copy. They
+	// may lack the latest charges.
+	Degraded bool
+}
+
+// LimitUsage is the state of one key under one limit.
+type LimitUsage struct {
+	Limit Limit
+	// Used is the number of charged tokens that have not come back. It exceeds the capacity of the
+	// limit if the key has a Debt, or has used the tokens under a higher limit.
+	Used int64
+	// Remaining is the number of whole tokens left, at least 0.
+	Remaining int64
+	// Debt is the part of Used that was charged although the bucket lacked it: by Settle, by Wait, or
+	// after a failure. A window carries it into the next one. Lowering a limit creates no debt.
+	Debt int64
+	// ResetAfter is the time until the key has all its tokens again, or 0 if it has them now.
+	ResetAfter time.Duration
+}

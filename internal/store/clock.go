@@ -1,0 +1,35 @@
+package store
+
+import "github.com/shoal-dev/shoal/internal/limit"
+
+// Time adds the wall clock to a time.
+func (s *Store) Time(now int64) limit.Time { return limit.Time{Now: now, Wall: s.epoch.Load() + now} }
+
+// SetEpoch changes Config.Epoch after a step of the wall clock. Running windows of the clock or the
+// calendar then end when the new clock says. It visits every bucket, and locks one shard at a time.
+func (s *Store) SetEpoch(epoch, now int64) {
+	step := epoch - s.epoch.Swap(epoch)
+	for i := range s.shards {
+		s.realign(&s.shards[i], step, s.Time(now))
+	}
+}
+
+func (s *Store) realign(sh *shard, step int64, t limit.Time) {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	for i := range sh.slots {
+		e := &sh.slots[i]
+		if e.spec == 0 || e.full <= t.Now {
+			continue
+		}
+		b := s.load(sh, e)
+		b.State = b.Part.Realign(b.State, step, t)
+		if b.FullAt == e.full {
+			continue
+		}
+		s.save(sh, e, b)
+		if s.Owns(e.id.Partition()) {
+			s.touch(sh, e)
+		}
+	}
+}

@@ -1,0 +1,174 @@
+package cluster_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// waysToChange returns the rule for the requests after a change. A release, a rules file and another plan
+// all give the node another rule with the same name.
+var waysToChange = map[string]func(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, text string) *bucket.Rule{
+	"another rule": func(_ *sim.Cluster, _ *sim.Replica, rule *bucket.Rule, text string) *bucket.Rule {
+		return bucket.MustRule(rule.Name(), text)
+	},
+	"SetRule": func(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, text string) *bucket.Rule {
+		if err := r.SetRule(rule, text, "test"); err != nil {
+			s.Fatal(err)
+		}
+		return rule
+	},
+}
+
+// A key has used some tokens, and the rule changes. The key is denied for the time wait, whether it
+// looks in between or not, and then has the given tokens. Simulated time begins on 1 January.
+func TestChangedRules(t *testing.T) {
+	const day, hour = bucket.Day, time.Hour
+	for _, c := range []struct {
+		old     string
+		used    int64
+		changed string
+		wait    time.Duration
+		tokens  int64
+	}{
+		{"10000/hour fixed", 9000, "100/hour fixed", hour, 100},
+		{"100000/month calendar", 50000, "1000/month calendar", 31 * day, 1000},
+		{"100000/month calendar", 50000, "1000/month calendar from 17", 31 * day, 1000},
+		{"1000/month calendar", 1000, "100000/month calendar", 0, 99000},
+		{"1000/month calendar", 1000, "1000/month calendar from 17", 16 * day, 1000},
+		{"3600/hour", 3600, "10/hour", 3591 * time.Second, 1},
+		{"10/hour", 10, "3600/hour burst 10", time.Second, 1},
+		{"3600/hour leaky", 3600, "1/hour leaky", hour, 1},
+		{"1000/hour log", 1000, "10/hour log", hour, 10},
+		{"1000/hour sliding", 1000, "1/hour sliding", hour + 999*hour/1000 + 1, 1},
+		{"q = 1000/day", 500, "q = 10/second", 49100 * time.Millisecond, 1},
+		{"q = 1000/hour fixed", 1000, "q = 5/year calendar", hour, 5},
+		{"1000/day", 1000, "10/second; 1000/day", day / 1000, 1},
+		{"10/second; 1000/day fixed", 10, "10/day fixed", day, 10},
+		{"5/minute fixed; 5/day fixed", 5, "5/day fixed; 9/minute fixed", day, 5},
+		{"5/day fixed", 5, "9/week fixed; 5/day fixed; 7/hour fixed", day, 5},
+	} {
+		for way, change := range waysToChange {
+			for _, looks := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%s to %s/%s/looks %t", c.old, c.changed, way, looks), func(t *testing.T) {
+					sim.Run(t, func(s *sim.Cluster) {
+						r, rule := s.StartAlone(), bucket.MustRule("api", c.old)
+						r.MustTake(rule, "ann", c.used)
+						rule = change(s, r, rule, c.changed)
+						if c.wait > 0 {
+							if d := r.MustTake(rule, "ann", 1); d.Allowed || d.RetryAfter != c.wait {
+								t.Fatalf("%+v, want a wait of %v", d, c.wait)
+							}
+						}
+						for range 4 {
+							if looks {
+								r.Left(rule, "ann")
+								mustUsage(s, r, rule, "ann")
+							}
+							time.Sleep(c.wait / 4)
+						}
+						time.Sleep(c.wait % 4)
+						if d, err := r.TakeAtMost(s.Context(), rule, "ann", 1e6); err != nil || d.Receipt.Tokens() != c.tokens {
+							t.Errorf("%d tokens, want %d: %+v, %v", d.Receipt.Tokens(), c.tokens, d, err)
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+// Looking at a key under another plan, cheaper or better, leaves the key as it was.
+func TestLookingChangesNothing(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, rule := s.StartAlone(), bucket.MustRule("api", "q = 100/day")
+		r.MustTake(rule, "ann", 50)
+		for _, text := range []string{"q = 1/year", "q = 1000/second", "q = 60/hour log", "q = 0/day"} {
+			r.Left(bucket.MustRule("api", text), "ann")
+			mustUsage(s, r, bucket.MustRule("api", text), "ann")
+			time.Sleep(bucket.Day / 10)
+		}
+		if left := r.Left(rule, "ann"); left != 90 {
+			t.Errorf("%d tokens left, want 90", left)
+		}
+	})
+}
+
+// A request is running while its customer moves to a smaller plan. Its cost is no debt under that plan.
+func TestSettleAcrossAPlanChange(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r := s.StartAlone()
+		gold, free := bucket.MustRule("api", "100000/month calendar"), bucket.MustRule("api", "1000/month calendar")
+		d := r.MustTake(gold, "ann", 10)
+		if _, err := r.Settle(s.Context(), free, "ann", d.Receipt, 30000); err != nil {
+			t.Fatal(err)
+		}
+		if u := mustUsage(s, r, free, "ann").Limits[0]; u.Used != 30000 || u.Debt != 0 || u.ResetAfter != 31*bucket.Day {
+			t.Errorf("%+v", u)
+		}
+	})
+}
+
+// Callers who wait while their limit is lowered get their turns at the new rate.
+func TestTurnsAfterALowerLimit(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, slow := s.StartAlone(), bucket.MustRule("api", "1/second")
+		r.MustTake(bucket.MustRule("api", "100/second"), "ann", 100)
+		began := time.Now()
+		for i := range 4 {
+			if _, err := r.Wait(s.Context(), slow, "ann", 1); err != nil {
+				t.Fatal(err)
+			}
+			if got, want := time.Since(began), time.Duration(i+1)*time.Second; got != want {
+				t.Errorf("turn %d after %v, want %v", i, got, want)
+			}
+		}
+	})
+}
+
+// The latest change wins, also if its replica has just started and knows no earlier one.
+func TestSettingsOfANewReplica(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rule := bucket.MustRule("login", "5/hour; penalty 20/hour; policy deny")
+		for _, c := range []struct{ text, want string }{
+			{"40/hour", "40/hour; penalty 20/hour; policy deny"},
+			{"", rule.Text()},
+		} {
+			for _, text := range []string{"20/hour", "30/hour"} {
+				if err := s.Replicas[0].SetRule(rule, text, "test"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Second)
+			if err := s.Start(1)[0].SetRule(rule, c.text, "test"); err != nil {
+				t.Fatal(err)
+			}
+			s.Settle()
+			for _, r := range s.Replicas {
+				if got := r.InForce(rule).Text(); got != bucket.MustRule("login", c.want).Text() {
+					t.Errorf("%s has %s, want %s", r.Name(), got, c.want)
+				}
+			}
+		}
+	})
+}
+
+// Plans are rules with one name. A setting for one of them leaves the setting of another alone.
+func TestSettingsOfPlans(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, free, gold := s.StartAlone(), bucket.MustRule("api", "1/day"), bucket.MustRule("api", "100/day")
+		capacities := func() [2]int64 { return [2]int64{r.InForce(free).Capacity(), r.InForce(gold).Capacity()} }
+		for _, c := range []struct {
+			rule *bucket.Rule
+			text string
+			want [2]int64
+		}{{free, "2/day", [2]int64{2, 100}}, {gold, "200/day", [2]int64{2, 200}}, {free, "", [2]int64{1, 100}}} {
+			if err := r.SetRule(c.rule, c.text, "test"); err != nil || capacities() != c.want {
+				t.Errorf("%q: %v, %v", c.text, capacities(), err)
+			}
+		}
+	})
+}
