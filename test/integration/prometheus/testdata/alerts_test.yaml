@@ -1,6 +1,6 @@
 # The tests of the alerts in contrib/prom, for `promtool test rules`. No alert fires in the first test. One
 # alert fires in each of the others.
-rule_files: [../../../contrib/prom/alerts.yaml]
+rule_files: [../../../../contrib/prom/alerts.yaml]
 evaluation_interval: 30s
 tests:
   - name: healthy cluster
