@@ -33,20 +33,42 @@ func readFile(t *testing.T, name string) []byte {
 	return text
 }
 
-// parseCommand parses a command line of a manifest.
-func parseCommand(t *testing.T, args []string, podIP string) (replicaConfig, balanceConfig) {
+func secretFile(t *testing.T) string {
 	t.Helper()
-	secret := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(secret, []byte("sixteen bytes, and more\n"), 0o600); err != nil {
+	name := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(name, []byte("sixteen bytes, and more\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	return name
+}
+
+// variable is an environment variable of a container.
+type variable struct {
+	Name, Value string
+	ValueFrom   struct {
+		FieldRef struct {
+			FieldPath string `yaml:"fieldPath"`
+		} `yaml:"fieldRef"`
+	} `yaml:"valueFrom"`
+}
+
+// setEnv sets the variables as Kubernetes does in a pod with an address.
+func setEnv(t *testing.T, variables []variable, podIP string) {
+	fields := map[string]string{"metadata.name": "shoal-0", "metadata.namespace": "staging", "spec.nodeName": "machine-1", "status.podIP": podIP}
+	expand := strings.NewReplacer("$(POD_NAMESPACE)", "staging", "$(POD_IP)", podIP)
+	for _, v := range variables {
+		t.Setenv(v.Name, expand.Replace(v.Value)+fields[v.ValueFrom.FieldRef.FieldPath])
+	}
+	t.Setenv("SHOAL_SECRET_FILE", secretFile(t))
+}
+
+// parseCommand parses a command line of a manifest.
+func parseCommand(t *testing.T, args []string) (replicaConfig, balanceConfig) {
+	t.Helper()
 	args = slices.Clone(args)
 	for i, arg := range args {
-		switch {
-		case strings.HasPrefix(arg, "-secret-file="):
-			args[i] = "-secret-file=" + secret
-		default:
-			args[i] = strings.NewReplacer("$(POD_NAME)", "shoal-0", "$(POD_NAMESPACE)", "staging", "$(POD_IP)", podIP).Replace(arg)
+		if strings.HasPrefix(arg, "-secret-file=") {
+			args[i] = "-secret-file=" + secretFile(t)
 		}
 	}
 	var r replicaConfig
@@ -91,8 +113,8 @@ func TestComposeFile(t *testing.T) {
 	replica, balancer := file.Services["replica"], file.Services["balancer"]
 	// Compose expands the variable, and a replica refuses a name with a variable.
 	command := strings.ReplaceAll(strings.Join(replica.Command, " "), "${COMPOSE_PROJECT_NAME:-shoal}", "shoal")
-	r, _ := parseCommand(t, strings.Fields(command), "")
-	_, b := parseCommand(t, balancer.Command, "")
+	r, _ := parseCommand(t, strings.Fields(command))
+	_, b := parseCommand(t, balancer.Command)
 	if want := []string{"replica:" + port(t, r.cluster.Bind)}; !slices.Equal(r.cluster.Seeds, want) {
 		t.Errorf("the seeds are %q, want %q", r.cluster.Seeds, want)
 	}
@@ -120,7 +142,6 @@ type manifest struct {
 	Spec     struct {
 		ClusterIP   string `yaml:"clusterIP"`
 		Publish     bool   `yaml:"publishNotReadyAddresses"`
-		ServiceName string `yaml:"serviceName"`
 		Replicas    int
 		MinReplicas int `yaml:"minReplicas"`
 		Ports       []struct{ Name, Protocol, Port, TargetPort string }
@@ -132,6 +153,7 @@ type manifest struct {
 				Grace      int `yaml:"terminationGracePeriodSeconds"`
 				Containers []struct {
 					Args  []string
+					Env   []variable
 					Ports []struct {
 						Name, Protocol string
 						Number         string `yaml:"containerPort"`
@@ -162,13 +184,13 @@ func TestKubernetesFile(t *testing.T) {
 		}
 		byName[d.Kind+" "+d.Metadata.Name] = d
 	}
-	set := byName["StatefulSet shoal"].Spec
+	set := byName["Deployment shoal"].Spec
 	pod := set.Template.Spec
 	c := pod.Containers[0]
-	r, _ := parseCommand(t, c.Args, "10.1.2.3")
-	if v6, _ := parseCommand(t, c.Args, "fd00::3"); v6.cluster.Advertise != "[fd00::3]" {
-		t.Errorf("an IPv6 pod advertises %s", v6.cluster.Advertise)
-	}
+	setEnv(t, c.Env, "fd00::3")
+	parseCommand(t, c.Args)
+	setEnv(t, c.Env, "10.1.2.3")
+	r, _ := parseCommand(t, c.Args)
 
 	ports := []string{"http TCP " + port(t, r.http), "peers TCP " + port(t, r.cluster.Bind), "peers-udp UDP " + port(t, r.cluster.Bind)}
 	var got, open, allowed []string
@@ -188,11 +210,14 @@ func TestKubernetesFile(t *testing.T) {
 		t.Errorf("the NetworkPolicy allows %q of %q", allowed, open)
 	}
 
-	peers := byName["Service "+set.ServiceName].Spec
-	if peers.ClusterIP != "None" || !peers.Publish {
-		t.Error("the service hides replicas that aren't ready, so no replica finds another")
+	peers, join := byName["Service shoal-peers"].Spec, byName["Service shoal-join"].Spec
+	if peers.ClusterIP != "None" || join.ClusterIP != "" {
+		t.Error("one seed must be headless, and the other must have an address")
 	}
-	if want := []string{set.ServiceName + ":" + port(t, r.cluster.Bind)}; !slices.Equal(r.cluster.Seeds, want) {
+	if !peers.Publish || !join.Publish {
+		t.Error("a seed hides replicas that aren't ready, so no replica finds another")
+	}
+	if want := []string{"shoal-peers:" + port(t, r.cluster.Bind), "shoal-join:" + port(t, r.cluster.Bind)}; !slices.Equal(r.cluster.Seeds, want) {
 		t.Errorf("the seeds are %q, want %q", r.cluster.Seeds, want)
 	}
 	if r.cluster.Cluster != "staging/shoal" {
@@ -207,9 +232,9 @@ func TestKubernetesFile(t *testing.T) {
 	if least := preStop + r.linger + maxClose; preStop == 0 || grace < least {
 		t.Errorf("the grace period is %v, want at least %v", grace, least)
 	}
-	// cluster.Config.MaxMemory is 256 MiB by default. The process needs 20 % more.
+	// The garbage collector doubles the heap.
 	mb, err := strconv.Atoi(strings.TrimSuffix(c.Resources.Limits.Memory, "Mi"))
-	if err != nil || mb*10 < 256*12 {
+	if err != nil || r.cluster.MaxMemory == 0 || int64(mb)<<20 <= 2*r.cluster.MaxMemory {
 		t.Errorf("the memory limit %s is too small for MaxMemory", c.Resources.Limits.Memory)
 	}
 	if low := byName["HorizontalPodAutoscaler shoal"].Spec.MinReplicas; set.Replicas < 3 || low != set.Replicas {

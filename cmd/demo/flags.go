@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -32,6 +33,8 @@ Flags:
 
 const replicaUsage = `Usage: demo replica [flags]    one replica of a cluster
 
+The variables of cluster.ConfigFromEnv, such as SHOAL_SEEDS, configure the replica. Flags override them.
+
 Flags:
 `
 
@@ -61,17 +64,21 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 }
 
 func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error) {
-	var c replicaConfig
+	env, err := cluster.ConfigFromEnv()
+	if err != nil {
+		return replicaConfig{}, usageError{err}
+	}
+	c := replicaConfig{cluster: env}
 	fs := flag.NewFlagSet("demo replica", flag.ContinueOnError)
 	fs.StringVar(&c.http, "http", "127.0.0.1:8081", "`host:port` for clients")
-	fs.StringVar(&c.cluster.Bind, "bind", "127.0.0.1:7946", "`host:port` for other replicas, TCP and UDP; \"\" starts a standalone replica")
-	seeds := fs.String("seeds", "", "`host:port,...`: addresses of some replicas")
-	fs.StringVar(&c.cluster.Name, "name", "", "stable `name` of this replica (default the advertised address)")
-	fs.StringVar(&c.cluster.Advertise, "advertise", "", "`host:port` at which other replicas reach -bind, if that address differs; an IP alone has the port of -bind")
-	fs.StringVar(&c.cluster.Cluster, "cluster", "", "`name` of the cluster; replicas of other clusters are rejected; required if other hosts can reach -bind")
+	fs.StringVar(&c.cluster.Bind, "bind", cmp.Or(env.Bind, "127.0.0.1:7946"), "`host:port` for other replicas, TCP and UDP; \"\" starts a standalone replica")
+	seeds := fs.String("seeds", strings.Join(env.Seeds, ","), "`host:port,...`: addresses of some replicas")
+	fs.StringVar(&c.cluster.Name, "name", env.Name, "stable `name` of this replica (default the advertised address)")
+	fs.StringVar(&c.cluster.Advertise, "advertise", env.Advertise, "`host:port` at which other replicas reach -bind, if that address differs; an IP alone has the port of -bind")
+	fs.StringVar(&c.cluster.Cluster, "cluster", env.Cluster, "`name` of the cluster; replicas of other clusters are rejected; required if other hosts can reach -bind")
 	secret := fs.String("secret-file", "", "`path` of a file with the secret of all replicas, at least 16 random bytes; with a secret, all traffic between replicas is encrypted")
-	fs.BoolVar(&c.cluster.Insecure, "insecure", false, "allow -bind beyond this host without a secret")
-	fs.DurationVar(&c.cluster.RequestTimeout, "request-timeout", 0, "longest time to wait for the decision of other replicas (default 50ms)")
+	fs.BoolVar(&c.cluster.Insecure, "insecure", env.Insecure, "allow -bind beyond this host without a secret")
+	fs.DurationVar(&c.cluster.RequestTimeout, "request-timeout", env.RequestTimeout, "longest time to wait for the decision of other replicas (default 50ms)")
 	data := fs.String("data", "", "`directory` that keeps quotas over a restart of all replicas; several replicas may share a directory (default none)")
 	trusted := fs.String("trusted-proxies", "", "`cidr,...` of the proxies whose X-Forwarded-For counts (default none)")
 	lingerFlag(fs, &c.linger)

@@ -4,8 +4,10 @@
 #   kubectl create secret generic shoal --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
 #   kubectl apply -f cmd/demo/deploy/kubernetes.yaml
 #
-# The replicas find each other by the headless service shoal-peers. Clients use the service
-# shoal, which has only ready replicas.
+# Clients use the Service shoal, which has only ready replicas. kustomization.yaml has a variant with
+# snapshots on volumes.
+#
+# The first seed has the addresses of all replicas.
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,6 +21,19 @@ spec:
     - {name: peers, port: 7946, targetPort: peers, protocol: TCP}
     - {name: peers-udp, port: 7946, targetPort: peers-udp, protocol: UDP}
 ---
+# The second seed. A DNS cache can keep old addresses of shoal-peers, or "no such name", for 30 s. This
+# Service has one address that never changes, and leads to some replica.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-join
+  labels: {app: shoal}
+spec:
+  publishNotReadyAddresses: true
+  selector: {app: shoal}
+  ports:
+    - {name: peers, port: 7946, targetPort: peers, protocol: TCP}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,19 +44,18 @@ spec:
   ports:
     - {name: http, port: 80, targetPort: http, protocol: TCP}
 ---
-# In a StatefulSet, names outlive a restart. So a restarted replica owns the same keys as before.
 apiVersion: apps/v1
-kind: StatefulSet
+kind: Deployment
 metadata:
   name: shoal
   labels: {app: shoal}
 spec:
-  serviceName: shoal-peers
   replicas: 3 # at the start; later the autoscaler decides
-  podManagementPolicy: Parallel
   minReadySeconds: 2
-  updateStrategy:
-    type: RollingUpdate # one replica at a time
+  strategy:
+    # One new pod at a time is fewer than SHOAL_MIN_REPLICAS. So a pod that can't join, such as one
+    # with a wrong secret, never gets ready, and the deploy stops before an old pod ends.
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   selector:
     matchLabels: {app: shoal}
   template:
@@ -63,28 +77,34 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: shoal}
+          matchLabelKeys: [pod-template-hash] # old pods of a deploy don't count
       containers:
         - name: replica
           image: shoal-demo
           imagePullPolicy: IfNotPresent
           args:
             - replica
-            - -name=$(POD_NAME)
-            - -cluster=$(POD_NAMESPACE)/shoal # so environments with the same Secret stay apart
             - -http=:8080
-            - -bind=:7946
-            - -advertise=[$(POD_IP)] # IPv4 or IPv6
-            - -seeds=shoal-peers:7946
-            - -secret-file=/etc/shoal/secret
+            - -v
             # Behind an ingress, add the networks of the ingress:
             # - -trusted-proxies=10.0.0.0/8
           env:
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: SHOAL_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: SHOAL_ZONE # the owner of a key and its standby are on different machines
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - {name: SHOAL_CLUSTER, value: $(POD_NAMESPACE)/shoal} # environments with the same Secret stay apart
+            - {name: SHOAL_BIND, value: ":7946"}
+            - {name: SHOAL_ADVERTISE, value: "[$(POD_IP)]"} # IPv4 or IPv6
+            - {name: SHOAL_SEEDS, value: "shoal-peers:7946,shoal-join:7946"}
+            - {name: SHOAL_SECRET_FILE, value: /etc/shoal/secret}
+            - {name: SHOAL_MIN_REPLICAS, value: "2"} # no pod is ready while it is alone
+            - {name: SHOAL_MAX_MEMORY, value: 128Mi}
+            - {name: GOMEMLIMIT, value: 450MiB} # 90 % of the memory limit
           ports:
             - {name: http, containerPort: 8080, protocol: TCP}
             - {name: peers, containerPort: 7946, protocol: TCP}
@@ -102,8 +122,8 @@ spec:
             preStop:
               sleep: {seconds: 5} # until load balancers know that the pod ends
           resources:
-            requests: {cpu: 250m, memory: 64Mi}
-            limits: {memory: 512Mi} # well above cluster.Config.MaxMemory, 256 MiB
+            requests: {cpu: 250m, memory: 256Mi}
+            limits: {memory: 512Mi} # twice SHOAL_MAX_MEMORY for the garbage collector, and the rest for the service
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -116,7 +136,7 @@ spec:
             secretName: shoal
             defaultMode: 0440
 ---
-# Two replicas that crash together lose more than two replicas that crash one after the other.
+# When machines are drained, one pod at a time hands its counts over.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -131,7 +151,7 @@ kind: HorizontalPodAutoscaler
 metadata:
   name: shoal
 spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: StatefulSet, name: shoal}
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: shoal}
   minReplicas: 3
   maxReplicas: 10
   metrics:
@@ -145,7 +165,8 @@ spec:
       policies:
         - {type: Pods, value: 1, periodSeconds: 60}
 ---
-# Clients reach the port http. Only replicas reach the port of the replicas.
+# Clients reach the port http. Only replicas reach the port of the replicas; add the labels of jobs
+# that join with SHOAL_ASK_ONLY.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

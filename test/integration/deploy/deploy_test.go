@@ -61,7 +61,7 @@ func TestComposeFile(t *testing.T) {
 func TestKubernetesFile(t *testing.T) {
 	kinds := map[string]any{
 		"Service":                 &core.Service{},
-		"StatefulSet":             &apps.StatefulSet{},
+		"Deployment":              &apps.Deployment{},
 		"PodDisruptionBudget":     &policy.PodDisruptionBudget{},
 		"HorizontalPodAutoscaler": &autoscaling.HorizontalPodAutoscaler{},
 		"NetworkPolicy":           &networking.NetworkPolicy{},
@@ -85,7 +85,7 @@ func TestKubernetesFile(t *testing.T) {
 		found = append(found, head.APIVersion+" "+head.Kind)
 	}
 	slices.Sort(found)
-	want := []string{"apps/v1 StatefulSet", "autoscaling/v2 HorizontalPodAutoscaler", "networking.k8s.io/v1 NetworkPolicy", "policy/v1 PodDisruptionBudget", "v1 Service", "v1 Service"}
+	want := []string{"apps/v1 Deployment", "autoscaling/v2 HorizontalPodAutoscaler", "networking.k8s.io/v1 NetworkPolicy", "policy/v1 PodDisruptionBudget", "v1 Service", "v1 Service", "v1 Service"}
 	if !slices.Equal(found, want) {
 		t.Errorf("found %q, want %q", found, want)
 	}

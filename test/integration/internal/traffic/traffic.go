@@ -152,3 +152,6 @@ func (tr *Traffic) ask(key int) judge.Request {
 	tr.run.Requests = append(tr.run.Requests, r)
 	return r
 }
+
+// SwitchTo sends all further requests to another URL. No event may be under way.
+func (tr *Traffic) SwitchTo(base string) { tr.base = base }
