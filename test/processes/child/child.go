@@ -78,6 +78,7 @@ func (p *Process) HasMethods() bool { return p.client != nil }
 type Options struct {
 	Program string    // another build of the program
 	Prefix  []string  // a command that turns into the program, such as "ip netns exec NAME"
+	Env     []string  // further variables, as NAME=value
 	Stderr  io.Writer // the default is os.Stderr
 }
 
@@ -94,6 +95,7 @@ func StartWith(ctx context.Context, name string, o Options) (*Process, error) {
 	}
 	line := slices.Concat(o.Prefix, []string{cmp.Or(o.Program, self), argument})
 	p := &Process{Name: name, Command: exec.CommandContext(ctx, line[0], line[1:]...), ctx: ctx}
+	p.Command.Env = append(os.Environ(), o.Env...)
 	p.Command.Stderr = cmp.Or[io.Writer](o.Stderr, os.Stderr)
 	input, err := p.Command.StdinPipe()
 	if err != nil {

@@ -11,23 +11,20 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/test/processes/child"
+	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
 // buildNext builds this test as the next release. All its protobuf messages have a new field, and
 // its frames have a new version with other kinds, which this release can't read.
 func buildNext(t *testing.T) (program string) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	here, err := os.Getwd()
-	must(err)
+	must(t, err)
 	root, dir := filepath.Join(here, "../../.."), t.TempDir()
 	original, changed := filepath.Join(root, "transport/frame.go"), filepath.Join(dir, "frame.go")
 	text, err := os.ReadFile(original)
-	must(err)
+	must(t, err)
 	next := string(text)
 	for before, after := range map[string]string{
 		"Latest = 1":      "Latest = 2",
@@ -39,14 +36,14 @@ func buildNext(t *testing.T) (program string) {
 		}
 		next = strings.Replace(next, before, after, 1)
 	}
-	must(os.WriteFile(changed, []byte(next), 0o600))
+	must(t, os.WriteFile(changed, []byte(next), 0o600))
 	list, err := json.Marshal(map[string]map[string]string{"Replace": {
 		original:                                 changed,
 		filepath.Join(root, "internal/pb/pb.go"): filepath.Join(here, "testdata/pb.go"),
 	}})
-	must(err)
+	must(t, err)
 	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "next")
-	must(os.WriteFile(overlay, list, 0o600))
+	must(t, os.WriteFile(overlay, list, 0o600))
 	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s", "-overlay="+overlay, "-o", program, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -55,25 +52,26 @@ func buildNext(t *testing.T) (program string) {
 
 // service is a cluster whose keys have all used the same number of tokens.
 type service struct {
-	t        *testing.T
-	env      []string
-	replicas map[string]*process
-	used     int64
+	t         *testing.T
+	written   string // the directory in which the next release notes its messages
+	snapshots string
+	replicas  map[string]*process
+	used      int64
 }
 
-func newService(t *testing.T, env ...string) *service {
-	return &service{t: t, env: env, replicas: map[string]*process{}}
+func newService(t *testing.T, written string) *service {
+	return &service{t: t, written: written, replicas: map[string]*process{}}
 }
 
 // start starts replicas of a program.
 func (s *service) start(program string, names ...string) {
 	s.t.Helper()
 	for _, name := range names {
-		seeds := "SHOAL_SEEDS="
+		c := replica.Config{Name: name, Snapshots: s.snapshots}
 		for _, p := range s.replicas {
-			seeds += p.gossip + ","
+			c.Seeds = append(c.Seeds, p.gossip)
 		}
-		s.replicas[name] = start(s.t, program, name, append(slices.Clone(s.env), seeds)...)
+		s.replicas[name] = start(s.t, c, child.Options{Program: program, Env: []string{"WRITTEN=" + s.written}})
 		s.await()
 	}
 }
@@ -81,27 +79,21 @@ func (s *service) start(program string, names ...string) {
 // await waits until all replicas are ready and see each other, and all partitions have an owner.
 func (s *service) await() {
 	s.t.Helper()
+	var all []*child.Process
 	for _, p := range s.replicas {
-		p.await("the cluster", func(own state) bool {
-			owned := 0
-			for _, other := range s.replicas {
-				owned += get[state](other, "/state").Ownership.Owned
-			}
-			return own.Ready && own.Members == len(s.replicas) && owned == 4096
-		})
+		all = append(all, p.Process)
 	}
+	must(s.t, replica.Await(replica.Settled, all...))
 }
 
-// remove takes replicas out of the service.
-func (s *service) remove(names ...string) (removed []*process) {
-	for _, name := range names {
-		removed = append(removed, s.replicas[name])
-		delete(s.replicas, name)
-	}
-	return removed
+// remove takes a replica out of the service.
+func (s *service) remove(name string) *process {
+	p := s.replicas[name]
+	delete(s.replicas, name)
+	return p
 }
 
-func (s *service) hasSetting(of state) bool {
+func (s *service) hasSetting(of replica.State) bool {
 	return len(of.Settings) == 1 && of.Settings[0].By == fmt.Sprint(s.used)
 }
 
@@ -114,10 +106,10 @@ func (s *service) check(after string) {
 			p.await("the last setting", s.hasSetting)
 		}
 		s.used++
-		get[any](p, fmt.Sprint("/set/", s.used))
+		must(s.t, child.Do(p.Process, "Set", fmt.Sprint(s.used)))
 		for key := range 50 {
-			if d := get[decision](p, fmt.Sprint("/take/", key)); d.Degraded || d.Remaining != limit-s.used {
-				s.t.Fatalf("after %s, key %d at %s: %+v, want %d remaining", after, key, p.name, d, limit-s.used)
+			if d := p.take(fmt.Sprint(key)); d.Degraded || d.Remaining != limit-s.used {
+				s.t.Fatalf("after %s, key %d at %s: %+v, want %d remaining", after, key, p.Name, d, limit-s.used)
 			}
 		}
 	}
@@ -133,34 +125,35 @@ func TestUpgradeAndRollback(t *testing.T) {
 	}
 	this, next, written := os.Args[0], buildNext(t), t.TempDir()
 	t.Run("transfers", func(t *testing.T) {
-		s := newService(t, "WRITTEN="+written)
+		s := newService(t, written)
 		s.start(this, "a", "b")
 		s.check("the start")
 		for _, program := range []string{next, this} {
 			for _, name := range []string{"a", "b"} {
-				stop(s.remove(name)...)
+				s.remove(name).stop()
 				s.start(program, name)
 				s.check("a restart of " + name)
 			}
 		}
 	})
 	t.Run("copies", func(t *testing.T) {
-		s := newService(t, "WRITTEN="+written)
+		s := newService(t, written)
 		s.start(this, "a")
 		for _, program := range []string{next, this} {
 			former := slices.Collect(maps.Keys(s.replicas))[0]
 			s.start(program, former+"a")
 			s.check("a join")
-			s.remove(former)[0].crash()
+			s.remove(former).crash()
 			s.check("the crash of " + former)
 		}
 	})
 	t.Run("snapshots", func(t *testing.T) {
-		s := newService(t, "WRITTEN="+written, "SHOAL_SNAPSHOTS="+t.TempDir())
+		s := newService(t, written)
+		s.snapshots = t.TempDir()
 		for _, program := range []string{this, next, this} {
 			s.start(program, "a")
 			s.check("a restart of all")
-			stop(s.remove("a")...)
+			s.remove("a").stop()
 		}
 	})
 	for _, message := range []string{"TRANSFER", "COPY_BUCKETS", "Copy", "Snapshot", "SavedPartition", "Metadata", "Setting"} {
