@@ -19,12 +19,13 @@ import (
 //	"saving snapshots"          saves changes, and once more after the end of n.ctx
 //	"tidying snapshots"         loads late snapshots, and deletes obsolete ones
 //	"watching the certificate"  warns before the certificate in Config.TLS expires
+//	"watching the zones"        warns if they are very unequal
 //	"looking for the cluster"   passes the first view to package ownership, and ends
 //	"sending settings"          sends changed settings to the members
 //	"moving partitions"         transfers and claims partitions, and sends reports; it starts the next three
 //	"copying to standbys"       sends changed buckets ten times a second
 //	"collecting charges"        wakes "moving partitions" once for many degraded charges
-//	"watching the clock"        notices that the process has stood still
+//	"watching the clock"        notices that the process has stood still, or that too few replicas answer
 //
 // Loops that Membership.Close stops:
 //
@@ -38,7 +39,7 @@ import (
 // Tasks that end by themselves, and at the latest in shut:
 //
 //	package cluster     "repeating a refund"
-//	package ownership   "calling about partitions", "copying to a standby", "logging"
+//	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions"
 //	package slots       "slots"
 //	package membership  "joining", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"
 //
@@ -56,6 +57,9 @@ func (n *Node) startLoops() {
 	}
 	if n.config.TLS != nil {
 		n.background("watching the certificate", n.watchCertificate)
+	}
+	if n.config.Zone != "" && n.members != nil {
+		n.background("watching the zones", n.watchZones)
 	}
 	if n.members != nil {
 		n.background("looking for the cluster", n.form)

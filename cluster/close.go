@@ -11,9 +11,6 @@ import (
 const (
 	// closeTime bounds the time until all partitions have moved.
 	closeTime = 10 * time.Second
-	// Until keepTime after the call, Close waits for the standbys of the moved partitions. Gossip notices
-	// a crash in about a third of this time.
-	keepTime = 3 * time.Second
 	// A leaving replica still answers the replicas that don't know the next owners yet, for two
 	// request timeouts within these bounds.
 	minLinger, maxLinger = 100 * time.Millisecond, time.Second
@@ -27,7 +24,8 @@ const (
 //
 //	defer node.Close(ctx)
 //
-// is right even if a signal ends ctx. Close usually takes 1 s, and at most 11 s. If not all
+// is right even if a signal ends ctx. Close waits until the next owners have standbys
+// and snapshots. That usually takes 1 s, or 4 s with Config.Snapshots, and at most 11 s. If not all
 // partitions have moved by then, the cluster loses as much as after a crash; Config.Log and the
 // error say so. The log gets the values of ctx. A second call waits for the first, and returns the
 // same error. Config.Snapshots may take 10 s more, and the error also says if changes remain unsaved.
@@ -55,21 +53,12 @@ func (n *Node) Close(ctx context.Context) error {
 
 // leave hands all partitions over and says farewell.
 func (n *Node) leave(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, closeTime)
-	defer cancel()
-	keeping, stop := context.WithTimeout(ctx, keepTime)
-	defer stop()
 	n.members.Announce()
-	err := n.ownership.HandOver(ctx)
-	if lost := n.members.Lost(); len(lost) > 0 && n.members.Roster().Assigned(0).Leaving { // no member stays
-		n.config.Log.WarnContext(ctx, "no member is left to take the partitions; if lost members still run, some limits may admit more for a while", "lost", lost)
-	}
-	if err == nil {
-		err = n.members.Understood(ctx)
-	}
-	if err == nil && len(n.members.Roster().Members) > 1 {
-		n.ownership.KeepCopies(keeping)
-		idle.Sleep(ctx, min(max(minLinger, 2*n.config.RequestTimeout), maxLinger))
+	limited, cancel := context.WithTimeout(ctx, closeTime)
+	defer cancel()
+	err := n.ownership.HandOver(limited)
+	if !n.config.AskOnly {
+		n.stayReachable(limited, err == nil)
 	}
 	n.refunds.drain()
 	n.members.Leave()
@@ -77,6 +66,21 @@ func (n *Node) leave(ctx context.Context) error {
 		n.config.Log.WarnContext(ctx, "left before all partitions have moved, so some limits may admit more for a while", "error", err)
 	}
 	return err
+}
+
+// stayReachable waits until the members know where the partitions of this replica are now.
+func (n *Node) stayReachable(ctx context.Context, hasHandedOver bool) {
+	isLast := !n.members.Roster().Assigned(0).Takes()
+	if lost := n.members.Lost(); isLast && len(lost) > 0 {
+		n.config.Log.WarnContext(ctx, "no member is left to take the partitions; if lost members still run, some limits may admit more for a while", "lost", lost)
+	}
+	if !hasHandedOver {
+		return
+	}
+	_ = n.members.Understood(ctx) // the members also learn it from the farewell
+	if len(n.members.Roster().Members) > 1 {
+		idle.Sleep(ctx, min(max(minLinger, 2*n.config.RequestTimeout), maxLinger))
+	}
 }
 
 // shut closes all connections, and ends the background goroutines.

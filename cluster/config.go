@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/ring"
 )
 
 // Config configures a [Node]. The zero value is a standalone replica without sockets.
@@ -82,6 +83,27 @@ type Config struct {
 	// the port can join the cluster and take part in decisions.
 	Insecure bool
 
+	// Zone names the replicas that may fail together, such as those of one machine or one
+	// availability zone, in at most 253 bytes of printable ASCII. The owner and the standby of a key
+	// are in different zones wherever there are two, so the loss of a whole zone loses no counts.
+	// Zones should be of similar size: a lone replica beside a large zone keeps a copy of everything.
+	// Default: each replica is a zone of its own.
+	Zone string
+
+	// AskOnly makes a replica for jobs, workers and other short-lived processes. It shares the limits
+	// of the cluster, but holds no buckets, so it may vanish at any time without Close. The others
+	// must be able to connect to it. It becomes ready once it has found a replica without AskOnly.
+	AskOnly bool
+
+	// MinReplicas keeps a replica from counting alone. It counts the replicas without AskOnly that
+	// answer, including itself. With fewer, it doesn't become ready, and the failure policies decide
+	// all its requests. It keeps its buckets, and hands them over or saves them in Close.
+	//
+	// 2 is enough to stop a deploy with wrong Seeds or a wrong Secret that starts one replica at a
+	// time. Only a number above half of the replicas covers every network split. Choose a number
+	// below that of the replicas, or one crash degrades all requests. Default: no minimum.
+	MinReplicas int
+
 	// RequestTimeout is the longest time that a caller of Take waits for other replicas, from
 	// 5 ms to 10 s. Then the failure policy of the rule decides. After half of the time the standby
 	// is asked too. Give at least twice the round trip between two replicas. Default: 50 ms.
@@ -135,6 +157,7 @@ const (
 	maxRequestTimeout     = 10 * time.Second
 	maxNameBytes          = 64
 	maxClusterBytes       = 255 // enough for a namespace and a name of Kubernetes
+	maxZoneBytes          = 253 // enough for the name of a Kubernetes node
 	maxDeniedKeys         = 1000
 )
 
@@ -142,8 +165,8 @@ const (
 // the same text. But fmt calls no methods for a Config in an unexported field of another struct, and
 // prints the secrets. Make such a field a *Config, or export the field.
 func (c Config) String() string {
-	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v DeniedKeys:%d}",
-		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.DeniedKeys)
+	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t MinReplicas:%d RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v DeniedKeys:%d}",
+		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.MinReplicas, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.DeniedKeys)
 }
 
 // Format writes String for every verb of package fmt.
@@ -231,6 +254,18 @@ func (c Config) validateValues(f *faults) {
 	if hasEmptyPart || strings.Contains(c.Cluster, "$") {
 		f.add("Cluster", "%q has an empty part or an unexpanded variable, so two environments could merge; set the missing environment variable", c.Cluster)
 	}
+	if len(c.Zone) > maxZoneBytes || !printable(c.Zone) {
+		f.add("Zone", "%q must be printable ASCII, at most %d bytes", c.Zone, maxZoneBytes)
+	}
+	if strings.Contains(c.Zone, "$") {
+		f.add("Zone", "%q has an unexpanded variable, so all replicas would have the same zone; set the missing environment variable", c.Zone)
+	}
+	if c.MinReplicas < 0 || c.MinReplicas > ring.MaxMembers {
+		f.add("MinReplicas", "%d is not between 0 and %d", c.MinReplicas, ring.MaxMembers)
+	}
+	if c.AskOnly && c.Snapshots != nil {
+		f.add("Snapshots", "has nothing to save, because a replica with AskOnly holds no buckets; leave one of the two out")
+	}
 	if c.MaxMemory < minMaxMemory || c.MaxMemory > math.MaxInt {
 		f.add("MaxMemory", "is %d bytes; give at least %d (1 MiB), or 0 for %d", c.MaxMemory, minMaxMemory, defaultMaxMemory)
 	}
@@ -287,6 +322,8 @@ func (c Config) validateStandalone(f *faults) {
 	}
 	forbid("Seeds", len(c.Seeds) > 0, joins)
 	forbid("Discover", c.Discover != nil, joins)
+	forbid("AskOnly", c.AskOnly, "a standalone replica has nobody to ask")
+	forbid("MinReplicas", c.MinReplicas > 1, "a standalone replica would never have enough others")
 	forbid("Secret", c.Secret != nil, protects)
 	forbid("AcceptSecrets", len(c.AcceptSecrets) > 0, protects)
 	forbid("TLS", c.TLS != nil, protects)

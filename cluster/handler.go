@@ -57,18 +57,23 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 func (n *Node) viewChanged(*membership.Roster) {
 	n.viewMu.Lock()
 	defer n.viewMu.Unlock()
-	n.changed.Store(n.now())
 	n.settings.Wake()
+	roster := n.members.Roster()
+	view := roster.View()
+	if !view.SamePlacement(&n.view) {
+		n.changed.Store(n.now())
+		n.placed.Send()
+	}
+	n.view = view
 	if !n.members.Formed() {
 		return
 	}
-	v := n.members.Roster()
-	if len(n.ownership.RecentViews()) == 0 { // the copies are still at the standbys from before the join
-		if before, err := v.WithoutSelf(); err == nil {
+	if !n.ownership.HasView() { // the buckets are still where they were before the join
+		if before, err := roster.WithoutSelf(); err == nil {
 			n.ownership.AddRecentView(new(before.View()))
 		}
 	}
-	n.ownership.SetView(v.View())
+	n.ownership.SetView(view)
 }
 
 // form waits until the replica has found its cluster, or has given up looking for others.

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -11,6 +12,8 @@ type Member struct {
 	Name       string
 	Address    string // for requests of other replicas, host:port; "" for a standalone node
 	Partitions int    // how many of the 4096 partitions are assigned to the member
+	Zone       string // see Config.Zone
+	AskOnly    bool   // see Config.AskOnly
 	Leaving    bool   // the member hands its partitions over
 	Reachable  bool   // the member answers this replica
 	Agrees     bool   // the member has the same view as this replica
@@ -20,13 +23,13 @@ type Member struct {
 // Members returns the living replicas, sorted by name, with this replica.
 func (n *Node) Members() []Member {
 	if n.members == nil {
-		return []Member{{Name: n.config.Name, Partitions: ring.Partitions, Reachable: true, Agrees: true, Self: true}}
+		return []Member{{Name: n.config.Name, Zone: n.config.Zone, Partitions: ring.Partitions, Reachable: true, Agrees: true, Self: true}}
 	}
 	v := n.members.Roster()
 	members := make([]Member, len(v.Members))
 	for i, m := range v.Members {
 		members[i] = Member{
-			Name: m.Name, Address: m.Address, Partitions: v.Partitions(m),
+			Name: m.Name, Address: m.Address, Zone: m.Zone, AskOnly: m.AskOnly, Partitions: v.Partitions(m),
 			Leaving: m.Leaving, Reachable: m.Reachable(), Agrees: v.Agrees(m), Self: m.Peer == nil,
 		}
 	}
@@ -73,7 +76,7 @@ func (n *Node) Owner(rule *bucket.Rule, key string) string {
 	if n.members == nil {
 		return n.config.Name
 	}
-	return n.members.Roster().Assigned(n.digest(rule, key).Partition()).Name
+	return holderName(n.members.Roster().Assigned(n.digest(rule, key).Partition()))
 }
 
 // Standby returns the name of the replica that keeps a copy of the key's buckets for [Node.Owner], or ""
@@ -82,11 +85,15 @@ func (n *Node) Standby(rule *bucket.Rule, key string) string {
 	if n.members == nil {
 		return ""
 	}
-	standby := n.members.Roster().Standby(n.digest(rule, key).Partition())
-	if standby == nil {
+	return holderName(n.members.Roster().Standby(n.digest(rule, key).Partition()))
+}
+
+// holderName returns the name of a member that can hold buckets, or "".
+func holderName(m *membership.Member) string {
+	if m == nil || m.AskOnly {
 		return ""
 	}
-	return standby.Name
+	return m.Name
 }
 
 // DeniedKey is a key that was denied often.

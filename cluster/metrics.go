@@ -173,8 +173,12 @@ type OwnershipMetrics struct {
 	// rejected. Forced counts partitions that were taken over although a silent member did not
 	// consent. Merged counts partitions that had two owners after a network split.
 	Sent, Received, Rejected, Forced, Merged int64
-	// Suspensions counts how often this process stood still for more than a second.
-	Suspensions int64
+	// Declined counts transfers for which this replica had no room. Lost counts partitions that have
+	// lost some or all of their counts, because no copy was left or no replica had room. Suspensions
+	// counts how often this process stood still for more than a second.
+	Declined, Lost, Suspensions int64
+	// TooFew says that fewer replicas answer than Config.MinReplicas.
+	TooFew bool
 
 	// CopyLag is the age of the oldest change that the standby has not acknowledged. A crash
 	// loses such changes. 0.1 s is normal.

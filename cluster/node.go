@@ -25,7 +25,6 @@ import (
 	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
-	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -58,7 +57,9 @@ type Node struct {
 	forwarding *stats.Histogram
 
 	viewMu  sync.Mutex   // held while package ownership receives a view
-	changed atomic.Int64 // when the view changed last
+	view    replica.View // the last one; belongs to viewMu
+	changed atomic.Int64 // when the placement of partitions changed last
+	placed  idle.Signal  // receives after such a change
 	ready   atomic.Bool  // has been ready
 	closing atomic.Bool  // Close was called
 	closed  atomic.Bool  // the failure policy decides every request
@@ -110,6 +111,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		refunds:    refunds{running: make(chan struct{}, maxLateRefunds)},
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
+		placed:     idle.NewSignal(),
 		stopped:    idle.NewSignal(),
 		ended:      make(chan struct{}),
 	}
@@ -130,7 +132,8 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 func (n *Node) open(ctx context.Context) error {
 	self := replica.NewIncarnation()
 	n.slots = slots.New(slots.Config{
-		Self: self, Owned: n.store.Owns, Call: n.callSlots,
+		Self: self, Call: n.callSlots,
+		Owned:    func(partition int) bool { return n.store.Owns(partition) && !n.ownership.TooFew() },
 		Owner:    func(partition int) replica.Incarnation { return n.ownership.Owner(partition) },
 		Redirect: func(partition int, owner replica.Incarnation) { n.ownership.Redirect(partition, owner) },
 		Now:      n.now, Go: n.background, Timeout: n.config.RequestTimeout,
@@ -138,6 +141,7 @@ func (n *Node) open(ctx context.Context) error {
 	n.settings = n.newSettings(self)
 	n.ownership = ownership.New(ownership.Config{
 		Self: self, Store: n.store, Answers: &n.answers, Slots: n.slots,
+		MinReplicas: n.config.MinReplicas, Saves: n.config.Snapshots != nil, Reload: func() { n.snapshots.Reload() },
 		Call: n.call, SilentSince: n.silentSince,
 		Now: n.now, Go: n.background, Log: n.config.Log,
 	})
@@ -171,7 +175,7 @@ func (n *Node) membershipConfig(self replica.Incarnation) membership.Config {
 			Bind: c.Bind, Incarnation: uint64(self), Cluster: c.Cluster, Secret: c.Secret, AcceptSecrets: c.AcceptSecrets, TLS: c.TLS,
 			Network: c.Network, Clock: n.clock, Log: c.Log, Go: n.background,
 		},
-		Name: c.Name, Advertise: c.Advertise, Seeds: c.Seeds, Discover: c.Discover,
+		Name: c.Name, Advertise: c.Advertise, Zone: c.Zone, AskOnly: c.AskOnly, Seeds: c.Seeds, Discover: c.Discover,
 		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Meter: &n.meter, Answers: &n.answers, Now: n.now,
 	}
 }
@@ -239,7 +243,7 @@ const stableTime = 500 * time.Millisecond
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
 // joined the cluster (or has found no other replica for 3 s), the view is stable, and all
 // partitions that are assigned to the replica have arrived. A replica also needs the same DigestKey as
-// the oldest replica. A ready replica stays ready until Close, or until a newer replica takes its
+// the oldest replica, and Config.MinReplicas replicas that answer. A ready replica stays ready until Close, or until a newer replica takes its
 // name: trouble with other replicas must not take this replica out of service.
 func (n *Node) Ready() bool {
 	if n.closing.Load() || n.members == nil {
@@ -249,7 +253,7 @@ func (n *Node) Ready() bool {
 	if m := v.ByID(n.members.Self().ID); m == nil || m.Peer != nil {
 		return false
 	}
-	if !n.ready.Load() && n.hasJoined(v) && n.ownsAssigned(v) {
+	if !n.ready.Load() && n.hasJoined(v) && n.ownership.IsSettled() {
 		n.ready.Store(true)
 	}
 	return n.ready.Load()
@@ -258,16 +262,6 @@ func (n *Node) Ready() bool {
 // hasJoined reports whether the cluster is found, the DigestKey is right, and the view is stable.
 func (n *Node) hasJoined(v *membership.Roster) bool {
 	return n.members.Formed() && n.members.HasClusterKey() && n.now()-n.changed.Load() >= int64(stableTime) && v.Tried()
-}
-
-// ownsAssigned reports whether this replica owns all its assigned partitions.
-func (n *Node) ownsAssigned(v *membership.Roster) bool {
-	for p := range ring.Partitions {
-		if v.Assigned(p).Peer == nil && !n.store.Owns(p) {
-			return false
-		}
-	}
-	return true
 }
 
 // readyInterval is the time between two checks of WaitReady.

@@ -52,5 +52,5 @@ func (n *Node) replicas() int {
 	if n.members == nil {
 		return 1
 	}
-	return max(1, len(n.members.Roster().Members))
+	return max(1, n.config.MinReplicas, len(n.members.Roster().Members))
 }

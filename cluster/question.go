@@ -87,7 +87,9 @@ func (q *question) untilNextHalf() time.Duration {
 
 // noteWakeUp notices if this process runs much later than planned, as under a CPU limit.
 func (q *question) noteWakeUp(planned int64) {
-	if late := time.Duration(q.node.now() - planned); late > q.node.config.RequestTimeout/5 {
+	const timerJitter = 5 * time.Millisecond
+	late := time.Duration(q.node.now() - planned)
+	if late > max(timerJitter, q.node.config.RequestTimeout/5) {
 		q.stoodStill = true
 	}
 }

@@ -141,7 +141,7 @@ func (n *Node) third(owner replica.Incarnation, partition int) replica.Incarnati
 	members := n.members.Roster().Members
 	first := partition % len(members)
 	for _, m := range slices.Concat(members[first:], members[:first]) {
-		isThird := m.Peer != nil && m.ID != owner
+		isThird := m.Peer != nil && m.ID != owner && !m.AskOnly
 		if isThird && m.Reachable() {
 			return m.ID
 		}
@@ -149,5 +149,6 @@ func (n *Node) third(owner replica.Incarnation, partition int) replica.Incarnati
 	return 0
 }
 
-// canAsk reports whether this replica may use any buckets, its own or those of others.
-func (n *Node) canAsk() bool { return !n.closed.Load() }
+// canAsk reports whether this replica may use any buckets, its own or those of others. If not, the
+// failure policy decides at once.
+func (n *Node) canAsk() bool { return !n.closed.Load() && !n.ownership.TooFew() }

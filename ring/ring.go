@@ -18,7 +18,8 @@
 //
 // The standby of a partition is the owner in the table without the present owner. So the copy of a
 // partition is already at the next owner if the owner fails. The library's GetClosestN returns
-// another member in 51, 77 and 86 % of the cases with 3, 5 and 10 members.
+// another member in 51, 77 and 86 % of the cases with 3, 5 and 10 members. With zones, the standby is
+// the owner in the table without the whole zone.
 //
 // There is no lower bound on the share of a member. The smallest measured share was 0.32 of the mean
 // with 50 members, and 0.27 with 100. With more than 384 members some had no partition.
@@ -44,11 +45,12 @@ type Table struct {
 	owners  [Partitions]uint16
 	owned   []int // per member
 	hash    uint64
+	zones   []zone // per member
 
-	// standbys[p] equals owners[p] if partition p has no standby. found[owners[p]] guards the
+	// standbys[p] equals owners[p] if partition p has no standby. found[zones[owners[p]]] guards the
 	// element: Standby writes within the Once and reads afterwards.
 	standbys [Partitions]uint16
-	found    []sync.Once // per member
+	found    []sync.Once // per zone
 }
 
 // New builds the table of the members with the given names, in any order. The error wraps
@@ -56,7 +58,10 @@ type Table struct {
 //
 // New takes about 1 ms with up to 10 members, 10 ms with 100, and 0.2 s with 500. So don't hold a
 // lock during the call.
-func New(names []string) (*Table, error) {
+func New(names []string) (*Table, error) { return NewWithZones(names, nil) }
+
+// NewWithZones is [New] for members with zones, by name. Zones change only the standbys, and not the Hash.
+func NewWithZones(names []string, zones map[string]string) (*Table, error) {
 	members, err := sorted(names)
 	if err != nil {
 		return nil, err
@@ -70,6 +75,7 @@ func New(names []string) (*Table, error) {
 		owners:   owners,
 		owned:    make([]int, len(members)),
 		hash:     hash(members, &owners),
+		zones:    zonesOf(members, zones),
 		standbys: owners,
 		found:    make([]sync.Once, len(members)),
 	}

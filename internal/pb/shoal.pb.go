@@ -111,9 +111,10 @@ const (
 	PartitionMessage_COPY_BUCKETS    PartitionMessage_Kind = 100 // owner to standby: the changed buckets, or all
 	PartitionMessage_DROP_COPY       PartitionMessage_Kind = 101 // owner to a former standby
 	PartitionMessage_SEND_AGAIN      PartitionMessage_Kind = 102 // answers COPY_BUCKETS and DROP_COPY
-	PartitionMessage_SEND_REPORTS    PartitionMessage_Kind = 103 // to the owner: charges made without it, and copies from snapshots
+	PartitionMessage_SEND_REPORTS    PartitionMessage_Kind = 103 // to the owner: charges made without it, and strays
 	PartitionMessage_REPORTS_CHARGED PartitionMessage_Kind = 104 // answers SEND_REPORTS
 	PartitionMessage_NOT_OWNER       PartitionMessage_Kind = 105 // answers SEND_REPORTS
+	PartitionMessage_NO_ROOM         PartitionMessage_Kind = 106 // answers COPY_BUCKETS
 )
 
 // Enum value maps for PartitionMessage_Kind.
@@ -137,6 +138,7 @@ var (
 		103: "SEND_REPORTS",
 		104: "REPORTS_CHARGED",
 		105: "NOT_OWNER",
+		106: "NO_ROOM",
 	}
 	PartitionMessage_Kind_value = map[string]int32{
 		"UNKNOWN":         0,
@@ -157,6 +159,7 @@ var (
 		"SEND_REPORTS":    103,
 		"REPORTS_CHARGED": 104,
 		"NOT_OWNER":       105,
+		"NO_ROOM":         106,
 	}
 )
 
@@ -262,6 +265,8 @@ type Metadata struct {
 	Fingerprint   uint64                 `protobuf:"fixed64,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`                      // of the digest key
 	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	Address       string                 `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"` // IP:port
+	Zone          string                 `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
+	AskOnly       bool                   `protobuf:"varint,7,opt,name=ask_only,json=askOnly,proto3" json:"ask_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +334,20 @@ func (x *Metadata) GetAddress() string {
 		return x.Address
 	}
 	return ""
+}
+
+func (x *Metadata) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *Metadata) GetAskOnly() bool {
+	if x != nil {
+		return x.AskOnly
+	}
+	return false
 }
 
 // ViewHashes identify a replica's view. They also travel with each answer to a probe of gossip.
@@ -496,15 +515,20 @@ type PartitionMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          PartitionMessage_Kind  `protobuf:"varint,1,opt,name=kind,proto3,enum=shoal.v1.PartitionMessage_Kind" json:"kind,omitempty"`
 	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`    // the last owner that the sender knows
-	Version       *Version               `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`  // of the request, also in its answer
-	Latest        *Version               `protobuf:"bytes,5,opt,name=latest,proto3" json:"latest,omitempty"`    // in answers: the latest version that the sender has seen
-	View          uint64                 `protobuf:"fixed64,6,opt,name=view,proto3" json:"view,omitempty"`      // CLAIM: the hash of the sender's members
-	Copy          *Copy                  `protobuf:"bytes,7,opt,name=copy,proto3" json:"copy,omitempty"`        // with buckets in TRANSFER, CONSENT and COPY_BUCKETS
-	Reports       []*Report              `protobuf:"bytes,8,rep,name=reports,proto3" json:"reports,omitempty"`  // CONSENT, SEND_REPORTS
-	Saved         []*SavedCopy           `protobuf:"bytes,9,rep,name=saved,proto3" json:"saved,omitempty"`      // CONSENT, SEND_REPORTS
-	Answers       []byte                 `protobuf:"bytes,10,opt,name=answers,proto3" json:"answers,omitempty"` // TRANSFER: RememberedAnswers
-	Slots         []byte                 `protobuf:"bytes,11,opt,name=slots,proto3" json:"slots,omitempty"`     // TRANSFER, CONSENT: SlotUsages
+	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`                             // the last owner that the sender knows
+	Version       *Version               `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                           // of the request, also in its answer
+	Latest        *Version               `protobuf:"bytes,5,opt,name=latest,proto3" json:"latest,omitempty"`                             // in answers: the latest version that the sender has seen
+	View          uint64                 `protobuf:"fixed64,6,opt,name=view,proto3" json:"view,omitempty"`                               // CLAIM: the hash of the sender's members
+	Copy          *Copy                  `protobuf:"bytes,7,opt,name=copy,proto3" json:"copy,omitempty"`                                 // with buckets in TRANSFER, CONSENT and COPY_BUCKETS
+	Reports       []*Report              `protobuf:"bytes,8,rep,name=reports,proto3" json:"reports,omitempty"`                           // CONSENT, SEND_REPORTS
+	Strays        []*Stray               `protobuf:"bytes,9,rep,name=strays,proto3" json:"strays,omitempty"`                             // CONSENT, SEND_REPORTS
+	Answers       []byte                 `protobuf:"bytes,10,opt,name=answers,proto3" json:"answers,omitempty"`                          // TRANSFER: RememberedAnswers
+	Slots         []byte                 `protobuf:"bytes,11,opt,name=slots,proto3" json:"slots,omitempty"`                              // TRANSFER, CONSENT: SlotUsages
+	LastResort    bool                   `protobuf:"varint,12,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"` // TRANSFER: take it even without room for all buckets
+	NoRoom        bool                   `protobuf:"varint,13,opt,name=no_room,json=noRoom,proto3" json:"no_room,omitempty"`             // REJECTED: the buckets didn't fit
+	HadOwner      bool                   `protobuf:"varint,14,opt,name=had_owner,json=hadOwner,proto3" json:"had_owner,omitempty"`       // CONSENT: the sender knows of an earlier owner
+	Leaving       bool                   `protobuf:"varint,15,opt,name=leaving,proto3" json:"leaving,omitempty"`                         // SEND_REPORTS: the sender is leaving
+	Safe          bool                   `protobuf:"varint,16,opt,name=safe,proto3" json:"safe,omitempty"`                               // REPORTS_CHARGED: the partition no longer depends on the receiver
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -595,9 +619,9 @@ func (x *PartitionMessage) GetReports() []*Report {
 	return nil
 }
 
-func (x *PartitionMessage) GetSaved() []*SavedCopy {
+func (x *PartitionMessage) GetStrays() []*Stray {
 	if x != nil {
-		return x.Saved
+		return x.Strays
 	}
 	return nil
 }
@@ -614,6 +638,41 @@ func (x *PartitionMessage) GetSlots() []byte {
 		return x.Slots
 	}
 	return nil
+}
+
+func (x *PartitionMessage) GetLastResort() bool {
+	if x != nil {
+		return x.LastResort
+	}
+	return false
+}
+
+func (x *PartitionMessage) GetNoRoom() bool {
+	if x != nil {
+		return x.NoRoom
+	}
+	return false
+}
+
+func (x *PartitionMessage) GetHadOwner() bool {
+	if x != nil {
+		return x.HadOwner
+	}
+	return false
+}
+
+func (x *PartitionMessage) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
+func (x *PartitionMessage) GetSafe() bool {
+	if x != nil {
+		return x.Safe
+	}
+	return false
 }
 
 // Version orders the owners of a partition.
@@ -672,7 +731,7 @@ func (x *Version) GetIncarnation() uint64 {
 // Position orders the copies of a partition.
 type Position struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Term          *Version               `protobuf:"bytes,1,opt,name=term,proto3" json:"term,omitempty"` // of the owner that made the copy
+	Version       *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"` // of the owner that made the copy
 	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	Life          *Version               `protobuf:"bytes,3,opt,name=life,proto3" json:"life,omitempty"` // of the last claim
 	unknownFields protoimpl.UnknownFields
@@ -709,9 +768,9 @@ func (*Position) Descriptor() ([]byte, []int) {
 	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7}
 }
 
-func (x *Position) GetTerm() *Version {
+func (x *Position) GetVersion() *Version {
 	if x != nil {
-		return x.Term
+		return x.Version
 	}
 	return nil
 }
@@ -739,6 +798,7 @@ type Copy struct {
 	RefundAge     int64                  `protobuf:"varint,4,opt,name=refund_age,json=refundAge,proto3" json:"refund_age,omitempty"`                                                                                   // older charges can't be refunded
 	LastReports   map[uint64]uint64      `protobuf:"bytes,5,rep,name=last_reports,json=lastReports,proto3" json:"last_reports,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by reporter: the last report that the buckets contain
 	Buckets       []byte                 `protobuf:"bytes,6,opt,name=buckets,proto3" json:"buckets,omitempty"`                                                                                                         // packed, with a version: internal/store/copy.go
+	Incomplete    bool                   `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                                                                                                  // some buckets are missing, for lack of room
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -815,8 +875,15 @@ func (x *Copy) GetBuckets() []byte {
 	return nil
 }
 
-// SavedCopy is a copy from a snapshot, on its way to the owner.
-type SavedCopy struct {
+func (x *Copy) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+// Stray is a copy that the owner may lack, for example from a snapshot.
+type Stray struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Copy          *Copy                  `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"`
 	Age           int64                  `protobuf:"varint,2,opt,name=age,proto3" json:"age,omitempty"`
@@ -824,20 +891,20 @@ type SavedCopy struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *SavedCopy) Reset() {
-	*x = SavedCopy{}
+func (x *Stray) Reset() {
+	*x = Stray{}
 	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *SavedCopy) String() string {
+func (x *Stray) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*SavedCopy) ProtoMessage() {}
+func (*Stray) ProtoMessage() {}
 
-func (x *SavedCopy) ProtoReflect() protoreflect.Message {
+func (x *Stray) ProtoReflect() protoreflect.Message {
 	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -849,19 +916,19 @@ func (x *SavedCopy) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use SavedCopy.ProtoReflect.Descriptor instead.
-func (*SavedCopy) Descriptor() ([]byte, []int) {
+// Deprecated: Use Stray.ProtoReflect.Descriptor instead.
+func (*Stray) Descriptor() ([]byte, []int) {
 	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{9}
 }
 
-func (x *SavedCopy) GetCopy() *Copy {
+func (x *Stray) GetCopy() *Copy {
 	if x != nil {
 		return x.Copy
 	}
 	return nil
 }
 
-func (x *SavedCopy) GetAge() int64 {
+func (x *Stray) GetAge() int64 {
 	if x != nil {
 		return x.Age
 	}
@@ -1938,7 +2005,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\n" +
 	"\x14shoal/v1/shoal.proto\x12\bshoal.v1\"\x15\n" +
 	"\x05Frame\x12\f\n" +
-	"\x01b\x18\x01 \x01(\fR\x01b\"\xa5\x01\n" +
+	"\x01b\x18\x01 \x01(\fR\x01b\"\xd4\x01\n" +
 	"\bMetadata\x12#\n" +
 	"\rframe_version\x18\x01 \x01(\rR\fframeVersion\x12\x1e\n" +
 	"\n" +
@@ -1946,7 +2013,9 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"generation\x12 \n" +
 	"\vfingerprint\x18\x03 \x01(\x06R\vfingerprint\x12\x18\n" +
 	"\aleaving\x18\x04 \x01(\bR\aleaving\x12\x18\n" +
-	"\aaddress\x18\x05 \x01(\tR\aaddress\"<\n" +
+	"\aaddress\x18\x05 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04zone\x18\x06 \x01(\tR\x04zone\x12\x19\n" +
+	"\bask_only\x18\a \x01(\bR\aaskOnly\"<\n" +
 	"\n" +
 	"ViewHashes\x12\x18\n" +
 	"\amembers\x18\x01 \x01(\x06R\amembers\x12\x14\n" +
@@ -1956,7 +2025,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\tboth_ways\x18\x02 \x01(\bR\bbothWays\"O\n" +
 	"\x05Batch\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x06R\x02to\x126\n" +
-	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\xa9\x05\n" +
+	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\xb9\x06\n" +
 	"\x10PartitionMessage\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.shoal.v1.PartitionMessage.KindR\x04kind\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -1965,11 +2034,17 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x06latest\x18\x05 \x01(\v2\x11.shoal.v1.VersionR\x06latest\x12\x12\n" +
 	"\x04view\x18\x06 \x01(\x06R\x04view\x12\"\n" +
 	"\x04copy\x18\a \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12*\n" +
-	"\areports\x18\b \x03(\v2\x10.shoal.v1.ReportR\areports\x12)\n" +
-	"\x05saved\x18\t \x03(\v2\x13.shoal.v1.SavedCopyR\x05saved\x12\x18\n" +
+	"\areports\x18\b \x03(\v2\x10.shoal.v1.ReportR\areports\x12'\n" +
+	"\x06strays\x18\t \x03(\v2\x0f.shoal.v1.StrayR\x06strays\x12\x18\n" +
 	"\aanswers\x18\n" +
 	" \x01(\fR\aanswers\x12\x14\n" +
-	"\x05slots\x18\v \x01(\fR\x05slots\"\x94\x02\n" +
+	"\x05slots\x18\v \x01(\fR\x05slots\x12\x1f\n" +
+	"\vlast_resort\x18\f \x01(\bR\n" +
+	"lastResort\x12\x17\n" +
+	"\ano_room\x18\r \x01(\bR\x06noRoom\x12\x1b\n" +
+	"\thad_owner\x18\x0e \x01(\bR\bhadOwner\x12\x18\n" +
+	"\aleaving\x18\x0f \x01(\bR\aleaving\x12\x12\n" +
+	"\x04safe\x18\x10 \x01(\bR\x04safe\"\xa1\x02\n" +
 	"\x04Kind\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\f\n" +
 	"\bTRANSFER\x10\x01\x12\t\n" +
@@ -1993,14 +2068,15 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"SEND_AGAIN\x10f\x12\x10\n" +
 	"\fSEND_REPORTS\x10g\x12\x13\n" +
 	"\x0fREPORTS_CHARGED\x10h\x12\r\n" +
-	"\tNOT_OWNER\x10i\"E\n" +
+	"\tNOT_OWNER\x10i\x12\v\n" +
+	"\aNO_ROOM\x10j\"E\n" +
 	"\aVersion\x12\x18\n" +
 	"\acounter\x18\x01 \x01(\x04R\acounter\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x06R\vincarnation\"j\n" +
-	"\bPosition\x12%\n" +
-	"\x04term\x18\x01 \x01(\v2\x11.shoal.v1.VersionR\x04term\x12\x10\n" +
+	"\vincarnation\x18\x02 \x01(\x06R\vincarnation\"p\n" +
+	"\bPosition\x12+\n" +
+	"\aversion\x18\x01 \x01(\v2\x11.shoal.v1.VersionR\aversion\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12%\n" +
-	"\x04life\x18\x03 \x01(\v2\x11.shoal.v1.VersionR\x04life\"\xb1\x02\n" +
+	"\x04life\x18\x03 \x01(\v2\x11.shoal.v1.VersionR\x04life\"\xd1\x02\n" +
 	"\x04Copy\x12.\n" +
 	"\bposition\x18\x01 \x01(\v2\x12.shoal.v1.PositionR\bposition\x12&\n" +
 	"\x04past\x18\x02 \x03(\v2\x12.shoal.v1.PositionR\x04past\x12\x14\n" +
@@ -2008,11 +2084,14 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\n" +
 	"refund_age\x18\x04 \x01(\x03R\trefundAge\x12B\n" +
 	"\flast_reports\x18\x05 \x03(\v2\x1f.shoal.v1.Copy.LastReportsEntryR\vlastReports\x12\x18\n" +
-	"\abuckets\x18\x06 \x01(\fR\abuckets\x1a>\n" +
+	"\abuckets\x18\x06 \x01(\fR\abuckets\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\a \x01(\bR\n" +
+	"incomplete\x1a>\n" +
 	"\x10LastReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"A\n" +
-	"\tSavedCopy\x12\"\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"=\n" +
+	"\x05Stray\x12\"\n" +
 	"\x04copy\x18\x01 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\"F\n" +
 	"\x06Report\x12\x16\n" +
@@ -2129,7 +2208,7 @@ var file_shoal_v1_shoal_proto_goTypes = []any{
 	(*Version)(nil),            // 8: shoal.v1.Version
 	(*Position)(nil),           // 9: shoal.v1.Position
 	(*Copy)(nil),               // 10: shoal.v1.Copy
-	(*SavedCopy)(nil),          // 11: shoal.v1.SavedCopy
+	(*Stray)(nil),              // 11: shoal.v1.Stray
 	(*Report)(nil),             // 12: shoal.v1.Report
 	(*Note)(nil),               // 13: shoal.v1.Note
 	(*Charge)(nil),             // 14: shoal.v1.Charge
@@ -2156,13 +2235,13 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	8,  // 3: shoal.v1.PartitionMessage.latest:type_name -> shoal.v1.Version
 	10, // 4: shoal.v1.PartitionMessage.copy:type_name -> shoal.v1.Copy
 	12, // 5: shoal.v1.PartitionMessage.reports:type_name -> shoal.v1.Report
-	11, // 6: shoal.v1.PartitionMessage.saved:type_name -> shoal.v1.SavedCopy
-	8,  // 7: shoal.v1.Position.term:type_name -> shoal.v1.Version
+	11, // 6: shoal.v1.PartitionMessage.strays:type_name -> shoal.v1.Stray
+	8,  // 7: shoal.v1.Position.version:type_name -> shoal.v1.Version
 	8,  // 8: shoal.v1.Position.life:type_name -> shoal.v1.Version
 	9,  // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
 	9,  // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
 	29, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
-	10, // 12: shoal.v1.SavedCopy.copy:type_name -> shoal.v1.Copy
+	10, // 12: shoal.v1.Stray.copy:type_name -> shoal.v1.Copy
 	13, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
 	15, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
 	14, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge

@@ -38,7 +38,7 @@ func TestChanges(t *testing.T) {
 	owner.Sweep(now)
 	step("after a reset and a sweep", 1, 10)
 	take(t, standby, rule, "alice", 3, now) // by the copy, and the owner never hears
-	owner.ChargeUpTo(rule, digest("alice"), 0, nil, 4, now)
+	owner.ChargeUpTo(store.LateCharge{Rule: rule, Digest: digest("alice"), Tokens: 0, MaxBursts: 4}, now)
 	step("after a report that adds nothing", 1, 10)
 }
 
@@ -107,7 +107,7 @@ func TestMerge(t *testing.T) {
 			}
 			copyChanges(t, sides[0], newStore(0), 0)
 			partition := digest("alice").Partition()
-			if err := sides[0].Merge(partition, sides[1].AppendCopy(nil, partition, 0), 0); err != nil {
+			if err := sides[0].Merge(partition, sides[1].AppendCopy(nil, partition, 0), false, 0, 0); err != nil {
 				t.Fatal(err)
 			}
 			want := max(0, 10-max(charged[0], charged[1]))
@@ -182,7 +182,7 @@ func TestMalformedCopiesChangeNothing(t *testing.T) {
 			if err := s.Replace(0, bad, whole, 3); err == nil {
 				t.Errorf("%s: no error", name)
 			}
-			if err := s.Merge(0, bad, 3); err == nil {
+			if err := s.Merge(0, bad, false, 3, 3); err == nil {
 				t.Errorf("%s: no error of Merge", name)
 			}
 			if !bytes.Equal(s.AppendCopy(nil, 0, 3), good) && s.Stats().Buckets != len(rule.Parts) {
@@ -201,7 +201,7 @@ func FuzzReplace(f *testing.F) {
 		ask(t, s, store.Request{Rule: rule, Digest: d, Tokens: 1}, now)
 		receive := func() error { return s.Replace(0, b, false, now) }
 		if merge {
-			receive = func() error { return s.Merge(0, b, now) }
+			receive = func() error { return s.Merge(0, b, false, now, now) }
 		}
 		if receive() != nil {
 			return

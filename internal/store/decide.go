@@ -1,7 +1,6 @@
 package store
 
 import (
-	"math"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/limit"
@@ -119,35 +118,4 @@ func (k keyBuckets) describe(v Verdict, t limit.Time) Verdict {
 		}
 	}
 	return v
-}
-
-// ChargeUpTo charges tokens that another replica has admitted. The consumption under a limit
-// rises to at most maxBursts times the burst. charged is tokens without the excess; Stats counts
-// the excess as forgiven. The key is in the next Changes, even if charged is 0. ChargeUpTo works
-// without ownership.
-//
-// alone is nil, or has a bucket with only these charges for each limit. A full bucket here would
-// have got the same tokens back since the charges, and is charged only the rest.
-func (s *Store) ChargeUpTo(rule *limit.Rule, d Digest, tokens int64, alone []limit.State, maxBursts, now int64) (charged int64) {
-	sh := s.shard(d.Partition())
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	t := s.Time(now)
-	k := s.read(make([]bucket, 0, usualParts), sh, rule, d, t)
-	charged = tokens
-	for i := range k.limits {
-		b := &k.limits[i]
-		current, owed := b.before.Under(b.part, t), tokens
-		if alone != nil && current.IsFull(now) {
-			owed = min(tokens, b.part.Used(alone[i], t))
-		}
-		used := current.Used(t)
-		most := maxBursts * min(current.Part.Spec.Burst, math.MaxInt64/maxBursts)
-		b.set(current.Charge(min(owed, max(0, most-used)), t))
-		charged = min(charged, tokens-owed+b.after.Used(t)-used)
-	}
-	sh.countDebt(k.limits, t)
-	s.write(sh, k, now)
-	sh.counts.forgiven += tokens - charged
-	return charged
 }

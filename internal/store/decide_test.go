@@ -176,7 +176,7 @@ func TestChargeUpTo(t *testing.T) {
 		{100, 40, 31 * hour}, // 4 bursts
 	} {
 		s, rule := newStore(0), newRule(t, 0, tokenBucket(10, 10*hour), tokenBucket(1000, hour))
-		if n := s.ChargeUpTo(rule, digest("alice"), c.reported, nil, 4, 0); n != c.charged {
+		if n := s.ChargeUpTo(store.LateCharge{Rule: rule, Digest: digest("alice"), Tokens: c.reported, MaxBursts: 4}, 0); n != c.charged {
 			t.Errorf("%d of %d tokens charged, want %d", n, c.reported, c.charged)
 		}
 		if forgiven := s.Stats().Forgiven; forgiven != c.reported-c.charged {
@@ -188,7 +188,7 @@ func TestChargeUpTo(t *testing.T) {
 		if v := take(t, s, rule, "alice", 1, 0); int64(v.RetryAfter) != c.wait {
 			t.Errorf("after %d reported tokens: %+v, want a wait of %v", c.reported, v, time.Duration(c.wait))
 		}
-		s.ChargeUpTo(rule, digest("alice"), 1<<62, nil, 4, 0)
+		s.ChargeUpTo(store.LateCharge{Rule: rule, Digest: digest("alice"), Tokens: 1 << 62, MaxBursts: 4}, 0)
 		if v := take(t, s, rule, "alice", 1, 0); int64(v.ResetAfter) != 40*hour {
 			t.Error("the debt is not 3 bursts")
 		}

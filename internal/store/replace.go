@@ -26,24 +26,15 @@ func (s *Store) Replace(partition int, copy []byte, whole bool, now int64) error
 	})
 }
 
-// Merge unites the buckets of a partition with the copy of a second owner, after a network
-// split. The larger consumption stays. The errors are those of Replace.
-func (s *Store) Merge(partition int, copy []byte, now int64) error {
-	return s.receive(partition, copy, now, func(sh *shard, records []record) {
-		for i := range records {
-			if e := s.merge(sh, &records[i], now); e != nil {
-				s.touch(sh, e)
-			}
-		}
-	})
-}
-
-// Restore merges a copy from a snapshot that was made at the time saved. isLatest says that the snapshot is
-// later than all snapshots restored so far. Then the buckets of those snapshots are removed first, unless an
-// owner has changed them. Changes doesn't report the buckets. The errors are those of Replace.
-func (s *Store) Restore(partition int, copy []byte, isLatest bool, saved, now int64) error {
-	return s.receive(partition, copy, saved, func(sh *shard, records []record) {
-		if isLatest {
+// Merge unites the buckets of a partition with a copy from which they don't descend, such as that of a
+// second owner or of a snapshot. The larger consumption stays. The copy was made at the time made.
+//
+// supersedes says that the copy descends from all copies merged so far. Then their buckets are removed
+// first, unless an owner has changed them. Changes doesn't report merged buckets. The errors are those
+// of Replace.
+func (s *Store) Merge(partition int, copy []byte, supersedes bool, made, now int64) error {
+	return s.receive(partition, copy, made, func(sh *shard, records []record) {
+		if supersedes {
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.spec&restoredFlag != 0 && e.id.Partition() == partition })
 		}
 		for i := range records {
@@ -51,6 +42,20 @@ func (s *Store) Restore(partition int, copy []byte, isLatest bool, saved, now in
 			s.merge(sh, &records[i], now)
 		}
 	})
+}
+
+// BucketSet is a set of buckets.
+type BucketSet map[Digest]bool
+
+// BucketsIn returns the buckets that are in a copy. A malformed copy has none.
+func (s *Store) BucketsIn(partition int, copy []byte, now int64) BucketSet {
+	set := BucketSet{}
+	_ = s.receive(partition, copy, now, func(_ *shard, records []record) {
+		for i := range records {
+			set[records[i].id] = true
+		}
+	})
+	return set
 }
 
 // receive checks a whole copy first, and then calls apply under the lock of the shard.
@@ -75,34 +80,32 @@ func (s *Store) receive(partition int, copy []byte, made int64, apply func(*shar
 
 func (r *record) bucket() limit.Bucket { return limit.Bucket{Part: r.part, State: r.state} }
 
-// merge keeps the larger consumption of one bucket. The result is nil if the received bucket is full or
-// finds no room.
-func (s *Store) merge(sh *shard, r *record, now int64) *entry {
+// merge keeps the larger consumption of one bucket.
+func (s *Store) merge(sh *shard, r *record, now int64) {
 	b, flags := r.bucket(), r.flag
 	if b.Part == nil || b.IsFull(now) {
-		return nil
+		return
 	}
 	if e := sh.find(r.id); e != nil {
 		b = s.load(sh, e).Merge(b, s.Time(now))
 		flags &= e.spec // restored only if both are
 	}
-	return s.replace(sh, r.id, b, flags, now)
+	s.replace(sh, r.id, b, flags, now)
 }
 
-// replace overwrites one bucket. The result is nil if the bucket needs no entry or finds no room.
-func (s *Store) replace(sh *shard, id Digest, b limit.Bucket, flags uint32, now int64) *entry {
+// replace overwrites one bucket. Without room, it counts the bucket as lost.
+func (s *Store) replace(sh *shard, id Digest, b limit.Bucket, flags uint32, now int64) {
 	e := sh.find(id)
 	if e == nil {
 		if b.Part == nil {
-			return nil
+			return
 		}
 		if !s.makeRoom(sh, id, bucketBytes(b.Part), knownKey, now) {
 			sh.counts.lost++
-			return nil
+			return
 		}
 		e = s.insert(sh, id, b.Part, now)
 	}
 	s.save(sh, e, b)
 	e.spec = e.spec&^copiedFlags | flags
-	return e
 }

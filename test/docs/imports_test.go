@@ -36,7 +36,8 @@ var allowedImports = map[string][]string{
 	"cluster/internal/slots":      {"internal/pb", "internal/store", "ring", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/port":       {"internal/clock", "cluster/internal/idle"},
 	"cluster/internal/membership": {"internal/clock", "internal/pb", "ring", "transport", "cluster/internal/replica", "cluster/internal/idle", "cluster/internal/port"},
-	"cluster/internal/ownership":  {"internal/clock", "internal/pb", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/idle"},
+	"cluster/internal/reports":    {"internal/pb", "internal/limit", "internal/store", "transport", "cluster/internal/replica"},
+	"cluster/internal/ownership":  {"internal/pb", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/reports", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/snapshots":  {"internal/clock", "internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster":                     {"internal/clock", "internal/pb", "bucket", "internal/catalog", "internal/opaque", "internal/store", "ring", "transport", "cluster/internal"},
 	"internal/clientaddr":         {},
@@ -57,7 +58,7 @@ var allowedModules = []string{
 }
 
 // clockFree are the packages that get the time as an argument.
-var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/denials", "cluster/internal/stats"}
+var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/reports", "cluster/internal/denials", "cluster/internal/stats"}
 
 // sourceFile is a parsed Go file below one of the folders in allowedImports.
 type sourceFile struct {

@@ -41,6 +41,19 @@ func (p *Partition) Receive(v *replica.View, m Message) (answer Message, effect 
 	return answer, effect
 }
 
+// WouldOwn reports whether Receive would begin an ownership with a transfer.
+func (p *Partition) WouldOwn(v *replica.View, m Message) bool {
+	isForUs := m.To == v.Self && !v.HasDeparted(m.From)
+	isNew := m.Version.After(p.acceptedFrom(m.From)) && m.Version.After(p.fence)
+	return isForUs && isNew && p.state != Owned && !v.Leaving
+}
+
+// Decline makes Receive reject the transfer with a version, also if it comes again later. The
+// replica must not have accepted that transfer.
+func (p *Partition) Decline(transfer Version) {
+	p.version, p.fence = later(p.version, transfer), later(p.fence, transfer)
+}
+
 func (p *Partition) receiveTransfer(v *replica.View, m Message) (Kind, Effect) {
 	switch {
 	case !m.Version.After(p.acceptedFrom(m.From)):
@@ -48,7 +61,7 @@ func (p *Partition) receiveTransfer(v *replica.View, m Message) (Kind, Effect) {
 	case p.state == Owned:
 		p.accept(m)
 		return Accepted, Merge
-	case !v.Leaving && m.Version.After(p.fence):
+	case p.WouldOwn(v, m):
 		p.accept(m)
 		p.own(m.Version)
 		return Accepted, Replace

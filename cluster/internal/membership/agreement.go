@@ -136,7 +136,7 @@ func (m *Membership) allAgree(ctx context.Context, v *Roster) bool {
 	defer cancel()
 	var differs atomic.Bool
 	forAll(m, "asking for a view", v.Members, func(member *Member) {
-		if member.Peer == nil || !member.Reachable() {
+		if member.Peer == nil || member.AskOnly || !member.Reachable() {
 			return
 		}
 		answer, err := member.Peer.Call(ctx, viewKind, nil)

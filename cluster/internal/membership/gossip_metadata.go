@@ -17,6 +17,8 @@ type metadata struct {
 	generation  uint64 // orders the incarnations of one name: the highest is alive
 	fingerprint uint64 // of the digest key
 	leaving     bool
+	askOnly     bool
+	zone        string
 	address     string // IP:port, at which other replicas reach the replica now
 }
 
@@ -26,6 +28,8 @@ func (d metadata) encode() []byte {
 		Generation:   d.generation,
 		Fingerprint:  d.fingerprint,
 		Leaving:      d.leaving,
+		AskOnly:      d.askOnly,
+		Zone:         d.zone,
 		Address:      d.address,
 	})
 }
@@ -46,6 +50,8 @@ func decodeMetadata(b []byte) (metadata, error) {
 		generation:  w.Generation,
 		fingerprint: w.Fingerprint,
 		leaving:     w.Leaving,
+		askOnly:     w.AskOnly,
+		zone:        w.Zone,
 		address:     w.Address,
 	}, nil
 }

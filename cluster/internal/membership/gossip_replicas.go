@@ -52,7 +52,8 @@ func (r *replicas) members() (members []*Member) {
 	for id, known := range r.byID {
 		if known.ended == 0 && known.fingerprint == r.own.fingerprint {
 			members = append(members, &Member{
-				Name: known.name, ID: id, Address: known.address, Leaving: known.leaving, generation: known.generation, version: known.version,
+				Name: known.name, ID: id, Address: known.address, Leaving: known.leaving, Zone: known.zone, AskOnly: known.askOnly,
+				generation: known.generation, version: known.version,
 			})
 		}
 	}
@@ -75,7 +76,7 @@ func (r *replicas) oldest() metadata {
 }
 
 // addresses returns the addresses of all living incarnations, and the addresses that were
-// lost within the last hour. The address of a replica that has left on purpose isn't lost.
+// lost within the last hour. The address of a replica that has left on purpose, or only asks, isn't lost.
 func (r *replicas) addresses() (alive, lost map[string]bool) {
 	alive, lost = map[string]bool{}, map[string]bool{}
 	r.mu.Lock()
@@ -83,7 +84,7 @@ func (r *replicas) addresses() (alive, lost map[string]bool) {
 	for _, known := range r.byID {
 		if known.ended == 0 {
 			alive[known.address] = true
-		} else if !known.leaving && r.now()-known.ended <= int64(formerTime) {
+		} else if !known.leaving && !known.askOnly && r.now()-known.ended <= int64(formerTime) {
 			lost[known.address] = true
 		}
 	}

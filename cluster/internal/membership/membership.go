@@ -48,6 +48,8 @@ type Config struct {
 	port.Config
 	Name      string // "" means the advertised gossip address
 	Advertise string
+	Zone      string
+	AskOnly   bool
 	Seeds     []string
 	Discover  func(context.Context) (addresses []string, err error)
 
@@ -108,7 +110,10 @@ func Open(c Config) (*Membership, error) {
 	defer cancel()
 	seeds, _ := resolve(noWait, c.Seeds)
 	m.setSelf(m.advertise(noWait, seeds, netip.AddrPort{}).String())
-	m.known = newReplicas(metadata{generation: uint64(c.Clock.Wall().UnixMilli()), fingerprint: c.Fingerprint, address: m.Self().Address}, c.Log, c.Now)
+	m.known = newReplicas(metadata{
+		generation: uint64(c.Clock.Wall().UnixMilli()), fingerprint: c.Fingerprint, address: m.Self().Address,
+		zone: c.Zone, askOnly: c.AskOnly,
+	}, c.Log, c.Now)
 	m.gossip, err = memberlist.Create(m.gossipConfig())
 	if err == nil {
 		err = m.update()

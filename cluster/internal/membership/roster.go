@@ -21,6 +21,8 @@ type Member struct {
 	ID      replica.Incarnation
 	Address string          // host:port
 	Leaving bool            // the member hands its partitions over and takes no more
+	Zone    string          // "" for none
+	AskOnly bool            // the member holds no buckets
 	Peer    *transport.Peer // nil for the local replica
 
 	generation uint64 // orders the incarnations of one name
@@ -37,6 +39,9 @@ func (m *Member) Reachable() bool {
 	}
 	return m.Peer == nil || m.Peer.Alive()
 }
+
+// Takes reports whether the member takes partitions and copies. m may be nil.
+func (m *Member) Takes() bool { return m != nil && !m.Leaving && !m.AskOnly }
 
 // newerThan orders incarnations of one name. Equal generations are unlikely; then the id
 // decides.
@@ -57,7 +62,7 @@ type Roster struct {
 	// Members are sorted by name, and include the local replica until a newer incarnation has
 	// the same name.
 	Members []*Member
-	// Table assigns the partitions to the members that don't leave, at most ring.MaxMembers.
+	// Table assigns the partitions to the members that take them, at most ring.MaxMembers.
 	Table *ring.Table
 	// Hash is equal for equal sets of incarnations, and otherwise different.
 	Hash uint64
@@ -82,23 +87,28 @@ func newRoster(alive []*Member) (*Roster, error) {
 		m := newest[name]
 		r.Members = append(r.Members, m)
 		r.byID[m.ID] = m
-		if !m.Leaving {
+		if m.Takes() {
 			r.assigned = append(r.assigned, m)
 		}
 	}
-	ids, _ := binary.Append(nil, binary.BigEndian, slices.Sorted(maps.Keys(r.byID))) // never fails for numbers
-	r.Hash = xxhash.Sum64(ids)
-	if len(r.assigned) == 0 { // all members are leaving, so nobody can take over
+	r.Hash = hashOf(slices.Collect(maps.Keys(r.byID)))
+	if len(r.assigned) == 0 { // nobody takes partitions, but a table needs members
 		r.assigned = r.Members
 	}
 	r.assigned = r.assigned[:min(len(r.assigned), ring.MaxMembers)]
-	names := make([]string, len(r.assigned))
+	names, zones := make([]string, len(r.assigned)), map[string]string{}
 	for i, m := range r.assigned {
-		names[i] = m.Name
+		names[i], zones[m.Name] = m.Name, m.Zone
 	}
 	var err error
-	r.Table, err = ring.New(names)
+	r.Table, err = ring.NewWithZones(names, zones)
 	return r, err
+}
+
+// hashOf returns a hash of a set of incarnations.
+func hashOf(ids []replica.Incarnation) uint64 {
+	b, _ := binary.Append(nil, binary.BigEndian, slices.Sorted(slices.Values(ids))) // never fails for numbers
+	return xxhash.Sum64(b)
 }
 
 // WithoutSelf returns the roster without the local replica: the cluster before the join. WithoutSelf fails if the
@@ -109,23 +119,31 @@ func (r *Roster) WithoutSelf() (*Roster, error) {
 
 // View returns what the roster means for the ownership of partitions.
 func (r *Roster) View() replica.View {
-	view := replica.View{Hash: r.Hash, Assigned: make([]replica.Incarnation, ring.Partitions)}
+	view := replica.View{Assigned: make([]replica.Incarnation, ring.Partitions), Zones: map[replica.Incarnation]string{}}
 	for _, m := range r.Members {
-		view.Members = append(view.Members, m.ID)
 		if m.Peer == nil {
 			view.Self, view.Leaving = m.ID, m.Leaving
 		}
+		if m.AskOnly {
+			view.AskOnly = append(view.AskOnly, m.ID)
+			continue
+		}
+		view.Members, view.Zones[m.ID] = append(view.Members, m.ID), m.Zone
+		if !m.Leaving {
+			view.Staying = append(view.Staying, m.ID)
+		}
 	}
+	view.Hash = hashOf(view.Members)
 	for p := range view.Assigned {
-		view.Assigned[p] = stayingID(r.Assigned(p))
+		view.Assigned[p] = takerID(r.Assigned(p))
 	}
-	view.Standby = func(p int) replica.Incarnation { return stayingID(r.Standby(p)) }
+	view.Standby = func(p int) replica.Incarnation { return takerID(r.Standby(p)) }
 	return view
 }
 
-// stayingID returns the id of a member, or 0 if it is nil or leaving.
-func stayingID(m *Member) replica.Incarnation {
-	if m == nil || m.Leaving {
+// takerID returns the id of a member that takes partitions, and otherwise 0.
+func takerID(m *Member) replica.Incarnation {
+	if !m.Takes() {
 		return 0
 	}
 	return m.ID
@@ -134,7 +152,7 @@ func stayingID(m *Member) replica.Incarnation {
 // Assigned returns the member to which the ring assigns the partition.
 func (r *Roster) Assigned(partition int) *Member { return r.assigned[r.Table.OwnerIndex(partition)] }
 
-// Standby returns the assigned owner of the partition in a cluster without Assigned(partition),
+// Standby returns the assigned owner of the partition in a cluster without the zone of Assigned(partition),
 // or nil. The first call for each assigned owner takes long: about 1 ms in a cluster of 10, and
 // 10 ms in a cluster of 100.
 func (r *Roster) Standby(partition int) *Member {
@@ -162,15 +180,15 @@ func (r *Roster) ByID(id replica.Incarnation) *Member {
 // Partitions returns how many partitions are assigned to the member.
 func (r *Roster) Partitions(m *Member) int {
 	i := slices.IndexFunc(r.assigned, func(a *Member) bool { return a.ID == m.ID })
-	if i < 0 {
+	if i < 0 || m.AskOnly {
 		return 0
 	}
 	return r.Table.Owned(i)
 }
 
-// Tried reports whether the local replica has tried to connect to every member.
+// Tried reports whether the local replica has tried to connect to every member that it may ask.
 func (r *Roster) Tried() bool {
-	return !slices.ContainsFunc(r.Members, func(m *Member) bool { return m.Peer != nil && !m.Peer.Tried() })
+	return !slices.ContainsFunc(r.Members, func(m *Member) bool { return m.Peer != nil && !m.AskOnly && !m.Peer.Tried() })
 }
 
 func (r *Roster) sameAs(last *Roster) bool {

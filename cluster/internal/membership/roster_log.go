@@ -13,7 +13,7 @@ func (m *Membership) logChanges(last, next *Roster) {
 		}
 		about := log.With("replica", member.Name, "address", member.Address)
 		// The roster may lack the announcement, if the farewell has followed it at once.
-		if m.known.hasAnnounced(member.ID) {
+		if member.AskOnly || m.known.hasAnnounced(member.ID) {
 			about.Info("a replica has left")
 		} else {
 			about.Warn("lost a replica, which has crashed or is cut off; its standbys take over its keys, but may lack its last charges")

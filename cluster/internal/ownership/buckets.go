@@ -1,35 +1,31 @@
 package ownership
 
 import (
-	"bytes"
-	"encoding/binary"
-	"errors"
-
-	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // maxBursts bounds the consumption that a report can cause, in bursts.
 const maxBursts = 4
 
-// buckets has the buckets of a partition at a certain time, and the answers to recent requests.
+// buckets is all that the rules of type partition need from outside: the buckets of the partition at
+// a certain time, and the answers to recent requests. The model checker has its own.
 type buckets interface {
 	now() int64
-	clocks() limit.Time // now with the wall clock
 	copy() []byte
-	// replace overwrites the buckets in a copy. A whole copy also removes all further buckets.
+	// replace overwrites the buckets that are in a copy. A whole copy also removes all others.
 	replace(copy []byte, whole bool) error
-	// merge keeps the larger consumption of each bucket.
-	merge(copy []byte) error
-	// restore is Store.Restore.
-	restore(c *savedCopy, isLatest bool)
-	// contains reports whether a copy has the buckets of the note's key.
-	contains(copy []byte, n *note) bool
-	// charge charges tokens. The next copy for the standby has the
-	// key in any case.
-	charge(n *note, tokens int64)
-	// allow remembers a request as allowed, and returns the tokens that were charged for the request before.
-	allow(c charge) (earlier int64)
+	// merge keeps the larger consumption of each bucket. If the stray supersedes those before it,
+	// their buckets are removed first, unless an owner has changed them.
+	merge(s *stray, supersedes bool) error
+	// charge charges tokens to the key of a note. The next copy for the standby has the key in any case.
+	charge(n *reports.Note, tokens int64)
+	// recharge charges notes again to the buckets that a copy has just overwritten.
+	recharge(c *bucketCopy, notes []*reports.Note, charged func(reports.Charge) int64)
+	// remember remembers a request as allowed, and returns the tokens that were charged for it before.
+	remember(c reports.Charge) (earlier int64)
+	// lose reports that some buckets are gone for good.
+	lose(reason error)
 }
 
 // storeBuckets are the buckets of a partition in the store.
@@ -39,46 +35,45 @@ type storeBuckets struct {
 	time      int64
 }
 
-func (b *storeBuckets) now() int64 { return b.time }
+func (b storeBuckets) now() int64 { return b.time }
 
-func (b *storeBuckets) clocks() limit.Time { return b.o.Store.Time(b.time) }
+func (b storeBuckets) copy() []byte { return b.o.Store.AppendCopy(nil, b.partition, b.time) }
 
-func (b *storeBuckets) copy() []byte { return b.o.Store.AppendCopy(nil, b.partition, b.time) }
-
-func (b *storeBuckets) replace(copy []byte, whole bool) error {
-	return acceptLoss(b.o.Store.Replace(b.partition, copy, whole, b.time))
+func (b storeBuckets) replace(copy []byte, whole bool) error {
+	return b.o.Store.Replace(b.partition, copy, whole, b.time)
 }
 
-func (b *storeBuckets) merge(copy []byte) error {
-	return acceptLoss(b.o.Store.Merge(b.partition, copy, b.time))
+func (b storeBuckets) merge(s *stray, supersedes bool) error {
+	b.o.received(b.partition)
+	return b.o.Store.Merge(b.partition, s.buckets, supersedes, s.time, b.time)
 }
 
-// acceptLoss returns every error but a lack of room, which the store counts.
-func acceptLoss(err error) error {
-	if errors.Is(err, store.ErrNoRoom) {
-		return nil
+func (b storeBuckets) charge(n *reports.Note, tokens int64) {
+	b.o.Store.ChargeUpTo(lateCharge(n, tokens), b.time)
+}
+
+func (b storeBuckets) recharge(c *bucketCopy, notes []*reports.Note, charged func(reports.Charge) int64) {
+	if len(notes) == 0 {
+		return
 	}
-	return err
-}
-
-func (b *storeBuckets) restore(c *savedCopy, isLatest bool) {
-	if err := b.o.Store.Restore(b.partition, c.buckets, isLatest, c.time, b.time); err != nil {
-		b.o.warnOfLoss(err)
+	var overwritten store.BucketSet // nil means all
+	if !c.whole {
+		overwritten = b.o.Store.BucketsIn(b.partition, c.buckets, b.time)
 	}
-	b.o.markUnsaved(b.partition)
-	b.o.copies.Send()
+	for _, n := range notes {
+		charge := lateCharge(n, n.Owed(charged))
+		charge.Only = overwritten
+		b.o.Store.ChargeUpTo(charge, b.time)
+	}
 }
 
-// contains uses that each bucket in a copy begins with the first half of the digest.
-func (b *storeBuckets) contains(copy []byte, n *note) bool {
-	return bytes.Contains(copy, binary.BigEndian.AppendUint64(nil, n.digest.Hi))
+func lateCharge(n *reports.Note, tokens int64) store.LateCharge {
+	return store.LateCharge{Rule: n.Rule, Digest: n.Digest, Tokens: tokens, Alone: n.Alone, MaxBursts: maxBursts}
 }
 
-func (b *storeBuckets) charge(n *note, tokens int64) {
-	b.o.Store.ChargeUpTo(n.rule, n.digest, tokens, n.alone, maxBursts, b.time)
+func (b storeBuckets) remember(c reports.Charge) (earlier int64) {
+	v := store.Verdict{Allowed: true, Degraded: true, Charged: c.Tokens}
+	return b.o.Answers.Remember(c.ID, b.partition, c.Tokens, &v, b.time)
 }
 
-func (b *storeBuckets) allow(c charge) (earlier int64) {
-	v := store.Verdict{Allowed: true, Degraded: true, Charged: c.tokens}
-	return b.o.Answers.Remember(c.id, b.partition, c.tokens, &v, b.time)
-}
+func (b storeBuckets) lose(reason error) { b.o.lose(b.partition, reason) }

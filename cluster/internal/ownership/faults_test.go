@@ -385,7 +385,7 @@ func TestSuspension(t *testing.T) {
 		g.take(g.all[0], twentyPerDay, "k", 5)
 		time.Sleep(200 * time.Millisecond)
 		owner, heir := g.owner("k"), g.standby("k")
-		if owner.Suspended(g.now()) || !owner.Suspended(g.now()+int64(1100*time.Millisecond)) {
+		if owner.Suspended(g.now()) || !owner.Suspended(g.now()+int64(1300*time.Millisecond)) {
 			t.Error("Suspended is wrong")
 		}
 		heir.SetView(viewOf(heir)) // the others believe that the owner has crashed
@@ -453,13 +453,6 @@ func TestNotesAreBounded(t *testing.T) {
 		if m := o.Metrics(); m.Unreported != 1024 || o.Forgiven() != 976 {
 			t.Errorf("%d notes, %d tokens forgiven", m.Unreported, o.Forgiven())
 		}
-		p := &partition{}
-		for i := range 10_000 {
-			p.notes.add(&store.Request{Rule: twentyPerDay, Tokens: 1}, charge{id: transport.ID{First: 1, Counter: uint64(i)}, tokens: 1}, limit.Time{})
-		}
-		if n := p.notes.fresh[store.Digest{}]; len(n.charges) > 2*maxCharges || n.tokens != 10_000 || p.notes.size != len(n.charges)+1 {
-			t.Errorf("%d charges, %d tokens, size %d", len(n.charges), n.tokens, p.notes.size)
-		}
 	})
 }
 
@@ -494,7 +487,7 @@ func TestStandalone(t *testing.T) {
 	if _, err := o.HandleCall(t.Context(), 2, 0, nil); err == nil {
 		t.Error("an unknown call is answered")
 	}
-	if _, err := o.HandleCall(t.Context(), 2, CallKind, newBatch(nil, 7)); err == nil {
+	if _, err := o.HandleCall(t.Context(), 2, CallKind, newBatch(7)); err == nil {
 		t.Error("a call for another incarnation is answered")
 	}
 }

@@ -16,7 +16,7 @@ func TestHistoryForgetsTheOldestLives(t *testing.T) {
 		return handoff.Version{Counter: 1, Incarnation: owner}
 	}
 	for owner := replica.Incarnation(1); owner <= last; owner++ {
-		p := partition{position: position{life: life(owner), seq: 5}}
+		p := lineage{position: position{life: life(owner), seq: 5}}
 		p.learn(h)
 		h = p.history()
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -17,70 +16,66 @@ const (
 	aloneTime = time.Second
 )
 
-var errNoReceiver = errors.New("ownership: no member answers, so partitions were not handed over")
+var errNoReceiver = errors.New("no member answers")
 
-// HandOver waits until the replica isn't needed any more: all partitions are handed over, and
-// all reports are acknowledged. View.Leaving must be set before, or soon.
+// HandOver waits until the cluster no longer needs this replica. View.Leaving must be set before,
+// or soon.
+//
+// Every partition, copy and report must reach an owner; otherwise the result is an error. That includes
+// the copy of an owner that has just crashed. Then HandOver waits until those owners have standbys and
+// snapshots, and logs a warning if ctx ends first.
 func (o *Ownership) HandOver(ctx context.Context) error {
-	for last := o.Now(); ; idle.Sleep(ctx, leaveInterval) {
+	for heard := o.Now(); ; idle.Sleep(ctx, leaveInterval) {
 		now := o.Now()
-		left, hasReceiver := o.unfinished(now)
+		left := o.unfinished(now)
+		if left.hasReceiver {
+			heard = now
+		}
+		err := context.Cause(ctx)
+		if time.Duration(now-heard) > aloneTime {
+			err = errNoReceiver
+		}
 		switch {
-		case left == 0:
+		case left.needed == 0 && left.unsafe == 0:
 			return nil
-		case ctx.Err() != nil:
-			return fmt.Errorf("ownership: %d partitions were not handed over: %w", left, context.Cause(ctx))
-		case hasReceiver:
-			last = now
-		case now-last > int64(aloneTime):
-			return errNoReceiver
+		case err == nil:
+			continue
+		case left.needed > 0:
+			return fmt.Errorf("ownership: %d partitions were not handed over: %w", left.needed, err)
 		}
+		o.Log.WarnContext(ctx, "some partitions have no standby or no snapshot yet, so a crash of their owner would reset limits", "partitions", left.unsafe)
+		return nil
 	}
 }
 
-// unfinished returns the number of partitions that need the replica, and whether any member can
-// take them. If all replicas leave, the number is 0.
-func (o *Ownership) unfinished(now int64) (partitions int, hasReceiver bool) {
-	o.lock()
+// unfinished counts the partitions that keep a leaving replica.
+type unfinished struct {
+	needed      int // this replica has something that no owner is known to have
+	unsafe      int // the owner has everything, but is the only one
+	hasReceiver bool
+}
+
+func (o *Ownership) unfinished(now int64) (u unfinished) {
+	o.mu.Lock()
 	defer o.mu.Unlock()
-	v := o.view.Load()
-	if v == nil || v.Assigned[0] == 0 {
-		return 0, false
+	if len(o.members.Staying) == 0 {
+		return u // nobody is left to take anything
 	}
+	o.noteAdmissions()
 	for i := range o.partitions {
-		p := &o.partitions[i]
-		if !v.Leaving || p.handoff.State() != handoff.None || p.notes.isWaiting() {
-			partitions++
+		switch p := &o.partitions[i]; {
+		case !o.members.Leaving, p.isNeeded():
+			u.needed++
+		case p.custody.state == unsafe:
+			u.unsafe++
 		}
 	}
-	return partitions, o.reachable(0, now) != 0
+	u.hasReceiver = len(o.findReceivers(now)) > 0
+	return u
 }
 
-// KeepCopies waits after HandOver until each new owner has a standby, or until ctx ends. If a new owner
-// crashes before, only this replica has the buckets.
-func (o *Ownership) KeepCopies(ctx context.Context) {
-	for o.hasLastCopies() {
-		if ctx.Err() != nil {
-			o.Log.WarnContext(ctx, "some moved partitions may have no standby yet, so a crash of their new owner would reset limits")
-			return
-		}
-		idle.Sleep(ctx, moveInterval)
-	}
-}
-
-// hasLastCopies reports whether a partition was handed over, and no owner has sent dropCopy yet. A single
-// owner has no standby, and sends no dropCopy.
-func (o *Ownership) hasLastCopies() bool {
-	o.lock()
-	defer o.mu.Unlock()
-	v := o.view.Load()
-	if v == nil || slices.Min(v.Assigned) == slices.Max(v.Assigned) {
-		return false
-	}
-	for i := range o.partitions {
-		if p := &o.partitions[i]; !p.usable && p.position != (position{}) {
-			return true
-		}
-	}
-	return false
+// isNeeded reports whether the replica has something of the partition that no owner is known to have.
+func (p *partition) isNeeded() bool {
+	hasBuckets := p.handoff.State() != handoff.None || p.custody.state == unconfirmed
+	return hasBuckets || len(p.strays) > 0 || p.notes.IsWaiting()
 }

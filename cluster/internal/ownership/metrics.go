@@ -11,7 +11,8 @@ import (
 type Metrics struct {
 	Owned, Sending, Uncertain                int
 	Sent, Received, Rejected, Forced, Merged int64
-	Suspensions                              int64
+	Declined, Lost, Suspensions              int64
+	TooFew                                   bool
 	// CopyLag may be up to copyInterval too long. If a partition has no standby with a whole copy, the time
 	// counts from the loss of the last standby. 0 means that no copy is due.
 	CopyLag                 time.Duration
@@ -19,14 +20,13 @@ type Metrics struct {
 	Unreported, Reported    int64
 }
 
-// Forgiven returns the tokens that were never reported, because there was no room for notes.
-func (o *Ownership) Forgiven() int64 { return o.forgiven.Load() }
-
 // Metrics returns the present numbers.
 func (o *Ownership) Metrics() Metrics {
-	o.lock()
+	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.noteAdmissions()
 	m := o.metrics
+	m.TooFew = o.TooFew()
 	now := o.Now()
 	lagsSince := func(since int64) {
 		if since != 0 && len(o.members.Members) > 1 {
@@ -35,7 +35,7 @@ func (o *Ownership) Metrics() Metrics {
 	}
 	for i := range o.partitions {
 		if o.noted > 0 {
-			m.Unreported += o.partitions[i].notes.unreported()
+			m.Unreported += o.partitions[i].notes.Unreported()
 		}
 		switch o.partitions[i].handoff.State() {
 		case handoff.Owned:
@@ -65,11 +65,11 @@ type Partition struct {
 // Partitions returns all partitions, in the order of their numbers.
 func (o *Ownership) Partitions() []Partition {
 	all := make([]Partition, len(o.partitions))
-	o.lock()
+	o.mu.Lock()
 	for i := range all {
 		p := &o.partitions[i]
 		all[i] = Partition{State: p.handoff.State().String(), Owner: o.Owner(i)}
-		if p.handoff.State() == handoff.None && p.usable {
+		if p.canDecideByCopy() {
 			all[i].State = "copy"
 		}
 	}

@@ -48,8 +48,8 @@ func (s *state) deliverAll(o, i int) {
 	if s.replicas[i].role != other || !rules.reports {
 		return
 	}
-	s.on(i, func(p *partition, _ *modelBuckets) { p.notes.write() })
-	if reports := s.replicas[i].load(i).notes.reports; len(reports) > 0 {
+	s.on(i, func(p *partition, _ *modelBuckets) { p.notes.Write() })
+	if reports := s.replicas[i].load(i).notes.Reports; len(reports) > 0 {
 		s.deliver(o, i, reports, true)
 	}
 }

@@ -201,11 +201,11 @@ func (s state) report(visit visit, i int) {
 	if r.role != other || !rules.reports {
 		return
 	}
-	reports := r.load(i).notes.reports
+	reports := r.load(i).notes.Reports
 	waiting := r.written > r.confirmed
 	if !waiting && r.fresh != (noteState{}) {
 		t := s
-		t.on(i, func(p *partition, _ *modelBuckets) { p.notes.write() })
+		t.on(i, func(p *partition, _ *modelBuckets) { p.notes.Write() })
 		visit(at(i, "writes a report", -1), t)
 	}
 	for o := range replicas {
@@ -234,7 +234,7 @@ func (s state) move(visit visit, i int) {
 			heir := s.standby(i)
 			s.on(i, func(p *partition, _ *modelBuckets) {
 				p.handoff.Release(&replica.View{Self: p.self}, incarnation(heir))
-				p.disown()
+				p.disown(0)
 			})
 			r.role, r.heir, r.stays = sending, int8(heir), m == give
 			visit(at(i, "sends the partition away", -1), s)
@@ -282,7 +282,7 @@ func (s *state) tidy() {
 	if rules.order {
 		for i, c := range s.copies {
 			r := &s.replicas[c.to]
-			if r.role != other || !(position{term: c.term.version(), seq: uint64(c.seq)}).after(position{term: r.term.version(), seq: uint64(r.seq)}) {
+			if r.role != other || !(position{version: c.term.version(), seq: uint64(c.seq)}).after(position{version: r.term.version(), seq: uint64(r.seq)}) {
 				s.copies[i] = sentCopy{}
 			}
 		}

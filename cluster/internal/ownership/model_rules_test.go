@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // ruleSet says which rules of the protocol are in force. A mutant leaves one out.
@@ -88,7 +90,7 @@ func (s *state) decideAlone(i, x int) bool {
 	r.bucket.counts[x]++
 	r.answers[x] = allowed
 	s.on(i, func(p *partition, b *modelBuckets) {
-		p.notes.add(oneToken, charge{id: operationID(x), tokens: 1}, b.clocks())
+		p.notes.Add(modelRule, store.Digest{}, reports.Charge{ID: operationID(x), Tokens: 1}, noTime)
 	})
 	if s.admitted>>x&1 == 0 {
 		r.alone++
@@ -122,13 +124,14 @@ func (s *state) sendCopy(i int) {
 	s.copies[0] = sentCopy{int8(to), whole, r.term, r.seq, r.charged, r.bucket}
 }
 
-func (c *sentCopy) snapshot() *snapshot {
-	return &snapshot{position: position{term: c.term.version(), seq: uint64(c.seq)}, whole: c.whole, lastReports: countsFrom(c.charged), buckets: c.bucket.encode()}
+func (c *sentCopy) bucketCopy() *bucketCopy {
+	l := lineage{position: position{version: c.term.version(), seq: uint64(c.seq)}}
+	return &bucketCopy{lineage: l, whole: c.whole, lastReports: countsFrom(c.charged), buckets: c.bucket.encode()}
 }
 
-func countsFrom(numbers [replicas]int8) (c counts) {
+func countsFrom(numbers [replicas]int8) (c reports.Numbers) {
 	for i, n := range numbers {
-		c.raise(incarnation(i), uint64(n))
+		c.Raise(incarnation(i), uint64(n))
 	}
 	return c
 }
@@ -137,9 +140,9 @@ func (s *state) receiveCopy(c sentCopy) {
 	s.on(int(c.to), func(p *partition, b *modelBuckets) {
 		notes := p.notes
 		if !rules.onTop {
-			p.notes = notesWithout(notes)
+			p.notes = reports.Ledger{Written: notes.Written, Acknowledged: notes.Acknowledged}
 		}
-		copy := c.snapshot()
+		copy := c.bucketCopy()
 		if !rules.order {
 			p.position, copy.whole = position{}, true
 		}
@@ -150,27 +153,23 @@ func (s *state) receiveCopy(c sentCopy) {
 	})
 }
 
-func notesWithout(n notes) notes {
-	return notes{written: n.written, acknowledged: n.acknowledged}
-}
-
 // deliver brings the reports of replica from to owner o. acknowledged says whether the answer
 // arrives.
-func (s *state) deliver(o, from int, reports []report, acknowledged bool) {
+func (s *state) deliver(o, from int, all []reports.Report, acknowledged bool) {
 	s.on(o, func(p *partition, b *modelBuckets) {
-		for _, r := range reports {
+		for _, r := range all {
 			if !rules.numbers {
 				p.lastReports = nil
 			}
-			r.from = incarnation(from)
-			p.receiveReport(r, b)
+			r.From = incarnation(from)
+			p.chargeReport(r, b)
 		}
 	})
 	if acknowledged {
 		s.on(from, func(p *partition, _ *modelBuckets) {
-			p.notes.acknowledge(reports[len(reports)-1].number)
+			p.notes.Acknowledge(all[len(all)-1].Number)
 			if !rules.until {
-				p.notes.forget(p.notes.acknowledged)
+				p.notes.Forget(p.notes.Acknowledged)
 			}
 		})
 	}
@@ -182,6 +181,7 @@ func (s *state) own(i int, rule func(p *partition, b *modelBuckets)) {
 	s.on(i, func(p *partition, b *modelBuckets) {
 		p.handoff = relation(i, owner, version, 0)
 		rule(p, b)
+		p.unbroken = true // the model has a single life
 		p.own(b)
 	})
 	s.replicas[i].role, s.replicas[i].changed = owner, true
@@ -194,8 +194,8 @@ func (s *state) transfer(i int) {
 	if r := &s.replicas[heir]; r.role != other || r.version.version().After(from.version.version()) {
 		return
 	}
-	var copy snapshot
-	s.on(i, func(p *partition, b *modelBuckets) { copy = p.snapshot(b) })
+	var copy bucketCopy
+	s.on(i, func(p *partition, b *modelBuckets) { copy = p.wholeCopy(b) })
 	if !rules.travel {
 		copy.lastReports = nil
 	}
@@ -203,7 +203,7 @@ func (s *state) transfer(i int) {
 		from.answers, from.final = [operations]answer{}, 0xff
 	}
 	s.own(heir, func(p *partition, b *modelBuckets) {
-		_ = p.receiveTransfer(&copy, b.answeredBy(from.answers), b)
+		_ = p.inherit(&copy, b.answeredBy(from.answers), b)
 	})
 	h := &s.replicas[heir]
 	h.final = from.final
@@ -231,11 +231,11 @@ func (s *state) endTransfer(i int) {
 // have expired.
 func (s *state) claim(i int) {
 	heir := s.standby(i)
-	claimed := s.replicas[heir].load(heir).position
+	claimed := s.replicas[heir].load(heir).lineage
 	type consent struct {
-		from    int
-		copy    snapshot
-		reports []report
+		from int
+		copy bucketCopy
+		all  []reports.Report
 	}
 	var consents []consent
 	for j := range s.replicas {
@@ -248,10 +248,10 @@ func (s *state) claim(i int) {
 	}
 	s.own(heir, func(p *partition, b *modelBuckets) {
 		for _, c := range consents {
-			for j := range c.reports {
-				c.reports[j].from = incarnation(c.from)
+			for j := range c.all {
+				c.all[j].From = incarnation(c.from)
 			}
-			_ = p.receiveConsent(&c.copy, c.reports, b)
+			_ = p.receiveConsent(incarnation(c.from), &c.copy, c.all, b)
 		}
 	})
 	h := &s.replicas[heir]
@@ -269,11 +269,11 @@ func (s *state) claim(i int) {
 
 // merge gives the partition of one owner to another, after a split.
 func (s *state) merge(i, from int) {
-	var copy snapshot
-	s.on(from, func(p *partition, b *modelBuckets) { copy = p.snapshot(b) })
+	var copy bucketCopy
+	s.on(from, func(p *partition, b *modelBuckets) { copy = p.wholeCopy(b) })
 	s.on(i, func(p *partition, b *modelBuckets) {
 		p.handoff.Observe(handoff.Version{Counter: s.lastVersion() + 1, Incarnation: incarnation(i)})
-		_ = p.mergeOwner(&copy, b)
+		p.merge(&stray{bucketCopy: copy}, b)
 	})
 	m := &s.replicas[from]
 	m.role, m.changed, m.current = other, false, false

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
@@ -128,24 +129,25 @@ var modelRule = func() *limit.Rule {
 	return r
 }()
 
-func operationID(x int) transport.ID { return transport.ID{Asker: 3, First: 1, Counter: uint64(x) + 1} }
+// noTime is the only time of the model.
+var noTime limit.Time
 
-// oneToken is the request of every operation.
-var oneToken = &store.Request{Rule: modelRule, Tokens: 1}
+func operationID(x int) transport.ID { return transport.ID{Asker: 3, First: 1, Counter: uint64(x) + 1} }
 
 // load makes a partition of r, which is replica i, at time 0.
 func (r *process) load(i int) *partition {
-	p := &partition{self: incarnation(i), usable: r.current, position: position{term: r.term.version(), seq: uint64(r.seq)}}
+	p := &partition{self: incarnation(i), usable: r.current}
+	p.position = position{version: r.term.version(), seq: uint64(r.seq)}
 	p.handoff = relation(i, r.role, r.version.version(), incarnation(int(r.heir)))
 	p.lastReports = countsFrom(r.charged)
-	p.notes.written, p.notes.acknowledged = uint64(r.written), uint64(r.confirmed)
+	p.notes.Written, p.notes.Acknowledged = uint64(r.written), uint64(r.confirmed)
 	if n := r.fresh.load(); n != nil {
-		p.notes.fresh = map[store.Digest]*note{{}: n}
+		p.notes.Fresh = map[store.Digest]*reports.Note{{}: n}
 	}
-	number := p.notes.written
+	number := p.notes.Written
 	for _, s := range slices.Backward(r.reports[:]) {
 		if n := s.load(); n != nil {
-			p.notes.reports = slices.Insert(p.notes.reports, 0, report{number: number, notes: []*note{n}})
+			p.notes.Reports = slices.Insert(p.notes.Reports, 0, reports.Report{Number: number, Notes: []*reports.Note{n}})
 			number--
 		}
 	}
@@ -169,42 +171,42 @@ func relation(i int, r role, v handoff.Version, heir replica.Incarnation) (p han
 	return p
 }
 
-func (s noteState) load() *note {
+func (s noteState) load() *reports.Note {
 	if s == (noteState{}) {
 		return nil
 	}
-	n := &note{rule: modelRule, alone: []limit.State{{FullAt: int64(s.owed)}}, tokens: int64(s.tokens)}
+	n := &reports.Note{Rule: modelRule, Alone: []limit.State{{FullAt: int64(s.owed)}}, Tokens: int64(s.tokens)}
 	for x := range operations {
 		if s.ids>>x&1 == 1 {
-			n.charges = append(n.charges, charge{id: operationID(x), tokens: 1})
+			n.Charges = append(n.Charges, reports.Charge{ID: operationID(x), Tokens: 1})
 		}
 	}
 	return n
 }
 
-func noteStateOf(n *note) (s noteState) {
-	for _, c := range n.charges {
-		s.ids |= 1 << (c.id.Counter - 1)
+func noteStateOf(n *reports.Note) (s noteState) {
+	for _, c := range n.Charges {
+		s.ids |= 1 << (c.ID.Counter - 1)
 	}
-	s.tokens, s.owed = int8(n.tokens), int8(max(n.alone[0].FullAt, 0))
+	s.tokens, s.owed = int8(n.Tokens), int8(max(n.Alone[0].FullAt, 0))
 	return s
 }
 
 // save is the reverse of load. Role, bucket and answers stay.
 func (r *process) save(p *partition) {
-	r.version, r.term, r.seq, r.current = stampOf(p.handoff.Version()), stampOf(p.position.term), int8(p.position.seq), p.usable
+	r.version, r.term, r.seq, r.current = stampOf(p.handoff.Version()), stampOf(p.position.version), int8(p.position.seq), p.usable
 	r.charged = countsOf(p.lastReports)
-	r.written, r.confirmed = int8(p.notes.written), int8(p.notes.acknowledged)
+	r.written, r.confirmed = int8(p.notes.Written), int8(p.notes.Acknowledged)
 	r.fresh, r.reports = noteState{}, [3]noteState{}
-	for _, n := range p.notes.fresh {
+	for _, n := range p.notes.Fresh {
 		r.fresh = noteStateOf(n)
 	}
-	for i, report := range p.notes.reports {
-		r.reports[i] = noteStateOf(report.notes[0])
+	for i, report := range p.notes.Reports {
+		r.reports[i] = noteStateOf(report.Notes[0])
 	}
 }
 
-func countsOf(c counts) (numbers [replicas]int8) {
+func countsOf(c reports.Numbers) (numbers [replicas]int8) {
 	for process, number := range c {
 		numbers[process-1] = int8(number)
 	}
@@ -242,16 +244,14 @@ func decodeBucket(e []byte) (b bucket) {
 
 func (m *modelBuckets) replace(copy []byte, _ bool) error {
 	if !rules.overwrite {
-		return m.merge(copy)
+		return m.merge(&stray{bucketCopy: bucketCopy{buckets: copy}}, false)
 	}
 	m.bucket = decodeBucket(copy)
 	return nil
 }
 
-func (m *modelBuckets) restore(*savedCopy, bool) { panic("the model has no snapshots") }
-
-func (m *modelBuckets) merge(copy []byte) error {
-	b := decodeBucket(copy)
+func (m *modelBuckets) merge(s *stray, _ bool) error {
+	b := decodeBucket(s.buckets)
 	m.bucket.used = max(m.bucket.used, b.used)
 	for x := range b.counts {
 		m.bucket.counts[x] = max(m.bucket.counts[x], b.counts[x])
@@ -259,15 +259,20 @@ func (m *modelBuckets) merge(copy []byte) error {
 	return nil
 }
 
-func (m *modelBuckets) contains([]byte, *note) bool { return true }
-func (m *modelBuckets) clocks() limit.Time          { return limit.Time{} }
+func (m *modelBuckets) lose(error) { panic("the model has room for its bucket") }
 
-func (m *modelBuckets) charge(n *note, tokens int64) {
-	if m.bucket.used == 0 { // like Store.ChargeUpTo
-		tokens = min(tokens, max(n.alone[0].FullAt, 0))
+func (m *modelBuckets) recharge(_ *bucketCopy, notes []*reports.Note, charged func(reports.Charge) int64) {
+	for _, n := range notes {
+		m.charge(n, n.Owed(charged))
 	}
-	for _, c := range n.charges {
-		if x := c.id.Counter - 1; m.counted>>x&1 == 0 {
+}
+
+func (m *modelBuckets) charge(n *reports.Note, tokens int64) {
+	if m.bucket.used == 0 { // like Store.ChargeUpTo
+		tokens = min(tokens, max(n.Alone[0].FullAt, 0))
+	}
+	for _, c := range n.Charges {
+		if x := c.ID.Counter - 1; m.counted>>x&1 == 0 {
 			m.bucket.counts[x]++
 		}
 	}
@@ -276,12 +281,10 @@ func (m *modelBuckets) charge(n *note, tokens int64) {
 	m.changed = m.changed || rules.echo || tokens != 0
 }
 
-func (m *modelBuckets) chargeOf(id transport.ID) int64 { return m.answeredBy(m.answers)(id) }
-
 // answeredBy returns the function for the rules, by the answers of some owner.
-func (m *modelBuckets) answeredBy(answers [operations]answer) func(transport.ID) int64 {
-	return func(id transport.ID) int64 {
-		if x := id.Counter - 1; rules.ids && answers[x] == allowed {
+func (m *modelBuckets) answeredBy(answers [operations]answer) func(reports.Charge) int64 {
+	return func(c reports.Charge) int64 {
+		if x := c.ID.Counter - 1; rules.ids && answers[x] == allowed {
 			m.counted |= 1 << x
 			return 1
 		}
@@ -289,9 +292,9 @@ func (m *modelBuckets) answeredBy(answers [operations]answer) func(transport.ID)
 	}
 }
 
-func (m *modelBuckets) allow(c charge) (earlier int64) {
-	earlier = m.chargeOf(c.id)
-	m.answers[c.id.Counter-1] = allowed
+func (m *modelBuckets) remember(c reports.Charge) (earlier int64) {
+	earlier = m.answeredBy(m.answers)(c)
+	m.answers[c.ID.Counter-1] = allowed
 	return earlier
 }
 

@@ -1,131 +1,170 @@
 package ownership
 
 import (
+	"errors"
 	"maps"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
-	"github.com/shoal-dev/shoal/transport"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// partition is the state of one partition at one replica. The methods are the rules for copies
-// and reports. A rule has no clock, no lock and no I/O, so the tests run the rules in every
-// order of events.
+// partition is the state of one partition at one replica. Its methods have no clock, no lock and no
+// I/O.
 //
-// A replica without the ownership keeps the last copy. The replica's own notes are charged on
-// top, as long as the copy lacks them.
+// The buckets are in the store. At a replica that isn't the owner, they are the last copy with the
+// replica's own notes charged on top.
 type partition struct {
 	self    replica.Incarnation
 	handoff handoff.Partition
-	notes   notes
 
-	position    position    // of the last copy, received or sent
-	usable      bool        // the buckets come from the last known owner
-	lastReports counts      // by reporter: the number of the last report in the buckets
-	refundFrom  int64       // see Store.Own; 0 without the ownership
-	consents    []report    // of all members that have consented to a claim
-	past        history     // of the buckets, in other lives than position.life
-	saved       []savedCopy // copies from snapshots that the owner may lack
+	lineage                     // of the buckets
+	lastReports reports.Numbers // the reports that the buckets contain
+	notes       reports.Ledger  // this replica's charges that the owner may lack
+	strays      []stray         // buckets that the owner may lack
+	hadOwner    bool            // some replica is known to have owned the partition
 
-	standby standby
-	pace    pace
+	// While this replica is the owner, or is sending the partition:
+
+	// unbroken says that the ownership came by a transfer or has begun here. Without it, the next
+	// ownership begins by a claim.
+	unbroken bool
+	// refundFrom is the time of the last claim, which transfers pass on. The buckets may lack
+	// earlier charges, so the store ignores their refunds.
+	refundFrom int64
+	standby    standby
+
+	// While it is not:
+
+	usable   bool             // the buckets are a copy from the last known owner
+	custody  custody          // what the owner must still confirm about the buckets
+	consents []reports.Report // that came with the consents to a running claim
+
+	room   room
+	timing timing
 }
 
-// position orders the copies of a partition: by the version of the owner, then by number.
-type position struct {
-	term handoff.Version
-	seq  uint64
-	// A life begins with each claim, because the last owner may go on, on the other side of a split. life is
-	// the version of the claim.
-	life handoff.Version
-}
+func (p *partition) isOwned() bool { return p.handoff.State() == handoff.Owned }
 
-func (p position) after(q position) bool {
-	return p.term.After(q.term) || p.term == q.term && p.seq > q.seq
-}
+func (p *partition) isSending() bool { return p.handoff.State() == handoff.Sending }
 
-// snapshot is a copy of buckets with their history.
-type snapshot struct {
-	position    position
-	past        history // see partition; only in a whole copy
-	whole       bool    // all buckets of the partition, and not only changed buckets
-	lastReports counts
+func (p *partition) canDecideByCopy() bool { return p.usable && p.handoff.State() == handoff.None }
+
+// bucketCopy is a copy of buckets, with what they contain.
+type bucketCopy struct {
+	lineage
+	whole       bool // all buckets of the partition, not only the changed ones
+	lastReports reports.Numbers
 	refundAge   int64 // the time since partition.refundFrom
 	buckets     []byte
 }
 
-func (p *partition) snapshot(b buckets) snapshot {
-	return snapshot{position: p.position, past: p.past, whole: true, lastReports: maps.Clone(p.lastReports), refundAge: b.now() - p.refundFrom, buckets: b.copy()}
+// wholeCopy returns a copy of all buckets.
+func (p *partition) wholeCopy(b buckets) bucketCopy {
+	return bucketCopy{
+		lineage: p.lineage, whole: true, lastReports: maps.Clone(p.lastReports),
+		refundAge: b.now() - p.refundFrom, buckets: b.copy(),
+	}
 }
 
-// install replaces the buckets by an owner's buckets, and charges the own notes again. chargeOf
-// returns the tokens charged by the owner for a request.
-func (p *partition) install(s *snapshot, chargeOf func(transport.ID) int64, b buckets) error {
-	if err := b.replace(s.buckets, s.whole); err != nil {
+// install overwrites the buckets with a copy, and charges this replica's notes again. charged returns
+// what the sender of the copy has charged for a request.
+//
+// After store.ErrNoRoom the buckets are incomplete. After any other error they are unchanged.
+func (p *partition) install(c *bucketCopy, charged func(reports.Charge) int64, b buckets) error {
+	if c.whole {
+		p.keepUnlessIn(c.history(), b)
+	}
+	err := b.replace(c.buckets, c.whole)
+	lacksRoom := errors.Is(err, store.ErrNoRoom)
+	if err != nil && !lacksRoom {
 		return err
 	}
-	p.position, p.lastReports = s.position, s.lastReports
-	if s.whole {
-		p.past = s.past
+	if c.whole {
+		p.lineage = c.lineage
 	}
-	p.handoff.Observe(s.position.term)
-	p.notes.forget(p.lastReports[p.self])
-	for _, n := range p.notes.all {
-		if s.whole || b.contains(s.buckets, n) {
-			n.chargeTo(b, chargeOf)
-		}
-	}
-	return nil
+	p.position, p.incomplete = c.position, p.incomplete || lacksRoom
+	p.lastReports, p.hadOwner, p.custody.isObsolete = c.lastReports, true, false
+	p.handoff.Observe(c.position.version)
+	p.notes.Forget(p.lastReports[p.self])
+	b.recharge(c, p.notes.Notes(), charged)
+	return err
 }
 
-// own begins an ownership. The buckets contain the own notes already. Later reports may name the
-// same requests, so own remembers the requests.
+// discard removes the buckets. Only this replica's notes remain charged.
+func (p *partition) discard(b buckets) {
+	empty := &bucketCopy{whole: true}
+	_ = b.replace(nil, true) // an empty copy is never malformed
+	p.lineage, p.lastReports, p.usable = lineage{}, nil, false
+	b.recharge(empty, p.notes.Notes(), nothingCharged)
+}
+
+// nothingCharged stands for the answers of an owner that didn't send any.
+func nothingCharged(reports.Charge) int64 { return 0 }
+
+// own begins an ownership.
 func (p *partition) own(b buckets) {
-	if p.refundFrom == 0 { // after a claim: the last owner's charges may be lost
-		p.refundFrom = b.now()
-		p.beginLife(b)
+	if !p.unbroken {
+		p.takeOver(b)
 	}
-	for _, n := range p.notes.all {
-		for _, c := range n.charges {
-			b.allow(c)
+	// The buckets contain this replica's notes. Another replica may still report the same requests.
+	for _, n := range p.notes.Notes() {
+		for _, c := range n.Charges {
+			b.remember(c)
 		}
 	}
-	p.lastReports.raise(p.self, p.notes.written)
-	p.notes = notes{written: p.notes.written, acknowledged: p.notes.written}
+	p.lastReports.Raise(p.self, p.notes.Written)
+	p.notes.Clear()
+	p.unbroken, p.hadOwner, p.incomplete = true, true, false
+	p.custody, p.timing = custody{}, timing{}
 	p.nextPosition(b.now())
-	p.restoreSaved(b)
-	p.usable = true
+	// Strays may contain the reports already. Charged after the merge, these would count twice.
 	for _, r := range p.consents {
-		p.receiveReport(r, b)
+		p.chargeReport(r, b)
 	}
+	p.mergeStrays(b)
 }
 
-// nextPosition gives the buckets the first position of the present version. The standby needs a
-// whole copy.
+// nextPosition gives the buckets a position after all copies so far. The standby needs a whole copy.
 func (p *partition) nextPosition(now int64) {
-	p.position.term = p.handoff.Version()
+	p.position.version = p.handoff.Version()
 	p.position.seq++
 	p.standby = standby{since: now}
 }
 
-// disown ends an ownership. The buckets become a copy, later than all copies sent so far. The
-// copy decides no request, because the next owner changes the buckets.
-func (p *partition) disown() {
+// disown ends an ownership. The buckets become a copy that is later than all copies sent so far. It
+// decides no request, because the next owner changes the buckets.
+func (p *partition) disown(now int64) {
 	p.position.seq++
-	p.usable = false
-	p.standby = standby{}
+	p.usable, p.standby, p.room.heir = false, standby{}, 0
+	p.custody = custody{state: unconfirmed, wasOwner: true}
+	p.timing.startAsking(now)
 }
 
-// counts has a number for each of some replicas.
-type counts map[replica.Incarnation]uint64
+// tidy drops what belongs to a claim or an ownership that has ended.
+func (p *partition) tidy() {
+	if !p.isOwned() && !p.isSending() {
+		p.unbroken = false
+	}
+	if !p.handoff.Claiming() {
+		p.consents = nil
+	}
+}
 
-// raise sets the number of a replica, unless the replica has a higher number.
-func (numbers *counts) raise(id replica.Incarnation, number uint64) {
-	if number <= (*numbers)[id] {
-		return
+// viewChanged must be called after each change of the placement.
+func (p *partition) viewChanged(v *replica.View, now int64) {
+	p.handoff.ViewChanged(v)
+	p.standby.isPlanned = false
+	p.room = room{declined: p.room.declined}
+	p.timing.claim = 0
+	p.timing.startAsking(now)
+	switch {
+	case p.isOwned():
+	case p.isBlank():
+		p.timing.ask += int64(ownerNewsTime)
+	default:
+		// The sender of our copy may be gone, and its successor may not know about the copy.
+		p.custody.state = unconfirmed
 	}
-	if *numbers == nil {
-		*numbers = counts{}
-	}
-	(*numbers)[id] = number
 }

@@ -6,7 +6,11 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
 )
+
+// CallKind is the kind of all calls of this package.
+const CallKind = uint8(pb.CallKind_CALL_PARTITIONS)
 
 // HandleCall answers a call of another replica.
 func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
@@ -24,10 +28,10 @@ func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte
 	if err != nil {
 		return nil, fmt.Errorf("ownership: %w", err)
 	}
-	answers := newBatch(nil, from)
-	hasMoves := false
-	defer func() { // once for the batch, because moveLoop looks at all partitions
-		if hasMoves {
+	answers := newBatch(from)
+	needsPass := false
+	defer func() { // once for the batch, because a pass looks at all partitions
+		if needsPass {
 			o.moves.Send()
 		}
 	}()
@@ -35,8 +39,8 @@ func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte
 		if len(answers) > maxBatch {
 			break
 		}
-		hasMoves = hasMoves || m.Kind < copyBuckets
-		answer, err := o.receive(&m, now)
+		answer, hasWork, err := o.receive(&m, now)
+		needsPass = needsPass || hasWork
 		if err != nil {
 			return answers, fmt.Errorf("ownership: partition %d: %w", m.partition, err)
 		}
@@ -47,53 +51,58 @@ func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte
 	return answers, nil
 }
 
-// receive handles a message. The kind of the answer may be 0: no answer.
-func (o *Ownership) receive(m *message, now int64) (answer message, err error) {
-	o.lock()
+// receive handles a message. An answer of kind 0 is none. hasWork says that moveLoop should make a
+// pass soon.
+func (o *Ownership) receive(m *message, now int64) (answer message, hasWork bool, err error) {
+	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.hasDeparted(m.From) {
-		return message{}, nil
+		return message{}, false, nil
 	}
-	i, done := m.partition, true
-	o.update(i, now, func(p *partition, b buckets) {
-		isOwner := p.handoff.State() == handoff.Owned
-		switch {
-		case m.Kind == copyBuckets:
-			done, err = p.receiveCopy(&m.snapshot, b)
-		case m.Kind == dropCopy:
-			done, err = p.dropCopy(m.position, b)
-		case m.Kind == sendAgain:
-			o.repeatCopy(i, m.From)
-		case m.Kind == sendReports && isOwner:
-			p.keepSaved(m.saved...)
-			p.restoreSaved(b)
-			answer.Kind, answer.position, answer.past = reportsCharged, p.position, p.past
-			for _, r := range m.reports {
-				o.metrics.Reported += p.receiveReport(r, b)
-			}
-			answer.lastReports.raise(m.From, p.lastReports[m.From])
-		case m.Kind == sendReports:
-			answer.Kind = notOwner
-		case m.Kind == reportsCharged:
-			p.notes.acknowledge(m.lastReports[o.Self])
-			p.pace.acknowledged = now
-			p.saved = p.savedBeyond(m.history())
-			p.pace.lacksSaved = len(p.saved) > 0
-		case m.Kind != notOwner:
-			answer, err = o.receiveMove(p, m, b)
-		}
-	})
-	if !done {
-		answer.Kind = sendAgain
-	}
-	switch m.Kind {
-	case handoff.Rejected:
-		o.partitions[i].pace.transfer = now + int64(moveInterval)
-	case copyBuckets, dropCopy, handoff.OwnedHere:
-		o.Redirect(i, m.From)
-	case notOwner, handoff.SendingHere:
-		o.Redirect(i, m.owner)
+	i := m.partition
+	o.update(i, now, func(p *partition, b buckets) { answer, err = o.handle(p, m, b) })
+	p := &o.partitions[i]
+	if m.Kind == handoff.Rejected { // after update, which resets the timing of a new ownership
+		p.timing.transfer = now + int64(moveInterval)
 	}
 	answer.partition, answer.owner = i, o.Owner(i)
+	isMove := m.Kind < copyBuckets
+	isNewStray := len(p.strays) > 0 && m.Kind != reportsCharged && m.Kind != notOwner
+	return answer, isMove || isNewStray || p.room.heir != 0, err
+}
+
+// handle passes a message to the rule for its kind.
+func (o *Ownership) handle(p *partition, m *message, b buckets) (answer message, err error) {
+	switch m.Kind {
+	case handoff.Transfer:
+		return o.receiveTransfer(p, m, b)
+	case handoff.Accepted, handoff.Rejected, handoff.Forgotten:
+		o.receiveTransferAnswer(p, m, b.now())
+
+	case handoff.Claim:
+		answer = o.receiveClaim(p, m, b)
+	case handoff.Query:
+		answer.Message, _ = p.handoff.Receive(o.members, m.Message)
+	case handoff.Consent, handoff.OwnedHere, handoff.SendingHere, handoff.Outbid, handoff.OtherView:
+		err = o.receiveClaimAnswer(p, m, b)
+
+	case copyBuckets:
+		answer.Kind, err = p.receiveCopy(&m.bucketCopy, b)
+		o.Redirect(m.partition, m.From)
+	case dropCopy:
+		answer.Kind = p.dropCopy(m.lineage, b)
+		o.Redirect(m.partition, m.From)
+	case sendAgain:
+		o.repeatCopy(m.partition, m.From)
+	case noRoom:
+		o.replaceFullStandby(p, m.From, b.now())
+
+	case sendReports:
+		answer = o.receiveReports(p, m, b)
+	case reportsCharged:
+		p.receiveConfirmation(m, o.members.Leaving, b)
+	case notOwner:
+		o.Redirect(m.partition, m.owner)
+	}
 	return answer, err
 }

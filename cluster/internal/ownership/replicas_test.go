@@ -109,9 +109,9 @@ func (g *group) leave(m *member) {
 	if err := m.HandOver(ctx); err != nil {
 		g.t.Errorf("%s: %v", m.name, err)
 		for i := range m.partitions {
-			if p := &m.partitions[i]; p.handoff.State() != handoff.None || p.notes.isWaiting() {
+			if p := &m.partitions[i]; p.handoff.State() != handoff.None || p.notes.IsWaiting() {
 				m.mu.Lock()
-				g.t.Logf("calling %v, view leaving %v, now %d, silent %v, pace %+v", m.calling, m.view.Load().Leaving, g.now(), m.silentMembers(g.now(), 1), p.pace)
+				g.t.Logf("calling %v, view leaving %v, now %d, silent %v, pace %+v", m.calling, m.view.Load().Leaving, g.now(), m.silentMembers(g.now()), p.timing)
 				m.mu.Unlock()
 				g.t.Logf("partition %d: notes %+v: %s", i, p.notes, g.describe(i))
 				break
@@ -157,7 +157,7 @@ func viewOf(members ...*member) replica.View {
 		fmt.Fprint(hash, m.Self, " ")
 		if !m.leaving {
 			byName[m.name] = m.Self
-			names = append(names, m.name)
+			names, v.Staying = append(names, m.name), append(v.Staying, m.Self)
 		}
 	}
 	v.Hash = hash.Sum64()

@@ -10,19 +10,16 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
+// moveLoop sends all messages except copies: claims, transfers and reports. It keeps no queue. Each
+// pass looks at all partitions, and sends what is due. So a lost message is simply due again.
+
 const (
-	// moveInterval is the time between two calls of startCalls, as long as a partition is
-	// active.
+	// moveInterval is the time between two passes, as long as a partition is active.
 	moveInterval = 50 * time.Millisecond
-	// releaseDelay is the delay of a transfer without a claim by the assigned owner. After a
-	// split both sides are owners, and claim nothing.
-	releaseDelay = 250 * time.Millisecond
-	// claimDelay is the pause after a failed claim, and transferDelay the pause if an owner has
-	// answered. The owner will send a transfer.
-	claimDelay    = 20 * time.Millisecond
-	transferDelay = time.Second
+	// reportInterval is the shortest time between two passes for new charges.
+	reportInterval = 5 * time.Millisecond
 	// After shortSilence a member gets no partition. After longSilence a member can't stop a
-	// claim, and is no standby.
+	// claim, is no standby, and doesn't count for MinReplicas.
 	shortSilence = 300 * time.Millisecond
 	longSilence  = time.Second
 	// A call may take callTime and byteTime for each byte. A shorter time doesn't help, because TCP
@@ -36,33 +33,38 @@ const (
 	// After a long batch of moves the sender pauses for pauseTime for each byte, so that requests notice
 	// little: 5 MB/s.
 	pauseTime = 200 * time.Nanosecond
-	// reportInterval is the shortest time between two calls of startCalls for new charges.
-	reportInterval = 5 * time.Millisecond
-	// reportTime is how long a replica keeps an acknowledged report. By then the standby has a
-	// copy with the charges.
-	reportTime = 2 * callTime
 )
 
-// pace has the times for the next steps of a partition.
-type pace struct {
-	claim        int64 // the earliest time of the next claim
-	displaced    int64 // the time when the ring first named another owner
-	requested    bool  // the assigned owner has claimed the partition
-	transfer     int64 // the earliest time of the next transfer, after a rejection
-	acknowledged int64 // the time of the last acknowledged report
-	lacksSaved   bool  // the owner has answered, and lacks partition.saved
+// timing says when the next messages about a partition are due.
+type timing struct {
+	// Of an owner:
+	displaced int64 // when the ring first named another owner
+	requested bool  // the assigned owner has claimed the partition
+	transfer  int64 // the earliest time of the next transfer, after a rejection
+
+	// Of other replicas:
+	claim            int64 // the earliest time of the next claim
+	ask              int64 // the earliest time to ask the owner for a confirmation
+	askingSince      int64
+	acknowledged     int64 // when the owner last answered
+	ownerLacksStrays bool
 }
 
-// moveLoop sleeps while no partition has anything to do.
+func (t *timing) startAsking(now int64) { t.ask, t.askingSince = now, now }
+
+// backOff asks less often the longer a confirmation takes, but at least once a second.
+func (t *timing) backOff(now int64) { t.ask = now + min((now-t.askingSince)/4, int64(time.Second)) }
+
+// moveLoop sleeps while no partition is active.
 func (o *Ownership) moveLoop(ctx context.Context) {
 	for idle.Wait(ctx, o.moves) {
-		for ctx.Err() == nil && o.startCalls(ctx) {
+		for ctx.Err() == nil && o.pass(ctx) {
 			idle.WaitAtMost(ctx, o.moves, moveInterval)
 		}
 	}
 }
 
-// reportLoop wakes moveLoop once for many charges, because moveLoop looks at all partitions.
+// reportLoop wakes moveLoop once for many charges, because a pass looks at all partitions.
 func (o *Ownership) reportLoop(ctx context.Context) {
 	for idle.Wait(ctx, o.charges) {
 		o.moves.Send()
@@ -70,169 +72,135 @@ func (o *Ownership) reportLoop(ctx context.Context) {
 	}
 }
 
-// startCalls starts all calls that are due now. The result is false if no partition is active.
-func (o *Ownership) startCalls(ctx context.Context) (busy bool) {
-	o.lock()
+// pass starts all calls that are due now. The result is false if no partition is active.
+func (o *Ownership) pass(ctx context.Context) (isBusy bool) {
+	o.mu.Lock()
 	defer o.mu.Unlock()
-	v := o.view.Load()
-	if v == nil {
+	if !o.HasView() {
 		return false
 	}
 	now := o.Now()
-	silent := o.silentMembers(now, longSilence)
+	o.noteAdmissions()
+	o.checkMinimum(now)
+	silent := o.silentMembers(now)
 	var active []int
 	for i := range o.partitions {
-		if o.step(i, silent, now) {
+		o.advance(i, silent, now)
+		if o.isActive(i) {
 			active = append(active, i)
 		}
 	}
-	for _, to := range v.Members {
+	for _, to := range o.members.Members {
 		if to == o.Self || o.calling[to] {
 			continue
 		}
 		due := slices.DeleteFunc(slices.Clone(active), func(i int) bool { return !o.isDue(i, to, now) })
-		if len(due) == 0 {
-			continue
+		if len(due) > 0 {
+			o.calling[to] = true
+			o.Go("calling about partitions", func() { o.call(ctx, to, due) })
 		}
-		o.calling[to] = true
-		o.Go("calling about partitions", func() { o.call(ctx, to, due) })
 	}
 	return len(active) > 0
 }
 
-func (o *Ownership) silentMembers(now int64, time time.Duration) (silent []replica.Incarnation) {
+// silentMembers returns the members with a long silence.
+func (o *Ownership) silentMembers(now int64) (silent []replica.Incarnation) {
 	for _, m := range o.members.Members {
-		if m != o.Self && o.isSilent(m, now, time) {
+		if m != o.Self && o.isSilent(m, now, longSilence) {
 			silent = append(silent, m)
 		}
 	}
 	return silent
 }
 
-func (o *Ownership) isSilent(member replica.Incarnation, now int64, time time.Duration) bool {
+func (o *Ownership) isSilent(member replica.Incarnation, now int64, atLeast time.Duration) bool {
 	since := o.SilentSince(member)
-	return since != 0 && now-since >= int64(time)
+	return since != 0 && time.Duration(now-since) >= atLeast
 }
 
-// step starts a claim, and ends waits that last too long. A partition is active until the
-// assigned owner owns the partition, and all charges are reported.
-func (o *Ownership) step(i int, silent []replica.Incarnation, now int64) (active bool) {
-	p, assigned := &o.partitions[i], o.view.Load().Assigned[i]
-	state := p.handoff.State()
-	if state == handoff.Owned {
-		if assigned == o.Self || assigned == 0 {
-			p.pace = pace{}
-			return false
-		}
-		if p.pace.displaced == 0 {
-			p.pace.displaced = now
-		}
+// advance does what the passing of time asks of a partition.
+func (o *Ownership) advance(i int, silent []replica.Incarnation, now int64) {
+	p := &o.partitions[i]
+	switch {
+	case p.isOwned() && !o.isDisplaced(i):
+		p.timing.displaced, p.timing.requested = 0, false
+	case p.isOwned() && p.timing.displaced == 0:
+		p.timing.displaced = now
+	case p.isOwned(), p.isSending():
+	case o.members.Assigned[i] == o.Self:
+		o.driveClaim(i, silent, now)
+	}
+	hasOnlyOldReport := !p.notes.IsEmpty() && !p.notes.IsWaiting()
+	if hasOnlyOldReport && time.Duration(now-p.timing.acknowledged) > reportTime {
+		o.update(i, now, func(p *partition, _ buckets) { p.notes.Forget(p.notes.Acknowledged) })
+	}
+}
+
+// isDisplaced reports whether the ring assigns a partition to another replica.
+func (o *Ownership) isDisplaced(i int) bool {
+	assigned := o.members.Assigned[i]
+	return assigned != o.Self && assigned != 0
+}
+
+// isActive reports whether a partition may need a message, now or later.
+func (o *Ownership) isActive(i int) bool {
+	p := &o.partitions[i]
+	switch {
+	case p.isOwned():
+		return o.isDisplaced(i) || p.room.heir != 0
+	case p.handoff.State() != handoff.None:
 		return true
+	case o.members.Assigned[i] == o.Self:
+		return true // it hasn't arrived yet
 	}
-	if assigned == o.Self && state != handoff.Sending && !p.handoff.Claiming() && now >= p.pace.claim {
-		o.update(i, now, func(p *partition, _ buckets) { p.handoff.StartClaim(o.members) })
-	}
-	if len(silent) > 0 && p.handoff.Claiming() {
-		o.update(i, now, func(p *partition, _ buckets) {
-			for _, m := range silent {
-				if p.handoff.Force(o.members, m) {
-					o.metrics.Forced++
-				}
-			}
-		})
-	}
-	if len(p.notes.reports) > 0 && !p.notes.isWaiting() && now-p.pace.acknowledged > int64(reportTime) {
-		o.update(i, now, func(p *partition, _ buckets) { p.notes.forget(p.notes.acknowledged) })
-	}
-	return p.handoff.State() != handoff.Owned && (state != handoff.None || assigned == o.Self || len(p.notes.reports)+len(p.notes.fresh)+len(p.saved) > 0)
+	return !p.notes.IsEmpty() || o.needsConfirmation(p)
 }
 
 // isDue reports whether a message about a partition must go to a member now.
 func (o *Ownership) isDue(i int, to replica.Incarnation, now int64) bool {
-	p, v := &o.partitions[i], o.view.Load()
-	if p.handoff.State() == handoff.Owned {
+	p := &o.partitions[i]
+	if p.isOwned() {
 		return o.nextOwner(i, now) == to
 	}
-	if m, due := p.handoff.Pending(o.members, to, v.Assigned[i]); due {
-		return m.Kind != handoff.Claim || o.isTurn(i, to)
-	}
-	return (p.notes.isWaiting() || len(p.saved) > 0) && o.Owner(i) == to
-}
-
-// isTurn reports whether a member gets a claim now. The standby of the claimant comes first: the
-// standby owned the partition before the claimant joined. An owner's answer ends the claim, and
-// no member sends a copy in vain.
-func (o *Ownership) isTurn(i int, to replica.Incarnation) bool {
-	first := o.view.Load().Standby(i)
-	_, due := o.partitions[i].handoff.Pending(o.members, first, o.Self)
-	return first == to || !due
-}
-
-// nextOwner returns the receiver of a transfer that is due now, or 0.
-func (o *Ownership) nextOwner(i int, now int64) replica.Incarnation {
-	v, pace := o.view.Load(), &o.partitions[i].pace
-	if now < pace.transfer || !v.Leaving && !pace.requested && now-pace.displaced < int64(releaseDelay) {
-		return 0
-	}
-	assigned := v.Assigned[i]
-	isSilent := o.isSilent(assigned, now, shortSilence)
+	m, isPending := p.handoff.Pending(o.members, to, o.members.Assigned[i])
 	switch {
-	case v.Leaving && (isSilent || o.failing[assigned]):
-		return o.reachable(i, now)
-	case isSilent:
-		return 0
+	case isPending && m.Kind == handoff.Claim:
+		return o.isTurnForClaim(i, to)
+	case isPending:
+		return true
+	case to != o.Owner(i):
+		return false
+	case p.notes.IsWaiting():
+		return true
 	}
-	return assigned
+	return now >= p.timing.ask && o.needsConfirmation(p)
 }
 
-// reachable returns a member with assigned partitions that isn't silent, or 0. If possible, the
-// member has answered the last call. For different partitions the results differ.
-func (o *Ownership) reachable(i int, now int64) replica.Incarnation {
-	if now-o.checked >= int64(leaveInterval) {
-		o.checked, o.receivers = now, o.findReceivers(now)
-	}
-	if len(o.receivers) == 0 {
-		return 0
-	}
-	return o.receivers[i%len(o.receivers)]
-}
-
-// findReceivers returns all possible results of reachable.
-func (o *Ownership) findReceivers(now int64) (receivers []replica.Incarnation) {
-	v := o.view.Load()
-	for _, m := range v.Members {
-		if m != o.Self && slices.Contains(v.Assigned, m) && !o.isSilent(m, now, shortSilence) {
-			receivers = append(receivers, m)
-		}
-	}
-	isFailing := func(m replica.Incarnation) bool { return o.failing[m] }
-	if answering := slices.DeleteFunc(slices.Clone(receivers), isFailing); len(answering) > 0 {
-		return answering
-	}
-	return receivers
-}
-
-// call sends the messages about some partitions to a member. A transfer stops all decisions for
-// its partition until the member answers. So an empty batch first makes sure of an answer.
+// call sends the messages about some partitions to a member.
 func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int) {
 	defer func() {
-		o.lock()
+		o.mu.Lock()
 		defer o.mu.Unlock()
 		delete(o.calling, to)
 	}()
-	batch := newBatch(nil, to)
-	if slices.ContainsFunc(due, o.Store.Owns) && o.send(ctx, to, batch) != nil {
-		return
+	batch := newBatch(to)
+	// A transfer stops all decisions for its partition until the member answers. So an empty batch
+	// first makes sure that it does.
+	if slices.ContainsFunc(due, o.Store.Owns) {
+		if err := o.send(ctx, to, batch); err != nil {
+			return
+		}
 	}
 	for _, i := range due {
-		if batch = o.appendDue(batch, i, to); len(batch) > maxMoves {
+		batch = o.appendDue(batch, i, to)
+		if len(batch) > maxMoves {
 			break
 		}
 	}
-	if o.send(ctx, to, batch) != nil {
+	if err := o.send(ctx, to, batch); err != nil {
 		return
 	}
-	if !o.view.Load().Leaving && len(batch) > maxMoves/2 {
+	if len(batch) > maxMoves/2 && !o.view.Load().Leaving {
 		idle.Sleep(ctx, time.Duration(len(batch))*pauseTime)
 	}
 	if len(batch) > maxMoves {
@@ -248,7 +216,7 @@ func (o *Ownership) send(ctx context.Context, to replica.Incarnation, batch []by
 	if err == nil {
 		_, err = o.receiveBatch(to, answers)
 	}
-	o.lock()
+	o.mu.Lock()
 	o.failing[to] = err != nil
 	o.mu.Unlock()
 	if err != nil {
@@ -257,34 +225,30 @@ func (o *Ownership) send(ctx context.Context, to replica.Incarnation, batch []by
 	return err
 }
 
-// appendDue appends the message about a partition, unless the message isn't due any more.
+// appendDue appends the message about a partition, unless it isn't due any more.
 func (o *Ownership) appendDue(batch []byte, i int, to replica.Incarnation) []byte {
-	o.lock()
+	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := o.Now()
 	if !o.isDue(i, to, now) {
 		return batch
 	}
+	if o.partitions[i].isOwned() {
+		// This is an update of its own, so that the store stops deciding before the copy is made.
+		o.update(i, now, func(p *partition, _ buckets) { p.handoff.Release(o.members, to) })
+		o.Redirect(i, to)
+	}
 	m := message{partition: i}
-	o.update(i, now, func(p *partition, _ buckets) { p.handoff.Release(o.members, to) })
 	o.update(i, now, func(p *partition, b buckets) {
-		var due bool
-		m.Message, due = p.handoff.Pending(o.members, to, o.view.Load().Assigned[i])
+		var isPending bool
+		m.Message, isPending = p.handoff.Pending(o.members, to, o.members.Assigned[i])
 		switch {
-		case !due:
-			m.Message = handoff.Message{Kind: sendReports}
-			if p.notes.written == p.notes.acknowledged { // one report is under way at a time
-				p.notes.write()
-			}
-			m.reports = p.notes.reports
-			if p.pace.lacksSaved {
-				m.saved = p.saved
-			}
+		case !isPending:
+			o.fillReports(&m, p, now)
 		case m.Kind == handoff.Transfer:
-			o.Redirect(i, to)
-			m.snapshot, m.answers, m.slots = p.snapshot(b), o.Answers.Append(nil, i, now), o.Slots.Append(nil, i, now)
+			o.fillTransfer(&m, p, b)
 		case m.Kind == handoff.Claim:
-			m.position, m.past = p.position, append(p.savedHistory(), p.past...)
+			m.lineage = p.claimFor()
 		}
 	})
 	return appendMessage(batch, &m, now)

@@ -5,47 +5,56 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
-	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 const (
-	pulseInterval = 500 * time.Millisecond
-	// maxPause is how long the process may stand still. The cluster gives the partitions of a
-	// silent replica away no earlier.
+	pulseInterval = 250 * time.Millisecond
+	// maxPause is how long the process may stand still and keep its partitions. The cluster gives the
+	// partitions of a silent replica away no earlier.
 	maxPause = time.Second
 )
 
-// pulseLoop notices a pause of the process or of the machine.
+// pulseLoop notices a pause of the process or of the machine, and members that fall silent.
 func (o *Ownership) pulseLoop(ctx context.Context) {
-	wall := clock.From(ctx)
-	for last, lastWall := time.Now(), wall.Wall(); ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
-		now, nowWall := time.Now(), wall.Wall()
-		// The monotonic clock may stand still with the machine. The wall clock doesn't.
-		if pause := max(now.Sub(last), nowWall.Sub(lastWall)); pause > maxPause {
-			o.Log.Warn("this process stood still, and asks who owns its partitions", "time", pause)
+	defer o.pulse.Store(0)
+	var shortage shortageLog
+	for ; ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
+		now := o.Now()
+		if o.Suspended(now) {
+			o.Log.Warn("this process stood still, and asks who owns its partitions", "time", time.Duration(now-o.pulse.Load()))
 			o.suspend()
 		}
-		last, lastWall = now, nowWall
-		o.pulse.Store(max(o.Now(), 1))
+		o.pulse.Store(max(now, 1))
+		if o.MinReplicas > 0 {
+			o.mu.Lock()
+			o.checkMinimum(now)
+			o.mu.Unlock()
+			shortage = o.logShortage(shortage, now)
+		}
 	}
-	o.pulse.Store(0)
 }
 
-// Suspended reports whether the process stood still for more than a second. Then the replica
+// Suspended reports whether the process has stood still for more than a second. Then the replica
 // may have lost its partitions, and must not decide until pulseLoop has run.
 func (o *Ownership) Suspended(now int64) bool {
 	last := o.pulse.Load()
-	return last != 0 && now-last > int64(maxPause)
+	return last != 0 && time.Duration(now-last) > pulseInterval+maxPause
 }
 
-// suspend ends all ownerships. The replica claims its partitions again, or hears about the next
-// owners.
 func (o *Ownership) suspend() {
-	o.lock()
+	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.metrics.Suspensions++
+	o.doubtOwnerships(o.Now())
+}
+
+// doubtOwnerships ends all ownerships, because other replicas may have taken them over. This replica
+// claims its partitions again, or hears of their next owners. o.mu is held.
+func (o *Ownership) doubtOwnerships(now int64) {
 	for i := range o.partitions {
-		o.update(i, o.Now(), func(p *partition, _ buckets) { p.handoff.Suspend() })
+		if o.partitions[i].isOwned() {
+			o.update(i, now, func(p *partition, _ buckets) { p.handoff.Suspend() })
+		}
 	}
 	o.moves.Send()
 }

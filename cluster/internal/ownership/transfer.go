@@ -2,101 +2,122 @@ package ownership
 
 import (
 	"errors"
+	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// receiveTransfer takes over the buckets of the former owner. chargeOf returns the tokens
-// charged by the former owner for a request.
-func (p *partition) receiveTransfer(s *snapshot, chargeOf func(transport.ID) int64, b buckets) error {
-	err := p.install(s, chargeOf, b)
-	p.refundFrom = b.now() - s.refundAge
-	return err
+// releaseDelay is the delay of a transfer that the assigned owner hasn't asked for by a claim. After a
+// split both sides are owners, and claim nothing.
+const releaseDelay = 250 * time.Millisecond
+
+// nextOwner returns the replica that should get an owned partition now, or 0.
+func (o *Ownership) nextOwner(i int, now int64) replica.Incarnation {
+	p, assigned := &o.partitions[i], o.members.Assigned[i]
+	switch {
+	case now < p.timing.transfer:
+		return 0
+	case p.room.heir != 0:
+		return p.room.heir
+	case assigned == o.Self || assigned == 0:
+		return 0
+	}
+	canTake := !o.isSilent(assigned, now, shortSilence) && !p.room.hasRefused(assigned, now)
+	if o.members.Leaving {
+		if canTake && !o.failing[assigned] {
+			return assigned
+		}
+		return pick(i, o.substitutes(i, now))
+	}
+	isDue := p.timing.requested || time.Duration(now-p.timing.displaced) >= releaseDelay
+	if canTake && isDue {
+		return assigned
+	}
+	return 0
 }
 
-// mergeOwner unites the buckets with the buckets of a second owner, after a network split.
-func (p *partition) mergeOwner(s *snapshot, b buckets) error {
-	for id, number := range s.lastReports {
-		p.lastReports.raise(id, number)
-	}
-	p.learn(s.history())
-	p.nextPosition(b.now())
-	return b.merge(s.buckets)
+// fillTransfer adds all that the next owner needs to a transfer.
+func (o *Ownership) fillTransfer(m *message, p *partition, b buckets) {
+	m.bucketCopy = p.wholeCopy(b)
+	m.answers = o.Answers.Append(nil, m.partition, b.now())
+	m.slots = o.Slots.Append(nil, m.partition, b.now())
+	m.isLastResort = p.room.hasRefused(m.To, b.now())
 }
 
-// consent returns the buckets and reports for the consent to a claim. The snapshot is empty
-// unless the copy here is later than the claimant's copy.
-func (p *partition) consent(claimant position, b buckets) (s snapshot, reports []report) {
-	p.notes.write()
-	if p.position.after(claimant) {
-		s = p.snapshot(b)
-		s.lastReports.raise(p.self, p.notes.written)
-	}
-	return s, p.notes.reports
+// inherit installs the buckets of the former owner. Its refunds stay possible.
+func (p *partition) inherit(c *bucketCopy, charged func(reports.Charge) int64, b buckets) error {
+	p.unbroken, p.refundFrom = true, b.now()-c.refundAge
+	return p.install(c, charged, b)
 }
 
-// receiveConsent keeps the latest copy, and all reports for own.
-func (p *partition) receiveConsent(s *snapshot, reports []report, b buckets) error {
-	p.consents = append(p.consents, reports...)
-	if !s.position.after(p.position) {
-		return nil
+// receiveTransfer answers a transfer.
+func (o *Ownership) receiveTransfer(p *partition, m *message, b buckets) (answer message, err error) {
+	// An accepted transfer can't be taken back. So see first whether the buckets fit.
+	if p.handoff.WouldOwn(o.members, m.Message) {
+		err = p.inherit(&m.bucketCopy, o.chargedBySender(p, m, b.now()), b)
 	}
-	p.usable = false
-	return p.install(s, noCharge, b)
-}
-
-// receiveMove handles a message of package handoff.
-func (o *Ownership) receiveMove(p *partition, m *message, b buckets) (answer message, err error) {
-	before, wasClaiming := p.handoff.State(), p.handoff.Claiming()
-	if m.Kind == handoff.Consent && wasClaiming {
-		p.keepSaved(m.saved...)
-		err = errors.Join(p.receiveConsent(&m.snapshot, m.reports, b), o.mergeAnswers(m, b.now()))
-	}
-	var effect handoff.Effect
-	answer.Message, effect = p.handoff.Receive(o.members, m.Message)
-	switch after := p.handoff.State(); {
-	case effect == handoff.Replace:
-		o.metrics.Received++
-		err = errors.Join(p.receiveTransfer(&m.snapshot, o.formerAnswers(p, m, b.now()), b), o.mergeAnswers(m, b.now()))
-	case effect == handoff.Merge:
-		o.metrics.Merged++
-		o.markUnsaved(m.partition)
-		o.copies.Send()
-		err = errors.Join(p.mergeOwner(&m.snapshot, b), o.mergeAnswers(m, b.now()))
-	case answer.Kind == handoff.Consent:
-		answer.snapshot, answer.reports = p.consent(m.position, b)
-		answer.saved = p.savedBeyond(m.history())
-		answer.slots = o.Slots.Append(nil, m.partition, b.now())
-	case answer.Kind == handoff.OwnedHere && o.view.Load() != nil:
-		p.pace.requested = o.view.Load().Assigned[m.partition] == m.From
-	case before == handoff.Sending && after == handoff.None:
-		o.metrics.Sent++
-	case before == handoff.Sending && after == handoff.Owned:
-		o.metrics.Rejected++
-	case wasClaiming && !p.handoff.Claiming():
-		p.pace.claim = b.now() + int64(claimDelay)
-		if m.Kind == handoff.OwnedHere || m.Kind == handoff.SendingHere {
-			p.pace.claim = b.now() + int64(transferDelay)
+	if errors.Is(err, store.ErrNoRoom) {
+		err = nil
+		if m.isLastResort {
+			b.lose(store.ErrNoRoom)
+		} else {
+			p.decline(m.Version, b)
+			o.metrics.Declined++
+			answer.hasNoRoom = true
 		}
 	}
-	return answer, err
+
+	var effect handoff.Effect
+	answer.Message, effect = p.handoff.Receive(o.members, m.Message)
+	switch effect {
+	case handoff.Nothing:
+		return answer, err
+	case handoff.Replace:
+		o.metrics.Received++
+	case handoff.Merge:
+		o.metrics.Merged++
+		p.keepStrays(stray{bucketCopy: m.bucketCopy, time: b.now(), holder: m.From})
+		p.mergeStrays(b)
+	}
+	return answer, errors.Join(err, o.mergeRequests(m, b.now()))
 }
 
-// formerAnswers returns the function for receiveTransfer. Config.Answers can't help, because
-// the own notes are among the answers.
-func (o *Ownership) formerAnswers(p *partition, m *message, now int64) func(transport.ID) int64 {
-	var answers transport.Answers
-	if p.notes.size > 0 {
-		_ = answers.Merge(m.partition, m.answers, now) // mergeAnswers reports the error
+// receiveTransferAnswer ends a transfer.
+func (o *Ownership) receiveTransferAnswer(p *partition, m *message, now int64) {
+	wasSending := p.isSending()
+	p.handoff.Receive(o.members, m.Message)
+	switch {
+	case !wasSending:
+	case p.handoff.State() == handoff.None:
+		o.metrics.Sent++
+	case p.isOwned():
+		o.metrics.Rejected++
+		wasHeir := o.members.Assigned[m.partition] == o.Self
+		if m.hasNoRoom || wasHeir {
+			p.room.noteRefusal(m.From, now)
+		}
 	}
-	return func(id transport.ID) int64 {
-		tokens, _ := answers.Find(id)
+}
+
+// chargedBySender returns what the sender of a transfer has charged for a request. Config.Answers
+// can't tell, because it also has this replica's own decisions.
+func (o *Ownership) chargedBySender(p *partition, m *message, now int64) func(reports.Charge) int64 {
+	if p.notes.IsEmpty() {
+		return nothingCharged
+	}
+	var answers transport.Answers
+	_ = answers.Merge(m.partition, m.answers, now) // mergeRequests reports the error
+	return func(c reports.Charge) int64 {
+		tokens, _ := answers.Find(c.ID)
 		return tokens
 	}
 }
 
-// mergeAnswers takes over the remembered answers and the running requests.
-func (o *Ownership) mergeAnswers(m *message, now int64) error {
+// mergeRequests takes over the remembered answers and the running requests.
+func (o *Ownership) mergeRequests(m *message, now int64) error {
 	return errors.Join(o.Answers.Merge(m.partition, m.answers, now), o.Slots.Merge(m.partition, m.slots, now))
 }

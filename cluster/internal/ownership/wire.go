@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -20,6 +21,7 @@ const (
 	copyBuckets    = handoff.Kind(pb.PartitionMessage_COPY_BUCKETS)
 	dropCopy       = handoff.Kind(pb.PartitionMessage_DROP_COPY)
 	sendAgain      = handoff.Kind(pb.PartitionMessage_SEND_AGAIN)
+	noRoom         = handoff.Kind(pb.PartitionMessage_NO_ROOM)
 	sendReports    = handoff.Kind(pb.PartitionMessage_SEND_REPORTS)
 	reportsCharged = handoff.Kind(pb.PartitionMessage_REPORTS_CHARGED)
 	notOwner       = handoff.Kind(pb.PartitionMessage_NOT_OWNER)
@@ -28,38 +30,49 @@ const (
 // message is a message about one partition. Each kind uses only some fields.
 type message struct {
 	handoff.Message
-	partition int
-	owner     replica.Incarnation // the last owner that the sender knows, or 0
-	snapshot                      // Transfer, Consent, copyBuckets; a Claim has only the history of the sender
-	reports   []report            // Consent, sendReports
-	saved     []savedCopy         // Consent, sendReports
-	answers   []byte              // Transfer: the remembered answers
-	slots     []byte              // Transfer, Consent: of Config.Slots
+	partition  int
+	owner      replica.Incarnation // the last owner that the sender knows, or 0
+	bucketCopy                     // with buckets in Transfer, Consent and copyBuckets; otherwise the sender's lineage
+	reports    []reports.Report    // Consent, sendReports
+	strays     []stray             // Consent, sendReports
+	answers    []byte              // Transfer: the remembered answers
+	slots      []byte              // Transfer, Consent: of Config.Slots
+
+	isLastResort bool // Transfer: take it even without room for all buckets
+	hasNoRoom    bool // Rejected: the buckets didn't fit
+	hadOwner     bool // Consent: the sender knows of an earlier owner
+	isLeaving    bool // sendReports: about the sender
+	isSafe       bool // reportsCharged: the partition no longer depends on the receiver
 }
 
-// newBatch returns a batch without messages, in the memory of b.
-func newBatch(b []byte, to replica.Incarnation) []byte {
-	return pb.Append(b[:0], &pb.Batch{To: uint64(to)})
+// newBatch returns a batch without messages.
+func newBatch(to replica.Incarnation) []byte {
+	return pb.Append(nil, &pb.Batch{To: uint64(to)})
 }
 
 // appendMessage appends a message to a batch. From and To belong to the batch.
 func appendMessage(batch []byte, m *message, now int64) []byte {
 	w := &pb.PartitionMessage{
-		Kind:      pb.PartitionMessage_Kind(m.Kind),
-		Partition: uint32(m.partition),
-		Owner:     uint64(m.owner),
-		Version:   encodeVersion(m.Version),
-		Latest:    encodeVersion(m.Latest),
-		View:      m.View,
-		Copy:      encodeCopy(&m.snapshot),
-		Answers:   m.answers,
-		Slots:     m.slots,
+		Kind:       pb.PartitionMessage_Kind(m.Kind),
+		Partition:  uint32(m.partition),
+		Owner:      uint64(m.owner),
+		Version:    encodeVersion(m.Version),
+		Latest:     encodeVersion(m.Latest),
+		View:       m.View,
+		Copy:       encodeCopy(&m.bucketCopy),
+		Answers:    m.answers,
+		Slots:      m.slots,
+		LastResort: m.isLastResort,
+		NoRoom:     m.hasNoRoom,
+		HadOwner:   m.hadOwner,
+		Leaving:    m.isLeaving,
+		Safe:       m.isSafe,
 	}
 	for _, r := range m.reports {
-		w.Reports = append(w.Reports, encodeReport(r, now))
+		w.Reports = append(w.Reports, r.Encode(now))
 	}
-	for _, s := range m.saved {
-		w.Saved = append(w.Saved, &pb.SavedCopy{Copy: encodeCopy(&s.snapshot), Age: now - s.time})
+	for _, s := range m.strays {
+		w.Strays = append(w.Strays, &pb.Stray{Copy: encodeCopy(&s.bucketCopy), Age: now - s.time})
 	}
 	return pb.Append(batch, &pb.Batch{Messages: []*pb.PartitionMessage{w}})
 }
@@ -97,28 +110,33 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now int
 			Kind: handoff.Kind(w.Kind), From: from, To: to,
 			Version: decodeVersion(w.Version), Latest: decodeVersion(w.Latest), View: w.View,
 		},
-		partition: int(w.Partition),
-		owner:     replica.Incarnation(w.Owner),
-		snapshot:  decodeCopy(w.Copy),
-		answers:   w.Answers,
-		slots:     w.Slots,
+		partition:    int(w.Partition),
+		owner:        replica.Incarnation(w.Owner),
+		bucketCopy:   decodeCopy(w.Copy),
+		answers:      w.Answers,
+		slots:        w.Slots,
+		isLastResort: w.LastResort,
+		hasNoRoom:    w.NoRoom,
+		hadOwner:     w.HadOwner,
+		isLeaving:    w.Leaving,
+		isSafe:       w.Safe,
 	}
 	for _, encoded := range w.Reports {
-		r, err := decodeReport(encoded, from, now)
+		r, err := reports.Decode(encoded, from, now)
 		if err != nil {
 			return message{}, err
 		}
 		m.reports = append(m.reports, r)
 	}
-	for _, s := range w.Saved {
+	for _, s := range w.Strays {
 		age := min(max(s.Age, 0), math.MaxInt64/2) // so that no sum of times overflows
-		m.saved = append(m.saved, savedCopy{snapshot: decodeCopy(s.Copy), time: now - age})
+		m.strays = append(m.strays, stray{bucketCopy: decodeCopy(s.Copy), time: now - age, holder: from})
 	}
 	return m, nil
 }
 
-func encodeCopy(s *snapshot) *pb.Copy {
-	w := &pb.Copy{Position: encodePosition(s.position), Whole: s.whole, RefundAge: s.refundAge, Buckets: s.buckets}
+func encodeCopy(s *bucketCopy) *pb.Copy {
+	w := &pb.Copy{Position: encodePosition(s.position), Incomplete: s.incomplete, Whole: s.whole, RefundAge: s.refundAge, Buckets: s.buckets}
 	for _, p := range s.past {
 		w.Past = append(w.Past, encodePosition(p))
 	}
@@ -131,23 +149,24 @@ func encodeCopy(s *snapshot) *pb.Copy {
 	return w
 }
 
-func decodeCopy(w *pb.Copy) snapshot {
-	s := snapshot{position: decodePosition(w.GetPosition()), whole: w.GetWhole(), refundAge: w.GetRefundAge(), buckets: w.GetBuckets()}
+func decodeCopy(w *pb.Copy) bucketCopy {
+	s := bucketCopy{whole: w.GetWhole(), refundAge: w.GetRefundAge(), buckets: w.GetBuckets()}
+	s.position, s.incomplete = decodePosition(w.GetPosition()), w.GetIncomplete()
 	for _, p := range w.GetPast() {
 		s.past = append(s.past, decodePosition(p))
 	}
 	for reporter, number := range w.GetLastReports() {
-		s.lastReports.raise(replica.Incarnation(reporter), number)
+		s.lastReports.Raise(replica.Incarnation(reporter), number)
 	}
 	return s
 }
 
 func encodePosition(p position) *pb.Position {
-	return &pb.Position{Term: encodeVersion(p.term), Seq: p.seq, Life: encodeVersion(p.life)}
+	return &pb.Position{Version: encodeVersion(p.version), Seq: p.seq, Life: encodeVersion(p.life)}
 }
 
 func decodePosition(w *pb.Position) position {
-	return position{term: decodeVersion(w.GetTerm()), seq: w.GetSeq(), life: decodeVersion(w.GetLife())}
+	return position{version: decodeVersion(w.GetVersion()), seq: w.GetSeq(), life: decodeVersion(w.GetLife())}
 }
 
 func encodeVersion(v handoff.Version) *pb.Version {

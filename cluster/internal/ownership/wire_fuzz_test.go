@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -42,22 +43,22 @@ func FuzzOwnershipMessages(f *testing.F) {
 	for partition := range uint64(4) {
 		r := requestIn(partition)
 		other := store.New(store.Config{})
-		other.ChargeUpTo(r.Rule, r.Digest, 3, nil, 1, 1)
-		position := position{term: handoff.Version{Counter: 9, Incarnation: 2}, seq: 1}
+		other.ChargeUpTo(store.LateCharge{Rule: r.Rule, Digest: r.Digest, Tokens: 3, MaxBursts: 1}, 1)
+		position := position{version: handoff.Version{Counter: 9, Incarnation: 2}, seq: 1}
 		full := message{
 			partition: int(partition), owner: 2,
-			snapshot: snapshot{position: position, whole: true, lastReports: counts{1: 1}, buckets: other.AppendCopy(nil, int(partition), 1)},
-			reports:  []report{{number: 1, notes: []*note{{rule: r.Rule, digest: r.Digest, tokens: 2, alone: make([]limit.State, len(r.Rule.Parts)), charges: []charge{{transport.ID{Asker: 2, First: 1, Counter: 1}, 2}}}}}},
+			bucketCopy: bucketCopy{lineage: lineage{position: position}, whole: true, lastReports: reports.Numbers{1: 1}, buckets: other.AppendCopy(nil, int(partition), 1)},
+			reports:    []reports.Report{{Number: 1, Notes: []*reports.Note{{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Alone: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.Charge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}}}},
 		}
-		f.Add(pb.Append(nil, &pb.SavedPartitions{Partitions: []*pb.SavedPartition{{Partition: uint32(partition), Copy: encodeCopy(&full.snapshot)}}}))
-		full.saved = []savedCopy{{snapshot: snapshot{position: position, past: history{position}, buckets: full.buckets}}}
+		f.Add(pb.Append(nil, &pb.SavedPartitions{Partitions: []*pb.SavedPartition{{Partition: uint32(partition), Copy: encodeCopy(&full.bucketCopy)}}}))
+		full.strays = []stray{{bucketCopy: bucketCopy{lineage: lineage{position: position, past: history{position}}, buckets: full.buckets}}}
 		for _, kind := range []handoff.Kind{
 			handoff.Transfer, handoff.Claim, handoff.Query, handoff.Accepted, handoff.Rejected, handoff.Forgotten, handoff.Consent,
 			handoff.OwnedHere, handoff.SendingHere, handoff.Outbid, handoff.OtherView,
-			copyBuckets, dropCopy, sendAgain, sendReports, reportsCharged, notOwner,
+			copyBuckets, dropCopy, sendAgain, sendReports, reportsCharged, notOwner, noRoom,
 		} {
-			full.Kind, full.Version = kind, position.term
-			f.Add(appendMessage(newBatch(nil, 1), &full, 1))
+			full.Kind, full.Version = kind, position.version
+			f.Add(appendMessage(newBatch(1), &full, 1))
 		}
 	}
 	f.Fuzz(func(t *testing.T, batch []byte) {

@@ -5,6 +5,7 @@ package replica
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 )
 
 // Incarnation is one run of a replica. 0 is no replica.
@@ -17,9 +18,12 @@ func NewIncarnation() Incarnation { return Incarnation(1 + rand.Uint64N(math.Max
 // assigns to whom. A View is shared between goroutines, so it never changes once it is in use.
 type View struct {
 	Self    Incarnation
-	Members []Incarnation // all living replicas, also Self and leaving replicas
-	Leaving bool          // Self is leaving and accepts no transfer
-	Hash    uint64        // equal for equal sets of Members
+	Members []Incarnation          // all living replicas that can hold buckets, also Self and leaving replicas
+	Staying []Incarnation          // the Members that aren't leaving
+	AskOnly []Incarnation          // the living replicas that only ask, perhaps also Self
+	Leaving bool                   // Self is leaving and accepts no transfer
+	Hash    uint64                 // equal for equal sets of Members
+	Zones   map[Incarnation]string // of the Members that have one
 
 	// Assigned has the owner that the ring assigns to each partition, or 0 if all replicas leave.
 	Assigned []Incarnation
@@ -33,3 +37,15 @@ type View struct {
 
 // HasDeparted reports whether a replica was a member in an earlier view only.
 func (v *View) HasDeparted(i Incarnation) bool { return v.Departed != nil && v.Departed(i) }
+
+// InSameZone reports whether a member may fail together with Self.
+func (v *View) InSameZone(m Incarnation) bool {
+	zone := v.Zones[v.Self]
+	return zone != "" && v.Zones[m] == zone
+}
+
+// SamePlacement reports whether two views differ at most in the replicas that only ask.
+func (v *View) SamePlacement(w *View) bool {
+	sameMembers := slices.Equal(v.Members, w.Members) && slices.Equal(v.Staying, w.Staying)
+	return sameMembers && v.Leaving == w.Leaving && slices.Equal(v.Assigned, w.Assigned)
+}

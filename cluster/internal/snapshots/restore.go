@@ -55,8 +55,11 @@ func (s *Saver) Tidy(ctx context.Context) {
 			return
 		}
 		if s.mustReload.Swap(false) {
-			s.loading.listed = nil
-			s.mustList.Store(true)
+			s.Buckets.Refill(func() {
+				s.loading.listed = nil
+				s.mustList.Store(true)
+				s.load(ctx, s.isOrphan)
+			})
 		}
 		if at := s.loading.retireAt; !at.IsZero() && !time.Now().Before(at) {
 			s.retireDelivered()

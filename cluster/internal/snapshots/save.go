@@ -98,7 +98,9 @@ func (s *Saver) save(ctx context.Context) error {
 			continue // other replicas own all partitions
 		}
 		batch = append(batch, s.seal(keys, group, content, func(isSaved bool) {
-			if !isSaved {
+			if isSaved {
+				s.Buckets.Saved(group)
+			} else {
 				s.Buckets.SaveAgain(group)
 			}
 		}))

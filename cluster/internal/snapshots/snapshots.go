@@ -67,7 +67,9 @@ type Storage interface {
 type Buckets interface {
 	Unsaved() (groups []int)
 	AppendSnapshot(b []byte, group int) []byte
+	Saved(group int)
 	SaveAgain(group int)
+	Refill(load func())
 	Restore(name string, copies []byte, age time.Duration) error
 	Needs(name string) bool
 }

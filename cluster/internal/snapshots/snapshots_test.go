@@ -107,6 +107,10 @@ func (c *counter) AppendSnapshot(b []byte, group int) []byte {
 	return fmt.Appendf(b, "%d %s", group, c.texts[group])
 }
 
+func (c *counter) Saved(int) {}
+
+func (c *counter) Refill(load func()) { load() }
+
 func (c *counter) SaveAgain(group int) {
 	c.Lock()
 	defer c.Unlock()

@@ -68,6 +68,7 @@ func members() []Metric {
 		gauge("shoal.ready", "", "1 if the replica is ready for requests.", func(m *cluster.Metrics) float64 { return flag(m.Ready) }),
 		gauge("shoal.members", "{member}", "Living replicas, with this replica.", func(m *cluster.Metrics) float64 { return float64(m.Members) }),
 		gauge("shoal.members.unreachable", "{member}", "Members that don't answer this replica.", func(m *cluster.Metrics) float64 { return float64(m.Unreachable) }),
+		gauge("shoal.members.below_minimum", "", "1 if fewer replicas answer than MinReplicas, so that the failure policies decide.", func(m *cluster.Metrics) float64 { return flag(m.Ownership.TooFew) }),
 		gauge("shoal.members.disagreeing", "{member}", "Members with another view than this replica.", func(m *cluster.Metrics) float64 { return float64(m.Disagreeing) }),
 		gauge("shoal.table.hash", "", "First 52 bits of a hash of the assigned owners. Replicas with the same view have the same value.", func(m *cluster.Metrics) float64 { return float64(m.TableHash >> (64 - hashBits)) }),
 		gauge("shoal.gossip.health", "", "Score of this replica by memberlist, from 0 (healthy) to 7.", func(m *cluster.Metrics) float64 { return float64(m.GossipHealth) }),
@@ -114,13 +115,15 @@ func partitions() []Metric {
 			},
 		}, {
 			Name: "shoal.transfers", Unit: "{partition}", Kind: Counter, Labels: []string{"result"},
-			Help: "Partitions that this replica sent, received, or tried to send to a replica that rejected the transfer.",
+			Help: "Partitions that this replica sent, received, tried to send to a replica that rejected the transfer, or had no room for.",
 			Values: func(m *cluster.Metrics, add Add) {
 				add(float64(m.Ownership.Sent), "sent")
 				add(float64(m.Ownership.Received), "received")
 				add(float64(m.Ownership.Rejected), "rejected")
+				add(float64(m.Ownership.Declined), "no_room")
 			},
 		},
+		counter("shoal.partitions.lost", "{partition}", "Partitions that lost some or all of their counts, because no copy was left or no replica had room.", func(m *cluster.Metrics) int64 { return m.Ownership.Lost }),
 		counter("shoal.partitions.forced", "{partition}", "Partitions that were taken over without the consent of a silent member.", func(m *cluster.Metrics) int64 { return m.Ownership.Forced }),
 		counter("shoal.partitions.merged", "{partition}", "Partitions that had two owners after a network split.", func(m *cluster.Metrics) int64 { return m.Ownership.Merged }),
 		gauge("shoal.copy.lag", "s", "Age of the oldest change that the standby has not acknowledged.", func(m *cluster.Metrics) float64 { return m.Ownership.CopyLag.Seconds() }),

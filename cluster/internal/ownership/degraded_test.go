@@ -3,7 +3,6 @@ package ownership
 import (
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -132,29 +131,9 @@ func TestNotesWithLogsAreBounded(t *testing.T) {
 	}
 	for i := range o.partitions {
 		n := &o.partitions[i].notes
-		n.write()
-		if n.forget(n.written); n.size != 0 {
-			t.Fatalf("size %d without notes", n.size)
-		}
-	}
-}
-
-// A rejected note would be sent for ever, and would hold its batch up.
-func TestEveryNoteCanBeRead(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	anySize := func(bits int) int64 { return random.Int64() >> (63 - random.IntN(bits+1)) }
-	for range 1000 {
-		var n notes
-		var r store.Request
-		for i, now := 0, anySize(50); i < 20; i, now = i+1, now+anySize(40) {
-			if count := anySize(10); i%10 == 0 {
-				r.Rule = ruleOf(limit.Spec{Kind: limit.Kind(random.IntN(int(limit.Concurrent))), Count: count, Per: 1 + anySize(50), Burst: count})
-			}
-			tokens := anySize(63)
-			sent := n.add(&r, charge{tokens: tokens}, limit.Time{Now: now})
-			if _, err := decodeNote(encodeNote(sent, now+anySize(40)), anySize(50)); err != nil {
-				t.Fatalf("%+v under %+v: %v", sent.alone, r.Rule.Parts[0].Spec, err)
-			}
+		n.Write()
+		if n.Forget(n.Written); n.Size() != 0 {
+			t.Fatalf("size %d without notes", n.Size())
 		}
 	}
 }

@@ -1,0 +1,143 @@
+package ownership
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+)
+
+// A replica that has something the owner may lack talks to the owner until it confirms everything:
+//
+//	sendReports     the reports, and the strays once the owner is known to lack them
+//	reportsCharged  the number of the last charged report, the owner's history, and whether the
+//	                partition would survive the owner's crash
+//
+// The history tells the replica whether its copy and its strays are still needed.
+
+// custody says why a replica must keep the buckets of a partition that it doesn't own.
+type custody struct {
+	state      confirmation
+	wasOwner   bool // so this replica's snapshots may be the only ones with the buckets
+	isObsolete bool // the owner has sent dropCopy, so the buckets can go once they are confirmed
+}
+
+type confirmation uint8
+
+const (
+	confirmed   confirmation = iota
+	unconfirmed              // no owner is known to have all that the buckets contain
+	unsafe                   // the owner has it, but no standby or no snapshot of it yet
+)
+
+const (
+	// ownerNewsTime is how long a replica waits for news of an owner before it asks for it. Such news
+	// tell a loss from a first start.
+	ownerNewsTime = 500 * time.Millisecond
+	// reportTime is how long a replica keeps an acknowledged report. By then the standby has a
+	// copy with the charges.
+	reportTime = 2 * callTime
+)
+
+// needsConfirmation reports whether the replica waits for the owner about anything but its reports.
+func (o *Ownership) needsConfirmation(p *partition) bool {
+	isHolder := !slices.Contains(o.members.AskOnly, o.Self)
+	needsNews := isHolder && !p.hadOwner
+	return p.custody.state != confirmed || len(p.strays) > 0 || needsNews
+}
+
+// fillReports makes m a message for the owner.
+func (o *Ownership) fillReports(m *message, p *partition, now int64) {
+	m.Message, m.isLeaving = handoff.Message{Kind: sendReports}, o.members.Leaving
+	if p.notes.Written == p.notes.Acknowledged { // one report is under way at a time
+		p.notes.Write()
+	}
+	m.reports = p.notes.Reports
+	if p.timing.ownerLacksStrays { // usually it doesn't, for example with a common storage
+		m.strays = p.strays
+	}
+	p.timing.backOff(now)
+}
+
+// receiveReports answers sendReports.
+func (o *Ownership) receiveReports(p *partition, m *message, b buckets) (answer message) {
+	if !p.isOwned() {
+		answer.Kind = notOwner
+		return answer
+	}
+	p.keepStrays(m.strays...)
+	p.mergeStrays(b)
+	for _, r := range m.reports {
+		o.metrics.Reported += p.chargeReport(r, b)
+	}
+	answer.Kind, answer.lineage, answer.isSafe = reportsCharged, p.lineage, o.isSafe(m)
+	answer.lastReports.Raise(m.From, p.lastReports[m.From])
+	return answer
+}
+
+// chargeReport charges a report to the owner's buckets, but only once. The result is its tokens.
+func (p *partition) chargeReport(r reports.Report, b buckets) (tokens int64) {
+	if r.Number <= p.lastReports[r.From] {
+		return 0
+	}
+	for _, n := range r.Notes {
+		// The request itself may arrive at the same moment. So remember looks it up and marks it
+		// as charged in one step.
+		b.charge(n, n.Owed(b.remember))
+		tokens += n.Tokens
+	}
+	p.lastReports.Raise(r.From, r.Number)
+	return tokens
+}
+
+// isSafe reports whether an owned partition no longer depends on the sender of m.
+func (o *Ownership) isSafe(m *message) bool {
+	if o.Saves && !o.groups[m.partition%Groups].hasSavedArrivals() {
+		return false
+	}
+	others := 0
+	for _, member := range o.members.Staying {
+		isAboutToLeave := member == m.From && m.isLeaving // our view may not know yet
+		if member != o.Self && !isAboutToLeave {
+			others++
+		}
+	}
+	s := o.partitions[m.partition].standby
+	standbyLeaves := s.replica == m.From && m.isLeaving
+	hasStandby := s.since == 0 && !standbyLeaves
+	return hasStandby || others == 0
+}
+
+// receiveConfirmation handles reportsCharged. isLeaving is about this replica.
+func (p *partition) receiveConfirmation(m *message, isLeaving bool, b buckets) {
+	if p.isOwned() || p.isSending() {
+		return // a late answer from a former owner
+	}
+	p.hadOwner = true
+	p.notes.Acknowledge(m.lastReports[p.self])
+	p.timing.acknowledged = b.now()
+
+	if p.custody.state != confirmed {
+		p.keepUnlessIn(m.history(), b)
+	}
+	p.strays = p.straysBeyond(m.history())
+	if len(p.strays) > 0 && !p.timing.ownerLacksStrays {
+		p.timing.startAsking(b.now())
+	}
+	p.timing.ownerLacksStrays = len(p.strays) > 0
+
+	awaitsSafety := isLeaving || p.custody.wasOwner
+	switch {
+	case p.custody.state == confirmed:
+	case len(p.strays) > 0:
+		p.custody.state = unconfirmed
+	case awaitsSafety && !m.isSafe:
+		p.custody.state = unsafe
+	default:
+		if p.custody.isObsolete {
+			p.discard(b)
+		}
+		p.custody = custody{}
+	}
+}

@@ -1,0 +1,55 @@
+package ownership
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
+
+// Replicas can differ in memory, and a full replica must not swallow buckets:
+//
+//   - It declines a transfer, and the partition stays with its owner. A leaver tries the other members.
+//   - It tells the owner that its copy is incomplete, and the owner chooses another standby.
+//   - As an owner that can't merge a stray, it passes the partition to the replica that has the stray.
+//
+// Only if every replica has refused does one of them get as many buckets as fit.
+
+// refusalTime is the time after which a replica without room is tried again.
+const refusalTime = time.Minute
+
+// room is what a replica knows about the room for one partition.
+type room struct {
+	refusers []replica.Incarnation
+	since    int64               // the time of the first refusal
+	heir     replica.Incarnation // should get the partition, because this owner lacks room; or 0
+	declined bool                // this replica has declined a transfer
+}
+
+func (r *room) hasRefused(m replica.Incarnation, now int64) bool {
+	return time.Duration(now-r.since) < refusalTime && slices.Contains(r.refusers, m)
+}
+
+func (r *room) noteRefusal(m replica.Incarnation, now int64) {
+	if len(r.refusers) == 0 || time.Duration(now-r.since) >= refusalTime {
+		r.refusers, r.since = nil, now
+	}
+	r.refusers = append(r.refusers, m)
+}
+
+// passTo makes the holder of a stray the next owner. It reports false if that can't help.
+func (r *room) passTo(holder replica.Incarnation, now int64) bool {
+	if holder == 0 || r.hasRefused(holder, now) {
+		return false
+	}
+	r.heir = holder
+	return true
+}
+
+// decline rejects a transfer whose buckets were installed only in part.
+func (p *partition) decline(transfer handoff.Version, b buckets) {
+	p.handoff.Decline(transfer)
+	p.room.declined = true
+	p.discard(b)
+}

@@ -1,0 +1,106 @@
+// Package reports keeps track of charges that a replica made without the owner, until the owner has
+// them. It has no clock and no I/O. Package ownership sends the reports.
+//
+//	ledger.Add(...)          // a standby or a local share has admitted a request
+//	ledger.Write()           // the notes become a numbered report, which never changes
+//	note.Owed(...)           // what the owner charges, once for each number
+//	ledger.Acknowledge(n)    // the owner has charged the report
+//	ledger.Forget(n)         // the standby's copy has the charges, too
+//
+// Reports only add. A charge that was made without the owner is never refunded.
+package reports
+
+import (
+	"math"
+	"slices"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// Report is a list of notes about one partition.
+type Report struct {
+	From   replica.Incarnation
+	Number uint64 // from 1 on, for each partition and each replica
+	Notes  []*Note
+}
+
+// Note has the charges of one key.
+type Note struct {
+	Rule    *limit.Rule
+	Digest  store.Digest
+	Tokens  int64
+	Alone   []limit.State // for each limit: a bucket with only these charges, to tell what has come back
+	Charges []Charge      // the newest charges that have an id
+}
+
+// Charge is the charge of one request. The ID is zero if no other replica was asked.
+type Charge struct {
+	ID     transport.ID
+	Tokens int64
+}
+
+// maxCharges is the number of answers that an owner remembers for each asker. Older ids are useless.
+const maxCharges = 2048
+
+// add adds a charge to the note. Under a changed limit, all tokens of the note count as new.
+func (n *Note) add(rule *limit.Rule, c Charge, t limit.Time) {
+	n.Tokens += min(c.Tokens, math.MaxInt64-n.Tokens)
+	alone := make([]limit.State, len(rule.Parts)-rule.Penalties)
+	for i := range alone {
+		part := &rule.Parts[i]
+		isUnchanged := i < len(n.Alone) && part.SameSpec(&n.Rule.Parts[i])
+		if isUnchanged {
+			alone[i] = part.Charge(n.Alone[i], c.Tokens, t)
+		} else {
+			alone[i] = part.Charge(limit.State{}, n.Tokens, t)
+		}
+	}
+	n.Rule, n.Alone = rule, alone
+
+	if len(n.Charges) >= 2*maxCharges {
+		n.Charges = slices.Delete(n.Charges, 0, maxCharges)
+	}
+	if c.ID != (transport.ID{}) {
+		n.Charges = append(n.Charges, c)
+	}
+}
+
+// Owed returns the tokens of the note that aren't charged yet. The owner may have decided some of
+// the same requests, or heard of them from another replica; charged returns what it has charged for
+// each. Of several charges for one request, the largest counts.
+func (n *Note) Owed(charged func(Charge) int64) int64 {
+	owed := n.Tokens
+	for _, c := range n.Charges {
+		owed -= min(c.Tokens, charged(c))
+	}
+	return owed
+}
+
+// size returns the memory of the note, in units of about 128 bytes.
+func (n *Note) size() int {
+	size := 1 + len(n.Charges)
+	for _, s := range n.Alone {
+		if s.Log != nil {
+			size += len(*s.Log) / 16
+		}
+	}
+	return size
+}
+
+// Numbers has the number of the last charged report of each reporter. It travels with the buckets,
+// so no later owner charges a report again.
+type Numbers map[replica.Incarnation]uint64
+
+// Raise sets the number of a reporter, unless it has a higher one.
+func (n *Numbers) Raise(reporter replica.Incarnation, number uint64) {
+	if number <= (*n)[reporter] {
+		return
+	}
+	if *n == nil {
+		*n = Numbers{}
+	}
+	(*n)[reporter] = number
+}

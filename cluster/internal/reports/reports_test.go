@@ -1,0 +1,84 @@
+package reports
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+func ruleOf(t *testing.T, spec limit.Spec) *limit.Rule {
+	t.Helper()
+	rule, err := limit.NewRule([]limit.Part{{ID: 1, Spec: spec}}, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rule
+}
+
+func TestOwed(t *testing.T) {
+	var l Ledger
+	rule := ruleOf(t, limit.Spec{Count: 100, Per: 1e9, Burst: 100})
+	var n *Note
+	for counter := range uint64(4) { // the first has no id
+		n = l.Add(rule, store.Digest{}, Charge{transport.ID{Counter: counter}, 5}, limit.Time{})
+	}
+	charged := map[uint64]int64{1: 0, 2: 3, 3: 9} // denied, admitted in part, admitted with more
+	if owed := n.Owed(func(c Charge) int64 { return charged[c.ID.Counter] }); owed != 5+5+2+0 {
+		t.Errorf("%d tokens are owed, want 12", owed)
+	}
+}
+
+func TestLedger(t *testing.T) {
+	var l Ledger
+	rule := ruleOf(t, limit.Spec{Count: 100, Per: 1e9, Burst: 100})
+	check := func(step string, notes int, unreported int64) {
+		t.Helper()
+		if len(l.Notes()) != notes || l.Size() != notes || l.Unreported() != unreported || l.IsWaiting() != (unreported > 0) {
+			t.Errorf("after %s: %+v, want %d notes and %d unreported tokens", step, l, notes, unreported)
+		}
+	}
+	for range 2 {
+		l.Add(rule, store.Digest{}, Charge{Tokens: 3}, limit.Time{})
+		l.Write()
+	}
+	check("two reports", 2, 6)
+	l.Acknowledge(1)
+	check("one answer", 2, 3)
+	l.Acknowledge(2)
+	check("both answers", 1, 0) // for the next owner, if this one crashes
+	l.Forget(2)
+	check("a copy", 0, 0)
+}
+
+func TestNoteKeepsOnlyTheNewestIDs(t *testing.T) {
+	var l Ledger
+	rule := ruleOf(t, limit.Spec{Count: 100, Per: 1e9, Burst: 100})
+	for i := range uint64(10_000) {
+		l.Add(rule, store.Digest{}, Charge{transport.ID{First: 1, Counter: i}, 1}, limit.Time{})
+	}
+	if n := l.Notes()[0]; len(n.Charges) > 2*maxCharges || n.Tokens != 10_000 || l.Size() != len(n.Charges)+1 {
+		t.Errorf("%d charges, %d tokens, size %d", len(n.Charges), n.Tokens, l.Size())
+	}
+}
+
+// A rejected note would be sent for ever, and would hold its batch up.
+func TestEveryNoteCanBeRead(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	anySize := func(bits int) int64 { return random.Int64() >> (63 - random.IntN(bits+1)) }
+	for range 1000 {
+		var l Ledger
+		var rule *limit.Rule
+		for i, now := 0, anySize(50); i < 20; i, now = i+1, now+anySize(40) {
+			if count := anySize(10); i%10 == 0 {
+				rule = ruleOf(t, limit.Spec{Kind: limit.Kind(random.IntN(int(limit.Concurrent))), Count: count, Per: 1 + anySize(50), Burst: count})
+			}
+			sent := l.Add(rule, store.Digest{}, Charge{Tokens: anySize(63)}, limit.Time{Now: now})
+			if _, err := Decode(Report{Notes: []*Note{sent}}.Encode(now+anySize(40)), 1, anySize(50)); err != nil {
+				t.Fatalf("%+v under %+v: %v", sent.Alone, rule.Parts[0].Spec, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package reports
+
+import (
+	"fmt"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/pb"
+	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// Encode returns the report as a message that is written at the time now.
+func (r Report) Encode(now int64) *pb.Report {
+	w := &pb.Report{Number: r.Number}
+	for _, n := range r.Notes {
+		w.Notes = append(w.Notes, encodeNote(n, now))
+	}
+	return w
+}
+
+// Decode reads a report that has arrived at the time now.
+func Decode(w *pb.Report, from replica.Incarnation, now int64) (Report, error) {
+	r := Report{From: from, Number: w.Number}
+	for _, encoded := range w.Notes {
+		n, err := decodeNote(encoded, now)
+		if err != nil {
+			return Report{}, fmt.Errorf("report %d: %w", w.Number, err)
+		}
+		r.Notes = append(r.Notes, n)
+	}
+	return r, nil
+}
+
+func encodeNote(n *Note, now int64) *pb.Note {
+	w := &pb.Note{
+		Rule:   []byte(n.Rule.Encoded),
+		Digest: &pb.Digest{Hi: n.Digest.Hi, Lo: n.Digest.Lo},
+		Tokens: n.Tokens,
+		Alone:  limit.EncodeStates(n.Alone, now),
+	}
+	for _, c := range n.Charges {
+		id := &pb.RequestID{Asker: c.ID.Asker, First: c.ID.First, Counter: c.ID.Counter}
+		w.Charges = append(w.Charges, &pb.Charge{Id: id, Tokens: c.Tokens})
+	}
+	return w
+}
+
+func decodeNote(w *pb.Note, now int64) (*Note, error) {
+	rule, err := limit.DecodeRule(w.Rule)
+	if err != nil {
+		return nil, err
+	}
+	alone, err := rule.DecodeStates(w.Alone, now)
+	if err != nil {
+		return nil, err
+	}
+	n := &Note{Rule: rule, Digest: store.Digest{Hi: w.Digest.GetHi(), Lo: w.Digest.GetLo()}, Tokens: w.Tokens, Alone: alone}
+	for _, c := range w.Charges {
+		id := transport.ID{Asker: c.Id.GetAsker(), First: c.Id.GetFirst(), Counter: c.Id.GetCounter()}
+		n.Charges = append(n.Charges, Charge{ID: id, Tokens: c.Tokens})
+	}
+	return n, nil
+}
