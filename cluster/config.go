@@ -217,16 +217,16 @@ type fieldError struct{ field, text string }
 
 func (e fieldError) Error() string { return fmt.Sprintf("cluster: Config.%s: %s", e.field, e.text) }
 
-// faults collects the errors of a configuration, so that the user sees all of them at once.
-type faults []fieldError
+// fieldErrors collects the errors of a configuration, so that the user sees all of them at once.
+type fieldErrors []fieldError
 
-func (f *faults) add(field, format string, args ...any) {
+func (f *fieldErrors) add(field, format string, args ...any) {
 	*f = append(*f, fieldError{field, fmt.Sprintf(format, args...)})
 }
 
 // validate reports all errors, each with its field and a remedy. The defaults are in place.
 func (c Config) validate() error {
-	var f faults
+	var f fieldErrors
 	c.validateValues(&f)
 	c.validateSecrets(&f)
 	if c.Bind == "" {
@@ -242,7 +242,7 @@ func (c Config) validate() error {
 }
 
 // validateValues reports the errors that no other field could remedy.
-func (c Config) validateValues(f *faults) {
+func (c Config) validateValues(f *fieldErrors) {
 	if len(c.Name) > maxNameBytes || !printable(c.Name) || strings.Contains(c.Name, " ") {
 		f.add("Name", "%q must be printable ASCII without spaces, at most %d bytes", c.Name, maxNameBytes)
 	}
@@ -294,7 +294,7 @@ func (c Config) validateValues(f *faults) {
 }
 
 // validateSecrets reports secrets that are missing.
-func (c Config) validateSecrets(f *faults) {
+func (c Config) validateSecrets(f *fieldErrors) {
 	switch {
 	case len(c.AcceptSecrets) == 0:
 	case c.Secret == nil:
@@ -313,7 +313,7 @@ func (c Config) validateSecrets(f *faults) {
 }
 
 // validateStandalone reports fields without a meaning for a standalone replica.
-func (c Config) validateStandalone(f *faults) {
+func (c Config) validateStandalone(f *fieldErrors) {
 	const joins, protects = "a standalone replica can't join a cluster", "protects connections between replicas, and a standalone replica has none"
 	forbid := func(field string, isSet bool, reason string) {
 		if isSet {

@@ -70,7 +70,7 @@ func (c Config) discoverSafely() func(context.Context) ([]string, error) {
 }
 
 // validateAddresses checks Bind, Advertise and Seeds, each on its own.
-func (c Config) validateAddresses(f *faults) {
+func (c Config) validateAddresses(f *fieldErrors) {
 	if err := checkBind(c.Bind); err != nil {
 		f.add("Bind", "%v", err)
 	}
@@ -85,7 +85,7 @@ func (c Config) validateAddresses(f *faults) {
 }
 
 // validateExposure reports what a replica lacks if other hosts can reach it.
-func (c Config) validateExposure(f *faults) {
+func (c Config) validateExposure(f *fieldErrors) {
 	if c.Cluster == "" {
 		f.add("Cluster", "is required because other hosts can reach %s, and two services with one name would share their limits; name the service and its environment, for example \"billing/production\"", c.Bind)
 	}

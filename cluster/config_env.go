@@ -67,7 +67,7 @@ func ConfigFromEnv() (Config, error) {
 	}
 	env.warnOfUnknown()
 
-	var wrong faults
+	var wrong fieldErrors
 	c.withDefaults().validateValues(&wrong)
 	for _, w := range wrong {
 		env.fail(variableOf(w.field), w.text)

@@ -46,7 +46,7 @@ type Node struct {
 	snapshots *snapshots.Saver // nil without Config.Snapshots
 	settings  *settings.Table
 	members   *membership.Membership // nil in a standalone node
-	answers   transport.Answers      // to the requests of other replicas
+	answers   transport.AnswerCache  // to the requests of other replicas
 	meter     transport.Meter        // of the requests to other replicas
 	exchanges transport.Exchanges
 

@@ -13,13 +13,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Answers remembers the answers to the last 2048 requests for each pair of asker and first
+// AnswerCache remembers the answers to the last 2048 requests for each pair of asker and first
 // receiver. A repeated request gets the same answer, and is charged once. The zero value is
 // ready for use, and safe for concurrent use.
 //
 // The methods wait for requests that are being decided. So no caller may hold a lock that
 // Handler.Decide needs.
-type Answers struct {
+type AnswerCache struct {
 	mu    sync.Mutex
 	pairs map[pair]*recent
 }
@@ -45,7 +45,7 @@ const (
 // recent has the last answers for one pair. The answer to a request has the place
 // ID.Counter % recentSize.
 type recent struct {
-	used int64 // belongs to Answers.mu
+	used int64 // belongs to AnswerCache.mu
 
 	mu    sync.Mutex
 	pages [recentSize / pageSize]*[pageSize]remembered // made at the first use
@@ -61,13 +61,13 @@ type remembered struct {
 }
 
 // lock returns the locked answers of a pair.
-func (a *Answers) lock(p pair, now int64) *recent {
+func (a *AnswerCache) lock(p pair, now int64) *recent {
 	h := a.recent(p, now)
 	h.mu.Lock()
 	return h
 }
 
-func (a *Answers) recent(p pair, now int64) *recent {
+func (a *AnswerCache) recent(p pair, now int64) *recent {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	h := a.pairs[p]
@@ -82,7 +82,7 @@ func (a *Answers) recent(p pair, now int64) *recent {
 
 // makeRoom drops unused pairs, and the least recently used pair if maxPairs are left.
 // a.mu is held.
-func (a *Answers) makeRoom(now int64) {
+func (a *AnswerCache) makeRoom(now int64) {
 	if a.pairs == nil {
 		a.pairs = make(map[pair]*recent)
 	}
@@ -129,7 +129,7 @@ func (h *recent) remember(r *remembered) {
 
 // Find returns the tokens that a request was charged, 0 if the request was denied. known is
 // false if no answer to the request is remembered.
-func (a *Answers) Find(id ID) (tokens int64, known bool) {
+func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 	a.mu.Lock()
 	h := a.pairs[pair{id.Asker, id.First}]
 	a.mu.Unlock()
@@ -146,7 +146,7 @@ func (a *Answers) Find(id ID) (tokens int64, known bool) {
 
 // Remember keeps the answer to a request that was decided or charged outside of the Server. The
 // result is the earlier charge of the request, or 0. From now on the Server repeats the answer.
-func (a *Answers) Remember(id ID, partition int, tokens int64, v *store.Verdict, now int64) (earlier int64) {
+func (a *AnswerCache) Remember(id ID, partition int, tokens int64, v *store.Verdict, now int64) (earlier int64) {
 	r := remembered{counter: id.Counter, tokens: tokens, expire: now, partition: uint16(partition)}
 	r.answer.encode(&Answer{Verdict: *v})
 	h := a.lock(pair{id.Asker, id.First}, now)
@@ -161,7 +161,7 @@ func (a *Answers) Remember(id ID, partition int, tokens int64, v *store.Verdict,
 // Once lets the asker decide its own request like the Server. v gets the remembered answer to the request.
 // Without such an answer, decide writes a decision to v or returns false. decide is called under a lock, like
 // Handler.Decide.
-func (a *Answers) Once(id ID, r *store.Request, now int64, v *store.Verdict, decide func() bool) bool {
+func (a *AnswerCache) Once(id ID, r *store.Request, now int64, v *store.Verdict, decide func() bool) bool {
 	if id == (ID{}) {
 		return decide()
 	}
@@ -185,7 +185,7 @@ func (a *Answers) Once(id ID, r *store.Request, now int64, v *store.Verdict, dec
 
 // Append appends the answers about a partition that the next owner may need to b, as
 // RememberedAnswers of up to 1 MiB. The result has every charge that was made before the call.
-func (a *Answers) Append(b []byte, partition int, now int64) []byte {
+func (a *AnswerCache) Append(b []byte, partition int, now int64) []byte {
 	a.mu.Lock()
 	pairs := maps.Clone(a.pairs)
 	a.mu.Unlock()
@@ -226,7 +226,7 @@ func (h *recent) about(partition int, now int64) (answers []remembered) {
 }
 
 // Merge adds the result of Append at the previous owner.
-func (a *Answers) Merge(partition int, b []byte, now int64) error {
+func (a *AnswerCache) Merge(partition int, b []byte, now int64) error {
 	var list pb.RememberedAnswers
 	if err := proto.Unmarshal(b, &list); err != nil {
 		return fmt.Errorf("transport: remembered answers: %w", err)

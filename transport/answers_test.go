@@ -10,14 +10,14 @@ import (
 func id(counter int) ID { return ID{Asker: 1, First: 2, Counter: uint64(counter)} }
 
 // remember keeps n answers. Request i costs i tokens and belongs to partition i%2.
-func remember(a *Answers, from, n int, now int64) {
+func remember(a *AnswerCache, from, n int, now int64) {
 	for i := from; i < from+n; i++ {
 		a.Remember(id(i), i%2, int64(i), &store.Verdict{Allowed: true}, now)
 	}
 }
 
 func TestLastAnswersAreKnown(t *testing.T) {
-	var a Answers
+	var a AnswerCache
 	const first, n = 1_000_000, 3 * recentSize
 	remember(&a, first, n, 0)
 	for i := first - 1; i <= first+n; i++ {
@@ -35,7 +35,7 @@ func TestLastAnswersAreKnown(t *testing.T) {
 }
 
 func TestFirstAnswerStays(t *testing.T) {
-	var a Answers
+	var a AnswerCache
 	remember(&a, recentSize+5, 1, 0)
 	for _, tt := range []struct {
 		name    string
@@ -50,7 +50,7 @@ func TestFirstAnswerStays(t *testing.T) {
 
 // The next owner of a partition learns the answers that can still matter, and when they end.
 func TestAnswersMoveWithThePartition(t *testing.T) {
-	var owner, next, third Answers
+	var owner, next, third AnswerCache
 	const second = int64(time.Second)
 	remember(&owner, 1, 10, 0)
 	remember(&owner, 11, 10, 2*reportTime)
@@ -79,7 +79,7 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 }
 
 func TestTransferOfAnswersIsBounded(t *testing.T) {
-	var a Answers
+	var a AnswerCache
 	for asker := range uint64(10) {
 		for i := range uint64(recentSize) {
 			a.Remember(ID{asker, 2, i + 1}, 7, 1, &store.Verdict{}, 0)
@@ -92,7 +92,7 @@ func TestTransferOfAnswersIsBounded(t *testing.T) {
 }
 
 func TestUnusedPairsAreDropped(t *testing.T) {
-	var a Answers
+	var a AnswerCache
 	ask := func(asker int, now int64) {
 		a.Remember(ID{uint64(asker), 2, 1}, 0, 1, &store.Verdict{}, now)
 	}

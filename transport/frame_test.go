@@ -293,6 +293,6 @@ func FuzzFrames(f *testing.F) {
 		if _, _, payload, err := readCall(frame, kindCall); err == nil && len(payload) > len(frame) {
 			t.Error("the payload is longer than the frame")
 		}
-		_ = new(Answers).Merge(1, frame, 0)
+		_ = new(AnswerCache).Merge(1, frame, 0)
 	})
 }

@@ -12,7 +12,7 @@ const (
 	maxWaiters = 8192
 	// While a frame is unanswered, another one leaves only if minBatch requests wait and fewer
 	// than maxUnanswered bytes are unanswered. Larger batches cost less. The bound has two
-	// reasons: gRPC accepts 64 KiB of a stream without blocking, and Answers remembers 2048
+	// reasons: gRPC accepts 64 KiB of a stream without blocking, and AnswerCache remembers 2048
 	// requests.
 	minBatch      = 64
 	maxUnanswered = 24 << 10

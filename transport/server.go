@@ -19,7 +19,7 @@ type Handler interface {
 	// Now returns the time on the handler's monotonic clock, in nanoseconds.
 	Now() int64
 	// Decide decides c.Request at the time now, and writes c.Answer, which is zero before.
-	// Decide must not block, must not keep c, and must not use the Answers of the server.
+	// Decide must not block, must not keep c, and must not use the AnswerCache of the server.
 	//
 	// If c.Standby is set and c.Final isn't, Decide may return the Peer of the owner instead.
 	// Then the server asks the owner, with the same ID. If the owner doesn't decide within half
@@ -34,7 +34,7 @@ type Handler interface {
 // the stream or the call, and the peer receives the text.
 type Server struct {
 	handler  Handler
-	answers  *Answers
+	answers  *AnswerCache
 	self     uint64 // the incarnation of this replica
 	identify func(*peer.Peer) uint64
 	grpc     *grpc.Server
@@ -43,7 +43,7 @@ type Server struct {
 
 // NewServer returns a Server for the incarnation self. All answers are remembered in answers. The
 // credentials admit the peers, and identify returns the incarnation of an admitted peer.
-func NewServer(h Handler, answers *Answers, self uint64, admit credentials.TransportCredentials, identify func(*peer.Peer) uint64) *Server {
+func NewServer(h Handler, answers *AnswerCache, self uint64, admit credentials.TransportCredentials, identify func(*peer.Peer) uint64) *Server {
 	s := &Server{handler: h, answers: answers, self: self, identify: identify}
 	s.grpc = grpc.NewServer(
 		grpc.Creds(admit),

@@ -73,7 +73,7 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 }
 
 // lock returns the locked answers for a request. They stay locked until a request with
-// another pair comes, or unlock. So Answers.Append sees every charge that was made before.
+// another pair comes, or unlock. So AnswerCache.Append sees every charge that was made before.
 func (s *serverStream) lock(id ID, now int64) *recent {
 	p := pair{id.Asker, id.First}
 	if s.recent == nil || s.pair != p {

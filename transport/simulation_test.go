@@ -60,7 +60,7 @@ func (s *simulation) serve(replica int, h Handler) *Server {
 	if err != nil {
 		s.Fatal(err)
 	}
-	server := NewServer(h, new(Answers), uint64(replica), insecure.NewCredentials(), byAddress)
+	server := NewServer(h, new(AnswerCache), uint64(replica), insecure.NewCredentials(), byAddress)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	s.Cleanup(func() {

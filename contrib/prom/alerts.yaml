@@ -33,6 +33,13 @@ groups:
         annotations:
           summary: "{{ $labels.replica }} sees none of the other replicas of {{ $labels.job }}"
           description: It admits up to the whole limit by itself. Its log says whether the seeds, the firewall, the Secret or the Cluster is wrong.
+      - alert: ShoalBelowMinimum
+        expr: shoal_members_below_minimum == 1
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.replica }} reaches fewer replicas than MinReplicas"
+          description: The failure policies decide its requests. It is cut off, has a wrong seed or secret, or too few replicas run.
       - alert: ShoalNotReady
         expr: shoal_ready == 0
         for: 2m
@@ -47,6 +54,12 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.replica }} have been moving for a minute"
           description: A transfer usually takes milliseconds. The next owner doesn't answer, or the views differ.
+      - alert: ShoalPartitionsLost
+        expr: increase(shoal_partitions_lost_total[10m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value | humanize }} partitions of {{ $labels.replica }} have lost counts"
+          description: Their keys have full buckets again. Owner and standby failed together, or no replica had room; the log says which. Set Zone or Snapshots, or raise MaxMemory.
       - alert: ShoalForcedTakeOver
         expr: increase(shoal_partitions_forced_total[10m]) > 0
         labels: {severity: ticket}

@@ -30,7 +30,7 @@ func (s peerOnly) serve() (address string, err error) {
 	if err != nil {
 		return "", err
 	}
-	server := transport.NewServer(handler{newDecider()}, new(transport.Answers), ownerIncarnation, creds, func(*peer.Peer) uint64 { return askerIncarnation })
+	server := transport.NewServer(handler{newDecider()}, new(transport.AnswerCache), ownerIncarnation, creds, func(*peer.Peer) uint64 { return askerIncarnation })
 	go func() { _ = server.Serve(l) }()
 	return l.Addr().String(), nil
 }

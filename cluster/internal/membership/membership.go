@@ -53,11 +53,11 @@ type Config struct {
 	Seeds     []string
 	Discover  func(context.Context) (addresses []string, err error)
 
-	Fingerprint uint64             // of the digest key; replicas with another fingerprint are no members
-	Timeout     time.Duration      // the longest time of a request
-	Meter       *transport.Meter   // counts the requests to all peers
-	Answers     *transport.Answers // remembers the answers to all peers
-	Now         func() int64       // a monotonic clock in nanoseconds
+	Fingerprint uint64                 // of the digest key; replicas with another fingerprint are no members
+	Timeout     time.Duration          // the longest time of a request
+	Meter       *transport.Meter       // counts the requests to all peers
+	Answers     *transport.AnswerCache // remembers the answers to all peers
+	Now         func() int64           // a monotonic clock in nanoseconds
 }
 
 // Membership is the local replica's part in a cluster. All methods are safe for concurrent use.

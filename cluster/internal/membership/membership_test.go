@@ -39,7 +39,7 @@ func at(net *simnet.Net, ip, name string) Config {
 			Log: slog.New(slog.DiscardHandler), Go: func(_ string, f func()) { go f() },
 		},
 		Name: name, Seeds: []string{"10.0.0.1:7946"}, Timeout: 50 * time.Millisecond,
-		Answers: new(transport.Answers), Meter: new(transport.Meter),
+		Answers: new(transport.AnswerCache), Meter: new(transport.Meter),
 		Now: func() int64 { return int64(time.Since(started)) },
 	}
 }

@@ -424,7 +424,7 @@ func TestChargesBeforeTheFirstView(t *testing.T) {
 	})
 }
 
-// DecideByCopy and Note are called under a lock of transport.Answers, which this package needs
+// DecideByCopy and Note are called under a lock of transport.AnswerCache, which this package needs
 // while it has its own lock. So they must not wait for that lock.
 func TestNoDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -446,7 +446,7 @@ func TestNoDeadlock(t *testing.T) {
 // Notes have a bound.
 func TestNotesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := New(Config{Store: store.New(store.Config{MaxBytes: 1 << 20}), Answers: new(transport.Answers), Now: func() int64 { return 1 }})
+		o := New(Config{Store: store.New(store.Config{MaxBytes: 1 << 20}), Answers: new(transport.AnswerCache), Now: func() int64 { return 1 }})
 		for i := range 2000 {
 			o.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(fmt.Sprint(i))}, transport.ID{}, 1, 1)
 		}
@@ -471,7 +471,7 @@ func TestIdle(t *testing.T) {
 
 // A standalone replica owns all partitions, without goroutines.
 func TestStandalone(t *testing.T) {
-	o := New(Config{Self: 1, Store: store.New(store.Config{}), Answers: new(transport.Answers), Now: func() int64 { return 1 }})
+	o := New(Config{Self: 1, Store: store.New(store.Config{}), Answers: new(transport.AnswerCache), Now: func() int64 { return 1 }})
 	o.OwnAll()
 	for i := range 4096 {
 		if !o.Store.Owns(i) || o.Owner(i) != 1 || o.Standby(i) != 0 {

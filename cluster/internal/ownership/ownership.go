@@ -43,7 +43,7 @@ import (
 type Config struct {
 	Self        replica.Incarnation
 	Store       *store.Store // with Config.Track
-	Answers     *transport.Answers
+	Answers     *transport.AnswerCache
 	Slots       Slots
 	MinReplicas int    // see TooFew; may be 0
 	Saves       bool   // the replica has snapshots, and calls the methods in snapshots.go

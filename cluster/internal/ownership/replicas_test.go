@@ -43,7 +43,7 @@ type group struct {
 type member struct {
 	*Ownership
 	name    string
-	answers transport.Answers
+	answers transport.AnswerCache
 	counter uint64 // of request ids; an owner remembers the last 2048 answers to each asker
 	leaving bool
 	gone    int64 // the time of its end; 0 if it lives

@@ -109,7 +109,7 @@ func (o *Ownership) chargedBySender(p *partition, m *message, now int64) func(re
 	if p.notes.IsEmpty() {
 		return nothingCharged
 	}
-	var answers transport.Answers
+	var answers transport.AnswerCache
 	_ = answers.Merge(m.partition, m.answers, now) // mergeRequests reports the error
 	return func(c reports.Charge) int64 {
 		tokens, _ := answers.Find(c.ID)

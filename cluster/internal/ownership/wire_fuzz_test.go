@@ -18,7 +18,7 @@ import (
 // partition 2 to another replica, and claims partition 3.
 func inAllStates() *Ownership {
 	o := New(Config{
-		Self: 1, Store: store.New(store.Config{Track: true}), Answers: new(transport.Answers), Slots: noSlots{},
+		Self: 1, Store: store.New(store.Config{Track: true}), Answers: new(transport.AnswerCache), Slots: noSlots{},
 		Now: func() int64 { return 1 }, Log: slog.New(slog.DiscardHandler), Go: func(string, func()) {},
 	})
 	claim := func(p *partition, _ buckets) { p.handoff.StartClaim(o.members) }
