@@ -154,8 +154,10 @@ func checkBlock(t *trial) {
 // hasBlockInReach reports whether the owner or the standby was always among the replicas that may own
 // partitions. A small side of a split may, unless MinReplicas is above half of the replicas.
 func (t *trial) hasBlockInReach() bool {
+	servers := numbersOf(t.round.where(func(p *process) bool { return p.role != worker }))
+	needsMajority := 2*t.round.setup.MinReplicas > len(servers)
 	return !slices.ContainsFunc(t.exposures, func(x *exposure) bool {
-		return x.holdersHit > 1 || x.has(promise.CopiesLost) || x.has(promise.Split)
+		return x.holdersHit > 1 || x.has(promise.CopiesLost) || x.has(promise.Split) && !needsMajority
 	})
 }
 

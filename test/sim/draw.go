@@ -41,6 +41,12 @@ func (d *drawing) drawSetup() Setup {
 	if d.oneIn(3) {
 		s.Disks = []string{"shared", "own"}[d.IntN(2)]
 	}
+	if d.oneIn(3) {
+		s.Zones = 2 + d.IntN(2)
+	}
+	if d.oneIn(4) {
+		s.MinReplicas = s.Replicas/2 + 1
+	}
 	s.Idle = !s.Hurried && d.oneIn(2)
 	return s
 }

@@ -40,6 +40,15 @@ func (f *fault) hits(name string) bool {
 	return f.Nodes == nil || slices.ContainsFunc(f.Nodes, func(n int) bool { return nameOf(n) == name })
 }
 
+func (f *fault) isLink() bool {
+	return f.Kind == cutLink || f.Kind == oneWayLink || f.Kind == resetLink
+}
+
+// disturbs reports whether the fault may keep a living process from answering some replica.
+func (f *fault) disturbs(p *process) bool {
+	return (f.isLink() || f.situation == promise.SilentOwner) && f.hits(nameOf(p.number))
+}
+
 // record notes the beginning of a fault.
 func (r *round) record(e Event, situation promise.Situation) *fault {
 	r.mu.Lock()
@@ -78,6 +87,7 @@ func (r *round) watch(done *atomic.Bool) (recovered bool) {
 			continue
 		}
 		r.look(open)
+		r.noteShortage(open)
 		if happening {
 			lastEvent = r.now()
 			continue
@@ -148,8 +158,24 @@ func (r *round) noteDivision(e *episode, by, givenUp *process) {
 	})
 }
 
-// rumor is the kind of the fault that noteDivision records.
-const rumor = "false rumor of a crash"
+// noteShortage notes that the faults may have left fewer than MinReplicas, which silences all owners.
+func (r *round) noteShortage(e *episode) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	healthy := slices.DeleteFunc(r.serving(), func(p *process) bool {
+		return p.role == worker || slices.ContainsFunc(e.faults, func(f *fault) bool { return f.disturbs(p) })
+	})
+	if len(healthy) < r.setup.MinReplicas && !e.hasKind(shortage) {
+		began := r.now() - lookInterval
+		e.faults = append(e.faults, &fault{Event: Event{Kind: shortage}, situation: promise.SilentOwner, began: began, ended: began})
+	}
+}
+
+// The kinds of faults that follow from other faults.
+const (
+	rumor    = "false rumor of a crash"
+	shortage = "fewer than MinReplicas"
+)
 
 // place returns the placement in the present view of a process.
 func (r *round) place(p *process) *placement {

@@ -26,6 +26,9 @@ const (
 	cutLink      = "cut link"
 	oneWayLink   = "one-way link"
 	resetLink    = "reset streams"
+	workers      = "workers"
+	slowDisks    = "slow storage"
+	failingDisks = "failing storage"
 	split        = "split"
 	smallReplica = "small replica"
 	closeAll     = "close all"
@@ -39,6 +42,7 @@ var kinds = []kind{
 	{"kill", 8, func(d *drawing) (Event, bool) { return d.remove(d.some(1)) }, kill},
 	{"kill and restart", 3, func(d *drawing) (Event, bool) { return d.lasting(d.some(1), 2*time.Second) }, killAndRestart},
 	{"power loss", 6, func(d *drawing) (Event, bool) { return d.remove(d.group()) }, powerLoss},
+	{workers, 4, drawWorkers, visitAsWorkers},
 	{closeAll, 2, always, closeAndRestartAll},
 	{"kill all", 2, always, killAndRestartAll},
 
@@ -58,8 +62,8 @@ var kinds = []kind{
 
 	{"flood", 12, drawFlood, flood},
 	{smallReplica, 2, drawSmallReplica, visitWithLittleMemory},
-	{"slow storage", 5, drawStorage, slowStorage},
-	{"failing storage", 5, drawStorage, failStorage},
+	{slowDisks, 5, drawStorage, slowStorage},
+	{failingDisks, 5, drawStorage, failStorage},
 	{changeLimit, 3, func(d *drawing) (Event, bool) { return Event{Nodes: d.some(1)}, true }, lowerLimits},
 }
 
@@ -125,6 +129,23 @@ func killAndRestart(r *round, e Event) {
 	r.start(server, numbers...)
 }
 
+func drawWorkers(d *drawing) (Event, bool) {
+	return Event{Nodes: d.unused(1 + d.IntN(2)), For: d.between(time.Second/2, 3*time.Second)}, true
+}
+
+// visitAsWorkers starts replicas with AskOnly, which later exit without Close.
+func visitAsWorkers(r *round, e Event) {
+	f := r.record(e, promise.MembersChange)
+	r.start(worker, e.Nodes...)
+	time.Sleep(e.For)
+	for _, p := range r.find(e.Nodes...) {
+		r.end(p, (*simnet.Host).Kill)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f.ended = r.now()
+}
+
 func closeAndRestartAll(r *round, e Event) { restartAll(r, e, r.closeFor) }
 
 func killAndRestartAll(r *round, e Event) {
@@ -187,7 +208,7 @@ func breakLink(cut func(n *simnet.Net, a, b *simnet.Host)) func(*round, Event) {
 		}
 		f := r.record(e, promise.Healthy)
 		r.mu.Lock()
-		f.hasDetour = len(r.living()) > 2
+		f.hasDetour = len(r.where(func(p *process) bool { return p.state == running && p.role == server })) > 2
 		r.mu.Unlock()
 		cut(r.sim.Net, ends[0].Host, ends[1].Host)
 		time.Sleep(e.For)

@@ -128,7 +128,7 @@ func (r *round) allowFault(x *exposure, k *key, e *episode, f *fault, situation 
 		x.over = promise.Sum(x.over, facts.Uncopied) // forgotten tokens pass again
 	case promise.CopiesLost:
 		facts.Snapshots = r.setup.Disks != "" && k.isSaved() && !r.losesDisks(e)
-		if isOrderly := f.Kind == closeAll && len(e.faults) == 1; !isOrderly {
+		if !e.isOrderly(f) {
 			facts.Unsaved = k.admitted(e.began-promise.SaveTime, e.ended, nil)
 		}
 		x.allow(promise.SilentOwner, facts)
@@ -142,10 +142,11 @@ func (r *round) facts(k *key, since time.Duration, e *episode) promise.Facts {
 
 // situationOf returns the row of a fault for a key, in view of the other faults of the episode.
 func (e *episode) situationOf(f *fault, k *key) promise.Situation {
-	isLink := f.Kind == cutLink || f.Kind == oneWayLink || f.Kind == resetLink
 	switch {
-	case isLink && (len(e.faults) > 1 || !f.hasDetour || k.isSlot()):
+	case f.isLink() && (len(e.faults) > 1 || !f.hasDetour || k.isSlot()):
 		return promise.SilentOwner
+	case f.Kind == workers && len(e.faults) > 1:
+		return promise.Crash // they may take charges with them that the owner hasn't heard of
 	case f.situation == promise.MembersChange && e.isHindered(f):
 		return promise.Crash
 	}
@@ -162,6 +163,14 @@ func (e *episode) isHindered(leave *fault) bool {
 		return f.situation == promise.SilentOwner && f.began <= leave.ended && f.hits(nameOf(leave.Nodes[0]))
 	}
 	return leave.closeErr != nil || e.divided && slices.ContainsFunc(e.faults, isSilenced)
+}
+
+// isOrderly reports whether all replicas were closed without an error, with no other trouble than their storage.
+func (e *episode) isOrderly(restart *fault) bool {
+	isOther := func(f *fault) bool {
+		return f != restart && !slices.Contains([]string{slowDisks, failingDisks, shortage}, f.Kind)
+	}
+	return restart.Kind == closeAll && restart.closeErr == nil && !slices.ContainsFunc(e.faults, isOther)
 }
 
 func (e *episode) hasKind(name string) bool {

@@ -3,7 +3,6 @@ package sim_test
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -17,22 +16,7 @@ type knownViolation struct {
 	schedule sim.Schedule
 }
 
-var crashes = []string{"kill", "kill and restart", "power loss"}
-
-var known = []knownViolation{
-	{
-		"a replica without room drops buckets", sim.Forgotten, [][]string{{"small replica"}},
-		sim.Schedule{Seed: 29, Setup: sim.Setup{Replicas: 4}, Bursts: []sim.Burst{{
-			{Kind: "small replica", Nodes: []int{6}, For: 1645 * time.Millisecond},
-		}}},
-	},
-	{
-		"no log names the loss of owner and standby", sim.Silent, [][]string{crashes},
-		sim.Schedule{Seed: 14, Setup: sim.Setup{Replicas: 6}, Bursts: []sim.Burst{{
-			{Kind: "power loss", Nodes: []int{1, 2}},
-		}}},
-	},
-}
+var known = []knownViolation{}
 
 // isKnown reports whether a known bug may have caused the violation.
 func isKnown(s sim.Schedule, v sim.Violation) bool {

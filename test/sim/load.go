@@ -161,7 +161,19 @@ func (c *client) run(place int, stopped *atomic.Bool) {
 			}
 			c.asker = serving[place%len(serving)]
 		}
+		if c.IntN(10) == 0 {
+			c.tryWorker()
+		}
 		w.ask(c)
+	}
+}
+
+// tryWorker moves the client to a replica with AskOnly, if there is one.
+func (c *client) tryWorker() {
+	for _, p := range c.round.serving() {
+		if p.role == worker {
+			c.asker = p
+		}
 	}
 }
 

@@ -97,6 +97,7 @@ func (w *world) equip(p *process) *simnet.Host {
 
 func (w *world) configure(c *cluster.Config, p *process) {
 	c.Name, c.Seeds, c.Discover = nameOf(p.number), nil, w.discover
+	c.Zone, c.AskOnly, c.MinReplicas = w.setup.zone(p.number), p.role == worker, w.setup.MinReplicas
 	c.MaxMemory = w.setup.MemoryMiB << 20
 	if p.role == smallServer {
 		c.MaxMemory = 1 << 20
