@@ -1,0 +1,123 @@
+// These tests put deliberate bugs into Shoal, one at a time, and show that go test ./... catches each:
+//
+//	go test ./test/bugs -tags long -v
+//
+// The files stay unchanged, because the bug goes into an overlay of the go command. The normal run only
+// checks that each bug still fits the code. If one doesn't, write the same bug for the new code.
+package bugs_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const root = "../.."
+
+// bug replaces a text that a file has exactly once.
+type bug struct {
+	name          string
+	file          string
+	before, after string
+	pkg, test     string // catch the bug; test is the argument of go test -run
+}
+
+const ownership = "cluster/internal/ownership/"
+
+var bugs = []bug{
+	{
+		"the standby never denies", ownership + "degraded.go",
+		"v.Degraded = true", "v.Degraded, v.Allowed = true, true",
+		"test/sim", "TestRows/silent_owner",
+	},
+	{
+		"the standby doesn't report to the owner", ownership + "degraded.go",
+		"if isCharge && v.Charged > 0 {", "if false {",
+		"test/sim", "TestRows/silent_owner",
+	},
+	{
+		"reports are charged twice", "cluster/internal/reports/reports.go",
+		"return owed", "return 2 * owed",
+		"test/sim", "TestRows/silent_owner",
+	},
+	{
+		"a local share is the whole limit", "cluster/policy.go",
+		"r.Rule.Share(n.replicas())", "r.Rule.Share(1)",
+		"test/sim", "TestRows/all_are_silent",
+	},
+	{
+		"a local share isn't reported to the owner", "cluster/policy.go",
+		"if v.Charged > 0 {", "if false {",
+		"test/sim", "TestRows/all_are_silent",
+	},
+	{
+		"a short deadline gets the failure policy", "cluster/take.go",
+		"case abandoned:\n\t\treturn a, ctx.Err()", "case abandoned:",
+		"test/sim", "TestRegressions/a_short_deadline",
+	},
+	{
+		"a repeated request is decided again", "transport/server_stream.go",
+		"known != nil {", "known != nil && false {",
+		"test/sim", "TestRows/(one_broken_link|silent_owner|all_are_silent)",
+	},
+	{
+		"the standby gets no changes", ownership + "copies.go",
+		"return o.partitions[i].standby.replica != 0", "return false",
+		"test/sim", "TestRows/^crash",
+	},
+	{
+		"a transfer has no buckets", ownership + "transfer.go",
+		"m.bucketCopy = p.wholeCopy(b)", "m.bucketCopy = p.wholeCopy(b)\n\tm.buckets = nil",
+		"test/sim", "TestMembersChange",
+	},
+	{
+		"a transfer drops blocks", "internal/store/copy.go",
+		"&& !isShared(e.id) {", "&& !isShared(e.id) && s.specOf(e).Per != blockPart.Per {",
+		"test/sim", "TestMembersChange",
+	},
+	{
+		"a replica without room accepts a transfer", ownership + "transfer.go",
+		"if m.isLastResort {", "if true {",
+		"test/sim", "TestRegressions/a_replica_without_room",
+	},
+	{
+		"the buckets of the other side of a split are dropped", ownership + "strays.go",
+		"\t\tp.merge(&s, b)", "\t\ts.buckets = nil\n\t\tp.merge(&s, b)",
+		"test/sim", "TestRows/split",
+	},
+	{
+		"a loss isn't logged", ownership + "loss.go",
+		`o.Log.Warn("partitions have lost`, `o.Log.Debug("partitions have lost`,
+		"test/sim", "TestRegressions/no_log",
+	},
+	{
+		"the standby is in the zone of the owner", "ring/standby.go",
+		`!isKnown || name == ""`, "!isKnown || true",
+		"test/sim", "TestRows/a_zone",
+	},
+	{
+		"a replica below MinReplicas goes on", ownership + "minimum.go",
+		"answering < o.MinReplicas", "answering < 0",
+		"test/sim", "TestRows/below",
+	},
+}
+
+// apply returns the text of the file with the bug.
+func (b bug) apply(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, b.file))
+	if err != nil {
+		t.Fatalf("the bug no longer fits the code: %v", err)
+	}
+	if n := strings.Count(string(text), b.before); n != 1 {
+		t.Fatalf("the bug no longer fits the code: %s has this text %d times instead of once:\n%s", b.file, n, b.before)
+	}
+	return strings.Replace(string(text), b.before, b.after, 1)
+}
+
+func TestBugsFitTheCode(t *testing.T) {
+	for _, b := range bugs {
+		t.Run(b.name, func(t *testing.T) { b.apply(t) })
+	}
+}
