@@ -293,7 +293,7 @@ func unsettled(replicas []*Replica) string {
 		owned += m.Ownership.Owned
 		switch {
 		case !r.Sees(replicas):
-			return fmt.Sprintf("%s sees %+v", r.Name(), r.Members())
+			return fmt.Sprintf("%s sees %d members instead of these %d: %+v", r.Name(), len(r.Members()), len(replicas), r.Members())
 		case !m.Ready, m.Unreachable+m.Disagreeing > 0, m.Ownership.Sending+m.Ownership.Uncertain > 0:
 			return fmt.Sprintf("%s: %+v", r.Name(), m)
 		}

@@ -22,6 +22,7 @@ type world struct {
 	mu        sync.Mutex
 	hosts     int
 	disks     map[int]*disk // by the number of the replica; 0 is the shared disk
+	starting  []int         // the numbers of the processes that are in Start
 	processes []*process    // all so far
 }
 
@@ -64,7 +65,7 @@ func (w *world) now() time.Duration { return time.Since(w.began) }
 func (w *world) start(role role, numbers ...int) {
 	var started sync.WaitGroup
 	for _, n := range numbers {
-		if len(w.find(n)) > 0 {
+		if !w.reserve(n) {
 			continue
 		}
 		p := &process{number: n, role: role}
@@ -74,9 +75,22 @@ func (w *world) start(role role, numbers ...int) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.processes = append(w.processes, p)
+			w.starting = slices.DeleteFunc(w.starting, func(other int) bool { return other == n })
 		})
 	}
 	started.Wait()
+}
+
+// reserve reports whether a number is free, and keeps it for a process that is about to start.
+func (w *world) reserve(number int) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	hasNumber := func(p *process) bool { return p.number == number && p.state != ended }
+	if slices.Contains(w.starting, number) || slices.ContainsFunc(w.processes, hasNumber) {
+		return false
+	}
+	w.starting = append(w.starting, number)
+	return true
 }
 
 // equip gives a process its disk, and returns its host.
