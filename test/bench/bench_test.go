@@ -58,7 +58,7 @@ func TestServices(t *testing.T) {
 // runBriefly runs the program with two loads for 50 ms each, and checks the output. On a busy machine
 // nothing may be decided in that time; then longer runs follow.
 func runBriefly(t *testing.T, system string, load ...string) (output string) {
-	skipIfMissing(t, system)
+	requireInstalled(t, system)
 	file := filepath.Join(t.TempDir(), "r.json")
 	for _, time := range []string{"50ms", "500ms", "3s"} {
 		args := append(load, "-systems", system, "-rounds", "1", "-time", time, "-warmup", "20ms", "-keys", "100", "-json", file)
@@ -76,15 +76,12 @@ func runBriefly(t *testing.T, system string, load ...string) (output string) {
 	return ""
 }
 
-// skipIfMissing skips the test if the system needs a program that isn't installed. CI has all programs.
-func skipIfMissing(t *testing.T, system string) {
+// requireInstalled fails the test if the system needs a program that isn't installed.
+func requireInstalled(t *testing.T, system string) {
 	if e, err := findSystem(system); err != nil {
 		t.Fatal(err)
 	} else if why := e.missing(); why != "" {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(why)
-		}
-		t.Skip(why)
+		t.Fatal(why)
 	}
 }
 
@@ -194,7 +191,7 @@ func TestDeadOwner(t *testing.T) {
 
 // With several connections each system call of the rival would carry fewer commands.
 func TestPipelinedHasOneConnection(t *testing.T) {
-	skipIfMissing(t, "redis-pipelined")
+	requireInstalled(t, "redis-pipelined")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4)) // the client's default depends on the cores
 	server, address, err := pipelined{}.launch(t.Context())
 	if err != nil {
