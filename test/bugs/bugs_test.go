@@ -59,7 +59,7 @@ var bugs = []bug{
 	{
 		"a repeated request is decided again", "transport/server_stream.go",
 		"known != nil {", "known != nil && false {",
-		"test/sim", "TestRows/(one_broken_link|silent_owner|all_are_silent)",
+		"transport", "TestRepeatedRequest",
 	},
 	{
 		"the standby gets no changes", ownership + "copies.go",
@@ -73,7 +73,7 @@ var bugs = []bug{
 	},
 	{
 		"a transfer drops blocks", "internal/store/copy.go",
-		"&& !isShared(e.id) {", "&& !isShared(e.id) && s.specOf(e).Per != blockPart.Per {",
+		"&& !isShared(e.id) {", "&& !isShared(e.id) && s.specOf(e).Spec != blockPart.Spec {",
 		"test/sim", "TestMembersChange",
 	},
 	{
