@@ -17,6 +17,10 @@ type Decision struct {
 	// Degraded means: the owner of the key took no part. The standby decided by its copy, or the
 	// FailurePolicy of the rule decided.
 	Degraded bool
+	// BySlack means: this replica admitted the request by the slack of the rule, without asking
+	// the owner. It doesn't know the state of the key, so Remaining and ResetAfter are 0 and mean
+	// nothing, and Limit is the limit with the smallest capacity. See WithSlack.
+	BySlack bool
 	// WouldDeny means: the rule is in the mode Shadow, and in the mode Enforce the request would
 	// be denied. Limit, Remaining and RetryAfter describe the denial.
 	WouldDeny bool

@@ -30,6 +30,7 @@
 // The text of a rule has limits and settings, separated by semicolons:
 //
 //	5/second; daily = 1000/day; penalty 20/hour fixed; policy deny; mode shadow
+//	1000/minute; slack 100
 //
 // In flags, JSON and YAML the name of the rule stands in front, as in "login: 5/second".
 package bucket

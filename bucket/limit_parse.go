@@ -122,7 +122,7 @@ func isLimitWord(word string) bool {
 
 // isRulePart reports whether a word begins a part of a rule.
 func isRulePart(word string) bool {
-	return slices.Contains([]string{"penalty", "policy", "mode"}, word)
+	return slices.Contains([]string{"penalty", "policy", "mode", "slack"}, word)
 }
 
 // period returns the number before the unit, or 0.

@@ -34,6 +34,7 @@ type Rule struct {
 	limits    []Limit // the limits, then the penalties
 	penalties int     // the number of penalties
 	policy    FailurePolicy
+	slack     int64
 	kept      int            // percent of the tokens; see LowPriority
 	mode      *atomic.Uint32 // all copies of the Rule share the Mode
 }
@@ -95,7 +96,7 @@ func MustRule(name, text string, opts ...RuleOption) *Rule {
 
 // LowPriority returns the rule for requests that yield to others: such a request is denied if less
 // than the given percentage of a limit's tokens, rounded down, would be left. Both rules share their
-// buckets and their Mode. LowPriority panics if the percentage is not between 0 and 100, and for a rule
+// buckets and their Mode. Requests of low priority never use slack. LowPriority panics if the percentage is not between 0 and 100, and for a rule
 // that limits running requests.
 //
 //	exports := api.LowPriority(20) // leaves 20 % to the users who wait

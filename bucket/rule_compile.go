@@ -37,6 +37,10 @@ func (r *Rule) compile() (errs []error) {
 	if err != nil {
 		return append(errs, r.explain(err)...)
 	}
+	errs = append(errs, r.checkSlack()...)
+	if !r.IsLowPriority() { // only the owner knows whether enough tokens would be left
+		compiled.Slack = r.slack
+	}
 	if _, concurrent := r.Concurrent(); !concurrent {
 		data.Compiled = compiled
 	}

@@ -28,7 +28,8 @@ func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
 
 // Replace returns the rule with the changes in a text for ParseRule. What the text doesn't mention
 // stays: its limits replace all limits, its penalties all penalties, and so do a policy and a mode.
-// "penalty none" removes the penalties. Both rules share their buckets.
+// "penalty none" removes the penalties. The slack stays if the new limits can have it, and otherwise the
+// rule becomes exact. Both rules share their buckets.
 func (r *Rule) Replace(text string) (*Rule, error) {
 	p, err := parseParts(r.name, text)
 	if err != nil {
@@ -43,6 +44,9 @@ func (r *Rule) Replace(text string) (*Rule, error) {
 	}
 	next := *r
 	next.limits, next.penalties = slices.Concat(limits, penalties), len(penalties)
+	if len(next.checkSlack()) > 0 { // an operator who lowers a limit in a hurry shouldn't get an error
+		next.slack = 0
+	}
 	if p.hasMode {
 		next.mode = new(atomic.Uint32)
 	}
@@ -61,10 +65,10 @@ func parseParts(name, text string) (p ruleParser, err error) {
 
 // ruleParser collects the parts of a rule. After an error, the parts serve only to find further faults.
 type ruleParser struct {
-	limits, penalties  []Limit
-	hasNoPenalty       bool // the text has "penalty none"
-	opts               []RuleOption
-	hasPolicy, hasMode bool
+	limits, penalties            []Limit
+	hasNoPenalty                 bool // the text has "penalty none"
+	opts                         []RuleOption
+	hasPolicy, hasMode, hasSlack bool
 }
 
 func (p *ruleParser) parse(part string) error {
@@ -72,7 +76,7 @@ func (p *ruleParser) parse(part string) error {
 	if end := strings.IndexFunc(part, unicode.IsSpace); end > 0 {
 		word, rest = part[:end], strings.TrimSpace(part[end:])
 	}
-	if strings.HasPrefix(rest, "=") { // the limit's name is "policy", "mode" or "penalty"
+	if strings.HasPrefix(rest, "=") { // the limit's name is "policy", "mode", "penalty" or "slack"
 		word = ""
 	}
 	switch strings.ToLower(word) {
@@ -90,6 +94,13 @@ func (p *ruleParser) parse(part string) error {
 		}
 		p.hasMode = true
 		p.opts = append(p.opts, WithMode(mode))
+	case "slack":
+		tokens, err := strconv.ParseInt(rest, 10, 64)
+		if err != nil || p.hasSlack {
+			return fmt.Errorf("slack %q; give a number of tokens, once, as in 1000/minute; slack 100", shorten(rest, 20))
+		}
+		p.hasSlack = true
+		p.opts = append(p.opts, WithSlack(tokens))
 	case "penalty":
 		if strings.EqualFold(rest, "none") {
 			p.hasNoPenalty = true
@@ -174,6 +185,9 @@ func (r *Rule) Text() string {
 			part = "penalty " + part
 		}
 		parts = append(parts, part)
+	}
+	if r.slack > 0 {
+		parts = append(parts, fmt.Sprint("slack ", r.slack))
 	}
 	if r.policy != LocalShare {
 		parts = append(parts, "policy "+r.policy.String())

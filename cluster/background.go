@@ -22,6 +22,7 @@ import (
 //	"watching the zones"        warns if they are very unequal
 //	"looking for the cluster"   passes the first view to package ownership, and ends
 //	"sending settings"          sends changed settings to the members
+//	"timing reports of slack"   collects the tokens that were admitted by slack into batches
 //	"moving partitions"         transfers and claims partitions, and sends reports; it starts the next three
 //	"copying to standbys"       sends changed buckets ten times a second
 //	"collecting charges"        wakes "moving partitions" once for many degraded charges
@@ -40,6 +41,7 @@ import (
 //
 //	package cluster     "repeating a refund"
 //	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions"
+//	package slack       "reporting slack"
 //	package slots       "slots"
 //	package membership  "joining", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"
 //
@@ -64,6 +66,7 @@ func (n *Node) startLoops() {
 	if n.members != nil {
 		n.background("looking for the cluster", n.form)
 		n.background("sending settings", func() { n.settings.Run(n.ctx) })
+		n.background("timing reports of slack", func() { n.slack.Run(n.ctx) })
 		n.background("moving partitions", func() { n.ownership.Run(n.ctx) })
 	}
 }

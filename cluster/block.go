@@ -18,7 +18,8 @@ const maxBlock = 366 * 24 * time.Hour
 
 // Block denies every request for key under the rule, on all replicas, for up to a year. Of several
 // blocks the longest counts. A duration of 0 ends the block, and so does Reset. Tokens are neither
-// charged nor refunded. Requests that wait for their turn wait for the end of the block.
+// charged nor refunded. Requests that wait for their turn wait for the end of the block. Under a rule
+// with slack, the other replicas may still admit up to the slack.
 //
 // The errors are those of Reset, ErrNoMemory, and an error for a duration out of range.
 func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {
@@ -28,6 +29,9 @@ func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.
 	v, err := n.change(ctx, rule, key, store.Request{Op: store.Block, BlockFor: d})
 	if err == nil && !v.Allowed {
 		return ErrNoMemory
+	}
+	if err == nil && n.InForce(rule).Slack() > 0 {
+		n.slack.Block(n.digest(rule, key), d, n.now())
 	}
 	return err
 }

@@ -14,7 +14,7 @@ import (
 // Reset makes every bucket of key full, under all limits and penalties of the rule, and ends a block.
 //
 // Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges
-// that were made without the owner, and are reported after the Reset, still count. Reset returns
+// that were made without the owner or by slack, and are reported after the Reset, still count. Reset returns
 // within a second. An error that wraps ErrNoOwner says that the reset may be lost; try again.
 // The other errors are ErrClosed and those of Take.
 func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
@@ -65,6 +65,9 @@ func (q *question) insist(ctx context.Context) (answer, error) {
 
 // attemptChange is attempt for a request that makes earlier denials of the key obsolete.
 func (q *question) attemptChange(ctx context.Context) answer {
+	if a := q.awaitReport(ctx); a.result != undecided {
+		return a
+	}
 	a := q.attempt(ctx)
 	if a.result == decided {
 		q.node.denials.Remove(q.request.Digest, q.node.now())

@@ -53,9 +53,10 @@ func (n *Node) Close(ctx context.Context) error {
 
 // leave hands all partitions over and says farewell.
 func (n *Node) leave(ctx context.Context) error {
-	n.members.Announce()
 	limited, cancel := context.WithTimeout(ctx, closeTime)
 	defer cancel()
+	n.slack.Close(limited) // while the owners are still where they were
+	n.members.Announce()
 	err := n.ownership.HandOver(limited)
 	if !n.config.AskOnly {
 		n.stayReachable(limited, err == nil)

@@ -23,7 +23,10 @@ func (r *request) decision(a answer) bucket.Decision {
 	charged := a.time + v.Late // with an earlier time, the charge could seem older than its window
 	receipt := opaque.Receipt(&d.Receipt)
 	receipt.Record(charged, v.Charged, v.Degraded)
-	if r.MaxWait > 0 || d.Delay > 0 {
+	switch {
+	case v.BySlack:
+		receipt.Report = r.report
+	case r.MaxWait > 0 || d.Delay > 0:
 		receipt.Time, receipt.IsTurn = charged+int64(v.Delay), true
 	}
 	return d
@@ -32,7 +35,7 @@ func (r *request) decision(a answer) bucket.Decision {
 // newDecision returns the decision for a verdict in a mode, without a Receipt.
 func newDecision(rule *bucket.Rule, mode bucket.Mode, v store.Verdict) bucket.Decision {
 	d := bucket.Decision{
-		Allowed: v.Allowed, Reason: bucket.Reason(v.Reason), Remaining: v.Remaining, Degraded: v.Degraded,
+		Allowed: v.Allowed, Reason: bucket.Reason(v.Reason), Remaining: v.Remaining, Degraded: v.Degraded, BySlack: v.BySlack,
 		RetryAfter: v.RetryAfter, ResetAfter: v.ResetAfter, Delay: v.Delay,
 	}
 	if !v.Allowed && v.Reason == store.NotDenied { // slots have no Store to tell the reason
@@ -54,7 +57,10 @@ func complete(d *bucket.Decision, rule *bucket.Rule, place int, mode bucket.Mode
 		d.Allowed, d.WouldDeny, d.Delay = true, !d.Allowed, 0
 	case bucket.Off:
 		*d = bucket.Decision{Allowed: true, Remaining: rule.Capacity()}
-		place = slices.IndexFunc(limits, func(l bucket.Limit) bool { return l.Capacity() == d.Remaining })
+	}
+	if mode == bucket.Off || d.BySlack { // no bucket was read
+		capacity := rule.Capacity()
+		place = slices.IndexFunc(limits, func(l bucket.Limit) bool { return l.Capacity() == capacity })
 	}
 	d.Limit = limits[place]
 }

@@ -74,6 +74,7 @@ func (n *Node) viewChanged(*membership.Roster) {
 		}
 	}
 	n.ownership.SetView(view)
+	n.shareSlack(roster)
 }
 
 // form waits until the replica has found its cluster, or has given up looking for others.

@@ -26,11 +26,13 @@ const (
 	PathPolicy
 	// PathOff: the rule is off, so every request passes.
 	PathOff
+	// PathSlack: this replica, by its part of the rule's slack. The owner is told afterwards.
+	PathSlack
 )
 
 var pathNames = [...]string{
 	PathLocal: "local", PathDenied: "denied", PathForwarded: "forwarded",
-	PathStandby: "standby", PathPolicy: "policy", PathOff: "off",
+	PathStandby: "standby", PathPolicy: "policy", PathOff: "off", PathSlack: "slack",
 }
 
 // String returns the name that metrics use, such as "local".
@@ -127,6 +129,7 @@ type Metrics struct {
 	Buckets, Shares BucketMetrics
 	Ownership       OwnershipMetrics
 	Snapshots       SnapshotMetrics
+	Slack           SlackMetrics
 	// Settings are the changes of rules that hold on all replicas.
 	Settings []Setting
 	// IgnoredRefunds counts the tokens that callers of this replica refunded in vain: the charge was
@@ -162,6 +165,20 @@ type BucketMetrics struct {
 	// Forgiven counts tokens that were admitted without the owner and not charged afterwards,
 	// because the debt or the number of reports would have been too large.
 	Forgiven int64
+}
+
+// SlackMetrics describes this replica's part in rules with slack. Decisions counts the requests under
+// PathSlack.
+type SlackMetrics struct {
+	// Keys have unconfirmed tokens here, or are near their limit or blocked. Near MaxKeys, the requests of
+	// further keys wait for their owners.
+	Keys, MaxKeys int
+	// Unconfirmed is the number of admitted tokens that their owners haven't confirmed yet. A crash of
+	// this replica loses them.
+	Unconfirmed int64
+	// Unanswered counts the tokens whose owner didn't answer the report. They are charged later, like
+	// those of degraded decisions.
+	Unanswered int64
 }
 
 // OwnershipMetrics describes this replica's part in the ownership of the 4096 partitions.
@@ -233,6 +250,7 @@ func (n *Node) Metrics() Metrics {
 	for _, c := range n.decisions.List() {
 		m.Decisions = append(m.Decisions, Decisions{c.Rule, Path(c.Path), Outcome(c.Outcome), c.Count})
 	}
+	m.Slack = SlackMetrics(n.slack.Metrics())
 	m.IgnoredRefunds = n.refunds.ignored.Load()
 	m.Buckets.Forgiven += n.ownership.Forgiven()
 	if n.snapshots != nil {

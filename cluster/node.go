@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/settings"
+	"github.com/shoal-dev/shoal/cluster/internal/slack"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/cluster/internal/snapshots"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
@@ -40,6 +41,7 @@ type Node struct {
 	store     *store.Store // the buckets of this replica's partitions, and copies for others
 	shares    *store.Store // the buckets of local shares, for the policy LocalShare
 	denials   denials.Cache
+	slack     *slack.Table
 	refunds   refunds
 	ownership *ownership.Ownership
 	slots     *slots.Table
@@ -139,6 +141,7 @@ func (n *Node) open(ctx context.Context) error {
 		Now:      n.now, Go: n.background, Timeout: n.config.RequestTimeout,
 	})
 	n.settings = n.newSettings(self)
+	n.slack = n.newSlack(self)
 	n.ownership = ownership.New(ownership.Config{
 		Self: self, Store: n.store, Answers: &n.answers, Slots: n.slots,
 		MinReplicas: n.config.MinReplicas, Saves: n.config.Snapshots != nil, Reload: func() { n.snapshots.Reload() },

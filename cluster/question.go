@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/slack"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -45,6 +46,8 @@ type question struct {
 	// id is given by the first replica that is asked. All others get the same id, so the owner
 	// charges the request once, whoever admits it.
 	id transport.ID
+	// report has the charge that the request refunds, if that was admitted by slack.
+	report *slack.Report
 
 	// The present attempt.
 	half, expiry int64
@@ -232,6 +235,7 @@ func (q *question) read(c *transport.Exchange) answer {
 	switch {
 	case c.IsDecided():
 		q.node.denials.Add(&q.request, &c.Verdict, q.made, c.Answered)
+		q.node.slack.Hear(&q.request, c.Verdict, q.made, c.Answered)
 		return decidedByOthers(c.Verdict, c.Answered)
 	case c.NotOwner:
 		return answer{result: undecided}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/slack"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -69,6 +70,8 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 		// refund would free the tokens of other requests.
 		n.refunds.ignored.Add(earlier.Tokens - cost)
 		return unchanged(rule, mode, receipt), nil
+	case isRefund && earlier.Report != nil:
+		a, err = n.refundSlack(ctx, q, earlier.Report.(*slack.Report))
 	case isRefund:
 		a, err = n.refund(ctx, q)
 	case cost > earlier.Tokens && !canOwe(rule):
@@ -80,7 +83,9 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 		return d, err
 	}
 	d = newDecision(rule, mode, a.verdict)
+	d.Delay = 0 // the verdict has the rest of a block there, which matters only to slack
 	opaque.Receipt(&d.Receipt).Record(earlier.Time, cost, earlier.Degraded || a.verdict.Degraded)
+	opaque.Receipt(&d.Receipt).Report = earlier.Report
 	return d, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/slack"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -22,6 +23,8 @@ var (
 
 // Take charges tokens to key if every limit of the rule has them, counted over all replicas.
 // A request usually costs 1 token. A request for 0 tokens is decided and charges nothing.
+//
+// Under a rule with slack, most requests are admitted at once; see bucket.WithSlack.
 //
 // Take returns within Config.RequestTimeout, unless this process stands still meanwhile. If no replica
 // that knows the key answers in that time, the failure policy of the rule decides. Such a decision
@@ -50,9 +53,10 @@ func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens i
 // request is a request of a caller of this replica.
 type request struct {
 	store.Request
-	rule  *bucket.Rule
-	mode  bucket.Mode // read once, because the mode of the rule can change at any time
-	asked int64       // on the node's clock
+	rule   *bucket.Rule
+	mode   bucket.Mode   // read once, because the mode of the rule can change at any time
+	asked  int64         // on the node's clock
+	report *slack.Report // has the tokens, if admitBySlack has admitted them
 }
 
 // route finds out who decides a request. The first who can, does.
@@ -64,6 +68,9 @@ func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 		return a, nil
 	}
 	if a := n.repeatDenial(r); a.result == decided {
+		return a, nil
+	}
+	if a := n.admitBySlack(r); a.result == decided {
 		return a, nil
 	}
 	q := n.newQuestion(r.Request, r.asked)

@@ -39,11 +39,14 @@ func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
 	if rule.Mode() == bucket.Off {
 		return
 	}
+	md[fieldPolicy] = []string{ratelimitfields.AddPolicies(md[fieldPolicy], ratelimitfields.Policy(rule))}
 	d := p.State()
+	if d.BySlack { // this replica doesn't know the tokens that are left
+		return
+	}
 	name := ratelimitfields.Name(d.Limit)
 	more, known := ratelimitfields.UntilMore(d)
 	limit := ratelimitfields.Limit(name, d, more, known)
-	md[fieldPolicy] = []string{ratelimitfields.AddPolicies(md[fieldPolicy], ratelimitfields.Policy(rule))}
 	md[fieldLimit] = []string{ratelimitfields.AddLimit(md[fieldLimit], limit, name, d.Remaining, !d.Allowed)}
 }
 

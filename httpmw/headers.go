@@ -28,17 +28,18 @@ func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision
 	if a.Expose {
 		expose(h, a.names())
 	}
+	a.setPolicy(h, rule)
+	if d.BySlack { // this replica doesn't know the tokens that are left
+		return
+	}
 	switch a.Draft {
 	case Draft11:
 		name := ratelimitfields.Name(d.Limit)
 		element := ratelimitfields.Limit(name, d, more, known)
 		h.Set(fieldLimit, ratelimitfields.AddLimit(h[fieldLimit], element, name, d.Remaining, !d.Allowed))
-		h.Set(fieldPolicy, ratelimitfields.AddPolicies(h[fieldPolicy], ratelimitfields.Policy(rule)))
 	case Draft7:
-		addQuotas(h, rule)
 		setDraft7(h, d, jitter)
 	case Draft6:
-		addQuotas(h, rule)
 		draft6Fields().set(h, d, jitter)
 	}
 	if a.X != (XFields{}) {
@@ -46,6 +47,16 @@ func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision
 	}
 	if known && !d.Allowed {
 		setRetryAfter(h, more, a.RetryDate)
+	}
+}
+
+// setPolicy adds the limits of a rule to RateLimit-Policy.
+func (a *Answers) setPolicy(h http.Header, rule *bucket.Rule) {
+	switch a.Draft {
+	case Draft11:
+		h.Set(fieldPolicy, ratelimitfields.AddPolicies(h[fieldPolicy], ratelimitfields.Policy(rule)))
+	case Draft7, Draft6:
+		addQuotas(h, rule)
 	}
 }
 

@@ -127,6 +127,22 @@ func (p *Peer) Send(c *Exchange, expire int64) error {
 	return nil
 }
 
+// SendAll is Send for several requests, which share their frames. An exchange that can't be sent has
+// ended with an error.
+func (p *Peer) SendAll(exchanges []*Exchange, expire int64) {
+	mustSend := false
+	for _, c := range exchanges {
+		hasClaimed, err := p.enqueue(c, expire)
+		if err != nil {
+			c.Answer, c.err = Answer{}, err
+		}
+		mustSend = mustSend || hasClaimed
+	}
+	if mustSend {
+		p.send()
+	}
+}
+
 // Close ends all requests with an error, and waits for the peer's goroutines.
 func (p *Peer) Close() {
 	p.cancel()

@@ -151,6 +151,7 @@ type status struct {
 type rule struct {
 	Name   string
 	Limits []string
+	Slack  int64 `json:",omitempty"`
 	Mode   bucket.Mode
 	Policy bucket.FailurePolicy
 }
@@ -159,7 +160,7 @@ func (a *admin) rules() []rule {
 	all := []rule{}
 	for _, r := range a.options.Rules() {
 		r = a.node.InForce(r)
-		result := rule{Name: r.Name(), Mode: r.Mode(), Policy: r.FailurePolicy()}
+		result := rule{Name: r.Name(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy()}
 		for _, l := range r.Limits() {
 			result.Limits = append(result.Limits, l.String())
 		}

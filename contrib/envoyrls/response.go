@@ -47,6 +47,11 @@ func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
 		s.Code = rls.RateLimitResponse_OVER_LIMIT
 	}
 	d := &p.decision
+	if d.BySlack {
+		// The tokens that are left are unknown. Envoy would show a missing number as 0, but it writes no
+		// headers for a status without a limit.
+		return s
+	}
 	s.CurrentLimit = &rls.RateLimitResponse_RateLimit{
 		Name:            cmp.Or(p.Name, d.Limit.Name),
 		RequestsPerUnit: uint32(min(d.Limit.Count, math.MaxUint32)),
@@ -77,7 +82,7 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	var best *part
 	for i := range parts {
 		p := &parts[i]
-		if !p.isDecided() || p.over() != over {
+		if !p.isDecided() || p.decision.BySlack || p.over() != over {
 			continue
 		}
 		if best == nil || p.isStricterThan(best) {

@@ -83,8 +83,12 @@ func setAttributes(ctx context.Context, rule *bucket.Rule, d *bucket.Decision, e
 		attribute.String("shoal.rule", rule.Name()),
 		attribute.String("shoal.outcome", outcome),
 		attribute.Bool("shoal.degraded", d.Degraded),
-		attribute.Int64("shoal.remaining", d.Remaining),
 	)
+	if d.BySlack {
+		span.SetAttributes(attribute.Bool("shoal.by_slack", true))
+	} else {
+		span.SetAttributes(attribute.Int64("shoal.remaining", d.Remaining))
+	}
 	if d.RetryAfter > 0 && d.RetryAfter != bucket.Never {
 		span.SetAttributes(attribute.Float64("shoal.retry_after", float64(d.RetryAfter)/float64(time.Second)))
 	}

@@ -115,5 +115,5 @@ rules:
 	// rules.yaml:4:13: rule "login": limits: part 2: rate string "100/our": at offset 4: expected second, minute, hour, day, week, month or year, not "our"
 	// rules.yaml:5:13: rule "login": policy: unknown failure policy "refuse"; choose local share, allow or deny
 	// rules.yaml:7:21: rule "api": limits.count: "1k" is not a whole number up to 9223372036854775807; write only digits, such as 100
-	// rules.yaml:8:5: rule "api": unknown field "mod"; a rule has limits, penalty, policy and mode
+	// rules.yaml:8:5: rule "api": unknown field "mod"; a rule has limits, penalty, slack, policy and mode
 }

@@ -55,7 +55,7 @@ func TestFaults(t *testing.T) {
 		{"rules:\n  a: policy deny", `f:2:6: rule "a": 0 limits; a rule has 1 to 8`},
 		{"rules:\n  a: 1/day fixed burst 2; 2/day token aligned", `f:2:6: rule "a": limit 1: field Burst is 2; a fixed window holds Count, so leave it 0; limit 2: field Aligned is set; …`},
 		{"rules:\n  " + strings.Repeat("a", 257) + ": 1/days!", `f:2:3: rule "` + strings.Repeat("a", 50) + `…": the name has 257 bytes; give at most 256`},
-		{rule("limit: 1/day"), "f:3:5: rule \"a\": unknown field \"limit\"; a rule has limits, penalty, policy and mode\nf:2:3: rule \"a\": no field limits; give at least one limit, such as limits: 5/second"},
+		{rule("limit: 1/day"), "f:3:5: rule \"a\": unknown field \"limit\"; a rule has limits, penalty, slack, policy and mode\nf:2:3: rule \"a\": no field limits; give at least one limit, such as limits: 5/second"},
 		{rule("{}"), `f:2:3: rule "a": no field limits; give at least one limit, such as limits: 5/second`},
 		{rule("limits: 1/day\n    limits: 2/day"), `f:4:5: rule "a": a second "limits", after line 3; keep one`},
 		{rule("limits: 1/day\n    policy: maybe"), `f:4:13: rule "a": policy: unknown failure policy "maybe"; choose local share, allow or deny`},
@@ -63,7 +63,7 @@ func TestFaults(t *testing.T) {
 		{rule("limits: 1/day\n    mode: on"), `f:4:11: rule "a": mode: unknown mode "on"; choose enforce, shadow or off`},
 		{rule("limits: 1/day\n    mode: {}"), `f:4:11: rule "a": mode: expected a text, not a mapping`},
 		{"x: &x {limits: 1/day}\nrules:\n  a: *x", "f:1:1: unknown field \"x\"; a file has only rules\nf:3:6: rule \"a\": an alias, \"*x\"; write its value instead"},
-		{rule("<<: &x {mode: off}\n    limits: 1/day"), `f:3:5: rule "a": unknown field "<<"; a rule has limits, penalty, policy and mode`},
+		{rule("<<: &x {mode: off}\n    limits: 1/day"), `f:3:5: rule "a": unknown field "<<"; a rule has limits, penalty, slack, policy and mode`},
 
 		// Limits.
 		{rule("limits: []"), `f:3:13: rule "a": limits: an empty list; give at least one limit, such as 5/second`},
@@ -72,8 +72,8 @@ func TestFaults(t *testing.T) {
 		{rule("limits: [&x 1/day, *x]"), `f:3:24: rule "a": limits[2]: an alias, "*x"; write its value instead`},
 		{rule("limits: !x [1/day]"), `f:3:13: rule "a": limits: a tag, "!x"; leave it out`},
 		{rule("limits: !!map {count: 1, per: day}"), `f:3:13: rule "a": limits: a tag, "!!map"; leave it out`},
-		{rule("limits: 1/day; policy deny"), `f:3:13: rule "a": limits: expected only limits; penalty, policy and mode are fields of the rule`},
-		{rule("limits: 1/day\n    penalty: 1/day; mode off"), `f:4:14: rule "a": penalty: expected only limits; penalty, policy and mode are fields of the rule`},
+		{rule("limits: 1/day; policy deny"), `f:3:13: rule "a": limits: expected only limits; penalty, slack, policy and mode are fields of the rule`},
+		{rule("limits: 1/day\n    penalty: 1/day; mode off"), `f:4:14: rule "a": penalty: expected only limits; penalty, slack, policy and mode are fields of the rule`},
 		{rule("limits: 1/day\n    penalty: 0/day"), `f:3:5: rule "a": limit 2: field Count is 0; a penalty of 0 would deny every request, so give at least 1`},
 		{rule("limits: x = 1/day; x = 2/day"), `f:3:13: rule "a": limits: limits 1 and 2 are both named "x"`},
 		{rule("limits: [x = 1/day, x = 2/day]"), `f:3:5: rule "a": limits 1 and 2 are both named "x"`},

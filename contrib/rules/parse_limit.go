@@ -42,8 +42,9 @@ func (p *parser) limit(n *yaml.Node, at place) []bucket.Limit {
 		p.addError(n, at, err)
 		return nil
 	}
-	if len(rule.Penalties()) > 0 || rule.FailurePolicy() != bucket.LocalShare || rule.Mode() != bucket.Enforce {
-		p.fault(n, at, "expected only limits; penalty, policy and mode are fields of the rule")
+	hasSettings := rule.Slack() > 0 || rule.FailurePolicy() != bucket.LocalShare || rule.Mode() != bucket.Enforce
+	if len(rule.Penalties()) > 0 || hasSettings {
+		p.fault(n, at, "expected only limits; penalty, slack, policy and mode are fields of the rule")
 		return nil
 	}
 	return rule.Limits()

@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"strconv"
+
 	"go.yaml.in/yaml/v4"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -101,6 +103,14 @@ func (p *parser) ruleFields(rule field, at place) (limits []bucket.Limit, opts [
 			for _, l := range p.limits(f.value, part) {
 				opts = append(opts, bucket.WithPenalty(l))
 			}
+		case "slack":
+			if text, ok := p.text(f.value, part); ok {
+				tokens, err := strconv.ParseInt(text, 10, 64)
+				if err != nil {
+					p.fault(f.value, part, "%q is no number of tokens; write it as in slack: 100", shorten(text))
+				}
+				opts = append(opts, bucket.WithSlack(tokens))
+			}
 		case "policy":
 			if text, ok := p.text(f.value, part); ok {
 				var policy bucket.FailurePolicy
@@ -118,7 +128,7 @@ func (p *parser) ruleFields(rule field, at place) (limits []bucket.Limit, opts [
 				opts = append(opts, bucket.WithMode(mode))
 			}
 		default:
-			p.fault(f.key, at, "unknown field %q; a rule has limits, penalty, policy and mode", shorten(f.name))
+			p.fault(f.key, at, "unknown field %q; a rule has limits, penalty, slack, policy and mode", shorten(f.name))
 		}
 	}
 	if !found {

@@ -7,7 +7,7 @@
 //	rule, _ := file.Rule("login") // again for each request
 //	decision, err := node.Take(ctx, rule, user, 1)
 //
-// This file uses all forms:
+// A rule in the long form can also have the field slack; see bucket.WithSlack. This file uses all forms:
 //
 //	rules:
 //	  # The short form, as for bucket.ParseRule:

@@ -219,12 +219,21 @@ func Nearest[R any](ctx context.Context) (nearest *Part[R]) {
 			if !p.Decided || p.Limit.IsPenalty {
 				continue
 			}
-			if nearest == nil || p.Decision.Remaining < nearest.Decision.Remaining {
+			if nearest == nil || isNearer(&p.Decision, &nearest.Decision) {
 				nearest = p
 			}
 		}
 	}
 	return nearest
+}
+
+// isNearer reports whether a is nearer to a denial than b. A decision by slack has no Remaining, and
+// counts as far away.
+func isNearer(a, b *bucket.Decision) bool {
+	if a.BySlack || b.BySlack {
+		return !a.BySlack
+	}
+	return a.Remaining < b.Remaining
 }
 
 // inParallel calls the functions, and returns when all have returned. Each may wait for another replica,

@@ -35,6 +35,7 @@ type ReceiptData struct {
 	Degraded bool // the charge was made without the owner
 	Free     bool // the request passed, and nothing was charged
 	IsTurn   bool // the request waits in a queue, and Time is that of its turn
+	Report   any  // the *slack.Report with the charge, if the request was admitted by slack
 }
 
 // InReceipt is embedded in bucket.Receipt.

@@ -58,7 +58,8 @@ type Facts struct {
 	Lasted   time.Duration // t
 	Replicas int           // N
 
-	// Slack is S. Starts is the number of replicas that started, Vanished the number that crashed.
+	// Slack is S. Starts is the number of replicas that started or ended, Vanished the number that
+	// crashed. A replica that ends leaves its allowance to the others, even if it has spent it.
 	Slack            int64
 	Starts, Vanished int
 

@@ -31,7 +31,7 @@ var table = [...]row{
 	},
 	Slack: {
 		situation: "a rule with slack, also after a block",
-		over:      cell{"≤ S, and one allowance for each replica that starts; paid back", slackOver},
+		over:      cell{"≤ S, and one allowance for each replica that starts or ends; paid back", slackOver},
 		early:     cell{"≤ S", slack},
 		forgotten: cell{"a crashed asker's allowance", vanishedAllowances},
 	},

@@ -55,6 +55,7 @@ const (
 type Verdict struct {
 	Allowed    bool
 	Degraded   bool   // decided without the owner
+	BySlack    bool   // admitted by an allowance of the asker; never from a Store
 	Reason     Reason // of a denial
 	Limit      uint8  // the place in Rule.Parts of the limit that denied, or is nearest to denying
 	Remaining  int64

@@ -32,6 +32,7 @@ var allowedImports = map[string][]string{
 	"cluster/internal/handoff":    {"cluster/internal/replica"},
 	"cluster/internal/idle":       {"internal/clock"},
 	"cluster/internal/denials":    {"internal/limit", "internal/store"},
+	"cluster/internal/slack":      {"internal/clock", "internal/limit", "internal/store", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/stats":      {"internal/store"},
 	"cluster/internal/slots":      {"internal/pb", "internal/store", "ring", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/port":       {"internal/clock", "cluster/internal/idle"},

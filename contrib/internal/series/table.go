@@ -34,6 +34,9 @@ func decisions() []Metric {
 		counter("shoal.tokens.reported", "{token}", "Tokens that other replicas admitted without this owner, and reported.", func(m *cluster.Metrics) int64 { return m.Ownership.Reported }),
 		counter("shoal.tokens.owed", "{token}", "Tokens that were charged although the bucket lacked them.", func(m *cluster.Metrics) int64 { return m.Buckets.Owed }),
 		counter("shoal.refunds.ignored", "{token}", "Tokens that were refunded in vain, because the charge was degraded or the owner has failed.", func(m *cluster.Metrics) int64 { return m.IgnoredRefunds }),
+		gauge("shoal.slack.keys", "{key}", "Keys that have unconfirmed tokens here, or are near their limit under a rule with slack. Beyond 65536, requests wait for the owner.", func(m *cluster.Metrics) float64 { return float64(m.Slack.Keys) }),
+		gauge("shoal.slack.unconfirmed", "{token}", "Tokens that this replica admitted by slack, and that their owners have not confirmed yet.", func(m *cluster.Metrics) float64 { return float64(m.Slack.Unconfirmed) }),
+		counter("shoal.slack.unanswered", "{token}", "Tokens admitted by slack whose report the owner did not answer. They are charged later.", func(m *cluster.Metrics) int64 { return m.Slack.Unanswered }),
 		counter("shoal.tokens.forgiven", "{token}", "Tokens that were admitted without the owner and never charged.", func(m *cluster.Metrics) int64 { return m.Buckets.Forgiven }),
 	}
 }

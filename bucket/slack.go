@@ -1,0 +1,62 @@
+package bucket
+
+import (
+	"errors"
+	"fmt"
+)
+
+// WithSlack lets most requests pass without waiting for another replica. All replicas together may
+// admit up to so many tokens of a key before its owner knows, and report them afterwards. In the text
+// of a rule: "1000/minute; slack 100".
+//
+// A key gets at most slack tokens more than its limit, pays them back, and is never denied while it
+// has more than slack tokens. Near the limit the owner decides each request. A decision without the
+// owner has Decision.BySlack set.
+//
+// The slack is at most half of the rule's Capacity, and should be at least the number of replicas
+// times the cost of a request. 0 makes the rule exact, which is the default. Only rules of token
+// buckets, fixed windows and sliding windows can have slack, and only without a penalty.
+func WithSlack(tokens int64) RuleOption {
+	return func(r *Rule) error {
+		r.slack = tokens
+		return nil
+	}
+}
+
+// Slack returns the slack in tokens, or 0 for an exact rule. See WithSlack.
+func (r *Rule) Slack() int64 { return r.slack }
+
+// checkSlack explains why the rule can't have its slack.
+func (r *Rule) checkSlack() (errs []error) {
+	if r.slack == 0 {
+		return nil
+	}
+	if r.slack < 0 {
+		return []error{fmt.Errorf("slack %d; give a number of tokens, or 0 for an exact rule", r.slack)}
+	}
+	for i, l := range r.Limits() {
+		if reason := whyNoSlack(l.Algorithm); reason != "" {
+			errs = append(errs, fmt.Errorf("limit %d can't have slack: %s", i+1, reason))
+		}
+	}
+	if r.penalties > 0 {
+		errs = append(errs, errors.New("a rule with a penalty can't have slack: a replica that doesn't ask the owner would admit a key during its penalty"))
+	}
+	if most := r.Capacity() / 2; len(errs) == 0 && r.slack > most {
+		errs = append(errs, fmt.Errorf("slack %d is more than half of the smallest burst, so a debt could outlast the refill; give at most %d", r.slack, most))
+	}
+	return errs
+}
+
+// whyNoSlack returns "" for the algorithms that can have slack.
+func whyNoSlack(a Algorithm) string {
+	switch a {
+	case SlidingLog:
+		return "a log can't have a debt, so late charges would be lost; use a token bucket or a sliding window"
+	case LeakyBucket:
+		return "only the owner can give a request its turn in a queue; use a token bucket"
+	case Concurrent:
+		return "only the owner counts running requests"
+	}
+	return ""
+}

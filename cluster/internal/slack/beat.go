@@ -1,0 +1,138 @@
+package slack
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// A report leaves at once if it is urgent, and otherwise in its owner's beat. In beat i of the wall
+// clock, all replicas report to member i mod N. So a replica sends ten batches a second in a cluster of
+// any size, and the owner gets all charges together and copies them to its standbys once. A wrong clock
+// only costs messages.
+
+const (
+	beat = 100 * time.Millisecond
+	// maxBatch is well below the number of answers that an owner remembers for each asker, so a report
+	// that must be repeated is charged once.
+	maxBatch = 512
+	// maxUrgent bounds the queue of urgent keys. Further reports wait for their beat.
+	maxUrgent = 1024
+	// closePause is the time between two looks of Close.
+	closePause = time.Millisecond
+)
+
+// batches are reports by owner.
+type batches map[replica.Incarnation][]*Report
+
+// Run sends the reports until ctx ends. It sleeps while there are none.
+func (t *Table) Run(ctx context.Context) {
+	wall := func() time.Duration { return time.Duration(clock.From(ctx).Wall().UnixNano()) }
+	for idle.Wait(ctx, t.wake) {
+		for lastBeat := wall() / beat; t.opened.Load() > 0; {
+			due := batches{}
+			t.collectUrgent(due)
+			now := wall()
+			if i := now / beat; i != lastBeat {
+				t.collect(due, t.isDueIn(int64(i)))
+				lastBeat = i
+			}
+			t.send(due)
+			if !idle.WaitAtMost(ctx, t.wake, beat-now%beat) {
+				return
+			}
+		}
+	}
+}
+
+// isDueIn returns the test for the reports of beat i. A report also leaves if it has missed its beat:
+// the process stood still, the clock was set, or the owner is no member.
+func (t *Table) isDueIn(i int64) func(*Report) bool {
+	ids := t.members.Load().ids
+	var owner replica.Incarnation
+	if len(ids) > 0 {
+		owner = ids[uint64(i)%uint64(len(ids))]
+	}
+	overdue := t.config.Now() - int64(len(ids))*int64(beat)
+	return func(r *Report) bool {
+		return r.opened <= overdue || t.config.Owner(r.digest.Partition()) == owner
+	}
+}
+
+// hurry makes an open report urgent. r may be nil. The lock of its shard is held.
+func (t *Table) hurry(r *Report) {
+	if r.size() == 0 || r.state != open || r.isUrgent {
+		return
+	}
+	r.isUrgent = true
+	t.sendSoon(r.digest)
+}
+
+func (t *Table) sendSoon(d store.Digest) {
+	select {
+	case t.urgent <- d:
+		t.wake.Send()
+	default:
+	}
+}
+
+// collectUrgent adds the urgent reports to the batches. If the key's previous report is still under way,
+// Confirm queues the key again.
+func (t *Table) collectUrgent(due batches) {
+	for range len(t.urgent) {
+		d := <-t.urgent
+		s := t.lock(d)
+		if k := s.open[d]; k != nil && k.sent == nil {
+			t.addTo(due, t.markSent(s, k))
+		}
+		s.mu.Unlock()
+	}
+}
+
+// collect adds the open reports that are due to the batches.
+func (t *Table) collect(due batches, isDue func(*Report) bool) {
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.Lock()
+		for _, k := range s.open {
+			if k.sent == nil && isDue(k.open) {
+				t.addTo(due, t.markSent(s, k))
+			}
+		}
+		s.mu.Unlock()
+	}
+}
+
+func (t *Table) addTo(due batches, r *Report) {
+	owner := t.config.Owner(r.digest.Partition())
+	due[owner] = append(due[owner], r)
+}
+
+// send starts a goroutine for each owner, so that a slow owner delays only its own reports.
+func (t *Table) send(due batches) {
+	for owner, reports := range due {
+		t.config.Go("reporting slack", func() {
+			for batch := range slices.Chunk(reports, maxBatch) {
+				t.config.Send(owner, batch)
+			}
+		})
+	}
+}
+
+// Close ends all allowances, sends all tokens, and waits until they are confirmed or ctx ends.
+func (t *Table) Close(ctx context.Context) {
+	t.closed.Store(true)
+	for t.Metrics().Unconfirmed > 0 {
+		due := batches{}
+		t.collect(due, func(r *Report) bool { return r.tokens > 0 })
+		t.send(due)
+		if !idle.Sleep(ctx, closePause) {
+			return
+		}
+	}
+}

@@ -1,0 +1,258 @@
+// Package slack lets a replica admit requests without waiting for the owner of the key, and report
+// the charges afterwards.
+//
+// The slack S of a rule is divided among the replicas. A replica's part is its allowance: the most
+// tokens of one key that it may have admitted without the owner's confirmation. An allowance never
+// denies: a request that doesn't fit goes to the owner. If an answer shows fewer than S tokens, the
+// key is tight, and the owner decides each of its requests.
+//
+// # Why a key gets at most S tokens too many
+//
+// The owner charges every report, with a debt if necessary. While a debt lasts, the owner admits
+// nothing, and each of its answers makes the key tight at the asker. The key stays tight until the
+// bucket would be full or a later answer shows S tokens, and in both cases the debt is paid. So each
+// replica adds at most one allowance to a debt, and the debt and the unconfirmed tokens together
+// never exceed S, whatever the delay of the messages. Each token is charged once, so the long run is
+// exact.
+//
+// slack.go admits requests, report.go follows a report from its first token to its confirmation, and
+// beat.go decides when reports leave.
+package slack
+
+import (
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+const (
+	shardCount = 64
+	shardKeys  = 1024
+	// MaxKeys bounds the keys that are tight or have unconfirmed tokens. Each takes less than 300
+	// bytes. The requests of further keys go to their owners.
+	MaxKeys = shardCount * shardKeys
+
+	// sweepInterval is the time between two searches of a shard for keys that are no longer tight.
+	sweepInterval = int64(time.Second)
+)
+
+// Config connects a Table to its replica. All fields are required.
+type Config struct {
+	Self replica.Incarnation
+	// Owner returns the owner of a partition, as far as this replica knows.
+	Owner func(partition int) replica.Incarnation
+	// Send sends a batch of reports to their owner, and calls Table.Confirm for each. It may block.
+	Send func(owner replica.Incarnation, reports []*Report)
+	Now  func() int64 // the monotonic clock of all times, in nanoseconds
+	Go   func(name string, f func())
+	Log  *slog.Logger
+}
+
+// Table has the allowances of one replica. It is safe for concurrent use.
+type Table struct {
+	config  Config
+	members atomic.Pointer[members]
+	closed  atomic.Bool
+	shards  [shardCount]shard
+
+	opened atomic.Int64      // the number of open reports
+	urgent chan store.Digest // keys whose reports shouldn't wait for the beat
+	wake   idle.Signal       // of Run
+
+	unanswered atomic.Int64 // tokens
+	warnings   warnings
+}
+
+// shard has some of the keys. Its lock also guards their reports.
+type shard struct {
+	mu        sync.Mutex
+	keys      map[store.Digest]*key
+	open      map[store.Digest]*key // the keys with an open report
+	nextSweep int64
+}
+
+// key is a key that is tight or has unconfirmed tokens. All other keys have their whole allowance.
+type key struct {
+	open *Report // collects the admitted tokens; or nil
+	sent *Report // waits for the owner's answer; or nil
+
+	tightUntil int64
+	// awaitsOwner means that the owner hasn't answered a report. It may not know the tokens yet, so the
+	// key has no allowance until the owner answers again.
+	awaitsOwner bool
+	// lastBadNews is the last time at which the key was found tight or the owner silent.
+	lastBadNews int64
+}
+
+// New returns a Table that admits nothing before SetMembers.
+func New(c Config) *Table {
+	t := &Table{config: c, urgent: make(chan store.Digest, maxUrgent), wake: idle.NewSignal()}
+	t.SetMembers(nil)
+	return t
+}
+
+func (t *Table) lock(d store.Digest) *shard {
+	s := &t.shards[d.Lo%shardCount]
+	s.mu.Lock()
+	return s
+}
+
+// Admit admits a Take if its tokens fit the allowance. It returns the report that will charge them, or
+// nil if the owner must decide.
+func (t *Table) Admit(r *store.Request, now int64) *Report {
+	if r.Rule.Slack == 0 || r.Op != store.Take || r.Tokens == 0 {
+		return nil
+	}
+	allowance := t.members.Load().allowance(r.Rule.Slack, r.Digest)
+	s := t.lock(r.Digest)
+	defer s.mu.Unlock()
+	if t.closed.Load() { // under the lock, or Close could miss the tokens
+		return nil
+	}
+	k := s.keys[r.Digest]
+	if k == nil && r.Tokens <= allowance {
+		k = s.add(r.Digest, now)
+	}
+	if k == nil {
+		return nil
+	}
+	if !k.fits(r, allowance, now) {
+		t.hurry(k.open) // the owner should know our charges, and its answer frees the allowance
+		return nil
+	}
+	if k.open == nil {
+		t.openReport(s, k, r, now)
+	}
+	k.open.tokens += r.Tokens
+	if k.open.tokens > max(1, allowance/2) { // the other half lasts until the answer is there
+		t.hurry(k.open)
+	}
+	return k.open
+}
+
+// fits reports whether the request can be added to the key's open report.
+func (k *key) fits(r *store.Request, allowance, now int64) bool {
+	if k.awaitsOwner || now < k.tightUntil {
+		return false
+	}
+	if k.open != nil && k.open.rule.Encoded != r.Rule.Encoded { // a report charges one set of limits
+		return false
+	}
+	return r.Tokens <= allowance-k.unconfirmed()
+}
+
+func (k *key) unconfirmed() int64 { return k.open.size() + k.sent.size() }
+
+// isIdle reports whether the key can be forgotten.
+func (k *key) isIdle(now int64) bool { return k.open == nil && k.sent == nil && now >= k.tightUntil }
+
+// add adds a key. It returns nil if the shard is full. No key is evicted, because it would get its
+// allowance a second time.
+func (s *shard) add(d store.Digest, now int64) *key {
+	if now >= s.nextSweep {
+		s.sweep(now)
+	}
+	if len(s.keys) >= shardKeys {
+		return nil
+	}
+	if s.keys == nil {
+		s.keys, s.open = map[store.Digest]*key{}, map[store.Digest]*key{}
+	}
+	k := &key{}
+	s.keys[d] = k
+	return k
+}
+
+func (s *shard) sweep(now int64) {
+	s.nextSweep = now + sweepInterval
+	for d, k := range s.keys {
+		if k.isIdle(now) {
+			delete(s.keys, d)
+		}
+	}
+}
+
+// Hear learns from a verdict whether the key is tight. The request was first sent at the time asked.
+func (t *Table) Hear(r *store.Request, v store.Verdict, asked, now int64) {
+	if r.Rule.Slack == 0 || v.Degraded {
+		return
+	}
+	switch r.Op {
+	case store.Take, store.Peek, store.Settle, store.Reset:
+		t.hear(r.Digest, tightTime(v, r.Rule.Slack), asked, now)
+	}
+}
+
+// Block makes a key tight because this replica has blocked it.
+func (t *Table) Block(d store.Digest, length time.Duration, now int64) { t.hear(d, length, 0, now) }
+
+func (t *Table) hear(d store.Digest, tight time.Duration, asked, now int64) {
+	s := t.lock(d)
+	defer s.mu.Unlock()
+	k := s.keys[d]
+	if k == nil && tight > 0 {
+		// If there is no room, the bound holds all the same: an unknown key hasn't used its allowance.
+		k = s.add(d, now)
+	}
+	if k != nil {
+		k.hear(tight, asked, now)
+	}
+}
+
+// tightTime returns the time for which a verdict of the owner makes its key tight, or 0. The Delay of
+// a report is the rest of a block.
+func tightTime(v store.Verdict, slack int64) time.Duration {
+	hasPlenty := v.Allowed && v.Remaining >= slack && v.Delay == 0
+	if hasPlenty {
+		return 0
+	}
+	return max(v.ResetAfter, v.Delay, 1)
+}
+
+// hear notes an answer of the owner.
+func (k *key) hear(tight time.Duration, asked, now int64) {
+	// Answers can overtake each other. Only one that was asked for after the last bad news is sure to
+	// be newer.
+	isNewer := asked > k.lastBadNews
+	if isNewer {
+		k.awaitsOwner = false
+	}
+	switch {
+	case tight > 0:
+		end := now + min(int64(tight), math.MaxInt64-now)
+		k.tightUntil, k.lastBadNews = max(k.tightUntil, end), max(k.lastBadNews, now)
+	case isNewer:
+		k.tightUntil = 0
+	}
+}
+
+// Metrics describes a Table.
+type Metrics struct {
+	Keys, MaxKeys int
+	Unconfirmed   int64
+	Unanswered    int64
+}
+
+// Metrics returns the present state. It looks at every key.
+func (t *Table) Metrics() Metrics {
+	m := Metrics{MaxKeys: MaxKeys, Unanswered: t.unanswered.Load()}
+	now := t.config.Now()
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.Lock()
+		for _, k := range s.keys {
+			if !k.isIdle(now) {
+				m.Keys++
+				m.Unconfirmed += k.unconfirmed()
+			}
+		}
+		s.mu.Unlock()
+	}
+	return m
+}

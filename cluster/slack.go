@@ -1,0 +1,132 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/shoal-dev/shoal/cluster/internal/membership"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/slack"
+	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// This file connects package slack to the node. That package explains the idea and its bound.
+
+func (n *Node) newSlack(self replica.Incarnation) *slack.Table {
+	return slack.New(slack.Config{
+		Self: self, Send: n.sendReports, Now: n.now, Go: n.background, Log: n.config.Log,
+		Owner: func(partition int) replica.Incarnation { return n.ownership.Owner(partition) },
+	})
+}
+
+// shareSlack divides the slack among the members of a roster. Those with AskOnly get none: they come
+// and go, and each would bring a fresh allowance.
+func (n *Node) shareSlack(roster *membership.Roster) {
+	var ids []replica.Incarnation
+	for _, m := range roster.Members {
+		if !m.AskOnly {
+			ids = append(ids, m.ID)
+		}
+	}
+	n.slack.SetMembers(ids)
+}
+
+// admitBySlack admits the request if its tokens fit this replica's allowance.
+func (n *Node) admitBySlack(r *request) answer {
+	if r.Rule.Slack == 0 || !n.canAsk() {
+		return answer{result: undecided}
+	}
+	n.slack.Check(r.rule.Name(), r.Rule.Slack)
+	r.report = n.slack.Admit(&r.Request, r.asked)
+	if r.report == nil {
+		return answer{result: undecided}
+	}
+	return answer{decided, store.Verdict{Allowed: true, BySlack: true, Charged: r.Tokens}, PathSlack, r.asked}
+}
+
+// batchTime is the time for which a batch of reports waits for the owner. No caller waits with it, so
+// it outlasts an owner that stands still under a CPU limit.
+const batchTime = changeTime / 2
+
+// sendReports sends reports to their owner as one batch. Those that it doesn't decide then take the way
+// of other requests, one by one.
+func (n *Node) sendReports(owner replica.Incarnation, reports []*slack.Report) {
+	asked := n.now()
+	m := n.member(owner)
+	isElsewhere := m != nil && m.Peer != nil // otherwise the owner is gone, or the partitions have moved here
+	if !isElsewhere || !n.canAsk() {
+		for _, r := range reports {
+			n.insistOnReport(r, transport.ID{}, asked)
+		}
+		return
+	}
+	exchanges := make([]*transport.Exchange, len(reports))
+	for i, r := range reports {
+		exchanges[i] = n.exchanges.Get()
+		exchanges[i].Request = r.Request()
+	}
+	m.Peer.SendAll(exchanges, asked+int64(batchTime))
+
+	undecided := map[*slack.Report]transport.ID{}
+	for i, c := range exchanges {
+		if c.IsWaiting() {
+			transport.Await(n.ctx, nil, c, nil)
+		}
+		if c.IsDecided() {
+			n.slack.Confirm(reports[i], c.Verdict, asked, c.Answered)
+		} else {
+			undecided[reports[i]] = c.ID
+		}
+		n.exchanges.Put(c)
+	}
+	for r, id := range undecided {
+		n.insistOnReport(r, id, asked)
+	}
+}
+
+// insistOnReport asks the owner and the standbys about a report. If nobody answers, its tokens go
+// into a note. id is the id under which the report was sent before, or zero.
+func (n *Node) insistOnReport(r *slack.Report, id transport.ID, asked int64) {
+	q := n.newQuestion(r.Request(), asked)
+	q.id = id
+	a, err := q.insist(n.ctx)
+	if err != nil {
+		a.verdict.Degraded = true
+		if q.request.Tokens > 0 {
+			n.ownership.Note(&q.request, q.id, q.request.Tokens, n.now())
+		}
+	}
+	n.slack.Confirm(r, a.verdict, asked, n.now())
+}
+
+// refundSlack lowers a charge that was admitted by slack. If its report hasn't left yet, the owner
+// needn't hear of either.
+func (n *Node) refundSlack(ctx context.Context, q question, report *slack.Report) (answer, error) {
+	tokens := q.request.Receipt.Tokens - q.request.Tokens
+	if n.slack.Withdraw(report, tokens) {
+		return answer{decided, store.Verdict{Allowed: true, BySlack: true, Charged: -tokens}, PathSlack, q.made}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.config.RequestTimeout-returnTime) // for the report and the refund together
+	defer cancel()
+	q.report = report
+	return n.refund(ctx, q)
+}
+
+// awaitReport waits until the owner has the charge that q refunds. Otherwise the refund could arrive
+// first, and be lost in a full bucket. The result is undecided if the refund can be sent.
+func (q *question) awaitReport(ctx context.Context) answer {
+	if q.report == nil {
+		return answer{result: undecided}
+	}
+	outcome, ok := q.node.slack.Await(ctx, q.report)
+	switch {
+	case !ok:
+		return answer{result: abandoned}
+	case outcome.Degraded: // a degraded charge is final
+		return answer{decided, store.Verdict{Allowed: true, Degraded: true}, PathPolicy, q.node.now()}
+	}
+	// For the owner, the charge is as old as the report. If the report has opened a window, the time of
+	// the decision would lie before that window, and nothing would be refunded.
+	q.request.Receipt.Age = q.made - outcome.Time
+	return answer{result: undecided}
+}
