@@ -170,7 +170,7 @@ func (slowAsker) ask(int) error {
 // TestDeadOwner kills the owner. The run ends with the reason.
 func TestDeadOwner(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	e, err := findSystem("tcp")
+	e, err := findSystem("shoal-plain")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -299,7 +299,7 @@ func TestSpread(t *testing.T) {
 }
 
 func TestReport(t *testing.T) {
-	p, err := parsePlan([]string{"-systems", "shoal,tcp", "-replicas", "3", "-rates", "100,200"})
+	p, err := parsePlan([]string{"-systems", "shoal,none", "-replicas", "3", "-rates", "100,200"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -308,20 +308,20 @@ func TestReport(t *testing.T) {
 	r.Samples = []sample{
 		{System: "shoal", Load: calm, Decisions: 300, PerSecond: 300, P50: 100, P99: 200, CPU: 50, CallerCPU: 12.3},
 		{System: "shoal", Load: busy, Decisions: 600, PerSecond: 600, P50: 100, P99: 200, CPU: 40, Others: 1.5},
-		{System: "tcp", Load: calm, Decisions: 300, PerSecond: 300, P50: 400, P99: 600, CPU: 25},
-		{System: "tcp", Load: busy, Decisions: 500, PerSecond: 500, P50: 9000, P99: 9000, CPU: 40, Others: 1.5, Failed: 100, Failure: "why"},
+		{System: "none", Load: calm, Decisions: 300, PerSecond: 300, P50: 400, P99: 600, CPU: 25},
+		{System: "none", Load: busy, Decisions: 500, PerSecond: 500, P50: 9000, P99: 9000, CPU: 40, Others: 1.5, Failed: 100, Failure: "why"},
 	}
 	const summary = "" +
-		"| replicas | requests/s, each |                          |          shoal |            tcp |\n" +
-		"|---------:|-----------------:|-------------------------:|---------------:|---------------:|\n" +
-		"|        3 |              100 | added latency, p50 (p99) | 0.10 (0.20) ms | 0.40 (0.60) ms |\n" +
-		"|          |                  |        CPU for a request |          50 µs |          25 µs |\n" +
-		"|        3 |              200 | added latency, p50 (p99) | 0.10 (0.20) ms |     overloaded |\n" +
-		"|          |                  |        CPU for a request |          40 µs |              – |\n"
+		"| replicas | requests/s, each |                          |           shoal |            none |\n" +
+		"|---------:|-----------------:|-------------------------:|----------------:|----------------:|\n" +
+		"|        3 |              100 | added latency, p50 (p99) | 0.100 (0.20) ms | 0.400 (0.60) ms |\n" +
+		"|          |                  |        CPU for a request |           50 µs |           25 µs |\n" +
+		"|        3 |              200 | added latency, p50 (p99) | 0.100 (0.20) ms |      overloaded |\n" +
+		"|          |                  |        CPU for a request |           40 µs |               – |\n"
 	text := r.text()
 	for _, want := range []string{
 		"medians of 5 rounds of 1s; 10000 keys; ", summary, "THE MACHINE WAS BUSY: other programs used 0.8 CPUs (up to 1.5)",
-		" 50.0 |          12.3 |", "Times those of shoal", "|    tcp | 3 replicas, 100/s each |        1.00 | 4.00 | 3.00 | 0.500 |\n", "tcp, 3 replicas, 200/s each: failures in round 0; the last: why\n",
+		" 50.0 |          12.3 |", "Times those of shoal", "|   none | 3 replicas, 100/s each |        1.00 | 4.00 | 3.00 | 0.500 |\n", "none, 3 replicas, 200/s each: failures in round 0; the last: why\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
@@ -343,7 +343,7 @@ func TestFlags(t *testing.T) {
 		{"-replicas 0", "-replicas: "},
 		{"-rates 1e3", `-rates: "1e3" is not a number`},
 		{"-systems shoal,redis", `-systems: "redis" is none of shoal,`},
-		{"-systems tcp,tcp", "tcp is listed twice"},
+		{"-systems shoal,shoal", "shoal is listed twice"},
 		{"-rounds 0 -rates 0", "-rates: "},
 		{"-rounds 0 -rates 0", "-rounds: 0"},
 		{"-time 1ms", "-time: 1ms"},
@@ -360,7 +360,7 @@ func TestFlags(t *testing.T) {
 			t.Errorf("%s: error %v, want one with %q", tt.args, err, tt.want)
 		}
 	}
-	if _, err := parsePlan([]string{"-h"}); !errors.Is(err, flag.ErrHelp) || !strings.Contains(err.Error(), "shoal-transport") {
+	if _, err := parsePlan([]string{"-h"}); !errors.Is(err, flag.ErrHelp) || !strings.Contains(err.Error(), "shoal-slack") {
 		t.Errorf("-h: %v", err)
 	}
 }

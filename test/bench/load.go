@@ -1,8 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -17,7 +17,7 @@ type Load struct {
 	Rate     int `json:"rate,omitempty"`     // requests per second to each replica, evenly spread
 	Together int `json:"together,omitempty"` // with a rate: requests that arrive at the same moment
 	Callers  int `json:"callers,omitempty"`  // in place of a rate: callers that ask without pause
-	Work     int `json:"work,omitempty"`     // KiB of other memory that a caller touches before each request
+	Handler  int `json:"handler,omitempty"`  // with a rate: the work of each request; see handle
 }
 
 // of returns the part of the load for replica i.
@@ -40,13 +40,13 @@ func (l Load) String() string {
 
 // load is the load of one process.
 type load struct {
-	asker   asker
-	keys    int
-	phase   atomic.Int32
-	callers []*caller
-	running sync.WaitGroup
-	work    int    // bytes
-	memory  []byte // for the work
+	asker    asker
+	keys     int
+	phase    atomic.Int32
+	callers  []*caller
+	running  sync.WaitGroup
+	handler  int            // see Load
+	document map[string]any // for the handler
 
 	// With a rate all requests share the first caller.
 	mu      sync.Mutex
@@ -62,13 +62,13 @@ const (
 // caller has the counts of one caller. Each caller has cache lines of its own.
 type caller struct {
 	latencies
-	failed  int64
-	sum     byte  // of the work, which the compiler must keep
-	failure error // the last one
+	failed   int64
+	degraded int64 // with a handler; otherwise they have failed
+	failure  error // the last one
 }
 
 func startLoad(a asker, keys int, what Load) (*load, error) {
-	l := &load{asker: a, keys: keys, callers: make([]*caller, max(what.Callers, 1))}
+	l := &load{asker: a, keys: keys, handler: what.Handler, document: newDocument(), callers: make([]*caller, max(what.Callers, 1))}
 	for i := range l.callers {
 		l.callers[i] = new(caller)
 	}
@@ -81,19 +81,11 @@ func startLoad(a asker, keys int, what Load) (*load, error) {
 		l.running.Go(func() { l.arrive(ticks, uint64(together)) })
 		return l, nil
 	}
-	if l.work = what.Work << 10; l.work > 0 {
-		l.memory = bytes.Repeat([]byte{1}, otherMemory+l.work)
-	}
 	for _, c := range l.callers[:what.Callers] {
 		l.running.Go(func() { l.ask(c, rand.Uint64()) })
 	}
 	return l, nil
 }
-
-const (
-	otherMemory = 8 << 20 // bytes; more than the cache of a core
-	cacheLine   = 64
-)
 
 // ask asks for random keys without pause until the load is stopped. The random numbers are those of
 // Knuth's MMIX.
@@ -102,9 +94,6 @@ func (l *load) ask(c *caller, seed uint64) {
 	start := time.Now() // time.Since(start) is cheaper than time.Now
 	for begun := time.Duration(0); l.phase.Load() != stopped; {
 		random = random*6364136223846793005 + 1442695040888963407
-		for at, i := int(random>>16%otherMemory), 0; i < l.work; i += cacheLine {
-			c.sum += l.memory[at+i]
-		}
 		err := l.asker.ask(int(random >> 32 * uint64(l.keys) >> 32))
 		now := time.Since(start)
 		l.add(c, now-begun, err)
@@ -151,12 +140,16 @@ func (l *load) request() {
 	}
 	l.waiting.Add(-1)
 	took := time.Since(begun)
-	if err == nil && took > maxLatency {
+	isBusy := l.handler > 0 // then the long waits are what is measured
+	if err == nil && took > maxLatency && !isBusy {
 		err = errLate
 	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.add(l.callers[0], took, err)
+	l.mu.Unlock()
+	if isBusy {
+		handle(l.document, l.handler)
+	}
 }
 
 // growStack gives a new goroutine a stack of 4 KiB. A server needs more to read a request, so the first growth
@@ -172,6 +165,9 @@ func growStack(i int) byte {
 func (l *load) add(c *caller, took time.Duration, err error) {
 	switch {
 	case l.phase.Load() != measuring:
+	case errors.Is(err, errDegraded) && l.handler > 0:
+		c.degraded++
+		c.latencies.add(took)
 	case err != nil:
 		c.failed++
 		c.failure = err
@@ -185,6 +181,7 @@ type Counts struct {
 	Latencies latencies
 	PerSecond float64 // decisions
 	Failed    int64
+	Degraded  int64
 	Failure   string // the last one
 }
 
@@ -197,7 +194,7 @@ func (l *load) count(d time.Duration) (sum Counts) {
 	seconds := time.Since(begun).Seconds()
 	l.running.Wait()
 	for _, c := range l.callers {
-		one := Counts{Latencies: c.latencies, Failed: c.failed, PerSecond: float64(c.total()) / seconds}
+		one := Counts{Latencies: c.latencies, Failed: c.failed, Degraded: c.degraded, PerSecond: float64(c.total()) / seconds}
 		if c.failure != nil {
 			one.Failure = c.failure.Error()
 		}
@@ -210,6 +207,7 @@ func (c *Counts) add(other *Counts) {
 	c.Latencies.merge(&other.Latencies)
 	c.PerSecond += other.PerSecond
 	c.Failed += other.Failed
+	c.Degraded += other.Degraded
 	if other.Failure != "" {
 		c.Failure = other.Failure
 	}

@@ -2,12 +2,10 @@
 // the CPU time. The program is a module of its own, outside of go.work:
 //
 //	export GOWORK=off
-//	go run .                                         # 3 and 10 replicas, at most 4 minutes
+//	go run .                                         # 3 and 10 replicas, about 4 minutes
 //	go run . -replicas 3 -rates 1000 -rounds 1       # a short look
-//	go run . -replicas 3 -rates 33333 -together 16 -keys 1 -systems shoal  # one very hot key
-//	go run . -pin -callers 64,256 -systems shoal,shoal-transport,tcp,tcp-idle
-//	go run . -pin -callers 1 -systems stream-echo,shoal,tcp
-//	go run . -pin -callers 64 -work 16 -systems tcp,shoal  # other work fills the cache
+//	go run . -replicas 3 -rates 33333 -together 16 -keys 1 -systems shoal-slack,shoal  # one very hot key
+//	go run . -replicas 3 -rates 100 -handler 10 -millicores 300 -time 5s               # busy replicas
 //	go run . -replicas 10 -callers 64                # ten replicas that ask without pause
 //
 // # Services
@@ -27,26 +25,18 @@
 // much is subtracted. With -together several requests share a tick of the timer. Distrust a CPU time that
 // is small beside the column "subtracted".
 //
+// # Busy replicas
+//
+// The owner of a key is an application process, and Redis is not. With -handler each request computes and
+// makes garbage after its decision, and one in a hundred has 30 times the work. With -millicores the kernel
+// throttles each replica, but not Redis. All systems do the same work. The latencies then include slow and
+// degraded decisions, and the CPU time includes the handlers.
+//
 // # One asker and one owner
 //
 // With -callers alone there is no service, but two processes: an asker, and the owner of all keys. Each
-// caller in the asker sends one request, waits for the decision, and sends the next request. So the
-// latency describes the loop, and not a single request. Compare designs by their CPU time and with
-// -pin: both processes share one CPU, and no idle CPU must wake up. These systems differ only in the
-// way of a request to the owner. The owner always decides with Shoal's store:
-//
-//   - shoal: cluster.Node.Take. The cost includes routing, digest, batches, deadline, failure policy,
-//     and the copies for the standby.
-//   - shoal-transport: transport.Peer.Ask alone, with digest and deadline. The difference from shoal is
-//     the cost of package cluster.
-//   - tcp: the same batches in frames of the same size over a bare connection. tcp has no deadlines
-//     and no copies. tcp-idle has neither digests nor decisions.
-//   - tcp-grpc: tcp over a gRPC stream. The difference from tcp is the cost of gRPC.
-//   - stream-echo: a bare gRPC stream with messages as long as Shoal's, for a single caller.
-//
-// With -work each caller reads other memory before each request, as a real service does. So the limiter
-// finds its memory outside of the core's cache. The CPU time of the work alone is subtracted. Latency and
-// decisions per second include the work, so compare only the CPU time.
+// caller sends one request, waits for the decision, and sends the next. That shows how many decisions
+// a second one owner can make.
 //
 // # Reading the tables
 //

@@ -15,29 +15,30 @@ import (
 
 // plan has the settings of the command line.
 type plan struct {
-	systems  []entry
-	replicas []int // of each service; a single 0 without services
-	rates    []int // requests per second to each replica
-	together int   // see Load
-	callers  []int // in place of rates
-	work     int   // KiB; see Load
-	rounds   int
-	time     time.Duration // length of a measurement
-	warmup   time.Duration // before each measurement
-	keys     int
-	pin      bool
-	json     string // file, or ""
-	profile  string // folder, or ""
+	systems    []entry
+	replicas   []int // of each service; a single 0 without services
+	rates      []int // requests per second to each replica
+	together   int   // see Load
+	callers    []int // in place of rates
+	handler    int   // see Load
+	millicores int   // the CPU limit of each replica, or 0
+	rounds     int
+	time       time.Duration // length of a measurement
+	warmup     time.Duration // before each measurement
+	keys       int
+	pin        bool
+	json       string // file, or ""
+	profile    string // folder, or ""
 }
 
 // loads returns the loads for a number of replicas.
 func (p plan) loads(replicas int) []Load {
 	var loads []Load
 	for _, n := range p.callers {
-		loads = append(loads, Load{Replicas: replicas, Callers: n, Work: p.work})
+		loads = append(loads, Load{Replicas: replicas, Callers: n})
 	}
 	for _, rate := range p.rates {
-		loads = append(loads, Load{Replicas: replicas, Rate: rate, Together: p.together})
+		loads = append(loads, Load{Replicas: replicas, Rate: rate, Together: p.together, Handler: p.handler})
 	}
 	return loads
 }
@@ -69,10 +70,11 @@ func parsePlan(args []string) (plan, error) {
 	f.SetOutput(io.Discard)
 	f.StringVar(&names, "systems", serviceSystems, "`names` of the systems; the first is compared with the others")
 	f.StringVar(&replicas, "replicas", "", "`numbers` of replicas, one service each (default 3,10; with -callers one asker and one owner)")
-	f.StringVar(&rates, "rates", "100,1000,10000", "requests per `second` to each replica, one measurement each")
+	f.StringVar(&rates, "rates", "100,1000", "requests per `second` to each replica, one measurement each")
 	f.IntVar(&p.together, "together", 1, "with rates: `number` of requests that arrive at the same moment")
 	f.StringVar(&callers, "callers", "", "in place of rates: `numbers` of callers that ask without pause, in all replicas together")
-	f.IntVar(&p.work, "work", 0, "with -callers: `KiB` of other memory that a caller touches before each request")
+	f.IntVar(&p.handler, "handler", 0, "with rates: mean `number` of JSON documents that a request encodes and decodes after its decision")
+	f.IntVar(&p.millicores, "millicores", 0, "CPU limit of each replica, in `thousandths` of a core; needs root")
 	f.IntVar(&p.rounds, "rounds", 5, "number of rounds; each round measures every system")
 	f.DurationVar(&p.time, "time", time.Second, "length of a measurement")
 	f.DurationVar(&p.warmup, "warmup", 200*time.Millisecond, "time for which the callers run before each measurement")
@@ -111,8 +113,10 @@ func (p plan) validate() error {
 		return fmt.Errorf("-rounds: %d is below 1", p.rounds)
 	case p.time < minTime:
 		return fmt.Errorf("-time: %v is below %v, the unit in which the system counts CPU time", p.time, minTime)
-	case p.work < 0 || p.work > otherMemory>>10 || p.work > 0 && len(p.rates) > 0:
-		return fmt.Errorf("-work: %d needs -callers, and must be between 0 and %d", p.work, otherMemory>>10)
+	case p.handler < 0 || p.handler > 0 && len(p.rates) == 0:
+		return fmt.Errorf("-handler: %d must be at least 0, and needs -rates", p.handler)
+	case p.millicores != 0 && p.millicores < 10:
+		return fmt.Errorf("-millicores: %d is below 10", p.millicores)
 	case p.together < 1 || p.together > maxWaiting:
 		return fmt.Errorf("-together: %d is not between 1 and %d", p.together, maxWaiting)
 	case p.warmup < 0:

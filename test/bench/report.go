@@ -16,7 +16,8 @@ type sample struct {
 	Round     int     `json:"round"`
 	Decisions int64   `json:"decisions"`
 	Failed    int64   `json:"failed"`
-	Failure   string  `json:"failure,omitempty"` // the last one
+	Degraded  int64   `json:"degraded,omitempty"` // a part of Decisions; only with a handler
+	Failure   string  `json:"failure,omitempty"`  // the last one
 	PerSecond float64 `json:"decisionsPerSecond"`
 	P50       float64 `json:"p50Microseconds"`
 	P99       float64 `json:"p99Microseconds"`
@@ -48,6 +49,9 @@ func newReport(p plan) report {
 	}
 	if n := runtime.GOMAXPROCS(0); n != runtime.NumCPU() {
 		r.Condition += fmt.Sprintf(", GOMAXPROCS %d", n)
+	}
+	if p.millicores > 0 {
+		r.Condition += fmt.Sprintf(", each replica limited to %d millicores", p.millicores)
 	}
 	if p.profile != "" {
 		r.Condition += ", while being profiled"
@@ -105,6 +109,9 @@ const (
 // failed returns the percentage of failed requests.
 func (s sample) failed() float64 { return 100 * float64(s.Failed) / float64(s.Failed+s.Decisions) }
 
+// degraded returns the percentage of degraded decisions.
+func (s sample) degraded() float64 { return 100 * float64(s.Degraded) / float64(s.Decisions) }
+
 func overloaded(of []sample) bool { return spreadOf(of, sample.failed).median > maxFailed }
 
 // summary returns the table for the documentation.
@@ -116,6 +123,9 @@ func (r report) summary() table {
 	r.eachLoad(func(l Load) {
 		latency := []string{fmt.Sprint(l.Replicas), fmt.Sprint(l.Rate), "added latency, p50 (p99)"}
 		cpu := []string{"", "", "CPU for a request"}
+		if l.Handler > 0 {
+			cpu[2] = "degraded decisions"
+		}
 		for _, e := range r.plan.systems {
 			of := r.of(e.name, l)
 			if overloaded(of) {
@@ -123,7 +133,11 @@ func (r report) summary() table {
 				continue
 			}
 			p50, p99 := spreadOf(of, func(s sample) float64 { return s.P50 }), spreadOf(of, func(s sample) float64 { return s.P99 })
-			latency = append(latency, fmt.Sprintf("%.2f (%.2f) ms", p50.median/1000, p99.median/1000))
+			latency = append(latency, fmt.Sprintf("%.3f (%.2f) ms", p50.median/1000, p99.median/1000))
+			if l.Handler > 0 {
+				cpu = append(cpu, fmt.Sprintf("%.1f %%", spreadOf(of, sample.degraded).median))
+				continue
+			}
 			cpu = append(cpu, fmt.Sprintf("%.0f µs", spreadOf(of, func(s sample) float64 { return s.CPU }).median))
 		}
 		t = append(t, latency, cpu)

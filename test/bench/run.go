@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -60,16 +61,13 @@ func names(systems []entry) string {
 	return strings.Join(all, ", ")
 }
 
-// runCallers measures the callers without a limiter, if their timers or their work take CPU time.
+// runCallers measures the callers without a limiter, if their timers take CPU time. The time of
+// handlers varies too much to be subtracted.
 func runCallers(ctx context.Context, p plan, replicas, round int) ([]sample, error) {
-	switch {
-	case len(p.rates) > 0:
-		return runSystems(ctx, p, []entry{none}, replicas, round)
-	case p.work > 0: // a single caller, because callers that never wait would block the process
-		p.callers = slices.Repeat([]int{1}, len(p.callers))
-		return runSystems(ctx, p, []entry{none}, 1, round)
+	if len(p.rates) == 0 || p.handler > 0 {
+		return nil, nil
 	}
-	return nil, nil
+	return runSystems(ctx, p, []entry{none}, replicas, round)
 }
 
 // runSystems measures some systems for one round, with new processes. The samples are sorted by load.
@@ -87,6 +85,9 @@ func runSystems(ctx context.Context, p plan, group []entry, replicas, round int)
 		if err := all[i].start(ctx, e, replicas, p.keys); err != nil {
 			return nil, fmt.Errorf("%s: %w", e.name, err)
 		}
+		if err := all[i].limitCPU(p.millicores); err != nil {
+			return nil, err
+		}
 	}
 	for _, l := range p.loads(replicas) {
 		for _, s := range all {
@@ -102,9 +103,10 @@ func runSystems(ctx context.Context, p plan, group []entry, replicas, round int)
 
 // running is a system with its processes.
 type running struct {
-	name   string
-	all    []*child.Process
-	askers []*child.Process // a part of all
+	name    string
+	all     []*child.Process
+	askers  []*child.Process // a part of all
+	cgroups []string         // directories
 }
 
 // start starts an asker for each replica, and before that the owner, unless the replicas own the keys
@@ -153,10 +155,28 @@ func (s *running) startOwner(ctx context.Context, e entry) (addresses []string, 
 	return []string{address}, err
 }
 
+// limitCPU gives each replica a CPU limit, unless that is 0. A Redis server has none.
+func (s *running) limitCPU(millicores int) error {
+	if millicores == 0 {
+		return nil
+	}
+	for _, p := range s.askers {
+		dir, err := limitCPU(p.Command.Process.Pid, millicores)
+		s.cgroups = append(s.cgroups, dir)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // wait waits for the end of all processes.
 func (s *running) wait() {
 	for _, p := range s.all {
 		_ = p.Command.Wait() // killed
+	}
+	for _, dir := range s.cgroups {
+		_ = os.Remove(dir) // an empty cgroup does no harm
 	}
 }
 
@@ -203,7 +223,7 @@ func (s *running) measure(ctx context.Context, p plan, l Load, round int) (sampl
 	cpu, others := after.since(before)
 	return sample{
 		System: s.name, Load: l, Round: round,
-		Decisions: sum.Latencies.total(), Failed: sum.Failed, Failure: sum.Failure,
+		Decisions: sum.Latencies.total(), Failed: sum.Failed, Degraded: sum.Degraded, Failure: sum.Failure,
 		PerSecond: sum.PerSecond, P50: sum.Latencies.quantile(0.50), P99: sum.Latencies.quantile(0.99),
 		CPU: float64(cpu.Microseconds()) / float64(max(sum.Latencies.total(), 1)), Others: others,
 	}, nil

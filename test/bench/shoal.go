@@ -10,7 +10,10 @@ import (
 
 // shoal is the whole product: nodes that find each other by gossip. With a secret all connections
 // are mutual TLS.
-type shoal struct{ secure bool }
+type shoal struct {
+	secure bool
+	slack  int64
+}
 
 func (s shoal) start(name, bind string, seeds []string) (*cluster.Node, error) {
 	c := cluster.Config{Name: name, Cluster: "bench", Bind: bind, Seeds: seeds}
@@ -26,7 +29,7 @@ func (s shoal) join(ctx context.Context, addresses []string, replica, keys int) 
 	if err != nil {
 		return nil, err
 	}
-	return shoalAsker{n, benchRule(), keyNames(keys)}, settled(ctx, n, len(addresses))
+	return shoalAsker{n, benchRule(s.slack), keyNames(keys)}, settled(ctx, n, len(addresses))
 }
 
 // shoalAlone has standalone nodes, which share no limit. No cluster can cost less.
@@ -34,7 +37,7 @@ type shoalAlone struct{}
 
 func (shoalAlone) join(ctx context.Context, _ []string, _, keys int) (asker, error) {
 	n, err := cluster.Start(ctx, cluster.Config{})
-	return shoalAsker{n, benchRule(), keyNames(keys)}, err
+	return shoalAsker{n, benchRule(0), keyNames(keys)}, err
 }
 
 // settled waits until the node knows all members, and all transfers and first copies have ended.
@@ -64,7 +67,7 @@ func (s shoal) connect(ctx context.Context, address string, keys int) (asker, er
 	if err := settled(ctx, n, 2); err != nil {
 		return nil, err
 	}
-	rule := benchRule()
+	rule := benchRule(s.slack)
 	return answering(ctx, forwardingAsker{shoalAsker{n, rule, keysOfOthers(n, rule, keys)}})
 }
 

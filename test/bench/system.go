@@ -63,23 +63,16 @@ func (e entry) missing() string {
 }
 
 // serviceSystems are the systems that replicas of a service can use.
-const serviceSystems = "shoal,redis_rate,redis-pipelined"
+const serviceSystems = "shoal-slack,shoal,redis_rate,redis-pipelined"
 
 func systems() []entry {
 	return []entry{
 		{"shoal", "cluster.Node.Take with mutual TLS; without a service the other node owns all keys", shoal{secure: true}},
-		{"shoal-plain", "the same without TLS", shoal{}},
+		{"shoal-slack", "the same with a slack of 1,000 tokens", shoal{secure: true, slack: benchSlack}},
+		{"shoal-plain", "shoal without TLS", shoal{}},
 		{"shoal-alone", "standalone nodes without shared limits; needs -replicas", shoalAlone{}},
 		{"redis_rate", "go-redis/redis_rate: a script in Redis, one round trip for each decision", redisRate{}},
 		{"redis-pipelined", "the same arithmetic in Redis, the commands of all callers in one pipeline", pipelined{}},
-		{"shoal-transport", "transport.Peer.Ask alone, with mutual TLS", peerOnly{secure: true}},
-		{"transport-plain", "the same without TLS", peerOnly{}},
-		{"tcp", "the same batches over bare TCP, with mutual TLS: the machine's limit", tcp{secure: true}},
-		{"tcp-plain", "the same without TLS", tcp{}},
-		{"tcp-grpc", "tcp with a gRPC stream in place of the connection", tcpOverGRPC{tcp{secure: true}}},
-		{"tcp-idle", "tcp without digests and decisions", tcp{secure: true, idle: true}},
-		{"stream-echo", "a bare gRPC stream with messages of the same length, with mutual TLS", streamEcho{secure: true}},
-		{"stream-plain", "the same without TLS", streamEcho{}},
 	}
 }
 
