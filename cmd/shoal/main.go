@@ -1,0 +1,126 @@
+// Shoal is a sidecar that gives Shoal's limits to proxies and to applications that aren't written in
+// Go. Run one beside each replica of the proxy; the sidecars form a cluster with each other, and with
+// Go services that have the same settings.
+//
+//	shoal -rules rules.yaml -no-token
+//	shoal check rules.yaml
+//
+// It serves package httpapi, Envoy's rate limit protocol, health checks, metrics and the admin page, by
+// default only on loopback. See docs/sidecar.md.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+	_ "time/tzdata" // for calendar limits in an image without time zones
+)
+
+const usage = `Usage:
+  shoal -rules FILE [flags]   run the sidecar
+  shoal check FILE...         validate rules files
+
+Environment:
+  SHOAL_API_TOKEN        the token that callers of the HTTP API must send
+  SHOAL_ADMIN_PASSWORD   the password of the admin page; without it there is no admin page
+  SHOAL_BIND, SHOAL_SEEDS, SHOAL_SECRET and others: the cluster; see cluster.ConfigFromEnv
+
+Flags:
+`
+
+// errUsage is the error for a command line that has been explained already.
+var errUsage = errors.New("invalid command line")
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	switch {
+	case err == nil, errors.Is(err, flag.ErrHelp):
+	case errors.Is(err, errUsage):
+		os.Exit(2)
+	default:
+		fmt.Fprintln(os.Stderr, "shoal:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
+	if len(args) > 0 && args[0] == "check" {
+		return check(args[1:], stdout)
+	}
+	o, err := parseOptions(args, stderr)
+	if err != nil {
+		return err
+	}
+	return serve(ctx, o, stderr)
+}
+
+// options are the settings of the sidecar, except for those of the cluster.
+type options struct {
+	rules                     string
+	listen, operations, envoy string
+	token, adminPassword      string
+	noToken                   bool
+	hops                      int
+}
+
+func parseOptions(args []string, stderr io.Writer) (options, error) {
+	o := options{token: takeEnv("SHOAL_API_TOKEN"), adminPassword: takeEnv("SHOAL_ADMIN_PASSWORD")}
+	flags := flag.NewFlagSet("shoal", flag.ContinueOnError)
+	flags.SetOutput(stderr)
+	flags.Usage = func() {
+		fmt.Fprint(stderr, usage)
+		flags.PrintDefaults()
+	}
+	flags.StringVar(&o.rules, "rules", "", "the rules `file`; changes apply without a restart")
+	flags.StringVar(&o.listen, "listen", "127.0.0.1:7480", "the `address` of the HTTP API")
+	flags.StringVar(&o.operations, "ops", "127.0.0.1:7481", "the `address` of /healthz, /readyz, /metrics and /admin/")
+	flags.StringVar(&o.envoy, "envoy", "", "the `address` of Envoy's rate limit service, which has no token; off by default")
+	flags.BoolVar(&o.noToken, "no-token", false, "let everybody who can reach the HTTP API call it")
+	flags.IntVar(&o.hops, "hops", 1, "the `number` of your own proxies that append to X-Forwarded-For")
+	if err := flags.Parse(args); errors.Is(err, flag.ErrHelp) {
+		return o, err
+	} else if err != nil {
+		return o, errUsage
+	}
+	if len(args) == 0 {
+		flags.Usage()
+		return o, errUsage
+	}
+	if flags.NArg() > 0 {
+		return o, fmt.Errorf("unknown argument %q; see shoal -help", flags.Arg(0))
+	}
+	return o, o.check()
+}
+
+// takeEnv reads and removes a variable, so that cluster.ConfigFromEnv doesn't warn that it is unknown.
+func takeEnv(name string) string {
+	defer os.Unsetenv(name)
+	return os.Getenv(name)
+}
+
+func (o options) check() error {
+	var errs []error
+	if o.rules == "" {
+		errs = append(errs, errors.New("no rules; give -rules FILE"))
+	}
+	switch {
+	case o.noToken && o.token != "":
+		errs = append(errs, errors.New("both SHOAL_API_TOKEN and -no-token are set; choose one"))
+	case !o.noToken && len(o.token) < 16:
+		errs = append(errs, fmt.Errorf("SHOAL_API_TOKEN has %d characters; set it to at least 16 random ones, or give -no-token", len(o.token)))
+	}
+	if o.listen == "" || o.operations == "" { // the empty address would mean all interfaces
+		errs = append(errs, errors.New("-listen or -ops is empty; give an address such as 127.0.0.1:7480"))
+	}
+	if o.hops < 1 || o.hops > 16 {
+		errs = append(errs, fmt.Errorf("-hops is %d; give 1 to 16", o.hops))
+	}
+	return errors.Join(errs...)
+}

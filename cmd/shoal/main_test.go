@@ -1,0 +1,157 @@
+package main
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+// rulesOfTheDocs writes the rules file of docs/sidecar.md, and returns its path.
+func rulesOfTheDocs(t *testing.T) string {
+	page, err := os.ReadFile("../../docs/sidecar.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return write(t, string(regexp.MustCompile("(?s)```yaml\n(rules:.*?)```").FindSubmatch(page)[1]))
+}
+
+func write(t *testing.T, text string) string {
+	path := filepath.Join(t.TempDir(), "rules.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// output is a log that one goroutine writes and another reads.
+type output struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (o *output) Write(b []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.text.Write(b)
+}
+
+func (o *output) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.text.String()
+}
+
+// address waits until the log has the address of a server.
+func (o *output) address(t *testing.T, flag string) string {
+	pattern := regexp.MustCompile(`msg=listening ` + flag + `=(\S+)\n`)
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+		if m := pattern.FindStringSubmatch(o.String()); m != nil {
+			return m[1]
+		}
+	}
+	t.Fatalf("no address for -%s in the log:\n%s", flag, o)
+	return ""
+}
+
+// One process serves everything, and Envoy shares its buckets with the JSON API.
+func TestSidecar(t *testing.T) {
+	const secret = "a secret for this test only"
+	t.Setenv("SHOAL_API_TOKEN", secret)
+	t.Setenv("SHOAL_ADMIN_PASSWORD", secret)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	log, ended := new(output), make(chan error, 1)
+	args := []string{"-rules", rulesOfTheDocs(t), "-listen", "127.0.0.1:0", "-ops", "127.0.0.1:0", "-envoy", "127.0.0.1:0"}
+	go func() { ended <- run(ctx, args, io.Discard, log) }()
+	api, operations := "http://"+log.address(t, "listen"), "http://"+log.address(t, "ops")
+
+	conn, err := grpc.NewClient(log.address(t, "envoy"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	answer, err := rls.NewRateLimitServiceClient(conn).ShouldRateLimit(ctx, &rls.RateLimitRequest{Domain: "edge", HitsAddend: 7,
+		Descriptors: []*common.RateLimitDescriptor{{Entries: []*common.RateLimitDescriptor_Entry{{Key: "tenant", Value: "acme"}}}}})
+	if answer.GetOverallCode() != rls.RateLimitResponse_OK {
+		t.Errorf("Envoy got %v, %v", answer, err)
+	}
+
+	for _, tt := range []struct {
+		method, url, secret string
+		status              int
+		text                string
+	}{
+		{"POST", api + "/usage", secret, 200, `"used":7`},
+		{"POST", api + "/take", "", 401, "token"},
+		{"GET", api + "/openapi.yaml", "", 200, "openapi: "},
+		{"GET", api + "/metrics", secret, 404, ""},
+		{"GET", operations + "/healthz", "", 200, "ok"},
+		{"GET", operations + "/readyz", "", 200, "ok"},
+		{"GET", operations + "/metrics", "", 200, `rule="edge/tenant"`},
+		{"GET", operations + "/admin/rules", secret, 200, "edge/tenant"},
+		{"GET", operations + "/admin/rules", "", 401, ""},
+	} {
+		r, _ := http.NewRequest(tt.method, tt.url, strings.NewReader(`{"rule": "edge/tenant", "key": "acme"}`))
+		r.Header.Set("Content-Type", "application/json")
+		r.Header.Set("Shoal-Token", tt.secret)
+		r.SetBasicAuth("alice", tt.secret)
+		w, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(w.Body)
+		w.Body.Close()
+		if w.StatusCode != tt.status || !strings.Contains(string(body), tt.text) {
+			t.Errorf("%s: %d %.200s", tt.url, w.StatusCode, body)
+		}
+	}
+	stop()
+	if err := <-ended; err != nil || strings.Contains(log.String(), secret) {
+		t.Errorf("%v\n%s", err, log)
+	}
+}
+
+func TestDefaultsAreLoopback(t *testing.T) {
+	o, err := parseOptions([]string{"-rules", "rules.yaml", "-no-token"}, io.Discard)
+	if err != nil || o.listen != "127.0.0.1:7480" || o.operations != "127.0.0.1:7481" || o.envoy != "" {
+		t.Errorf("%+v, %v", o, err)
+	}
+}
+
+func TestCommandLine(t *testing.T) {
+	good, bad := rulesOfTheDocs(t), write(t, "rules:\n  api: 10/fortnight\n")
+	for _, tt := range []struct {
+		args        []string
+		output, err string
+	}{
+		{[]string{"check", good}, "api: 100 per 1 minute\n", ""},
+		{[]string{"check", write(t, "rules: {exports: 2 concurrent}")}, "warning: only Go services", ""},
+		{[]string{"check", good, bad}, "api: ", "rules.yaml:2:"},
+		{[]string{"check", "missing.yaml"}, "", "missing.yaml"},
+		{[]string{"check"}, "", "write shoal check FILE"},
+		{nil, "Usage:", "invalid command line"},
+		{[]string{"chek", good}, "", `unknown argument "chek"`},
+		{[]string{"-hops", "0"}, "", "no rules; give -rules FILE\nSHOAL_API_TOKEN has 0 characters; set it to at least 16 random ones, or give -no-token\n-hops is 0"},
+		{[]string{"-no-token", "-rules", bad}, "", "rules.yaml:2:"},
+		{[]string{"-no-token", "-rules", good, "-listen", ""}, "", "-listen or -ops is empty"},
+		{[]string{"-no-token", "-rules", good, "-listen", "127.0.0.1:0", "-ops", "7481"}, "", "-ops: listen tcp"},
+	} {
+		out := new(output)
+		err := run(t.Context(), tt.args, out, out)
+		if (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) || !strings.Contains(out.String(), tt.output) {
+			t.Errorf("%v: %v\n%s", tt.args, err, out)
+		}
+	}
+}

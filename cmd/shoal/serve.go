@@ -1,0 +1,166 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"google.golang.org/grpc"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/contrib/prom"
+	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+const (
+	drainTime = 5 * time.Second  // for the requests that are under way at the end
+	leaveTime = 20 * time.Second // for handing the buckets to other replicas
+)
+
+// serve runs the sidecar until ctx ends or a server fails.
+func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
+	log := slog.New(slog.NewTextHandler(stderr, nil))
+	config, err := cluster.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	config.Log = log
+	file, err := rules.Open(o.rules, rules.Options{Log: log})
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	node, err := cluster.Start(ctx, config)
+	if err != nil {
+		return err
+	}
+	defer func() { // after the servers have stopped, so that the last charges are handed over, too
+		leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTime)
+		defer cancel()
+		err = errors.Join(err, node.Close(leave))
+	}()
+
+	servers, err := newServers(node, file, o, log)
+	if err != nil {
+		return err
+	}
+	return runServers(ctx, servers, log)
+}
+
+// server is an HTTP or gRPC server of the sidecar.
+type server struct {
+	flag, address string
+	serve         func(net.Listener) error
+	stop          func(context.Context)
+}
+
+func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logger) ([]server, error) {
+	apiOptions := httpapi.Options{Rule: file.Rule, Token: o.token, NoToken: o.noToken}
+	if o.hops > 1 {
+		apiOptions.Client = httpmw.TrustHops(o.hops)
+	}
+	api, err := httpapi.New(node, apiOptions)
+	if err != nil {
+		return nil, err
+	}
+	operations, err := operationsHandler(node, file, o.adminPassword, log)
+	if err != nil {
+		return nil, err
+	}
+	servers := []server{httpServer("listen", o.listen, api), httpServer("ops", o.operations, operations)}
+	if o.envoy == "" {
+		return servers, nil
+	}
+	service, err := envoyrls.New(node, envoyrls.Rules(file.Set), envoyrls.Options{})
+	if err != nil {
+		return nil, err
+	}
+	return append(servers, envoyServer(o.envoy, service)), nil
+}
+
+// operationsHandler serves health checks, metrics and, if there is a password, the admin page.
+func operationsHandler(node *cluster.Node, file *rules.File, password string, log *slog.Logger) (http.Handler, error) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		if !node.Ready() {
+			http.Error(w, "not in the cluster yet", http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(w, "ok")
+	})
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(prom.New(node), collectors.NewGoCollector())
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	if password == "" {
+		return mux, nil
+	}
+	page, err := admin.New(node, admin.Options{
+		Rules:     func() []*bucket.Rule { return slices.Collect(file.Set().All()) },
+		Authorize: admin.Password(password),
+		Log:       log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	mux.Handle("/admin/", http.StripPrefix("/admin", page))
+	return mux, nil
+}
+
+func httpServer(flag, address string, handler http.Handler) server {
+	s := &http.Server{Handler: handler, ReadTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
+	return server{flag, address, s.Serve, func(ctx context.Context) {
+		if s.Shutdown(ctx) != nil {
+			_ = s.Close()
+		}
+	}}
+}
+
+func envoyServer(address string, service *envoyrls.Service) server {
+	s := grpc.NewServer()
+	envoyrls.Register(s, service)
+	return server{"envoy", address, s.Serve, func(ctx context.Context) {
+		defer context.AfterFunc(ctx, s.Stop)()
+		s.GracefulStop()
+	}}
+}
+
+// runServers serves until ctx ends or a server fails, and then stops all servers.
+func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
+	defer func() {
+		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
+		defer cancel()
+		for _, s := range servers {
+			s.stop(drain)
+		}
+	}()
+	failed := make(chan error, len(servers))
+	for _, s := range servers {
+		listener, err := net.Listen("tcp", s.address)
+		if err != nil {
+			return fmt.Errorf("-%s: %w", s.flag, err)
+		}
+		log.Info("listening", s.flag, listener.Addr().String())
+		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(listener)) }()
+	}
+	select {
+	case <-ctx.Done():
+		return nil
+	case err := <-failed:
+		return err
+	}
+}

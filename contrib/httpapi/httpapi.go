@@ -1,0 +1,161 @@
+// Package httpapi lets other programs share the limits of a Go service over HTTP: proxies such as nginx,
+// Caddy and Traefik, and applications in any language.
+//
+//	api, err := httpapi.New(node, httpapi.Options{
+//		Rule:  file.Rule, // of a rules.File, or httpapi.Rules(rule1, rule2)
+//		Token: os.Getenv("LIMITS_TOKEN"),
+//	})
+//	...
+//	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
+//
+// Serve it on a port that isn't public. Whoever can call it can use up the tokens of any key.
+//
+//	ANY  /auth/{rule}                forward authentication for a proxy, by the client's address
+//	ANY  /auth/{rule}/header/{name}  the same, by the value of a header
+//	POST /take                       charge a key if it has the tokens
+//	POST /charge                     charge a cost that has already arisen
+//	POST /usage                      the state of each limit of a key
+//	GET  /openapi.yaml               the description of this API
+//
+// Rules come only from the server. An unknown rule is an error, and so is a concurrency limit, because
+// the handler never learns when a request ends. No error has a status of 2xx, so a mistake in a proxy's
+// configuration refuses requests instead of letting them pass. Errors are problem documents (RFC 9457).
+//
+// docs/proxies.md and docs/other-languages.md have configurations and examples.
+package httpapi
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	_ "embed"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+// TokenHeader is the header for Options.Token. It leaves Authorization to a proxy's client. Other
+// callers may send the token as "Authorization: Bearer".
+const TokenHeader = "Shoal-Token"
+
+const minTokenSize = 16
+
+// Options configures the handler. Rule is required, and either Token or NoToken.
+type Options struct {
+	// Rule returns the rule with a name, as the method Rule of a rules.File does. It is called for each
+	// request, and must be safe for concurrent use.
+	Rule func(name string) (rule *bucket.Rule, ok bool)
+	// Token is the secret that callers must send; see TokenHeader. It has at least 16 characters.
+	Token string
+	// NoToken lets everybody call the handler: for a port on loopback, or behind your own authentication.
+	NoToken bool
+	// Client returns the key for /auth/{rule}. Default: the last address in X-Forwarded-For, which the
+	// proxy must set. If a load balancer stands before the proxy, use httpmw.TrustHops(2).
+	Client httpmw.KeyFunc
+}
+
+// Rules returns a function for Options.Rule that has a fixed list of rules. It panics if two have one name.
+func Rules(rules ...*bucket.Rule) func(name string) (*bucket.Rule, bool) {
+	byName := map[string]*bucket.Rule{}
+	for _, rule := range rules {
+		if byName[rule.Name()] != nil {
+			panic(fmt.Sprintf("httpapi: two rules have the name %q", rule.Name()))
+		}
+		byName[rule.Name()] = rule
+	}
+	return func(name string) (*bucket.Rule, bool) {
+		rule, ok := byName[name]
+		return rule, ok
+	}
+}
+
+//go:embed openapi.yaml
+var openAPI string
+
+type api struct {
+	node    *cluster.Node
+	options Options
+	lastHop httpmw.KeyFunc
+}
+
+// New returns the handler, which is safe for concurrent use. The error names all invalid options.
+func New(node *cluster.Node, o Options) (http.Handler, error) {
+	if err := check(node, o); err != nil {
+		return nil, fmt.Errorf("httpapi: %w", err)
+	}
+	a := &api{node: node, options: o, lastHop: httpmw.TrustHops(1)}
+	mux := http.NewServeMux()
+	mux.Handle("/auth/{rule}", a.guard(a.auth))
+	mux.Handle("/auth/{rule}/header/{name}", a.guard(a.auth))
+	mux.Handle("POST /take", a.guard(a.take))
+	mux.Handle("POST /charge", a.guard(a.charge))
+	mux.Handle("POST /usage", a.guard(a.usage))
+	mux.HandleFunc("GET /openapi.yaml", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/yaml")
+		fmt.Fprint(w, openAPI)
+	})
+	return mux, nil
+}
+
+func check(node *cluster.Node, o Options) error {
+	var errs []error
+	if node == nil {
+		errs = append(errs, errors.New("the node is nil"))
+	}
+	if o.Rule == nil {
+		errs = append(errs, errors.New("the field Rule is nil; give the method Rule of a rules.File, or httpapi.Rules(...)"))
+	}
+	switch {
+	case o.NoToken && o.Token != "":
+		errs = append(errs, errors.New("both Token and NoToken are set; choose one"))
+	case !o.NoToken && len(o.Token) < minTokenSize:
+		errs = append(errs, fmt.Errorf("the field Token has %d characters; give at least %d random ones, or set NoToken", len(o.Token), minTokenSize))
+	case o.Token != strings.TrimSpace(o.Token):
+		errs = append(errs, errors.New("the field Token begins or ends with white space, which a header can't carry; remove it"))
+	}
+	return errors.Join(errs...)
+}
+
+// guard returns a handler that checks the token, calls f, and writes f's error.
+func (a *api) guard(f func(http.ResponseWriter, *http.Request) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		if !a.hasToken(r) {
+			w.Header().Set("WWW-Authenticate", `Bearer realm="Shoal"`)
+			writeError(w, &problem{http.StatusUnauthorized, TokenHeader, "the token is missing or wrong"})
+			return
+		}
+		if err := f(w, r); err != nil {
+			writeError(w, err)
+		}
+	})
+}
+
+func (a *api) hasToken(r *http.Request) bool {
+	if a.options.NoToken {
+		return true
+	}
+	token := r.Header.Get(TokenHeader)
+	scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if token == "" && strings.EqualFold(scheme, "Bearer") {
+		token = bearer
+	}
+	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(a.options.Token))
+	return subtle.ConstantTimeCompare(got[:], want[:]) == 1
+}
+
+// rule returns the rule with a name as it is in force, if this API can apply it.
+func (a *api) rule(name string) (*bucket.Rule, error) {
+	rule, ok := a.options.Rule(name)
+	if !ok || rule == nil {
+		return nil, &problem{http.StatusNotFound, "rule", fmt.Sprintf("the server has no rule %.100q", name)}
+	}
+	if _, concurrent := rule.Concurrent(); concurrent {
+		return nil, &problem{http.StatusUnprocessableEntity, "rule", "it limits concurrency, but this API never learns when a request ends; use a rate"}
+	}
+	return a.node.InForce(rule), nil
+}

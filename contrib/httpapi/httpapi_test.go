@@ -1,0 +1,257 @@
+package httpapi_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+const token = "a token for this test only"
+
+// server is the handler on a standalone node.
+type server struct {
+	*testing.T
+	http.Handler
+	node *cluster.Node
+	rule func(string) (*bucket.Rule, bool)
+}
+
+func newServer(t *testing.T) *server {
+	node, err := cluster.Start(t.Context(), cluster.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = node.Close(context.Background()) })
+	rule := httpapi.Rules(
+		bucket.MustRule("api", "2/minute fixed; policy deny"), bucket.MustRule("edge/user", "2/minute"), bucket.MustRule("closed", "0/minute"),
+		bucket.MustRule("quota", "100/minute fixed; 1000/day fixed; penalty 5/hour"), bucket.MustRule("queue", "1/second leaky burst 5"),
+		bucket.MustRule("exports", "1 concurrent"), bucket.MustRule("log", "5/minute log"), bucket.MustRule("trial", "1/minute; mode shadow"),
+	)
+	handler, err := httpapi.New(node, httpapi.Options{Rule: rule, Token: token})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &server{t, handler, node, rule}
+}
+
+func simulate(t *testing.T, f func(s *server)) {
+	synctest.Test(t, func(t *testing.T) { f(newServer(t)) })
+}
+
+// post sends a request with the token. headers are pairs of a name and a value.
+func (s *server) post(path, body string, headers ...string) *httptest.ResponseRecorder {
+	r := httptest.NewRequest("POST", path, strings.NewReader(body))
+	r.Header.Set("Content-Type", "application/json; charset=utf-8")
+	r.Header.Set(httpapi.TokenHeader, token)
+	for i := 0; i < len(headers); i += 2 {
+		r.Header.Set(headers[i], headers[i+1])
+	}
+	w := httptest.NewRecorder()
+	s.ServeHTTP(w, r)
+	return w
+}
+
+func (s *server) expect(w *httptest.ResponseRecorder, status int, text string) {
+	s.Helper()
+	if w.Code != status || !strings.Contains(w.Body.String(), text) {
+		s.Errorf("got %d %s, want %d with %s", w.Code, w.Body, status, text)
+	}
+}
+
+func TestTake(t *testing.T) {
+	simulate(t, func(s *server) {
+		s.expect(s.post("/take", `{"rule": "api", "key": "a", "cost": 0}`), 200, `"remaining":2`)
+		s.expect(s.post("/take", `{"rule": "api", "key": "a", "cost": 2}`), 200, `"remaining":0`)
+		time.Sleep(time.Second + time.Microsecond)
+		w := s.post("/take", `{"rule": "api", "key": "a"}`)
+		s.expect(w, 429, `"allowed":false,"reason":"limit","limit":"2 per 1 minute fixed","remaining":0,"retry_after":59,`)
+		if got := w.Header().Get("Retry-After"); got != "59" {
+			t.Errorf("Retry-After: %s", got)
+		}
+		s.expect(s.post("/take", `{"rule": "api", "key": "b", "cost": 3}`), 429, `"retry_after":null`)
+		s.expect(s.post("/take", `{"rule": "queue", "key": "a"}`), 200, `"delay":0,`)
+		s.expect(s.post("/take", `{"rule": "queue", "key": "a"}`), 200, `"delay":1,`)
+		_ = s.node.Close(t.Context())
+		s.expect(s.post("/take", `{"rule": "api", "key": "c"}`), 503, `"reason":"failure policy"`)
+		s.expect(s.post("/charge", `{"rule": "api", "key": "c", "cost": 1}`), 503, "closed")
+		s.expect(s.post("/auth/api", "", "X-Forwarded-For", "203.0.113.7"), 503, "failure policy")
+	})
+}
+
+func TestChargeAndUsage(t *testing.T) {
+	simulate(t, func(s *server) {
+		s.expect(s.post("/charge", `{"rule": "quota", "key": "a", "cost": 250}`), 200, `"remaining":0`)
+		s.expect(s.post("/take", `{"rule": "quota", "key": "a"}`), 429, `"retry_after":120,`)
+		rule, _ := s.rule("quota")
+		if err := s.node.Block(t.Context(), rule, "a", time.Hour); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 { // looking changes nothing
+			s.expect(s.post("/usage", `{"rule": "quota", "key": "a"}`), 200, `{"limits":[`+
+				`{"limit":"100 per 1 minute fixed","capacity":100,"used":250,"remaining":0,"debt":150,"reset_after":180},`+
+				`{"limit":"1000 per 1 day fixed","capacity":1000,"used":250,"remaining":750,"debt":0,"reset_after":86400}],"penalties":[`+
+				`{"limit":"5 per 1 hour","capacity":5,"used":1,"remaining":4,"debt":0,"reset_after":720}],"blocked_for":3600,`)
+		}
+		s.expect(s.post("/usage", `{"rule": "api", "key": "a"}`), 200, `"penalties":[]`)
+	})
+}
+
+// A proxy, another language and a Go handler spell a key alike.
+func TestAllWaysShareABucket(t *testing.T) {
+	for _, addresses := range [][3]string{
+		{"203.0.113.7", "::ffff:203.0.113.7", "203.0.113.7:1"},
+		{"2001:db8::1", "2001:DB8:0::2", "[2001:db8::3]:1"},
+	} {
+		simulate(t, func(s *server) {
+			s.expect(s.post("/auth/api", "", "X-Forwarded-For", "198.51.100.1, "+addresses[0]), 204, "")
+			s.expect(s.post("/take", fmt.Sprintf(`{"rule": "api", "address": %q}`, addresses[1])), 200, `"remaining":0`)
+			rule, _ := s.rule("api")
+			r := httptest.NewRequest("GET", "/", nil)
+			r.RemoteAddr = addresses[2]
+			if httpmw.New(s.node, httpmw.ClientIP()).Rule(rule).Allow(httptest.NewRecorder(), r) {
+				t.Errorf("%v have several buckets", addresses)
+			}
+		})
+	}
+	simulate(t, func(s *server) {
+		s.expect(s.post("/auth/edge%2Fuser/header/x-user", "", "X-User", "alice"), 204, "")
+		s.expect(s.post("/take", `{"rule": "edge/user", "key": "alice"}`), 200, `"remaining":0`)
+	})
+}
+
+// Nothing that a proxy passes on from its client turns a denial into a status of 2xx.
+func TestClientCannotOpenTheDoor(t *testing.T) {
+	simulate(t, func(s *server) {
+		ask := func(query string, headers ...string) *httptest.ResponseRecorder {
+			return s.post("/auth/api"+query, `{"key": "other"}`, append([]string{"X-Forwarded-For", "203.0.113.7"}, headers...)...)
+		}
+		ask("")
+		ask("")
+		for _, w := range []*httptest.ResponseRecorder{
+			ask("?rule=trial&key=other&cost=0"),
+			ask("", "Content-Type", "application/grpc"),
+			ask("", "Content-Type", "application/grpc-web+proto"),
+			ask("", "Content-Type", "application/connect+json", "Connect-Protocol-Version", "1"),
+			ask("", "X-Forwarded-For", "198.51.100.1, 203.0.113.7"),
+			ask("", "X-Real-IP", "198.51.100.1", "Forwarded", "for=198.51.100.1"),
+			ask("", "Authorization", "Bearer of the client"),
+		} {
+			if w.Code != 429 || w.Header().Get("Retry-After") != "60" {
+				t.Errorf("%d %v", w.Code, w.Header())
+			}
+		}
+	})
+}
+
+func TestAuthInQueuesAndTrials(t *testing.T) {
+	simulate(t, func(s *server) {
+		began := time.Now()
+		for range 3 {
+			s.expect(s.post("/auth/queue", "", "X-Forwarded-For", "203.0.113.7"), 204, "")
+			s.expect(s.post("/auth/trial", "", "X-Forwarded-For", "203.0.113.7"), 204, "")
+			s.expect(s.post("/auth/trial/header/X-User", ""), 204, "")
+		}
+		if took := time.Since(began); took != 2*time.Second {
+			t.Errorf("three turns took %v", took)
+		}
+		s.expect(s.post("/auth/closed", "", "X-Forwarded-For", "203.0.113.7"), 429, "")
+	})
+}
+
+// Bad input gets a 4xx that names the field, and charges nothing.
+func TestBadInput(t *testing.T) {
+	const good = `{"rule": "api", "key": "a"}`
+	with := func(fields string) string { return `{"rule": "api", "key": "a", ` + fields + `}` }
+	simulate(t, func(s *server) {
+		for _, tt := range []struct {
+			path, body string
+			headers    []string
+			status     int
+			field      string
+		}{
+			{"/take", good, []string{"Shoal-Token", ""}, 401, "Shoal-Token"},
+			{"/usage", good, []string{"Shoal-Token", token + "x"}, 401, "Shoal-Token"},
+			{"/auth/api", "", []string{"Shoal-Token", "", "Authorization", "Basic " + token}, 401, "Shoal-Token"},
+			{"/take", good, []string{"Content-Type", "text/plain"}, 415, "Content-Type"},
+			{"/take", "", nil, 400, "body"},
+			{"/take", "[]", nil, 400, "body"},
+			{"/take", good + good, nil, 400, "body"},
+			{"/take", "{\"rule\": \"api\", \"key\": \"\xff\"}", nil, 400, "body"},
+			{"/take", good + strings.Repeat(" ", 8<<10), nil, 413, "body"},
+			{"/take", "null", nil, 400, "rule"},
+			{"/take", `{"rule": "apu", "key": "a"}`, nil, 404, "rule"},
+			{"/take", `{"rule": "exports", "key": "a"}`, nil, 422, "rule"},
+			{"/charge", `{"rule": "log", "key": "a", "cost": 1}`, nil, 422, "rule"},
+			{"/take", `{"rule": "api"}`, nil, 400, "key"},
+			{"/take", `{"rule": "api", "key": null}`, nil, 400, "key"},
+			{"/take", `{"rule": "api", "key": 7}`, nil, 400, "key"},
+			{"/take", `{"rule": "api", "key": "` + strings.Repeat("x", 1025) + `"}`, nil, 400, "key"},
+			{"/take", `{"rule": "api", "address": "10.0.0.1:80"}`, nil, 400, "address"},
+			{"/take", with(`"address": "10.0.0.1"`), nil, 400, "address"},
+			{"/take", with(`"limit": "1000/second"`), nil, 400, "limit"},
+			{"/take", with(`"Cost": 0`), nil, 400, "Cost"},
+			{"/take", with(`"cost": null`), nil, 400, "cost"},
+			{"/take", with(`"cost": 0.5`), nil, 400, "cost"},
+			{"/take", with(`"cost": "1"`), nil, 400, "cost"},
+			{"/charge", with(`"cost": -5`), nil, 400, "cost"},
+			{"/charge", with(`"cost": 9223372036854775807`), nil, 400, "cost"},
+			{"/charge", good, nil, 400, "cost"},
+			{"/usage", with(`"cost": 1`), nil, 400, "cost"},
+			{"/auth/apu", "", []string{"X-Forwarded-For", "203.0.113.7"}, 404, "rule"},
+			{"/auth/exports", "", []string{"X-Forwarded-For", "203.0.113.7"}, 422, "rule"},
+			{"/auth/api", "", nil, 400, "X-Forwarded-For"},
+			{"/auth/api/header/X-User", "", nil, 400, "X-User"},
+			{"/auth/api/header/X%20User", "", nil, 404, "name"},
+		} {
+			w := s.post(tt.path, tt.body, tt.headers...)
+			var problem struct{ Field, Detail string }
+			_ = json.Unmarshal(w.Body.Bytes(), &problem)
+			if w.Code != tt.status || problem.Field != tt.field || !strings.HasPrefix(problem.Detail, tt.field+": ") {
+				t.Errorf("%s %.60s %v: %d %s", tt.path, tt.body, tt.headers, w.Code, w.Body)
+			}
+		}
+		s.expect(s.post("/usage", good, "Shoal-Token", "", "Authorization", "Bearer "+token), 200, `"used":0`)
+	})
+}
+
+func TestInvalidOptions(t *testing.T) {
+	s := newServer(t)
+	for want, o := range map[string]httpapi.Options{
+		"the field Rule is nil":  {NoToken: true},
+		"Token has 0 characters": {Rule: s.rule},
+		"Token has 6 characters": {Rule: s.rule, Token: "secret"},
+		"both Token and NoToken": {Rule: s.rule, Token: token, NoToken: true},
+		"ends with white space":  {Rule: s.rule, Token: token + "\n"},
+	} {
+		if _, err := httpapi.New(s.node, o); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+}
+
+// Whatever a body has, the answer is JSON, and no server error.
+func FuzzBody(f *testing.F) {
+	f.Add(`{"rule": "quota", "key": "a", "cost": 9007199254740991}`)
+	f.Add(`{"rule": "queue", "address": "fe80::1%eth0"}`)
+	f.Add(`{"rule": "closed", "address": "::", "cost": 1}`)
+	f.Fuzz(func(t *testing.T, body string) {
+		simulate(t, func(s *server) {
+			for _, path := range []string{"/take", "/charge", "/usage", "/take"} {
+				if w := s.post(path, body); w.Code >= 500 || !json.Valid(w.Body.Bytes()) {
+					s.Errorf("%s %q: %d %s", path, body, w.Code, w.Body)
+				}
+			}
+		})
+	})
+}

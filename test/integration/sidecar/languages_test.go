@@ -1,0 +1,115 @@
+//go:build programs
+
+package sidecar
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+const token = "a token for this test only"
+
+// service is a Go replica with a limited page and the JSON API.
+type service struct {
+	gossip, address string
+	node            *cluster.Node
+	server          *http.Server
+}
+
+func (s *service) start(t *testing.T, seeds []string) {
+	t.Helper()
+	rule := bucket.MustRule("api", limit)
+	s.node = startNode(t, s.gossip, seeds...)
+	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(rule), Token: token})
+	must(t, err)
+	mux := http.NewServeMux()
+	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
+	mux.Handle("/", httpmw.New(s.node, httpmw.ClientIP()).Rule(rule).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	listener, err := net.Listen("tcp", s.address)
+	must(t, err)
+	server := &http.Server{Handler: mux}
+	go server.Serve(listener)
+	t.Cleanup(func() { server.Close() })
+	s.server = server
+}
+
+func (s *service) env() []string {
+	return []string{"SHOAL_URL=http://" + s.address + "/shoal", "SHOAL_API_TOKEN=" + token}
+}
+
+func startFlask(t *testing.T, env []string) (address string) {
+	dir, address := t.TempDir(), freeAddress(t)
+	write(t, dir, "app.py", snippet(t, "other-languages.md", "python"))
+	start(t, dir, env, "gunicorn", "--workers", "2", "--bind", address, "app:app")
+	awaitPort(t, address)
+	return address
+}
+
+func startExpress(t *testing.T, env []string) (address string) {
+	dir := t.TempDir()
+	must(t, os.CopyFS(dir, os.DirFS("testdata/express")))
+	install := exec.Command("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
+	install.Dir = dir
+	if output, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	address = freeAddress(t)
+	_, port, _ := net.SplitHostPort(address)
+	start(t, dir, append(env, "PORT="+port), "node", write(t, dir, "app.mjs", snippet(t, "other-languages.md", "js")))
+	awaitPort(t, address)
+	return address
+}
+
+// Flask under gunicorn, Express and three Go replicas share one limit, which survives a rolling restart.
+func TestLanguagesShareALimit(t *testing.T) {
+	var services []*service
+	var seeds []string
+	for range 3 {
+		s := &service{gossip: freeAddress(t), address: freeAddress(t)}
+		services, seeds = append(services, s), append(seeds, s.gossip)
+	}
+	awaitCluster := func() {
+		for _, s := range services {
+			await(t, "a cluster of three", func() bool { return s.node.Ready() && len(s.node.Members()) == 3 })
+		}
+	}
+	for _, s := range services {
+		s.start(t, seeds)
+	}
+	awaitCluster()
+	addresses := []string{startFlask(t, services[0].env()), startExpress(t, services[1].env()), services[2].address}
+
+	sent := 0
+	sendRequests := func(n int) {
+		t.Helper()
+		for range n {
+			address := addresses[sent%len(addresses)]
+			sent++
+			status, header := send(t, "GET", "http://"+address+"/", "203.0.113.7")
+			switch {
+			case sent <= 10 && status != http.StatusOK:
+				t.Errorf("request %d to %s: status %d, want 200", sent, address, status)
+			case sent > 10 && (status != http.StatusTooManyRequests || header.Get("Retry-After") == ""):
+				t.Errorf("request %d to %s: status %d with %v, want 429 with Retry-After", sent, address, status, header)
+			}
+		}
+	}
+	sendRequests(3)
+	for _, s := range services {
+		must(t, s.server.Shutdown(context.Background()))
+		must(t, s.node.Close(context.Background()))
+		s.start(t, seeds)
+		awaitCluster()
+		sendRequests(2)
+	}
+	sendRequests(31)
+}

@@ -1,0 +1,71 @@
+package sidecar
+
+import (
+	"context"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/getkin/kin-openapi/openapi3"
+	"github.com/getkin/kin-openapi/openapi3filter"
+	"github.com/getkin/kin-openapi/routers/legacy"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/httpapi"
+)
+
+// The OpenAPI file is valid, and describes each field of the real answers.
+func TestOpenAPI(t *testing.T) {
+	node, err := cluster.Start(t.Context(), cluster.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close(context.Background())
+	api, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(bucket.MustRule("api", "3/day; penalty 9/day")), NoToken: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := httptest.NewRecorder()
+	api.ServeHTTP(file, httptest.NewRequest("GET", "/openapi.yaml", nil))
+	doc, err := openapi3.NewLoader().LoadFromData(file.Body.Bytes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, schema := range doc.Components.Schemas {
+		schema.Value.WithoutAdditionalProperties() // the file allows them for later versions
+	}
+	router, err := legacy.NewRouter(doc) // validates the file
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		method, path, body string
+		status             int
+	}{
+		{"POST", "/take", `{"rule": "api", "key": "a"}`, 200},
+		{"POST", "/take", `{"rule": "api", "address": "::1", "cost": 4}`, 429},
+		{"POST", "/take", `{"rule": "apu", "key": "a"}`, 404},
+		{"POST", "/charge", `{"rule": "api", "key": "a", "cost": 9}`, 200},
+		{"POST", "/usage", `{"rule": "api", "key": "a"}`, 200},
+		{"GET", "/auth/api", "", 204},
+		{"GET", "/auth/api/header/X-User", "", 429},
+	} {
+		r, w := httptest.NewRequest(tt.method, tt.path, strings.NewReader(tt.body)), httptest.NewRecorder()
+		r.Header = map[string][]string{"Content-Type": {"application/json"}, "X-Forwarded-For": {"203.0.113.7"}, "X-User": {"a"}}
+		route, parameters, err := router.FindRoute(r)
+		if err != nil {
+			t.Fatal(tt.path, err)
+		}
+		request := &openapi3filter.RequestValidationInput{Request: r, Route: route, PathParams: parameters,
+			Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}}
+		if err := openapi3filter.ValidateRequest(t.Context(), request); err != nil {
+			t.Errorf("%s %s: %v", tt.path, tt.body, err)
+		}
+		api.ServeHTTP(w, r)
+		response := &openapi3filter.ResponseValidationInput{RequestValidationInput: request, Status: w.Code, Header: w.Header(), Body: w.Result().Body}
+		if err := openapi3filter.ValidateResponse(t.Context(), response); err != nil || w.Code != tt.status {
+			t.Errorf("%s %s: status %d: %v", tt.path, tt.body, w.Code, err)
+		}
+	}
+}
