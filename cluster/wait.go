@@ -115,14 +115,12 @@ func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, v
 
 // isBlocked asks the owner or the standby. If both are silent, the answer is no.
 func (n *Node) isBlocked(ctx context.Context, rule *bucket.Rule, key string) (blocked bool, err error) {
-	defer n.recoverChange(&err)
 	rule = n.InForce(rule)
-	q := n.newQuestion(store.Request{Op: store.Inspect, Rule: opaque.Rule(rule).Compiled, Digest: n.digest(rule, key)}, n.now())
-	a := q.askOthers(ctx)
-	if a.result == abandoned {
-		return false, ctx.Err()
+	v, err := n.inspect(ctx, store.Request{Op: store.Inspect, Rule: opaque.Rule(rule).Compiled, Digest: n.digest(rule, key)})
+	if errors.Is(err, ErrNoOwner) {
+		return false, nil
 	}
-	return a.verdict.Usage().Blocked > 0, nil
+	return v.Usage().Blocked > 0, err
 }
 
 // cancelTurn gives a turn back. If that fails, the turn stays unused, which is safe.

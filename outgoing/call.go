@@ -94,7 +94,7 @@ func (c *call) charge(ctx context.Context) error {
 }
 
 func waitError(d bucket.Decision, err error) error {
-	return &WaitError{RetryAfter: d.RetryAfter, Err: err}
+	return &WaitError{Paused: d.Reason == bucket.ByBlock, RetryAfter: d.RetryAfter, Err: err}
 }
 
 // pauseLeft returns the rest of the pause that this process knows of without asking the Limiter.

@@ -281,7 +281,7 @@ func TestOnlySafeRequestsAreResent(t *testing.T) {
 // No caller hangs in a long pause: the first gets the refusal, and the others hear of the pause.
 func TestLongPause(t *testing.T) {
 	for _, pause := range []time.Duration{2 * time.Minute, 50 * time.Minute, 24 * time.Hour} {
-		for _, losesBlocks := range []bool{true} {
+		for _, losesBlocks := range []bool{false, true} {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				p := &provider{answers: []http.Response{answer(429, "Retry-After", fmt.Sprint(pause.Seconds())), fine}, began: time.Now()}
 				newClient := func(l outgoing.Limiter) *http.Client {
