@@ -25,7 +25,8 @@ type proxy struct {
 
 var proxies = []proxy{
 	{"nginx", "nginx", func(t *testing.T, dir, snippet, _ string) []string {
-		config := "daemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\n"
+		// Only root can choose a user, and nginx then insists on one that exists.
+		config := "user root;\ndaemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\n"
 		for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 			config += kind + "_temp_path " + dir + ";\n"
 		}
