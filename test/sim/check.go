@@ -102,6 +102,7 @@ func checkOver(t *trial) {
 	if !isQuota {
 		bound, _ = loadtest.BoundOf(limit) // fails only for a calendar
 	}
+	bound.Burst += t.overBySlack()
 	checker := loadtest.NewChecker([]loadtest.Bound{bound}, 1)
 	var over []*call
 	for _, c := range t.calls {
@@ -135,11 +136,16 @@ func checkBlock(t *trial) {
 		}
 	}
 	var over []*call
+	var bySlack int64
 	for _, c := range t.calls {
 		if c.method == preparation || !c.passed() {
 			continue
 		}
 		isFreePass := c.Degraded && t.rule.FailurePolicy() == bucket.Allow
+		if c.BySlack && bySlack < t.overBySlack() {
+			bySlack++
+			continue
+		}
 		if !isFreePass || !t.exposures.at(c.sent-afterTime, c.returned) {
 			over = append(over, c)
 		}
@@ -162,7 +168,8 @@ func (t *trial) hasBlockInReach() bool {
 }
 
 func (t *trial) forgettable() int64 {
-	return t.exposures.sum(func(x *exposure) int64 { return x.forgotten })
+	byFaults := t.exposures.sum(func(x *exposure) int64 { return x.forgotten })
+	return promise.Sum(byFaults, promise.Slack.Forgotten(t.slackFacts()))
 }
 
 // checkCharges compares the tokens that the key has lost with the calls. No token may have come back.
@@ -197,7 +204,8 @@ func (t *trial) expectedCharges() (least, most int64) {
 		case c.isDoubtful(), c.method == "TakeAll" && mayIgnoreRefunds:
 			most += c.tokens
 		}
-		if mayRepeat && (c.isDoubtful() || isSlow) {
+		isReportedInFault := c.BySlack && t.exposures.at(c.sent, c.returned+reportTime)
+		if mayRepeat && (c.isDoubtful() || isSlow || isReportedInFault) {
 			most += max(c.tokens, 0)
 		}
 	}

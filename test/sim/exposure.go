@@ -113,7 +113,7 @@ func (r *round) expose(k *key, e *episode) *exposure {
 // allowFault adds the bounds of one fault that touched the key.
 func (r *round) allowFault(x *exposure, k *key, e *episode, f *fault, situation promise.Situation) {
 	// An earlier fault may have held the copies back since its beginning.
-	uncopiedSince := x.from - CopyTime
+	uncopiedSince := x.from - k.uncopiedTime()
 	facts := r.facts(k, f.began, e)
 	switch situation {
 	case promise.SilentOwner:

@@ -90,6 +90,28 @@ var workloads = []workload{
 		lower:  func(limits string) string { return strings.Replace(limits, "200", "4", 1) },
 		checks: []func(*trial){checkLowerLimit},
 	},
+
+	// Rules with slack; see slack.go.
+	{
+		name: "popular with slack", limits: []string{"5/second burst 12; slack 6", "12/year fixed; slack 6"}, keys: 1,
+		clients: mostReplicas, every: time.Second / 25, ask: takeOne, checks: []func(*trial){checkOver},
+	},
+	{ // "calm" with the slack on top of the burst
+		name: "calm with slack", limits: []string{"8/second burst 16; slack 8"}, keys: 1,
+		clients: 2, every: time.Second / 4, ask: askWithinLimit,
+	},
+	{
+		name: "blocked with slack", limits: []string{"100/year; slack 6"}, keys: 1, prepare: block,
+		clients: mostReplicas, every: time.Second / 10, ask: takeOne, checks: []func(*trial){checkBlock},
+	},
+	{
+		name: "counted with slack", limits: []string{"1000/year; slack 12", "1000/year sliding; slack 12"}, keys: 1, prepare: use(20),
+		clients: 3, every: time.Second / 5, ask: takeOne, checks: []func(*trial){checkCharges},
+	},
+	{
+		name: "settled with slack", limits: []string{"1000/year fixed; slack 24"}, keys: 2, prepare: use(20),
+		clients: 2, every: time.Second / 3, ask: takeAndSettle, checks: []func(*trial){checkCharges},
+	},
 }
 
 // use returns a preparation that charges tokens.
