@@ -524,11 +524,11 @@ type PartitionMessage struct {
 	Strays        []*Stray               `protobuf:"bytes,9,rep,name=strays,proto3" json:"strays,omitempty"`                             // CONSENT, SEND_REPORTS
 	Answers       []byte                 `protobuf:"bytes,10,opt,name=answers,proto3" json:"answers,omitempty"`                          // TRANSFER: RememberedAnswers
 	Slots         []byte                 `protobuf:"bytes,11,opt,name=slots,proto3" json:"slots,omitempty"`                              // TRANSFER, CONSENT: SlotUsages
-	LastResort    bool                   `protobuf:"varint,12,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"` // TRANSFER: take it even without room for all buckets
+	LastResort    bool                   `protobuf:"varint,12,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"` // TRANSFER: take it even without room; SEND_REPORTS: keep the strays
 	NoRoom        bool                   `protobuf:"varint,13,opt,name=no_room,json=noRoom,proto3" json:"no_room,omitempty"`             // REJECTED: the buckets didn't fit
 	HadOwner      bool                   `protobuf:"varint,14,opt,name=had_owner,json=hadOwner,proto3" json:"had_owner,omitempty"`       // CONSENT: the sender knows of an earlier owner
 	Leaving       bool                   `protobuf:"varint,15,opt,name=leaving,proto3" json:"leaving,omitempty"`                         // SEND_REPORTS: the sender is leaving
-	Safe          bool                   `protobuf:"varint,16,opt,name=safe,proto3" json:"safe,omitempty"`                               // REPORTS_CHARGED: the partition no longer depends on the receiver
+	Safe          bool                   `protobuf:"varint,16,opt,name=safe,proto3" json:"safe,omitempty"`                               // REPORTS_CHARGED, NOT_OWNER: the partition no longer depends on the receiver
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

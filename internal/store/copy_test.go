@@ -105,7 +105,6 @@ func TestMerge(t *testing.T) {
 			for i, n := range charged {
 				ask(t, sides[i], store.Request{Rule: rule, Digest: digest("alice"), Op: store.Settle, Tokens: n}, 0)
 			}
-			copyChanges(t, sides[0], newStore(0), 0)
 			partition := digest("alice").Partition()
 			if err := sides[0].Merge(partition, sides[1].AppendCopy(nil, partition, 0), false, 0, 0); err != nil {
 				t.Fatal(err)
@@ -113,10 +112,6 @@ func TestMerge(t *testing.T) {
 			want := max(0, 10-max(charged[0], charged[1]))
 			if n := left(t, sides[0], rule, "alice", 0); n != want {
 				t.Errorf("%s, %v tokens charged: %d left, want %d", name, charged, n, want)
-			}
-			standby := newStore(0)
-			if copyChanges(t, sides[0], standby, 0); charged[1] > charged[0] && left(t, standby, rule, "alice", 0) != want {
-				t.Errorf("%s, %v tokens charged: the standby doesn't hear of the merge", name, charged)
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/reports"
 )
 
@@ -14,7 +15,8 @@ import (
 //	reportsCharged  the number of the last charged report, the owner's history, and whether the
 //	                partition would survive the owner's crash
 //
-// The history tells the replica whether its copy and its strays are still needed.
+// The history tells the replica whether its copy and its strays are still needed. A leaver that can't
+// reach the owner deposits them with another member instead, as strays.
 
 // custody says why a replica must keep the buckets of a partition that it doesn't own.
 type custody struct {
@@ -35,6 +37,9 @@ const (
 	// ownerNewsTime is how long a replica waits for news of an owner before it asks for it. Such news
 	// tell a loss from a first start.
 	ownerNewsTime = 500 * time.Millisecond
+	// depositTime is how long a leaver waits for a silent owner. Until then its copy can still decide
+	// requests, and gossip has usually found out whether the owner has crashed.
+	depositTime = 3 * time.Second
 	// reportTime is how long a replica keeps an acknowledged report. By then the standby has a
 	// copy with the charges.
 	reportTime = 2 * callTime
@@ -45,6 +50,26 @@ func (o *Ownership) needsConfirmation(p *partition) bool {
 	isHolder := !slices.Contains(o.members.AskOnly, o.Self)
 	needsNews := isHolder && !p.hadOwner
 	return p.custody.state != confirmed || len(p.strays) > 0 || needsNews
+}
+
+// custodian returns the replica that should get what this replica has of a partition.
+func (o *Ownership) custodian(i int, now int64) replica.Incarnation {
+	p, owner := &o.partitions[i], o.Owner(i)
+	hasWaited := o.members.Leaving && time.Duration(now-p.timing.askingSince) >= depositTime
+	if !hasWaited || p.notes.IsWaiting() { // only the owner can charge reports
+		return owner
+	}
+	if o.failing[owner] || o.isSilent(owner, now, longSilence) {
+		return pick(i, o.substitutes(i, now))
+	}
+	return owner
+}
+
+// fillDeposit makes m a message for a member that isn't the owner.
+func (p *partition) fillDeposit(m *message, b buckets) {
+	p.keepUnlessIn(nil, b)
+	m.Message, m.strays = handoff.Message{Kind: sendReports}, p.strays
+	m.isLeaving, m.isLastResort = true, true
 }
 
 // fillReports makes m a message for the owner.
@@ -64,6 +89,10 @@ func (o *Ownership) fillReports(m *message, p *partition, now int64) {
 func (o *Ownership) receiveReports(p *partition, m *message, b buckets) (answer message) {
 	if !p.isOwned() {
 		answer.Kind = notOwner
+		if m.isLastResort && !o.members.Leaving {
+			p.keepStrays(m.strays...)
+			answer.isSafe = true
+		}
 		return answer
 	}
 	p.keepStrays(m.strays...)

@@ -300,6 +300,9 @@ func TestSplit(t *testing.T) {
 		if left := g.left(twentyPerDay, "k"); left != 7 {
 			t.Errorf("%d tokens left, want 7", left)
 		}
+		if used := usedOf(g.standby("k"), "k"); used != 13 {
+			t.Errorf("%d tokens are charged in the copy, want 13", used)
+		}
 		if merged := a.Metrics().Merged + b.Metrics().Merged; merged != 4096 {
 			t.Errorf("%d partitions merged", merged)
 		}
@@ -320,7 +323,7 @@ func TestLeaveWithBlockedMember(t *testing.T) {
 		time.Sleep(time.Second)
 		start := time.Now()
 		g.leave(g.all[0])
-		if took := time.Since(start); took > time.Second {
+		if took := time.Since(start); took > depositTime+time.Second {
 			t.Errorf("leaving takes %v", took)
 		}
 		for _, m := range g.all[1:3] {

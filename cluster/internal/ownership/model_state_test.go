@@ -15,7 +15,8 @@ import (
 )
 
 // The model_ files are an explicit-state checker. The checker runs the rules of type partition
-// for three replicas and one key, in every order of events. A bucket is a plain number of
+// for three replicas and one key, in every order of events or a sample of them. Routing and
+// scheduling are modeled, not run. A bucket is a plain number of
 // tokens. The build tag is there because the race detector takes ten times as long.
 
 const (

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-var modelStates = flag.Int("ownership.states", 5_000, "the number of states to search in each scenario")
+var modelStates = flag.Int("ownership.states", 5_000, "the number of states in the sample of each large scenario")
 
 // scenario says what may happen.
 type scenario struct {
@@ -56,15 +56,43 @@ var scenarios = []scenario{
 	{name: "split", burst: 1, kinds: []kind{take, take, take}, moves: []move{split}},
 }
 
-// TestEveryOrder searches all that can happen in each scenario.
+// smallScenarios have so few states that every run searches all of them.
+var smallScenarios = []scenario{
+	{name: "two requests", burst: 1, kinds: []kind{take, take}},
+	{name: "one link cut", burst: 1, kinds: []kind{take, take}, cut: true},
+	{name: "silent", burst: 1, kinds: []kind{take}, silent: true},
+	{name: "leave", burst: 1, kinds: []kind{take}, moves: []move{leave}},
+	{name: "crash", burst: 1, kinds: []kind{take}, moves: []move{crash}},
+	{name: "refund", burst: 1, kinds: []kind{take, refund}},
+}
+
+// TestEveryOrder searches all that can happen in each small scenario.
 func TestEveryOrder(t *testing.T) {
+	const enough = 20_000
+	for i := range smallScenarios {
+		t.Run(smallScenarios[i].name, func(t *testing.T) {
+			r := smallScenarios[i].search(enough)
+			if r.err != nil {
+				t.Fatal(r)
+			}
+			if r.states >= enough {
+				t.Fatalf("the search isn't complete after %d states", r.states)
+			}
+			t.Logf("complete, with %d states", r.states)
+		})
+	}
+}
+
+// TestSampleOfOrders searches only the first states of each large scenario, breadth first. The nightly
+// run takes a larger sample.
+func TestSampleOfOrders(t *testing.T) {
 	for i := range scenarios {
 		t.Run(scenarios[i].name, func(t *testing.T) {
 			r := scenarios[i].search(*modelStates)
 			if r.err != nil {
 				t.Fatal(r)
 			}
-			t.Logf("%d states, complete: %v", r.states, r.states < *modelStates)
+			t.Logf("a sample of %d states", r.states)
 		})
 	}
 }

@@ -157,6 +157,11 @@ func (p *partition) viewChanged(v *replica.View, now int64) {
 	p.handoff.ViewChanged(v)
 	p.standby.isPlanned = false
 	p.room = room{declined: p.room.declined}
+	for i := range p.strays {
+		if v.HasDeparted(p.strays[i].holder) {
+			p.strays[i].holder = 0
+		}
+	}
 	p.timing.claim = 0
 	p.timing.startAsking(now)
 	switch {

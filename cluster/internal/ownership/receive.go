@@ -102,6 +102,9 @@ func (o *Ownership) handle(p *partition, m *message, b buckets) (answer message,
 	case reportsCharged:
 		p.receiveConfirmation(m, o.members.Leaving, b)
 	case notOwner:
+		if m.isSafe && !p.isOwned() { // the member has taken a deposit
+			p.strays, p.custody = nil, custody{}
+		}
 		o.Redirect(m.partition, m.owner)
 	}
 	return answer, err

@@ -104,7 +104,7 @@ func (g *group) start(name string) *member {
 func (g *group) leave(m *member) {
 	m.leaving = true
 	g.spread()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second) // as in Close
 	defer cancel()
 	if err := m.HandOver(ctx); err != nil {
 		g.t.Errorf("%s: %v", m.name, err)

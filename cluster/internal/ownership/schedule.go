@@ -168,7 +168,7 @@ func (o *Ownership) isDue(i int, to replica.Incarnation, now int64) bool {
 		return o.isTurnForClaim(i, to)
 	case isPending:
 		return true
-	case to != o.Owner(i):
+	case to != o.custodian(i, now):
 		return false
 	case p.notes.IsWaiting():
 		return true
@@ -243,6 +243,8 @@ func (o *Ownership) appendDue(batch []byte, i int, to replica.Incarnation) []byt
 		var isPending bool
 		m.Message, isPending = p.handoff.Pending(o.members, to, o.members.Assigned[i])
 		switch {
+		case !isPending && to != o.Owner(i):
+			p.fillDeposit(&m, b)
 		case !isPending:
 			o.fillReports(&m, p, now)
 		case m.Kind == handoff.Transfer:

@@ -38,11 +38,11 @@ type message struct {
 	answers    []byte              // Transfer: the remembered answers
 	slots      []byte              // Transfer, Consent: of Config.Slots
 
-	isLastResort bool // Transfer: take it even without room for all buckets
+	isLastResort bool // Transfer: take it even without room; sendReports: keep the strays even without the ownership
 	hasNoRoom    bool // Rejected: the buckets didn't fit
 	hadOwner     bool // Consent: the sender knows of an earlier owner
 	isLeaving    bool // sendReports: about the sender
-	isSafe       bool // reportsCharged: the partition no longer depends on the receiver
+	isSafe       bool // reportsCharged, notOwner: the partition no longer depends on the receiver
 }
 
 // newBatch returns a batch without messages.

@@ -1,0 +1,111 @@
+package ownership
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+const manyKeys = 40
+
+// exhaust uses up many keys, and waits for their copies.
+func (g *group) exhaust() {
+	for i := range manyKeys {
+		g.take(g.all[0], twentyPerDay, fmt.Sprint(i), 20)
+	}
+	time.Sleep(3 * copyInterval)
+}
+
+func (g *group) checkExhausted() {
+	g.t.Helper()
+	g.settle()
+	time.Sleep(time.Second)
+	for i := range manyKeys {
+		if left := g.left(twentyPerDay, fmt.Sprint(i)); left != 0 {
+			g.t.Errorf("key %d has %d tokens left", i, left)
+		}
+	}
+}
+
+// A starved newcomer takes the others for dead, and claims everything with a later version and blank
+// buckets. The true owners have stood still, so they are no longer owners that could merge.
+func TestBlankBucketsOverwriteNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 2)
+		g.exhaust()
+		starved := g.start("c")
+		for range 8 { // each claim raises the version
+			starved.suspend()
+			starved.SetView(viewOf(starved))
+			time.Sleep(2 * moveInterval)
+		}
+		g.spread()
+		g.all[0].suspend()
+		g.all[1].suspend()
+		g.checkExhausted()
+	})
+}
+
+// The leaver is the standby of an owner that has crashed, and gossip takes long to notice.
+func TestLeaverKeepsTheLastCopy(t *testing.T) {
+	for _, noticed := range []time.Duration{time.Second, 2 * depositTime} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGroup(t, 3)
+			g.exhaust()
+			dead, leaver, survivor := g.all[0], g.all[1], g.all[2]
+			g.crash(dead)
+			leaver.leaving = true
+			v := viewOf(g.all...)
+			survivor.SetView(v)
+			v.Leaving = true
+			leaver.SetView(v)
+			gossip := time.AfterFunc(noticed, g.spread)
+			if err := leaver.HandOver(t.Context()); err != nil {
+				t.Error(err)
+			}
+			gossip.Stop()
+			g.crash(leaver)
+			g.spread()
+			g.checkExhausted()
+			if lost := survivor.Metrics().Lost; lost != 0 {
+				t.Errorf("%d partitions are counted as lost", lost)
+			}
+		})
+	}
+}
+
+// A copy has only the penalty of a key. The standby must not charge its note to the limit again.
+func TestNotesAreChargedOnlyToOverwrittenBuckets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 2)
+		owner, standby := g.owner("k"), g.standby("k")
+		other, err := limit.NewRule([]limit.Part{{ID: 7, Spec: twentyPerDay.Parts[0].Spec}}, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		g.block(standby, owner) // reports don't arrive, but copies do
+		g.takeByCopy(standby, twentyPerDay, "k", 3)
+		owner.Store.Decide(&store.Request{Rule: other, Digest: digestOf("k"), Tokens: 1}, g.now(), new(store.Verdict))
+		time.Sleep(3 * copyInterval)
+		if used := usedOf(standby, "k"); used != 3 {
+			t.Errorf("%d tokens are charged in the copy, want 3", used)
+		}
+	})
+}
+
+// The pause may begin at any moment between two pulses.
+func TestOnlyAPauseAboveASecondSuspends(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		for range 10 {
+			time.Sleep(pulseInterval / 7)
+			if g.all[0].Suspended(g.now() + int64(time.Second)) {
+				t.Error("a pause of a second suspends the partitions")
+			}
+		}
+	})
+}
