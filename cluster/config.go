@@ -111,9 +111,10 @@ type Config struct {
 
 	// MaxMemory bounds the memory of buckets and copies in bytes, at least 1 MiB. A bucket that
 	// isn't full takes 40 to 60 bytes at its owner and as many at its standby; a SlidingLog takes
-	// 9 more for each token. When the memory is full, keys without a bucket share buckets: such
-	// keys may be denied early, and other keys notice nothing. Default: 256 MiB, about four
-	// million buckets.
+	// 9 more for each token. One rule gets at most 3/4 of it for new keys. Further new keys of that
+	// rule share buckets, and may be denied early; other keys and rules notice nothing. The garbage
+	// collector needs as much again, unless GOMEMLIMIT is set. Default: 128 MiB, for about two million
+	// buckets of one rule.
 	MaxMemory int64
 
 	// Snapshots keeps the consumption of lasting limits over a restart of all replicas, for example
@@ -149,7 +150,7 @@ type Network interface {
 
 const (
 	defaultCluster        = "shoal"
-	defaultMaxMemory      = 256 << 20
+	defaultMaxMemory      = 128 << 20
 	minMaxMemory          = 1 << 20
 	defaultRequestTimeout = 50 * time.Millisecond
 	defaultSnapshotLimits = time.Minute

@@ -37,7 +37,7 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Cluster: "a\nb"}, []string{"Cluster", "printable ASCII"}},
 		{Config{DigestKey: []byte("fifteen bytes..")}, []string{"DigestKey", "has 15 bytes; give at least 16 random bytes"}},
 		{Config{MaxMemory: 1<<20 - 1}, []string{"MaxMemory", "1048576"}},
-		{Config{MaxMemory: -1}, []string{"MaxMemory", "0 for 268435456"}},
+		{Config{MaxMemory: -1}, []string{"MaxMemory", "0 for 134217728"}},
 		{Config{RequestTimeout: 5*time.Millisecond - 1}, []string{"RequestTimeout", "between 5ms and 10s"}},
 		{Config{RequestTimeout: 10*time.Second + 1}, []string{"RequestTimeout", "between 5ms and 10s"}},
 		{Config{RequestTimeout: -time.Second}, []string{"RequestTimeout", "between 5ms and 10s"}},
