@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/promise"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/test/processes/child"
@@ -48,7 +47,8 @@ func States(ps ...*child.Process) ([]State, error) {
 
 // Await waits until check, such as Settled, returns nil for the states of the replicas.
 func Await(check func([]State) error, ps ...*child.Process) error {
-	for began := time.Now(); ; time.Sleep(pollTime * time.Duration(1+len(ps)/5)) {
+	pause := pollTime * time.Duration(1+len(ps)*len(ps)/20) // each state lists all members
+	for began := time.Now(); ; time.Sleep(pause) {
 		states, err := States(ps...)
 		if err != nil {
 			return err
@@ -71,8 +71,15 @@ func Agreed(states []State) error {
 	}
 	slices.Sort(want)
 	for _, s := range states {
-		if !slices.EqualFunc(s.View, want, func(m cluster.Member, name string) bool { return m.Name == name && !m.Leaving }) {
-			return fmt.Errorf("%s sees %+v, want %q", s.Name, s.View, want)
+		var got []string
+		for _, m := range s.View {
+			got = append(got, m.Name)
+			if m.Leaving {
+				return fmt.Errorf("%s sees %s leaving", s.Name, m.Name)
+			}
+		}
+		if !slices.Equal(got, want) {
+			return fmt.Errorf("%s sees %q, want %q", s.Name, got, want)
 		}
 		if s.TableHash != states[0].TableHash {
 			return fmt.Errorf("%s and %s have different tables", s.Name, states[0].Name)

@@ -23,7 +23,7 @@ import (
 
 // Config has the fields of cluster.Config that tests set.
 type Config struct {
-	Name           string
+	Name, Zone     string
 	Bind           string // the default is a free port on loopback
 	Advertise      string
 	Seeds          []string
@@ -44,7 +44,7 @@ type Server struct {
 // Start starts the node, and returns its address for Config.Seeds.
 func (s *Server) Start(c Config, address *string) (err error) {
 	config := cluster.Config{
-		Name: c.Name, Cluster: "test", Secret: []byte("S3cret of the test processes"),
+		Name: c.Name, Zone: c.Zone, Cluster: "test", Secret: []byte("S3cret of the test processes"),
 		Bind: c.Bind, Advertise: c.Advertise, Seeds: c.Seeds,
 		RequestTimeout: c.RequestTimeout, DeniedKeys: c.DeniedKeys,
 		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.LogLevel})),

@@ -3,6 +3,7 @@ package traffic
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -66,7 +67,7 @@ func GetJSON(url string, answer any) error {
 type Traffic struct {
 	t     *testing.T
 	base  string
-	name  string
+	name  string // of the keys
 	began time.Time
 
 	mu      sync.Mutex
@@ -77,7 +78,7 @@ type Traffic struct {
 // Exhaust uses up all tokens of some new keys, through the load balancer with the URL base.
 func Exhaust(t *testing.T, base string) *Traffic {
 	t.Helper()
-	tr := &Traffic{t: t, base: base, name: t.Name(), began: time.Now()}
+	tr := &Traffic{t: t, base: base, name: rand.Text(), began: time.Now()}
 	tr.run = judge.Run{Limits: slices.Repeat(bucket.MustRule("try", limit).Limits(), keys), Replicas: maxReplicas}
 	tr.askUntilDenied()
 	time.Sleep(10 * promise.CopyTime) // a crash may forget nothing of these charges
