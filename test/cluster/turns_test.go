@@ -82,6 +82,9 @@ func TestTurnIsGivenOnce(t *testing.T) {
 	} {
 		for _, replicas := range []int{1, 3} {
 			t.Run(fmt.Sprint(tt.limit, " on ", replicas), func(t *testing.T) {
+				if replicas > 1 {
+					sim.Long(t)
+				}
 				sim.RunReplicas(t, replicas, func(s *sim.Cluster) {
 					q := newQueue(s, tt.limit)
 					var cancels []context.CancelFunc
@@ -139,10 +142,10 @@ func TestTurnsAfterABlock(t *testing.T) {
 
 // After a change of the limit, the callers queue again under the new one.
 func TestTurnsAfterAChangeOfTheLimit(t *testing.T) {
-	for text, span := range map[string]time.Duration{"10/second burst 1": time.Second / 10, "1 per 2s burst 1": 2 * time.Second} {
+	for text, span := range map[string]time.Duration{"600/minute burst 1": time.Second / 10, "30/minute burst 1": 2 * time.Second} {
 		t.Run(text, func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
-				r, q := s.StartAlone(), newQueue(s, "1/second burst 1")
+				r, q := s.StartAlone(), newQueue(s, "60/minute burst 1") // with another period it would be another bucket
 				for range 30 {
 					q.arrive(r, false)
 					time.Sleep(10 * time.Millisecond)
