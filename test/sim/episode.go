@@ -17,7 +17,7 @@ type episode struct {
 	faults       []*fault
 	calm         *placement            // before the episode
 	placements   map[string]*placement // by the members of a view
-	divided      bool                  // a replica took a living replica for dead
+	divided      bool                  // a replica took another one for dead, which may have been alive
 }
 
 // fault is an event that has happened. An event without Nodes hits all replicas.
@@ -109,9 +109,21 @@ func (r *round) endEpisode(e *episode) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e.ended = r.now()
+	// A claim that goes without the consent of a silent member begins a second history, as in a split.
+	forced := r.forcedClaims()
+	e.divided = e.divided || forced > r.forced
+	r.forced = forced
 	if serving := r.serving(); len(serving) > 0 {
 		r.calm = r.place(serving[0])
 	}
+}
+
+// forcedClaims returns how often any process has taken a partition over without all consents.
+func (w *world) forcedClaims() (forced int64) {
+	for _, p := range w.where(func(*process) bool { return true }) {
+		forced += p.Metrics().Ownership.Forced
+	}
+	return forced
 }
 
 // look notes the views of the replicas.

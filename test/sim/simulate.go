@@ -132,6 +132,7 @@ type round struct {
 	mu         sync.Mutex
 	happening  int        // events that have begun, and not ended
 	calm       *placement // before the next episode
+	forced     int64      // see forcedClaims; before the next episode
 	episodes   []*episode
 	violations []Violation
 }
@@ -142,7 +143,7 @@ func (r *round) run(burst Burst) {
 	}
 	r.keys = r.newKeys(burst)
 	r.prepareKeys()
-	r.logged = r.logs()
+	r.logged, r.forced = r.logs(), r.forcedClaims()
 	r.calm = r.place(r.serving()[0])
 
 	stopLoad := r.startLoad()
