@@ -21,7 +21,7 @@
 //
 // Each request has an [ID]. If the stream breaks, the peer sends the unanswered requests again on
 // the next stream. If the owner is slow, the asker sends the same request to the standby, and
-// [Await] waits for both. The server remembers its last [AnswerCache], so a request is
+// [Await] waits for both. The server has its last answers in an [AnswerCache], so a request is
 // charged once.
 //
 // # Time

@@ -118,8 +118,9 @@ func TestLogNamesWhoComesAndGoes(t *testing.T) {
 		s.Settle()
 		wantLogged(s, witness, `WARN msg="lost a replica, which has crashed.* replica=node-3 `)
 
+		time.Sleep(time.Second) // until all partitions have a new standby
 		s.Kill(restarted)
-		time.Sleep(time.Second)
+		_ = restarted.Close(s.Context()) // or its goroutines would use the restarted host
 		restarted.Host.Restart()
 		successor := s.Replace(restarted, restarted.Host)
 		time.Sleep(10 * time.Second)
