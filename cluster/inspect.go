@@ -36,6 +36,15 @@ func (n *Node) Members() []Member {
 	return members
 }
 
+// LostMembers returns the addresses of the members that vanished within the last hour without a farewell,
+// and aren't back. They have crashed, or they are cut off and count separately.
+func (n *Node) LostMembers() []string {
+	if n.members == nil {
+		return nil
+	}
+	return n.members.Lost()
+}
+
 // Partition is the state of a partition at this replica.
 type Partition struct {
 	// Owner decides for the partition now. Assigned will be the owner when all transfers have

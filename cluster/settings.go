@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/settings"
 	"github.com/shoal-dev/shoal/internal/opaque"
@@ -180,6 +181,9 @@ func (r *replacements) textsFor(rule *bucket.Rule) (texts []string) {
 func (n *Node) settingsChanged(values []settings.Value) {
 	r := new(replacements)
 	for _, v := range values {
+		if isListedBlock(v) {
+			continue
+		}
 		s, err := decodeSetting(v.Value)
 		if err != nil {
 			n.config.Log.Warn("a setting of the cluster can't be read", "setting", v.Key, "error", err)
@@ -212,15 +216,8 @@ const settingsKind = uint8(pb.CallKind_CALL_SETTINGS)
 
 func (n *Node) newSettings(self replica.Incarnation) *settings.Table {
 	return settings.New(settings.Config{
-		Self: self,
-		Members: func() (others []replica.Incarnation) { // a standalone replica sends no settings
-			for _, m := range n.members.Roster().Members {
-				if m.Peer != nil {
-					others = append(others, m.ID)
-				}
-			}
-			return others
-		},
+		Self:    self,
+		Members: n.otherMembers,
 		Call: func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
@@ -230,4 +227,32 @@ func (n *Node) newSettings(self replica.Incarnation) *settings.Table {
 		Wall:    n.clock.Wall,
 		Urgent:  allRules,
 	})
+}
+
+// otherMembers returns the members without this replica.
+func (n *Node) otherMembers() (others []replica.Incarnation) {
+	if n.members == nil {
+		return nil
+	}
+	for _, m := range n.members.Roster().Members {
+		if m.Peer != nil {
+			others = append(others, m.ID)
+		}
+	}
+	return others
+}
+
+// WaitSettings waits until all members have confirmed the settings of this replica, or until ctx ends. It
+// returns the number of replicas that have them, with this one. Call it after SetMode or SetRule, with a deadline.
+func (n *Node) WaitSettings(ctx context.Context) (replicas int) {
+	for {
+		others := n.otherMembers()
+		confirmed := n.settings.Confirmed(others)
+		if confirmed == len(others) || n.closed.Load() {
+			return confirmed + 1
+		}
+		if !idle.Sleep(ctx, 10*time.Millisecond) {
+			return confirmed + 1
+		}
+	}
 }

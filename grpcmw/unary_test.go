@@ -122,10 +122,10 @@ func TestDenials(t *testing.T) {
 		"for ever":            {"0/minute", bucket.Decision{Limit: never, RetryAfter: bucket.Never}, nil, codes.ResourceExhausted, -1, "0 per 1 minute", "", "-1"},
 		"costs too much":      {"10/minute", bucket.Decision{Limit: minute, RetryAfter: bucket.Never}, nil, codes.InvalidArgument, -1, "", "", "-1"},
 		"for an unknown time": {"10/minute", bucket.Decision{Limit: minute}, nil, codes.ResourceExhausted, -1, "10 per 1 minute", "", ""},
-		"by a share":          {"10/minute", bucket.Decision{Limit: minute, RetryAfter: time.Second, Degraded: true}, nil, codes.ResourceExhausted, time.Second, "10 per 1 minute", "1", "1000"},
-		"by Deny":             {"10/minute; policy deny", bucket.Decision{Limit: minute, RetryAfter: time.Second, Degraded: true}, nil, codes.Unavailable, time.Second, "", "1", "1000"},
+		"by a share":          {"10/minute", bucket.Decision{Limit: minute, RetryAfter: time.Second, Degraded: true, Reason: bucket.ByPolicy}, nil, codes.ResourceExhausted, time.Second, "10 per 1 minute", "1", "1000"},
+		"by Deny":             {"10/minute; policy deny", bucket.Decision{Limit: minute, RetryAfter: time.Second, Degraded: true, Reason: bucket.ByPolicy}, nil, codes.Unavailable, time.Second, "", "1", "1000"},
 		"by Deny, for an unknown time": {
-			"10/minute; policy deny", bucket.Decision{Limit: minute, Degraded: true}, nil, codes.Unavailable, -1, "", "", "",
+			"10/minute; policy deny", bucket.Decision{Limit: minute, Degraded: true, Reason: bucket.ByPolicy}, nil, codes.Unavailable, -1, "", "", "",
 		},
 		"undecided": {"10/minute", bucket.Decision{}, errors.New("closed"), codes.Unavailable, -1, "", "", ""},
 		"timed out": {"10/minute", bucket.Decision{}, context.DeadlineExceeded, codes.DeadlineExceeded, -1, "", "", ""},

@@ -145,6 +145,11 @@ func drawRule(t *rapid.T) *bucket.Rule {
 		if slices.Contains(names, limits[i].Name) {
 			limits[i].Name = ""
 		}
+		isTwin := func(l bucket.Limit) bool { return l.Name == "" && l.Per == limits[i].Per }
+		if limits[i].Name == "" && slices.ContainsFunc(limits[:i], isTwin) { // the two would share their buckets
+			limits = limits[:i]
+			break
+		}
 		names = append(names, limits[i].Name)
 	}
 	return newRule(t, limits...)

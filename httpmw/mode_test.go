@@ -113,7 +113,7 @@ func testPenalty(t *testing.T) {
 
 // A denial by the policy Deny is a fault of the service. A denial by a local share is not.
 func TestStatusByFailurePolicy(t *testing.T) {
-	denied := bucket.Decision{Limit: bucket.Limit{Count: 10, Per: time.Minute}, Degraded: true, RetryAfter: time.Second}
+	denied := bucket.Decision{Limit: bucket.Limit{Count: 10, Per: time.Minute}, Degraded: true, Reason: bucket.ByPolicy, RetryAfter: time.Second}
 	for policy, want := range map[bucket.FailurePolicy]int{
 		bucket.LocalShare: http.StatusTooManyRequests,
 		bucket.Deny:       http.StatusServiceUnavailable,

@@ -146,8 +146,8 @@ func TestReleaseIsCalledOnce(t *testing.T) {
 		releases int
 	}{
 		"allowed":           {d: bucket.Decision{Allowed: true}, status: 200, releases: 1},
-		"degraded":          {d: bucket.Decision{Degraded: true}, status: 429, releases: 1},
-		"policy deny":       {d: bucket.Decision{Degraded: true}, policy: "; policy deny", status: 503, releases: 1},
+		"degraded":          {d: bucket.Decision{Degraded: true, Reason: bucket.ByPolicy}, status: 429, releases: 1},
+		"policy deny":       {d: bucket.Decision{Degraded: true, Reason: bucket.ByPolicy}, policy: "; policy deny", status: 503, releases: 1},
 		"mode shadow":       {d: bucket.Decision{Allowed: true, WouldDeny: true}, status: 200, releases: 1},
 		"no decision":       {err: errors.New("closed"), status: 503, releases: 1},
 		"delay is too long": {d: bucket.Decision{Allowed: true, Delay: time.Hour}, status: 503, releases: 1},

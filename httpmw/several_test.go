@@ -126,7 +126,7 @@ func (d decisions) TakeAll(context.Context, []bucket.Charge) ([]bucket.Decision,
 }
 
 func TestSeveralByFailurePolicy(t *testing.T) {
-	denied := bucket.Decision{Degraded: true, RetryAfter: time.Second}
+	denied := bucket.Decision{Degraded: true, Reason: bucket.ByPolicy, RetryAfter: time.Second}
 	for name, x := range map[string]struct {
 		rules  [2]string
 		status int

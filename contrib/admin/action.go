@@ -1,143 +1,283 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
+
+// action checks a form, and returns what it would do.
+type action func(ctx context.Context, form url.Values, operator string) (plan, error)
+
+// plan is a checked action.
+type plan struct {
+	question string // for a browser, before a dangerous action; or ""
+	run      func() (result, error)
+}
 
 // result is the result of an action.
 type result struct {
-	Done     string    `json:",omitempty"` // a sentence for the operator
-	Error    string    `json:",omitempty"`
-	Decision *decision `json:",omitempty"`
-	code     int       // the HTTP status, or 0 for 200
+	Done    string    `json:",omitempty"` // a sentence for the operator
+	Error   string    `json:",omitempty"`
+	Buckets []finding `json:",omitempty"`
 }
 
-func (r *result) status() int {
-	if r.code == 0 {
+// notFound is an error with the status 404.
+type notFound string
+
+func (e notFound) Error() string { return string(e) }
+
+// statusOf returns the status for the error of an action: a mistake in the request, or an unreachable owner.
+func statusOf(err error) int {
+	if err == nil {
 		return http.StatusOK
 	}
-	return r.code
-}
-
-// decision is a bucket.Decision in responses.
-type decision struct {
-	Allowed, Degraded, WouldDeny bool
-	Limit                        string
-	Remaining                    int64
-	RetryAfter, ResetAfter       string
-}
-
-func failed(code int, format string, args ...any) result {
-	return result{Error: fmt.Sprintf(format, args...), code: code}
-}
-
-// ruleOf returns the rule in the form, or the error as a result.
-func (a *admin) ruleOf(r *http.Request) (*bucket.Rule, *result) {
-	if err := r.ParseForm(); err != nil {
-		fault := failed(http.StatusBadRequest, "invalid form: %v", err)
-		return nil, &fault
+	if _, ok := errors.AsType[notFound](err); ok || errors.Is(err, cluster.ErrNotListed) {
+		return http.StatusNotFound
 	}
-	rule := a.find(r.PostForm.Get("rule"))
-	if rule == nil {
-		fault := failed(http.StatusNotFound, "no rule has the name %q", r.PostForm.Get("rule"))
-		return nil, &fault
+	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrNoMemory, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
+		if errors.Is(err, trouble) {
+			return http.StatusBadGateway
+		}
 	}
-	return rule, nil
+	return http.StatusBadRequest
+}
+
+// ruleOf returns the rule that a form names.
+func (a *admin) ruleOf(form url.Values) (*bucket.Rule, error) {
+	name := form.Get("rule")
+	rules := slices.DeleteFunc(a.allRules(), func(r *bucket.Rule) bool { return name == "" || !matches(form, r) })
+	switch len(rules) {
+	case 0:
+		return nil, notFound(fmt.Sprintf("no rule has the name %q", name))
+	case 1:
+		return rules[0], nil
+	}
+	return nil, fmt.Errorf("text: %d rules have the name %q; give the text of one, such as %q", len(rules), name, rules[0].Text())
+}
+
+// someTargets is targets, with an error that says what to enter if there are none.
+func (a *admin) someTargets(ctx context.Context, form url.Values) ([]target, error) {
+	targets, err := a.targets(ctx, form)
+	if err != nil || len(targets) > 0 {
+		return targets, err
+	}
+	var sources []string
+	for _, e := range a.entries() {
+		if matches(form, e.Rule) && len(e.Source.Fields) > 0 {
+			sources = append(sources, e.Rule.Name()+" needs "+strings.Join(e.Source.Fields, ", "))
+		}
+	}
+	if len(sources) == 0 && form.Get("rule") != "" {
+		return nil, notFound(fmt.Sprintf("no rule has the name %q", form.Get("rule")))
+	}
+	return nil, notFound("no rule makes a key of this; " + cmp.Or(strings.Join(slices.Compact(sources), "; "), "check the customer"))
+}
+
+// oneTarget returns the bucket that an action changes.
+func (a *admin) oneTarget(ctx context.Context, form url.Values) (target, error) {
+	if form.Get("rule") == "" {
+		return target{}, errors.New("rule: missing; give the name of a rule")
+	}
+	targets, err := a.someTargets(ctx, form)
+	if err != nil {
+		return target{}, err
+	}
+	if slices.ContainsFunc(targets, func(t target) bool { return t.Key != targets[0].Key }) {
+		return target{}, errors.New("the rule has several key functions, which make different keys of this; look the customer up, and give one key as exact")
+	}
+	return targets[0], nil
+}
+
+// String names the bucket in a question.
+func (t target) String() string {
+	if t.forEverybody {
+		return "the bucket that ALL clients share under " + t.Rule.Name()
+	}
+	return fmt.Sprintf("the key %s under %s", t.Key, t.Rule.Name())
+}
+
+func (a *admin) peek(ctx context.Context, form url.Values, _ string) (plan, error) {
+	tokens, err := strconv.ParseInt(cmp.Or(form.Get("tokens"), "1"), 10, 64)
+	if err != nil {
+		return plan{}, fmt.Errorf("tokens: %q is not a whole number", form.Get("tokens"))
+	}
+	return plan{run: func() (result, error) {
+		buckets, err := a.lookUp(ctx, form, tokens)
+		return result{Buckets: buckets}, err
+	}}, nil
+}
+
+// lookUp returns the state of all buckets of a customer. Among several buckets, one error hides no other.
+func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (found []finding, err error) {
+	targets, err := a.someTargets(ctx, form)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range targets {
+		f, err := a.inspect(ctx, t, tokens)
+		switch {
+		case err != nil && len(targets) == 1:
+			return nil, err
+		case errors.Is(err, cluster.ErrConcurrent):
+			f.Verdict = "This rule limits running requests. It denies only while too many of them run, and keeps no usage."
+		case err != nil:
+			f.Verdict = "Unknown: " + err.Error()
+		}
+		f.IsPlan = slices.ContainsFunc(targets, func(o target) bool { return o.Rule.Name() == f.Rule && o.Rule.Text() != f.Text })
+		found = append(found, f)
+	}
+	return found, nil
+}
+
+func (a *admin) reset(ctx context.Context, form url.Values, _ string) (plan, error) {
+	t, err := a.oneTarget(ctx, form)
+	if err != nil {
+		return plan{}, err
+	}
+	f, err := a.inspect(ctx, t, 0)
+	if err != nil {
+		return plan{}, err
+	}
+	if !f.Exists {
+		return plan{}, notFound(t.Rule.Name() + ": no such bucket, so nothing was reset")
+	}
+	return plan{fmt.Sprintf("Reset %v? Its usage is deleted, and a block ends.", t), func() (result, error) {
+		if err := a.node.Reset(ctx, t.Rule, t.Key); err != nil {
+			return result{}, err
+		}
+		_ = a.node.Reset(ctx, t.Rule, middleware.LedgerKey(t.Key)) // a stale ledger only keeps logins from queueing
+		return result{Done: t.Rule.Name() + ": all buckets of the key are full" + a.reachOfOwner()}, nil
+	}}, nil
+}
+
+func (a *admin) block(ctx context.Context, form url.Values, operator string) (plan, error) {
+	t, err := a.oneTarget(ctx, form)
+	if err != nil {
+		return plan{}, err
+	}
+	d, err := time.ParseDuration(form.Get("time"))
+	if err != nil || d < 0 {
+		return plan{}, fmt.Errorf("time: %q is not a duration such as 10m or 24h; 0 ends a block", form.Get("time"))
+	}
+	p := plan{run: func() (result, error) {
+		if err := a.node.BlockAndList(ctx, t.Rule, t.Key, d, form.Get("label"), operator); err != nil {
+			return result{}, err
+		}
+		if d == 0 {
+			return result{Done: t.Rule.Name() + ": the key is not blocked" + a.reachOfOwner()}, nil
+		}
+		return result{Done: t.Rule.Name() + ": the key is blocked for " + timeText(d) + a.reachOfOwner()}, nil
+	}}
+	if d > 0 {
+		p.question = fmt.Sprintf("Block %v for %s?", t, timeText(d))
+	}
+	return p, nil
+}
+
+func (a *admin) unblock(ctx context.Context, form url.Values, _ string) (plan, error) {
+	return plan{run: func() (result, error) {
+		return result{Done: "The block has ended" + a.reachOfOwner()}, a.node.UnblockListed(ctx, form.Get("id"))
+	}}, nil
 }
 
 // setMode changes the mode of a rule, or of all rules if the form has the rule "".
-func (a *admin) setMode(r *http.Request) result {
-	rule, fault := a.ruleOf(r)
+func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (plan, error) {
+	rule, err := a.ruleOf(form)
+	isForAll := slices.Equal(form["rule"], []string{""})
+	if err != nil && !isForAll {
+		return plan{}, err
+	}
+	var mode bucket.Mode
+	if err := mode.UnmarshalText([]byte(form.Get("mode"))); err != nil {
+		return plan{}, err
+	}
 	name := "every rule"
 	if rule != nil {
 		name = rule.Name()
-	} else if all := r.PostForm["rule"]; len(all) != 1 || all[0] != "" {
-		return *fault
 	}
-	var mode bucket.Mode
-	if err := mode.UnmarshalText([]byte(r.PostForm.Get("mode"))); err != nil {
-		return failed(http.StatusBadRequest, "%v", err)
+	state := fmt.Sprint("the mode ", mode)
+	if isForAll && mode == bucket.Enforce {
+		state = "its own mode"
 	}
-	if err := a.node.SetMode(rule, mode, a.options.Operator(r)); err != nil {
-		return failed(http.StatusInternalServerError, "%v", err)
+	question := fmt.Sprintf("Give %s %s, on all replicas?", name, state)
+	if mode != bucket.Enforce {
+		question += " It will then deny no request."
 	}
-	if rule == nil && mode == bucket.Enforce {
-		return result{Done: "every rule has its own mode on all replicas"}
-	}
-	return result{Done: fmt.Sprintf("%s has the mode %v on all replicas", name, mode)}
+	return plan{question, func() (result, error) {
+		if err := a.node.SetMode(rule, mode, operator); err != nil {
+			return result{}, err
+		}
+		return result{Done: name + " has " + state + a.reachOfSettings(ctx)}, nil
+	}}, nil
 }
 
-func (a *admin) peek(r *http.Request) result {
-	rule, fault := a.ruleOf(r)
-	if fault != nil {
-		return *fault
-	}
-	tokens := int64(1)
-	if text := r.PostForm.Get("tokens"); text != "" {
-		var err error
-		if tokens, err = strconv.ParseInt(text, 10, 64); err != nil {
-			return failed(http.StatusBadRequest, "tokens: %q is not a whole number", text)
-		}
-	}
-	d, err := a.node.Peek(r.Context(), rule, r.PostForm.Get("key"), tokens)
+// setLimit changes the text of a rule. An empty text restores that of the program.
+func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) (plan, error) {
+	rule, err := a.ruleOf(form)
 	if err != nil {
-		return nodeError(err)
+		return plan{}, err
 	}
-	return result{Done: "peeked", Decision: &decision{
-		Allowed: d.Allowed, Degraded: d.Degraded, WouldDeny: d.WouldDeny,
-		Limit: d.Limit.String(), Remaining: d.Remaining,
-		RetryAfter: timeText(d.RetryAfter), ResetAfter: timeText(d.ResetAfter),
-	}}
-}
-
-func timeText(d time.Duration) string {
-	if d == bucket.Never {
-		return "never"
+	if !form.Has("limit") {
+		return plan{}, errors.New("limit: missing; give a text such as 20/minute, or an empty one to restore the program's")
 	}
-	return d.String()
-}
-
-func (a *admin) reset(r *http.Request) result {
-	rule, fault := a.ruleOf(r)
-	if fault != nil {
-		return *fault
-	}
-	if err := a.node.Reset(r.Context(), rule, r.PostForm.Get("key")); err != nil {
-		return nodeError(err)
-	}
-	return result{Done: rule.Name() + ": all buckets of the key are full"}
-}
-
-func (a *admin) block(r *http.Request) result {
-	rule, fault := a.ruleOf(r)
-	if fault != nil {
-		return *fault
-	}
-	d, err := time.ParseDuration(r.PostForm.Get("time"))
-	if err != nil || d < 0 {
-		return failed(http.StatusBadRequest, "time: %q is not a duration such as 10m or 24h; 0 ends a block", r.PostForm.Get("time"))
-	}
-	if err := a.node.Block(r.Context(), rule, r.PostForm.Get("key"), d); err != nil {
-		return nodeError(err)
-	}
-	return result{Done: fmt.Sprintf("%s: the key is blocked for %v on all replicas", rule.Name(), d)}
-}
-
-// nodeError returns the result for an error of the node: a mistake in the request, or an
-// unreachable owner.
-func nodeError(err error) result {
-	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrNoMemory, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
-		if errors.Is(err, trouble) {
-			return failed(http.StatusBadGateway, "%v", err)
+	text, next := strings.TrimSpace(form.Get("limit")), rule
+	if text != "" {
+		next, err = rule.Replace(text)
+		if err != nil {
+			return plan{}, fmt.Errorf("limit: %w", err)
 		}
 	}
-	return failed(http.StatusBadRequest, "%v", err)
+	question := fmt.Sprintf("Change %s from “%s” to “%s”, on all replicas? Keys keep their usage.", rule.Name(), a.node.InForce(rule).Text(), next.Text())
+	return plan{question, func() (result, error) {
+		if err := a.node.SetRule(rule, text, operator); err != nil {
+			return result{}, err
+		}
+		return result{Done: fmt.Sprintf("%s is “%s”%s", rule.Name(), a.node.InForce(rule).Text(), a.reachOfSettings(ctx))}, nil
+	}}, nil
+}
+
+// confirmTime is how long an action waits for the other replicas to confirm a setting.
+const confirmTime = 2 * time.Second
+
+// reachOfSettings ends the confirmation of a setting.
+func (a *admin) reachOfSettings(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, confirmTime)
+	defer cancel()
+	return a.reach(". Set on ", a.node.WaitSettings(ctx))
+}
+
+// reachOfOwner ends the confirmation of a change that the owner of a key has made for all who can ask it.
+func (a *admin) reachOfOwner() string {
+	return a.reach(". In force for ", len(slices.DeleteFunc(a.node.Members(), func(m cluster.Member) bool { return !m.Reachable })))
+}
+
+func (a *admin) reach(verb string, replicas int) string {
+	text := verb + count(replicas, "replica") + "."
+	if silent := len(a.node.Members()) - replicas; silent > 0 {
+		text += " Not confirmed by " + count(silent, "member") + "."
+	}
+	if lost := len(a.node.LostMembers()); lost > 0 {
+		text += " Not reached: " + count(lost, "lost member") + "."
+	}
+	return text
+}
+
+// count writes a number with its noun.
+func count[N int | int64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprint(n, " ", noun, "s")
 }

@@ -1,57 +1,72 @@
-// Package admin is a page and a small API for operators: the members of the cluster, the owners of
-// the partitions, the rules and their modes, the keys that are denied most, and the buckets of a
-// key.
+// Package admin is a page and a small API for operators. It says whether the cluster is whole and why a
+// customer is denied, and it resets and blocks keys and changes limits and modes.
 //
-//	handler, err := admin.New(node, admin.Options{
-//		Rules:     func() []*bucket.Rule { return slices.Collect(file.Set().All()) },
-//		Authorize: admin.Password(os.Getenv("ADMIN_PASSWORD")),
-//	})
+//	handler, err := admin.New(node, admin.Options{Authorize: admin.Password(os.Getenv("ADMIN_PASSWORD"))})
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", handler))
 //
+// The page knows the limits that httpmw and grpcmw have made on the node, and their key functions. An
+// operator enters what the customer has, such as an API key or an address, and the page makes the key as
+// the route does. For a key function of your own the operator must enter its result, unless you set
+// [Options.Find].
+//
 // An operator can switch limits off, reset keys and read keys. So New demands a function Authorize:
-// [Password], or a function that checks the session or the certificate of the operator. If possible,
-// serve the handler on a port that is not public. A log has the name of the operator for each action.
+// [Password], or a function that checks the session or the certificate of the operator. After 20 failures,
+// an address gets one attempt in 5 s; after 100 failures, all addresses together get one a second. If
+// possible, serve the handler on a port that is not public. A log has the name of the operator for each action.
 //
 //	GET  /            the page, which works without scripts
-//	GET  /status      members and metrics
+//	GET  /status      members, lost members and metrics
 //	GET  /partitions  the owner and the standby of each partition
 //	GET  /rules       the rules and their modes
 //	GET  /denied      the keys that this replica has denied most
 //	GET  /settings    the changes of rules that hold on all replicas
-//	POST /mode        rule, mode: sets the mode enforce, shadow or off on all replicas; an empty rule
-//	                  stands for all rules
-//	POST /peek        rule, key, tokens: returns the decision of Take, without a charge
-//	POST /block       rule, key, time: denies the key for a time such as 10m on all replicas
-//	POST /reset       rule, key: makes the buckets of the key full on all replicas
+//	GET  /blocks      the blocks that were made here, on any replica
+//	POST /peek        key, and optionally rule and tokens: the usage and the decision, without a charge
+//	POST /reset       rule, key: makes the buckets of the key full
+//	POST /block       rule, key, time, label: denies the key for a time such as 10m; 0 ends a block
+//	POST /unblock     id: ends a listed block
+//	POST /mode        rule, mode: sets enforce, shadow or off; an empty rule stands for all rules
+//	POST /limit       rule, limit: changes the text of a rule; an empty limit restores the program's
 //
-// Responses are JSON, or the page for a browser. All changes are POST requests. Requests from pages
-// of another origin are refused (http.CrossOriginProtection). Keys are only in the bodies of
-// requests, because proxies log addresses.
+// key is what the customer has. If a key function reads several parts of a request, give each by its name
+// on the page, such as "field:address". Or give the finished key as exact. Among rules with one name, text
+// chooses one by its text in the program.
 //
-// The page shows the cluster as this replica sees the cluster, and works without the other
-// replicas. For probes use Node.Ready.
+// Responses are JSON, or the page for a browser, which asks before a dangerous change. Requests from pages
+// of another origin are refused (http.CrossOriginProtection). Keys are only in the bodies of requests,
+// because proxies log addresses.
+//
+// The page shows the cluster as this replica sees it, and works without the other replicas. For probes use
+// Node.Ready.
 package admin
 
 import (
+	"context"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"html/template"
 	"log/slog"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // Options configures the handler. Authorize is required.
 type Options struct {
-	// Rules returns the rules that operators can see and change. Rules is called for each request.
-	// Default: no rules.
+	// Rules returns further rules that operators can see and change: those that the service gives to the
+	// node itself, and those that RuleBy chooses. Rules is called for each request. Default: none.
 	Rules func() []*bucket.Rule
+	// Find returns the buckets of a customer, for key functions of the service and for rules of single
+	// tenants. The page then has a field "customer", for an e-mail address or whatever Find accepts. The
+	// operator sees the error. Default: no such field.
+	Find func(ctx context.Context, customer string) ([]Bucket, error)
 	// Authorize reports whether a request comes from an operator. Other requests get 401, and a
 	// browser asks for a name and a password (RFC 7617). If an outer handler already checks the
 	// operator, Authorize may always return true.
@@ -79,8 +94,11 @@ func Password(password string) func(*http.Request) bool {
 const maxForm = 64 << 10
 
 type admin struct {
-	node    *cluster.Node
-	options Options
+	node     *cluster.Node
+	options  Options
+	template *template.Template
+	guesses  *guesses
+	address  httpmw.KeyFunc
 }
 
 // New returns the handler. The handler needs a path that ends with a slash, and http.StripPrefix.
@@ -105,14 +123,23 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	a := &admin{node, o}
+	page, err := parsePage()
+	if err != nil {
+		return nil, fmt.Errorf("admin: %w", err)
+	}
+	a := &admin{node, o, page, newGuesses(), httpmw.ClientIP()}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { a.page(w, nil) })
-	mux.HandleFunc("GET /status", a.show(func() any { return status{a.node.Members(), a.node.Metrics()} }))
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { a.page(w, r, http.StatusOK, view{}) })
+	mux.HandleFunc("GET /status", a.show(func() any { return status{a.node.Members(), a.node.LostMembers(), a.node.Metrics()} }))
 	mux.HandleFunc("GET /partitions", a.show(func() any { return a.node.Partitions() }))
 	mux.HandleFunc("GET /rules", a.show(func() any { return a.rules() }))
 	mux.HandleFunc("GET /denied", a.show(func() any { return a.denied() }))
 	mux.HandleFunc("GET /settings", a.show(func() any { return append([]cluster.Setting{}, a.node.Settings()...) }))
+	mux.HandleFunc("GET /blocks", func(w http.ResponseWriter, r *http.Request) {
+		writeJSON(w, http.StatusOK, append([]cluster.ListedBlock{}, a.node.ListedBlocks(r.Context())...))
+	})
+	mux.HandleFunc("POST /unblock", a.do(a.unblock))
+	mux.HandleFunc("POST /limit", a.do(a.setLimit))
 	mux.HandleFunc("POST /mode", a.do(a.setMode))
 	mux.HandleFunc("POST /peek", a.do(a.peek))
 	mux.HandleFunc("POST /block", a.do(a.block))
@@ -128,6 +155,13 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
+		address, _ := a.address(r) // connections without an address share a bucket
+		isLimited := !a.guesses.hasPass(r)
+		if isLimited && !a.guesses.take(address) {
+			h.Set("Retry-After", "5")
+			http.Error(w, "too many wrong passwords; try again later", http.StatusTooManyRequests)
+			return
+		}
 		if !a.options.Authorize(r) {
 			if r.Header.Get("Authorization") != "" { // a browser first asks without a password
 				a.options.Log.WarnContext(r.Context(), "the page for operators has refused a password or a token", "address", r.RemoteAddr)
@@ -135,6 +169,9 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 			h.Set("WWW-Authenticate", `Basic realm="Shoal", charset="UTF-8"`)
 			http.Error(w, "for operators only", http.StatusUnauthorized)
 			return
+		}
+		if isLimited {
+			a.guesses.refund(w, r, address)
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		next.ServeHTTP(w, r)
@@ -144,6 +181,7 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 // status is the response to GET /status.
 type status struct {
 	Members []cluster.Member
+	Lost    []string
 	Metrics cluster.Metrics
 }
 
@@ -154,15 +192,29 @@ type rule struct {
 	Slack  int64 `json:",omitempty"`
 	Mode   bucket.Mode
 	Policy bucket.FailurePolicy
+	// Text is the text in force, and Program the text without the changes of operators.
+	Text, Program string
+	// Allowed and Denied count the decisions at this replica, for all rules with the name.
+	Allowed, Denied int64
 }
 
 func (a *admin) rules() []rule {
-	all := []rule{}
-	for _, r := range a.options.Rules() {
-		r = a.node.InForce(r)
-		result := rule{Name: r.Name(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy()}
+	all, decisions := []rule{}, a.node.Metrics().Decisions
+	for _, program := range a.allRules() {
+		r := a.node.InForce(program)
+		text := strings.TrimSuffix(r.Text(), "; mode "+r.Mode().String())
+		result := rule{Name: r.Name(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy(), Text: text, Program: program.Text()}
 		for _, l := range r.Limits() {
 			result.Limits = append(result.Limits, l.String())
+		}
+		for _, d := range decisions {
+			switch {
+			case d.Rule != r.Name():
+			case d.Outcome == cluster.Denied:
+				result.Denied += d.Count
+			default:
+				result.Allowed += d.Count
+			}
 		}
 		all = append(all, result)
 	}
@@ -171,15 +223,6 @@ func (a *admin) rules() []rule {
 
 func (a *admin) denied() []cluster.DeniedKey {
 	return append([]cluster.DeniedKey{}, a.node.DeniedKeys()...)
-}
-
-// find returns the rule with the name, or nil.
-func (a *admin) find(name string) *bucket.Rule {
-	rules := a.options.Rules()
-	if i := slices.IndexFunc(rules, func(r *bucket.Rule) bool { return r.Name() == name }); i >= 0 {
-		return rules[i]
-	}
-	return nil
 }
 
 // show returns a handler that writes the result of f.
@@ -196,20 +239,50 @@ func operator(r *http.Request) string {
 	return name
 }
 
-// do returns a handler that runs an action, logs the action, and writes its result. A browser gets
-// the page.
-func (a *admin) do(action func(*http.Request) result) http.HandlerFunc {
+// do returns a handler that runs an action, logs it, and writes its result. A browser gets the page, and
+// must confirm a dangerous action.
+func (a *admin) do(act action) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		result := action(r)
-		a.options.Log.InfoContext(r.Context(), "an operator uses the limiter",
-			"operator", a.options.Operator(r), "address", r.RemoteAddr, "action", strings.TrimPrefix(r.URL.Path, "/"),
-			"rule", r.PostForm.Get("rule"), "mode", r.PostForm.Get("mode"), "duration", r.PostForm.Get("time"), "status", result.status())
-		if strings.Contains(r.Header.Get("Accept"), "text/html") {
-			a.page(w, &result)
+		name, operator := strings.TrimPrefix(r.URL.Path, "/"), a.options.Operator(r)
+		isBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
+		p, err := prepare(act, r, operator)
+		form := r.PostForm
+		mustAsk := isBrowser && p.question != "" && !form.Has("confirmed")
+		if mustAsk {
+			a.page(w, r, http.StatusOK, view{Question: p.question, Action: name, Form: form})
 			return
 		}
-		writeJSON(w, result.status(), result)
+		var outcome result
+		if err == nil {
+			outcome, err = p.run()
+		}
+		if err != nil {
+			outcome = result{Error: err.Error()}
+		}
+		attrs := []any{
+			"operator", operator, "address", r.RemoteAddr, "action", name,
+			"rule", form.Get("rule"), "mode", form.Get("mode"), "duration", form.Get("time"), "status", statusOf(err),
+		}
+		if form.Has("limit") {
+			attrs = append(attrs, "limit", form.Get("limit"))
+		}
+		a.options.Log.InfoContext(r.Context(), "an operator uses the limiter", attrs...)
+		if !isBrowser {
+			writeJSON(w, statusOf(err), outcome)
+			return
+		}
+		if customer := customerOf(form); name != "peek" && len(customer) > 0 {
+			outcome.Buckets, _ = a.lookUp(r.Context(), customer, 1) // shows the effect; an error would hide the result
+		}
+		a.page(w, r, statusOf(err), view{result: outcome, Form: form})
 	}
+}
+
+func prepare(act action, r *http.Request, operator string) (plan, error) {
+	if err := r.ParseForm(); err != nil {
+		return plan{}, fmt.Errorf("invalid form: %w", err)
+	}
+	return act(r.Context(), r.PostForm, operator)
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -73,6 +75,7 @@ func (s *server) take(key string) bucket.Decision {
 var routes = map[string]string{
 	"/": http.MethodGet, "/status": http.MethodGet, "/partitions": http.MethodGet, "/rules": http.MethodGet, "/denied": http.MethodGet, "/settings": http.MethodGet,
 	"/mode": http.MethodPost, "/block": http.MethodPost, "/peek": http.MethodPost, "/reset": http.MethodPost,
+	"/blocks": http.MethodGet, "/unblock": http.MethodPost, "/limit": http.MethodPost,
 }
 
 func form(pairs ...string) url.Values {
@@ -85,13 +88,16 @@ func form(pairs ...string) url.Values {
 
 // Only operators can see or change anything. Changes need POST requests from the same origin, or
 // from a program that isn't a browser.
-func TestAuthorization(t *testing.T) {
+func TestAuthorization(t *testing.T) { synctest.Test(t, testAuthorization) }
+
+func testAuthorization(t *testing.T) {
 	s := newServer(t)
 	for range 3 {
 		s.take("alice")
 	}
 	off := form("rule", "login", "mode", "off", "key", "alice")
 	for path, right := range routes {
+		time.Sleep(time.Minute) // failures are slowed down
 		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodHead, http.MethodPut, http.MethodDelete, http.MethodOptions} {
 			if w := s.ask(method, path, off, "Authorization", ""); w.Code != http.StatusUnauthorized || !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ") || strings.Contains(w.Body.String(), "alice") {
 				t.Errorf("%s %s without authorization: %d %s", method, path, w.Code, w.Body)
@@ -163,7 +169,7 @@ func TestResponses(t *testing.T) {
 		"/":           "&lt;alice&gt;",
 		"/status":     `"Rule":"login","Path":"local","Outcome":"denied","Count":3`,
 		"/partitions": `{"Owner":"a","Assigned":"a","Standby":"","State":"owned"}`,
-		"/rules":      `{"Name":"login","Limits":["2 per 1 hour","100 per 1 day"],"Mode":"enforce","Policy":"local share"}`,
+		"/rules":      `{"Name":"login","Limits":["2 per 1 hour","100 per 1 day"],"Mode":"enforce","Policy":"local share",`,
 		"/denied":     `[{"Rule":"login","Key":"\u003calice\u003e","Denials":3,"Error":0}]`,
 	} {
 		w := s.ask(http.MethodGet, path, nil)
@@ -199,9 +205,16 @@ func TestActions(t *testing.T) {
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "2"), 200, `"Allowed":true`},
 		{"/block", form("rule", "login", "key", "alice", "time", "soon"), 400, `is not a duration`},
 		{"/block", form("rule", "login", "key", "alice", "time", "-1s"), 400, `is not a duration`},
-		{"/block", form("rule", "login", "key", "alice", "time", "10m"), 200, `blocked for 10m0s`},
+		{"/block", form("rule", "login", "key", "alice", "time", "10m"), 200, `blocked for 10 min. In force for 1 replica.`},
 		{"/peek", form("rule", "login", "key", "alice"), 200, `"Allowed":false`},
-		{"/block", form("rule", "login", "key", "alice", "time", "0"), 200, `blocked for 0s`},
+		{"/block", form("rule", "login", "key", "alice", "time", "0"), 200, `is not blocked`},
+		{"/reset", form("rule", "login", "key", "nobody"), 404, `no such bucket`},
+		{"/peek", form("rule", "login"), 404, `login needs key`},
+		{"/unblock", form("id", "1"), 404, `no listed block`},
+		{"/limit", form("rule", "login", "limit", "many"), 400, `limit: `},
+		{"/limit", form("rule", "login", "limit", "9/hour"), 200, `Set on 1 replica.`},
+		{"/peek", form("rule", "login", "key", "alice", "tokens", "9"), 200, `"Allowed":true`},
+		{"/limit", form("rule", "login", "limit", ""), 200, `100 per 1 day`},
 		{"/mode", form("rule", "", "mode", "off"), 200, `every rule has the mode off`},
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "1000"), 200, `"Allowed":true`},
 		{"/mode", form("mode", "off"), 404, `no rule has the name`},
@@ -216,12 +229,12 @@ func TestActions(t *testing.T) {
 	if s.node.InForce(s.rules[0]).Mode() != bucket.Shadow {
 		t.Error("the mode has not changed")
 	}
-	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "enforce"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
+	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "enforce", "confirmed", "yes"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login has the mode enforce") || s.node.InForce(s.rules[0]).Mode() != bucket.Enforce {
 		t.Errorf("a browser: %d %s", w.Code, w.Body)
 	}
 	w = s.ask(http.MethodPost, "/peek", form("rule", "login", "key", "alice"), "Accept", "text/html")
-	if !strings.Contains(w.Body.String(), "allowed; 1 left of") {
+	if !strings.Contains(w.Body.String(), "No such bucket") {
 		t.Errorf("a browser: %s", w.Body)
 	}
 }

@@ -5,50 +5,128 @@ import (
 	_ "embed"
 	"html/template"
 	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
-//go:embed page.html
-var pageText string
+var (
+	//go:embed page.html
+	pageText string
+	//go:embed page.css
+	styleText string
+)
+
+func parsePage() (*template.Template, error) {
+	return template.New("page").Funcs(template.FuncMap{
+		"style":    func() template.CSS { return template.CSS(styleText) },
+		"duration": timeText,
+		"until":    func(t time.Time) string { return timeText(time.Until(t)) },
+		"modes":    func() []bucket.Mode { return []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} },
+	}).Parse(pageText)
+}
+
+// view is what a request adds to the page.
+type view struct {
+	result
+	Question string // asks to confirm Form
+	Action   string // the path for the confirmed Form
+	Form     url.Values
+}
 
 // pageData has the data for the template.
 type pageData struct {
-	Name     string
-	Ready    bool
-	Members  []cluster.Member
-	Owned    map[string]int // the number of partitions by the name of the owner; "" if the owner is unknown
-	Metrics  cluster.Metrics
-	Rules    []rule
-	Modes    []bucket.Mode
-	Settings []cluster.Setting
-	Denied   []cluster.DeniedKey
-	Result   *result
+	view
+	Name      string
+	Health    health
+	Members   []cluster.Member
+	Lost      []string
+	Fields    []string
+	Customer  url.Values // the fields of the last look-up
+	NeedsHook bool       // a function chooses rules that the page doesn't know
+	Rules     []rule
+	ModeOfAll bucket.Mode
+	Settings  []cluster.Setting
+	Blocks    []cluster.ListedBlock
+	Denied    []cluster.DeniedKey
 }
 
-// page writes the page, with the result of an action or nil.
-func (a *admin) page(w http.ResponseWriter, result *result) {
-	data := pageData{
-		Name: a.node.Name(), Ready: a.node.Ready(), Members: a.node.Members(), Metrics: a.node.Metrics(),
-		Rules: a.rules(), Modes: []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off},
-		Settings: a.node.Settings(), Denied: a.denied(), Result: result, Owned: map[string]int{},
+// health says whether the cluster is whole.
+type health struct {
+	Figures, Problems []string
+}
+
+func (a *admin) health(members []cluster.Member, lost []string) (h health) {
+	m := a.node.Metrics()
+	zones := map[string]bool{}
+	for _, member := range members {
+		if member.Zone != "" {
+			zones[member.Zone] = true
+		}
 	}
-	for _, p := range a.node.Partitions() {
-		data.Owned[p.Owner]++
+	var degraded int64
+	for _, d := range m.Decisions {
+		if d.Path == cluster.PathStandby || d.Path == cluster.PathPolicy {
+			degraded += d.Count
+		}
+	}
+	h.Figures = []string{
+		count(len(members), "member"), count(len(zones), "zone"), count(len(lost), "lost member"),
+		count(degraded, "degraded decision"), count(m.Ownership.Lost, "lost partition"),
+	}
+	for _, p := range []struct {
+		applies bool
+		text    string
+	}{
+		{len(lost) > 0, count(len(lost), "lost member") + ": crashed or cut off within the last hour. Those that still run count separately, and don't get changes made here."},
+		{!m.Ready, "This replica is not ready."},
+		{m.Unreachable > 0, "No answer from " + count(m.Unreachable, "member") + "."},
+		{m.Disagreeing > 0, "Another view of the cluster at " + count(m.Disagreeing, "member") + "."},
+		{m.Ownership.Lost > 0, count(m.Ownership.Lost, "lost partition") + " since this replica started: their counts and blocks were reset."},
+	} {
+		if p.applies {
+			h.Problems = append(h.Problems, p.text)
+		}
+	}
+	return h
+}
+
+// customerOf returns the fields of a form that describe a customer.
+func customerOf(form url.Values) url.Values {
+	customer := url.Values{}
+	for name, values := range form {
+		if strings.HasPrefix(name, fieldPrefix) && values[0] != "" {
+			customer[name] = values
+		}
+	}
+	return customer
+}
+
+// page writes the page.
+func (a *admin) page(w http.ResponseWriter, r *http.Request, status int, v view) {
+	data := pageData{
+		view: v, Name: a.node.Name(), Members: a.node.Members(), Lost: a.node.LostMembers(), Fields: a.fields(), Customer: customerOf(v.Form),
+		Rules: a.rules(), Settings: a.node.Settings(), Blocks: a.node.ListedBlocks(r.Context()), Denied: a.denied(),
+	}
+	data.Health = a.health(data.Members, data.Lost)
+	hasRuleBy := slices.ContainsFunc(a.routes(), func(e catalog.Entry) bool { return e.Rule == nil })
+	data.NeedsHook = hasRuleBy && a.options.Find == nil && len(a.options.Rules()) == 0
+	for _, s := range data.Settings {
+		if s.Rule == "" {
+			_ = data.ModeOfAll.UnmarshalText([]byte(strings.TrimPrefix(s.Text, "mode "))) // the table of changes shows any other text
+		}
 	}
 	var page bytes.Buffer
-	text, err := template.New("page").Parse(pageText)
-	if err == nil {
-		err = text.Execute(&page, data)
-	}
-	if err != nil {
+	if err := a.template.Execute(&page, data); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	if result != nil {
-		w.WriteHeader(result.status())
-	}
+	w.WriteHeader(status)
 	_, _ = page.WriteTo(w)
 }

@@ -30,7 +30,7 @@ func (q *Request[R]) denial() *Denial {
 		d.Undecided = d.Undecided && q.failedClosed(p)
 	}
 	longest := q.Parts[d.Place]
-	d.Penalized = q.isPenalized(longest)
+	d.Penalized = longest.Limit.IsPenalty || longest.Decision.Reason == bucket.ByPenalty
 	isTooCostly := longest.Decision.RetryAfter == bucket.Never && longest.Decision.Limit.Capacity() > 0
 	d.Impossible = isTooCostly && !d.Undecided
 	if !d.Penalized && !d.Undecided {
@@ -41,16 +41,7 @@ func (q *Request[R]) denial() *Denial {
 
 // failedClosed reports whether the failure policy Deny has denied p.
 func (q *Request[R]) failedClosed(p *Part[R]) bool {
-	return p.Decision.Degraded && q.service.InForce(p.Rule).FailurePolicy() == bucket.Deny
-}
-
-// isPenalized reports whether a penalty has denied p.
-func (q *Request[R]) isPenalized(p *Part[R]) bool {
-	if p.Limit.IsPenalty {
-		return true
-	}
-	rule, l := q.service.InForce(p.Rule), p.Decision.Limit
-	return slices.Contains(rule.Penalties(), l) && !slices.Contains(rule.Limits(), l)
+	return p.Decision.Reason == bucket.ByPolicy && q.service.InForce(p.Rule).FailurePolicy() == bucket.Deny
 }
 
 // markDenied tells the requests around q that q doesn't go on. The request around a denied message was

@@ -96,7 +96,7 @@ func (q *Request[R]) heldByRunning() (first *Part[R]) {
 
 // isLackOfTokens reports whether a refund could turn a denial into an admission.
 func isLackOfTokens(d *bucket.Decision) bool {
-	return !d.Degraded && d.RetryAfter != bucket.Never
+	return d.Reason == bucket.ByLimit && !d.Degraded && d.RetryAfter != bucket.Never
 }
 
 // hasTokens reports whether the bucket of p has the tokens for the request. It asks about 0 tokens, because

@@ -1847,6 +1847,99 @@ func (x *Setting) GetAt() int64 {
 	return 0
 }
 
+// ListedBlock is cluster.ListedBlock, the value of a setting whose key begins with "block ".
+type ListedBlock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rule          []byte                 `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
+	Text          []byte                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"` // of the rule
+	DigestHi      uint64                 `protobuf:"fixed64,3,opt,name=digest_hi,json=digestHi,proto3" json:"digest_hi,omitempty"`
+	DigestLo      uint64                 `protobuf:"fixed64,4,opt,name=digest_lo,json=digestLo,proto3" json:"digest_lo,omitempty"`
+	Label         []byte                 `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
+	By            []byte                 `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
+	Until         int64                  `protobuf:"varint,7,opt,name=until,proto3" json:"until,omitempty"` // Unix time in seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListedBlock) Reset() {
+	*x = ListedBlock{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListedBlock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListedBlock) ProtoMessage() {}
+
+func (x *ListedBlock) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListedBlock.ProtoReflect.Descriptor instead.
+func (*ListedBlock) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ListedBlock) GetRule() []byte {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *ListedBlock) GetText() []byte {
+	if x != nil {
+		return x.Text
+	}
+	return nil
+}
+
+func (x *ListedBlock) GetDigestHi() uint64 {
+	if x != nil {
+		return x.DigestHi
+	}
+	return 0
+}
+
+func (x *ListedBlock) GetDigestLo() uint64 {
+	if x != nil {
+		return x.DigestLo
+	}
+	return 0
+}
+
+func (x *ListedBlock) GetLabel() []byte {
+	if x != nil {
+		return x.Label
+	}
+	return nil
+}
+
+func (x *ListedBlock) GetBy() []byte {
+	if x != nil {
+		return x.By
+	}
+	return nil
+}
+
+func (x *ListedBlock) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
 // Snapshot is what a file in Config.Snapshots has under its seal (cluster/internal/snapshots/seal.go).
 type Snapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1858,7 +1951,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +1963,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +1976,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Snapshot) GetSaved() int64 {
@@ -1911,7 +2004,7 @@ type SavedPartitions struct {
 
 func (x *SavedPartitions) Reset() {
 	*x = SavedPartitions{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1923,7 +2016,7 @@ func (x *SavedPartitions) String() string {
 func (*SavedPartitions) ProtoMessage() {}
 
 func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1936,7 +2029,7 @@ func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartitions.ProtoReflect.Descriptor instead.
 func (*SavedPartitions) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SavedPartitions) GetPartitions() []*SavedPartition {
@@ -1957,7 +2050,7 @@ type SavedPartition struct {
 
 func (x *SavedPartition) Reset() {
 	*x = SavedPartition{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2062,7 @@ func (x *SavedPartition) String() string {
 func (*SavedPartition) ProtoMessage() {}
 
 func (x *SavedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2075,7 @@ func (x *SavedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartition.ProtoReflect.Descriptor instead.
 func (*SavedPartition) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{26}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SavedPartition) GetPartition() uint32 {
@@ -2159,7 +2252,15 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\breplaces\x18\x02 \x01(\fR\breplaces\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\fR\x04text\x12\x0e\n" +
 	"\x02by\x18\x04 \x01(\fR\x02by\x12\x0e\n" +
-	"\x02at\x18\x05 \x01(\x03R\x02at\":\n" +
+	"\x02at\x18\x05 \x01(\x03R\x02at\"\xab\x01\n" +
+	"\vListedBlock\x12\x12\n" +
+	"\x04rule\x18\x01 \x01(\fR\x04rule\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\fR\x04text\x12\x1b\n" +
+	"\tdigest_hi\x18\x03 \x01(\x06R\bdigestHi\x12\x1b\n" +
+	"\tdigest_lo\x18\x04 \x01(\x06R\bdigestLo\x12\x14\n" +
+	"\x05label\x18\x05 \x01(\fR\x05label\x12\x0e\n" +
+	"\x02by\x18\x06 \x01(\fR\x02by\x12\x14\n" +
+	"\x05until\x18\a \x01(\x03R\x05until\":\n" +
 	"\bSnapshot\x12\x14\n" +
 	"\x05saved\x18\x01 \x01(\x03R\x05saved\x12\x18\n" +
 	"\acontent\x18\x02 \x01(\fR\acontent\"K\n" +
@@ -2195,7 +2296,7 @@ func file_shoal_v1_shoal_proto_rawDescGZIP() []byte {
 }
 
 var file_shoal_v1_shoal_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_shoal_v1_shoal_proto_goTypes = []any{
 	(CallKind)(0),              // 0: shoal.v1.CallKind
 	(PartitionMessage_Kind)(0), // 1: shoal.v1.PartitionMessage.Kind
@@ -2223,10 +2324,11 @@ var file_shoal_v1_shoal_proto_goTypes = []any{
 	(*Settings)(nil),           // 23: shoal.v1.Settings
 	(*SettingEntry)(nil),       // 24: shoal.v1.SettingEntry
 	(*Setting)(nil),            // 25: shoal.v1.Setting
-	(*Snapshot)(nil),           // 26: shoal.v1.Snapshot
-	(*SavedPartitions)(nil),    // 27: shoal.v1.SavedPartitions
-	(*SavedPartition)(nil),     // 28: shoal.v1.SavedPartition
-	nil,                        // 29: shoal.v1.Copy.LastReportsEntry
+	(*ListedBlock)(nil),        // 26: shoal.v1.ListedBlock
+	(*Snapshot)(nil),           // 27: shoal.v1.Snapshot
+	(*SavedPartitions)(nil),    // 28: shoal.v1.SavedPartitions
+	(*SavedPartition)(nil),     // 29: shoal.v1.SavedPartition
+	nil,                        // 30: shoal.v1.Copy.LastReportsEntry
 }
 var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	7,  // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
@@ -2240,7 +2342,7 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	8,  // 8: shoal.v1.Position.life:type_name -> shoal.v1.Version
 	9,  // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
 	9,  // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
-	29, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
+	30, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
 	10, // 12: shoal.v1.Stray.copy:type_name -> shoal.v1.Copy
 	13, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
 	15, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
@@ -2253,7 +2355,7 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	22, // 21: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
 	15, // 22: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
 	24, // 23: shoal.v1.Settings.entries:type_name -> shoal.v1.SettingEntry
-	28, // 24: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
+	29, // 24: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
 	10, // 25: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
 	2,  // 26: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
 	2,  // 27: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
@@ -2277,7 +2379,7 @@ func file_shoal_v1_shoal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shoal_v1_shoal_proto_rawDesc), len(file_shoal_v1_shoal_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

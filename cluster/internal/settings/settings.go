@@ -117,6 +117,30 @@ func (t *Table) update(changed map[string]entry) {
 	t.Wake()
 }
 
+// Values returns the settings that were not removed, in no order.
+func (t *Table) Values() (values []Value) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for key, e := range t.entries {
+		if len(e.Value) > 0 {
+			values = append(values, Value{key, e.Value})
+		}
+	}
+	return values
+}
+
+// Confirmed returns how many of the members have confirmed the present table.
+func (t *Table) Confirmed(members []replica.Incarnation) (n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, id := range members {
+		if t.known[id] == t.version {
+			n++
+		}
+	}
+	return n
+}
+
 // Encode returns the table for Merge.
 func (t *Table) Encode() []byte {
 	t.mu.Lock()

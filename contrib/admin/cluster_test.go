@@ -1,0 +1,117 @@
+package admin_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// serverOn returns the page of a replica that has a limit by address.
+func serverOn(t *testing.T, node *cluster.Node, o admin.Options) *server {
+	rule := bucket.MustRule("api", "2/hour")
+	httpmw.New(node, httpmw.ClientIP()).Rule(rule)
+	o.Log = slog.New(slog.DiscardHandler)
+	if o.Authorize == nil {
+		o.Authorize = func(*http.Request) bool { return true }
+	}
+	h, err := admin.New(node, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &server{T: t, node: node, rules: []*bucket.Rule{rule}, handler: http.StripPrefix("/shoal", h)}
+}
+
+func (s *server) want(w *httptest.ResponseRecorder, text string) {
+	s.Helper()
+	if !strings.Contains(w.Body.String(), text) {
+		s.Errorf("want %q in %d %.2000s", text, w.Code, w.Body)
+	}
+}
+
+// Every replica lists a block and can end it, and a confirmation counts only the replicas that have the change.
+func TestPagesOfACluster(t *testing.T) {
+	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
+		a, b := serverOn(c.T, c.Replicas[0].Node, admin.Options{}), serverOn(c.T, c.Replicas[1].Node, admin.Options{})
+		a.want(a.ask("POST", "/block", form("rule", "api", "key", "2001:db8::7", "time", "1h", "label", "scraper")), "In force for 3 replicas.")
+		time.Sleep(time.Second)
+		listed := b.ask("GET", "/blocks", nil).Body.String()
+		var blocks []cluster.ListedBlock
+		if err := json.Unmarshal([]byte(listed), &blocks); err != nil || len(blocks) != 1 || blocks[0].Label != "scraper" || strings.Contains(listed, "2001") {
+			c.Fatalf("listed %s, %v", listed, err)
+		}
+		if b.take("2001:db8::/64").Allowed {
+			c.Error("the network of the address isn't blocked")
+		}
+		b.want(b.ask("POST", "/unblock", form("id", blocks[0].ID)), "has ended")
+		a.want(a.ask("GET", "/blocks", nil), "[]")
+		if !b.take("2001:db8::/64").Allowed {
+			c.Error("the block hasn't ended")
+		}
+
+		a.want(a.ask("POST", "/limit", form("rule", "api", "limit", "9/hour")), `Set on 3 replicas."`)
+		c.Net.Partition(sim.Hosts(c.Replicas[:1]), sim.Hosts(c.Replicas[1:]))
+		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "shadow")), "Set on 1 replica. Not ")
+		time.Sleep(time.Minute)
+		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "off")), "Set on 1 replica. Not reached: 2 lost members.")
+		a.want(a.ask("GET", "/", nil), "The cluster is not whole")
+	})
+}
+
+func TestListOfBlocksIsBounded(t *testing.T) {
+	s := serverOn(t, newServer(t).node, admin.Options{})
+	for i := range 120 {
+		s.ask("POST", "/block", form("rule", "api", "key", fmt.Sprint("192.0.2.", i), "time", fmt.Sprint(i+1, "h"), "label", fmt.Sprint(i)))
+	}
+	if blocks := s.node.ListedBlocks(t.Context()); len(blocks) != 100 || blocks[0].Label != "20" || s.take("192.0.2.0").Allowed {
+		t.Errorf("%d blocks are listed", len(blocks))
+	}
+}
+
+func TestFind(t *testing.T) {
+	tenant := bucket.MustRule("tenant 7", "0/hour")
+	s := serverOn(t, newServer(t).node, admin.Options{Find: func(context.Context, string) ([]admin.Bucket, error) {
+		return []admin.Bucket{{Rule: tenant, Key: "7"}}, nil
+	}})
+	s.want(s.ask("POST", "/peek", form("field:customer", "ann@example.org")), `"Rule":"tenant 7"`)
+	s.want(s.ask("POST", "/block", form("field:customer", "ann@example.org", "rule", "tenant 7", "time", "1h")), "is blocked")
+	s.want(s.ask("POST", "/peek", form("field:address", "203.0.113")), "is not an IP address")
+}
+
+// Guesses are slowed down, from one address or from many, and also while all rules are off. An operator at
+// work isn't locked out.
+func TestWrongPasswordsAreSlowedDown(t *testing.T) {
+	for addresses, want := range map[int]int{1: 20, 10_000: 100} {
+		synctest.Test(t, func(t *testing.T) {
+			checked := 0
+			s := serverOn(t, newServer(t).node, admin.Options{Authorize: func(r *http.Request) bool {
+				checked++
+				return r.Header.Get("Authorization") == "operator"
+			}})
+			cookie := s.ask("POST", "/mode", form("rule", "", "mode", "off")).Result().Cookies()[0]
+			checked = 0
+			for i := range 10_000 {
+				r := &http.Request{URL: httptest.NewRequest("GET", "/shoal/", nil).URL, RemoteAddr: fmt.Sprintf("192.0.%d.%d:1", 2+i%addresses/250, 1+i%addresses%250)}
+				s.handler.ServeHTTP(httptest.NewRecorder(), r)
+			}
+			if checked != want {
+				t.Errorf("from %d addresses, %d passwords were checked", addresses, checked)
+			}
+			if without, with := s.ask("GET", "/rules", nil), s.ask("GET", "/rules", nil, "Cookie", cookie.Name+"="+cookie.Value); without.Code != 429 || with.Code != 200 {
+				t.Errorf("the right password: %d, and with the cookie %d", without.Code, with.Code)
+			}
+		})
+	}
+}

@@ -1,0 +1,144 @@
+//go:build programs
+
+package browser
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+// submit clicks a button, and waits for the next page.
+func (p page) submit(selector string) {
+	p.t.Helper()
+	evaluate[bool](p, "window.isOld = true")
+	p.click(selector)
+	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	defer cancel()
+	for ctx.Err() == nil { // the question fails while the page is replaced
+		if isNew, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`!window.isOld && document.readyState == "complete"`)); err == nil && isNew {
+			return
+		}
+	}
+	p.t.Fatalf("%s leads to no page", selector)
+}
+
+func (p page) fill(selector, value string) {
+	p.t.Helper()
+	evaluate[string](p, fmt.Sprintf("document.querySelector(%q).value = %q", selector, value))
+}
+
+func (p page) shows(selector, want string) {
+	p.t.Helper()
+	if got := p.text(selector); !strings.Contains(got, want) {
+		p.t.Errorf("%s: got %q, want %q", selector, got, want)
+	}
+}
+
+// The operator types what the customer has, and the page tells the truth, for each kind of key function.
+func TestAdminPage(t *testing.T) {
+	node, err := cluster.Start(t.Context(), cluster.Config{Name: "api-1", DeniedKeys: 3})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close(t.Context())
+	h, err := admin.New(node, admin.Options{
+		Authorize: func(*http.Request) bool { return true }, Operator: func(*http.Request) string { return "operator" }, Log: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(http.StripPrefix("/shoal", h))
+	defer server.Close()
+	p := newTab(t)
+
+	apiKey, address := httpmw.Header("X-API-Key"), httpmw.ClientIP()
+	const ip = "2001:db8::7"
+	var get func() int
+	for _, x := range []struct {
+		rule  string
+		key   httpmw.KeyFunc
+		typed map[string]string
+	}{
+		{"address", address, map[string]string{"address": ip}},
+		{"header", apiKey, map[string]string{"header X-Api-Key": " sk_123 "}},
+		{"cookie", httpmw.Cookie("session"), map[string]string{"cookie session": "s3"}},
+		{"bearer", httpmw.Bearer(), map[string]string{"bearer token": "eyJh.ann.QR"}},
+		{"all", httpmw.All(httpmw.IgnoreCase(apiKey), address), map[string]string{"header X-Api-Key": "SK_123", "address": ip}},
+		{"first", httpmw.FirstOf(httpmw.Header("X-User"), address), map[string]string{"address": ip}},
+		{"hashed", httpmw.Hashed(apiKey), map[string]string{"header X-Api-Key": "sk_123"}},
+	} {
+		route := httpmw.New(node, x.key).Limit(x.rule, "1/hour; 100/day").Wrap(http.NotFoundHandler())
+		get = func() int {
+			w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
+			r.RemoteAddr = "[" + ip + "]:4711"
+			r.Header = http.Header{"X-Api-Key": {"sk_123"}, "Cookie": {"session=s3"}, "Authorization": {"Bearer eyJh.ann.QR"}}
+			route.ServeHTTP(w, r)
+			return w.Code
+		}
+		card := fmt.Sprintf(".bucket[data-rule=%s] ", x.rule)
+		p.do(chromedp.Navigate(server.URL + "/shoal/"))
+		for field, value := range x.typed {
+			p.fill(fmt.Sprintf("#lookup [name='field:%s']", field), value)
+		}
+		get()
+		p.submit("#lookup button")
+		p.shows(card+".verdict", "Denied: the limit 1 per 1 hour is used up")
+		p.submit(card + "[action=reset] button")
+		p.submit("#question button")
+		p.shows(card+".verdict", "No such bucket")
+
+		p.fill(card+"[name=label]", "scraper, see ticket")
+		p.submit(card + ".block button")
+		p.submit("#question button")
+		p.shows(card+".verdict", "the key is blocked")
+		p.shows("#blocks", "under "+x.rule+", by operator")
+		blocked := get()
+		p.submit("#blocks button")
+		if after := get(); blocked != 429 || after != 404 {
+			t.Errorf("%s: got %d during the block, and %d after the reset and the block", x.rule, blocked, after)
+		}
+	}
+
+	p.fill("#lookup [name='field:header X-Api-Key']", "sk_123")
+	p.submit("#lookup button")
+	for _, look := range []struct {
+		name, scheme string
+		width        int64
+	}{{"light", "light", 1100}, {"phone", "light", 390}, {"dark", "dark", 1100}} {
+		p.do(chromedp.EmulateViewport(look.width, 800), chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+			_, err := cdp.Call(ctx, tab, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+				Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: look.scheme}},
+			})
+			return err
+		}))
+		if evaluate[bool](p, "document.documentElement.scrollWidth > innerWidth") {
+			t.Errorf("%s: the page is too wide", look.name)
+		}
+		p.picture("admin-" + look.name)
+	}
+
+	p.shows("#all", "have their own modes")
+	p.submit("#all [value=off]")
+	if get() != 429 {
+		t.Error("one click has switched all rules off")
+	}
+	p.submit("#question button")
+	p.shows("#result", "Set on 1 replica.")
+	p.shows("#all .tag", "off")
+	if get() != 404 {
+		t.Error("the rules are not off")
+	}
+}
