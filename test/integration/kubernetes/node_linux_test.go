@@ -59,7 +59,7 @@ var configs = map[string]string{
 		"cgroupsPerQOS": false, "enforceNodeAllocatable": [], "failSwapOn": false, "localStorageCapacityIsolation": false,
 		"evictionHard": {"memory.available": "1Mi"}, "imageGCHighThresholdPercent": 100, "makeIPTablesUtilChains": false,
 		"clusterDNS": ["10.244.0.1"], "clusterDomain": "cluster.local", "resolvConf": "$DIR/resolv.conf",
-		"authentication": {"webhook": {"enabled": false}}, "authorization": {"mode": "AlwaysAllow"}}`,
+		"authentication": {"webhook": {"enabled": false}, "anonymous": {"enabled": true}}, "authorization": {"mode": "AlwaysAllow"}}`,
 	// Like NodeLocal DNSCache, CoreDNS keeps each answer for 30 s, including "no such name".
 	"Corefile": `.:53 {
 		kubernetes cluster.local {
