@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 const token = "a token for this test only"
@@ -104,6 +105,31 @@ func TestChargeAndUsage(t *testing.T) {
 				`{"limit":"5 per 1 hour","capacity":5,"used":1,"remaining":4,"debt":0,"reset_after":720}],"blocked_for":3600,`)
 		}
 		s.expect(s.post("/usage", `{"rule": "api", "key": "a"}`), 200, `"penalties":[]`)
+	})
+}
+
+// A replica that admits a request by slack doesn't know what remains, and doesn't say 0.
+func TestDecisionBySlack(t *testing.T) {
+	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
+		rule := bucket.MustRule("api", "10000/second; slack 1000")
+		handler, err := httpapi.New(c.Replicas[0].Node, httpapi.Options{Rule: httpapi.Rules(rule), Token: token})
+		if err != nil {
+			c.Fatal(err)
+		}
+		s := &server{T: c.T, Handler: handler}
+		body, bySlack := fmt.Sprintf(`{"rule": "api", "key": %q}`, c.Replicas[1].KeyOf(rule, 0)), 0
+		for range 20 {
+			w := s.post("/take", body)
+			if w.Code != 200 || strings.Contains(w.Body.String(), `"remaining":0`) {
+				c.Fatalf("%d %s", w.Code, w.Body)
+			}
+			if !strings.Contains(w.Body.String(), "remaining") {
+				bySlack++
+			}
+		}
+		if bySlack == 0 {
+			c.Error("no request was admitted by slack")
+		}
 	})
 }
 

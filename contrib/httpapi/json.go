@@ -14,9 +14,9 @@ type (
 		Allowed    bool          `json:"allowed"`
 		Reason     bucket.Reason `json:"reason"`
 		Limit      string        `json:"limit"`
-		Remaining  int64         `json:"remaining"`
-		RetryAfter *float64      `json:"retry_after"` // null if no wait helps
-		ResetAfter float64       `json:"reset_after"`
+		Remaining  *int64        `json:"remaining,omitempty"`   // unknown after a decision by slack
+		RetryAfter *float64      `json:"retry_after"`           // null if no wait helps
+		ResetAfter *float64      `json:"reset_after,omitempty"` // the same
 		Delay      float64       `json:"delay"`
 		Degraded   bool          `json:"degraded"`
 	}
@@ -98,9 +98,9 @@ func statusOf(d bucket.Decision) int {
 }
 
 func newDecision(d bucket.Decision) decision {
-	answer := decision{
-		Allowed: d.Allowed, Reason: d.Reason, Limit: d.Limit.String(), Remaining: d.Remaining,
-		ResetAfter: seconds(d.ResetAfter), Delay: seconds(d.Delay), Degraded: d.Degraded,
+	answer := decision{Allowed: d.Allowed, Reason: d.Reason, Limit: d.Limit.String(), Delay: seconds(d.Delay), Degraded: d.Degraded}
+	if !d.BySlack {
+		answer.Remaining, answer.ResetAfter = &d.Remaining, new(seconds(d.ResetAfter))
 	}
 	if d.RetryAfter != bucket.Never {
 		answer.RetryAfter = new(seconds(d.RetryAfter))

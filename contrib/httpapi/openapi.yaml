@@ -130,7 +130,7 @@ components:
     Address: {type: string, description: "A client's IP address. The key is the address, or the /64 of an IPv6 address."}
     Decision:
       type: object
-      required: [allowed, reason, limit, remaining, retry_after, reset_after, delay, degraded]
+      required: [allowed, reason, limit, retry_after, delay, degraded]
       properties:
         allowed: {type: boolean}
         reason:
@@ -138,9 +138,9 @@ components:
           enum: [none, limit, penalty, block, shared bucket, failure policy]
           description: Why the request is denied. In the mode shadow, why it would be.
         limit: {type: string, description: "The limit that has denied the request, or is nearest to a denial."}
-        remaining: {type: integer, format: int64, description: The tokens left under that limit.}
+        remaining: {type: integer, format: int64, description: "The tokens left under that limit. Missing if the replica admitted the request by the rule's slack, without asking."}
         retry_after: {type: number, nullable: true, description: "The time until the same request can pass: 0 if allowed, null if no wait helps."}
-        reset_after: {type: number, description: The time until that limit has all its tokens again.}
+        reset_after: {type: number, description: The time until that limit has all its tokens again. Missing if remaining is.}
         delay: {type: number, description: "Under a leaky bucket, wait for so long before serving the request. Otherwise 0."}
         degraded: {type: boolean, description: Decided without the owner of the key.}
     Usage:
