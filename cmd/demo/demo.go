@@ -86,6 +86,7 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 		cluster: cluster.Config{
 			Name:           name,
 			Cluster:        "demo",
+			Zone:           zoneName(number),
 			Bind:           "127.0.0.1:0",
 			Seeds:          d.seeds(name),
 			RequestTimeout: d.config.timeout,
@@ -178,7 +179,7 @@ func (d *demo) printReady(w io.Writer) {
 	fmt.Fprintf(w, "  %-14s http://%s%s   open this page, and kill a replica\n", "dashboard", front, dashboardPath)
 	fmt.Fprintf(w, "  %-14s http://%s\n", "load balancer", front)
 	for _, r := range replicas {
-		fmt.Fprintf(w, "  %-14s http://%s  gossip %s\n", r.node.Name(), r.server.address(), r.node.GossipAddress())
+		fmt.Fprintf(w, "  %-14s http://%s  %s  gossip %s\n", r.node.Name(), r.server.address(), zoneName(r.number), r.node.GossipAddress())
 	}
 	fmt.Fprintf(w, `
 Try

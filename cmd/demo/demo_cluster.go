@@ -15,7 +15,7 @@ import (
 
 var (
 	errFull    = fmt.Errorf("there are already %d replicas, the maximum", maxReplicas)
-	errLast    = errors.New("the last replica can't be stopped or killed")
+	errLast    = errors.New("at least one replica must keep running; start another one first")
 	errClosing = errors.New("the demo is ending")
 )
 
@@ -26,7 +26,7 @@ func (d *demo) Replicas() []dashboard.Replica {
 	defer d.mu.Unlock()
 	for i, r := range slices.Concat(d.replicas, d.leaving) {
 		replicas = append(replicas, dashboard.Replica{
-			Node: r.node, Number: r.number, Address: r.server.address(), Side: d.net.Side(r.node.Name()),
+			Node: r.node, Number: r.number, Zone: zoneName(r.number), Address: r.server.address(), Side: d.net.Side(r.node.Name()),
 			Leaving: i >= len(d.replicas), Killed: r.killed.Load,
 		})
 	}
@@ -81,6 +81,15 @@ func (d *demo) freeNumber(name string) (int, error) {
 
 func replicaName(number int) string { return "replica-" + strconv.Itoa(number) }
 
+// zoneName returns the zone of a replica. There are only two zones, so that one of them has
+// several replicas even in the default demo of three.
+func zoneName(number int) string {
+	if number%2 == 1 {
+		return "zone-a"
+	}
+	return "zone-b"
+}
+
 // listen opens the port of a replica for clients, or any port if that port is in use.
 func (d *demo) listen(number int) (net.Listener, error) {
 	if d.port != 0 && d.port+number <= maxPort {
@@ -94,10 +103,11 @@ func (d *demo) listen(number int) (net.Listener, error) {
 
 // Stop implements dashboard.Cluster.
 func (d *demo) Stop(name string) error {
-	r, err := d.remove(name, true)
+	removed, err := d.remove([]string{name}, true)
 	if err != nil {
 		return err
 	}
+	r := removed[0]
 	d.updateBalancer()
 	d.background.Go(func() {
 		ctx, cancel := closeContext(context.Background())
@@ -113,34 +123,48 @@ func (d *demo) Stop(name string) error {
 }
 
 // Kill implements dashboard.Cluster.
-func (d *demo) Kill(name string) error {
-	r, err := d.remove(name, false)
+func (d *demo) Kill(names ...string) error {
+	removed, err := d.remove(names, false)
 	if err != nil {
 		return err
 	}
 	d.updateBalancer()
-	r.killed.Store(true)
-	d.background.Go(r.kill)
+	// Cut all of them off first. Otherwise one could still pass on the counts of another.
+	for _, r := range removed {
+		r.cutOff()
+	}
+	for _, r := range removed {
+		d.background.Go(r.release)
+	}
 	return nil
 }
 
-// remove takes a replica from the living replicas.
-func (d *demo) remove(name string, leaves bool) (*replica, error) {
+// remove takes replicas from the living replicas: all that are named, or none after an error.
+func (d *demo) remove(names []string, leaves bool) (removed []*replica, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	i := slices.IndexFunc(d.replicas, func(r *replica) bool { return r.node.Name() == name })
-	if i < 0 {
-		return nil, fmt.Errorf("no replica has the name %q", name)
+	rest := slices.Clone(d.replicas)
+	for _, name := range names {
+		i := slices.IndexFunc(rest, func(r *replica) bool { return r.node.Name() == name })
+		if i < 0 {
+			return nil, fmt.Errorf("no replica has the name %q", name)
+		}
+		removed = append(removed, rest[i])
+		rest = slices.Delete(rest, i, i+1)
 	}
-	if len(d.replicas) == 1 {
+	if len(rest) == 0 {
 		return nil, errLast
 	}
-	r := d.replicas[i]
-	d.replicas = slices.Concat(d.replicas[:i], d.replicas[i+1:])
+	d.replicas = rest
 	if leaves {
-		d.leaving = append(d.leaving, r)
+		d.leaving = append(d.leaving, removed...)
+		return removed, nil
 	}
-	return r, nil
+	// Under the lock, because the dashboard shows a replica as stopped if it is gone and not killed.
+	for _, r := range removed {
+		r.killed.Store(true)
+	}
+	return removed, nil
 }
 
 // Split implements dashboard.Cluster. The first half of the replicas is on one side.

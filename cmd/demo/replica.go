@@ -103,11 +103,15 @@ func (r *replica) closeServer(ctx context.Context) error {
 // replica can take the partitions.
 func (r *replica) closeNode(ctx context.Context) { _ = r.node.Close(ctx) }
 
-// kill ends the replica like kill -9: all sockets close at once, and no replica hears a farewell.
-func (r *replica) kill() {
-	r.killed.Store(true)
+// cutOff ends the replica for the cluster like kill -9: its sockets close at once, and no replica
+// hears a farewell. Call release afterwards.
+func (r *replica) cutOff() {
 	r.closing.Store(true)
 	r.host.Kill()
+}
+
+// release drops the clients of a replica that was cut off, and ends its goroutines.
+func (r *replica) release() {
 	_ = r.server.http.Close()
 	<-r.server.ended
 	_ = r.closeAtlas()

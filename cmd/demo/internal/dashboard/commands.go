@@ -5,14 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/shoal-dev/shoal/internal/promise"
 )
 
 var errClosed = errors.New("the demo is ending")
 
-// target is the body of a command for one replica.
+// target is the body of a command for one replica or one zone.
 type target struct {
 	Name string `json:"name"`
 }
@@ -78,22 +80,47 @@ func (d *Dashboard) kill(_ *http.Request, body []byte) (any, error) {
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
+	return d.exclusive(func() (string, error) { return d.crash(t.Name, []string{t.Name}) })
+}
+
+// killZone kills the replicas of a zone at the same time. One that is being stopped ends by itself.
+func (d *Dashboard) killZone(_ *http.Request, body []byte) (any, error) {
+	var t target
+	if err := decode(body, &t); err != nil {
+		return nil, err
+	}
 	return d.exclusive(func() (string, error) {
-		lag := promise.CopyTime
+		var names []string
 		for _, r := range d.cluster.Replicas() {
-			if r.Node.Name() == t.Name {
-				lag += r.Node.Metrics().Ownership.CopyLag
+			if r.Zone == t.Name && !r.Leaving {
+				names = append(names, r.Node.Name())
 			}
 		}
-		if err := d.cluster.Kill(t.Name); err != nil {
-			return "", err
+		if len(names) == 0 {
+			return "", fmt.Errorf("no replica runs in the zone %q", t.Name)
 		}
-		c := d.load.Load().count.Load()
-		c.guarantee.crashed(d.now(), c.allowed.Load(), lag)
-		d.effects.expect(d.now(), "the others have taken over from "+t.Name,
-			func(o observation) bool { return !o.knows(t.Name) && (o.settled() || o.has(t.Name)) })
-		return d.event("kill", "%s killed", t.Name), nil
+		return d.crash(t.Name, names)
 	})
+}
+
+// crash kills the named replicas. The events call them subject.
+func (d *Dashboard) crash(subject string, names []string) (string, error) {
+	var lag time.Duration
+	for _, r := range d.cluster.Replicas() {
+		if slices.Contains(names, r.Node.Name()) {
+			lag = max(lag, r.Node.Metrics().Ownership.CopyLag)
+		}
+	}
+	if err := d.cluster.Kill(names...); err != nil {
+		return "", err
+	}
+	c := d.load.Load().count.Load()
+	c.guarantee.crashed(d.now(), c.allowed.Load(), promise.CopyTime+lag)
+	d.effects.expect(d.now(), "the others have taken over from "+subject, func(o observation) bool {
+		forgotten, restarted := !slices.ContainsFunc(names, o.knows), slices.ContainsFunc(names, o.has)
+		return forgotten && (o.settled() || restarted)
+	})
+	return d.event("kill", "%s killed", subject), nil
 }
 
 func (d *Dashboard) split(*http.Request, []byte) (any, error) {

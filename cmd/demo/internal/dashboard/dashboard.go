@@ -1,5 +1,5 @@
 // Package dashboard serves a web page that shows the replicas of the demo at work, and lets a user
-// start, stop, kill and split them.
+// start, stop, kill and split them, or kill a whole zone.
 //
 //	d := dashboard.New(cluster)
 //	defer d.Close()
@@ -42,6 +42,7 @@ const MaxNumber = 31
 type Replica struct {
 	Node    *cluster.Node
 	Number  int         // 1 to MaxNumber; a later replica may have the number again
+	Zone    string      // cluster.Config.Zone
 	Address string      // for HTTP clients
 	Side    int         // 0, or 1 for the second side of a split
 	Leaving bool        // is being stopped
@@ -57,7 +58,8 @@ type Cluster interface {
 	// the name "" the new replica has the lowest free number.
 	Start(ctx context.Context, name string) (string, error)
 	Stop(name string) error
-	Kill(name string) error
+	// Kill crashes the named replicas at the same time. After an error all of them still run.
+	Kill(names ...string) error
 	// Split cuts the network in two, and returns the names on each side. Heal ends the split.
 	Split() (sides [2][]string, err error)
 	Heal()

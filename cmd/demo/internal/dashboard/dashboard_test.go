@@ -33,7 +33,7 @@ func newFakeCluster(t *testing.T, n int) *fakeCluster {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = node.Close(context.Background()) })
-		c.replicas = append(c.replicas, Replica{Node: node, Number: i + 1, Killed: func() bool { return false }})
+		c.replicas = append(c.replicas, Replica{Node: node, Number: i + 1, Zone: []string{"zone-a", "zone-b"}[i%2], Killed: func() bool { return false }})
 	}
 	return c
 }
@@ -53,7 +53,7 @@ func (c *fakeCluster) Start(_ context.Context, name string) (string, error) {
 	return "replica-9", c.note("start " + name)
 }
 func (c *fakeCluster) Stop(name string) error                { return c.note("stop " + name) }
-func (c *fakeCluster) Kill(name string) error                { return c.note("kill " + name) }
+func (c *fakeCluster) Kill(names ...string) error            { return c.note("kill " + strings.Join(names, " ")) }
 func (c *fakeCluster) Split() (sides [2][]string, err error) { return sides, c.note("split") }
 func (c *fakeCluster) Heal()                                 { _ = c.note("heal") }
 
@@ -111,6 +111,29 @@ func TestCommands(t *testing.T) {
 		d.Close()
 		if status, body := post(d, "/api/start", "{}", nil); status != 503 || !strings.Contains(body, "the demo is ending") {
 			t.Errorf("after Close: %d %s", status, body)
+		}
+	})
+}
+
+func TestKillZone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 5)
+		c.replicas[4].Leaving = true
+		d := New(c)
+		defer d.Close()
+		if status, body := post(d, "/api/kill-zone", `{"name":"zone-a"}`, nil); status != 200 || !strings.Contains(body, "zone-a killed") {
+			t.Errorf("%d %s", status, body)
+		}
+		for _, bad := range []string{`{"name":"zone-c"}`, `{"name":"replica-1"}`, `{}`} {
+			if status, body := post(d, "/api/kill-zone", bad, nil); status != 400 || !strings.Contains(body, "no replica runs in the zone") {
+				t.Errorf("%s: %d %s", bad, status, body)
+			}
+		}
+		if got := strings.Join(c.commands, ", "); got != "kill replica-1 replica-3" {
+			t.Errorf("commands: %s", got)
+		}
+		if got := d.lastSnapshot(t).Replicas[1].Zone; got != "zone-b" {
+			t.Errorf("the page shows replica-2 in %q, want zone-b", got)
 		}
 	})
 }

@@ -23,6 +23,7 @@ func (d *Dashboard) routes() http.Handler {
 	mux.Handle("POST /api/start", command(d.start))
 	mux.Handle("POST /api/stop", command(d.stop))
 	mux.Handle("POST /api/kill", command(d.kill))
+	mux.Handle("POST /api/kill-zone", command(d.killZone))
 	mux.Handle("POST /api/split", command(d.split))
 	mux.Handle("POST /api/heal", command(d.heal))
 	mux.Handle("POST /api/load", command(d.startLoad))

@@ -20,6 +20,7 @@ type snapshot struct {
 type replicaStatus struct {
 	Number  int     `json:"number"`
 	Name    string  `json:"name"`
+	Zone    string  `json:"zone"`
 	Address string  `json:"address"`
 	Side    int     `json:"side"`
 	State   string  `json:"state"` // "joining", "ready", "leaving", "stopped" or "killed"
@@ -86,7 +87,7 @@ func (r *observed) status() replicaStatus {
 		state = "ready"
 	}
 	return replicaStatus{
-		Number: r.Number, Name: r.metrics.Name, Address: r.Address, Side: r.Side, State: state,
+		Number: r.Number, Name: r.metrics.Name, Zone: r.Zone, Address: r.Address, Side: r.Side, State: state,
 		Share: float64(r.metrics.Ownership.Owned) / ring.Partitions, killed: r.Killed,
 	}
 }

@@ -5,6 +5,7 @@ import {Series} from "./series.js";
 import * as events from "./events.js";
 import * as load from "./load.js";
 import * as replicas from "./replicas.js";
+import * as zones from "./zones.js";
 import {reducedMotion, setText} from "./palette.js";
 import {initTheme} from "./theme.js";
 
@@ -26,6 +27,7 @@ on("snapshot", s => {
   series.limit = s.load.perSecond;
   load.show(s, series);
   replicas.show(s, series);
+  zones.show(s);
   chart.describe();
   if (reducedMotion()) chart.draw();
 });

@@ -13,12 +13,13 @@ function newCard(r) {
   const li = document.createElement("li");
   li.style.setProperty("--color", color(r.number));
   li.innerHTML = `
-    <header><h3></h3><span class="state"></span></header>
+    <header><h3></h3><span class="note zone"></span><span class="state"></span></header>
     <p class="allowed"></p>
     <p class="note share"></p>
     <div class="buttons"><button type="button" class="stop">Stop</button><button type="button" class="kill">Kill</button><button type="button" class="start">Start again</button><a class="note">Metrics</a></div>`;
   const part = selector => li.querySelector(selector);
   part("h3").textContent = r.name;
+  part(".zone").textContent = r.zone;
   for (const name of ["stop", "kill", "start"]) {
     const button = part("." + name);
     button.setAttribute("aria-label", `${button.textContent} ${r.name}`);
