@@ -43,6 +43,9 @@ func (d *Dashboard) event(kind, format string, args ...any) string {
 	return text
 }
 
+// guarantee returns the guarantee of the current count.
+func (d *Dashboard) guarantee() *guarantee { return d.load.Load().count.Load().guarantee }
+
 // start starts a new replica, or an ended replica again.
 func (d *Dashboard) start(r *http.Request, body []byte) (any, error) {
 	var t target
@@ -54,6 +57,7 @@ func (d *Dashboard) start(r *http.Request, body []byte) (any, error) {
 		if err != nil {
 			return "", err
 		}
+		d.guarantee().replicasChanged(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
 		d.effects.expect(d.now(), name+" has joined",
 			func(o observation) bool { return o.has(name) && o.settled() })
 		return d.event("start", "%s starts", name), nil
@@ -69,6 +73,7 @@ func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
 		if err := d.cluster.Stop(t.Name); err != nil {
 			return "", err
 		}
+		d.guarantee().replicasChanged(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
 		d.effects.expect(d.now(), t.Name+" has handed its counts over and left",
 			func(o observation) bool { return !o.has(t.Name) && !o.knows(t.Name) })
 		return d.event("stop", "%s stops", t.Name), nil
@@ -116,6 +121,7 @@ func (d *Dashboard) crash(subject string, names []string) (string, error) {
 	}
 	c := d.load.Load().count.Load()
 	c.guarantee.crashed(d.now(), c.allowed.Load(), promise.CopyTime+lag)
+	c.guarantee.replicasChanged(promise.Facts{Starts: len(names), Vanished: len(names), Replicas: len(d.cluster.Replicas())})
 	d.effects.expect(d.now(), "the others have taken over from "+subject, func(o observation) bool {
 		forgotten, restarted := !slices.ContainsFunc(names, o.knows), slices.ContainsFunc(names, o.has)
 		return forgotten && (o.settled() || restarted)
@@ -129,7 +135,7 @@ func (d *Dashboard) split(*http.Request, []byte) (any, error) {
 		if err != nil {
 			return "", err
 		}
-		d.load.Load().count.Load().guarantee.split(d.now())
+		d.guarantee().split(d.now())
 		d.effects.expect(d.now(), fmt.Sprintf("%s | %s: each side decides alone", strings.Join(sides[0], ", "), strings.Join(sides[1], ", ")),
 			func(o observation) bool { return o.split() && o.settled() })
 		return d.event("split", "network split"), nil
@@ -139,7 +145,7 @@ func (d *Dashboard) split(*http.Request, []byte) (any, error) {
 func (d *Dashboard) heal(*http.Request, []byte) (any, error) {
 	return d.exclusive(func() (string, error) {
 		d.cluster.Heal()
-		d.load.Load().count.Load().guarantee.healed()
+		d.guarantee().healed()
 		d.effects.expect(d.now(), "all replicas share the limit again", observation.whole)
 		return d.event("heal", "split ended"), nil
 	})

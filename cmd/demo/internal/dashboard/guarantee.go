@@ -25,12 +25,15 @@ const (
 type guarantee struct {
 	limit bucket.Limit
 	keys  int64
+	slack int64 // of each key; the burst of limit includes it
 
 	mu      sync.Mutex
 	samples []sample // in the order of their times
 
 	lostCharges int64         // admitted before a crash, and perhaps not copied
 	lastCrash   time.Duration // 0 if there was no crash
+
+	allowances int64 // of replicas that started or ended under a rule with slack
 
 	silence       silence // the latest
 	silentEarlier int64   // the bound of all earlier silences
@@ -110,6 +113,16 @@ func (g *guarantee) crashed(now time.Duration, admitted int64, lag time.Duration
 	g.lostCharges += admitted - before
 }
 
+// replicasChanged notes that replicas start or end. f has Starts, Vanished, and the smaller number of
+// Replicas before and after.
+func (g *guarantee) replicasChanged(f promise.Facts) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f.Slack = g.slack
+	beyondSlack := promise.Slack.Over(f) - g.slack
+	g.allowances += g.keys * (beyondSlack + promise.Slack.Forgotten(f))
+}
+
 // split notes that the network is split.
 func (g *guarantee) split(now time.Duration) {
 	g.mu.Lock()
@@ -184,6 +197,9 @@ func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
 	}
 	if silent := g.silentEarlier + g.overInSilence(); silent > 0 {
 		add(silent, "While an owner didn't answer, other replicas could admit %s in its place.", requests(silent))
+	}
+	if g.allowances > 0 {
+		add(g.allowances, "Replicas that started or ended had their own part of the slack, here %s.", requests(g.allowances))
 	}
 	return most, reasons
 }

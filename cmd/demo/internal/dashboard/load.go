@@ -17,7 +17,7 @@ type load struct {
 	number int64
 	form   loadForm
 	limit  bucket.Limit   // of each user
-	bound  loadtest.Bound // of limit
+	bound  loadtest.Bound // of limit, with the slack on top of the burst
 	rule   *bucket.Rule
 	users  []string
 	cancel context.CancelFunc
@@ -49,9 +49,10 @@ func newLoad(last *load, f loadForm, now time.Duration) (*load, error) {
 	if l.limit, l.bound, err = f.parse(); err != nil {
 		return nil, err
 	}
-	if l.rule, err = bucket.NewRule("load "+strconv.FormatInt(l.number, 10), []bucket.Limit{l.limit}); err != nil {
+	if l.rule, err = f.rule("load "+strconv.FormatInt(l.number, 10), l.limit); err != nil {
 		return nil, err
 	}
+	l.bound.Burst += l.rule.Slack()
 	for i := range f.Users {
 		l.users = append(l.users, "user-"+strconv.Itoa(i+1))
 	}
@@ -62,6 +63,7 @@ func newLoad(last *load, f loadForm, now time.Duration) (*load, error) {
 // countFrom begins a new count. last is the load before, l itself, or nil.
 func (l *load) countFrom(last *load, now time.Duration) {
 	c := &count{checker: loadtest.NewChecker([]loadtest.Bound{l.bound}, l.form.Users), guarantee: newGuarantee(l.bound, l.form.Users)}
+	c.guarantee.slack = l.rule.Slack()
 	if last != nil {
 		c.guarantee.goOn(last.count.Load().guarantee, now)
 	}

@@ -12,6 +12,7 @@ type loadForm struct {
 	Users int    `json:"users"`
 	Rate  int    `json:"rate"`  // requests per second of all users together
 	Limit string `json:"limit"` // of each user
+	Slack bool   `json:"slack"` // whether the rule has slack
 }
 
 // firstLoad is the load that starts by itself. The burst is small, so the chart begins calmly.
@@ -48,4 +49,20 @@ func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 		return l, b, fmt.Errorf("limit: %w", err)
 	}
 	return limits[0], b, nil
+}
+
+// rule returns the rule of the load. With slack it has the maximum, so that small limits have some too.
+func (f loadForm) rule(name string, l bucket.Limit) (*bucket.Rule, error) {
+	if !f.Slack {
+		return bucket.NewRule(name, []bucket.Limit{l})
+	}
+	slack := l.Capacity() / 2
+	if slack == 0 {
+		return nil, fmt.Errorf("slack: %q has a burst of 1; give a larger limit, or turn slack off", f.Limit)
+	}
+	rule, err := bucket.NewRule(name, []bucket.Limit{l}, bucket.WithSlack(slack))
+	if err != nil {
+		return nil, fmt.Errorf("slack: %w", err)
+	}
+	return rule, nil
 }

@@ -80,3 +80,22 @@ func (o observation) forced(last observation) bool {
 	}
 	return slices.ContainsFunc(o, func(r observed) bool { return r.metrics.Ownership.Forced > before[r.Node] })
 }
+
+// shareWithoutWait returns the share of a rule's decisions, from 0 to 1, for which a replica asked no
+// other. The decisions of replicas that have ended are left out.
+func (o observation) shareWithoutWait(rule string) float64 {
+	var all, alone int64
+	for _, r := range o {
+		for _, d := range r.metrics.Decisions {
+			if d.Rule != rule {
+				continue
+			}
+			all += d.Count
+			switch d.Path {
+			case cluster.PathLocal, cluster.PathDenied, cluster.PathSlack:
+				alone += d.Count
+			}
+		}
+	}
+	return float64(alone) / float64(max(all, 1))
+}

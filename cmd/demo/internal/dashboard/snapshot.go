@@ -37,8 +37,10 @@ type loadStatus struct {
 	Bound     int64    `json:"bound"`   // the largest Over that the guarantees allow
 	Reasons   []string `json:"reasons"` // for Bound
 	// Unanswered requests were sent to a replica that was killed.
-	Unanswered int64   `json:"unanswered"`
-	Median     float64 `json:"median"` // time of a decision in milliseconds
+	Unanswered  int64   `json:"unanswered"`
+	Median      float64 `json:"median"`      // time of a decision in milliseconds
+	SlackTokens int64   `json:"slackTokens"` // of each user
+	NoWait      float64 `json:"noWait"`      // the share of decisions that waited for no other replica
 }
 
 // statuses has the last status of each replica, by number. So the page can show ended replicas,
@@ -48,7 +50,7 @@ type statuses map[int]replicaStatus
 // publish sends a snapshot to all browsers.
 func (d *Dashboard) publish(o observation) {
 	l := d.load.Load()
-	s := snapshot{Time: d.now().Milliseconds(), Replicas: d.statuses.update(o), Split: o.split(), Load: l.status(d.now())}
+	s := snapshot{Time: d.now().Milliseconds(), Replicas: d.statuses.update(o), Split: o.split(), Load: l.status(o, d.now())}
 	if l.running() {
 		p := l.point(d.now())
 		d.history.add(p)
@@ -92,13 +94,14 @@ func (r *observed) status() replicaStatus {
 	}
 }
 
-func (l *load) status(now time.Duration) loadStatus {
+func (l *load) status(o observation, now time.Duration) loadStatus {
 	c := l.count.Load()
 	bound, reasons := c.guarantee.most(now)
 	return loadStatus{
 		loadForm: l.form, Number: l.number, PerSecond: l.perSecond(),
 		Allowed: c.allowed.Load(), Unanswered: c.unanswered.Load(),
 		Over: c.checker.Over(), Bound: bound, Reasons: reasons,
-		Median: float64(c.latency.Quantile(500).Microseconds()) / 1000,
+		Median:      float64(c.latency.Quantile(500).Microseconds()) / 1000,
+		SlackTokens: l.rule.Slack(), NoWait: o.shareWithoutWait(l.rule.Name()),
 	}
 }

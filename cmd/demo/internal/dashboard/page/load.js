@@ -11,14 +11,16 @@ let shown = 0; // number of the load in the form
 form.addEventListener("submit", async e => {
   e.preventDefault();
   for (const input of form.elements) input.removeAttribute("aria-invalid");
-  const {users, rate, limit} = Object.fromEntries(new FormData(form));
-  const fault = await command("load", {users: Math.round(Number(users)), rate: Math.round(Number(rate)), limit});
+  const {users, rate, limit, slack} = Object.fromEntries(new FormData(form));
+  const fault = await command("load", {users: Math.round(Number(users)), rate: Math.round(Number(rate)), limit, slack: Boolean(slack)});
   const input = fault && form.elements.namedItem(fault.split(/[ :]/)[0]); // an error begins with the name of the field
   if (!input) return;
   input.setAttribute("aria-invalid", "true");
   input.setAttribute("aria-describedby", "fault");
   input.focus();
 });
+
+form.elements.slack.addEventListener("change", () => form.requestSubmit());
 
 $("examples").addEventListener("click", e => {
   if (!e.target.matches("button")) return;
@@ -33,16 +35,18 @@ export function show({load, replicas}, series) {
   if (load.number !== shown) {
     shown = load.number;
     for (const name of ["users", "rate", "limit"]) form.elements[name].value = load[name];
+    form.elements.slack.checked = load.slack;
   }
   const living = replicas.filter(r => r.state === "ready").length;
   setText($("title"), living > 1 ? `${living} replicas share one limit` : "One limit for all replicas");
   setText($("summary"), `${load.users > 1 ? format(load.users) + " users send" : "A user sends"} ${format(load.rate)} ${load.rate > 1 ? "requests" : "request"} per second. ` +
-    `The limit for each user is ${load.limit}, whichever replicas answer.`);
+    `The limit for each user is ${load.limit}${load.slack ? " with a slack of " + format(load.slackTokens) : ""}, whichever replicas answer.`);
   const last = series.last();
   setText($("chartTitle"), series.slow() ? "Allowed requests in the last minute" : "Allowed requests per second");
   setText($("allowedRate"), series.amount(sum(last.allowed)));
   setText($("deniedRate"), series.amount(last.denied));
   setText($("median"), load.median < 10 ? load.median.toFixed(1) + " ms" : format(Math.round(load.median)) + " ms");
+  setText($("noWait"), Math.round(load.noWait * 100) + " %");
   showVerdict(load);
 }
 
@@ -50,6 +54,7 @@ export function show({load, replicas}, series) {
 function showVerdict(load) {
   setText($("over"), format(load.over));
   setText($("allowed"), format(load.allowed));
+  $("plusSlack").hidden = !load.slack;
   const reasons = [...load.reasons ?? []];
   if (load.bound) reasons.push(`So up to ${format(load.bound)} can be over the limit.`);
   else reasons.push("Each answer is checked again, for every user and all replicas together.");

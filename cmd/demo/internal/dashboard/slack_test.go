@@ -1,0 +1,53 @@
+package dashboard
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/promise"
+)
+
+func TestSlackWidensTheBound(t *testing.T) {
+	for _, tt := range []struct {
+		on                       bool
+		slack, burst, afterCrash int64
+	}{
+		{false, 0, 40, 0},
+		{true, 20, 60, 3 * (10 + 10)}, // for each user, one allowance too many and one forgotten
+	} {
+		l, err := newLoad(nil, loadForm{Users: 3, Rate: 1, Limit: "40/second", Slack: tt.on}, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		g := l.count.Load().guarantee
+		g.replicasChanged(promise.Facts{Starts: 1, Vanished: 1, Replicas: 2})
+		if most, _ := g.most(time.Second); l.rule.Slack() != tt.slack || l.bound.Burst != tt.burst || most != tt.afterCrash {
+			t.Errorf("slack %d, burst %d, %d over after a crash; want %+v", l.rule.Slack(), l.bound.Burst, most, tt)
+		}
+	}
+}
+
+func TestLimitsWithoutSlack(t *testing.T) {
+	for _, limit := range []string{"1/second", "10/second log", "10/second leaky burst 10"} {
+		_, err := newLoad(nil, loadForm{Users: 1, Rate: 1, Limit: limit, Slack: true}, 0)
+		if err == nil || !strings.HasPrefix(err.Error(), "slack: ") {
+			t.Errorf("%s: %v, want an error for the field slack", limit, err)
+		}
+	}
+}
+
+func TestShareWithoutWait(t *testing.T) {
+	replica := func(d ...cluster.Decisions) observed { return observed{metrics: cluster.Metrics{Decisions: d}} }
+	o := observation{
+		replica(cluster.Decisions{Rule: "a", Path: cluster.PathLocal, Count: 1}, cluster.Decisions{Rule: "a", Path: cluster.PathSlack, Count: 3}),
+		replica(cluster.Decisions{Rule: "a", Path: cluster.PathDenied, Count: 2}, cluster.Decisions{Rule: "a", Path: cluster.PathForwarded, Count: 2}),
+		replica(cluster.Decisions{Rule: "b", Path: cluster.PathStandby, Count: 5}),
+	}
+	for rule, want := range map[string]float64{"a": 0.75, "b": 0, "unused": 0} {
+		if got := o.shareWithoutWait(rule); got != want {
+			t.Errorf("rule %s: %v, want %v", rule, got, want)
+		}
+	}
+}
