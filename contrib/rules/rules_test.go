@@ -155,3 +155,21 @@ func TestTenThousandRules(t *testing.T) {
 		t.Errorf("%d rules, the last is %v", len(set.Names()), last)
 	}
 }
+
+func TestSlack(t *testing.T) {
+	parse := func(slack string) (*rules.Set, error) {
+		return rules.Parse("f", []byte("rules:\n  api:\n    limits: 1000/minute\n    slack: "+slack+"\n"))
+	}
+	set, err := parse("100")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if rule, _ := set.Rule("api"); rule.Slack() != 100 {
+		t.Errorf("the rule is %v", rule)
+	}
+	for _, slack := range []string{"501", "-1", "much", "[1]"} {
+		if _, err := parse(slack); err == nil || !strings.Contains(err.Error(), "slack") {
+			t.Errorf("slack %s: %v", slack, err)
+		}
+	}
+}
