@@ -62,6 +62,9 @@ func (n *Node) leave(ctx context.Context) error {
 		n.stayReachable(limited, err == nil)
 	}
 	n.refunds.drain()
+	if err == nil && limited.Err() == nil { // this replica has gone on deciding, perhaps without an owner
+		err = n.ownership.HandOver(limited)
+	}
 	n.members.Leave()
 	if err != nil {
 		n.config.Log.WarnContext(ctx, "left before all partitions have moved, so some limits may admit more for a while", "error", err)

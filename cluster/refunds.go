@@ -9,7 +9,8 @@ import (
 // maxLateRefunds bounds the refunds that wait for their owners in the background.
 const maxLateRefunds = 1024
 
-// refunds keeps track of the refunds that didn't succeed at once.
+// refunds keeps track of the refunds that didn't succeed at once. settle.go says which refunds the
+// owner ignores.
 type refunds struct {
 	running chan struct{} // has an element for each refund in the background
 	ignored atomic.Int64  // tokens

@@ -48,9 +48,7 @@ func (s *Store) decide(sh *shard, r *Request, asked int64) (v Verdict) {
 		v = k.take(r, t)
 	case Settle:
 		v = sh.settle(k, r, t)
-		if r.Receipt.Tokens == 0 {
-			v.Delay = blocked // a replica that reports its slack must learn of the block
-		}
+		v.Delay = blocked // otherwise a replica with slack would take the answer for the end of the block
 	case Block:
 		v.Allowed = s.block(sh, r.Digest, t.Now, r.BlockFor)
 	case Reset:

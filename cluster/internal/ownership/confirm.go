@@ -95,11 +95,12 @@ func (o *Ownership) receiveReports(p *partition, m *message, b buckets) (answer 
 		}
 		return answer
 	}
-	p.keepStrays(m.strays...)
-	p.mergeStrays(b)
+	// The sender's strays may contain its reports. Charged after the merge, these would count twice.
 	for _, r := range m.reports {
 		o.metrics.Reported += p.chargeReport(r, b)
 	}
+	p.keepStrays(m.strays...)
+	p.mergeStrays(b)
 	answer.Kind, answer.lineage, answer.isSafe = reportsCharged, p.lineage, o.isSafe(m)
 	answer.lastReports.Raise(m.From, p.lastReports[m.From])
 	return answer

@@ -2,6 +2,7 @@ package ownership
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -11,6 +12,8 @@ import (
 
 // CallKind is the kind of all calls of this package.
 const CallKind = uint8(pb.CallKind_CALL_PARTITIONS)
+
+var errDeparted = errors.New("the sender is no member any more")
 
 // HandleCall answers a call of another replica.
 func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
@@ -57,7 +60,8 @@ func (o *Ownership) receive(m *message, now int64) (answer message, hasWork bool
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.hasDeparted(m.From) {
-		return message{}, false, nil
+		// The sender may live, and still count on us. It must not take its copy for delivered.
+		return message{}, false, errDeparted
 	}
 	i := m.partition
 	o.update(i, now, func(p *partition, b buckets) { answer, err = o.handle(p, m, b) })

@@ -2,6 +2,7 @@ package ownership
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,6 +107,63 @@ func TestOnlyAPauseAboveASecondSuspends(t *testing.T) {
 			if g.all[0].Suspended(g.now() + int64(time.Second)) {
 				t.Error("a pause of a second suspends the partitions")
 			}
+		}
+	})
+}
+
+// The standby takes its owner for dead for a moment, and ignores a copy. The owner's view stays the same,
+// and no later change reveals the gap.
+func TestIgnoredCopyIsSentAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		owner, standby := g.owner("k"), g.standby("k")
+		standby.SetView(viewOf(slices.DeleteFunc(g.living(), func(m *member) bool { return m == owner })...))
+		g.take(owner, twentyPerDay, "k", 15)
+		time.Sleep(3 * copyInterval)
+		g.spread()
+		time.Sleep(3 * time.Second)
+		g.crash(owner)
+		g.spread()
+		g.settle()
+		if left := g.left(twentyPerDay, "k"); left != 5 {
+			t.Errorf("%d tokens are left, want 5", left)
+		}
+	})
+}
+
+// A standby that was cut off during a takeover has a stray with its own charges, and a report about
+// the same charges.
+func TestStrayAndReportChargeOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		owner, standby, third, newcomer := g.all[0], g.all[1], g.all[2], g.start("d")
+		before, during, after := viewOf(owner, standby, third), viewOf(third, newcomer), viewOf(standby, third, newcomer)
+		key := "k"
+		for {
+			p := digestOf(key).Partition()
+			staysWithNewcomer := during.Assigned[p] == newcomer.Self && after.Assigned[p] == newcomer.Self
+			if before.Assigned[p] == owner.Self && before.Standby(p) == standby.Self && staysWithNewcomer {
+				break
+			}
+			key += "k"
+		}
+		g.take(owner, twentyPerDay, key, 5)
+		time.Sleep(time.Second)
+		g.crash(owner)
+		g.setCut(standby, third, true)
+		g.setCut(standby, newcomer, true)
+		third.SetView(during)
+		newcomer.SetView(during)
+		g.takeByCopy(standby, twentyPerDay, key, 1)
+		time.Sleep(2 * moveInterval) // the first report is written
+		g.takeByCopy(standby, twentyPerDay, key, 6)
+		time.Sleep(time.Second)
+		g.setCut(standby, third, false)
+		g.setCut(standby, newcomer, false)
+		g.spread()
+		time.Sleep(5 * time.Second)
+		if used := usedOf(g.owner(key), key); used != 12 {
+			t.Errorf("%d tokens are charged, want 12", used)
 		}
 	})
 }

@@ -53,6 +53,13 @@ func (o *Ownership) noteDepartures(last, next *replica.View, now int64) {
 			o.departed[m] = now
 		}
 	}
+	for i := range o.partitions { // a reporter may have departed before this replica joined
+		for m := range o.partitions[i].lastReports {
+			if !o.hasDeparted(m) {
+				o.departed[m] = now
+			}
+		}
+	}
 	for _, m := range slices.Concat(next.Members, next.AskOnly) {
 		delete(o.departed, m)
 	}

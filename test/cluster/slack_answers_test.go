@@ -32,3 +32,31 @@ func TestSlackInventsNoHeaders(t *testing.T) {
 		}
 	})
 }
+
+// Every answer of the owner must tell of a block. Otherwise settling a request that passed by slack would
+// give its replica a new allowance.
+func TestSettlingDoesntEndABlockForSlack(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10000/hour; slack 4")
+		for cost := range 3 { // a refund, no change, a higher cost
+			key, passed := owner.KeyOf(rule, cost), 0
+			if err := owner.Block(s.Context(), rule, key, time.Hour); err != nil {
+				s.Fatal(err)
+			}
+			for range 10 {
+				d := asker.MustTake(rule, key, 1)
+				time.Sleep(400 * time.Millisecond)
+				if !d.Allowed {
+					continue
+				}
+				passed++
+				if _, err := asker.Settle(s.Context(), rule, key, d.Receipt, int64(cost)); err != nil {
+					t.Error(err)
+				}
+			}
+			if passed == 0 || passed > 4 {
+				t.Errorf("with the cost %d, %d requests passed, want 1 to 4", cost, passed)
+			}
+		}
+	})
+}
