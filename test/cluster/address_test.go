@@ -47,6 +47,7 @@ func TestHostGetsAnotherAddress(t *testing.T) {
 // Replicas find each other by a function alone. At first the function knows nothing, and later
 // returns an error besides the addresses.
 func TestDiscoverByFunction(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Seeds = []string{}
 		began := time.Now()
@@ -70,6 +71,7 @@ func TestDiscoverByFunction(t *testing.T) {
 // A replica notices its new address at once. The replica keeps its incarnation, and so its buckets: also
 // the charges that the standby doesn't have yet. Other replicas never take the replica for gone.
 func TestAnotherAddressKeepsTheBuckets(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		searches := make(chan struct{})
 		moved := s.Start(1, func(c *cluster.Config) {

@@ -292,6 +292,7 @@ func TestRefundOfALateCharge(t *testing.T) {
 
 // A refund is repeated until the next window has begun. The charge belongs to the window before.
 func TestChargeAgesWhileTheRefundWaits(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule, asker, owner := bucket.MustRule("api", "10/second fixed"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)

@@ -26,6 +26,7 @@ var waysToChange = map[string]func(s *sim.Cluster, r *sim.Replica, rule *bucket.
 // A key has used some tokens, and the rule changes. The key is denied for the time wait, whether it
 // looks in between or not, and then has the given tokens. Simulated time begins on 1 January.
 func TestChangedRules(t *testing.T) {
+	sim.Long(t)
 	const day, hour = bucket.Day, time.Hour
 	for _, c := range []struct {
 		old     string
@@ -131,6 +132,7 @@ func TestTurnsAfterALowerLimit(t *testing.T) {
 
 // The latest change wins, also if its replica has just started and knows no earlier one.
 func TestSettingsOfANewReplica(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule := bucket.MustRule("login", "5/hour; penalty 20/hour; policy deny")
 		for _, c := range []struct{ text, want string }{

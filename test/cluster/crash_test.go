@@ -88,6 +88,7 @@ func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 
 // The host of an owner is switched off. After 0.3 s no request waits for the owner any more.
 func TestRequestsNoticeACrash(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule, owner := bucket.MustRule("api", "1000/second fixed"), s.Replicas[0]
 		key := owner.KeyOf(rule, 0)

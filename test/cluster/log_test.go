@@ -133,6 +133,7 @@ func TestLogNamesWhoComesAndGoes(t *testing.T) {
 }
 
 func TestReplicaThatCountsAloneSaysWhy(t *testing.T) {
+	sim.Long(t)
 	seeds := func(seeds ...string) sim.Option { return func(c *cluster.Config) { c.Seeds = seeds } }
 	finds := func(err error) sim.Option {
 		return func(c *cluster.Config) {

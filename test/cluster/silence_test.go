@@ -187,6 +187,7 @@ func TestSettlementsDontHoldTheResponse(t *testing.T) {
 
 // A refund that has missed the owner goes on in the background, and Close waits for it.
 func TestRefundEndsInTheBackground(t *testing.T) {
+	sim.Long(t)
 	for _, outage := range []time.Duration{700 * time.Millisecond, 1500 * time.Millisecond} {
 		t.Run(outage.String(), func(t *testing.T) {
 			sim.RunReplicas(t, 2, func(s *sim.Cluster) {

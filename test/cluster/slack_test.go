@@ -36,6 +36,7 @@ func rush(replicas []*sim.Replica, rule *bucket.Rule, key string, each int) int6
 }
 
 func TestSlackAtScale(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Start(*slackReplicas)
 		s.SettleWithin(2*time.Minute, s.Replicas...)
@@ -162,6 +163,7 @@ func TestSlackRefundsAtEveryStageOfTheReport(t *testing.T) {
 }
 
 func TestSlackUnderBlocksAndShortDeadlines(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1000/year; slack 100")
 		owner, asker := s.Replicas[0], s.Replicas[1]
@@ -217,6 +219,7 @@ func TestSlackIsReportedInOneFrameAndAtClose(t *testing.T) {
 }
 
 func TestSlackEndsWithASilenceAndReturnsAfterIt(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1000/year; slack 90; policy deny")
 		owner, asker := s.Replicas[0], s.Replicas[1]
@@ -242,6 +245,7 @@ func TestSlackEndsWithASilenceAndReturnsAfterIt(t *testing.T) {
 }
 
 func TestTooLittleSlackIsLoggedOnce(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		r := s.Replicas[0]
 		for i := range 100 {

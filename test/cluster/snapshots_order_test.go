@@ -23,6 +23,7 @@ func wantEach(s *sim.Cluster, keys []string, left int64) {
 }
 
 func TestStorageIsAwayAtTheStart(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		shared, keys := &mount{disk: newDisk()}, keysOf(20)
 		before, meanwhile := keys[:10], keys[10:]
@@ -132,6 +133,7 @@ func TestSnapshotOfTheWindowBefore(t *testing.T) {
 
 // Charges before the first ownership count on top of the snapshots, whichever member has the snapshots.
 func TestEarlyChargesAreAddedToSnapshots(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		folder, keys := newDisk(), keysOf(20)
 		s.Start(1, saved(folder))

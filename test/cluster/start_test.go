@@ -17,6 +17,7 @@ import (
 // A new replica decides alone until the cluster is found. These charges count later, whether other
 // replicas are found or not.
 func TestRequestsBeforeTheReplicaIsReady(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		name   string
 		others int
@@ -72,6 +73,7 @@ func TestFailurePoliciesBeforeTheReplicaIsReady(t *testing.T) {
 }
 
 func TestWaitReady(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		for _, tt := range []struct {
 			name     string

@@ -74,6 +74,7 @@ func TestUsage(t *testing.T) {
 
 // Without the owner, Usage says that it shows a copy. Without the standby too, it invents nothing.
 func TestUsageWithoutTheOwner(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "10/day; 100/month calendar; policy allow")
 		owner, standby := s.Replicas[0], s.Replicas[1]
@@ -129,6 +130,7 @@ func TestUsageErrors(t *testing.T) {
 
 // The reason is the same at the owner, at other replicas, and from their cached denials.
 func TestDenialsSayWhy(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Start(2, func(c *cluster.Config) { c.MaxMemory = 1 << 20 })
 		s.Settle()

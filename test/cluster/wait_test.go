@@ -78,6 +78,7 @@ func TestWaitersGetEqualShares(t *testing.T) {
 
 // A caller who gives up, gives the place back.
 func TestCanceledWait(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		r, rule := s.Replicas[0], bucket.MustRule("provider", "1/second burst 1")
 		key := s.Replicas[1].KeyOf(rule, 0)
