@@ -197,8 +197,8 @@ type OwnershipMetrics struct {
 	// TooFew says that fewer replicas answer than Config.MinReplicas.
 	TooFew bool
 
-	// CopyLag is the age of the oldest change that the standby has not acknowledged. A crash
-	// loses such changes. 0.1 s is normal.
+	// CopyLag is the age of the oldest change that the standby has not acknowledged. A change
+	// counts only once it is collected, after up to 0.1 s. A crash loses such changes. 0.1 s is normal.
 	CopyLag                 time.Duration
 	CopiedBytes, CopyErrors int64
 	// Unreported counts the admitted tokens without a report to the owner yet. Reported counts the

@@ -36,7 +36,7 @@ const (
 const (
 	// ownerNewsTime is how long a replica waits for news of an owner before it asks for it. Such news
 	// tell a loss from a first start.
-	ownerNewsTime = 500 * time.Millisecond
+	ownerNewsTime = 3 * time.Second
 	// depositTime is how long a leaver waits for a silent owner. Until then its copy can still decide
 	// requests, and gossip has usually found out whether the owner has crashed.
 	depositTime = 3 * time.Second

@@ -83,24 +83,39 @@ func (o *Ownership) pass(ctx context.Context) (isBusy bool) {
 	o.noteAdmissions()
 	o.checkMinimum(now)
 	silent := o.silentMembers(now)
-	var active []int
+	due := map[replica.Incarnation][]int{}
 	for i := range o.partitions {
 		o.advance(i, silent, now)
-		if o.isActive(i) {
-			active = append(active, i)
+		if !o.isActive(i) {
+			continue
+		}
+		isBusy = true
+		for _, to := range o.addressees(i, now) {
+			if !o.calling[to] && o.isDue(i, to, now) {
+				due[to] = append(due[to], i)
+			}
 		}
 	}
 	for _, to := range o.members.Members {
-		if to == o.Self || o.calling[to] {
-			continue
-		}
-		due := slices.DeleteFunc(slices.Clone(active), func(i int) bool { return !o.isDue(i, to, now) })
-		if len(due) > 0 {
+		if to != o.Self && len(due[to]) > 0 {
 			o.calling[to] = true
-			o.Go("calling about partitions", func() { o.call(ctx, to, due) })
+			o.Go("calling about partitions", func() { o.call(ctx, to, due[to]) })
 		}
 	}
-	return len(active) > 0
+	return isBusy
+}
+
+// addressees returns the replicas that may be due a message about a partition. For most partitions that
+// is a single one, so a pass doesn't get slower with the number of members.
+func (o *Ownership) addressees(i int, now int64) []replica.Incarnation {
+	p := &o.partitions[i]
+	switch {
+	case p.isOwned():
+		return []replica.Incarnation{o.nextOwner(i, now)}
+	case p.handoff.State() == handoff.None && !p.handoff.Claiming():
+		return []replica.Incarnation{o.custodian(i, now)}
+	}
+	return o.members.Members
 }
 
 // silentMembers returns the members with a long silence.
