@@ -110,14 +110,30 @@ func checkOver(t *trial) {
 			over = append(over, c)
 		}
 	}
-	for _, c := range over {
-		// A quota can use forgotten tokens much later.
-		if !isQuota && !t.exposures.at(c.sent-afterTime, c.returned) {
+	if !isQuota { // a quota can use forgotten tokens much later
+		t.checkCalmIntervals(bound)
+	}
+	t.limitOver(over)
+}
+
+// checkCalmIntervals checks the intervals between the faults. An interval across a fault would show the
+// fault's excess at any later time.
+func (t *trial) checkCalmIntervals(bound loadtest.Bound) {
+	var checker *loadtest.Checker
+	var last time.Duration
+	for _, c := range t.calls {
+		if !c.passed() || t.exposures.at(c.sent-afterTime, c.returned) {
+			continue
+		}
+		if checker == nil || t.exposures.at(last, c.returned) {
+			checker = loadtest.NewChecker([]loadtest.Bound{bound}, 1)
+		}
+		last = c.returned
+		if checker.Admit(0, int64(c.sent), int64(c.returned)) {
 			t.violate(Over, "%v", c)
 			return
 		}
 	}
-	t.limitOver(over)
 }
 
 // limitOver compares the admissions beyond the limit with the bound.

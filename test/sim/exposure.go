@@ -131,6 +131,10 @@ func (r *round) allowFault(x *exposure, k *key, e *episode, f *fault, situation 
 		if !e.isOrderly(f) {
 			facts.Unsaved = k.admitted(e.began-promise.SaveTime, e.ended, nil)
 		}
+		if e.hasKind(failingDisks) {
+			// The snapshots come late, and only the larger of the saved and the new consumption stays.
+			facts.Unsaved = k.admitted(0, r.now(), nil)
+		}
 		x.allow(promise.SilentOwner, facts)
 		x.allow(promise.CopiesLost, facts)
 	}
