@@ -38,7 +38,7 @@ type Transport struct {
 	MaxPause time.Duration
 	// MaxTries is the largest number of times that a request is sent. Default: 1. Leave it so below an
 	// SDK that retries. A request is sent again only if all of this is true:
-	//   - The provider has refused it, and has asked for a pause that ends in time.
+	//   - The provider has refused it (status 403, 429, 503 or 529), and has asked for a pause that ends in time.
 	//   - Its method is idempotent (RFC 9110, section 9.2.2), or it has an Idempotency-Key.
 	//   - It has no body, or GetBody is set, as http.NewRequest does for bytes and strings.
 	MaxTries int
@@ -120,8 +120,9 @@ func (t *Transport) answer(r *http.Response) answer {
 		pauseOf = RetryAfter
 	}
 	pause := pauseOf(r)
-	failedWithPause := r.StatusCode >= http.StatusBadRequest && pause > 0
-	return answer{pause: pause, refused: failedWithPause || r.StatusCode == http.StatusTooManyRequests}
+	// Other errors may report an empty quota, too, but the provider may have done their work.
+	refusedWithPause := mayBeRefusal(r) && pause > 0
+	return answer{pause: pause, refused: refusedWithPause || r.StatusCode == http.StatusTooManyRequests}
 }
 
 // closeBody closes the body of a request that isn't sent, as every RoundTripper must.

@@ -104,6 +104,8 @@ func TestTransport(t *testing.T) {
 		"unavailable":            {answers: []http.Response{answer(503, "Retry-After", "1"), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
 		"refused without a time": {answers: []http.Response{answer(429), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
 		"no tokens left":         {answers: []http.Response{answer(200, "RateLimit", `"a";r=0;t=3`), fine}, statuses: []int{200, 200}, times: times{0, 3 * s}},
+		"not found with a pause": {answers: []http.Response{answer(404, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30"), fine},
+			statuses: []int{404, 200}, times: times{0, 30 * s}},
 		"a shorter pause later": {answers: []http.Response{answer(429, "Retry-After", "9"), answer(429, "Retry-After", "1"), fine}, statuses: []int{429, 200}, times: times{0, 9 * s, 10 * s},
 			timeout: 5 * s},
 		"body": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 2 * s},
@@ -341,6 +343,8 @@ func TestTokensAndRequests(t *testing.T) {
 		"never accepted":        {[]http.Response{busy, busy}, 0, 2},
 		"accepted with a pause": {[]http.Response{answer(200, "RateLimit", `"a";r=0;t=3`)}, 1500, 1},
 		"failed, then accepted": {[]http.Response{answer(500), fine}, 5500, 2},
+		"failed with a pause":   {[]http.Response{answer(500, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30")}, 1500, 1},
+		"overloaded":            {[]http.Response{answer(529, "Retry-After", "1")}, 0, 1},
 		"no turn as a request":  {slices.Repeat([]http.Response{busy}, 12), 0, 10},
 	} {
 		t.Run(name, func(t *testing.T) {

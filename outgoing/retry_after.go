@@ -13,11 +13,15 @@ import (
 
 // RetryAfter returns the time for which a response asks to pause, or 0. The first line that fits counts:
 //
-//	Retry-After-Ms: 250                  with status 403, 429 or 503 (OpenAI, Azure)
+//	Retry-After-Ms: 250                  with status 403, 429, 503 or 529 (OpenAI, Azure)
 //	Retry-After: 2                       the same; also "2.0" (Shopify) or a date (RFC 9110)
 //	RateLimit: "name";r=0;t=2            with any status (draft-ietf-httpapi-ratelimit-headers-11)
+//	RateLimit: remaining=0, reset=2      with any status (version 07 of that draft)
 //	X-RateLimit-Remaining: 0             with any status, and X-RateLimit-Reset in seconds or as
-//	                                     a Unix time (GitHub); also without "X-"
+//	                                     a Unix time (GitHub); also as RateLimit-* or X-Rate-Limit-*;
+//	                                     with status 429, the reset alone is enough
+//	X-RateLimit-Remaining-Requests: 0    with status 429, and X-RateLimit-Reset-Requests such as
+//	                                     "6m0s" (OpenAI); also with "-Tokens"
 //	GitHub's secondary rate limit        a minute
 //	status 429                           a second (Stripe), except for Stripe's lock timeouts
 //
@@ -32,7 +36,11 @@ func RetryAfter(r *http.Response) time.Duration {
 			return d
 		}
 	}
-	reset := max(rateLimitField(r.Header), resetField(r.Header, "X-RateLimit-"), resetField(r.Header, "RateLimit-"))
+	reset := max(
+		rateLimitField(r.Header), rateLimitDictionary(r.Header),
+		resetField(r, "X-RateLimit-"), resetField(r, "X-Rate-Limit-"), resetField(r, "RateLimit-"),
+		refillField(r, "Requests"), refillField(r, "Tokens"),
+	)
 	switch {
 	case reset > time.Second:
 		return reset
@@ -48,9 +56,12 @@ func RetryAfter(r *http.Response) time.Duration {
 	return 0
 }
 
+// statusOverloaded is Anthropic's status for an overloaded service.
+const statusOverloaded = 529
+
 func mayBeRefusal(r *http.Response) bool {
 	switch r.StatusCode {
-	case http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable:
+	case http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable, statusOverloaded:
 		return true
 	}
 	return false
@@ -71,9 +82,14 @@ func retryAfterField(h http.Header) time.Duration {
 	return 0
 }
 
-// resetField returns the time in the field prefix+"Reset" if the field prefix+"Remaining" is 0, or else 0.
-func resetField(h http.Header, prefix string) time.Duration {
-	if remaining, ok := parseNumber(h.Get(prefix + "Remaining")); !ok || remaining > 0 {
+// resetField returns the time in the field prefix+"Reset" if no tokens remain, or else 0.
+func resetField(r *http.Response, prefix string) time.Duration {
+	h := r.Header
+	isUsedUp := r.StatusCode == http.StatusTooManyRequests
+	if remaining, ok := parseNumber(h.Get(prefix + "Remaining")); ok {
+		isUsedUp = remaining == 0
+	}
+	if !isUsedUp {
 		return 0
 	}
 	reset, ok := parseNumber(h.Get(prefix + "Reset"))
@@ -91,6 +107,19 @@ func resetField(h http.Header, prefix string) time.Duration {
 	return seconds(reset)
 }
 
+// refillField returns the time until OpenAI's limit on a unit is full, if it is used up, or else 0. The
+// first tokens come back much earlier, so only a refusal justifies this pause.
+func refillField(r *http.Response, unit string) time.Duration {
+	if r.StatusCode != http.StatusTooManyRequests || r.Header.Get("X-RateLimit-Remaining-"+unit) != "0" {
+		return 0
+	}
+	d, err := time.ParseDuration(r.Header.Get("X-RateLimit-Reset-" + unit))
+	if err != nil {
+		return 0
+	}
+	return seconds(d.Seconds())
+}
+
 // providerTime returns the time of a response by the provider's clock, which may differ from ours.
 func providerTime(h http.Header) time.Time {
 	if date, err := http.ParseTime(h.Get("Date")); err == nil {
@@ -106,16 +135,31 @@ var quoted = regexp.MustCompile(`"(?:\\.|[^"\\])*"`)
 func rateLimitField(h http.Header) (longest time.Duration) {
 	list := quoted.ReplaceAllLiteralString(strings.Join(h.Values("RateLimit"), ","), "")
 	for limit := range strings.SplitSeq(list, ",") {
-		parameters := map[string]string{}
-		for p := range strings.SplitSeq(limit, ";") {
-			name, value, _ := strings.Cut(strings.TrimSpace(p), "=")
-			parameters[name] = value
-		}
+		parameters := parsePairs(limit, ";")
 		if s, ok := parseNumber(parameters["t"]); ok && parameters["r"] == "0" {
 			longest = max(longest, seconds(s))
 		}
 	}
 	return longest
+}
+
+// rateLimitDictionary is rateLimitField for the older syntax, "limit=100, remaining=0, reset=50".
+func rateLimitDictionary(h http.Header) time.Duration {
+	members := parsePairs(strings.Join(h.Values("RateLimit"), ","), ",")
+	if s, ok := parseNumber(members["reset"]); ok && members["remaining"] == "0" {
+		return seconds(s)
+	}
+	return 0
+}
+
+// parsePairs reads a list of name=value.
+func parsePairs(list, separator string) map[string]string {
+	pairs := map[string]string{}
+	for pair := range strings.SplitSeq(list, separator) {
+		name, value, _ := strings.Cut(strings.TrimSpace(pair), "=")
+		pairs[name] = value
+	}
+	return pairs
 }
 
 func isFromGitHub(r *http.Response) bool { return r.Header.Get("X-GitHub-Request-Id") != "" }
