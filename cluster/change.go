@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/internal/ledger"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -18,8 +19,16 @@ import (
 // within a second. An error that wraps ErrNoOwner says that the reset may be lost; try again.
 // The other errors are ErrClosed and those of Take.
 func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
-	_, err := n.change(ctx, rule, key, store.Request{Op: store.Reset})
-	return err
+	deadline := time.Now().Add(changeTime)
+	if _, err := n.change(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {
+		return err
+	}
+	// A middleware on any replica may keep a ledger for the key. It may have another owner, whose silence
+	// doesn't undo the reset: a stale ledger only keeps parallel logins from queueing.
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	_, _ = n.change(ctx, rule, ledger.Key(key), store.Request{Op: store.Reset})
+	return nil
 }
 
 // change has the owner of a key carry out a reset or a block. It fills in the rule and the digest of r.

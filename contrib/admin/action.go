@@ -14,7 +14,6 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 // action checks a form, and returns what it would do.
@@ -157,7 +156,6 @@ func (a *admin) reset(ctx context.Context, form url.Values, _ string) (plan, err
 		if err := a.node.Reset(ctx, t.Rule, t.Key); err != nil {
 			return result{}, err
 		}
-		_ = a.node.Reset(ctx, t.Rule, middleware.LedgerKey(t.Key)) // a stale ledger only keeps logins from queueing
 		return result{Done: t.Rule.Name() + ": all buckets of the key are full" + a.reachOfOwner()}, nil
 	}}, nil
 }

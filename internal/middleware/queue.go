@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/ledger"
 )
 
 // Under OnlyStatus and CostAfter a request is charged an estimate in advance, so that parallel guesses
@@ -23,6 +24,7 @@ import (
 //	denies             denies       is denied at once
 //
 // The ledger never admits a request. If it is wrong, a request waits in vain, or doesn't wait.
+// Node.Reset resets the ledger with its key.
 
 const (
 	// maxQueueTime is the longest time for which a request queues.
@@ -34,9 +36,6 @@ const (
 
 // hasLedger reports whether the charge of p is an estimate that the response may lower.
 func (p *Part[R]) hasLedger() bool { return p.Limit.byStatus() && !p.Limit.LookFirst }
-
-// LedgerKey returns the key of the ledger for a key.
-func LedgerKey(key string) string { return "\x00ledger\x00" + key }
 
 // decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
 func (q *Request[R]) decideOrQueue() error {
@@ -57,7 +56,15 @@ func (q *Request[R]) decideOrQueue() error {
 	defer leave()
 	sawTokens := false
 	for ; p != nil; p = q.heldByRunning() {
-		if q.hasTokens(p) {
+		// The question is about 0 tokens, because for the denied cost the node would repeat the denial
+		// from its cache.
+		d, err := q.service.limiter.Peek(q.Context, p.Rule, p.Key, 0)
+		if err == nil && d.Reason == bucket.ByBlock { // the block began after the denial, and no refund ends it
+			p.Decision = d
+			return nil
+		}
+		hasTokens := err == nil && d.Allowed && d.Remaining >= p.tokens
+		if hasTokens {
 			sawTokens = true
 			if err := q.decideAgain(); err != nil || !q.isDenied() {
 				return err
@@ -83,8 +90,8 @@ func (q *Request[R]) heldByRunning() (first *Part[R]) {
 		if !p.hasLedger() || !isLackOfTokens(&p.Decision) {
 			return nil
 		}
-		ledger, err := q.service.limiter.Peek(q.Context, p.Rule, LedgerKey(p.Key), p.tokens)
-		if err != nil || !ledger.Allowed || ledger.Degraded {
+		d, err := q.service.limiter.Peek(q.Context, p.Rule, ledger.Key(p.Key), p.tokens)
+		if err != nil || !d.Allowed || d.Degraded {
 			return nil
 		}
 		if first == nil {
@@ -99,13 +106,6 @@ func isLackOfTokens(d *bucket.Decision) bool {
 	return d.Reason == bucket.ByLimit && !d.Degraded && d.RetryAfter != bucket.Never
 }
 
-// hasTokens reports whether the bucket of p has the tokens for the request. It asks about 0 tokens, because
-// for the denied cost the node would repeat the denial from its cache.
-func (q *Request[R]) hasTokens(p *Part[R]) bool {
-	d, err := q.service.limiter.Peek(q.Context, p.Rule, p.Key, 0)
-	return err == nil && d.Allowed && d.Remaining >= p.tokens
-}
-
 func (q *Request[R]) decideAgain() error {
 	for _, p := range q.Parts {
 		p.Decision, p.Decided, p.settled, p.pending = bucket.Decision{}, false, nil, nil
@@ -116,7 +116,7 @@ func (q *Request[R]) decideAgain() error {
 // closeLedger uses up the ledger of p after a whole wait in vain, so that later requests don't wait. The
 // tokens were spent without the ledger: by another route, or on a replica that has crashed.
 func (q *Request[R]) closeLedger(p *Part[R]) {
-	if d, err := q.service.limiter.Peek(q.Context, p.Rule, LedgerKey(p.Key), 0); err == nil && d.Remaining > 0 {
+	if d, err := q.service.limiter.Peek(q.Context, p.Rule, ledger.Key(p.Key), 0); err == nil && d.Remaining > 0 {
 		q.chargeLedger(p, d.Remaining)
 	}
 }
@@ -128,9 +128,9 @@ func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
 	var d bucket.Decision
 	var err error
 	if slices.ContainsFunc(q.service.InForce(p.Rule).Limits(), isLog) { // Settle can't charge a log
-		d, err = q.service.limiter.Take(ctx, p.Rule, LedgerKey(p.Key), cost)
+		d, err = q.service.limiter.Take(ctx, p.Rule, ledger.Key(p.Key), cost)
 	} else {
-		d, err = q.service.limiter.Settle(ctx, p.Rule, LedgerKey(p.Key), bucket.Receipt{}, cost)
+		d, err = q.service.limiter.Settle(ctx, p.Rule, ledger.Key(p.Key), bucket.Receipt{}, cost)
 	}
 	q.noteSilence(d, err)
 }

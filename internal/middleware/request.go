@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/ledger"
 )
 
 // Request is a request on its way through the limits of one middleware. A Request is also the context
@@ -189,7 +190,7 @@ func (p *Part[R]) fill(r R) error {
 	if err != nil {
 		return &RequestError{Err: err, ByCost: true}
 	}
-	p.Key, p.tokens = key, tokens
+	p.Key, p.tokens = ledger.Escape(key), tokens
 	return nil
 }
 

@@ -1,0 +1,95 @@
+package httpmw_test
+
+import (
+	"net/http"
+	"net/url"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+// logins allows five failed logins for each user. A login takes a second.
+type logins struct {
+	node    *cluster.Node
+	rule    *bucket.Rule
+	handler http.Handler
+}
+
+func newLogins(t *testing.T) logins {
+	node, rule := newNode(t), bucket.MustRule("login", "5/hour")
+	user := func(r *http.Request) (string, error) { return r.FormValue("user"), nil }
+	slow := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(time.Second)
+		login(w, r)
+	})
+	return logins{node, rule, httpmw.New(node, user).Rule(rule, httpmw.OnlyStatus(401)).Wrap(slow)}
+}
+
+// want sends n logins in parallel, and compares their statuses.
+func (l logins) want(t *testing.T, n int, user, password string, status int) {
+	var all sync.WaitGroup
+	for range n {
+		all.Go(func() {
+			if w := send(l.handler, "GET", "/?user="+url.QueryEscape(user), "Password", password); w.Code != status {
+				t.Errorf("user %q, password %q: got %d, want %d", user, password, w.Code, status)
+			}
+		})
+	}
+	all.Wait()
+}
+
+func (l logins) block(t *testing.T, user string, d time.Duration) {
+	if err := l.node.Block(t.Context(), l.rule, user, d); err != nil {
+		t.Error(err)
+	}
+}
+
+// A block ends the wait of a request, whenever it begins, and leaves no trace.
+func TestBlockedKeyDoesNotQueue(t *testing.T) {
+	for _, after := range []time.Duration{0, 100 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			l, start := newLogins(t), time.Now()
+			go l.want(t, 5, "v", "right", 200)
+			synctest.Wait()
+			time.AfterFunc(after, func() { l.block(t, "v", time.Minute) })
+			synctest.Wait()
+			l.want(t, 3, "v", "right", 429)
+			if waited := time.Since(start); waited > after+50*time.Millisecond {
+				t.Errorf("blocked after %v, denied after %v", after, waited)
+			}
+			time.Sleep(2 * time.Minute)
+			l.want(t, 12, "v", "right", 200)
+		})
+	}
+}
+
+func TestGoodLoginsQueueAfterReset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLogins(t)
+		l.want(t, 5, "v", "wrong", 401)
+		l.want(t, 1, "v", "right", 429)
+		if err := l.node.Reset(t.Context(), l.rule, "v"); err != nil {
+			t.Fatal(err)
+		}
+		l.want(t, 12, "v", "right", 200)
+	})
+}
+
+// Keys that look like the keys of ledgers share nothing with other keys, or with each other.
+func TestNoKeyNamesALedger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const prefix = "\x00ledger\x00"
+		l := newLogins(t)
+		for _, user := range []string{prefix + "v", prefix + "of v", prefix + prefix + "v", prefix + prefix + "of v", prefix} {
+			l.want(t, 12, user, "right", 200)
+			l.want(t, 5, user, "wrong", 401)
+			l.want(t, 1, user, "right", 429)
+			l.want(t, 12, "v", "right", 200)
+		}
+	})
+}
