@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
@@ -27,7 +28,7 @@ func (p page) submit(selector string) {
 	p.click(selector)
 	ctx, cancel := context.WithTimeout(p.ctx, patience)
 	defer cancel()
-	for ctx.Err() == nil { // the question fails while the page is replaced
+	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) { // the question fails while the page is replaced
 		if isNew, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`!window.isOld && document.readyState == "complete"`)); err == nil && isNew {
 			return
 		}

@@ -98,7 +98,7 @@ func (p page) waitForEvent(pattern string) {
 // picture saves a screenshot of the page in the folder SHOAL_PICTURES, or in a temporary folder.
 func (p page) picture(name string) {
 	p.t.Helper()
-	p.click("h1") // moves the mouse away from the buttons
+	p.click("body h1") // moves the mouse away from the buttons
 	png, err := chromedp.Run(p.ctx, chromedp.FullScreenshot(100))
 	if err != nil {
 		p.t.Fatal(err)
