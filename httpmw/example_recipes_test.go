@@ -1,6 +1,7 @@
 package httpmw_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -26,22 +27,31 @@ func Example_plans() {
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
 	plans := map[string]*bucket.Rule{
-		"free": bucket.MustRule("api", "1/minute; 1000/month calendar"),
-		"gold": bucket.MustRule("api", "1000/minute; 100000/month calendar"),
+		"free": bucket.MustRule("api", "1/minute; quota = 1000/month calendar"),
+		"gold": bucket.MustRule("api", "1000/minute; quota = 100000/month calendar"),
 	}
 	sender := func(r *http.Request) customer { // from the authentication, never from a header alone
 		c, _ := r.Context().Value(customerKey{}).(customer)
 		return c
 	}
 	byID := func(r *http.Request) (string, error) { return sender(r).id, nil }
-	byPlan := func(r *http.Request) *bucket.Rule { return plans[sender(r).plan] }
+	byPlan := func(r *http.Request) *bucket.Rule {
+		return cmp.Or(plans[sender(r).plan], plans["free"]) // a nil rule would mean no limit
+	}
 	handler := httpmw.New(node, byID).RuleBy(byPlan).Wrap(page)
 
-	for _, c := range []customer{{"ann", "free"}, {"ann", "free"}, {"bob", "gold"}, {"bob", "gold"}, {"ann", "gold"}, {"bob", "free"}} {
+	for _, c := range []customer{{"ann", "free"}, {"ann", "free"}, {"bob", "gold"}, {"bob", "gold"}, {"ann", "gold"}, {"bob", "free"}, {"eve", "unknown"}, {"eve", "unknown"}} {
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequest("GET", "/", nil).WithContext(context.WithValue(context.Background(), customerKey{}, c)))
 		fmt.Println(c.id, w.Code)
 	}
+
+	usage, err := node.Usage(context.Background(), plans["gold"], "bob")
+	if err != nil {
+		panic(err)
+	}
+	quota := usage.Limits[1]
+	fmt.Println(quota.Used, quota.Remaining)
 	// Output:
 	// ann 200
 	// ann 429
@@ -49,6 +59,9 @@ func Example_plans() {
 	// bob 200
 	// ann 200
 	// bob 429
+	// eve 200
+	// eve 429
+	// 2 99998
 }
 
 // The recipes of the README.
