@@ -23,6 +23,7 @@ func (r *request) decision(a answer) bucket.Decision {
 	charged := a.time + v.Late // with an earlier time, the charge could seem older than its window
 	receipt := opaque.Receipt(&d.Receipt)
 	receipt.Record(charged, v.Charged, v.Degraded)
+	receipt.Rule = r.rule
 	switch {
 	case v.BySlack:
 		receipt.Report = r.report

@@ -33,6 +33,9 @@ var (
 // may then have a debt: later requests are denied until the debt is paid. A SlidingLog can't have a
 // debt, so a higher cost under such a limit is ErrNoDebt. A lower cost is a refund; see Refund.
 //
+// If a limit was lowered, added or removed since the decision, a higher cost is charged under the rule
+// that admitted the request, and the Decision shows that rule.
+//
 // With the zero Receipt the whole cost is charged, and a negative number gives so many tokens back,
 // as if they had been charged just now. Requests that passed free of charge stay free; see
 // bucket.Receipt.
@@ -56,6 +59,9 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 	// While a rule is off, nothing is charged. But a real charge from before can still be refunded.
 	refundsRealCharge := isRefund && receipt != (bucket.Receipt{})
 	isFree := earlier.Free || mode == bucket.Off && !refundsRealCharge
+	if !isFree && cost > earlier.Tokens {
+		rule = ruleForCost(rule, earlier)
+	}
 
 	q := n.newQuestion(store.Request{
 		Rule: opaque.Rule(rule).Compiled, Digest: n.digest(rule, key),
@@ -86,6 +92,7 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 	d.Delay = 0 // the verdict has the rest of a block there, which matters only to slack
 	opaque.Receipt(&d.Receipt).Record(earlier.Time, cost, earlier.Degraded || a.verdict.Degraded)
 	opaque.Receipt(&d.Receipt).Report = earlier.Report
+	opaque.Receipt(&d.Receipt).Rule = earlier.Rule
 	return d, nil
 }
 
@@ -99,6 +106,20 @@ func earlierCharge(receipt bucket.Receipt, tokens, now int64) (earlier opaque.Re
 		return opaque.ReceiptData{Time: now, Tokens: -max(tokens, -math.MaxInt64)}, 0
 	}
 	return opaque.ReceiptData{Time: now}, tokens
+}
+
+// ruleForCost returns the rule under which a higher cost is charged. That is the rule that admitted the
+// request, so that the cost becomes no debt under a lower or an added limit. But a raise applies at once.
+func ruleForCost(present *bucket.Rule, earlier opaque.ReceiptData) *bucket.Rule {
+	admitting, ok := earlier.Rule.(*bucket.Rule)
+	if !ok || admitting.Name() != present.Name() {
+		return present
+	}
+	isRaised := opaque.Rule(present).Compiled.Covers(opaque.Rule(admitting).Compiled)
+	if isRaised || !canOwe(admitting) {
+		return present
+	}
+	return admitting
 }
 
 // unchanged returns the Decision of a Settle that has nothing to tell the owner.

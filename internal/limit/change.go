@@ -3,6 +3,7 @@ package limit
 import (
 	"cmp"
 	"math"
+	"slices"
 )
 
 // Bucket is a State together with the limit under which it refills. After the limit of a rule has
@@ -76,12 +77,23 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 		return Bucket{Part: p}.Charge(max(n, 0), t)
 	case n <= 0:
 		return Bucket{b.Part, b.Part.Refund(b.State, -n, r, t)}
-	case r.Tokens > 0 && b.Part.CanOwe():
-		// If p had admitted the request, the bucket would be under p. So the cost belongs to the
-		// bucket's own limit, and must not become a debt under a lower one.
-		return b.Charge(n, t).Under(p, t)
 	}
-	return b.Under(p, t).Charge(n, t)
+	current := b.Under(p, t)
+	charged := current.Charge(n, t)
+	fits := n <= p.Spec.Burst-current.Used(t)
+	if fits || r.Tokens == 0 {
+		return charged
+	}
+	// The bucket's own limit may have admitted the request. Then the cost must not become a longer
+	// debt under p.
+	own := b.Charge(n, t)
+	if own.Used(t)-b.Used(t) < n { // the bucket's own limit can't owe so much
+		return own.Merge(charged, t)
+	}
+	if p.CanOwe() && charged.FullAt <= own.FullAt {
+		return charged
+	}
+	return own.Under(p, t)
 }
 
 // Used returns the consumption in tokens.
@@ -119,4 +131,25 @@ func (b Bucket) Merge(other Bucket, t Time) Bucket {
 		return other
 	}
 	return b
+}
+
+// covers reports whether p has at least the capacity and the rate of q, and can have a debt.
+func (p *Part) covers(q *Part) bool {
+	rate := func(s Spec) float64 { return float64(s.Count) / float64(s.Per) }
+	return p.CanOwe() && p.Spec.Burst >= q.Spec.Burst && rate(p.Spec) >= rate(q.Spec)
+}
+
+// Covers reports whether r has the same limits as former, each with at least the former capacity and
+// rate, and whether all can have a debt. Penalties don't matter.
+func (r *Rule) Covers(former *Rule) bool {
+	limits, formerLimits := r.Parts[:len(r.Parts)-r.Penalties], former.Parts[:len(former.Parts)-former.Penalties]
+	if len(limits) != len(formerLimits) {
+		return false
+	}
+	for _, q := range formerLimits {
+		if !slices.ContainsFunc(limits, func(p Part) bool { return p.ID == q.ID && p.covers(&q) }) {
+			return false
+		}
+	}
+	return true
 }

@@ -201,3 +201,22 @@ func TestChangedPeriod(t *testing.T) {
 		}
 	}
 }
+
+// A cost that the admitting limit can hold is charged in full, whichever limit the bucket has moved to.
+func TestSettlementIsChargedInFull(t *testing.T) {
+	forAllPairs(t, func(t *testing.T, random *rand.Rand, small, large *Part) {
+		if !large.CanOwe() {
+			return
+		}
+		spec := large.Spec
+		spec.Count, spec.Burst = 1e7, 1e7
+		large = newPart(t, spec)
+		b, now := randomBucket(random, small)
+		for _, cost := range []int64{5e4, 5e6, 2e7} {
+			got := b.Settle(large, cost, Receipt{Tokens: 1}, at(now)).Used(at(now))
+			if want := b.Under(large, at(now)).Used(at(now)) + cost; got < want {
+				t.Fatalf("%+v and %+v: %d tokens used, want %d", small.Spec, large.Spec, got, want)
+			}
+		}
+	})
+}

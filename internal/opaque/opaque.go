@@ -35,6 +35,7 @@ type ReceiptData struct {
 	Degraded bool // the charge was made without the owner
 	Free     bool // the request passed, and nothing was charged
 	IsTurn   bool // the request waits in a queue, and Time is that of its turn
+	Rule     any  // the *bucket.Rule that admitted the request, or nil
 	Report   any  // the *slack.Report with the charge, if the request was admitted by slack
 }
 

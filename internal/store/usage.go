@@ -20,7 +20,8 @@ func (k keyBuckets) usage(place int64, blocked time.Duration, t limit.Time) Usag
 	b := k.at(int(min(place, int64(len(k.limits)+len(k.penalties)-1))))
 	current := b.before.Under(b.part, t)
 	_, reset := current.Left(b.part, t)
-	return Usage{Used: current.Used(t), Debt: current.Debt(t), ResetAfter: time.Duration(reset), Blocked: blocked, IsShared: isShared(b.id)}
+	debt := min(b.before.Debt(t), current.Debt(t)) // what the former limit allowed is no debt
+	return Usage{Used: current.Used(t), Debt: debt, ResetAfter: time.Duration(reset), Blocked: blocked, IsShared: isShared(b.id)}
 }
 
 // verdict packs the usage into a Verdict, so that it travels like every other answer.

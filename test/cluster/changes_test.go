@@ -113,6 +113,78 @@ func TestSettleAcrossAPlanChange(t *testing.T) {
 	})
 }
 
+// The rule changes while a request is running, and another request moves the bucket to the new limit.
+// The whole cost is charged, and is no debt if one of the two rules has room for it.
+func TestSettleAfterTheBucketHasMoved(t *testing.T) {
+	const month = 31 * bucket.Day
+	for _, c := range []struct {
+		old, changed string
+		resetAfter   time.Duration
+	}{
+		{"100000/month calendar", "1000/month calendar", month},
+		{"1000000/month calendar", "20/month calendar", month},
+		{"20/month calendar", "1000000/month calendar", month},
+		{"100000/day fixed", "20/day fixed", bucket.Day},
+		{"100000/day sliding", "20/day sliding", 2 * bucket.Day},
+		{"100000/day", "20/day", bucket.Day},
+		{"q = 100000/day fixed", "q = 20/day log", bucket.Day},
+		{"100000/day fixed", "100000/day fixed; 20/hour fixed", bucket.Day},
+	} {
+		for way, change := range waysToChange {
+			t.Run(fmt.Sprintf("%s to %s/%s", c.old, c.changed, way), func(t *testing.T) {
+				sim.Run(t, func(s *sim.Cluster) {
+					r, rule := s.StartAlone(), bucket.MustRule("api", c.old)
+					d := r.MustTake(rule, "ann", 10)
+					rule = change(s, r, rule, c.changed)
+					for _, cost := range []int64{15, 50000} { // the second Settle has the Receipt of the first
+						r.MustTake(rule, "ann", 1)
+						var err error
+						if d, err = r.Settle(s.Context(), rule, "ann", d.Receipt, cost); err != nil {
+							t.Fatal(err)
+						}
+					}
+					limits := mustUsage(s, r, rule, "ann").Limits
+					if limits[0].Used != 50002 {
+						t.Errorf("%d tokens used, want 50002", limits[0].Used)
+					}
+					for _, u := range limits {
+						if u.Debt != 0 || u.ResetAfter > c.resetAfter {
+							t.Errorf("%+v", u)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// Tokens that the former limit allowed are no debt under a limit that is lower but refills sooner.
+func TestUsageUnderALowerLimit(t *testing.T) {
+	for _, c := range []struct {
+		old, changed string
+		used, debt   int64
+	}{
+		{"q = 1000/day fixed", "q = 100/hour fixed", 900, 0},
+		{"q = 1000/day fixed", "q = 100/hour fixed", 1050, 50},
+		{"q = 1000/day", "q = 10/second", 900, 0},
+		{"q = 1000/day log", "q = 100/hour sliding", 900, 0},
+		{"q = 1000/day fixed", "q = 2000/day fixed", 1050, 0},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				r, old := s.StartAlone(), bucket.MustRule("api", c.old)
+				d := r.MustTake(old, "ann", 900)
+				if _, err := r.Settle(s.Context(), old, "ann", d.Receipt, c.used); err != nil {
+					t.Fatal(err)
+				}
+				if u := mustUsage(s, r, bucket.MustRule("api", c.changed), "ann").Limits[0]; u.Used != c.used || u.Debt != c.debt {
+					t.Errorf("%+v: %+v", c, u)
+				}
+			})
+		})
+	}
+}
+
 // Callers who wait while their limit is lowered get their turns at the new rate.
 func TestTurnsAfterALowerLimit(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
