@@ -34,7 +34,7 @@ groups:
           summary: "{{ $labels.replica }} sees none of the other replicas of {{ $labels.job }}"
           description: It admits up to the whole limit by itself. Its log says whether the seeds, the firewall, the Secret or the Cluster is wrong.
       - alert: ShoalBelowMinimum
-        expr: shoal_members_below_minimum == 1
+        expr: shoal_members_insufficient == 1
         for: 2m
         labels: {severity: page}
         annotations:

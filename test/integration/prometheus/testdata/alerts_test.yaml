@@ -31,7 +31,7 @@ tests:
       - {series: 'shoal_members{job="shoal", instance="2", replica="b"}', values: '2x40'}
       - {series: 'shoal_members{job="single", instance="1", replica="a"}', values: '1x40'}
       - {series: 'shoal_partitions_lost_total{job="shoal", instance="1", replica="a"}', values: '3x40'}
-      - {series: 'shoal_members_below_minimum{job="shoal", instance="1", replica="a"}', values: '0x40'}
+      - {series: 'shoal_members_insufficient{job="shoal", instance="1", replica="a"}', values: '0x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: []}
   - name: a tenth of the decisions is degraded
@@ -99,7 +99,7 @@ tests:
   - name: too few replicas
     interval: 30s
     input_series:
-      - {series: 'shoal_members_below_minimum{job="shoal", instance="1", replica="a"}', values: '1x40'}
+      - {series: 'shoal_members_insufficient{job="shoal", instance="1", replica="a"}', values: '1x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalBelowMinimum", severity="page"}', value: 1}]}
   - name: a replica counts alone
