@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -166,7 +167,10 @@ func TestTryRule(t *testing.T) {
 	if err != nil || r.Name() != "/try 10 per 1 minute; 5 per 1 hour" {
 		t.Errorf("%v, %v", r, err)
 	}
-	long := strings.Repeat("1000000000000000000/1000 hour;", 7)
+	long := ""
+	for i := range 7 {
+		long += fmt.Sprintf("1000000000000000000/%d hour;", 1000+i)
+	}
 	one, err1 := tryRule(long + "1/hour")
 	two, err2 := tryRule(long + "2/hour")
 	if err1 != nil || err2 != nil || one.Name() == two.Name() {

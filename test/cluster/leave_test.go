@@ -43,7 +43,8 @@ func TestLeave(t *testing.T) {
 					if err := r.Close(ended); err != nil {
 						s.Errorf("%s: Close: %v", r.Name(), err)
 					}
-					if took := time.Since(began); took > 4*time.Second {
+					// The leaver waits 3 s for the silent owner of its copies, and 1 s for its view.
+					if took := time.Since(began); took > 6*time.Second {
 						s.Errorf("%s: Close took %v", r.Name(), took)
 					}
 					if r.Log.Has("level=WARN msg=\"left") || r.Log.Has("has taken the name") {
@@ -74,7 +75,7 @@ func TestLeaveWarnsOfMissingStandbys(t *testing.T) {
 		s.Settle()
 		s.Net.Hush(s.Replicas[1].Host, s.Replicas[2].Host)
 		s.Leave(second)
-		if a, b := first.Log.Has("no standby yet"), second.Log.Has("no standby yet"); a || !b {
+		if a, b := first.Log.Has("have no standby"), second.Log.Has("have no standby"); a || !b {
 			t.Errorf("a warning in a healthy cluster: %t; while no copy arrives: %t", a, b)
 		}
 	})

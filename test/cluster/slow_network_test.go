@@ -32,8 +32,12 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 						t.Errorf("%d of %d decisions are degraded: %+v", len(bad), len(all), bad[0])
 					}
 					time.Sleep(5 * time.Second)
+					// After half of the time the standby is asked, too. Until its copy shows the key as
+					// exhausted, it admits what the owner denies, and such a charge stays.
+					doubtful := int64(replicas) * int64(sim.CopyTime/(10*time.Millisecond))
 					for _, q := range questions {
-						if passed, charged := len(all.where(about(q), allowed)), charged(s, q); passed != 50 || charged != 50 {
+						passed, charged := len(all.where(about(q), allowed)), charged(s, q)
+						if passed != 50 || charged < 50 || charged > 50+doubtful {
 							t.Errorf("%s: %d tokens passed, and %d are charged, want 50", q.key, passed, charged)
 						}
 					}
