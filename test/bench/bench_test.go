@@ -183,8 +183,8 @@ func TestDeadOwner(t *testing.T) {
 	if err := s.all[0].Command.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_, err = s.measure(ctx, plan{time: minTime, warmup: time.Second}, Load{Callers: 4}, 1)
-	if err == nil || !strings.Contains(err.Error(), io.ErrClosedPipe.Error()) {
+	_, err = s.measure(ctx, plan{time: 100 * time.Millisecond, warmup: 200 * time.Millisecond}, Load{Callers: 4}, 1)
+	if err == nil || !strings.Contains(err.Error(), "decided without the owner") {
 		t.Errorf("error %v", err)
 	}
 }
