@@ -7,8 +7,12 @@ import "github.com/shoal-dev/shoal/internal/opaque"
 //
 // Some requests pass free of charge: in the mode Off, over a limit in the mode Shadow, and by the failure
 // policy Allow. With such a Receipt, Settle and Refund charge and refund nothing.
-type Receipt struct{ receipt }
+type Receipt struct {
+	//lint:ignore U1000 package opaque reaches it through a promoted method
+	receipt
+}
 
+//lint:ignore U1000 it keeps the embedded field unexported
 type receipt = opaque.InReceipt
 
 // Tokens returns the number of tokens that the request can use: the charged tokens, or all tokens that a

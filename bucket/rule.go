@@ -29,6 +29,7 @@ const (
 // A lower limit creates no debt. A key that has used more than the new limit allows is denied, and gets
 // its tokens back as fast as the faster of the two limits gives them.
 type Rule struct {
+	//lint:ignore U1000 package opaque reaches it through a promoted method
 	compiledRule
 	name      string
 	limits    []Limit // the limits, then the penalties
@@ -39,6 +40,7 @@ type Rule struct {
 	mode      *atomic.Uint32 // all copies of the Rule share the Mode
 }
 
+//lint:ignore U1000 it keeps the embedded field unexported
 type compiledRule = opaque.InRule[Limit]
 
 // RuleOption changes one setting of a new rule.

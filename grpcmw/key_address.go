@@ -97,11 +97,11 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 	})
 	errs := []error{err}
 	if strings.Trim(header, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
-		errs = append(errs, fmt.Errorf("Header %q is not a valid name of metadata", cfg.Header))
+		errs = append(errs, fmt.Errorf("the Header %q is not a valid name of metadata", cfg.Header))
 	}
 	trustsProxies := len(cfg.TrustedProxies) > 0 || cfg.TrustedHops != 0 || cfg.TrustUnix
 	if cfg.Header != "" && !trustsProxies {
-		errs = append(errs, fmt.Errorf("Header %q is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or leave Header out", cfg.Header))
+		errs = append(errs, fmt.Errorf("the Header %q is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or leave Header out", cfg.Header))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("grpcmw: AddressConfig: %w", err)

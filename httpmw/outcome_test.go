@@ -87,6 +87,7 @@ func rpc(contentType string, chunks ...[]byte) http.Handler {
 			case 0:
 				_, _ = w.Write(chunk)
 			case 1:
+				//lint:ignore SA6006 the test needs the path through WriteString
 				_, _ = io.WriteString(w, string(chunk))
 			default:
 				_, _ = w.(io.ReaderFrom).ReadFrom(bytes.NewReader(chunk))
