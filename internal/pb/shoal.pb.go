@@ -515,20 +515,21 @@ type PartitionMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          PartitionMessage_Kind  `protobuf:"varint,1,opt,name=kind,proto3,enum=shoal.v1.PartitionMessage_Kind" json:"kind,omitempty"`
 	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`                             // the last owner that the sender knows
-	Version       *Version               `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                           // of the request, also in its answer
-	Latest        *Version               `protobuf:"bytes,5,opt,name=latest,proto3" json:"latest,omitempty"`                             // in answers: the latest version that the sender has seen
-	View          uint64                 `protobuf:"fixed64,6,opt,name=view,proto3" json:"view,omitempty"`                               // CLAIM: the hash of the sender's members
-	Copy          *Copy                  `protobuf:"bytes,7,opt,name=copy,proto3" json:"copy,omitempty"`                                 // with buckets in TRANSFER, CONSENT and COPY_BUCKETS
-	Reports       []*Report              `protobuf:"bytes,8,rep,name=reports,proto3" json:"reports,omitempty"`                           // CONSENT, SEND_REPORTS
-	Strays        []*Stray               `protobuf:"bytes,9,rep,name=strays,proto3" json:"strays,omitempty"`                             // CONSENT, SEND_REPORTS
-	Answers       []byte                 `protobuf:"bytes,10,opt,name=answers,proto3" json:"answers,omitempty"`                          // TRANSFER: RememberedAnswers
-	Slots         []byte                 `protobuf:"bytes,11,opt,name=slots,proto3" json:"slots,omitempty"`                              // TRANSFER, CONSENT: SlotUsages
-	LastResort    bool                   `protobuf:"varint,12,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"` // TRANSFER: take it even without room; SEND_REPORTS: keep the strays
-	NoRoom        bool                   `protobuf:"varint,13,opt,name=no_room,json=noRoom,proto3" json:"no_room,omitempty"`             // REJECTED: the buckets didn't fit
-	HadOwner      bool                   `protobuf:"varint,14,opt,name=had_owner,json=hadOwner,proto3" json:"had_owner,omitempty"`       // CONSENT: the sender knows of an earlier owner
-	Leaving       bool                   `protobuf:"varint,15,opt,name=leaving,proto3" json:"leaving,omitempty"`                         // SEND_REPORTS: the sender is leaving
-	Safe          bool                   `protobuf:"varint,16,opt,name=safe,proto3" json:"safe,omitempty"`                               // REPORTS_CHARGED, NOT_OWNER: the partition no longer depends on the receiver
+	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`                                     // the last owner that the sender knows
+	Version       *Version               `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                                   // of the request, also in its answer
+	Latest        *Version               `protobuf:"bytes,5,opt,name=latest,proto3" json:"latest,omitempty"`                                     // in answers: the latest version that the sender has seen
+	View          uint64                 `protobuf:"fixed64,6,opt,name=view,proto3" json:"view,omitempty"`                                       // CLAIM: the hash of the sender's members
+	Copy          *Copy                  `protobuf:"bytes,7,opt,name=copy,proto3" json:"copy,omitempty"`                                         // with buckets in TRANSFER, CONSENT and COPY_BUCKETS
+	Reports       []*Report              `protobuf:"bytes,8,rep,name=reports,proto3" json:"reports,omitempty"`                                   // CONSENT, SEND_REPORTS
+	Strays        []*Stray               `protobuf:"bytes,9,rep,name=strays,proto3" json:"strays,omitempty"`                                     // CONSENT, SEND_REPORTS
+	Answers       []byte                 `protobuf:"bytes,10,opt,name=answers,proto3" json:"answers,omitempty"`                                  // TRANSFER: RememberedAnswers
+	Slots         []byte                 `protobuf:"bytes,11,opt,name=slots,proto3" json:"slots,omitempty"`                                      // TRANSFER, CONSENT: SlotUsages
+	LastResort    bool                   `protobuf:"varint,12,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`         // TRANSFER: take it even without room; SEND_REPORTS: keep the strays
+	NoRoom        bool                   `protobuf:"varint,13,opt,name=no_room,json=noRoom,proto3" json:"no_room,omitempty"`                     // REJECTED: the buckets didn't fit
+	HadOwner      bool                   `protobuf:"varint,14,opt,name=had_owner,json=hadOwner,proto3" json:"had_owner,omitempty"`               // CONSENT: the sender knows of an earlier owner
+	Leaving       bool                   `protobuf:"varint,15,opt,name=leaving,proto3" json:"leaving,omitempty"`                                 // SEND_REPORTS: the sender is leaving
+	Safe          bool                   `protobuf:"varint,16,opt,name=safe,proto3" json:"safe,omitempty"`                                       // REPORTS_CHARGED, NOT_OWNER: the partition no longer depends on the receiver
+	AllHadOwners  bool                   `protobuf:"varint,17,opt,name=all_had_owners,json=allHadOwners,proto3" json:"all_had_owners,omitempty"` // the sender knows that the first start of the cluster is over
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -671,6 +672,13 @@ func (x *PartitionMessage) GetLeaving() bool {
 func (x *PartitionMessage) GetSafe() bool {
 	if x != nil {
 		return x.Safe
+	}
+	return false
+}
+
+func (x *PartitionMessage) GetAllHadOwners() bool {
+	if x != nil {
+		return x.AllHadOwners
 	}
 	return false
 }
@@ -2118,7 +2126,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\tboth_ways\x18\x02 \x01(\bR\bbothWays\"O\n" +
 	"\x05Batch\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x06R\x02to\x126\n" +
-	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\xb9\x06\n" +
+	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\xdf\x06\n" +
 	"\x10PartitionMessage\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.shoal.v1.PartitionMessage.KindR\x04kind\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -2137,7 +2145,8 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\ano_room\x18\r \x01(\bR\x06noRoom\x12\x1b\n" +
 	"\thad_owner\x18\x0e \x01(\bR\bhadOwner\x12\x18\n" +
 	"\aleaving\x18\x0f \x01(\bR\aleaving\x12\x12\n" +
-	"\x04safe\x18\x10 \x01(\bR\x04safe\"\xa1\x02\n" +
+	"\x04safe\x18\x10 \x01(\bR\x04safe\x12$\n" +
+	"\x0eall_had_owners\x18\x11 \x01(\bR\fallHadOwners\"\xa1\x02\n" +
 	"\x04Kind\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\f\n" +
 	"\bTRANSFER\x10\x01\x12\t\n" +

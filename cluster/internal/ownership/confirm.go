@@ -1,7 +1,6 @@
 package ownership
 
 import (
-	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -34,9 +33,6 @@ const (
 )
 
 const (
-	// ownerNewsTime is how long a replica waits for news of an owner before it asks for it. Such news
-	// tell a loss from a first start.
-	ownerNewsTime = 3 * time.Second
 	// depositTime is how long a leaver waits for a silent owner. Until then its copy can still decide
 	// requests, and gossip has usually found out whether the owner has crashed.
 	depositTime = 3 * time.Second
@@ -46,10 +42,8 @@ const (
 )
 
 // needsConfirmation reports whether the replica waits for the owner about anything but its reports.
-func (o *Ownership) needsConfirmation(p *partition) bool {
-	isHolder := !slices.Contains(o.members.AskOnly, o.Self)
-	needsNews := isHolder && !p.hadOwner
-	return p.custody.state != confirmed || len(p.strays) > 0 || needsNews
+func (p *partition) needsConfirmation() bool {
+	return p.custody.state != confirmed || len(p.strays) > 0
 }
 
 // custodian returns the replica that should get what this replica has of a partition.

@@ -97,6 +97,9 @@ type Ownership struct {
 	losses     losses
 	noted      int // the size of all ledgers
 	metrics    Metrics
+	// allHadOwners says that the first start is over, so a partition without a copy is a loss. Messages
+	// pass it on to replicas that have joined later.
+	allHadOwners bool
 }
 
 // New returns an Ownership that owns nothing.

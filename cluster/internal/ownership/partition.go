@@ -164,12 +164,8 @@ func (p *partition) viewChanged(v *replica.View, now int64) {
 	}
 	p.timing.claim = 0
 	p.timing.startAsking(now)
-	switch {
-	case p.isOwned():
-	case !p.isBlank():
+	if !p.isOwned() && !p.isBlank() {
 		// The sender of our copy may be gone, and its successor may not know about the copy.
 		p.custody.state = unconfirmed
-	case p.custody.state == confirmed && len(p.strays) == 0:
-		p.timing.ask += int64(ownerNewsTime)
 	}
 }

@@ -64,12 +64,13 @@ func (o *Ownership) receive(m *message, now int64) (answer message, hasWork bool
 		return message{}, false, errDeparted
 	}
 	i := m.partition
+	o.allHadOwners = o.allHadOwners || m.allHadOwners
 	o.update(i, now, func(p *partition, b buckets) { answer, err = o.handle(p, m, b) })
 	p := &o.partitions[i]
 	if m.Kind == handoff.Rejected { // after update, which resets the timing of a new ownership
 		p.timing.transfer = now + int64(moveInterval)
 	}
-	answer.partition, answer.owner = i, o.Owner(i)
+	answer.partition, answer.owner, answer.allHadOwners = i, o.Owner(i), o.allHadOwners
 	isMove := m.Kind < copyBuckets
 	isNewStray := len(p.strays) > 0 && m.Kind != reportsCharged && m.Kind != notOwner
 	return answer, isMove || isNewStray || p.room.heir != 0, err

@@ -168,7 +168,7 @@ func (o *Ownership) isActive(i int) bool {
 	case o.members.Assigned[i] == o.Self:
 		return true // it hasn't arrived yet
 	}
-	return !p.notes.IsEmpty() || o.needsConfirmation(p)
+	return !p.notes.IsEmpty() || p.needsConfirmation()
 }
 
 // isDue reports whether a message about a partition must go to a member now.
@@ -188,7 +188,7 @@ func (o *Ownership) isDue(i int, to replica.Incarnation, now int64) bool {
 	case p.notes.IsWaiting():
 		return true
 	}
-	return now >= p.timing.ask && o.needsConfirmation(p)
+	return now >= p.timing.ask && p.needsConfirmation()
 }
 
 // call sends the messages about some partitions to a member.
@@ -253,7 +253,7 @@ func (o *Ownership) appendDue(batch []byte, i int, to replica.Incarnation) []byt
 		o.update(i, now, func(p *partition, _ buckets) { p.handoff.Release(o.members, to) })
 		o.Redirect(i, to)
 	}
-	m := message{partition: i}
+	m := message{partition: i, allHadOwners: o.allHadOwners}
 	o.update(i, now, func(p *partition, b buckets) {
 		var isPending bool
 		m.Message, isPending = p.handoff.Pending(o.members, to, o.members.Assigned[i])

@@ -37,7 +37,6 @@ func (p *partition) keepStrays(strays ...stray) {
 	for _, s := range strays {
 		if !p.strayHistory().contains(s.position) {
 			p.strays = append(p.straysBeyond(s.history()), s)
-			p.timing.ask = 0
 		}
 	}
 }

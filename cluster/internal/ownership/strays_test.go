@@ -167,3 +167,30 @@ func TestStrayAndReportChargeOnce(t *testing.T) {
 		}
 	})
 }
+
+// The only survivor joined long after the first start, and has never heard of most partitions.
+func TestLateJoinerCountsLosses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		late := g.join("d")
+		g.settle()
+		time.Sleep(time.Second)
+		want := int64(0)
+		for _, p := range late.Partitions() {
+			if p.State == "none" {
+				want++
+			}
+		}
+		if lost := late.Metrics().Lost + g.all[0].Metrics().Lost; lost != 0 {
+			t.Errorf("%d partitions are counted as lost at the first start", lost)
+		}
+		for _, m := range g.all[:3] {
+			g.crash(m)
+		}
+		g.spread()
+		g.settle()
+		if lost := late.Metrics().Lost; lost != want || want == 0 {
+			t.Errorf("%d partitions are counted as lost, want %d", lost, want)
+		}
+	})
+}

@@ -24,7 +24,11 @@ func (o *Ownership) SetView(v replica.View) {
 	o.AddRecentView(&v)
 	o.receivers = receivers{}
 	isReplaced := !slices.Contains(v.Members, o.Self) // a later incarnation has the same name
+	withOwner := 0
 	for i := range o.partitions {
+		if o.partitions[i].hadOwner {
+			withOwner++
+		}
 		o.update(i, now, func(p *partition, _ buckets) {
 			p.viewChanged(&v, now)
 			if isReplaced {
@@ -33,6 +37,7 @@ func (o *Ownership) SetView(v replica.View) {
 		})
 		o.Redirect(i, o.Owner(i))
 	}
+	o.allHadOwners = o.allHadOwners || withOwner == len(o.partitions)
 	if v.Leaving {
 		o.markAllUnsaved() // the last snapshots need the copies that no owner confirms
 	}

@@ -41,6 +41,7 @@ type message struct {
 	isLastResort bool // Transfer: take it even without room; sendReports: keep the strays even without the ownership
 	hasNoRoom    bool // Rejected: the buckets didn't fit
 	hadOwner     bool // Consent: the sender knows of an earlier owner
+	allHadOwners bool // see Ownership.allHadOwners
 	isLeaving    bool // sendReports: about the sender
 	isSafe       bool // reportsCharged, notOwner: the partition no longer depends on the receiver
 }
@@ -53,20 +54,21 @@ func newBatch(to replica.Incarnation) []byte {
 // appendMessage appends a message to a batch. From and To belong to the batch.
 func appendMessage(batch []byte, m *message, now int64) []byte {
 	w := &pb.PartitionMessage{
-		Kind:       pb.PartitionMessage_Kind(m.Kind),
-		Partition:  uint32(m.partition),
-		Owner:      uint64(m.owner),
-		Version:    encodeVersion(m.Version),
-		Latest:     encodeVersion(m.Latest),
-		View:       m.View,
-		Copy:       encodeCopy(&m.bucketCopy),
-		Answers:    m.answers,
-		Slots:      m.slots,
-		LastResort: m.isLastResort,
-		NoRoom:     m.hasNoRoom,
-		HadOwner:   m.hadOwner,
-		Leaving:    m.isLeaving,
-		Safe:       m.isSafe,
+		Kind:         pb.PartitionMessage_Kind(m.Kind),
+		Partition:    uint32(m.partition),
+		Owner:        uint64(m.owner),
+		Version:      encodeVersion(m.Version),
+		Latest:       encodeVersion(m.Latest),
+		View:         m.View,
+		Copy:         encodeCopy(&m.bucketCopy),
+		Answers:      m.answers,
+		Slots:        m.slots,
+		LastResort:   m.isLastResort,
+		NoRoom:       m.hasNoRoom,
+		HadOwner:     m.hadOwner,
+		AllHadOwners: m.allHadOwners,
+		Leaving:      m.isLeaving,
+		Safe:         m.isSafe,
 	}
 	for _, r := range m.reports {
 		w.Reports = append(w.Reports, r.Encode(now))
@@ -118,6 +120,7 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now int
 		isLastResort: w.LastResort,
 		hasNoRoom:    w.NoRoom,
 		hadOwner:     w.HadOwner,
+		allHadOwners: w.AllHadOwners,
 		isLeaving:    w.Leaving,
 		isSafe:       w.Safe,
 	}
