@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -88,18 +89,25 @@ func ExampleStorage() {
 }
 
 // objectClient stands for the client of an object storage.
-type objectClient struct{ objects map[string][]byte }
+type objectClient struct {
+	mu      sync.Mutex
+	objects map[string][]byte
+}
 
 var errNoSuchKey = errors.New("NoSuchKey")
 
-func newObjectClient() *objectClient { return &objectClient{map[string][]byte{}} }
+func newObjectClient() *objectClient { return &objectClient{objects: map[string][]byte{}} }
 
 func (c *objectClient) Put(_ context.Context, key string, data []byte) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.objects[key] = slices.Clone(data)
 	return nil
 }
 
 func (c *objectClient) Get(_ context.Context, key string) ([]byte, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if data, ok := c.objects[key]; ok {
 		return data, nil
 	}
@@ -107,10 +115,14 @@ func (c *objectClient) Get(_ context.Context, key string) ([]byte, error) {
 }
 
 func (c *objectClient) List(context.Context, string) ([]string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	return slices.Collect(maps.Keys(c.objects)), nil
 }
 
 func (c *objectClient) Delete(_ context.Context, key string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	delete(c.objects, key)
 	return nil
 }
