@@ -215,3 +215,33 @@ func TestSharesAddUp(t *testing.T) {
 		}
 	})
 }
+
+func TestCovers(t *testing.T) {
+	rule := func(specs ...Spec) *Rule {
+		var parts []Part
+		for i, s := range specs {
+			parts = append(parts, Part{ID: uint64(i + 1), Spec: s})
+		}
+		r, err := NewRule(parts, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	former := Spec{Count: 10, Per: 100, Burst: 10}
+	for name, tt := range map[string]struct {
+		next *Rule
+		want bool
+	}{
+		"the same":      {rule(former), true},
+		"raised":        {rule(Spec{Count: 20, Per: 100, Burst: 20}), true},
+		"slower":        {rule(Spec{Count: 20, Per: 400, Burst: 20}), false},
+		"smaller burst": {rule(Spec{Count: 20, Per: 100, Burst: 5}), false},
+		"a log":         {rule(Spec{Kind: SlidingLog, Count: 20, Per: 100, Burst: 20}), false},
+		"one more":      {rule(former, former), false},
+	} {
+		if got := tt.next.Covers(rule(former)); got != tt.want {
+			t.Errorf("%s: %t, want %t", name, got, tt.want)
+		}
+	}
+}

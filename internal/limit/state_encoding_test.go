@@ -1,0 +1,42 @@
+package limit
+
+import (
+	"testing"
+	"time"
+)
+
+// A state that travels to a replica with another clock keeps its consumption, and its debt.
+func TestEncodedStates(t *testing.T) {
+	const charged, sent, received = int64(time.Hour), int64(time.Hour + time.Second), int64(5 * time.Hour)
+	for _, kind := range kinds {
+		for _, tokens := range []int64{0, 4, 13} {
+			rule, err := NewRule([]Part{{ID: 1, Spec: Spec{Kind: kind, Count: 10, Per: int64(time.Hour), Burst: 10}}}, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			part := &rule.Parts[0]
+			before := Bucket{Part: part, State: part.Charge(State{}, tokens, at(charged))}
+			encoded := EncodeStates([]State{before.State}, sent)
+			states, err := rule.DecodeStates(encoded, received)
+			if err != nil {
+				t.Fatalf("kind %d, %d tokens: %v", kind, tokens, err)
+			}
+			after, wantDebt := Bucket{Part: part, State: states[0]}, max(0, tokens-10)
+			if !part.CanOwe() {
+				wantDebt = 0
+			}
+			if used, debt := after.Used(at(received)), after.Debt(at(received)); used != before.Used(at(sent)) || debt != wantDebt {
+				t.Errorf("kind %d, %d tokens: %d are used, with a debt of %d", kind, tokens, used, debt)
+			}
+			for name, bad := range map[string][]byte{
+				"cut":        encoded[:len(encoded)-1],
+				"too many":   EncodeStates([]State{{}, {}}, sent),
+				"impossible": EncodeStates([]State{{FullAt: 2 * sent, Log: &Log{2, 1}}}, sent),
+			} {
+				if _, err := rule.DecodeStates(bad, received); err == nil {
+					t.Errorf("kind %d: states that are %s are accepted", kind, name)
+				}
+			}
+		}
+	}
+}
