@@ -22,7 +22,12 @@ func (g *group) takeByCopy(standby *member, rule *limit.Rule, key string, n int)
 	for range n {
 		var v store.Verdict
 		r := store.Request{Rule: rule, Digest: digestOf(key), Tokens: 1}
-		if standby.DecideByCopy(&r, g.nextID(standby), g.now(), &v) && v.Allowed {
+		if !standby.DecideByCopy(&r, g.nextID(standby), g.now(), &v) {
+			// The copy is closed while a report is written. An asker would try again, too.
+			time.Sleep(time.Microsecond)
+			standby.DecideByCopy(&r, g.nextID(standby), g.now(), &v)
+		}
+		if v.Allowed {
 			allowed++
 		}
 	}
@@ -36,8 +41,11 @@ func (g *group) nextID(asker *member) transport.ID {
 
 // standby returns the standby of a key.
 func (g *group) standby(key string) *member {
-	partition := digestOf(key).Partition()
-	return g.find(g.owner(key).partitions[partition].standby.replica)
+	owner := g.owner(key)
+	owner.mu.Lock()
+	id := owner.partitions[digestOf(key).Partition()].standby.replica
+	owner.mu.Unlock()
+	return g.find(id)
 }
 
 // The owner is silent. Its standby decides by the copy, and the owner charges that later.
