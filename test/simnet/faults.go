@@ -142,7 +142,7 @@ func (n *Net) resumeLocked(l link) {
 	if n.blockedLocked(l) {
 		return
 	}
-	at := time.Now().Add(n.latency + l.from.delay)
+	at := time.Now().Add(n.latencyLocked(l))
 	for c := range l.from.conns {
 		if c.peer.host == l.to {
 			c.resendLocked(at)

@@ -46,14 +46,15 @@ type Options struct {
 
 // Net is a network with hosts and links. All methods are safe for concurrent use.
 type Net struct {
-	mu      sync.Mutex // guards all fields below, and all hosts, listeners and streams
-	latency time.Duration
-	loss    float64
-	rng     *rand.Rand
-	hosts   map[netip.Addr]*Host
-	cuts    map[link]bool
-	mutes   map[link]bool // broken for packets and new streams
-	hushes  map[link]bool // broken for streams
+	mu        sync.Mutex // guards all fields below, and all hosts, listeners and streams
+	latency   time.Duration
+	loss      float64
+	rng       *rand.Rand
+	hosts     map[netip.Addr]*Host
+	cuts      map[link]bool
+	mutes     map[link]bool          // broken for packets and new streams
+	hushes    map[link]bool          // broken for streams
+	distances map[link]time.Duration // besides the latency
 }
 
 // link is one direction between two hosts.
@@ -65,12 +66,13 @@ func New(o Options) *Net {
 		o.Latency = DefaultLatency
 	}
 	return &Net{
-		latency: o.Latency,
-		rng:     rand.New(rand.NewPCG(o.Seed, 0)),
-		hosts:   map[netip.Addr]*Host{},
-		cuts:    map[link]bool{},
-		mutes:   map[link]bool{},
-		hushes:  map[link]bool{},
+		latency:   o.Latency,
+		rng:       rand.New(rand.NewPCG(o.Seed, 0)),
+		hosts:     map[netip.Addr]*Host{},
+		cuts:      map[link]bool{},
+		mutes:     map[link]bool{},
+		hushes:    map[link]bool{},
+		distances: map[link]time.Duration{},
 	}
 }
 
@@ -99,6 +101,16 @@ func (n *Net) SetLatency(d time.Duration) {
 	defer n.mu.Unlock()
 	n.latency = d
 }
+
+// SetDistance adds a delay to both directions of the link between a and b, as between two regions.
+func (n *Net) SetDistance(a, b *Host, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.distances[link{a, b}], n.distances[link{b, a}] = d, d
+}
+
+// latencyLocked returns the time that a packet or a segment takes on a link.
+func (n *Net) latencyLocked(l link) time.Duration { return n.latency + n.distances[l] + l.from.delay }
 
 // SetDelay adds a delay to everything that the host sends from now on, like a slow machine.
 func (h *Host) SetDelay(d time.Duration) {

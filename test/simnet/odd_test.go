@@ -80,3 +80,13 @@ func TestDelayIsThatOfOneHost(t *testing.T) {
 		took(t, latency+time.Second, func() { say(t, s, "back"); hear(t, c, "back") })
 	})
 }
+
+func TestDistanceIsThatOfOneLink(t *testing.T) {
+	bubble(t, func(t *testing.T, n *simnet.Net, a, b *simnet.Host) {
+		c, s := stream(t, a, b)
+		n.SetDistance(a, n.Host("10.0.0.9"), time.Minute)
+		n.SetDistance(a, b, time.Second)
+		took(t, latency+time.Second, func() { say(t, c, "there"); hear(t, s, "there") })
+		took(t, latency+time.Second, func() { say(t, s, "back"); hear(t, c, "back") })
+	})
+}

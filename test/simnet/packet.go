@@ -77,7 +77,7 @@ func (p *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 		return len(b), nil
 	}
 	data := bytes.Clone(b) // the caller may reuse the buffer
-	time.AfterFunc(n.latency+p.host.delay, func() { p.arrive(dst, to.Port(), data) })
+	time.AfterFunc(n.latencyLocked(link{p.host, dst}), func() { p.arrive(dst, to.Port(), data) })
 	return len(b), nil
 }
 

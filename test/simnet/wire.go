@@ -46,7 +46,7 @@ func (h *Host) newStreamLocked(to netip.AddrPort) *conn {
 
 // transmitLocked sends a segment to the peer, behind all earlier segments.
 func (c *conn) transmitLocked(s segment) {
-	s.at = time.Now().Add(c.host.net.latency + c.host.delay)
+	s.at = time.Now().Add(c.host.net.latencyLocked(link{c.host, c.peer.host}))
 	c.wire = append(c.wire, s)
 	c.host.conns[c] = struct{}{}
 	if len(c.wire) == 1 {
