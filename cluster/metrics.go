@@ -189,6 +189,10 @@ type OwnershipMetrics struct {
 	// This replica decides for Owned partitions. Sending partitions are on the way to the next owner.
 	// The latest copy of Uncertain partitions may be here.
 	Owned, Sending, Uncertain int
+	// WithoutStandby counts the Owned partitions of which no other member has a whole copy, so that a
+	// crash of this replica would lose them. After a change of the members it soon returns to 0, unless
+	// this replica is alone.
+	WithoutStandby int
 	// Sent and Received count finished transfers. Rejected counts transfers that the receiver
 	// rejected. Forced counts partitions that were taken over although a silent member did not
 	// consent. Merged counts partitions that had two owners after a network split.

@@ -318,6 +318,27 @@ func TestRefundsAfterTwoCrashes(t *testing.T) {
 	})
 }
 
+// The count rises with the view that lacks the standby, before the owner has looked for the next one.
+func TestPartitionsWithoutStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		time.Sleep(time.Second)
+		owner, standby := g.owner("k"), g.standby("k")
+		if n := owner.Metrics().WithoutStandby; n != 0 {
+			t.Errorf("%d partitions of a calm cluster have no standby", n)
+		}
+		g.crash(standby)
+		owner.SetView(viewOf(g.living()...))
+		if m := owner.Metrics(); m.WithoutStandby == 0 || m.WithoutStandby == m.Owned {
+			t.Errorf("after the crash of one of two standbys, %d of %d partitions have none", m.WithoutStandby, m.Owned)
+		}
+		time.Sleep(5 * time.Second)
+		if n := owner.Metrics().WithoutStandby; n != 0 {
+			t.Errorf("after the takeover, %d partitions have no standby", n)
+		}
+	})
+}
+
 // The owner has no standby that answers. CopyLag shows since when.
 func TestCopyLag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 // Metrics has the fields of cluster.OwnershipMetrics, which explains them.
 type Metrics struct {
 	Owned, Sending, Uncertain                int
+	WithoutStandby                           int
 	Sent, Received, Rejected, Forced, Merged int64
 	Declined, Lost, Suspensions              int64
 	TooFew                                   bool
@@ -41,6 +42,9 @@ func (o *Ownership) Metrics() Metrics {
 		switch o.partitions[i].handoff.State() {
 		case handoff.Owned:
 			m.Owned++
+			if !o.partitions[i].standby.hasCopyIn(o.members) {
+				m.WithoutStandby++
+			}
 			lagsSince(o.partitions[i].standby.since)
 		case handoff.Sending:
 			m.Sending++

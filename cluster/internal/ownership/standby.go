@@ -22,6 +22,11 @@ type standby struct {
 	isPlanned bool                // the present view plans this standby, so only its silence can change it
 }
 
+// hasCopyIn reports whether the standby is a member, and has a whole copy.
+func (s standby) hasCopyIn(v *replica.View) bool {
+	return s.since == 0 && slices.Contains(v.Members, s.replica)
+}
+
 // chooseStandby returns the replica that should get the copies of an owned partition, or 0.
 func (o *Ownership) chooseStandby(i int, silent []replica.Incarnation, now clock.Instant) (_ replica.Incarnation, isPlanned bool) {
 	v, p := o.members, &o.partitions[i]

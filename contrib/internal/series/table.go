@@ -126,6 +126,7 @@ func partitions() []Metric {
 				add(float64(m.Ownership.Declined), "no_room")
 			},
 		},
+		gauge("shoal.partitions.without.standby", "{partition}", "Owned partitions of which no other replica has a whole copy. A crash of this replica would lose them.", func(m *cluster.Metrics) float64 { return float64(m.Ownership.WithoutStandby) }),
 		counter("shoal.partitions.lost", "{partition}", "Partitions that lost some or all of their counts, because no copy was left or no replica had room.", func(m *cluster.Metrics) int64 { return m.Ownership.Lost }),
 		counter("shoal.partitions.forced", "{partition}", "Partitions that were taken over without the consent of a silent member.", func(m *cluster.Metrics) int64 { return m.Ownership.Forced }),
 		counter("shoal.partitions.merged", "{partition}", "Partitions that had two owners after a network split.", func(m *cluster.Metrics) int64 { return m.Ownership.Merged }),
