@@ -1,6 +1,6 @@
-// Package promise is the table of what Shoal promises in each situation. The simulator, the tests
-// of real processes and the demo's dashboard take their bounds from here, and a test compares the
-// table in docs/guarantees.md with [Markdown].
+// Package promise has what Shoal promises: four sentences, and a table of bounds for each situation. The
+// simulator, the tests of real processes and the demo's dashboard take their bounds from here, and a test
+// compares docs/guarantees.md with [Sentences] and [Markdown].
 //
 // The yardstick is a single replica with the same rule. All bounds are tokens of one key:
 //
@@ -26,13 +26,24 @@ const Unbounded = math.MaxInt64
 const (
 	// CopyTime is the usual time until the standby has a change.
 	CopyTime = 100 * time.Millisecond
-	// TakeoverTime is the longest time from a crash until the partitions have an owner and a standby again.
+	// TakeoverTime is the longest time from a crash until the partitions have an owner again. See [Takeover].
 	TakeoverTime = 3 * time.Second
 	// SaveTime is the time within which a change is in a snapshot.
 	SaveTime = 5 * time.Second
 	// DenialTime is the longest time for which a replica repeats a denial of the owner.
 	DenialTime = 500 * time.Millisecond
+	// SplitTime is the silence from which the others may go on without a replica, as in a split.
+	SplitTime = 700 * time.Millisecond
+	// CloseTime is the longest time of Close. Snapshots may take FinalSaveTime more.
+	CloseTime, FinalSaveTime = 11 * time.Second, 10 * time.Second
 )
+
+// Takeover returns the longest time of a takeover with a RequestTimeout, if so many of all replicas survive.
+// Replicas with AskOnly don't count. If too few survive, no time is promised.
+func Takeover(timeout time.Duration, survivors, all int) (_ time.Duration, isPromised bool) {
+	const usualTimeout = 250 * time.Millisecond
+	return TakeoverTime / usualTimeout * max(timeout, usualTimeout), 3*survivors >= 2*all
+}
 
 // MaxDebt is the largest debt that a report leaves, in bursts.
 const MaxDebt = 3

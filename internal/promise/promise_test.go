@@ -9,13 +9,33 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-func TestDocsHaveTheTable(t *testing.T) {
+func TestDocsHaveThePromises(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(page), "\n\n"+Markdown()+"\n") {
-		t.Errorf("docs/guarantees.md must have this table:\n\n%s", Markdown())
+	for _, text := range []string{Sentences(), Markdown()} {
+		if !strings.Contains(string(page), "\n\n"+text+"\n") {
+			t.Errorf("docs/guarantees.md must have this text:\n\n%s", text)
+		}
+	}
+}
+
+func TestTakeover(t *testing.T) {
+	for _, c := range []struct {
+		timeout        time.Duration
+		survivors, all int
+		want           time.Duration
+		isPromised     bool
+	}{
+		{50 * time.Millisecond, 2, 3, 3 * time.Second, true},
+		{250 * time.Millisecond, 1, 2, 3 * time.Second, false},
+		{500 * time.Millisecond, 20, 30, 6 * time.Second, true},
+		{500 * time.Millisecond, 19, 30, 6 * time.Second, false},
+	} {
+		if got, isPromised := Takeover(c.timeout, c.survivors, c.all); got != c.want || isPromised != c.isPromised {
+			t.Errorf("%+v: got %v, %t", c, got, isPromised)
+		}
 	}
 }
 
