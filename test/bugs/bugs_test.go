@@ -14,12 +14,35 @@ type bug struct {
 	name          string
 	file          string
 	before, after string
-	pkg, test     string // catch the bug; test is the argument of go test -run
+	pkg, test     string // catch the bug; test is the argument of go test -run, and may have further flags
 }
 
 const ownership = "cluster/internal/ownership/"
 
+// search lets random schedules look for a bug.
+const search = "Random -seeds=150 -shrink=false -failfast"
+
 var bugs = []bug{
+	{
+		"a takeover takes 6 s", ownership + "partition.go",
+		"p.timing.claim = 0", "if p.usable {\n\t\tp.timing.claim = now.Add(5 * time.Second)\n\t}",
+		"test/sim", search,
+	},
+	{
+		"a claim forgets all running requests", ownership + "claim.go",
+		"answer.slots = o.Slots.Append(nil, m.partition, b.now())", "",
+		"test/sim", search,
+	},
+	{
+		"late charges ignore the refill and the largest debt", ownership + "buckets.go",
+		"Alone: n.Alone, MaxBursts: maxBursts", "MaxBursts: 1 << 20",
+		"test/sim", search,
+	},
+	{
+		"the standby denies everything", ownership + "degraded.go",
+		"o.Store.DecideCopy(r, now, v)", "*v = store.Verdict{Reason: store.ByLimit, RetryAfter: 1}",
+		"test/sim", search,
+	},
 	{
 		"the standby never denies", ownership + "degraded.go",
 		"v.Degraded = true", "v.Degraded, v.Allowed = true, true",
@@ -101,7 +124,7 @@ var bugs = []bug{
 		"test/sim", "TestRows/a_zone",
 	},
 	{
-		"a replica below MinReplicas goes on", ownership + "minimum.go",
+		"a replica below MinReplicas starts from nothing", ownership + "minimum.go",
 		"answering < o.MinReplicas", "answering < 0",
 		"test/sim", "TestRows/below",
 	},

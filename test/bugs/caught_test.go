@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -15,13 +16,14 @@ func TestBugsAreCaught(t *testing.T) {
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()
-			test := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-vet=off", "-timeout=5m", "-overlay="+b.overlay(t), "-run="+b.test, "./"+b.pkg)
+			args := []string{"test", "./" + b.pkg, "-count=1", "-vet=off", "-timeout=20m", "-overlay=" + b.overlay(t), "-run"}
+			test := exec.CommandContext(t.Context(), "go", append(args, strings.Fields(b.test)...)...)
 			test.Dir = root
 			out, err := test.CombinedOutput()
 			if err == nil {
 				t.Fatalf("%s passes with the bug:\n%s", b.test, out)
 			}
-			failure := regexp.MustCompile(`--- FAIL: Test.*\n(.*\n){0,3}`).Find(out)
+			failure := regexp.MustCompile(`(?: *--- FAIL: Test.*\n)+(.*\n){0,16}`).Find(out)
 			if failure == nil {
 				t.Fatalf("no test has failed, but: %v\n%s", err, out)
 			}

@@ -3,284 +3,316 @@ package sim
 import (
 	"context"
 	"errors"
-	"regexp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/loadtest"
 	"github.com/shoal-dev/shoal/internal/promise"
 )
 
-// afterTime is how long a fault may show in the decisions after its episode: the time of a charge that
-// comes afterwards under a limit per second, and of a cached denial.
-const afterTime = time.Second + promise.DenialTime
+// This file judges each call for a key. It is the specification:
+//
+//   - Every call returns in time, and is degraded or fails only while an outage touches it.
+//   - A decision of the owner fits the charges that have reached it: checkExact.
+//   - A degraded decision uses what is known, and stays within the table's bound: checkDegraded.
+//   - Slack adds no more than its row allows: checkSlack.
 
-// lossWarning matches the line with which a replica reports lost buckets.
-var lossWarning = regexp.MustCompile(`level=(WARN|ERROR) msg="[^"]*lost their counts`)
-
-// trial is the check of one key, after the cluster has become calm again.
-type trial struct {
-	*key
-	round     *round
-	exposures exposures
-	auditor   *process // answers questions about the key
-	isLost    bool     // the key has lost what only the row CopiesLost allows
-}
-
-// check judges all keys.
-func (r *round) check() {
-	serving := r.serving()
-	lost := 0
-	for _, k := range r.keys {
-		t := &trial{key: k, round: r, exposures: r.exposuresOf(k), auditor: k.ownerAmong(serving)}
-		checkCalls(t)
-		for _, check := range k.workload.checks {
-			check(t)
-		}
-		if t.isLost && !slices.ContainsFunc(t.exposures, isRestartOfAll) {
-			lost++
-		}
-	}
-	if lost > 0 && !lossWarning.MatchString(r.newLogs()) {
-		r.violate(Silent, nil, "%d keys are forgotten, and no replica has logged a loss", lost)
-	}
-	if lost > 0 && r.total(lostPartitions) == r.lost {
-		r.violate(Silent, nil, "%d keys are forgotten, and no metric has counted a loss", lost)
-	}
-	r.checkDisks()
-	for _, e := range r.episodes {
-		if f := e.faults[0]; len(e.faults) == 1 && f.closeErr != nil && !r.flooded.Load() {
-			r.violate(Degraded, nil, "without any fault: %v", f.closeErr)
-		}
-	}
-}
-
-func isRestartOfAll(x *exposure) bool { return x.has(promise.CopiesLost) && !x.mustLog }
-
-func (t *trial) violate(p Promise, format string, args ...any) {
-	t.round.violate(p, t.key, format+"; %v", append(args, t.exposures)...)
-}
-
-// peek returns the state of the key, for a request of so many tokens.
-func (t *trial) peek(tokens int64) bucket.Decision {
-	d, err := t.auditor.Peek(context.Background(), t.rule, t.name, tokens)
-	if err != nil || d.Degraded {
-		t.violate(Degraded, "Peek in a calm cluster: %+v, %v", d, err)
-	}
-	return d
-}
-
-// noteLoss notes that the key has forgotten everything from before the burst.
-func (t *trial) noteLoss() {
-	t.isLost = t.workload.clients == 0 && t.exposures.have(promise.CopiesLost)
-}
-
-// checkCalls checks the time of every call, and that only a fault causes a wrong or degraded answer.
-func checkCalls(t *trial) {
+// check judges all calls for the key.
+func (t *trial) check() (rigor Rigor) {
 	for _, c := range t.calls {
-		if c.interrupted {
+		t.checkCall(c)
+	}
+	if t.workload.check != nil {
+		t.workload.check(t)
+	}
+	excess := map[span]int64{}
+	for _, c := range t.calls {
+		if c.cost == 0 {
 			continue
 		}
-		if took := c.returned - c.sent; took > c.patience {
-			t.violate(Slow, "%v took %v instead of %v", c, took, c.patience)
-		}
-		isExposed := t.exposures.at(c.sent-afterTime, c.returned)
-		isOutOfTime := c.hurried && c.err != nil
-		// Such a refund waits for its report, which tries the direct link first. It goes on in the background.
-		isLateRefund := errors.Is(c.err, cluster.ErrNoOwner) && t.rule.Slack() > 0 && t.round.hadBrokenLink(c)
+		isExact, hasOneAnswer := c.isExact() && len(t.sidesFor(c)) > 0, false
 		switch {
-		case isExposed, isOutOfTime, isLateRefund, t.workload.name == "newcomers":
-		case c.Degraded, c.err != nil:
-			t.violate(Degraded, "%v", c)
-		case c.mustAllow && !c.Allowed:
-			t.violate(Early, "%v", c)
-		case c.mustDeny && c.Allowed:
-			t.violate(Over, "%v", c)
+		case t.workload.check != nil, !c.hasAnswer(), c.refused && c.Allowed:
+		case c.Degraded:
+			t.checkDegraded(c, excess)
+		case c.BySlack:
+			t.checkSlack(c)
+		default:
+			hasOneAnswer = t.checkExact(c)
+		}
+		isInFault := func(o *outage) bool { return o.situation != promise.MembersChange && o.overlaps(c.span) }
+		if slices.ContainsFunc(t.outages, isInFault) {
+			rigor.add(Rigor{1, int(oneIf(isExact)), int(oneIf(isExact && hasOneAnswer))})
+		}
+	}
+	return rigor
+}
+
+func (t *trial) violate(p Promise, c *call, format string, args ...any) {
+	text := fmt.Sprintf("%s key %q under %q: %v", t.workload.name, t.name, t.limits, c)
+	if format != "" {
+		text += ": " + fmt.Sprintf(format, args...)
+	}
+	v := &Violation{Promise: p, Workload: t.workload.name, Text: text + "; " + t.describe(c), trial: t, call: c}
+	t.violations = append(t.violations, v)
+}
+
+// checkCall checks the time of a call, and that only an outage keeps the owner from answering.
+func (t *trial) checkCall(c *call) {
+	if c.interrupted {
+		return
+	}
+	if c.length() > c.patience {
+		t.violate(Slow, c, "it may take %v", c.patience)
+	}
+	hasHungUp := c.hurried && (errors.Is(c.err, context.Canceled) || errors.Is(c.err, context.DeadlineExceeded))
+	mayNeedOwner := c.cost == 0 && errors.Is(c.err, cluster.ErrNoOwner) // the failure policy can't refund or reset
+	// Settle repeats that the charge was degraded.
+	isDegraded := c.Degraded && (c.settles == nil || c.settles.isExact())
+	hasCrashed := func(x *exposure) bool { return x.crashes() }
+	switch {
+	case hasHungUp:
+	case c.err != nil && !mayNeedOwner:
+		t.violate(Degraded, c, "an error instead of a decision")
+	case c.err == nil && !isDegraded, t.mayDegrade(c):
+	case slices.ContainsFunc(t.touching(c, span{c.from - t.settleTime(), c.from}), hasCrashed):
+		t.violate(Takeover, c, "")
+	default:
+		t.violate(Degraded, c, "")
+	}
+}
+
+// checkExact compares a decision of the owner with the yardstick, under every limit and penalty. It reports
+// whether the opposite decision would have been wrong.
+func (t *trial) checkExact(c *call) (hasOneAnswer bool) {
+	mustDeny, mustAllow := false, true
+	for _, l := range t.rule.Limits() {
+		least, most := t.least(l, c), t.most(l, c, t.remembered(c), c.from)
+		mustDeny, mustAllow = mustDeny || least+c.cost > l.Capacity(), mustAllow && most+c.cost <= l.Capacity()
+		if c.Allowed {
+			t.checkAdmission(c, l, least, most)
+		}
+	}
+	if !c.Allowed {
+		t.checkDenial(c)
+	}
+	t.checkPenalties(c)
+	return mustDeny || mustAllow
+}
+
+// checkAdmission checks an admission under one limit. Decision.Remaining shows the count of the owner, so a
+// charge that is lost or counted twice shows at the next request.
+func (t *trial) checkAdmission(c *call, l bucket.Limit, least, most int64) {
+	shown := l.Capacity() - c.cost - c.Remaining
+	switch {
+	case least+c.cost > l.Capacity():
+		t.violate(Over, c, "at least %d of %v are used", least, l)
+	case c.method == waitMethod: // it shows the time of the reservation, not that of the turn
+	case least > shown:
+		t.violate(Forgotten, c, "at least %d of %v were used, not %d", least, l, shown)
+	case c.Limit == l && most < shown:
+		t.violate(Overcharged, c, "at most %d of %v were used, not %d", most, l, shown)
+	}
+}
+
+// remembered returns the time whose charges a decision may rest on.
+func (t *trial) remembered(c *call) span {
+	during := c.span
+	if !c.Allowed {
+		during.from -= promise.DenialTime + t.setup.timeout()
+	}
+	for _, x := range t.touching(c, c.span) {
+		if c.Degraded { // a copy may be as old as the outage
+			during.from = min(during.from, x.episode.from-t.copyTime())
+		}
+	}
+	return during
+}
+
+// checkDenial checks a denial by the owner or the standby: the key must lack the tokens until its RetryAfter.
+// This is also the check of promise.NoDebt and promise.FreeRefusals, which charges.go puts into the yardstick.
+func (t *trial) checkDenial(c *call) {
+	if c.Reason == bucket.ByPenalty {
+		return
+	}
+	l, wait := c.Limit, max(0, c.RetryAfter-t.setup.timeout())
+	if isQuota(l) {
+		wait = 0
+	}
+	if most := t.most(l, c, t.remembered(c), c.from+wait); most+c.cost <= l.Capacity() {
+		t.violate(Early, c, "after %v, at most %d of %v are used", wait, most, l)
+	}
+	// Reports of slack and turns in a queue are debts too.
+	largest := (1+promise.MaxDebt)*l.Capacity() + t.slackBound(c) + int64(t.workload.clients)
+	if back := t.backAtLeast(l, span{c.from, c.from + wait - t.transitTime(c.to)}); !l.Calendar && back > float64(largest) {
+		t.violate(Early, c, "a debt of more than %d bursts", promise.MaxDebt)
+	}
+}
+
+// checkPenalties checks that a key is penalized once it was denied too often, and not before.
+func (t *trial) checkPenalties(c *call) {
+	for _, l := range t.rule.Penalties() {
+		var certain, possible []tokensAt
+		for _, other := range t.calls {
+			if other.tokens == 0 || other.from > c.to {
+				continue
+			}
+			if !other.isExact() || !other.Allowed {
+				possible = append(possible, tokensAt{1, other.to})
+			}
+			isCounted := other.isExact() && other.Reason == bucket.ByLimit && other.method != waitMethod
+			if isCounted && other.index < c.index && other.to <= c.from && t.isUntouched(c, span{other.from, c.to}) {
+				certain = append(certain, tokensAt{1, other.from})
+			}
+		}
+		if least := used(l, certain, c.to, t.backAtMost); c.Allowed && least >= l.Capacity() {
+			t.violate(Over, c, "the penalty %v is used up", l)
+		}
+		if most := used(l, possible, c.from-t.transitTime(c.to), t.backAtLeast); c.Reason == bucket.ByPenalty && most < l.Capacity() {
+			t.violate(Early, c, "at most %d denials count for the penalty %v", most, l)
 		}
 	}
 }
 
-// checkOver checks that no interval has more admissions than the limit and the faults allow.
-func checkOver(t *trial) {
-	limit := t.limit()
-	isQuota := limit.Per > time.Hour || limit.Calendar
-	bound := loadtest.Bound{Per: time.Hour, Burst: limit.Capacity()} // no token returns to a quota
-	if !isQuota {
-		bound, _ = loadtest.BoundOf(limit) // fails only for a calendar
+// checkDegraded checks a decision of the standby or of the failure policy. excess has the tokens beyond the limit,
+// for each episode.
+func (t *trial) checkDegraded(c *call, excess map[span]int64) {
+	touching := t.touching(c, c.span)
+	switch {
+	case len(touching) == 0, c.isAtLeaver(): // checkCall has judged it
+	case c.Allowed:
+		t.checkKnowledge(c, touching)
+		t.checkExcess(c, touching[0].episode, excess)
+	case c.Reason == bucket.ByPolicy:
+		t.checkPolicyDenial(c)
+	default:
+		t.checkDenial(c)
 	}
-	bound.Burst += t.overBySlack()
-	checker := loadtest.NewChecker([]loadtest.Bound{bound}, 1)
-	var over []*call
-	for _, c := range t.calls {
-		if c.passed() && checker.Admit(0, int64(c.sent), int64(c.returned)) {
-			over = append(over, c)
-		}
-	}
-	if !isQuota { // a quota can use forgotten tokens much later
-		t.checkCalmIntervals(bound)
-	}
-	t.limitOver(over)
 }
 
-// checkCalmIntervals checks the intervals between the faults. An interval across a fault would show the
-// fault's excess at any later time.
-func (t *trial) checkCalmIntervals(bound loadtest.Bound) {
-	var checker *loadtest.Checker
-	var last time.Duration
-	for _, c := range t.calls {
-		if !c.passed() || t.exposures.at(c.sent-afterTime, c.returned) {
+// checkKnowledge checks promise.KnowledgeUsed.
+func (t *trial) checkKnowledge(c *call, touching []*exposure) {
+	isUsedUp := func(l bucket.Limit) bool {
+		isCopied := func(ch *charge) bool { return ch.copied <= c.from && ch.certain.covers(c.span) && ch.side == side{} }
+		return t.leastOf(l, c, isCopied)+c.cost > l.Capacity()
+	}
+	if t.mayStartFromZero(c) || t.isLostDuring(c.span) || !slices.ContainsFunc(t.rule.Limits(), isUsedUp) {
+		return
+	}
+	x, asker := touching[0], nameOf(c.asker.number)
+	switch {
+	case x.isAlone && !x.hits(asker) && slices.ContainsFunc(x.holders, func(name string) bool { return !x.hits(name) }):
+		t.violate(Over, c, "a replica with the buckets of the key answers")
+	case x.isAlone && slices.Contains(x.holders, asker):
+		t.violate(Ignorant, c, "the asker has the buckets of the key")
+	case c.method == takeMethod && t.lastDenial(c) != nil:
+		t.violate(Ignorant, c, "the owner has denied it before: %v", t.lastDenial(c))
+	}
+}
+
+// checkExcess adds up the degraded admissions of an episode that a single replica would have denied.
+func (t *trial) checkExcess(c *call, episode span, excess map[span]int64) {
+	if t.rule.FailurePolicy() == bucket.Allow || c.tokens == 0 {
+		return
+	}
+	counts := func(ch *charge) bool {
+		isAdmitted := ch.Degraded && ch.passed() && !ch.isAtLeaver() && episode.contains(ch.from) && ch.to <= c.from && c.to < ch.reset
+		return !t.isExcess[ch.call] && (isAdmitted || ch.copied <= c.from && ch.certain.covers(c.span) && ch.side == side{})
+	}
+	for _, l := range t.rule.Limits() {
+		if t.leastOf(l, c, counts)+c.cost <= l.Capacity() {
 			continue
 		}
-		if checker == nil || t.exposures.at(last, c.returned) {
-			checker = loadtest.NewChecker([]loadtest.Bound{bound}, 1)
+		t.isExcess[c] = true
+		excess[episode] += c.cost
+		if bound := t.excessBound(c, episode); excess[episode] > bound {
+			t.violate(Over, c, "%d degraded tokens beyond the limit instead of at most %d", excess[episode], bound)
 		}
-		last = c.returned
-		if checker.Admit(0, int64(c.sent), int64(c.returned)) {
-			t.violate(Over, "%v", c)
+		return
+	}
+}
+
+// excessBound returns the table's bound for the degraded admissions of an episode. Those of overlapping outages add up.
+func (t *trial) excessBound(c *call, episode span) (bound int64) {
+	sofar := span{episode.from, c.to}
+	replicas := t.where(func(p *process) bool { return p.life.overlaps(sofar) })
+	starts := len(filter(replicas, func(p *process) bool { return p.life.from >= episode.from }))
+	for _, l := range t.rule.Limits() {
+		shares := int64(starts) * max(1, l.Capacity()/int64(max(1, len(replicas)-starts)))
+		for _, x := range t.exposures {
+			if x.degrades() && x.overlaps(sofar) {
+				shares += promise.SilentOwner.Over(promise.Facts{Limit: l, Lasted: c.to - x.from, Replicas: len(replicas)})
+			}
+		}
+		bound = max(bound, shares)
+	}
+	return bound
+}
+
+// checkPolicyDenial checks that the failure policy denies only what the rule asks it to, or what the key lacks.
+func (t *trial) checkPolicyDenial(c *call) {
+	if t.rule.FailurePolicy() == bucket.Deny || len(t.rule.Penalties()) > 0 {
+		return
+	}
+	var admitted []tokensAt // by this replica's share
+	for _, ch := range t.charges {
+		if ch.asker == c.asker && !ch.isExact() && ch.tokens > 0 && ch.from <= c.to {
+			admitted = append(admitted, tokensAt{ch.tokens, ch.to})
+		}
+	}
+	replicas := max(t.setup.MinReplicas, len(t.where(func(p *process) bool { return p.life.from <= c.to })))
+	for _, l := range t.rule.Limits() {
+		share := shareOf(l, int64(replicas))
+		isShareUsedUp := t.rule.FailurePolicy() == bucket.LocalShare && used(share, admitted, c.from, t.backAtLeast)+c.cost > share.Capacity()
+		if isShareUsedUp || t.most(l, c, t.remembered(c), c.from)+c.cost > l.Capacity() {
 			return
 		}
 	}
+	t.violate(Early, c, "neither the key nor a share of one in %d lacks the tokens", replicas)
 }
 
-// limitOver compares the admissions beyond the limit with the bound.
-func (t *trial) limitOver(over []*call) {
-	if allowed := t.exposures.sum(func(x *exposure) int64 { return x.over }); int64(len(over)) > allowed {
-		t.violate(Over, "%d tokens beyond the limit instead of at most %d, first %v", len(over), allowed, over[0])
+// shareOf returns the local share of a limit: its part of the rate and of the burst, but at least one token.
+func shareOf(l bucket.Limit, replicas int64) bucket.Limit {
+	if l.Algorithm == bucket.TokenBucket || l.Algorithm == bucket.LeakyBucket {
+		l.Burst, l.Per = max(1, l.Capacity()/replicas), l.Per*time.Duration(replicas)
+		return l
 	}
+	l.Count = max(1, l.Count/replicas)
+	return l
 }
 
-// checkBlock checks a key that was blocked before the burst.
-func checkBlock(t *trial) {
-	if t.peek(1).RetryAfter == 0 {
-		t.noteLoss()
-		if t.forgettable() != promise.Unbounded {
-			t.violate(Forgotten, "the block is gone")
-		}
-	}
-	var over []*call
-	var bySlack int64
-	for _, c := range t.calls {
-		if c.method == preparation || !c.passed() {
-			continue
-		}
-		isFreePass := c.Degraded && t.rule.FailurePolicy() == bucket.Allow
-		if c.BySlack && bySlack < t.overBySlack() {
-			bySlack++
-			continue
-		}
-		if !isFreePass || !t.exposures.at(c.sent-afterTime, c.returned) {
-			over = append(over, c)
-		}
-	}
-	if len(over) > 0 && t.rule.FailurePolicy() == bucket.Deny && t.hasBlockInReach() {
-		t.violate(Over, "%d tokens, although every replica that may decide knows the block, first %v", len(over), over[0])
+// checkSlack checks an admission by slack against all tokens that the owner and the allowances have admitted.
+func (t *trial) checkSlack(c *call) {
+	if t.mayStartFromZero(c) || t.isLostDuring(c.span) {
 		return
 	}
-	t.limitOver(over)
-}
-
-// hasBlockInReach reports whether the owner or the standby was always among the replicas that may own
-// partitions. A small side of a split may, unless MinReplicas is above half of the replicas.
-func (t *trial) hasBlockInReach() bool {
-	servers := numbersOf(t.round.where(func(p *process) bool { return p.role != worker }))
-	needsMajority := 2*t.round.setup.MinReplicas > len(servers)
-	return !slices.ContainsFunc(t.exposures, func(x *exposure) bool {
-		return x.holdersHit > 1 || x.has(promise.CopiesLost) || x.has(promise.Split) && !needsMajority
-	})
-}
-
-func (t *trial) forgettable() int64 {
-	byFaults := t.exposures.sum(func(x *exposure) int64 { return x.forgotten })
-	return promise.Sum(byFaults, promise.Slack.Forgotten(t.slackFacts()))
-}
-
-// checkCharges compares the tokens that the key has lost with the calls. No token may have come back.
-func checkCharges(t *trial) {
-	left := t.peek(0).Remaining
-	charged := t.limit().Capacity() - left
-	least, most := t.expectedCharges()
-	if charged == 0 {
-		t.noteLoss()
+	isAdmitted := func(ch *charge) bool {
+		return !ch.Degraded && ch.to <= c.from && ch.certain.to >= c.to && ch.side == side{}
 	}
-	if forgotten := least - charged; left > 0 && forgotten > t.forgettable() {
-		t.violate(Forgotten, "%d of %d tokens instead of at most %d", forgotten, least, t.forgettable())
-	}
-	if charged > most {
-		t.violate(Early, "%d tokens are charged instead of %d to %d", charged, least, most)
-	}
-}
-
-// expectedCharges returns the least and the most tokens that the calls have charged.
-func (t *trial) expectedCharges() (least, most int64) {
-	// After a change of the owner without a transfer, the next owner can't know the id of a request.
-	mayRepeat := t.exposures.have(promise.Crash, promise.Split, promise.CopiesLost)
-	mayIgnoreRefunds := len(t.exposures) > 0
-	for _, c := range t.calls {
-		isSlow := c.returned-c.sent > SlowTime
-		switch {
-		case c.tokens < 0 && (mayIgnoreRefunds || c.isDoubtful()):
-			least += c.tokens
-		case c.passed():
-			least += c.tokens
-			most += c.tokens
-		case c.isDoubtful(), c.method == "TakeAll" && mayIgnoreRefunds:
-			most += c.tokens
-		}
-		isReportedInFault := c.BySlack && t.exposures.at(c.sent, c.returned+reportTime)
-		if mayRepeat && (c.isDoubtful() || isSlow || isReportedInFault) {
-			most += max(c.tokens, 0)
-		}
-	}
-	return least, most
-}
-
-// checkCalendar checks that a calendar window ends at midnight, as long as all clocks agree.
-func checkCalendar(t *trial) {
-	d := t.peek(0)
-	isRunning := t.limit().Calendar && d.Remaining < t.limit().Capacity()
-	if !isRunning || t.round.isSkewed {
-		return
-	}
-	const tolerance = 5 * time.Second // a copy may be under way for so long
-	end := t.auditor.Clock.Wall().Add(d.ResetAfter).UTC()
-	if end.Sub(end.Round(24*time.Hour)).Abs() > tolerance {
-		t.violate(OffCalendar, "the window ends at %v", end)
-	}
-}
-
-// checkNewcomers checks that an owner never denies the first request of a key.
-func checkNewcomers(t *trial) {
-	for _, c := range t.calls {
-		if !c.Allowed && !c.isDoubtful() {
-			t.violate(Early, "%v", c)
+	for _, l := range t.rule.Limits() {
+		if least, bound := t.leastOf(l, c, isAdmitted), t.slackBound(c); least+c.cost > l.Capacity()+bound {
+			t.violate(Over, c, "at least %d of %v are used, and the slack allows %d more", least, l, bound)
 		}
 	}
 }
 
-// checkFreeSlots checks that all slots are free when no request runs.
-func checkFreeSlots(t *trial) {
-	for i := range slots {
-		release, d, err := t.auditor.Acquire(context.Background(), t.rule, t.name)
-		defer release()
-		if !d.Allowed || err != nil {
-			t.violate(Early, "only %d slots are free: %+v, %v", i, d, err)
-			return
+// slackBound returns the table's bound at the time of a call. For the other side, a split ends replicas, and starts
+// them again.
+func (t *trial) slackBound(c *call) int64 {
+	sofar := span{t.loadBegan, c.to}
+	facts := promise.Facts{Slack: t.rule.Slack()}
+	for _, p := range t.servers(sofar) {
+		starts, ends := sofar.contains(p.life.from), sofar.contains(min(p.closing, p.life.to))
+		facts.Starts += int(oneIf(starts) + oneIf(ends))
+		facts.Replicas += int(oneIf(!starts && !ends)) // the fewest that there may have been
+	}
+	bound := promise.Slack.Over(facts)
+	for _, o := range t.outages {
+		if o.splits() && o.from <= c.to {
+			bound += t.rule.Slack()
 		}
 	}
-}
-
-// checkLowerLimit checks a key that has used much more than its new limit: it has no tokens, and no debt.
-func checkLowerLimit(t *trial) {
-	if t.auditor.InForce(t.rule) == t.rule {
-		return // the replica with the new limit has ended too soon
-	}
-	d := t.peek(1)
-	if d.Allowed && t.forgettable() != promise.Unbounded {
-		t.violate(Forgotten, "the lower limit has %d tokens", d.Remaining)
-	}
-	if longest := 2 * t.limit().Per; d.RetryAfter > longest { // a sliding window needs two periods
-		t.violate(Early, "the lower limit denies for %v", d.RetryAfter)
-	}
+	return bound
 }

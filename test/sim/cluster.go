@@ -117,8 +117,10 @@ func (s *Cluster) Ready() []*Replica {
 	return slices.DeleteFunc(slices.Clone(s.Replicas), func(r *Replica) bool { return !r.Ready() })
 }
 
-// Host returns the host 10.0.0.n.
-func (s *Cluster) Host(n int) *simnet.Host { return s.Net.Host(fmt.Sprint("10.0.0.", n)) }
+// Host returns the host 10.0.0.n. After 10.0.0.255 comes 10.1.0.0.
+func (s *Cluster) Host(n int) *simnet.Host {
+	return s.Net.Host(fmt.Sprintf("10.%d.0.%d", n/256, n%256))
+}
 
 // StartOn starts a replica on a host, and leaves s.Replicas unchanged.
 func (s *Cluster) StartOn(host *simnet.Host, options ...Option) *Replica {

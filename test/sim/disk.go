@@ -26,13 +26,15 @@ func newDisk() *disk { return &disk{files: map[string][]byte{}, foreign: map[str
 type storageTrouble struct {
 	delay   atomic.Int64 // of each call
 	failing atomic.Bool
+	hanging atomic.Pointer[chan struct{}] // closed at the end; until then calls ignore their context, as on a network drive
 }
 
 // mount is the access of one process to a disk. It implements cluster.Storage.
 type mount struct {
 	disk    *disk
 	trouble *storageTrouble
-	dead    atomic.Bool // a killed process saves nothing
+	dead    atomic.Bool  // a killed process saves nothing
+	calls   atomic.Int64 // that haven't returned
 }
 
 // newPrivateMount returns an empty disk that no event touches.
@@ -42,6 +44,14 @@ var errStorage = errors.New("the storage has failed")
 
 // access calls f with the files, unless the storage fails or takes too long.
 func (m *mount) access(ctx context.Context, f func(files map[string][]byte)) error {
+	m.calls.Add(1)
+	defer m.calls.Add(-1)
+	if end := m.trouble.hanging.Load(); end != nil {
+		<-*end
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	select {
 	case <-ctx.Done():
 		return ctx.Err()

@@ -7,16 +7,32 @@
 //	sim.Check(t, sim.Draw(seed))
 //
 // [Draw] makes a [Schedule] of overlapping faults. [Simulate] plays the schedule under load, and judges
-// every key by the table of package promise. [Shrink] cuts a failing schedule down to a few events,
-// and [Schedule.Test] prints it as a test.
+// every call by package promise. [Shrink] cuts a failing schedule down to a few events, and
+// [Schedule.Test] prints it as a test.
 //
 // # Searching
 //
-//	go test ./test/sim -run Random -seeds 50 -first 1000   the seeds 1000 to 1049
-//	go test ./test/sim -run Random -first 7 -v             only seed 7; -v prints its schedule
+//	go test ./test/sim -run Random -v -seeds 50 -first 1000   the seeds 1000 to 1049
+//	go test ./test/sim -run Random -v -first 7                only seed 7
+//
+// At the end, a search prints which share of the calls during faults was judged exactly, and the seeds in
+// which known bugs have shown.
 //
 // A seed gives the same schedule until Draw or the kinds of events change. The goroutines and gossip
 // have no fixed order, though, so a violation may need several runs (-count) to show again.
+//
+// # The checker
+//
+// The checker is the specification of Shoal. It runs after each burst, and reads in this order:
+//
+//	outages.go     for how long each fault excuses something; only the schedule decides that
+//	exposure.go    which calls an outage touches
+//	charges.go     from when the owner may have the charge of a call, from when it must, and until when
+//	yardstick.go   the least and the most that a single replica would have used with these charges
+//	check.go       compares each call with that
+//	check_round.go the time of Close, goroutines and memory, and whether losses are logged
+//
+// So a fault never excuses a key. It lets some calls be degraded, and makes some charges uncertain.
 //
 // # When a seed fails
 //
@@ -28,21 +44,20 @@
 //  2. Fix the bug, and see the test pass.
 //  3. Make the schedule a row of TestRegressions, named after the bug.
 //
-// If the fix must wait, add the schedule to known, in known_test.go, so that the search ignores the bug.
+// If the fix must wait, add the bug to known, in known.go, so that the search ignores what it causes.
 //
 // # Extending the simulator
 //
 // A new kind of fault is a row of kinds, in events.go, with two functions:
 //
 //   - draw chooses the replicas and the times, with the methods in draw.go.
-//   - happen calls round.record with the fault's row in the table of promises, which decides what the
-//     checker excuses. Then it causes the fault, waits, and repairs it. The function delay is a short
-//     example. Package simnet has the faults of the network.
+//   - happen calls round.record with the fault's row in the table of promises. Then it causes the fault,
+//     waits, repairs it, and calls round.repair. The function delay is a short example. Package simnet has
+//     the faults of the network.
 //
-// Add a schedule with only that fault to TestRows or TestOtherPromises, in stories_test.go.
+// Check that the questions in faults.go have the right answers for it. Add a schedule with only that fault to
+// TestRows or TestOtherPromises, in stories_test.go.
 //
 // A new rule or operation is a row of workloads, in workloads.go. A new setting goes into [Setup],
 // drawSetup, world.configure and simplerSetups.
-//
-// The checker is in check.go. It gets its bounds from exposure.go, which says what the faults did to a key.
 package sim

@@ -7,19 +7,23 @@ import (
 )
 
 const (
-	// A schedule keeps so many replicas running, apart from restarts.
-	fewestReplicas, mostReplicas = 2, 7
-	// maxGap is the longest time from one event of a burst to the next.
-	maxGap = 3 * time.Second
+	// A schedule keeps at least fewestReplicas running, apart from restarts, and adds at most mostJoins.
+	fewestReplicas, mostJoins = 2, 3
+	// maxGap is the longest time from one event of a burst to the next, apart from long schedules.
+	maxGap = 5 * time.Second
+	// longFactor is how much longer faults and gaps can be in a long schedule, which has a light load.
+	longFactor = 30
 )
 
 // Draw returns the random schedule of a seed: one or two bursts of two to five events.
 func Draw(seed uint64) Schedule {
-	d := &drawing{Rand: rand.New(rand.NewPCG(seed, 0))}
+	d := &drawing{Rand: rand.New(rand.NewPCG(seed, 38))}
 	d.setup = d.drawSetup()
-	d.add(d.setup.Replicas)
+	d.running = d.unused(d.setup.Replicas)
+	d.workers = d.unused(d.setup.Workers)
+	d.kinds = d.drawKinds()
 	s := Schedule{Seed: seed, Setup: d.setup, Bursts: []Burst{d.burst()}}
-	if d.oneIn(4) {
+	if !d.setup.Light && d.oneIn(4) {
 		s.Bursts = append(s.Bursts, d.burst())
 	}
 	return s
@@ -29,13 +33,22 @@ func Draw(seed uint64) Schedule {
 type drawing struct {
 	*rand.Rand
 	setup   Setup
-	running []int // the numbers of the replicas after the events so far
-	last    int   // the highest number so far
+	kinds   []kind // that the schedule can have
+	drawn   Burst  // all events so far
+	running []int  // the numbers of the replicas after the events so far, without the workers
+	workers []int  // those of Setup.Workers
+	last    int    // the highest number so far
 }
 
 func (d *drawing) drawSetup() Setup {
-	s := Setup{Replicas: 3 + d.IntN(4), Hurried: d.oneIn(2)}
-	if d.oneIn(6) {
+	s := Setup{Replicas: 3 + d.IntN(4), Hurried: d.oneIn(2), Undrained: d.oneIn(4), Light: d.oneIn(5)}
+	if !s.Light && d.oneIn(40) {
+		s.Replicas = 10 + d.IntN(21)
+	}
+	if d.oneIn(3) {
+		s.Workers = 1 + d.IntN(2)
+	}
+	if s.Replicas < 10 && d.oneIn(6) { // a flood takes longer with each replica
 		s.MemoryMiB = 4
 	}
 	if d.oneIn(3) {
@@ -44,11 +57,23 @@ func (d *drawing) drawSetup() Setup {
 	if d.oneIn(3) {
 		s.Zones = 2 + d.IntN(2)
 	}
-	if d.oneIn(4) {
-		s.MinReplicas = s.Replicas/2 + 1
+	if d.oneIn(3) {
+		s.MinReplicas = s.Replicas - d.IntN(1+d.IntN(s.Replicas)) // high ones more often
 	}
-	s.Idle = !s.Hurried && d.oneIn(2)
+	if d.oneIn(6) {
+		s.Distance = d.between(time.Millisecond, 75*time.Millisecond)
+	}
+	s.Idle = !s.Hurried && d.oneIn(4)
 	return s
+}
+
+// drawKinds leaves out many kinds in every other schedule, so that the remaining ones meet each other more
+// often (Groce and others, Swarm Testing, 2012). Restarts stay, because they are always possible.
+func (d *drawing) drawKinds() []kind {
+	if d.oneIn(2) {
+		return kinds
+	}
+	return slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.name != killAndRestartKind && !d.oneIn(4) })
 }
 
 func (d *drawing) burst() (b Burst) {
@@ -60,8 +85,16 @@ func (d *drawing) burst() (b Burst) {
 			continue
 		}
 		e.At, e.Kind = at, k.name
-		b = append(b, e)
+		b, d.drawn = append(b, e), append(d.drawn, e)
 		at += d.gap()
+		if d.oneIn(4) { // the cluster is also busy after the end of an event
+			at += e.For
+		}
+	}
+	if missing := d.setup.MinReplicas - len(d.running); missing > 0 { // or the cluster couldn't settle
+		e, _ := d.add(missing)
+		e.At, e.Kind = at+d.gap(), "join"
+		b = append(b, e)
 	}
 	return b
 }
@@ -69,22 +102,30 @@ func (d *drawing) burst() (b Burst) {
 // gap prefers short times, in which the cluster is still busy with the last event.
 func (d *drawing) gap() time.Duration {
 	if d.oneIn(2) {
-		return d.between(0, maxGap/5)
+		return d.between(0, maxGap/8)
 	}
-	return d.between(0, maxGap)
+	return d.between(0, d.lengthen(maxGap))
+}
+
+// lengthen makes every other time of a long schedule longer.
+func (d *drawing) lengthen(t time.Duration) time.Duration {
+	if d.setup.Light && d.oneIn(2) {
+		return t * time.Duration(1+d.IntN(longFactor))
+	}
+	return t
 }
 
 // kind returns a random kind of event, by the weights.
 func (d *drawing) kind() kind {
 	total := 0
-	for _, k := range kinds {
+	for _, k := range d.kinds {
 		total += k.weight
 	}
 	i := 0
-	for left := d.IntN(total); left >= kinds[i].weight; i++ {
-		left -= kinds[i].weight
+	for left := d.IntN(total); left >= d.kinds[i].weight; i++ {
+		left -= d.kinds[i].weight
 	}
-	return kinds[i]
+	return d.kinds[i]
 }
 
 func (d *drawing) oneIn(n int) bool { return d.IntN(n) == 0 }
@@ -112,6 +153,14 @@ func (d *drawing) group() []int {
 	return slices.DeleteFunc(slices.Clone(d.running), func(n int) bool { return d.setup.zone(n) != zone })
 }
 
+// side returns replicas that are cut off together: a group, or the workers.
+func (d *drawing) side() []int {
+	if len(d.workers) > 0 && d.oneIn(2) {
+		return d.workers
+	}
+	return d.group()
+}
+
 // unused returns n numbers that no replica has had.
 func (d *drawing) unused(n int) (numbers []int) {
 	for range n {
@@ -123,7 +172,7 @@ func (d *drawing) unused(n int) (numbers []int) {
 
 // add returns an event that starts n replicas.
 func (d *drawing) add(n int) (_ Event, possible bool) {
-	if len(d.running)+n > mostReplicas {
+	if len(d.running)+n > d.setup.Replicas+mostJoins {
 		return Event{}, false
 	}
 	numbers := d.unused(n)
@@ -131,10 +180,10 @@ func (d *drawing) add(n int) (_ Event, possible bool) {
 	return Event{Nodes: numbers}, true
 }
 
-// remove returns an event that ends replicas for good. Enough replicas and two zones must stay.
+// remove returns an event that ends replicas for good. Two replicas and two zones must stay.
 func (d *drawing) remove(numbers []int) (_ Event, possible bool) {
 	rest := slices.DeleteFunc(slices.Clone(d.running), func(n int) bool { return slices.Contains(numbers, n) })
-	if len(rest) < max(fewestReplicas, d.setup.MinReplicas) {
+	if len(rest) < fewestReplicas {
 		return Event{}, false
 	}
 	isElsewhere := func(n int) bool { return d.setup.zone(n) != d.setup.zone(rest[0]) }
@@ -147,5 +196,6 @@ func (d *drawing) remove(numbers []int) (_ Event, possible bool) {
 
 // timed returns an event that hits replicas for a random time.
 func (d *drawing) timed(numbers []int, longest time.Duration) (_ Event, possible bool) {
+	longest = d.lengthen(longest)
 	return Event{Nodes: numbers, For: d.between(longest/20, longest)}, true
 }

@@ -17,57 +17,71 @@ type kind struct {
 	weight int // how often Draw chooses the kind
 	// draw chooses the replicas and the times.
 	draw func(d *drawing) (e Event, possible bool)
-	// happen records a fault with round.record, and returns at the end of the event.
+	// happen calls round.record, and round.repair if the fault lasts. It returns at the end of the event.
 	happen func(r *round, e Event)
 }
 
 // Kinds of events that the checker or the load must know by name.
 const (
-	cutLink      = "cut link"
-	oneWayLink   = "one-way link"
-	resetLink    = "reset streams"
-	workers      = "workers"
-	slowDisks    = "slow storage"
-	failingDisks = "failing storage"
-	split        = "split"
-	smallReplica = "small replica"
-	closeAll     = "close all"
-	changeLimit  = "change limit"
+	killAndRestartKind = "kill and restart"
+	crashLoop          = "crash loop"
+	shortVisit         = "short visit"
+	workers            = "workers"
+	closeAll           = "close all"
+	paused             = "pause"
+	clockStep          = "clock step"
+	clocksCorrected    = "clocks corrected"
+	midnight           = "midnight"
+	cutLink            = "cut link"
+	oneWayLink         = "one-way link"
+	resetLink          = "reset streams"
+	split              = "split"
+	flapping           = "flapping"
+	smallReplica       = "small replica"
+	slowDisks          = "slow storage"
+	failingDisks       = "failing storage"
+	hangingDisks       = "hanging storage"
+	changeLimit        = "change limit"
 )
 
 var kinds = []kind{
 	{"join", 8, func(d *drawing) (Event, bool) { return d.add(1 + d.IntN(2)) }, join},
 	{"leave", 8, func(d *drawing) (Event, bool) { return d.remove(d.some(1)) }, leave},
-	{"restart", 4, func(d *drawing) (Event, bool) { return Event{Nodes: d.some(1)}, true }, restart},
+	{"restart", 5, drawRestart, restart},
+	{shortVisit, 4, drawShortVisit, visit(server)},
 	{"kill", 8, func(d *drawing) (Event, bool) { return d.remove(d.some(1)) }, kill},
-	{"kill and restart", 3, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 2*time.Second) }, killAndRestart},
+	{killAndRestartKind, 6, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 8*time.Second) }, killAndRestart},
+	{crashLoop, 3, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 10*time.Second) }, crashInALoop},
 	{"power loss", 6, func(d *drawing) (Event, bool) { return d.remove(d.group()) }, powerLoss},
-	{workers, 4, drawWorkers, visitAsWorkers},
+	{workers, 6, drawWorkers, visitAsWorkers},
 	{"wrong seed", 2, drawOutsider, visitAsOutsider(withWrongSeed)},
 	{"wrong secret", 2, drawOutsider, visitAsOutsider(withWrongSecret)},
 	{closeAll, 2, always, closeAndRestartAll},
 	{"kill all", 2, always, killAndRestartAll},
 
-	{"pause", 6, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 4*time.Second) }, pause},
+	{paused, 6, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 4*time.Second) }, pause},
 	{"slow host", 4, drawDelay(80 * time.Millisecond), delay},
 	{"starved host", 2, drawDelay(2 * time.Second), delay},
-	{"clock step", 3, drawStep, stepClock},
-	{"clocks corrected", 2, drawCorrection, correctClocks},
+	{"all slow", 4, drawDelayOfAll, delay},
+	{clockStep, 3, drawStep, stepClock},
+	{clocksCorrected, 2, drawCorrection, correctClocks},
+	{midnight, 4, drawMidnight, awaitMidnight},
 
 	{cutLink, 4, drawLink, breakLink((*simnet.Net).Cut)},
 	{oneWayLink, 3, drawLink, breakLink((*simnet.Net).CutOneWay)},
 	{resetLink, 3, func(d *drawing) (Event, bool) { return Event{Nodes: d.some(2)}, true }, resetStreams},
 	{"forgotten streams", 3, func(d *drawing) (Event, bool) { return Event{Nodes: d.some(1)}, true }, forgetStreams},
-	{"silent streams", 3, func(d *drawing) (Event, bool) { return d.timed(d.group(), 3*time.Second) }, silenceStreams},
+	{"silent streams", 3, func(d *drawing) (Event, bool) { return d.timed(d.side(), 3*time.Second) }, silenceStreams},
 	{"all silent", 1, func(d *drawing) (Event, bool) { return d.timed(nil, 3*time.Second) }, silenceAll},
 	{"lost packets", 2, func(d *drawing) (Event, bool) { return d.timed(nil, 4*time.Second) }, losePackets},
-	{split, 5, func(d *drawing) (Event, bool) { return d.timed(d.group(), 6*time.Second) }, splitOff},
-	{"flapping", 2, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 2*time.Second) }, flap},
+	{split, 6, func(d *drawing) (Event, bool) { return d.timed(d.side(), 6*time.Second) }, splitOff},
+	{flapping, 2, drawFlapping, flap},
 
 	{"flood", 12, drawFlood, flood},
-	{smallReplica, 2, drawSmallReplica, visitWithLittleMemory},
-	{slowDisks, 5, drawStorage, slowStorage},
-	{failingDisks, 5, drawStorage, failStorage},
+	{smallReplica, 2, drawSmallReplica, visit(smallServer)},
+	{slowDisks, 4, drawStorage, slowStorage},
+	{failingDisks, 4, drawStorage, failStorage},
+	{hangingDisks, 4, drawStorage, hangStorage},
 	{"undeletable snapshot", 3, drawDiskEvent, protectSnapshot},
 	{"forged snapshots", 3, drawDiskEvent, forgeSnapshots},
 	{changeLimit, 3, func(d *drawing) (Event, bool) { return Event{Nodes: d.some(1)}, true }, lowerLimits},
@@ -87,31 +101,54 @@ func concurrently(processes []*process, f func(*process)) {
 // Members.
 
 func join(r *round, e Event) {
-	r.record(e, promise.MembersChange)
+	defer r.repair(r.record(e, promise.MembersChange))
 	r.start(server, e.Nodes...)
 }
 
 func leave(r *round, e Event) {
 	concurrently(r.find(e.Nodes...), func(p *process) {
-		r.closeFor(r.record(e, promise.MembersChange), p)
+		f := r.record(e, promise.MembersChange)
+		defer r.repair(f)
+		f.leaver = p
+		r.close(p)
 	})
 }
 
-// closeFor closes a process as a part of a fault, and notes the result.
-func (r *round) closeFor(f *fault, p *process) {
-	err := r.close(p)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f.ended = r.now()
-	if err != nil {
-		f.closeErr = fmt.Errorf("%s: Close: %w", p.Name(), err)
+func drawRestart(d *drawing) (Event, bool) {
+	if d.oneIn(2) {
+		return Event{Nodes: d.some(1)}, true
 	}
+	return d.timed(d.some(1), 4*time.Second)
 }
 
-func restart(r *round, e Event) {
-	numbers := numbersOf(r.find(e.Nodes...))
-	leave(r, e)
-	r.start(server, numbers...)
+func restart(r *round, e Event) { stopAndRestart(r, e, leave) }
+
+func killAndRestart(r *round, e Event) { stopAndRestart(r, e, kill) }
+
+func stopAndRestart(r *round, e Event, stop func(*round, Event)) {
+	e.Nodes = numbersOf(r.find(e.Nodes...))
+	if len(e.Nodes) == 0 {
+		return
+	}
+	stop(r, e)
+	time.Sleep(e.For)
+	join(r, e)
+}
+
+// drawShortVisit prefers the first moments after Start.
+func drawShortVisit(d *drawing) (Event, bool) {
+	longest := []time.Duration{50 * time.Millisecond, 2 * time.Second}[d.IntN(2)]
+	return Event{Nodes: d.unused(1), For: d.between(0, longest)}, true
+}
+
+// visit adds a replica for some time.
+func visit(role role) func(*round, Event) {
+	return func(r *round, e Event) {
+		defer r.repair(r.record(e, promise.MembersChange))
+		r.start(role, e.Nodes...)
+		time.Sleep(e.For)
+		leave(r, e)
+	}
 }
 
 func kill(r *round, e Event)      { crash(r, e, (*simnet.Host).Kill) }
@@ -128,47 +165,59 @@ func crash(r *round, e Event, stop func(*simnet.Host)) {
 	}
 }
 
-func killAndRestart(r *round, e Event) {
-	numbers := numbersOf(r.find(e.Nodes...))
-	kill(r, e)
-	time.Sleep(e.For)
-	r.start(server, numbers...)
+// crashInALoop kills a replica, and then each of its successors before it is ready. Only the first crash starts
+// the time of a takeover.
+func crashInALoop(r *round, e Event) {
+	const lifetime, restartTime = 100 * time.Millisecond, time.Second
+	stopAndRestart(r, Event{Kind: e.Kind, Nodes: e.Nodes}, func(r *round, first Event) {
+		kill(r, first)
+		defer r.repair(r.record(e, promise.MembersChange))
+		for began := r.now(); r.now()-began < e.For; {
+			time.Sleep(restartTime)
+			r.start(server, e.Nodes...)
+			time.Sleep(lifetime)
+			r.killAll(r.find(e.Nodes...))
+		}
+	})
+}
+
+func (r *round) killAll(processes []*process) {
+	for _, p := range processes {
+		r.end(p, (*simnet.Host).Kill)
+	}
 }
 
 func drawWorkers(d *drawing) (Event, bool) {
-	return Event{Nodes: d.unused(1 + d.IntN(2)), For: d.between(time.Second/2, 3*time.Second)}, true
+	most := []int{2, 2, 10, 30}[d.IntN(4)]
+	return Event{Nodes: d.unused(1 + d.IntN(most)), For: d.between(time.Second/2, 3*time.Second)}, true
 }
 
 // visitAsWorkers starts replicas with AskOnly, which later exit without Close.
 func visitAsWorkers(r *round, e Event) {
-	f := r.record(e, promise.MembersChange)
+	defer r.repair(r.record(e, promise.MembersChange))
 	r.start(worker, e.Nodes...)
 	time.Sleep(e.For)
-	for _, p := range r.find(e.Nodes...) {
-		r.end(p, (*simnet.Host).Kill)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f.ended = r.now()
+	r.killAll(r.find(e.Nodes...))
 }
 
-func closeAndRestartAll(r *round, e Event) { restartAll(r, e, r.closeFor) }
-
-func killAndRestartAll(r *round, e Event) {
-	restartAll(r, e, func(_ *fault, p *process) { r.end(p, (*simnet.Host).Kill) })
+func closeAndRestartAll(r *round, e Event) {
+	restartAll(r, e, func(processes []*process) { concurrently(processes, r.close) })
 }
 
-func restartAll(r *round, e Event, stop func(*fault, *process)) {
-	f := r.record(e, promise.CopiesLost)
+func killAndRestartAll(r *round, e Event) { restartAll(r, e, r.killAll) }
+
+// restartAll leaves the workers running.
+func restartAll(r *round, e Event, stop func([]*process)) {
+	defer r.repair(r.record(e, promise.CopiesLost))
 	staying := r.where(func(p *process) bool { return p.state == running && p.role == server })
-	concurrently(r.living(), func(p *process) { stop(f, p) })
+	stop(r.where(func(p *process) bool { return p.state != ended && p.role != worker }))
 	r.start(server, numbersOf(staying)...)
 }
 
 // Processes and clocks.
 
 func pause(r *round, e Event) {
-	r.record(e, promise.SilentOwner)
+	defer r.repair(r.record(e, promise.SilentOwner))
 	concurrently(r.find(e.Nodes...), func(p *process) { r.pause(p, e.For) })
 }
 
@@ -180,9 +229,20 @@ func drawDelay(longest time.Duration) func(*drawing) (Event, bool) {
 	}
 }
 
+// drawDelayOfAll draws delays around the timeout, as on pods with a CPU limit.
+func drawDelayOfAll(d *drawing) (Event, bool) {
+	e, _ := d.timed(nil, 4*time.Second)
+	e.By = d.between(RequestTimeout/8, RequestTimeout)
+	return e, true
+}
+
 func delay(r *round, e Event) {
-	r.record(e, promise.SilentOwner)
-	concurrently(r.find(e.Nodes...), func(p *process) {
+	defer r.repair(r.record(e, promise.SilentOwner))
+	slow := r.living()
+	if e.Nodes != nil {
+		slow = r.find(e.Nodes...)
+	}
+	concurrently(slow, func(p *process) {
 		p.Host.SetDelay(e.By)
 		time.Sleep(e.For)
 		p.Host.SetDelay(0)
@@ -192,7 +252,7 @@ func delay(r *round, e Event) {
 
 func drawStep(d *drawing) (Event, bool) {
 	size := []time.Duration{2 * time.Second, 20 * time.Second, 6 * time.Hour}[d.IntN(3)]
-	return Event{Nodes: d.some(1 + d.IntN(len(d.running))), By: d.between(-size, size)}, true
+	return Event{Nodes: d.some(1 + d.IntN(len(d.running))), By: d.between(-size, size)}, !d.drawn.has(midnight)
 }
 
 func stepClock(r *round, e Event) {
@@ -204,13 +264,33 @@ func stepClock(r *round, e Event) {
 }
 
 func drawCorrection(d *drawing) (Event, bool) {
-	return Event{By: d.between(-6*time.Hour, 6*time.Hour)}, true
+	return Event{By: d.between(-6*time.Hour, 6*time.Hour)}, !d.drawn.has(midnight)
 }
 
 // correctClocks steps the clocks of all machines, also of those that start later.
 func correctClocks(r *round, e Event) {
 	r.record(e, promise.Healthy)
 	r.stepAllClocks(e.By)
+}
+
+// drawMidnight needs clocks that agree, so that the end of the window has one time.
+func drawMidnight(d *drawing) (Event, bool) {
+	return Event{For: d.setup.pace(d.between(time.Second, 2*time.Second))}, !d.drawn.has(midnight, clockStep, clocksCorrected)
+}
+
+// awaitMidnight returns at the end of a calendar day; see setMidnight.
+func awaitMidnight(_ *round, e Event) { time.Sleep(e.For) }
+
+// setMidnight sets all clocks so that a day ends with the burst's event "midnight". The burst begins after leadTime.
+func (r *round) setMidnight(burst Burst) {
+	for _, e := range burst {
+		if e.Kind == midnight {
+			left := leadTime + e.At + e.For
+			wall := r.living()[0].Clock.Wall().Add(left)
+			r.stepAllClocks(wall.Round(24 * time.Hour).Sub(wall))
+			r.midnight = r.now() + left
+		}
+	}
 }
 
 // The network.
@@ -223,10 +303,7 @@ func breakLink(cut func(n *simnet.Net, a, b *simnet.Host)) func(*round, Event) {
 		if len(ends) != 2 {
 			return
 		}
-		f := r.record(e, promise.Healthy)
-		r.mu.Lock()
-		f.hasDetour = len(r.where(func(p *process) bool { return p.state == running && p.role == server })) > 2
-		r.mu.Unlock()
+		defer r.repair(r.record(e, promise.Healthy))
 		cut(r.sim.Net, ends[0].Host, ends[1].Host)
 		time.Sleep(e.For)
 		r.sim.Net.Heal(ends[0].Host, ends[1].Host)
@@ -243,32 +320,30 @@ func resetStreams(r *round, e Event) {
 	})(r, e)
 }
 
-// isolate breaks all links between the replicas of the event and the others.
-func isolate(r *round, e Event, cut func(a, b *simnet.Host)) {
-	r.record(e, promise.SilentOwner) // and Split, once a side gives the other up
-	group := r.find(e.Nodes...)
-	r.eachLink(group, cut)
-	time.Sleep(e.For)
-	r.eachLink(group, r.sim.Net.Heal)
+func silenceStreams(r *round, e Event) {
+	defer r.repair(r.record(e, promise.SilentOwner))
+	r.isolate(r.find(e.Nodes...), r.sim.Net.Hush, e.For)
 }
 
-func silenceStreams(r *round, e Event) { isolate(r, e, r.sim.Net.Hush) }
-func splitOff(r *round, e Event)       { isolate(r, e, r.sim.Net.Cut) }
+func splitOff(r *round, e Event) {
+	defer r.repair(r.record(e, promise.SilentOwner))
+	r.isolate(r.find(e.Nodes...), r.sim.Net.Cut, e.For)
+}
 
 // forgetStreams silences the open connections of a replica for good. It must notice, and connect again.
 func forgetStreams(r *round, e Event) {
-	r.record(e, promise.SilentOwner)
-	r.eachLink(r.find(e.Nodes...), r.sim.Net.Forget)
+	defer r.repair(r.record(e, promise.SilentOwner))
+	r.isolate(r.find(e.Nodes...), r.sim.Net.Forget, 0)
 	concurrently(r.living(), r.useConnections) // a connection without traffic would fall silent only after the episode
 }
 
-// reconnectTime is the time in which a replica gives a silent connection up, if it tries to use it.
-const reconnectTime = 8 * time.Second
+// hangUpTime is the time in which a replica gives a silent connection up, if it tries to use it.
+const hangUpTime = 8 * time.Second
 
-// useConnections makes a replica send requests and copies to all members, for reconnectTime.
+// useConnections makes a replica send requests and copies to all members, for hangUpTime.
 func (r *round) useConnections(p *process) {
 	rule := bucket.MustRule("traffic", "1000/second")
-	for i, began := 0, r.now(); r.now()-began < reconnectTime; i++ {
+	for i, began := 0, r.now(); r.now()-began < hangUpTime; i++ {
 		if slices.Contains(r.serving(), p) {
 			_, _ = p.Take(r.sim.Context(), rule, fmt.Sprint(i), 1) // these keys have no promise
 		}
@@ -277,23 +352,24 @@ func (r *round) useConnections(p *process) {
 }
 
 func silenceAll(r *round, e Event) {
-	r.record(e, promise.SilentOwner)
-	concurrently(r.living(), func(p *process) {
-		r.eachLink([]*process{p}, r.sim.Net.Hush)
-		time.Sleep(e.For)
-		r.eachLink([]*process{p}, r.sim.Net.Heal)
-	})
+	defer r.repair(r.record(e, promise.SilentOwner))
+	concurrently(r.living(), func(p *process) { r.isolate([]*process{p}, r.sim.Net.Hush, e.For) })
+}
+
+func drawFlapping(d *drawing) (Event, bool) {
+	return Event{Nodes: d.some(1), For: d.between(100*time.Millisecond, 2*time.Second)}, true
 }
 
 func flap(r *round, e Event) {
+	defer r.repair(r.record(e, promise.SilentOwner))
 	for range 3 {
-		splitOff(r, e)
+		r.isolate(r.find(e.Nodes...), r.sim.Net.Cut, e.For)
 		time.Sleep(e.For / 2)
 	}
 }
 
 func losePackets(r *round, e Event) {
-	r.record(e, promise.SilentOwner)
+	defer r.repair(r.record(e, promise.SilentOwner))
 	r.sim.Net.SetLoss(0.2)
 	time.Sleep(e.For)
 	r.sim.Net.SetLoss(0)
@@ -325,16 +401,9 @@ func flood(r *round, e Event) {
 	}
 }
 
+// drawSmallReplica draws a replica whose share of the buckets doesn't fit into its memory.
 func drawSmallReplica(d *drawing) (Event, bool) {
 	return Event{Nodes: d.unused(1), For: d.between(time.Second, 3*time.Second)}, d.setup.MemoryMiB == 0
-}
-
-// visitWithLittleMemory adds a replica for some time whose share of the buckets doesn't fit into its memory.
-func visitWithLittleMemory(r *round, e Event) {
-	r.record(e, promise.FullMemory)
-	r.start(smallServer, e.Nodes...)
-	time.Sleep(e.For)
-	leave(r, e)
 }
 
 // lowerLimits gives a lower limit to each key whose workload names one.

@@ -25,13 +25,13 @@ func visitAsOutsider(mistake Option) func(*round, Event) {
 	return func(r *round, e Event) {
 		p := &process{number: e.Nodes[0], mount: newPrivateMount()}
 		r.record(e, promise.Healthy)
-		outsider := r.sim.StartOn(r.newHost(), func(c *cluster.Config) { r.configure(c, p) }, mistake)
+		outsider := r.sim.StartOn(r.newHost(p.number), func(c *cluster.Config) { r.configure(c, p) }, mistake)
 		time.Sleep(outsiderTime)
 		if !outsider.Log.Has("level=WARN") {
-			r.violate(Silent, nil, "a replica with a %s has logged no warning", e.Kind)
+			r.violate(Silent, "a replica with a %s has logged no warning", e.Kind)
 		}
 		if outsider.Ready() && r.setup.MinReplicas > 1 {
-			r.violate(Silent, nil, "a replica with a %s is ready, despite MinReplicas", e.Kind)
+			r.violate(Silent, "a replica with a %s is ready, despite MinReplicas", e.Kind)
 		}
 		_ = outsider.Close(context.Background()) // it has nothing to lose
 	}

@@ -17,17 +17,36 @@ func drawStorage(d *drawing) (Event, bool) {
 }
 
 func slowStorage(r *round, e Event) {
-	r.record(e, promise.Healthy)
+	defer r.repair(r.record(e, promise.Healthy))
 	r.storage.delay.Store(int64(400 * time.Millisecond))
 	time.Sleep(e.For)
 	r.storage.delay.Store(0)
 }
 
 func failStorage(r *round, e Event) {
-	r.record(e, promise.Healthy)
+	defer r.repair(r.record(e, promise.Healthy))
 	r.storage.failing.Store(true)
 	time.Sleep(e.For)
 	r.storage.failing.Store(false)
+}
+
+// mostStorageCalls is enough to save all groups of partitions twice at once.
+const mostStorageCalls = 32
+
+func hangStorage(r *round, e Event) {
+	defer r.repair(r.record(e, promise.Healthy))
+	end := make(chan struct{})
+	if !r.storage.hanging.CompareAndSwap(nil, &end) {
+		return
+	}
+	time.Sleep(e.For)
+	for _, p := range r.living() {
+		if calls := p.mount.calls.Load(); calls > mostStorageCalls {
+			r.violate(Growing, "%s waits for %d calls of a storage that hangs", p.Name(), calls).event = e.Kind
+		}
+	}
+	r.storage.hanging.Store(nil)
+	close(end)
 }
 
 func drawDiskEvent(d *drawing) (Event, bool) { return Event{Nodes: d.some(1)}, d.setup.Disks != "" }
@@ -45,7 +64,7 @@ func protectSnapshot(r *round, e Event) {
 // plants a damaged copy of each real snapshot.
 func forgeSnapshots(r *round, e Event) {
 	forged := newPrivateMount()
-	attacker := r.sim.StartOn(r.newHost(), func(c *cluster.Config) {
+	attacker := r.sim.StartOn(r.newHost(0), func(c *cluster.Config) {
 		c.Seeds, c.Secret, c.DigestKey, c.Snapshots = nil, []byte(retiredSecret), []byte(digestKey), forged
 	})
 	if err := attacker.SetMode(nil, bucket.Off, "an attacker"); err != nil {
@@ -87,7 +106,7 @@ func (d *disk) protectFirst() {
 func (r *round) checkDisks() {
 	for _, p := range r.living() {
 		if name, count := p.mount.mostVersions(); count > maxVersions {
-			r.violate(Littered, nil, "%s has %d versions of the snapshot %s", p.Name(), count, name)
+			r.violate(Growing, "%s has %d versions of the snapshot %s", p.Name(), count, name)
 		}
 	}
 }

@@ -3,224 +3,219 @@ package sim
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/promise"
 )
 
-// exposure is what one episode did to one key, and what the table of promises allows for that.
+// This file says which outages touch a key. An outage excuses nothing about a call unless it hits the asker of
+// that call, or an owner or a standby of its key.
+
+// trial is the check of one key.
+type trial struct {
+	*history
+	*key
+	exposures  []*exposure
+	losses     []loss
+	charges    []*charge
+	isExcess   map[*call]bool // see checkExcess
+	violations []*Violation
+}
+
+// exposure is an outage, as one key meets it.
 type exposure struct {
-	from, to               time.Duration
-	situations             []promise.Situation // besides those that allow nothing
-	faults                 []*fault            // that touched the key
-	holdersHit             int                 // how many of its owners and standbys
-	over, early, forgotten int64
-	mustLog                bool // replicas survived that must report a loss
+	*outage
+	holders     []string // the key's owners and standbys from the beginning of the episode to that of the outage
+	hitsAHolder bool     // one of those, or a later one
 }
 
-func (x *exposure) has(s promise.Situation) bool { return slices.Contains(x.situations, s) }
-
-// allow adds the bounds of a situation.
-func (x *exposure) allow(s promise.Situation, facts promise.Facts) {
-	x.situations = append(x.situations, s)
-	x.over = promise.Sum(x.over, s.Over(facts))
-	x.early = promise.Sum(x.early, s.Early(facts))
-	x.forgotten = promise.Sum(x.forgotten, s.Forgotten(facts))
+// loss is a time in which a key may lose all copies of its buckets.
+type loss struct {
+	span                   // until the key has an owner again, and snapshots are read
+	gone     time.Duration // the last copy is gone by then
+	savedBy  time.Duration // the snapshots have what was copied by then; 0 without snapshots
+	isLogged bool          // replicas survive that must count and log the loss
 }
 
-// exposures are those of one key, in the order of time.
-type exposures []*exposure
-
-// at reports whether the key was exposed at some time from a to b.
-func (xs exposures) at(a, b time.Duration) bool {
-	return slices.ContainsFunc(xs, func(x *exposure) bool { return x.from <= b && a <= x.to })
-}
-
-func (xs exposures) have(situations ...promise.Situation) bool {
-	return slices.ContainsFunc(xs, func(x *exposure) bool { return slices.ContainsFunc(situations, x.has) })
-}
-
-// sum adds a bound of all exposures.
-func (xs exposures) sum(bound func(*exposure) int64) (sum int64) {
-	for _, x := range xs {
-		sum = promise.Sum(sum, bound(x))
+func (h *history) newTrial(k *key) *trial {
+	t := &trial{history: h, key: k, isExcess: map[*call]bool{}}
+	for _, o := range h.outages {
+		// A replica that is cut off takes itself for the owner of every key. So only the other views count.
+		later := h.holders(k, func(v *view) bool {
+			return v.overlaps(span{o.episode.from, o.to}) && (!o.hits(v.seenBy) || v.from < o.from)
+		})
+		holders := h.holders(k, func(v *view) bool { return v.overlaps(span{o.episode.from, o.from}) })
+		hitsAHolder := o.Nodes == nil || k.workload.isAnyKey || slices.ContainsFunc(later, o.hits)
+		t.exposures = append(t.exposures, &exposure{o, holders, hitsAHolder})
 	}
-	return sum
+	t.findLosses()
+	t.findCharges()
+	return t
 }
 
-func (xs exposures) String() string {
-	if len(xs) == 0 {
-		return "no crash, silence or split touched the key"
-	}
-	var texts []string
-	for _, x := range xs {
-		var faults []string
-		for _, f := range x.faults {
-			faults = append(faults, fmt.Sprint(f.Kind, " ", f.Nodes))
-		}
-		texts = append(texts, fmt.Sprintf("%s from %v to %v", strings.Join(faults, ", "), x.from, x.to))
-	}
-	return "touched by " + strings.Join(texts, "; ")
-}
+func (x *exposure) touches(c *call) bool { return x.hitsAHolder || x.hits(nameOf(c.asker.number)) }
 
-// exposuresOf returns what the episodes did to a key.
-func (r *round) exposuresOf(k *key) (xs exposures) {
-	for _, e := range r.episodes {
-		if x := r.expose(k, e); len(x.situations) > 0 {
-			xs = append(xs, x)
-		}
-	}
-	return xs
-}
-
-// expose judges a key only by the faults that hit its owner, its standby or one of its askers.
-func (r *round) expose(k *key, e *episode) *exposure {
-	x := &exposure{to: e.ended}
-	var hit, crashed []string
-	for _, f := range e.faults {
-		situation := e.situationOf(f, k)
-		if situation != promise.SilentOwner && situation != promise.Crash && situation != promise.CopiesLost {
-			continue
-		}
-		holders := e.holdersHit(f, k)
-		if len(holders) == 0 && !k.wasAskedAt(f, f.began, e.ended) {
-			continue
-		}
-		if len(x.faults) == 0 {
-			x.from = f.began
-		}
-		x.faults = append(x.faults, f)
-		hit = append(hit, holders...)
-		if situation == promise.Crash {
-			crashed = append(crashed, holders...)
-		}
-		r.allowFault(x, k, e, f, situation)
-	}
-	x.holdersHit = len(slices.Compact(slices.Sorted(slices.Values(hit))))
-
-	lacksRoom := r.flooded.Load() || e.hasKind(smallReplica)
-	if r.spansZones(crashed) || lacksRoom && (len(crashed) > 0 || x.has(promise.Split)) {
-		facts := r.facts(k, x.from, e)
-		facts.Snapshots = r.setup.Disks == "shared" && k.isSaved() // a disk of its own is gone with the replica
-		facts.Unsaved = k.admitted(x.from-promise.SaveTime, e.ended, nil)
-		x.mustLog = !x.has(promise.CopiesLost)
-		x.allow(promise.CopiesLost, facts)
-	}
-	return x
-}
-
-// allowFault adds the bounds of one fault that touched the key.
-func (r *round) allowFault(x *exposure, k *key, e *episode, f *fault, situation promise.Situation) {
-	// An earlier fault may have held the copies back since its beginning.
-	uncopiedSince := x.from - k.uncopiedTime()
-	facts := r.facts(k, f.began, e)
-	switch situation {
-	case promise.SilentOwner:
-		x.allow(promise.SilentOwner, facts)
-		if e.divided {
-			facts.SmallerCount = k.smallerCount(e, f, uncopiedSince)
-			x.allow(promise.Split, facts)
-		}
-	case promise.Crash:
-		facts.Uncopied = k.admitted(uncopiedSince, f.ended, nil)
-		x.allow(promise.Crash, facts)
-		x.over = promise.Sum(x.over, facts.Uncopied) // forgotten tokens pass again
-	case promise.CopiesLost:
-		mayLackRoom := e.hasKind(smallReplica) // it may be the only member for a moment
-		facts.Snapshots = r.setup.Disks != "" && k.isSaved() && !r.losesDisks(e) && !mayLackRoom
-		if !e.isOrderly(f) {
-			facts.Unsaved = k.admitted(e.began-promise.SaveTime, e.ended, nil)
-		}
-		if e.hasKind(failingDisks) {
-			// The snapshots come late, and only the larger of the saved and the new consumption stays.
-			facts.Unsaved = k.admitted(0, r.now(), nil)
-		}
-		x.allow(promise.SilentOwner, facts)
-		x.allow(promise.CopiesLost, facts)
-	}
-}
-
-func (r *round) facts(k *key, since time.Duration, e *episode) promise.Facts {
-	return promise.Facts{Limit: k.limit(), Lasted: e.ended - since, Replicas: len(r.living()) + len(e.faults)}
-}
-
-// situationOf returns the row of a fault for a key, in view of the other faults of the episode.
-func (e *episode) situationOf(f *fault, k *key) promise.Situation {
-	switch {
-	case f.isLink() && (len(e.faults) > 1 || !f.hasDetour || k.isSlot()):
-		return promise.SilentOwner
-	case f.Kind == workers && len(e.faults) > 1:
-		return promise.Crash // they may take charges with them that the owner hasn't heard of
-	case f.situation == promise.MembersChange && e.isHindered(f):
-		return promise.Crash
-	}
-	return f.situation
-}
-
-// isHindered reports whether a replica couldn't leave in good order: Close said so, or the replica was
-// itself cut off or stopped.
-func (e *episode) isHindered(leave *fault) bool {
-	if leave.ended == leave.began {
-		return false // a join
-	}
-	isSilenced := func(f *fault) bool {
-		return f.situation == promise.SilentOwner && f.began <= leave.ended && f.hits(nameOf(leave.Nodes[0]))
-	}
-	return leave.closeErr != nil || e.divided && slices.ContainsFunc(e.faults, isSilenced)
-}
-
-// isOrderly reports whether all replicas were closed without an error, with no other trouble than their storage.
-func (e *episode) isOrderly(restart *fault) bool {
-	isOther := func(f *fault) bool {
-		return f != restart && !slices.Contains([]string{slowDisks, failingDisks, shortage}, f.Kind)
-	}
-	return restart.Kind == closeAll && restart.closeErr == nil && !slices.ContainsFunc(e.faults, isOther)
-}
-
-func (e *episode) hasKind(name string) bool {
-	return slices.ContainsFunc(e.faults, func(f *fault) bool { return f.Kind == name })
-}
-
-// losesDisks reports whether a disk with the only snapshot of some buckets may be gone for good, before their
-// next owners have saved them.
-func (r *round) losesDisks(restart *episode) bool {
-	takesDisk := func(f *fault) bool { return f.situation == promise.Crash || f.closeErr != nil }
-	return r.setup.Disks == "own" && slices.ContainsFunc(r.episodes, func(e *episode) bool {
-		isRecent := e.began <= restart.ended && restart.began-e.ended < promise.SaveTime
-		return isRecent && slices.ContainsFunc(e.faults, takesDisk)
+// touching returns the exposures that touch a call, in some time.
+func (t *trial) touching(c *call, during span) []*exposure {
+	return filter(t.exposures, func(x *exposure) bool {
+		return x.overlaps(during) && x.situation != promise.MembersChange && x.touches(c)
 	})
 }
 
-// spansZones reports whether the replicas are in several zones. Without zones, each replica is its own zone.
-func (r *round) spansZones(names []string) bool {
-	zones := map[string]bool{}
-	for _, p := range r.where(func(p *process) bool { return slices.Contains(names, nameOf(p.number)) }) {
-		if zone := r.setup.zone(p.number); zone != "" {
-			zones[zone] = true
-		} else {
-			zones[nameOf(p.number)] = true
-		}
-	}
-	return len(zones) > 1
+// mayDegrade reports whether the owner may have been out of reach for a call.
+func (t *trial) mayDegrade(c *call) bool {
+	// Slots and the reports of slack take no detour around a broken link.
+	needsLink := t.isSlot() || t.rule.Slack() > 0 && c.method == settleMethod
+	isExposed := slices.ContainsFunc(t.touching(c, c.span), func(x *exposure) bool { return x.degrades() || needsLink })
+	return isExposed || c.isAtLeaver() || t.isLostDuring(c.span)
 }
 
-// smallerCount returns the tokens that the side of a split with the smaller count has admitted, at most.
-func (k *key) smallerCount(e *episode, f *fault, since time.Duration) int64 {
-	all := k.admitted(since, e.ended, nil)
-	if f.Kind != split || len(e.faults) > 1 {
-		return all // the sides are unknown
+func (t *trial) isLostDuring(s span) bool {
+	return slices.ContainsFunc(t.losses, func(l loss) bool { return l.overlaps(s) })
+}
+
+// after returns the time at which a message about a call has arrived, if it is sent at the given time and usually
+// takes so long.
+func (t *trial) after(c *call, sent, usually time.Duration) time.Duration {
+	for {
+		held := sent
+		for _, x := range t.touching(c, span{sent, sent + usually}) {
+			held = max(held, x.to+1)
+		}
+		if held == sent {
+			return sent + usually
+		}
+		sent = held
 	}
-	uncopied, inside := k.admitted(since, f.began, nil), k.admitted(since, e.ended, f)
-	healed := k.admitted(f.began+f.For, e.ended, nil) // until the merge, these may go to either owner
-	// A side without owner and standby counts from 0. Its count may be the smaller one even if it is the busier side.
-	smaller := min(inside, all-inside)
-	holders := e.calm.holders[k.index]
-	switch hasOwner, hasStandby := f.hits(holders[0]), f.hits(holders[1]); {
-	case hasOwner && hasStandby:
-		smaller = all - inside
-	case !hasOwner && !hasStandby:
-		smaller = inside
+}
+
+// outOfReach returns those of an exposure's holders that a replica may not reach during the exposure.
+func (t *trial) outOfReach(x *exposure, from string) []string {
+	return filter(x.holders, func(holder string) bool {
+		return slices.ContainsFunc(t.outages, func(o *outage) bool {
+			isGone := o.crashes() && o.hits(holder)
+			return o.overlaps(x.span) && (isGone || o.splits() && o.separates(from, holder))
+		})
+	})
+}
+
+// areAllHolders reports whether some of an exposure's holders may have had the only copies of the key.
+func (t *trial) areAllHolders(x *exposure, some []string) bool {
+	// A standby without room has no copy.
+	lacksRoom := t.flooded.Load() || slices.ContainsFunc(t.outages, func(o *outage) bool { return o.is(smallReplica) && o.episode == x.episode })
+	// The standby must be in another zone, if there has been one.
+	steady := filter(t.servers(x.span), func(p *process) bool { return p.life.from < x.episode.from && min(p.closing, p.life.to) >= x.from })
+	hasOtherZone := x.from == x.episode.from && t.spansZones(namesOf(steady))
+	return len(some) > 0 && (lacksRoom || t.spansZones(some) || len(some) == len(x.holders) && !hasOtherZone)
+}
+
+// mayStartFromZero reports whether a call may have been decided on a side of a split that lacks the key's count.
+func (t *trial) mayStartFromZero(c *call) bool {
+	asker := nameOf(c.asker.number)
+	return slices.ContainsFunc(t.exposures, func(x *exposure) bool {
+		if !x.splits() || !x.overlaps(c.span) {
+			return false
+		}
+		deciders := []string{asker}
+		if !x.is(split) || !x.lasted.covers(c.span) { // the asker may reach the other side before the counts have met
+			deciders = append(deciders, t.holders(t.key, func(v *view) bool { return v.seenBy == asker && v.overlaps(c.span) })...)
+		}
+		return slices.ContainsFunc(deciders, func(name string) bool {
+			return t.areAllHolders(x, t.outOfReach(x, name)) && !t.isBelowMinimum(x, name)
+		})
+	})
+}
+
+// isBelowMinimum reports whether a replica's side of a split is too small to start a partition from nothing.
+func (t *trial) isBelowMinimum(x *exposure, name string) bool {
+	onSide := filter(namesOf(t.servers(x.span)), func(other string) bool { return !x.separates(name, other) })
+	return x.is(split) && x.isAlone && len(onSide) < t.setup.MinReplicas
+}
+
+// findLosses finds the restarts of all replicas, and the crashes of both owner and standby before a takeover.
+func (t *trial) findLosses() {
+	for _, x := range t.exposures {
+		switch {
+		case x.situation == promise.CopiesLost:
+			t.addLoss(x, t.savedAtRestart(x))
+		case x.crashes() && t.areAllHolders(x, t.crashedWith(x)):
+			var savedBy time.Duration
+			if t.setup.Disks == "shared" { // a disk of its own is gone with the replica
+				savedBy = t.savedBy(x.episode.from)
+			}
+			t.addLoss(x, savedBy)
+		}
 	}
-	return uncopied + smaller + healed
+}
+
+// crashedWith returns the holders that a crash hits, and those that have crashed so shortly before that the key
+// may have no new standby.
+func (t *trial) crashedWith(x *exposure) []string {
+	return filter(x.holders, func(holder string) bool {
+		return slices.ContainsFunc(t.outages, func(o *outage) bool {
+			return o.crashes() && o.hits(holder) && o.from <= x.lasted.to && x.from <= o.to+2*t.copyTime()
+		})
+	})
+}
+
+func (t *trial) addLoss(x *exposure, savedBy time.Duration) {
+	survives := func(p *process) bool { return p.life.from < x.episode.from && min(p.closing, p.life.to) > x.episode.to }
+	l := loss{span: x.span, gone: x.lasted.to, isLogged: slices.ContainsFunc(t.servers(x.span), survives)}
+	if t.isSaved() {
+		l.savedBy = savedBy
+	}
+	for _, s := range t.shortages { // no replica starts a partition from nothing meanwhile
+		if s.overlaps(l.span) {
+			l.to = max(l.to, s.to)
+		}
+	}
+	if t.setup.Disks != "" {
+		l.to += promise.SaveTime // until the snapshots are read
+	}
+	for _, f := range t.faults {
+		if f.isStorage() && f.lasted.overlaps(l.span) {
+			l.to = max(l.to, f.lasted.to+t.settleTime())
+		}
+	}
+	t.losses = append(t.losses, l)
+}
+
+// savedAtRestart returns the time up to which the snapshots have the copies, at a restart of all replicas.
+func (t *trial) savedAtRestart(restart *exposure) time.Duration {
+	takesDisk := func(o *outage) bool {
+		isRecent := o.from <= restart.lasted.to && restart.from-o.to < promise.SaveTime
+		return isRecent && (o.crashes() && t.setup.Disks == "own" || o.is(smallReplica)) // that may be alone for a moment
+	}
+	if t.setup.Disks == "" || slices.ContainsFunc(t.outages, takesDisk) {
+		return 0
+	}
+	isStorageDown := slices.ContainsFunc(t.faults, func(f *fault) bool { return f.isStorage() && f.lasted.overlaps(restart.lasted) })
+	if restart.is(closeAll) && restart.isAlone && !isStorageDown {
+		return restart.from + t.copyTime()
+	}
+	return t.savedBy(restart.episode.from)
+}
+
+// savedBy returns the time up to which the snapshots have the copies, at the time now.
+func (t *trial) savedBy(now time.Duration) time.Duration {
+	for _, f := range slices.Backward(t.faults) {
+		if f.isStorage() && f.lasted.from <= now && now <= f.lasted.to+t.settleTime() {
+			now = f.lasted.from
+		}
+	}
+	return now - promise.SaveTime + t.copyTime()
+}
+
+// describe names the outages that have touched a call or the key before it.
+func (t *trial) describe(c *call) string {
+	touching := filter(t.exposures, func(x *exposure) bool { return x.from <= c.to && x.touches(c) })
+	if len(touching) == 0 {
+		return "no fault has touched the key"
+	}
+	return fmt.Sprint("touched by ", touching)
+}
+
+// isUntouched reports whether no outage has touched a call or its key in some time.
+func (t *trial) isUntouched(c *call, during span) bool {
+	return len(t.touching(c, during)) == 0 && !t.isLostDuring(during)
 }

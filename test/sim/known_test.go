@@ -1,42 +1,28 @@
-package sim_test
+//go:build long
 
-import (
-	"slices"
-	"testing"
+package sim
 
-	"github.com/shoal-dev/shoal/test/sim"
-)
+import "testing"
 
-// knownViolation is a bug that isn't fixed yet. After the fix, move its schedule to TestRegressions.
-type knownViolation struct {
-	name    string
-	promise sim.Promise
-	// kinds are the events that the bug needs. A random schedule with one of each list may break the promise.
-	kinds    [][]string
-	schedule sim.Schedule
-}
-
-var known = []knownViolation{}
-
-// isKnown reports whether a known bug may have caused the violation.
-func isKnown(s sim.Schedule, v sim.Violation) bool {
-	isMissing := func(kinds []string) bool {
-		return !slices.ContainsFunc(slices.Concat(s.Bursts...), func(e sim.Event) bool { return slices.Contains(kinds, e.Kind) })
-	}
-	return slices.ContainsFunc(known, func(k knownViolation) bool {
-		return k.promise == v.Promise && !slices.ContainsFunc(k.kinds, isMissing)
-	})
-}
-
-// The list of known violations has only bugs that still exist.
-func TestKnownViolations(t *testing.T) {
-	sim.Long(t)
-	for _, k := range known {
-		t.Run(k.name, func(t *testing.T) {
+// The list of known bugs has only bugs that still exist, and their schedules break no other promise.
+func TestKnownBugs(t *testing.T) {
+	const runs = 20 // some bugs are races
+	for _, b := range known {
+		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()
-			if _, found := sim.Reproduce(t, k.schedule, runs, func(v sim.Violation) bool { return v.Promise == k.promise }); !found {
-				t.Error("the bug is gone; move its schedule to TestRegressions")
+			for run := range uint64(runs) {
+				s := b.schedule
+				s.Seed += run
+				result := Simulate(t, s)
+				if len(result.Violations) > 0 {
+					t.Fatal(result.Summary())
+				}
+				if v, hasShown := result.Known[b.name]; hasShown {
+					t.Logf("run %d: %v", run+1, v)
+					return
+				}
 			}
+			t.Errorf("the bug is gone, as issue %d plans; move its schedule to TestRegressions", b.issue)
 		})
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime/pprof"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,81 +28,103 @@ type key struct {
 	rule     *bucket.Rule
 	name     string
 
-	mu      sync.Mutex
-	calls   []*call    // in the order of their return
-	holding []*process // of the slots that are in use
-}
+	other *key // that TakeAll charges with this one
 
-// call is a call of a method of Node.
-type call struct {
-	method         string
-	asker          *process
-	sent, returned time.Duration
-	patience       time.Duration // how long the call may take
-	hurried        bool          // the call has a short deadline
-	interrupted    bool          // the asker has ended or stood still meanwhile, so nobody saw the result
-
-	// tokens is what the call charges if it is allowed. A refund has a negative number.
-	tokens int64
-	bucket.Decision
-	err error
-
-	mustDeny, mustAllow bool // says the client, which knows what came before
-}
-
-func (c *call) passed() bool { return c.Allowed && c.err == nil && !c.interrupted }
-
-func (c *call) String() string {
-	return fmt.Sprintf("%s at %s from %v to %v (allowed %t, degraded %t, hurried %t, error %v)",
-		c.method, nameOf(c.asker.number), c.sent, c.returned, c.Allowed, c.Degraded, c.hurried, c.err)
+	mu    sync.Mutex
+	calls []*call // in the order of their return
 }
 
 func (k *key) limit() bucket.Limit { return k.rule.Limits()[0] }
 func (k *key) isSlot() bool        { return k.limit().Algorithm == bucket.Concurrent }
 func (k *key) isSaved() bool       { return k.limit().Per >= time.Minute }
+func (k *key) isQuota() bool       { return len(k.rule.Limits()) == 1 && isQuota(k.limit()) }
 
-// admitted returns the tokens that may have been charged from one time to another. If f isn't nil, only
-// calls at the replicas of the fault count.
-func (k *key) admitted(from, to time.Duration, f *fault) (tokens int64) {
-	for _, c := range k.calls {
-		isThere := f == nil || f.hits(nameOf(c.asker.number))
-		if isThere && c.method != preparation && c.returned >= from && c.sent <= to && (c.Allowed || c.isDoubtful()) {
-			tokens += max(c.tokens, 0)
-		}
-	}
-	return tokens
+// add records a call that has returned.
+func (k *key) add(c *call) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	c.key, c.index = k, len(k.calls)
+	k.calls = append(k.calls, c)
 }
 
-// isDoubtful reports whether the call may have had an effect that its caller doesn't know.
-func (c *call) isDoubtful() bool { return c.err != nil || c.interrupted || c.Degraded }
+// The methods that the checker must know by name.
+const (
+	takeMethod    = "Take"
+	takeAllMethod = "TakeAll"
+	peekMethod    = "Peek"
+	waitMethod    = "Wait"
+	settleMethod  = "Settle"
+	resetMethod   = "Reset"
+)
 
-// wasAskedAt reports whether a replica of the fault had a call for the key in the given time.
-func (k *key) wasAskedAt(f *fault, from, to time.Duration) bool {
-	return slices.ContainsFunc(k.calls, func(c *call) bool {
-		return c.method != preparation && c.returned >= from-changeTime && c.sent <= to && f.hits(nameOf(c.asker.number))
-	})
+// call is a call of a method of Node.
+type call struct {
+	method   string
+	cost     int64         // the tokens that the call asks for; 0 if it asks for no decision
+	tokens   int64         // that it charges if it is allowed. A refund has a negative number
+	patience time.Duration // how long it may take
+	settles  *call         // of Settle: the earlier call
+	other    *call         // of TakeAll: the same call, for its other key
+
+	key   *key
+	index int // in key.calls
+	asker *process
+	span
+	decided     span // the owner's decision lies in this time; for a request that has waited, its turn
+	hurried     bool // the client has hung up early, or would have
+	interrupted bool // the asker has ended or stood still meanwhile, so nobody saw the result
+	refused     bool // the request wasn't served, whatever Decision says about this key
+	bucket.Decision
+	err error
+
+	held span // of a slot: the request ran
+}
+
+func (c *call) hasAnswer() bool { return c.err == nil && !c.interrupted }
+func (c *call) passed() bool    { return c.hasAnswer() && c.Allowed && !c.refused }
+func (c *call) isRefused() bool { return c.refused || c.hasAnswer() && !c.Allowed }
+
+// isExact reports whether the call has an answer of the owner.
+func (c *call) isExact() bool { return c.hasAnswer() && !c.Degraded && !c.BySlack }
+
+// isAtLeaver reports whether Close had begun at the asker. Towards its end the failure policy decides, and
+// nobody reports that.
+func (c *call) isAtLeaver() bool { return c.asker.closing <= c.to }
+
+func (c *call) String() string {
+	return fmt.Sprintf("%s of %d at %s %v (allowed %t, reason %v, remaining %d, retry after %v, degraded %t, by slack %t, hurried %t, error %v)",
+		c.method, c.cost, nameOf(c.asker.number), c.span, c.Allowed, c.Reason, c.Remaining, c.RetryAfter, c.Degraded, c.BySlack, c.hurried, c.err)
 }
 
 // newKeys returns the keys of all workloads that fit the burst.
 func (r *round) newKeys(burst Burst) (keys []*key) {
+	add := func(w *workload, place int, limits string) *key {
+		limits = strings.ReplaceAll(limits, "/second", fmt.Sprint("/", r.setup.pace(time.Second)))
+		rule := bucket.MustRule(fmt.Sprintf("%s %d.%d", w.name, r.number, place), limits)
+		name := fmt.Sprintf("%06x", r.random.IntN(1<<24)<<12|len(keys))
+		keys = append(keys, &key{workload: w, index: len(keys), limits: limits, rule: rule, name: name})
+		return keys[len(keys)-1]
+	}
 	for i := range workloads {
 		w := &workloads[i]
-		if w.needs != "" && !slices.ContainsFunc(burst, func(e Event) bool { return e.Kind == w.needs }) {
+		if w.needs != "" && !burst.has(w.needs) {
 			continue
 		}
-		for j, limits := range w.limits {
-			rule := bucket.MustRule(fmt.Sprintf("%s %d.%d", w.name, r.number, j), limits)
-			for range w.keys {
-				name := fmt.Sprintf("%06x", r.random.IntN(1<<24)<<12|len(keys))
-				keys = append(keys, &key{workload: w, index: len(keys), limits: limits, rule: rule, name: name})
+		for place, limits := range w.limits {
+			for n := range w.keys {
+				k := add(w, place, limits)
+				if w.together == "" {
+					continue
+				}
+				k.other = add(&workload{name: w.name}, len(w.limits)+place, w.together)
+				if n%2 == 0 {
+					k.other.name = k.name // as for a quota and the limit of a route
+				}
 			}
 		}
 	}
 	return keys
 }
-
-// preparation is the method of the calls before the load.
-const preparation = "preparation"
 
 // prepareKeys brings the keys into their first state, and waits for the copies and the snapshots.
 func (r *round) prepareKeys() {
@@ -110,7 +134,7 @@ func (r *round) prepareKeys() {
 			k.workload.prepare(&client{round: r, key: k, asker: k.ownerAmong(serving)})
 		}
 	}
-	time.Sleep(2 * CopyTime)
+	time.Sleep(2 * r.copyTime())
 	if r.setup.Disks != "" {
 		time.Sleep(promise.SaveTime)
 	}
@@ -130,10 +154,9 @@ func (r *round) startLoad() (stop func()) {
 		if r.setup.Idle {
 			break
 		}
-		first := r.random.IntN(1000)
-		for i := range k.workload.clients {
+		for range k.workload.clients {
 			c := &client{round: r, key: k, Rand: rand.New(rand.NewPCG(r.random.Uint64(), 0))}
-			clients.Go(func() { c.run(first+i, &stopped) })
+			clients.Go(func() { c.run(&stopped) })
 		}
 	}
 	return func() {
@@ -150,34 +173,32 @@ type client struct {
 	asker *process
 }
 
-// run stays with one replica as long as it serves, so that a fault of other replicas doesn't touch the key.
-func (c *client) run(place int, stopped *atomic.Bool) {
+// run mostly stays with one replica, like a client with an open connection.
+func (c *client) run(stopped *atomic.Bool) {
 	w := c.key.workload
-	interval := w.every * time.Duration(w.clients)
-	for !stopped.Load() {
-		time.Sleep(interval/2 + time.Duration(c.Int64N(int64(interval))))
-		if serves, _ := c.askerState(); !serves {
+	interval := c.round.setup.pace(w.every * time.Duration(w.clients))
+	end := forever
+	if w.stays > 0 {
+		end = c.round.now() + c.upTo(c.round.setup.pace(w.stays))
+	}
+	for {
+		time.Sleep(c.upTo(interval) + interval/2)
+		if stopped.Load() || c.round.now() > end {
+			return
+		}
+		// A client that isn't drained sticks to its replica.
+		if serves, _ := c.askerState(); !serves || c.IntN(20) == 0 && c.asker.Ready() {
 			serving := c.round.serving()
 			if len(serving) == 0 {
 				continue
 			}
-			c.asker = serving[place%len(serving)]
-		}
-		if c.IntN(10) == 0 {
-			c.tryWorker()
+			c.asker = serving[c.IntN(len(serving))]
 		}
 		w.ask(c)
 	}
 }
 
-// tryWorker moves the client to a replica with AskOnly, if there is one.
-func (c *client) tryWorker() {
-	for _, p := range c.round.serving() {
-		if p.role == worker {
-			c.asker = p
-		}
-	}
-}
+func (c *client) upTo(d time.Duration) time.Duration { return time.Duration(c.Int64N(int64(d))) }
 
 // askerState reports whether the asker receives requests, and how often it has been interrupted.
 func (c *client) askerState() (serves bool, interruptions int) {
@@ -185,7 +206,7 @@ func (c *client) askerState() (serves bool, interruptions int) {
 		return false, 0
 	}
 	c.round.change(func() {
-		serves, interruptions = c.asker.state == running && !c.asker.paused, c.asker.pauses
+		serves, interruptions = c.round.takesRequests(c.asker), c.asker.pauses
 		if c.asker.state == ended {
 			interruptions++
 		}
@@ -193,44 +214,61 @@ func (c *client) askerState() (serves bool, interruptions int) {
 	return serves, interruptions
 }
 
-// do makes a call and records it. If the asker no longer serves, do makes no call, and returns one that
-// didn't pass.
-func (c *client) do(want call, method func(ctx context.Context) (bucket.Decision, error)) *call {
+// do makes a call and records it. method fills in the result. If the asker no longer serves, do makes no call,
+// and returns one that didn't pass.
+func (c *client) do(want call, method func(ctx context.Context, made *call)) *call {
 	serves, interruptions := c.askerState()
 	if !serves {
 		return &call{interrupted: true}
 	}
 	made := &want
 	ctx := context.Background()
-	if made.patience == RequestTimeout && c.round.setup.Hurried && c.IntN(10) == 0 {
-		made.hurried, made.patience = true, time.Duration(c.Int64N(int64(5*time.Millisecond)))
+	mayHangUp := made.cost > 0 && c.Rand != nil && c.round.setup.Hurried
+	if mayHangUp && c.IntN(10) == 0 {
+		made.hurried = true
+		after := c.upTo([]time.Duration{2 * RoundTrip, made.patience}[c.IntN(2)])
+		if made.method != takeAllMethod { // once it has begun to charge, it has to finish
+			made.patience = after
+		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, made.patience)
+		ctx, cancel = context.WithCancel(ctx)
+		defer time.AfterFunc(after, cancel).Stop()
 		defer cancel()
 	}
-	made.asker, made.sent = c.asker, c.round.now()
-	made.Decision, made.err = method(ctx)
-	made.returned = c.round.now()
-	serves, now := c.askerState()
-	isEndedByClose := !serves && errors.Is(made.err, cluster.ErrClosed)
-	made.interrupted = now != interruptions || isEndedByClose
+	pprof.SetGoroutineLabels(c.asker.labels) // for the goroutines that the call starts
+	made.asker, made.from = c.asker, c.round.now()
+	method(ctx, made)
+	made.to = c.round.now()
+	pprof.SetGoroutineLabels(context.Background())
 
-	c.key.mu.Lock()
-	defer c.key.mu.Unlock()
-	c.key.calls = append(c.key.calls, made)
+	made.decided = made.span
+	if made.method == waitMethod {
+		made.decided.from = max(made.from, made.to-2*c.timeout()) // the answer comes, and the block is checked
+	}
+	_, now := c.askerState()
+	made.interrupted = now != interruptions || errors.Is(made.err, cluster.ErrClosed)
+	c.key.add(made)
 	return made
 }
 
-// take calls Take.
-func (c *client) take(tokens int64) *call {
-	return c.do(call{method: "Take", tokens: tokens, patience: RequestTimeout}, func(ctx context.Context) (bucket.Decision, error) {
-		return c.asker.Take(ctx, c.key.rule, c.key.name, tokens)
+func (c *client) timeout() time.Duration { return c.round.setup.timeout() }
+
+// decide calls Take, or another method with its signature.
+func (c *client) decide(name string, method func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error), cost int64) *call {
+	want := call{method: name, cost: cost, tokens: cost, patience: c.timeout()}
+	if name == peekMethod {
+		want.tokens = 0
+	}
+	return c.do(want, func(ctx context.Context, made *call) {
+		made.Decision, made.err = method(ctx, c.key.rule, c.key.name, cost)
 	})
 }
 
+func (c *client) take(cost int64) *call { return c.decide(takeMethod, c.asker.Take, cost) }
+
 // change makes a call that returns no decision.
-func (c *client) change(method string, f func(ctx context.Context) error) *call {
-	return c.do(call{method: method, patience: changeTime}, func(ctx context.Context) (bucket.Decision, error) {
-		return bucket.Decision{Allowed: true}, f(ctx)
+func (c *client) change(name string, tokens int64, method func(ctx context.Context) error) *call {
+	return c.do(call{method: name, tokens: tokens, patience: max(changeTime, c.timeout())}, func(ctx context.Context, made *call) {
+		made.Allowed, made.err = true, method(ctx)
 	})
 }

@@ -3,8 +3,10 @@ package sim_test
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"runtime/debug"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/shoal-dev/shoal/test/sim"
@@ -27,14 +29,22 @@ func TestMain(m *testing.M) {
 
 func TestRandomSchedules(t *testing.T) {
 	sim.Long(t)
+	search := &search{seeds: map[string][]uint64{}}
+	t.Cleanup(search.print)
 	for seed := *first; seed < *first+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
+			if search.hasFailed() && flag.Lookup("test.failfast").Value.String() == "true" {
+				return // the flag doesn't stop parallel tests
+			}
 			s := sim.Draw(seed)
 			t.Logf("to run this seed alone: go test ./test/sim -v -run Random -first %d\n%v", seed, s)
 			result := sim.Simulate(t, s)
-			result.Violations = slices.DeleteFunc(result.Violations, func(v sim.Violation) bool { return isKnown(s, v) })
+			search.add(seed, result)
 			if len(result.Violations) == 0 {
+				if *seeds == 1 {
+					t.Log(result.Summary())
+				}
 				return
 			}
 			t.Error(result.Summary())
@@ -42,6 +52,37 @@ func TestRandomSchedules(t *testing.T) {
 				showShrunk(t, s, result)
 			}
 		})
+	}
+}
+
+// search adds up the results of many seeds.
+type search struct {
+	mu    sync.Mutex
+	total sim.Result
+	seeds map[string][]uint64 // in which each known bug has shown
+}
+
+func (s *search) add(seed uint64, r sim.Result) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total.Add(sim.Result{Violations: r.Violations[:min(1, len(r.Violations))], Calls: r.Calls, Rigor: r.Rigor})
+	for name := range r.Known {
+		s.seeds[name] = append(s.seeds[name], seed)
+	}
+}
+
+func (s *search) hasFailed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.total.Violations) > 0
+}
+
+// print prints the totals, also if the test passes.
+func (s *search) print() {
+	fmt.Printf("%d calls; %v\n", s.total.Calls, s.total.Rigor)
+	for _, name := range slices.Sorted(maps.Keys(s.seeds)) {
+		seeds := slices.Sorted(slices.Values(s.seeds[name]))
+		fmt.Printf("known bug in %d seeds, first %v: %s\n", len(seeds), seeds[:min(5, len(seeds))], name)
 	}
 }
 

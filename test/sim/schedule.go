@@ -3,8 +3,11 @@ package sim
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/promise"
 )
 
 // Schedule is everything that happens in a simulation.
@@ -15,19 +18,34 @@ type Schedule struct {
 	Bursts []Burst
 }
 
+// Story returns a schedule with one burst.
+func Story(setup Setup, events ...Event) Schedule {
+	return Schedule{Seed: 1, Setup: setup, Bursts: []Burst{events}}
+}
+
 // Setup describes the cluster and its clients.
 type Setup struct {
 	Replicas    int    // at the start, with the numbers 1 to Replicas
+	Workers     int    // replicas with AskOnly, with the numbers after those
 	Zones       int    // replica n is in zone n % Zones; 0 means no zones
 	MinReplicas int    // see cluster.Config
 	MemoryMiB   int64  // of each replica; 0 means the default
 	Disks       string // for snapshots: "" for none, "shared", or "own" for one disk for each replica
-	Hurried     bool   // some calls have a deadline of a few milliseconds
-	Idle        bool   // no calls during the bursts, so no request and no report hides a bug
+	// Distance is the longest one-way latency. Each pair of zones has its own, and RequestTimeout fits it.
+	Distance time.Duration
+
+	Hurried   bool // some clients hang up after a few milliseconds
+	Undrained bool // replicas get requests during Close
+	Light     bool // calls are rarer and the periods of the rules longer, by lightFactor, so that minutes are cheap
+	Idle      bool // no calls during the bursts, so no request and no report hides a bug
 }
 
 // Burst is a list of events that may overlap.
 type Burst []Event
+
+func (b Burst) has(kinds ...string) bool {
+	return slices.ContainsFunc(b, func(e Event) bool { return slices.Contains(kinds, e.Kind) })
+}
 
 // Event is a fault, or a change of the cluster. It leaves out replicas that don't run.
 type Event struct {
@@ -73,6 +91,45 @@ func literal(of any) string {
 		fields = append(fields, field.Name+": "+text)
 	}
 	return "{" + strings.Join(fields, ", ") + "}"
+}
+
+// timeout returns the RequestTimeout. Its second half has room for a request that takes a detour.
+func (s Setup) timeout() time.Duration { return max(RequestTimeout, 10*s.Distance) }
+
+// stretch makes a time as much longer as the timeout makes a takeover.
+func (s Setup) stretch(d time.Duration) time.Duration {
+	takeover, _ := promise.Takeover(s.timeout(), 0, 0)
+	return time.Duration(float64(d) * float64(takeover) / float64(promise.TakeoverTime))
+}
+
+// closeTime returns the longest time of Close.
+func (s Setup) closeTime() time.Duration {
+	if s.Disks == "" {
+		return promise.CloseTime
+	}
+	return promise.CloseTime + promise.FinalSaveTime
+}
+
+// lightFactor is the factor of Setup.Light.
+const lightFactor = 5
+
+// pace returns the time that stands for d in a workload.
+func (s Setup) pace(d time.Duration) time.Duration {
+	if s.Light {
+		return lightFactor * d
+	}
+	return d
+}
+
+// distance returns the one-way latency between two replicas: from half of Distance up, and 0 within a zone.
+func (s Setup) distance(a, b int) time.Duration {
+	if s.Zones > 0 {
+		a, b = a%s.Zones, b%s.Zones
+	}
+	if a == b {
+		return 0
+	}
+	return s.Distance - s.Distance*time.Duration((a+b)%5)/8
 }
 
 // zone returns the zone of a replica, or "".

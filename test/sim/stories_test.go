@@ -9,11 +9,6 @@ import (
 
 const ms = time.Millisecond
 
-// story returns a schedule with one burst.
-func story(setup sim.Setup, events ...sim.Event) sim.Schedule {
-	return sim.Schedule{Seed: 1, Setup: setup, Bursts: []sim.Burst{events}}
-}
-
 func checkAll(t *testing.T, schedules map[string]sim.Schedule) {
 	for name, s := range schedules {
 		t.Run(name, func(t *testing.T) {
@@ -27,24 +22,26 @@ func checkAll(t *testing.T, schedules map[string]sim.Schedule) {
 func TestRows(t *testing.T) {
 	sim.Long(t)
 	checkAll(t, map[string]sim.Schedule{
-		"one broken link": story(sim.Setup{Replicas: 3},
+		"one broken link": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "cut link", Nodes: []int{1, 2}, For: 3000 * ms},
 			sim.Event{At: 6000 * ms, Kind: "reset streams", Nodes: []int{2, 3}}),
-		"silent owner": story(sim.Setup{Replicas: 4},
+		"silent owner": sim.Story(sim.Setup{Replicas: 4},
 			sim.Event{Kind: "silent streams", Nodes: []int{1}, For: 1500 * ms}),
-		"all are silent": story(sim.Setup{Replicas: 5},
+		"all are silent": sim.Story(sim.Setup{Replicas: 5},
 			sim.Event{Kind: "all silent", For: 3000 * ms}),
-		"crash": story(sim.Setup{Replicas: 4},
+		"crash": sim.Story(sim.Setup{Replicas: 4},
 			sim.Event{At: 1000 * ms, Kind: "power loss", Nodes: []int{2}}),
-		"a zone crashes": story(sim.Setup{Replicas: 4, Zones: 2, Idle: true},
+		"a zone crashes": sim.Story(sim.Setup{Replicas: 4, Zones: 2, Idle: true},
 			sim.Event{Kind: "power loss", Nodes: []int{1, 3}}),
-		"workers vanish": story(sim.Setup{Replicas: 2},
+		"workers vanish": sim.Story(sim.Setup{Replicas: 2},
 			sim.Event{Kind: "workers", Nodes: []int{3, 4}, For: 2000 * ms}),
-		"below MinReplicas": story(sim.Setup{Replicas: 3, MinReplicas: 2},
+		"below MinReplicas": sim.Story(sim.Setup{Replicas: 3, MinReplicas: 2},
 			sim.Event{Kind: "split", Nodes: []int{3}, For: 4000 * ms}),
-		"restart of all": story(sim.Setup{Replicas: 3, Disks: "shared"},
+		"regions": sim.Story(sim.Setup{Replicas: 3, Zones: 3, Distance: 60 * ms},
+			sim.Event{Kind: "restart", Nodes: []int{2}}),
+		"restart of all": sim.Story(sim.Setup{Replicas: 3, Disks: "shared"},
 			sim.Event{Kind: "close all"}),
-		"split": story(sim.Setup{Replicas: 3},
+		"split": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "split", Nodes: []int{2}, For: 4000 * ms}),
 	})
 }
@@ -53,20 +50,23 @@ func TestRows(t *testing.T) {
 func TestOtherPromises(t *testing.T) {
 	sim.Long(t)
 	checkAll(t, map[string]sim.Schedule{
-		"an outsider doesn't look healthy": story(sim.Setup{Replicas: 2, MinReplicas: 2, Idle: true},
+		"an outsider doesn't look healthy": sim.Story(sim.Setup{Replicas: 2, MinReplicas: 2, Idle: true},
 			sim.Event{Kind: "wrong seed", Nodes: []int{3}},
 			sim.Event{Kind: "wrong secret", Nodes: []int{4}}),
-		"the storage is hostile": story(sim.Setup{Replicas: 2, Disks: "shared"},
+		"the storage is hostile": sim.Story(sim.Setup{Replicas: 2, Disks: "shared"},
 			sim.Event{Kind: "undeletable snapshot", Nodes: []int{1}},
 			sim.Event{At: 9000 * ms, Kind: "forged snapshots", Nodes: []int{2}}),
-		"calendars follow a corrected clock": story(sim.Setup{Replicas: 3, Idle: true},
+		"a day ends during a takeover": sim.Story(sim.Setup{Replicas: 3},
+			sim.Event{Kind: "midnight", For: 1500 * ms},
+			sim.Event{At: 1000 * ms, Kind: "kill", Nodes: []int{2}}),
+		"calendars follow a corrected clock": sim.Story(sim.Setup{Replicas: 3, Idle: true},
 			sim.Event{Kind: "clocks corrected", By: 6 * time.Hour},
 			sim.Event{At: 1000 * ms, Kind: "kill", Nodes: []int{2}}),
 	})
 }
 
 func TestMembersChange(t *testing.T) {
-	sim.Check(t, story(sim.Setup{Replicas: 3},
+	sim.Check(t, sim.Story(sim.Setup{Replicas: 3},
 		sim.Event{Kind: "join", Nodes: []int{4}},
 		sim.Event{At: 100 * ms, Kind: "leave", Nodes: []int{1}}))
 }
@@ -75,29 +75,29 @@ func TestMembersChange(t *testing.T) {
 func TestRegressions(t *testing.T) {
 	sim.Long(t)
 	checkAll(t, map[string]sim.Schedule{
-		"a short deadline got past a block": story(sim.Setup{Replicas: 3, Hurried: true}),
-		"a lower limit locked keys out": story(sim.Setup{Replicas: 3, Idle: true},
+		"a short deadline got past a block": sim.Story(sim.Setup{Replicas: 3, Hurried: true}),
+		"a lower limit locked keys out": sim.Story(sim.Setup{Replicas: 3, Idle: true},
 			sim.Event{Kind: "change limit", Nodes: []int{1}}),
-		"a flood denied the new keys of another limit": story(sim.Setup{Replicas: 3, MemoryMiB: 4},
+		"a flood denied the new keys of another limit": sim.Story(sim.Setup{Replicas: 3, MemoryMiB: 4},
 			sim.Event{Kind: "flood", Nodes: []int{2}}),
-		"a replica without room dropped buckets": story(sim.Setup{Replicas: 3, Idle: true},
+		"a replica without room dropped buckets": sim.Story(sim.Setup{Replicas: 3, Idle: true},
 			sim.Event{Kind: "small replica", Nodes: []int{4}, For: 2677 * ms}),
-		"a replica without room lost the buckets of a snapshot": story(sim.Setup{Replicas: 3, Disks: "shared", Idle: true},
+		"a replica without room lost the buckets of a snapshot": sim.Story(sim.Setup{Replicas: 3, Disks: "shared", Idle: true},
 			sim.Event{Kind: "kill", Nodes: []int{1}},
 			sim.Event{Kind: "small replica", Nodes: []int{4}, For: 4000 * ms}),
-		"crashed replicas looked alive, so nobody loaded their snapshots": story(sim.Setup{Replicas: 4, Disks: "shared", Idle: true},
+		"crashed replicas looked alive, so nobody loaded their snapshots": sim.Story(sim.Setup{Replicas: 4, Disks: "shared", Idle: true},
 			sim.Event{Kind: "power loss", Nodes: []int{2, 3}}),
-		"no log named the loss of owner and standby": story(sim.Setup{Replicas: 4, Idle: true},
+		"no log named the loss of owner and standby": sim.Story(sim.Setup{Replicas: 4, Idle: true},
 			sim.Event{Kind: "power loss", Nodes: []int{1, 2}}),
-		"a leaver dropped the copies of a crashed owner": story(sim.Setup{Replicas: 4, Idle: true},
+		"a leaver dropped the copies of a crashed owner": sim.Story(sim.Setup{Replicas: 4, Idle: true},
 			sim.Event{Kind: "kill", Nodes: []int{1}},
 			sim.Event{At: 300 * ms, Kind: "leave", Nodes: []int{2}}),
-		"a takeover overwrote the copies of a standby that was cut off": story(sim.Setup{Replicas: 4, Idle: true},
+		"a takeover overwrote the copies of a standby that was cut off": sim.Story(sim.Setup{Replicas: 4, Idle: true},
 			sim.Event{At: 285 * ms, Kind: "kill", Nodes: []int{1}},
 			sim.Event{At: 395 * ms, Kind: "split", Nodes: []int{4}, For: 5697 * ms}),
-		"a forgotten connection stopped all copies for a minute": story(sim.Setup{Replicas: 3},
+		"a forgotten connection stopped all copies for a minute": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "forgotten streams", Nodes: []int{2}}),
-		"a snapshot from before a correction of the clocks ended windows early": story(sim.Setup{Replicas: 2, Disks: "shared", Idle: true},
+		"a snapshot from before a correction of the clocks ended windows early": sim.Story(sim.Setup{Replicas: 2, Disks: "shared", Idle: true},
 			sim.Event{Kind: "clocks corrected", By: -3 * time.Hour},
 			sim.Event{At: 10 * ms, Kind: "kill all"}),
 		"the busier side of a split has the smaller count": {Seed: 671, Setup: sim.Setup{Replicas: 5}, Bursts: []sim.Burst{{
@@ -108,7 +108,7 @@ func TestRegressions(t *testing.T) {
 			{At: 344 * ms, Kind: "leave", Nodes: []int{4}},
 			{At: 363 * ms, Kind: "join", Nodes: []int{7}},
 		}}},
-		"a clock step voided refunds": story(sim.Setup{Replicas: 3},
+		"a clock step voided refunds": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})
 }

@@ -9,254 +9,277 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/promise"
 )
 
-// workload is a way to use keys, with the checks that fit it. Every call is also checked by checkCalls.
+// workload is a way to use keys. In its rules and times, a second is Setup.pace of a second.
 type workload struct {
-	name   string
-	limits []string // each is a rule; the checker reads its first limit
-	keys   int      // for each rule
-	needs  string   // the workload runs only in bursts with this kind of event
+	name     string
+	limits   []string // each is a rule
+	together string   // each key has a second one under this rule, for TakeAll
+	keys     int      // for each rule
+	isAnyKey bool     // each call has a new key, so every fault may touch it
+	needs    string   // the workload runs only in bursts with this kind of event
 
 	prepare func(c *client) // before the load
-	clients int             // each at another replica
-	every   time.Duration   // the mean time between two calls of ask for a key
+	clients int
+	every   time.Duration // the mean time between two calls of ask for a key
 	ask     func(c *client)
+	stays   time.Duration              // if not 0, a client goes away after a random time of up to this
 	lower   func(limits string) string // the limit after the event "change limit"
-	checks  []func(t *trial)
+
+	// check replaces the yardstick, for keys that it doesn't fit.
+	check func(t *trial)
+	// audit looks at a key in the calm cluster at the end. By default, that is a Peek like any other.
+	audit func(c *client)
 }
 
-// everyAlgorithm returns a rule for each algorithm. More words can follow the algorithm.
+// everyAlgorithm returns a rule for each algorithm.
 func everyAlgorithm(rate string) []string {
 	return []string{rate, rate + " leaky", rate + " fixed", rate + " sliding", rate + " log"}
 }
 
 // yearly are limits to which no token returns during a simulation. No clock step crosses a boundary of the calendar.
-var yearly = []string{"1000/year", "1000/year fixed", "1000/year sliding", "200/year log", "1000/month calendar from 15"}
+var yearly = []string{"1000/year", "1000/year fixed", "1000/year sliding", "1000/year log", "1000/month calendar from 15"}
+
+// everywhere is enough clients for most replicas of a small cluster.
+const everywhere = 6
 
 var workloads = []workload{
-	{ // five times the limit, from two replicas
-		name: "busy", limits: everyAlgorithm("3/second"), keys: 1,
-		clients: 2, every: time.Second / 15, ask: takeOne, checks: []func(*trial){checkOver},
+	{ // five times the limit
+		name: "busy", limits: append(everyAlgorithm("3/second"), "8/second burst 2", "3/second; 20/year"), keys: 1,
+		clients: 2, every: time.Second / 12, ask: takeOne,
 	},
-	{ // five times the limit, from all replicas
+	{
 		name: "popular", limits: []string{"5/second"}, keys: 2,
-		clients: mostReplicas, every: time.Second / 25, ask: takeOne, checks: []func(*trial){checkOver},
+		clients: everywhere, every: time.Second / 20, ask: takeOne,
 	},
 	{ // half of the limit
 		name: "calm", limits: append(everyAlgorithm("8/second"), "8/second; 10000/hour; penalty 5/minute"), keys: 1,
-		clients: 2, every: time.Second / 4, ask: askWithinLimit,
+		clients: 2, every: time.Second / 4, ask: askForOne,
+	},
+	{
+		name: "near the limit", limits: []string{"6/second", "6/second log"}, keys: 1,
+		clients: 2, every: time.Second / 6, ask: takeOne,
+	},
+	{ // one request can cost more than a local share
+		name: "costly", limits: []string{"1000/second", "20000/year fixed; policy deny", "4000/year"}, keys: 1,
+		clients: 2, every: time.Second / 4, ask: takeMany,
+	},
+	{
+		name: "penalized", limits: []string{"2/second; penalty 4/year", "4/second; penalty 2/second"}, keys: 1,
+		clients: 2, every: time.Second / 5, ask: takeOne,
+	},
+	{
+		name: "queued", limits: []string{"3/second", "3/second leaky burst 6"}, keys: 1,
+		clients: 4, every: time.Second / 8, ask: waitForOne,
 	},
 	{ // used up soon after the burst begins
 		name: "quota", limits: []string{"6/year", "6/year fixed", "6/year sliding", "6/year log", "6/month calendar from 15", "6/year; policy deny"}, keys: 1,
-		clients: 2, every: time.Second / 5, ask: takeOne, checks: []func(*trial){checkOver},
+		clients: 2, every: time.Second / 4, ask: takeOne,
+	},
+	{
+		name: "daily", limits: []string{"4/day calendar", "40/day calendar"}, keys: 3, needs: midnight,
+		clients: 2, every: time.Second / 4, ask: takeOne,
+	},
+	{ // the second rule refuses the retries, which must not cost the quota anything
+		name: "several", limits: []string{"1000/year fixed"}, together: "3/year", keys: 4,
+		clients: 2, every: time.Second / 6, ask: takeAll,
+	},
+	{
+		name: "several rates", limits: []string{"1000/year"}, together: "2/second", keys: 2,
+		clients: 2, every: time.Second / 5, ask: takeAll,
 	},
 	{
 		name: "blocked", limits: []string{"5/year", "5/year; policy allow", "5/year; policy deny"}, keys: 2, prepare: block,
-		clients: 2, every: time.Second / 4, ask: takeOne, checks: []func(*trial){checkBlock},
+		clients: 2, every: time.Second / 3, ask: takeOne,
 	},
 	{ // each token must be charged once
-		name: "counted", limits: yearly, keys: 2, prepare: use(20),
-		clients: 2, every: time.Second / 5, ask: takeOne, checks: []func(*trial){checkCharges, checkCalendar},
+		name: "counted", limits: yearly, keys: 1, prepare: use(20),
+		clients: 2, every: time.Second / 5, ask: takeOne, audit: auditCalendar,
+	},
+	{ // no later charge hides what a fault has cost
+		name: "passing by", limits: []string{"1000/year fixed"}, keys: 24,
+		clients: 1, every: time.Second / 2, ask: takeOne, stays: 6 * time.Second,
 	},
 	{
 		name: "settled", limits: yearly, keys: 1, prepare: use(20),
-		clients: 2, every: time.Second / 3, ask: takeAndSettle, checks: []func(*trial){checkCharges},
+		clients: 2, every: time.Second / 3, ask: takeAndSettle,
 	},
 	{
 		name: "operated", limits: []string{"5/year"}, keys: 3,
 		clients: 1, every: time.Second / 2, ask: blockAndReset,
 	},
 	{ // the first request of a key always passes
-		name: "newcomers", limits: []string{"1/hour"}, keys: 1, needs: "flood",
-		clients: mostReplicas, every: time.Second / 50, ask: takeForNewKey, checks: []func(*trial){checkNewcomers},
+		name: "newcomers", limits: []string{"1/hour"}, keys: 1, needs: "flood", isAnyKey: true,
+		clients: everywhere, every: time.Second / 50, ask: takeForNewKey, check: checkNewcomers,
 	},
 	{
-		name: "slots", limits: []string{fmt.Sprint(slots, " concurrent")}, keys: 2,
-		clients: slots + 2, every: time.Second / 20, ask: holdSlot, checks: []func(*trial){checkFreeSlots},
+		name: "slots", limits: []string{"2 concurrent"}, keys: 2,
+		clients: 4, every: time.Second / 15, ask: runFor(400 * time.Millisecond), check: checkSlots, audit: auditSlots,
+	},
+	{ // they outlast a takeover
+		name: "jobs", limits: []string{"1 concurrent"}, keys: 10,
+		clients: 3, every: time.Second / 2, ask: runFor(5 * time.Second), check: checkSlots, audit: auditSlots,
 	},
 
-	// The remaining keys get no calls during the burst, so they show exactly what is forgotten.
-	{name: "used up", limits: []string{"10/year fixed"}, keys: 200, prepare: use(10), checks: []func(*trial){checkCharges}},
-	{name: "billed", limits: []string{"10/month calendar from 15"}, keys: 20, prepare: use(5), checks: []func(*trial){checkCharges, checkCalendar}},
-	{name: "banned", limits: []string{"5/year"}, keys: 40, prepare: block, checks: []func(*trial){checkBlock}},
-	{ // a log reserves much memory
-		name: "bulky", limits: []string{"250/year log"}, keys: 2500, needs: smallReplica,
-		prepare: use(1), checks: []func(*trial){checkCharges},
-	},
+	// These keys get no calls during the burst, so they show exactly what is forgotten.
+	{name: "used up", limits: []string{"10/year fixed"}, keys: 200, prepare: use(10)},
+	{name: "billed", limits: []string{"10/month calendar from 15"}, keys: 20, prepare: use(5), audit: auditCalendar},
+	{name: "banned", limits: []string{"5/year"}, keys: 40, prepare: block},
+	{name: "bulky", limits: []string{"250/year log"}, keys: 2500, needs: smallReplica, prepare: use(1)}, // a log reserves much memory
 	{
 		name: "downgraded", limits: everyAlgorithm("200/hour"), keys: 1, needs: changeLimit, prepare: use(180),
-		lower:  func(limits string) string { return strings.Replace(limits, "200", "4", 1) },
-		checks: []func(*trial){checkLowerLimit},
+		lower: func(limits string) string { return strings.Replace(limits, "200", "4", 1) },
+		check: checkLowerLimit, audit: auditLowerLimit,
 	},
 
-	// Rules with slack; see slack.go.
 	{
 		name: "popular with slack", limits: []string{"5/second burst 12; slack 6", "12/year fixed; slack 6"}, keys: 1,
-		clients: mostReplicas, every: time.Second / 25, ask: takeOne, checks: []func(*trial){checkOver},
+		clients: everywhere, every: time.Second / 20, ask: takeOne,
 	},
 	{ // "calm" with the slack on top of the burst
 		name: "calm with slack", limits: []string{"8/second burst 16; slack 8"}, keys: 1,
-		clients: 2, every: time.Second / 4, ask: askWithinLimit,
+		clients: 2, every: time.Second / 4, ask: askForOne,
 	},
 	{
 		name: "blocked with slack", limits: []string{"100/year; slack 6"}, keys: 1, prepare: block,
-		clients: mostReplicas, every: time.Second / 10, ask: takeOne, checks: []func(*trial){checkBlock},
+		clients: everywhere, every: time.Second / 10, ask: takeOne,
 	},
 	{
 		name: "counted with slack", limits: []string{"1000/year; slack 12", "1000/year sliding; slack 12"}, keys: 1, prepare: use(20),
-		clients: 3, every: time.Second / 5, ask: takeOne, checks: []func(*trial){checkCharges},
+		clients: 3, every: time.Second / 5, ask: takeOne,
 	},
 	{
 		name: "settled with slack", limits: []string{"1000/year fixed; slack 24"}, keys: 2, prepare: use(20),
-		clients: 2, every: time.Second / 3, ask: takeAndSettle, checks: []func(*trial){checkCharges},
+		clients: 2, every: time.Second / 3, ask: takeAndSettle,
 	},
 }
 
 // use returns a preparation that charges tokens.
-func use(tokens int64) func(*client) {
-	return func(c *client) {
-		c.do(call{method: preparation, tokens: tokens, patience: changeTime, mustAllow: true}, func(ctx context.Context) (bucket.Decision, error) {
-			return c.asker.Take(ctx, c.key.rule, c.key.name, tokens)
-		})
-	}
-}
+func use(tokens int64) func(*client) { return func(c *client) { c.take(tokens) } }
 
+// block blocks a key under a quota. To the checker, that is a charge of all tokens.
 func block(c *client) {
-	c.change(preparation, func(ctx context.Context) error { return c.asker.Block(ctx, c.key.rule, c.key.name, 24*time.Hour) })
+	c.change("Block", c.key.limit().Capacity(), func(ctx context.Context) error {
+		return c.asker.Block(ctx, c.key.rule, c.key.name, 24*time.Hour)
+	})
 }
 
-func takeOne(c *client) { c.take(1) }
+func takeOne(c *client)  { c.take(1) }
+func takeMany(c *client) { c.take(1 + c.Int64N(500)) }
+func peek(c *client)     { c.decide(peekMethod, c.asker.Peek, 1) }
 
-// askWithinLimit asks for one token, by one of the methods that can do that.
-func askWithinLimit(c *client) {
-	rule, key := c.key.rule, c.key.name
-	var made *call
-	switch c.IntN(4) {
-	case 0:
-		made = c.take(1)
-	case 1:
-		made = c.do(call{method: "TakeAtMost", tokens: 1, patience: RequestTimeout}, func(ctx context.Context) (bucket.Decision, error) {
-			return c.asker.TakeAtMost(ctx, rule, key, 1)
-		})
-	case 2:
-		made = c.do(call{method: "Peek", patience: RequestTimeout}, func(ctx context.Context) (bucket.Decision, error) {
-			return c.asker.Peek(ctx, rule, key, 1)
-		})
-	case 3:
-		const deadline = time.Second
-		made = c.do(call{method: "Wait", tokens: 1, patience: deadline + RequestTimeout}, func(ctx context.Context) (bucket.Decision, error) {
-			ctx, cancel := context.WithTimeout(ctx, deadline)
-			defer cancel()
-			return c.asker.Wait(ctx, rule, key, 1)
-		})
+// askForOne asks for one token, by one of the methods that can do that.
+func askForOne(c *client) {
+	takeAtMost := func(c *client) { c.decide("TakeAtMost", c.asker.TakeAtMost, 1) }
+	[]func(*client){takeOne, takeAtMost, peek, waitForOne}[c.IntN(4)](c)
+}
+
+func waitForOne(c *client) {
+	deadline := c.round.setup.pace(time.Second) + 2*c.timeout()
+	c.do(call{method: waitMethod, cost: 1, tokens: 1, patience: deadline + 2*c.timeout()}, func(ctx context.Context, made *call) {
+		ctx, cancel := context.WithTimeout(ctx, deadline)
+		defer cancel()
+		made.Decision, made.err = c.asker.Wait(ctx, c.key.rule, c.key.name, 1)
+		if errors.Is(made.err, context.DeadlineExceeded) && made.RetryAfter > 0 {
+			made.err = nil // a denial: the turn would come too late
+		}
+		made.hurried = made.hurried || errors.Is(made.err, context.DeadlineExceeded)
+		made.patience += c.timeout() // after the client has hung up, the turn is given back
+	})
+}
+
+// takeAll charges a key and its other key. It records a call for each.
+func takeAll(c *client) {
+	k, other := c.key, new(call)
+	charges := []bucket.Charge{{Rule: k.rule, Key: k.name, Tokens: 1}, {Rule: k.other.rule, Key: k.other.name, Tokens: 1}}
+	decisions := make([]bucket.Decision, len(charges))
+	// It may look at the keys, charge them one after the other, and refund.
+	made := c.do(call{method: takeAllMethod, cost: 1, tokens: 1, patience: 4 * c.timeout(), other: other}, func(ctx context.Context, made *call) {
+		var all []bucket.Decision
+		all, made.err = c.asker.TakeAll(ctx, charges)
+		copy(decisions, all)
+		made.Decision, made.refused = decisions[0], made.err != nil || !decisions[0].Allowed || !decisions[1].Allowed
+	})
+	if made.asker == nil {
+		return
 	}
-	made.mustAllow = true
+	made.refused = made.refused && !made.interrupted
+	*other = *made
+	other.Decision, other.other = decisions[1], made
+	k.other.add(other)
 }
 
 // takeAndSettle charges two tokens, and then changes the charge.
 func takeAndSettle(c *client) {
 	const estimate = 2
 	rule, key := c.key.rule, c.key.name
-	if c.IntN(4) == 0 {
-		takeAllOrNothing(c)
-		return
-	}
 	taken := c.take(estimate)
 	if !taken.passed() {
 		return
 	}
-	time.Sleep(time.Duration(c.Int64N(int64(300 * time.Millisecond))))
+	time.Sleep(c.upTo(300 * time.Millisecond))
 	cost := c.Int64N(estimate + 2)
 	if c.key.limit().Algorithm == bucket.SlidingLog {
 		cost = min(cost, estimate) // a log can't have a debt
 	}
-	c.do(call{method: "Settle", tokens: cost - estimate, patience: changeTime}, func(ctx context.Context) (bucket.Decision, error) {
-		if cost == 0 {
-			return bucket.Decision{Allowed: true}, c.asker.Refund(ctx, rule, key, taken.Receipt)
-		}
-		return c.asker.Settle(ctx, rule, key, taken.Receipt, cost)
-	})
-}
-
-// takeAllOrNothing asks for one token and for too many, which charges the token and refunds it.
-func takeAllOrNothing(c *client) {
-	charges := []bucket.Charge{{Rule: c.key.rule, Key: c.key.name, Tokens: 1}, {Rule: c.key.rule, Key: c.key.name, Tokens: 1e6}}
-	c.do(call{method: "TakeAll", tokens: 1, patience: RequestTimeout + changeTime}, func(ctx context.Context) (bucket.Decision, error) {
-		decisions, err := c.asker.TakeAll(ctx, charges)
-		return bucket.Decision{Degraded: slices.ContainsFunc(decisions, func(d bucket.Decision) bool { return d.Degraded })}, err
+	c.do(call{method: settleMethod, tokens: cost - estimate, patience: c.timeout(), settles: taken}, func(ctx context.Context, made *call) {
+		made.Decision, made.err = c.asker.Settle(ctx, rule, key, taken.Receipt, cost)
 	})
 }
 
 // blockAndReset does what an operator does, and looks at the effect.
 func blockAndReset(c *client) {
-	rule, key := c.key.rule, c.key.name
-	blocked := c.change("Block", func(ctx context.Context) error { return c.asker.Block(ctx, rule, key, time.Hour) })
-	c.take(1).mustDeny = blocked.passed()
-	reset := c.change("Reset", func(ctx context.Context) error { return c.asker.Reset(ctx, rule, key) })
-	time.Sleep(promise.DenialTime)
-	c.take(5).mustAllow = reset.passed()
+	block(c)
+	c.take(1)
+	c.change(resetMethod, 0, func(ctx context.Context) error { return c.asker.Reset(ctx, c.key.rule, c.key.name) })
+	time.Sleep(promise.DenialTime + c.timeout())
+	c.take(5)
 }
 
 // takeForNewKey asks for a key that nobody has used.
 func takeForNewKey(c *client) {
-	c.do(call{method: "Take of a new key", patience: RequestTimeout}, func(ctx context.Context) (bucket.Decision, error) {
-		return c.asker.Take(ctx, c.key.rule, fmt.Sprint(c.Uint64()), 1)
+	c.do(call{method: "Take of a new key", patience: c.timeout()}, func(ctx context.Context, made *call) {
+		made.Decision, made.err = c.asker.Take(ctx, c.key.rule, fmt.Sprint(c.Uint64()), 1)
 	})
 }
 
-// slots is the limit of the workload with that name.
-const slots = 2
-
-// holdSlot runs a request under a concurrency limit.
-func holdSlot(c *client) {
-	const deadline = 300 * time.Millisecond
-	k, asker := c.key, c.asker
-	release := func() {}
-	var made *call
-	if c.IntN(2) == 0 {
-		made = c.do(call{method: "Acquire", patience: RequestTimeout}, func(ctx context.Context) (d bucket.Decision, err error) {
-			release, d, err = asker.Acquire(ctx, k.rule, k.name)
-			return d, err
-		})
-	} else {
-		made = c.do(call{method: "AcquireWait", patience: deadline + RequestTimeout}, func(ctx context.Context) (d bucket.Decision, err error) {
-			ctx, cancel := context.WithTimeout(ctx, deadline)
-			defer cancel()
-			release, err = asker.AcquireWait(ctx, k.rule, k.name)
-			if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, cluster.ErrClosed) {
-				return d, nil // all slots stayed in use
-			}
-			return bucket.Decision{Allowed: err == nil}, err
-		})
-	}
-	defer release()
-	if !made.passed() {
-		return
-	}
-	k.mu.Lock()
-	made.mustDeny = k.liveHolders(c.round) >= slots
-	k.holding = append(k.holding, asker)
-	k.mu.Unlock()
-
-	time.Sleep(time.Duration(c.Int64N(int64(400 * time.Millisecond))))
-
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	i := slices.Index(k.holding, asker)
-	k.holding = slices.Delete(k.holding, i, i+1)
-}
-
-// liveHolders returns the number of slots that running processes use. The caller holds the lock of the key.
-func (k *key) liveHolders(r *round) (n int) {
-	r.change(func() {
-		for _, p := range k.holding {
-			if p.state != ended {
-				n++
-			}
+// runFor returns a client that runs requests of up to some length under a concurrency limit.
+func runFor(longest time.Duration) func(*client) {
+	return func(c *client) {
+		// Jobs run on workers, if there are any.
+		serving := filter(c.round.serving(), func(p *process) bool { return p.role == worker })
+		if len(serving) > 0 && !slices.Contains(serving, c.asker) && c.IntN(4) == 0 {
+			c.asker = serving[c.IntN(len(serving))]
 		}
-	})
-	return n
+		made, release := acquire(c, []time.Duration{0, longest}[c.IntN(2)])
+		defer release()
+		if made.passed() {
+			time.Sleep(c.upTo(longest))
+			made.held = span{made.to, c.round.now()}
+		}
+	}
+}
+
+// acquire asks for a slot, and waits for it up to some time.
+func acquire(c *client, wait time.Duration) (_ *call, release func()) {
+	release = func() {}
+	want := call{method: "Acquire", cost: 1, patience: wait + c.timeout()}
+	if wait > 0 {
+		want.method = "AcquireWait"
+	}
+	return c.do(want, func(ctx context.Context, made *call) {
+		if wait == 0 {
+			release, made.Decision, made.err = c.asker.Acquire(ctx, c.key.rule, c.key.name)
+			return
+		}
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		release, made.err = c.asker.AcquireWait(ctx, c.key.rule, c.key.name)
+		made.Allowed = made.err == nil
+		if errors.Is(made.err, context.DeadlineExceeded) {
+			made.err = nil // all slots stayed in use
+		}
+	}), release
 }

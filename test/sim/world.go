@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"runtime/pprof"
 	"slices"
 	"sync"
 	"time"
@@ -21,13 +22,14 @@ type world struct {
 	storage storageTrouble
 
 	mu        sync.Mutex
-	hosts     int
+	hosts     []placedHost   // all so far
 	disks     map[int]*disk  // by the number of the replica; 0 is the shared disk
 	starting  []int          // the numbers of the processes that are in Start
 	processes []*process     // all so far
 	clocks    []*clock.Clock // of all processes so far, also of those in Start
 	ahead     time.Duration  // the sum of the steps that all clocks have made
 	isSkewed  bool           // some clocks have made steps of their own
+	cuts      []*cut         // that last
 }
 
 // The secrets of the cluster. The digest key stays the same when the secret is rotated.
@@ -45,10 +47,21 @@ type process struct {
 	mount  *mount
 	clock  *clock.Clock
 
+	labels context.Context // of its goroutines, for package pprof
+
 	// world.mu guards these fields.
-	state  state
-	paused bool
-	pauses int
+	state    state
+	paused   bool
+	pauses   int
+	life     span          // from Start until it has ended, or forever
+	closing  time.Duration // when Close began, or forever
+	closeErr error
+}
+
+// placedHost is a host with the number of its replica.
+type placedHost struct {
+	*simnet.Host
+	number int
 }
 
 // role says how a process differs from the others.
@@ -80,10 +93,11 @@ func (w *world) start(role role, numbers ...int) {
 		if !w.reserve(n) {
 			continue
 		}
-		p := &process{number: n, role: role}
+		p := &process{number: n, role: role, life: span{w.now(), forever}, closing: forever}
 		w.equip(p)
-		host := w.newHost()
+		host := w.newHost(n)
 		started.Go(func() {
+			pprof.SetGoroutineLabels(p.labels)
 			p.Replica = w.sim.startWithClock(host, p.clock, func(c *cluster.Config) { w.configure(c, p) })
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -118,6 +132,7 @@ func (w *world) equip(p *process) {
 		w.disks[id] = newDisk()
 	}
 	p.mount = &mount{disk: w.disks[id], trouble: &w.storage}
+	p.labels = pprof.WithLabels(context.Background(), pprof.Labels(processLabel, fmt.Sprintf("%p", p)))
 	p.clock = new(clock.Clock)
 	p.clock.Step(w.ahead)
 	w.clocks = append(w.clocks, p.clock)
@@ -133,17 +148,30 @@ func (w *world) stepAllClocks(by time.Duration) {
 	}
 }
 
-func (w *world) newHost() *simnet.Host {
+// newHost returns a host for a replica. It is on the outside of all cuts.
+func (w *world) newHost(number int) *simnet.Host {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.hosts++
-	return w.sim.Host(w.hosts)
+	host := w.sim.Host(len(w.hosts) + 1)
+	for _, other := range w.hosts {
+		w.sim.Net.SetDistance(host, other.Host, w.setup.distance(number, other.number))
+	}
+	for _, c := range w.cuts {
+		for _, inside := range c.inside {
+			c.breakLink(inside, host)
+		}
+	}
+	w.hosts = append(w.hosts, placedHost{host, number})
+	return host
 }
 
 func (w *world) configure(c *cluster.Config, p *process) {
 	c.Name, c.Seeds, c.Discover = nameOf(p.number), nil, w.discover
 	c.Secret, c.DigestKey = []byte(secret), []byte(digestKey)
 	c.Zone, c.AskOnly, c.MinReplicas = w.setup.zone(p.number), p.role == worker, w.setup.MinReplicas
+	if w.setup.Distance > 0 {
+		c.RequestTimeout = w.setup.timeout()
+	}
 	c.MaxMemory = w.setup.MemoryMiB << 20
 	if p.role == smallServer {
 		c.MaxMemory = 1 << 20
@@ -175,6 +203,10 @@ func (w *world) where(matches func(*process) bool) (found []*process) {
 	return found
 }
 
+func (w *world) all() []*process {
+	return w.where(func(*process) bool { return true })
+}
+
 func (w *world) living() []*process {
 	return w.where(func(p *process) bool { return p.state != ended })
 }
@@ -190,6 +222,15 @@ func (w *world) serving() []*process {
 	return slices.DeleteFunc(awake, func(p *process) bool { return !p.Ready() })
 }
 
+// takesRequests reports whether clients still call a process. Under Setup.Undrained they go on for longer
+// than Close may take. The caller holds the lock.
+func (w *world) takesRequests(p *process) bool {
+	if p.state == leaving && w.setup.Undrained {
+		return !p.paused && w.now()-p.closing < w.setup.closeTime()+time.Second
+	}
+	return p.state == running && !p.paused
+}
+
 // change changes the fields of a process that the lock guards, or reads them.
 func (w *world) change(f func()) {
 	w.mu.Lock()
@@ -199,19 +240,23 @@ func (w *world) change(f func()) {
 
 // end ends a process without a farewell. stop is Host.Kill or Host.Crash.
 func (w *world) end(p *process, stop func(*simnet.Host)) {
-	w.change(func() { p.state = ended })
+	w.noteEnd(p)
 	p.mount.dead.Store(true)
 	stop(p.Host)
 	w.sim.Free(p.Replica)
 }
 
+func (w *world) noteEnd(p *process) {
+	w.change(func() { p.state, p.life.to = ended, min(p.life.to, w.now()) })
+}
+
 // close ends a process gracefully.
-func (w *world) close(p *process) error {
-	w.change(func() { p.state = max(p.state, leaving) })
+func (w *world) close(p *process) {
+	w.change(func() { p.state, p.closing = max(p.state, leaving), min(p.closing, w.now()) })
 	err := p.Close(context.Background())
-	w.change(func() { p.state = ended })
+	w.change(func() { p.closeErr = err })
+	w.noteEnd(p)
 	p.Host.Resume() // a pause may have begun meanwhile, and would hold the last goroutines of memberlist
-	return err
 }
 
 // pause stops a process for some time.
@@ -227,14 +272,39 @@ func (w *world) pause(p *process, d time.Duration) {
 	})
 }
 
-// eachLink calls f for every link between the group and the other living processes.
-func (w *world) eachLink(group []*process, f func(inside, outside *simnet.Host)) {
-	for _, other := range w.living() {
-		if slices.Contains(group, other) {
+// cut parts some hosts from all others, also from those that come later.
+type cut struct {
+	inside    []*simnet.Host
+	breakLink func(inside, outside *simnet.Host)
+}
+
+// isolate cuts a group of processes off for some time.
+func (w *world) isolate(group []*process, breakLink func(a, b *simnet.Host), d time.Duration) {
+	c := &cut{breakLink: breakLink}
+	for _, p := range group {
+		c.inside = append(c.inside, p.Host)
+	}
+	w.change(func() {
+		w.cuts = append(w.cuts, c)
+		c.eachLink(w.hosts, c.breakLink)
+	})
+	time.Sleep(d)
+	w.change(func() {
+		w.cuts = slices.DeleteFunc(w.cuts, func(other *cut) bool { return other == c })
+		c.eachLink(w.hosts, w.sim.Net.Heal)
+		for _, other := range w.cuts { // they may share links with c
+			other.eachLink(w.hosts, other.breakLink)
+		}
+	})
+}
+
+func (c *cut) eachLink(all []placedHost, f func(inside, outside *simnet.Host)) {
+	for _, other := range all {
+		if slices.Contains(c.inside, other.Host) {
 			continue
 		}
-		for _, p := range group {
-			f(p.Host, other.Host)
+		for _, inside := range c.inside {
+			f(inside, other.Host)
 		}
 	}
 }
@@ -248,18 +318,24 @@ func (w *world) unsettled() string {
 	if trouble := unsettled(replicas); trouble != "" {
 		return trouble
 	}
+	servers := w.where(func(p *process) bool { return p.state != ended && p.role != worker })
 	for _, r := range replicas {
-		if m := r.Metrics().Ownership; m.CopyLag > 2*CopyTime || m.Unreported > 0 {
+		m := r.Metrics().Ownership
+		lacksStandbys := m.WithoutStandby > 0 && len(servers) > 1
+		if lacksStandbys || m.CopyLag > 2*w.copyTime() || m.Unreported > 0 {
 			return fmt.Sprintf("%s has copies or reports to send: %+v", r.Name(), m)
 		}
 	}
 	return ""
 }
 
+// copyTime returns the time after which the standby has a change. A copy waits for the answer to the last one.
+func (w *world) copyTime() time.Duration { return CopyTime + 4*w.setup.Distance }
+
 // logs returns the logs of all processes so far.
 func (w *world) logs() map[*process]string {
 	logs := map[*process]string{}
-	for _, p := range w.where(func(*process) bool { return true }) {
+	for _, p := range w.all() {
 		logs[p] = p.Log.String()
 	}
 	return logs
@@ -272,4 +348,11 @@ func numbersOf(processes []*process) []int {
 		numbers[p.number] = true
 	}
 	return slices.Sorted(maps.Keys(numbers))
+}
+
+func namesOf(processes []*process) (names []string) {
+	for _, n := range numbersOf(processes) {
+		names = append(names, nameOf(n))
+	}
+	return names
 }

@@ -1,0 +1,223 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// This file says what each call has done to the buckets of its key: from when the owner may have its charge, from
+// when it must, and from when the charge may be forgotten.
+
+// charge is the effect of a call on the limits of its key.
+type charge struct {
+	*call
+	most     int64         // tokens, if the charge can count twice
+	made     span          // the tokens begin to come back at some time in it
+	possible span          // the owner may have the charge
+	certain  span          // the owner must have it
+	copied   time.Duration // from then on the standby has it too
+	reset    time.Duration // from then on a Reset may have undone it
+	side     side          // if only one side of a split has the charge
+}
+
+// never is the empty span.
+var never = span{forever, -forever}
+
+// side is one side of a split. Its zero value is the whole cluster.
+type side struct {
+	split    *exposure
+	isInside bool
+}
+
+func (t *trial) findCharges() {
+	var resets []*charge
+	for _, c := range t.calls {
+		if c.tokens == 0 && c.method != resetMethod {
+			continue
+		}
+		ch := t.chargeOf(c)
+		for _, b := range t.bugs {
+			if b.changeCharge != nil {
+				b.changeCharge(t, ch)
+			}
+		}
+		if c.method == resetMethod {
+			resets = append(resets, ch)
+		} else if ch.possible != never {
+			t.charges = append(t.charges, ch)
+		}
+	}
+	for _, r := range resets {
+		t.reset(r)
+	}
+}
+
+func (t *trial) chargeOf(c *call) *charge {
+	ch := &charge{call: c, most: c.tokens, made: c.decided, possible: span{c.from, forever}, certain: never, copied: forever, reset: forever}
+	if c.isRefused() {
+		ch.possible = t.chargedInVain(c)
+		return ch
+	}
+	arrived := t.arrival(c)
+	if c.BySlack {
+		ch.made.to = arrived // this is why slack may deny early
+	}
+	if t.mayRepeat(c, arrived) {
+		ch.most += c.tokens
+	}
+	if !t.mustCharge(c, arrived) {
+		return ch
+	}
+	ch.copied = t.after(c, arrived, t.copyTime())
+	ch.side = t.sideOf(c)
+	ch.certain = span{arrived, t.forgottenAt(ch)}
+	return ch
+}
+
+// reportTime returns the time in which the owner hears of a charge that it hasn't decided.
+func (t *trial) reportTime() time.Duration {
+	usual := changeTime + t.setup.timeout()
+	if t.rule.Slack() == 0 {
+		return usual
+	}
+	const beat = 100 * time.Millisecond // for each replica
+	return usual + beat*time.Duration(len(t.servers(span{0, forever})))
+}
+
+// arrival returns the time by which the owner has the charge of a call, if it gets it at all.
+func (t *trial) arrival(c *call) time.Duration {
+	if c.isExact() {
+		return c.to
+	}
+	return t.after(c, c.to, t.reportTime())
+}
+
+// mayRepeat reports whether two owners can charge a call. After a change of the owner without a transfer, the
+// next owner can't know the id of a request.
+func (t *trial) mayRepeat(c *call, arrived time.Duration) bool {
+	underWay := span{c.from, arrived}
+	isQuick := c.isExact() && c.length() <= RoundTrip+2*t.setup.Distance
+	// A silent replica may have admitted the request too, and the next owner then gets its copy.
+	wasAskedTwice := slices.ContainsFunc(t.touching(c, c.span), (*exposure).isNetwork)
+	if c.method == waitMethod && wasAskedTwice {
+		return true // it asks again after a degraded denial, which a slow owner may have charged
+	}
+	return !isQuick && slices.ContainsFunc(t.touching(c, underWay), func(x *exposure) bool {
+		endsOwner := x.degrades() && !x.isNetwork()
+		return x.splits() || endsOwner && (wasAskedTwice || underWay.overlaps(x.lasted))
+	})
+}
+
+// mustCharge reports whether the owner has to get the charge of a call that wasn't refused.
+func (t *trial) mustCharge(c *call, arrived time.Duration) bool {
+	switch {
+	case !c.passed():
+		return false // nobody saw the result
+	case c.settles != nil && c.tokens < 0:
+		// A refund is ignored if its charge was degraded, or if an owner may lack the charge.
+		return !c.Degraded && !c.settles.Degraded && t.isUntouched(c, span{c.settles.from, arrived})
+	case c.isExact():
+		return true
+	case c.Degraded && c.isAtLeaver(), c.asker.life.to <= arrived && t.endsWithoutReport(c):
+		return false
+	case c.BySlack && t.after(c, c.to, t.reportTime()) == c.to+t.reportTime():
+		return true
+	case c.Degraded && (t.rule.FailurePolicy() == bucket.Allow || !t.mayDegrade(c)):
+		return false
+	}
+	return t.isQuota() // in doubt, a late charge is forgiven
+}
+
+// endsWithoutReport reports whether the asker of a call has ended in a way that can lose what it has admitted alone.
+func (t *trial) endsWithoutReport(c *call) bool {
+	isKilled := c.asker.closing == forever
+	return isKilled || len(t.touching(c, span{c.asker.closing, c.asker.life.to})) > 0
+}
+
+// sideOf returns the side of a split whose owner has decided a call, if the schedule tells.
+func (t *trial) sideOf(c *call) side {
+	for _, x := range t.touching(c, c.span) {
+		if x.splits() && x.isAlone && x.is(split, paused) && x.lasted.covers(c.span) && c.isExact() {
+			return side{x, x.hits(nameOf(c.asker.number))}
+		}
+	}
+	return side{}
+}
+
+// forgottenAt returns the time from which the table lets a charge be forgotten.
+func (t *trial) forgottenAt(ch *charge) time.Duration {
+	at, uncopied := forever, span{ch.from, ch.copied}
+	for _, x := range t.exposures {
+		isInCrash := (x.crashes() || x.is(crashLoop)) && x.hitsAHolder && uncopied.overlaps(x.lasted)
+		isInSplit := x.splits() && x.touches(ch.call) && uncopied.overlaps(x.span) && x != ch.side.split
+		if isInCrash || isInSplit {
+			at = min(at, x.from)
+		}
+	}
+	for _, l := range t.losses {
+		switch {
+		case ch.from <= l.gone && ch.copied > l.savedBy:
+			at = min(at, l.from)
+		case ch.from > l.gone && ch.from <= l.to && t.setup.Disks != "":
+			at = min(at, l.to) // of the new count and the saved one, only the larger stays
+		}
+	}
+	return at
+}
+
+// chargedInVain returns the time in which a refused call may be charged: promise.FreeRefusals, with its fine print.
+func (t *trial) chargedInVain(c *call) span {
+	mayBeLate := t.mayDegrade(c) || len(t.touching(c, c.span)) > 0
+	isCharged := mayBeLate
+	switch {
+	case c.method == waitMethod && c.RetryAfter == 0:
+		return span{c.from, forever} // it has given up its turn, which comes back only if nobody waits behind it
+	case c.other != nil && t.wasRefusedBefore(c):
+		isCharged = false
+	case c.other != nil && (c.Allowed || c.err != nil):
+		isCharged = true // the first refusal at a replica, or a race for the last token
+	}
+	if !isCharged {
+		return never
+	}
+	refunded := t.after(c, c.to, t.reportTime())
+	hitsTheRefund := func(x *exposure) bool { return !x.isDelay() || x.splits() }
+	if c.isAtLeaver() || c.asker.life.to <= refunded || slices.ContainsFunc(t.touching(c, span{c.from, refunded}), hitsTheRefund) {
+		return span{c.from, forever}
+	}
+	return span{c.from, refunded}
+}
+
+// wasRefusedBefore reports whether the asker of a TakeAll knew that the other key would refuse it.
+func (t *trial) wasRefusedBefore(c *call) bool { return c.other.key.lastDenial(c.other) != nil }
+
+// lastDenial returns the owner's denial of an equal call at the same asker, if its RetryAfter lasts and the key
+// hasn't been reset since.
+func (k *key) lastDenial(c *call) *call {
+	for _, earlier := range slices.Backward(k.calls[:c.index]) {
+		if earlier.method == resetMethod {
+			return nil
+		}
+		isEqual := earlier.asker == c.asker && earlier.method == c.method && earlier.cost == c.cost
+		if isEqual && earlier.to <= c.from && earlier.isExact() && !earlier.Allowed && c.to-earlier.from < min(earlier.RetryAfter, time.Minute) {
+			return earlier
+		}
+	}
+	return nil
+}
+
+// reset ends the charges before a call of Reset.
+func (t *trial) reset(r *charge) {
+	isFinal := r.certain.to == forever && r.side == side{}
+	arrived := t.arrival(r.call)
+	for _, ch := range t.charges {
+		if ch.from <= arrived {
+			ch.certain.to, ch.reset = min(ch.certain.to, r.from), min(ch.reset, r.from)
+		}
+		if isFinal && t.arrival(ch.call) <= r.from {
+			ch.possible.to = min(ch.possible.to, r.to)
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package sim
+
+import (
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/promise"
+)
+
+// This file judges a round as a whole.
+
+// audit looks at the calm cluster after the load.
+func (r *round) audit() {
+	// By then nothing is excused any more, and all that was admitted has been reported.
+	h := r.history(nil)
+	time.Sleep(max(0, h.end()-r.now()) + r.auditDelay())
+	serving := r.serving()
+	for _, k := range r.keys {
+		c := &client{round: r, key: k, asker: k.ownerAmong(serving)}
+		if k.workload.audit != nil {
+			k.workload.audit(c)
+		} else {
+			peek(c)
+		}
+	}
+	r.checkDisks()
+	r.checkResources()
+	r.checkCloses(h)
+	r.checkLossesAreTold(h)
+}
+
+// auditDelay is the time in which reports arrive, cached denials end, and snapshots are read.
+func (r *round) auditDelay() time.Duration {
+	if r.setup.Disks != "" {
+		return promise.SaveTime + 2*changeTime
+	}
+	return 3 * changeTime
+}
+
+// judge returns the violations of the round. It judges each key by the promises. If that fails, it judges the key
+// again with all known bugs, and then without each of them, to see which ones have shown.
+func (r *round) judge() (result Result) {
+	strict, lenient := r.history(nil), r.history(known)
+	var failed []*key
+	for _, k := range r.keys {
+		t := strict.newTrial(k)
+		result.Rigor.add(t.check())
+		result.Calls += len(k.calls)
+		if len(t.violations) > 0 {
+			failed = append(failed, k)
+		}
+	}
+	result.Violations, result.Known = lenient.violations(failed), map[string]Violation{}
+	for i, b := range known {
+		without := r.history(slices.Delete(slices.Clone(known), i, i+1)).violations(failed)
+		isNew := func(v Violation) bool {
+			return !slices.ContainsFunc(result.Violations, func(w Violation) bool { return v.call == w.call && v.Promise == w.Promise })
+		}
+		if i := slices.IndexFunc(without, isNew); i >= 0 {
+			result.Known[b.name] = without[i]
+		}
+	}
+	return result
+}
+
+// violations returns those of some keys and of the round that the bugs of the history don't explain.
+func (h *history) violations(keys []*key) (found []Violation) {
+	all := slices.Clone(h.round.violations)
+	for _, k := range keys {
+		t := h.newTrial(k)
+		t.check()
+		all = append(all, t.violations...)
+	}
+	for _, v := range all {
+		if !slices.ContainsFunc(h.bugs, func(b *knownBug) bool { return b.causes != nil && b.causes(h, v) }) {
+			found = append(found, *v)
+		}
+	}
+	return found
+}
+
+// checkCloses checks the time of each Close, and that only another fault makes it fail.
+func (r *round) checkCloses(h *history) {
+	for _, p := range r.where(func(p *process) bool { return r.loadBegan <= p.closing && p.closing < forever }) {
+		closing := span{p.closing, p.life.to}
+		isPaused := func(o *outage) bool { return o.is(paused) && o.hits(nameOf(p.number)) && o.lasted.overlaps(closing) }
+		if closing.length() > r.setup.closeTime() && !slices.ContainsFunc(h.outages, isPaused) {
+			r.violate(Slow, "%s: Close took %v, %v", p.Name(), closing.length(), closing).process = p
+		}
+		isOther := func(f *fault) bool { return f.leaver != p && !f.is(closeAll) && f.lasted.from <= closing.to }
+		if p.closeErr != nil && !slices.ContainsFunc(r.faults, isOther) && !r.flooded.Load() {
+			r.violate(Degraded, "%s: without any fault, Close has failed: %v", p.Name(), p.closeErr).process = p
+		}
+	}
+}
+
+// lossWarning matches the line with which a replica reports lost buckets.
+var lossWarning = regexp.MustCompile(`level=(WARN|ERROR) msg="[^"]*lost their counts`)
+
+// checkLossesAreTold checks that the survivors of a crash count and log the keys that it has cost.
+func (r *round) checkLossesAreTold(h *history) {
+	lost := 0
+	for _, k := range r.keys {
+		isResting := k.workload.clients == 0 && k.workload.prepare != nil && k.workload.check == nil
+		if !isResting || k.calls[len(k.calls)-1].Remaining < k.limit().Capacity()-1 {
+			continue
+		}
+		losses := h.newTrial(k).losses
+		if len(losses) > 0 && !slices.ContainsFunc(losses, func(l loss) bool { return !l.isLogged }) {
+			lost++
+		}
+	}
+	if lost > 0 && !lossWarning.MatchString(r.newLogs()) {
+		r.violate(Silent, "%d keys are forgotten, and no replica has logged a loss", lost)
+	}
+	if lost > 0 && r.lostPartitions() == r.lost {
+		r.violate(Silent, "%d keys are forgotten, and no metric has counted a loss", lost)
+	}
+}
+
+// lostPartitions adds up that metric of all processes so far.
+func (w *world) lostPartitions() (sum int64) {
+	for _, p := range w.all() {
+		sum += p.Metrics().Ownership.Lost
+	}
+	return sum
+}

@@ -1,0 +1,99 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/promise"
+)
+
+// This file has the checks and audits of the workloads that the yardstick doesn't fit.
+
+// checkSlots checks that an owner never grants a slot while all are in use.
+func checkSlots(t *trial) {
+	limit, _ := t.rule.Concurrent()
+	for _, c := range t.calls {
+		if !c.passed() || c.isAtLeaver() {
+			continue
+		}
+		running := filter(t.calls, func(other *call) bool {
+			isRunning := other != c && other.held.from <= c.to && c.to < other.held.to
+			return isRunning && c.to < min(other.asker.closing, other.asker.life.to)
+		})
+		if c.Degraded { // a replica's share is at most the whole limit
+			running = filter(running, func(other *call) bool { return other.asker == c.asker })
+		} else {
+			running = filter(running, func(other *call) bool { return t.ownerKnows(other, c) })
+		}
+		if int64(len(running)) >= limit {
+			t.violate(Over, c, "these requests run: %v", running)
+			t.violations[len(t.violations)-1].running = running
+		}
+	}
+}
+
+// ownerKnows reports whether the owner that decides c must know of a running request.
+func (t *trial) ownerKnows(running, c *call) bool {
+	// An owner forgets a replica 3 s after its last message, which may be a second old. A reconnection takes time too.
+	const forgetTime = time.Second
+	during := span{running.from, c.to}
+	hides := func(x *exposure) bool {
+		return x.splits() || x.isNetwork() && x.lasted.length() >= forgetTime && !x.isDelay() || x.situation == promise.CopiesLost
+	}
+	return running.isExact() && !slices.ContainsFunc(slices.Concat(t.touching(running, during), t.touching(c, during)), hides)
+}
+
+// auditSlots checks that all slots are free when no request runs.
+func auditSlots(c *client) {
+	limit, _ := c.key.rule.Concurrent()
+	for range limit {
+		made, release := acquire(c, 0)
+		defer release()
+		if !made.passed() {
+			c.round.violate(Early, "no request runs under %q, but: %v", c.key.limits, made)
+		}
+	}
+}
+
+// auditCalendar also checks that a calendar window ends at midnight, as long as all clocks agree.
+func auditCalendar(c *client) {
+	d := c.decide(peekMethod, c.asker.Peek, 1)
+	isRunning := d.Limit.Calendar && d.Remaining < d.Limit.Capacity()-1
+	if !isRunning || c.round.isSkewed {
+		return
+	}
+	const tolerance = 5 * time.Second // a copy may be under way for so long
+	end := c.asker.Clock.Wall().Add(d.ResetAfter).UTC()
+	if end.Sub(end.Round(24*time.Hour)).Abs() > tolerance {
+		c.round.violate(OffCalendar, "the window of %q ends at %v", c.key.limits, end)
+	}
+}
+
+// checkNewcomers checks that an owner never denies the first request of a key.
+func checkNewcomers(t *trial) {
+	for _, c := range t.calls {
+		if c.isExact() && !c.Allowed {
+			t.violate(Early, c, "")
+		}
+	}
+}
+
+// auditLowerLimit looks at a key, unless the replica with the new limit has ended too soon.
+func auditLowerLimit(c *client) {
+	if c.asker.InForce(c.key.rule) != c.key.rule {
+		peek(c)
+	}
+}
+
+// checkLowerLimit checks a key that has used much more than its new limit: it has no tokens, and no debt.
+func checkLowerLimit(t *trial) {
+	usage := t.charges[0]
+	for _, c := range t.calls[1:] {
+		if c.Allowed && usage.certain.covers(c.span) {
+			t.violate(Forgotten, c, "the lower limit has tokens")
+		}
+		if c.RetryAfter > 2*t.limit().Per { // a sliding window needs two periods
+			t.violate(Early, c, "the lower limit leaves a debt")
+		}
+	}
+}

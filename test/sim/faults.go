@@ -1,0 +1,97 @@
+package sim
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/promise"
+)
+
+// span is a time of the simulation, with both ends.
+type span struct{ from, to time.Duration }
+
+// forever is later than every time. Sums with it don't overflow.
+const forever = time.Duration(math.MaxInt64 / 4)
+
+func (s span) overlaps(o span) bool          { return s.from <= o.to && o.from <= s.to }
+func (s span) contains(t time.Duration) bool { return s.from <= t && t <= s.to }
+func (s span) covers(o span) bool            { return s.from <= o.from && o.to <= s.to }
+func (s span) length() time.Duration         { return s.to - s.from }
+
+func (s span) String() string {
+	return fmt.Sprintf("from %v to %v", s.from.Truncate(time.Microsecond), s.to.Truncate(time.Microsecond))
+}
+
+// fault is a part of an event that has happened, such as the leave or the join of a restart.
+type fault struct {
+	Event
+	situation promise.Situation // if the fault comes alone, and is short
+	lasted    span              // until the repair
+	leaver    *process          // if the fault is its Close
+}
+
+// record notes the beginning of a fault.
+func (r *round) record(e Event, situation promise.Situation) *fault {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := &fault{Event: e, situation: situation, lasted: span{r.now(), r.now()}}
+	r.faults = append(r.faults, f)
+	return f
+}
+
+// repair notes the end of a fault.
+func (r *round) repair(f *fault) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f.lasted.to = r.now()
+}
+
+// hits reports whether the fault hits the replica with the name. An event without Nodes hits all.
+func (f *fault) hits(name string) bool {
+	return f.Nodes == nil || slices.ContainsFunc(f.Nodes, func(n int) bool { return nameOf(n) == name })
+}
+
+func (f *fault) is(kinds ...string) bool { return slices.Contains(kinds, f.Kind) }
+
+func (f *fault) isLink() bool { return f.is(cutLink, oneWayLink, resetLink) }
+
+func (f *fault) isStorage() bool { return f.is(slowDisks, failingDisks, hangingDisks) }
+
+// isNetwork reports whether the fault delays or drops messages between living processes.
+func (f *fault) isNetwork() bool { return f.isLink() || f.situation == promise.SilentOwner }
+
+// isDelay reports whether all messages arrive, only later.
+func (f *fault) isDelay() bool { return f.situation == promise.SilentOwner && f.By > 0 }
+
+// isHarmless reports whether the fault changes neither the members nor the network.
+func (f *fault) isHarmless() bool {
+	return f.situation == promise.FullMemory || f.situation == promise.Healthy && !f.isLink()
+}
+
+// stopsGossip reports whether the others may take the replicas of the fault for dead.
+func (f *fault) stopsGossip() bool {
+	return f.is(split, flapping, paused) || f.isLink() || f.isDelay() && f.isLongSilence()
+}
+
+// isLongSilence reports whether the others may go on without the replicas of the fault.
+func (f *fault) isLongSilence() bool {
+	if f.isDelay() {
+		return 3*f.By >= promise.SplitTime // a probe, a suspicion and its refutation
+	}
+	return f.isNetwork() && f.lasted.length() >= promise.SplitTime
+}
+
+// separates reports whether the fault may make the replica a go on without the replica b.
+func (f *fault) separates(a, b string) bool {
+	switch {
+	case a == b:
+		return false
+	case f.is(split):
+		return f.hits(a) != f.hits(b)
+	case f.is(paused), f.isLink():
+		return f.hits(b)
+	}
+	return f.hits(a) || f.hits(b)
+}

@@ -1,0 +1,191 @@
+package sim
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/promise"
+)
+
+// knownBug is a bug that isn't fixed yet. It says what the bug does in the terms of the checker, which then judges
+// everything else as strictly as before. So a known bug excuses only the keys and the time that it concerns.
+type knownBug struct {
+	name     string
+	issue    int      // that will fix it
+	schedule Schedule // shows it; after the fix, move it to TestRegressions
+
+	// A bug has one or more of these.
+	changeOutages func(*history)
+	changeCharge  func(*trial, *charge)
+	causes        func(*history, *Violation) bool
+}
+
+const ms = time.Millisecond
+
+var known = []*knownBug{
+	{
+		name: "A1: TakeAll charges a request that another rule refuses", issue: 41,
+		schedule: Story(Setup{Replicas: 3}, Event{At: 2000 * ms, Kind: "kill", Nodes: []int{1}}),
+		changeCharge: func(t *trial, ch *charge) {
+			if ch.other == nil || !ch.refused || ch.hasAnswer() && !ch.Allowed {
+				return
+			}
+			ch.possible = span{ch.from, ch.to}
+			if ch.hurried || ch.isAtLeaver() || !t.isUntouched(ch.call, span{ch.from, ch.to + changeTime}) {
+				ch.possible.to = forever
+			}
+		},
+	},
+	{
+		name: "A2: a late refund turns a refusal of TakeAll into an error", issue: 41,
+		schedule: Story(Setup{Replicas: 3, Distance: 50 * ms}, Event{At: 2000 * ms, Kind: "all silent", For: 1000 * ms}),
+		causes: func(_ *history, v *Violation) bool {
+			return v.Promise == Degraded && v.call != nil && v.call.other != nil && errors.Is(v.call.err, cluster.ErrNoOwner) && !v.trial.isUntouchedPair(v.call)
+		},
+	},
+	{
+		name: "A5: a refused request stays charged after a late answer", issue: 41,
+		schedule: Story(Setup{Replicas: 3}, Event{Kind: "all slow", For: 3000 * ms, By: 40 * ms}),
+		changeCharge: func(t *trial, ch *charge) {
+			if ch.hasAnswer() && !ch.Allowed && !t.isUntouched(ch.call, ch.span) {
+				ch.possible = span{ch.from, forever}
+			}
+		},
+	},
+	{
+		name: "A6: the failure policy ignores the replica's own buckets and the owner's last denial", issue: 41,
+		schedule: Story(Setup{Replicas: 3}, Event{At: 2000 * ms, Kind: "all silent", For: 500 * ms}),
+		causes:   func(_ *history, v *Violation) bool { return v.Promise == Ignorant },
+	},
+	{
+		name: "B1: a late charge counts tokens that have come back since", issue: 41,
+		schedule: Story(Setup{Replicas: 3, Workers: 1}, Event{Kind: "split", Nodes: []int{4}, For: 6000 * ms}),
+		changeCharge: func(t *trial, ch *charge) {
+			if !ch.isExact() && !t.isUntouched(ch.call, span{ch.from, ch.to + t.reportTime()}) {
+				ch.made.to = t.arrival(ch.call)
+			}
+		},
+	},
+	{
+		name: "B2: below MinReplicas, the failure policy decides although the replica has the buckets", issue: 41,
+		schedule: Story(Setup{Replicas: 3, MinReplicas: 3}, Event{Kind: "restart", Nodes: []int{1}, For: 2000 * ms}),
+		changeOutages: func(h *history) {
+			for _, s := range h.shortages {
+				h.add(&outage{fault: &fault{Event: Event{Kind: "below MinReplicas"}, lasted: s}, span: s, situation: promise.SilentOwner})
+			}
+		},
+	},
+	{
+		name: "B3: below MinReplicas, nobody takes over, so the next crash loses buckets", issue: 41,
+		schedule: Story(Setup{Replicas: 3, MinReplicas: 3, Idle: true},
+			Event{Kind: "kill and restart", Nodes: []int{1}, For: 61_000 * ms},
+			Event{At: 60_000 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 1000 * ms}),
+		changeOutages: func(h *history) {
+			for _, s := range h.shortages {
+				h.delayTakeovers(s)
+			}
+		},
+	},
+	{
+		name: "B5: workers that vanish delay a takeover", issue: 41,
+		schedule: Story(Setup{Replicas: 3},
+			Event{Kind: "workers", Nodes: []int{4, 5, 6, 7, 8, 9, 10, 11, 12, 13}, For: 1000 * ms},
+			Event{At: 2000 * ms, Kind: "kill", Nodes: []int{2}}),
+		changeOutages: func(h *history) {
+			for _, f := range h.faults {
+				if f.is(workers) {
+					h.delayTakeovers(span{f.lasted.to, f.lasted.to + h.setup.stretch(promise.TakeoverTime) + probeTime*time.Duration(len(f.Nodes))})
+				}
+			}
+		},
+	},
+	{
+		name: "B6: a claim doesn't ask workers for their running requests", issue: 41,
+		schedule: Story(Setup{Replicas: 3, Workers: 2}, Event{At: 5000 * ms, Kind: "kill", Nodes: []int{1}}),
+		causes: func(_ *history, v *Violation) bool {
+			if v.running == nil {
+				return false
+			}
+			isKnown := func(c *call) bool {
+				return c.asker.role != worker || !slices.ContainsFunc(v.trial.touching(c, span{c.from, v.call.to}), (*exposure).degrades)
+			}
+			limit, _ := v.trial.rule.Concurrent()
+			return int64(len(filter(v.running, isKnown))) < limit
+		},
+	},
+	{
+		name: "B7: a replica that crashes in a loop keeps its partitions from a takeover", issue: 41,
+		schedule: Story(Setup{Replicas: 4}, Event{Kind: "crash loop", Nodes: []int{1}, For: 10_000 * ms}),
+		changeOutages: func(h *history) {
+			for _, o := range h.outages {
+				if o.is(crashLoop) && !o.crashes() {
+					h.delayTakeovers(o.span)
+				}
+			}
+		},
+	},
+	{
+		name: "in regions, Acquire must first open a connection to a new owner, and that outlasts the timeout", issue: 41,
+		schedule: Story(Setup{Replicas: 5, Workers: 2, Distance: 50 * ms}, Event{Kind: "join", Nodes: []int{8}}, Event{At: 100 * ms, Kind: "leave", Nodes: []int{1}}),
+		causes: func(h *history, v *Violation) bool {
+			if v.call == nil || !v.call.Degraded || !v.trial.isSlot() || h.setup.Distance == 0 {
+				return false
+			}
+			isMoving := func(o *outage) bool { return o.overlaps(v.call.span) }
+			return (v.Promise == Degraded || v.Promise == Takeover) && slices.ContainsFunc(h.outages, isMoving)
+		},
+	},
+	{
+		name: "C1: Close doesn't return while requests under a concurrency limit go on", issue: 39,
+		schedule: Story(Setup{Replicas: 2, Undrained: true}, Event{Kind: "kill", Nodes: []int{1}}, Event{At: 300 * ms, Kind: "restart", Nodes: []int{2}}),
+		causes: func(h *history, v *Violation) bool {
+			return v.Promise == Slow && v.process != nil && h.setup.Undrained
+		},
+	},
+	{
+		name: "C2: a replica that is closed just after Start accepts partitions, and exits with them", issue: 39,
+		schedule: Story(Setup{Replicas: 3}, Event{At: 35 * ms, Kind: "short visit", Nodes: []int{4}, For: 10 * ms}),
+		changeOutages: func(h *history) {
+			for _, o := range h.outages {
+				if o.leaver != nil && o.leaver.closing-o.leaver.life.from < readyTime/4 {
+					o.situation, o.to = promise.Crash, o.to+h.setup.stretch(promise.TakeoverTime)
+				}
+			}
+		},
+	},
+	{
+		name: "D1: calls of a storage that hangs pile up", issue: 42,
+		schedule: Story(Setup{Replicas: 2, Disks: "shared", Light: true}, Event{Kind: "hanging storage", For: 60_000 * ms}),
+		causes:   func(_ *history, v *Violation) bool { return v.Promise == Growing && v.event == hangingDisks },
+	},
+}
+
+// isUntouchedPair is isUntouched for both keys of a TakeAll.
+func (t *trial) isUntouchedPair(c *call) bool {
+	return t.isUntouched(c, c.span) && t.newTrial(c.other.key).isUntouched(c.other, c.span)
+}
+
+// add adds an outage.
+func (h *history) add(o *outage) {
+	for _, other := range h.overlapping(o) {
+		other.isAlone = false
+	}
+	h.outages = append(h.outages, o)
+}
+
+// delayTakeovers lets the takeovers that are due in some time last until its end.
+func (h *history) delayTakeovers(s span) {
+	for _, o := range h.outages {
+		if o.crashes() && o.overlaps(s) {
+			o.to, o.isAlone = max(o.to, s.to), false
+		}
+	}
+	for _, o := range h.outages {
+		hasGivenUp := o.leaver != nil && o.lasted.length() >= promise.CloseTime-time.Second
+		if hasGivenUp && slices.ContainsFunc(h.overlapping(o), (*outage).crashes) && o.overlaps(s) {
+			o.situation = promise.Crash // with the last copies of the crashed owner
+		}
+	}
+}

@@ -1,0 +1,125 @@
+package sim
+
+import (
+	"reflect"
+	"regexp"
+	"runtime/pprof"
+	"strconv"
+	"strings"
+	"testing/synctest"
+	"time"
+)
+
+// This file checks promise.Bounded for the calm cluster at the end of a round. Simulations run side by side, so the
+// runtime's totals say nothing about one replica.
+
+// A calm replica needs so much for itself, and so much more for each other replica.
+const (
+	ownGoroutines, peerGoroutines = 25, 40
+	ownBytes, peerBytes           = 2 << 20, 64 << 10 // besides the buckets
+)
+
+func (r *round) checkResources() {
+	synctest.Wait()
+	living, goroutines := r.living(), countGoroutines()
+	// The connections and the remembered answers of a member that has vanished last for a minute or two.
+	peers := len(r.where(func(p *process) bool { return p.life.to >= r.now()-2*time.Minute })) - 1
+	for _, p := range living {
+		if n, bound := goroutines[label(p)], ownGoroutines+peerGoroutines*peers; n > bound {
+			r.violate(Growing, "%s has %d goroutines instead of at most %d", p.Name(), n, bound)
+		}
+		m := p.Metrics()
+		buckets := min(m.Buckets.Bytes, m.Buckets.MaxBytes) + min(m.Shares.Bytes, m.Shares.MaxBytes)
+		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), buckets+ownBytes+peerBytes*peers; n > bound {
+			r.violate(Growing, "%s keeps %d bytes instead of at most %d", p.Name(), n, bound)
+		}
+	}
+}
+
+// processLabel is the pprof label that all goroutines of a process inherit.
+const processLabel = "process"
+
+func label(p *process) string {
+	value, _ := pprof.Label(p.labels, processLabel)
+	return value
+}
+
+// labelledStacks matches a group of equal goroutines in a profile.
+var labelledStacks = regexp.MustCompile(`(?m)^(\d+) @.*\n# labels: \{"` + processLabel + `":"(\w+)"`)
+
+// countGoroutines returns the number of goroutines for each label.
+func countGoroutines() map[string]int {
+	var profile strings.Builder
+	_ = pprof.Lookup("goroutine").WriteTo(&profile, 1) // a Builder never fails
+	counts := map[string]int{}
+	for _, match := range labelledStacks.FindAllStringSubmatch(profile.String(), -1) {
+		n, _ := strconv.Atoi(match[1])
+		counts[match[2]] += n
+	}
+	return counts
+}
+
+// sizer adds up the memory that a node keeps alive. It has the addresses that it has counted.
+type sizer map[uintptr]bool
+
+// reachable returns the bytes to which v points. It stops at the types of other modules, which simulations share, and
+// at those of the simulator. All goroutines of the node must be waiting.
+func (s sizer) reachable(v reflect.Value) (bytes int) {
+	switch v.Kind() {
+	case reflect.String:
+		return v.Len()
+	case reflect.Interface:
+		return s.reachable(v.Elem())
+	case reflect.Pointer:
+		if s.isNew(v) {
+			return int(v.Type().Elem().Size()) + s.reachable(v.Elem())
+		}
+	case reflect.Slice:
+		if s.isNew(v) {
+			return v.Cap()*int(v.Type().Elem().Size()) + s.elements(v)
+		}
+	case reflect.Array:
+		return s.elements(v)
+	case reflect.Map:
+		for entry := v.MapRange(); entry.Next(); {
+			bytes += int(v.Type().Key().Size()+v.Type().Elem().Size()) + s.reachable(entry.Key()) + s.reachable(entry.Value())
+		}
+	case reflect.Struct:
+		return s.fields(v)
+	}
+	return bytes
+}
+
+func (s sizer) isNew(v reflect.Value) bool {
+	if v.IsNil() || s[v.Pointer()] {
+		return false
+	}
+	s[v.Pointer()] = true
+	return true
+}
+
+func (s sizer) elements(v reflect.Value) (bytes int) {
+	if v.Type().Elem().Kind() <= reflect.Complex128 { // numbers
+		return 0
+	}
+	for i := range v.Len() {
+		bytes += s.reachable(v.Index(i))
+	}
+	return bytes
+}
+
+func (s sizer) fields(v reflect.Value) (bytes int) {
+	t := v.Type()
+	if t.PkgPath() == "sync/atomic" && strings.HasPrefix(t.Name(), "Pointer[") {
+		// Its first field is an empty array that names the type, and its last one an unsafe.Pointer.
+		return s.reachable(reflect.NewAt(t.Field(0).Type.Elem().Elem(), v.Field(t.NumField()-1).UnsafePointer()))
+	}
+	path, isOurs := strings.CutPrefix(t.PkgPath(), "github.com/shoal-dev/shoal/")
+	if t.PkgPath() != "" && (!isOurs || strings.HasPrefix(path, "test/")) {
+		return 0
+	}
+	for i := range v.NumField() {
+		bytes += s.reachable(v.Field(i))
+	}
+	return bytes
+}

@@ -1,0 +1,166 @@
+package sim
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// The yardstick is a single replica with the same rule. The checker doesn't know exactly when each charge has
+// reached the owner, so it computes the least and the most that such a replica could have used.
+//
+// One formula serves all algorithms, and shares no code with them. A bucket was full at some time s. Since then it
+// has used the charges minus the tokens that have come back, and no other s gives a larger difference (Le Boudec
+// and Thiran, Network Calculus, 2001, section 1.2).
+
+// tokensAt are tokens that were charged at a time.
+type tokensAt struct {
+	tokens int64
+	at     time.Duration
+}
+
+// used returns the tokens that a limit has used at the time now. back returns the tokens that come back in a span.
+func used(l bucket.Limit, charges []tokensAt, now time.Duration, back func(bucket.Limit, span) float64) int64 {
+	slices.SortFunc(charges, func(a, b tokensAt) int { return cmp.Compare(b.at, a.at) })
+	var sum int64
+	var largest float64
+	for _, c := range charges {
+		sum += c.tokens
+		largest = max(largest, float64(sum)-back(l, span{min(c.at, now), now}))
+	}
+	if isQuota(l) {
+		return max(0, sum) // with the refunds
+	}
+	return int64(math.Ceil(largest))
+}
+
+// isQuota reports whether no token comes back during a simulation.
+func isQuota(l bucket.Limit) bool { return l.Per >= bucket.Month }
+
+// rounding is larger than the errors of floats, and smaller than any fraction of a token that matters.
+const rounding = 1e-6
+
+// backAtMost returns the most tokens that can come back in a span.
+func (t *trial) backAtMost(l bucket.Limit, s span) float64 {
+	periods := float64(s.length()) / float64(l.Per)
+	switch {
+	case l.Calendar:
+		periods = oneIf(s.overlaps(span{t.midnight, t.midnight + t.transitTime(s.to)}))
+	case l.Algorithm == bucket.FixedWindow, l.Algorithm == bucket.SlidingWindow:
+		periods = math.Ceil(periods) // a window may end at once
+	case l.Algorithm == bucket.SlidingLog:
+		periods = math.Floor(periods)
+	}
+	return periods*float64(l.Count) + rounding
+}
+
+// backAtLeast returns the tokens that must have come back in a span.
+func (t *trial) backAtLeast(l bucket.Limit, s span) float64 {
+	periods := float64(s.length()) / float64(l.Per)
+	switch {
+	case l.Calendar:
+		periods = oneIf(s.from < t.midnight && t.midnight <= s.to)
+	case l.Algorithm == bucket.FixedWindow, l.Algorithm == bucket.SlidingLog:
+		periods = math.Floor(periods)
+	case l.Algorithm == bucket.SlidingWindow:
+		periods = max(0, math.Floor(periods)-1) // the window before still counts
+	}
+	return max(0, periods*float64(l.Count)-rounding)
+}
+
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
+}
+
+// transitTime returns how much later tokens may come back because their bucket has moved by now. Only durations
+// travel, so the time on the way makes a bucket stricter.
+func (t *trial) transitTime(now time.Duration) (transit time.Duration) {
+	for _, x := range t.exposures {
+		if x.from <= now && now <= x.to+t.setup.pace(4*time.Second) {
+			transit += t.setup.timeout() + 2*x.By
+		}
+	}
+	return transit
+}
+
+// least returns the tokens that a limit must have used when the owner decides a call.
+func (t *trial) least(l bucket.Limit, c *call) (least int64) {
+	for _, s := range t.sidesFor(c) {
+		// After a split, the larger count stays. A side without the earlier count has started from zero.
+		var since time.Duration
+		if s.split != nil && !slices.ContainsFunc(s.split.holders, func(name string) bool { return s.split.hits(name) == s.isInside }) {
+			since = s.split.to
+		}
+		least = max(least, t.leastOf(l, c, func(ch *charge) bool {
+			isOnSide := ch.side == s || ch.side == side{} && ch.from >= since
+			return isOnSide && t.mustKnow(c, ch)
+		}))
+	}
+	return least
+}
+
+// mustKnow reports whether a charge has reached the owner that decides a call, apart from splits.
+func (t *trial) mustKnow(c *call, ch *charge) bool {
+	isUnread := func(l loss) bool { return ch.from <= l.gone && l.overlaps(c.span) } // from the snapshots
+	return ch.certain.covers(c.decided) && !slices.ContainsFunc(t.losses, isUnread)
+}
+
+// sidesFor returns the sides of splits whose counts the owner of a call must have. Without any, the checker
+// doesn't know what that owner has counted.
+func (t *trial) sidesFor(c *call) (sides []side) {
+	if own := t.sideOf(c); own != (side{}) {
+		sides = append(sides, own)
+	}
+	if t.mayStartFromZero(c) {
+		return filter(sides, func(s side) bool { return !t.flooded.Load() })
+	}
+	sides = append(sides, side{})
+	for _, x := range t.exposures {
+		if x.splits() && x.isAlone && x.to < c.from {
+			sides = append(sides, side{x, true}, side{x, false})
+		}
+	}
+	return sides
+}
+
+// leastOf returns the tokens that some of the charges before a call must have used, less all possible refunds.
+func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int64 {
+	var charges []tokensAt
+	for _, ch := range t.charges {
+		isRefund := ch.tokens < 0
+		if isRefund && ch.possible.overlaps(c.span) || !isRefund && ch.index < c.index && counts(ch) {
+			charges = append(charges, tokensAt{ch.tokens, ch.made.from})
+		}
+	}
+	least := used(l, charges, c.decided.to, t.backAtMost)
+	if l.Algorithm == bucket.SlidingLog {
+		return min(least, l.Capacity()) // a log has no debt
+	}
+	return least
+}
+
+// most returns the tokens that the charges of a time may have used at the time now, without the call c.
+func (t *trial) most(l bucket.Limit, c *call, during span, now time.Duration) int64 {
+	var charges []tokensAt
+	for _, ch := range t.charges {
+		switch {
+		case ch.call == c:
+			charges = append(charges, tokensAt{max(0, ch.most-ch.tokens), ch.made.to})
+		case ch.tokens < 0 && ch.certain.covers(during) && ch.side == side{}:
+			charges = append(charges, tokensAt{ch.tokens, ch.made.to})
+		case ch.tokens > 0 && ch.possible.overlaps(during):
+			charges = append(charges, tokensAt{ch.most, ch.made.to})
+			if c.Degraded && ch.Degraded && ch.to >= during.from {
+				// The standby may have admitted the request, and got a slow owner's charge for it too.
+				charges = append(charges, tokensAt{ch.tokens, ch.made.to})
+			}
+		}
+	}
+	return used(l, charges, now-t.transitTime(c.to), t.backAtLeast)
+}
