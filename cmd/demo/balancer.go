@@ -26,8 +26,8 @@ type balancer struct {
 	replicas *roundRobin
 }
 
-// newBalancer serves at l. ready decides the answer of /readyz. secret and page may be nil: with
-// a secret the replicas know this balancer, and page is served below dashboardPath.
+// newBalancer serves at l. ready decides the answer of /readyz. The replicas know this
+// balancer by the secret. page is served below dashboardPath.
 func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, ready func() bool, page http.Handler, log *slog.Logger) *balancer {
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -35,9 +35,7 @@ func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, r
 			r.Out.URL.Host = "replica"             // roundRobin sets the address
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // also if the query is invalid: the replica answers
 			r.SetXForwarded()                      // ReverseProxy has removed the client's own fields
-			if secret != nil {
-				secret.sign(r.Out.Header)
-			}
+			secret.sign(r.Out.Header)
 		},
 		Transport:    replicas,
 		ErrorHandler: proxyError(log),
@@ -50,9 +48,9 @@ func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, r
 			servedBy(balancerName, health).ServeHTTP(w, r)
 		case path == "/readyz":
 			servedBy(balancerName, readiness).ServeHTTP(w, r)
-		case page != nil && strings.HasPrefix(path+"/", dashboardPath):
+		case strings.HasPrefix(path+"/", dashboardPath):
 			servedBy(balancerName, page).ServeHTTP(w, r)
-		case page != nil && path == "/" && strings.Contains(r.Header.Get("Accept"), "text/html"): // a browser
+		case path == "/" && strings.Contains(r.Header.Get("Accept"), "text/html"): // a browser
 			http.Redirect(w, r, dashboardPath, http.StatusFound)
 		default:
 			if r.Body != http.NoBody {

@@ -1,13 +1,9 @@
 package main
 
-import (
-	"net"
-	"testing"
-)
+import "testing"
 
-// These tests need several loopback addresses.
-
-// Each client has its own limit, and can't use the address of another client.
+// Each client has its own limit, and can't use the address of another client. The test needs several
+// loopback addresses.
 func TestForgedAddresses(t *testing.T) {
 	t.Parallel()
 	d := newDemo(t)
@@ -38,17 +34,4 @@ func TestForgedAddresses(t *testing.T) {
 	wantStatus(t, carol.get(replica, "X-Forwarded-For: 127.0.0.5"), 200)
 	dave := newClient(t, "127.0.0.5")
 	wantStatus(t, dave.get(d.balancer.url()+path), 200)
-}
-
-// In Compose and Kubernetes all replicas have one name.
-func TestBalancerWithOneName(t *testing.T) {
-	t.Parallel()
-	one := newFakeReplica(t, "127.0.0.1:0")
-	_, port, _ := net.SplitHostPort(one.address())
-	two := newFakeReplica(t, net.JoinHostPort("127.0.0.2", port))
-	names := &nameServer{addresses: map[string][]string{"replica": {"127.0.0.1", "127.0.0.2"}}}
-	b := newTestBalance(t, names, "replica:"+port)
-	waitForReplicas(t, newClient(t, ""), b, one, two)
-	names.set(map[string][]string{"replica": {"127.0.0.2"}})
-	waitForReplicas(t, newClient(t, ""), b, two)
 }

@@ -8,7 +8,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // newTestBalancer returns a balancer for some servers with the names 0, 1, 2 and so on.
@@ -25,7 +28,7 @@ func newTestBalancer(t *testing.T, servers int, h http.Handler) (*balancer, []*h
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := newBalancer(l, newRoundRobin(addresses), newBalancerSecret(), func() bool { return false }, nil, slog.New(slog.DiscardHandler))
+	b := newBalancer(l, newRoundRobin(addresses), newBalancerSecret(), func() bool { return false }, http.NotFoundHandler(), slog.New(slog.DiscardHandler))
 	t.Cleanup(func() { _ = b.server.http.Close(); b.replicas.close() })
 	return b, replicas
 }
@@ -69,6 +72,39 @@ func TestBalancerWithEndedReplica(t *testing.T) {
 	}
 	wantStatus(t, c.get(b.url()+"/healthz"), 200)
 	wantStatus(t, c.get(b.url()+"/readyz"), 503) // see newTestBalancer
+}
+
+func TestBalancerWithoutReplicas(t *testing.T) {
+	t.Parallel()
+	b, _ := newTestBalancer(t, 0, nil)
+	a := newClient(t, "").get(b.url() + "/")
+	wantStatus(t, a, 503)
+	if !strings.Contains(a.body, `"detail":"no replica is ready"`) || a.header.Get("Retry-After") != "1" {
+		t.Errorf("%v %s", a.header, a.body)
+	}
+}
+
+// If a connection breaks, a GET is sent once more, and a POST is not.
+func TestBalancerRepeatsOnlyGet(t *testing.T) {
+	t.Parallel()
+	var attempts atomic.Int64
+	b, _ := newTestBalancer(t, 3, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		attempts.Add(1)
+		panic(http.ErrAbortHandler)
+	}))
+	for method, want := range map[string]int64{"GET": 2, "POST": 1} {
+		wantStatus(t, newClient(t, "").do(method, b.url()+"/", ""), 502)
+		if got := attempts.Swap(0); got != want {
+			t.Errorf("a %s was sent %d times, want %d", method, got, want)
+		}
+	}
+}
+
+func TestBalancerWithSlowReplica(t *testing.T) {
+	t.Parallel()
+	b, _ := newTestBalancer(t, 1, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	b.replicas.transport.ResponseHeaderTimeout = 10 * time.Millisecond
+	wantStatus(t, newClient(t, "").get(b.url()+"/"), 504)
 }
 
 // The replica gets the client's address from the balancer, and the query without changes.

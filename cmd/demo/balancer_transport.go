@@ -22,15 +22,13 @@ var errNoReplica = errors.New("no replica is ready")
 // roundRobin is an http.RoundTripper that sends each request to the next replica. If that
 // replica can't be reached, another replica gets the request.
 type roundRobin struct {
-	addresses   atomic.Pointer[[]string]
-	unreachable func(address string) // called after a failed request
-	next        atomic.Uint64
-	transport   *http.Transport
+	addresses atomic.Pointer[[]string]
+	next      atomic.Uint64
+	transport *http.Transport
 }
 
 func newRoundRobin(addresses []string) *roundRobin {
 	r := &roundRobin{
-		unreachable: func(string) {},
 		transport: &http.Transport{
 			DialContext:           (&net.Dialer{Timeout: dialTimeout}).DialContext,
 			MaxIdleConnsPerHost:   maxIdlePerReplica,
@@ -75,7 +73,6 @@ func (r *roundRobin) RoundTrip(request *http.Request) (response *http.Response, 
 			}
 			repeated = true
 		}
-		r.unreachable(url.Host)
 	}
 	return response, err
 }

@@ -24,7 +24,6 @@ func TestDemo(t *testing.T) {
 		{"status", testStatus},
 		{"index", testIndex},
 		{"invalid requests", testInvalidRequests},
-		{"balance command", testBalanceCommand},
 		{"changing replicas", testChangingReplicas}, // the last test, because one replica is left
 	} {
 		t.Run(tt.name, func(t *testing.T) { tt.test(t, d) })

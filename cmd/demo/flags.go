@@ -25,7 +25,6 @@ const (
 
 const demoUsage = `Usage: demo [flags]            several replicas and a load balancer, in one process
        demo replica [flags]    one replica (demo replica -h lists its flags)
-       demo balance [flags]    a load balancer in front of replicas (demo balance -h lists its flags)
        demo load [flags]       sends load to a server (demo load -h lists its flags)
 
 Flags:
@@ -81,7 +80,7 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	fs.DurationVar(&c.cluster.RequestTimeout, "request-timeout", env.RequestTimeout, "longest time to wait for the decision of other replicas (default 50ms)")
 	data := fs.String("data", "", "`directory` that persists quotas across a restart of all replicas; several replicas may share a directory (default none)")
 	trusted := fs.String("trusted-proxies", "", "`cidr,...` of the proxies whose X-Forwarded-For counts (default none)")
-	lingerFlag(fs, &c.linger)
+	fs.DurationVar(&c.linger, "linger", 500*time.Millisecond, "how long to serve after SIGTERM, no longer ready, so that a load balancer notices; at most "+maxLinger.String())
 	mysql := mysqlFlag(fs)
 	verbose := verboseFlag(fs)
 	if err := parse(fs, args, stdout, replicaUsage); err != nil {
@@ -110,8 +109,8 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	if _, err := checkAddress(c.http); err != nil {
 		return c, usagef("-http: %w", err)
 	}
-	if err := checkLinger(c.linger); err != nil {
-		return c, err
+	if c.linger < 0 || c.linger > maxLinger {
+		return c, usagef("-linger %v is not between 0s and %v", c.linger, maxLinger)
 	}
 	if c.mysql, err = chooseMySQL(*mysql, c.log); err != nil {
 		return c, err
@@ -121,17 +120,6 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 
 func verboseFlag(fs *flag.FlagSet) *bool {
 	return fs.Bool("v", false, "write a log to standard error")
-}
-
-func lingerFlag(fs *flag.FlagSet, d *time.Duration) {
-	fs.DurationVar(d, "linger", 500*time.Millisecond, "how long to serve after SIGTERM, no longer ready, so that a load balancer notices; at most "+maxLinger.String())
-}
-
-func checkLinger(d time.Duration) error {
-	if d < 0 || d > maxLinger {
-		return usagef("-linger %v is not between 0s and %v", d, maxLinger)
-	}
-	return nil
 }
 
 // parse parses a command line. Help goes to stdout, and errors are only returned.
@@ -147,7 +135,7 @@ func parse(fs *flag.FlagSet, args []string, stdout io.Writer, usage string) erro
 	case err != nil:
 		return usageError{explain(fs, err)}
 	case fs.NArg() > 0:
-		return usagef("unexpected argument %q; the commands are replica, balance and load, and come before all flags", fs.Arg(0))
+		return usagef("unexpected argument %q; the commands are replica and load, and come before all flags", fs.Arg(0))
 	}
 	return nil
 }

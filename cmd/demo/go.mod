@@ -7,7 +7,6 @@ require (
 	github.com/prometheus/client_golang v1.24.1
 	github.com/shoal-dev/shoal v0.0.0
 	github.com/shoal-dev/shoal/contrib/prom v0.0.0
-	go.yaml.in/yaml/v4 v4.0.0
 )
 
 require (

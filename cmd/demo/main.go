@@ -3,7 +3,6 @@
 //
 //	go run ./cmd/demo            three replicas and a load balancer in one process
 //	go run ./cmd/demo replica    one replica; several of these processes form a cluster
-//	go run ./cmd/demo balance    a load balancer that finds the replicas by DNS
 //	go run ./cmd/demo load       sends load, and checks that the server keeps the limit
 //	go run ./cmd/demo -h         lists all flags
 //
@@ -97,33 +96,21 @@ func runCommand(ctx context.Context, args []string, stdout, stderr io.Writer) er
 }
 
 func start(ctx context.Context, args []string, stdout, stderr io.Writer) (service, error) {
-	command := ""
-	if len(args) > 0 {
-		command = args[0]
-	}
-	switch command {
-	case "replica":
+	if len(args) > 0 && args[0] == "replica" {
 		c, err := parseReplica(args[1:], stdout, stderr)
 		if err != nil {
 			return nil, err
 		}
 		return startReplica(ctx, c)
-	case "balance":
-		c, err := parseBalance(args[1:], stdout, stderr)
-		if err != nil {
-			return nil, err
-		}
-		return startStandaloneBalancer(c)
-	default:
-		c, err := parseDemo(args, stdout, stderr)
-		if err != nil {
-			return nil, err
-		}
-		return startDemo(ctx, c)
 	}
+	c, err := parseDemo(args, stdout, stderr)
+	if err != nil {
+		return nil, err
+	}
+	return startDemo(ctx, c)
 }
 
-// service is a started demo, replica or load balancer.
+// service is a started demo or replica.
 type service interface {
 	printStarted(w io.Writer)
 	waitReady(ctx context.Context) error

@@ -148,6 +148,7 @@ func TestErrors(t *testing.T) {
 	}
 	defer taken.Close()
 	used := taken.Addr().String()
+	_, usedPort, _ := net.SplitHostPort(used)
 	gone, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -165,13 +166,13 @@ func TestErrors(t *testing.T) {
 		{"-listen nonsense", 2, `-listen: "nonsense" is not host:port`},
 		{"-listen :http", 2, `-listen: ":http" has the port "http"`},
 		{"-listen 127.0.0.1:65535", 2, "not enough ports"},
-		{"-listen " + used, 1, "-listen: the load balancer needs port " + port(t, used) + ", which is in use; choose another -listen, or port 0"},
+		{"-listen " + used, 1, "-listen: the load balancer needs port " + usedPort + ", which is in use; choose another -listen, or port 0"},
 		{"-bogus", 2, "-bogus"},
 		{"serve", 2, `unexpected argument "serve"`},
 		{"-v replica", 2, `unexpected argument "replica"`},
 		{"replica more", 2, `unexpected argument "more"`},
 		{"replica -http nonsense", 2, `-http: "nonsense" is not host:port`},
-		{"replica -http " + used, 1, "-http: the replica needs port " + port(t, used) + ", which is in use; choose another -http"},
+		{"replica -http " + used, 1, "-http: the replica needs port " + usedPort + ", which is in use; choose another -http"},
 		{"replica -http 127.0.0.1:0 -bind " + used, 1, "address already in use"},
 		{"replica -http 127.0.0.1:0 -bind " + used, 1, "address already in use"},
 		{"replica -bind nonsense", 2, `-bind: "nonsense" is not host:port`},
@@ -186,18 +187,6 @@ func TestErrors(t *testing.T) {
 		{"replica -linger 1h", 2, "-linger 1h0m0s is not between 0s and"},
 		{"replica -mysql nonsense", 2, `-mysql: want user:password@tcp(host:port)/database`},
 		{"-mysql root@tcp(127.0.0.1:3306)/", 2, `the name of the database is missing`},
-		{"balance -replicas", 2, "flag needs an argument"},
-		{"balance -replicas ,", 2, "-replicas is empty"},
-		{"balance -replicas replica", 2, `-replicas: "replica" is not host:port`},
-		{"balance -replicas replica:http", 2, `-replicas: "replica:http" has the port "http"`},
-		{"balance -replicas a:8080,:8080", 2, `-replicas: ":8080" has no host or no port`},
-		{"balance -replicas a:0", 2, `-replicas: "a:0" has no host or no port`},
-		{"balance -listen nonsense", 2, `-listen: "nonsense" is not host:port`},
-		{"balance -linger 31s", 2, "-linger 31s is not between 0s and 30s"},
-		{"balance -linger -1s", 2, "-linger -1s is not between"},
-		{"balance -bogus", 2, "-bogus"},
-		{"balance replica", 2, `unexpected argument "replica"`},
-		{"balance -listen " + used, 1, "-listen: the load balancer needs port"},
 		{"replica -trusted-proxies 10.0.0.0/33", 2, `-trusted-proxies: "10.0.0.0/33" is not a network`},
 		{"replica -trusted-proxies 10.0.0.1,everybody", 2, `-trusted-proxies: "everybody"`},
 		{"load -rate 0", 2, "-rate 0 is not between 1 and"},
@@ -259,7 +248,7 @@ func TestMySQLVariable(t *testing.T) {
 
 func TestHelp(t *testing.T) {
 	t.Parallel()
-	for args, part := range map[string]string{"-h": "-listen host:port", "replica -h": "-seeds host:port,...", "replica --help": "-insecure", "load -h": "-any-host", "balance -h": "-replicas host:port,..."} {
+	for args, part := range map[string]string{"-h": "-listen host:port", "replica -h": "-seeds host:port,...", "replica --help": "-insecure", "load -h": "-any-host"} {
 		var stdout, stderr output
 		if code := run(t.Context(), strings.Fields(args), &stdout, &stderr); code != 0 || !strings.Contains(stdout.String(), part) || stderr.String() != "" {
 			t.Errorf("demo %s: exit %d, %q%q", args, code, stdout.String(), stderr.String())
@@ -270,7 +259,7 @@ func TestHelp(t *testing.T) {
 // An interrupt during the start is no error.
 func TestInterruptedStart(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]string{{"-listen", "127.0.0.1:0"}, {"replica", "-http", "127.0.0.1:0", "-bind", "127.0.0.1:0"}, {"balance", "-listen", "127.0.0.1:0"}} {
+	for _, args := range [][]string{{"-listen", "127.0.0.1:0"}, {"replica", "-http", "127.0.0.1:0", "-bind", "127.0.0.1:0"}} {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		var stdout, stderr output

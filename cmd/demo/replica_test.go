@@ -5,10 +5,15 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net/http/httptest"
+	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/cmd/demo/atlas"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 // A replica that ends is no longer ready, but serves for the time -linger.
@@ -37,6 +42,33 @@ func TestLinger(t *testing.T) {
 	// The server may not have noticed yet that the last connection is idle.
 	if err := <-closed; err != nil && !errors.Is(err, context.Canceled) {
 		t.Error(err)
+	}
+}
+
+// A replica holds requests back until it is ready, but answers probes at once.
+func TestRequestsBeforeReady(t *testing.T) {
+	t.Parallel()
+	for minReplicas, want := range map[int]int{1: 200, 2: 503} {
+		synctest.Test(t, func(t *testing.T) {
+			t.Cleanup(simnet.Drain)
+			node, err := cluster.Start(t.Context(), cluster.Config{
+				Cluster: "demo", Bind: "0.0.0.0:7946", Seeds: []string{"10.0.0.2"}, Insecure: true, MinReplicas: minReplicas,
+				Network: simnet.New(simnet.Options{}).Host("10.0.0.1"),
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer node.Close(context.Background())
+			routes := newRoutes(node, httpmw.ClientIP(), node.Ready, atlas.Embedded, slog.New(slog.DiscardHandler))
+			get := func(path string) int {
+				w := httptest.NewRecorder()
+				routes.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+				return w.Code
+			}
+			if got := []int{get("/healthz"), get("/readyz"), get("/test"), get("/readyz")}; !slices.Equal(got, []int{200, 503, want, want}) {
+				t.Errorf("MinReplicas %d: the statuses are %v", minReplicas, got)
+			}
+		})
 	}
 }
 

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
+	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/tutorials"
@@ -29,11 +32,31 @@ func newRoutes(node *cluster.Node, client httpmw.KeyFunc, ready func() bool, con
 	for _, prefix := range []string{"/tutorial/", "/tour/", "/snippet/", "/continents", "/continents/"} {
 		mux.Handle(prefix, services)
 	}
-	mux.Handle("GET /cluster", members(node))
-	mux.Handle("GET /metrics", metrics(node))
-	mux.Handle("GET /healthz", healthz())
-	mux.Handle("GET /readyz", readyz(ready))
-	return servedBy(node.Name(), mux)
+
+	all := http.NewServeMux()
+	all.Handle("/", whenReady(node, mux))
+	all.Handle("GET /cluster", members(node))
+	all.Handle("GET /metrics", metrics(node))
+	all.Handle("GET /healthz", healthz())
+	all.Handle("GET /readyz", readyz(ready))
+	return servedBy(node.Name(), all)
+}
+
+// maxReadyWait is longer than the start of a replica, even of the first one.
+const maxReadyWait = 5 * time.Second
+
+// whenReady holds requests back until the node is ready. A load balancer may send some before its first
+// probe, and the failure policy would decide them.
+func whenReady(node *cluster.Node, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), maxReadyWait)
+		defer cancel()
+		if errors.Is(node.WaitReady(ctx), context.DeadlineExceeded) {
+			writeProblem(w, http.StatusServiceUnavailable, "the replica is not ready")
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 const servedByHeader = "X-Served-By"

@@ -139,7 +139,7 @@ func TestDocsHaveValidLinks(t *testing.T) {
 
 // The files and directories in shell commands exist, and the program after "go run" has the flags.
 func TestDocsHaveValidCommands(t *testing.T) {
-	isPath := regexp.MustCompile(`^(\.|test/|cmd/)`)
+	isPath := regexp.MustCompile(`^(\.|test/|cmd/|deploy/)`)
 	check := func(page, line string) {
 		words := strings.Fields(line)
 		dir, program := ".", ""

@@ -63,6 +63,8 @@ var exchanges = []exchange{
 	{0, 1, "GET /tour/several", "", 429, "", "Retry-After: 60"},
 	{0, 1, "GET /tour/three", "", 200, "fine", ""},
 	{0, 1, "GET /tour/three", "", 429, "", "Retry-After: 60"},
+	{0, 1, "GET /tour/notation/0", "", 200, "fine", "RateLimit-Policy: \"10 per 1 second\";q=10;w=1"},
+	{0, 1, "GET /tour/notation/3", "", 200, "fine", "RateLimit-Policy: \"50 per 1 day\";q=50;w=86400, \"250 per 7 day\";q=250;w=604800"},
 	{0, 5, "GET /tour/notation/2", "", 200, "fine", "RateLimit-Policy: \"5 per 1 second\";q=5;w=1, \"60 per 1 minute\";q=60;w=60, \"2500 per 1 hour\";q=2500;w=3600"},
 	{0, 1, "GET /tour/notation/2", "", 429, "", ""},
 

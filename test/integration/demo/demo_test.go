@@ -162,7 +162,6 @@ func testExitCodes(t *testing.T, path, front string) {
 
 		"-listen " + inUse:                         1,
 		"replica -bind 127.0.0.1:0 -http " + inUse: 1,
-		"balance -listen " + inUse:                 1,
 		"load -target http://127.0.0.1:1":          1,
 
 		"-replicas 0":                           2,
@@ -172,7 +171,6 @@ func testExitCodes(t *testing.T, path, front string) {
 		"nonsense":                              2,
 		"replica -trusted-proxies 10.0.0.0/33":  2,
 		"replica -bind 0.0.0.0:0":               2,
-		"balance -replicas nonsense":            2,
 		"load -target http://elsewhere.example": 2,
 		"load -rate 0":                          2,
 	} {

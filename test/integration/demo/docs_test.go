@@ -43,12 +43,12 @@ func TestCommandsOfTheDemoPage(t *testing.T) {
 	})
 	t.Run("by hand", func(t *testing.T) {
 		s := newDemoSession(t)
-		lines := s.block("demo balance")
-		for _, line := range lines[:3] {
+		lines := s.block("replica -http")
+		for _, line := range lines[:2] {
 			s.start(line)
 		}
-		s.awaitReady("8081", "8082", "8080")
-		s.want(lines[3], "200")
+		s.awaitReady("8081", "8082")
+		s.want(lines[2], "200", "429")
 	})
 	t.Run("a quota survives a restart", func(t *testing.T) {
 		s := newDemoSession(t)
@@ -78,7 +78,7 @@ func newSession(t *testing.T, page string, oldAndNew ...string) *session {
 		t.Fatal(err)
 	}
 	s := &session{t, string(text), strings.NewReplacer(oldAndNew...), map[string]string{}}
-	ports := []string{"7946", "7947", "7956", "8000", "8001", "8080", "8081", "8082"}
+	ports := []string{"7946", "7947", "7956", "8000", "8001", "8081", "8082"}
 	for len(s.addresses) < len(ports) {
 		tcp, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

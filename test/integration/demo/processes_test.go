@@ -4,10 +4,8 @@ package demo
 
 import (
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -28,26 +26,13 @@ func startReplica(t *testing.T, path, name, seeds string) replica {
 	return r
 }
 
-// Three replicas and a load balancer each have a process. One replica is killed while it holds slots.
+// Three replicas each have a process. One replica is killed while it holds slots.
 func TestSeparateProcesses(t *testing.T) {
 	path := program.BuildDemo(t)
 	a := startReplica(t, path, "a", "")
 	b := startReplica(t, path, "b", a.gossip)
 	c := startReplica(t, path, "c", a.gossip)
 	awaitMembers(t, 3, a.url, b.url, c.url)
-	addresses := strings.ReplaceAll(a.url+","+b.url+","+c.url, "http://", "")
-	balancer := program.Start(t, exec.Command(path, "balance", "-listen", "127.0.0.1:0", "-replicas", addresses))
-	front := balancer.Printed(`balancer: (http://[^\s,]+)[\s,]`)
-	program.Await(t, func() error {
-		served := map[string]int{}
-		for range 9 {
-			served[get(front+"/test").header.Get("X-Served-By")]++
-		}
-		if !maps.Equal(served, map[string]int{"a": 3, "b": 3, "c": 3}) {
-			return fmt.Errorf("the balancer doesn't use the replicas in turn: %v", served)
-		}
-		return nil
-	})
 
 	get(a.url+"/resource/test").want(t, 200)
 	for _, r := range []replica{b, c, a} {
@@ -69,7 +54,7 @@ func TestSeparateProcesses(t *testing.T) {
 
 	_ = b.Stop(os.Kill)
 	for key := range 100 {
-		for _, url := range []string{a.url, c.url, front} {
+		for _, url := range []string{a.url, c.url} {
 			get(fmt.Sprint(url, "/try?limit=1000/hour&key=", key)).want(t, 200)
 		}
 	}
@@ -78,7 +63,7 @@ func TestSeparateProcesses(t *testing.T) {
 
 	b = startReplica(t, path, "b", a.gossip)
 	awaitMembers(t, 3, a.url, b.url, c.url)
-	for _, p := range []*program.Process{balancer, a.Process, b.Process, c.Process} {
+	for _, p := range []*program.Process{a.Process, b.Process, c.Process} {
 		if err := p.Stop(syscall.SIGTERM); err != nil {
 			t.Errorf("after SIGTERM: %v", err)
 		}

@@ -1,8 +1,7 @@
-// Package deploy checks the files in cmd/demo/deploy with the parsers of `docker compose` and
+// Package deploy checks the files in deploy with the parsers of `docker compose` and
 // `kubectl apply`. An unknown field is an error. The tests need no Docker and no Kubernetes.
 //
-// cmd/demo/deploy_test.go compares the same files with the program, and the packages docker and
-// kubernetes run them.
+// The packages docker and kubernetes run the files.
 package deploy
 
 import (
@@ -24,7 +23,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const dir = "../../../cmd/demo/deploy/"
+const dir = "../../../deploy/"
 
 func read(t *testing.T, name string) []byte {
 	t.Helper()
@@ -44,8 +43,8 @@ func TestComposeFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	replica, balancer := project.Services["replica"], project.Services["balancer"]
-	if len(project.Services) != 2 || replica.Image != "shoal-demo" || replica.Image != balancer.Image {
-		t.Errorf("services %v, images %q and %q", project.ServiceNames(), replica.Image, balancer.Image)
+	if len(project.Services) != 2 || replica.Image != "shoal-demo" {
+		t.Errorf("services %v, image %q", project.ServiceNames(), replica.Image)
 	}
 	if len(replica.Ports) != 0 || replica.ContainerName != "" {
 		t.Error("with a container name or a port of the host there can be only one replica")
@@ -91,16 +90,13 @@ func TestKubernetesFile(t *testing.T) {
 	}
 }
 
-// Both Dockerfiles make the same image: one compiles the program, and the other copies the program.
-func TestDockerfiles(t *testing.T) {
-	stage := func(name string) string {
-		_, last, found := strings.Cut(string(read(t, name)), "FROM scratch\n")
-		if !found {
-			t.Fatalf("%s has no FROM scratch", name)
+// The package docker can't pull the image that compiles, so it doesn't notice a wrong version.
+func TestDockerfilesHaveTheGoVersion(t *testing.T) {
+	version := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(read(t, "../go.mod"))[1]
+	want := "\nFROM golang:" + string(version) + " "
+	for _, name := range []string{"Dockerfile", "Dockerfile.sidecar"} {
+		if !strings.Contains(string(read(t, name)), want) {
+			t.Errorf("%s lacks %q", name, want)
 		}
-		return regexp.MustCompile(`(?m)^COPY .*$`).ReplaceAllString(last, "COPY")
-	}
-	if a, b := stage("Dockerfile"), stage("Dockerfile.binary"); a != b || !strings.Contains(a, "\nUSER 65532:65532\n") {
-		t.Errorf("the last stages are\n%s\nand\n%s", a, b)
 	}
 }

@@ -1,12 +1,13 @@
 //go:build root
 
-// Package docker runs cmd/demo/deploy/compose.yaml with a real Docker. It needs root, dockerd and
-// docker-compose. The test starts its own dockerd in a sandbox, and pulls no image.
+// Package docker runs the Dockerfiles and compose.yaml of deploy with a real Docker. It needs root, dockerd,
+// docker-compose and haproxy. Each test starts its own dockerd in a sandbox, and pulls no image.
 package docker
 
 import (
 	"crypto/rand"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"strings"
@@ -19,16 +20,15 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
-func TestMain(m *testing.M) { sandbox.Main(m, sandbox.Privileged) }
+func TestMain(m *testing.M) { sandbox.Main(m, sandbox.Privileged, "Dockerfile", "Dockerfile.sidecar") }
 
 const balancer = "http://127.0.0.1:8080"
 
 func TestCompose(t *testing.T) {
 	startDaemon(t)
-	docker(t, "build", "-f", "deploy/Dockerfile.binary", "-t", "shoal-demo", "image")
-	if err := os.WriteFile("deploy/secret", []byte(rand.Text()+rand.Text()), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	buildImage(t, "Dockerfile", "shoal-demo")
+	importHAProxy(t)
+	check(t, os.WriteFile("deploy/secret", []byte(rand.Text()+rand.Text()), 0o644))
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(compose(t, "logs", "--no-color", "--tail", "20"))
@@ -59,6 +59,54 @@ func TestCompose(t *testing.T) {
 		tr.During(promise.MembersChange, func() { scale(t, 4) })
 		tr.Judge()
 	})
+}
+
+// The image of the sidecar needs only a token and rules.
+func TestSidecar(t *testing.T) {
+	startDaemon(t)
+	buildImage(t, "Dockerfile.sidecar", "shoal")
+	dir, token := t.TempDir(), rand.Text()
+	check(t, os.Chmod(dir, 0o755))
+	check(t, os.WriteFile(dir+"/rules.yaml", []byte("rules: {api: 1/day}"), 0o644))
+	id := docker(t, "run", "--detach", "--read-only", "--cap-drop=ALL", "--volume", dir+":/etc/shoal:ro", "--env", "SHOAL_API_TOKEN="+token,
+		"--publish", "127.0.0.1:7480-7481:7480-7481", "shoal")
+	t.Cleanup(func() { docker(t, "rm", "--force", id) })
+
+	program.Await(t, func() error { return expect("http://127.0.0.1:7481/readyz", "", http.StatusOK) })
+	const auth = "http://127.0.0.1:7480/auth/api"
+	check(t, expect(auth, token, http.StatusNoContent))
+	check(t, expect(auth, token, http.StatusTooManyRequests))
+
+	docker(t, "stop", id)
+	if got := docker(t, "inspect", "--format", "{{.Config.User}} {{.State.ExitCode}}", id); got != "65532:65532 0" {
+		t.Errorf("the user and the exit code: %s", got)
+	}
+}
+
+// expect sends a request as a proxy does, and returns an error unless the answer has the status.
+func expect(url, token string, status int) error {
+	request, err := http.NewRequest(http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	request.Header.Set("X-Forwarded-For", "192.0.2.1")
+	request.Header.Set("Shoal-Token", token)
+	response, err := traffic.Client().Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != status {
+		return fmt.Errorf("%s: %s, want %d", url, response.Status, status)
+	}
+	return nil
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func startDaemon(t *testing.T) {
@@ -109,7 +157,7 @@ func awaitServing(t *testing.T, n int) {
 			response.Body.Close()
 			servers[response.Header.Get("X-Served-By")] = true
 		}
-		if len(servers) != n || servers["balancer"] {
+		if len(servers) != n || servers[""] { // HAProxy's own answers have no name
 			return fmt.Errorf("%v answer, want %d replicas", servers, n)
 		}
 		for range 2 * n {

@@ -1,6 +1,6 @@
 //go:build root
 
-// Package kubernetes runs the manifests in cmd/demo/deploy on a real Kubernetes with one node, behind a
+// Package kubernetes runs the manifests in deploy on a real Kubernetes with one node, behind a
 // DNS cache of 30 s. Clients send requests all the time, and the table of promises judges the answers.
 //
 //	bash .ci/run kubernetes       the first deploy, a rolling restart and a killed pod
@@ -30,7 +30,7 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
-func TestMain(m *testing.M) { sandbox.Main(m, sandbox.Unprivileged) }
+func TestMain(m *testing.M) { sandbox.Main(m, sandbox.Unprivileged, "Dockerfile") }
 
 func TestKubernetes(t *testing.T) {
 	startKubernetes(t)

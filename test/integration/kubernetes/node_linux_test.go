@@ -97,8 +97,8 @@ func startKubernetes(t *testing.T) {
 		--service-account-key-file accounts.key --service-account-signing-key-file accounts.key`)
 	await("ctr version")
 	importImage(t, "shoal-demo:latest", `["/demo"]`)
-	// The first process of a pod only has to wait. A load balancer without replicas does that.
-	importImage(t, "localhost/pause:1", `["/demo", "balance", "-listen", "127.0.0.1:0", "-replicas", "127.0.0.1:1", "-linger", "0s"]`)
+	// The first process of a pod only has to wait. A standalone replica without clients does that.
+	importImage(t, "localhost/pause:1", `["/demo", "replica", "-bind=", "-http", "127.0.0.1:0", "-linger", "0s"]`)
 	await("kubectl get --raw /readyz")
 	start("kubectl proxy --port 8001")
 	start("kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --service-account-private-key-file accounts.key")
@@ -126,7 +126,7 @@ func writeConfigs(t *testing.T) {
 	t.Setenv("KUBECONFIG", filepath.Join(dir, "kubeconfig"))
 }
 
-// importImage gives containerd an image like that of Dockerfile.binary.
+// importImage gives containerd an image like that of deploy/Dockerfile.
 func importImage(t *testing.T, name, entrypoint string) {
 	demo, err := os.ReadFile("image/demo")
 	check(t, err)

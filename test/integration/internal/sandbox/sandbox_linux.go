@@ -33,18 +33,18 @@ const (
 )
 
 // Main is the body of TestMain, and needs root. The tests run in a temporary directory with a copy of
-// cmd/demo/deploy as "deploy", and with the program of the demo's image as "image/demo".
-func Main(m *testing.M, p Privilege) {
+// deploy. The directory "image" has the program of each of the named Dockerfiles in deploy.
+func Main(m *testing.M, p Privilege, dockerfiles ...string) {
 	if os.Getenv(insideVariable) != "" {
 		os.Exit(m.Run())
 	}
-	if err := enter(p); err != nil {
+	if err := enter(p, dockerfiles); err != nil {
 		fmt.Fprintln(os.Stderr, "sandbox:", err)
 		os.Exit(1)
 	}
 }
 
-func enter(p Privilege) error {
+func enter(p Privilege, dockerfiles []string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("the tests need root")
 	}
@@ -53,7 +53,7 @@ func enter(p Privilege) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if err := stage(dir); err != nil {
+	if err := stage(dir, dockerfiles); err != nil {
 		return err
 	}
 	// The shell stays the first process, and collects orphans.
@@ -81,7 +81,7 @@ func enter(p Privilege) error {
 
 // stage fills the directory of the tests. The sandbox has no network for downloads, and perhaps no access
 // to the repository.
-func stage(dir string) error {
+func stage(dir string, dockerfiles []string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -90,24 +90,28 @@ func stage(dir string) error {
 	if err != nil {
 		return err
 	}
+	for _, name := range dockerfiles {
+		if err := buildProgram(dir, name); err != nil {
+			return err
+		}
+	}
 	return errors.Join(
 		os.Chmod(dir, 0o755),
 		os.WriteFile(filepath.Join(dir, "test"), test, 0o755),
-		os.CopyFS(filepath.Join(dir, "deploy"), os.DirFS(repository+"/cmd/demo/deploy")),
-		buildDemo(dir))
+		os.CopyFS(filepath.Join(dir, "deploy"), os.DirFS(repository+"/deploy")))
 }
 
-// buildDemo runs the build command of the Dockerfile, in a copy of the files that the Dockerfile copies.
-func buildDemo(dir string) error {
-	dockerfile, err := os.ReadFile(repository + "/cmd/demo/deploy/Dockerfile")
+// buildProgram runs the build command of a Dockerfile, in a copy of the files that the Dockerfile copies.
+func buildProgram(dir, name string) error {
+	dockerfile, err := os.ReadFile(repository + "/deploy/" + name)
 	if err != nil {
 		return err
 	}
-	build := regexp.MustCompile(`(?m)^RUN (.*go build .*) -o /demo (.*)$`).FindSubmatch(dockerfile)
+	build := regexp.MustCompile(`(?m)^RUN (.*go build .*) -o /(.*)$`).FindSubmatch(dockerfile)
 	if build == nil {
-		return errors.New("the Dockerfile has no build command")
+		return fmt.Errorf("%s has no build command", name)
 	}
-	const script = `mkdir "$1/src"; tar -c --exclude-from=.dockerignore . | tar -x -C "$1/src"; cd "$1/src"; %s -o ../image/demo %s; rm -r "$1/src"`
+	const script = `mkdir "$1/src"; tar -c --exclude-from=.dockerignore . | tar -x -C "$1/src"; cd "$1/src"; %s -o ../image/%s; rm -r "$1/src"`
 	cmd := exec.Command("sh", "-ec", fmt.Sprintf(script, build[1], build[2]), "sh", dir)
 	cmd.Dir, cmd.Env = repository, append(os.Environ(), "GOWORK=")
 	_, err = program.Output(cmd)

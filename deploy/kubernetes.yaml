@@ -2,7 +2,7 @@
 # image to your registry, and replace the name "shoal-demo" below. Then:
 #
 #   kubectl create secret generic shoal --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
-#   kubectl apply -f cmd/demo/deploy/kubernetes.yaml
+#   kubectl apply -f deploy/kubernetes.yaml
 #
 # Clients use the Service shoal, which has only ready replicas. kustomization.yaml has a variant with
 # snapshots on volumes.

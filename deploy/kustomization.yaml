@@ -1,6 +1,6 @@
 # kubernetes.yaml with your image, and with variants. Create the Secret as kubernetes.yaml says, then:
 #
-#   kubectl apply -k cmd/demo/deploy
+#   kubectl apply -k deploy
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,5 +1,6 @@
-# An image with the demo as the only file. Run in the root of the repository:
-#   docker build -f cmd/demo/deploy/Dockerfile -t shoal-demo .
+# The image of a Go service with Shoal, here the demo. The program is the only file. Run in the root of
+# the repository:
+#   docker build -f deploy/Dockerfile -t shoal-demo .
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .

@@ -1,21 +1,22 @@
-# Several replicas that share one set of limits, behind the demo's own load balancer. Run in the
-# root of the repository:
+# Several replicas that share one set of limits, behind HAProxy. Run in the root of the repository:
 #
-#   head -c 32 /dev/urandom | base64 > cmd/demo/deploy/secret
-#   docker compose -f cmd/demo/deploy/compose.yaml up --build --scale replica=3
+#   head -c 32 /dev/urandom | base64 > deploy/secret
+#   docker compose -f deploy/compose.yaml up --build --scale replica=3
 #
 # Then the service is at http://127.0.0.1:8080. To add or stop replicas, run the last line again
 # with another number. The name of the service, "replica", resolves to the addresses of all
 # replicas. So the replicas find each other, and the load balancer finds the replicas.
 #
-# User 65532 in the containers must be able to read the secret. With a strict umask, run
-# chmod 0644 cmd/demo/deploy/secret. The file also works with docker-compose 1.29.
+# User 65532 in the containers must be able to read the secret, and HAProxy its configuration. With a
+# strict umask, run chmod 0644 deploy/secret deploy/haproxy.cfg.
+#
+# The file also works with docker-compose 1.29.
 services:
   replica:
     image: ${SHOAL_IMAGE:-shoal-demo}
     build:
-      context: ../../..
-      dockerfile: cmd/demo/deploy/Dockerfile
+      context: ..
+      dockerfile: deploy/Dockerfile
     command:
       - replica
       - -http=0.0.0.0:8080
@@ -37,11 +38,9 @@ services:
       - no-new-privileges:true
 
   balancer:
-    image: ${SHOAL_IMAGE:-shoal-demo}
-    command:
-      - balance
-      - -listen=0.0.0.0:8080
-      - -replicas=replica:8080
+    image: haproxy:lts
+    volumes:
+      - ./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
     ports:
       - "${SHOAL_LISTEN:-127.0.0.1:8080}:8080"
     depends_on:
