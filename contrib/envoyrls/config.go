@@ -54,7 +54,7 @@ type Config struct {
 // ParseConfig reads the content of one file with one domain. name is the name of the file in
 // errors. All rules get the options, such as bucket.WithFailurePolicy.
 // bucket.WithMode(bucket.Shadow) is the global shadow mode of envoyproxy/ratelimit. The error joins
-// a *rules.Fault, with line and column, for each of the first 100 mistakes. What
+// a *rules.Fault, with its line, for each of the first 100 mistakes. What
 // envoyproxy/ratelimit ignores is no mistake; see Config.Warnings.
 func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Config, error) {
 	b := newBuilder(options)

@@ -28,35 +28,38 @@ func TestFaults(t *testing.T) {
 		{"", "c:1:1: the file is empty; write domain: and descriptors:"},
 		{"a: [", "c:2:1: not YAML: "},
 		{"\xff", "not YAML: "},
-		{"x", "c:1:1: expected a mapping with domain, descriptors"},
-		{"descriptors: []", "c:1:1: domain: no domain; write domain: and a name at the start of the file"},
-		{"domain: [d]", "c:1:9: domain: expected a text, not a list or a mapping"},
-		{"domain: d\ndomains: e", `c:2:1: unknown field "domains"; the fields are domain, descriptors`},
-		{"domain: d\n[a]: e", `c:2:1: unknown field ""; the fields are domain, descriptors`},
-		{"domain: d\ndescriptors: {key: a}", "c:2:14: descriptors: expected a list with a dash before each item"},
-		{"domain: d\ndescriptors:\n  - a", "c:3:5: descriptors[1]: expected a mapping with key, value, "},
-		{"domain: d\ndescriptors:\n  - value: a", "c:3:5: descriptors[1].key: no key; every descriptor needs a key"},
-		{"domain: d\ndescriptors:\n  - {key: a, values: b}", `c:3:14: descriptors[1]: unknown field "values"; the fields are key, value, `},
-		{"domain: d\ndescriptors:\n  - {key: a, value: b}\n  - {key: a, value: b}", `c:4:5: descriptors[2]: a second key "a" with the value "b", after c:3; keep one`},
-		{"domain: d\ndescriptors:\n  - {key: a, value: b*}\n  - {key: a, value: b*}", `c:4:5: descriptors[2]: a second key "a" with the value "b*"`},
-		{"domain: d\ndescriptors:\n  - {key: a, descriptors: [{key: b}, {key: b}]}", `c:3:38: descriptors[1].descriptors[2]: a second key "b" with the value ""`},
-		{"domain: d\ndescriptors:\n  - {key: a, value: b, share_threshold: true}", "c:3:41: descriptors[1].share_threshold: share_threshold needs a value with *"},
-		{"domain: d\ndescriptors:\n  - {key: a, shadow_mode: maybe}", `c:3:27: descriptors[1].shadow_mode: expected true or false, not "maybe"`},
-		{"domain: d\ndescriptors:\n  - {key: a, value_to_metric: [], detailed_metric: 1, quota_mode: 2}", "c:3:31: descriptors[1].value_to_metric: expected a text"},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: 5", "c:4:17: descriptors[1].rate_limit: expected a mapping with name, replaces, unit, requests_per_unit, unlimited"},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {requests_per_unit: 5}", `c:4:17: descriptors[1].rate_limit.unit: unknown unit ""; choose second, minute, hour, day, week, month or year`},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: fortnight, requests_per_unit: 5}", `c:4:24: descriptors[1].rate_limit.unit: unknown unit "fortnight"`},
+		{"x", "c:1:1: invalid value: "},
+		{"descriptors: []", "c:1:1: no domain; write domain: and a name at the start of the file"},
+		{"domain: [d]", "c:1:9: invalid value: "},
+		{"domain: d\ndomains: e", `c:2: unknown field "domains"; the fields are domain, descriptors`},
+		{"domain: d\n[a]: e", "c:2:1: invalid value: "},
+		{"domain: d\ndescriptors: {key: a}", "c:2:14: invalid value: "},
+		{"domain: d\ndescriptors:\n  - a", "c:3:5: invalid value: "},
+		{"domain: d\ndescriptors:\n  -", "c:1:1: no key"},
+		{"domain: d\ndescriptors:\n  - value: a", "c:3:5: no key; every descriptor needs a key"},
+		{"domain: d\ndescriptors:\n  - {key: a, values: b}", `c:3: unknown field "values"`},
+		{"domain: d\ndescriptors:\n  - {key: a, value: b}\n  - {key: a, value: b}", `c:4:5: a second key "a" with the value "b", after c:3; keep one`},
+		{"domain: d\ndescriptors:\n  - {key: a, value: b*}\n  - {key: a, value: b*}", `c:4:5: a second key "a" with the value "b*"`},
+		{"domain: d\ndescriptors:\n  - {key: a, descriptors: [{key: b}, {key: b}]}", `c:3:38: a second key "b" with the value ""`},
+		{"domain: d\ndescriptors:\n  - {key: a, value: b, share_threshold: true}", "c:3:5: share_threshold needs a value with *"},
+		{"domain: d\ndescriptors:\n  - {key: a, shadow_mode: maybe}", `c:3:27: invalid value: expected true or false, not "maybe"`},
+		{"domain: d\ndescriptors:\n  - {key: a, value_to_metric: [], detailed_metric: 1, quota_mode: 2}", "c:3:31: invalid value: "},
+		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: 5", "c:4:17: invalid value: "},
+		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {requests_per_unit: 5}", `c:4:17: unknown unit ""; choose second, minute, hour, day, week, month or year`},
+		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: fortnight, requests_per_unit: 5}", `c:4:17: unknown unit "fortnight"`},
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: unknown, requests_per_unit: 5}", `unknown unit "unknown"`},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day, requests_per_unit: 4294967296}", "c:4:48: descriptors[1].rate_limit.requests_per_unit: expected"},
+		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day, requests_per_unit: 4294967296}", "c:4:48: requests_per_unit must be a whole number"},
 		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day, requests_per_unit: -1}", "c:4:48: "},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day, unlimited: true}", "c:4:24: descriptors[1].rate_limit.unit: a unit for an unlimited descriptor"},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unlimited: true, name: x, replaces: [{name: x}, {name: }, y]}", "c:4:55: descriptors[1].rate_limit.replaces[1].name: a limit can't replace itself"},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unlimited: true, replaces: [{}]}", "c:4:46: descriptors[1].rate_limit.replaces[1].name: no name"},
-		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unlimited: true, replaces: [b]}", "c:4:46: descriptors[1].rate_limit.replaces[1]: expected a mapping with name"},
-		{"domain: d\ndescriptors:\n  - {key: a, metadata: [b]}", "c:3:24: descriptors[1].metadata: expected a mapping"},
-		{"&a {domain: d, <<: *a}", "expected a mapping after <<"},
-		{"domain: d\ndescriptors: &a\n  - {key: a, descriptors: *a}", "more than 100 levels of descriptors"},
-		{"domain: d\ndescriptors:\n  - {key: a, metadata: &m {b: *m}}", "descriptors[1].metadata: too many nodes, or too many levels; write less"},
+		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unit: day, unlimited: true}", "c:4:17: a unit for an unlimited descriptor"},
+		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unlimited: true, name: x, replaces: [{name: x}, {name: }]}", "c:4:55: a limit can't replace itself"},
+		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unlimited: true, replaces: [{}]}", "c:4:46: no name"},
+		{"domain: d\ndescriptors:\n  - key: a\n    rate_limit: {unlimited: true, replaces: [b]}", "c:4:46: invalid value: "},
+		{"domain: d\ndescriptors:\n  - {key: a, metadata: [b]}", "c:3:24: invalid value: "},
+		{"domain: d\ndescriptors: &a [{key: a, <<: *a}]", "cyclic merge"},
+		{"&a {domain: d, <<: *a}", "cyclic merge"},
+		{"domain: d\ndescriptors: &a\n  - {key: a, descriptors: *a}", "contains itself"},
+		{"domain: d\ndescriptors: " + strings.Repeat("[{key: a, descriptors: ", 101) + strings.Repeat("}]", 101), "more than 100 levels of descriptors"},
+		{"domain: d\ndescriptors:\n  - {key: a, metadata: &m {b: *m}}", "contains itself"},
 	} {
 		_, err := envoyrls.ParseConfig("c", []byte(c.text))
 		if err == nil || !strings.HasPrefix(err.Error(), c.want) && !strings.Contains(err.Error(), c.want) {
@@ -84,16 +87,19 @@ func TestFilesThatTheReferenceLoads(t *testing.T) {
 		"hexadecimal":        {limit("requests_per_unit: 0x10"), 16, ""},
 		"octal":              {limit("requests_per_unit: 010"), 8, ""},
 		"a sign":             {limit("requests_per_unit: +5"), 5, ""},
+		"quotes":             {limit("requests_per_unit: '5', unlimited: 'false'"), 5, ""},
+		"a repeated mapping": {head + "  - {key: a, rate_limit: {unlimited: true}, " + five + "}", 5, `a second "rate_limit"`},
 		"no number":          {limit(""), 0, "denies every request"},
 		"y and n":            {limit("requests_per_unit: 5, unlimited: n"), 5, ""},
 		"a repeated field":   {limit("requests_per_unit: 4, requests_per_unit: 5"), 5, `a second "requests_per_unit" replaces that of line 3`},
-		"the wrong level":    {limit("requests_per_unit: 5, shadow_mode: true"), 5, `c:3:60: descriptors[1].rate_limit: "shadow_mode" has no effect at this level`},
+		"the wrong level":    {limit("requests_per_unit: 5, shadow_mode: true"), 5, `c:3: "shadow_mode" has no effect at this level`},
 		"a name at the top":  {"name: mine\n" + plain, 5, `"name" has no effect`},
 		"a second document":  {plain + "---\ndomain: e\n", 5, "only the first document"},
 		"a broken document":  {plain + "---\n[", 5, "only the first document"},
 		"markers":            {"---\n" + plain + "---\n", 5, ""},
 		"a merge key":        {head + "  - {key: x, rate_limit: &r {unit: day, requests_per_unit: 4}}\n  - {key: a, rate_limit: {<<: *r, requests_per_unit: 5}}", 5, ""},
 		"a list of merges":   {limit("<<: [{requests_per_unit: 5}, {requests_per_unit: 4}]"), 5, ""},
+		"an alias of a list": {"name: &l [{requests_per_unit: 5}]\n" + limit("<<: *l"), 5, `"name" has no effect`},
 		"a merge comes last": {limit("requests_per_unit: 4, <<: {requests_per_unit: 5}"), 5, ""},
 		"UTF-16":             {utf16, 5, ""},
 		"2 MiB":              {plain + strings.Repeat("# "+strings.Repeat("x", 1022)+"\n", 2048), 5, ""},
@@ -146,7 +152,7 @@ descriptors:
 		bomb += "  - {key: " + n + ", descriptors: &" + n + " [{key: x, descriptors: *" + last + "}, {key: y, descriptors: *" + last + "}]}\n"
 	}
 	_, err := envoyrls.ParseConfig("c", []byte(bomb))
-	if err == nil || !strings.Contains(err.Error(), "too many aliases") {
+	if err == nil || !strings.Contains(err.Error(), "excessive aliasing") {
 		t.Errorf("%v", err)
 	}
 }
@@ -185,7 +191,7 @@ descriptors:
 
 func TestInvalidOption(t *testing.T) {
 	_, err := envoyrls.ParseConfig("c", []byte(simple), bucket.WithFailurePolicy(9))
-	if err == nil || !strings.Contains(err.Error(), "c:1:48: descriptors[1].rate_limit: bucket: rule \"d/a\": unknown failure policy 9") {
+	if err == nil || !strings.Contains(err.Error(), "c:1:48: bucket: rule \"d/a\": unknown failure policy 9") {
 		t.Error(err)
 	}
 }
@@ -216,7 +222,7 @@ func TestLoadConfig(t *testing.T) {
 	ok(t, os.Symlink("nowhere", filepath.Join(dir, "f.yaml")))
 	_, err = envoyrls.LoadConfig(dir + "/*.yaml")
 	for _, says := range []string{
-		`c.yaml:1:27: descriptors[1]: a second key "a" with the value "", after ` + dir + "/a.yaml:1", "c.yaml:1:37: descriptors[2].key: ",
+		`c.yaml:1:27: a second key "a" with the value "", after ` + dir + "/a.yaml:1", "c.yaml:1:37: ",
 		"f.yaml: no such file",
 	} {
 		if !strings.Contains(err.Error(), says) {

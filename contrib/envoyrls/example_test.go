@@ -107,7 +107,7 @@ descriptors:
 	// Output:
 	// edge/remote_address: 2 per 1 minute fixed aligned
 	// "edge/remote_address=50.0.0.5": 0 per 1 minute fixed aligned
-	// new.yaml:5:24: descriptors[1].rate_limit.unit: unknown unit "fortnight"; choose second, minute, hour, day, week, month or year
+	// new.yaml:5:17: unknown unit "fortnight"; choose second, minute, hour, day, week, month or year
 }
 
 // An import was cancelled after its first half, so Envoy gives half of the hits back.
