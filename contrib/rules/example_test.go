@@ -103,17 +103,11 @@ func ExampleFile_Reload() {
 func ExampleParse() {
 	_, err := rules.Parse("rules.yaml", []byte(`
 rules:
-  login:
-    limits: 5/second; 100/our
-    policy: refuse
-  api:
-    limits: {count: 1k, per: hour}
-    mod: shadow
+  login: 5/second; 100/our
+  api: 1000/hour; policy refuse
 `))
 	fmt.Println(err)
 	// Output:
-	// rules.yaml:4:13: rule "login": limits: part 2: rate string "100/our": at offset 4: expected second, minute, hour, day, week, month or year, not "our"
-	// rules.yaml:5:13: rule "login": policy: unknown failure policy "refuse"; choose local share, allow or deny
-	// rules.yaml:7:21: rule "api": limits.count: "1k" is not a whole number up to 9223372036854775807; write only digits, such as 100
-	// rules.yaml:8:5: rule "api": unknown field "mod"; a rule has limits, penalty, slack, policy and mode
+	// rules.yaml:3:10: rule "login": part 2: rate string "100/our": at offset 4: expected second, minute, hour, day, week, month or year, not "our"
+	// rules.yaml:4:8: rule "api": part 2: policy "refuse"; give one of local share, allow and deny, once
 }

@@ -18,14 +18,13 @@ type Fault struct {
 	File         string
 	Line, Column int    // the position, from 1; columns count characters; 0 if unknown
 	Rule         string // the name of the rule; "" outside of the rules
-	Field        string // such as "limits[2].per", counted from 1; "" for the rule itself
 	Problem      string // the mistake and a remedy
 	cause        error
 }
 
 // Error returns the fault in one line, such as
 //
-//	rules.yaml:4:13: rule "login": policy: unknown failure policy "maybe"; choose local share, allow or deny
+//	rules.yaml:4:10: rule "login": part 2: policy "maybe"; give one of local share, allow and deny, once
 func (f *Fault) Error() string {
 	var b strings.Builder
 	b.WriteString(f.File)
@@ -38,39 +37,25 @@ func (f *Fault) Error() string {
 	if f.Rule != "" {
 		fmt.Fprintf(&b, ": rule %q", shorten(f.Rule))
 	}
-	if f.Field != "" {
-		b.WriteString(": " + f.Field)
-	}
 	return b.String() + ": " + f.Problem
 }
 
 // Unwrap returns the error of package bucket or of the YAML library, or nil.
 func (f *Fault) Unwrap() error { return f.cause }
 
-// place is the rule and the field of a value, for a Fault.
-type place struct{ rule, field string }
-
-func (p place) part(name string) place {
-	if p.field != "" {
-		name = p.field + "." + name
-	}
-	return place{p.rule, name}
-}
-
-func (p place) item(i int) place { return place{p.rule, fmt.Sprintf("%s[%d]", p.field, i+1)} }
-
-func (p *parser) fault(n *yaml.Node, at place, format string, args ...any) {
-	p.add(&Fault{Line: n.Line, Column: n.Column, Rule: at.rule, Field: at.field, Problem: fmt.Sprintf(format, args...)})
+// fault adds a mistake at n. rule is "" outside of the rules.
+func (p *parser) fault(n *yaml.Node, rule string, format string, args ...any) {
+	p.add(&Fault{Line: n.Line, Column: n.Column, Rule: rule, Problem: fmt.Sprintf(format, args...)})
 }
 
 // addError adds errors of package bucket about n.
-func (p *parser) addError(n *yaml.Node, at place, err error) {
+func (p *parser) addError(n *yaml.Node, rule string, err error) {
 	causes := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		causes = joined.Unwrap()
 	}
 	for _, cause := range causes {
-		p.add(&Fault{Line: n.Line, Column: n.Column, Rule: at.rule, Field: at.field, Problem: problem(cause), cause: cause})
+		p.add(&Fault{Line: n.Line, Column: n.Column, Rule: rule, Problem: problem(cause), cause: cause})
 	}
 }
 

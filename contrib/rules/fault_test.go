@@ -17,7 +17,6 @@ import (
 
 // The text of an expected error may end with …, if the rest comes from package bucket.
 func TestFaults(t *testing.T) {
-	rule := func(text string) string { return "rules:\n  a:\n    " + text }
 	for _, tt := range []struct{ text, want string }{
 		// The file.
 		{"", "f:1:1: the file is empty; write rules: and below the rules"},
@@ -27,9 +26,9 @@ func TestFaults(t *testing.T) {
 		{"rules", "f:1:1: expected the field rules: with the rules, not a text"},
 		{"{}", "f:1:1: no field rules; write rules: and below the rules"},
 		{"limits: 5", "f:1:1: unknown field \"limits\"; a file has only rules\nf:1:1: no field rules; write rules: and below the rules"},
-		{"rules:", "f:1:7: rules: no rules; write the name and the limits of each rule, such as login: 5/second"},
-		{"rules: {}", "f:1:8: rules: no rules; write the name and the limits of each rule, such as login: 5/second"},
-		{"rules: [a]", "f:1:8: rules: no rules; write the name and the limits of each rule, such as login: 5/second"},
+		{"rules:", "f:1:7: no rules; write the name and the limits of each rule, such as login: 5/second"},
+		{"rules: {}", "f:1:8: no rules; write the name and the limits of each rule, such as login: 5/second"},
+		{"rules: [a]", "f:1:8: no rules; write the name and the limits of each rule, such as login: 5/second"},
 		{"rules:\n  a: 1/day\nrules:\n  b: 1/day", `f:3:1: a second "rules", after line 1; keep one`},
 		{"rules:\n  a: 1/day\n---\nrules:\n  b: 1/day", "f:3:1: a second document; put all rules below one rules:"},
 		{"rules:\n  a: 1/day\n---\n[", "f:5:1: not YAML: while parsing a flow node: did not find expected node content"},
@@ -41,63 +40,26 @@ func TestFaults(t *testing.T) {
 		{"\xff\xfer\x00", "f:1:1: an invalid byte; write the file in UTF-8"},
 		{"rules:\n  a: *b", "f:2:6: not YAML: unknown anchor 'b' referenced"},
 		{"!x {rules: {a: 1/day}}", `f:1:1: a tag, "!x"; leave it out`},
-		{"rules: !x {a: 1/day}", `f:1:8: rules: a tag, "!x"; leave it out`},
+		{"rules: !x {a: 1/day}", `f:1:8: a tag, "!x"; leave it out`},
 
 		// A rule.
-		{"rules:\n  a: 1/day\n  b: 1/day\n  a: 2/day", `f:4:3: rules: a second "a", after line 2; keep one`},
-		{"rules:\n  a:\n  b: 1/day", `f:2:5: rule "a": no value; give a text, or leave the field out`},
-		{"rules:\n  '': 1/day", "f:2:3: rules: no value; give a text, or leave the field out"},
-		{"rules:\n  ? [a]\n  : 1/day", "f:2:5: rules: expected a text, not a list"},
-		{"rules:\n  a: [1/day]", `f:2:6: rule "a": expected a text, not a list`},
+		{"rules:\n  a: 1/day\n  b: 1/day\n  a: 2/day", `f:4:3: a second "a", after line 2; keep one`},
+		{"rules:\n  a:\n  b: 1/day", `f:2:5: rule "a": no value; write a name and a text, such as login: 5/second`},
+		{"rules:\n  '': 1/day", "f:2:3: no value; write a name and a text, such as login: 5/second"},
+		{"rules:\n  ? [a]\n  : 1/day", "f:2:5: expected a text, not a list; …"},
+		{"rules:\n  a: [1/day]", `f:2:6: rule "a": expected a text, not a list; …`},
+		{"rules:\n  a: {limits: 1/day}", `f:2:6: rule "a": expected a text, not a mapping; write a name and a text, such as login: 5/second; policy deny`},
 		{"rules:\n  a: 5", `f:2:6: rule "a": part 1: rate string "5": at offset 1: expected /, per or concurrent after the count, not the end`},
 		{"rules:\n  a: 5/sec; 6/hour; x", `f:2:6: rule "a": part 1: rate string "5/sec": at offset 2: expected second, minute, hour, day, week, month or year, not "sec"; write 5/second` +
 			"\n" + `f:2:6: rule "a": part 3: rate string "x": at offset 0: expected a count, as in 10/minute, not "x"`},
 		{"rules:\n  a: policy deny", `f:2:6: rule "a": 0 limits; a rule has 1 to 8`},
 		{"rules:\n  a: 1/day fixed burst 2; 2/day token aligned", `f:2:6: rule "a": limit 1: field Burst is 2; a fixed window holds Count, so leave it 0; limit 2: field Aligned is set; …`},
 		{"rules:\n  " + strings.Repeat("a", 257) + ": 1/days!", `f:2:3: rule "` + strings.Repeat("a", 50) + `…": the name has 257 bytes; give at most 256`},
-		{rule("limit: 1/day"), "f:3:5: rule \"a\": unknown field \"limit\"; a rule has limits, penalty, slack, policy and mode\nf:2:3: rule \"a\": no field limits; give at least one limit, such as limits: 5/second"},
-		{rule("{}"), `f:2:3: rule "a": no field limits; give at least one limit, such as limits: 5/second`},
-		{rule("limits: 1/day\n    limits: 2/day"), `f:4:5: rule "a": a second "limits", after line 3; keep one`},
-		{rule("limits: 1/day\n    policy: maybe"), `f:4:13: rule "a": policy: unknown failure policy "maybe"; choose local share, allow or deny`},
-		{rule("limits: 1/day\n    policy: [deny]"), `f:4:13: rule "a": policy: expected a text, not a list`},
-		{rule("limits: 1/day\n    mode: on"), `f:4:11: rule "a": mode: unknown mode "on"; choose enforce, shadow or off`},
-		{rule("limits: 1/day\n    mode: {}"), `f:4:11: rule "a": mode: expected a text, not a mapping`},
-		{"x: &x {limits: 1/day}\nrules:\n  a: *x", "f:1:1: unknown field \"x\"; a file has only rules\nf:3:6: rule \"a\": an alias, \"*x\"; write its value instead"},
-		{rule("<<: &x {mode: off}\n    limits: 1/day"), `f:3:5: rule "a": unknown field "<<"; a rule has limits, penalty, slack, policy and mode`},
-
-		// Limits.
-		{rule("limits: []"), `f:3:13: rule "a": limits: an empty list; give at least one limit, such as 5/second`},
-		{rule("limits:\n      - 1/day\n      - 5/sec"), `f:5:9: rule "a": limits[2]: part 1: rate string "5/sec": at offset 2: expected second, minute, hour, day, week, month or year, not "sec"; write 5/second`},
-		{rule("limits: [[1/day]]"), `f:3:14: rule "a": limits[1]: expected a text, not a list`},
-		{rule("limits: [&x 1/day, *x]"), `f:3:24: rule "a": limits[2]: an alias, "*x"; write its value instead`},
-		{rule("limits: !x [1/day]"), `f:3:13: rule "a": limits: a tag, "!x"; leave it out`},
-		{rule("limits: !!map {count: 1, per: day}"), `f:3:13: rule "a": limits: a tag, "!!map"; leave it out`},
-		{rule("limits: 1/day; policy deny"), `f:3:13: rule "a": limits: expected only limits; penalty, slack, policy and mode are fields of the rule`},
-		{rule("limits: 1/day\n    penalty: 1/day; mode off"), `f:4:14: rule "a": penalty: expected only limits; penalty, slack, policy and mode are fields of the rule`},
-		{rule("limits: 1/day\n    penalty: 0/day"), `f:3:5: rule "a": limit 2: field Count is 0; a penalty of 0 would deny every request, so give at least 1`},
-		{rule("limits: x = 1/day; x = 2/day"), `f:3:13: rule "a": limits: limits 1 and 2 are both named "x"`},
-		{rule("limits: [x = 1/day, x = 2/day]"), `f:3:5: rule "a": limits 1 and 2 are both named "x"`},
-
-		// The fields of a limit.
-		{rule("limits: {}"), "f:3:13: rule \"a\": limits: no field count; give the number of tokens, such as count: 100\nf:3:13: rule \"a\": limits: no field per; give the time for count tokens, such as per: minute or per: 100ms"},
-		{rule("limits: {count: 5}"), `f:3:13: rule "a": limits: no field per; give the time for count tokens, such as per: minute or per: 100ms`},
-		{rule("limits: {count: 5, unit: day}"), "f:3:24: rule \"a\": limits: unknown field \"unit\"; a limit has name, count, per, burst and algorithm\nf:3:13: rule \"a\": limits: no field per; give the time for count tokens, such as per: minute or per: 100ms"},
-		{rule("limits: {count: 1e3, per: day, burst: -1}"), "f:3:21: rule \"a\": limits.count: \"1e3\" is not a whole number up to 9223372036854775807; write only digits, such as 100\nf:3:43: rule \"a\": limits.burst: \"-1\" is not a whole number up to 9223372036854775807; write only digits, such as 100"},
-		{rule("limits: {count: 9223372036854775808, per: [day]}"), "f:3:21: rule \"a\": limits.count: \"9223372036854775808\" is not a whole number up to 9223372036854775807; write only digits, such as 100\nf:3:47: rule \"a\": limits.per: expected a text, not a list"},
-		{rule("limits: {count: 5, per: day; mode off}"), `f:3:29: rule "a": limits.per: "day; mode off" has separators; leave out , ; | : = and "`},
-		{rule("limits:\n    - {count: 5, per: dy, algorithm: fixed}"), `f:4:23: rule "a": limits[1]: part 1: rate string "5 per dy fixed": at offset 6: expected second, minute, hour, day, week, month or year, not "dy"; write 5 per day`},
-		{rule("limits: {algorithm: fxd, count: 5, per: day, burst: 5}"), `f:3:25: rule "a": limits: part 1: rate string "5 per day fxd burst 5": at offset 10: unexpected "fxd"; …`},
-		{rule("limits: {burst: 0, count: 5, per: day}"), `f:3:21: rule "a": limits: part 1: rate string "5 per day burst 0": at offset 16: expected a number above 0 after burst, not "0"`},
-		{rule("limits: {count: 5, per: -1s}"), `f:3:29: rule "a": limits: part 1: rate string "5 per -1s": at offset 6: expected second, minute, hour, day, week, month or year, not "-1s"`},
-		{rule("limits: {count: 5, algorithm: fixed}"), `f:3:35: rule "a": limits: part 1: rate string "5 fixed": at offset 2: expected /, per or concurrent after the count, not "fixed"`},
-		{rule("limits: {count: 5, per: day, name: é}"), `f:3:40: rule "a": limits.name: limit 1: field Name "é" must be printable ASCII of at most 64 bytes, for HTTP headers`},
-		{rule("limits: {count: 5, per: day, name: ''}"), `f:3:40: rule "a": limits.name: no value; give a text, or leave the field out`},
-		{rule("limits: {count: 5, per: day, count: 6}"), `f:3:34: rule "a": limits: a second "count", after line 3; keep one`},
+		{"x: &x 1/day\nrules:\n  a: *x", "f:1:1: unknown field \"x\"; a file has only rules\nf:3:6: rule \"a\": an alias, \"*x\"; write its value instead"},
 
 		// Several faults, in the order of the file.
-		{"rules:\n  a: 1\n  b:\n    limits: x\n    mode: y\n  c: 1/day", `f:2:6: rule "a": part 1: rate string "1": at offset 1: expected /, per or concurrent after the count, not the end` +
-			"\n" + `f:4:13: rule "b": limits: part 1: rate string "x": at offset 0: expected a count, as in 10/minute, not "x"` +
-			"\n" + `f:5:11: rule "b": mode: unknown mode "y"; choose enforce, shadow or off`},
+		{"rules:\n  a: 1\n  b: 1/day; mode y\n  c: 1/day", `f:2:6: rule "a": part 1: rate string "1": at offset 1: expected /, per or concurrent after the count, not the end` +
+			"\n" + `f:3:6: rule "b": part 2: mode "y"; give one of enforce, shadow and off, once`},
 	} {
 		set, err := rules.Parse("f", []byte(tt.text))
 		if err == nil || set != nil {
@@ -118,9 +80,9 @@ func cut(got, want string) (string, string) {
 }
 
 func TestFieldsOfAFault(t *testing.T) {
-	_, err := rules.Parse("f", []byte("rules:\n  a:\n    limits: [1/day, 5/sec]"))
+	_, err := rules.Parse("f", []byte("rules:\n  a: 1/day; 5/sec"))
 	fault, ok := errors.AsType[*rules.Fault](err)
-	if !ok || fault.File != "f" || fault.Line != 3 || fault.Column != 21 || fault.Rule != "a" || fault.Field != "limits[2]" {
+	if !ok || fault.File != "f" || fault.Line != 2 || fault.Column != 6 || fault.Rule != "a" {
 		t.Errorf("%+v", fault)
 	}
 	if cause, ok := errors.AsType[*bucket.ParseError](err); !ok || cause.Offset != 2 {

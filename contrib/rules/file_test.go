@@ -46,7 +46,7 @@ func TestReloadKeepsUnchangedRules(t *testing.T) {
 	f := open(t, path, rules.Options{})
 	same, numbers, mode := rule(t, f, "same"), rule(t, f, "numbers"), rule(t, f, "mode")
 
-	rewrite(t, path, "# another text\nrules:\n  new: 1/day\n  mode: 1/day; mode shadow\n  numbers: 2/day\n  same: {limits: 1 per day}")
+	rewrite(t, path, "# another text\nrules:\n  new: 1/day\n  mode: 1/day; mode shadow\n  numbers: 2/day\n  same: 1 per day")
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	}
 	switch err := loader.Load(&next); {
 	case err == nil:
-		p.fault(&next, place{}, "a second document; put all rules below one rules:")
+		p.fault(&next, "", "a second document; put all rules below one rules:")
 	case !errors.Is(err, io.EOF):
 		p.syntax(err)
 	}

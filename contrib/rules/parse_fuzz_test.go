@@ -15,10 +15,9 @@ import (
 func FuzzParse(f *testing.F) {
 	for _, text := range []string{
 		"", "rules:\n  a: 5/second; penalty 20/hour fixed; policy allow; mode off\n",
-		"rules:\n  a:\n    limits: [5/second, {name: x, count: 5, per: 100ms, burst: 10, algorithm: leaky}]\n    penalty: {count: 1, per: day}\n    policy: deny\n    mode: shadow\n",
-		`{"rules": {"a\nb": "5/second", "é": {"limits": "\"a;b\" = 1/day"}}}`,
+		`{"rules": {"a\nb": "5/second", "é": "\"a;b\" = 1/day"}}`,
 		"rules: &r\n  a: *r\n<<: !x {? [a] : b}\n", "--- |\n a\n...\n---\n%", "rules:\n  a: \x00\xff", "rules:\n\ta", "? - ? - [{",
-		"rules:\r\n  a: >-\r\n    1/day\r\n  b: {limits: {count: 1, per: 9 minutes, burst: 0}}\r\n",
+		"rules:\r\n  a: >-\r\n    1/day\r\n  b: 1 per 9 minutes burst 0\r\n",
 	} {
 		f.Add([]byte(text))
 	}

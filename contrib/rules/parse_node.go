@@ -8,12 +8,12 @@ import (
 
 // plain reports whether n is neither an alias nor a tag. Without aliases and tags, the file says
 // everything about a rule in one place, and can't expand to a large document.
-func (p *parser) plain(n *yaml.Node, at place) bool {
+func (p *parser) plain(n *yaml.Node, rule string) bool {
 	switch {
 	case n.Kind == yaml.AliasNode:
-		p.fault(n, at, "an alias, %q; write its value instead", "*"+shorten(n.Value))
+		p.fault(n, rule, "an alias, %q; write its value instead", "*"+shorten(n.Value))
 	case n.Style&yaml.TaggedStyle != 0:
-		p.fault(n, at, "a tag, %q; leave it out", shorten(n.Tag))
+		p.fault(n, rule, "a tag, %q; leave it out", shorten(n.Tag))
 	default:
 		return true
 	}
@@ -21,15 +21,15 @@ func (p *parser) plain(n *yaml.Node, at place) bool {
 }
 
 // text reads a scalar of any YAML type.
-func (p *parser) text(n *yaml.Node, at place) (text string, ok bool) {
+func (p *parser) text(n *yaml.Node, rule string) (text string, ok bool) {
 	switch {
-	case !p.plain(n, at):
+	case !p.plain(n, rule):
 		return "", false
 	case n.Kind != yaml.ScalarNode:
-		p.fault(n, at, "expected a text, not a %s", kindName(n))
+		p.fault(n, rule, "expected a text, not a %s; write a name and a text, such as login: 5/second; policy deny", kindName(n))
 		return "", false
 	case n.ShortTag() == "!!null" || n.Value == "":
-		p.fault(n, at, "no value; give a text, or leave the field out")
+		p.fault(n, rule, "no value; write a name and a text, such as login: 5/second")
 		return "", false
 	}
 	return n.Value, true
@@ -55,17 +55,17 @@ type field struct {
 }
 
 // fields returns the fields of a mapping. The keys must be unique texts.
-func (p *parser) fields(n *yaml.Node, at place) iter.Seq[field] {
+func (p *parser) fields(n *yaml.Node) iter.Seq[field] {
 	return func(yield func(field) bool) {
 		lines := map[string]int{}
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			f := field{key: n.Content[i], value: n.Content[i+1]}
 			var ok bool
-			if f.name, ok = p.text(f.key, at); !ok {
+			if f.name, ok = p.text(f.key, ""); !ok {
 				continue
 			}
 			if first := lines[f.name]; first > 0 {
-				p.fault(f.key, at, "a second %q, after line %d; keep one", shorten(f.name), first)
+				p.fault(f.key, "", "a second %q, after line %d; keep one", shorten(f.name), first)
 				continue
 			}
 			lines[f.name] = f.key.Line

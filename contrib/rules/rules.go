@@ -7,30 +7,16 @@
 //	rule, _ := file.Rule("login") // again for each request
 //	decision, err := node.Take(ctx, rule, user, 1)
 //
-// A rule in the long form can also have the field slack; see bucket.WithSlack. This file uses all forms:
+// Each rule is a name and a text, as for [bucket.ParseRule]:
 //
 //	rules:
-//	  # The short form, as for bucket.ParseRule:
-//	  api: 100/second burst 200
+//	  api: 100/second burst 200; slack 20
 //	  webhook: 5 per 100ms; penalty 20/hour fixed; policy allow
+//	  login: >                # a text of several lines
+//	    5/second; daily = 100/day fixed;
+//	    policy deny; mode shadow
 //
-//	  # The long form:
-//	  login:
-//	    limits: 5/second; daily = 100/day fixed   # rate strings, with or without a name
-//	    penalty: 20/hour                          # a limit on denials
-//	    policy: deny                              # local share (the default), allow or deny
-//	    mode: shadow                              # enforce (the default), shadow or off
-//
-//	  # A list of limits, as rate strings or as fields:
-//	  search:
-//	    limits:
-//	      - 10/second leaky burst 20
-//	      - {name: hourly, count: 1000, per: hour, algorithm: sliding}
-//	      - {count: 5, per: 100ms, burst: 10}
-//
-// The name of a rule identifies its buckets; see [bucket.Rule]. The fields of a limit are the parts
-// of a rate string: count, then per, then algorithm, such as "fixed aligned", then burst. JSON is
-// YAML, so the file may be JSON.
+// The name of a rule identifies its buckets; see [bucket.Rule]. JSON is YAML, so the file may be JSON.
 //
 // # Mistakes
 //

@@ -52,15 +52,14 @@ func TestExampleFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := `api: 100 per 1 second burst 200
+	want := `api: 100 per 1 second burst 200; slack 20
 webhook: 5 per 100ms; penalty 20 per 1 hour fixed; policy allow
-login: 5 per 1 second; daily = 100 per 1 day fixed; penalty 20 per 1 hour; policy deny; mode shadow
-search: 10 per 1 second leaky burst 20; hourly = 1000 per 1 hour sliding; 5 per 100ms burst 10
+login: 5 per 1 second; daily = 100 per 1 day fixed; policy deny; mode shadow
 `
 	if got := lines(set); got != want {
 		t.Errorf("got:\n%swant:\n%s", got, want)
 	}
-	if got, want := set.Names(), []string{"api", "webhook", "login", "search"}; !slices.Equal(got, want) {
+	if got, want := set.Names(), []string{"api", "webhook", "login"}; !slices.Equal(got, want) {
 		t.Errorf("names %q, want %q", got, want)
 	}
 	for range set.All() {
@@ -68,23 +67,16 @@ search: 10 per 1 second leaky burst 20; hourly = 1000 per 1 hour sliding; 5 per 
 	}
 }
 
-// TestForms reads a rule in every form, and then the text of the result.
+// TestForms reads a rule in several forms of YAML, and then the text of the result.
 func TestForms(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{"rules: {a: 5/second}", "a: 5 per 1 second"},
-		{`{"rules": {"a": {"limits": ["5/second", {"count": 100, "per": "hour"}], "mode": "off"}}}`, "a: 5 per 1 second; 100 per 1 hour; mode off"},
+		{`{"rules": {"a": "5/second; 100/hour; mode off"}}`, "a: 5 per 1 second; 100 per 1 hour; mode off"},
 		{"rules:\n  a: >\n    5/second;\n    100/hour\n", "a: 5 per 1 second; 100 per 1 hour"},
 		{"rules:\n  'a: b': 5/second", `"a: b": 5 per 1 second`},
 		{"rules:\n  429: 5/second", "429: 5 per 1 second"},
 		{"rules:\n  on: 5/second", "on: 5 per 1 second"},
 		{"rules:\n  a: &unused 5/second", "a: 5 per 1 second"},
-		{"rules:\n  a:\n    mode: OFF\n    limits: 5/second", "a: 5 per 1 second; mode off"},
-		{"rules:\n  a:\n    policy: Local Share\n    limits: 5/second", "a: 5 per 1 second"},
-		{"rules:\n  a:\n    limits: [5/second, 'x = 6/minute; 7/hour']", "a: 5 per 1 second; x = 6 per 1 minute; 7 per 1 hour"},
-		{"rules:\n  a:\n    limits: {count: 0, per: second}", "a: 0 per 1 second"},
-		{"rules:\n  a:\n    limits: {count: 5, per: 3 hours, algorithm: fixed aligned, name: 'x;y'}", `a: "x;y" = 5 per 3 hour fixed aligned`},
-		{"rules:\n  a:\n    limits: {burst: 9, algorithm: leaky, per: 1m30s, count: 5}", "a: 5 per 90 second leaky burst 9"},
-		{"rules:\n  a:\n    limits: 5/second\n    penalty: [20/hour, {count: 9, per: day, name: p}]", "a: 5 per 1 second; penalty 20 per 1 hour; penalty p = 9 per 1 day"},
 		{"\ufeffrules:\n  a: 5/second\n...\n", "a: 5 per 1 second"},
 	} {
 		set, err := rules.Parse("f", []byte(tt.text))
@@ -145,7 +137,7 @@ func TestTenThousandRules(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("rules:\n")
 	for i := range 10_000 {
-		fmt.Fprintf(&b, "  rule-%d: {limits: 5/second; %d/hour, policy: deny, mode: shadow}\n", i, i)
+		fmt.Fprintf(&b, "  rule-%d: 5/second; %d/hour; policy deny; mode shadow\n", i, i)
 	}
 	set, err := rules.Parse("f", []byte(b.String()))
 	if err != nil {
@@ -153,23 +145,5 @@ func TestTenThousandRules(t *testing.T) {
 	}
 	if last, _ := set.Rule("rule-9999"); len(set.Names()) != 10_000 || last.Limits()[1].Count != 9999 {
 		t.Errorf("%d rules, the last is %v", len(set.Names()), last)
-	}
-}
-
-func TestSlack(t *testing.T) {
-	parse := func(slack string) (*rules.Set, error) {
-		return rules.Parse("f", []byte("rules:\n  api:\n    limits: 1000/minute\n    slack: "+slack+"\n"))
-	}
-	set, err := parse("100")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if rule, _ := set.Rule("api"); rule.Slack() != 100 {
-		t.Errorf("the rule is %v", rule)
-	}
-	for _, slack := range []string{"501", "-1", "much", "[1]"} {
-		if _, err := parse(slack); err == nil || !strings.Contains(err.Error(), "slack") {
-			t.Errorf("slack %s: %v", slack, err)
-		}
 	}
 }

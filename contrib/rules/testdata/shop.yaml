@@ -1,8 +1,3 @@
 rules:
-  login:
-    limits:
-      - 5/second
-      - daily = 2/day fixed
-    penalty: 20/hour
-    policy: deny
+  login: 5/second; daily = 2/day fixed; penalty 20/hour; policy deny
   search: 10/second burst 20
