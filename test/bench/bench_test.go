@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -113,10 +112,10 @@ func TestArrivals(t *testing.T) {
 		l := &load{asker: stoppingAsker{time.Now()}, keys: 10, callers: []*caller{new(caller)}}
 		l.running.Go(func() { l.arrive(fakeTicks{}, 1) })
 		sum := l.count(10 * time.Second)
-		if n := sum.Latencies.total() + sum.Failed; n < 990 || n > 1000 {
+		if n := sum.Latencies.Count() + sum.Failed; n < 990 || n > 1000 {
 			t.Errorf("%d requests in 10 s, want 1000", n)
 		}
-		if p := sum.Latencies.quantile(0.5); p > 2000 {
+		if p := sum.microseconds(500); p > 2000 {
 			t.Errorf("half of the requests took %v µs, want 1 ms", p)
 		}
 		if sum.Failed < 90 || sum.Failed > 100 || sum.Failure != errLate.Error() {
@@ -245,24 +244,6 @@ cpufreq
 	for _, faulty := range []string{"", "cpu 1 2 3 4 5 6 7 8\n", "cpux 1 2 3 4 5 6 7 8\n", "cpu0 1 2 3 4 5 6 7 x\n"} {
 		if busy, err := parseStat(strings.NewReader(faulty), every); err == nil {
 			t.Errorf("%q gives %v", faulty, busy)
-		}
-	}
-}
-
-func TestQuantiles(t *testing.T) {
-	var l latencies
-	for us := range 1000 {
-		l.add(time.Duration(us) * time.Microsecond)
-	}
-	for q, want := range map[float64]float64{0.5: 500, 0.99: 990} {
-		if got := l.quantile(q); math.Abs(got-want) > 0.01*want {
-			t.Errorf("quantile %v is %v µs, want about %v", q, got, want)
-		}
-	}
-	for _, d := range []time.Duration{-1, 0, 31, 32, 33, 63, 64, time.Second, time.Hour} {
-		i := place(uint64(max(d, 0)))
-		if ns := float64(max(d, 0)); ns < least(i) || ns >= least(i+1) && i != ranges-1 {
-			t.Errorf("%v counts as between %v and %v ns", d, least(i), least(i+1))
 		}
 	}
 }

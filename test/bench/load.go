@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/loadtest"
 )
 
 // Load describes the requests to a system.
@@ -38,7 +40,8 @@ func (l Load) String() string {
 	return fmt.Sprintf("%d replicas, %d/s each", l.Replicas, l.Rate)
 }
 
-// load is the load of one process.
+// load is the load of one process. loadtest.Run can't ask without pause, and its timers are too coarse;
+// see openTicks.
 type load struct {
 	asker    asker
 	keys     int
@@ -61,10 +64,10 @@ const (
 
 // caller has the counts of one caller. Each caller has cache lines of its own.
 type caller struct {
-	latencies
-	failed   int64
-	degraded int64 // with a handler; otherwise they have failed
-	failure  error // the last one
+	latencies loadtest.Latency
+	failed    int64
+	degraded  int64 // with a handler; otherwise they have failed
+	failure   error // the last one
 }
 
 func startLoad(a asker, keys int, what Load) (*load, error) {
@@ -167,18 +170,18 @@ func (l *load) add(c *caller, took time.Duration, err error) {
 	case l.phase.Load() != measuring:
 	case errors.Is(err, errDegraded) && l.handler > 0:
 		c.degraded++
-		c.latencies.add(took)
+		c.latencies.Add(took)
 	case err != nil:
 		c.failed++
 		c.failure = err
 	default:
-		c.latencies.add(took)
+		c.latencies.Add(took)
 	}
 }
 
 // Counts has the decisions of one or more processes.
 type Counts struct {
-	Latencies latencies
+	Latencies *loadtest.Latency
 	PerSecond float64 // decisions
 	Failed    int64
 	Degraded  int64
@@ -194,7 +197,7 @@ func (l *load) count(d time.Duration) (sum Counts) {
 	seconds := time.Since(begun).Seconds()
 	l.running.Wait()
 	for _, c := range l.callers {
-		one := Counts{Latencies: c.latencies, Failed: c.failed, Degraded: c.degraded, PerSecond: float64(c.total()) / seconds}
+		one := Counts{Latencies: &c.latencies, Failed: c.failed, Degraded: c.degraded, PerSecond: float64(c.latencies.Count()) / seconds}
 		if c.failure != nil {
 			one.Failure = c.failure.Error()
 		}
@@ -204,13 +207,21 @@ func (l *load) count(d time.Duration) (sum Counts) {
 }
 
 func (c *Counts) add(other *Counts) {
-	c.Latencies.merge(&other.Latencies)
+	if c.Latencies == nil {
+		c.Latencies = new(loadtest.Latency)
+	}
+	c.Latencies.Merge(other.Latencies)
 	c.PerSecond += other.PerSecond
 	c.Failed += other.Failed
 	c.Degraded += other.Degraded
 	if other.Failure != "" {
 		c.Failure = other.Failure
 	}
+}
+
+// microseconds returns the latency that permille of 1000 decisions did not exceed.
+func (c *Counts) microseconds(permille int64) float64 {
+	return float64(c.Latencies.Quantile(permille)) / float64(time.Microsecond)
 }
 
 // primers is the number of concurrent requests of prime.

@@ -217,15 +217,15 @@ func (s *running) measure(ctx context.Context, p plan, l Load, round int) (sampl
 	for i := range counts {
 		sum.add(&counts[i])
 	}
-	if l.Callers > 0 && sum.Latencies.total() == 0 { // a service can be overloaded
+	if l.Callers > 0 && sum.Latencies.Count() == 0 { // a service can be overloaded
 		return sample{}, fmt.Errorf("no decision in %v; the last failure: %s", p.time, sum.Failure)
 	}
 	cpu, others := after.since(before)
 	return sample{
 		System: s.name, Load: l, Round: round,
-		Decisions: sum.Latencies.total(), Failed: sum.Failed, Degraded: sum.Degraded, Failure: sum.Failure,
-		PerSecond: sum.PerSecond, P50: sum.Latencies.quantile(0.50), P99: sum.Latencies.quantile(0.99),
-		CPU: float64(cpu.Microseconds()) / float64(max(sum.Latencies.total(), 1)), Others: others,
+		Decisions: sum.Latencies.Count(), Failed: sum.Failed, Degraded: sum.Degraded, Failure: sum.Failure,
+		PerSecond: sum.PerSecond, P50: sum.microseconds(500), P99: sum.microseconds(990),
+		CPU: float64(cpu.Microseconds()) / float64(max(sum.Latencies.Count(), 1)), Others: others,
 	}, nil
 }
 
