@@ -4,7 +4,6 @@ package demo
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -79,16 +78,8 @@ func newSession(t *testing.T, page string, oldAndNew ...string) *session {
 	}
 	s := &session{t, string(text), strings.NewReplacer(oldAndNew...), map[string]string{}}
 	ports := []string{"7946", "7947", "7956", "8000", "8001", "8081", "8082"}
-	for len(s.addresses) < len(ports) {
-		tcp, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer tcp.Close() // only at the end, so that all ports differ
-		if udp, err := net.ListenPacket("udp", tcp.Addr().String()); err == nil {
-			udp.Close()
-			s.addresses[ports[len(s.addresses)]] = tcp.Addr().String()
-		}
+	for i, address := range program.FreeAddresses(t, len(ports)) {
+		s.addresses[ports[i]] = address
 	}
 	return s
 }
@@ -133,13 +124,7 @@ func (s *session) want(line string, statuses ...string) {
 
 func (s *session) awaitPorts(ports ...string) {
 	for _, port := range ports {
-		program.Await(s.t, func() error {
-			conn, err := net.Dial("tcp", s.addresses[port])
-			if err != nil {
-				return err
-			}
-			return conn.Close()
-		})
+		program.AwaitPort(s.t, s.addresses[port])
 	}
 }
 

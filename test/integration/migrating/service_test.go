@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -80,7 +79,10 @@ func shell(dir, commands string) *exec.Cmd {
 
 // checkSharedLimit runs each line of commands on free ports, and expects 5 requests to pass in all.
 func checkSharedLimit(t *testing.T, dir, commands string) {
-	ports := freePorts(4)
+	var ports []string
+	for _, address := range program.FreeAddresses(t, 4) {
+		ports = append(ports, strings.TrimPrefix(address, "127.0.0.1:"))
+	}
 	commands = strings.NewReplacer("8000", ports[0], "8001", ports[1], "7946", ports[2], "7947", ports[3]).Replace(commands)
 	for line := range strings.Lines(commands) {
 		// A long timeout keeps the counts exact on a busy machine.
@@ -114,13 +116,4 @@ func sendInTurn(from netip.Addr, ports []string) error {
 		return fmt.Errorf("the statuses are %v", statuses)
 	}
 	return nil
-}
-
-func freePorts(n int) (ports []string) {
-	for range n {
-		listener := must(net.Listen("tcp", "127.0.0.1:0"))
-		defer listener.Close()
-		ports = append(ports, strconv.Itoa(listener.Addr().(*net.TCPAddr).Port))
-	}
-	return ports
 }

@@ -16,7 +16,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -25,21 +24,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
-
-// maxWait is the longest time for steps that usually take a moment.
-const maxWait = 90 * time.Second
-
-// program returns the path of an installed program.
-func program(t *testing.T, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
 
 // All queries of the dashboard return data. Grafana replaces the variables in the same way.
 func TestQueriesReturnData(t *testing.T) {
@@ -65,7 +52,7 @@ func TestQueriesReturnData(t *testing.T) {
 
 // promtool tests when the alerts fire.
 func TestAlertsFire(t *testing.T) {
-	out, err := exec.CommandContext(t.Context(), program(t, "promtool"), "test", "rules", "testdata/alerts_test.yaml").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "testdata/alerts_test.yaml").CombinedOutput()
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
@@ -139,21 +126,20 @@ scrape_configs:
 
 func startServer(t *testing.T, targets []string) *server {
 	t.Helper()
-	prometheus := program(t, "prometheus")
 	rules, err := filepath.Abs("../../../contrib/prom/alerts.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, address := t.TempDir(), freeAddress(t)
+	dir, address := t.TempDir(), program.FreeAddress(t)
 	file := filepath.Join(dir, "prometheus.yml")
 	quoted := `"` + strings.Join(targets, `", "`) + `"`
 	if err := os.WriteFile(file, fmt.Appendf(nil, configuration, rules, quoted), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	start(t, exec.Command(prometheus, "--config.file="+file, "--storage.tsdb.path="+filepath.Join(dir, "data"),
+	start(t, exec.Command("prometheus", "--config.file="+file, "--storage.tsdb.path="+filepath.Join(dir, "data"),
 		"--web.listen-address="+address, "--log.level=warn"))
 	s := &server{"http://" + address}
-	await(t, "Prometheus", func() bool {
+	program.AwaitTrue(t, "Prometheus", func() bool {
 		response, err := http.Get(s.url + "/-/ready")
 		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
 	})
@@ -180,25 +166,6 @@ func start(t *testing.T, cmd *exec.Cmd) {
 	})
 }
 
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for began := time.Now(); !done(); time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > maxWait {
-			t.Fatalf("%s: not within %v", what, maxWait)
-		}
-	}
-}
-
 // sample is one value in the result of a query.
 type sample struct {
 	Metric map[string]string
@@ -216,7 +183,7 @@ func (s *server) eventually(t *testing.T, query string, right func([]sample) boo
 			t.Logf("%s\nthe last answer is %s", query, last)
 		}
 	}()
-	await(t, query, func() bool {
+	program.AwaitTrue(t, query, func() bool {
 		var answer struct {
 			Status, Error string
 			Data          struct{ Result []sample }
@@ -236,7 +203,7 @@ func (s *server) checkRules(t *testing.T) {
 	var answer struct {
 		Data struct{ Groups []struct{ Rules []rule } }
 	}
-	await(t, "the first evaluation of the rules", func() bool {
+	program.AwaitTrue(t, "the first evaluation of the rules", func() bool {
 		s.get(t, "/api/v1/rules", &answer)
 		return len(answer.Data.Groups) == 1 && !strings.Contains(fmt.Sprint(answer.Data.Groups), "unknown")
 	})
@@ -253,7 +220,7 @@ func (s *server) checkRules(t *testing.T) {
 
 func (s *server) get(t *testing.T, path string, answer any) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), maxWait)
+	ctx, cancel := context.WithTimeout(t.Context(), program.Patience)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
 	if err != nil {

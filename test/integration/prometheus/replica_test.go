@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/prom"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
@@ -81,7 +82,7 @@ func startReplicas(t *testing.T) (targets []string) {
 		last, seeds, targets = p, append(seeds, seed), append(targets, target)
 	}
 	for _, target := range targets {
-		await(t, target, func() bool { return ready(page("http://" + target + "/metrics")) })
+		program.AwaitTrue(t, target, func() bool { return ready(page("http://" + target + "/metrics")) })
 	}
 	last.Kill()
 	return targets[:3]

@@ -5,7 +5,6 @@ package sidecar
 import (
 	"context"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -51,32 +50,6 @@ func write(t *testing.T, dir, name, text string) (path string) {
 	path = filepath.Join(dir, name)
 	must(t, os.WriteFile(path, []byte(text), 0o644))
 	return path
-}
-
-// freeAddress is for programs that can't report an ephemeral port.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer listener.Close()
-	return listener.Addr().String()
-}
-
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("still waiting for " + what)
-		}
-	}
-}
-
-func awaitPort(t *testing.T, address string) {
-	t.Helper()
-	await(t, address, func() bool {
-		conn, err := net.Dial("tcp", address)
-		return err == nil && conn.Close() == nil
-	})
 }
 
 // start runs a program in a directory until the end of the test, or until stop, which returns the result of

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 const token = "a token for this test only"
@@ -47,10 +48,10 @@ func (s *service) env() []string {
 }
 
 func startFlask(t *testing.T, env []string) (address string) {
-	dir, address := t.TempDir(), freeAddress(t)
+	dir, address := t.TempDir(), program.FreeAddress(t)
 	write(t, dir, "app.py", snippet(t, "other-languages.md", "python"))
 	start(t, dir, env, "gunicorn", "--workers", "2", "--bind", address, "app:app")
-	awaitPort(t, address)
+	program.AwaitPort(t, address)
 	return address
 }
 
@@ -62,10 +63,10 @@ func startExpress(t *testing.T, env []string) (address string) {
 	if output, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)
 	}
-	address = freeAddress(t)
+	address = program.FreeAddress(t)
 	_, port, _ := net.SplitHostPort(address)
 	start(t, dir, append(env, "PORT="+port), "node", write(t, dir, "app.mjs", snippet(t, "other-languages.md", "js")))
-	awaitPort(t, address)
+	program.AwaitPort(t, address)
 	return address
 }
 
@@ -74,12 +75,12 @@ func TestLanguagesShareALimit(t *testing.T) {
 	var services []*service
 	var seeds []string
 	for range 3 {
-		s := &service{gossip: freeAddress(t), address: freeAddress(t)}
+		s := &service{gossip: program.FreeAddress(t), address: program.FreeAddress(t)}
 		services, seeds = append(services, s), append(seeds, s.gossip)
 	}
 	awaitCluster := func() {
 		for _, s := range services {
-			await(t, "a cluster of three", func() bool { return s.node.Ready() && len(s.node.Members()) == 3 })
+			program.AwaitTrue(t, "a cluster of three", func() bool { return s.node.Ready() && len(s.node.Members()) == 3 })
 		}
 	}
 	for _, s := range services {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 // proxy says how to run a proxy with its snippet from the docs.
@@ -44,17 +45,17 @@ var proxies = []proxy{
 // start starts the proxy, and returns its URL. replacements are pairs of old and new text for the snippet.
 func (p proxy) start(t *testing.T, replacements ...string) (url string) {
 	t.Helper()
-	dir, address := t.TempDir(), freeAddress(t)
+	dir, address := t.TempDir(), program.FreeAddress(t)
 	config := strings.NewReplacer(append(replacements, "127.0.0.1:8080", address)...).Replace(snippet(t, "proxies.md", p.language))
 	start(t, dir, []string{"XDG_CONFIG_HOME=" + dir, "XDG_DATA_HOME=" + dir}, p.command(t, dir, config, address)...)
-	awaitPort(t, address)
+	program.AwaitPort(t, address)
 	return "http://" + address + "/"
 }
 
 // ask sends a request. Traefik listens before it has loaded its routes, and answers with a plain 404 until then.
 func ask(t *testing.T, method, url, forged string) (status int, header http.Header) {
 	t.Helper()
-	await(t, "the routes of "+url, func() bool {
+	program.AwaitTrue(t, "the routes of "+url, func() bool {
 		status, header = send(t, method, url, forged)
 		return status != http.StatusNotFound || !strings.HasPrefix(header.Get("Content-Type"), "text/plain")
 	})
@@ -74,25 +75,25 @@ func TestProxiesShareALimit(t *testing.T) {
 	handler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served.Add(1) })
 	app := httptest.NewServer(handler)
 	defer app.Close()
-	seed := freeAddress(t)
+	seed := program.FreeAddress(t)
 	node := startNode(t, seed)
 	replica := httptest.NewServer(httpmw.New(node, httpmw.ClientIP()).Rule(bucket.MustRule("api", limit)).Wrap(handler))
 	defer replica.Close()
 
 	urls, sidecars, stops := []string{replica.URL + "/"}, []string{}, []func() error{}
 	for _, p := range proxies {
-		api, operations := freeAddress(t), freeAddress(t)
+		api, operations := program.FreeAddress(t), program.FreeAddress(t)
 		env := []string{"SHOAL_CLUSTER=test", "SHOAL_BIND=127.0.0.1:0", "SHOAL_SEEDS=" + seed, "SHOAL_REQUEST_TIMEOUT=" + requestTimeout.String()}
 		stops = append(stops, start(t, dir, env, shoal, "-rules", rules, "-no-token", "-listen", api, "-ops", operations))
-		awaitPort(t, operations)
-		await(t, "the sidecar of "+p.name, func() bool {
+		program.AwaitPort(t, operations)
+		program.AwaitTrue(t, "the sidecar of "+p.name, func() bool {
 			status, _ := send(t, "GET", "http://"+operations+"/readyz", "")
 			return status == http.StatusOK
 		})
 		sidecars = append(sidecars, api)
 		urls = append(urls, p.start(t, "127.0.0.1:7480", api, "127.0.0.1:3000", app.Listener.Addr().String()))
 	}
-	await(t, "four members", func() bool { return len(node.Members()) == 4 })
+	program.AwaitTrue(t, "four members", func() bool { return len(node.Members()) == 4 })
 
 	for i := range 40 {
 		url, method := urls[i%4], []string{"GET", "POST"}[i/4%2]

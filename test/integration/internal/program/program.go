@@ -14,23 +14,6 @@ import (
 	"time"
 )
 
-// Patience is much longer than any step of these tests takes, even on a busy machine.
-const Patience = 2 * time.Minute
-
-// Await waits until check returns nil. After Patience it ends the test with the last error.
-func Await(t testing.TB, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(Patience); ; time.Sleep(100 * time.Millisecond) {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %v: %v", Patience, err)
-		}
-	}
-}
-
 // Root returns the top directory of the repository.
 func Root(t testing.TB) string {
 	t.Helper()
