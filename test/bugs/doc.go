@@ -1,4 +1,4 @@
-// Package bugs puts deliberate bugs into Shoal, one at a time, and shows that go test ./... catches each:
+// Package bugs puts deliberate bugs into Shoal, one at a time, and shows that go test work catches each:
 //
 //	go test ./test/bugs -tags long -v                                all bugs
 //	go test ./test/bugs -tags long -v -run 'Caught/a_transfer_has'   one bug, by its name
