@@ -43,6 +43,10 @@ func TestCompose(t *testing.T) {
 		t.Errorf("the user, and whether the file system is read-only: %s", got)
 	}
 
+	t.Run("a client can't choose its address", func(t *testing.T) {
+		check(t, expect(balancer+"/resource/test", http.StatusOK, "X-Forwarded-For", "192.0.2.1"))
+		check(t, expect(balancer+"/resource/test", http.StatusTooManyRequests, "X-Forwarded-For", "192.0.2.2"))
+	})
 	t.Run("scale up and down", func(t *testing.T) {
 		tr := traffic.Exhaust(t, balancer)
 		for _, n := range []int{5, 2, 4} {
@@ -72,10 +76,11 @@ func TestSidecar(t *testing.T) {
 		"--publish", "127.0.0.1:7480-7481:7480-7481", "shoal")
 	t.Cleanup(func() { docker(t, "rm", "--force", id) })
 
-	program.Await(t, func() error { return expect("http://127.0.0.1:7481/readyz", "", http.StatusOK) })
+	program.Await(t, func() error { return expect("http://127.0.0.1:7481/readyz", http.StatusOK) })
 	const auth = "http://127.0.0.1:7480/auth/api"
-	check(t, expect(auth, token, http.StatusNoContent))
-	check(t, expect(auth, token, http.StatusTooManyRequests))
+	header := []string{"Shoal-Token", token, "X-Forwarded-For", "192.0.2.1"}
+	check(t, expect(auth, http.StatusNoContent, header...))
+	check(t, expect(auth, http.StatusTooManyRequests, header...))
 
 	docker(t, "stop", id)
 	if got := docker(t, "inspect", "--format", "{{.Config.User}} {{.State.ExitCode}}", id); got != "65532:65532 0" {
@@ -83,14 +88,16 @@ func TestSidecar(t *testing.T) {
 	}
 }
 
-// expect sends a request as a proxy does, and returns an error unless the answer has the status.
-func expect(url, token string, status int) error {
+// expect sends a request, and returns an error unless the answer has the status. header has names and
+// values in turn.
+func expect(url string, status int, header ...string) error {
 	request, err := http.NewRequest(http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
-	request.Header.Set("X-Forwarded-For", "192.0.2.1")
-	request.Header.Set("Shoal-Token", token)
+	for i := 0; i < len(header); i += 2 {
+		request.Header.Set(header[i], header[i+1])
+	}
 	response, err := traffic.Client().Do(request)
 	if err != nil {
 		return err
