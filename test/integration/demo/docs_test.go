@@ -4,7 +4,6 @@ package demo
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,12 +42,12 @@ func TestCommandsOfTheDemoPage(t *testing.T) {
 	})
 	t.Run("by hand", func(t *testing.T) {
 		s := newDemoSession(t)
-		lines := s.block("demo balance")
-		for _, line := range lines[:3] {
+		lines := s.block("replica -http")
+		for _, line := range lines[:2] {
 			s.start(line)
 		}
-		s.awaitReady("8081", "8082", "8080")
-		s.want(lines[3], "200")
+		s.awaitReady("8081", "8082")
+		s.want(lines[2], "200", "429")
 	})
 	t.Run("a quota survives a restart", func(t *testing.T) {
 		s := newDemoSession(t)
@@ -78,17 +77,9 @@ func newSession(t *testing.T, page string, oldAndNew ...string) *session {
 		t.Fatal(err)
 	}
 	s := &session{t, string(text), strings.NewReplacer(oldAndNew...), map[string]string{}}
-	ports := []string{"7946", "7947", "7956", "8000", "8001", "8080", "8081", "8082"}
-	for len(s.addresses) < len(ports) {
-		tcp, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer tcp.Close() // only at the end, so that all ports differ
-		if udp, err := net.ListenPacket("udp", tcp.Addr().String()); err == nil {
-			udp.Close()
-			s.addresses[ports[len(s.addresses)]] = tcp.Addr().String()
-		}
+	ports := []string{"7946", "7947", "7956", "8000", "8001", "8081", "8082"}
+	for i, address := range program.FreeAddresses(t, len(ports)) {
+		s.addresses[ports[i]] = address
 	}
 	return s
 }
@@ -133,13 +124,7 @@ func (s *session) want(line string, statuses ...string) {
 
 func (s *session) awaitPorts(ports ...string) {
 	for _, port := range ports {
-		program.Await(s.t, func() error {
-			conn, err := net.Dial("tcp", s.addresses[port])
-			if err != nil {
-				return err
-			}
-			return conn.Close()
-		})
+		program.AwaitPort(s.t, s.addresses[port])
 	}
 }
 
