@@ -3,9 +3,7 @@ package httpmw
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
@@ -29,10 +27,6 @@ type Answers struct {
 	// RetryDate sends Retry-After as a date by the clock of this replica, not in seconds. Seconds
 	// are right whatever the clocks show.
 	RetryDate bool
-
-	// Jitter adds a random time, up to Jitter, to all times in a response. So clients that were
-	// denied together don't come back together. At least 0.
-	Jitter time.Duration
 
 	// ByAccept writes refusals in HTML or plain text if the client's header Accept prefers them to
 	// application/problem+json.
@@ -68,22 +62,11 @@ func (a Answers) SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision)
 func (a *Answers) validate() error {
 	var errs []error
 	if a.Draft > NoDraft {
-		errs = append(errs, fmt.Errorf("Answers.Draft is %d; choose Draft11, Draft7, Draft6 or NoDraft", a.Draft))
-	}
-	if a.Jitter < 0 {
-		errs = append(errs, fmt.Errorf("Answers.Jitter is %v; it must be at least 0", a.Jitter))
+		errs = append(errs, fmt.Errorf("Answers.Draft is %d; choose Draft11, Draft6 or NoDraft", a.Draft))
 	}
 	shapesBody := a.Message != nil || a.ByAccept
 	if a.Refused != nil && shapesBody {
 		errs = append(errs, errors.New("Answers.Refused would never use Message or ByAccept; leave one or the other out"))
 	}
 	return errors.Join(append(errs, a.X.validate())...)
-}
-
-// jitter returns the time to add to all times of one response.
-func (a *Answers) jitter() time.Duration {
-	if a.Jitter <= 0 {
-		return 0
-	}
-	return time.Duration(rand.Uint64N(uint64(a.Jitter) + 1))
 }

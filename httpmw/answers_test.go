@@ -33,10 +33,8 @@ func TestForms(t *testing.T) {
 		want    map[string]string
 	}{
 		"draft 11": {httpmw.Answers{}, rule, allowed, map[string]string{"RateLimit-Policy": `"3 per 1 minute burst 2";q=3;w=60, "100 per 1 hour";q=100;w=3600`, "RateLimit": `"3 per 1 minute burst 2";r=1;t=20`}},
-		"draft 7":  {httpmw.Answers{Draft: httpmw.Draft7}, rule, allowed, map[string]string{"RateLimit-Policy": `3;w=60, 100;w=3600`, "RateLimit": `limit=2, remaining=1, reset=20`}},
-		"draft 7, denied": {httpmw.Answers{Draft: httpmw.Draft7}, rule, denied, map[string]string{"RateLimit-Policy": `3;w=60, 100;w=3600`,
-			"RateLimit": `limit=2, remaining=0, reset=40`, "Retry-After": "16"}},
-		"draft 7, slots": {httpmw.Answers{Draft: httpmw.Draft7}, slots, runs, map[string]string{"RateLimit-Policy": `2;qu="concurrent-requests"`, "RateLimit": `limit=2, remaining=1`}},
+		"draft 6, denied": {httpmw.Answers{Draft: httpmw.Draft6}, rule, denied, map[string]string{"RateLimit-Policy": `3;w=60, 100;w=3600`,
+			"RateLimit-Limit": "2", "RateLimit-Remaining": "0", "RateLimit-Reset": "40", "Retry-After": "16"}},
 		"draft 6": {httpmw.Answers{Draft: httpmw.Draft6}, rule, allowed, map[string]string{"RateLimit-Policy": `3;w=60, 100;w=3600`,
 			"RateLimit-Limit": "2", "RateLimit-Remaining": "1", "RateLimit-Reset": "20"}},
 		"none": {httpmw.Answers{Draft: httpmw.NoDraft}, rule, denied, map[string]string{"Retry-After": "16"}},
@@ -112,39 +110,6 @@ func TestRetryAfterIsNeverShortened(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Jitter adds the same random time to all times of a response.
-func TestJitter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		rule := bucket.MustRule("rule", "1/minute")
-		a := httpmw.Answers{Jitter: 20 * time.Second, X: httpmw.XRateLimit()}
-		d := bucket.Decision{Limit: rule.Limits()[0], RetryAfter: 10 * time.Second, ResetAfter: 10 * time.Second}
-		seen := map[string]bool{}
-		for range 400 {
-			h := http.Header{}
-			a.SetHeaders(h, rule, d)
-			after := h.Get("Retry-After")
-			n, err := strconv.Atoi(after)
-			if err != nil || n < 10 || n > 30 || h.Get("RateLimit") != `"1 per 1 minute";r=0;t=`+after || h.Get("X-RateLimit-Reset") != strconv.Itoa(bubbleTime+n) {
-				t.Fatalf("got %v", h)
-			}
-			seen[after] = true
-		}
-		if len(seen) < 10 { // of 21: 1 in 10^100 by chance
-			t.Errorf("400 responses have only these times: %v", seen)
-		}
-		h := http.Header{}
-		d = bucket.Decision{Allowed: true, Limit: rule.Limits()[0], Remaining: 1}
-		if (httpmw.Answers{Jitter: time.Hour}).SetHeaders(h, rule, d); h.Get("RateLimit") != `"1 per 1 minute";r=1;t=0` {
-			t.Errorf("jitter for a full bucket: %v", h)
-		}
-		h = http.Header{}
-		d = bucket.Decision{Limit: rule.Limits()[0], RetryAfter: bucket.Never - 1}
-		if (httpmw.Answers{Jitter: bucket.Never}).SetHeaders(h, rule, d); h.Get("Retry-After") != "9223372037" {
-			t.Errorf("the sum overflows: %v", h)
-		}
-	})
 }
 
 func TestExpose(t *testing.T) {

@@ -336,7 +336,7 @@ func TestMistakesAtConstruction(t *testing.T) {
 			limits.Limit("failures", "5/minute", httpmw.OnlyStatus(404)).Allow(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
 		}, []string{"Allow: a limit charges by the response", "use Wrap"}},
 		{func() { httpmw.New(nil, nil) }, []string{"no limiter", "no key function"}},
-		{func() { httpmw.New(node, everybody, httpmw.Answers{Jitter: -1}) }, []string{"Answers.Jitter"}},
+		{func() { httpmw.New(node, everybody, httpmw.Answers{Draft: 9}) }, []string{"Answers.Draft is 9"}},
 		{func() {
 			httpmw.New(node, everybody, httpmw.Answers{ByAccept: true, Refused: func(http.ResponseWriter, *http.Request, httpmw.Refusal) {}})
 		}, []string{"Answers.Refused would never use Message or ByAccept"}},
@@ -551,7 +551,7 @@ func TestSpellingsOfAJWT(t *testing.T) {
 
 // A reverse proxy adds the fields of its service to those of Allow. A Wrap around both keeps the nearest.
 func TestFieldsAfterAllow(t *testing.T) {
-	for _, draft := range []httpmw.Draft{httpmw.Draft11, httpmw.Draft7, httpmw.Draft6} {
+	for _, draft := range []httpmw.Draft{httpmw.Draft11, httpmw.Draft6} {
 		for _, texts := range [][2]string{{"2/hour", "5/hour"}, {"5/hour", "2/hour"}, {"99/hour", "2/hour"}} {
 			limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: draft, X: httpmw.XRateLimit()})
 			part, proxy := limits.Limit("part", texts[0]), proxyTo(t, limits.Limit("service", texts[1]).Wrap(silent()))
@@ -561,7 +561,7 @@ func TestFieldsAfterAllow(t *testing.T) {
 				}
 			})), "GET", "/").Header()
 			wantFieldsOnce(t, got)
-			if got.Get("X-RateLimit-Limit") != "2" || draft == httpmw.Draft7 && !strings.HasPrefix(got.Get("RateLimit"), "limit=2,") {
+			if got.Get("X-RateLimit-Limit") != "2" || draft == httpmw.Draft6 && got.Get("RateLimit-Limit") != "2" {
 				t.Errorf("%v: got %v", texts, got)
 			}
 		}

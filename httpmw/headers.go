@@ -20,11 +20,7 @@ func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision
 	if rule.Mode() == bucket.Off {
 		return
 	}
-	jitter := a.jitter()
 	more, known := ratelimitfields.UntilMore(d)
-	if known && more > 0 {
-		more = addTime(more, jitter)
-	}
 	if a.Expose {
 		expose(h, a.names())
 	}
@@ -37,13 +33,11 @@ func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision
 		name := ratelimitfields.Name(d.Limit)
 		element := ratelimitfields.Limit(name, d, more, known)
 		h.Set(fieldLimit, ratelimitfields.AddLimit(h[fieldLimit], element, name, d.Remaining, !d.Allowed))
-	case Draft7:
-		setDraft7(h, d, jitter)
 	case Draft6:
-		draft6Fields().set(h, d, jitter)
+		draft6Fields().set(h, d)
 	}
 	if a.X != (XFields{}) {
-		a.X.set(h, d, jitter)
+		a.X.set(h, d)
 	}
 	if known && !d.Allowed {
 		setRetryAfter(h, more, a.RetryDate)
@@ -55,7 +49,7 @@ func (a *Answers) setPolicy(h http.Header, rule *bucket.Rule) {
 	switch a.Draft {
 	case Draft11:
 		h.Set(fieldPolicy, ratelimitfields.AddPolicies(h[fieldPolicy], ratelimitfields.Policy(rule)))
-	case Draft7, Draft6:
+	case Draft6:
 		addQuotas(h, rule)
 	}
 }
@@ -69,11 +63,3 @@ func setCount(h http.Header, name string, n int64) {
 
 // seconds rounds up, so that a client waits long enough.
 func seconds(d time.Duration) int64 { return ratelimitfields.RoundUp(d, time.Second) }
-
-// addTime returns d + more, or bucket.Never if the sum is too large.
-func addTime(d, more time.Duration) time.Duration {
-	if d > bucket.Never-more {
-		return bucket.Never
-	}
-	return d + more
-}

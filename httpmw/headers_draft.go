@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/ratelimitfields"
 )
 
-// Draft is a version of draft-ietf-httpapi-ratelimit-headers. The versions use the same names,
-// RateLimit and RateLimit-Policy, for different forms. So a response has the fields of one version.
+// Draft is a version of draft-ietf-httpapi-ratelimit-headers. The versions use the same name,
+// RateLimit-Policy, for different forms. So a response has the fields of one version.
 type Draft uint8
 
 const (
@@ -21,13 +21,8 @@ const (
 	//	RateLimit-Policy: "10 per 1 minute";q=10;w=60
 	//	RateLimit: "10 per 1 minute";r=9;t=6
 	Draft11 Draft = iota
-	// Draft7 sends the limit with the fewest tokens left, and the time until the limit has all its
-	// tokens again:
-	//
-	//	RateLimit-Policy: 10;w=60
-	//	RateLimit: limit=10, remaining=9, reset=6
-	Draft7
-	// Draft6 sends the same in separate fields, as all versions up to -06 do:
+	// Draft6 sends the limit with the fewest tokens left, and the time until the limit has all its
+	// tokens again, as all versions up to -06 do:
 	//
 	//	RateLimit-Policy: 10;w=60
 	//	RateLimit-Limit: 10
@@ -41,19 +36,6 @@ const (
 // draft6Fields returns the fields of Draft6 beside RateLimit-Policy.
 func draft6Fields() XFields {
 	return XFields{Limit: "RateLimit-Limit", Remaining: "RateLimit-Remaining", Reset: "RateLimit-Reset", Delta: true}
-}
-
-// setDraft7 sets RateLimit, unless the field already shows a limit with fewer tokens left.
-func setDraft7(h http.Header, d *bucket.Decision, jitter time.Duration) {
-	if i := nearestLine(h[fieldLimit], d); i >= 0 {
-		keepLine(h, i, fieldLimit)
-		return
-	}
-	text := "limit=" + ratelimitfields.Count(d.Limit.Capacity()) + ", remaining=" + ratelimitfields.Count(d.Remaining)
-	if reset, known := untilReset(d); known {
-		text += ", reset=" + ratelimitfields.Count(seconds(addTime(reset, jitter)))
-	}
-	h.Set(fieldLimit, text)
 }
 
 // addQuotas adds the quotas of a rule to RateLimit-Policy, except those that an outer layer has listed.
@@ -85,7 +67,7 @@ func XRateLimit() XFields {
 }
 
 // set sets the fields, unless the fields already show a limit with fewer tokens left.
-func (x XFields) set(h http.Header, d *bucket.Decision, jitter time.Duration) {
+func (x XFields) set(h http.Header, d *bucket.Decision) {
 	if i := nearestLine(h.Values(x.Remaining), d); i >= 0 {
 		keepLine(h, i, x.Limit, x.Remaining, x.Reset)
 		return
@@ -97,7 +79,6 @@ func (x XFields) set(h http.Header, d *bucket.Decision, jitter time.Duration) {
 		h.Del(x.Reset)
 		return
 	}
-	reset = addTime(reset, jitter)
 	if x.Delta {
 		setCount(h, x.Reset, seconds(reset))
 	} else {
@@ -106,13 +87,10 @@ func (x XFields) set(h http.Header, d *bucket.Decision, jitter time.Duration) {
 }
 
 // nearestLine returns the place of the line with the fewest remaining tokens, or -1 if d has no more.
-// A line is a number, or RateLimit of Draft7. A denial replaces every line.
+// A denial replaces every line.
 func nearestLine(lines []string, d *bucket.Decision) int {
 	nearest, fewest := -1, d.Remaining
 	for i, line := range lines {
-		if _, rest, ok := strings.Cut(line, "remaining="); ok {
-			line, _, _ = strings.Cut(rest, ",")
-		}
 		if n, err := strconv.ParseInt(line, 10, 64); err == nil && d.Allowed && n < fewest {
 			nearest, fewest = i, n
 		}

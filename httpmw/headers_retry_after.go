@@ -61,7 +61,7 @@ func containsName(list, name string) bool {
 func (a *Answers) names() []string {
 	names := []string{fieldRetryAfter}
 	switch a.Draft {
-	case Draft11, Draft7:
+	case Draft11:
 		names = append(names, "RateLimit", "RateLimit-Policy")
 	case Draft6:
 		x := draft6Fields()

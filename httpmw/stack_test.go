@@ -1,7 +1,6 @@
 package httpmw_test
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -155,33 +154,24 @@ func TestForeignLists(t *testing.T) {
 	}
 }
 
-// The older forms show one limit.
-func TestStackedInOlderForms(t *testing.T) { synctest.Test(t, testStackedInOlderForms) }
-
-func testStackedInOlderForms(t *testing.T) {
-	node := newNode(t)
-	a := httpmw.Answers{Draft: httpmw.Draft7, X: httpmw.XRateLimit()}
-	wide := newLimit(node, bucket.MustRule("wide", "3/minute"), everybody, a)
-	narrow := newLimit(node, bucket.MustRule("narrow", "5/minute; 7/hour"), userKey, a)
-	for i, x := range []struct {
-		user   string
-		status int
-		limit  string
-		x      string
-	}{
-		{"a", 200, "limit=3, remaining=2, reset=20", "2 of 3"},
-		{"a", 200, "limit=3, remaining=1, reset=40", "1 of 3"},
-		{"a", 200, "limit=3, remaining=0, reset=60", "0 of 3"},
-	} {
-		w := send(wide(narrow(silent())), "GET", "/", "X-User", x.user)
-		h := w.Header()
-		if got := fmt.Sprintf("%s of %s", h.Get("X-RateLimit-Remaining"), h.Get("X-RateLimit-Limit")); w.Code != x.status || h.Get("RateLimit") != x.limit || got != x.x ||
-			h.Get("RateLimit-Policy") != "5;w=60, 7;w=3600, 3;w=60" {
-			t.Errorf("request %d: got %d %v", i, w.Code, h)
+// The older forms show one limit: the one that has denied the request, or else the one with the fewest
+// tokens left.
+func TestStackedInOlderForms(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: httpmw.Draft6, X: httpmw.XRateLimit()})
+		wide, narrow := limits.Limit("wide", "3/minute").Wrap, limits.Limit("narrow", "5/minute; 7/hour").Wrap
+		shown := func(h http.Header, prefix string) string {
+			return h.Get(prefix+"Remaining") + " of " + h.Get(prefix+"Limit")
 		}
-	}
-	w := send(narrow(wide(silent())), "GET", "/", "X-User", "a") // the inner limit denies the request
-	if h := w.Header(); w.Code != 429 || h.Get("RateLimit") != "limit=3, remaining=0, reset=60" || h.Get("X-RateLimit-Limit") != "3" || h.Get("Retry-After") != "20" {
-		t.Errorf("got %d %v", w.Code, h)
-	}
+		for _, want := range []string{"2 of 3", "1 of 3", "0 of 3"} {
+			h := send(wide(narrow(silent())), "GET", "/").Header()
+			if shown(h, "RateLimit-") != want || shown(h, "X-RateLimit-") != want || h.Get("RateLimit-Policy") != "5;w=60, 7;w=3600, 3;w=60" {
+				t.Errorf("got %v, want %s", h, want)
+			}
+		}
+		w := send(narrow(wide(silent())), "GET", "/") // the inner limit denies the request
+		if h := w.Header(); w.Code != 429 || shown(h, "RateLimit-") != "0 of 3" || shown(h, "X-RateLimit-") != "0 of 3" || h.Get("Retry-After") != "20" {
+			t.Errorf("got %d %v", w.Code, h)
+		}
+	})
 }

@@ -26,17 +26,10 @@ func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
 // A client that respects Retry-After is denied once, and its second request passes, with
 // Retry-After in any form.
 func TestRetryableClient(t *testing.T) {
-	for name, x := range map[string]struct {
-		answers httpmw.Answers
-		longest time.Duration
-	}{
-		"seconds": {httpmw.Answers{}, 7 * time.Second},
-		"a date":  {httpmw.Answers{RetryDate: true}, 7 * time.Second},
-		"jitter":  {httpmw.Answers{Jitter: 3 * time.Second}, 10 * time.Second},
-	} {
+	for name, answers := range map[string]httpmw.Answers{"seconds": {}, "a date": {RetryDate: true}} {
 		synctest.Test(t, func(t *testing.T) {
 			requests := 0
-			h := httpmw.New(newNode(t), httpmw.ClientIP(), x.answers).Limit("rule", "1 per 7 seconds").Wrap(http.HandlerFunc(served))
+			h := httpmw.New(newNode(t), httpmw.ClientIP(), answers).Limit("rule", "1 per 7 seconds").Wrap(http.HandlerFunc(served))
 			client := retryablehttp.NewClient()
 			client.Logger = nil
 			client.HTTPClient = &http.Client{Transport: direct{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -54,7 +47,7 @@ func TestRetryableClient(t *testing.T) {
 					t.Errorf("%s: call %d: %d after %d requests", name, i, response.StatusCode, requests)
 				}
 			}
-			if waited := time.Since(start); waited < 14*time.Second || waited > 2*x.longest {
+			if waited := time.Since(start); waited != 14*time.Second {
 				t.Errorf("%s: the client waited %v after two denials", name, waited)
 			}
 		})
