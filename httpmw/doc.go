@@ -89,21 +89,21 @@
 //
 //   - after a panic, and after the status 499 or 504
 //   - after any error status, if the client has hung up or the context has ended
-//   - if the handler writes nothing, or hijacks the connection and writes no status line; the log has a
-//     warning then
-//
-// To read that line, OnlyStatus and CostAfter wrap a hijacked connection. Its method NetConn returns the
-// original, as that of tls.Conn does.
+//   - if the handler writes nothing, hijacks the connection before it calls WriteHeader, or has the
+//     status of a call in the body; the log has a warning then
 //
 // Handlers write nothing behind the middleware adaptor of Fiber, and when they return an error to echo.
 // See "Other routers" in docs/recipes.md.
 //
 // # gRPC and Connect
 //
-// A handler of connect-go, grpc-go or a gRPC-Web proxy can be wrapped like any other. The limits read the
-// status of a call from its trailers or its last frame, whichever protocol the client has chosen, and
-// translate it as the Connect protocol does: OnlyStatus(401) counts UNAUTHENTICATED. A refusal is an error
+// A handler of connect-go, grpc-go or a gRPC-Web proxy can be wrapped like any other. A refusal is an error
 // in the client's protocol: RESOURCE_EXHAUSTED for 429, UNAVAILABLE for 503, and INVALID_ARGUMENT otherwise.
+//
+// The limits read the status of a call from Grpc-Status in its header or trailers, and translate it as the
+// Connect protocol does: OnlyStatus(401) counts UNAUTHENTICATED. They read no body, which is where gRPC-Web
+// and the streams of Connect have the status. So a good login in these protocols stays charged. To avoid
+// that, let the handler tell the cost; see [CostByHandler].
 //
 // # Queues and running requests
 //

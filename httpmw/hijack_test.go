@@ -13,56 +13,39 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// The client decides whether it asks for an upgrade. Only the status on the hijacked connection counts.
+// The client decides whether it asks for an upgrade, and some libraries check the credentials only after
+// they have hijacked the connection. So only a status that the limit has seen before makes it free.
 func TestStatusOnAHijackedConnection(t *testing.T) {
-	for _, c := range []struct {
-		writes         []string
+	const refusal = "HTTP/1.1 401 Unauthorized\r\n\r\n"
+	for name, x := range map[string]struct {
+		before         http.HandlerFunc
+		option         httpmw.Option
 		charged, warns bool
 	}{
-		{writes: []string{"HTTP/1.1 101 Switching Protocols\r\n\r\n", "HTTP/1.1 401 in a message"}},
-		{writes: []string{"HTTP/1.0 2", "00 OK\r\n\r\n"}},
-		{writes: []string{"HTTP/1.1 401 Unauthorized\r\n\r\n", "HTTP/1.1 200 in a body"}, charged: true},
-		{writes: []string{"HT", "TP/1.1 4", "01 Unauthorized\r\n\r\n"}, charged: true},
-		{writes: []string{"HTTP/1.1 100 Continue\r\n\r\n", "HTTP/1.1 401 Unauthorized\r\n\r\n"}, charged: true, warns: true},
-		{writes: []string{"-ERR wrong password\r\n"}, charged: true, warns: true},
-		{writes: []string{"HTTP/1.1 10"}, charged: true, warns: true},
-		{charged: true, warns: true},
+		"no status": {func(http.ResponseWriter, *http.Request) {}, httpmw.OnlyStatus(401), true, true},
+		"a status":  {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusSwitchingProtocols) }, httpmw.OnlyStatus(401), false, false},
+		"a cost":    {func(_ http.ResponseWriter, r *http.Request) { httpmw.SetCost(r.Context(), 0) }, httpmw.CostByHandler(), false, false},
 	} {
-		for _, isBuffered := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%q/buffered %t", c.writes, isBuffered), func(t *testing.T) {
-				var log strings.Builder
-				node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
-				h := httpmw.New(node, everybody, logTo(&log)).Rule(rule, httpmw.OnlyStatus(401)).Wrap(hijacking(t, c.writes, isBuffered))
-				if got := upgrade(t, h); got != strings.Join(c.writes, "") {
-					t.Errorf("the client has got %q", got)
-				}
-				charged, warns := remaining(t, node, rule, "everybody") == 4, strings.Contains(log.String(), "stays charged")
-				if charged != c.charged || warns != c.warns {
-					t.Errorf("charged %t, log %q", charged, log.String())
-				}
-			})
+		var log strings.Builder
+		node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
+		h := httpmw.New(node, everybody, logTo(&log)).Rule(rule, x.option).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			x.before(w, r)
+			conn, _, err := w.(http.Hijacker).Hijack()
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			defer conn.Close()
+			fmt.Fprint(conn, refusal)
+		}))
+		if got := upgrade(t, h); !strings.HasSuffix(got, refusal) {
+			t.Errorf("%s: the client has got %q", name, got)
+		}
+		charged, warns := remaining(t, node, rule, "everybody") == 4, strings.Contains(log.String(), "has hijacked")
+		if charged != x.charged || warns != x.warns {
+			t.Errorf("%s: charged %t, log %q", name, charged, log.String())
 		}
 	}
-}
-
-// hijacking returns a handler that writes to the connection itself, or through its buffer.
-func hijacking(t *testing.T, writes []string, isBuffered bool) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		conn, buffer, err := http.NewResponseController(w).Hijack()
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer conn.Close()
-		var to io.Writer = conn
-		if isBuffered {
-			to = buffer
-		}
-		for _, text := range writes {
-			fmt.Fprint(to, text)
-			_ = buffer.Flush() // the test compares what the client gets
-		}
-	})
 }
 
 // upgrade asks h for an upgrade. It returns the whole response, after h has returned.

@@ -90,8 +90,8 @@ func ContentLength(unit int64) CostFunc {
 // status that stands for their code, such as 401 for UNAUTHENTICATED, and are charged at their end.
 //
 // If the limit doesn't see how the request has ended, f can only raise the charge; see "Failed requests"
-// in the package documentation. The status is then 500 after a panic, 101 for a hijacked connection
-// without a status line, and 200 if the handler has written nothing.
+// in the package documentation. The status is then 500 after a panic, 101 for a hijacked connection,
+// and 200 if the handler has written nothing, or has the status of a call in the body.
 //
 // A request that is denied only by the first charges of running requests queues behind them, on any
 // replica, for at most 5 seconds. [LookFirst] is the opposite choice.

@@ -1,10 +1,7 @@
 package httpmw_test
 
 import (
-	"bytes"
-	"compress/gzip"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,8 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"pgregory.net/rapid"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -40,18 +35,12 @@ func TestUnseenOutcomesStayCharged(t *testing.T) {
 		"TimeoutHandler gives up":       {handler: http.TimeoutHandler(afterContext(answer(401)), time.Millisecond, ""), charged: true},
 		"an error after a hang-up":      {handler: afterContext(answer(500)), charged: true},
 		"a success after a hang-up":     {handler: afterContext(answer(200))},
-		"gRPC without a status":         {rpc("application/grpc", frame(0, "message")), true, true},
-		"gRPC-Web with half a frame":    {rpc("application/grpc-web", frame(0x80, "grpc-status: 0\r\nx: y\r\n")[:21]), true, true},
-		"gRPC-Web in base64":            {rpc("application/grpc-web-text", frame(0x80, "grpc-status: 0\r\n")), true, true},
-		"an unknown compression":        {rpc("application/connect+proto", frame(3, "{}")), true, true},
-		"a forged end in a message":     {handler: rpc("application/connect+json", frame(0, string(frame(2, "{}"))), frame(2, `{"error":{"code":"unauthenticated"}}`)), charged: true},
-		"gRPC-Web without a status":     {rpc("application/grpc-web", frame(0x80, "x: y\r\n")), true, true},
-		"an unknown code of gRPC":       {rpc("application/grpc-web", frame(0x80, "grpc-status: 17\r\n")), true, true},
-		"an unknown code of Connect":    {rpc("application/connect+json", frame(2, `{"error":{"code":"code_16"}}`)), true, true},
-		"an end that is no JSON":        {rpc("application/connect+json", frame(2, "unauthenticated")), true, true},
-		"a media type in upper case":    {handler: rpc("Application/GRPC-Web ; charset=utf-8", frame(0x80, "grpc-status: 16\r\n")), charged: true},
+		"gRPC without a status":         {rpc("application/grpc", "a message"), true, true},
+		"gRPC-Web":                      {rpc("application/grpc-web", "grpc-status: 0\r\n"), true, true},
+		"gRPC-Web in base64":            {rpc("application/grpc-web-text", "AAAA"), true, true},
+		"a stream of Connect":           {rpc("application/connect+json", "{}"), true, true},
+		"a media type in upper case":    {rpc("Application/GRPC-Web ; charset=utf-8", "grpc-status: 16\r\n"), true, true},
 		"a success of gRPC in a header": {handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Grpc-Status", "0") })},
-		"a very long last frame":        {rpc("application/grpc-web", frame(0x80, "grpc-status: 0\r\n"+strings.Repeat("x: y\r\n", 20_000))), true, true},
 	} {
 		for _, way := range [][]httpmw.Option{
 			{httpmw.OnlyStatus(401)},
@@ -85,70 +74,11 @@ func afterContext(next http.Handler) http.Handler {
 	})
 }
 
-// rpc returns a handler that writes the chunks of a body.
-func rpc(contentType string, chunks ...[]byte) http.Handler {
+// rpc returns a handler that answers 200 with a body.
+func rpc(contentType, body string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", contentType)
-		for i, chunk := range chunks {
-			switch i % 3 {
-			case 0:
-				_, _ = w.Write(chunk)
-			case 1:
-				//lint:ignore SA6006 the test needs the path through WriteString
-				_, _ = io.WriteString(w, string(chunk))
-			default:
-				_, _ = w.(io.ReaderFrom).ReadFrom(bytes.NewReader(chunk))
-			}
-		}
-	})
-}
-
-func frame(flags byte, payload string) []byte {
-	return append(binary.BigEndian.AppendUint32([]byte{flags}, uint32(len(payload))), payload...)
-}
-
-// The status at the end of a body is found after any messages, however the body is cut into writes.
-func TestStatusInTheLastFrame(t *testing.T) {
-	node := newNode(t)
-	rapid.Check(t, func(t *rapid.T) {
-		x := rapid.SampledFrom([]struct {
-			contentType string
-			flags       byte
-			end         string
-			status      int
-		}{
-			{"application/grpc-web+proto", 0x80, "grpc-status: 0\r\n", 200},
-			{"application/grpc-web", 0x80, "grpc-message: grpc-status: 0\r\nGrpc-Status:16\r\n", 401},
-			{"Application/Connect+JSON; charset=utf-8", 2, `{"metadata":{}}`, 200},
-			{"application/connect+proto", 2, `{"error":{"code":"not_found"}}`, 404},
-		}).Draw(t, "end")
-		var body []byte
-		for _, message := range rapid.SliceOf(rapid.SliceOf(rapid.Byte())).Draw(t, "messages") {
-			body = append(body, frame(0, string(message))...)
-		}
-		if rapid.Bool().Draw(t, "gzip") {
-			var zipped bytes.Buffer
-			w := gzip.NewWriter(&zipped)
-			fmt.Fprint(w, x.end)
-			_ = w.Close()
-			x.flags, x.end = x.flags|1, zipped.String()
-		}
-		body = append(body, frame(x.flags, x.end)...)
-		var chunks [][]byte
-		for len(body) > 0 {
-			n := rapid.IntRange(1, len(body)).Draw(t, "write")
-			chunks, body = append(chunks, body[:n]), body[n:]
-		}
-		var got int
-		var log strings.Builder
-		h := httpmw.New(node, everybody, logTo(&log)).Limit("calls", "1000000/second", httpmw.CostAfter(func(status int, _ http.Header) int64 {
-			got = status
-			return 0
-		})).Wrap(rpc(x.contentType, chunks...))
-		send(h, "POST", "/")
-		if got != x.status || log.Len() > 0 {
-			t.Fatalf("got %d, want %d\n%s", got, x.status, log.String())
-		}
+		fmt.Fprint(w, body)
 	})
 }
 

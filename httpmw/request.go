@@ -14,8 +14,8 @@ type request struct {
 	middleware.Request[*http.Request]
 	limits *Limits
 	inner  *http.Request // the copy with this context, for key functions and the handler
-	rpc    *rpcResponse  // nil unless the response has its true status at the end
-	raw    *rawResponse  // nil unless the status is written to a hijacked connection
+
+	isStatusAtEnd bool // the response has begun, in a protocol that has the true status at the end
 }
 
 // admit charges the request. If the result is false, admit has refused the request.
@@ -65,31 +65,29 @@ func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 // beginResponse is called once, just before the header h is sent. It settles the charges, unless the true
 // status comes at the end of the response, and sets the header fields.
 func (q *request) beginResponse(status int, h http.Header) {
-	q.rpc = newRPCResponse(status, h)
-	if q.rpc == nil {
+	q.isStatusAtEnd = status == http.StatusOK && protocolOf(h) != plainHTTP
+	if !q.isStatusAtEnd {
 		q.Settle(q.outcome(status, h))
 	}
 	q.setFields(h)
+}
+
+// hijacked is called in place of beginResponse when the handler takes over the connection.
+func (q *request) hijacked(h http.Header) {
+	q.ReportUnseen("the handler has hijacked the connection. Let it call WriteHeader first, or use CostByHandler")
+	q.Settle(unseen(http.StatusSwitchingProtocols, h))
 }
 
 // end settles the charges that are still open when the handler has returned or panicked.
 func (q *request) end(w *response, returned bool) {
 	h := w.Header()
 	switch {
-	case q.raw != nil:
-		q.raw.settle()
-	case w.committed && q.rpc == nil: // beginResponse has settled them
+	case w.committed && !q.isStatusAtEnd: // they are settled
 		return
 	case !returned:
 		q.Settle(unseen(http.StatusInternalServerError, h))
-	case q.rpc != nil || h.Get(fieldGRPCStatus) != "":
-		status, ok := q.rpc.status(h)
-		if !ok {
-			q.ReportUnseen("the status at the end of a gRPC or Connect response is missing, or its compression isn't gzip")
-			q.Settle(unseen(http.StatusOK, h))
-			break
-		}
-		q.Settle(q.outcome(status, h))
+	case q.isStatusAtEnd || h.Get(fieldGRPCStatus) != "":
+		q.Settle(q.rpcOutcome(h))
 	default:
 		q.ReportUnseen("the handler has written no response. Let it call WriteHeader; if a router or an adaptor writes the response later, put the limit around the router")
 		q.Settle(unseen(http.StatusOK, h))
@@ -109,6 +107,16 @@ func (q *request) outcome(status int, h http.Header) middleware.Outcome {
 	wasCanceled := failed && q.Err() != nil
 	gaveUp := status == statusClientClosed || status == http.StatusGatewayTimeout
 	return middleware.Outcome{Status: status, Failed: failed, Response: h, Unseen: wasCanceled || gaveUp}
+}
+
+// rpcOutcome returns the outcome of a call of gRPC or Connect whose handler has returned.
+func (q *request) rpcOutcome(h http.Header) middleware.Outcome {
+	status, ok := grpcStatus(h)
+	if !ok {
+		q.ReportUnseen("the response has no Grpc-Status in its header or trailers, as in gRPC-Web and in streams of Connect. Use CostByHandler")
+		return unseen(http.StatusOK, h)
+	}
+	return q.outcome(status, h)
 }
 
 // unseen returns the outcome for a status that is only assumed.

@@ -29,14 +29,6 @@ func (w *response) commit(status int) {
 	}
 }
 
-// rpc returns the reader of the body, or nil if the body doesn't matter.
-func (w *response) rpc() *rpcResponse {
-	if w.request == nil {
-		return nil
-	}
-	return w.request.rpc
-}
-
 func (w *response) WriteHeader(status int) {
 	if status >= 200 || status == http.StatusSwitchingProtocols { // a smaller status is informational
 		w.commit(status)
@@ -53,18 +45,12 @@ func (w *response) writeHeader() {
 
 func (w *response) Write(b []byte) (int, error) {
 	w.writeHeader()
-	if rpc := w.rpc(); rpc != nil {
-		rpc.follow(b)
-	}
 	return w.ResponseWriter.Write(b)
 }
 
 // WriteString implements io.StringWriter.
 func (w *response) WriteString(s string) (int, error) {
 	w.writeHeader()
-	if w.rpc() != nil {
-		return w.Write([]byte(s))
-	}
 	return io.WriteString(w.ResponseWriter, s)
 }
 
@@ -79,11 +65,7 @@ func (w *response) ReadFrom(r io.Reader) (n int64, err error) {
 			return n, err
 		}
 	}
-	var to io.Writer = w.ResponseWriter
-	if w.rpc() != nil {
-		to = plain
-	}
-	rest, err := io.Copy(to, r)
+	rest, err := io.Copy(w.ResponseWriter, r)
 	return n + rest, err
 }
 
@@ -166,7 +148,7 @@ func (w *response) hijack() (net.Conn, *bufio.ReadWriter, error) {
 	}
 	w.committed = true
 	if w.request != nil {
-		conn = w.request.hijacked(w.Header(), conn, rw.Writer)
+		w.request.hijacked(w.Header())
 	}
 	return conn, rw, nil
 }

@@ -13,12 +13,31 @@ import (
 	"github.com/shoal-dev/shoal/internal/ratelimitfields"
 )
 
-// The numbers of the gRPC codes in refusals.
-const (
-	codeInvalidArgument   = 3
-	codeResourceExhausted = 8
-	codeUnavailable       = 14
-)
+// flagConnectEnd marks the last frame of a Connect stream. A frame has one byte of flags, four bytes for the
+// length, and the payload.
+const flagConnectEnd = 0x02
+
+// connectError is an error in the Connect protocol.
+type connectError struct {
+	Code    string `json:"code"`
+	Message string `json:"message,omitempty"`
+}
+
+// connectEnd is the last frame of a Connect stream.
+type connectEnd struct {
+	Error *connectError `json:"error,omitempty"`
+}
+
+// rpcCode returns the code for the status of a refusal: its number in gRPC, and its name in Connect.
+func rpcCode(status int) (number int, name string) {
+	switch status {
+	case http.StatusTooManyRequests:
+		return 8, "resource_exhausted"
+	case http.StatusServiceUnavailable:
+		return 14, "unavailable"
+	}
+	return 3, "invalid_argument"
+}
 
 // clientProtocol returns the protocol of a request. A refusal in most protocols has the HTTP status 200, so
 // the request must really be a call: a proxy that asks for permission with a client's headers uses GET.
@@ -39,17 +58,12 @@ func clientProtocol(r *http.Request) protocol {
 
 // writeRPC answers a call with the problem, as an error of the call's protocol.
 func (p problem) writeRPC(w http.ResponseWriter, r *http.Request, protocol protocol, why Refusal) {
-	code, message := codeInvalidArgument, cmp.Or(p.Detail, p.Title)
-	switch p.Status {
-	case http.StatusTooManyRequests:
-		code = codeResourceExhausted
-	case http.StatusServiceUnavailable:
-		code = codeUnavailable
-	}
+	code, name := rpcCode(p.Status)
+	message := cmp.Or(p.Detail, p.Title)
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
 	h.Set("Content-Type", r.Header.Get("Content-Type"))
-	failure := &connectError{Code: rpcCodes[code].name, Message: message}
+	failure := &connectError{Code: name, Message: message}
 	switch protocol {
 	case connectUnary:
 		h.Set("Content-Type", "application/json")

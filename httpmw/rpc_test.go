@@ -45,26 +45,24 @@ func TestDenialsOfCalls(t *testing.T) {
 	}
 }
 
-// A handler has three ways to send the status of gRPC. In an encoded body, frames can't be read.
+// A handler has three ways to send the status of gRPC.
 func TestStatusInTheTrailers(t *testing.T) {
+	const trailer = http.TrailerPrefix + "Grpc-Status"
 	for name, c := range map[string]struct {
 		before, after http.Header // the body
-		contentType   string
-		body          []byte
 		charged       bool
 	}{
-		"in the header":  {before: http.Header{"Grpc-Status": {"0"}}, contentType: "application/grpc"},
-		"announced":      {before: http.Header{"Trailer": {"Grpc-Status"}}, after: http.Header{"Grpc-Status": {"0"}}, contentType: "application/grpc"},
-		"not announced":  {after: http.Header{http.TrailerPrefix + "Grpc-Status": {"0"}}, contentType: "application/grpc"},
-		"a failed login": {after: http.Header{http.TrailerPrefix + "Grpc-Status": {"16"}}, contentType: "application/grpc", charged: true},
-		"an encoded body": {
-			before: http.Header{"Content-Encoding": {"br"}}, contentType: "application/connect+json", body: frame(2, "{}"), charged: true,
-		},
+		"in the header":   {before: http.Header{"Grpc-Status": {"0"}}},
+		"announced":       {before: http.Header{"Trailer": {"Grpc-Status"}}, after: http.Header{"Grpc-Status": {"0"}}},
+		"not announced":   {after: http.Header{trailer: {"0"}}},
+		"another error":   {after: http.Header{trailer: {"5"}}},
+		"a failed login":  {after: http.Header{trailer: {"16"}}, charged: true},
+		"an unknown code": {after: http.Header{trailer: {"17"}}, charged: true},
 	} {
 		node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
 		h := httpmw.New(node, everybody, logTo(io.Discard)).Rule(rule, httpmw.OnlyStatus(401)).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			maps.Copy(w.Header(), c.before)
-			rpc(c.contentType, c.body).ServeHTTP(w, r)
+			rpc("application/grpc", "a message").ServeHTTP(w, r)
 			maps.Copy(w.Header(), c.after)
 		}))
 		send(h, "POST", "/")

@@ -1,12 +1,10 @@
 package httpmw_test
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -201,39 +199,6 @@ func TestOnlyStatusWithAStream(t *testing.T) {
 		if response.StatusCode != 200 || response.Header.Get("RateLimit") != `"1 per 1 hour";r=1;t=0` {
 			t.Errorf("got %d %v", response.StatusCode, response.Header)
 		}
-	}
-}
-
-func TestHijack(t *testing.T) {
-	rule := bucket.MustRule("rule", "5/hour")
-	node := newNode(t)
-	var seen atomic.Int64
-	h := newLimit(node, rule, everybody, httpmw.CostAfter(func(status int, _ http.Header) int64 {
-		seen.Store(int64(status))
-		return 0
-	}))(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		conn, rw, err := w.(http.Hijacker).Hijack()
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer conn.Close()
-		fmt.Fprint(rw, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: echo\r\n\r\n")
-		if err := rw.Flush(); err != nil {
-			t.Error(err)
-		}
-	}))
-	server := httptest.NewServer(h)
-	defer server.Close()
-	conn, err := net.Dial("tcp", server.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: echo\r\n\r\n")
-	line, err := bufio.NewReader(conn).ReadString('\n')
-	if err != nil || !strings.Contains(line, "101") || seen.Load() != 101 || remaining(t, node, rule, "everybody") != 5 {
-		t.Errorf("got %q, %v; status %d, %d tokens are left", line, err, seen.Load(), remaining(t, node, rule, "everybody"))
 	}
 }
 

@@ -141,8 +141,8 @@ var bugs = []bug{
 		"test/cluster", "TestChangedRules",
 	},
 	{
-		"a hijacked connection counts as a good end", "httpmw/hijack.go",
-		"if !q.ChargesByStatus() {\n\t\tq.Settle(unseen(", "if true {\n\t\tq.Settle(q.outcome(",
+		"a hijacked connection counts as a good end", "httpmw/request.go",
+		"unseen(http.StatusSwitchingProtocols", "q.outcome(http.StatusSwitchingProtocols",
 		"httpmw", "TestStatusOnAHijackedConnection",
 	},
 }

@@ -174,45 +174,48 @@ func serveH2C(t *testing.T, h http.Handler) (*httptest.Server, *http.Client) {
 
 type text = wrapperspb.StringValue
 
-func checkPassword(password string) error {
+func checkPassword(ctx context.Context, password string) error {
 	if password != "right" {
 		return connect.NewError(connect.CodeUnauthenticated, errors.New("wrong"))
 	}
+	httpmw.SetCost(ctx, 0)
 	return nil
 }
 
-// The client chooses the protocol, and in most of them the HTTP status is always 200.
+// The client chooses the protocol, and in most of them the HTTP status is always 200. It gets 5 guesses in
+// all of them. Where the status is in the body, good logins are free only if the handler says so.
 func TestLoginsInConnect(t *testing.T) {
 	mux := http.NewServeMux()
-	mux.Handle("/s/Unary", connect.NewUnaryHandler("/s/Unary", func(_ context.Context, r *connect.Request[text]) (*connect.Response[text], error) {
-		return connect.NewResponse(&text{}), checkPassword(r.Msg.Value)
+	mux.Handle("/s/Unary", connect.NewUnaryHandler("/s/Unary", func(ctx context.Context, r *connect.Request[text]) (*connect.Response[text], error) {
+		return connect.NewResponse(&text{}), checkPassword(ctx, r.Msg.Value)
 	}, connect.WithIdempotency(connect.IdempotencyNoSideEffects)))
-	mux.Handle("/s/Stream", connect.NewServerStreamHandler("/s/Stream", func(_ context.Context, r *connect.Request[text], s *connect.ServerStream[text]) error {
-		return errors.Join(s.Send(&text{Value: "checking"}), checkPassword(r.Msg.Value))
+	mux.Handle("/s/Stream", connect.NewServerStreamHandler("/s/Stream", func(ctx context.Context, r *connect.Request[text], s *connect.ServerStream[text]) error {
+		return errors.Join(s.Send(&text{Value: "checking"}), checkPassword(ctx, r.Msg.Value))
 	}))
 	statuses := map[connect.Code]int{connect.CodeUnauthenticated: 401, connect.CodeResourceExhausted: 429}
 	for protocol, options := range map[string][]connect.ClientOption{
-		"Connect":              nil,
-		"Connect with GET":     {connect.WithHTTPGet(), connect.WithIdempotency(connect.IdempotencyNoSideEffects)},
-		"Connect in JSON":      {connect.WithProtoJSON()},
-		"gRPC":                 {connect.WithGRPC()},
-		"gRPC-Web":             {connect.WithGRPCWeb()},
-		"gRPC-Web, plain JSON": {connect.WithGRPCWeb(), connect.WithProtoJSON(), connect.WithAcceptCompression("gzip", nil, nil)},
+		"Connect":          nil,
+		"Connect with GET": {connect.WithHTTPGet(), connect.WithIdempotency(connect.IdempotencyNoSideEffects)},
+		"Connect in JSON":  {connect.WithProtoJSON()},
+		"gRPC":             {connect.WithGRPC()},
+		"gRPC-Web":         {connect.WithGRPCWeb()},
 	} {
 		for _, method := range []string{"Unary", "Stream"} {
-			t.Run(fmt.Sprint(protocol, ", ", method), func(t *testing.T) {
-				limits, log := loginLimit(t)
+			logIn := func(t *testing.T, limits *httpmw.Limits) func(string) int {
 				server, h2 := serveH2C(t, limits.Wrap(mux))
 				client := connect.NewClient[text, text](h2, server.URL+"/s/"+method, options...)
-				checkLogins(t, true, func(password string) int {
+				return func(password string) int {
 					if err := callConnect(t.Context(), client, method, password); err != nil {
 						return statuses[connect.CodeOf(err)]
 					}
 					return 200
-				})
-				if log.Len() > 0 {
-					t.Errorf("logged %q", log)
 				}
+			}
+			t.Run(fmt.Sprint(protocol, ", ", method), func(t *testing.T) {
+				isUnaryConnect := strings.HasPrefix(protocol, "Connect") && method == "Unary"
+				limits, _ := loginLimit(t)
+				checkLogins(t, protocol == "gRPC" || isUnaryConnect, logIn(t, limits))
+				checkLogins(t, true, logIn(t, httpmw.New(newNode(t), httpmw.ClientIP()).Limit("login", "5/hour", httpmw.CostByHandler())))
 			})
 		}
 	}
