@@ -1,7 +1,6 @@
 package grpcmw
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
@@ -136,16 +135,13 @@ func All(keys ...KeyFunc) KeyFunc {
 //	Metadata("x-user")                      // refuse the call
 //
 // After an error FirstOf calls the next function, except after [ErrExempt]. If no function has a key,
-// FirstOf returns the last error.
-//
-// FirstOf logs a function once if its error is not [ErrNoKey], or if its first 1000 calls have no
-// key. See [Log].
+// FirstOf returns the last error. Other errors are not logged.
 //
 // The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
 // address into the metadata x-user doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
 func FirstOf(keys ...KeyFunc) KeyFunc {
-	return keyFunc(middleware.FirstOf(mustKeys("FirstOf", keys...), func(c *Call) context.Context { return c }))
+	return keyFunc(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
 }
 
 // Exempt exempts every call from the limit, by the error [ErrExempt]. Exempt is for the end of

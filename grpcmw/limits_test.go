@@ -224,9 +224,7 @@ func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 
 // Mistakes that show only at a call are in the log of the service, once.
 func TestMistakesAtACall(t *testing.T) {
-	broken := func(*grpcmw.Call) (string, error) { return "", context.Canceled }
 	for want, option := range map[string]grpcmw.Option{
-		"FirstOf":              grpcmw.FirstOf(broken, everybody),
 		"use the interceptors": grpcmw.CostByHandler(),
 	} {
 		var log strings.Builder

@@ -36,7 +36,7 @@ import (
 //	penalties of a group         TestPenaltyOfAGroup
 //	refusals without a decision  TestRefusedWithoutADecision
 //	patterns without a route     TestMistakesAtConstruction
-//	key functions that fail      TestMistakesAtARequest, TestFirstOfLogsFailures
+//	key functions that fail      TestMistakesAtARequest
 //	a limit or a name twice      TestLimitIsChargedOnce, TestLimitTwiceIsLogged, TestMistakesAtConstruction
 //	a cost that can never pass   TestTooExpensiveRequests
 //	short units                  TestShortUnits

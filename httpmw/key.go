@@ -83,7 +83,7 @@ func PathValue(name string) KeyFunc {
 // handler inside the mux.
 func Route() KeyFunc {
 	missing := fmt.Errorf("%w: no pattern; limit the handler inside the mux", ErrNoKey)
-	return keyFunc(middleware.Plain(routeField, missing, func(r *http.Request) string { return r.Pattern }))
+	return keyFunc(middleware.Plain("route", missing, func(r *http.Request) string { return r.Pattern }))
 }
 
 // Method counts by the request's method. HEAD counts as GET, as in the patterns of a mux. All

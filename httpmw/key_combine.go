@@ -26,16 +26,13 @@ func All(keys ...KeyFunc) KeyFunc {
 //	Header("X-User")                      // refuse the request
 //
 // After an error FirstOf calls the next function, except after [ErrExempt]. If no function has a
-// key, FirstOf returns the last error.
-//
-// FirstOf logs a function once if its error is not [ErrNoKey], or if its first 1000 requests have no
-// key. See [Log].
+// key, FirstOf returns the last error. Other errors are not logged.
 //
 // The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
 // address into the header X-User doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
 func FirstOf(keys ...KeyFunc) KeyFunc {
-	return keyFunc(middleware.FirstOf(mustKeys("FirstOf", keys...), (*http.Request).Context))
+	return keyFunc(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
 }
 
 // Exempt exempts every request from the limit, by the error [ErrExempt]. Exempt is for the end of

@@ -1,9 +1,7 @@
 package httpmw_test
 
 import (
-	"context"
 	"errors"
-	"log"
 	"net/http"
 	"runtime"
 	"slices"
@@ -174,47 +172,6 @@ func TestLongKeys(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		if got := (after.TotalAlloc - before.TotalAlloc) / runs; got > 8<<10 { // of 1 MB
 			t.Errorf("%s: %d bytes a key", name, got)
-		}
-	}
-}
-
-// FirstOf hides errors from the limit, so FirstOf itself logs a function that fails, once.
-func TestFirstOfLogsFailures(t *testing.T) {
-	type user struct{}
-	r := with("X-User", "alice").WithContext(context.WithValue(t.Context(), user{}, user{}))
-	defer log.SetOutput(log.Writer())
-	for name, x := range map[string]struct {
-		key          httpmw.KeyFunc
-		first, later int // lines in the log after the request r, and after many requests without a user
-	}{
-		"an error":              {says("", errBroken), 1, 1},
-		"a value of a struct":   {httpmw.ContextValue(user{}), 1, 1},
-		"a misspelled header":   {httpmw.Header("X-Usr"), 0, 1},
-		"a header that is rare": {httpmw.Header("X-User"), 0, 0},
-	} {
-		var text strings.Builder
-		log.SetOutput(&text)
-		key := httpmw.FirstOf(x.key, httpmw.Exempt())
-		_, _ = key(r)
-		first := strings.Count(text.String(), "FirstOf")
-		for range 2000 {
-			_, _ = key(&http.Request{})
-		}
-		if first != x.first || strings.Count(text.String(), "FirstOf") != x.later {
-			t.Errorf("%s: %d lines at first, and then %q", name, first, &text)
-		}
-	}
-}
-
-// FirstOf uses the log of the service, also inside of other key functions.
-func TestFirstOfUsesTheLogOfTheService(t *testing.T) {
-	for name, guard := range guards() {
-		var text strings.Builder
-		key := httpmw.Hashed(httpmw.FirstOf(says("", errBroken), everybody))
-		limits := httpmw.New(newNode(t), key, logTo(&text)).Limit("rule", "1/hour")
-		wantStatuses(t, guard(limits, silent()), []string{"/"}, 200, 429)
-		if strings.Count(text.String(), "FirstOf") != 1 {
-			t.Errorf("%s: logged %q", name, &text)
 		}
 	}
 }

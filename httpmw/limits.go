@@ -34,11 +34,14 @@ type Limiter interface {
 // for this limit.
 type KeyFunc func(*http.Request) (key string, err error)
 
+// limit says under which rule and key requests are charged, and how much.
+type limit = middleware.Limit[*http.Request]
+
 // Limits has the limits of some routes, and everything that the limits of a service share: the
 // limiter, the key, the form of the responses, the log. A Limits never changes. Its methods return
 // a new Limits with one limit more. A Limits is safe for concurrent use.
 type Limits struct {
-	service *service
+	service *middleware.Service
 	answers Answers
 	base    limit   // the settings of further limits
 	limits  []limit // the first limit is the outermost group's
@@ -51,7 +54,7 @@ type Limits struct {
 // New and the methods of Limits panic if an argument is wrong, as http.ServeMux.Handle does. The
 // message names every error, with a remedy.
 func New(l Limiter, key KeyFunc, opts ...Option) *Limits {
-	limits := &Limits{service: &service{Service: middleware.NewService("httpmw", l), mounts: map[route]string{}}, base: limit{Cost: 1}}
+	limits := &Limits{service: middleware.NewService("httpmw", l), base: limit{Cost: 1}}
 	var errs []error
 	if l == nil {
 		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))

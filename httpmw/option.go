@@ -3,6 +3,7 @@ package httpmw
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 )
@@ -27,7 +28,8 @@ func (key KeyFunc) apply(_ *Limits, c *limit) error {
 
 // PerRoute gives each route a bucket of its own, as All(Route(), key) does. So one limit can be the
 // default of many routes. Put the limit around each handler: around an inner mux, all its routes have
-// the pattern of the outer mux, and the log has a warning.
+// the pattern of the outer mux. Routes with equal patterns share a bucket, also below different prefixes
+// of http.StripPrefix.
 func PerRoute() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PerRoute = true
@@ -175,5 +177,18 @@ func SkipIf(skip func(*http.Request) bool) Option {
 func SkipPreflights() Option {
 	return SkipIf(func(r *http.Request) bool {
 		return r.Method == http.MethodOptions && r.Header.Get("Origin") != "" && r.Header.Get("Access-Control-Request-Method") != ""
+	})
+}
+
+// Log sets the log for mistakes that show only at a request, for example a key function that fails.
+// Each mistake is logged once, at the level Warn. Denials are logged at the level Debug, without
+// their keys. The default is slog.Default(). Give Log to [New].
+func Log(log *slog.Logger) Option {
+	return option(func(l *Limits, _ *limit) error {
+		if log == nil {
+			return errors.New("Log has no logger; leave it out for slog.Default()")
+		}
+		l.service.SetLog(log)
+		return nil
 	})
 }

@@ -21,7 +21,7 @@ type request struct {
 // admit charges the request. If the result is false, admit has refused the request.
 func (q *request) admit(w http.ResponseWriter, r *http.Request) bool {
 	q.inner = r.WithContext(q)
-	denial, err := q.Admit(r.Context(), q.limits.service.Service, q.limits.limits, q.inner)
+	denial, err := q.Admit(r.Context(), q.limits.service, q.limits.limits, q.inner)
 	passBackBody(r, q.inner)
 	switch {
 	case err != nil:
@@ -50,12 +50,11 @@ func statusOf(err error) int {
 // serve calls the handler for an admitted request.
 func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	response := &response{ResponseWriter: w, request: q, status: http.StatusOK}
-	pattern, returned := r.Pattern, false
+	returned := false
 	defer q.release(response) // also if the function of CostAfter panics
 	defer func() {
 		q.end(response, returned)
 		q.SettleCost()
-		q.checkRoute(pattern)
 		passBack(r, q.inner)
 	}()
 	next.ServeHTTP(response.withMethods(), q.inner)

@@ -65,50 +65,6 @@ func TestWarningsBetweenHTTPAndGRPC(t *testing.T) {
 	}
 }
 
-// These mistakes show only at a request.
-func TestWarningsAtARequest(t *testing.T) {
-	free, gold := bucket.MustRule("plan", "1/hour"), bucket.MustRule("plan", "9/hour")
-	plan := func(r *http.Request) *bucket.Rule {
-		if strings.HasPrefix(r.URL.Path, "/a/") {
-			return free
-		}
-		return gold
-	}
-	inner := func(h http.Handler) *http.ServeMux {
-		mux := http.NewServeMux()
-		mux.Handle("/list", h)
-		return mux
-	}
-	for warning, routes := range map[string]func(*httpmw.Limits) (a, b http.Handler){
-		"": func(l *httpmw.Limits) (a, b http.Handler) { // plans share a name on purpose
-			return l.RuleBy(plan).Wrap(silent()), l.RuleBy(plan).Wrap(silent())
-		},
-		"two key functions": func(l *httpmw.Limits) (a, b http.Handler) {
-			return l.RuleBy(plan).Wrap(silent()), l.RuleBy(plan, httpmw.Method()).Wrap(silent())
-		},
-		"around an inner mux": func(l *httpmw.Limits) (a, b http.Handler) {
-			return l.Limit("api", "9/hour", httpmw.PerRoute()).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				r.URL.Path = "/list"
-				inner(silent()).ServeHTTP(w, r)
-			})), silent()
-		},
-		"under two prefixes": func(l *httpmw.Limits) (a, b http.Handler) {
-			api := l.Limit("api", "9/hour", httpmw.PerRoute())
-			return http.StripPrefix("/a", inner(api.Wrap(silent()))), http.StripPrefix("/b", inner(api.Wrap(silent())))
-		},
-	} {
-		var log strings.Builder
-		a, b := routes(httpmw.New(newNode(t), httpmw.ClientIP(), logTo(&log)))
-		mux := http.NewServeMux()
-		mux.Handle("/a/", a)
-		mux.Handle("/b/", b)
-		wantStatuses(t, mux, []string{"/a/list", "/b/list"}, 200, 200)
-		if (log.Len() == 0) != (warning == "") || !strings.Contains(log.String(), warning) {
-			t.Errorf("want %q, logged %q", warning, log.String())
-		}
-	}
-}
-
 func TestSpellingsShareABucket(t *testing.T) {
 	h := httpmw.New(newNode(t), httpmw.IgnoreCase(httpmw.BasicUser())).Limit("login", "1/hour").Wrap(silent())
 	for i, name := range []string{"kris", "Kris", "KRIS ", "\tkris", "kris\u00a0", "\u212aris", "kriſ", "krıs"} {

@@ -44,7 +44,6 @@ type Entry struct {
 type Catalog struct {
 	mu      sync.RWMutex
 	entries map[string][]Entry // by the name of the rule, or "" without a rule
-	chosen  map[string]string  // by the name of a rule that a function has chosen: Source.Text
 }
 
 func (c *Catalog) catalog() *Catalog { return c }
@@ -76,31 +75,6 @@ func Add(c *Catalog, e Entry) (earlier []Entry) {
 		c.entries[name] = append(others, e)
 	}
 	return earlier
-}
-
-// NoteChoice notes that a function has chosen the rule with this name for keys from source. It returns
-// the Text of the first source that was used with the name.
-func NoteChoice(c *Catalog, name string, source *Source) (first string) {
-	c.mu.RLock()
-	first, known := c.chosen[name]
-	if static := c.entries[name]; static != nil {
-		first, known = static[0].Source.Text, true
-	}
-	isFull := len(c.chosen) >= maxNames
-	c.mu.RUnlock()
-	if known {
-		return first
-	}
-	if isFull {
-		return source.Text
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.chosen == nil {
-		c.chosen = map[string]string{}
-	}
-	c.chosen[name] = source.Text
-	return source.Text
 }
 
 // List returns the entries of c, sorted by the names of their rules.

@@ -65,6 +65,31 @@ func joined[R any](keys []func(R) (string, error)) func(R) (string, error) {
 	}
 }
 
+// FirstOf uses the first function that has a key for the request. The key begins with the place of the
+// function.
+func FirstOf[R any](keys ...Key[R]) Key[R] {
+	source, ofRequest, ofValues := combined("first of", keys)
+	// A typing error must not lead an operator to the bucket of the next function.
+	source.Key = first(ofValues, func(err error) bool { return errors.Is(err, ErrNoKey) })
+	return Key[R]{Of: first(ofRequest, func(err error) bool { return !errors.Is(err, ErrExempt) }), Source: source}
+}
+
+// first returns a function for the first key. mayGoOn says whether it tries the next one after an error.
+func first[R any](keys []func(R) (string, error), mayGoOn func(error) bool) func(R) (string, error) {
+	return func(r R) (text string, err error) {
+		for i, key := range keys {
+			text, err = keyOf(key, r)
+			if err == nil {
+				return placedKey(i, text), nil
+			}
+			if !mayGoOn(err) {
+				break
+			}
+		}
+		return "", err
+	}
+}
+
 // Hashed replaces keys by their digests.
 func Hashed[R any](key Key[R]) Key[R] {
 	return Map("hashed", key, func(text string) string { return digest(text) })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,6 +85,14 @@ func (q *Request[R]) String() string { return fmt.Sprintf("%v with limits", q.Co
 func From[R any](ctx context.Context) *Request[R] {
 	q, _ := ctx.Value(requestKey[R]{}).(*Request[R])
 	return q
+}
+
+// LogOf returns the log of the limit that has called a key function with the context ctx.
+func LogOf[R any](ctx context.Context) *slog.Logger {
+	if q := From[R](ctx); q != nil {
+		return q.service.Log()
+	}
+	return slog.Default()
 }
 
 // Outermost returns the context that the first middleware around the request was given.
@@ -167,7 +176,6 @@ func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
 		if p.Rule == nil {
 			return nil, nil
 		}
-		q.service.noteChoice(q, p.Rule, &limit.Key.Source)
 	}
 	err := p.fill(r)
 	switch {

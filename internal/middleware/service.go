@@ -148,14 +148,6 @@ func (s *Service) firstWithName(rule *bucket.Rule) *bucket.Rule {
 	return s.rules[rule.Name()]
 }
 
-// noteChoice is Register for a rule that RuleBy has chosen. Such rules may differ in their limits: the
-// plans of a product share a name, so that a customer keeps the usage.
-func (s *Service) noteChoice(ctx context.Context, rule *bucket.Rule, source *catalog.Source) {
-	if first := catalog.NoteChoice(s.catalog, rule.Name(), source); first != source.Text {
-		s.Report(ctx, differentKeys, rule.Name(), "first", first, "second", source.Text)
-	}
-}
-
 func haveSameLimits(a, b *bucket.Rule) bool {
 	return slices.Equal(a.Limits(), b.Limits()) && slices.Equal(a.Penalties(), b.Penalties()) && a.FailurePolicy() == b.FailurePolicy()
 }

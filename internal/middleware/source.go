@@ -157,7 +157,7 @@ func ContextValue[R any](key any, value func(R) any) Key[R] {
 		v := value(r)
 		text, ok := textOf(v)
 		if !ok {
-			return "", fmt.Errorf("%w: context value %T is a %T; use a string, an integer or a fmt.Stringer", errKeyType, key, v)
+			return "", fmt.Errorf("%w: context value %T is a %T; use a string, an integer or a fmt.Stringer", ErrNoKey, key, v)
 		}
 		return orMissing(text, missing)
 	}}
