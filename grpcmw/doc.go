@@ -20,7 +20,8 @@
 //	grpcmw.New(node, key, grpcmw.Except("/grpc.health.v1.Health/", "/grpc.reflection.v1.ServerReflection/"))
 //
 // [PerMethod] gives each method a bucket of its own. [Limits.Penalty]
-// denies a key on all methods after too many denials. A denied call charges no limit.
+// denies a key on all methods after too many denials. A denied call charges no limit. To limit a part
+// of a handler, call Take of the node there.
 //
 // # Status and metadata
 //

@@ -101,34 +101,6 @@ func ExampleLimits() {
 	// Check OK List ResourceExhausted
 }
 
-// A handler limits only its expensive part.
-func ExampleLimits_Allow() {
-	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close(context.Background())
-	preview := grpcmw.New(node, grpcmw.Metadata("x-user")).Limit("preview", "1/hour")
-	getPage := func(ctx context.Context, withPreview bool) error {
-		if withPreview {
-			if err := preview.Allow(ctx); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-
-	ctx := metadata.NewIncomingContext(context.Background(), metadata.Pairs("x-user", "ann")) // by the server
-	for _, withPreview := range []bool{true, true, false} {
-		fmt.Println(getPage(ctx, withPreview))
-	}
-
-	// Output:
-	// <nil>
-	// rpc error: code = ResourceExhausted desc = rate limit exceeded: 1 per 1 hour
-	// <nil>
-}
-
 // A key function gets the metadata, the peer, the method and the request. This function counts by the
 // service in the request.
 func ExampleKeyFunc() {

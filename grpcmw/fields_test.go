@@ -53,7 +53,7 @@ func TestFieldsAreTheHeaders(t *testing.T) {
 
 		s := &transport{}
 		ctx := grpc.NewContextWithServerTransportStream(t.Context(), s)
-		err := newLimit(&fake{d: d}, rule, everybody).Allow(ctx)
+		err := intercept(ctx, newLimit(&fake{d: d}, rule, everybody), s.Method())
 		if (err == nil) != d.Allowed {
 			t.Fatalf("got %v", err)
 		}

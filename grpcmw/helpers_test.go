@@ -239,6 +239,12 @@ func call(ctx context.Context, c testgrpc.TestServiceClient) (r result) {
 	return r
 }
 
+// intercept sends a unary call through the limits, without a server.
+func intercept(ctx context.Context, limits *grpcmw.Limits, method string) error {
+	_, err := limits.Unary()(ctx, nil, &grpc.UnaryServerInfo{FullMethod: method}, func(context.Context, any) (any, error) { return nil, nil })
+	return err
+}
+
 func checkCode(t *testing.T, err error, want codes.Code) {
 	t.Helper()
 	if got := status.Code(err); got != want {

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/grpc"
-
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
@@ -155,30 +153,6 @@ func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 		errs = append(errs, o.apply(l, c))
 	}
 	return errs
-}
-
-// Allow limits a part of a handler:
-//
-//	if err := export.Allow(ctx); err != nil {
-//		return nil, err
-//	}
-//
-// The error is the same status as that of the interceptors. The metadata is in the trailer. Limits with
-// [PerMessage] are ignored.
-//
-// Allow sees neither the response nor the end of the handler. Under options such as [OnlyStatus] every call
-// is charged. A slot of a concurrency limit is free again when the handler inside of an interceptor of this
-// package returns, or without one when the client cancels the call. The log has a warning in both cases.
-func (l *Limits) Allow(ctx context.Context) error {
-	method, _ := grpc.Method(ctx)
-	q := request{limits: l}
-	if err := q.admit(l.calls, &Call{Context: ctx, Method: method}); err != nil {
-		return err
-	}
-	q.SettleAllowed()
-	_ = grpc.SetTrailer(ctx, q.fields()) // fails only in a test without a server
-	q.ReleaseWithHandler()
-	return nil
 }
 
 // mustBeValid panics if errs has an error.

@@ -121,36 +121,6 @@ func TestFromContext(t *testing.T) {
 	}
 }
 
-// A handler limits its expensive part.
-func TestAllow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		limits := grpcmw.New(newNode(t), everybody)
-		part := limits.Limit("part", "2/minute").Limit("running", "1 concurrent")
-		s := service{unary: func(ctx context.Context) error {
-			if method, _ := grpc.Method(ctx); method != testService+"UnaryCall" {
-				t.Errorf("got the method %q", method)
-			}
-			return part.Allow(ctx)
-		}}
-		c := serve(t, limits.Limit("all", "10/day"), s)
-		for range 2 {
-			a := call(t.Context(), c)
-			checkCode(t, a.err, codes.OK)
-			if got := valueOf(a.trailer, "ratelimit"); !strings.Contains(got, `"1 concurrent";r=0`) || !strings.Contains(got, `"2 per 1 minute";r=`) {
-				t.Errorf("got %s", got)
-			}
-			synctest.Wait() // the slot is free after the response
-		}
-		a := call(t.Context(), c)
-		if after := checkDenial(t, a.err, "part", "2 per 1 minute"); after != 30*time.Second {
-			t.Errorf("RetryInfo has %v", after)
-		}
-		if valueOf(a.trailer, "retry-after") != "30" || !strings.HasPrefix(a.trailer["ratelimit"][0], `"2 per 1 minute";r=0;t=30`) {
-			t.Errorf("got %v", a.trailer)
-		}
-	})
-}
-
 // Denials are logged without their keys.
 func TestLog(t *testing.T) {
 	var log strings.Builder
@@ -219,21 +189,5 @@ func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 	}
 	if _, d, err := node.Acquire(t.Context(), slots, "everybody"); err != nil || !d.Allowed {
 		t.Errorf("the slot is not free: %v", err)
-	}
-}
-
-// Mistakes that show only at a call are in the log of the service, once.
-func TestMistakesAtACall(t *testing.T) {
-	for want, option := range map[string]grpcmw.Option{
-		"use the interceptors": grpcmw.CostByHandler(),
-	} {
-		var log strings.Builder
-		limits := grpcmw.New(newNode(t), everybody, grpcmw.Log(slog.New(slog.NewTextHandler(&log, nil)))).Limit("api", "5/day", option)
-		for range 2 {
-			checkCode(t, limits.Allow(t.Context()), codes.OK)
-		}
-		if strings.Count(log.String(), want) != 1 {
-			t.Errorf("%s: logged %q", want, &log)
-		}
 	}
 }

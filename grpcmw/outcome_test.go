@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	testgrpc "google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/metadata"
@@ -102,9 +101,8 @@ func duplexOnce(t *testing.T, c testgrpc.TestServiceClient) (*testgrpc.Streaming
 // Except exempts no method whose name only begins with the given one.
 func TestExceptNeedsTheWholeName(t *testing.T) {
 	const method = "/grpc.testing.TestService/UnaryCall"
-	limit := grpcmw.New(newNode(t), everybody).Limit("none", "0/hour", grpcmw.Except(method)).Unary()
-	_, err := limit(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method + "s"}, func(context.Context, any) (any, error) { return nil, nil })
-	checkCode(t, err, codes.ResourceExhausted)
+	limits := grpcmw.New(newNode(t), everybody).Limit("none", "0/hour", grpcmw.Except(method))
+	checkCode(t, intercept(t.Context(), limits, method+"s"), codes.ResourceExhausted)
 }
 
 // Calls without the field don't share the bucket of the value 0.
@@ -158,12 +156,11 @@ func TestKeysEqualThoseOfHTTP(t *testing.T) {
 }
 
 func TestPerMethod(t *testing.T) {
-	limit := grpcmw.New(newNode(t), everybody).Limit("default", "1/hour", grpcmw.PerMethod()).Unary()
+	limits := grpcmw.New(newNode(t), everybody).Limit("default", "1/hour", grpcmw.PerMethod())
 	for _, x := range []struct {
 		method string
 		code   codes.Code
 	}{{"/s/A", codes.OK}, {"/s/B", codes.OK}, {"/s/A", codes.ResourceExhausted}} {
-		_, err := limit(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: x.method}, func(context.Context, any) (any, error) { return nil, nil })
-		checkCode(t, err, x.code)
+		checkCode(t, intercept(t.Context(), limits, x.method), x.code)
 	}
 }

@@ -332,9 +332,6 @@ func TestMistakesAtConstruction(t *testing.T) {
 		{func() { limits.Limit("both", "5/minute", httpmw.OnlyStatus(404), httpmw.CostAfter(after)) }, []string{"leave one out"}},
 		{func() { limits.Penalty("slots", "2 concurrent") }, []string{"limits running requests"}},
 		{func() { limits.Penalty("cost", "2/hour", httpmw.Cost(2)) }, []string{"leave the cost out"}},
-		{func() {
-			limits.Limit("failures", "5/minute", httpmw.OnlyStatus(404)).Allow(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
-		}, []string{"Allow: a limit charges by the response", "use Wrap"}},
 		{func() { httpmw.New(nil, nil) }, []string{"no limiter", "no key function"}},
 		{func() { httpmw.New(node, everybody, httpmw.Answers{Draft: 9}) }, []string{"Answers.Draft is 9"}},
 		{func() {
@@ -549,20 +546,23 @@ func TestSpellingsOfAJWT(t *testing.T) {
 	}
 }
 
-// A reverse proxy adds the fields of its service to those of Allow. A Wrap around both keeps the nearest.
-func TestFieldsAfterAllow(t *testing.T) {
+// A reverse proxy adds the lines of its service to those that a handler has set. A limit around both keeps
+// one line, with the nearest limit.
+func TestFieldsOfAHandlerAndItsService(t *testing.T) {
 	for _, draft := range []httpmw.Draft{httpmw.Draft11, httpmw.Draft6} {
-		for _, texts := range [][2]string{{"2/hour", "5/hour"}, {"5/hour", "2/hour"}, {"99/hour", "2/hour"}} {
-			limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: draft, X: httpmw.XRateLimit()})
-			part, proxy := limits.Limit("part", texts[0]), proxyTo(t, limits.Limit("service", texts[1]).Wrap(silent()))
+		for _, counts := range [][2]int64{{2, 5}, {5, 2}, {99, 2}, {2, 2}} {
+			answers := httpmw.Answers{Draft: draft, X: httpmw.XRateLimit()}
+			limits := httpmw.New(newNode(t), everybody, answers)
+			own := newRule(t, bucket.Limit{Count: counts[0], Per: time.Hour})
+			proxy := proxyTo(t, limits.Limit("service", fmt.Sprint(counts[1], "/hour")).Wrap(silent()))
 			got := send(limits.Limit("app", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if part.Allow(w, r) {
-					proxy.ServeHTTP(w, r)
-				}
+				answers.SetHeaders(w.Header(), own, bucket.Decision{Allowed: true, Limit: own.Limits()[0], Remaining: counts[0] - 1})
+				proxy.ServeHTTP(w, r)
 			})), "GET", "/").Header()
 			wantFieldsOnce(t, got)
-			if got.Get("X-RateLimit-Limit") != "2" || draft == httpmw.Draft6 && got.Get("RateLimit-Limit") != "2" {
-				t.Errorf("%v: got %v", texts, got)
+			showsNearest := got.Get("RateLimit-Limit") == "2" || strings.Count(got.Get("RateLimit"), `"2 per 1 hour";r=1`) == 1
+			if !showsNearest || got.Get("X-RateLimit-Limit") != "2" {
+				t.Errorf("%v: got %v", counts, got)
 			}
 		}
 	}
@@ -613,48 +613,34 @@ func TestKeyFromTheBody(t *testing.T) {
 			return string(body), err
 		},
 	} {
-		for way, guard := range guards() {
-			r, w := httptest.NewRequest("POST", "/", strings.NewReader("user=alice")), httptest.NewRecorder()
-			r.Body = struct {
-				io.ReadCloser
-				_ []byte // == panics for this type
-			}{ReadCloser: r.Body}
-			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-			guard(httpmw.New(newNode(t), key).Limit("login", "1/hour"), greet).ServeHTTP(w, r)
-			if w.Body.String() != "alice" {
-				t.Errorf("%s, %s: got %q", name, way, w.Body)
-			}
+		r, w := httptest.NewRequest("POST", "/", strings.NewReader("user=alice")), httptest.NewRecorder()
+		r.Body = struct {
+			io.ReadCloser
+			_ []byte // == panics for this type
+		}{ReadCloser: r.Body}
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		httpmw.New(newNode(t), key).Limit("login", "1/hour").Wrap(greet).ServeHTTP(w, r)
+		if w.Body.String() != "alice" {
+			t.Errorf("%s: got %q", name, w.Body)
 		}
 	}
 }
 
 // Several goroutines may send one request through limits, because a limit only reads the request.
 func TestSharedRequest(t *testing.T) {
-	for _, guard := range guards() {
-		h := guard(httpmw.New(newNode(t), everybody).Limit("part", "2/hour"), silent())
-		r := httptest.NewRequest("POST", "/", strings.NewReader("body"))
-		var served atomic.Int64
-		var all sync.WaitGroup
-		for range 4 {
-			all.Go(func() {
-				w := httptest.NewRecorder()
-				if h.ServeHTTP(w, r); w.Code == http.StatusOK {
-					served.Add(1)
-				}
-			})
-		}
-		if all.Wait(); served.Load() != 2 {
-			t.Errorf("%d were served", served.Load())
-		}
+	h := httpmw.New(newNode(t), everybody).Limit("part", "2/hour").Wrap(silent())
+	r := httptest.NewRequest("POST", "/", strings.NewReader("body"))
+	var served atomic.Int64
+	var all sync.WaitGroup
+	for range 4 {
+		all.Go(func() {
+			w := httptest.NewRecorder()
+			if h.ServeHTTP(w, r); w.Code == http.StatusOK {
+				served.Add(1)
+			}
+		})
 	}
-}
-
-// A proxy and its service may have limits with one name. The response shows the nearer limit only.
-func TestEqualNamesAfterAllow(t *testing.T) {
-	limits := httpmw.New(newNode(t), everybody)
-	proxy := proxyTo(t, limits.Limit("service", "5/hour", httpmw.Cost(2)).Wrap(silent()))
-	got := send(limits.Limit("app", "9/hour").Wrap(allowing(limits.Limit("part", "5/hour"), proxy)), "GET", "/").Header()
-	if got.Get("RateLimit") != `"5 per 1 hour";r=3;t=720, "9 per 1 hour";r=8;t=400` || strings.Count(got.Get("RateLimit-Policy"), "q=5") != 1 {
-		t.Errorf("got %v", got)
+	if all.Wait(); served.Load() != 2 {
+		t.Errorf("%d were served", served.Load())
 	}
 }

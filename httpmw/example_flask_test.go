@@ -530,7 +530,7 @@ func Example_currentLimit() {
 	// / 200 api: 8 left of 10 per 1 minute
 }
 
-// with limiter.limit("1/minute"): Allow limits a part of a handler.
+// with limiter.limit("1/minute"): a handler wraps a part of its work.
 func Example_contextManager() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {
@@ -539,22 +539,26 @@ func Example_contextManager() {
 	defer node.Close(context.Background())
 	export := httpmw.New(node, httpmw.ClientIP()).Limit("export", "1/minute")
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/export" && !export.Allow(w, r) {
+		rows := "the first page"
+		if !r.URL.Query().Has("export") {
+			fmt.Fprintln(w, rows)
 			return
 		}
-		fmt.Fprintln(w, "served")
+		export.Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprintln(w, rows, "and all others")
+		})).ServeHTTP(w, r)
 	})
 
-	for _, path := range []string{"/export", "/page", "/export"} {
+	for _, path := range []string{"/?export", "/", "/?export"} {
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
 		fmt.Println(path, w.Code)
 	}
 
 	// Output:
-	// /export 200
-	// /page 200
-	// /export 429
+	// /?export 200
+	// / 200
+	// /?export 429
 }
 
 // strategy: a word in each limit names the algorithm. Without a word, the limit is a token bucket.

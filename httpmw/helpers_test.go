@@ -182,17 +182,3 @@ func byHeader(r *http.Request) (int64, error) {
 
 // logTo sends the log of a service to w.
 func logTo(w io.Writer) httpmw.Option { return httpmw.Log(slog.New(slog.NewTextHandler(w, nil))) }
-
-// guards returns the ways to put limits before a handler.
-func guards() map[string]func(*httpmw.Limits, http.Handler) http.Handler {
-	return map[string]func(*httpmw.Limits, http.Handler) http.Handler{"Wrap": (*httpmw.Limits).Wrap, "Allow": allowing}
-}
-
-// allowing returns a handler that calls Allow, and then next.
-func allowing(l *httpmw.Limits, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if l.Allow(w, r) {
-			next.ServeHTTP(w, r)
-		}
-	})
-}

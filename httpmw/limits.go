@@ -144,7 +144,10 @@ func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 }
 
 // Wrap returns a handler that calls next for the requests within the limits. Wrap fits wherever a
-// middleware func(http.Handler) http.Handler is expected.
+// middleware func(http.Handler) http.Handler is expected. Wrap is cheap, so a handler can limit a part
+// of its work:
+//
+//	export.Wrap(http.HandlerFunc(part)).ServeHTTP(w, r)
 func (l *Limits) Wrap(next http.Handler) http.Handler {
 	if next == nil {
 		mustBeValid("Wrap", []error{errors.New("the handler is nil")})
@@ -160,39 +163,6 @@ func (l *Limits) Wrap(next http.Handler) http.Handler {
 		}
 		q.serve(w, r, next)
 	})
-}
-
-// Allow limits a part of a handler. If the result is false, Allow has answered the request, and the
-// handler must return:
-//
-//	if !export.Allow(w, r) {
-//		return
-//	}
-//
-// Allow sees neither the response nor the end of the handler:
-//   - Allow panics if an option charges by the response, such as [OnlyStatus].
-//   - A slot of a concurrency limit is free again when the handler inside of an outer Wrap returns.
-//     Without an outer Wrap it is free when the context of the request ends, also if the client hangs
-//     up while the handler runs, and the log has a warning.
-//   - A reverse proxy adds the fields of its service to the fields of Allow. Only a limit around the
-//     handler can merge them.
-//
-// In these cases write export.Wrap(part).ServeHTTP(w, r).
-func (l *Limits) Allow(w http.ResponseWriter, r *http.Request) bool {
-	for i := range l.limits {
-		if l.limits[i].ByResponse() {
-			mustBeValid("Allow", []error{errors.New("a limit charges by the response, which Allow doesn't see; use Wrap, or leave out OnlyStatus, CostAfter and CostByHandler")})
-		}
-	}
-	q := &request{limits: l}
-	if !q.admit(w, r) {
-		return false
-	}
-	q.setFields(w.Header())
-	if !q.releaseWithFastHTTP() {
-		q.ReleaseWithHandler()
-	}
-	return true
 }
 
 // mustBeValid panics if errs has an error.

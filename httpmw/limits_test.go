@@ -29,14 +29,6 @@ func TestDeniedRequestsChargeNothing(t *testing.T) {
 		"a timeout between the Wraps": func(l *httpmw.Limits, h http.Handler) http.Handler {
 			return l.Limit("app", app).Wrap(http.TimeoutHandler(l.Limit("route", route).Wrap(h), time.Minute, ""))
 		},
-		"a part of the handler": func(l *httpmw.Limits, h http.Handler) http.Handler {
-			part := l.Limit("route", route)
-			return l.Limit("app", app).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if part.Allow(w, r) {
-					h.ServeHTTP(w, r)
-				}
-			}))
-		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h := wrap(httpmw.New(newNode(t), everybody), silent())
@@ -123,12 +115,6 @@ func TestPenaltyOfAGroup(t *testing.T) {
 			mux.Handle("/slow", api.Limit("slow", "1/minute").Wrap(silent()))
 			mux.Handle("/fast", api.Limit("fast", "100/minute").Wrap(silent()))
 			return mux
-		},
-		"a part of a handler": func(api, limits *httpmw.Limits) http.Handler {
-			mux := http.NewServeMux()
-			mux.Handle("/slow", allowing(limits.Limit("slow", "1/minute"), silent()))
-			mux.Handle("/fast", silent())
-			return api.Wrap(mux)
 		},
 		"a route with another key": func(api, limits *httpmw.Limits) http.Handler {
 			mux := http.NewServeMux()

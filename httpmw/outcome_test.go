@@ -93,26 +93,6 @@ func TestOnlyCallsAreRefusedWith200(t *testing.T) {
 	}
 }
 
-// Inside of a Wrap, a client can't free the slot of Allow by hanging up.
-func TestAllowKeepsItsSlotUntilTheHandlerReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
-		limits := httpmw.New(node, everybody)
-		ctx, hangUp := context.WithCancel(t.Context())
-		h := limits.Limit("app", "9/hour").Wrap(allowing(limits.Rule(slots), http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-			hangUp()
-			synctest.Wait()
-			if freeSlots(t, node, slots, "everybody") != 0 {
-				t.Error("the slot is free while the handler runs")
-			}
-		})))
-		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-		if freeSlots(t, node, slots, "everybody") != 1 {
-			t.Error("the slot is taken after the handler")
-		}
-	})
-}
-
 // A client can't become exempt by a deadline that makes the look-up of its user or plan fail.
 func TestDeadlineExemptsNobody(t *testing.T) {
 	lookUp := func(r *http.Request) (string, error) {

@@ -124,22 +124,17 @@ func unseen(status int, h http.Header) middleware.Outcome {
 }
 
 // release frees the slots at the end of the request.
+//
+// The adaptor of Fiber calls the true handler only after the middleware has returned without a response,
+// and the context of a fasthttp request never ends. But fasthttp closes the user values of a finished request.
 func (q *request) release(w *response) {
-	if w.committed || !q.releaseWithFastHTTP() {
-		q.Release()
+	fastHTTP, isFastHTTP := q.Outermost().(interface{ SetUserValue(key, value any) })
+	isHandlerToCome := isFastHTTP && !w.committed
+	if isHandlerToCome && q.HasSlots() {
+		fastHTTP.SetUserValue(q, closer(q.Release))
+		return
 	}
-}
-
-// releaseWithFastHTTP keeps the slots until fasthttp has finished the request, if the server is fasthttp.
-// The adaptor of Fiber calls the true handler only after the middleware has returned, and the context of a
-// fasthttp request never ends. But fasthttp closes the user values of a finished request.
-func (q *request) releaseWithFastHTTP() (ok bool) {
-	ctx, ok := q.Outermost().(interface{ SetUserValue(key, value any) })
-	if !ok || !q.HasSlots() {
-		return false
-	}
-	ctx.SetUserValue(q, closer(q.Release))
-	return true
+	q.Release()
 }
 
 // closer makes an io.Closer of a function.

@@ -175,23 +175,3 @@ func TestNoKeyTakesNoSlot(t *testing.T) {
 		t.Errorf("got %d", w.Code)
 	}
 }
-
-// A handler that limits a part of its work by Allow keeps the slot until the request ends.
-func TestAllowHoldsASlot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node, rule := newNode(t), bucket.MustRule("one", "1 concurrent")
-		exports := httpmw.New(node, everybody).Rule(rule)
-		ctx, end := context.WithCancel(t.Context())
-		if w := httptest.NewRecorder(); !exports.Allow(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil)) || w.Header().Get("RateLimit") != `"1 concurrent";r=0` {
-			t.Errorf("got %v", w.Header())
-		}
-		if w := httptest.NewRecorder(); exports.Allow(w, httptest.NewRequest("GET", "/", nil)) || w.Code != 429 {
-			t.Errorf("during the request: %d", w.Code)
-		}
-		end()
-		synctest.Wait()
-		if n := freeSlots(t, node, rule, "everybody"); n != 1 {
-			t.Errorf("%d slots are free at the end", n)
-		}
-	})
-}

@@ -144,6 +144,7 @@ func TestForeignLists(t *testing.T) {
 		`"a";r=1,`:                              ours,
 		``:                                      ours,
 		`"gateway";x="open;r=1`:                 ours,
+		`"a";r=5, "a";r=1, "a";r=7`:             `"a";r=1, ` + ours,
 		`"5 per 1 minute";r=1;t=1`:              `"5 per 1 minute";r=1;t=1`,
 		`"a \"quoted\" name";r=0, "back\\";r=3`: `"a \"quoted\" name";r=0, ` + ours + `, "back\\";r=3`,
 	} {

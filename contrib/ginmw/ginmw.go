@@ -18,7 +18,7 @@ const noRoute = "(no route)"
 // if limits is nil.
 //
 // A request that one Middleware denies charges no other Middleware of its route. To limit a part of a
-// handler, call limits.Allow(c.Writer, c.Request).
+// handler, call limits.Wrap(part).ServeHTTP(c.Writer, c.Request), with an http.Handler as the part.
 func Middleware(limits *httpmw.Limits) gin.HandlerFunc {
 	if limits == nil {
 		panic("ginmw: Middleware needs limits; make them with httpmw.New")

@@ -153,19 +153,14 @@ func TestKeyFromForm(t *testing.T) {
 	}
 }
 
-func TestAllowInAHandler(t *testing.T) {
+func TestPartOfAHandler(t *testing.T) {
 	limits, _ := newLimits(t)
-	rows := limits.Limit("rows", "3/hour", ginmw.Key(func(c *gin.Context) string { return c.Param("id") }))
+	rows := limits.Limit("rows", "1/hour", ginmw.Key(func(c *gin.Context) string { return c.Param("id") }))
 	router := gin.New()
 	router.POST("/:id", ginmw.Middleware(limits), func(c *gin.Context) {
-		for range 2 {
-			if !rows.Allow(c.Writer, c.Request) {
-				return
-			}
-		}
-		ok(c)
+		rows.Wrap(http.NotFoundHandler()).ServeHTTP(c.Writer, c.Request)
 	})
-	expect(t, router, "/a 200", "/a 429", "/b 200")
+	expect(t, router, "/a 404", "/a 429", "/b 404")
 }
 
 func TestRefused(t *testing.T) {

@@ -163,7 +163,9 @@ func TestAllWaysShareABucket(t *testing.T) {
 			rule, _ := s.rule("api")
 			r := httptest.NewRequest("GET", "/", nil)
 			r.RemoteAddr = addresses[2]
-			if httpmw.New(s.node, httpmw.ClientIP()).Rule(rule).Allow(httptest.NewRecorder(), r) {
+			w := httptest.NewRecorder()
+			httpmw.New(s.node, httpmw.ClientIP()).Rule(rule).Wrap(http.NotFoundHandler()).ServeHTTP(w, r)
+			if w.Code != http.StatusTooManyRequests {
 				t.Errorf("%v have several buckets", addresses)
 			}
 		})

@@ -29,10 +29,7 @@ type Request[R any] struct {
 	deniedInside atomic.Bool           // a limit inside of the handler has denied the request
 	cost         atomic.Pointer[int64] // set by SetCost, or nil
 	stalled      atomic.Bool           // the response has already waited for a silent replica
-
-	mu       sync.Mutex // guards the fields below
-	releases []func()   // free the slots
-	released bool
+	releases     []func()              // free the slots
 }
 
 // Part is a charge under one limit, with its decision.

@@ -89,20 +89,6 @@ func (q *Request[R]) ReportUnseen(cause string) {
 	}
 }
 
-// SettleAllowed is Settle for Allow of grpcmw, which sees no response. A panic, as in httpmw, would end
-// the process.
-func (q *Request[R]) SettleAllowed() {
-	var calls []func()
-	for _, p := range q.Parts {
-		if !p.Limit.ByResponse() || !q.canSettle(p) {
-			continue
-		}
-		q.service.Report(q, "a limit charges by the response, which Allow doesn't see, so every call is charged; use the interceptors, or leave the option out", p.Rule.Name())
-		calls = q.appendSettlement(calls, p, p.tokens)
-	}
-	inParallel(calls)
-}
-
 // giveBack undoes the charges of a request that doesn't go on, and frees its slots.
 func (q *Request[R]) giveBack() {
 	var calls []func()
@@ -112,7 +98,7 @@ func (q *Request[R]) giveBack() {
 		}
 	}
 	inParallel(calls)
-	q.freeSlots()
+	q.Release()
 }
 
 // appendSettlement appends the call that replaces the charge of p by cost, if one is needed.

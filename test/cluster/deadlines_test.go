@@ -56,7 +56,6 @@ func entrances(r *sim.Replica, rule *bucket.Rule, key string) map[string]func(co
 		"HTTP, two limits": get(web.Limit("other", "1000/second; policy allow").Rule(rule)),
 		"unary":            unary(calls.Rule(rule)),
 		"stream":           stream(calls.Rule(rule)),
-		"Allow":            func(ctx context.Context) bool { return calls.Rule(rule).Allow(ctx) == nil },
 	}
 	if _, concurrent := rule.Concurrent(); !concurrent {
 		ways["HTTP, OnlyStatus"] = get(web.Rule(rule, httpmw.OnlyStatus(401)))
