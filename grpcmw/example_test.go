@@ -104,13 +104,13 @@ func ExampleLimits() {
 // A key function gets the metadata, the peer, the method and the request. This function counts by the
 // service in the request.
 func ExampleKeyFunc() {
-	key := func(c *grpcmw.Call) (string, error) {
+	key := grpcmw.KeyFunc(func(c *grpcmw.Call) (string, error) {
 		if r, ok := c.Request.(*healthgrpc.HealthCheckRequest); ok {
 			return r.GetService(), nil
 		}
 		return "", grpcmw.ErrExempt
-	}
-	fmt.Println(key(&grpcmw.Call{Context: context.Background(), Request: &healthgrpc.HealthCheckRequest{Service: "shop"}}))
+	})
+	fmt.Println(key.Key(&grpcmw.Call{Context: context.Background(), Request: &healthgrpc.HealthCheckRequest{Service: "shop"}}))
 
 	// Output: shop <nil>
 }

@@ -68,7 +68,7 @@ func (f *fake) check(t *testing.T, want ...take) {
 var allowed = bucket.Decision{Allowed: true, Limit: bucket.Limit{Count: 10, Per: time.Minute}, Remaining: 9, ResetAfter: 6 * time.Second}
 
 // everybody gives all calls the same key.
-func everybody(*grpcmw.Call) (string, error) { return "everybody", nil }
+var everybody = grpcmw.Const("everybody")
 
 // newNode starts a standalone node for one test. In a synctest bubble the node has simulated time.
 func newNode(t *testing.T) *cluster.Node {
@@ -86,7 +86,7 @@ func newNode(t *testing.T) *cluster.Node {
 }
 
 // newLimit returns a Limits with one rule.
-func newLimit(l grpcmw.Limiter, rule *bucket.Rule, key grpcmw.KeyFunc, opts ...grpcmw.Option) *grpcmw.Limits {
+func newLimit(l grpcmw.Limiter, rule *bucket.Rule, key grpcmw.Key, opts ...grpcmw.Option) *grpcmw.Limits {
 	return grpcmw.New(l, key).Rule(rule, opts...)
 }
 

@@ -16,7 +16,7 @@ var (
 	ErrNoKey = middleware.ErrNoKey
 
 	// ErrExempt: the call is not limited. The handler is called, nothing is charged, and no metadata
-	// is set. A KeyFunc or CostFunc may return ErrExempt; see [Exempt].
+	// is set. A [KeyFunc] or [CostFunc] may return ErrExempt; see [Exempt].
 	ErrExempt = middleware.ErrExempt
 )
 
@@ -24,13 +24,13 @@ var (
 // interceptor must have checked the value: a client that invents values gets a new bucket for each
 // value. A call with several values has no key, because the check may have read another value. For
 // credentials, such as API keys, see [Hashed]. Metadata panics if name is empty.
-func Metadata(name string) KeyFunc {
+func Metadata(name string) Key {
 	if name == "" {
 		panic("grpcmw: Metadata needs a name")
 	}
 	name = strings.ToLower(name)
 	missing := middleware.Missing("metadata " + name + " missing, empty or given more than once")
-	return keyFunc(middleware.Header(name, missing, func(c *Call) string { return onlyValue(c, name) }))
+	return builtin(middleware.Header(name, missing, func(c *Call) string { return onlyValue(c, name) }))
 }
 
 // onlyValue returns the value of a name in the metadata, or "" if there are several.
@@ -46,43 +46,43 @@ func authorization(c *Call) string { return onlyValue(c, "authorization") }
 // Cookie counts by a digest of a cookie's value, for calls from browsers through gRPC-Web or a gateway; see
 // [Hashed]. A client can invent a value, so put the limit behind the interceptor that checks the session.
 // Cookie panics if name is empty.
-func Cookie(name string) KeyFunc {
+func Cookie(name string) Key {
 	if name == "" {
 		panic("grpcmw: Cookie needs a name")
 	}
-	return keyFunc(middleware.Cookie(name, func(c *Call) []string { return metadata.ValueFromIncomingContext(c, "cookie") }))
+	return builtin(middleware.Cookie(name, func(c *Call) []string { return metadata.ValueFromIncomingContext(c, "cookie") }))
 }
 
 // Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the metadata authorization; see
 // [Hashed]. Bearer doesn't check the token, so put the limit behind the interceptor that does. A client with
 // many valid tokens has a bucket for each token. To count users, use [ContextValue].
-func Bearer() KeyFunc { return keyFunc(middleware.Bearer(authorization)) }
+func Bearer() Key { return builtin(middleware.Bearer(authorization)) }
 
 // BasicUser counts by the user name of Basic authentication (RFC 7617) in the metadata authorization.
 // BasicUser doesn't check the password, so put the limit behind the interceptor that does: otherwise every
 // client can use up the tokens of any user.
 //
 // If your service takes "alice", "Alice" and "ALICE " for one user, write IgnoreCase(BasicUser()).
-func BasicUser() KeyFunc { return keyFunc(middleware.BasicUser(authorization)) }
+func BasicUser() Key { return builtin(middleware.BasicUser(authorization)) }
 
 // ContextValue counts by a value that an earlier interceptor has put into the context under key: a user, a
 // tenant, a plan. The value must be a string, an integer or a fmt.Stringer. A call with an empty or other
 // value has no key. ContextValue panics if key is nil.
-func ContextValue(key any) KeyFunc {
+func ContextValue(key any) Key {
 	if key == nil {
 		panic("grpcmw: ContextValue needs a key")
 	}
-	return keyFunc(middleware.ContextValue(key, func(c *Call) any { return c.Value(key) }))
+	return builtin(middleware.ContextValue(key, func(c *Call) any { return c.Value(key) }))
 }
 
 // RequestField counts by a field of the request, such as "tenant_id", as httpmw.PathValue counts by a part
 // of the path. The name is that in the .proto file, and the field must be a string or an integer. A stream
 // has no request before its first message; see [PerMessage]. RequestField panics if name is empty.
-func RequestField(name string) KeyFunc {
+func RequestField(name string) Key {
 	if name == "" {
 		panic("grpcmw: RequestField needs the name of a field")
 	}
-	return keyFunc(middleware.Plain("field "+name, middleware.Missing("field "+name+" missing"), func(c *Call) string {
+	return builtin(middleware.Plain("field "+name, middleware.Missing("field "+name+" missing"), func(c *Call) string {
 		request, ok := c.Request.(protoreflect.ProtoMessage)
 		if !ok {
 			return ""
@@ -102,17 +102,17 @@ func RequestField(name string) KeyFunc {
 
 // Method counts by the full name of the method, and all clients together. All(Method(), ClientIP())
 // gives each client a bucket for each method.
-func Method() KeyFunc {
-	return keyFunc(middleware.Plain("gRPC method", ErrNoKey, func(c *Call) string { return c.Method }))
+func Method() Key {
+	return builtin(middleware.Plain("gRPC method", ErrNoKey, func(c *Call) string { return c.Method }))
 }
 
 // Const gives every call the same key, so that all calls share one bucket: "at most 1000/second in
 // total". Const panics if key is empty.
-func Const(key string) KeyFunc {
+func Const(key string) Key {
 	if key == "" {
 		panic("grpcmw: Const needs a key")
 	}
-	return keyFunc(middleware.Const[*Call](key))
+	return builtin(middleware.Const[*Call](key))
 }
 
 // All combines keys: All(Method(), ClientIP()) gives each client a bucket for each method. Two calls
@@ -122,8 +122,8 @@ func Const(key string) KeyFunc {
 // A combined key is a text such as "/shop.Orders/List|203.0.113.7", with "\" before each "|" and "\"
 // inside a part. Keys of more than 256 bytes are replaced by a digest. All panics without a function
 // or if a function is nil.
-func All(keys ...KeyFunc) KeyFunc {
-	return keyFunc(middleware.All(mustKeys("All", keys...)...))
+func All(keys ...Key) Key {
+	return builtin(middleware.All(mustKeys("All", keys...)...))
 }
 
 // FirstOf uses the first function that has a key for the call. So there are several ways to treat calls
@@ -140,14 +140,14 @@ func All(keys ...KeyFunc) KeyFunc {
 // The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
 // address into the metadata x-user doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
-func FirstOf(keys ...KeyFunc) KeyFunc {
-	return keyFunc(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
+func FirstOf(keys ...Key) Key {
+	return builtin(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
 }
 
 // Exempt exempts every call from the limit, by the error [ErrExempt]. Exempt is for the end of
 // [FirstOf].
-func Exempt() KeyFunc {
-	return keyFunc(middleware.Exempt[*Call]())
+func Exempt() Key {
+	return builtin(middleware.Exempt[*Call]())
 }
 
 // Hashed counts by a digest of the key: the first 128 bits of SHA-256, in hexadecimal. Use Hashed for
@@ -158,24 +158,24 @@ func Exempt() KeyFunc {
 // [Metadata] leaves out the signature of a JWT, and the scheme Bearer.
 // Other credentials have several spellings if the service decodes them before the check, for example
 // from base64 or hexadecimal. Count by the verified user then.
-func Hashed(key KeyFunc) KeyFunc {
-	return keyFunc(middleware.Hashed(mustKeys("Hashed", key)[0]))
+func Hashed(key Key) Key {
+	return builtin(middleware.Hashed(mustKeys("Hashed", key)[0]))
 }
 
 // IgnoreCase gives one bucket to all spellings of a key that differ only in case, or in white space at the
 // ends: "alice", "Alice" and "ALICE ". Use it for names and e-mail addresses that the service compares in
 // this way, and inside of [Hashed]. IgnoreCase panics if key is nil.
-func IgnoreCase(key KeyFunc) KeyFunc {
-	return keyFunc(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
+func IgnoreCase(key Key) Key {
+	return builtin(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
 }
 
 // Normalize counts by f of the key. Give it the function with which the service finds the account for a
 // name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an e-mail address
 // with a "+tag". An empty result means that there is no key. f must be safe for concurrent use. Normalize
 // panics if key or f is nil.
-func Normalize(key KeyFunc, f func(string) string) KeyFunc {
+func Normalize(key Key, f func(string) string) Key {
 	if f == nil {
 		panic("grpcmw: Normalize needs a function")
 	}
-	return keyFunc(middleware.Map("normalized", mustKeys("Normalize", key)[0], f))
+	return builtin(middleware.Map("normalized", mustKeys("Normalize", key)[0], f))
 }

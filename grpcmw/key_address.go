@@ -24,7 +24,7 @@ var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
 //
 // A connection without an IP address, for example over a Unix socket, has no key. If the addresses of
 // the proxies are unknown, see [TrustHops] and [TrustHeader].
-func ClientIP(trusted ...netip.Prefix) KeyFunc {
+func ClientIP(trusted ...netip.Prefix) Key {
 	return mustAddress("ClientIP", AddressConfig{TrustedProxies: trusted})
 }
 
@@ -32,7 +32,7 @@ func ClientIP(trusted ...netip.Prefix) KeyFunc {
 // are unknown. Each of them must append to x-forwarded-for. Calls must not reach the server around the
 // proxies. If n is too large, a client can choose its address. If n is too small, all clients share the
 // bucket of a proxy.
-func TrustHops(n int) KeyFunc {
+func TrustHops(n int) Key {
 	if n < 1 {
 		panic(fmt.Sprintf("grpcmw: TrustHops: %d hops; give at least 1, or use ClientIP() without proxies", n))
 	}
@@ -42,17 +42,17 @@ func TrustHops(n int) KeyFunc {
 // TrustHeader counts by the address of the client, as [ClientIP] does, in a header that the platform
 // overwrites in every call, such as x-envoy-external-address or cf-connecting-ip. Calls must not reach
 // the server around the platform, since a client could write the header.
-func TrustHeader(name string) KeyFunc {
+func TrustHeader(name string) Key {
 	if name == "" {
 		panic("grpcmw: TrustHeader needs the name of a header")
 	}
 	return mustAddress("TrustHeader", AddressConfig{TrustedHops: 1, Header: name})
 }
 
-func mustAddress(function string, cfg AddressConfig) KeyFunc {
+func mustAddress(function string, cfg AddressConfig) Key {
 	a, err := NewAddress(cfg)
 	mustBeValid(function, []error{err})
-	return a.Key
+	return a
 }
 
 // AddressConfig says how to find the client of a call. The zero value trusts no metadata.
@@ -79,11 +79,11 @@ type AddressConfig struct {
 	PrefixV4, PrefixV6 int
 }
 
-// Address finds the address of a call's client, by the same rules as httpmw.Address. An Address is safe
-// for concurrent use.
+// Address finds the address of a call's client, by the same rules as httpmw.Address. An *Address is a
+// [Key], and is safe for concurrent use.
 type Address struct {
 	finder *clientaddr.Finder
-	key    KeyFunc
+	key    middleware.Key[*Call]
 	unix   bool
 }
 
@@ -97,13 +97,15 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 		return nil, fmt.Errorf("grpcmw: AddressConfig: %w", err)
 	}
 	a := &Address{finder: finder, unix: cfg.TrustUnix}
-	a.key = keyFunc(middleware.Address(finder, a.Of))
+	a.key = middleware.Address(finder, a.Of)
 	return a, nil
 }
 
-// Key counts by the client's address; Key is a [KeyFunc]. The key is the address, or its prefix if not all
-// bits count.
-func (a *Address) Key(c *Call) (string, error) { return a.key(c) }
+// Key returns the client's address, or its prefix if not all bits count.
+func (a *Address) Key(c *Call) (string, error) { return a.key.Of(c) }
+
+func (a *Address) describe() middleware.Key[*Call] { return a.key }
+func (a *Address) apply(_ *Limits, c *limit) error { return setKey(c, a) }
 
 // Of returns the client's whole address. The error wraps [ErrNoKey].
 func (a *Address) Of(c *Call) (netip.Addr, error) {

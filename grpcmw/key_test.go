@@ -38,7 +38,7 @@ func TestAddresses(t *testing.T) {
 	direct := grpcmw.ClientIP()
 	tcp := func(address string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(address)) }
 	for name, x := range map[string]struct {
-		key  grpcmw.KeyFunc
+		key  grpcmw.Key
 		call *grpcmw.Call
 		want string
 	}{
@@ -63,7 +63,7 @@ func TestAddresses(t *testing.T) {
 		"a peer without an address": {ten, from(nil), ""},
 		"no peer":                   {ten, &grpcmw.Call{Context: context.Background()}, ""},
 	} {
-		if key, err := x.key(x.call); key != x.want || (err == nil) != (x.want != "") || err != nil && !errors.Is(err, grpcmw.ErrNoKey) {
+		if key, err := x.key.Key(x.call); key != x.want || (err == nil) != (x.want != "") || err != nil && !errors.Is(err, grpcmw.ErrNoKey) {
 			t.Errorf("%s: got %q, %v, want %q", name, key, err, x.want)
 		}
 	}
@@ -82,15 +82,15 @@ func TestKeysAreThoseOfHTTP(t *testing.T) {
 		call := from(text(at), "x-forwarded-for", line)
 		r := &http.Request{RemoteAddr: at, Header: http.Header{"X-Forwarded-For": {line}}}
 		for i, keys := range []struct {
-			grpc grpcmw.KeyFunc
-			http httpmw.KeyFunc
+			grpc grpcmw.Key
+			http httpmw.Key
 		}{
 			{grpcmw.ClientIP(trusted...), httpmw.ClientIP(trusted...)},
 			{grpcmw.TrustHops(2), httpmw.TrustHops(2)},
 			{grpcmw.TrustHeader("X-Forwarded-For"), httpmw.TrustHeader("X-Forwarded-For")},
 		} {
-			got, gotErr := keys.grpc(call)
-			want, wantErr := keys.http(r)
+			got, gotErr := keys.grpc.Key(call)
+			want, wantErr := keys.http.Key(r)
 			if got != want || (gotErr == nil) != (wantErr == nil) {
 				t.Fatalf("%d, %s %q: got %q, %v, and by HTTP %q, %v", i, at, line, got, gotErr, want, wantErr)
 			}
@@ -99,10 +99,10 @@ func TestKeysAreThoseOfHTTP(t *testing.T) {
 }
 
 func TestKeys(t *testing.T) {
-	user, nobody := grpcmw.Metadata("X-User"), func(*grpcmw.Call) (string, error) { return "", nil }
+	user, nobody := grpcmw.Metadata("X-User"), grpcmw.KeyFunc(func(*grpcmw.Call) (string, error) { return "", nil })
 	ann, stranger := from(text("203.0.113.7:1"), "x-user", "ann"), from(text("203.0.113.7:1"))
 	for name, x := range map[string]struct {
-		key  grpcmw.KeyFunc
+		key  grpcmw.Key
 		call *grpcmw.Call
 		want string
 		err  error
@@ -122,9 +122,9 @@ func TestKeys(t *testing.T) {
 		"the first, exempt": {grpcmw.FirstOf(user, grpcmw.Exempt()), stranger, "", grpcmw.ErrExempt},
 		"hashed":            {grpcmw.Hashed(user), ann, "3b1b1c0d9b9fb8b7f5c6d8b9a1c5d6e7", nil},
 	} {
-		key, err := x.key(x.call)
+		key, err := x.key.Key(x.call)
 		if name == "hashed" { // the digest itself is tested in httpmw
-			x.want, _ = httpmw.Hashed(httpmw.Const("ann"))(&http.Request{})
+			x.want, _ = httpmw.Hashed(httpmw.Const("ann")).Key(&http.Request{})
 		}
 		if key != x.want || !errors.Is(err, x.err) {
 			t.Errorf("%s: got %q, %v, want %q, %v", name, key, err, x.want, x.err)

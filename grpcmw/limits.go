@@ -36,14 +36,6 @@ type Call struct {
 	Request any
 }
 
-// KeyFunc returns the key under which a call is counted: an address, a user, a tenant. An empty key is
-// an error, too. [ErrExempt] exempts the call. If the error is a status of package status, the client
-// gets this status. A KeyFunc must be safe for concurrent use.
-//
-// A KeyFunc is also an [Option]: given to [Limits.Limit], the KeyFunc replaces the key of [New] for
-// this limit.
-type KeyFunc func(*Call) (key string, err error)
-
 // Limits has the limits of a server, and everything that the limits share: the limiter, the key, the
 // log. A Limits never changes. Its methods return a new Limits with one limit more. A Limits is safe
 // for concurrent use.
@@ -66,18 +58,14 @@ type service struct {
 //
 // New and the methods of Limits panic if an argument is wrong, as grpc.Server.RegisterService does. The
 // message names every error, with a remedy.
-func New(l Limiter, key KeyFunc, opts ...Option) *Limits {
+func New(l Limiter, key Key, opts ...Option) *Limits {
 	limits := &Limits{service: &service{Service: middleware.NewService("grpcmw", l), limiter: l}}
 	limits.base.Cost = 1
 	var errs []error
 	if l == nil {
 		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))
 	}
-	if key == nil {
-		errs = append(errs, errors.New("no key function; give New a function such as ClientIP()"))
-	} else {
-		limits.base.Key = describe(key)
-	}
+	errs = append(errs, setKey(&limits.base, key))
 	mustBeValid("New", append(errs, limits.apply(&limits.base, opts)...))
 	return limits
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// Option changes a limit, or all limits if given to [New]. Options are a [KeyFunc], and the results of
+// Option changes a limit, or all limits if given to [New]. Options are a [Key], and the results of
 // the functions below.
 type Option interface {
 	apply(l *Limits, c *limit) error
@@ -22,14 +22,6 @@ type Option interface {
 type option func(l *Limits, c *limit) error
 
 func (o option) apply(l *Limits, c *limit) error { return o(l, c) }
-
-func (key KeyFunc) apply(_ *Limits, c *limit) error {
-	if key == nil {
-		return errors.New("the key function is nil; leave it out")
-	}
-	c.Key = describe(key)
-	return nil
-}
 
 // limit says under which rule and key calls or messages are charged, and how much.
 type limit struct {

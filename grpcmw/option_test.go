@@ -169,7 +169,7 @@ func TestFaults(t *testing.T) {
 		"no function":      {func() { limits.RuleBy(nil) }, []string{"no function"}},
 		"nil functions": {func() {
 			limits.Limit("x", "1/second", grpcmw.CostBy(nil), grpcmw.CostAfter(nil), grpcmw.SkipIf(nil), grpcmw.Log(nil), grpcmw.KeyFunc(nil))
-		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "key function is nil"}},
+		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "no key function"}},
 		"nothing named":         {func() { limits.Limit("x", "1/second", grpcmw.Only(), grpcmw.Except(), grpcmw.OnlyStatus()) }, []string{"Only names no", "Except names no", "OnlyStatus has no"}},
 		"a negative cost":       {func() { limits.Limit("x", "1/second", grpcmw.Cost(-1)) }, []string{"Cost is -1"}},
 		"two costs":             {func() { limits.Limit("x", "1/second", grpcmw.CostAfter(after), grpcmw.CostByHandler()) }, []string{"leave one out"}},

@@ -108,7 +108,7 @@ func TestExceptNeedsTheWholeName(t *testing.T) {
 // Calls without the field don't share the bucket of the value 0.
 func TestRequestFieldThatIsMissing(t *testing.T) {
 	for _, request := range []any{&testgrpc.SimpleRequest{}, &testgrpc.Empty{}, nil} {
-		if key, err := grpcmw.RequestField("response_size")(&grpcmw.Call{Context: t.Context(), Request: request}); !errors.Is(err, grpcmw.ErrNoKey) {
+		if key, err := grpcmw.RequestField("response_size").Key(&grpcmw.Call{Context: t.Context(), Request: request}); !errors.Is(err, grpcmw.ErrNoKey) {
 			t.Errorf("%T: %q, %v", request, key, err)
 		}
 	}
@@ -132,20 +132,20 @@ func TestKeysEqualThoseOfHTTP(t *testing.T) {
 	first := func(s string) string { return s[:1] }
 	for _, x := range []struct {
 		name, value string
-		grpc        grpcmw.KeyFunc
-		http        httpmw.KeyFunc
+		grpc        grpcmw.Key
+		http        httpmw.Key
 	}{
 		{"Authorization", "bearer eyJh.ann.QR", grpcmw.Bearer(), httpmw.Bearer()},
 		{"Authorization", "Basic QW5uOng=", grpcmw.IgnoreCase(grpcmw.BasicUser()), httpmw.IgnoreCase(httpmw.BasicUser())},
 		{"Cookie", `a=b; session="s3"`, grpcmw.Cookie("session"), httpmw.Cookie("session")},
 		{"X-User", " ann ", grpcmw.Normalize(grpcmw.Metadata("X-User"), first), httpmw.Normalize(httpmw.Header("X-User"), first)},
 		{"X-Other", "", grpcmw.ContextValue(userKey{}), httpmw.ContextValue(userKey{})},
-		{"Forwarded", "for=203.0.113.7", byPrefix.Key, httpByPrefix.Key},
+		{"Forwarded", "for=203.0.113.7", byPrefix, httpByPrefix},
 		{"X-Other", "", grpcmw.RequestField("response_size"), httpmw.Const("7")},
 	} {
 		c := &grpcmw.Call{Context: metadata.NewIncomingContext(ctx, metadata.Pairs(x.name, x.value)), Request: &testgrpc.SimpleRequest{ResponseSize: 7}}
-		got, err := x.grpc(c)
-		want, httpErr := x.http((&http.Request{Header: http.Header{x.name: {x.value}}}).WithContext(ctx))
+		got, err := x.grpc.Key(c)
+		want, httpErr := x.http.Key((&http.Request{Header: http.Header{x.name: {x.value}}}).WithContext(ctx))
 		if got != want || err != nil || httpErr != nil {
 			t.Errorf("%s: %s: got %q, %v; over HTTP %q, %v", x.name, x.value, got, err, want, httpErr)
 		}

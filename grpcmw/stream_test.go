@@ -198,12 +198,12 @@ func TestKeyAndCostOfMessages(t *testing.T) {
 		}
 		return 100, nil
 	})
-	key := func(c *grpcmw.Call) (string, error) {
+	key := grpcmw.KeyFunc(func(c *grpcmw.Call) (string, error) {
 		if c.Request == nil {
 			return c.Method, nil
 		}
 		return "a message", nil
-	}
+	})
 	limit := grpcmw.New(f, key, size).Limit("calls", "1000/minute").Limit("messages", "10/minute", grpcmw.PerMessage())
 	s, err := serve(t, limit, service{}).StreamingInputCall(t.Context())
 	if err != nil {
@@ -279,12 +279,12 @@ func TestMessageWaitWithADeadline(t *testing.T) {
 
 func TestMessagesWithoutAKey(t *testing.T) {
 	f := &fake{d: allowed}
-	key := func(c *grpcmw.Call) (string, error) {
+	key := grpcmw.KeyFunc(func(c *grpcmw.Call) (string, error) {
 		if c.Request == nil {
 			return "a stream", nil
 		}
 		return "", nil
-	}
+	})
 	rule := bucket.MustRule("api", "10/minute")
 	s, err := kinds["bidi"](t.Context(), serve(t, newLimit(f, rule, key).Rule(rule, grpcmw.PerMessage()), service{}))
 	checkCode(t, err, codes.InvalidArgument)

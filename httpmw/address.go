@@ -21,7 +21,7 @@ var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
 // header.
 //
 // If the addresses of the proxies are unknown, see [TrustHops] and [TrustHeader].
-func ClientIP(trusted ...netip.Prefix) KeyFunc {
+func ClientIP(trusted ...netip.Prefix) Key {
 	return mustAddress("ClientIP", AddressConfig{TrustedProxies: trusted})
 }
 
@@ -32,7 +32,7 @@ func ClientIP(trusted ...netip.Prefix) KeyFunc {
 //
 // Requests must not reach the service around the proxies. If n is too large, a client can choose its
 // address. If n is too small, all clients share the bucket of a proxy.
-func TrustHops(n int) KeyFunc {
+func TrustHops(n int) Key {
 	if n < 1 {
 		panic(fmt.Sprintf("httpmw: TrustHops: %d hops; give at least 1, or use ClientIP() without proxies", n))
 	}
@@ -43,17 +43,17 @@ func TrustHops(n int) KeyFunc {
 // overwrites in every request: Fly-Client-IP, CF-Connecting-IP, True-Client-IP, X-Azure-ClientIP,
 // DO-Connecting-IP. Requests must not reach the service around the platform, since a client could
 // write the header.
-func TrustHeader(name string) KeyFunc {
+func TrustHeader(name string) Key {
 	if name == "" {
 		panic("httpmw: TrustHeader needs the name of a header")
 	}
 	return mustAddress("TrustHeader", AddressConfig{TrustedHops: 1, Header: name})
 }
 
-func mustAddress(function string, cfg AddressConfig) KeyFunc {
+func mustAddress(function string, cfg AddressConfig) Key {
 	a, err := NewAddress(cfg)
 	mustBeValid(function, []error{err})
-	return a.Key
+	return a
 }
 
 // AddressConfig says how to find the client of a request. The zero value trusts no header.
@@ -84,7 +84,7 @@ type AddressConfig struct {
 	PrefixV4, PrefixV6 int
 }
 
-// Address finds the address of a request's client. An Address is safe for concurrent use.
+// Address finds the address of a request's client. An *Address is a [Key], and is safe for concurrent use.
 //
 // The client is the other end of the connection, unless the other end is a trusted proxy. Then the
 // addresses in the header are read from right to left, through all lines. The first address that is
@@ -102,7 +102,7 @@ type AddressConfig struct {
 // ignored.
 type Address struct {
 	finder *clientaddr.Finder
-	key    KeyFunc
+	key    middleware.Key[*http.Request]
 	unix   bool
 	header string // in canonical form
 
@@ -119,7 +119,7 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 		return nil, fmt.Errorf("httpmw: AddressConfig: %w", err)
 	}
 	a := &Address{finder: finder, unix: cfg.TrustUnix, header: http.CanonicalHeaderKey(finder.Header())}
-	a.key = keyFunc(middleware.Address(a.finder, a.client))
+	a.key = middleware.Address(a.finder, a.client)
 	return a, nil
 }
 
@@ -139,11 +139,12 @@ func (a *Address) client(r *http.Request) (netip.Addr, error) {
 	return client, err
 }
 
-// Key counts by the client's address; Key is a [KeyFunc]. The key is the address, or its prefix if
-// not all bits count. A request without an address, for example over a Unix socket, has no key.
-func (a *Address) Key(r *http.Request) (string, error) {
-	return a.key(r)
-}
+// Key returns the client's address, or its prefix if not all bits count. A request without an address, for
+// example over a Unix socket, has no key.
+func (a *Address) Key(r *http.Request) (string, error) { return a.key.Of(r) }
+
+func (a *Address) describe() middleware.Key[*http.Request] { return a.key }
+func (a *Address) apply(_ *Limits, c *limit) error         { return setKey(c, a) }
 
 // Of returns the client's whole address. The error wraps [ErrNoKey].
 func (a *Address) Of(r *http.Request) (netip.Addr, error) {

@@ -96,9 +96,9 @@ func TestProxyChains(t *testing.T) {
 			if name == "" {
 				name = "X-Forwarded-For"
 			}
-			isKey(t, a.Key, &http.Request{RemoteAddr: c.peer, Header: http.Header{name: c.lines}}, c.want)
+			isKey(t, a, &http.Request{RemoteAddr: c.peer, Header: http.Header{name: c.lines}}, c.want)
 			stranger := &http.Request{RemoteAddr: "192.0.2.66:4711", Header: http.Header{name: c.lines}}
-			isKey(t, a.Key, stranger, "192.0.2.66")
+			isKey(t, a, stranger, "192.0.2.66")
 			for _, forged := range forgeries {
 				got := slices.Clone(c.lines)
 				switch c.appends {
@@ -109,7 +109,7 @@ func TestProxyChains(t *testing.T) {
 				default:
 					got[0] = forged + c.appends + got[0]
 				}
-				isKey(t, a.Key, &http.Request{RemoteAddr: c.peer, Header: http.Header{name: got}}, c.want)
+				isKey(t, a, &http.Request{RemoteAddr: c.peer, Header: http.Header{name: got}}, c.want)
 			}
 		})
 	}

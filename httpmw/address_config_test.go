@@ -61,7 +61,7 @@ func TestAddressPrefixes(t *testing.T) {
 			"[2001:db8:1:2:3:4:5:6]:1": c.want6, "[2001:db8:1:2:3:4:5:6%eth0]:1": c.want6,
 		} {
 			r := &http.Request{RemoteAddr: peer}
-			isKey(t, a.Key, r, want)
+			isKey(t, a, r, want)
 			if client, err := a.Of(r); err != nil || client.Zone() != "" || client.Is4In6() || !strings.Contains("203.0.113.7 2001:db8:1:2:3:4:5:6", client.String()) {
 				t.Errorf("%s: got %v, %v", peer, client, err)
 			}
@@ -87,8 +87,8 @@ func TestNamedHeader(t *testing.T) {
 		{lines("unknown"), proxy},
 	} {
 		header := http.Header{"X-Real-Ip": c.values, "X-Forwarded-For": {"198.51.100.99"}, "Forwarded": {"for=198.51.100.99"}}
-		isKey(t, a.Key, &http.Request{RemoteAddr: proxy + ":1", Header: header}, c.want)
-		isKey(t, a.Key, &http.Request{RemoteAddr: "192.0.2.66:1", Header: header}, "192.0.2.66")
+		isKey(t, a, &http.Request{RemoteAddr: proxy + ":1", Header: header}, c.want)
+		isKey(t, a, &http.Request{RemoteAddr: "192.0.2.66:1", Header: header}, "192.0.2.66")
 	}
 }
 
@@ -160,9 +160,9 @@ func TestUnixSocket(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		noKey(t, httpmw.ClientIP(prefixes("10.0.0.0/8")...), r, "no IP address")
 		if r.Header.Get("X-Forwarded-For") == "" {
-			noKey(t, behind.Key, r, "no IP address")
+			noKey(t, behind, r, "no IP address")
 		} else {
-			isKey(t, behind.Key, r, "203.0.113.7")
+			isKey(t, behind, r, "203.0.113.7")
 		}
 	}))
 	_ = server.Listener.Close()

@@ -14,7 +14,7 @@ import (
 
 func TestForwarded(t *testing.T) {
 	const proxy = "10.0.0.2" // counts if the header is invalid
-	key := newAddress(t, httpmw.AddressConfig{TrustedProxies: prefixes("10.0.0.0/8", "fd00::/8"), Header: "forwarded"}).Key
+	key := newAddress(t, httpmw.AddressConfig{TrustedProxies: prefixes("10.0.0.0/8", "fd00::/8"), Header: "forwarded"})
 	for _, c := range []struct {
 		forwarded []string
 		want      string
@@ -88,7 +88,7 @@ func TestForwarded(t *testing.T) {
 		{lines("for=203.0.113.7, , for=10.0.0.1"), "10.0.0.1"},
 	} {
 		r := &http.Request{RemoteAddr: proxy + ":80", Header: http.Header{"Forwarded": c.forwarded, "X-Forwarded-For": {"198.51.100.99"}}}
-		if got, err := key(r); got != c.want || err != nil {
+		if got, err := key.Key(r); got != c.want || err != nil {
 			t.Errorf("%q: got %q, %v, want %q", c.forwarded, got, err, c.want)
 		}
 	}

@@ -28,7 +28,7 @@ func TestTrustHops(t *testing.T) {
 		{"unreadable", 1, lines("203.0.113.7, unknown"), "10.0.0.2"},
 	} {
 		r := &http.Request{RemoteAddr: "10.0.0.2:80", Header: http.Header{"X-Forwarded-For": x.xff}}
-		if got, err := httpmw.TrustHops(x.hops)(r); got != x.want || err != nil {
+		if got, err := httpmw.TrustHops(x.hops).Key(r); got != x.want || err != nil {
 			t.Errorf("%s: got %q, %v, want %q", x.name, got, err, x.want)
 		}
 	}
@@ -53,7 +53,7 @@ func TestSpellingsOfAClient(t *testing.T) {
 				if name == "TrustHops" {
 					key = httpmw.TrustHops(1)
 				}
-				if got, err := key(r); got != want || err != nil {
+				if got, err := key.Key(r); got != want || err != nil {
 					t.Errorf("%s, %s: got %q, %v, want %q", name, s, got, err, want)
 				}
 			}

@@ -13,7 +13,7 @@ func TestUntrustedProxyIsLoggedOnce(t *testing.T) {
 	ingress := netip.MustParsePrefix("10.0.0.0/24")
 	for _, tt := range []struct {
 		name            string
-		key             httpmw.KeyFunc
+		key             httpmw.Key
 		peer, forwarded string
 		warnings        int
 	}{

@@ -116,7 +116,7 @@ func TestClientIP(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := &http.Request{RemoteAddr: c.peer, Header: http.Header{"X-Forwarded-For": c.forwarded}}
-			if got, err := httpmw.ClientIP(c.trusted...)(r); got != c.want || err != nil {
+			if got, err := httpmw.ClientIP(c.trusted...).Key(r); got != c.want || err != nil {
 				t.Errorf("%s %q: got %q, %v, want %q", c.peer, c.forwarded, got, err, c.want)
 			}
 		})
@@ -127,7 +127,7 @@ func TestClientIPOfNoAddress(t *testing.T) {
 	for _, peer := range []string{"", "@", "/run/app.sock", "localhost:80", "pipe", ":80", "203.0.113.7:"} {
 		for _, trusted := range [][]netip.Prefix{nil, prefixes("0.0.0.0/1", "::/1")} {
 			r := &http.Request{RemoteAddr: peer, Header: http.Header{"X-Forwarded-For": {"203.0.113.7"}}}
-			if key, err := httpmw.ClientIP(trusted...)(r); key != "" || err == nil {
+			if key, err := httpmw.ClientIP(trusted...).Key(r); key != "" || err == nil {
 				t.Errorf("%q: got %q, %v", peer, key, err)
 			}
 		}
@@ -143,7 +143,7 @@ func TestClientIPCopiesItsArgument(t *testing.T) {
 	}
 	trusted[0] = netip.MustParsePrefix("0.0.0.0/0")
 	r := &http.Request{RemoteAddr: "203.0.113.7:1", Header: http.Header{"X-Forwarded-For": {"198.51.100.1"}}}
-	if got, err := key(r); got != "203.0.113.7" || err != nil {
+	if got, err := key.Key(r); got != "203.0.113.7" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
@@ -186,7 +186,7 @@ func checkChain(t tester, peer, real netip.Addr, text string) {
 	r := &http.Request{RemoteAddr: netip.AddrPortFrom(peer, 4711).String(), Header: http.Header{}}
 	ask := func(forwarded ...string) string {
 		r.Header["X-Forwarded-For"] = forwarded
-		got, err := key(r)
+		got, err := key.Key(r)
 		if err != nil {
 			t.Fatalf("%s %q: %v", r.RemoteAddr, forwarded, err)
 		}
@@ -243,7 +243,7 @@ func FuzzClientIP(f *testing.F) {
 		if ok1 && ok2 && !isTunnel(p) && !isTunnel(c) {
 			checkChain(t, p, c, text)
 		}
-		if key, err := httpmw.ClientIP(trusted()...)(&http.Request{RemoteAddr: text}); (key == "") != (err != nil) {
+		if key, err := httpmw.ClientIP(trusted()...).Key(&http.Request{RemoteAddr: text}); (key == "") != (err != nil) {
 			t.Fatalf("RemoteAddr %q: %q, %v", text, key, err)
 		}
 	})

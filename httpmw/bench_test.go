@@ -29,7 +29,7 @@ var (
 // BenchmarkMiddleware measures a handler without a limit, and with the limits of a standalone node.
 // The rows "the middleware alone" have a limiter that does no work.
 func BenchmarkMiddleware(b *testing.B) {
-	limits := func(key httpmw.KeyFunc, opts ...httpmw.Option) *httpmw.Limits {
+	limits := func(key httpmw.Key, opts ...httpmw.Option) *httpmw.Limits {
 		return httpmw.New(newNode(b), key, opts...)
 	}
 	proxied := httpmw.ClientIP(netip.MustParsePrefix("192.0.2.0/24"))

@@ -277,7 +277,7 @@ func TestRefusedWithoutADecision(t *testing.T) {
 	}}
 	for name, x := range map[string]struct {
 		limiter httpmw.Limiter
-		key     httpmw.KeyFunc
+		key     httpmw.Key
 		opts    []httpmw.Option
 		status  int
 		rule    string
@@ -361,7 +361,7 @@ func TestMistakesAtARequest(t *testing.T) {
 	type user struct{ name string }
 	type userKey struct{}
 	for name, x := range map[string]struct {
-		key  httpmw.KeyFunc
+		key  httpmw.Key
 		want string
 	}{
 		"a value of a struct":     {httpmw.ContextValue(userKey{}), "use a string, an integer or a fmt.Stringer"},
@@ -414,7 +414,7 @@ func TestSpellingsOfABearer(t *testing.T) {
 		"Bearer " + header + "." + payload + ".c2lnbmF0dXJlA", "Bearer " + header + "." + payload + ".c2lnbmF0dXJlB", // unused bits
 		"Bearer " + header + "." + payload + ".c2lnbmF0dXJlA==", "bearer  " + header + "." + payload + ".c2lnbmF0dXJlA", " BEARER " + header + "." + payload + ".x ",
 	} {
-		got, err := key(&http.Request{Header: http.Header{"Authorization": {authorization}}})
+		got, err := key.Key(&http.Request{Header: http.Header{"Authorization": {authorization}}})
 		if keys[got] = true; err != nil || got == "" {
 			t.Errorf("%s: got %q, %v", authorization, got, err)
 		}
@@ -422,7 +422,7 @@ func TestSpellingsOfABearer(t *testing.T) {
 	if len(keys) != 1 {
 		t.Errorf("one token has %d keys", len(keys))
 	}
-	other, _ := key(&http.Request{Header: http.Header{"Authorization": {"Bearer " + header + ".eyJzdWIiOiJib2IifQ.x"}}})
+	other, _ := key.Key(&http.Request{Header: http.Header{"Authorization": {"Bearer " + header + ".eyJzdWIiOiJib2IifQ.x"}}})
 	if keys[other] {
 		t.Error("another subject has the same key")
 	}
@@ -530,7 +530,7 @@ func TestUnseenStatusIsLogged(t *testing.T) {
 // A JWT has one bucket in every place of a request.
 func TestSpellingsOfAJWT(t *testing.T) {
 	for header, x := range map[string]struct {
-		key         httpmw.KeyFunc
+		key         httpmw.Key
 		usual, same string
 	}{
 		"Authorization": {httpmw.Hashed(httpmw.Header("authorization")), "Bearer eyJh.alice.QQ", "bEARER  eyJh.alice.QR"},

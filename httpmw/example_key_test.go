@@ -24,7 +24,7 @@ func ExampleClientIP() {
 		// Without a load balancer the header is ignored:
 		{RemoteAddr: "203.0.113.7:4711", Header: http.Header{"X-Forwarded-For": {"198.51.100.1"}}},
 	} {
-		fmt.Println(key(r))
+		fmt.Println(key.Key(r))
 	}
 
 	// Output:
@@ -51,7 +51,7 @@ func ExampleNewAddress() {
 		RemoteAddr: "10.0.3.4:80",
 		Header:     http.Header{"Forwarded": {`for=198.51.100.1, for="[2001:db8:1:2::3]:4711";proto=https`}},
 	}
-	fmt.Println(client.Key(r)) // client.Key is a KeyFunc
+	fmt.Println(client.Key(r)) // client is a Key
 
 	_, err = httpmw.NewAddress(httpmw.AddressConfig{Header: "CF-Connecting-IP"})
 	fmt.Println(err)
@@ -86,8 +86,8 @@ func ExampleAddress_Of() {
 
 func ExampleHeader() {
 	key := httpmw.Header("X-User") // set by the gateway, which removes the header of clients
-	fmt.Println(key(&http.Request{Header: http.Header{"X-User": {"alice"}}}))
-	fmt.Println(key(&http.Request{}))
+	fmt.Println(key.Key(&http.Request{Header: http.Header{"X-User": {"alice"}}}))
+	fmt.Println(key.Key(&http.Request{}))
 
 	// Output:
 	// alice <nil>
@@ -96,14 +96,14 @@ func ExampleHeader() {
 
 func ExampleCookie() {
 	key := httpmw.Cookie("session")
-	fmt.Println(key(&http.Request{Header: http.Header{"Cookie": {"theme=dark; session=31d4d96e407aad42"}}}))
+	fmt.Println(key.Key(&http.Request{Header: http.Header{"Cookie": {"theme=dark; session=31d4d96e407aad42"}}}))
 
 	// Output: 74add74f531606bedc14d07b97721948 <nil>
 }
 
 func ExampleBearer() {
 	key := httpmw.Bearer()
-	fmt.Println(key(&http.Request{Header: http.Header{"Authorization": {"Bearer mF_9.B5f-4.1JqM"}}}))
+	fmt.Println(key.Key(&http.Request{Header: http.Header{"Authorization": {"Bearer mF_9.B5f-4.1JqM"}}}))
 
 	// Output: b8e148545b13c78bc74da2f1a7275dd7 <nil>
 }
@@ -111,7 +111,7 @@ func ExampleBearer() {
 func ExampleBasicUser() {
 	r := &http.Request{Header: http.Header{}}
 	r.SetBasicAuth("john_doe", "EXAMPLE_PASSWORD")
-	fmt.Println(httpmw.BasicUser()(r))
+	fmt.Println(httpmw.BasicUser().Key(r))
 
 	// Output: john_doe <nil>
 }
@@ -119,7 +119,7 @@ func ExampleBasicUser() {
 func ExamplePathValue() {
 	key := httpmw.PathValue("tenant")
 	mux := http.NewServeMux()
-	mux.HandleFunc("/tenants/{tenant}/", func(_ http.ResponseWriter, r *http.Request) { fmt.Println(key(r)) }) // Wrap must be around this handler
+	mux.HandleFunc("/tenants/{tenant}/", func(_ http.ResponseWriter, r *http.Request) { fmt.Println(key.Key(r)) }) // Wrap must be around this handler
 	mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/tenants/acme/users", nil))
 
 	// Output: acme <nil>
@@ -128,7 +128,7 @@ func ExamplePathValue() {
 func ExampleRoute() {
 	key := httpmw.All(httpmw.Route(), httpmw.ClientIP()) // a bucket for each client on each route
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /users/{id}", func(_ http.ResponseWriter, r *http.Request) { fmt.Println(key(r)) }) // Wrap must be around this handler
+	mux.HandleFunc("GET /users/{id}", func(_ http.ResponseWriter, r *http.Request) { fmt.Println(key.Key(r)) }) // Wrap must be around this handler
 	for _, id := range []string{"1", "2"} {
 		mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/users/"+id, nil))
 	}
@@ -141,7 +141,7 @@ func ExampleRoute() {
 func ExampleMethod() {
 	key := httpmw.All(httpmw.Method(), httpmw.Header("X-User"))
 	for _, method := range []string{"GET", "HEAD", "POST", "POST2"} {
-		fmt.Println(key(&http.Request{Method: method, Header: http.Header{"X-User": {"alice"}}}))
+		fmt.Println(key.Key(&http.Request{Method: method, Header: http.Header{"X-User": {"alice"}}}))
 	}
 
 	// Output:
@@ -155,22 +155,22 @@ func ExampleContextValue() {
 	type userKey struct{} // of the middleware that checks the login
 	key := httpmw.ContextValue(userKey{})
 	r := new(http.Request).WithContext(context.WithValue(context.Background(), userKey{}, 4711))
-	fmt.Println(key(r))
+	fmt.Println(key.Key(r))
 
 	// Output: 4711 <nil>
 }
 
 func ExampleConst() {
 	key := httpmw.Const("everybody")
-	fmt.Println(key(&http.Request{RemoteAddr: "203.0.113.7:4711"}))
+	fmt.Println(key.Key(&http.Request{RemoteAddr: "203.0.113.7:4711"}))
 
 	// Output: everybody <nil>
 }
 
 func ExampleAll() {
 	key := httpmw.All(httpmw.Header("X-User"), httpmw.ClientIP()) // a bucket for each user at each address
-	fmt.Println(key(&http.Request{RemoteAddr: "203.0.113.7:4711", Header: http.Header{"X-User": {"alice"}}}))
-	fmt.Println(key(&http.Request{RemoteAddr: "203.0.113.7:4711"}))
+	fmt.Println(key.Key(&http.Request{RemoteAddr: "203.0.113.7:4711", Header: http.Header{"X-User": {"alice"}}}))
+	fmt.Println(key.Key(&http.Request{RemoteAddr: "203.0.113.7:4711"}))
 
 	// Output:
 	// alice|203.0.113.7 <nil>
@@ -179,8 +179,8 @@ func ExampleAll() {
 
 func ExampleFirstOf() {
 	key := httpmw.FirstOf(httpmw.Header("X-User"), httpmw.ClientIP()) // by address without a login
-	fmt.Println(key(&http.Request{RemoteAddr: "203.0.113.7:4711", Header: http.Header{"X-User": {"alice"}}}))
-	fmt.Println(key(&http.Request{RemoteAddr: "203.0.113.7:4711"}))
+	fmt.Println(key.Key(&http.Request{RemoteAddr: "203.0.113.7:4711", Header: http.Header{"X-User": {"alice"}}}))
+	fmt.Println(key.Key(&http.Request{RemoteAddr: "203.0.113.7:4711"}))
 
 	// Output:
 	// 0:alice <nil>
@@ -189,7 +189,7 @@ func ExampleFirstOf() {
 
 func ExampleExempt() {
 	key := httpmw.FirstOf(httpmw.Header("X-User"), httpmw.Exempt()) // no limit without a login
-	_, err := key(&http.Request{})
+	_, err := key.Key(&http.Request{})
 	fmt.Println(err == httpmw.ErrExempt)
 
 	// Output: true
@@ -197,7 +197,7 @@ func ExampleExempt() {
 
 func ExampleHashed() {
 	key := httpmw.Hashed(httpmw.Header("X-Api-Key"))
-	fmt.Println(key(&http.Request{Header: http.Header{"X-Api-Key": {"secret"}}}))
+	fmt.Println(key.Key(&http.Request{Header: http.Header{"X-Api-Key": {"secret"}}}))
 
 	// Output: 2bb80d537b1da3e38bd30361aa855686 <nil>
 }

@@ -38,7 +38,7 @@ func Example_plans() {
 	byPlan := func(r *http.Request) *bucket.Rule {
 		return cmp.Or(plans[sender(r).plan], plans["free"]) // a nil rule would mean no limit
 	}
-	handler := httpmw.New(node, byID).RuleBy(byPlan).Wrap(page)
+	handler := httpmw.New(node, httpmw.KeyFunc(byID)).RuleBy(byPlan).Wrap(page)
 
 	for _, c := range []customer{{"ann", "free"}, {"ann", "free"}, {"bob", "gold"}, {"bob", "gold"}, {"ann", "gold"}, {"bob", "free"}, {"eve", "unknown"}, {"eve", "unknown"}} {
 		w := httptest.NewRecorder()

@@ -42,7 +42,7 @@ func Example_tenants() {
 		return rule
 	}
 	byID := func(r *http.Request) (string, error) { return tenantOf(r).id, nil }
-	handler := httpmw.New(node, byID).RuleBy(byTenant).Wrap(page)
+	handler := httpmw.New(node, httpmw.KeyFunc(byID)).RuleBy(byTenant).Wrap(page)
 
 	for _, t := range []account{{"acme", "1/day"}, {"acme", "1/day"}, {"initech", "5/day"}, {"acme", "2/day"}, {"acme", "2/day"}} {
 		w := httptest.NewRecorder()

@@ -121,7 +121,7 @@ func silent() http.Handler {
 }
 
 // everybody gives all requests the same key.
-func everybody(*http.Request) (string, error) { return "everybody", nil }
+var everybody = httpmw.Const("everybody")
 
 func newRule(t tester, limits ...bucket.Limit) *bucket.Rule {
 	t.Helper()
@@ -133,7 +133,7 @@ func newRule(t tester, limits ...bucket.Limit) *bucket.Rule {
 }
 
 // newLimit returns a middleware with one rule.
-func newLimit(l httpmw.Limiter, rule *bucket.Rule, key httpmw.KeyFunc, opts ...httpmw.Option) func(http.Handler) http.Handler {
+func newLimit(l httpmw.Limiter, rule *bucket.Rule, key httpmw.Key, opts ...httpmw.Option) func(http.Handler) http.Handler {
 	return httpmw.New(l, key, opts...).Rule(rule).Wrap
 }
 

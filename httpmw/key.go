@@ -17,7 +17,7 @@ var (
 	ErrNoKey = middleware.ErrNoKey
 
 	// ErrExempt: the request is not limited. The handler is called, nothing is charged, and no
-	// header is set. A KeyFunc or CostFunc may return ErrExempt; see [Exempt].
+	// header is set. A [KeyFunc] or [CostFunc] may return ErrExempt; see [Exempt].
 	ErrExempt = middleware.ErrExempt
 )
 
@@ -28,20 +28,20 @@ var (
 //
 // For credentials, such as API keys, see [Hashed]. net/http keeps the host outside of the headers,
 // so "Host" never has a value. Header panics if name is not a valid header name.
-func Header(name string) KeyFunc {
+func Header(name string) Key {
 	mustToken("Header", name)
 	name = http.CanonicalHeaderKey(name)
 	missing := middleware.Missing("header " + name + " missing")
-	return keyFunc(middleware.Header(name, missing, func(r *http.Request) string { return r.Header.Get(name) }))
+	return builtin(middleware.Header(name, missing, func(r *http.Request) string { return r.Header.Get(name) }))
 }
 
 // Cookie counts by a digest of a cookie's value, because the value is often the credential of a
 // session; see [Hashed]. Quotes around the value are ignored. If a request has several cookies with
 // the name, the first cookie counts. A client can invent a value, so put the limit behind the layer
 // that checks the session. Cookie panics if name is not a valid cookie name.
-func Cookie(name string) KeyFunc {
+func Cookie(name string) Key {
 	mustToken("Cookie", name)
-	return keyFunc(middleware.Cookie(name, func(r *http.Request) []string { return r.Header["Cookie"] }))
+	return builtin(middleware.Cookie(name, func(r *http.Request) []string { return r.Header["Cookie"] }))
 }
 
 // Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the header
@@ -51,8 +51,8 @@ func Cookie(name string) KeyFunc {
 // The signature of a JWT doesn't count, because a client can write a valid signature in several
 // ways. A client with many valid tokens has a bucket for each token. To count users, let the layer
 // that checks the token put the subject into the context, and use [ContextValue].
-func Bearer() KeyFunc {
-	return keyFunc(middleware.Bearer(authorization))
+func Bearer() Key {
+	return builtin(middleware.Bearer(authorization))
 }
 
 // BasicUser counts by the user name of Basic authentication (RFC 7617). BasicUser doesn't check the
@@ -61,8 +61,8 @@ func Bearer() KeyFunc {
 //
 // If your service takes "alice", "Alice" and "ALICE " for one user, write IgnoreCase(BasicUser()). Otherwise
 // each spelling gets its own bucket, and its own guesses.
-func BasicUser() KeyFunc {
-	return keyFunc(middleware.BasicUser(authorization))
+func BasicUser() Key {
+	return builtin(middleware.BasicUser(authorization))
 }
 
 func authorization(r *http.Request) string { return r.Header.Get("Authorization") }
@@ -70,28 +70,28 @@ func authorization(r *http.Request) string { return r.Header.Get("Authorization"
 // PathValue counts by the decoded value of a wildcard in the matched pattern, such as "tenant" in
 // "/tenants/{tenant}/". The mux sets the value, so the limit must be around the handler inside the
 // mux. Around the mux, no request has a key. PathValue panics if name is empty.
-func PathValue(name string) KeyFunc {
+func PathValue(name string) Key {
 	if name == "" {
 		panic("httpmw: PathValue needs the name of a wildcard")
 	}
 	missing := fmt.Errorf("%w: path value %s missing; limit the handler inside the mux, and name a wildcard of its pattern", ErrNoKey, name)
-	return keyFunc(middleware.Plain("path value "+name, missing, func(r *http.Request) string { return r.PathValue(name) }))
+	return builtin(middleware.Plain("path value "+name, missing, func(r *http.Request) string { return r.PathValue(name) }))
 }
 
 // Route counts by the matched pattern, such as "GET /users/{id}". The path is not part of the key,
 // because a client can invent paths. The mux sets the pattern, so the limit must be around the
 // handler inside the mux.
-func Route() KeyFunc {
+func Route() Key {
 	missing := fmt.Errorf("%w: no pattern; limit the handler inside the mux", ErrNoKey)
-	return keyFunc(middleware.Plain("route", missing, func(r *http.Request) string { return r.Pattern }))
+	return builtin(middleware.Plain("route", missing, func(r *http.Request) string { return r.Pattern }))
 }
 
 // Method counts by the request's method. HEAD counts as GET, as in the patterns of a mux. All
 // methods outside of RFC 9110, except PATCH, count as one method, because a client can invent
 // methods.
-func Method() KeyFunc {
+func Method() Key {
 	method := func(r *http.Request) string { return cmp.Or(r.Method, http.MethodGet) }
-	return keyFunc(middleware.Field("method", ErrNoKey, method, func(method string) string {
+	return builtin(middleware.Field("method", ErrNoKey, method, func(method string) string {
 		switch method {
 		case http.MethodHead:
 			return http.MethodGet
@@ -106,20 +106,20 @@ func Method() KeyFunc {
 // ContextValue counts by a value that an outer middleware has put into the request's context under
 // key: a user, a tenant, a plan. The value must be a string, an integer or a fmt.Stringer. A
 // request with an empty or other value has no key. ContextValue panics if key is nil.
-func ContextValue(key any) KeyFunc {
+func ContextValue(key any) Key {
 	if key == nil {
 		panic("httpmw: ContextValue needs a key")
 	}
-	return keyFunc(middleware.ContextValue(key, func(r *http.Request) any { return r.Context().Value(key) }))
+	return builtin(middleware.ContextValue(key, func(r *http.Request) any { return r.Context().Value(key) }))
 }
 
 // Const gives every request the same key, so that all requests share one bucket: "at most
 // 1000/second in total". Const panics if key is empty.
-func Const(key string) KeyFunc {
+func Const(key string) Key {
 	if key == "" {
 		panic("httpmw: Const needs a key")
 	}
-	return keyFunc(middleware.Const[*http.Request](key))
+	return builtin(middleware.Const[*http.Request](key))
 }
 
 // mustToken panics if name is not a token (RFC 9110, section 5.6.2), as the names of headers and

@@ -11,14 +11,14 @@ import (
 // text, and those of net/http.
 type keyCost struct {
 	name    string
-	key     httpmw.KeyFunc
+	key     httpmw.Key
 	request *http.Request
 }
 
 func keys(t tester) []keyCost {
 	ten := prefixes("10.0.0.0/8", "fd00::/8")
-	named := func(header string) httpmw.KeyFunc {
-		return newAddress(t, httpmw.AddressConfig{TrustedProxies: ten, Header: header}).Key
+	named := func(header string) httpmw.Key {
+		return newAddress(t, httpmw.AddressConfig{TrustedProxies: ten, Header: header})
 	}
 	from := func(peer string) *http.Request {
 		return &http.Request{RemoteAddr: peer, Method: "GET", Header: http.Header{
@@ -53,7 +53,7 @@ func BenchmarkKey(b *testing.B) {
 		b.Run(k.name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				_, _ = k.key(k.request)
+				_, _ = k.key.Key(k.request)
 			}
 		})
 	}

@@ -13,8 +13,8 @@ import (
 // A combined key is a text such as "GET /users/{id}|203.0.113.7", with "\" before each "|" and "\"
 // inside a part. Keys of more than 256 bytes are replaced by a digest. All panics without a
 // function or if a function is nil.
-func All(keys ...KeyFunc) KeyFunc {
-	return keyFunc(middleware.All(mustKeys("All", keys...)...))
+func All(keys ...Key) Key {
+	return builtin(middleware.All(mustKeys("All", keys...)...))
 }
 
 // FirstOf uses the first function that has a key for the request. So there are several ways to
@@ -31,14 +31,14 @@ func All(keys ...KeyFunc) KeyFunc {
 // The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
 // address into the header X-User doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
-func FirstOf(keys ...KeyFunc) KeyFunc {
-	return keyFunc(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
+func FirstOf(keys ...Key) Key {
+	return builtin(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
 }
 
 // Exempt exempts every request from the limit, by the error [ErrExempt]. Exempt is for the end of
 // [FirstOf].
-func Exempt() KeyFunc {
-	return keyFunc(middleware.Exempt[*http.Request]())
+func Exempt() Key {
+	return builtin(middleware.Exempt[*http.Request]())
 }
 
 // Hashed counts by a digest of the key: the first 128 bits of SHA-256, in hexadecimal. Use Hashed
@@ -49,24 +49,24 @@ func Exempt() KeyFunc {
 // [Header], [Cookie] and [Bearer] leave out the signature of a JWT, and the scheme Bearer.
 // Other credentials have several spellings if the service decodes them before the check, for example
 // from base64 or hexadecimal. Count by the verified user then.
-func Hashed(key KeyFunc) KeyFunc {
-	return keyFunc(middleware.Hashed(mustKeys("Hashed", key)[0]))
+func Hashed(key Key) Key {
+	return builtin(middleware.Hashed(mustKeys("Hashed", key)[0]))
 }
 
 // IgnoreCase gives one bucket to all spellings of a key that differ only in case, or in white space at the
 // ends: "alice", "Alice" and "ALICE ". Use it for names and e-mail addresses that the service compares in
 // this way, and inside of [Hashed]. IgnoreCase panics if key is nil.
-func IgnoreCase(key KeyFunc) KeyFunc {
-	return keyFunc(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
+func IgnoreCase(key Key) Key {
+	return builtin(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
 }
 
 // Normalize counts by f of the key. Give it the function with which the service finds the account for a
 // name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an e-mail address
 // with a "+tag". An empty result means that there is no key. f must be safe for concurrent use. Normalize
 // panics if key or f is nil.
-func Normalize(key KeyFunc, f func(string) string) KeyFunc {
+func Normalize(key Key, f func(string) string) Key {
 	if f == nil {
 		panic("httpmw: Normalize needs a function")
 	}
-	return keyFunc(middleware.Map("normalized", mustKeys("Normalize", key)[0], f))
+	return builtin(middleware.Map("normalized", mustKeys("Normalize", key)[0], f))
 }

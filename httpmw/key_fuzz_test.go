@@ -13,11 +13,11 @@ func FuzzKeys(f *testing.F) {
 	for _, s := range []string{"", "Bearer eyJhbGciOiJIUzI1NiJ9.e30.c2ln", "Basic YTpi", `a=b; session="c.d.e"`} {
 		f.Add(s)
 	}
-	keys := []httpmw.KeyFunc{httpmw.Bearer(), httpmw.BasicUser(), httpmw.Cookie("session"), httpmw.Header("Authorization")}
+	keys := []httpmw.Key{httpmw.Bearer(), httpmw.BasicUser(), httpmw.Cookie("session"), httpmw.Header("Authorization")}
 	f.Fuzz(func(t *testing.T, value string) {
 		r := &http.Request{Header: http.Header{"Authorization": {value}, "Cookie": {value}}}
 		for i, keyOf := range keys {
-			if key, err := keyOf(r); (key == "") != errors.Is(err, httpmw.ErrNoKey) {
+			if key, err := keyOf.Key(r); (key == "") != errors.Is(err, httpmw.ErrNoKey) {
 				t.Errorf("function %d: %q gave %q, %v", i, value, key, err)
 			}
 		}

@@ -17,9 +17,9 @@ func with(name string, values ...string) *http.Request {
 }
 
 // noKey checks that r has no key, and that the error doesn't quote the request.
-func noKey(t *testing.T, key httpmw.KeyFunc, r *http.Request, mention string) {
+func noKey(t *testing.T, key httpmw.Key, r *http.Request, mention string) {
 	t.Helper()
-	got, err := key(r)
+	got, err := key.Key(r)
 	if got != "" || !errors.Is(err, httpmw.ErrNoKey) {
 		t.Errorf("got %q, %v", got, err)
 	} else if !strings.Contains(err.Error(), mention) || strings.Contains(err.Error(), "secret") {
@@ -27,9 +27,9 @@ func noKey(t *testing.T, key httpmw.KeyFunc, r *http.Request, mention string) {
 	}
 }
 
-func isKey(t *testing.T, key httpmw.KeyFunc, r *http.Request, want string) {
+func isKey(t *testing.T, key httpmw.Key, r *http.Request, want string) {
 	t.Helper()
-	if got, err := key(r); got != want || err != nil {
+	if got, err := key.Key(r); got != want || err != nil {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }
@@ -49,7 +49,7 @@ func TestHeader(t *testing.T) {
 func TestCredentials(t *testing.T) {
 	for _, c := range []struct {
 		name      string
-		key       httpmw.KeyFunc
+		key       httpmw.Key
 		header    string
 		same      []string // have the same key
 		different []string // each has a key of its own
@@ -71,7 +71,7 @@ func TestCredentials(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			seen := map[string]string{}
 			for i, v := range append(c.same, c.different...) {
-				got, err := c.key(with(c.header, v))
+				got, err := c.key.Key(with(c.header, v))
 				if err != nil || len(got) != 32 || strings.Trim(got, "0123456789abcdef") != "" {
 					t.Errorf("%q: got %q, %v", v, got, err)
 				}
@@ -210,7 +210,7 @@ func TestKeyPanics(t *testing.T) {
 
 // A refusal names what the client can add to its request, and nothing about the service.
 func TestRefusalNamesTheMissingPart(t *testing.T) {
-	for want, key := range map[string]httpmw.KeyFunc{
+	for want, key := range map[string]httpmw.Key{
 		": header X-User missing":                     userKey,
 		": header X-Api-Key missing":                  httpmw.All(httpmw.Method(), httpmw.Hashed(httpmw.Header("x-api-key"))),
 		": cookie session missing":                    httpmw.Cookie("session"),

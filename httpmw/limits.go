@@ -26,14 +26,6 @@ type Limiter interface {
 	Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error)
 }
 
-// KeyFunc returns the key under which a request is counted: an address, a user, an API key. An
-// empty key is an error, too. [ErrExempt] exempts the request. A KeyFunc must be safe for
-// concurrent use.
-//
-// A KeyFunc is also an [Option]: given to [Limits.Limit], the KeyFunc replaces the key of [New]
-// for this limit.
-type KeyFunc func(*http.Request) (key string, err error)
-
 // limit says under which rule and key requests are charged, and how much.
 type limit = middleware.Limit[*http.Request]
 
@@ -53,17 +45,13 @@ type Limits struct {
 //
 // New and the methods of Limits panic if an argument is wrong, as http.ServeMux.Handle does. The
 // message names every error, with a remedy.
-func New(l Limiter, key KeyFunc, opts ...Option) *Limits {
+func New(l Limiter, key Key, opts ...Option) *Limits {
 	limits := &Limits{service: middleware.NewService("httpmw", l), base: limit{Cost: 1}}
 	var errs []error
 	if l == nil {
 		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))
 	}
-	if key == nil {
-		errs = append(errs, errors.New("no key function; give New a function such as ClientIP()"))
-	} else {
-		limits.base.Key = describe(key)
-	}
+	errs = append(errs, setKey(&limits.base, key))
 	mustBeValid("New", append(errs, limits.apply(&limits.base, opts)...))
 	return limits
 }

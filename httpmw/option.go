@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// Option changes a limit, or all limits if given to [New]. Options are a [KeyFunc], an [Answers],
+// Option changes a limit, or all limits if given to [New]. Options are a [Key], an [Answers],
 // and the results of the functions below.
 type Option interface {
 	apply(l *Limits, c *limit) error
@@ -17,14 +17,6 @@ type Option interface {
 type option func(l *Limits, c *limit) error
 
 func (o option) apply(l *Limits, c *limit) error { return o(l, c) }
-
-func (key KeyFunc) apply(_ *Limits, c *limit) error {
-	if key == nil {
-		return errors.New("the key function is nil; leave it out")
-	}
-	c.Key = describe(key)
-	return nil
-}
 
 // PerRoute gives each route a bucket of its own, as All(Route(), key) does. So one limit can be the
 // default of many routes. Put the limit around each handler: around an inner mux, all its routes have

@@ -97,12 +97,12 @@ func TestExemptions(t *testing.T) {
 	rule := bucket.MustRule("rule", "0/minute")
 	health := func(r *http.Request) bool { return r.URL.Path == "/health" }
 	staff := func(r *http.Request) bool { return r.Header.Get("X-Staff") != "" }
-	key := func(r *http.Request) (string, error) {
+	key := httpmw.KeyFunc(func(r *http.Request) (string, error) {
 		if r.Header.Get("X-Key") == "exempt" {
 			return "", fmt.Errorf("so: %w", httpmw.ErrExempt)
 		}
 		return "key", nil
-	}
+	})
 	h := newLimit(newNode(t), rule, key, httpmw.SkipIf(health), httpmw.SkipIf(staff))(silent())
 	for i, x := range []struct {
 		method, target string

@@ -95,10 +95,10 @@ func TestOnlyCallsAreRefusedWith200(t *testing.T) {
 
 // A client can't become exempt by a deadline that makes the look-up of its user or plan fail.
 func TestDeadlineExemptsNobody(t *testing.T) {
-	lookUp := func(r *http.Request) (string, error) {
+	lookUp := httpmw.KeyFunc(func(r *http.Request) (string, error) {
 		<-r.Context().Done()
 		return "", r.Context().Err()
-	}
+	})
 	noPlan := func(r *http.Request) *bucket.Rule {
 		<-r.Context().Done()
 		return nil

@@ -25,7 +25,7 @@ type logins struct {
 
 func newLogins(t *testing.T) logins {
 	node, rule := newNode(t), bucket.MustRule("login", "5/hour")
-	user := func(r *http.Request) (string, error) { return r.FormValue("user"), nil }
+	user := httpmw.KeyFunc(func(r *http.Request) (string, error) { return r.FormValue("user"), nil })
 	slow := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(time.Second)
 		login(w, r)

@@ -23,9 +23,10 @@ func (w wrapped) Unwrap() any { return w.Limiter }
 func TestWarningsAboutSharedBuckets(t *testing.T) {
 	const limits, keys = "different limits", "two key functions"
 	ip, user := httpmw.ClientIP(), httpmw.Header("X-User")
-	by48 := newAddress(t, httpmw.AddressConfig{PrefixV6: 48}).Key
+	own := says("a", nil)
+	by48 := newAddress(t, httpmw.AddressConfig{PrefixV6: 48})
 	for name, x := range map[string]struct {
-		first, second httpmw.KeyFunc
+		first, second httpmw.Key
 		text          string // of the second rule
 		warning       string
 	}{
@@ -36,8 +37,8 @@ func TestWarningsAboutSharedBuckets(t *testing.T) {
 		"hashed and plain":        {user, httpmw.Hashed(user), "100/hour", keys},
 		"two orders":              {httpmw.FirstOf(user, ip), httpmw.FirstOf(ip, user), "100/hour", keys},
 		"two prefix lengths":      {ip, by48, "100/hour", keys},
-		"a function of a service": {ip, everybody, "100/hour", keys},
-		"the same function":       {everybody, everybody, "100 per hour", ""},
+		"a function of a service": {ip, own, "100/hour", keys},
+		"the same function":       {own, own, "100 per hour", ""},
 		"two spellings":           {user, httpmw.Header("x-user"), "100/hour", ""},
 		"two ways to an address":  {ip, httpmw.ClientIP(netip.MustParsePrefix("10.0.0.0/8")), "100/hour", ""},
 	} {

@@ -16,7 +16,7 @@ const secretHeader = "X-Demo-Balancer"
 // have the same address as the balancer.
 type balancerSecret struct {
 	text             string
-	direct, balanced httpmw.KeyFunc
+	direct, balanced httpmw.Key
 }
 
 func newBalancerSecret() *balancerSecret {
@@ -33,7 +33,7 @@ func (s *balancerSecret) sign(h http.Header) { h.Set(secretHeader, s.text) }
 // client is an httpmw.KeyFunc: the address of the client.
 func (s *balancerSecret) client(r *http.Request) (string, error) {
 	if subtle.ConstantTimeCompare([]byte(r.Header.Get(secretHeader)), []byte(s.text)) == 1 {
-		return s.balanced(r)
+		return s.balanced.Key(r)
 	}
-	return s.direct(r)
+	return s.direct.Key(r)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/internal/cutnet"
 	"github.com/shoal-dev/shoal/cmd/demo/internal/dashboard"
+	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // demoConfig has the flags of the command without a name.
@@ -93,7 +94,7 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 			Log:            d.config.log.With("replica", number),
 			Network:        host,
 		},
-		client: d.secret.client,
+		client: httpmw.KeyFunc(d.secret.client),
 		mysql:  d.config.mysql,
 		log:    d.config.log,
 	})

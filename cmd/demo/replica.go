@@ -19,9 +19,9 @@ import (
 type replicaConfig struct {
 	http    string // host:port for clients
 	cluster cluster.Config
-	client  httpmw.KeyFunc // the key of a client
-	linger  time.Duration  // how long to serve after the replica is no longer ready
-	mysql   string         // the data source of the continents, or "" for a table in the program
+	client  httpmw.Key    // the key of a client
+	linger  time.Duration // how long to serve after the replica is no longer ready
+	mysql   string        // the data source of the continents, or "" for a table in the program
 	log     *slog.Logger
 }
 

@@ -38,12 +38,12 @@ func slow(limits *httpmw.Limits) http.Handler {
 
 // user returns the parameter user as the key, or else the client. A real service must not trust
 // such a parameter.
-func user(client httpmw.KeyFunc) httpmw.KeyFunc {
+func user(client httpmw.Key) httpmw.KeyFunc {
 	return func(r *http.Request) (string, error) {
 		if name := r.URL.Query().Get("user"); name != "" {
 			return "user " + name, nil // no address begins with "user "
 		}
-		return client(r)
+		return client.Key(r)
 	}
 }
 

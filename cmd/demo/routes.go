@@ -13,7 +13,7 @@ import (
 
 // newRoutes returns the handler of a replica. client is the key of a client, and ready decides
 // the answer of /readyz.
-func newRoutes(node *cluster.Node, client httpmw.KeyFunc, ready func() bool, continents tutorials.List, log *slog.Logger) http.Handler {
+func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, continents tutorials.List, log *slog.Logger) http.Handler {
 	limits := httpmw.New(node, client)
 	test := limits.Limit("/resource/test", "1 per 10 second")
 	services := tutorials.New(node, client, continents, log)

@@ -99,7 +99,7 @@ type admin struct {
 	options  Options
 	template *template.Template
 	guesses  *guesses
-	address  httpmw.KeyFunc
+	address  httpmw.Key
 }
 
 // New returns the handler. The handler needs a path that ends with a slash, and http.StripPrefix.
@@ -156,7 +156,7 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
-		address, _ := a.address(r) // connections without an address share a bucket
+		address, _ := a.address.Key(r) // connections without an address share a bucket
 		isLimited := !a.guesses.hasPass(r)
 		if isLimited && !a.guesses.take(address) {
 			h.Set("Retry-After", "5")

@@ -11,15 +11,15 @@ import (
 // Value counts by the value that an earlier middleware has stored with c.Set(key, value), such as the
 // user. The value must be a string, an integer or a fmt.Stringer. A request without it gets 400; see
 // httpmw.FirstOf for a second choice.
-func Value(key string) httpmw.KeyFunc {
+func Value(key string) httpmw.Key {
 	return httpmw.ContextValue(valueKey(key))
 }
 
 // Key counts by the result of f. A request for which f returns "" gets 400. See [Func] for the rules
 // that f must follow.
-func Key(f func(*gin.Context) string) httpmw.KeyFunc {
+func Key(f func(*gin.Context) string) httpmw.Key {
 	key := Func(f)
-	return func(r *http.Request) (string, error) { return key(r), nil }
+	return httpmw.KeyFunc(func(r *http.Request) (string, error) { return key(r), nil })
 }
 
 // Cost adapts f for httpmw.CostBy. See [Func] for the rules that f must follow.

@@ -50,20 +50,20 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 // client's query, so with any other way to name the source a client could choose its own bucket.
 func (a *api) authKey(r *http.Request) (string, error) {
 	name := r.PathValue("name")
-	var keyOf httpmw.KeyFunc
+	var source httpmw.Key
 	switch {
 	case name != "" && !isHeaderName(name):
 		return "", &problem{http.StatusNotFound, "name", "not the name of a header; use letters, digits, - and _"}
 	case name != "":
-		keyOf = httpmw.Header(name)
+		source = httpmw.Header(name)
 	case a.options.Client != nil:
-		name, keyOf = "client", a.options.Client
+		name, source = "client", a.options.Client
 	case r.Header.Get("X-Forwarded-For") == "": // all clients would share the bucket of the proxy's address
 		return "", invalid("X-Forwarded-For", "missing; let the proxy set it to the client's address")
 	default:
-		name, keyOf = "X-Forwarded-For", a.forwarded
+		name, source = "X-Forwarded-For", a.forwarded
 	}
-	key, err := keyOf(r)
+	key, err := source.Key(r)
 	switch {
 	case errors.Is(err, httpmw.ErrExempt):
 		return "", err

@@ -61,7 +61,7 @@ type Options struct {
 	Hops int
 	// Client returns the key for /auth/{rule}, in place of Hops. Default: the client's address in
 	// X-Forwarded-For, which the proxy must set.
-	Client httpmw.KeyFunc
+	Client httpmw.Key
 }
 
 // Rules returns a function for Options.Rule that has a fixed list of rules. It panics if two have one name.
@@ -85,7 +85,7 @@ var openAPI string
 type api struct {
 	node      *cluster.Node
 	options   Options
-	forwarded httpmw.KeyFunc
+	forwarded httpmw.Key
 }
 
 // New returns the handler, which is safe for concurrent use. The error names all invalid options.
@@ -112,7 +112,7 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 // announceKeys tells the admin page how this API makes keys, so that an operator can enter an IPv6 address or
 // a bearer token. The page learns key functions from the limits of httpmw; these limits serve no request.
 func (a *api) announceKeys() {
-	for _, key := range []httpmw.KeyFunc{a.forwarded, a.options.Client, httpmw.Header("Authorization")} {
+	for _, key := range []httpmw.Key{a.forwarded, a.options.Client, httpmw.Header("Authorization")} {
 		if key != nil {
 			httpmw.New(a.node, key).RuleBy(func(*http.Request) *bucket.Rule { return nil })
 		}

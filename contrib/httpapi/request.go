@@ -111,7 +111,7 @@ func (o object) key() (string, error) {
 	if err != nil {
 		return "", invalid("address", "expected an IP address without a port")
 	}
-	return httpmw.ClientIP()(&http.Request{RemoteAddr: netip.AddrPortFrom(address.WithZone(""), 0).String()})
+	return httpmw.ClientIP().Key(&http.Request{RemoteAddr: netip.AddrPortFrom(address.WithZone(""), 0).String()})
 }
 
 func (o object) cost() (cost int64, ok bool, err error) {

@@ -182,17 +182,18 @@ func digest(texts ...string) string {
 	return hex.EncodeToString(h.Sum(block[:0])[:16])
 }
 
-// MustKeys describes keys, and panics if keys is empty or a key is nil. function is the name of the caller.
-func MustKeys[F ~func(R) (string, error), R any](function string, describe func(F) Key[R], keys []F) []Key[R] {
+// MustKeys describes keys, and panics if there is none, or if the description of one is zero. function is
+// the name of the caller.
+func MustKeys[K, R any](function string, describe func(K) Key[R], keys []K) []Key[R] {
 	if len(keys) == 0 {
 		panic(function + " needs a key function")
 	}
 	described := make([]Key[R], len(keys))
 	for i, key := range keys {
-		if key == nil {
+		described[i] = describe(key)
+		if described[i].Of == nil {
 			panic(fmt.Sprintf("%s: key function %d is nil", function, i))
 		}
-		described[i] = describe(key)
 	}
 	return described
 }

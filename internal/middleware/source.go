@@ -1,14 +1,12 @@
 package middleware
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
 	"path"
 	"reflect"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -22,26 +20,14 @@ type Key[R any] struct {
 	Source catalog.Source
 }
 
-// Description is the result of a key function of httpmw or grpcmw that is called with a nil request. A
-// KeyFunc is a plain function, so this is the only way to attach a description to it.
-type Description[R any] struct{ Key Key[R] }
-
-func (Description[R]) Error() string { return "no request" }
-
-// Describe returns the Key for f. Only the functions of Shoal are asked for their [Description]: builtin has
-// a sample of each kind, and values of one method share their code. Any other function is described by its
-// name, and an operator must enter its result.
-func Describe[F ~func(R) (string, error), R any](f F, builtin ...F) Key[R] {
-	code := reflect.ValueOf(f).Pointer()
-	if slices.ContainsFunc(builtin, func(b F) bool { return reflect.ValueOf(b).Pointer() == code }) {
-		var none R
-		_, err := f(none)
-		if d, ok := errors.AsType[Description[R]](err); ok {
-			return d.Key
-		}
+// Func returns the Key for a function of the service, or the zero Key for nil. The function is described
+// by its name, and an operator must enter its result.
+func Func[R any](f func(R) (string, error)) Key[R] {
+	if f == nil {
+		return Key[R]{}
 	}
-	name := "result of " + strings.TrimSuffix(path.Base(runtime.FuncForPC(code).Name()), "-fm")
-	return Key[R]{Of: f, Source: typed(name, ErrNoKey, unchanged)}
+	name := path.Base(runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name())
+	return Key[R]{Of: f, Source: typed("result of "+strings.TrimSuffix(name, "-fm"), ErrNoKey, unchanged)}
 }
 
 // Field returns the key function for a part of a request. read finds the value in a request, and clean

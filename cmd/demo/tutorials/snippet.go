@@ -18,7 +18,7 @@ import (
 //
 // Difference: the snippet allows 3 requests instead of 4, and denies with the status 400. Here
 // the status is 429, with the header Retry-After.
-func Snippet(l httpmw.Limiter, client httpmw.KeyFunc) http.Handler {
+func Snippet(l httpmw.Limiter, client httpmw.Key) http.Handler {
 	const limit = "4/minute fixed aligned"
 	silent := httpmw.Answers{Draft: httpmw.NoDraft, Refused: writeDenied}
 	limits := httpmw.New(l, client, httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XRateLimit(), Refused: writeDenied})

@@ -27,7 +27,7 @@ import (
 //
 // Difference: a denied request gets a problem document, and the RateLimit headers. The service
 // Tutorial has Flask's page.
-func Tour(l httpmw.Limiter, client httpmw.KeyFunc) http.Handler {
+func Tour(l httpmw.Limiter, client httpmw.Key) http.Handler {
 	limits := httpmw.New(l, client)
 	mux := http.NewServeMux()
 	defaults := limits.Limit("tour default", "200/day fixed; 50/hour fixed", httpmw.PerRoute())

@@ -19,7 +19,7 @@ import (
 //
 // Difference: clients can ask for plain text or a problem document (RFC 9457) by the header
 // Accept, and responses have the RateLimit headers.
-func Tutorial(l httpmw.Limiter, client httpmw.KeyFunc) http.Handler {
+func Tutorial(l httpmw.Limiter, client httpmw.Key) http.Handler {
 	limits := httpmw.New(l, client, httpmw.Answers{ByAccept: true, Message: flaskMessage})
 	group := limits.Limit("tutorial group", "1/second fixed", httpmw.PerRoute())
 	own := limits.Limit("tutorial resource", "1 per 10 second fixed")

@@ -115,7 +115,7 @@ func TestAdminPage(t *testing.T) {
 	var get func() int
 	for _, x := range []struct {
 		rule  string
-		key   httpmw.KeyFunc
+		key   httpmw.Key
 		typed map[string]string
 	}{
 		{"address", address, map[string]string{"address": ip}},
@@ -124,7 +124,7 @@ func TestAdminPage(t *testing.T) {
 		{"bearer", httpmw.Bearer(), map[string]string{"bearer token": "eyJh.ann.QR"}},
 		{"all", httpmw.All(httpmw.IgnoreCase(apiKey), address), map[string]string{"header X-Api-Key": "SK_123", "address": ip}},
 		{"first", httpmw.FirstOf(httpmw.Header("X-User"), address), map[string]string{"address": ip}},
-		{"hook", func(*http.Request) (string, error) { return "tenant-7", nil }, map[string]string{"customer": "ann@example.org"}},
+		{"hook", httpmw.KeyFunc(func(*http.Request) (string, error) { return "tenant-7", nil }), map[string]string{"customer": "ann@example.org"}},
 		{"hashed", httpmw.Hashed(apiKey), map[string]string{"header X-Api-Key": "sk_123"}},
 	} {
 		route := httpmw.New(node, x.key).Limit(x.rule, limit).Wrap(http.NotFoundHandler())

@@ -70,7 +70,7 @@ func TestHttprateDifferences(t *testing.T) {
 	})
 	simulate(t, "PerRoute in Use", func(t *testing.T, node *cluster.Node) {
 		router := chi.NewRouter()
-		router.Use(httpmw.New(node, all).Limit("api", "1/minute", httpmw.PerRoute()).Wrap)
+		router.Use(httpmw.New(node, httpmw.KeyFunc(all)).Limit("api", "1/minute", httpmw.PerRoute()).Wrap)
 		router.Get("/", page)
 		expect(t, "400", get(router, "/").Code)
 	})

@@ -68,7 +68,7 @@ func TestUluleDifferences(t *testing.T) {
 	theirs := func(store limiter.Store, opts ...mgin.Option) http.Handler {
 		return serve(mgin.NewMiddleware(limiter.New(store, must(limiter.NewRateFromFormatted("1-M"))), opts...))
 	}
-	ours := func(node *cluster.Node, key httpmw.KeyFunc) http.Handler {
+	ours := func(node *cluster.Node, key httpmw.Key) http.Handler {
 		return serve(ginmw.Middleware(httpmw.New(node, key, httpmw.Answers{X: httpmw.XRateLimit()}).Limit("api", "1/minute fixed")))
 	}
 	for name, tt := range map[string]struct{ first, second func(*http.Request) }{

@@ -1,0 +1,61 @@
+package grpcmw
+
+import (
+	"errors"
+
+	"github.com/shoal-dev/shoal/internal/middleware"
+)
+
+// Key is a key function: it says on whose behalf a call is counted, such as an address or a user. Get
+// one from a function such as [ClientIP] or [Metadata], or write your own with [KeyFunc]. A Key is safe
+// for concurrent use.
+//
+// A Key is also an [Option]: given to [Limits.Limit], it replaces the key of [New] for this limit.
+type Key interface {
+	// Key returns the key of a call. An empty key is an error, too. [ErrExempt] exempts the call.
+	// If the error is a status of package status, the client gets this status.
+	Key(*Call) (key string, err error)
+
+	Option
+
+	// describe says what the function reads. So the admin page can make a customer's key, and the log can
+	// tell of a rule that is used with two key functions.
+	describe() middleware.Key[*Call]
+}
+
+// KeyFunc makes a [Key] of a function, as http.HandlerFunc makes a Handler. The function must be safe for
+// concurrent use.
+type KeyFunc func(*Call) (key string, err error)
+
+// Key returns f(c).
+func (f KeyFunc) Key(c *Call) (string, error) { return f(c) }
+
+func (f KeyFunc) describe() middleware.Key[*Call] { return middleware.Func(f) }
+func (f KeyFunc) apply(_ *Limits, c *limit) error { return setKey(c, f) }
+
+// builtin is a Key of this package.
+type builtin middleware.Key[*Call]
+
+func (k builtin) Key(c *Call) (string, error)     { return k.Of(c) }
+func (k builtin) describe() middleware.Key[*Call] { return middleware.Key[*Call](k) }
+func (k builtin) apply(_ *Limits, c *limit) error { return setKey(c, k) }
+
+// describe returns the description of a key, which is zero for nil.
+func describe(key Key) middleware.Key[*Call] {
+	if key == nil {
+		return middleware.Key[*Call]{}
+	}
+	return key.describe()
+}
+
+func setKey(c *limit, key Key) error {
+	c.Key = describe(key)
+	if c.Key.Of == nil {
+		return errors.New("no key function; give one such as ClientIP()")
+	}
+	return nil
+}
+
+func mustKeys(function string, keys ...Key) []middleware.Key[*Call] {
+	return middleware.MustKeys("grpcmw: "+function, describe, keys)
+}

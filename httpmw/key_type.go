@@ -1,0 +1,61 @@
+package httpmw
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/shoal-dev/shoal/internal/middleware"
+)
+
+// Key is a key function: it says on whose behalf a request is counted, such as an address or a user. Get
+// one from a function such as [ClientIP] or [Header], or write your own with [KeyFunc]. A Key is safe
+// for concurrent use.
+//
+// A Key is also an [Option]: given to [Limits.Limit], it replaces the key of [New] for this limit.
+type Key interface {
+	// Key returns the key of a request. An empty key is an error, too. [ErrExempt] exempts the request.
+	Key(*http.Request) (key string, err error)
+
+	Option
+
+	// describe says what the function reads. So the admin page can make a customer's key, and the log can
+	// tell of a rule that is used with two key functions.
+	describe() middleware.Key[*http.Request]
+}
+
+// KeyFunc makes a [Key] of a function, as http.HandlerFunc makes a Handler. The function must be safe for
+// concurrent use.
+type KeyFunc func(*http.Request) (key string, err error)
+
+// Key returns f(r).
+func (f KeyFunc) Key(r *http.Request) (string, error) { return f(r) }
+
+func (f KeyFunc) describe() middleware.Key[*http.Request] { return middleware.Func(f) }
+func (f KeyFunc) apply(_ *Limits, c *limit) error         { return setKey(c, f) }
+
+// builtin is a Key of this package.
+type builtin middleware.Key[*http.Request]
+
+func (k builtin) Key(r *http.Request) (string, error)     { return k.Of(r) }
+func (k builtin) describe() middleware.Key[*http.Request] { return middleware.Key[*http.Request](k) }
+func (k builtin) apply(_ *Limits, c *limit) error         { return setKey(c, k) }
+
+// describe returns the description of a key, which is zero for nil.
+func describe(key Key) middleware.Key[*http.Request] {
+	if key == nil {
+		return middleware.Key[*http.Request]{}
+	}
+	return key.describe()
+}
+
+func setKey(c *limit, key Key) error {
+	c.Key = describe(key)
+	if c.Key.Of == nil {
+		return errors.New("no key function; give one such as ClientIP()")
+	}
+	return nil
+}
+
+func mustKeys(function string, keys ...Key) []middleware.Key[*http.Request] {
+	return middleware.MustKeys("httpmw: "+function, describe, keys)
+}
