@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/clientaddr"
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
@@ -16,11 +17,8 @@ import (
 var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
 
 // ClientIP counts by the address of the client: an IPv4 address, or the /64 prefix of an IPv6 address.
-//
-// The client is the other end of the connection, unless the other end is a trusted proxy. Then the
-// addresses in x-forwarded-for are read from right to left, through all lines. The first address that
-// is not a trusted proxy is the client. So a client can't choose an address: text that the client sends
-// is to the left of its real address. If an address can't be read, the last proxy before counts.
+// The metadata x-forwarded-for is trusted only on connections from the trusted prefixes, as
+// [httpmw.Address] explains.
 //
 // A connection without an IP address, for example over a Unix socket, has no key. If the addresses of
 // the proxies are unknown, see [TrustHops] and [TrustHeader].
@@ -55,36 +53,15 @@ func mustAddress(function string, cfg AddressConfig) Key {
 	return a
 }
 
-// AddressConfig says how to find the client of a call. The zero value trusts no metadata.
-type AddressConfig struct {
-	// TrustedProxies has the addresses from which the service's own proxies connect. Header is trusted
-	// only on connections from these addresses.
-	TrustedProxies []netip.Prefix
-
-	// TrustedHops is the number of proxies in front of the server, which are trusted whatever their
-	// addresses are. See TrustHops.
-	TrustedHops int
-
-	// TrustUnix trusts connections over Unix sockets, for example from a sidecar. By default a call over
-	// a Unix socket has no address.
-	TrustUnix bool
-
-	// Header is the name of the metadata with the client's address. Default: x-forwarded-for. This and
-	// forwarded (RFC 7239) are lists, to which each proxy appends. Any other name has one address, and the
-	// outermost proxy must overwrite it.
-	Header string
-
-	// PrefixV4 and PrefixV6 are the numbers of bits of an address that count: 1 to 32, and 1 to 128.
-	// Default: 32 and 64.
-	PrefixV4, PrefixV6 int
-}
+// AddressConfig says how to find the client of a call. The zero value trusts no metadata. The field Header
+// is a name in the metadata, such as x-forwarded-for.
+type AddressConfig = httpmw.AddressConfig
 
 // Address finds the address of a call's client, by the same rules as httpmw.Address. An *Address is a
 // [Key], and is safe for concurrent use.
 type Address struct {
 	finder *clientaddr.Finder
 	key    middleware.Key[*Call]
-	unix   bool
 }
 
 // NewAddress returns an Address. The error names every invalid field of cfg.
@@ -96,7 +73,7 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 	if err != nil {
 		return nil, fmt.Errorf("grpcmw: AddressConfig: %w", err)
 	}
-	a := &Address{finder: finder, unix: cfg.TrustUnix}
+	a := &Address{finder: finder}
 	a.key = middleware.Address(finder, a.Of)
 	return a, nil
 }
@@ -113,13 +90,8 @@ func (a *Address) Of(c *Call) (netip.Addr, error) {
 	if !ok || p.Addr == nil {
 		return netip.Addr{}, errNoAddress
 	}
-	other, ok := clientaddr.Parse(p.Addr.String())
-	isTrustedSocket := a.unix && p.Addr.Network() == "unix"
-	if !ok && !isTrustedSocket {
-		return netip.Addr{}, errNoAddress
-	}
-	client := a.finder.Client(other, metadata.ValueFromIncomingContext(c, a.finder.Header()))
-	if !client.IsValid() {
+	client, ok := a.finder.Client(p.Addr.String(), p.Addr.Network() == "unix", metadata.ValueFromIncomingContext(c, a.finder.Header()))
+	if !ok {
 		return netip.Addr{}, errNoAddress
 	}
 	return client, nil

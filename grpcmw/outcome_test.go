@@ -118,11 +118,12 @@ type userKey struct{}
 
 // A client has the same key over HTTP and over gRPC, so one rule can count both.
 func TestKeysEqualThoseOfHTTP(t *testing.T) {
-	byPrefix, err := grpcmw.NewAddress(grpcmw.AddressConfig{TrustUnix: true, Header: "Forwarded", PrefixV4: 24})
+	cfg := grpcmw.AddressConfig{TrustUnix: true, Header: "Forwarded", PrefixV4: 24}
+	byPrefix, err := grpcmw.NewAddress(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	httpByPrefix, err := httpmw.NewAddress(httpmw.AddressConfig{TrustUnix: true, Header: "Forwarded", PrefixV4: 24})
+	httpByPrefix, err := httpmw.NewAddress(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -103,7 +103,6 @@ type AddressConfig struct {
 type Address struct {
 	finder *clientaddr.Finder
 	key    middleware.Key[*http.Request]
-	unix   bool
 	header string // in canonical form
 
 	isProxyReported atomic.Bool
@@ -118,7 +117,7 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 	if err != nil {
 		return nil, fmt.Errorf("httpmw: AddressConfig: %w", err)
 	}
-	a := &Address{finder: finder, unix: cfg.TrustUnix, header: http.CanonicalHeaderKey(finder.Header())}
+	a := &Address{finder: finder, header: http.CanonicalHeaderKey(finder.Header())}
 	a.key = middleware.Address(a.finder, a.client)
 	return a, nil
 }
@@ -148,13 +147,8 @@ func (a *Address) apply(_ *Limits, c *limit) error         { return setKey(c, a)
 
 // Of returns the client's whole address. The error wraps [ErrNoKey].
 func (a *Address) Of(r *http.Request) (netip.Addr, error) {
-	peer, ok := clientaddr.Parse(r.RemoteAddr)
-	isTrustedSocket := a.unix && overUnix(r.Context())
-	if !ok && !isTrustedSocket {
-		return netip.Addr{}, errNoAddress
-	}
-	client := a.finder.Client(peer, r.Header[a.header])
-	if !client.IsValid() {
+	client, ok := a.finder.Client(r.RemoteAddr, overUnix(r.Context()), r.Header[a.header])
+	if !ok {
 		return netip.Addr{}, errNoAddress
 	}
 	return client, nil

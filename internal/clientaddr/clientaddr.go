@@ -2,8 +2,7 @@
 //
 //	finder, err := clientaddr.New(clientaddr.Config{TrustedProxies: proxies})
 //	...
-//	peer, ok := clientaddr.Parse(r.RemoteAddr)
-//	client := finder.Client(peer, r.Header["X-Forwarded-For"])
+//	client, ok := finder.Client(r.RemoteAddr, false, r.Header["X-Forwarded-For"])
 //	key := finder.Key(client)
 package clientaddr
 
@@ -27,8 +26,8 @@ const (
 // header with many trusted addresses cheap.
 const maxHops = 64
 
-// Config says how to find a client. The fields are those of AddressConfig in httpmw and grpcmw, which
-// documents them. The zero value trusts no header.
+// Config says how to find a client. The fields are those of httpmw.AddressConfig, which documents
+// them. The zero value trusts no header.
 type Config struct {
 	TrustedProxies     []netip.Prefix
 	TrustedHops        int
@@ -99,10 +98,21 @@ func (f *Finder) validate() error {
 // Parse returns the address in the text of a connection's other end, with or without a port.
 func Parse(peer string) (a netip.Addr, ok bool) { return parseAddress(peer, isPort) }
 
-// Client returns the client of a connection from peer. lines has the lines of the header, which are
-// read from right to left, up to the first untrusted address. The zero peer stands for a trusted proxy
-// on a Unix socket. Without an address in its header, the result is the zero address.
-func (f *Finder) Client(peer netip.Addr, lines []string) netip.Addr {
+// Client returns the client of a connection, or false if it has no address. peer is the text of the
+// connection's other end, and lines has the lines of the header.
+func (f *Finder) Client(peer string, overUnix bool, lines []string) (client netip.Addr, ok bool) {
+	other, hasAddress := Parse(peer)
+	isTrustedSocket := overUnix && f.cfg.TrustUnix
+	if !hasAddress && !isTrustedSocket {
+		return netip.Addr{}, false
+	}
+	client = f.behind(other, lines)
+	return client, client.IsValid()
+}
+
+// behind reads the lines from right to left, up to the first untrusted address. The zero peer stands for a
+// trusted proxy on a Unix socket. Without an address in its header, the result is the zero address.
+func (f *Finder) behind(peer netip.Addr, lines []string) netip.Addr {
 	if f.hops == nil {
 		if len(lines) == 1 && f.trusts(peer, 0) {
 			if client, ok := parseAddress(trim(lines[0]), isPort); ok {

@@ -47,7 +47,7 @@ var allowedImports = map[string][]string{
 	"internal/catalog":            {"bucket"},
 	"internal/middleware":         {"bucket", "internal/catalog", "internal/clientaddr", "internal/ledger"},
 	"httpmw":                      {"bucket", "internal/clientaddr", "internal/ratelimitfields", "internal/middleware"},
-	"grpcmw":                      {"bucket", "internal/clientaddr", "internal/ratelimitfields", "internal/middleware"},
+	"grpcmw":                      {"bucket", "httpmw", "internal/clientaddr", "internal/ratelimitfields", "internal/middleware"},
 	"outgoing":                    {"bucket"},
 }
 
