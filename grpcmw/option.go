@@ -95,8 +95,7 @@ func CostBy(f CostFunc) Option {
 // (the status is INTERNAL), after CANCELLED and DEADLINE_EXCEEDED, after any error once the context has
 // ended, and after an error that is no status, because an outer interceptor may still translate it.
 //
-// A call that is denied only by the first charges of running calls queues behind them, on any replica, for
-// at most 5 seconds. [LookFirst] is the opposite choice.
+// The first charges of running calls can deny other calls. [LookFirst] is the opposite choice.
 func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
@@ -124,7 +123,10 @@ func CostByHandler() Option {
 //	limits.Limit("login", "5/minute", grpcmw.OnlyStatus(codes.Unauthenticated))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
-// guesses, and no more. A call stays charged if the limit doesn't see how it has ended; see [CostAfter].
+// guesses, and no more. A call that is denied only by the first charges of running calls queues behind
+// them, on any replica, for at most 5 seconds.
+//
+// A call stays charged if the limit doesn't see how it has ended; see [CostAfter].
 func OnlyStatus(statuses ...codes.Code) Option {
 	list := make([]int, len(statuses))
 	for i, s := range statuses {

@@ -102,7 +102,7 @@ func TestPreflights(t *testing.T) {
 }
 
 // 30 requests run at once, under a limit of 10 that counts only some statuses. If all succeed, none is
-// denied.
+// denied, except under CostAfter.
 func TestParallelRequestsByStatus(t *testing.T) {
 	for name, x := range map[string]struct {
 		answer      int
@@ -115,6 +115,7 @@ func TestParallelRequestsByStatus(t *testing.T) {
 		"look first, all fail":           {404, []httpmw.Option{httpmw.OnlyStatus(404), httpmw.LookFirst()}, 30, 0, false},
 		"look first, a cost of 0":        {200, []httpmw.Option{httpmw.CostAfter(func(int, http.Header) int64 { return 0 }), httpmw.LookFirst()}, 30, 10, true},
 		"charge in advance, all succeed": {200, []httpmw.Option{httpmw.OnlyStatus(404)}, 30, 10, true},
+		"CostAfter has no queue":         {200, []httpmw.Option{httpmw.CostAfter(func(int, http.Header) int64 { return 0 })}, 10, 10, true},
 		"charge in advance, all fail":    {404, []httpmw.Option{httpmw.OnlyStatus(404)}, 10, 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -78,7 +78,7 @@
 // [OnlyStatus] charges only some responses, and [CostAfter] charges the true cost. There are two ways:
 //
 //	                    beyond the limit pass          a request that costs nothing is denied
-//	charge in advance   no requests                    if others hold all tokens for more than 5 seconds
+//	charge in advance   no requests                    if others hold all tokens; OnlyStatus waits 5 seconds
 //	[LookFirst]         all requests that run at once  never
 //
 // To charge in advance is the default, and right for failed logins: a client that tries a thousand

@@ -87,8 +87,7 @@ func ContentLength(unit int64) CostFunc {
 // in the package documentation. The status is then 500 after a panic, 101 for a hijacked connection,
 // and 200 if the handler has written nothing, or has the status of a call in the body.
 //
-// A request that is denied only by the first charges of running requests queues behind them, on any
-// replica, for at most 5 seconds. [LookFirst] is the opposite choice.
+// The first charges of running requests can deny other requests. [LookFirst] is the opposite choice.
 func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
@@ -118,7 +117,8 @@ func CostByHandler() Option {
 //	limits.Limit("login", "5/minute", httpmw.OnlyStatus(http.StatusUnauthorized))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
-// guesses, and no more.
+// guesses, and no more. A request that is denied only by the first charges of running requests queues
+// behind them, on any replica, for at most 5 seconds.
 //
 // A request stays charged if the limit doesn't see how it has ended; see "Failed requests" in the package
 // documentation. If all statuses are errors, 503 is charged, too: http.TimeoutHandler sends it while the

@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/ledger"
 )
 
-// Under OnlyStatus and CostAfter a request is charged an estimate in advance, so that parallel guesses
+// Under OnlyStatus a request is charged an estimate in advance, so that parallel guesses
 // can't exceed a limit on failed logins. But the estimates of good logins would deny other good logins.
 // A denied request therefore queues while the tokens are held only by running requests.
 //
@@ -37,8 +37,9 @@ const (
 	longRun = maxQueueTime / 2
 )
 
-// hasLedger reports whether the charge of p is an estimate that the response may lower.
-func (p *Part[R]) hasLedger() bool { return p.Limit.byStatus() && !p.Limit.LookFirst }
+// hasLedger reports whether p is charged in advance under OnlyStatus. Under CostAfter most requests cost
+// something, and a ledger would double their messages and their memory.
+func (p *Part[R]) hasLedger() bool { return p.Limit.Statuses != nil && !p.Limit.LookFirst }
 
 // decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
 func (q *Request[R]) decideOrQueue() error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +26,7 @@ type Request[R any] struct {
 	service      *Service
 	limits       []Limit[R]
 	outer        *Request[R]           // of the next middleware around this one, or nil
-	admitted     time.Time             // zero unless a limit charges by the status
+	admitted     time.Time             // zero unless a part has a ledger
 	deniedInside atomic.Bool           // a limit inside of the handler has denied the request
 	cost         atomic.Pointer[int64] // set by SetCost, or nil
 	stalled      atomic.Bool           // the response has already waited for a silent replica
@@ -124,7 +125,7 @@ func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r
 		q.giveBack()
 		q.markDenied()
 		return q.denial(), nil
-	case q.ChargesByStatus():
+	case slices.ContainsFunc(q.Parts, (*Part[R]).hasLedger):
 		q.admitted = time.Now()
 	}
 	return nil, nil

@@ -74,11 +74,6 @@ func (q *Request[R]) canSettle(p *Part[R]) bool {
 	return !isFree && q.service.InForce(p.Rule).Mode() != bucket.Off
 }
 
-// ChargesByStatus reports whether a limit of the request needs its status.
-func (q *Request[R]) ChargesByStatus() bool {
-	return slices.ContainsFunc(q.Parts, func(p *Part[R]) bool { return p.Limit.byStatus() })
-}
-
 // ReportUnseen logs, once for each limit that charges by the status, that the service hides the status.
 // cause says how, and what to do.
 func (q *Request[R]) ReportUnseen(cause string) {
