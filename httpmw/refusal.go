@@ -71,7 +71,7 @@ func (q *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
 	if a.Refused != nil {
 		answer := &response{ResponseWriter: w, status: why.Status}
 		w.Header().Set("Cache-Control", "no-store")
-		a.Refused(answer.withMethods(), r, why)
+		a.Refused(answer.writer(), r, why)
 		if answer.committed || protocol == plainHTTP {
 			answer.writeHeader()
 			return

@@ -57,7 +57,7 @@ func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 		q.SettleCost()
 		passBack(r, q.inner)
 	}()
-	next.ServeHTTP(response.withMethods(), q.inner)
+	next.ServeHTTP(response.writer(), q.inner)
 	returned = true
 }
 

@@ -5,11 +5,15 @@ import (
 	"io"
 	"net"
 	"net/http"
+
+	"github.com/felixge/httpsnoop"
 )
 
-// response is the ResponseWriter of a handler. Just before the header of the final response is sent,
-// the response settles the charges and sets the fields about limits. So the fields show the final
-// state, and replace the fields that a reverse proxy has copied from another service.
+// response watches what a handler writes. Just before the header of the final response is sent, the
+// response settles the charges and sets the fields about limits. So the fields show the final state, and
+// replace the fields that a reverse proxy has copied from another service.
+//
+// No lock is necessary, because only one goroutine at a time may use a ResponseWriter of net/http.
 type response struct {
 	http.ResponseWriter
 	request   *request // nil for the writer of a refusal
@@ -17,23 +21,32 @@ type response struct {
 	committed bool
 }
 
-// commit does the work before the header is sent. No lock is necessary, because only one goroutine
-// at a time may use a ResponseWriter of net/http.
-func (w *response) commit(status int) {
-	if w.committed {
-		return
-	}
-	w.committed = true
-	if w.request != nil {
-		w.request.beginResponse(status, w.Header())
-	}
+// writer returns the ResponseWriter for the handler. Handlers look for methods such as Flush and Hijack,
+// and do something else without them, so the writer has the methods of the original.
+func (w *response) writer() http.ResponseWriter {
+	return httpsnoop.Wrap(withFlush(w.ResponseWriter), httpsnoop.Hooks{
+		WriteHeader: func(httpsnoop.WriteHeaderFunc) httpsnoop.WriteHeaderFunc { return w.WriteHeader },
+		Write:       func(httpsnoop.WriteFunc) httpsnoop.WriteFunc { return w.Write },
+		ReadFrom:    func(httpsnoop.ReadFromFunc) httpsnoop.ReadFromFunc { return w.readFrom },
+		Flush:       func(httpsnoop.FlushFunc) httpsnoop.FlushFunc { return func() { _ = w.flush() } },
+		FlushError:  func(httpsnoop.FlushErrorFunc) httpsnoop.FlushErrorFunc { return w.flush },
+		Hijack:      func(httpsnoop.HijackFunc) httpsnoop.HijackFunc { return w.hijack },
+	})
 }
 
 func (w *response) WriteHeader(status int) {
-	if status >= 200 || status == http.StatusSwitchingProtocols { // a smaller status is informational
-		w.commit(status)
+	isFinal := status >= 200 || status == http.StatusSwitchingProtocols // or else informational
+	if isFinal && w.commit() {
+		w.request.beginResponse(status, w.Header())
 	}
 	w.ResponseWriter.WriteHeader(status)
+}
+
+// commit notes that the response begins, and reports whether the request has yet to be told.
+func (w *response) commit() (isNews bool) {
+	isNews = !w.committed && w.request != nil
+	w.committed = true
+	return isNews
 }
 
 // writeHeader sends the header if the handler has not done so.
@@ -48,19 +61,12 @@ func (w *response) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// WriteString implements io.StringWriter.
-func (w *response) WriteString(s string) (int, error) {
-	w.writeHeader()
-	return io.WriteString(w.ResponseWriter, s)
-}
-
-// ReadFrom lets io.Copy give a file to the original writer, which may send the file without a copy
+// readFrom lets io.Copy give a file to the original writer, which may send the file without a copy
 // in memory. The first bytes go through Write, so the status stays open if r fails at once.
-func (w *response) ReadFrom(r io.Reader) (n int64, err error) {
-	const first = 512               // net/http detects the content type by so many bytes
-	plain := struct{ io.Writer }{w} // without this method
+func (w *response) readFrom(r io.Reader) (n int64, err error) {
+	const first = 512 // net/http detects the content type by so many bytes
 	if !w.committed {
-		n, err = io.Copy(plain, io.LimitReader(r, first))
+		n, err = io.Copy(w, io.LimitReader(r, first))
 		if err != nil || n < first {
 			return n, err
 		}
@@ -69,86 +75,32 @@ func (w *response) ReadFrom(r io.Reader) (n int64, err error) {
 	return n + rest, err
 }
 
-// FlushError is for http.ResponseController.
-func (w *response) FlushError() error {
+func (w *response) flush() error {
 	w.writeHeader()
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
-// CloseNotify implements http.CloseNotifier, which gin's Context.Stream needs.
-func (w *response) CloseNotify() <-chan bool {
-	//lint:ignore SA1019 the original writer may have this method only
-	if n, ok := w.ResponseWriter.(http.CloseNotifier); ok {
-		return n.CloseNotify()
+func (w *response) hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, rw, err := http.NewResponseController(w.ResponseWriter).Hijack()
+	if err == nil && w.commit() {
+		w.request.hijacked(w.Header())
 	}
-	return make(chan bool)
+	return conn, rw, err
 }
 
-// Push implements http.Pusher.
-func (w *response) Push(target string, opts *http.PushOptions) error {
-	if p, ok := w.ResponseWriter.(http.Pusher); ok {
-		return p.Push(target, opts)
-	}
-	return http.ErrNotSupported
-}
-
-// Unwrap is for http.ResponseController.
-func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// Handlers look for the methods Flush and Hijack, and do something else without them. So the writer
-// has the same of these methods as the original writer.
-type (
-	flushing  struct{ *response }
-	hijacking struct{ *response }
-	both      struct{ flushing }
-)
-
-func (w *response) withMethods() http.ResponseWriter {
-	var canFlush, canHijack bool
-	for inner := w.ResponseWriter; inner != nil; inner = unwrap(inner) { // as http.ResponseController does
-		if _, ok := inner.(http.Flusher); ok {
-			canFlush = true
-		}
-		if _, ok := inner.(http.Hijacker); ok {
-			canHijack = true
-		}
-	}
-	switch {
-	case canFlush && canHijack:
-		return both{flushing{w}}
-	case canFlush:
-		return flushing{w}
-	case canHijack:
-		return hijacking{w}
+// withFlush adds the method FlushError to a wrapper that leaves all to http.ResponseController. Otherwise
+// the controller would unwrap the handler's writer, too, and send the header unnoticed.
+func withFlush(w http.ResponseWriter) http.ResponseWriter {
+	switch w.(type) {
+	case http.Flusher, http.Hijacker:
+		return w
+	case interface{ Unwrap() http.ResponseWriter }:
+		return controlled{w}
 	}
 	return w
 }
 
-// unwrap returns the writer inside of w, or nil.
-func unwrap(w http.ResponseWriter) http.ResponseWriter {
-	if outer, ok := w.(interface{ Unwrap() http.ResponseWriter }); ok {
-		return outer.Unwrap()
-	}
-	return nil
-}
+type controlled struct{ http.ResponseWriter }
 
-// Flush implements http.Flusher.
-func (w flushing) Flush() { _ = w.FlushError() }
-
-// Hijack implements http.Hijacker.
-func (w hijacking) Hijack() (net.Conn, *bufio.ReadWriter, error) { return w.hijack() }
-
-// Hijack implements http.Hijacker.
-func (w both) Hijack() (net.Conn, *bufio.ReadWriter, error) { return w.hijack() }
-
-func (w *response) hijack() (net.Conn, *bufio.ReadWriter, error) {
-	conn, rw, err := http.NewResponseController(w.ResponseWriter).Hijack()
-	if err != nil || w.committed {
-		return conn, rw, err
-	}
-	w.committed = true
-	if w.request != nil {
-		w.request.hijacked(w.Header())
-	}
-	return conn, rw, nil
-}
+func (w controlled) FlushError() error           { return http.NewResponseController(w.ResponseWriter).Flush() }
+func (w controlled) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -56,6 +56,7 @@ var allowedImports = map[string][]string{
 var allowedModules = []string{
 	"github.com/hashicorp/memberlist", "github.com/buraksezer/consistent",
 	"github.com/cespare/xxhash/v2", "github.com/dchest/siphash",
+	"github.com/felixge/httpsnoop",
 	"google.golang.org/grpc", "google.golang.org/protobuf", "google.golang.org/genproto/googleapis/rpc/errdetails",
 }
 

@@ -1,0 +1,162 @@
+package httpmw_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+// There are many ways to send the header of a response.
+func TestOnlyStatusSeesTheFinalStatus(t *testing.T) {
+	for name, x := range map[string]struct {
+		handler http.HandlerFunc
+		status  int // the argument of the function given to OnlyStatus
+	}{
+		"nothing":     {func(http.ResponseWriter, *http.Request) {}, 200},
+		"a body":      {func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "x") }, 200},
+		"a string":    {func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "x"); w.WriteHeader(500) }, 200},
+		"a header":    {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(404) }, 404},
+		"two headers": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(201); w.WriteHeader(500) }, 201},
+		"early hints": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(103); w.WriteHeader(204) }, 204},
+		"a flush":     {func(w http.ResponseWriter, _ *http.Request) { w.(http.Flusher).Flush(); w.WriteHeader(500) }, 200},
+		"a controlled flush": {func(w http.ResponseWriter, _ *http.Request) {
+			if err := http.NewResponseController(w).Flush(); err != nil {
+				t.Error(err)
+			}
+		}, 200},
+		"a copy": {func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.Copy(w, struct{ io.Reader }{strings.NewReader("x")})
+		}, 200},
+		"a panic": {func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 500},
+		"a panic after the header": {func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(202)
+			panic(http.ErrAbortHandler)
+		}, 202},
+	} {
+		for _, charged := range []bool{true, false} {
+			rule := bucket.MustRule("rule", "5/hour")
+			node := newNode(t)
+			calls := 0
+			h := newLimit(node, rule, everybody, httpmw.CostAfter(func(status int, _ http.Header) int64 {
+				if calls++; status != x.status {
+					t.Errorf("%s: status %d", name, status)
+				}
+				if charged {
+					return 1
+				}
+				return 0
+			}))(x.handler)
+			w := httptest.NewRecorder()
+			func() {
+				defer func() {
+					if got := recover(); (got != nil) != strings.Contains(name, "panic") {
+						t.Errorf("%s: got the panic %v", name, got)
+					}
+				}()
+				h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+			}()
+			want := int64(5)
+			if isUnseen := name == "nothing" || name == "a panic"; charged || isUnseen {
+				want = 4
+			}
+			if left := remaining(t, node, rule, "everybody"); calls != 1 || left != want || !strings.Contains(w.Header().Get("RateLimit"), fmt.Sprintf("r=%d", want)) {
+				t.Errorf("%s, charged %t: %d calls, %d tokens are left, %v", name, charged, calls, left, w.Header())
+			}
+		}
+	}
+}
+
+// The refund comes before the client has the header, also for a response that is streamed.
+func TestOnlyStatusWithAStream(t *testing.T) {
+	hang := make(chan bool)
+	h := newLimit(newNode(t), bucket.MustRule("rule", "1/hour"), everybody, httpmw.CostAfter(func(_ int, h http.Header) int64 { return int64(len(h.Get("X-Charge"))) }))(
+		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			c := http.NewResponseController(w)
+			if err := errors.Join(c.SetWriteDeadline(time.Time{}), c.Flush()); err != nil {
+				t.Error(err)
+			}
+			<-hang
+		}))
+	server := httptest.NewServer(h)
+	defer server.Close()
+	defer close(hang)
+	for range 3 {
+		response, err := server.Client().Get(server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		if response.StatusCode != 200 || response.Header.Get("RateLimit") != `"1 per 1 hour";r=1;t=0` {
+			t.Errorf("got %d %v", response.StatusCode, response.Header)
+		}
+	}
+}
+
+// The handler gets an error if the original writer can't hijack.
+func TestNoHijack(t *testing.T) {
+	h := newLimit(newNode(t), bucket.MustRule("rule", "5/hour"), everybody, httpmw.OnlyStatus(http.StatusUnauthorized))(
+		http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if _, _, err := http.NewResponseController(w).Hijack(); !errors.Is(err, http.ErrNotSupported) {
+				t.Errorf("got %v", err)
+			}
+			w.WriteHeader(http.StatusNotImplemented)
+		}))
+	if w := send(h, "GET", "/"); w.Code != http.StatusNotImplemented {
+		t.Errorf("got %d", w.Code)
+	}
+}
+
+// A copy arrives whole, with the fields. As with net/http, a copy that fails before its first byte leaves
+// the status open.
+func TestCopyToTheResponse(t *testing.T) {
+	for _, body := range []string{"", "short", strings.Repeat("long", 1000)} {
+		server := httptest.NewServer(httpmw.New(newNode(t), everybody).Limit("rule", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if n, _ := w.(io.ReaderFrom).ReadFrom(io.MultiReader(strings.NewReader(body), iotest.ErrReader(errDown))); n == 0 {
+				w.WriteHeader(http.StatusBadGateway)
+			}
+		})))
+		defer server.Close()
+		response, err := server.Client().Get(server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		got, err := io.ReadAll(response.Body)
+		if string(got) != body || err != nil || response.Header.Get("RateLimit") == "" || (response.StatusCode == 502) != (body == "") {
+			t.Errorf("%d bytes: got %d %v with %d bytes, %v", len(body), response.StatusCode, response.Header, len(got), err)
+		}
+	}
+}
+
+// unwrapping is the writer of an outer layer that leaves all optional methods to http.ResponseController.
+type unwrapping struct{ http.ResponseWriter }
+
+func (w unwrapping) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func TestFlushThroughAnOuterLayer(t *testing.T) {
+	h := httpmw.New(newNode(t), everybody).Limit("rule", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		c := http.NewResponseController(w)
+		if err := errors.Join(c.SetWriteDeadline(time.Time{}), c.Flush()); err != nil {
+			t.Error(err)
+		}
+	}))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(unwrapping{w}, r) }))
+	defer server.Close()
+	response, err := server.Client().Get(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if response.Header.Get("RateLimit") == "" {
+		t.Errorf("got %v", response.Header)
+	}
+}
