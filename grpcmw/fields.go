@@ -44,10 +44,7 @@ func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
 	if d.BySlack { // this replica doesn't know the tokens that are left
 		return
 	}
-	name := ratelimitfields.Name(d.Limit)
-	more, known := ratelimitfields.UntilMore(d)
-	limit := ratelimitfields.Limit(name, d, more, known)
-	md[fieldLimit] = []string{ratelimitfields.AddLimit(md[fieldLimit], limit, name, d.Remaining, !d.Allowed)}
+	md[fieldLimit] = []string{ratelimitfields.AddLimit(md[fieldLimit], ratelimitfields.Limit(d), !d.Allowed)}
 }
 
 // addDenial adds the fields of a denied call, and puts the limit with the longest RetryAfter first.

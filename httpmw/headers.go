@@ -20,7 +20,6 @@ func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision
 	if rule.Mode() == bucket.Off {
 		return
 	}
-	more, known := ratelimitfields.UntilMore(d)
 	if a.Expose {
 		expose(h, a.names())
 	}
@@ -30,16 +29,14 @@ func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision
 	}
 	switch a.Draft {
 	case Draft11:
-		name := ratelimitfields.Name(d.Limit)
-		element := ratelimitfields.Limit(name, d, more, known)
-		h.Set(fieldLimit, ratelimitfields.AddLimit(h[fieldLimit], element, name, d.Remaining, !d.Allowed))
+		h.Set(fieldLimit, ratelimitfields.AddLimit(h[fieldLimit], ratelimitfields.Limit(d), !d.Allowed))
 	case Draft6:
 		draft6Fields().set(h, d)
 	}
 	if a.X != (XFields{}) {
 		a.X.set(h, d)
 	}
-	if known && !d.Allowed {
+	if more, known := ratelimitfields.UntilMore(d); known && !d.Allowed {
 		setRetryAfter(h, more, a.RetryDate)
 	}
 }

@@ -12,7 +12,10 @@ require (
 	google.golang.org/protobuf v1.36.12
 )
 
-require github.com/felixge/httpsnoop v1.1.0 // indirect
+require (
+	github.com/dunglas/httpsfv v1.1.2 // indirect
+	github.com/felixge/httpsnoop v1.1.0 // indirect
+)
 
 require (
 	github.com/buraksezer/consistent v1.0.0 // indirect

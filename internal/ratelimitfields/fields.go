@@ -14,14 +14,14 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// MaxInteger is the largest integer of a structured field (RFC 9651, section 3.3.1).
-const MaxInteger = 999_999_999_999_999
+// maxInteger is the largest integer of a structured field (RFC 9651, section 3.3.1).
+const maxInteger = 999_999_999_999_999
 
 // Policy returns the value of RateLimit-Policy: the limits of the rule without the penalties.
 func Policy(rule *bucket.Rule) string {
 	var policies []string
 	for _, l := range rule.Limits() {
-		policies = append(policies, Name(l)+";q="+Quota(l))
+		policies = append(policies, name(l)+";q="+Quota(l))
 	}
 	return strings.Join(policies, ", ")
 }
@@ -38,21 +38,17 @@ func Quota(l bucket.Limit) string {
 	return quota
 }
 
-// Name returns the name of a limit as a structured-field string.
-func Name(l bucket.Limit) string { return quote(l.String()) }
-
-// Limit returns the element of RateLimit for a decision about a limit with the name. more is the result of
-// [UntilMore], perhaps with an additional time.
-func Limit(name string, d *bucket.Decision, more time.Duration, known bool) string {
-	element := name + ";r=" + Count(d.Remaining)
-	if known {
+// Limit returns the element of RateLimit for a decision.
+func Limit(d *bucket.Decision) string {
+	element := name(d.Limit) + ";r=" + Count(d.Remaining)
+	if more, known := UntilMore(d); known {
 		element += ";t=" + Count(RoundUp(more, time.Second))
 	}
 	return element
 }
 
-// Count formats a number, at most MaxInteger.
-func Count(n int64) string { return strconv.FormatInt(min(n, MaxInteger), 10) }
+// Count formats a number, at most maxInteger.
+func Count(n int64) string { return strconv.FormatInt(min(n, maxInteger), 10) }
 
 // UntilMore returns the time until the client can have more: the denied request, or else one more
 // token. The time is unknown for a limit on running requests.
@@ -96,8 +92,8 @@ func RoundUp(d, unit time.Duration) int64 {
 	return n
 }
 
-// quote makes a structured-field string of printable ASCII (RFC 9651, section 3.3.3).
-func quote(s string) string {
-	s = strings.ReplaceAll(s, `\`, `\\`)
+// name returns the name of a limit, which is printable ASCII, as a string (RFC 9651, section 3.3.3).
+func name(l bucket.Limit) string {
+	s := strings.ReplaceAll(l.String(), `\`, `\\`)
 	return `"` + strings.ReplaceAll(s, `"`, `\"`) + `"`
 }

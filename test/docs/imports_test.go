@@ -56,7 +56,7 @@ var allowedImports = map[string][]string{
 var allowedModules = []string{
 	"github.com/hashicorp/memberlist", "github.com/buraksezer/consistent",
 	"github.com/cespare/xxhash/v2", "github.com/dchest/siphash",
-	"github.com/felixge/httpsnoop",
+	"github.com/felixge/httpsnoop", "github.com/dunglas/httpsfv",
 	"google.golang.org/grpc", "google.golang.org/protobuf", "google.golang.org/genproto/googleapis/rpc/errdetails",
 }
 
