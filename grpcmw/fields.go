@@ -10,7 +10,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/middleware"
-	"github.com/shoal-dev/shoal/internal/ratelimitfields"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
 // Names in the metadata, in lower case as gRPC demands.

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/shoal-dev/shoal/httpmw"
-	"github.com/shoal-dev/shoal/internal/clientaddr"
 	"github.com/shoal-dev/shoal/internal/middleware"
+	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
 var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/shoal-dev/shoal/internal/middleware"
-	"github.com/shoal-dev/shoal/internal/ratelimitfields"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
 // codeOf returns the code that the client gets after the result err of a handler.

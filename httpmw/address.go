@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"github.com/shoal-dev/shoal/internal/clientaddr"
 	"github.com/shoal-dev/shoal/internal/middleware"
+	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
 var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/ratelimitfields"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
 // Draft is a version of draft-ietf-httpapi-ratelimit-headers. The versions use the same name,

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/middleware"
-	"github.com/shoal-dev/shoal/internal/ratelimitfields"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
 // Refusal says why a request doesn't reach its handler.

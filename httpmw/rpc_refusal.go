@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/ratelimitfields"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
 // flagConnectEnd marks the last frame of a Connect stream. A frame has one byte of flags, four bytes for the

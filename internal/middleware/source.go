@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/shoal-dev/shoal/internal/catalog"
-	"github.com/shoal-dev/shoal/internal/clientaddr"
+	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
 // Key is a key function with its description.
