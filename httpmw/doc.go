@@ -127,6 +127,5 @@
 //
 // # Migrating
 //
-// The directory docs/migrating has guides for users of other limiters. The examples that are named
-// after features of Flask-Limiter belong to one of them.
+// The directory docs/migrating has guides for users of other limiters.
 package httpmw

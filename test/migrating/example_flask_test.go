@@ -1,4 +1,4 @@
-package httpmw_test
+package migrating_test
 
 import (
 	"context"

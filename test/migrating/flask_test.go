@@ -1,4 +1,4 @@
-package httpmw_test
+package migrating_test
 
 import (
 	"go/ast"
@@ -30,7 +30,7 @@ func TestTableOfFeatures(t *testing.T) {
 	for _, e := range doc.Examples(files...) {
 		isProgram["Example"+e.Name] = e.Play != nil
 	}
-	text, err := os.ReadFile("../docs/migrating/flask-limiter.md")
+	text, err := os.ReadFile("../../docs/migrating/flask-limiter.md")
 	if err != nil {
 		t.Fatal(err)
 	}
