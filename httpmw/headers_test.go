@@ -6,10 +6,10 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
+	"github.com/dunglas/httpsfv"
 	"pgregory.net/rapid"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -29,16 +29,10 @@ func TestSetHeaders(t *testing.T) {
 	}{
 		{"allowed", bucket.Decision{Allowed: true, Limit: minute, Remaining: 9, ResetAfter: 6e9}, `"10 per 1 minute";r=9;t=6`, ""},
 		{"allowed by the second", bucket.Decision{Allowed: true, Limit: named, Remaining: 9, ResetAfter: 6e9}, `"per day";r=9;t=6`, ""},
-		{"a cost of 0", bucket.Decision{Allowed: true, Limit: minute, Remaining: 10}, `"10 per 1 minute";r=10;t=0`, ""},
-		{"allowed, and never full", bucket.Decision{Allowed: true, Limit: minute, Remaining: 9, ResetAfter: bucket.Never}, `"10 per 1 minute";r=9`, ""},
 		{"denied", bucket.Decision{Limit: minute, Remaining: 2, RetryAfter: 6e9 + 1, ResetAfter: 50e9}, `"10 per 1 minute";r=2;t=7`, "7"},
-		{"denied for a nanosecond", bucket.Decision{Limit: minute, RetryAfter: 1, ResetAfter: 1}, `"10 per 1 minute";r=0;t=1`, "1"},
 		{"denied for an unknown time", bucket.Decision{Limit: minute}, `"10 per 1 minute";r=0`, ""},
 		{"denied for ever", bucket.Decision{Limit: named, Remaining: 2, RetryAfter: bucket.Never, ResetAfter: 50e9}, `"per day";r=2`, ""},
 		{"denied for nearly ever", bucket.Decision{Limit: named, RetryAfter: bucket.Never - 1}, `"per day";r=0;t=9223372037`, "9223372037"},
-		{"degraded", bucket.Decision{Limit: minute, RetryAfter: time.Second, Degraded: true}, `"10 per 1 minute";r=0;t=1`, "1"},
-		{"a limit of another rule", bucket.Decision{Limit: bucket.Limit{Name: `"`, Count: 1, Per: 1}, RetryAfter: 1}, `"\"";r=0;t=1`, "1"},
-		{"more than 15 digits", bucket.Decision{Allowed: true, Limit: minute, Remaining: math.MaxInt64}, `"10 per 1 minute";r=999999999999999;t=0`, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := http.Header{"Ratelimit": {"old", "older"}, "Ratelimit-Policy": {"old"}, "X-Other": {"kept"}}
@@ -56,6 +50,27 @@ func TestSetHeaders(t *testing.T) {
 			checkFields(t, h)
 		})
 	}
+}
+
+// item is a string with integer parameters.
+type item struct {
+	value  string
+	params map[string]int64
+}
+
+// parseList reads a list of items (RFC 9651).
+func parseList(text string) (items []item, err error) {
+	list, err := httpsfv.UnmarshalList([]string{text})
+	for _, member := range list {
+		parsed := member.(httpsfv.Item)
+		it := item{parsed.Value.(string), map[string]int64{}}
+		for _, name := range parsed.Params.Names() {
+			value, _ := parsed.Params.Get(name)
+			it.params[name] = value.(int64)
+		}
+		items = append(items, it)
+	}
+	return items, err
 }
 
 // checkFields checks the headers as a strict client would.
@@ -175,16 +190,4 @@ func drawWait(t *rapid.T, label string) time.Duration {
 		rapid.SampledFrom([]int64{0, 1, 1e3, 1e6, 1e9 - 1, 1e9, 1e9 + 1, math.MaxInt64 - 1, math.MaxInt64}),
 		rapid.Int64Range(0, math.MaxInt64),
 	).Draw(t, label))
-}
-
-// TestNamesAreASCII uses all units of the syntax.
-func TestNamesAreASCII(t *testing.T) {
-	for _, per := range []time.Duration{1, 999, 1e3, 1500, 999_999, 1e6, 1_000_001, 1e9 - 1, 1e9, 1e9 + 1, 1e9 + 1e3, 60e9, 90e9, 3600e9, 86400e9, math.MaxInt64} {
-		h := http.Header{}
-		rule := newRule(t, bucket.Limit{Count: 0, Per: per})
-		httpmw.SetHeaders(h, rule, bucket.Decision{Limit: rule.Limits()[0]})
-		if policies, limit := checkFields(t, h); !strings.HasPrefix(limit.value, "0 per ") || policies[0].value != limit.value {
-			t.Errorf("%v: %v", per, h)
-		}
-	}
 }

@@ -1,20 +1,16 @@
-package httpmw_test
+package clientaddr
 
 import (
-	"net/http"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
-
-	"github.com/shoal-dev/shoal/httpmw"
 )
 
 func TestForwarded(t *testing.T) {
 	const proxy = "10.0.0.2" // counts if the header is invalid
-	key := newAddress(t, httpmw.AddressConfig{TrustedProxies: prefixes("10.0.0.0/8", "fd00::/8"), Header: "forwarded"})
+	cfg := Config{TrustedProxies: prefixes("10.0.0.0/8", "fd00::/8"), Header: "forwarded"}
 	for _, c := range []struct {
 		forwarded []string
 		want      string
@@ -87,10 +83,7 @@ func TestForwarded(t *testing.T) {
 		{lines("for=203.0.113.7, for=unknown, for=10.0.0.1"), "10.0.0.1"},
 		{lines("for=203.0.113.7, , for=10.0.0.1"), "10.0.0.1"},
 	} {
-		r := &http.Request{RemoteAddr: proxy + ":80", Header: http.Header{"Forwarded": c.forwarded, "X-Forwarded-For": {"198.51.100.99"}}}
-		if got, err := key.Key(r); got != c.want || err != nil {
-			t.Errorf("%q: got %q, %v, want %q", c.forwarded, got, err, c.want)
-		}
+		wantKey(t, cfg, proxy+":80", c.forwarded, c.want)
 	}
 }
 
@@ -99,11 +92,9 @@ func TestForwarded(t *testing.T) {
 func checkForwarded(t tester, peer, real netip.Addr, text string) {
 	t.Helper()
 	ask := func(header string, values ...string) string {
-		a := newAddress(t, httpmw.AddressConfig{TrustedProxies: trusted(), Header: header})
-		r := &http.Request{RemoteAddr: netip.AddrPortFrom(peer, 4711).String(), Header: http.Header{http.CanonicalHeaderKey(header): values}}
-		got, err := a.Key(r)
-		if err != nil {
-			t.Fatalf("%s: %s %q: %v", r.RemoteAddr, header, values, err)
+		got := find(t, Config{TrustedProxies: trusted(), Header: header}, netip.AddrPortFrom(peer, 4711).String(), values...)
+		if got == "" {
+			t.Fatalf("%s: %s %q: no client", peer, header, values)
 		}
 		return got
 	}
@@ -157,14 +148,6 @@ func FuzzForwarded(f *testing.F) {
 		if ok1 && ok2 && !isTunnel(p) && !isTunnel(c) {
 			checkForwarded(t, p, c, text)
 		}
-	})
-}
-
-// isTunnel reports whether an IPv6 address contains the IPv4 address of the client. TestSpellingsOfAClient has such
-// addresses.
-func isTunnel(a netip.Addr) bool {
-	return slices.ContainsFunc([]string{"64:ff9b::/96", "2002::/16", "2001::/32"}, func(prefix string) bool {
-		return netip.MustParsePrefix(prefix).Contains(a)
 	})
 }
 

@@ -1,12 +1,9 @@
-package httpmw_test
+package clientaddr
 
 import (
-	"net/http"
 	"net/netip"
 	"slices"
 	"testing"
-
-	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // chain is a request of a client through real proxies, in the form that each proxy writes.
@@ -91,14 +88,9 @@ func TestProxyChains(t *testing.T) {
 	}
 	for _, c := range chains() {
 		t.Run(c.name, func(t *testing.T) {
-			a := newAddress(t, httpmw.AddressConfig{TrustedProxies: c.trusted, Header: c.header})
-			name := http.CanonicalHeaderKey(c.header)
-			if name == "" {
-				name = "X-Forwarded-For"
-			}
-			isKey(t, a, &http.Request{RemoteAddr: c.peer, Header: http.Header{name: c.lines}}, c.want)
-			stranger := &http.Request{RemoteAddr: "192.0.2.66:4711", Header: http.Header{name: c.lines}}
-			isKey(t, a, stranger, "192.0.2.66")
+			cfg := Config{TrustedProxies: c.trusted, Header: c.header}
+			wantKey(t, cfg, c.peer, c.lines, c.want)
+			wantKey(t, cfg, "192.0.2.66:4711", c.lines, "192.0.2.66") // a stranger
 			for _, forged := range forgeries {
 				got := slices.Clone(c.lines)
 				switch c.appends {
@@ -109,7 +101,7 @@ func TestProxyChains(t *testing.T) {
 				default:
 					got[0] = forged + c.appends + got[0]
 				}
-				isKey(t, a, &http.Request{RemoteAddr: c.peer, Header: http.Header{name: got}}, c.want)
+				wantKey(t, cfg, c.peer, got, c.want)
 			}
 		})
 	}

@@ -1,0 +1,104 @@
+package ratelimitfields
+
+import (
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dunglas/httpsfv"
+	"pgregory.net/rapid"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// A valid list of another layer stays. Other values are replaced.
+func TestForeignLists(t *testing.T) {
+	const ours = `"5 per 1 minute";r=2;t=12`
+	for had, want := range map[string]string{
+		`"gateway";r=1;t=1`:                     `"gateway";r=1;t=1, ` + ours,
+		`"gateway";r=7;pk=:YQ==:`:               ours + `, "gateway";r=7;pk=:YQ==:`,
+		`"gateway";x="a,b";r=1 , "other";r=9`:   `"gateway";x="a,b";r=1, ` + ours + `, "other";r=9`,
+		`"gateway"`:                             ours + `, "gateway"`,
+		`"gateway";r=many`:                      ours + `, "gateway";r=many`,
+		`limit=10, remaining=5, reset=3`:        ours,
+		`"gateway";r=1, token;r=2`:              ours,
+		`("a" "b");r=1`:                         ours,
+		`"5 per 1 minute";r=3`:                  ours,
+		`"5 per 1 minute";r=-1`:                 ours,
+		`"open`:                                 ours,
+		`"a";r=1,`:                              ours,
+		``:                                      ours,
+		`"gateway";x="open;r=1`:                 ours,
+		`"a";r=5, "a";r=1, "a";r=7`:             `"a";r=1, ` + ours,
+		`"5 per 1 minute";r=1;t=1`:              `"5 per 1 minute";r=1;t=1`,
+		`"a \"quoted\" name";r=0, "back\\";r=3`: `"a \"quoted\" name";r=0, ` + ours + `, "back\\";r=3`,
+	} {
+		if got := AddLimit([]string{had}, ours, false); got != want {
+			t.Errorf("%s: got  %s\nwant %s", had, got, want)
+		}
+	}
+}
+
+func TestAddPolicies(t *testing.T) {
+	const ours = `"a";q=1;w=60, "b";q=2;w=60`
+	for had, want := range map[string]string{
+		``:                 ours,
+		`10;w=60`:          ours,
+		ours:               ours,
+		`"gateway";q=9`:    `"gateway";q=9, ` + ours,
+		`"b";q=7, "c";q=3`: `"b";q=2;w=60, "c";q=3, "a";q=1;w=60`,
+	} {
+		if got := AddPolicies([]string{had}, ours); got != want {
+			t.Errorf("%s: got  %s\nwant %s", had, got, want)
+		}
+	}
+}
+
+// Further decisions keep all limits, each with its fewest tokens. A denial comes first, with its own tokens.
+func TestListsGrow(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var lines []string
+		want := map[any]int64{}
+		for range rapid.IntRange(1, 5).Draw(t, "decisions") {
+			d := bucket.Decision{
+				Allowed:   rapid.Bool().Draw(t, "allowed"),
+				Limit:     bucket.Limit{Name: rapid.StringMatching(`[a"\\,;= ]{1,2}`).Draw(t, "name"), Count: 100, Per: time.Second},
+				Remaining: rapid.Int64Range(0, 100).Draw(t, "remaining"),
+			}
+			if left, known := want[d.Limit.Name]; !known || d.Remaining < left || !d.Allowed {
+				want[d.Limit.Name] = d.Remaining
+			}
+			text := AddLimit(lines, Limit(&d), !d.Allowed)
+			list, got := parse(text), map[any]int64{}
+			lines = nil
+			for _, item := range list {
+				got[item.Value] = remaining(item)
+				lines = append(lines, format([]httpsfv.Item{item}, "")) // proxies may split lists
+			}
+			if !maps.Equal(got, want) || !d.Allowed && list[0].Value != d.Limit.Name {
+				t.Fatalf("after %+v: got %s, want %v", d, text, want)
+			}
+		}
+	})
+}
+
+// FuzzForeignLists begins with any text, as another layer may set. The result must be a valid list with
+// the limit of the middleware.
+func FuzzForeignLists(f *testing.F) {
+	for _, s := range []string{``, `"a";r=1`, `"a";r=1,"b";r=9`, `"a`, `"a";x="`, `a`, `"\`, `"a";r=99999999999999999999`, `"a",`, "\"a\"\n", `"ours";r=1;t=1`, `"a";d=@`, `"a";s=%"%`} {
+		f.Add(s, int64(5))
+	}
+	rule := bucket.MustRule("rule", "ours = 10/minute")
+	f.Fuzz(func(t *testing.T, had string, left int64) {
+		d := bucket.Decision{Allowed: true, Limit: rule.Limits()[0], Remaining: max(left, 0), ResetAfter: time.Second}
+		for ours, got := range map[string]string{
+			`"ours";`:          AddLimit([]string{had}, Limit(&d), false),
+			`"ours";q=10;w=60`: AddPolicies([]string{had}, Policy(rule)),
+		} {
+			if _, err := httpsfv.UnmarshalList([]string{got}); err != nil || !strings.Contains(got, ours) {
+				t.Errorf("got %q, which had %q; %v", got, had, err)
+			}
+		}
+	})
+}
