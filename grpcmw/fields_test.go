@@ -76,3 +76,17 @@ func TestFieldsAreTheHeaders(t *testing.T) {
 		}
 	})
 }
+
+// The fields follow the settings of the cluster.
+func TestFieldsFollowSettings(t *testing.T) {
+	node, rule := newNode(t), bucket.MustRule("rule", "5/hour")
+	c := serve(t, newLimit(node, rule, everybody), service{})
+	for text, want := range map[string]string{"9/hour": `"9 per 1 hour";q=9;w=3600`, "9/hour; mode off": ""} {
+		if err := node.SetRule(rule, text, "alice"); err != nil {
+			t.Fatal(err)
+		}
+		if got := valueOf(call(t.Context(), c).header, "ratelimit-policy"); got != want {
+			t.Errorf("%s: got %s", text, got)
+		}
+	}
+}

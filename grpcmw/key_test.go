@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"google.golang.org/grpc/codes"
+	testgrpc "google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -64,7 +65,7 @@ func TestAddresses(t *testing.T) {
 }
 
 // A client has the same key over gRPC and over HTTP.
-func TestKeysAreThoseOfHTTP(t *testing.T) {
+func TestAddressesEqualThoseOfHTTP(t *testing.T) {
 	hop := rapid.OneOf(
 		rapid.SampledFrom([]string{"10.0.0.1", "10.255.0.2:80", "::ffff:10.0.0.1", "203.0.113.7", "[2001:db8::1]:443", "fd00::1%eth0", "unknown", ""}),
 		rapid.StringMatching(`[0-9a-f:.\[\]% ]{0,20}`),
@@ -93,7 +94,7 @@ func TestKeysAreThoseOfHTTP(t *testing.T) {
 }
 
 func TestKeys(t *testing.T) {
-	user, nobody := grpcmw.Metadata("X-User"), grpcmw.KeyFunc(func(*grpcmw.Call) (string, error) { return "", nil })
+	user := grpcmw.Metadata("X-User")
 	ann, stranger := from(text("203.0.113.7:1"), "x-user", "ann"), from(text("203.0.113.7:1"))
 	for name, x := range map[string]struct {
 		key  grpcmw.Key
@@ -110,16 +111,11 @@ func TestKeys(t *testing.T) {
 		"the method":        {grpcmw.Method(), ann, "/shop.Orders/List", nil},
 		"all calls":         {grpcmw.Const("all"), ann, "all", nil},
 		"all":               {grpcmw.All(grpcmw.Method(), user), ann, "/shop.Orders/List|ann", nil},
-		"all, one missing":  {grpcmw.All(grpcmw.Method(), nobody), ann, "", grpcmw.ErrNoKey},
-		"the first":         {grpcmw.FirstOf(user, grpcmw.ClientIP()), ann, "0:ann", nil},
 		"the second":        {grpcmw.FirstOf(user, grpcmw.ClientIP()), stranger, "1:203.0.113.7", nil},
 		"the first, exempt": {grpcmw.FirstOf(user, grpcmw.Exempt()), stranger, "", grpcmw.ErrExempt},
-		"hashed":            {grpcmw.Hashed(user), ann, "3b1b1c0d9b9fb8b7f5c6d8b9a1c5d6e7", nil},
+		"hashed":            {grpcmw.Hashed(user), ann, "49915e0d7d4b402e3017d010bc1c0e83", nil},
 	} {
 		key, err := x.key.Key(x.call)
-		if name == "hashed" { // the digest itself is tested in httpmw
-			x.want, _ = httpmw.Hashed(httpmw.Const("ann")).Key(&http.Request{})
-		}
 		if key != x.want || !errors.Is(err, x.err) {
 			t.Errorf("%s: got %q, %v, want %q, %v", name, key, err, x.want, x.err)
 		}
@@ -190,4 +186,55 @@ func TestKeyOfACall(t *testing.T) {
 	checkCode(t, err, codes.OK)
 	want := take{"api", "203.0.113.7|ann", 1}
 	f.check(t, want, want)
+}
+
+// Calls without the field don't share the bucket of the value 0.
+func TestRequestFieldThatIsMissing(t *testing.T) {
+	for _, request := range []any{&testgrpc.SimpleRequest{}, &testgrpc.Empty{}, nil} {
+		if key, err := grpcmw.RequestField("response_size").Key(&grpcmw.Call{Context: t.Context(), Request: request}); !errors.Is(err, grpcmw.ErrNoKey) {
+			t.Errorf("%T: %q, %v", request, key, err)
+		}
+	}
+}
+
+type userKey struct{}
+
+// A client has the same key over HTTP and over gRPC, so one rule can count both.
+func TestKeysEqualThoseOfHTTP(t *testing.T) {
+	cfg := grpcmw.AddressConfig{TrustUnix: true, Header: "Forwarded", PrefixV4: 24}
+	byPrefix, err := grpcmw.NewAddress(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	httpByPrefix, err := httpmw.NewAddress(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	socket := &net.UnixAddr{Net: "unix", Name: "@"}
+	ctx := context.WithValue(t.Context(), userKey{}, 42)
+	ctx = context.WithValue(peer.NewContext(ctx, &peer.Peer{Addr: socket}), http.LocalAddrContextKey, socket)
+	first := func(s string) string { return s[:1] }
+	for _, x := range []struct {
+		name, value string
+		grpc        grpcmw.Key
+		http        httpmw.Key
+	}{
+		{"Authorization", "bearer eyJh.ann.QR", grpcmw.Bearer(), httpmw.Bearer()},
+		{"Authorization", "Basic QW5uOng=", grpcmw.IgnoreCase(grpcmw.BasicUser()), httpmw.IgnoreCase(httpmw.BasicUser())},
+		{"Cookie", `a=b; session="s3"`, grpcmw.Cookie("session"), httpmw.Cookie("session")},
+		{"X-User", " ann ", grpcmw.Normalize(grpcmw.Metadata("X-User"), first), httpmw.Normalize(httpmw.Header("X-User"), first)},
+		{"X-Other", "", grpcmw.ContextValue(userKey{}), httpmw.ContextValue(userKey{})},
+		{"Forwarded", "for=203.0.113.7", byPrefix, httpByPrefix},
+		{"X-Other", "", grpcmw.RequestField("response_size"), httpmw.Const("7")},
+	} {
+		c := &grpcmw.Call{Context: metadata.NewIncomingContext(ctx, metadata.Pairs(x.name, x.value)), Request: &testgrpc.SimpleRequest{ResponseSize: 7}}
+		got, err := x.grpc.Key(c)
+		want, httpErr := x.http.Key((&http.Request{Header: http.Header{x.name: {x.value}}}).WithContext(ctx))
+		if got != want || err != nil || httpErr != nil {
+			t.Errorf("%s: %s: got %q, %v; over HTTP %q, %v", x.name, x.value, got, err, want, httpErr)
+		}
+		if inside := byPrefix.In(netip.MustParsePrefix("203.0.113.0/24"))(c); inside != (x.name == "Forwarded") {
+			t.Errorf("%s: In is %t", x.name, inside)
+		}
+	}
 }

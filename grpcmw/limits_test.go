@@ -166,28 +166,3 @@ func TestTooExpensive(t *testing.T) {
 		t.Errorf("got %v with %v", a.err, a.trailer)
 	}
 }
-
-// The fields follow the settings of the cluster.
-func TestFieldsFollowSettings(t *testing.T) {
-	node, rule := newNode(t), bucket.MustRule("rule", "5/hour")
-	c := serve(t, newLimit(node, rule, everybody), service{})
-	for text, want := range map[string]string{"9/hour": `"9 per 1 hour";q=9;w=3600`, "9/hour; mode off": ""} {
-		if err := node.SetRule(rule, text, "alice"); err != nil {
-			t.Fatal(err)
-		}
-		if got := valueOf(call(t.Context(), c).header, "ratelimit-policy"); got != want {
-			t.Errorf("%s: got %s", text, got)
-		}
-	}
-}
-
-func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
-	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
-	limits := grpcmw.New(node, everybody).Rule(slots).Limit("rule", "9/hour", grpcmw.CostAfter(func(codes.Code, any) int64 { panic("no cost") }))
-	if call(t.Context(), serve(t, limits, service{})).err == nil {
-		t.Error("no panic")
-	}
-	if _, d, err := node.Acquire(t.Context(), slots, "everybody"); err != nil || !d.Allowed {
-		t.Errorf("the slot is not free: %v", err)
-	}
-}

@@ -1,8 +1,6 @@
 package grpcmw_test
 
 import (
-	"context"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -87,77 +85,9 @@ func TestRuleBy(t *testing.T) {
 	}
 }
 
-// The true cost replaces the first charge.
-func TestCosts(t *testing.T) {
-	byResponse := func(status codes.Code, response any) int64 {
-		if r, ok := response.(*testgrpc.SimpleResponse); ok && status == codes.OK {
-			return int64(len(r.Username))
-		}
-		if response != nil {
-			t.Errorf("after %v the response is %#v", status, response)
-		}
-		return int64(status)
-	}
-	fails := func(context.Context) error { return newStatus(codes.NotFound) }
-	times := func(context.Context) error { return context.DeadlineExceeded }
-	panics := func(context.Context) error { panic("at the end") }
-	costs := func(tokens int64) func(context.Context) error {
-		return func(ctx context.Context) error { grpcmw.SetCost(ctx, tokens); return nil }
-	}
-	for name, x := range map[string]struct {
-		opts  []grpcmw.Option
-		unary func(context.Context) error
-		cost  int64
-	}{
-		"1 by default": {nil, nil, 1},
-		"fixed":        {[]grpcmw.Option{grpcmw.Cost(5)}, nil, 5},
-		"of the request": {[]grpcmw.Option{grpcmw.CostBy(func(c *grpcmw.Call) (int64, error) {
-			return int64(c.Request.(*testgrpc.SimpleRequest).ResponseSize), nil
-		})}, nil, 0},
-		"of the response":        {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, nil, 0},
-		"of the status":          {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, fails, int64(codes.NotFound)},
-		"of a context's error":   {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, times, int64(codes.DeadlineExceeded)},
-		"of a panic":             {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, panics, int64(codes.Internal)},
-		"looked first":           {[]grpcmw.Option{grpcmw.CostAfter(byResponse), grpcmw.LookFirst()}, fails, int64(codes.NotFound)},
-		"only failures, one":     {[]grpcmw.Option{grpcmw.OnlyStatus(codes.NotFound)}, fails, 1},
-		"only failures, none":    {[]grpcmw.Option{grpcmw.OnlyStatus(codes.NotFound)}, nil, 0},
-		"by the handler":         {[]grpcmw.Option{grpcmw.Cost(5), grpcmw.CostByHandler()}, costs(30), 30},
-		"not set by the handler": {[]grpcmw.Option{grpcmw.Cost(5), grpcmw.CostByHandler()}, nil, 5},
-		"set for no limit":       {[]grpcmw.Option{grpcmw.Cost(5)}, costs(30), 5},
-	} {
-		t.Run(name, func(t *testing.T) {
-			node, rule := newNode(t), bucket.MustRule("api", "100/day")
-			a := call(t.Context(), serve(t, newLimit(node, rule, everybody, x.opts...), service{unary: x.unary}))
-			d, err := node.Peek(t.Context(), rule, "everybody", 0)
-			if err != nil || d.Remaining != 100-x.cost {
-				t.Errorf("%d tokens are left, %v, want %d", d.Remaining, err, 100-x.cost)
-			}
-			if md := metadata.Join(a.header, a.trailer); !strings.HasPrefix(valueOf(md, "ratelimit"), fmt.Sprintf(`"100 per 1 day";r=%d;`, d.Remaining)) {
-				t.Errorf("got %v", md)
-			}
-		})
-	}
-}
-
-// The handler of a stream tells the cost at the end.
-func TestCostOfAStream(t *testing.T) {
-	node, rule := newNode(t), bucket.MustRule("api", "100/day")
-	s := service{duplex: func(s testgrpc.TestService_FullDuplexCallServer) error {
-		err := s.Send(&testgrpc.StreamingOutputCallResponse{})
-		grpcmw.SetCost(s.Context(), 30)
-		return err
-	}}
-	_, err := kinds["bidi"](t.Context(), serve(t, newLimit(node, rule, everybody, grpcmw.CostByHandler()), s))
-	checkCode(t, err, codes.OK)
-	if d, err := node.Peek(t.Context(), rule, "everybody", 0); err != nil || d.Remaining != 70 {
-		t.Errorf("%d tokens are left, %v", d.Remaining, err)
-	}
-}
-
 // Construction fails with every fault and a remedy.
 func TestFaults(t *testing.T) {
 	limits := grpcmw.New(newNode(t), everybody).Limit("api", "10/minute")
-	after := func(codes.Code, any) int64 { return 0 }
 	for name, x := range map[string]struct {
 		construct func()
 		words     []string
@@ -172,9 +102,7 @@ func TestFaults(t *testing.T) {
 		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "no key function"}},
 		"nothing named":         {func() { limits.Limit("x", "1/second", grpcmw.Only(), grpcmw.Except(), grpcmw.OnlyStatus()) }, []string{"Only names no", "Except names no", "OnlyStatus has no"}},
 		"a negative cost":       {func() { limits.Limit("x", "1/second", grpcmw.Cost(-1)) }, []string{"Cost is -1"}},
-		"two costs":             {func() { limits.Limit("x", "1/second", grpcmw.CostAfter(after), grpcmw.CostByHandler()) }, []string{"leave one out"}},
 		"two limits, one name":  {func() { limits.Limit("api", "11/minute") }, []string{"one name"}},
-		"a debt of a log":       {func() { limits.Limit("x", "5/minute log", grpcmw.CostByHandler()) }, []string{"a log has no debt"}},
 		"slots for messages":    {func() { limits.Limit("x", "2 concurrent", grpcmw.PerMessage()) }, []string{`rule "x"`, "messages don't run"}},
 		"waiting for slots":     {func() { limits.Limit("x", "2 concurrent", grpcmw.Wait()) }, []string{`rule "x"`, "don't wait"}},
 		"a late cost":           {func() { limits.Limit("x", "1/second", grpcmw.PerMessage(), grpcmw.CostByHandler()) }, []string{"PerMessage"}},
@@ -201,5 +129,22 @@ func TestFaults(t *testing.T) {
 			}()
 			x.construct()
 		})
+	}
+}
+
+// Except exempts no method whose name only begins with the given one.
+func TestExceptNeedsTheWholeName(t *testing.T) {
+	const method = "/grpc.testing.TestService/UnaryCall"
+	limits := grpcmw.New(newNode(t), everybody).Limit("none", "0/hour", grpcmw.Except(method))
+	checkCode(t, intercept(t.Context(), limits, method+"s"), codes.ResourceExhausted)
+}
+
+func TestPerMethod(t *testing.T) {
+	limits := grpcmw.New(newNode(t), everybody).Limit("default", "1/hour", grpcmw.PerMethod())
+	for _, x := range []struct {
+		method string
+		code   codes.Code
+	}{{"/s/A", codes.OK}, {"/s/B", codes.OK}, {"/s/A", codes.ResourceExhausted}} {
+		checkCode(t, intercept(t.Context(), limits, x.method), x.code)
 	}
 }

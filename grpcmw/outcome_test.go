@@ -3,10 +3,9 @@ package grpcmw_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
-	"net"
-	"net/http"
-	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,11 +13,9 @@ import (
 	"google.golang.org/grpc/codes"
 	testgrpc "google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/grpcmw"
-	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // A limit on failed logins keeps the charge unless it has seen a good end.
@@ -54,114 +51,67 @@ func TestUnseenOutcomesStayCharged(t *testing.T) {
 	}
 }
 
-// Each case makes one call under a limit of 100 tokens.
-func TestFinalCharge(t *testing.T) {
-	fails := service{
-		unary: func(ctx context.Context) error {
-			grpcmw.SetCost(ctx, 30)
-			return newStatus(codes.Internal)
-		},
-		duplex: func(s testgrpc.TestService_FullDuplexCallServer) error { _, err := s.Recv(); return err },
+// The true cost replaces the first charge.
+func TestCosts(t *testing.T) {
+	byResponse := func(status codes.Code, response any) int64 {
+		if r, ok := response.(*testgrpc.SimpleResponse); ok && status == codes.OK {
+			return int64(len(r.Username))
+		}
+		if response != nil {
+			t.Errorf("after %v the response is %#v", status, response)
+		}
+		return int64(status)
+	}
+	fails := func(context.Context) error { return newStatus(codes.NotFound) }
+	times := func(context.Context) error { return context.DeadlineExceeded }
+	panics := func(context.Context) error { panic("at the end") }
+	costs := func(tokens int64) func(context.Context) error {
+		return func(ctx context.Context) error { grpcmw.SetCost(ctx, tokens); return nil }
 	}
 	for name, x := range map[string]struct {
-		options  []grpcmw.Option
-		isStream bool // whose message is denied
-		charged  int64
+		opts  []grpcmw.Option
+		unary func(context.Context) error
+		cost  int64
 	}{
-		"a cost with Wait":             {[]grpcmw.Option{grpcmw.Cost(7), grpcmw.Wait()}, false, 7},
-		"SetCost before an error":      {[]grpcmw.Option{grpcmw.CostByHandler(), grpcmw.LookFirst()}, false, 30},
-		"a stream of a denied message": {nil, true, 1},
+		"1 by default": {nil, nil, 1},
+		"fixed":        {[]grpcmw.Option{grpcmw.Cost(5)}, nil, 5},
+		"of the request": {[]grpcmw.Option{grpcmw.CostBy(func(c *grpcmw.Call) (int64, error) {
+			return int64(c.Request.(*testgrpc.SimpleRequest).ResponseSize), nil
+		})}, nil, 0},
+		"of the response":      {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, nil, 0},
+		"of the status":        {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, fails, int64(codes.NotFound)},
+		"of a context's error": {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, times, int64(codes.DeadlineExceeded)},
+		"of a panic":           {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, panics, int64(codes.Internal)},
+		"looked first":         {[]grpcmw.Option{grpcmw.CostAfter(byResponse), grpcmw.LookFirst()}, fails, int64(codes.NotFound)},
+		"only failures, one":   {[]grpcmw.Option{grpcmw.OnlyStatus(codes.NotFound)}, fails, 1},
+		"only failures, none":  {[]grpcmw.Option{grpcmw.OnlyStatus(codes.NotFound)}, nil, 0},
+		"by the handler":       {[]grpcmw.Option{grpcmw.Cost(5), grpcmw.CostByHandler()}, costs(30), 30},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			node, rule := newNode(t), bucket.MustRule("api", "100/hour fixed")
-			c := serve(t, newLimit(node, rule, everybody, x.options...).Limit("messages", "0/hour", grpcmw.PerMessage(), grpcmw.Only("/grpc.testing.TestService/FullDuplexCall")), fails)
-			if x.isStream {
-				_, err := duplexOnce(t, c)
-				checkCode(t, err, codes.ResourceExhausted)
-			} else {
-				call(t.Context(), c)
+		t.Run(name, func(t *testing.T) {
+			node, rule := newNode(t), bucket.MustRule("api", "100/day")
+			a := call(t.Context(), serve(t, newLimit(node, rule, everybody, x.opts...), service{unary: x.unary}))
+			d, err := node.Peek(t.Context(), rule, "everybody", 0)
+			if err != nil || d.Remaining != 100-x.cost {
+				t.Errorf("%d tokens are left, %v, want %d", d.Remaining, err, 100-x.cost)
 			}
-			if d, err := node.Peek(t.Context(), rule, "everybody", 0); err != nil || d.Remaining != 100-x.charged {
-				t.Errorf("%s: %d tokens are left; %v", name, d.Remaining, err)
+			if md := metadata.Join(a.header, a.trailer); !strings.HasPrefix(valueOf(md, "ratelimit"), fmt.Sprintf(`"100 per 1 day";r=%d;`, d.Remaining)) {
+				t.Errorf("got %v", md)
 			}
 		})
 	}
 }
 
-// duplexOnce sends one message, and waits for the answer.
-func duplexOnce(t *testing.T, c testgrpc.TestServiceClient) (*testgrpc.StreamingOutputCallResponse, error) {
-	stream, err := c.FullDuplexCall(t.Context())
-	if err != nil {
-		return nil, err
-	}
-	_ = stream.Send(&testgrpc.StreamingOutputCallRequest{}) // Recv has the error
-	return stream.Recv()
-}
-
-// Except exempts no method whose name only begins with the given one.
-func TestExceptNeedsTheWholeName(t *testing.T) {
-	const method = "/grpc.testing.TestService/UnaryCall"
-	limits := grpcmw.New(newNode(t), everybody).Limit("none", "0/hour", grpcmw.Except(method))
-	checkCode(t, intercept(t.Context(), limits, method+"s"), codes.ResourceExhausted)
-}
-
-// Calls without the field don't share the bucket of the value 0.
-func TestRequestFieldThatIsMissing(t *testing.T) {
-	for _, request := range []any{&testgrpc.SimpleRequest{}, &testgrpc.Empty{}, nil} {
-		if key, err := grpcmw.RequestField("response_size").Key(&grpcmw.Call{Context: t.Context(), Request: request}); !errors.Is(err, grpcmw.ErrNoKey) {
-			t.Errorf("%T: %q, %v", request, key, err)
-		}
-	}
-}
-
-type userKey struct{}
-
-// A client has the same key over HTTP and over gRPC, so one rule can count both.
-func TestKeysEqualThoseOfHTTP(t *testing.T) {
-	cfg := grpcmw.AddressConfig{TrustUnix: true, Header: "Forwarded", PrefixV4: 24}
-	byPrefix, err := grpcmw.NewAddress(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	httpByPrefix, err := httpmw.NewAddress(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	socket := &net.UnixAddr{Net: "unix", Name: "@"}
-	ctx := context.WithValue(t.Context(), userKey{}, 42)
-	ctx = context.WithValue(peer.NewContext(ctx, &peer.Peer{Addr: socket}), http.LocalAddrContextKey, socket)
-	first := func(s string) string { return s[:1] }
-	for _, x := range []struct {
-		name, value string
-		grpc        grpcmw.Key
-		http        httpmw.Key
-	}{
-		{"Authorization", "bearer eyJh.ann.QR", grpcmw.Bearer(), httpmw.Bearer()},
-		{"Authorization", "Basic QW5uOng=", grpcmw.IgnoreCase(grpcmw.BasicUser()), httpmw.IgnoreCase(httpmw.BasicUser())},
-		{"Cookie", `a=b; session="s3"`, grpcmw.Cookie("session"), httpmw.Cookie("session")},
-		{"X-User", " ann ", grpcmw.Normalize(grpcmw.Metadata("X-User"), first), httpmw.Normalize(httpmw.Header("X-User"), first)},
-		{"X-Other", "", grpcmw.ContextValue(userKey{}), httpmw.ContextValue(userKey{})},
-		{"Forwarded", "for=203.0.113.7", byPrefix, httpByPrefix},
-		{"X-Other", "", grpcmw.RequestField("response_size"), httpmw.Const("7")},
-	} {
-		c := &grpcmw.Call{Context: metadata.NewIncomingContext(ctx, metadata.Pairs(x.name, x.value)), Request: &testgrpc.SimpleRequest{ResponseSize: 7}}
-		got, err := x.grpc.Key(c)
-		want, httpErr := x.http.Key((&http.Request{Header: http.Header{x.name: {x.value}}}).WithContext(ctx))
-		if got != want || err != nil || httpErr != nil {
-			t.Errorf("%s: %s: got %q, %v; over HTTP %q, %v", x.name, x.value, got, err, want, httpErr)
-		}
-		if inside := byPrefix.In(netip.MustParsePrefix("203.0.113.0/24"))(c); inside != (x.name == "Forwarded") {
-			t.Errorf("%s: In is %t", x.name, inside)
-		}
-	}
-}
-
-func TestPerMethod(t *testing.T) {
-	limits := grpcmw.New(newNode(t), everybody).Limit("default", "1/hour", grpcmw.PerMethod())
-	for _, x := range []struct {
-		method string
-		code   codes.Code
-	}{{"/s/A", codes.OK}, {"/s/B", codes.OK}, {"/s/A", codes.ResourceExhausted}} {
-		checkCode(t, intercept(t.Context(), limits, x.method), x.code)
+// The handler of a stream tells the cost at the end.
+func TestCostOfAStream(t *testing.T) {
+	node, rule := newNode(t), bucket.MustRule("api", "100/day")
+	s := service{duplex: func(s testgrpc.TestService_FullDuplexCallServer) error {
+		err := s.Send(&testgrpc.StreamingOutputCallResponse{})
+		grpcmw.SetCost(s.Context(), 30)
+		return err
+	}}
+	_, err := kinds["bidi"](t.Context(), serve(t, newLimit(node, rule, everybody, grpcmw.CostByHandler()), s))
+	checkCode(t, err, codes.OK)
+	if d, err := node.Peek(t.Context(), rule, "everybody", 0); err != nil || d.Remaining != 70 {
+		t.Errorf("%d tokens are left, %v", d.Remaining, err)
 	}
 }

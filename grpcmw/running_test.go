@@ -2,7 +2,6 @@ package grpcmw_test
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,65 +81,13 @@ func TestRunningStreams(t *testing.T) {
 	})
 }
 
-// acquirer is an Acquirer with a fixed decision that counts releases.
-type acquirer struct {
-	fake
-	released int
-}
-
-func (a *acquirer) Acquire(context.Context, *bucket.Rule, string) (func(), bucket.Decision, error) {
-	return func() { a.released++ }, a.d, a.err
-}
-
-func TestReleaseIsCalledOnce(t *testing.T) {
-	one := bucket.Limit{Algorithm: bucket.Concurrent, Count: 1}
-	for name, x := range map[string]struct {
-		d        bucket.Decision
-		err      error
-		code     codes.Code
-		released int
-	}{
-		"allowed":           {d: bucket.Decision{Allowed: true, Limit: one}, released: 1},
-		"mode shadow":       {d: bucket.Decision{Allowed: true, WouldDeny: true, Limit: one}, released: 1},
-		"denied":            {d: bucket.Decision{Limit: one}, code: codes.ResourceExhausted, released: 1},
-		"no decision":       {err: errors.New("closed"), code: codes.Unavailable, released: 1},
-		"delay is too long": {d: bucket.Decision{Allowed: true, Delay: time.Hour, Limit: one}, code: codes.DeadlineExceeded, released: 1},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				a := &acquirer{fake: fake{d: x.d, err: x.err}}
-				c := serve(t, newLimit(a, bucket.MustRule("one", "1 concurrent"), everybody), service{})
-				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-				defer cancel()
-				checkCode(t, call(ctx, c).err, x.code)
-				_, err := kinds["client"](ctx, c)
-				checkCode(t, err, x.code)
-				if synctest.Wait(); a.released != 2*x.released {
-					t.Errorf("%d releases after two calls", a.released)
-				}
-				a.check(t)
-			})
-		})
+func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
+	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
+	limits := grpcmw.New(node, everybody).Rule(slots).Limit("rule", "9/hour", grpcmw.CostAfter(func(codes.Code, any) int64 { panic("no cost") }))
+	if call(t.Context(), serve(t, limits, service{})).err == nil {
+		t.Error("no panic")
 	}
-}
-
-// One method has a concurrency limit. The others have a rate.
-func TestRatesAndSlots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const streams = testService + "FullDuplexCall"
-		limit := grpcmw.New(newNode(t), everybody).
-			Limit("calls", "20/minute", grpcmw.Cost(10), grpcmw.Except(streams)).
-			Limit("streams", "1 concurrent", grpcmw.Only(streams))
-		c := serve(t, limit, service{})
-		if _, err := c.FullDuplexCall(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
-		_, err := kinds["bidi"](t.Context(), c)
-		checkDenial(t, err, "streams", "1 concurrent")
-		for range 2 {
-			checkCode(t, call(t.Context(), c).err, codes.OK)
-		}
-		checkDenial(t, call(t.Context(), c).err, "calls", "20 per 1 minute")
-	})
+	if _, d, err := node.Acquire(t.Context(), slots, "everybody"); err != nil || !d.Allowed {
+		t.Errorf("the slot is not free: %v", err)
+	}
 }

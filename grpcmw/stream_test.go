@@ -292,12 +292,14 @@ func TestMessagesWithoutAKey(t *testing.T) {
 	f.check(t, take{"api", "a stream", 1})
 }
 
-// After a denied message the trailer has only the fields of the message.
+// After a denied message the trailer has only the fields of the message, and the stream stays charged.
 func TestFieldsOfDeniedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		limit := newLimit(newNode(t), bucket.MustRule("streams", "10/minute"), everybody).Limit("messages", "0/minute", grpcmw.PerMessage())
-		s, err := kinds["bidi"](t.Context(), serve(t, limit, service{}))
+		limit := newLimit(newNode(t), bucket.MustRule("streams", "1/minute"), everybody).Limit("messages", "0/minute", grpcmw.PerMessage())
+		c := serve(t, limit, service{})
+		s, err := kinds["bidi"](t.Context(), c)
 		checkDenial(t, err, "messages", "0 per 1 minute")
 		checkFields(t, s.Trailer(), `"0 per 1 minute";r=0`, `"0 per 1 minute";q=0;w=60`, "", "-1")
+		checkDenial(t, call(t.Context(), c).err, "streams", "1 per 1 minute")
 	})
 }

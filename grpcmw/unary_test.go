@@ -155,17 +155,6 @@ func TestDenials(t *testing.T) {
 	}
 }
 
-func TestClosedNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := newNode(t)
-		c := serve(t, newLimit(node, bucket.MustRule("api", "10/minute; policy deny"), everybody), service{})
-		if err := node.Close(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		checkCode(t, call(t.Context(), c).err, codes.Unavailable)
-	})
-}
-
 // A change of the mode has an effect on the next call.
 func TestModes(t *testing.T) {
 	rule := bucket.MustRule("api", "0/minute")
@@ -213,31 +202,4 @@ func testPenalty(t *testing.T) {
 			t.Errorf("got %s", policy)
 		}
 	}
-}
-
-// Under a leaky bucket an allowed call waits for its turn.
-func TestDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		served := 0
-		s := service{unary: func(context.Context) error { served++; return nil }}
-		c := serve(t, newLimit(newNode(t), bucket.MustRule("api", "1/second leaky burst 10"), everybody), s)
-		for _, turn := range []time.Duration{0, time.Second} {
-			began := time.Now()
-			checkCode(t, call(t.Context(), c).err, codes.OK)
-			if waited := time.Since(began); waited != turn {
-				t.Errorf("waited %v, want %v", waited, turn)
-			}
-		}
-		canceled, cancel := context.WithCancel(t.Context())
-		time.AfterFunc(100*time.Millisecond, cancel)
-		checkCode(t, call(canceled, c).err, codes.Canceled)
-		tooShort, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		defer cancel()
-		began := time.Now()
-		checkCode(t, call(tooShort, c).err, codes.DeadlineExceeded)
-		synctest.Wait()
-		if served != 2 || time.Since(began) != 0 {
-			t.Errorf("served %d calls, and returned after %v", served, time.Since(began))
-		}
-	})
 }

@@ -6,7 +6,9 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dunglas/httpsfv"
@@ -190,4 +192,59 @@ func drawWait(t *rapid.T, label string) time.Duration {
 		rapid.SampledFrom([]int64{0, 1, 1e3, 1e6, 1e9 - 1, 1e9, 1e9 + 1, math.MaxInt64 - 1, math.MaxInt64}),
 		rapid.Int64Range(0, math.MaxInt64),
 	).Draw(t, label))
+}
+
+func TestHeadersOfTheHandlerStay(t *testing.T) {
+	own := http.Header{
+		"Cache-Control":          {"public, max-age=60"},
+		"Content-Type":           {"text/csv"},
+		"Etag":                   {`"v1"`},
+		"Retry-After":            {"3"},
+		"Vary":                   {"Accept", "Origin"},
+		"X-Content-Type-Options": {"something"},
+	}
+	next := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		for name, values := range own {
+			w.Header()[name] = values
+		}
+		w.WriteHeader(http.StatusAccepted)
+	})
+	w := send(newLimit(newNode(t), newRule(t, bucket.Limit{Count: 1, Per: time.Minute}), everybody)(next), "POST", "/")
+	want := own.Clone()
+	want.Set("RateLimit-Policy", `"1 per 1 minute";q=1;w=60`)
+	want.Set("RateLimit", `"1 per 1 minute";r=0;t=60`)
+	if w.Code != http.StatusAccepted || !reflect.DeepEqual(w.Header(), want) {
+		t.Errorf("got %d %v, want %v", w.Code, w.Header(), want)
+	}
+}
+
+// A refunded request has the same headers as the next request without a cost.
+func TestHeadersAfterARefund(t *testing.T) {
+	for _, text := range []string{"10/minute", "10/minute fixed", "10/minute sliding", "10/minute log", "10/minute; 20/hour", "3 per 7 seconds burst 20"} {
+		for used := range int64(4) {
+			synctest.Test(t, func(t *testing.T) { checkRefund(t, text, used) })
+		}
+	}
+}
+
+func checkRefund(t *testing.T, text string, used int64) {
+	node, rule := newNode(t), bucket.MustRule("rule", text)
+	if _, err := node.Take(t.Context(), rule, "everybody", used); err != nil {
+		t.Fatal(err)
+	}
+	free := newLimit(node, rule, everybody, httpmw.Cost(0))(silent())
+	refunded := newLimit(node, rule, everybody, httpmw.Cost(3), httpmw.OnlyStatus(http.StatusUnauthorized))(silent())
+	before := send(free, "GET", "/").Header().Get("RateLimit")
+	during := send(refunded, "GET", "/").Header().Get("RateLimit")
+	after := send(free, "GET", "/").Header().Get("RateLimit")
+	if before != after {
+		t.Errorf("%s, %d used: before %s, after %s", text, used, before, after)
+	}
+	if strings.Contains(text, "sliding") { // the middleware can't compute the time
+		during, _, _ = strings.Cut(during, ";t=")
+		after, _, _ = strings.Cut(after, ";t=")
+	}
+	if during != after {
+		t.Errorf("%s, %d used: during the request %s, after %s", text, used, during, after)
+	}
 }

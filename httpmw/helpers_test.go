@@ -3,6 +3,7 @@ package httpmw_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -182,3 +183,12 @@ func byHeader(r *http.Request) (int64, error) {
 
 // logTo sends the log of a service to w.
 func logTo(w io.Writer) httpmw.Option { return httpmw.Log(slog.New(slog.NewTextHandler(w, nil))) }
+
+// login answers 401 if the password is wrong.
+var login = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Password") != "right" {
+		w.WriteHeader(http.StatusUnauthorized)
+		return
+	}
+	fmt.Fprintln(w, "welcome")
+})

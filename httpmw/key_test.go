@@ -1,13 +1,17 @@
 package httpmw_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
 
+	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
@@ -45,66 +49,10 @@ func TestHeader(t *testing.T) {
 	}
 }
 
-// The key of a credential doesn't contain the credential, and is unique.
-func TestCredentials(t *testing.T) {
-	for _, c := range []struct {
-		name      string
-		key       httpmw.Key
-		header    string
-		same      []string // have the same key
-		different []string // each has a key of its own
-		none      []string
-	}{
-		{"bearer", httpmw.Bearer(), "Authorization",
-			[]string{"Bearer secret-a", "bearer secret-a", "BEARER   secret-a  ", "Bearer \tsecret-a"},
-			[]string{"Bearer secret-A", "Bearer secret-b", "Bearer secret-a=="},
-			[]string{"", "Bearer", "Bearer ", "secret", "Basic secret", "Bearersecret", "Bearer secret x", "Bearer secret,Bearer x", "Bearer secret\tx"}},
-		{"cookie", httpmw.Cookie("session"), "Cookie",
-			[]string{"session=secret-a", `session="secret-a"`, "x=y; session=secret-a; z=1", "session=secret-a; session=secret-b"},
-			[]string{"session=secret-A", "session=secret-b"},
-			[]string{"", "session=", `session=""`, "Session=secret", "sessions=secret", "session"}},
-		{"hashed header", httpmw.Hashed(httpmw.Header("X-Api-Key")), "X-Api-Key",
-			[]string{"secret-a", " secret-a"},
-			[]string{"secret-A", "secret-b", strings.Repeat("secret", 100), strings.Repeat("secret", 101)},
-			[]string{"", " "}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			seen := map[string]string{}
-			for i, v := range append(c.same, c.different...) {
-				got, err := c.key.Key(with(c.header, v))
-				if err != nil || len(got) != 32 || strings.Trim(got, "0123456789abcdef") != "" {
-					t.Errorf("%q: got %q, %v", v, got, err)
-				}
-				if before, ok := seen[got]; ok != (0 < i && i < len(c.same)) {
-					t.Errorf("%q has the key %s, of %q", v, got, before)
-				}
-				seen[got] = v
-			}
-			for _, v := range c.none {
-				noKey(t, c.key, with(c.header, v), "missing")
-			}
-			noKey(t, c.key, &http.Request{}, "missing")
-		})
-	}
-}
-
-// Replicas of all versions must agree on a digest. An operator can compute the digest by
-// `printf %s abc | sha256sum`.
-func TestDigestStays(t *testing.T) {
-	isKey(t, httpmw.Bearer(), with("Authorization", "Bearer abc"), "ba7816bf8f01cfea414140de5dae2223")
-}
-
-func TestBasicUser(t *testing.T) {
-	r := with("Authorization", "")
-	r.SetBasicAuth("john_doe", "secret")
-	isKey(t, httpmw.BasicUser(), r, "john_doe")
-	r.SetBasicAuth("John Doe", "")
-	isKey(t, httpmw.BasicUser(), r, "John Doe")
-	r.SetBasicAuth("", "secret")
-	noKey(t, httpmw.BasicUser(), r, "Basic")
-	for _, v := range []string{"", "Basic", "Basic secret", "Bearer secret", "Basic c2VjcmV0"} { // the last text has no colon
-		noKey(t, httpmw.BasicUser(), with("Authorization", v), "Basic")
-	}
+func TestSpellings(t *testing.T) {
+	isKey(t, httpmw.IgnoreCase(userKey), with("X-User", "ALICE"), "alice")
+	isKey(t, httpmw.Normalize(userKey, func(id string) string { return strings.TrimLeft(id, "0") }), with("X-User", "007"), "7")
+	isKey(t, httpmw.Header("authorization"), with("Authorization", "Bearer eyJh.alice.QQ"), "eyJh.alice")
 }
 
 // TestRoute calls the key functions inside and outside of a mux.
@@ -145,39 +93,6 @@ func TestMethod(t *testing.T) {
 	}
 }
 
-type (
-	contextKey struct{}
-	userID     int64
-	tenant     string
-	caller     struct{ name string }
-)
-
-func (u *caller) String() string { return u.name }
-
-func TestContextValue(t *testing.T) {
-	key := httpmw.ContextValue(contextKey{})
-	ask := func(v any) *http.Request {
-		return new(http.Request).WithContext(context.WithValue(context.Background(), contextKey{}, v))
-	}
-	for _, c := range []struct {
-		value any
-		want  string
-	}{
-		{"alice", "alice"}, {tenant("Acme"), "Acme"}, {userID(-7), "-7"}, {7, "7"}, {0, "0"}, {uint8(255), "255"}, {&caller{"bob"}, "bob"},
-	} {
-		isKey(t, key, ask(c.value), c.want)
-	}
-	noKey(t, key, new(http.Request), "contextKey")
-	for _, v := range []any{nil, "", tenant(""), &caller{}, (*caller)(nil), (*int)(nil)} {
-		noKey(t, key, ask(v), "contextKey missing")
-	}
-	for _, v := range []any{caller{"secret"}, []string{"secret"}, 1.5, new(int), true} {
-		noKey(t, key, ask(v), "use a string")
-	}
-}
-
-func TestConst(t *testing.T) { isKey(t, httpmw.Const("all"), &http.Request{}, "all") }
-
 // Invalid arguments panic when the service starts.
 func TestKeyPanics(t *testing.T) {
 	for name, f := range map[string]func(){
@@ -193,7 +108,8 @@ func TestKeyPanics(t *testing.T) {
 		"All of nil":   func() { httpmw.All(httpmw.Route(), nil) },
 		"FirstOf":      func() { httpmw.FirstOf() },
 		"FirstOf nil":  func() { httpmw.FirstOf(nil) },
-		"Hashed":       func() { httpmw.Hashed(nil) },
+		"Hashed":       func() { httpmw.Hashed(httpmw.KeyFunc(nil)) },
+		"Normalize":    func() { httpmw.Normalize(userKey, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {
@@ -208,18 +124,114 @@ func TestKeyPanics(t *testing.T) {
 	}
 }
 
-// A refusal names what the client can add to its request, and nothing about the service.
-func TestRefusalNamesTheMissingPart(t *testing.T) {
-	for want, key := range map[string]httpmw.Key{
-		": header X-User missing":                     userKey,
-		": header X-Api-Key missing":                  httpmw.All(httpmw.Method(), httpmw.Hashed(httpmw.Header("x-api-key"))),
-		": cookie session missing":                    httpmw.Cookie("session"),
-		": bearer token missing":                      httpmw.FirstOf(userKey, httpmw.Bearer()),
-		": user name of Basic authentication missing": httpmw.BasicUser(),
-		"": httpmw.Route(),
+// Mistakes that show only at a request are logged once, with the reason.
+func TestMistakesAtARequest(t *testing.T) {
+	type user struct{ name string }
+	type userKey struct{}
+	for name, x := range map[string]struct {
+		key  httpmw.Key
+		want string
+	}{
+		"a value of a struct":     {httpmw.ContextValue(userKey{}), "use a string, an integer or a fmt.Stringer"},
+		"a route outside the mux": {httpmw.Route(), "limit the handler inside the mux"},
+		"a wildcard that is not":  {httpmw.PathValue("id"), "name a wildcard of its pattern"},
+		"an empty key":            {says("", nil), "no key: empty"},
+		"a part of a key":         {httpmw.All(everybody, httpmw.Cookie("session")), "cookie session missing"},
+		"a header that is not":    {httpmw.Header("X-User"), "header X-User missing"},
 	} {
-		h := httpmw.New(unreachable(t), key).Limit("rule", "1/hour").Wrap(unserved(t))
-		checkRefusal(t, send(h, "GET", "/"), http.StatusBadRequest,
-			`{"type":"about:blank","title":"Bad Request","status":400,"detail":"the request does not identify its client`+want+`"}`)
+		var log bytes.Buffer
+		h := httpmw.New(newNode(t), x.key, httpmw.Log(slog.New(slog.NewTextHandler(&log, nil)))).Limit("rule", "1/hour").Wrap(unserved(t))
+		for range 3 {
+			r := httptest.NewRequest("GET", "/secret", nil)
+			h.ServeHTTP(httptest.NewRecorder(), r.WithContext(context.WithValue(r.Context(), userKey{}, user{"alice"})))
+		}
+		if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, x.want) || !strings.Contains(text, "rule=rule") || strings.Contains(text, "alice") {
+			t.Errorf("%s: got %s", name, text)
+		}
+	}
+}
+
+// A rule with two key functions is logged. Functions that make the same keys count as one.
+func TestWarningAboutTwoKeyFunctions(t *testing.T) {
+	own := httpmw.KeyFunc(func(*http.Request) (string, error) { return "key", nil })
+	for name, x := range map[string]struct {
+		first, second httpmw.Key
+		warns         bool
+	}{
+		"two headers":             {userKey, httpmw.Header("X-Team"), true},
+		"two prefix lengths":      {httpmw.ClientIP(), newAddress(t, httpmw.AddressConfig{PrefixV6: 48}), true},
+		"a function of a service": {httpmw.ClientIP(), own, true},
+		"the same function":       {own, own, false},
+		"two spellings":           {userKey, httpmw.Header("x-user"), false},
+		"two ways to an address":  {httpmw.ClientIP(), httpmw.TrustHops(1), false},
+	} {
+		var log strings.Builder
+		limits := httpmw.New(newNode(t), x.first, logTo(&log))
+		limits.Limit("api", "100/hour")
+		limits.Limit("api", "100/hour", x.second)
+		if strings.Contains(log.String(), "two key functions") != x.warns {
+			t.Errorf("%s: logged %q", name, log.String())
+		}
+	}
+}
+
+func TestWarningsBetweenHTTPAndGRPC(t *testing.T) {
+	var log strings.Builder
+	node := newNode(t)
+	grpcmw.New(node, grpcmw.Metadata("x-user")).Limit("api", "100/hour")
+	httpmw.New(node, httpmw.Header("X-User"), logTo(&log)).Limit("api", "100/hour")
+	if log.Len() > 0 {
+		t.Errorf("equal limits: logged %q", log.String())
+	}
+	httpmw.New(node, httpmw.ClientIP(), logTo(&log)).Limit("api", "100/hour")
+	if !strings.Contains(log.String(), `first="header X-User"`) {
+		t.Errorf("logged %q", log.String())
+	}
+}
+
+// says returns a KeyFunc with a fixed result.
+func says(key string, err error) httpmw.KeyFunc {
+	return func(*http.Request) (string, error) { return key, err }
+}
+
+// The caller may change the slice after the call.
+func TestCombinedKeysCopyTheirArguments(t *testing.T) {
+	list := []httpmw.Key{says("a", nil), says("b", nil)}
+	all, first := httpmw.All(list...), httpmw.FirstOf(list...)
+	clear(list)
+	isKey(t, all, &http.Request{}, "a|b")
+	isKey(t, first, &http.Request{}, "0:a")
+}
+
+// A client can't make the service allocate memory by long keys.
+func TestLongKeys(t *testing.T) {
+	long := strings.Repeat("x|", 1<<19)
+	r := &http.Request{RemoteAddr: "10.0.0.1:80", Header: http.Header{
+		"X-Api-Key": {long}, "Authorization": {"Bearer " + strings.ReplaceAll(long, "|", "y")},
+		"X-Forwarded-For": {long}, "Forwarded": {"for=" + long}, "X-Real-Ip": {long},
+	}}
+	trusted := prefixes("10.0.0.0/8")
+	for name, key := range map[string]httpmw.Key{
+		"Header":          httpmw.Header("X-Api-Key"),
+		"Hashed":          httpmw.Hashed(httpmw.Header("X-Api-Key")),
+		"Bearer":          httpmw.Bearer(),
+		"All":             httpmw.All(httpmw.Header("X-Api-Key"), httpmw.ClientIP()),
+		"FirstOf":         httpmw.FirstOf(httpmw.Header("X-Api-Key"), httpmw.ClientIP()),
+		"X-Forwarded-For": httpmw.ClientIP(trusted...),
+		"Forwarded":       newAddress(t, httpmw.AddressConfig{TrustedProxies: trusted, Header: "Forwarded"}),
+		"X-Real-IP":       newAddress(t, httpmw.AddressConfig{TrustedProxies: trusted, Header: "X-Real-IP"}),
+	} {
+		const runs = 20
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for range runs {
+			if key, err := key.Key(r); key == "" || err != nil {
+				t.Fatalf("%s: %q, %v", name, key, err)
+			}
+		}
+		runtime.ReadMemStats(&after)
+		if got := (after.TotalAlloc - before.TotalAlloc) / runs; got > 8<<10 { // of 1 MB
+			t.Errorf("%s: %d bytes a key", name, got)
+		}
 	}
 }

@@ -2,8 +2,11 @@ package httpmw_test
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,37 +15,23 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// A denied request charges no limit, whether one Wrap has all limits or a Wrap is inside of another.
-func TestDeniedRequestsChargeNothing(t *testing.T) {
-	const app, route = "50/minute fixed", "1/second"
-	for name, wrap := range map[string]func(l *httpmw.Limits, h http.Handler) http.Handler{
-		"one Wrap": func(l *httpmw.Limits, h http.Handler) http.Handler {
-			return l.Limit("app", app).Limit("route", route).Wrap(h)
-		},
-		"two Wraps": func(l *httpmw.Limits, h http.Handler) http.Handler {
-			return l.Limit("app", app).Wrap(l.Limit("route", route).Wrap(h))
-		},
-		"the same limit in two Wraps": func(l *httpmw.Limits, h http.Handler) http.Handler {
-			l = l.Limit("app", app)
-			return l.Wrap(l.Limit("route", route).Wrap(h))
-		},
-		"a timeout between the Wraps": func(l *httpmw.Limits, h http.Handler) http.Handler {
-			return l.Limit("app", app).Wrap(http.TimeoutHandler(l.Limit("route", route).Wrap(h), time.Minute, ""))
+// A Wrap finds the one around it through any middleware between them: the limit that both have is charged
+// once, and a denial is refunded.
+func TestWrapInsideOfAWrap(t *testing.T) {
+	for name, between := range map[string]func(http.Handler) http.Handler{
+		"nothing":     func(h http.Handler) http.Handler { return h },
+		"StripPrefix": func(h http.Handler) http.Handler { return http.StripPrefix("/a", h) },
+		"a timeout":   func(h http.Handler) http.Handler { return http.TimeoutHandler(h, time.Minute, "") },
+		"a copy": func(h http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(w, r.Clone(r.Context())) })
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			h := wrap(httpmw.New(newNode(t), everybody), silent())
-			served := 0
-			for range 120 { // two requests in each second of a minute
-				if send(h, "GET", "/").Code == http.StatusOK {
-					served++
-				}
-				time.Sleep(time.Second / 2)
-			}
-			if served != 50 {
-				t.Errorf("%s: %d requests were served", name, served)
-			}
-		})
+		node, rule := newNode(t), bucket.MustRule("app", "5/day")
+		app := httpmw.New(node, everybody, logTo(io.Discard)).Rule(rule)
+		wantStatuses(t, app.Wrap(between(app.Limit("route", "1/day").Wrap(silent()))), []string{"/a/b"}, 200, 429, 429)
+		if left := remaining(t, node, rule, "everybody"); left != 4 {
+			t.Errorf("%s: %d tokens are left", name, left)
+		}
 	}
 }
 
@@ -68,95 +57,6 @@ func TestLimitsOfGroups(t *testing.T) {
 	}
 }
 
-// A limit that is around a handler twice is charged once, with any middleware between.
-func TestLimitIsChargedOnce(t *testing.T) {
-	for name, between := range map[string]func(http.Handler) http.Handler{
-		"nothing":     func(h http.Handler) http.Handler { return h },
-		"StripPrefix": func(h http.Handler) http.Handler { return http.StripPrefix("/a", h) },
-		"a timeout":   func(h http.Handler) http.Handler { return http.TimeoutHandler(h, time.Minute, "") },
-		"a copy": func(h http.Handler) http.Handler {
-			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(w, r.Clone(r.Context())) })
-		},
-		"another limit": httpmw.New(newNode(t), everybody).Limit("rule", "1000/hour").Wrap,
-	} {
-		limits := httpmw.New(newNode(t), everybody)
-		limit := limits.Limit("api", "10/hour")
-		h := limit.Wrap(between(limits.Limit("api", "10/hour").Wrap(limit.Wrap(silent()))))
-		for i := range 11 {
-			if w := send(h, "GET", "/a/b"); (w.Code == 200) != (i < 10) {
-				t.Errorf("%s: request %d got %d", name, i, w.Code)
-			}
-		}
-	}
-}
-
-// A handler that sends further requests through a limit is charged for each.
-func TestBatchIsChargedForEachRequest(t *testing.T) {
-	limits := httpmw.New(newNode(t), everybody)
-	item := limits.Limit("item", "3/hour").Wrap(silent())
-	batch := limits.Limit("batch", "2/hour").Wrap(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		for i := range 4 {
-			w := httptest.NewRecorder()
-			if item.ServeHTTP(w, r); (w.Code == 200) != (i < 3) {
-				t.Errorf("item %d: got %d", i, w.Code)
-			}
-		}
-	}))
-	if w := send(batch, "GET", "/"); w.Code != 200 || w.Header().Get("RateLimit") != `"2 per 1 hour";r=1;t=1800` {
-		t.Errorf("a denied item must not refund the batch: got %d %v", w.Code, w.Header())
-	}
-}
-
-// After some denials on any route of a group, a key is denied on all routes of the group.
-func TestPenaltyOfAGroup(t *testing.T) {
-	for name, group := range map[string]func(api, limits *httpmw.Limits) http.Handler{
-		"one Wrap for each route": func(api, limits *httpmw.Limits) http.Handler {
-			mux := http.NewServeMux()
-			mux.Handle("/slow", api.Limit("slow", "1/minute").Wrap(silent()))
-			mux.Handle("/fast", api.Limit("fast", "100/minute").Wrap(silent()))
-			return mux
-		},
-		"a route with another key": func(api, limits *httpmw.Limits) http.Handler {
-			mux := http.NewServeMux()
-			mux.Handle("/slow", limits.Limit("slow", "1/minute", httpmw.ClientIP()).Wrap(silent()))
-			mux.Handle("/fast", silent())
-			return api.Wrap(mux)
-		},
-		"the penalty in two Wraps": func(api, limits *httpmw.Limits) http.Handler {
-			mux := http.NewServeMux()
-			mux.Handle("/slow", api.Limit("slow", "1/minute").Wrap(silent()))
-			mux.Handle("/fast", limits.Wrap(silent()))
-			return api.Wrap(mux)
-		},
-		"a Wrap around a mux": func(api, limits *httpmw.Limits) http.Handler {
-			mux := http.NewServeMux()
-			mux.Handle("/slow", limits.Limit("slow", "1/minute").Wrap(silent()))
-			mux.Handle("/fast", silent())
-			return api.Wrap(mux)
-		},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			limits := httpmw.New(newNode(t), userKey)
-			h := group(limits.Penalty("abuse", "2/hour fixed"), limits)
-			for i, x := range []struct {
-				wait         time.Duration
-				user, target string
-				status       int
-			}{
-				{0, "eve", "/slow", 200}, {0, "eve", "/slow", 429}, {0, "eve", "/fast", 200}, {0, "eve", "/slow", 429},
-				{0, "eve", "/fast", 429}, {0, "eve", "/slow", 429}, {0, "bob", "/fast", 200},
-				{59 * time.Minute, "eve", "/fast", 429}, {time.Minute, "eve", "/fast", 200}, {0, "eve", "/slow", 200},
-			} {
-				time.Sleep(x.wait)
-				w := send(h, "GET", x.target, "X-User", x.user)
-				if w.Code != x.status {
-					t.Errorf("%s: request %d of %s to %s: got %d %v", name, i, x.user, x.target, w.Code, w.Header())
-				}
-			}
-		})
-	}
-}
-
 // FromContext returns the limit that is nearest to a denial, and the zero Decided without a limit.
 func TestFromContext(t *testing.T) {
 	limits := httpmw.New(newNode(t), everybody)
@@ -167,11 +67,9 @@ func TestFromContext(t *testing.T) {
 		rule string
 		left int64
 	}{
-		"no limit":      {h, "", 0},
-		"exempt":        {limits.Limit("exempt", "1/hour", httpmw.Exempt()).Wrap(h), "", 0},
-		"one limit":     {limits.Limit("one", "5/hour").Wrap(h), "one", 4},
-		"two limits":    {limits.Limit("wide", "5/hour").Limit("narrow", "2/hour").Wrap(h), "narrow", 1},
-		"outer is near": {limits.Limit("outer", "1/hour").Wrap(limits.Limit("inner", "2/hour").Wrap(h)), "outer", 0},
+		"no limit":  {h, "", 0},
+		"exempt":    {limits.Limit("exempt", "1/hour", httpmw.Exempt()).Wrap(h), "", 0},
+		"one limit": {limits.Limit("one", "5/hour").Wrap(h), "one", 4},
 	} {
 		got = httpmw.Decided{Rule: "unset"}
 		send(x.h, "GET", "/")
@@ -200,23 +98,123 @@ func TestPerRoute(t *testing.T) {
 	}
 }
 
-// Settings that are valid for all limits of a service don't change penalties and concurrency limits.
-func TestSettingsOfTheService(t *testing.T) {
-	node := newNode(t)
-	ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+// A client can't avoid a limit by its choice of the method, of the path or of a header.
+func TestNoWayAroundALimit(t *testing.T) {
+	for name, request := range map[string]func(r *http.Request, i int){
+		"OPTIONS": func(r *http.Request, _ int) { r.Method = "OPTIONS" },
+		"preflight": func(r *http.Request, _ int) {
+			r.Method = "OPTIONS"
+			r.Header.Set("Origin", "https://x")
+			r.Header.Set("Access-Control-Request-Method", "POST")
+		},
+		"HEAD":               func(r *http.Request, _ int) { r.Method = "HEAD" },
+		"an invented method": func(r *http.Request, i int) { r.Method = fmt.Sprint("BREW", i) },
+		"other paths":        func(r *http.Request, i int) { r.URL.Path = fmt.Sprint("/login/", i) },
+		"an address":         func(r *http.Request, i int) { r.Header.Set("X-Forwarded-For", fmt.Sprint("10.0.0.", i)) },
+		"X-Real-IP":          func(r *http.Request, i int) { r.Header.Set("X-Real-IP", fmt.Sprint("10.0.0.", i)) },
+	} {
+		h := httpmw.New(newNode(t), httpmw.ClientIP()).Limit("login", "1/minute").Wrap(silent())
+		for i := range 5 {
+			r, w := httptest.NewRequest("POST", "/login", nil), httptest.NewRecorder()
+			request(r, i)
+			if h.ServeHTTP(w, r); (w.Code == 200) != (i == 0) {
+				t.Errorf("%s: request %d got %d", name, i, w.Code)
+			}
+		}
+	}
+}
+
+// Mistakes in the construction are reported at once, with a remedy.
+func TestMistakesAtConstruction(t *testing.T) {
 	mux := http.NewServeMux()
-	group := httpmw.New(node, httpmw.Const("alice"), httpmw.PerRoute(), httpmw.Cost(2)).Penalty("abuse", "2/hour fixed")
-	mux.Handle("/slow", group.Limit("slow", "2/minute").Wrap(ok))
-	mux.Handle("/fast", group.Limit("fast", "1000/minute").Wrap(ok))
-	mux.Handle("/jobs", group.Limit("jobs", "2 concurrent").Wrap(ok))
-	for i, c := range []struct {
-		path string
-		want int
-	}{{"/jobs", 200}, {"/slow", 200}, {"/slow", 429}, {"/fast", 200}, {"/slow", 429}, {"/fast", 429}, {"/jobs", 429}} {
-		w := httptest.NewRecorder()
-		mux.ServeHTTP(w, httptest.NewRequest("GET", c.path, nil))
-		if w.Code != c.want {
-			t.Errorf("request %d, %s: %d, want %d", i, c.path, w.Code, c.want)
+	for _, pattern := range []string{"GET /health", "/items/{id}", "/static/", "/exact/{$}", "/exact/", "api.example/v1/{rest...}", "POST /a", "GET /a"} {
+		mux.Handle(pattern, silent())
+	}
+	node := newNode(t)
+	limits := httpmw.New(node, everybody)
+	limits.Limit("known", "5/hour")
+	for _, x := range []struct {
+		build func()
+		want  []string
+	}{
+		{func() { limits.Limit("app", "1/hour", httpmw.Except(mux, "/health")) }, []string{`no route has the pattern "/health"`, `"GET /health"`}},
+		{func() { limits.Limit("app", "1/hour", httpmw.Except(mux, "/items/", "GET /static/")) }, []string{`"/items/"`, `"GET /static/"`, `"/static/"`}},
+		{func() { limits.Limit("app", "1/hour", httpmw.Except(mux, "/nowhere")) }, []string{`"/nowhere"`, "register the routes first"}},
+		{func() { limits.Limit("app", "1/hour", httpmw.Except(nil, "/")) }, []string{"no mux"}},
+		{func() { limits.Limit("known", "6/hour") }, []string{"known: 5 per 1 hour", "known: 6 per 1 hour", "choose another name"}},
+		{func() { limits.Penalty("known", "2/hour") }, []string{"choose another name"}},
+		{func() { limits.Limit("text", "10/m") }, []string{"write 10/minute"}},
+		{func() { limits.Limit("", "10/minute") }, []string{"name is empty"}},
+		{func() { limits.Rule(nil) }, []string{"no rule"}},
+		{func() { limits.Rule(new(bucket.Rule)) }, []string{"empty rule"}},
+		{func() { limits.RuleBy(nil) }, []string{"no function"}},
+		{func() { limits.Wrap(nil) }, []string{"handler is nil"}},
+		{func() { limits.Limit("cost", "10/minute", httpmw.Cost(11)) }, []string{"Cost is 11", "more than 10 tokens"}},
+		{func() { limits.Limit("cost", "10/minute", httpmw.Cost(-1), nil) }, []string{"Cost is -1", "an option is nil"}},
+		{func() { limits.Penalty("cost", "2/hour", httpmw.Cost(2)) }, []string{"leave the cost out"}},
+		{func() { limits.Penalty("text", "often") }, []string{"Penalty: ", "often"}},
+		{func() {
+			limits.Limit("nil", "1/second", httpmw.CostBy(nil), httpmw.CostAfter(nil), httpmw.SkipIf(nil), httpmw.Log(nil), httpmw.KeyFunc(nil), httpmw.OnlyStatus())
+		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "no key function", "OnlyStatus has no"}},
+		{func() { httpmw.New(nil, nil) }, []string{"no limiter", "no key function"}},
+		{func() { httpmw.New(node, everybody, httpmw.Answers{Draft: 9}) }, []string{"Answers.Draft is 9"}},
+		{func() {
+			httpmw.New(node, everybody, httpmw.Answers{ByAccept: true, Refused: func(http.ResponseWriter, *http.Request, httpmw.Refusal) {}})
+		}, []string{"Answers.Refused would never use Message or ByAccept"}},
+		{func() { httpmw.TrustHops(0) }, []string{"at least 1"}},
+		{func() { httpmw.ClientIP(prefixes("0.0.0.0/0")...) }, []string{"trusts every client"}},
+	} {
+		message := func() (message string) {
+			defer func() { message = fmt.Sprint(recover()) }()
+			x.build()
+			return ""
+		}()
+		for _, want := range append(x.want, "httpmw: ") {
+			if !strings.Contains(message, want) {
+				t.Errorf("no %q in: %s", want, message)
+			}
+		}
+	}
+	limits.Limit("known", "5/hour") // the same limits are no mistake
+	limits.Limit("all", "1/hour", httpmw.Except(mux, "", "GET /health", "/items/{id}", "/static/", "/exact/{$}", "/exact/", "api.example/v1/{rest...}", "POST /a", "GET /a"))
+}
+
+// A test can wait for years, with any algorithm. A node with a ticker would need hours for this test.
+func TestLongSimulatedTimes(t *testing.T) {
+	for _, text := range []string{"1/day", "1/day fixed", "1/day sliding", "1/day log"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := httpmw.New(newNode(t), everybody).Limit("rule", text).Wrap(silent())
+			for _, days := range []time.Duration{0, 7, 30, 3650} {
+				time.Sleep(days * 24 * time.Hour)
+				wantStatuses(t, h, []string{"/"}, 200, 429)
+			}
+		})
+	}
+}
+
+func TestRoutesShareARule(t *testing.T) {
+	node := newNode(t)
+	shared := bucket.MustRule("shared", "2/hour")
+	limit := newLimit(node, shared, httpmw.ClientIP())
+	mux := http.NewServeMux()
+	mux.Handle("/a", limit(silent()))
+	mux.Handle("/b", limit(silent()))
+	mux.Handle("/c", newLimit(node, bucket.MustRule("shared", "2/hour"), httpmw.ClientIP())(silent())) // the name is the identity
+	mux.Handle("/other", newLimit(node, bucket.MustRule("other", "2/hour"), httpmw.ClientIP())(silent()))
+	mux.Handle("/free", silent())
+	for i, x := range []struct {
+		path   string
+		status int
+	}{
+		{"/a", 200}, {"/b", 200}, {"/a", 429}, {"/b", 429}, {"/c", 429},
+		{"/other", 200}, {"/other", 200}, {"/other", 429}, {"/free", 200},
+	} {
+		w := send(mux, "GET", x.path)
+		if w.Code != x.status {
+			t.Errorf("request %d, %s: got %d, want %d", i, x.path, w.Code, x.status)
+		}
+		if x.path == "/free" && len(w.Header()) != 0 {
+			t.Errorf("a route without limit has headers: %v", w.Header())
 		}
 	}
 }

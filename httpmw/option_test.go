@@ -1,24 +1,35 @@
 package httpmw_test
 
 import (
+	"bufio"
 	"fmt"
+	"io"
 	"net/http"
-	"strconv"
+	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-func TestCost(t *testing.T) {
-	rule := bucket.MustRule("rule", "10/minute")
-	for cost, left := range map[int64]int64{0: 10, 1: 9, 7: 3, 10: 0} {
-		h := newLimit(newNode(t), rule, everybody, httpmw.Cost(cost))(silent())
-		w := send(h, "GET", "/")
-		if want := fmt.Sprintf(`"10 per 1 minute";r=%d;t=`, left); w.Code != 200 || !strings.HasPrefix(w.Header().Get("RateLimit"), want) {
-			t.Errorf("a cost of %d: %d, %v", cost, w.Code, w.Header())
+// Each option about the cost has its effect, and the fields show the final state.
+func TestCosts(t *testing.T) {
+	for name, x := range map[string]struct {
+		opts     []httpmw.Option
+		password string
+		left     int64
+	}{
+		"1 by default":        {nil, "right", 9},
+		"fixed":               {[]httpmw.Option{httpmw.Cost(7)}, "right", 3},
+		"nothing":             {[]httpmw.Option{httpmw.Cost(0)}, "right", 10},
+		"by the status":       {[]httpmw.Option{httpmw.CostAfter(func(status int, _ http.Header) int64 { return int64(status / 100) })}, "wrong", 6},
+		"only failures, one":  {[]httpmw.Option{httpmw.OnlyStatus(401)}, "wrong", 9},
+		"only failures, none": {[]httpmw.Option{httpmw.OnlyStatus(401)}, "right", 10},
+	} {
+		w := send(newLimit(newNode(t), bucket.MustRule("rule", "10/day"), everybody, x.opts...)(login), "GET", "/", "Password", x.password)
+		if !strings.HasPrefix(w.Header().Get("RateLimit"), fmt.Sprintf(`"10 per 1 day";r=%d;t=`, x.left)) {
+			t.Errorf("%s: got %d %v", name, w.Code, w.Header())
 		}
 	}
 }
@@ -48,47 +59,13 @@ func TestCostBy(t *testing.T) {
 	}
 }
 
-// Each request has the rule of its plan. A plan can be without a rule, and can change.
+// Each request has the rule of its plan, or none.
 func TestRuleBy(t *testing.T) {
-	synctest.Test(t, testRuleBy)
-}
-
-func testRuleBy(t *testing.T) {
-	plans := map[string]*bucket.Rule{"free": bucket.MustRule("plan free", "1/minute"), "paid": bucket.MustRule("plan paid", "2/minute"), "one": bucket.MustRule("one", "1 concurrent")}
+	plans := map[string]*bucket.Rule{"free": bucket.MustRule("free", "1/minute"), "one": bucket.MustRule("one", "1 concurrent")}
 	h := httpmw.New(newNode(t), everybody).RuleBy(func(r *http.Request) *bucket.Rule { return plans[r.Header.Get("Plan")] }).Wrap(silent())
-	for i, x := range []struct {
-		plan   string
-		status int
-		policy string
-	}{
-		{"free", 200, `"1 per 1 minute";q=1;w=60`},
-		{"free", 429, `"1 per 1 minute";q=1;w=60`},
-		{"paid", 200, `"2 per 1 minute";q=2;w=60`},
-		{"own", 200, ""},
-		{"one", 200, `"1 concurrent";q=1;qu="concurrent-requests"`},
-		{"paid", 200, `"2 per 1 minute";q=2;w=60`},
-		{"paid", 429, `"2 per 1 minute";q=2;w=60`},
-	} {
-		w := send(h, "GET", "/", "Plan", x.plan)
-		if w.Code != x.status || w.Header().Get("RateLimit-Policy") != x.policy {
-			t.Errorf("request %d of plan %q: got %d %v", i, x.plan, w.Code, w.Header())
-		}
-	}
-	plans["free"] = bucket.MustRule("plan free", "3/minute") // the charges stay
-	if w := send(h, "GET", "/", "Plan", "free"); w.Code != 200 || w.Header().Get("RateLimit") != `"3 per 1 minute";r=1;t=20` {
-		t.Errorf("after the change: %d %v", w.Code, w.Header())
-	}
-}
-
-// More rules than the cache can hold have the right headers, too.
-func TestRuleByWithManyRules(t *testing.T) {
-	n := 0
-	h := httpmw.New(newNode(t), everybody).RuleBy(func(*http.Request) *bucket.Rule {
-		return bucket.MustRule("rule "+strconv.Itoa(n), strconv.Itoa(n)+"/minute")
-	}).Wrap(silent())
-	for n = 1; n < 1000; n++ {
-		if w := send(h, "GET", "/"); w.Header().Get("RateLimit-Policy") != fmt.Sprintf(`"%d per 1 minute";q=%[1]d;w=60`, n) {
-			t.Fatalf("rule %d: %v", n, w.Header())
+	for plan, want := range map[string]string{"free": `"1 per 1 minute";q=1;w=60`, "one": `"1 concurrent";q=1;qu="concurrent-requests"`, "staff": ""} {
+		if w := send(h, "GET", "/", "Plan", plan); w.Code != 200 || w.Header().Get("RateLimit-Policy") != want {
+			t.Errorf("%s: got %d %v", plan, w.Code, w.Header())
 		}
 	}
 }
@@ -153,4 +130,81 @@ func TestSkipIfHoldsForEveryKindOfLimit(t *testing.T) {
 	limits := httpmw.New(newNode(t), everybody, httpmw.SkipIf(func(r *http.Request) bool { return r.URL.Path == "/health" }))
 	h := limits.Limit("none", "0/hour").Limit("slots", "0 concurrent").Penalty("ban", "1/day").Wrap(silent())
 	wantStatuses(t, h, []string{"/", "/", "/health"}, 429, 429, 200)
+}
+
+// A CORS layer outside of the limit answers preflights itself. SkipPreflights exempts preflights, and
+// no other OPTIONS.
+func TestPreflights(t *testing.T) {
+	limits := httpmw.New(newNode(t), everybody)
+	cors := func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == "OPTIONS" && r.Header.Get("Access-Control-Request-Method") != "" {
+				w.WriteHeader(http.StatusNoContent)
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
+	}
+	preflight := []string{"Origin", "https://shop.example", "Access-Control-Request-Method", "PUT"}
+	for name, x := range map[string]struct {
+		h                  http.Handler
+		preflight, options int // statuses after the limit is used up
+	}{
+		"a CORS layer outside": {cors(limits.Limit("outside", "1/hour").Wrap(silent())), 204, 429},
+		"SkipPreflights":       {limits.Limit("skip", "1/hour", httpmw.SkipPreflights()).Wrap(silent()), 200, 429},
+		"neither":              {limits.Limit("neither", "1/hour").Wrap(silent()), 429, 429},
+	} {
+		send(x.h, "PUT", "/")
+		if w := send(x.h, "OPTIONS", "/", preflight...); w.Code != x.preflight {
+			t.Errorf("%s: a preflight got %d", name, w.Code)
+		}
+		if w := send(x.h, "OPTIONS", "/"); w.Code != x.options {
+			t.Errorf("%s: OPTIONS got %d", name, w.Code)
+		}
+	}
+}
+
+// The size of an upload counts, and an upload without a size is refused.
+func TestUploads(t *testing.T) {
+	h := httpmw.New(newNode(t), everybody).Limit("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(silent())
+	for i, x := range []struct {
+		length int64
+		status int
+	}{{-1, 411}, {10 << 20, 400}, {0, 200}, {60 << 10, 200}, {60 << 10, 429}, {1, 200}, {39 << 10, 200}, {1, 429}} {
+		r, w := httptest.NewRequest("PUT", "/", strings.NewReader("x")), httptest.NewRecorder()
+		r.ContentLength = x.length
+		if h.ServeHTTP(w, r); w.Code != x.status {
+			t.Errorf("upload %d of %d bytes: got %d %s", i, x.length, w.Code, w.Body)
+		}
+	}
+}
+
+// A handler never reads more bytes than the request was charged for.
+func TestUploadsOnTheWire(t *testing.T) {
+	const chunked = "Transfer-Encoding: chunked\r\n\r\n"
+	body := strings.Repeat("x", 10<<20)
+	chunks := fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body)
+	for name, x := range map[string]struct {
+		method, rest string
+		status       int
+		read         int64
+	}{
+		"chunks":              {"PUT", chunked + chunks, 411, 0},
+		"chunks with GET":     {"GET", chunked + chunks, 411, 0},
+		"chunks and a length": {"PUT", "Content-Length: 1\r\n" + chunked + chunks, 411, 0},
+		"a false length":      {"PUT", "Content-Length: 1\r\n\r\n" + body, 200, 1},
+		"the largest length":  {"PUT", "Content-Length: 9223372036854775807\r\n\r\n" + body, 400, 0},
+	} {
+		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(x.method + " / HTTP/1.1\r\nHost: shop\r\n" + x.rest)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var read int64
+		upload := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, _ = io.Copy(io.Discard, r.Body) })
+		w := httptest.NewRecorder()
+		httpmw.New(newNode(t), everybody).Limit("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(upload).ServeHTTP(w, r)
+		if w.Code != x.status || read != x.read {
+			t.Errorf("%s: got %d after %d bytes", name, w.Code, read)
+		}
+	}
 }

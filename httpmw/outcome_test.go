@@ -3,7 +3,6 @@ package httpmw_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
@@ -42,26 +40,21 @@ func TestUnseenOutcomesStayCharged(t *testing.T) {
 		"a media type in upper case":    {rpc("Application/GRPC-Web ; charset=utf-8", "grpc-status: 16\r\n"), true, true},
 		"a success of gRPC in a header": {handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Grpc-Status", "0") })},
 	} {
-		for _, way := range [][]httpmw.Option{
-			{httpmw.OnlyStatus(401)},
-			{httpmw.OnlyStatus(401), httpmw.LookFirst()},
-		} {
-			synctest.Test(t, func(t *testing.T) {
-				var log strings.Builder
-				node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
-				h := httpmw.New(node, everybody, logTo(&log)).Rule(rule, way...).Wrap(x.handler)
-				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				defer cancel()
-				func() {
-					defer func() { _ = recover() }()
-					h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/", nil))
-				}()
-				charged, warns := remaining(t, node, rule, "everybody") == 4, strings.Contains(log.String(), "stays charged")
-				if charged != x.charged || warns != x.warns {
-					t.Errorf("%s, %d options: charged %t, log %q", name, len(way), charged, log.String())
-				}
-			})
-		}
+		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
+			node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
+			h := httpmw.New(node, everybody, logTo(&log)).Rule(rule, httpmw.OnlyStatus(401)).Wrap(x.handler)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			func() {
+				defer func() { _ = recover() }()
+				h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/", nil))
+			}()
+			charged, warns := remaining(t, node, rule, "everybody") == 4, strings.Contains(log.String(), "stays charged")
+			if charged != x.charged || warns != x.warns {
+				t.Errorf("%s: charged %t, log %q", name, charged, log.String())
+			}
+		})
 	}
 }
 
@@ -74,90 +67,63 @@ func afterContext(next http.Handler) http.Handler {
 	})
 }
 
-// rpc returns a handler that answers 200 with a body.
-func rpc(contentType, body string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", contentType)
-		fmt.Fprint(w, body)
-	})
-}
-
-// A proxy that asks for permission passes on the client's headers, and takes 200 for a yes.
-func TestOnlyCallsAreRefusedWith200(t *testing.T) {
-	h := httpmw.New(newNode(t), everybody).Limit("none", "0/second").Wrap(unserved(t))
-	if w := send(h, "GET", "/", "Content-Type", "application/grpc"); w.Code != 429 {
-		t.Errorf("GET: got %d", w.Code)
-	}
-	if w := send(h, "POST", "/", "Content-Type", "application/grpc"); w.Code != 200 || w.Header().Get("Grpc-Status") != "8" {
-		t.Errorf("POST: got %d %v", w.Code, w.Header())
-	}
-}
-
-// A client can't become exempt by a deadline that makes the look-up of its user or plan fail.
-func TestDeadlineExemptsNobody(t *testing.T) {
-	lookUp := httpmw.KeyFunc(func(r *http.Request) (string, error) {
-		<-r.Context().Done()
-		return "", r.Context().Err()
-	})
-	noPlan := func(r *http.Request) *bucket.Rule {
-		<-r.Context().Done()
-		return nil
-	}
-	synctest.Test(t, func(t *testing.T) {
-		limits := httpmw.New(newNode(t), everybody, logTo(io.Discard))
-		for _, l := range []*httpmw.Limits{limits.RuleBy(noPlan), limits.Limit("api", "1/hour", httpmw.FirstOf(lookUp, httpmw.Exempt()))} {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-			w := httptest.NewRecorder()
-			l.Wrap(unserved(t)).ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-			cancel()
-			if w.Code != http.StatusServiceUnavailable {
-				t.Errorf("got %d", w.Code)
-			}
-		}
-	})
-}
-
-// If other routes have spent the tokens, one request waits in vain, and later ones don't.
-func TestQueueLearnsOfSpentTokens(t *testing.T) {
-	for _, text := range []string{"2/hour", "2/hour log"} {
-		synctest.Test(t, func(t *testing.T) {
-			limits := httpmw.New(newNode(t), everybody)
-			wantStatuses(t, limits.Limit("login", text).Wrap(silent()), []string{"/"}, 200, 200)
-			start := time.Now()
-			wantStatuses(t, limits.Limit("login", text, httpmw.OnlyStatus(401)).Wrap(login), []string{"/"}, 429, 429, 429)
-			if waited := time.Since(start); waited != 5*time.Second {
-				t.Errorf("%s: three requests have waited %v", text, waited)
-			}
+// The cost of the handler replaces the first charge, whenever the handler sets the cost.
+func TestSetCost(t *testing.T) {
+	for name, x := range map[string]struct {
+		opts   []httpmw.Option
+		handle http.HandlerFunc
+		fields string // of the first response
+		left   int64
+	}{
+		"before the response": {nil, func(w http.ResponseWriter, r *http.Request) {
+			httpmw.SetCost(r.Context(), 30)
+			fmt.Fprint(w, "answer")
+		}, `"100 per 1 hour";r=70;t=36`, 70},
+		"after the response": {nil, func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, "answer")
+			httpmw.SetCost(r.Context(), 30)
+		}, `"100 per 1 hour";r=90;t=36`, 70},
+		"twice": {nil, func(w http.ResponseWriter, r *http.Request) {
+			httpmw.SetCost(r.Context(), 20)
+			fmt.Fprint(w, "answer")
+			httpmw.SetCost(r.Context(), 5)
+		}, `"100 per 1 hour";r=80;t=36`, 95},
+		"nothing": {nil, func(_ http.ResponseWriter, r *http.Request) { httpmw.SetCost(r.Context(), 0) }, `"100 per 1 hour";r=100;t=0`, 100},
+		"no call": {nil, func(http.ResponseWriter, *http.Request) {}, `"100 per 1 hour";r=90;t=36`, 90},
+		"a panic": {nil, func(_ http.ResponseWriter, r *http.Request) {
+			httpmw.SetCost(r.Context(), 30)
+			panic("at the end")
+		}, `"100 per 1 hour";r=70;t=36`, 70},
+		"a panic after the response": {nil, func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, "answer")
+			httpmw.SetCost(r.Context(), 30)
+			panic("at the end")
+		}, `"100 per 1 hour";r=90;t=36`, 70},
+		"without a charge in advance": {[]httpmw.Option{httpmw.LookFirst()}, func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, "answer")
+			httpmw.SetCost(r.Context(), 30)
+		}, `"100 per 1 hour";r=99;t=36`, 70},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				node, rule := newNode(t), bucket.MustRule("llm", "100/hour")
+				limits := httpmw.New(node, everybody).Limit("requests", "1000/second")
+				opts := append([]httpmw.Option{httpmw.Cost(10), httpmw.CostByHandler()}, x.opts...)
+				h := limits.Rule(rule, opts...).Wrap(x.handle)
+				recovering := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					defer func() { _ = recover() }()
+					h.ServeHTTP(w, r)
+				})
+				if got := send(recovering, "POST", "/").Header().Get("RateLimit"); !strings.Contains(got, x.fields) {
+					t.Errorf("got %s, want %s", got, x.fields)
+				}
+				if left := remaining(t, node, rule, "everybody"); left != x.left {
+					t.Errorf("%d tokens are left, want %d", left, x.left)
+				}
+				if left := remaining(t, node, bucket.MustRule("requests", "1000/second"), "everybody"); left != 999 {
+					t.Errorf("the other limit has %d tokens left", left)
+				}
+			})
 		})
 	}
-}
-
-// hangingUp is a node whose client hangs up as soon as it is denied.
-type hangingUp struct {
-	*cluster.Node
-	hangUp func()
-}
-
-func (n hangingUp) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	defer n.hangUp()
-	return n.Node.Take(ctx, rule, key, tokens)
-}
-
-func TestHangingUpAvoidsNoPenalty(t *testing.T) {
-	ctx, hangUp := context.WithCancel(t.Context())
-	h := httpmw.New(hangingUp{newNode(t), hangUp}, everybody).Limit("none", "0/hour").Penalty("ban", "1/day").Wrap(unserved(t))
-	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-	if w := send(h, "GET", "/"); !strings.Contains(w.Body.String(), "1 per 1 day") {
-		t.Errorf("no penalty: %s", w.Body)
-	}
-}
-
-// late is a context whose deadline has passed, but whose timer hasn't fired yet.
-type late struct{ context.Context }
-
-func (late) Deadline() (time.Time, bool) { return time.Now(), true }
-
-func TestDeadlineBeforeItsTimerExemptsNobody(t *testing.T) {
-	h := httpmw.New(newNode(t), everybody).RuleBy(func(*http.Request) *bucket.Rule { return nil }).Wrap(unserved(t))
-	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(late{t.Context()}, "GET", "/", nil))
 }

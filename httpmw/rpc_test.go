@@ -1,6 +1,7 @@
 package httpmw_test
 
 import (
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -70,4 +71,23 @@ func TestStatusInTheTrailers(t *testing.T) {
 			t.Errorf("%s: charged %t", name, charged)
 		}
 	}
+}
+
+// A proxy that asks for permission passes on the client's headers, and takes 200 for a yes.
+func TestOnlyCallsAreRefusedWith200(t *testing.T) {
+	h := httpmw.New(newNode(t), everybody).Limit("none", "0/second").Wrap(unserved(t))
+	if w := send(h, "GET", "/", "Content-Type", "application/grpc"); w.Code != 429 {
+		t.Errorf("GET: got %d", w.Code)
+	}
+	if w := send(h, "POST", "/", "Content-Type", "application/grpc"); w.Code != 200 || w.Header().Get("Grpc-Status") != "8" {
+		t.Errorf("POST: got %d %v", w.Code, w.Header())
+	}
+}
+
+// rpc returns a handler that answers 200 with a body.
+func rpc(contentType, body string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", contentType)
+		fmt.Fprint(w, body)
+	})
 }

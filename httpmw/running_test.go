@@ -3,6 +3,7 @@ package httpmw_test
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -14,20 +15,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 )
-
-// acquirerFunc is a Limiter that only acquires.
-func acquirerFunc(acquire func() (func(), bucket.Decision, error)) httpmw.Limiter {
-	return acquirer{acquire: acquire}
-}
-
-type acquirer struct {
-	httpmw.Limiter
-	acquire func() (func(), bucket.Decision, error)
-}
-
-func (l acquirer) Acquire(context.Context, *bucket.Rule, string) (func(), bucket.Decision, error) {
-	return l.acquire()
-}
 
 func TestRunningRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -113,65 +100,33 @@ func TestHangUp(t *testing.T) {
 	}
 }
 
-// A client hangs up, but the handler ignores the context and keeps the slot.
-func TestHangUpIgnoredByTheHandler(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node, rule := newNode(t), bucket.MustRule("one", "1 concurrent")
-		h := newLimit(node, rule, everybody)(
-			http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Minute) }))
-		ctx, hangUp := context.WithCancel(t.Context())
-		go h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-		synctest.Wait()
-		hangUp()
-		synctest.Wait()
-		if w := send(h, "GET", "/"); w.Code != http.StatusTooManyRequests {
-			t.Errorf("while the handler runs: %d", w.Code)
-		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
-		if n := freeSlots(t, node, rule, "everybody"); n != 1 {
-			t.Errorf("%d slots are free at the end", n)
-		}
-	})
+// fastHTTPContext is like the context of a request in fasthttp, which closes the user values at the end.
+type fastHTTPContext struct {
+	context.Context
+	values []any
 }
 
-func TestReleaseIsCalledOnce(t *testing.T) {
-	releases := 0
-	release := func() { releases++ }
-	for name, tt := range map[string]struct {
-		d        bucket.Decision
-		err      error
-		policy   string
-		status   int
-		releases int
-	}{
-		"allowed":           {d: bucket.Decision{Allowed: true}, status: 200, releases: 1},
-		"degraded":          {d: bucket.Decision{Degraded: true, Reason: bucket.ByPolicy}, status: 429, releases: 1},
-		"policy deny":       {d: bucket.Decision{Degraded: true, Reason: bucket.ByPolicy}, policy: "; policy deny", status: 503, releases: 1},
-		"mode shadow":       {d: bucket.Decision{Allowed: true, WouldDeny: true}, status: 200, releases: 1},
-		"no decision":       {err: errors.New("closed"), status: 503, releases: 1},
-		"delay is too long": {d: bucket.Decision{Allowed: true, Delay: time.Hour}, status: 503, releases: 1},
-	} {
-		rule := bucket.MustRule("two", "2 concurrent"+tt.policy)
-		tt.d.Limit, releases = rule.Limits()[0], 0
-		l := acquirerFunc(func() (func(), bucket.Decision, error) { return release, tt.d, tt.err })
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		w := httptest.NewRecorder()
-		newLimit(l, rule, everybody)(silent()).ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-		cancel()
-		if w.Code != tt.status || releases != tt.releases || w.Header().Get("Retry-After") != "" {
-			t.Errorf("%s: %d %v, released %d times", name, w.Code, w.Header(), releases)
-		}
+func (c *fastHTTPContext) SetUserValue(_, value any) { c.values = append(c.values, value) }
+
+// Fiber's adaptor calls the true handler after the middleware has returned.
+func TestSlotEndsWithTheRequestOfFastHTTP(t *testing.T) {
+	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
+	ctx := &fastHTTPContext{Context: t.Context()}
+	h := httpmw.New(node, everybody).Rule(slots).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+	if freeSlots(t, node, slots, "everybody") != 0 {
+		t.Fatal("the slot is free before the end of the request")
+	}
+	if err := ctx.values[0].(io.Closer).Close(); err != nil || freeSlots(t, node, slots, "everybody") != 1 {
+		t.Errorf("the slot is taken after the request; %v", err)
 	}
 }
 
-func TestNoKeyTakesNoSlot(t *testing.T) {
-	l := acquirerFunc(func() (func(), bucket.Decision, error) {
-		t.Error("the limiter was called")
-		return func() {}, bucket.Decision{}, nil
-	})
-	h := newLimit(l, bucket.MustRule("two", "2 concurrent"), httpmw.Header("X-User"))(unserved(t))
-	if w := send(h, "GET", "/"); w.Code != http.StatusBadRequest {
-		t.Errorf("got %d", w.Code)
+func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
+	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
+	limits := httpmw.New(node, everybody).Rule(slots).Limit("rule", "9/hour", httpmw.CostAfter(func(int, http.Header) int64 { panic("no cost") }))
+	p := recoverFrom(limits.Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	if free := freeSlots(t, node, slots, "everybody"); p == nil || free != 1 {
+		t.Errorf("%d slots are free after the panic %v", free, p)
 	}
 }

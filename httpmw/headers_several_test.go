@@ -1,7 +1,9 @@
 package httpmw_test
 
 import (
+	"encoding/json"
 	"net/http"
+	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +11,52 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 )
+
+func TestSeveral(t *testing.T) { synctest.Test(t, testSeveral) }
+
+func testSeveral(t *testing.T) {
+	byUser := bucket.MustRule("user", "2/minute")
+	byAddress := bucket.MustRule("address", "3/minute")
+	node := newNode(t)
+	h := httpmw.New(node, userKey).Rule(byUser).Rule(byAddress, addressKey).Wrap(silent())
+	for i, x := range []struct {
+		user, address     string
+		status            int
+		left              [2]int64
+		limit, retryAfter string
+	}{
+		{"alice", "a", 200, [2]int64{1, 2}, `"2 per 1 minute";r=1;t=30, "3 per 1 minute";r=2;t=20`, ""},
+		{"bob", "a", 200, [2]int64{1, 1}, `"2 per 1 minute";r=1;t=30, "3 per 1 minute";r=1;t=20`, ""},
+		{"bob", "a", 200, [2]int64{0, 0}, `"2 per 1 minute";r=0;t=30, "3 per 1 minute";r=0;t=20`, ""},
+		// Only the address is denied, and the user is not charged.
+		{"carol", "a", 429, [2]int64{2, 0}, `"3 per 1 minute";r=0;t=20, "2 per 1 minute";r=2;t=0`, "20"},
+		// Only the user is denied, and the address is not charged.
+		{"bob", "b", 429, [2]int64{0, 3}, `"2 per 1 minute";r=0;t=30, "3 per 1 minute";r=3;t=0`, "30"},
+		// Both are denied. The longer wait counts.
+		{"bob", "a", 429, [2]int64{0, 0}, `"2 per 1 minute";r=0;t=30, "3 per 1 minute";r=0;t=20`, "30"},
+	} {
+		w := send(h, "GET", "/", "X-User", x.user, "X-Address", x.address)
+		left := [2]int64{remaining(t, node, byUser, x.user), remaining(t, node, byAddress, x.address)}
+		if w.Code != x.status || left != x.left || w.Header().Get("RateLimit") != x.limit || w.Header().Get("Retry-After") != x.retryAfter ||
+			w.Header().Get("RateLimit-Policy") != `"2 per 1 minute";q=2;w=60, "3 per 1 minute";q=3;w=60` {
+			t.Errorf("request %d: got %d, %v left, %v", i, w.Code, left, w.Header())
+		}
+	}
+	w := send(h, "GET", "/", "X-User", "bob", "X-Address", "a")
+	var p struct {
+		Detail   string
+		Violated []string `json:"violated-policies"`
+	}
+	if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil {
+		t.Fatal(err)
+	}
+	if p.Detail != "2 per 1 minute" || !reflect.DeepEqual(p.Violated, []string{"2 per 1 minute", "3 per 1 minute"}) {
+		t.Errorf("got %s", w.Body)
+	}
+	if w := send(h, "GET", "/", "X-User", "dora"); w.Code != 400 || remaining(t, node, byUser, "dora") != 2 {
+		t.Errorf("without an address: %d", w.Code)
+	}
+}
 
 // Middlewares around each other list all their limits, the limit with the fewest tokens left first.
 func TestStacked(t *testing.T) { synctest.Test(t, testStacked) }

@@ -1,0 +1,113 @@
+package middleware
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func wantKey(t *testing.T, key Key[call], c call, want string) {
+	t.Helper()
+	if got, err := key.Of(c); got != want || err != nil {
+		t.Errorf("%s of %+v: got %q, %v, want %q", key.Source.Text, c, got, err, want)
+	}
+}
+
+func wantError(t *testing.T, key Key[call], c call, want error) {
+	t.Helper()
+	if got, err := key.Of(c); got != "" || !errors.Is(err, want) || strings.Contains(err.Error(), "secret") {
+		t.Errorf("%s of %+v: got %q, %v, want %v", key.Source.Text, c, got, err, want)
+	}
+}
+
+func uncalled(t *testing.T) Key[call] {
+	return Func(func(call) (string, error) {
+		t.Error("called")
+		return "", nil
+	})
+}
+
+func TestAll(t *testing.T) {
+	wantKey(t, All(byUser), call{user: "a|"}, "a|")
+	wantKey(t, All(byUser, byAddress, everybody), call{user: "a", address: "b"}, "a|b|everybody")
+	wantKey(t, All(byUser, byAddress), call{user: `a|b\`, address: "|"}, `a\|b\\|\|`)
+	wantError(t, All(says("", nil), uncalled(t)), call{}, ErrNoKey)
+	for _, err := range []error{errDown, ErrExempt} {
+		wantError(t, All(everybody, says("b", err), uncalled(t)), call{}, err)
+	}
+}
+
+// The place of the function keeps a client from the bucket of an address that it gives as its name.
+func TestFirstOf(t *testing.T) {
+	wantKey(t, FirstOf(byUser, uncalled(t)), call{user: "1:a"}, "0:1:a")
+	wantKey(t, FirstOf(byUser, byAddress), call{address: "a"}, "1:a")
+	wantKey(t, FirstOf(says("", nil), says("half", errDown), byUser), call{user: "c"}, "2:c")
+	wantError(t, FirstOf(says("", errDown), says("", nil)), call{}, ErrNoKey)
+	wantError(t, FirstOf(byUser, Exempt[call]()), call{}, ErrExempt)
+	wantError(t, FirstOf(Hashed(All(everybody, Exempt[call]())), uncalled(t)), call{}, ErrExempt)
+}
+
+// Two calls have the same key only if all parts are the same. The random parts contain all separators, and
+// have lengths around maxKey.
+func TestCombinedKeysAreUnique(t *testing.T) {
+	part := rapid.OneOf(
+		rapid.StringMatching(`[|\\:#a]{0,4}`),
+		rapid.Custom(func(t *rapid.T) string { return strings.Repeat("a|", rapid.IntRange(40, 70).Draw(t, "half")) }),
+		rapid.Custom(func(t *rapid.T) string { return strings.Repeat("a", rapid.IntRange(120, 260).Draw(t, "length")) }),
+	)
+	rapid.Check(t, func(t *rapid.T) {
+		a := call{user: part.Draw(t, "user"), address: part.Draw(t, "address")}
+		b := call{user: part.Draw(t, "user"), address: part.Draw(t, "address")}
+		check := func(key Key[call], areSame bool) {
+			x, _ := key.Of(a)
+			y, _ := key.Of(b)
+			if len(x) > maxKey || x != "" && (x == y) != areSame {
+				t.Fatalf("%s: got %q and %q", key.Source.Text, x, y)
+			}
+		}
+		check(All(byUser, byAddress), a == b)
+		check(FirstOf(byUser, byAddress), a.user == b.user && (a.user != "" || a.address == b.address))
+	})
+}
+
+// Long keys become a digest, which keeps their parts apart, and is no other key.
+func TestLongKeys(t *testing.T) {
+	long := strings.Repeat("a", 300)
+	wantKey(t, FirstOf(byUser), call{user: long}, "0#"+digest(long))
+	wantKey(t, FirstOf(byUser), call{user: "#" + digest(long)}, "0:#"+digest(long))
+	a, _ := All(byUser, byAddress).Of(call{user: long + "a", address: "bc"})
+	b, _ := All(byUser, byAddress).Of(call{user: long + "ab", address: "c"})
+	if a == b || len(a) != 32 {
+		t.Errorf("got %q and %q", a, b)
+	}
+}
+
+// Replicas of all versions must agree on a digest. An operator can compute the digest by
+// `printf %s abc | sha256sum`.
+func TestDigestStays(t *testing.T) {
+	wantKey(t, Hashed(byUser), call{user: "abc"}, "ba7816bf8f01cfea414140de5dae2223")
+}
+
+func TestSpellingsOfAName(t *testing.T) {
+	for _, name := range []string{"kris", "Kris", "KRIS ", "\tkris", "kris\u00a0", "\u212aris", "kriſ", "krıs"} {
+		wantKey(t, IgnoreCase(byUser), call{user: name}, "kris")
+	}
+	number := Map("number", byUser, func(id string) string { return strings.TrimLeft(id, "0") })
+	wantKey(t, number, call{user: "007"}, "7")
+	wantError(t, number, call{user: "000"}, ErrNoKey)
+}
+
+// A client may read what is missing from its request, and no other error.
+func TestWithMissing(t *testing.T) {
+	for err, want := range map[error]string{
+		&RequestError{Err: Missing("user missing")}: "refused: user missing",
+		fmt.Errorf("%w: secret", ErrNoKey):          "refused",
+	} {
+		if got := WithMissing("refused", err); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

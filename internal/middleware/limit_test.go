@@ -1,0 +1,58 @@
+package middleware
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+func TestValidate(t *testing.T) {
+	waits := func(l *limit) { l.Wait = new(cluster.Node).Wait }
+	for _, x := range []struct {
+		text string
+		opts []option
+		want string // "" for no error
+	}{
+		{"10/minute", []option{cost(10), costAfter(1), lookFirst}, ""},
+		{"0/minute", nil, ""},
+		{"5/minute log", []option{only(wrong)}, ""},
+		{"10/minute", []option{cost(11)}, `Cost is 11, but rule "api" never has more than 10 tokens`},
+		{"10/minute", []option{cost(1), costOfCall}, "Cost and CostBy"},
+		{"10/minute", []option{only(wrong), costAfter(1)}, "exclude each other"},
+		{"10/minute", []option{byHandler, costAfter(1)}, "exclude each other"},
+		{"10/minute", []option{lookFirst}, "add CostAfter or OnlyStatus"},
+		{"10/minute", []option{penalty, cost(2)}, "each denial costs one token"},
+		{"10/minute", []option{penalty, waits}, "Wait has no effect"},
+		{"2 concurrent", []option{cost(2)}, "costs one slot"},
+		{"2 concurrent", []option{waits}, "don't wait"},
+		{"2 concurrent", []option{penalty}, "give the penalty a limit"},
+		{"5/minute; penalty 1/hour", []option{only(wrong)}, "use the method Penalty"},
+		{"5/minute log", []option{costAfter(1)}, "a log has no debt"},
+		{"5/minute log", []option{byHandler}, "a log has no debt"},
+		{"5/minute log", []option{only(wrong), lookFirst}, "a log has no debt"},
+	} {
+		l := newLimit("api", x.text, x.opts...)
+		if errs := l.Validate(); len(errs) != min(len(x.want), 1) || !strings.Contains(fmt.Sprint(errs), x.want) {
+			t.Errorf("%s: got %v, want %q", x.text, errs, x.want)
+		}
+	}
+}
+
+// The costs of a service aren't those of its penalties and slots, and a penalty counts all routes together.
+func TestWith(t *testing.T) {
+	base := newLimit("base", "9/hour", cost(2), only(wrong))
+	base.PerRoute, base.Skips = true, []func(call) bool{func(call) bool { return true }}
+	for _, x := range []struct {
+		text                string
+		isPenalty, perRoute bool
+		cost                int64
+	}{{"5/hour", false, true, 2}, {"5 concurrent", false, true, 1}, {"5/hour", true, false, 1}} {
+		l := base.With(bucket.MustRule("api", x.text), nil, x.isPenalty)
+		if l.PerRoute != x.perRoute || l.Cost != x.cost || l.Key.Of == nil || !l.skip(call{}) || l.Validate() != nil {
+			t.Errorf("%+v: got %+v", x, l)
+		}
+	}
+}

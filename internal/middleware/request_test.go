@@ -1,0 +1,233 @@
+package middleware
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+	"weak"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// A denied call charges no limit, whether one middleware has all limits or one is inside of another.
+func TestDeniedCallsChargeNothing(t *testing.T) {
+	app, route := newLimit("app", "50/minute fixed"), newLimit("route", "1/second")
+	for name, build := range map[string]func(s *service) handler{
+		"together":      func(s *service) handler { return s.wrap(respond, app, route) },
+		"nested":        func(s *service) handler { return s.wrap(s.wrap(respond, route), app) },
+		"a limit twice": func(s *service) handler { return s.wrap(s.wrap(respond, app, route), app) },
+		"three layers": func(s *service) handler {
+			return s.wrap(s.wrap(s.wrap(respond, route), newLimit("middle", "99/second")), app)
+		},
+	} {
+		simulate(t, name, func(s *service) {
+			h, served := build(s), 0
+			for range 120 { // two calls in each second of a minute
+				if h(call{}) == ok {
+					served++
+				}
+				time.Sleep(time.Second / 2)
+			}
+			if served != 50 {
+				s.t.Errorf("%d calls were served", served)
+			}
+		})
+	}
+}
+
+// A limit that stands twice is charged once, and logged, because the options of the second have no effect.
+func TestLimitIsChargedOnce(t *testing.T) {
+	s := newService(t)
+	inner := s.wrap(respond, newLimit("api", "2/hour", cost(2)))
+	s.want(s.wrap(s.wrap(inner, newLimit("between", "99/hour")), newLimit("api", "2/hour")), call{}, ok, ok, denied)
+	s.wantLog("applied twice")
+}
+
+func TestOneRuleForTwoKeys(t *testing.T) {
+	s, from := newService(t), newLimit("transfers", "5/day", by(byUser))
+	s.want(s.wrap(s.wrap(respond, newLimit("transfers", "5/day", by(byAddress))), from), call{user: "ann", address: "bob"}, ok)
+	s.wantLeft(from, "ann", 4)
+	s.wantLeft(from, "bob", 4)
+}
+
+func TestNameHidesNoLimit(t *testing.T) {
+	s := newService(t)
+	s.want(s.wrap(s.wrap(respond, newLimit("api", "0/hour")), newLimit("api", "100/hour")), call{}, denied)
+	s.wantLog(differentLimits)
+}
+
+// A handler that sends further calls through a limit is charged for each. If it succeeds, a denial of one
+// of them refunds nothing.
+func TestBatch(t *testing.T) {
+	s, batch := newService(t), newLimit("batch", "2/day")
+	s.want(s.wrap(func(c call) int {
+		s.want(s.wrap(respond, newLimit("item", "3/day")), c, ok, ok, ok, denied)
+		return ok
+	}, batch), call{}, ok)
+	s.wantLeft(batch, "everybody", 1)
+}
+
+// A message is charged in addition to its call, which stays charged if a message is denied.
+func TestMessages(t *testing.T) {
+	s, api := newService(t), newLimit("api", "3/day")
+	s.want(s.wrap(func(c call) int {
+		for i := range 3 {
+			message := Request[call]{IsMessage: true}
+			if denial, err := message.Admit(c, s.Service, []limit{api}, c); (denial != nil) != (i == 2) || err != nil {
+				t.Errorf("message %d: %+v, %v", i, denial, err)
+			}
+		}
+		return denied
+	}, api), call{}, denied)
+	s.wantLeft(api, "everybody", 0)
+}
+
+// An exemption holds for its own limit only.
+func TestExemptions(t *testing.T) {
+	never, always := func(call) bool { return false }, func(call) bool { return true }
+	for name, exempt := range map[string]option{
+		"a skip":  func(l *limit) { l.Skips = []func(call) bool{never, always, never} },
+		"the key": by(says("", fmt.Errorf("so: %w", ErrExempt))),
+		"a cost":  func(l *limit) { l.CostBy = func(call) (int64, error) { return 0, ErrExempt } },
+		"no rule": func(l *limit) { l.RuleBy = func(call) *bucket.Rule { return nil } },
+	} {
+		simulate(t, name, func(s *service) {
+			s.want(s.wrap(respond, newLimit("none", "0/day", exempt), newLimit("route", "1/day")), call{}, ok, denied)
+			s.wantLog("")
+		})
+	}
+}
+
+// Each call has the rule of its plan. A changed plan keeps the charges.
+func TestRuleBy(t *testing.T) {
+	s := newService(t)
+	plans := map[string]*bucket.Rule{"ann": bucket.MustRule("free", "1/day fixed"), "bob": bucket.MustRule("paid", "2/day")}
+	h := s.wrap(respond, chosenBy(func(c call) *bucket.Rule { return plans[c.user] }))
+	s.want(h, call{user: "ann"}, ok, denied)
+	s.want(h, call{user: "bob"}, ok, ok, denied)
+	plans["ann"] = bucket.MustRule("free", "3/day fixed")
+	s.want(h, call{user: "ann"}, ok, ok, denied)
+}
+
+// No rule that RuleBy has chosen is kept, so the memory doesn't grow with the tenants.
+func TestRuleByKeepsNoRules(t *testing.T) {
+	s := newService(t)
+	s.use(answering{decisions: []bucket.Decision{{Allowed: true}}})
+	var rules []weak.Pointer[bucket.Rule]
+	h := s.wrap(respond, chosenBy(func(call) *bucket.Rule {
+		rule := bucket.MustRule(fmt.Sprint("tenant ", len(rules)), "1/hour")
+		rules = append(rules, weak.Make(rule))
+		return rule
+	}))
+	s.want(h, call{}, ok, ok, ok)
+	runtime.GC()
+	for i, rule := range rules {
+		if rule.Value() != nil {
+			t.Errorf("rule %d is still in memory", i)
+		}
+	}
+	runtime.KeepAlive(h)
+}
+
+// Only a rule in the mode Enforce refuses a call without a key or without a cost. The log tells of it once.
+func TestCallsThatCantBeCharged(t *testing.T) {
+	for _, x := range []struct {
+		call   call
+		reason string
+		isCost bool
+	}{{call{}, "no key: user missing", false}, {call{user: "ann", cost: -1}, "the cost is -1", true}} {
+		for mode, status := range map[bucket.Mode]int{bucket.Enforce: invalid, bucket.Shadow: ok, bucket.Off: ok} {
+			simulate(t, fmt.Sprint(x.reason, ", ", mode), func(s *service) {
+				if err := s.node.SetMode(nil, mode, "an operator"); err != nil {
+					s.t.Fatal(err)
+				}
+				slots, api := newLimit("slots", "1 concurrent"), newLimit("api", "5/hour", by(byUser), costOfCall)
+				s.want(s.wrap(respond, slots, api), x.call, status, status)
+				s.wantLog(`rule=api error="` + x.reason)
+				if q, _, err := s.admit(x.call, slots, api); err != nil && (IsCostError(err) != x.isCost || q.HasSlots()) {
+					s.t.Errorf("got %v; slots %t", err, q.HasSlots())
+				}
+			})
+		}
+	}
+}
+
+// late is a context whose deadline has passed, but whose timer hasn't fired yet.
+type late struct{ context.Context }
+
+func (late) Deadline() (time.Time, bool) { return time.Now(), true }
+
+// A client can't become exempt by making the look-up of its user or plan fail.
+func TestEndedContextExemptsNobody(t *testing.T) {
+	for name, l := range map[string]limit{
+		"no plan":  chosenBy(func(call) *bucket.Rule { return nil }),
+		"no user":  newLimit("api", "1/hour", by(FirstOf(says("", context.Canceled), Exempt[call]()))),
+		"an error": newLimit("api", "1/hour", by(says("", context.Canceled))),
+	} {
+		simulate(t, name, func(s *service) {
+			gone := s.hangingUpAfter(0)
+			<-gone.Done()
+			s.want(s.wrap(respond, l), gone, undecided)
+			s.want(s.wrap(respond, l), call{Context: late{s.t.Context()}}, undecided)
+			s.wantLog("")
+		})
+	}
+}
+
+func TestNearest(t *testing.T) {
+	wide, narrow := newLimit("wide", "5/hour"), newLimit("narrow", "2/hour")
+	for name, x := range map[string]struct {
+		outer, inner []limit
+		want         string
+	}{
+		"no limit":          {},
+		"only a penalty":    {inner: []limit{newLimit("abuse", "1/day", penalty)}},
+		"together":          {inner: []limit{wide, narrow}, want: "narrow"},
+		"the outer is near": {[]limit{narrow}, []limit{wide}, "narrow"},
+		"the inner is near": {[]limit{wide}, []limit{narrow}, "narrow"},
+	} {
+		simulate(t, name, func(s *service) {
+			s.wrap(s.wrap(func(c call) int {
+				if p := Nearest[call](c); (p == nil) != (x.want == "") || p != nil && p.Rule.Name() != x.want {
+					s.t.Errorf("got %+v", p)
+				}
+				return ok
+			}, x.inner...), x.outer...)(call{})
+		})
+	}
+	simulate(t, "slack is far", func(s *service) {
+		bySlack, exact := bucket.Decision{Allowed: true, BySlack: true}, bucket.Decision{Allowed: true, Remaining: 9}
+		s.use(answering{decisions: []bucket.Decision{bySlack, exact, bySlack}})
+		if q, _, _ := s.admit(call{}, narrow, wide, newLimit("third", "1/day")); Nearest[call](q).Rule != wide.Rule {
+			s.t.Errorf("got %v", Nearest[call](q).Rule)
+		}
+	})
+}
+
+// A client is told of a penalty only if it denies, and of no limit that wasn't asked.
+func TestIsShown(t *testing.T) {
+	s, abuse, api := newService(t), newLimit("abuse", "1/day", penalty), newLimit("api", "0/day")
+	for _, want := range [][2]bool{{false, true}, {true, false}} {
+		q, _, _ := s.admit(call{}, abuse, api)
+		if got := [2]bool{q.Parts[0].IsShown(), q.Parts[1].IsShown()}; got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+}
+
+// A Request is the context of its handler, and shows no key to a log that prints it.
+func TestRequestAsAContext(t *testing.T) {
+	s := newService(t)
+	outer, _, _ := s.admit(call{}, newLimit("outer", "1/day"))
+	inner, _, _ := s.admit(call{Context: outer})
+	if From[call](inner) != inner || inner.Outermost() != t.Context() || strings.Contains(fmt.Sprint(inner), "everybody") {
+		t.Errorf("got %v", inner)
+	}
+	if LogOf[call](inner) != s.Log() || LogOf[call](t.Context()) != slog.Default() {
+		t.Error("another log")
+	}
+}

@@ -1,0 +1,68 @@
+package middleware
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/catalog"
+)
+
+// Within a service, one name has one text.
+func TestRegister(t *testing.T) {
+	s := newService(t)
+	for _, x := range []struct {
+		text    string
+		isValid bool
+	}{{"5/hour", true}, {"5 per hour", true}, {"6/hour", false}, {"5/hour fixed", false}, {"5/hour; policy deny", false}, {"5/hour; penalty 1/day", false}} {
+		if err := s.Register(bucket.MustRule("api", x.text), everybody.Source); (err == nil) != x.isValid {
+			t.Errorf("%s: got %v", x.text, err)
+		}
+	}
+	if err := s.Register(nil, byUser.Source); err != nil || len(catalog.List(catalog.Of(s.node))) != 2 {
+		t.Errorf("got %v, and the catalog %v", err, catalog.List(catalog.Of(s.node)))
+	}
+}
+
+// wrapped is a limiter around another, like that of contrib/otel.
+type wrapped struct{ Limiter }
+
+func (w wrapped) Unwrap() any { return w.Limiter }
+
+// Between the services of a node, different things never share a bucket silently, and one thing never gets
+// several silently.
+func TestWarningsAboutSharedBuckets(t *testing.T) {
+	for name, x := range map[string]struct {
+		first, second Key[call]
+		text          string // of the second rule
+		warning       string
+	}{
+		"the same":               {byUser, byUser, "100 per hour", ""},
+		"another limit":          {byUser, byUser, "5/hour", differentLimits},
+		"another failure policy": {byUser, byUser, "100/hour; policy deny", differentLimits},
+		"another key":            {byUser, byAddress, "100/hour", differentKeys},
+		"hashed and plain":       {byUser, Hashed(byUser), "100/hour", differentKeys},
+		"two orders":             {FirstOf(byUser, byAddress), FirstOf(byAddress, byUser), "100/hour", differentKeys},
+	} {
+		simulate(t, name, func(s *service) {
+			first := s.Register(bucket.MustRule("api", "100/hour"), x.first.Source)
+			s.use(wrapped{s.node})
+			if err := errors.Join(first, s.Register(bucket.MustRule("api", x.text), x.second.Source)); err != nil {
+				s.t.Error(err)
+			}
+			s.wantLog(x.warning)
+		})
+	}
+}
+
+func TestReportsAreBounded(t *testing.T) {
+	s := newService(t)
+	for i := range 2 * maxReports {
+		s.Report(t.Context(), "a mistake", fmt.Sprint("tenant ", i))
+	}
+	if n := strings.Count(s.log.String(), "test: a mistake"); n != maxReports {
+		t.Errorf("%d reports", n)
+	}
+}
