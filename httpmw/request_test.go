@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -19,15 +20,19 @@ import (
 // A key function may read the body, for example the name in a login form. The handler still gets the form.
 func TestKeyFromTheBody(t *testing.T) {
 	greet := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.PostFormValue("user")) })
-	for name, key := range map[string]httpmw.KeyFunc{
-		"the form": func(r *http.Request) (string, error) { return r.FormValue("user"), nil },
-		"exempt":   func(r *http.Request) (string, error) { return r.FormValue("user"), httpmw.ErrExempt },
-		"a copy": func(r *http.Request) (string, error) {
-			body, err := io.ReadAll(r.Body)
-			r.Body = io.NopCloser(bytes.NewReader(body))
-			return string(body), err
-		},
-	} {
+	form := func(r *http.Request) (string, error) { return r.FormValue("user"), nil }
+	aCopy := func(r *http.Request) (string, error) {
+		body, err := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		return string(body), err
+	}
+	exempt := func(read httpmw.KeyFunc) httpmw.KeyFunc {
+		return func(r *http.Request) (string, error) {
+			_, _ = read(r)
+			return "", httpmw.ErrExempt
+		}
+	}
+	for name, key := range map[string]httpmw.KeyFunc{"the form": form, "a copy": aCopy, "the form, exempt": exempt(form), "a copy, exempt": exempt(aCopy)} {
 		r, w := httptest.NewRequest("POST", "/", strings.NewReader("user=alice")), httptest.NewRecorder()
 		r.Body = struct {
 			io.ReadCloser
@@ -70,5 +75,16 @@ func TestPanicOfTheHandler(t *testing.T) {
 	}
 	if w := send(h, "GET", "/"); w.Code != http.StatusTooManyRequests {
 		t.Errorf("requests that panic must count: got %d", w.Code)
+	}
+}
+
+// An outer layer finds the pattern for its log, and http.Server the form whose files it must remove.
+func TestOuterLayersSeeWhatTheHandlerHasFound(t *testing.T) {
+	form, mux := new(multipart.Form), http.NewServeMux()
+	mux.HandleFunc("/items/{id}", func(_ http.ResponseWriter, r *http.Request) { r.MultipartForm = form })
+	r := httptest.NewRequest("POST", "/items/1", nil)
+	httpmw.New(newNode(t), everybody).Limit("api", "1/hour").Wrap(mux).ServeHTTP(httptest.NewRecorder(), r)
+	if r.Pattern != "/items/{id}" || r.MultipartForm != form {
+		t.Errorf("got the pattern %q and the form %v", r.Pattern, r.MultipartForm)
 	}
 }

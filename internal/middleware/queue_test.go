@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/ledger"
 )
 
@@ -50,6 +51,31 @@ func TestOnlyLimitsByStatusHaveALedger(t *testing.T) {
 	for l, left := range map[*limit]int64{new(newLimit("status", "5/day", only(wrong))): 4, new(newLimit("after", "5/day", costAfter(1))): 5} {
 		s.want(s.wrap(respond, *l), call{status: wrong}, wrong)
 		s.wantLeft(*l, ledger.Key("everybody"), left)
+	}
+}
+
+// peeking is a limiter that counts its calls of Peek.
+type peeking struct {
+	Limiter
+	peeks int
+}
+
+func (l *peeking) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	l.peeks++
+	return l.Limiter.Peek(ctx, rule, key, tokens)
+}
+
+// Only a call that has run for long corrects the ledger, which costs a further message.
+func TestQuickCallsDontReadTheLedger(t *testing.T) {
+	for duration, want := range map[time.Duration]int{time.Second: 0, longRun: 1} {
+		simulate(t, duration.String(), func(s *service) {
+			l := &peeking{Limiter: s.node}
+			s.use(l)
+			s.want(s.wrap(respond, logins()), call{user: "v", duration: duration}, ok)
+			if l.peeks != want {
+				s.t.Errorf("%d calls of Peek, want %d", l.peeks, want)
+			}
+		})
 	}
 }
 

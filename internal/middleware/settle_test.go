@@ -164,6 +164,9 @@ func TestCostThatChanges(t *testing.T) {
 			SetCost[call](q, x.last)
 			q.SettleCost()
 			s.wantLeft(api, "everybody", 100-x.charged)
+			if x.isLost {
+				s.wantLog("the true cost of a request may not be charged")
+			}
 		})
 	}
 }

@@ -5,6 +5,8 @@
 // and its output is as the guides promise: the remaining tokens, the denied requests, and the
 // effect of a refund or a reset.
 //
+// The table of features in the guide for Flask-Limiter names the Examples of example_flask_test.go.
+//
 // Each Example uses a standalone node, which opens no socket. With Bind, Seeds and a Secret in the
 // cluster.Config, the same code runs on one of many replicas.
 //
