@@ -101,44 +101,16 @@ func ExampleLimits() {
 	// Check OK List ResourceExhausted
 }
 
-// A handler limits only its expensive part.
-func ExampleLimits_Allow() {
-	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close(context.Background())
-	preview := grpcmw.New(node, grpcmw.Metadata("x-user")).Limit("preview", "1/hour")
-	getPage := func(ctx context.Context, withPreview bool) error {
-		if withPreview {
-			if err := preview.Allow(ctx); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-
-	ctx := metadata.NewIncomingContext(context.Background(), metadata.Pairs("x-user", "ann")) // by the server
-	for _, withPreview := range []bool{true, true, false} {
-		fmt.Println(getPage(ctx, withPreview))
-	}
-
-	// Output:
-	// <nil>
-	// rpc error: code = ResourceExhausted desc = rate limit exceeded: 1 per 1 hour
-	// <nil>
-}
-
 // A key function gets the metadata, the peer, the method and the request. This function counts by the
 // service in the request.
 func ExampleKeyFunc() {
-	key := func(c *grpcmw.Call) (string, error) {
+	key := grpcmw.KeyFunc(func(c *grpcmw.Call) (string, error) {
 		if r, ok := c.Request.(*healthgrpc.HealthCheckRequest); ok {
 			return r.GetService(), nil
 		}
 		return "", grpcmw.ErrExempt
-	}
-	fmt.Println(key(&grpcmw.Call{Context: context.Background(), Request: &healthgrpc.HealthCheckRequest{Service: "shop"}}))
+	})
+	fmt.Println(key.Key(&grpcmw.Call{Context: context.Background(), Request: &healthgrpc.HealthCheckRequest{Service: "shop"}}))
 
 	// Output: shop <nil>
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/grpc"
-
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
@@ -38,14 +36,6 @@ type Call struct {
 	Request any
 }
 
-// KeyFunc returns the key under which a call is counted: an address, a user, a tenant. An empty key is
-// an error, too. [ErrExempt] exempts the call. If the error is a status of package status, the client
-// gets this status. A KeyFunc must be safe for concurrent use.
-//
-// A KeyFunc is also an [Option]: given to [Limits.Limit], the KeyFunc replaces the key of [New] for
-// this limit.
-type KeyFunc func(*Call) (key string, err error)
-
 // Limits has the limits of a server, and everything that the limits share: the limiter, the key, the
 // log. A Limits never changes. Its methods return a new Limits with one limit more. A Limits is safe
 // for concurrent use.
@@ -68,18 +58,14 @@ type service struct {
 //
 // New and the methods of Limits panic if an argument is wrong, as grpc.Server.RegisterService does. The
 // message names every error, with a remedy.
-func New(l Limiter, key KeyFunc, opts ...Option) *Limits {
+func New(l Limiter, key Key, opts ...Option) *Limits {
 	limits := &Limits{service: &service{Service: middleware.NewService("grpcmw", l), limiter: l}}
 	limits.base.Cost = 1
 	var errs []error
 	if l == nil {
 		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))
 	}
-	if key == nil {
-		errs = append(errs, errors.New("no key function; give New a function such as ClientIP()"))
-	} else {
-		limits.base.Key = describe(key)
-	}
+	errs = append(errs, setKey(&limits.base, key))
 	mustBeValid("New", append(errs, limits.apply(&limits.base, opts)...))
 	return limits
 }
@@ -155,30 +141,6 @@ func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 		errs = append(errs, o.apply(l, c))
 	}
 	return errs
-}
-
-// Allow limits a part of a handler:
-//
-//	if err := export.Allow(ctx); err != nil {
-//		return nil, err
-//	}
-//
-// The error is the same status as that of the interceptors. The metadata is in the trailer. Limits with
-// [PerMessage] are ignored.
-//
-// Allow sees neither the response nor the end of the handler. Under options such as [OnlyStatus] every call
-// is charged. A slot of a concurrency limit is free again when the handler inside of an interceptor of this
-// package returns, or without one when the client cancels the call. The log has a warning in both cases.
-func (l *Limits) Allow(ctx context.Context) error {
-	method, _ := grpc.Method(ctx)
-	q := request{limits: l}
-	if err := q.admit(l.calls, &Call{Context: ctx, Method: method}); err != nil {
-		return err
-	}
-	q.SettleAllowed()
-	_ = grpc.SetTrailer(ctx, q.fields()) // fails only in a test without a server
-	q.ReleaseWithHandler()
-	return nil
 }
 
 // mustBeValid panics if errs has an error.

@@ -8,8 +8,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/dunglas/httpsfv"
 	"pgregory.net/rapid"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -29,16 +31,10 @@ func TestSetHeaders(t *testing.T) {
 	}{
 		{"allowed", bucket.Decision{Allowed: true, Limit: minute, Remaining: 9, ResetAfter: 6e9}, `"10 per 1 minute";r=9;t=6`, ""},
 		{"allowed by the second", bucket.Decision{Allowed: true, Limit: named, Remaining: 9, ResetAfter: 6e9}, `"per day";r=9;t=6`, ""},
-		{"a cost of 0", bucket.Decision{Allowed: true, Limit: minute, Remaining: 10}, `"10 per 1 minute";r=10;t=0`, ""},
-		{"allowed, and never full", bucket.Decision{Allowed: true, Limit: minute, Remaining: 9, ResetAfter: bucket.Never}, `"10 per 1 minute";r=9`, ""},
 		{"denied", bucket.Decision{Limit: minute, Remaining: 2, RetryAfter: 6e9 + 1, ResetAfter: 50e9}, `"10 per 1 minute";r=2;t=7`, "7"},
-		{"denied for a nanosecond", bucket.Decision{Limit: minute, RetryAfter: 1, ResetAfter: 1}, `"10 per 1 minute";r=0;t=1`, "1"},
 		{"denied for an unknown time", bucket.Decision{Limit: minute}, `"10 per 1 minute";r=0`, ""},
 		{"denied for ever", bucket.Decision{Limit: named, Remaining: 2, RetryAfter: bucket.Never, ResetAfter: 50e9}, `"per day";r=2`, ""},
 		{"denied for nearly ever", bucket.Decision{Limit: named, RetryAfter: bucket.Never - 1}, `"per day";r=0;t=9223372037`, "9223372037"},
-		{"degraded", bucket.Decision{Limit: minute, RetryAfter: time.Second, Degraded: true}, `"10 per 1 minute";r=0;t=1`, "1"},
-		{"a limit of another rule", bucket.Decision{Limit: bucket.Limit{Name: `"`, Count: 1, Per: 1}, RetryAfter: 1}, `"\"";r=0;t=1`, "1"},
-		{"more than 15 digits", bucket.Decision{Allowed: true, Limit: minute, Remaining: math.MaxInt64}, `"10 per 1 minute";r=999999999999999;t=0`, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := http.Header{"Ratelimit": {"old", "older"}, "Ratelimit-Policy": {"old"}, "X-Other": {"kept"}}
@@ -56,6 +52,27 @@ func TestSetHeaders(t *testing.T) {
 			checkFields(t, h)
 		})
 	}
+}
+
+// item is a string with integer parameters.
+type item struct {
+	value  string
+	params map[string]int64
+}
+
+// parseList reads a list of items (RFC 9651).
+func parseList(text string) (items []item, err error) {
+	list, err := httpsfv.UnmarshalList([]string{text})
+	for _, member := range list {
+		parsed := member.(httpsfv.Item)
+		it := item{parsed.Value.(string), map[string]int64{}}
+		for _, name := range parsed.Params.Names() {
+			value, _ := parsed.Params.Get(name)
+			it.params[name] = value.(int64)
+		}
+		items = append(items, it)
+	}
+	return items, err
 }
 
 // checkFields checks the headers as a strict client would.
@@ -177,14 +194,57 @@ func drawWait(t *rapid.T, label string) time.Duration {
 	).Draw(t, label))
 }
 
-// TestNamesAreASCII uses all units of the syntax.
-func TestNamesAreASCII(t *testing.T) {
-	for _, per := range []time.Duration{1, 999, 1e3, 1500, 999_999, 1e6, 1_000_001, 1e9 - 1, 1e9, 1e9 + 1, 1e9 + 1e3, 60e9, 90e9, 3600e9, 86400e9, math.MaxInt64} {
-		h := http.Header{}
-		rule := newRule(t, bucket.Limit{Count: 0, Per: per})
-		httpmw.SetHeaders(h, rule, bucket.Decision{Limit: rule.Limits()[0]})
-		if policies, limit := checkFields(t, h); !strings.HasPrefix(limit.value, "0 per ") || policies[0].value != limit.value {
-			t.Errorf("%v: %v", per, h)
+func TestHeadersOfTheHandlerStay(t *testing.T) {
+	own := http.Header{
+		"Cache-Control":          {"public, max-age=60"},
+		"Content-Type":           {"text/csv"},
+		"Etag":                   {`"v1"`},
+		"Retry-After":            {"3"},
+		"Vary":                   {"Accept", "Origin"},
+		"X-Content-Type-Options": {"something"},
+	}
+	next := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		for name, values := range own {
+			w.Header()[name] = values
 		}
+		w.WriteHeader(http.StatusAccepted)
+	})
+	w := send(newLimit(newNode(t), newRule(t, bucket.Limit{Count: 1, Per: time.Minute}), everybody)(next), "POST", "/")
+	want := own.Clone()
+	want.Set("RateLimit-Policy", `"1 per 1 minute";q=1;w=60`)
+	want.Set("RateLimit", `"1 per 1 minute";r=0;t=60`)
+	if w.Code != http.StatusAccepted || !reflect.DeepEqual(w.Header(), want) {
+		t.Errorf("got %d %v, want %v", w.Code, w.Header(), want)
+	}
+}
+
+// A refunded request has the same headers as the next request without a cost.
+func TestHeadersAfterARefund(t *testing.T) {
+	for _, text := range []string{"10/minute", "10/minute fixed", "10/minute sliding", "10/minute log", "10/minute; 20/hour", "3 per 7 seconds burst 20"} {
+		for used := range int64(4) {
+			synctest.Test(t, func(t *testing.T) { checkRefund(t, text, used) })
+		}
+	}
+}
+
+func checkRefund(t *testing.T, text string, used int64) {
+	node, rule := newNode(t), bucket.MustRule("rule", text)
+	if _, err := node.Take(t.Context(), rule, "everybody", used); err != nil {
+		t.Fatal(err)
+	}
+	free := newLimit(node, rule, everybody, httpmw.Cost(0))(silent())
+	refunded := newLimit(node, rule, everybody, httpmw.Cost(3), httpmw.OnlyStatus(http.StatusUnauthorized))(silent())
+	before := send(free, "GET", "/").Header().Get("RateLimit")
+	during := send(refunded, "GET", "/").Header().Get("RateLimit")
+	after := send(free, "GET", "/").Header().Get("RateLimit")
+	if before != after {
+		t.Errorf("%s, %d used: before %s, after %s", text, used, before, after)
+	}
+	if strings.Contains(text, "sliding") { // the middleware can't compute the time
+		during, _, _ = strings.Cut(during, ";t=")
+		after, _, _ = strings.Cut(after, ";t=")
+	}
+	if during != after {
+		t.Errorf("%s, %d used: during the request %s, after %s", text, used, during, after)
 	}
 }

@@ -3,6 +3,7 @@ package httpmw_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -121,7 +122,7 @@ func silent() http.Handler {
 }
 
 // everybody gives all requests the same key.
-func everybody(*http.Request) (string, error) { return "everybody", nil }
+var everybody = httpmw.Const("everybody")
 
 func newRule(t tester, limits ...bucket.Limit) *bucket.Rule {
 	t.Helper()
@@ -133,7 +134,7 @@ func newRule(t tester, limits ...bucket.Limit) *bucket.Rule {
 }
 
 // newLimit returns a middleware with one rule.
-func newLimit(l httpmw.Limiter, rule *bucket.Rule, key httpmw.KeyFunc, opts ...httpmw.Option) func(http.Handler) http.Handler {
+func newLimit(l httpmw.Limiter, rule *bucket.Rule, key httpmw.Key, opts ...httpmw.Option) func(http.Handler) http.Handler {
 	return httpmw.New(l, key, opts...).Rule(rule).Wrap
 }
 
@@ -183,16 +184,11 @@ func byHeader(r *http.Request) (int64, error) {
 // logTo sends the log of a service to w.
 func logTo(w io.Writer) httpmw.Option { return httpmw.Log(slog.New(slog.NewTextHandler(w, nil))) }
 
-// guards returns the ways to put limits before a handler.
-func guards() map[string]func(*httpmw.Limits, http.Handler) http.Handler {
-	return map[string]func(*httpmw.Limits, http.Handler) http.Handler{"Wrap": (*httpmw.Limits).Wrap, "Allow": allowing}
-}
-
-// allowing returns a handler that calls Allow, and then next.
-func allowing(l *httpmw.Limits, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if l.Allow(w, r) {
-			next.ServeHTTP(w, r)
-		}
-	})
-}
+// login answers 401 if the password is wrong.
+var login = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Password") != "right" {
+		w.WriteHeader(http.StatusUnauthorized)
+		return
+	}
+	fmt.Fprintln(w, "welcome")
+})

@@ -26,19 +26,14 @@ type Limiter interface {
 	Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error)
 }
 
-// KeyFunc returns the key under which a request is counted: an address, a user, an API key. An
-// empty key is an error, too. [ErrExempt] exempts the request. A KeyFunc must be safe for
-// concurrent use.
-//
-// A KeyFunc is also an [Option]: given to [Limits.Limit], the KeyFunc replaces the key of [New]
-// for this limit.
-type KeyFunc func(*http.Request) (key string, err error)
+// limit says under which rule and key requests are charged, and how much.
+type limit = middleware.Limit[*http.Request]
 
 // Limits has the limits of some routes, and everything that the limits of a service share: the
 // limiter, the key, the form of the responses, the log. A Limits never changes. Its methods return
 // a new Limits with one limit more. A Limits is safe for concurrent use.
 type Limits struct {
-	service *service
+	service *middleware.Service
 	answers Answers
 	base    limit   // the settings of further limits
 	limits  []limit // the first limit is the outermost group's
@@ -50,17 +45,13 @@ type Limits struct {
 //
 // New and the methods of Limits panic if an argument is wrong, as http.ServeMux.Handle does. The
 // message names every error, with a remedy.
-func New(l Limiter, key KeyFunc, opts ...Option) *Limits {
-	limits := &Limits{service: &service{Service: middleware.NewService("httpmw", l), mounts: map[route]string{}}, base: limit{Cost: 1}}
+func New(l Limiter, key Key, opts ...Option) *Limits {
+	limits := &Limits{service: middleware.NewService("httpmw", l), base: limit{Cost: 1}}
 	var errs []error
 	if l == nil {
 		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))
 	}
-	if key == nil {
-		errs = append(errs, errors.New("no key function; give New a function such as ClientIP()"))
-	} else {
-		limits.base.Key = describe(key)
-	}
+	errs = append(errs, setKey(&limits.base, key))
 	mustBeValid("New", append(errs, limits.apply(&limits.base, opts)...))
 	return limits
 }
@@ -141,7 +132,10 @@ func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 }
 
 // Wrap returns a handler that calls next for the requests within the limits. Wrap fits wherever a
-// middleware func(http.Handler) http.Handler is expected.
+// middleware func(http.Handler) http.Handler is expected. Wrap is cheap, so a handler can limit a part
+// of its work:
+//
+//	export.Wrap(http.HandlerFunc(part)).ServeHTTP(w, r)
 func (l *Limits) Wrap(next http.Handler) http.Handler {
 	if next == nil {
 		mustBeValid("Wrap", []error{errors.New("the handler is nil")})
@@ -157,39 +151,6 @@ func (l *Limits) Wrap(next http.Handler) http.Handler {
 		}
 		q.serve(w, r, next)
 	})
-}
-
-// Allow limits a part of a handler. If the result is false, Allow has answered the request, and the
-// handler must return:
-//
-//	if !export.Allow(w, r) {
-//		return
-//	}
-//
-// Allow sees neither the response nor the end of the handler:
-//   - Allow panics if an option charges by the response, such as [OnlyStatus].
-//   - A slot of a concurrency limit is free again when the handler inside of an outer Wrap returns.
-//     Without an outer Wrap it is free when the context of the request ends, also if the client hangs
-//     up while the handler runs, and the log has a warning.
-//   - A reverse proxy adds the fields of its service to the fields of Allow. Only a limit around the
-//     handler can merge them.
-//
-// In these cases write export.Wrap(part).ServeHTTP(w, r).
-func (l *Limits) Allow(w http.ResponseWriter, r *http.Request) bool {
-	for i := range l.limits {
-		if l.limits[i].ByResponse() {
-			mustBeValid("Allow", []error{errors.New("a limit charges by the response, which Allow doesn't see; use Wrap, or leave out OnlyStatus, CostAfter and CostByHandler")})
-		}
-	}
-	q := &request{limits: l}
-	if !q.admit(w, r) {
-		return false
-	}
-	q.setFields(w.Header())
-	if !q.releaseWithFastHTTP() {
-		q.ReleaseWithHandler()
-	}
-	return true
 }
 
 // mustBeValid panics if errs has an error.

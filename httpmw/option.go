@@ -3,11 +3,12 @@ package httpmw
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 )
 
-// Option changes a limit, or all limits if given to [New]. Options are a [KeyFunc], an [Answers],
+// Option changes a limit, or all limits if given to [New]. Options are a [Key], an [Answers],
 // and the results of the functions below.
 type Option interface {
 	apply(l *Limits, c *limit) error
@@ -17,17 +18,10 @@ type option func(l *Limits, c *limit) error
 
 func (o option) apply(l *Limits, c *limit) error { return o(l, c) }
 
-func (key KeyFunc) apply(_ *Limits, c *limit) error {
-	if key == nil {
-		return errors.New("the key function is nil; leave it out")
-	}
-	c.Key = describe(key)
-	return nil
-}
-
 // PerRoute gives each route a bucket of its own, as All(Route(), key) does. So one limit can be the
 // default of many routes. Put the limit around each handler: around an inner mux, all its routes have
-// the pattern of the outer mux, and the log has a warning.
+// the pattern of the outer mux. Routes with equal patterns share a bucket, also below different prefixes
+// of http.StripPrefix.
 func PerRoute() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PerRoute = true
@@ -90,11 +84,10 @@ func ContentLength(unit int64) CostFunc {
 // status that stands for their code, such as 401 for UNAUTHENTICATED, and are charged at their end.
 //
 // If the limit doesn't see how the request has ended, f can only raise the charge; see "Failed requests"
-// in the package documentation. The status is then 500 after a panic, 101 for a hijacked connection
-// without a status line, and 200 if the handler has written nothing.
+// in the package documentation. The status is then 500 after a panic, 101 for a hijacked connection,
+// and 200 if the handler has written nothing, or has the status of a call in the body.
 //
-// A request that is denied only by the first charges of running requests queues behind them, on any
-// replica, for at most 5 seconds. [LookFirst] is the opposite choice.
+// The first charges of running requests can deny other requests. [LookFirst] is the opposite choice.
 func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
@@ -124,7 +117,8 @@ func CostByHandler() Option {
 //	limits.Limit("login", "5/minute", httpmw.OnlyStatus(http.StatusUnauthorized))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
-// guesses, and no more.
+// guesses, and no more. A request that is denied only by the first charges of running requests queues
+// behind them, on any replica, for at most 5 seconds.
 //
 // A request stays charged if the limit doesn't see how it has ended; see "Failed requests" in the package
 // documentation. If all statuses are errors, 503 is charged, too: http.TimeoutHandler sends it while the
@@ -175,5 +169,18 @@ func SkipIf(skip func(*http.Request) bool) Option {
 func SkipPreflights() Option {
 	return SkipIf(func(r *http.Request) bool {
 		return r.Method == http.MethodOptions && r.Header.Get("Origin") != "" && r.Header.Get("Access-Control-Request-Method") != ""
+	})
+}
+
+// Log sets the log for mistakes that show only at a request, for example a key function that fails.
+// Each mistake is logged once, at the level Warn. Denials are logged at the level Debug, without
+// their keys. The default is slog.Default(). Give Log to [New].
+func Log(log *slog.Logger) Option {
+	return option(func(l *Limits, _ *limit) error {
+		if log == nil {
+			return errors.New("Log has no logger; leave it out for slog.Default()")
+		}
+		l.service.SetLog(log)
+		return nil
 	})
 }

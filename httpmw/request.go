@@ -14,14 +14,14 @@ type request struct {
 	middleware.Request[*http.Request]
 	limits *Limits
 	inner  *http.Request // the copy with this context, for key functions and the handler
-	rpc    *rpcResponse  // nil unless the response has its true status at the end
-	raw    *rawResponse  // nil unless the status is written to a hijacked connection
+
+	isStatusAtEnd bool // the response has begun, in a protocol that has the true status at the end
 }
 
 // admit charges the request. If the result is false, admit has refused the request.
 func (q *request) admit(w http.ResponseWriter, r *http.Request) bool {
 	q.inner = r.WithContext(q)
-	denial, err := q.Admit(r.Context(), q.limits.service.Service, q.limits.limits, q.inner)
+	denial, err := q.Admit(r.Context(), q.limits.service, q.limits.limits, q.inner)
 	passBackBody(r, q.inner)
 	switch {
 	case err != nil:
@@ -50,46 +50,43 @@ func statusOf(err error) int {
 // serve calls the handler for an admitted request.
 func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	response := &response{ResponseWriter: w, request: q, status: http.StatusOK}
-	pattern, returned := r.Pattern, false
+	returned := false
 	defer q.release(response) // also if the function of CostAfter panics
 	defer func() {
 		q.end(response, returned)
 		q.SettleCost()
-		q.checkRoute(pattern)
 		passBack(r, q.inner)
 	}()
-	next.ServeHTTP(response.withMethods(), q.inner)
+	next.ServeHTTP(response.writer(), q.inner)
 	returned = true
 }
 
 // beginResponse is called once, just before the header h is sent. It settles the charges, unless the true
 // status comes at the end of the response, and sets the header fields.
 func (q *request) beginResponse(status int, h http.Header) {
-	q.rpc = newRPCResponse(status, h)
-	if q.rpc == nil {
+	q.isStatusAtEnd = status == http.StatusOK && protocolOf(h) != plainHTTP
+	if !q.isStatusAtEnd {
 		q.Settle(q.outcome(status, h))
 	}
 	q.setFields(h)
+}
+
+// hijacked is called in place of beginResponse when the handler takes over the connection.
+func (q *request) hijacked(h http.Header) {
+	q.ReportUnseen("the handler has hijacked the connection. Let it call WriteHeader first, or use CostByHandler")
+	q.Settle(unseen(http.StatusSwitchingProtocols, h))
 }
 
 // end settles the charges that are still open when the handler has returned or panicked.
 func (q *request) end(w *response, returned bool) {
 	h := w.Header()
 	switch {
-	case q.raw != nil:
-		q.raw.settle()
-	case w.committed && q.rpc == nil: // beginResponse has settled them
+	case w.committed && !q.isStatusAtEnd: // they are settled
 		return
 	case !returned:
 		q.Settle(unseen(http.StatusInternalServerError, h))
-	case q.rpc != nil || h.Get(fieldGRPCStatus) != "":
-		status, ok := q.rpc.status(h)
-		if !ok {
-			q.ReportUnseen("the status at the end of a gRPC or Connect response is missing, or its compression isn't gzip")
-			q.Settle(unseen(http.StatusOK, h))
-			break
-		}
-		q.Settle(q.outcome(status, h))
+	case q.isStatusAtEnd || h.Get(fieldGRPCStatus) != "":
+		q.Settle(q.rpcOutcome(h))
 	default:
 		q.ReportUnseen("the handler has written no response. Let it call WriteHeader; if a router or an adaptor writes the response later, put the limit around the router")
 		q.Settle(unseen(http.StatusOK, h))
@@ -111,28 +108,33 @@ func (q *request) outcome(status int, h http.Header) middleware.Outcome {
 	return middleware.Outcome{Status: status, Failed: failed, Response: h, Unseen: wasCanceled || gaveUp}
 }
 
+// rpcOutcome returns the outcome of a call of gRPC or Connect whose handler has returned.
+func (q *request) rpcOutcome(h http.Header) middleware.Outcome {
+	status, ok := grpcStatus(h)
+	if !ok {
+		q.ReportUnseen("the response has no Grpc-Status in its header or trailers, as in gRPC-Web and in streams of Connect. Use CostByHandler")
+		return unseen(http.StatusOK, h)
+	}
+	return q.outcome(status, h)
+}
+
 // unseen returns the outcome for a status that is only assumed.
 func unseen(status int, h http.Header) middleware.Outcome {
 	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: true}
 }
 
 // release frees the slots at the end of the request.
+//
+// The adaptor of Fiber calls the true handler only after the middleware has returned without a response,
+// and the context of a fasthttp request never ends. But fasthttp closes the user values of a finished request.
 func (q *request) release(w *response) {
-	if w.committed || !q.releaseWithFastHTTP() {
-		q.Release()
+	fastHTTP, isFastHTTP := q.Outermost().(interface{ SetUserValue(key, value any) })
+	isHandlerToCome := isFastHTTP && !w.committed
+	if isHandlerToCome && q.HasSlots() {
+		fastHTTP.SetUserValue(q, closer(q.Release))
+		return
 	}
-}
-
-// releaseWithFastHTTP keeps the slots until fasthttp has finished the request, if the server is fasthttp.
-// The adaptor of Fiber calls the true handler only after the middleware has returned, and the context of a
-// fasthttp request never ends. But fasthttp closes the user values of a finished request.
-func (q *request) releaseWithFastHTTP() (ok bool) {
-	ctx, ok := q.Outermost().(interface{ SetUserValue(key, value any) })
-	if !ok || !q.HasSlots() {
-		return false
-	}
-	ctx.SetUserValue(q, closer(q.Release))
-	return true
+	q.Release()
 }
 
 // closer makes an io.Closer of a function.

@@ -1,6 +1,7 @@
 package httpmw_test
 
 import (
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -45,26 +46,24 @@ func TestDenialsOfCalls(t *testing.T) {
 	}
 }
 
-// A handler has three ways to send the status of gRPC. In an encoded body, frames can't be read.
+// A handler has three ways to send the status of gRPC.
 func TestStatusInTheTrailers(t *testing.T) {
+	const trailer = http.TrailerPrefix + "Grpc-Status"
 	for name, c := range map[string]struct {
 		before, after http.Header // the body
-		contentType   string
-		body          []byte
 		charged       bool
 	}{
-		"in the header":  {before: http.Header{"Grpc-Status": {"0"}}, contentType: "application/grpc"},
-		"announced":      {before: http.Header{"Trailer": {"Grpc-Status"}}, after: http.Header{"Grpc-Status": {"0"}}, contentType: "application/grpc"},
-		"not announced":  {after: http.Header{http.TrailerPrefix + "Grpc-Status": {"0"}}, contentType: "application/grpc"},
-		"a failed login": {after: http.Header{http.TrailerPrefix + "Grpc-Status": {"16"}}, contentType: "application/grpc", charged: true},
-		"an encoded body": {
-			before: http.Header{"Content-Encoding": {"br"}}, contentType: "application/connect+json", body: frame(2, "{}"), charged: true,
-		},
+		"in the header":   {before: http.Header{"Grpc-Status": {"0"}}},
+		"announced":       {before: http.Header{"Trailer": {"Grpc-Status"}}, after: http.Header{"Grpc-Status": {"0"}}},
+		"not announced":   {after: http.Header{trailer: {"0"}}},
+		"another error":   {after: http.Header{trailer: {"5"}}},
+		"a failed login":  {after: http.Header{trailer: {"16"}}, charged: true},
+		"an unknown code": {after: http.Header{trailer: {"17"}}, charged: true},
 	} {
 		node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
 		h := httpmw.New(node, everybody, logTo(io.Discard)).Rule(rule, httpmw.OnlyStatus(401)).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			maps.Copy(w.Header(), c.before)
-			rpc(c.contentType, c.body).ServeHTTP(w, r)
+			rpc("application/grpc", "a message").ServeHTTP(w, r)
 			maps.Copy(w.Header(), c.after)
 		}))
 		send(h, "POST", "/")
@@ -72,4 +71,23 @@ func TestStatusInTheTrailers(t *testing.T) {
 			t.Errorf("%s: charged %t", name, charged)
 		}
 	}
+}
+
+// A proxy that asks for permission passes on the client's headers, and takes 200 for a yes.
+func TestOnlyCallsAreRefusedWith200(t *testing.T) {
+	h := httpmw.New(newNode(t), everybody).Limit("none", "0/second").Wrap(unserved(t))
+	if w := send(h, "GET", "/", "Content-Type", "application/grpc"); w.Code != 429 {
+		t.Errorf("GET: got %d", w.Code)
+	}
+	if w := send(h, "POST", "/", "Content-Type", "application/grpc"); w.Code != 200 || w.Header().Get("Grpc-Status") != "8" {
+		t.Errorf("POST: got %d %v", w.Code, w.Header())
+	}
+}
+
+// rpc returns a handler that answers 200 with a body.
+func rpc(contentType, body string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", contentType)
+		fmt.Fprint(w, body)
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,14 +26,11 @@ type Request[R any] struct {
 	service      *Service
 	limits       []Limit[R]
 	outer        *Request[R]           // of the next middleware around this one, or nil
-	admitted     time.Time             // zero unless a limit charges by the status
+	admitted     time.Time             // zero unless a part has a ledger
 	deniedInside atomic.Bool           // a limit inside of the handler has denied the request
 	cost         atomic.Pointer[int64] // set by SetCost, or nil
 	stalled      atomic.Bool           // the response has already waited for a silent replica
-
-	mu       sync.Mutex // guards the fields below
-	releases []func()   // free the slots
-	released bool
+	releases     []func()              // free the slots
 }
 
 // Part is a charge under one limit, with its decision.
@@ -86,6 +85,14 @@ func From[R any](ctx context.Context) *Request[R] {
 	return q
 }
 
+// LogOf returns the log of the limit that has called a key function with the context ctx.
+func LogOf[R any](ctx context.Context) *slog.Logger {
+	if q := From[R](ctx); q != nil {
+		return q.service.Log()
+	}
+	return slog.Default()
+}
+
 // Outermost returns the context that the first middleware around the request was given.
 func (q *Request[R]) Outermost() context.Context {
 	for q.outer != nil {
@@ -118,7 +125,7 @@ func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r
 		q.giveBack()
 		q.markDenied()
 		return q.denial(), nil
-	case q.ChargesByStatus():
+	case slices.ContainsFunc(q.Parts, (*Part[R]).hasLedger):
 		q.admitted = time.Now()
 	}
 	return nil, nil
@@ -167,7 +174,6 @@ func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
 		if p.Rule == nil {
 			return nil, nil
 		}
-		q.service.noteChoice(q, p.Rule, &limit.Key.Source)
 	}
 	err := p.fill(r)
 	switch {

@@ -74,11 +74,6 @@ func (q *Request[R]) canSettle(p *Part[R]) bool {
 	return !isFree && q.service.InForce(p.Rule).Mode() != bucket.Off
 }
 
-// ChargesByStatus reports whether a limit of the request needs its status.
-func (q *Request[R]) ChargesByStatus() bool {
-	return slices.ContainsFunc(q.Parts, func(p *Part[R]) bool { return p.Limit.byStatus() })
-}
-
 // ReportUnseen logs, once for each limit that charges by the status, that the service hides the status.
 // cause says how, and what to do.
 func (q *Request[R]) ReportUnseen(cause string) {
@@ -87,20 +82,6 @@ func (q *Request[R]) ReportUnseen(cause string) {
 			q.service.Report(q, "a limit can't see how a request has ended, so the request stays charged: "+cause, p.Rule.Name())
 		}
 	}
-}
-
-// SettleAllowed is Settle for Allow of grpcmw, which sees no response. A panic, as in httpmw, would end
-// the process.
-func (q *Request[R]) SettleAllowed() {
-	var calls []func()
-	for _, p := range q.Parts {
-		if !p.Limit.ByResponse() || !q.canSettle(p) {
-			continue
-		}
-		q.service.Report(q, "a limit charges by the response, which Allow doesn't see, so every call is charged; use the interceptors, or leave the option out", p.Rule.Name())
-		calls = q.appendSettlement(calls, p, p.tokens)
-	}
-	inParallel(calls)
 }
 
 // giveBack undoes the charges of a request that doesn't go on, and frees its slots.
@@ -112,7 +93,7 @@ func (q *Request[R]) giveBack() {
 		}
 	}
 	inParallel(calls)
-	q.freeSlots()
+	q.Release()
 }
 
 // appendSettlement appends the call that replaces the charge of p by cost, if one is needed.

@@ -1,0 +1,217 @@
+// Package clientaddr finds the address of a client behind proxies, for httpmw and grpcmw.
+//
+//	finder, err := clientaddr.New(clientaddr.Config{TrustedProxies: proxies})
+//	...
+//	client, ok := finder.Client(r.RemoteAddr, false, r.Header["X-Forwarded-For"])
+//	key := finder.Key(client)
+package clientaddr
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// The default length of the prefix that counts. A customer with IPv6 has at least a /64 (RFC 6177),
+// and can use all its addresses.
+const (
+	ipv4Bits = 32
+	ipv6Bits = 64
+)
+
+// maxHops is the largest number of proxies in a chain. Real chains are shorter. The bound makes a
+// header with many trusted addresses cheap.
+const maxHops = 64
+
+// Config says how to find a client. The fields are those of httpmw.AddressConfig, which documents
+// them. The zero value trusts no header.
+type Config struct {
+	TrustedProxies     []netip.Prefix
+	TrustedHops        int
+	TrustUnix          bool
+	Header             string // in any case; the caller checks the characters, which depend on the protocol
+	PrefixV4, PrefixV6 int
+}
+
+// hopListOf returns the syntax of a header to which each proxy appends, or nil for a header with one address.
+func hopListOf(header string) hopList {
+	switch header {
+	case "x-forwarded-for":
+		return forwardedFor{}
+	case "forwarded":
+		return forwarded{}
+	}
+	return nil
+}
+
+// Finder finds clients. A Finder is safe for concurrent use.
+type Finder struct {
+	proxies Prefixes
+	cfg     Config
+	header  string  // in lower case
+	hops    hopList // nil for a header with one address
+}
+
+// New returns a Finder, also together with an error. The error names every invalid field of cfg.
+func New(cfg Config) (*Finder, error) {
+	cfg.PrefixV4, cfg.PrefixV6 = cmp.Or(cfg.PrefixV4, ipv4Bits), cmp.Or(cfg.PrefixV6, ipv6Bits)
+	header := cmp.Or(strings.ToLower(cfg.Header), "x-forwarded-for")
+	f := &Finder{proxies: NewPrefixes(cfg.TrustedProxies), cfg: cfg, header: header, hops: hopListOf(header)}
+	return f, f.validate()
+}
+
+// Header returns the name of the header with the client's address, in lower case.
+func (f *Finder) Header() string { return f.header }
+
+func (f *Finder) validate() error {
+	var errs []error
+	for i, p := range f.cfg.TrustedProxies {
+		switch {
+		case !p.IsValid():
+			errs = append(errs, fmt.Errorf("TrustedProxies[%d] is not a valid prefix; use netip.ParsePrefix", i))
+		case f.proxies[i].Bits() == 0:
+			errs = append(errs, fmt.Errorf("TrustedProxies[%d], %v, trusts every client, so clients could choose their address; list only the proxies, or set TrustedHops", i, p))
+		}
+	}
+	if f.cfg.TrustedHops < 0 || f.cfg.TrustedHops > maxHops {
+		errs = append(errs, fmt.Errorf("TrustedHops %d is not between 0 and %d; give the number of proxies in front of the service", f.cfg.TrustedHops, maxHops))
+	}
+	if f.cfg.TrustedHops > 0 && len(f.cfg.TrustedProxies) > 0 {
+		errs = append(errs, errors.New("TrustedHops and TrustedProxies; leave one out, since the hops are trusted whatever their addresses are"))
+	}
+	trustsProxies := len(f.cfg.TrustedProxies) > 0 || f.cfg.TrustedHops != 0 || f.cfg.TrustUnix
+	if f.cfg.Header != "" && !trustsProxies {
+		errs = append(errs, fmt.Errorf("Header %q is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or leave Header out", f.cfg.Header))
+	}
+	if f.cfg.PrefixV4 < 1 || f.cfg.PrefixV4 > 32 {
+		errs = append(errs, fmt.Errorf("PrefixV4 %d is not between 1 and 32", f.cfg.PrefixV4))
+	}
+	if f.cfg.PrefixV6 < 1 || f.cfg.PrefixV6 > 128 {
+		errs = append(errs, fmt.Errorf("PrefixV6 %d is not between 1 and 128", f.cfg.PrefixV6))
+	}
+	return errors.Join(errs...)
+}
+
+// Parse returns the address in the text of a connection's other end, with or without a port.
+func Parse(peer string) (a netip.Addr, ok bool) { return parseAddress(peer, isPort) }
+
+// Client returns the client of a connection, or false if it has no address. peer is the text of the
+// connection's other end, and lines has the lines of the header.
+func (f *Finder) Client(peer string, overUnix bool, lines []string) (client netip.Addr, ok bool) {
+	other, hasAddress := Parse(peer)
+	isTrustedSocket := overUnix && f.cfg.TrustUnix
+	if !hasAddress && !isTrustedSocket {
+		return netip.Addr{}, false
+	}
+	client = f.behind(other, lines)
+	return client, client.IsValid()
+}
+
+// behind reads the lines from right to left, up to the first untrusted address. The zero peer stands for a
+// trusted proxy on a Unix socket. Without an address in its header, the result is the zero address.
+func (f *Finder) behind(peer netip.Addr, lines []string) netip.Addr {
+	if f.hops == nil {
+		if len(lines) == 1 && f.trusts(peer, 0) {
+			if client, ok := parseAddress(trim(lines[0]), isPort); ok {
+				return client
+			}
+		}
+		return peer
+	}
+	hop := 0
+	for _, rest := range slices.Backward(lines) {
+		for more := true; more; hop++ {
+			if !f.trusts(peer, hop) || hop == maxHops {
+				return peer
+			}
+			var element string
+			element, rest, more = f.hops.cut(rest)
+			next, ok := f.hops.address(element)
+			if !ok {
+				return peer
+			}
+			peer = next
+		}
+	}
+	return peer
+}
+
+// Trusts reports whether Client reads the header on a connection from peer.
+func (f *Finder) Trusts(peer netip.Addr) bool { return f.trusts(peer, 0) }
+
+// trusts reports whether the proxy at a place is trusted. The place 0 is the other end of the
+// connection.
+func (f *Finder) trusts(proxy netip.Addr, place int) bool {
+	return place < f.cfg.TrustedHops || !proxy.IsValid() || f.proxies.Contain(proxy)
+}
+
+// Key returns the text under which a client is counted: the address, or its prefix if not all bits
+// count.
+func (f *Finder) Key(client netip.Addr) string {
+	client = embedded(client)
+	bits := f.cfg.PrefixV4
+	if client.Is6() {
+		bits = f.cfg.PrefixV6
+	}
+	if bits == client.BitLen() {
+		return client.String()
+	}
+	return netip.PrefixFrom(client, bits).Masked().String()
+}
+
+// Bits returns the numbers of bits of an address that count.
+func (f *Finder) Bits() (v4, v6 int) { return f.cfg.PrefixV4, f.cfg.PrefixV6 }
+
+// Prefixes of IPv6 addresses that contain the IPv4 address of the client.
+var (
+	nat64  = netip.MustParsePrefix("64:ff9b::/96") // RFC 6052, section 2.1
+	six24  = netip.MustParsePrefix("2002::/16")    // RFC 3056, section 2
+	teredo = netip.MustParsePrefix("2001::/32")    // RFC 4380, section 4
+)
+
+// embedded returns the IPv4 address that a translator or a tunnel has written into an IPv6 address.
+// Otherwise all IPv4 clients of a translator would share a bucket, and each client of 6to4 would have
+// 65536 buckets.
+func embedded(a netip.Addr) netip.Addr {
+	if !a.Is6() {
+		return a
+	}
+	switch b := a.As16(); {
+	case nat64.Contains(a):
+		return netip.AddrFrom4([4]byte(b[12:]))
+	case six24.Contains(a):
+		return netip.AddrFrom4([4]byte(b[2:6]))
+	case teredo.Contains(a):
+		return netip.AddrFrom4([4]byte{^b[12], ^b[13], ^b[14], ^b[15]})
+	}
+	return a
+}
+
+// Prefixes is a set of networks.
+type Prefixes []netip.Prefix
+
+// NewPrefixes replaces prefixes of IPv4-mapped addresses by prefixes of IPv4 addresses, because a
+// Finder does the same with addresses.
+func NewPrefixes(list []netip.Prefix) Prefixes {
+	ps := make(Prefixes, len(list))
+	for i, p := range list {
+		if a := p.Addr(); a.Is4In6() && p.Bits() >= 96 {
+			p = netip.PrefixFrom(a.Unmap(), p.Bits()-96)
+		}
+		ps[i] = p
+	}
+	return ps
+}
+
+// Contain reports whether a is in one of the networks.
+func (ps Prefixes) Contain(a netip.Addr) bool {
+	for _, p := range ps {
+		if p.Contains(a) {
+			return true
+		}
+	}
+	return false
+}

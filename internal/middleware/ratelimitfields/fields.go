@@ -1,0 +1,99 @@
+// Package ratelimitfields writes the values of RateLimit and RateLimit-Policy, as in
+// draft-ietf-httpapi-ratelimit-headers-11, for httpmw and grpcmw:
+//
+//	RateLimit-Policy: "10 per 1 minute";q=10;w=60
+//	RateLimit: "10 per 1 minute";r=9;t=6
+package ratelimitfields
+
+import (
+	"math/bits"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// maxInteger is the largest integer of a structured field (RFC 9651, section 3.3.1).
+const maxInteger = 999_999_999_999_999
+
+// Policy returns the value of RateLimit-Policy: the limits of the rule without the penalties.
+func Policy(rule *bucket.Rule) string {
+	var policies []string
+	for _, l := range rule.Limits() {
+		policies = append(policies, name(l)+";q="+Quota(l))
+	}
+	return strings.Join(policies, ", ")
+}
+
+// Quota returns the count of a limit with the parameter for the unit or the window.
+func Quota(l bucket.Limit) string {
+	quota := Count(l.Count)
+	switch {
+	case l.Algorithm == bucket.Concurrent:
+		return quota + `;qu="concurrent-requests"`
+	case l.Per > 0:
+		return quota + ";w=" + strconv.FormatInt(RoundUp(l.Per, time.Second), 10)
+	}
+	return quota
+}
+
+// Limit returns the element of RateLimit for a decision.
+func Limit(d *bucket.Decision) string {
+	element := name(d.Limit) + ";r=" + Count(d.Remaining)
+	if more, known := UntilMore(d); known {
+		element += ";t=" + Count(RoundUp(more, time.Second))
+	}
+	return element
+}
+
+// Count formats a number, at most maxInteger.
+func Count(n int64) string { return strconv.FormatInt(min(n, maxInteger), 10) }
+
+// UntilMore returns the time until the client can have more: the denied request, or else one more
+// token. The time is unknown for a limit on running requests.
+func UntilMore(d *bucket.Decision) (more time.Duration, known bool) {
+	switch {
+	case d.Limit.Algorithm == bucket.Concurrent:
+		return 0, false
+	case !d.Allowed || d.WouldDeny:
+		return d.RetryAfter, d.RetryAfter != 0 && d.RetryAfter != bucket.Never
+	default:
+		more = nextToken(d)
+		return more, more != bucket.Never
+	}
+}
+
+// nextToken returns the time until the limit has one more token. For some limits the result is
+// ResetAfter, which is later.
+func nextToken(d *bucket.Decision) time.Duration {
+	missing := d.Limit.Capacity() - d.Remaining
+	if d.Degraded || missing <= 1 || d.Limit.Algorithm != bucket.TokenBucket {
+		return d.ResetAfter
+	}
+	// The next token comes after ResetAfter - (missing-1)·Per/Count.
+	hi, lo := bits.Mul64(uint64(missing-1), uint64(d.Limit.Per))
+	if hi >= uint64(d.Limit.Count) {
+		return d.ResetAfter
+	}
+	others, _ := bits.Div64(hi, lo, uint64(d.Limit.Count))
+	if others >= uint64(d.ResetAfter) { // impossible for a decision under this limit
+		return d.ResetAfter
+	}
+	return d.ResetAfter - time.Duration(others)
+}
+
+// RoundUp returns d in units, rounded up, so that a client waits long enough.
+func RoundUp(d, unit time.Duration) int64 {
+	n := int64(d / unit)
+	if d%unit > 0 {
+		n++
+	}
+	return n
+}
+
+// name returns the name of a limit, which is printable ASCII, as a string (RFC 9651, section 3.3.3).
+func name(l bucket.Limit) string {
+	s := strings.ReplaceAll(l.String(), `\`, `\\`)
+	return `"` + strings.ReplaceAll(s, `"`, `\"`) + `"`
+}
