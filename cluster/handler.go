@@ -112,8 +112,8 @@ func (n *Node) callSlots(to replica.Incarnation, kind uint8, payload []byte) ([]
 // connection is still being made isn't silent.
 func (n *Node) silentSince(id replica.Incarnation) clock.Instant {
 	m := n.member(id)
-	if m == nil || m.Peer == nil || !m.Peer.Tried() {
+	if m == nil || m.Peer == nil {
 		return 0
 	}
-	return m.Peer.SilentSince()
+	return m.Peer.Health().SilentSince
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
 	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
 )
 
 // Path says who made a decision.
@@ -293,8 +294,9 @@ func (m *Metrics) addMembers(n *Node) {
 			m.Disagreeing++
 		}
 		if member.Peer != nil {
-			c := member.Peer.Condition()
-			m.Peers = append(m.Peers, PeerMetrics{member.Name, c.Connected, c.Silent, c.Queued, c.Unanswered})
+			h := member.Peer.Health()
+			isSilent := h.State == transport.Silent || h.State == transport.Unresponsive
+			m.Peers = append(m.Peers, PeerMetrics{member.Name, h.IsConnected(), isSilent, h.Queued, h.Unanswered})
 		}
 	}
 }

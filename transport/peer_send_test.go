@@ -287,7 +287,7 @@ func TestAnsweredPeerIsNotSilent(t *testing.T) {
 		}
 		time.Sleep(2 * peer.config.Silence)
 		peer.received(isReply)
-		if got := peer.Condition(); got != (Condition{Connected: true}) {
+		if got := peer.Health(); got != (Health{State: Healthy, WasConnected: true}) {
 			t.Errorf("after the answer: %+v", got)
 		}
 	})

@@ -60,8 +60,8 @@ func TestUnreachablePeer(t *testing.T) {
 					s.took(0, 0, func() { s.ask(peer, 2, time.Second, ErrUnavailable) })
 					time.Sleep(time.Second)
 				}
-				if n := s.dials.Load() - dials; !peer.Tried() || peer.Alive() || peer.SilentSince() > clock.Instant(time.Second) || n < 20 || n > 120 {
-					t.Errorf("tried %v, alive %v, silent since %v, %d attempts in a minute", peer.Tried(), peer.Alive(), time.Duration(peer.SilentSince()), n)
+				if n := s.dials.Load() - dials; peer.Health().State == Connecting || peer.Health().IsReachable() || peer.Health().SilentSince > clock.Instant(time.Second) || n < 20 || n > 120 {
+					t.Errorf("state %v, alive %v, silent since %v, %d attempts in a minute", peer.Health().State, peer.Health().IsReachable(), time.Duration(peer.Health().SilentSince), n)
 				}
 				s.host(2).Restart()
 				s.serve(2, &echo{s: s})
@@ -109,7 +109,7 @@ func TestSilentPeer(t *testing.T) {
 		peer := s.dial(1, 2)
 		s.ask(peer, 0, time.Second)
 		time.Sleep(time.Hour)
-		if peer.SilentSince() != 0 {
+		if peer.Health().SilentSince != 0 {
 			t.Error("an idle peer counts as silent")
 		}
 		s.net.Cut(s.host(1), s.host(2))
@@ -118,16 +118,16 @@ func TestSilentPeer(t *testing.T) {
 		wg.Go(func() { s.ask(peer, 1, 10*time.Second) }) // has enough time for all of this
 		wg.Go(func() { s.took(49*ms, 50*ms, func() { s.ask(peer, 2, 50*ms, ErrDeadline) }) })
 		time.Sleep(99 * ms)
-		if c := peer.Condition(); c.Silent || peer.SilentSince() != cut {
-			t.Errorf("after 99 ms: %+v, silent since %v", c, peer.SilentSince())
+		if c := peer.Health(); c.State == Silent || peer.Health().SilentSince != cut {
+			t.Errorf("after 99 ms: %+v, silent since %v", c, peer.Health().SilentSince)
 		}
 		time.Sleep(3 * ms)
 		s.took(0, 0, func() { s.ask(peer, 3, time.Second, ErrUnavailable) })
-		if !peer.Alive() {
+		if !peer.Health().IsReachable() {
 			t.Error("a short silence counts as a crash")
 		}
 		time.Sleep(200 * ms)
-		if peer.Alive() {
+		if peer.Health().IsReachable() {
 			t.Error("alive after 300 ms of silence")
 		}
 		time.Sleep(time.Second)
@@ -135,8 +135,8 @@ func TestSilentPeer(t *testing.T) {
 			t.Errorf("%d connections before 2 s", n)
 		}
 		time.Sleep(time.Second)
-		if n := s.dials.Load(); n != 2 || peer.SilentSince() != cut {
-			t.Errorf("%d connections, silent since %v, want 2 and %v", n, peer.SilentSince(), cut)
+		if n := s.dials.Load(); n != 2 || peer.Health().SilentSince != cut {
+			t.Errorf("%d connections, silent since %v, want 2 and %v", n, peer.Health().SilentSince, cut)
 		}
 		s.net.HealAll()
 		wg.Wait()
@@ -180,8 +180,8 @@ func TestStandstillOfTheAsker(t *testing.T) {
 		synctest.Wait()
 		jump.Store(int64(time.Minute)) // the timer fires after 19 ms, a minute late
 		wg.Wait()
-		if err != nil || peer.Condition().Silent {
-			t.Errorf("error %v, %+v", err, peer.Condition())
+		if err != nil || peer.Health().State == Silent {
+			t.Errorf("error %v, %+v", err, peer.Health())
 		}
 	})
 }
@@ -232,7 +232,7 @@ func TestClosePeer(t *testing.T) {
 		})
 		for _, p := range []*Peer{connected, connecting} {
 			s.took(0, 0, func() { s.ask(p, 1, time.Second, ErrClosed) })
-			if c := p.Condition(); c.Connected || p.Alive() {
+			if c := p.Health(); c.IsConnected() || p.Health().IsReachable() {
 				t.Errorf("closed, and %+v", c)
 			}
 			p.Close()
@@ -323,7 +323,7 @@ func TestStoppedPeerBlocksNoCaller(t *testing.T) {
 			}
 		}
 		wg.Wait()
-		if c := peer.Condition(); peer.unanswered < maxUnanswered {
+		if c := peer.Health(); peer.unanswered < maxUnanswered {
 			t.Errorf("%+v: too few frames for this test", c)
 		}
 	})

@@ -149,7 +149,7 @@ func (s *simulation) took(atLeast, atMost time.Duration, f func()) {
 func (s *simulation) connect(p *Peer, atMost time.Duration) {
 	s.Helper()
 	s.took(0, atMost, func() {
-		for !p.Condition().Connected && !s.Failed() {
+		for !p.Health().IsConnected() && !s.Failed() {
 			time.Sleep(ms)
 		}
 	})

@@ -349,7 +349,7 @@ func TestPeersOutliveViews(t *testing.T) {
 		peerB, peerC := peerOf(b), peerOf(c)
 		net.Host("10.0.0.2").SetDelay(5 * time.Second)
 		within(t, 5*time.Second, "gossip gives up b", func() bool { return a.Roster().names() == "a c" })
-		if peerOf(b) != peerB || !peerB.Alive() {
+		if peerOf(b) != peerB || !peerB.Health().IsReachable() {
 			t.Error("the peer of b was closed, although b answers")
 		}
 		net.Host("10.0.0.2").SetDelay(0)
@@ -358,7 +358,7 @@ func TestPeersOutliveViews(t *testing.T) {
 		c.Close()
 		within(t, time.Second, "c has left", func() bool { return a.Roster().names() == "a b" })
 		time.Sleep(mistakeTime + 2*retireTime)
-		if peerOf(b) != peerB || !peerB.Alive() {
+		if peerOf(b) != peerB || !peerB.Health().IsReachable() {
 			t.Error("b has another peer")
 		}
 		if _, err := peerC.Call(t.Context(), 1, nil); !errors.Is(err, transport.ErrClosed) {

@@ -47,7 +47,7 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 func (m *Membership) retire(former *Member) {
 	end := m.config.Now().Add(mistakeTime)
 	idle.Sleep(m.ctx, max(retireTime, m.config.Timeout))
-	for former.Peer.Alive() && m.config.Now() < end && m.ctx.Err() == nil {
+	for former.Peer.Health().IsReachable() && m.config.Now() < end && m.ctx.Err() == nil {
 		idle.Sleep(m.ctx, retireTime)
 	}
 	m.mu.Lock()

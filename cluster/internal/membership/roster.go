@@ -38,7 +38,7 @@ func (m *Member) Reachable() bool {
 	if m == nil {
 		return false
 	}
-	return m.Peer == nil || m.Peer.Alive()
+	return m.Peer == nil || m.Peer.Health().IsReachable()
 }
 
 // Takes reports whether the member takes partitions and copies. m may be nil.
@@ -189,7 +189,9 @@ func (r *Roster) Partitions(m *Member) int {
 
 // Tried reports whether the local replica has tried to connect to every member that it may ask.
 func (r *Roster) Tried() bool {
-	return !slices.ContainsFunc(r.Members, func(m *Member) bool { return m.Peer != nil && !m.AskOnly && !m.Peer.Tried() })
+	return !slices.ContainsFunc(r.Members, func(m *Member) bool {
+		return m.Peer != nil && !m.AskOnly && m.Peer.Health().State == transport.Connecting
+	})
 }
 
 func (r *Roster) sameAs(last *Roster) bool {

@@ -16,7 +16,7 @@ func (m *Membership) logChanges(last, next *Roster) {
 		switch {
 		case member.AskOnly || m.known.hasAnnounced(member.ID):
 			about.Info("a replica has left")
-		case !member.Peer.Reached():
+		case !member.Peer.Health().WasConnected:
 			about.Warn("lost a replica before any connection to it succeeded; unless it has crashed, a firewall blocks its port, or its Config.Advertise is wrong")
 		default:
 			about.Warn("lost a replica, which has crashed or is cut off; its standbys take over its keys, but may lack its last charges")

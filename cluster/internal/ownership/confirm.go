@@ -54,7 +54,7 @@ func (o *Ownership) custodian(i int, now clock.Instant) replica.Incarnation {
 	if !hasWaited || p.notes.IsWaiting() { // only the owner can charge reports
 		return owner
 	}
-	if o.failing[owner] || o.isSilent(owner, now, longSilence) {
+	if o.failing[owner] != 0 || o.isSilent(owner, now, longSilence) {
 		return pick(i, o.substitutes(i, now))
 	}
 	return owner

@@ -37,7 +37,6 @@ type outbox struct {
 	since      clock.Instant // no change in batch is older
 	calling    bool
 	sent       clock.Instant // no change in the present call is older
-	failing    clock.Instant // all calls since this time have failed; or 0
 }
 
 // receiveCopy takes a copy from the owner. It returns the kind of the answer, or 0 if all is well.
@@ -141,8 +140,8 @@ func (o *Ownership) checkStandbys() (waits bool) {
 // they can fail while requests are answered.
 func (o *Ownership) silentStandbys(now clock.Instant) []replica.Incarnation {
 	silent := o.silentMembers(now)
-	for to, box := range o.outboxes {
-		if box.failing != 0 && now.Sub(box.failing) >= longSilence {
+	for to, since := range o.failing {
+		if now.Sub(since) >= longSilence {
 			silent = append(silent, to)
 		}
 	}
@@ -254,8 +253,8 @@ func (o *Ownership) outboxOf(to replica.Incarnation) *outbox {
 }
 
 func (o *Ownership) startCopying(ctx context.Context, to replica.Incarnation, box *outbox) {
-	batch, partitions, began := box.batch, box.partitions, o.Now()
-	*box = outbox{calling: true, sent: box.since, failing: box.failing}
+	batch, partitions := box.batch, box.partitions
+	*box = outbox{calling: true, sent: box.since}
 	o.Go("copying to a standby", func() {
 		err := o.send(ctx, to, batch)
 		o.mu.Lock()
@@ -266,12 +265,10 @@ func (o *Ownership) startCopying(ctx context.Context, to replica.Incarnation, bo
 			for _, i := range partitions {
 				o.repeatCopy(i, to)
 			}
-			box.failing = cmp.Or(box.failing, began)
 		} else {
 			for _, i := range partitions {
 				o.copied(i, to)
 			}
-			box.failing = 0
 		}
 		box.calling, box.sent = false, 0
 	})

@@ -92,7 +92,7 @@ type Ownership struct {
 	departed   map[replica.Incarnation]clock.Instant // when each former member departed
 	joined     map[replica.Incarnation]clock.Instant // since when this replica knows a member that came after its first view
 	calling    map[replica.Incarnation]bool          // members with a running call about moves
-	failing    map[replica.Incarnation]bool          // members that didn't answer the last call
+	failing    map[replica.Incarnation]clock.Instant // all calls to a member since this time have failed
 	outboxes   map[replica.Incarnation]*outbox
 	receivers  receivers
 	groups     [Groups]savedGroup
@@ -117,7 +117,7 @@ func New(c Config) *Ownership {
 		departed:   map[replica.Incarnation]clock.Instant{},
 		joined:     map[replica.Incarnation]clock.Instant{},
 		calling:    map[replica.Incarnation]bool{},
-		failing:    map[replica.Incarnation]bool{},
+		failing:    map[replica.Incarnation]clock.Instant{},
 		outboxes:   map[replica.Incarnation]*outbox{},
 	}
 	o.arrival.Store(make(chan struct{}))

@@ -251,12 +251,18 @@ func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int)
 func (o *Ownership) send(ctx context.Context, to replica.Incarnation, batch []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, callTime+time.Duration(len(batch))*byteTime)
 	defer cancel()
+	began := o.Now()
 	answers, err := o.Call(ctx, to, CallKind, batch)
 	if err == nil {
 		_, err = o.receiveBatch(to, answers)
 	}
 	o.mu.Lock()
-	o.failing[to] = err != nil
+	if err == nil {
+		delete(o.failing, to)
+	} else {
+		o.failing[to] = cmp.Or(o.failing[to], began)
+	}
+	o.receivers = receivers{}
 	o.mu.Unlock()
 	if err != nil {
 		o.Log.Debug("a call about partitions failed", "error", err)

@@ -105,7 +105,7 @@ func (o *Ownership) findReceivers(now clock.Instant) []replica.Incarnation {
 			members = append(members, m)
 		}
 	}
-	members = prefer(members, func(m replica.Incarnation) bool { return !o.failing[m] })
+	members = prefer(members, func(m replica.Incarnation) bool { return o.failing[m] == 0 })
 	o.receivers = receivers{members, now.Add(10 * time.Millisecond)}
 	return members
 }

@@ -33,7 +33,7 @@ func (o *Ownership) nextOwner(i int, now clock.Instant) replica.Incarnation {
 		if hasJoined && now.Sub(joined) < releaseDelay {
 			return 0
 		}
-		if canTake && !o.failing[assigned] {
+		if canTake && o.failing[assigned] == 0 {
 			return assigned
 		}
 		return pick(i, o.substitutes(i, now))

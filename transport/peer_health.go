@@ -1,0 +1,63 @@
+package transport
+
+import "github.com/shoal-dev/shoal/internal/clock"
+
+// State says how well a peer answers requests.
+type State uint8
+
+const (
+	// Connecting: the first attempt to connect hasn't ended. Requests wait for it.
+	Connecting State = iota
+	// Healthy: the peer is connected, and answers within PeerConfig.Silence.
+	Healthy
+	// Silent: the peer has owed an answer for longer, so requests fail at once.
+	Silent
+	// Unresponsive: the peer has owed an answer for three times as long.
+	Unresponsive
+	// Disconnected: the last attempt to connect has failed, or the stream has broken.
+	Disconnected
+)
+
+// Health is all that a Peer knows about the other replica at one moment.
+type Health struct {
+	State State
+	// SilentSince is the time since which the peer owes an answer or can't be reached, on the clock
+	// PeerConfig.Now. It is 0 if the peer owes nothing, and while it is Connecting.
+	SilentSince  clock.Instant
+	WasConnected bool // now or at any time before
+	Queued       int  // requests that wait to be sent
+	Unanswered   int  // frames without an answer
+}
+
+// IsConnected reports whether the stream to the peer is open.
+func (h Health) IsConnected() bool { return h.State != Connecting && h.State != Disconnected }
+
+// IsReachable reports whether the peer may be expected to answer. A short silence can be a pause of its process.
+func (h Health) IsReachable() bool { return h.State == Healthy || h.State == Silent }
+
+// Health returns the present health of the peer.
+func (p *Peer) Health() Health {
+	now := p.config.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	h := Health{State: p.state(now), WasConnected: p.reached, Queued: p.queued, Unanswered: len(p.sent)}
+	if h.State == Disconnected || len(p.sent) > 0 {
+		h.SilentSince = max(p.heard, 1)
+	}
+	return h
+}
+
+// state returns the State at the time now. p.mu is held.
+func (p *Peer) state(now clock.Instant) State {
+	switch {
+	case !p.tried:
+		return Connecting
+	case p.stream == nil:
+		return Disconnected
+	case len(p.sent) > 0 && now.Sub(p.heard) > 3*p.config.Silence:
+		return Unresponsive
+	case p.silent:
+		return Silent
+	}
+	return Healthy
+}
