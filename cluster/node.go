@@ -159,7 +159,8 @@ func (n *Node) open(ctx context.Context) error {
 	n.ownership = ownership.New(ownership.Config{
 		Self: self, Store: n.store, Answers: &n.answers, Slots: n.slots,
 		MinReplicas: n.config.MinReplicas, Saves: n.config.Snapshots != nil, Reload: func() { n.snapshots.Reload() },
-		Call: n.call, SilentSince: n.silentSince,
+		Checks: n.clock != nil, // in the simulator
+		Call:   n.call, SilentSince: n.silentSince,
 		Now: n.now, Go: n.background, Log: n.config.Log,
 	})
 	if n.config.Snapshots != nil {

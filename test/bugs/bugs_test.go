@@ -17,24 +17,24 @@ type bug struct {
 	pkg, test     string // catch the bug; test is the argument of go test -run, and may have further flags
 }
 
-const ownership = "cluster/internal/ownership/"
+const ownership, partition = "cluster/internal/ownership/", "cluster/internal/partition/"
 
 // search lets random schedules look for a bug.
 const search = "Random -seeds=150 -shrink=false -failfast"
 
 var bugs = []bug{
 	{
-		"a takeover takes 6 s", ownership + "partition.go",
-		"p.timing.claim = 0", "if p.usable {\n\t\tp.timing.claim = now.Add(5 * time.Second)\n\t}",
+		"a takeover takes 6 s", partition + "partition.go",
+		"p.claimAt = 0\n\tp.asking", "if p.freshness == current {\n\t\tp.claimAt = p.now.Add(5e9)\n\t}\n\tp.asking",
 		"test/sim", search,
 	},
 	{
-		"a claim forgets all running requests", ownership + "claim.go",
-		"answer.slots = o.Slots.Append(nil, m.partition, b.now())", "",
+		"a claim forgets all running requests", partition + "claim.go",
+		"answer.slots = p.Store.Slots(p.number, p.now)", "",
 		"test/sim", search,
 	},
 	{
-		"late charges ignore the refill and the largest debt", ownership + "buckets.go",
+		"late charges ignore the refill and the largest debt", ownership + "store.go",
 		"Alone: n.Alone, MaxBursts: maxBursts", "MaxBursts: 1 << 20",
 		"test/sim", search,
 	},
@@ -79,13 +79,13 @@ var bugs = []bug{
 		"transport", "TestRepeatedRequest",
 	},
 	{
-		"the standby gets no changes", ownership + "copies.go",
-		"return o.partitions[i].standby.replica != 0", "return false",
+		"the standby gets no changes", partition + "copies.go",
+		"return t.partitions[i].standby.replica != 0", "return false",
 		"test/sim", "TestRows/^crash",
 	},
 	{
-		"a transfer has no buckets", ownership + "transfer.go",
-		"m.bucketCopy = p.wholeCopy(b)", "m.bucketCopy = p.wholeCopy(b)\n\tm.buckets = nil",
+		"a transfer has no buckets", partition + "transfer.go",
+		"m.bucketCopy = p.wholeCopy()", "m.bucketCopy = p.wholeCopy()\n\tm.buckets = nil",
 		"test/sim", "TestMembersChange",
 	},
 	{
@@ -94,19 +94,19 @@ var bugs = []bug{
 		"test/sim", "TestMembersChange",
 	},
 	{
-		"a replica without room accepts a transfer", ownership + "transfer.go",
-		"if m.isLastResort {", "if true {",
+		"a replica without room accepts a transfer", partition + "transfer.go",
+		"case m.isLastResort:", "case true:",
 		"test/sim", "TestRegressions/a_replica_without_room",
 	},
 	{
-		"the buckets of the other side of a split are dropped", ownership + "strays.go",
-		"\t\tp.merge(&s, b)", "\t\ts.buckets = nil\n\t\tp.merge(&s, b)",
+		"the buckets of the other side of a split are dropped", partition + "siblings.go",
+		"\t\tp.merge(&s)", "\t\ts.buckets = nil\n\t\tp.merge(&s)",
 		"test/sim", "TestRows/split",
 	},
 	{
-		"askers follow a second owner", ownership + "view.go",
+		"askers follow a second owner", partition + "routes.go",
 		"if asksAssigned && known == p.sender {", "if asksAssigned && false {",
-		"cluster/internal/ownership", "TestSecondOwnerIsNotFollowed",
+		"cluster/internal/partition", "TestSecondOwnerIsNotFollowed",
 	},
 	{
 		"a rumor parts healthy replicas", "cluster/internal/membership/roster_update.go",
@@ -124,13 +124,13 @@ var bugs = []bug{
 		"test/sim", "TestRows/a_zone",
 	},
 	{
-		"a replica below MinReplicas starts from nothing", ownership + "minimum.go",
-		"answering < o.MinReplicas", "answering < 0",
+		"a replica below MinReplicas starts from nothing", partition + "peers.go",
+		"answering < t.MinReplicas", "answering < 0",
 		"test/sim", "TestRows/below",
 	},
 	{
 		"a loss isn't counted", ownership + "loss.go",
-		"o.metrics.Lost++", "",
+		"o.losses.count++", "",
 		"test/sim", "TestRegressions/no_log",
 	},
 	{

@@ -39,7 +39,8 @@ var allowedImports = map[string][]string{
 	"cluster/internal/port":               {"internal/clock", "cluster/internal/idle"},
 	"cluster/internal/membership":         {"internal/clock", "internal/pb", "ring", "transport", "cluster/internal/replica", "cluster/internal/idle", "cluster/internal/port"},
 	"cluster/internal/reports":            {"internal/clock", "internal/pb", "internal/limit", "internal/store", "transport", "cluster/internal/replica"},
-	"cluster/internal/ownership":          {"internal/clock", "internal/pb", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/handoff", "cluster/internal/reports", "cluster/internal/replica", "cluster/internal/idle"},
+	"cluster/internal/partition":          {"internal/clock", "internal/pb", "internal/limit", "internal/store", "ring", "cluster/internal/handoff", "cluster/internal/reports", "cluster/internal/replica"},
+	"cluster/internal/ownership":          {"internal/clock", "internal/pb", "internal/limit", "internal/store", "ring", "transport", "cluster/internal/partition", "cluster/internal/reports", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/snapshots":          {"internal/clock", "internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster":                             {"internal/clock", "internal/pb", "bucket", "internal/catalog", "internal/ledger", "internal/opaque", "internal/store", "ring", "transport", "cluster/internal"},
 	"internal/middleware/clientaddr":      {},
@@ -61,7 +62,7 @@ var allowedModules = []string{
 }
 
 // clockFree are the packages that get the time as an argument.
-var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/replica", "cluster/internal/reports", "cluster/internal/denials", "cluster/internal/stats"}
+var clockFree = []string{"ring", "internal/wire", "internal/limit", "internal/store", "bucket", "cluster/internal/handoff", "cluster/internal/partition", "cluster/internal/replica", "cluster/internal/reports", "cluster/internal/denials", "cluster/internal/stats"}
 
 // sourceFile is a parsed Go file below one of the directories in allowedImports.
 type sourceFile struct {

@@ -99,10 +99,9 @@ func (m *model) view(i replica.Incarnation, r *process) *replica.View {
 	if *at != nil {
 		return *at
 	}
-	departed := r.departed
-	v := &replica.View{Self: i, Leaving: has(r.leaving, i), Hash: uint64(r.members)}
-	v.Departed = func(i replica.Incarnation) bool { return i != 0 && has(departed, i) }
+	v := &replica.View{Self: i, Leaving: has(r.leaving, i), Hash: uint64(r.members), Departed: map[replica.Incarnation]bool{}}
 	for member := replica.Incarnation(1); member <= replicas; member++ {
+		v.Departed[member] = has(r.departed, member)
 		if has(r.members, member) {
 			v.Members = append(v.Members, member)
 		}

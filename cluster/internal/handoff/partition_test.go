@@ -1,7 +1,6 @@
 package handoff
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
@@ -23,7 +22,11 @@ func leavingPair() *replica.View {
 
 // viewAfter is the view when some replicas have departed.
 func viewAfter(departed ...replica.Incarnation) *replica.View {
-	return &replica.View{Self: 2, Members: []replica.Incarnation{2}, Departed: func(i replica.Incarnation) bool { return slices.Contains(departed, i) }}
+	v := &replica.View{Self: 2, Members: []replica.Incarnation{2}, Departed: map[replica.Incarnation]bool{}}
+	for _, i := range departed {
+		v.Departed[i] = true
+	}
+	return v
 }
 
 // before returns a partition in each state: the latest version is 5.

@@ -130,11 +130,4 @@ func TestNotesWithLogsAreBounded(t *testing.T) {
 	if bytes := 8 * o.Metrics().Unreported; bytes > memory/7 {
 		t.Errorf("the logs of the notes take %d of %d bytes", bytes, memory)
 	}
-	for i := range o.partitions {
-		n := &o.partitions[i].notes
-		n.Write()
-		if n.Forget(n.Written); n.Size() != 0 {
-			t.Fatalf("size %d without notes", n.Size())
-		}
-	}
 }

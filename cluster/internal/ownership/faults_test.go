@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/cluster/internal/partition"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -42,11 +43,7 @@ func (g *group) nextID(asker *member) transport.ID {
 
 // standby returns the standby of a key.
 func (g *group) standby(key string) *member {
-	owner := g.owner(key)
-	owner.mu.Lock()
-	id := owner.partitions[digestOf(key).Partition()].standby.replica
-	owner.mu.Unlock()
-	return g.find(id)
+	return g.find(g.owner(key).status(digestOf(key).Partition()).Standby)
 }
 
 // The owner is silent. Its standby decides by the copy, and the owner charges that later.
@@ -206,25 +203,23 @@ func TestStandbysStayUntilTheirTurn(t *testing.T) {
 			g.take(g.owner(key), twentyPerDay, key, 1)
 		}
 		g.settle()
-		before := g.all[0].view.Load()
+		before := g.all[0].View()
 		g.join("c")
 		count := func() (without, misplaced int) { // among the partitions that don't move
 			for i, id := range before.Assigned {
 				m := g.find(id)
-				m.mu.Lock()
-				switch standby := m.partitions[i].standby.replica; {
-				case m.members.Assigned[i] != id:
+				switch standby := m.status(i).Standby; {
+				case m.View().Assigned[i] != id:
 				case standby == 0:
 					without++
-				case standby != m.members.Standby(i):
+				case standby != m.View().Standby(i):
 					misplaced++
 				}
-				m.mu.Unlock()
 			}
 			return without, misplaced
 		}
 		for range 50 {
-			time.Sleep(copyInterval)
+			time.Sleep(partition.CopyInterval)
 			if without, _ := count(); without > 0 {
 				t.Fatalf("%d partitions have no standby", without)
 			}
@@ -347,7 +342,7 @@ func TestCopyLag(t *testing.T) {
 		owner, standby := g.owner("k"), g.standby("k")
 		check := func(want time.Duration) {
 			t.Helper()
-			if lag := owner.Metrics().CopyLag; lag < want || lag > want+copyInterval {
+			if lag := owner.Metrics().CopyLag; lag < want || lag > want+partition.CopyInterval {
 				t.Errorf("the lag is %v, want %v", lag, want)
 			}
 		}
@@ -382,7 +377,7 @@ func TestOldCopiesAreDropped(t *testing.T) {
 		old := 0
 		for i := range ring.Partitions {
 			for _, m := range g.all {
-				if p := &m.partitions[i]; p.position != (position{}) && !m.Store.Owns(i) && m.Self != m.view.Load().Standby(i) {
+				if m.status(i).HasBuckets && !m.Store.Owns(i) && m.Self != m.View().Standby(i) {
 					old++
 				}
 			}
@@ -435,7 +430,7 @@ func TestLeaveWithBlockedMember(t *testing.T) {
 		time.Sleep(time.Second)
 		start := time.Now()
 		g.leave(g.all[0])
-		if took := time.Since(start); took > depositTime+time.Second {
+		if took := time.Since(start); took > partition.SubstituteTime+time.Second {
 			t.Errorf("leaving takes %v", took)
 		}
 		for _, m := range g.all[1:3] {
@@ -602,7 +597,7 @@ func TestStandalone(t *testing.T) {
 	if _, err := o.HandleCall(t.Context(), 2, 0, nil); err == nil {
 		t.Error("an unknown call is answered")
 	}
-	if _, err := o.HandleCall(t.Context(), 2, CallKind, newBatch(7)); err == nil {
+	if _, err := o.HandleCall(t.Context(), 2, CallKind, partition.NewBatch(7)); err == nil {
 		t.Error("a call for another incarnation is answered")
 	}
 }

@@ -5,36 +5,27 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/cluster/internal/partition"
 )
-
-var errNoCopy = errors.New("their owner and their standby are gone, or can't be reached")
 
 // losses has the partitions whose loss isn't logged yet.
 type losses struct {
+	count    int64           // with the logged ones
 	blank    map[int]bool    // taken over without a copy, but a snapshot may still fill them
 	unlogged map[error][]int // by reason
 }
 
-// checkTakeover finds out whether a claim has found the buckets of a partition. o.mu is held.
-func (o *Ownership) checkTakeover(i int) {
-	p := &o.partitions[i]
-	switch {
-	case p.incomplete && !p.strayHistory().contains(p.position):
-		o.lose(i, store.ErrNoRoom)
-	case !p.isBlank(), len(p.strays) > 0:
-		return // the claim has found a copy
-	case !p.hadOwner && !o.allHadOwners:
-		return // a first start is no loss
-	case o.Saves:
-		if o.losses.blank == nil {
-			o.losses.blank = map[int]bool{}
-		}
-		o.losses.blank[i] = true
-		o.Reload()
-	default:
-		o.lose(i, errNoCopy)
+// loseUnlessSaved counts a loss, or first looks into the snapshots if they may have the partition. o.mu is held.
+func (o *Ownership) loseUnlessSaved(i int, reason error) {
+	if !o.Saves || !errors.Is(reason, partition.ErrNoCopy) {
+		o.lose(i, reason)
+		return
 	}
+	if o.losses.blank == nil {
+		o.losses.blank = map[int]bool{}
+	}
+	o.losses.blank[i] = true
+	o.Reload()
 }
 
 // Refill calls load, which should Restore the snapshots of all other replicas. Partitions
@@ -52,7 +43,7 @@ func (o *Ownership) Refill(load func() (hasEnded bool)) {
 	for _, i := range blank {
 		if o.losses.blank[i] {
 			delete(o.losses.blank, i)
-			o.lose(i, errNoCopy)
+			o.lose(i, partition.ErrNoCopy)
 		}
 	}
 }
@@ -60,7 +51,7 @@ func (o *Ownership) Refill(load func() (hasEnded bool)) {
 // lose counts a partition that has lost some or all of its buckets. o.mu is held, so another
 // goroutine writes the log.
 func (o *Ownership) lose(i int, reason error) {
-	o.metrics.Lost++
+	o.losses.count++
 	if o.losses.unlogged == nil {
 		o.losses.unlogged = map[error][]int{}
 		o.Go("logging lost partitions", o.logLosses)

@@ -3,9 +3,9 @@ package ownership
 import (
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/partition"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
-	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/ring"
 )
 
 // Metrics has the fields of cluster.OwnershipMetrics, which explains them.
@@ -15,48 +15,24 @@ type Metrics struct {
 	Sent, Received, Rejected, Forced, Merged int64
 	Declined, Lost, Suspensions              int64
 	TooFew                                   bool
-	// CopyLag may be up to copyInterval too long. If a partition has no standby with a whole copy, the time
-	// counts from the loss of the last standby. 0 means that no copy is due.
-	CopyLag                 time.Duration
-	CopiedBytes, CopyErrors int64
-	Unreported, Reported    int64
+	CopyLag                                  time.Duration
+	CopiedBytes, CopyErrors                  int64
+	Unreported, Reported                     int64
 }
 
 // Metrics returns the present numbers.
 func (o *Ownership) Metrics() Metrics {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.noteAdmissions()
-	m := o.metrics
-	m.TooFew = o.TooFew()
-	now := o.Now()
-	lagsSince := func(since clock.Instant) {
-		if since != 0 && len(o.members.Members) > 1 {
-			m.CopyLag = max(m.CopyLag, now.Sub(since))
-		}
+	s, c := o.table.Summary(o.Now()), o.table.Counts()
+	return Metrics{
+		Owned: s.Roles[partition.Owner], Sending: s.Roles[partition.Sending], Uncertain: s.Roles[partition.Uncertain],
+		WithoutStandby: s.WithoutStandby,
+		Sent:           c.Sent, Received: c.Received, Rejected: c.Rejected, Forced: c.Forced, Merged: c.Merged,
+		Declined: c.Declined, Lost: o.losses.count, Suspensions: o.suspensions, TooFew: o.TooFew(),
+		CopyLag: s.CopyLag, CopiedBytes: c.CopiedBytes, CopyErrors: c.CopyErrors,
+		Unreported: s.Unreported, Reported: c.Reported,
 	}
-	for i := range o.partitions {
-		if o.noted > 0 {
-			m.Unreported += o.partitions[i].notes.Unreported()
-		}
-		switch o.partitions[i].handoff.State() {
-		case handoff.Owned:
-			m.Owned++
-			if !o.partitions[i].standby.hasCopyIn(o.members) {
-				m.WithoutStandby++
-			}
-			lagsSince(o.partitions[i].standby.since)
-		case handoff.Sending:
-			m.Sending++
-		case handoff.Uncertain:
-			m.Uncertain++
-		}
-	}
-	for _, box := range o.outboxes {
-		lagsSince(box.since)
-		lagsSince(box.sent)
-	}
-	return m
 }
 
 // Partition is one partition as this replica sees it.
@@ -69,20 +45,29 @@ type Partition struct {
 
 // Partitions returns all partitions, in the order of their numbers.
 func (o *Ownership) Partitions() []Partition {
-	all := make([]Partition, len(o.partitions))
+	all := make([]Partition, ring.Partitions)
 	o.mu.Lock()
 	for i := range all {
-		p := &o.partitions[i]
-		all[i] = Partition{State: p.handoff.State().String(), Owner: o.Owner(i)}
-		if p.canDecideByCopy() {
-			all[i].State = "copy"
-		}
+		all[i] = Partition{State: o.state(i), Owner: o.Owner(i)}
 	}
 	o.mu.Unlock()
-	if v := o.view.Load(); v != nil {
+	if v := o.View(); v != nil {
 		for i := range all { // without the lock, because Standby takes long
 			all[i].Assigned, all[i].Standby = v.Assigned[i], v.Standby(i)
 		}
 	}
 	return all
+}
+
+// state returns the word for the role of this replica. o.mu is held.
+func (o *Ownership) state(i int) string {
+	switch role := o.table.Status(i).Role; {
+	case role == partition.Owner:
+		return "owned"
+	case role == partition.Sending, role == partition.Uncertain:
+		return role.String()
+	case o.HasCopy(i):
+		return "copy"
+	}
+	return "none"
 }

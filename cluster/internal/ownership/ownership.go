@@ -1,4 +1,5 @@
-// Package ownership moves partitions between replicas, and copies their buckets to a standby.
+// Package ownership runs the protocol of package partition, which moves partitions between replicas and copies their
+// buckets to a standby. It has no rules of its own, only the lock, the clock, the goroutines and the calls.
 //
 //	o := ownership.New(ownership.Config{Self: incarnation, Store: store, ...})
 //	o.SetView(view)     // after each change of the members
@@ -6,22 +7,6 @@
 //	o.Owner(partition)  // the replica to ask
 //
 // A standalone replica calls OwnAll instead of SetView and Run.
-//
-// Package handoff decides who owns a partition. This package has the rules for the buckets:
-//
-//   - Only the owner changes buckets. It sends copies to the standby (standby.go, copies.go), and
-//     hands the buckets to the next owner (transfer.go).
-//   - A replica that decides without the owner notes the charge (degraded.go), and the owner charges
-//     each report once (confirm.go).
-//   - After a crash, the new owner waits for the latest copy and all reports (claim.go).
-//   - Buckets are overwritten only by their descendants (history.go). Other buckets go to the owner,
-//     and the larger consumption stays (strays.go). This one rule serves network splits, starved
-//     replicas and snapshots.
-//   - Nobody drops a copy before an owner has confirmed that it isn't the last one (confirm.go,
-//     leave.go, room.go). What is lost all the same is counted and logged (loss.go).
-//
-// The methods of type partition are pure, so a model checker can run them. Type Ownership adds the
-// lock, the clock and the calls (schedule.go, receive.go).
 package ownership
 
 import (
@@ -33,6 +18,7 @@ import (
 	"sync/atomic"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/partition"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -49,11 +35,11 @@ type Config struct {
 	MinReplicas int    // see TooFew; may be 0
 	Saves       bool   // the replica has snapshots, and calls the methods in snapshots.go
 	Reload      func() // with Saves: has Refill called soon; must not wait
+	Checks      bool   // see partition.Config
 
 	// Call sends a payload to HandleCall of a member, and returns the answer.
 	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
-	// SilentSince returns the time of a member's last sign of life if the member can't be
-	// reached or owes an answer, and otherwise 0. Before the first connection the result is 0.
+	// SilentSince returns transport.Health.SilentSince of a member.
 	SilentSince func(replica.Incarnation) clock.Instant
 	Now         func() clock.Instant
 	Go          func(name string, f func())
@@ -61,7 +47,7 @@ type Config struct {
 }
 
 // Slots has the running requests under concurrency limits, and moves with the partitions. The
-// methods are called under a lock, and may call only Owner and Redirect of the Ownership.
+// methods are called under a lock, and may call only the Routes of the Ownership.
 type Slots interface {
 	Append(b []byte, partition int, now clock.Instant) []byte
 	Merge(partition int, b []byte, now clock.Instant) error
@@ -72,61 +58,55 @@ type Slots interface {
 type Ownership struct {
 	Config
 
-	// Requests read these fields, so they need no lock.
-	view    atomic.Pointer[replica.View]    // nil before the first SetView
-	recent  atomic.Pointer[[]*replica.View] // see recentViews
-	owners  [ring.Partitions]atomic.Uint64  // see Owner
-	hasCopy [ring.Partitions]atomic.Bool    // see DecideByCopy
-	arrival atomic.Value                    // see Arrival
-	pulse   atomic.Int64                    // see Suspended
-	tooFew  atomic.Bool                     // see TooFew
-
-	admissions admissions
+	// Requests use these fields, so they need no lock.
+	*partition.Routes
+	arrival atomic.Value // see Arrival
+	pulse   atomic.Int64 // see Suspended
+	charges charges
 
 	// Each signal wakes one goroutine of Run, or the saver of snapshots.
-	moves, copies, charges, saves idle.Signal
+	moves, copies, charged, saves idle.Signal
 
-	mu         sync.Mutex // never held during a call
-	partitions [ring.Partitions]partition
-	members    *replica.View                         // the view for package handoff; never nil
-	departed   map[replica.Incarnation]clock.Instant // when each former member departed
-	joined     map[replica.Incarnation]clock.Instant // since when this replica knows a member that came after its first view
-	calling    map[replica.Incarnation]bool          // members with a running call about moves
-	failing    map[replica.Incarnation]clock.Instant // all calls to a member since this time have failed
-	outboxes   map[replica.Incarnation]*outbox
-	receivers  receivers
-	groups     [Groups]savedGroup
-	losses     losses
-	noted      int // the size of all ledgers
-	metrics    Metrics
-	// allHadOwners says that the first start is over, so a partition without a copy is a loss. Messages
-	// pass it on to replicas that have joined later.
-	allHadOwners bool
+	mu          sync.Mutex // never held during a call
+	table       *partition.Table
+	calling     map[replica.Incarnation]bool // members with a running call about moves
+	groups      [Groups]savedGroup
+	losses      losses
+	suspensions int64
 }
 
 // New returns an Ownership that owns nothing.
 func New(c Config) *Ownership {
 	o := &Ownership{
-		Config:     c,
-		admissions: admissions{max: cmp.Or(c.Store.Stats().MaxBytes/bytesPerNote, defaultMaxNotes)},
-		moves:      idle.NewSignal(),
-		copies:     idle.NewSignal(),
-		charges:    idle.NewSignal(),
-		saves:      idle.NewSignal(),
-		members:    &replica.View{Self: c.Self},
-		departed:   map[replica.Incarnation]clock.Instant{},
-		joined:     map[replica.Incarnation]clock.Instant{},
-		calling:    map[replica.Incarnation]bool{},
-		failing:    map[replica.Incarnation]clock.Instant{},
-		outboxes:   map[replica.Incarnation]*outbox{},
+		Config:  c,
+		charges: charges{max: cmp.Or(c.Store.Stats().MaxBytes/bytesPerCharge, defaultMaxCharges)},
+		moves:   idle.NewSignal(),
+		copies:  idle.NewSignal(),
+		charged: idle.NewSignal(),
+		saves:   idle.NewSignal(),
+		calling: map[replica.Incarnation]bool{},
 	}
+	o.table = partition.NewTable(partition.Config{
+		Self: c.Self, Partitions: ring.Partitions, MinReplicas: c.MinReplicas, MaxNoted: o.charges.max, Checks: c.Checks,
+		Store: contents{o}, SilentSince: c.SilentSince, Charges: o.charges.take, CopiesDue: o.copies.Send,
+	})
+	o.Routes = o.table.Routes
 	o.arrival.Store(make(chan struct{}))
-	o.recent.Store(new([]*replica.View))
-	o.tooFew.Store(c.MinReplicas > 0)
-	for i := range o.partitions {
-		o.partitions[i].self = c.Self
-	}
 	return o
+}
+
+// SetView sets the members and the assigned owners; see partition.Table.SetView.
+func (o *Ownership) SetView(v replica.View) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if hasChanged := o.table.SetView(v, o.Now()); !hasChanged {
+		return
+	}
+	if v.Leaving {
+		o.markAllUnsaved() // the last snapshots need the copies that no owner confirms
+	}
+	o.moves.Send()
+	o.copies.Send()
 }
 
 // OwnAll makes a standalone replica the owner of all partitions.
@@ -138,9 +118,7 @@ func (o *Ownership) OwnAll() {
 	})
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for i := range o.partitions {
-		o.update(i, o.Now(), func(p *partition, _ buckets) { p.handoff.StartClaim(o.members) })
-	}
+	o.table.OwnAll(o.Now())
 }
 
 // Run moves partitions, copies changes and sends reports, until ctx ends.
@@ -151,45 +129,14 @@ func (o *Ownership) Run(ctx context.Context) {
 	o.moveLoop(ctx)
 }
 
-// update applies a rule to a partition, and tells the store if an ownership begins or ends. Every
-// change of a partition's state or buckets goes through update. o.mu is held.
-func (o *Ownership) update(i int, now clock.Instant, rule func(p *partition, b buckets)) {
-	// A request that the copy admitted during the rule could be overwritten before it is noted, and
-	// would then be missing from the copy. So close the copy, and note what it has admitted.
-	o.hasCopy[i].Store(false)
-	o.noteAdmissions()
+// Arrival returns a channel that is closed when the next ownership begins. Get the channel before
+// the last look at Store.
+func (o *Ownership) Arrival() <-chan struct{} { return o.arrival.Load().(chan struct{}) }
 
-	p, b := &o.partitions[i], storeBuckets{o, i, now}
-	wasOwned, size := p.isOwned(), p.notes.Size()
-	rule(p, b)
-	switch {
-	case p.isOwned() && !wasOwned:
-		o.beginOwnership(i, b)
-	case wasOwned && !p.isOwned():
-		o.Store.Disown(i)
-		p.disown(now)
-	}
-	p.tidy()
-
-	o.noted += p.notes.Size() - size
-	o.hasCopy[i].Store(p.canDecideByCopy())
-}
-
-func (o *Ownership) beginOwnership(i int, b buckets) {
-	p := &o.partitions[i]
-	if !p.unbroken {
-		o.checkTakeover(i)
-	}
-	p.own(b)
-	o.Store.Own(i, p.refundFrom)
-	o.owners[i].Store(uint64(o.Self))
-	close(o.arrival.Swap(make(chan struct{})).(chan struct{}))
-	o.received(i)
-}
-
-// received has the buckets that an owner got from elsewhere copied and saved.
-func (o *Ownership) received(i int) {
-	o.copies.Send()
-	o.groups[i%Groups].arrived++
-	o.markUnsaved(i)
+// IsSettled reports whether the cluster can decide requests, and all partitions that are assigned
+// to this replica have arrived, as far as it has room for them.
+func (o *Ownership) IsSettled() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.table.IsSettled()
 }

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/partition"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
@@ -49,6 +49,12 @@ type member struct {
 	leaving bool
 	gone    clock.Instant // the time of its end; 0 if it lives
 	stop    context.CancelFunc
+}
+
+func (m *member) status(i int) partition.Status {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.table.Status(i)
 }
 
 // noSlots are the Slots of a replica without running requests.
@@ -85,7 +91,7 @@ func (g *group) join(name string) *member {
 func (g *group) start(name string) *member {
 	m := &member{name: name}
 	m.Ownership = New(Config{
-		Self: replica.Incarnation(len(g.all) + 1), Store: store.New(store.Config{Track: true}), Answers: &m.answers, Slots: noSlots{},
+		Self: replica.Incarnation(len(g.all) + 1), Store: store.New(store.Config{Track: true}), Answers: &m.answers, Slots: noSlots{}, Checks: true,
 		Call: func(ctx context.Context, to replica.Incarnation, kind uint8, b []byte) ([]byte, error) {
 			return g.call(ctx, m, to, kind, b)
 		},
@@ -109,15 +115,6 @@ func (g *group) leave(m *member) {
 	defer cancel()
 	if err := m.HandOver(ctx); err != nil {
 		g.t.Errorf("%s: %v", m.name, err)
-		for i := range m.partitions {
-			if p := &m.partitions[i]; p.handoff.State() != handoff.None || p.notes.IsWaiting() {
-				m.mu.Lock()
-				g.t.Logf("calling %v, view leaving %v, now %d, silent %v, pace %+v", m.calling, m.view.Load().Leaving, g.now(), m.silentMembers(g.now()), p.timing)
-				m.mu.Unlock()
-				g.t.Logf("partition %d: notes %+v: %s", i, p.notes, g.describe(i))
-				break
-			}
-		}
 	}
 	g.crash(m)
 	g.spread()
@@ -264,22 +261,21 @@ func (g *group) settle() {
 func (g *group) unsettled() (problem string) {
 	living := g.living()
 	for _, m := range living {
-		v := m.view.Load()
-		m.mu.Lock()
-		for i := range m.partitions {
-			p := &m.partitions[i]
-			state := p.handoff.State()
-			if state != handoff.None && state != handoff.Owned || (state == handoff.Owned) != (v.Assigned[i] == m.Self) {
-				problem = fmt.Sprintf("partition %d is in state %v at %s, assigned to %d", i, state, m.name, v.Assigned[i])
-			} else if state == handoff.None && p.standby.replica != 0 {
+		v := m.View()
+		for i := range ring.Partitions {
+			s := m.status(i)
+			isOwner := s.Role == partition.Owner
+			switch hasStandby := isOwner && v.Standby(i) != 0; {
+			case s.Role == partition.Sending, s.Role == partition.Uncertain, isOwner != (v.Assigned[i] == m.Self):
+				problem = fmt.Sprintf("partition %d is in the role %v at %s, assigned to %d", i, s.Role, m.name, v.Assigned[i])
+			case !isOwner && s.Standby != 0:
 				problem = fmt.Sprintf("%s sends copies of partition %d, but isn't the owner", m.name, i)
-			} else if state == handoff.Owned && v.Standby(i) != 0 && p.standby.since != 0 {
+			case hasStandby && !s.IsCopied:
 				problem = fmt.Sprintf("partition %d of %s has no standby", i, m.name)
-			} else if state == handoff.Owned && v.Standby(i) != 0 && !g.find(p.standby.replica).hasCopy[i].Load() {
+			case hasStandby && !g.find(s.Standby).HasCopy(i):
 				problem = fmt.Sprintf("the standby of partition %d of %s has no copy", i, m.name)
 			}
 		}
-		m.mu.Unlock()
 	}
 	return problem
 }
@@ -400,11 +396,9 @@ func (g *group) left(rule *limit.Rule, key string) int64 {
 // describe returns the state of a partition at each replica.
 func (g *group) describe(i int) (text string) {
 	for _, m := range g.living() {
-		m.mu.Lock()
-		p, v := &m.partitions[i], m.view.Load()
-		text += fmt.Sprintf("\n%s: %+v, claiming %v, leaving %v, owner %d, assigned %d, standby %d, members %v",
-			m.name, p.handoff, p.handoff.Claiming(), m.leaving, m.Owner(i), v.Assigned[i], v.Standby(i), v.Members)
-		m.mu.Unlock()
+		v := m.View()
+		text += fmt.Sprintf("\n%s: %+v, leaving %v, owner %d, assigned %d, standby %d, members %v",
+			m.name, m.status(i), m.leaving, m.Owner(i), v.Assigned[i], v.Standby(i), v.Members)
 	}
 	return text
 }

@@ -2,18 +2,17 @@ package ownership
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// This file has what package snapshots needs. A snapshot has copies of partitions, each with its
-// history. Any replica may load a snapshot at any time, and its copies become strays.
+// This file has what package snapshots needs.
 
 // Groups is the number of groups of partitions. A snapshot has one group. store.Shards is a multiple of
 // Groups.
@@ -48,8 +47,8 @@ func (o *Ownership) Changed() <-chan struct{} { return o.saves }
 func (o *Ownership) Unsaved() (groups []int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.noteAdmissions()
-	o.collectChanges(o.Now())
+	o.table.NoteCharges()
+	o.collectChanges()
 	o.copies.Send()
 	for i, g := range o.groups {
 		if g.isUnsaved {
@@ -77,24 +76,8 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var saved pb.SavedPartitions
-	add := func(i int, l lineage, buckets []byte) {
-		c := encodeCopy(&bucketCopy{lineage: l, buckets: slices.Clone(buckets)})
-		saved.Partitions = append(saved.Partitions, &pb.SavedPartition{Partition: uint32(i), Copy: c})
-	}
 	o.Store.CopySaved(shard, o.Now(), func(i int, buckets []byte) {
-		p := &o.partitions[i]
-		if p.isOwned() && p.standby.replica == 0 {
-			p.position.seq++ // otherwise the copies for the standby count the changes
-		}
-		isResponsible := p.isOwned() || p.custody.state != confirmed
-		if isResponsible && !p.isBlank() && !p.incomplete {
-			add(i, p.lineage, buckets)
-		}
-		for _, s := range p.strays {
-			if s.snapshot == "" {
-				add(i, s.lineage, s.buckets)
-			}
-		}
+		saved.Partitions = append(saved.Partitions, o.table.Save(i, buckets)...)
 	})
 	return pb.Append(b, &saved)
 }
@@ -127,74 +110,42 @@ func (o *Ownership) Restore(name string, copies []byte, age time.Duration) error
 		if p.Partition >= ring.Partitions {
 			return fmt.Errorf("ownership: there is no partition %d", p.Partition)
 		}
-		s := stray{bucketCopy: decodeCopy(p.Copy), time: made, snapshot: name}
-		if age < 0 {
+		if age < 0 && p.Copy != nil {
 			var err error
-			if s.buckets, err = o.Store.Realigned(int(p.Partition), s.buckets, -age, made); err != nil {
+			if p.Copy.Buckets, err = o.Store.Realigned(int(p.Partition), p.Copy.Buckets, -age, made); err != nil {
 				return fmt.Errorf("ownership: partition %d: %w", p.Partition, err)
 			}
 		}
-		o.restore(int(p.Partition), s)
+		o.restore(int(p.Partition), p.Copy, name, made)
 	}
 	return nil
 }
 
-func (o *Ownership) restore(i int, s stray) {
+func (o *Ownership) restore(i int, c *pb.Copy, name string, made clock.Instant) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.losses.blank, i)
-	o.update(i, o.Now(), func(p *partition, b buckets) {
-		p.keepStrays(s)
-		if p.isOwned() {
-			p.mergeStrays(b)
-		}
-	})
+	o.table.Restore(i, c, name, made, o.Now())
 }
 
-// Needs reports whether a snapshot has a copy that the owner may lack, and that no later snapshot contains.
+// Needs is partition.Table.Needs.
 func (o *Ownership) Needs(name string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for i := range o.partitions {
-		if slices.ContainsFunc(o.partitions[i].strays, func(s stray) bool { return s.snapshot == name }) {
-			return true
-		}
-	}
-	return false
+	return o.table.Needs(name)
 }
 
-// AskOwners asks the other owners until they have saved all buckets that they got from elsewhere.
-// OwnersHaveSaved has the result.
+// AskOwners is partition.Table.AskOwners.
 func (o *Ownership) AskOwners() {
 	defer o.moves.Send()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	now := o.Now()
-	for i := range o.partitions {
-		if o.partitions[i].isOwned() {
-			continue
-		}
-		o.update(i, now, func(p *partition, _ buckets) {
-			if p.custody.state == confirmed {
-				p.custody.state = unsafe
-			}
-			p.custody.awaitsSafety = true
-			p.timing.startAsking(now)
-		})
-	}
+	o.table.AskOwners(o.Now())
 }
 
-// OwnersHaveSaved reports whether all owners have saved what they got from elsewhere: this replica by now, and the
-// others since AskOwners. Each may have a storage of its own.
+// OwnersHaveSaved is partition.Table.OwnersHaveSaved.
 func (o *Ownership) OwnersHaveSaved() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for i := range o.partitions {
-		p := &o.partitions[i]
-		isUnsavedHere := p.isOwned() && !o.groups[i%Groups].hasSavedArrivals()
-		if isUnsavedHere || p.custody.awaitsSafety {
-			return false
-		}
-	}
-	return true
+	return o.table.OwnersHaveSaved()
 }

@@ -30,13 +30,12 @@ type View struct {
 	// Standby returns the next owner of a partition if the assigned owner fails, or 0. The first
 	// call for each assigned owner may take 10 ms. Standby is safe for concurrent use.
 	Standby func(partition int) Incarnation
-	// Departed reports whether a replica was a member in an earlier view only. Messages from
-	// departed replicas are ignored. nil means that no replica has departed.
-	Departed func(Incarnation) bool
+	// Departed has the replicas that were members in earlier views only. Their messages are ignored.
+	Departed map[Incarnation]bool
 }
 
 // HasDeparted reports whether a replica was a member in an earlier view only.
-func (v *View) HasDeparted(i Incarnation) bool { return v.Departed != nil && v.Departed(i) }
+func (v *View) HasDeparted(i Incarnation) bool { return v.Departed[i] }
 
 // InSameZone reports whether a member may fail together with Self.
 func (v *View) InSameZone(m Incarnation) bool {

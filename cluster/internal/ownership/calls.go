@@ -1,0 +1,85 @@
+package ownership
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/partition"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/pb"
+)
+
+// CallKind is the kind of all calls of this package.
+const CallKind = uint8(pb.CallKind_CALL_PARTITIONS)
+
+const (
+	// A call may take callTime and byteTime for each byte. A shorter time doesn't help, because TCP
+	// repeats what is lost. With a time below the round trip no call would ever succeed.
+	callTime = 2 * time.Second
+	byteTime = time.Microsecond
+	// maxAnswers is the length of a full batch of answers.
+	maxAnswers = 256 << 10
+)
+
+// send sends a batch and handles the answers.
+func (o *Ownership) send(ctx context.Context, to replica.Incarnation, batch []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, callTime+time.Duration(len(batch))*byteTime)
+	defer cancel()
+	began := o.Now()
+	answers, err := o.Call(ctx, to, CallKind, batch)
+	if err == nil {
+		_, err = o.receiveBatch(to, answers)
+	}
+	o.mu.Lock()
+	o.table.CallEnded(to, began, err != nil)
+	o.mu.Unlock()
+	if err != nil {
+		o.Log.Debug("a call about partitions failed", "error", err)
+	}
+	return err
+}
+
+// HandleCall answers a call of another replica.
+func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+	if kind != CallKind {
+		return nil, fmt.Errorf("ownership: unknown kind of call %d", kind)
+	}
+	return o.receiveBatch(from, payload)
+}
+
+// receiveBatch handles a batch of messages, and returns a batch of answers. If the answers become
+// too long, receiveBatch ignores the rest, and the sender repeats the messages.
+func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte, error) {
+	now := o.Now()
+	messages, err := partition.DecodeBatch(batch, from, o.Self, now)
+	if err != nil {
+		return nil, fmt.Errorf("ownership: %w", err)
+	}
+	answers := partition.NewBatch(from)
+	needsPass := false
+	defer func() { // once for the batch, because a pass looks at all partitions
+		if needsPass {
+			o.moves.Send()
+		}
+	}()
+	for i := range messages {
+		if len(answers) > maxAnswers {
+			break
+		}
+		var isDue bool
+		answers, isDue, err = o.receive(answers, &messages[i], now)
+		needsPass = needsPass || isDue
+		if err != nil {
+			return answers, fmt.Errorf("ownership: %w", err)
+		}
+	}
+	return answers, nil
+}
+
+func (o *Ownership) receive(answers []byte, m *partition.Message, now clock.Instant) (_ []byte, isDue bool, _ error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.table.Receive(answers, m, now)
+}

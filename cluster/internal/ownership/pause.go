@@ -1,0 +1,52 @@
+package ownership
+
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+const (
+	pulseInterval = 250 * time.Millisecond
+	// maxPause is how long the process may stand still and keep its partitions. The cluster gives the
+	// partitions of a silent replica away no earlier.
+	maxPause = time.Second
+)
+
+// pulseLoop notices a pause of the process or of the machine, and members that fall silent.
+func (o *Ownership) pulseLoop(ctx context.Context) {
+	defer o.pulse.Store(0)
+	var shortage shortageLog
+	for ; ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
+		now := o.Now()
+		if o.Suspended(now) {
+			o.Log.Warn("this process stood still, and asks who owns its partitions", "time", now.Sub(o.lastPulse()))
+			o.suspend()
+		}
+		o.pulse.Store(int64(max(now, 1)))
+		if o.MinReplicas > 0 {
+			o.checkMinimum(now)
+			shortage = o.logShortage(shortage, now)
+		}
+	}
+}
+
+// Suspended reports whether the process has stood still for more than a second. Then the replica
+// may have lost its partitions, and must not decide until pulseLoop has run.
+func (o *Ownership) Suspended(now clock.Instant) bool {
+	last := o.lastPulse()
+	return last != 0 && now.Sub(last) > pulseInterval+maxPause
+}
+
+// lastPulse returns when pulseLoop last ran, or 0 if it isn't running.
+func (o *Ownership) lastPulse() clock.Instant { return clock.Instant(o.pulse.Load()) }
+
+func (o *Ownership) suspend() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.suspensions++
+	o.table.Suspend(o.Now())
+	o.moves.Send()
+}

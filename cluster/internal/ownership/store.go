@@ -1,0 +1,92 @@
+package ownership
+
+import (
+	"errors"
+
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// maxBursts bounds the consumption that a report can cause, in bursts.
+const maxBursts = 4
+
+// contents implements partition.Store, which explains the methods. o.mu is held during each.
+type contents struct{ o *Ownership }
+
+func (c contents) Own(i int, refundFrom clock.Instant) {
+	c.o.Store.Own(i, refundFrom)
+	close(c.o.arrival.Swap(make(chan struct{})).(chan struct{}))
+	c.o.received(i)
+}
+
+func (c contents) Disown(i int) { c.o.Store.Disown(i) }
+
+func (c contents) Copy(i int, now clock.Instant) []byte { return c.o.Store.AppendCopy(nil, i, now) }
+
+func (c contents) Replace(i int, copy []byte, whole bool, now clock.Instant) error {
+	return c.o.Store.Replace(i, copy, whole, now)
+}
+
+func (c contents) Merge(i int, copy []byte, supersedes bool, made, now clock.Instant) error {
+	c.o.received(i)
+	return c.o.Store.Merge(i, copy, supersedes, made, now)
+}
+
+// received has the buckets that an owner got from elsewhere copied and saved.
+func (o *Ownership) received(i int) {
+	o.copies.Send()
+	o.groups[i%Groups].arrived++
+	o.markUnsaved(i)
+}
+
+func (c contents) IsSaved(i int) bool { return !c.o.Saves || c.o.groups[i%Groups].hasSavedArrivals() }
+
+func (c contents) Lose(i int, reason error) { c.o.loseUnlessSaved(i, reason) }
+
+func (c contents) Time(now clock.Instant) limit.Time { return c.o.Store.Time(now) }
+
+func (c contents) Charge(n *reports.Note, tokens int64, now clock.Instant) {
+	c.o.Store.ChargeUpTo(lateCharge(n, tokens), now)
+}
+
+func (c contents) Recharge(i int, copy []byte, whole bool, notes []*reports.Note, charged func(reports.Charge) int64, now clock.Instant) {
+	var overwritten store.BucketSet // nil means all
+	if !whole {
+		overwritten = c.o.Store.BucketsIn(i, copy, now)
+	}
+	for _, n := range notes {
+		charge := lateCharge(n, n.Owed(charged))
+		charge.Only = overwritten
+		c.o.Store.ChargeUpTo(charge, now)
+	}
+}
+
+func lateCharge(n *reports.Note, tokens int64) store.LateCharge {
+	return store.LateCharge{Rule: n.Rule, Digest: n.Digest, Tokens: tokens, Alone: n.Alone, MaxBursts: maxBursts}
+}
+
+func (c contents) Remember(i int, r reports.Charge, now clock.Instant) (earlier int64) {
+	v := store.Verdict{Allowed: true, Degraded: true, Charged: r.Tokens}
+	return c.o.Answers.Remember(r.ID, i, r.Tokens, &v, now)
+}
+
+func (c contents) Answers(i int, now clock.Instant) []byte { return c.o.Answers.Append(nil, i, now) }
+
+func (c contents) Slots(i int, now clock.Instant) []byte { return c.o.Slots.Append(nil, i, now) }
+
+func (c contents) MergeRequests(i int, answers, slots []byte, now clock.Instant) error {
+	return errors.Join(c.o.Answers.Merge(i, answers, now), c.o.Slots.Merge(i, slots, now))
+}
+
+// ChargedIn can't use Config.Answers, which also has this replica's own decisions.
+func (c contents) ChargedIn(i int, encoded []byte, now clock.Instant) func(reports.Charge) int64 {
+	var answers transport.AnswerCache
+	_ = answers.Merge(i, encoded, now) // MergeRequests reports the error
+	return func(r reports.Charge) int64 {
+		tokens, _ := answers.Find(r.ID)
+		return tokens
+	}
+}

@@ -1,0 +1,72 @@
+package partition
+
+import (
+	"errors"
+	"maps"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// bucketCopy is a copy of buckets, with what they contain.
+type bucketCopy struct {
+	ancestry
+	whole       bool // all buckets of the partition, not only the changed ones
+	lastReports reports.Numbers
+	refundAge   time.Duration // the time since partition.refundFrom
+	buckets     []byte
+}
+
+// wholeCopy returns a copy of all buckets.
+func (p *partition) wholeCopy() bucketCopy {
+	return bucketCopy{
+		ancestry: p.ancestry, whole: true, lastReports: maps.Clone(p.lastReports),
+		refundAge: p.now.Sub(p.refundFrom), buckets: p.Store.Copy(p.number, p.now),
+	}
+}
+
+// install overwrites the buckets with a copy, and charges this replica's notes again. charged returns
+// what the sender of the copy has charged for a request.
+//
+// After store.ErrNoRoom the buckets are incomplete. After any other error they are unchanged.
+func (p *partition) install(c *bucketCopy, charged func(reports.Charge) int64) error {
+	if c.whole {
+		p.keepUnlessIn(c.history())
+	}
+	err := p.Store.Replace(p.number, c.buckets, c.whole, p.now)
+	lacksRoom := errors.Is(err, store.ErrNoRoom)
+	if err != nil && !lacksRoom {
+		return err
+	}
+	if c.whole {
+		p.ancestry = c.ancestry
+	}
+	p.position, p.incomplete = c.position, p.incomplete || lacksRoom
+	p.lastReports, p.hadOwner, p.freshness = c.lastReports, true, stale
+	p.handoff.Observe(c.position.version)
+	p.notes.Forget(p.lastReports[p.Self])
+	p.recharge(c, charged)
+	return err
+}
+
+// discard removes the buckets. Only this replica's notes remain charged.
+func (p *partition) discard() {
+	p.removeBuckets()
+	p.ancestry, p.lastReports, p.freshness = ancestry{}, nil, stale
+	p.recharge(&bucketCopy{whole: true}, nothingCharged)
+}
+
+func (p *partition) removeBuckets() {
+	_ = p.Store.Replace(p.number, nil, true, p.now) // an empty copy is never malformed
+}
+
+// recharge charges this replica's notes again to the buckets that a copy has overwritten.
+func (p *partition) recharge(c *bucketCopy, charged func(reports.Charge) int64) {
+	if !p.notes.IsEmpty() {
+		p.Store.Recharge(p.number, c.buckets, c.whole, p.notes.Notes(), charged, p.now)
+	}
+}
+
+// nothingCharged stands for the answers of an owner that didn't send any.
+func nothingCharged(reports.Charge) int64 { return 0 }

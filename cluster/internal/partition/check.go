@@ -1,0 +1,31 @@
+package partition
+
+import "fmt"
+
+// check returns an error if an invariant is broken. They hold between any two steps.
+func (p *partition) check() error {
+	isOwner, route := p.isOwner(), &p.routes[p.number]
+	for _, invariant := range []struct {
+		text  string
+		holds bool
+	}{
+		{"requests find an owner only in the role Owner", route.isOwned.Load() == isOwner},
+		{"requests use only a current copy", route.hasCopy.Load() == p.canDecideByCopy()},
+		{"a current copy comes from an owner", p.freshness != current || !p.isBlank()},
+		{"a former owner doesn't decide by its buckets", p.freshness != current || !isOwner && !p.isSending()},
+		{"an owner has a position, and all its buckets", !isOwner || !p.isBlank() && !p.incomplete},
+		{"an owner has charged its own notes", !isOwner || p.notes.IsEmpty()},
+		{"an owner waits for no confirmation", !isOwner || p.retention == released},
+		{"only an owner has a standby", isOwner || p.standby == standby{}},
+		{"only an owner has a successor", isOwner || p.room.successor == 0},
+		{"a replica isn't its own standby or successor", p.standby.replica != p.Self && p.room.successor != p.Self},
+		{"a standby with a whole copy has a name", !isOwner || p.standby.since != 0 || p.standby.replica != 0},
+		{"consents belong to a running claim", p.handoff.Claiming() || len(p.consents) == 0},
+		{"no copy is later than the latest known owner", !p.position.version.After(p.handoff.Version())},
+	} {
+		if !invariant.holds {
+			return fmt.Errorf("partition %d in the role %v: not true: %s", p.number, p.role(), invariant.text)
+		}
+	}
+	return nil
+}

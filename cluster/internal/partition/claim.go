@@ -1,0 +1,189 @@
+package partition
+
+import (
+	"errors"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// A partition without an owner is claimed by its assigned owner. Every member consents, and sends
+// along what the claimant lacks: its copy, its siblings, its reports and its running requests.
+
+const (
+	// claimDelay is the pause after a failed claim.
+	claimDelay = 20 * time.Millisecond
+	// transferDelay is the pause if an owner has answered the claim. It will send a transfer.
+	transferDelay = time.Second
+)
+
+// ErrNoCopy is the reason for a loss if a claim has found no buckets, although the partition had an owner.
+var ErrNoCopy = errors.New("their owner and their standby are gone, or can't be reached")
+
+// driveClaim claims a partition that is assigned to this replica. Silent members count as consenting.
+func (t *Table) driveClaim(p *partition) {
+	if t.mayClaim() && !p.handoff.Claiming() && t.now >= p.claimAt {
+		t.update(p, (*partition).startClaim)
+	}
+	if !p.handoff.Claiming() || t.TooFew() {
+		return
+	}
+	for _, m := range t.observe().silent {
+		t.update(p, func(p *partition) { p.force(m) })
+	}
+}
+
+// mayClaim reports whether this replica may start claims. Below the minimum it does so only while a
+// member leaves: that member may hold the last copy of a partition without an owner.
+func (t *Table) mayClaim() bool {
+	hasLeaver := len(t.view.Staying) < len(t.view.Members)
+	return !t.TooFew() || hasLeaver
+}
+
+func (p *partition) startClaim() {
+	if p.isOwner() {
+		return
+	}
+	p.handoff.StartClaim(p.view)
+	if p.isOwner() { // there is no other member
+		p.takeOver()
+	}
+}
+
+// force goes on without the consent of a silent member.
+func (p *partition) force(silent replica.Incarnation) {
+	if !p.handoff.Force(p.view, silent) {
+		return
+	}
+	p.counts.Forced++
+	if p.isOwner() {
+		p.takeOver()
+	}
+}
+
+// isTurnForClaim reports whether a member gets the claim now. The former owner comes first: if it
+// still owns the partition, the claim ends, and no member sends a copy in vain.
+func (p *partition) isTurnForClaim(to replica.Incarnation) bool {
+	for _, v := range p.recentViews() {
+		former := v.Assigned[p.number]
+		if former == p.Self {
+			continue
+		}
+		_, awaitsFormer := p.handoff.Pending(p.view, former, p.Self)
+		return to == former || !awaitsFormer
+	}
+	return true
+}
+
+// claim returns the message of a claim. It tells all that the claimant has.
+func (p *partition) claim(to replica.Incarnation) Message {
+	m := p.pending(to)
+	m.ancestry = p.ancestry
+	m.past = append(p.siblingHistory(), p.past...)
+	return m
+}
+
+// receiveClaim answers a claim.
+func (p *partition) receiveClaim(m *Message) (answer Message) {
+	answer.Message, _ = p.handoff.Receive(p.view, m.Message)
+	if answer.Kind == handoff.Consent {
+		answer.bucketCopy, answer.reports = p.consent(m.ancestry)
+		answer.siblings, answer.hadOwner = p.siblingsBeyond(m.history()), p.hadOwner
+		answer.slots = p.Store.Slots(p.number, p.now)
+	}
+	return answer
+}
+
+// consent returns the copy and the reports for the consent to a claim. The copy is empty if it
+// would tell the claimant nothing.
+func (p *partition) consent(claimant ancestry) (c bucketCopy, _ []reports.Report) {
+	p.notes.Write()
+	isNews := p.position.after(claimant.position) || !claimant.history().contains(p.position)
+	if isNews && !p.isBlank() {
+		c = p.wholeCopy()
+		c.lastReports.Raise(p.Self, p.notes.Written)
+	}
+	return c, p.notes.Reports
+}
+
+// receiveClaimAnswer handles the answer to a claim, or to the query of an Uncertain replica.
+func (p *partition) receiveClaimAnswer(m *Message) (err error) {
+	wasClaiming := p.handoff.Claiming()
+	if wasClaiming && m.Kind == handoff.Consent {
+		p.keepSiblings(m.siblings...)
+		err = errors.Join(p.receiveConsent(m.From, &m.bucketCopy, m.reports), p.mergeRequests(m))
+	}
+	p.handoff.Receive(p.view, m.Message)
+
+	pause := claimDelay
+	switch m.Kind {
+	case handoff.Consent:
+		p.hadOwner = p.hadOwner || m.hadOwner
+	case handoff.OwnedHere:
+		p.hadOwner, pause = true, transferDelay
+		p.Redirect(p.number, m.From)
+	case handoff.SendingHere:
+		p.hadOwner, pause = true, transferDelay
+		p.Redirect(p.number, m.owner)
+	}
+	switch {
+	case !wasClaiming, p.handoff.Claiming():
+	case p.isOwner():
+		p.takeOver()
+	default:
+		p.claimAt = p.now.Add(pause)
+	}
+	return err
+}
+
+// receiveConsent installs the latest copy, and keeps everything else for beginOwnership.
+func (p *partition) receiveConsent(from replica.Incarnation, c *bucketCopy, all []reports.Report) error {
+	p.consents = append(p.consents, all...)
+	if c.position.after(p.position) {
+		p.freshness = stale
+		if err := p.install(c, nothingCharged); !errors.Is(err, store.ErrNoRoom) {
+			return err
+		}
+	}
+	if !c.isBlank() && !c.incomplete {
+		p.keepSiblings(sibling{bucketCopy: *c, time: p.now, holder: from})
+	}
+	return nil
+}
+
+// takeOver begins a new term after a claim.
+func (p *partition) takeOver() {
+	if reason := p.lossByTakeover(); reason != nil {
+		p.Store.Lose(p.number, reason)
+	}
+	wasBlank, known := p.isBlank(), p.history()
+	p.ancestry = ancestry{position: p.position}
+	p.position.term = handoff.Version{Counter: p.handoff.Version().Counter, Incarnation: p.Self}
+	p.refundFrom = p.now
+	switch {
+	case !wasBlank:
+		p.learn(known)
+	case len(p.siblings) > 0:
+		// The buckets have only our own notes, which no snapshot knows. So they count on top.
+		p.removeBuckets()
+		p.mergeSiblings()
+		p.recharge(&bucketCopy{whole: true}, nothingCharged)
+	}
+	p.beginOwnership()
+}
+
+// lossByTakeover returns nil if the claim has found all buckets.
+func (p *partition) lossByTakeover() error {
+	switch {
+	case p.incomplete && !p.siblingHistory().contains(p.position):
+		return store.ErrNoRoom
+	case !p.isBlank(), len(p.siblings) > 0:
+		return nil
+	case !p.hadOwner && !p.allHadOwners:
+		return nil // a first start is no loss
+	}
+	return ErrNoCopy
+}

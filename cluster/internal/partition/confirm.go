@@ -1,0 +1,193 @@
+package partition
+
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// A replica that has something the owner may lack talks to the owner until it confirms everything:
+//
+//	sendReports     the reports, and the siblings once the owner is known to lack them
+//	reportsCharged  the number of the last charged report, the owner's history, and whether the
+//	                partition would survive the owner's crash
+//
+// The history tells the replica whether its copy and its siblings are still needed. A leaver that can't
+// reach the owner gives them to a substitute instead, like the hinted handoff of Dynamo.
+
+// SubstituteTime is how long a leaver waits for a silent owner. Until then its copy can still decide
+// requests, and gossip has usually found out whether the owner has crashed.
+const SubstituteTime = 3 * time.Second
+
+// asking is the progress of the questions to the owner.
+type asking struct {
+	since, next   clock.Instant // the first question, and the earliest time of the next one
+	answered      clock.Instant // when the owner last answered
+	lacksSiblings bool          // says its last answer
+}
+
+func (a *asking) start(now clock.Instant) { a.since, a.next = now, now }
+
+// backOff asks less often the longer a confirmation takes, but at least once a second.
+func (a *asking) backOff(now clock.Instant) { a.next = now.Add(min(now.Sub(a.since)/4, time.Second)) }
+
+// needsConfirmation reports whether the replica waits for the owner about anything but its reports.
+func (p *partition) needsConfirmation() bool { return p.retention != released || len(p.siblings) > 0 }
+
+func (p *partition) shouldAsk() bool {
+	return p.notes.IsWaiting() || p.needsConfirmation() && p.now >= p.asking.next
+}
+
+// confirmer returns the replica that should get what this replica has: the owner, or a substitute.
+func (p *partition) confirmer() replica.Incarnation {
+	owner := p.Owner(p.number)
+	hasWaited := p.view.Leaving && p.now.Sub(p.asking.since) >= SubstituteTime
+	if !hasWaited || p.notes.IsWaiting() { // only the owner can charge reports
+		return owner
+	}
+	if h := p.healthOf(owner); h.callsFailing || h.isSilent() {
+		return p.pick(p.substitutes())
+	}
+	return owner
+}
+
+// askForConfirmation returns the message for the confirmer.
+func (p *partition) askForConfirmation(to replica.Incarnation) Message {
+	m := Message{Message: handoff.Message{Kind: sendReports}, isLeaving: p.view.Leaving}
+	if isSubstitute := to != p.Owner(p.number); isSubstitute {
+		p.keepUnlessIn(nil)
+		m.siblings, m.isLeaving, m.isLastResort = p.siblings, true, true
+		return m
+	}
+	if p.notes.Written == p.notes.Acknowledged { // one report is under way at a time
+		p.notes.Write()
+	}
+	m.reports = p.notes.Reports
+	if p.asking.lacksSiblings { // usually it doesn't, for example with a common storage
+		m.siblings = p.siblings
+	}
+	p.asking.backOff(p.now)
+	return m
+}
+
+// receiveReports answers sendReports.
+func (p *partition) receiveReports(m *Message) (answer Message) {
+	if !p.isOwner() {
+		answer.Kind = notOwner
+		if isSubstitute := m.isLastResort && !p.view.Leaving; isSubstitute {
+			p.keepSiblings(m.siblings...)
+			answer.isSafe = true
+		}
+		return answer
+	}
+	// The sender's siblings may contain its reports. Charged after the merge, these would count twice.
+	for _, r := range m.reports {
+		p.counts.Reported += p.chargeReport(r)
+	}
+	p.keepSiblings(m.siblings...)
+	p.mergeSiblings()
+	answer.Kind, answer.ancestry, answer.isSafe = reportsCharged, p.ancestry, p.isSafeWithout(m)
+	answer.lastReports.Raise(m.From, p.lastReports[m.From])
+	return answer
+}
+
+// isSafeWithout reports whether an owned partition no longer depends on the sender of m.
+func (p *partition) isSafeWithout(m *Message) bool {
+	if !p.Store.IsSaved(p.number) {
+		return false
+	}
+	others := 0
+	for _, member := range p.view.Staying {
+		isAboutToLeave := member == m.From && m.isLeaving // our view may not know yet
+		if member != p.Self && !isAboutToLeave {
+			others++
+		}
+	}
+	standbyLeaves := p.standby.replica == m.From && m.isLeaving
+	hasStandby := p.standby.since == 0 && !standbyLeaves
+	return hasStandby || others == 0
+}
+
+// receiveConfirmation handles reportsCharged.
+func (p *partition) receiveConfirmation(m *Message) {
+	if p.isOwner() || p.isSending() {
+		return // a late answer from a former owner
+	}
+	p.hadOwner = true
+	p.notes.Acknowledge(m.lastReports[p.Self])
+	p.asking.answered = p.now
+
+	if p.retention != released {
+		p.keepUnlessIn(m.history())
+	}
+	p.siblings = p.siblingsBeyond(m.history())
+	lacksSiblings := len(p.siblings) > 0
+	if lacksSiblings && !p.asking.lacksSiblings {
+		p.asking.start(p.now)
+	}
+	p.asking.lacksSiblings = lacksSiblings
+
+	switch {
+	case p.retention == released:
+		return
+	case lacksSiblings:
+		p.retention = p.retention.after(ownerMayLack)
+		return
+	case p.view.Leaving:
+		p.retention = p.retention.after(needsSafety)
+	}
+	p.retention = p.retention.after(ownerHasAll)
+	if p.retention == released || m.isSafe {
+		if p.freshness == obsolete {
+			p.discard()
+		}
+		p.release()
+	}
+}
+
+// receiveNotOwner handles the answer of a replica that isn't the owner. A substitute has kept the siblings.
+func (p *partition) receiveNotOwner(m *Message) {
+	if isKept := m.isSafe; isKept && !p.isOwner() {
+		p.siblings = nil
+		p.release()
+	}
+	p.Redirect(p.number, m.owner)
+}
+
+// Unfinished counts the partitions that keep a leaving replica.
+type Unfinished struct {
+	Needed     int // this replica has buckets that no owner is known to have
+	Unreported int // it has only charges
+	Unsafe     int // the owner has everything, but is the only one
+
+	HasReceiver bool // some member stays and answers
+	IsReplaced  bool // a later incarnation has the name of this replica, so the members ignore it
+}
+
+// Unfinished returns what this replica must still hand over. Until its view says that it leaves, that is everything.
+func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
+	if len(t.view.Staying) == 0 {
+		return u // nobody is left to take anything
+	}
+	t.now = now
+	t.NoteCharges()
+	for i := range t.partitions {
+		switch p := &t.partitions[i]; {
+		case !t.view.Leaving, p.isNeeded():
+			u.Needed++
+		case p.notes.IsWaiting():
+			u.Unreported++
+		case p.retention == untilSafe:
+			u.Unsafe++
+		}
+	}
+	u.HasReceiver, u.IsReplaced = len(t.observe().receivers) > 0, t.isReplaced()
+	return u
+}
+
+// isNeeded reports whether the replica has buckets of the partition that no owner is known to have.
+func (p *partition) isNeeded() bool {
+	return p.handoff.State() != handoff.None || p.retention.awaitsConfirmation() || len(p.siblings) > 0
+}

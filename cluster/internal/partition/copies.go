@@ -1,0 +1,202 @@
+package partition
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// A new standby gets a whole copy, and then the changes. Once it has the whole copy, the owner tells
+// all other members to drop theirs. These messages wait in an outbox for each member:
+//
+//	owner    ChooseStandby or PutChanges → TakeCopies → the call → CopiesEnded
+//	standby  Receive → receiveCopy → install
+
+// CopyInterval is the time between two copies to a standby. A crash of the owner loses at most
+// the charges of this time.
+const CopyInterval = 100 * time.Millisecond
+
+// maxOutbox bounds the bytes in the outbox of a slow standby.
+const maxOutbox = 2 << 20
+
+// outbox has the copies for one replica. They arrive in order, because the next call waits
+// for the end of the last call.
+type outbox struct {
+	copies         // for the next call
+	sending copies // of the call that is under way, if any
+}
+
+// copies are a batch of messages.
+type copies struct {
+	batch      []byte
+	partitions []int
+	since      clock.Instant // no change in the batch is older
+}
+
+func (box *outbox) isSending() bool { return box.sending.batch != nil }
+
+// isCongested reports whether the member is busy with copies, or more than limit bytes wait for it. box may be nil.
+func (box *outbox) isCongested(limit int) bool {
+	return box != nil && (box.isSending() || len(box.batch) > limit)
+}
+
+// HasStandby reports whether PutChanges needs the changes of a partition.
+func (t *Table) HasStandby(i int) bool { return t.partitions[i].standby.replica != 0 }
+
+// PutChanges puts the buckets of a partition that have changed since its last copy into the outbox of its standby.
+// It doesn't use the Store.
+func (t *Table) PutChanges(i int, changes []byte, now clock.Instant) {
+	t.now = now
+	t.partitions[i].putCopy(bucketCopy{buckets: changes})
+}
+
+// putCopy puts a copy into the outbox of the standby. A standby with a full outbox will get a
+// whole copy later.
+func (p *partition) putCopy(c bucketCopy) {
+	box := p.outboxOf(p.standby.replica)
+	if len(box.batch) > maxOutbox {
+		p.loseStandby()
+		return
+	}
+	p.position.seq++
+	c.position, c.lastReports = p.position, p.lastReports
+	p.put(box, copyBuckets, c)
+	if box.since == 0 {
+		box.since = p.now.Add(-CopyInterval) // the time of the last look at the store
+	}
+}
+
+func (p *partition) putDrop(to replica.Incarnation) {
+	p.put(p.outboxOf(to), dropCopy, bucketCopy{ancestry: p.ancestry})
+}
+
+func (p *partition) put(box *outbox, kind handoff.Kind, c bucketCopy) {
+	box.batch = appendMessage(box.batch, &Message{Message: handoff.Message{Kind: kind}, partition: p.number, bucketCopy: c}, p.now)
+	box.partitions = append(box.partitions, p.number)
+}
+
+func (s *shared) outboxOf(to replica.Incarnation) *outbox {
+	box := s.outboxes[to]
+	if box == nil {
+		box = &outbox{}
+		s.outboxes[to] = box
+	}
+	if len(box.batch) == 0 {
+		box.batch = NewBatch(to)
+	}
+	return box
+}
+
+// Call is a batch of copies for a member.
+type Call struct {
+	To    replica.Incarnation
+	Batch []byte
+	box   *outbox
+}
+
+// TakeCopies returns the calls that should begin now. CopiesEnded must follow for each. isActive is false if
+// all outboxes are empty, and no call is under way.
+func (t *Table) TakeCopies() (calls []Call, isActive bool) {
+	for _, to := range slices.Sorted(maps.Keys(t.outboxes)) {
+		switch box := t.outboxes[to]; {
+		case !slices.Contains(t.view.Members, to):
+			delete(t.outboxes, to)
+		case box.isSending():
+			isActive = true
+		case len(box.batch) > 0:
+			isActive = true
+			*box = outbox{sending: box.copies}
+			calls = append(calls, Call{to, box.sending.batch, box})
+		}
+	}
+	return calls, isActive
+}
+
+// CopiesEnded notes the end of a call, after Receive has had its answers.
+func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
+	t.now = now
+	t.counts.CopiedBytes += int64(len(c.Batch))
+	ended := (*partition).copied
+	if hasFailed {
+		t.counts.CopyErrors++
+		ended = (*partition).repeatCopy
+	}
+	for _, i := range c.box.sending.partitions {
+		ended(&t.partitions[i], c.To)
+	}
+	c.box.sending = copies{}
+}
+
+// copied notes that a call has reached a member. If that completes a new standby, all other members
+// can drop their copies.
+func (p *partition) copied(to replica.Incarnation) {
+	if p.standby.replica != to || p.standby.since == 0 {
+		return
+	}
+	p.standby.since = 0
+	for _, m := range p.view.Members {
+		if m != p.Self && m != to {
+			p.putDrop(m)
+		}
+	}
+}
+
+// repeatCopy sends a lost message again: a whole copy to the standby, or dropCopy to another member.
+func (p *partition) repeatCopy(to replica.Incarnation) {
+	switch {
+	case !p.isOwner(): // the next owner sends its own copies
+	case p.standby.replica == to:
+		p.loseStandby()
+	case p.standby.since == 0: // otherwise copied will send it
+		p.putDrop(to)
+	}
+	p.CopiesDue()
+}
+
+// receiveCopy takes a copy from the owner. It returns the kind of the answer, or 0 if all is well.
+func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind, err error) {
+	next := p.position
+	next.seq++
+	switch {
+	case p.isOwner(), !c.position.after(p.position):
+		return 0, nil // a late copy from a former owner
+	case p.isSending():
+		// The copy has overtaken the answer to our transfer. Until that comes, we must be able to
+		// repeat the transfer.
+		return sendAgain, nil
+	case !c.whole && c.position != next:
+		return sendAgain, nil // some changes are missing
+	}
+	err = p.install(c, nothingCharged)
+	if err != nil && !errors.Is(err, store.ErrNoRoom) {
+		return 0, err
+	}
+	p.freshness = current
+	if err != nil {
+		return noRoom, nil
+	}
+	return 0, nil
+}
+
+// receiveDrop gives up a copy, because the owner has another standby. The result is that of receiveCopy.
+func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
+	p.hadOwner = true
+	switch {
+	case p.isOwner(), p.position.after(owner.position):
+		return 0 // a late message from a former owner
+	case p.handoff.State() != handoff.None:
+		return sendAgain // we don't know yet that our ownership has ended
+	case p.retention != released:
+		p.freshness = obsolete
+		return 0
+	}
+	p.keepUnlessIn(owner.history())
+	p.discard()
+	return 0
+}

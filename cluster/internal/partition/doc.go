@@ -1,0 +1,64 @@
+// Package partition is the protocol that keeps the buckets of a partition at one owner, and a copy at a standby,
+// while replicas join, leave and crash. It has no clock, no lock and no I/O: messages and the time go in, and
+// messages come out. Package ownership runs it.
+//
+//	t := partition.NewTable(config)
+//	t.SetView(view, now)                       // after each change of the members
+//	due, _ := t.Due(now)                       // who should hear about which partitions
+//	batch = t.AppendDue(batch, i, to, now)     // the message; it stays due until it is answered
+//	answers, _, _ = t.Receive(answers, m, now) // at the receiver, and then at the sender for each answer
+//
+// The scripts in testdata show every message of a start, a join, a leave, a crash, a split and a restore. Read
+// them first. transport/shoal.proto has the fields of the messages.
+//
+// # Roles
+//
+// Each replica has one [Role] for each partition. The ring assigns an owner, but that is only a goal. Ownership moves
+// by messages, and package handoff makes sure that there is one owner, unless the network splits.
+//
+//	role        event                                    next role
+//	None        a copy arrives from the owner            Standby
+//	None        it admits a request, or loads a snapshot Holding
+//	Standby     the owner has another standby            None, or Holding until the owner confirms
+//	Holding     the owner confirms that it has all       None
+//	these three the ring assigns the partition to it     Claiming
+//	Claiming    all members consent                      Owner
+//	Claiming    a member refuses, or the view changes    as before
+//	any         a transfer arrives, and fits             Owner
+//	Owner       the ring names another one, or it leaves Sending
+//	Owner       its process was paused                   Uncertain
+//	Sending     the receiver accepts                     Holding
+//	Sending     the receiver rejects                     Owner
+//	Sending     the receiver departs                     Uncertain
+//	Uncertain   it finds the owner                       Holding
+//	Uncertain   it is assigned, and all members consent  Owner
+//
+// # The rules
+//
+// Only the owner changes the buckets. It chooses a standby (standby.go), and sends it a whole copy and then the
+// changes (copies.go). When the ring names another owner, it stops deciding, and transfers the buckets (transfer.go).
+//
+// A replica that admits a request without the owner notes the charge. It sends its notes in numbered reports, and
+// the owner charges each number once (reports.go).
+//
+// After a crash, the assigned owner claims the partition. Each member's consent brings what the member has, so the
+// claimant starts with the latest copy and all reports (claim.go). That begins a new term.
+//
+// Buckets are overwritten only by their descendants. Each copy has a position, and a version vector of the terms
+// that went into it (history.go). A copy that the owner's buckets don't descend from is a sibling. It goes to the
+// owner, and the larger count stays (siblings.go). This one rule serves splits, paused replicas and snapshots.
+//
+// Nobody drops the last copy. A replica keeps its buckets until an owner has confirmed that it has all they contain
+// (retention.go, confirm.go). A replica without room declines a partition (room.go). What is lost all the same
+// goes to Store.Lose.
+//
+// # Changing the protocol
+//
+// due.go says which message is due, and receive.go passes each kind to its rule. health.go says which members
+// count as silent, and routes.go whom a request asks. check.go lists the invariants, which the tests and the
+// simulator check after each change.
+//
+// Add a script, and run go test -rewrite; the diff of testdata shows what has changed. TestScriptsUnderFaults then
+// plays the script with every call lost, late or unanswered. TestEveryOrder checks that requests are charged once,
+// in every order of a few messages.
+package partition

@@ -1,0 +1,133 @@
+package partition
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// This file decides which messages are due, apart from copies. There is no queue: a message is due as long as the
+// state asks for it. So a lost message is simply due again.
+
+// Due lets the time pass, and returns the partitions about which each member should get a message now, the most
+// urgent first. AppendDue makes the messages. As long as isActive is true, call Due again after a short time. After
+// that, only a call of another method can make a message due.
+func (t *Table) Due(now clock.Instant) (due map[replica.Incarnation][]int, isActive bool) {
+	if !t.HasView() {
+		return nil, false
+	}
+	t.now = now
+	t.NoteCharges()
+	t.CheckMinimum(now)
+	due = map[replica.Incarnation][]int{}
+	for i := range t.partitions {
+		p := &t.partitions[i]
+		t.tick(p)
+		recipients := p.recipients()
+		isActive = isActive || recipients != nil
+		for _, to := range recipients {
+			if to != t.Self && p.due(to) != 0 {
+				due[to] = append(due[to], i)
+			}
+		}
+	}
+	for _, partitions := range due {
+		slices.SortStableFunc(partitions, func(i, j int) int {
+			return cmp.Compare(t.partitions[i].waitsSince(), t.partitions[j].waitsSince())
+		})
+	}
+	return due, isActive
+}
+
+// waitsSince orders partitions for a batch, which may have no room for all. Moves come first, and then the
+// partitions that have waited longest. Under overload new reports are due all the time, and would crowd others out.
+func (p *partition) waitsSince() clock.Instant {
+	if p.isOwner() || p.isMoving() {
+		return -1
+	}
+	return p.asking.answered
+}
+
+// tick does what the passing of time asks of a partition.
+func (t *Table) tick(p *partition) {
+	switch {
+	case p.isOwner():
+		if hasLostSuccessor := len(p.siblings) > 0 && p.room.successor == 0; hasLostSuccessor { // by a change of the view
+			t.update(p, (*partition).mergeSiblings)
+		}
+		p.noteDisplacement()
+	case !p.isSending() && p.assigned() == t.Self:
+		t.driveClaim(p)
+	}
+	if p.hasOnlyOldReport() {
+		t.update(p, func(p *partition) { p.notes.Forget(p.notes.Acknowledged) })
+	}
+}
+
+// recipients returns the replicas that may be due a message, now or later, or nil if the partition is at rest. For
+// most partitions that is a single one, or 0 while it is unknown. So Due doesn't get slower with the number of members.
+func (p *partition) recipients() []replica.Incarnation {
+	switch {
+	case p.isMoving():
+		return p.view.Members
+	case p.isOwner():
+		if p.isDisplaced() || p.room.successor != 0 {
+			return []replica.Incarnation{p.nextOwner()}
+		}
+	case p.needsConfirmation(), !p.notes.IsEmpty(), p.assigned() == p.Self: // the last hasn't arrived yet
+		return []replica.Incarnation{p.confirmer()}
+	}
+	return nil
+}
+
+// due returns the kind of the message that a member should get now, or 0.
+func (p *partition) due(to replica.Incarnation) handoff.Kind {
+	m, isPending := p.handoff.Pending(p.view, to, p.assigned())
+	switch {
+	case to == 0:
+		return 0
+	case p.isOwner() && to == p.nextOwner():
+		return handoff.Transfer
+	case p.isOwner(), isPending && m.Kind == handoff.Claim && !p.isTurnForClaim(to):
+		return 0
+	case isPending:
+		return m.Kind
+	case to == p.confirmer() && p.shouldAsk():
+		return sendReports
+	}
+	return 0
+}
+
+// AppendDue appends the message about a partition to a batch, unless it isn't due any more. If this replica is the
+// owner, the message is a transfer, and nobody decides for the partition until the member answers.
+func (t *Table) AppendDue(batch []byte, i int, to replica.Incarnation, now clock.Instant) []byte {
+	t.now = now
+	kind := t.partitions[i].due(to)
+	if kind == 0 {
+		return batch
+	}
+	var m Message
+	t.update(&t.partitions[i], func(p *partition) {
+		switch kind {
+		case handoff.Transfer:
+			m = p.transfer(to)
+		case handoff.Claim:
+			m = p.claim(to)
+		case handoff.Query:
+			m = p.pending(to)
+		case sendReports:
+			m = p.askForConfirmation(to)
+		}
+	})
+	m.partition, m.allHadOwners = i, t.allHadOwners
+	return appendMessage(batch, &m, now)
+}
+
+// pending returns the handoff's part of a message that is due.
+func (p *partition) pending(to replica.Incarnation) Message {
+	m, _ := p.handoff.Pending(p.view, to, p.assigned())
+	return Message{Message: m}
+}

@@ -1,0 +1,93 @@
+package partition
+
+import (
+	"slices"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+)
+
+// This file answers one question: do these buckets descend from those?
+//
+// As in Raft, a term of a partition begins with a claim, and goes on through any number of transfers. It has one
+// owner at a time, so its copies form a line, and a later position contains all earlier ones. But a
+// claim can't know that the last owner is really gone: it may go on beyond a network split. So
+// positions of different terms can't be compared, and buckets carry the last position of each term that
+// went into them. That is a version vector (Parker and others, Detection of Mutual Inconsistency in
+// Distributed Systems, 1983).
+
+// position identifies a copy of a partition.
+type position struct {
+	term    handoff.Version // of the claim that began the term
+	version handoff.Version // of the owner
+	seq     uint64          // counts the copies
+}
+
+// after reports whether p was made by a later owner than q, or later by the same owner. Only within
+// one term does that mean that p contains q.
+func (p position) after(q position) bool {
+	if p.version == q.version {
+		return p.seq > q.seq
+	}
+	return p.version.After(q.version)
+}
+
+// ancestry says where buckets come from.
+type ancestry struct {
+	position position // zero if the buckets come from no owner
+	past     history  // of other terms than position.term
+	// incomplete says that some buckets of the position are missing, for lack of room.
+	incomplete bool
+}
+
+func (a ancestry) isBlank() bool { return a.position == position{} }
+
+// history returns all that the buckets are known to contain.
+func (a ancestry) history() history {
+	if a.incomplete {
+		return nil
+	}
+	return append(history{a.position}, a.past...)
+}
+
+// history has the last known position in each of some terms, recent terms first. It is immutable.
+type history []position
+
+// maxTerms bounds a history. Buckets from a forgotten term are merged like those of a second owner.
+const maxTerms = 8
+
+// contains reports whether the history has all changes up to each of the positions.
+func (h history) contains(positions ...position) bool {
+	for _, q := range positions {
+		covers := func(p position) bool { return p.term == q.term && !q.after(p) }
+		if !slices.ContainsFunc(h, covers) {
+			return false
+		}
+	}
+	return true
+}
+
+// learn adds the history of merged buckets to the past. Both histories take turns, so the oldest
+// terms of both are forgotten first.
+func (a *ancestry) learn(other history) {
+	united := history{a.position}
+	for i := range max(len(other), len(a.past)) {
+		for _, h := range []history{other, a.past} {
+			if i < len(h) {
+				united = united.with(h[i])
+			}
+		}
+	}
+	a.past = united[1:min(len(united), 1+maxTerms)]
+}
+
+// with adds a position to a history that is not in use yet.
+func (h history) with(q position) history {
+	i := slices.IndexFunc(h, func(p position) bool { return p.term == q.term })
+	if i < 0 {
+		return append(h, q)
+	}
+	if q.after(h[i]) {
+		h[i] = q
+	}
+	return h
+}

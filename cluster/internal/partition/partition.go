@@ -1,0 +1,188 @@
+package partition
+
+import (
+	"errors"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// Role is what a replica does for a partition. The package comment has the transitions.
+type Role uint8
+
+// The roles.
+const (
+	None      Role = iota // it has nothing that anybody needs
+	Standby               // it has a copy from the last known owner, and decides by it if that is silent
+	Holding               // it has buckets or charges that the owner may lack
+	Claiming              // it asks all members for their consent to become the owner
+	Owner                 // it decides the requests
+	Sending               // it was the owner, and its transfer has no answer yet
+	Uncertain             // it was the owner, and doesn't know whether there is another
+)
+
+// String returns the name in lower case.
+func (r Role) String() string {
+	return [...]string{"none", "standby", "holding", "claiming", "owner", "sending", "uncertain"}[r]
+}
+
+// partition is one partition at one replica.
+//
+// The buckets are in the Store. At a replica that isn't the owner, they are the last copy with the
+// replica's own notes charged on top.
+type partition struct {
+	*shared
+	number  int
+	handoff handoff.Partition
+
+	ancestry                    // of the buckets
+	lastReports reports.Numbers // the reports that the buckets contain
+	notes       reports.Ledger  // this replica's charges that the owner may lack
+	siblings    []sibling       // buckets that the owner may lack
+	hadOwner    bool            // some replica is known to have owned the partition
+	room        room
+
+	// In the roles Owner and Sending.
+	refundFrom clock.Instant // the time of the last claim. The buckets may lack earlier charges
+	standby    standby
+	displaced  clock.Instant // since when the ring names another owner, or 0
+	retryAt    clock.Instant // the earliest time of the next transfer, after a rejection
+
+	// In the other roles.
+	sender    replica.Incarnation // of the last copy or dropCopy; see follow
+	freshness freshness           // of the buckets
+	retention retention           // why they must stay
+	asking    asking              // the owner for a confirmation
+	claimAt   clock.Instant       // the earliest time of the next claim
+	consents  []reports.Report    // that came with the consents to the running claim
+}
+
+// freshness says what a copy is good for.
+type freshness uint8
+
+const (
+	stale    freshness = iota // only for a claim, because an owner may have changed the buckets since
+	current                   // for decisions: it is from the last known owner
+	obsolete                  // for nothing, once its retention has ended: the owner has another standby
+)
+
+// role follows from the state of the handoff, and from what the replica has.
+func (p *partition) role() Role {
+	switch {
+	case p.handoff.State() == handoff.Owned:
+		return Owner
+	case p.handoff.State() == handoff.Sending:
+		return Sending
+	case p.handoff.State() == handoff.Uncertain:
+		return Uncertain // it may be claiming too
+	case p.handoff.Claiming():
+		return Claiming
+	case p.freshness == current:
+		return Standby
+	case p.needsConfirmation(), !p.notes.IsEmpty():
+		return Holding
+	}
+	return None
+}
+
+func (p *partition) isOwner() bool { return p.handoff.State() == handoff.Owned }
+
+func (p *partition) isSending() bool { return p.handoff.State() == handoff.Sending }
+
+// isMoving reports whether a transfer, a claim or the search for the owner is under way.
+func (p *partition) isMoving() bool {
+	role := p.role()
+	return role == Claiming || role == Sending || role == Uncertain
+}
+
+// canDecideByCopy holds for a Standby, also while it is Claiming.
+func (p *partition) canDecideByCopy() bool {
+	return p.freshness == current && p.handoff.State() == handoff.None
+}
+
+// assigned returns the owner that the ring names, or 0 if all replicas leave.
+func (p *partition) assigned() replica.Incarnation { return p.view.Assigned[p.number] }
+
+// beginOwnership must follow when the handoff has made this replica the owner.
+func (p *partition) beginOwnership() {
+	// The buckets contain this replica's notes. Another replica may still report the same requests.
+	for _, n := range p.notes.Notes() {
+		for _, c := range n.Charges {
+			p.remember(c)
+		}
+	}
+	p.lastReports.Raise(p.Self, p.notes.Written)
+	p.notes.Clear()
+	p.hadOwner, p.incomplete = true, false
+	p.displaced, p.retryAt, p.claimAt, p.asking = 0, 0, 0, asking{}
+	p.release()
+	p.freshness = stale
+	p.nextPosition()
+	// Siblings may contain the reports already. Charged after the merge, these would count twice.
+	for _, r := range p.consents {
+		p.chargeReport(r)
+	}
+	p.mergeSiblings()
+	p.routes[p.number].own(p.Self)
+	p.Store.Own(p.number, p.refundFrom)
+}
+
+// nextPosition gives the buckets a position after all copies so far. The standby needs a whole copy.
+func (p *partition) nextPosition() {
+	p.position.version = p.handoff.Version()
+	p.position.seq++
+	p.standby = standby{since: max(p.now, 1)} // 0 would mean that it has one
+}
+
+// endOwnership must follow when the handoff has ended the ownership. The buckets become a copy that is later than
+// all copies sent so far. It stays stale, because the next owner changes the buckets.
+func (p *partition) endOwnership() {
+	p.Store.Disown(p.number)
+	p.routes[p.number].isOwned.Store(false)
+	p.position.seq++
+	p.standby, p.room.successor = standby{}, 0
+	p.retention = p.retention.after(ownershipEnded)
+	p.asking.start(p.now)
+}
+
+// suspend ends an ownership without a next owner.
+func (p *partition) suspend() {
+	if p.isOwner() {
+		p.handoff.Suspend()
+		p.endOwnership()
+	}
+}
+
+// viewChanged must follow each change of the placement.
+func (p *partition) viewChanged() {
+	p.handoff.ViewChanged(p.view)
+	p.standby.isPlanned = false
+	p.room = room{declined: p.room.declined}
+	for i := range p.siblings {
+		s := &p.siblings[i]
+		s.isTooBig = false
+		if p.view.HasDeparted(s.holder) {
+			s.holder = 0
+		}
+	}
+	p.claimAt = 0
+	p.asking.start(p.now)
+	if !p.isOwner() && !p.isBlank() {
+		// The sender of our copy may be gone, and its successor may not know about the copy.
+		p.retention = p.retention.after(ownerMayLack)
+	}
+	if p.isReplaced() {
+		p.suspend()
+	}
+}
+
+// Check returns the broken invariants of all partitions.
+func (t *Table) Check() error {
+	var errs []error
+	for i := range t.partitions {
+		errs = append(errs, t.partitions[i].check())
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,126 @@
+package partition
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// peers is what a replica knows about the other replicas.
+type peers struct {
+	view     *replica.View                         // never nil
+	departed map[replica.Incarnation]clock.Instant // when each former member departed
+	joined   map[replica.Incarnation]clock.Instant // since when this replica knows a member that came after its first view
+	failing  map[replica.Incarnation]clock.Instant // all calls to a member since this time have failed
+	observed *observation                          // see observe; may be nil
+}
+
+func newPeers(self replica.Incarnation) peers {
+	type times = map[replica.Incarnation]clock.Instant
+	return peers{view: &replica.View{Self: self}, departed: times{}, joined: times{}, failing: times{}}
+}
+
+// SetView sets the members and the assigned owners, and fills in Self. From the first view on, the replica
+// claims partitions without an owner. So a joining replica must not call SetView before the end of its search
+// for a cluster.
+//
+// The result is false if only replicas with AskOnly have changed. They may come and go so often that no claim
+// would ever end, so they change nothing.
+func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
+	t.now = now
+	last := t.View()
+	t.noteDepartures(last, &v)
+	t.noteJoins(last, &v)
+	v.Self, v.Departed = t.Self, map[replica.Incarnation]bool{}
+	for m := range t.departed {
+		v.Departed[m] = true
+	}
+	t.latest.Store(&v)
+	t.view = &v
+	if last != nil && v.SamePlacement(last) {
+		return false
+	}
+	t.AddRecentView(&v)
+	t.observed = nil
+	allHadOwners := true
+	for i := range t.partitions {
+		p := &t.partitions[i]
+		allHadOwners = allHadOwners && p.hadOwner
+		t.update(p, (*partition).viewChanged)
+		t.Redirect(i, t.Owner(i))
+	}
+	t.allHadOwners = t.allHadOwners || allHadOwners
+	t.CheckMinimum(now)
+	return true
+}
+
+// isReplaced reports whether a later incarnation has the name of this replica.
+func (s *shared) isReplaced() bool {
+	return !slices.Contains(s.view.Members, s.Self) && !slices.Contains(s.view.AskOnly, s.Self)
+}
+
+// departedTime is the time for which messages of a departed replica may still arrive.
+const departedTime = 10 * time.Minute
+
+func (t *Table) noteDepartures(last, next *replica.View) {
+	if last != nil {
+		for _, m := range slices.Concat(last.Members, last.AskOnly) {
+			t.departed[m] = t.now
+		}
+	}
+	for i := range t.partitions { // a reporter may have departed before this replica joined
+		for m := range t.partitions[i].lastReports {
+			if _, isKnown := t.departed[m]; !isKnown {
+				t.departed[m] = t.now
+			}
+		}
+	}
+	for _, m := range slices.Concat(next.Members, next.AskOnly) {
+		delete(t.departed, m)
+	}
+	for m, since := range t.departed {
+		if t.now.Sub(since) > departedTime {
+			t.forgetReplica(m)
+		}
+	}
+}
+
+func (t *Table) noteJoins(last, next *replica.View) {
+	if last == nil {
+		return
+	}
+	for _, m := range next.Members {
+		if !slices.Contains(last.Members, m) {
+			t.joined[m] = t.now
+		}
+	}
+}
+
+func (t *Table) forgetReplica(m replica.Incarnation) {
+	delete(t.joined, m)
+	delete(t.departed, m)
+	delete(t.failing, m)
+	for i := range t.partitions {
+		delete(t.partitions[i].lastReports, m)
+	}
+}
+
+// CheckMinimum counts the members that answer, for Routes.TooFew. Gossip gives members up one by one, so the view
+// alone would be too late. The result is true if there are enough again, so that Due may have changed.
+func (t *Table) CheckMinimum(now clock.Instant) (hasRecovered bool) {
+	if t.MinReplicas == 0 {
+		return false
+	}
+	t.now = now
+	answering := len(t.view.Members) - len(t.observe().silent)
+	tooFew := answering < t.MinReplicas
+	hasRecovered = t.TooFew() && !tooFew
+	if hasRecovered {
+		// The others may have gone on without us. This comes first, so that no request sees our old buckets.
+		t.Suspend(now)
+	}
+	t.tooFew.Store(tooFew)
+	return hasRecovered
+}

@@ -1,0 +1,80 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+var errDeparted = errors.New("the sender is no member any more")
+
+// Receive handles a message, and appends its answer, if it has one, to a batch for the sender. isDue says that the
+// caller should call Due soon.
+func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte, isDue bool, err error) {
+	if t.view.HasDeparted(m.From) {
+		// The sender may live, and still count on us. It must not take its copy for delivered.
+		return answers, false, errDeparted
+	}
+	t.now, t.allHadOwners = now, t.allHadOwners || m.allHadOwners
+	p := &t.partitions[m.partition]
+	var answer Message
+	t.update(p, func(p *partition) { answer, err = p.receive(m) })
+	if err != nil {
+		return answers, p.isDueAfter(m.Kind), fmt.Errorf("partition %d: %w", m.partition, err)
+	}
+	if answer.Kind != 0 {
+		answer.partition, answer.owner, answer.allHadOwners = p.number, t.Owner(p.number), t.allHadOwners
+		answers = appendMessage(answers, &answer, now)
+	}
+	return answers, p.isDueAfter(m.Kind), nil
+}
+
+// receive passes a message to the rule for its kind. An answer of kind 0 is none.
+func (p *partition) receive(m *Message) (answer Message, err error) {
+	switch m.Kind {
+	case handoff.Transfer:
+		return p.receiveTransfer(m)
+	case handoff.Accepted, handoff.Rejected, handoff.Forgotten:
+		p.receiveTransferAnswer(m)
+
+	case handoff.Claim:
+		answer = p.receiveClaim(m)
+	case handoff.Query:
+		answer.Message, _ = p.handoff.Receive(p.view, m.Message)
+	case handoff.Consent, handoff.OwnedHere, handoff.SendingHere, handoff.Outbid, handoff.OtherView:
+		err = p.receiveClaimAnswer(m)
+
+	case copyBuckets:
+		answer.Kind, err = p.receiveCopy(&m.bucketCopy)
+		p.follow(m.From)
+	case dropCopy:
+		answer.Kind = p.receiveDrop(m.ancestry)
+		p.follow(m.From)
+	case sendAgain:
+		p.repeatCopy(m.From)
+	case noRoom:
+		p.replaceFullStandby(m.From)
+
+	case sendReports:
+		answer = p.receiveReports(m)
+	case reportsCharged:
+		p.receiveConfirmation(m)
+	case notOwner:
+		p.receiveNotOwner(m)
+	}
+	return answer, err
+}
+
+// isDueAfter reports whether a received message may have made another one due at once. Copies are frequent, and
+// must not cause a look at all partitions.
+func (p *partition) isDueAfter(received handoff.Kind) bool {
+	switch received {
+	case copyBuckets, dropCopy, sendAgain, noRoom, sendReports:
+		return len(p.siblings) > 0 || p.room.successor != 0
+	case reportsCharged, notOwner: // the next question has its time
+		return p.room.successor != 0
+	}
+	return true // the partition moves
+}

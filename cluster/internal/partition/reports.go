@@ -1,0 +1,80 @@
+package partition
+
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// A replica that admits a request without the owner notes the charge. Its notes go to the owner in numbered
+// reports (confirm.go), and the owner charges each report once.
+
+// reportTime is how long a replica keeps an acknowledged report. By then the standby has a copy with the charges.
+const reportTime = 4 * time.Second
+
+// Charge is the charge of a request that this replica has admitted without the owner.
+type Charge struct {
+	reports.Charge
+	Rule   *limit.Rule
+	Digest store.Digest
+	Time   clock.Instant
+	InCopy bool // the local buckets have it already
+}
+
+// NoteCharges moves the results of Config.Charges into the partitions. The other methods do that when they need to.
+func (t *Table) NoteCharges() {
+	waiting := t.Charges()
+	if len(t.postponed) > 0 {
+		waiting, t.postponed = append(t.postponed, waiting...), nil
+	}
+	for _, c := range waiting {
+		t.noteCharge(c)
+	}
+}
+
+func (t *Table) noteCharge(c Charge) {
+	p, time := &t.partitions[c.Digest.Partition()], t.Store.Time(c.Time)
+	switch {
+	case p.isOwner(): // the partition has arrived since
+		n := new(reports.Ledger).Add(c.Rule, c.Digest, c.Charge, time)
+		t.Store.Charge(n, n.Owed(func(r reports.Charge) int64 { return t.Store.Remember(p.number, r, c.Time) }), c.Time)
+	case t.noted+len(t.postponed) >= t.MaxNoted:
+		t.counts.Forgiven += c.Tokens
+	case p.isSending(): // a repeated transfer would carry the charge, and the report would, too
+		t.postponed = append(t.postponed, c)
+	default:
+		size := p.notes.Size()
+		n := p.notes.Add(c.Rule, c.Digest, c.Charge, time)
+		t.noted += p.notes.Size() - size
+		if !c.InCopy {
+			t.Store.Charge(n, c.Tokens, c.Time)
+		}
+	}
+}
+
+// hasOnlyOldReport reports whether the notes are only an acknowledged report that nobody needs any more.
+func (p *partition) hasOnlyOldReport() bool {
+	return !p.notes.IsEmpty() && !p.notes.IsWaiting() && p.now.Sub(p.asking.answered) > reportTime
+}
+
+// chargeReport charges a report to the owner's buckets, but only once. The result is its tokens.
+func (p *partition) chargeReport(r reports.Report) (tokens int64) {
+	if r.Number <= p.lastReports[r.From] {
+		return 0
+	}
+	for _, n := range r.Notes {
+		// The request itself may arrive at the same moment. So remember looks it up and marks it
+		// as charged in one step.
+		p.Store.Charge(n, n.Owed(p.remember), p.now)
+		tokens += n.Tokens
+	}
+	p.lastReports.Raise(r.From, r.Number)
+	return tokens
+}
+
+func (p *partition) remember(c reports.Charge) (earlier int64) {
+	return p.Store.Remember(p.number, c, p.now)
+}

@@ -1,0 +1,63 @@
+package partition
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// Replicas can differ in memory, and a full replica must not swallow buckets:
+//
+//   - It declines a transfer, and the partition stays with its owner. A leaver tries the other members.
+//   - It tells the owner that its copy is incomplete, and the owner chooses another standby.
+//   - As an owner that can't merge a sibling, it passes the partition to the replica that has the sibling. If
+//     it has the only one, as from a snapshot, it passes both to another member.
+//
+// Only if every replica has refused does one of them get as many buckets as fit.
+
+// refusalTime is the time after which a replica without room is tried again.
+const refusalTime = time.Minute
+
+// room is what a replica knows about the room for one partition.
+type room struct {
+	refusers  []replica.Incarnation
+	since     clock.Instant       // the time of the first refusal
+	successor replica.Incarnation // should get the partition, because this owner lacks room; or 0
+	declined  bool                // this replica has declined a transfer
+}
+
+func (r *room) hasRefused(m replica.Incarnation, now clock.Instant) bool {
+	return now.Sub(r.since) < refusalTime && slices.Contains(r.refusers, m)
+}
+
+func (r *room) noteRefusal(m replica.Incarnation, now clock.Instant) {
+	if len(r.refusers) == 0 || now.Sub(r.since) >= refusalTime {
+		r.refusers, r.since = nil, now
+	}
+	r.refusers = append(r.refusers, m)
+}
+
+// passOn chooses a next owner that may have room for a sibling. It reports false if that can't help.
+func (p *partition) passOn(s sibling) bool {
+	if p.room.passTo(s.holder, p.now) {
+		return true
+	}
+	hasComeBack := s.isTooBig && p.room.successor == 0
+	if hasComeBack || !p.room.passTo(p.pick(p.substitutes()), p.now) {
+		return false
+	}
+	s.isTooBig = true
+	p.siblings = append(p.siblings, s)
+	return true
+}
+
+// passTo makes a member the next owner, unless it is 0 or has refused.
+func (r *room) passTo(successor replica.Incarnation, now clock.Instant) bool {
+	if successor == 0 || r.hasRefused(successor, now) {
+		return false
+	}
+	r.successor = successor
+	return true
+}

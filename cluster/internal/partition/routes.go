@@ -1,0 +1,128 @@
+package partition
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
+
+// Routes tell requests whom to ask about a partition. They are safe for concurrent use, and never wait.
+type Routes struct {
+	self   replica.Incarnation
+	latest atomic.Pointer[replica.View]    // nil before the first SetView
+	recent atomic.Pointer[[]*replica.View] // see recentViews
+	tooFew atomic.Bool
+	routes []route
+}
+
+type route struct {
+	owner            atomic.Uint64
+	isOwned, hasCopy atomic.Bool
+}
+
+func (r *route) own(self replica.Incarnation) {
+	r.isOwned.Store(true)
+	r.owner.Store(uint64(self))
+}
+
+func newRoutes(c Config) *Routes {
+	r := &Routes{self: c.Self, routes: make([]route, c.Partitions)}
+	r.recent.Store(new([]*replica.View))
+	r.tooFew.Store(c.MinReplicas > 0)
+	return r
+}
+
+// View returns the present view, or nil before the first one.
+func (r *Routes) View() *replica.View { return r.latest.Load() }
+
+// HasView reports whether there has been a view.
+func (r *Routes) HasView() bool { return r.View() != nil }
+
+// TooFew reports whether fewer than Config.MinReplicas members answer. Then this replica may be cut off
+// from the cluster, so it must not decide by its buckets or its copies. It keeps them all the same.
+func (r *Routes) TooFew() bool { return r.tooFew.Load() }
+
+// HasCopy reports whether this replica may decide by its copy. It is false while the copy changes. A charge
+// that is made after a true result must be in the next result of Config.Charges.
+func (r *Routes) HasCopy(partition int) bool { return r.routes[partition].hasCopy.Load() }
+
+// Owner returns the replica to ask about a partition: the last known owner, or the assigned
+// owner. The result may be the local replica although it doesn't own the partition: then a
+// transfer or a claim is under way. Before the first view Owner returns 0.
+func (r *Routes) Owner(partition int) replica.Incarnation {
+	return replica.Incarnation(r.routes[partition].owner.Load())
+}
+
+// Redirect notes the owner that another replica has named, or 0 if it knows none.
+func (r *Routes) Redirect(partition int, owner replica.Incarnation) {
+	v := r.View()
+	switch {
+	case v == nil:
+		return
+	case r.routes[partition].isOwned.Load():
+		owner = r.self
+	case owner == r.self: // the other replica hasn't heard of our transfer yet
+		owner = v.Assigned[partition]
+	case !slices.Contains(v.Members, owner):
+		owner = v.Assigned[partition]
+	}
+	r.routes[partition].owner.Store(uint64(owner))
+}
+
+// Standbys returns the replicas that an asker tries if the owner doesn't decide: first the standby,
+// which may be 0, and then former standbys. The local replica may be among them.
+//
+// Only an owner sends copies. If the ring plans another standby after its crash, the copy stays where it was.
+func (r *Routes) Standbys(partition int) []replica.Incarnation {
+	if r.HasCopy(partition) {
+		return []replica.Incarnation{r.self}
+	}
+	owner, standbys := r.Owner(partition), []replica.Incarnation{r.Standby(partition)}
+	for _, v := range r.recentViews() {
+		former := v.Standby(partition)
+		if former != owner && !slices.Contains(standbys, former) {
+			standbys = append(standbys, former)
+		}
+	}
+	return standbys
+}
+
+// Standby returns the replica that most likely has the copy of a partition, or 0.
+func (r *Routes) Standby(partition int) replica.Incarnation {
+	v := r.View()
+	if v == nil {
+		return 0
+	}
+	if assigned := v.Assigned[partition]; assigned != r.Owner(partition) {
+		return assigned // the next owner, which was the standby if the owner is leaving
+	}
+	return v.Standby(partition)
+}
+
+// maxRecentViews is enough for a crash, a join and a leave at the same time. A leave makes two views.
+const maxRecentViews = 5
+
+// recentViews returns the latest views, the present view first. They name the former owners and standbys.
+func (r *Routes) recentViews() []*replica.View { return *r.recent.Load() }
+
+// AddRecentView tells a new replica the view of the cluster before it joined. It must be called
+// before Table.SetView.
+func (r *Routes) AddRecentView(v *replica.View) {
+	recent := append([]*replica.View{v}, r.recentViews()...)
+	recent = recent[:min(len(recent), maxRecentViews)]
+	r.recent.Store(&recent)
+}
+
+// follow notes a replica that acts as the owner. That is no reason to turn away from an assigned owner that
+// has acted so too, and would name its successor itself. After a split both are owners, and the merge would
+// forget the charges that went to the wrong one.
+func (p *partition) follow(sender replica.Incarnation) {
+	known := p.Owner(p.number)
+	asksAssigned := p.HasView() && known == p.assigned()
+	if asksAssigned && known == p.sender {
+		return
+	}
+	p.sender = sender
+	p.Redirect(p.number, sender)
+}

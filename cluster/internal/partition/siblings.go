@@ -1,0 +1,92 @@
+package partition
+
+import (
+	"errors"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// A sibling is a copy of a partition from which the owner's buckets may not descend, as in Dynamo and Riak. It comes from
+//
+//   - a second owner, after a network split;
+//   - a replica that was taken for dead, or whose copy no claim has found;
+//   - a snapshot.
+//
+// All are treated alike. The replica that has a sibling keeps it until the owner's history contains it,
+// and sends it along with its reports or its consent. The owner ignores a sibling that it contains already,
+// so an old copy undoes no refund and no reset. Otherwise the larger consumption stays.
+type sibling struct {
+	bucketCopy
+	time     clock.Instant       // when the copy was made; negative before the start of the process
+	snapshot string              // its name, if this replica has loaded the sibling from a snapshot
+	holder   replica.Incarnation // the replica that sent the sibling and still has it, or 0
+	isTooBig bool                // this replica has tried to pass the partition on, because the sibling didn't fit
+}
+
+// keepUnlessIn makes a sibling of the buckets, unless a history contains them. It must be called before
+// they are overwritten or discarded.
+func (p *partition) keepUnlessIn(h history) {
+	isWorthKeeping := !p.isBlank() && !p.incomplete
+	if isWorthKeeping && !h.contains(p.position) {
+		p.keepSiblings(sibling{bucketCopy: p.wholeCopy(), time: p.now})
+	}
+}
+
+// keepSiblings keeps siblings for the owner. Of a sibling and its descendant, only the descendant stays.
+func (p *partition) keepSiblings(siblings ...sibling) {
+	for _, s := range siblings {
+		if !p.siblingHistory().contains(s.position) {
+			p.siblings = append(p.siblingsBeyond(s.history()), s)
+		}
+	}
+}
+
+// siblingHistory returns all that the siblings contain.
+func (p *partition) siblingHistory() (h history) {
+	for _, s := range p.siblings {
+		h = append(h, s.history()...)
+	}
+	return h
+}
+
+// siblingsBeyond returns the siblings that a history lacks.
+func (p *partition) siblingsBeyond(h history) (lacking []sibling) {
+	for _, s := range p.siblings {
+		if !h.contains(s.position) {
+			lacking = append(lacking, s)
+		}
+	}
+	return lacking
+}
+
+// mergeSiblings merges all siblings into the owner's buckets.
+func (p *partition) mergeSiblings() {
+	lacking := p.siblingsBeyond(p.history())
+	p.siblings = nil
+	for _, s := range lacking {
+		p.merge(&s)
+	}
+}
+
+func (p *partition) merge(s *sibling) {
+	// Snapshots can arrive in any order. If this one descends from all that were merged before, it
+	// replaces their buckets, and so brings the resets and refunds in between.
+	supersedes := len(p.past) > 0 && s.history().contains(p.past...)
+	err := p.Store.Merge(p.number, s.buckets, supersedes, s.time, p.now)
+	if errors.Is(err, store.ErrNoRoom) && p.passOn(*s) {
+		return
+	}
+	if err != nil {
+		p.Store.Lose(p.number, err)
+	}
+	for reporter, number := range s.lastReports {
+		p.lastReports.Raise(reporter, number)
+	}
+	p.learn(s.history())
+	// Some replicas may hold copies from the sibling's term. They accept only later positions.
+	p.handoff.Observe(s.position.version)
+	p.position.seq = max(p.position.seq, s.position.seq)
+	p.nextPosition()
+}

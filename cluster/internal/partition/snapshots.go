@@ -1,0 +1,78 @@
+package partition
+
+import (
+	"slices"
+
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/pb"
+)
+
+// A snapshot has copies of partitions, each with its history. Any replica may load a snapshot at any time, and its
+// copies become siblings.
+
+// Save returns the copies of a partition for a snapshot: all for which this replica may be the last holder. buckets
+// are those of the Store that are worth saving. Save doesn't use the Store.
+func (t *Table) Save(i int, buckets []byte) (saved []*pb.SavedPartition) {
+	p := &t.partitions[i]
+	add := func(a ancestry, buckets []byte) {
+		c := encodeCopy(&bucketCopy{ancestry: a, buckets: slices.Clone(buckets)})
+		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c})
+	}
+	if p.isOwner() && p.standby.replica == 0 {
+		p.position.seq++ // a snapshot is a copy, and no copies for a standby count the changes
+	}
+	isResponsible := p.isOwner() || p.retention != released
+	if isResponsible && !p.isBlank() && !p.incomplete {
+		add(p.ancestry, buckets)
+	}
+	for _, s := range p.siblings {
+		if s.snapshot == "" {
+			add(s.ancestry, s.buckets)
+		}
+	}
+	return saved
+}
+
+// Restore brings a copy that Save has made at the time made to the owner of its partition. name is that of its snapshot.
+func (t *Table) Restore(i int, c *pb.Copy, name string, made, now clock.Instant) {
+	t.now = now
+	t.update(&t.partitions[i], func(p *partition) {
+		p.keepSiblings(sibling{bucketCopy: decodeCopy(c), time: made, snapshot: name})
+		if p.isOwner() {
+			p.mergeSiblings()
+		}
+	})
+}
+
+// Needs reports whether a snapshot has a copy that the owner may lack, and that no later snapshot contains.
+func (t *Table) Needs(name string) bool {
+	for i := range t.partitions {
+		if slices.ContainsFunc(t.partitions[i].siblings, func(s sibling) bool { return s.snapshot == name }) {
+			return true
+		}
+	}
+	return false
+}
+
+// AskOwners asks the other owners until they have saved all buckets that they got from elsewhere.
+// OwnersHaveSaved has the result.
+func (t *Table) AskOwners(now clock.Instant) {
+	for i := range t.partitions {
+		if p := &t.partitions[i]; !p.isOwner() {
+			p.retention = p.retention.after(needsSafety)
+			p.asking.start(now)
+		}
+	}
+}
+
+// OwnersHaveSaved reports whether all owners have saved what they got from elsewhere: this replica by now, and the
+// others since AskOwners. Each may have a storage of its own.
+func (t *Table) OwnersHaveSaved() bool {
+	for i := range t.partitions {
+		p := &t.partitions[i]
+		if isUnsavedHere := p.isOwner() && !t.Store.IsSaved(i); isUnsavedHere || p.retention.awaitsSafety() {
+			return false
+		}
+	}
+	return true
+}

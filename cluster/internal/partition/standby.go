@@ -1,0 +1,116 @@
+package partition
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// This file chooses the standby of an owned partition. copies.go keeps it up to date.
+//
+// The ring plans a standby for each partition, in another zone if there is one (ring/standby.go). The owner departs
+// from that plan only if the planned standby is silent or full. Askers follow the plan (routes.go).
+
+// A new standby waits while so many bytes are in the outbox: the first number if the partition still has a standby.
+const busyOutbox, congestedOutbox = 64 << 10, 256 << 10
+
+// standby is the receiver of the copies of an owned partition.
+type standby struct {
+	replica   replica.Incarnation // 0 until a whole copy is on its way
+	since     clock.Instant       // the time since which no replica has a whole copy, or 0
+	isPlanned bool                // the present view plans this standby, so only its silence can change it
+}
+
+// hasCopyIn reports whether the standby is a member, and has a whole copy.
+func (s standby) hasCopyIn(v *replica.View) bool {
+	return s.since == 0 && slices.Contains(v.Members, s.replica)
+}
+
+// LackStandbys returns the owned partitions that may need another standby. Call ChooseStandby for each.
+func (t *Table) LackStandbys(now clock.Instant) (partitions []int) {
+	t.now = now
+	health := t.observe().health
+	for i := range t.partitions {
+		p := &t.partitions[i]
+		if isSettled := p.standby.isPlanned && health[p.standby.replica].takesCopies(); p.isOwner() && !isSettled {
+			partitions = append(partitions, i)
+		}
+	}
+	return partitions
+}
+
+// ChooseStandby puts a whole copy into an outbox if an owned partition needs a new standby, which can take long. It
+// reports whether that has to wait.
+func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
+	t.now = now
+	p := &t.partitions[i]
+	if !p.isOwner() {
+		return false
+	}
+	defer t.check(p)
+	to, isPlanned := p.bestStandby()
+	if to != p.standby.replica {
+		// After a join, many partitions change a standby that works. They keep it until it is their
+		// turn, so the whole copies neither crowd out requests nor leave a gap.
+		if p.isFitStandby(p.standby.replica) && t.outboxes[to].isCongested(busyOutbox) {
+			return true
+		}
+		p.loseStandby()
+	}
+	isNew := to != 0 && p.standby.replica == 0
+	if isNew && t.outboxes[to].isCongested(congestedOutbox) {
+		return true
+	}
+	p.standby.replica, p.standby.isPlanned = to, isPlanned
+	if isNew {
+		p.putCopy(p.wholeCopy())
+	}
+	return to == 0 && t.mayGetStandby()
+}
+
+// mayGetStandby reports whether some member takes no copies now, but may do so later.
+func (t *Table) mayGetStandby() bool {
+	return slices.ContainsFunc(t.view.Members, func(m replica.Incarnation) bool { return !t.healthOf(m).takesCopies() })
+}
+
+// bestStandby returns the replica that should get the copies, or 0.
+func (p *partition) bestStandby() (_ replica.Incarnation, isPlanned bool) {
+	wanted := p.standby.replica // while a partition waits for its transfer, the standby stays
+	isPlanned = p.assigned() == p.Self
+	if isPlanned {
+		wanted = p.view.Standby(p.number)
+	}
+	if isAlone := isPlanned && wanted == 0; isAlone || p.isFitStandby(wanted) {
+		return wanted, isPlanned
+	}
+	isElsewhere := func(m replica.Incarnation) bool { return !p.view.InSameZone(m) }
+	return p.pick(prefer(p.substitutes(), isElsewhere)), false
+}
+
+func (p *partition) isFitStandby(m replica.Incarnation) bool {
+	answers := slices.Contains(p.view.Members, m) && p.healthOf(m).takesCopies()
+	stays := slices.Contains(p.view.Staying, m) || len(p.view.Staying) == 0
+	return answers && stays && !p.room.hasRefused(m, p.now)
+}
+
+// loseStandby makes ChooseStandby send a whole copy later. The last standby may lack all changes in
+// its outbox.
+func (p *partition) loseStandby() {
+	since := p.standby.since
+	if box := p.outboxes[p.standby.replica]; box != nil {
+		since = cmp.Or(since, box.sending.since, box.since)
+	}
+	p.standby = standby{since: cmp.Or(since, p.now)}
+}
+
+// replaceFullStandby looks for a standby with room. If all members have refused, the last one stays.
+func (p *partition) replaceFullStandby(full replica.Incarnation) {
+	if p.standby.replica != full || p.room.hasRefused(full, p.now) {
+		return
+	}
+	p.room.noteRefusal(full, p.now)
+	p.loseStandby()
+	p.CopiesDue()
+}

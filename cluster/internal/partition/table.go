@@ -1,0 +1,223 @@
+package partition
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/limit"
+)
+
+// Config connects a Table with its replica. The Table calls the functions from within its methods, so they must not
+// call the Table, except for its Routes.
+type Config struct {
+	Self        replica.Incarnation
+	Partitions  int // how many there are
+	MinReplicas int // see Routes.TooFew; may be 0
+	MaxNoted    int // bounds the memory of unreported charges, in the units of reports.Ledger.Size
+	Store       Store
+
+	// SilentSince returns the time of a member's last sign of life if the member can't be reached or owes an
+	// answer to a request, and otherwise 0.
+	SilentSince func(replica.Incarnation) clock.Instant
+	// Charges returns the charges that this replica has made without an owner since the last call.
+	Charges func() []Charge
+	// CopiesDue says that the caller should look at LackStandbys and TakeCopies soon.
+	CopiesDue func()
+	// Checks makes each change of a partition end with Check, and panic if that fails. It is for tests.
+	Checks bool
+}
+
+// Store has the contents of the partitions: the buckets, the answers to recent requests, and the running requests
+// under concurrency limits. The argument i is the number of a partition.
+type Store interface {
+	// Own lets requests change the buckets. Refunds of charges before refundFrom are ignored.
+	Own(i int, refundFrom clock.Instant)
+	// Disown ends that, and returns when no request changes them any more.
+	Disown(i int)
+
+	// Copy returns all buckets.
+	Copy(i int, now clock.Instant) []byte
+	// Replace overwrites the buckets that are in a copy. A whole copy also removes all others. After
+	// store.ErrNoRoom the buckets are incomplete. After any other error they are unchanged.
+	Replace(i int, copy []byte, whole bool, now clock.Instant) error
+	// Merge keeps the larger consumption of each bucket. If the copy supersedes those merged before, their
+	// buckets are removed first, unless an owner has changed them. The errors are those of Replace.
+	Merge(i int, copy []byte, supersedes bool, made, now clock.Instant) error
+	// IsSaved reports whether the snapshots, if there are any, have all buckets that came from elsewhere.
+	IsSaved(i int) bool
+	// Lose reports that some buckets are gone for good. The reason is ErrNoCopy, or an error of Merge.
+	Lose(i int, reason error)
+
+	// Time returns a time on both clocks of the buckets.
+	Time(now clock.Instant) limit.Time
+	// Charge charges tokens to the key of a note. The next copy for the standby has the key in any case.
+	Charge(n *reports.Note, tokens int64, now clock.Instant)
+	// Recharge charges notes again to the buckets that a copy has just overwritten. charged returns what the copy
+	// contains of a charge.
+	Recharge(i int, copy []byte, whole bool, notes []*reports.Note, charged func(reports.Charge) int64, now clock.Instant)
+
+	// Remember remembers a request as allowed, and returns the tokens that were charged for it before.
+	Remember(i int, c reports.Charge, now clock.Instant) (earlier int64)
+	// Answers and Slots return what the next owner needs besides the buckets, for MergeRequests.
+	Answers(i int, now clock.Instant) []byte
+	Slots(i int, now clock.Instant) []byte
+	MergeRequests(i int, answers, slots []byte, now clock.Instant) error
+	// ChargedIn returns a function that tells what the Answers of another replica have charged for a request.
+	ChargedIn(i int, answers []byte, now clock.Instant) func(reports.Charge) int64
+}
+
+// Table has all partitions at one replica. Only its Routes are safe for concurrent use.
+type Table struct {
+	*shared
+	partitions []partition
+	noted      int      // the size of all ledgers
+	postponed  []Charge // see NoteCharges
+}
+
+// shared is what all partitions of a Table have in common.
+type shared struct {
+	Config
+	*Routes
+	peers
+	now      clock.Instant // of the running step
+	outboxes map[replica.Incarnation]*outbox
+	counts   Counts
+	// allHadOwners says that the first start is over, so a partition without a copy is a loss. Messages
+	// pass it on to replicas that have joined later.
+	allHadOwners bool
+}
+
+// NewTable returns a Table that owns nothing.
+func NewTable(c Config) *Table {
+	s := &shared{Config: c, Routes: newRoutes(c), peers: newPeers(c.Self), outboxes: map[replica.Incarnation]*outbox{}}
+	t := &Table{shared: s, partitions: make([]partition, c.Partitions)}
+	for i := range t.partitions {
+		t.partitions[i] = partition{shared: s, number: i}
+	}
+	return t
+}
+
+// update applies a rule to a partition. Every rule that changes the role or the buckets runs in update.
+func (t *Table) update(p *partition, rule func(*partition)) {
+	// A request that the copy admitted during the rule could be overwritten before it is noted, and
+	// would then be missing from the copy. So close the copy, and note what it has admitted.
+	t.routes[p.number].hasCopy.Store(false)
+	t.NoteCharges()
+
+	size := p.notes.Size()
+	rule(p)
+	if !p.handoff.Claiming() {
+		p.consents = nil
+	}
+	t.noted += p.notes.Size() - size
+	t.routes[p.number].hasCopy.Store(p.canDecideByCopy())
+	t.check(p)
+}
+
+func (t *Table) check(p *partition) {
+	if !t.Checks {
+		return
+	}
+	if err := p.check(); err != nil {
+		panic(fmt.Errorf("partition: broken invariant: %w", err))
+	}
+}
+
+// OwnAll makes the only member of the view the owner of all partitions.
+func (t *Table) OwnAll(now clock.Instant) {
+	t.now = now
+	for i := range t.partitions {
+		t.update(&t.partitions[i], (*partition).startClaim)
+	}
+}
+
+// Suspend ends all ownerships, because other replicas may have taken them over, as after a pause of the process.
+// This replica then claims its partitions again, or hears of their next owners.
+func (t *Table) Suspend(now clock.Instant) {
+	t.now = now
+	for i := range t.partitions {
+		if p := &t.partitions[i]; p.isOwner() {
+			t.update(p, (*partition).suspend)
+		}
+	}
+}
+
+// Counts counts events since NewTable. cluster.OwnershipMetrics explains them.
+type Counts struct {
+	Sent, Received, Rejected, Forced, Merged, Declined int64 // partitions
+	Reported, Forgiven                                 int64 // tokens
+	CopiedBytes, CopyErrors                            int64
+}
+
+// Counts returns the present counts.
+func (t *Table) Counts() Counts { return t.counts }
+
+// Summary describes all partitions. cluster.OwnershipMetrics explains the fields.
+type Summary struct {
+	Roles          [Uncertain + 1]int // the number of partitions in each
+	WithoutStandby int
+	// CopyLag may be up to CopyInterval too long. If a partition has no standby with a whole copy, the time
+	// counts from the loss of the last standby. 0 means that no copy is due.
+	CopyLag    time.Duration
+	Unreported int64
+}
+
+// Summary returns the present numbers.
+func (t *Table) Summary(now clock.Instant) Summary {
+	t.NoteCharges()
+	var s Summary
+	lagsSince := func(since clock.Instant) {
+		if since != 0 && len(t.view.Members) > 1 {
+			s.CopyLag = max(s.CopyLag, now.Sub(since))
+		}
+	}
+	for i := range t.partitions {
+		p := &t.partitions[i]
+		s.Roles[p.role()]++
+		if t.noted > 0 {
+			s.Unreported += p.notes.Unreported()
+		}
+		if p.isOwner() && !p.standby.hasCopyIn(t.view) {
+			s.WithoutStandby++
+		}
+		lagsSince(p.standby.since)
+	}
+	for _, box := range t.outboxes {
+		lagsSince(box.since)
+		lagsSince(box.sending.since)
+	}
+	return s
+}
+
+// Status describes one partition.
+type Status struct {
+	Role       Role
+	HasBuckets bool // that come from some owner
+	// Standby is the member to which an Owner sends its copies, or 0. IsCopied says that it has a whole one.
+	Standby  replica.Incarnation
+	IsCopied bool
+}
+
+// Status returns the present state of a partition.
+func (t *Table) Status(i int) Status {
+	p := &t.partitions[i]
+	return Status{p.role(), !p.isBlank(), p.standby.replica, p.standby.hasCopyIn(t.view)}
+}
+
+// IsSettled reports whether the cluster can decide requests, and all partitions that are assigned
+// to this replica have arrived, as far as it has room for them.
+func (t *Table) IsSettled() bool {
+	if len(t.view.Staying) == 0 || t.TooFew() {
+		return false
+	}
+	for i := range t.partitions {
+		p := &t.partitions[i]
+		if isExpected := p.assigned() == t.Self && !p.room.declined; isExpected && !p.isOwner() {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,108 @@
+package partition
+
+import (
+	"errors"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// A copy brings the report numbers of replicas that left before this one joined. If nobody forgot them,
+// every job that ever sent a report would stay in every copy.
+func TestDepartedReportersAreForgotten(t *testing.T) {
+	const self, member, job, neverSeen = 1, 2, 3, 4
+	view := replica.View{Members: []replica.Incarnation{self, member}, AskOnly: []replica.Incarnation{job}, Assigned: []replica.Incarnation{member}}
+	table := newNetwork().start("a").table
+	p := &table.partitions[0]
+	p.lastReports = reports.Numbers{member: 5, job: 6, neverSeen: 7}
+
+	const start = clock.Instant(time.Second)
+	table.SetView(view, start)
+	table.SetView(view, start.Add(departedTime))
+	if len(p.lastReports) != 3 {
+		t.Errorf("while a report may still arrive, the numbers are %v", p.lastReports)
+	}
+	table.SetView(view, start.Add(departedTime+1))
+	if want := (reports.Numbers{member: 5, job: 6}); !maps.Equal(p.lastReports, want) {
+		t.Errorf("the numbers are %v, want %v", p.lastReports, want)
+	}
+}
+
+// After a split, two owners write to the standby. It asks the second one only until it has heard from the
+// assigned owner, because the merge would forget the charges that went to the second.
+func TestSecondOwnerIsNotFollowed(t *testing.T) {
+	const standby, assigned, second = 1, 2, 3
+	for name, kind := range map[string]handoff.Kind{"copy": copyBuckets, "drop": dropCopy} {
+		t.Run(name, func(t *testing.T) {
+			table := newNetwork().start("a").table
+			table.SetView(replica.View{Members: []replica.Incarnation{standby, assigned, second}, Assigned: []replica.Incarnation{assigned}}, 1)
+			for n, step := range []struct{ from, want replica.Incarnation }{{second, second}, {assigned, assigned}, {second, assigned}} {
+				if _, _, err := table.Receive(nil, &Message{Message: handoff.Message{Kind: kind, From: step.from}}, 1); err != nil {
+					t.Fatal(err)
+				}
+				if got := table.Owner(0); got != step.want {
+					t.Errorf("after message %d the standby asks replica %d, want %d", n, got, step.want)
+				}
+			}
+		})
+	}
+}
+
+func TestNotesWithLogsAreBounded(t *testing.T) {
+	const memory, bytesPerUnit = 1 << 20, 1024
+	rule, err := limit.NewRule([]limit.Part{{ID: 1, Spec: limit.Spec{Kind: limit.SlidingLog, Count: 1000, Per: int64(time.Hour), Burst: 1000}}}, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := newNetwork().start("a")
+	m.table.MaxNoted = memory / bytesPerUnit
+	for i := range uint64(1000) {
+		m.charges = append(m.charges, Charge{Charge: reports.Charge{Tokens: 500}, Rule: rule, Digest: store.Digest{Lo: i / 2}, Time: 1})
+	}
+	unreported := m.table.Summary(1).Unreported
+	if bytes := 8 * unreported; bytes > memory/7 {
+		t.Errorf("the logs of the notes take %d of %d bytes", bytes, memory)
+	}
+	if sum := unreported + m.table.Counts().Forgiven; sum != 1000*500 {
+		t.Errorf("%d tokens are noted or forgiven, want all", sum)
+	}
+	n := &m.table.partitions[0].notes
+	n.Write()
+	if n.Forget(n.Written); n.Size() != 0 {
+		t.Fatalf("size %d without notes", n.Size())
+	}
+}
+
+func TestCheckFindsBrokenInvariants(t *testing.T) {
+	for want, breakIt := range map[string]func(owner, standby *partition){
+		"requests find an owner": func(_, standby *partition) { standby.routes[0].isOwned.Store(true) },
+		"only a current copy":    func(_, standby *partition) { standby.freshness = stale },
+		"comes from an owner":    func(_, standby *partition) { standby.ancestry = ancestry{} },
+		"a former owner doesn't": func(owner, _ *partition) { owner.freshness = current },
+		"all its buckets":        func(owner, _ *partition) { owner.incomplete = true },
+		"its own notes":          func(owner, _ *partition) { owner.notes.Reports = make([]reports.Report, 1) },
+		"no confirmation":        func(owner, _ *partition) { owner.retention = untilSafe },
+		"has a standby":          func(_, standby *partition) { standby.standby.replica = 3 },
+		"has a successor":        func(_, standby *partition) { standby.room.successor = 3 },
+		"its own standby":        func(owner, _ *partition) { owner.standby.replica = owner.Self },
+		"has a name":             func(owner, _ *partition) { owner.standby.replica = 0 },
+		"a running claim":        func(_, standby *partition) { standby.consents = make([]reports.Report, 1) },
+		"the latest known owner": func(_, standby *partition) { standby.position.version.Counter++ },
+	} {
+		n := newNetwork()
+		n.play("start a b", "view a b", "run")
+		owner, standby := n.find("a").table, n.find("b").table
+		breakIt(&owner.partitions[0], &standby.partitions[0])
+		if err := errors.Join(owner.Check(), standby.Check()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("want an error with %q, got %v", want, err)
+		}
+	}
+}

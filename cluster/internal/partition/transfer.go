@@ -1,0 +1,160 @@
+package partition
+
+import (
+	"errors"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// An owner hands its partition to the next one by a transfer: after a join, and when it leaves.
+
+const (
+	// releaseDelay is the time from a change of the view to a transfer. Gossip needs so long to tell the other
+	// members of a new one, and they can't ask an owner that they don't know. A leaver waits only for a new member.
+	releaseDelay = 250 * time.Millisecond
+	// retryDelay is the pause after a rejected transfer.
+	retryDelay = 50 * time.Millisecond
+)
+
+// isDisplaced reports whether the ring assigns the partition to another replica.
+func (p *partition) isDisplaced() bool { return p.assigned() != p.Self && p.assigned() != 0 }
+
+func (p *partition) noteDisplacement() {
+	switch {
+	case !p.isDisplaced():
+		p.displaced = 0
+	case p.displaced == 0:
+		p.displaced = p.now
+	}
+}
+
+// nextOwner returns the replica that should get an owned partition now, or 0.
+func (p *partition) nextOwner() replica.Incarnation {
+	switch {
+	case p.now < p.retryAt:
+		return 0
+	case p.room.successor != 0:
+		return p.room.successor
+	case !p.isDisplaced():
+		return 0
+	case p.view.Leaving:
+		return p.nextOwnerOfLeaver()
+	case p.canGive(p.assigned()) && p.since(p.displaced) >= releaseDelay:
+		return p.assigned()
+	}
+	return 0
+}
+
+// nextOwnerOfLeaver doesn't wait for an assigned owner that can't take the partition.
+func (p *partition) nextOwnerOfLeaver() replica.Incarnation {
+	assigned := p.assigned()
+	joined, hasJoined := p.joined[assigned]
+	switch {
+	case hasJoined && p.now.Sub(joined) < releaseDelay:
+		return 0
+	case p.canGive(assigned) && !p.healthOf(assigned).callsFailing:
+		return assigned
+	}
+	return p.pick(p.substitutes())
+}
+
+func (p *partition) canGive(to replica.Incarnation) bool {
+	return p.healthOf(to).takesPartitions() && !p.room.hasRefused(to, p.now)
+}
+
+// transfer begins a transfer or repeats it, and returns its message.
+func (p *partition) transfer(to replica.Incarnation) Message {
+	if p.isOwner() { // first, so that the copy has every charge
+		p.handoff.Release(p.view, to)
+		p.endOwnership()
+		p.Redirect(p.number, to)
+	}
+	m := p.pending(to)
+	m.bucketCopy = p.wholeCopy()
+	m.siblings = p.siblings // those that didn't fit; sent later, they could miss a partition on its way back
+	m.answers, m.slots = p.Store.Answers(p.number, p.now), p.Store.Slots(p.number, p.now)
+	m.isLastResort = p.room.hasRefused(to, p.now)
+	return m
+}
+
+// receiveTransfer answers a transfer.
+func (p *partition) receiveTransfer(m *Message) (answer Message, err error) {
+	// An accepted transfer can't be taken back, and only the Store can tell whether the buckets fit. So they
+	// go in before the handoff answers.
+	if p.handoff.WouldOwn(p.view, m.Message) {
+		answer.hasNoRoom, err = p.installOrDecline(m)
+	}
+	var effect handoff.Effect
+	answer.Message, effect = p.handoff.Receive(p.view, m.Message)
+	switch effect {
+	case handoff.Replace:
+		p.counts.Received++
+		p.keepSiblings(m.siblings...)
+		err = errors.Join(err, p.mergeRequests(m))
+		p.beginOwnership()
+	case handoff.Merge: // there were two owners
+		p.counts.Merged++
+		p.keepSiblings(sibling{bucketCopy: m.bucketCopy, time: p.now, holder: m.From})
+		p.keepSiblings(m.siblings...)
+		p.mergeSiblings()
+		err = p.mergeRequests(m)
+	}
+	return answer, err
+}
+
+// installOrDecline installs the buckets of a transfer. If they don't fit, it makes the handoff reject the transfer,
+// unless the sender has tried all other members.
+func (p *partition) installOrDecline(m *Message) (isDeclined bool, err error) {
+	charged := nothingCharged
+	if !p.notes.IsEmpty() {
+		charged = p.Store.ChargedIn(p.number, m.answers, p.now)
+	}
+	err = p.inherit(&m.bucketCopy, charged)
+	switch {
+	case !errors.Is(err, store.ErrNoRoom):
+		return false, err
+	case m.isLastResort:
+		p.Store.Lose(p.number, store.ErrNoRoom)
+		return false, nil
+	}
+	p.counts.Declined++
+	p.handoff.Decline(m.Version)
+	p.room.declined = true
+	p.discard()
+	return true, nil
+}
+
+// inherit installs the buckets of the former owner. Its refunds stay possible.
+func (p *partition) inherit(c *bucketCopy, charged func(reports.Charge) int64) error {
+	p.refundFrom = p.now.Add(-c.refundAge)
+	return p.install(c, charged)
+}
+
+// mergeRequests takes over the remembered answers and the running requests.
+func (p *partition) mergeRequests(m *Message) error {
+	return p.Store.MergeRequests(p.number, m.answers, m.slots, p.now)
+}
+
+// receiveTransferAnswer ends a transfer.
+func (p *partition) receiveTransferAnswer(m *Message) {
+	wasSending := p.isSending()
+	p.handoff.Receive(p.view, m.Message)
+	switch {
+	case !wasSending: // a late or repeated answer
+	case p.handoff.State() == handoff.None:
+		p.counts.Sent++
+	case p.isOwner():
+		p.counts.Rejected++
+		if wasSuccessor := p.assigned() == p.Self; m.hasNoRoom || wasSuccessor {
+			p.room.noteRefusal(m.From, p.now)
+		}
+		p.beginOwnership()
+	}
+	if m.Kind == handoff.Rejected {
+		p.retryAt = p.now.Add(retryDelay)
+	}
+}

@@ -1,0 +1,186 @@
+package partition
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/pb"
+	"github.com/shoal-dev/shoal/ring"
+)
+
+// This file converts messages to and from protobuf. transport/shoal.proto explains all kinds and
+// fields.
+
+// The kinds of messages besides those of package handoff.
+const (
+	copyBuckets    = handoff.Kind(pb.PartitionMessage_COPY_BUCKETS)
+	dropCopy       = handoff.Kind(pb.PartitionMessage_DROP_COPY)
+	sendAgain      = handoff.Kind(pb.PartitionMessage_SEND_AGAIN)
+	noRoom         = handoff.Kind(pb.PartitionMessage_NO_ROOM)
+	sendReports    = handoff.Kind(pb.PartitionMessage_SEND_REPORTS)
+	reportsCharged = handoff.Kind(pb.PartitionMessage_REPORTS_CHARGED)
+	notOwner       = handoff.Kind(pb.PartitionMessage_NOT_OWNER)
+)
+
+// Message is a message about one partition. Each kind uses only some fields.
+type Message struct {
+	handoff.Message
+	partition  int
+	owner      replica.Incarnation // the last owner that the sender knows, or 0
+	bucketCopy                     // with buckets in Transfer, Consent and copyBuckets; otherwise the sender's ancestry
+	reports    []reports.Report    // Consent, sendReports
+	siblings   []sibling           // Transfer, Consent, sendReports
+	answers    []byte              // Transfer: the remembered answers
+	slots      []byte              // Transfer, Consent: the running requests
+
+	isLastResort bool // Transfer: take it even without room; sendReports: keep the siblings even without the ownership
+	hasNoRoom    bool // Rejected: the buckets didn't fit
+	hadOwner     bool // Consent: the sender knows of an earlier owner
+	allHadOwners bool // see shared.allHadOwners
+	isLeaving    bool // sendReports: about the sender
+	isSafe       bool // reportsCharged, notOwner: the partition no longer depends on the receiver
+}
+
+// NewBatch returns a batch without messages.
+func NewBatch(to replica.Incarnation) []byte {
+	return pb.Append(nil, &pb.Batch{To: uint64(to)})
+}
+
+// appendMessage appends a message to a batch. From and To belong to the batch.
+func appendMessage(batch []byte, m *Message, now clock.Instant) []byte {
+	w := &pb.PartitionMessage{
+		Kind:         pb.PartitionMessage_Kind(m.Kind),
+		Partition:    uint32(m.partition),
+		Owner:        uint64(m.owner),
+		Version:      encodeVersion(m.Version),
+		Latest:       encodeVersion(m.Latest),
+		View:         m.View,
+		Copy:         encodeCopy(&m.bucketCopy),
+		Answers:      m.answers,
+		Slots:        m.slots,
+		LastResort:   m.isLastResort,
+		NoRoom:       m.hasNoRoom,
+		HadOwner:     m.hadOwner,
+		AllHadOwners: m.allHadOwners,
+		Leaving:      m.isLeaving,
+		Safe:         m.isSafe,
+	}
+	for _, r := range m.reports {
+		w.Reports = append(w.Reports, r.Encode(now))
+	}
+	for _, s := range m.siblings {
+		w.Strays = append(w.Strays, &pb.Stray{Copy: encodeCopy(&s.bucketCopy), Age: int64(now.Sub(s.time))})
+	}
+	return pb.Append(batch, &pb.Batch{Messages: []*pb.PartitionMessage{w}})
+}
+
+// DecodeBatch returns the messages of a batch from one replica to another. It skips the kinds that
+// only later releases know.
+func DecodeBatch(batch []byte, from, to replica.Incarnation, now clock.Instant) ([]Message, error) {
+	var w pb.Batch
+	if err := proto.Unmarshal(batch, &w); err != nil {
+		return nil, err
+	}
+	if replica.Incarnation(w.To) != to {
+		return nil, fmt.Errorf("the batch is for incarnation %x, not %x", w.To, to)
+	}
+	messages := make([]Message, 0, len(w.Messages))
+	for _, encoded := range w.Messages {
+		if _, known := pb.PartitionMessage_Kind_name[int32(encoded.Kind)]; !known {
+			continue
+		}
+		m, err := decodeMessage(encoded, from, to, now)
+		if err != nil {
+			return nil, err
+		}
+		messages = append(messages, m)
+	}
+	return messages, nil
+}
+
+func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clock.Instant) (Message, error) {
+	if w.Partition >= ring.Partitions {
+		return Message{}, fmt.Errorf("there is no partition %d", w.Partition)
+	}
+	m := Message{
+		Message: handoff.Message{
+			Kind: handoff.Kind(w.Kind), From: from, To: to,
+			Version: decodeVersion(w.Version), Latest: decodeVersion(w.Latest), View: w.View,
+		},
+		partition:    int(w.Partition),
+		owner:        replica.Incarnation(w.Owner),
+		bucketCopy:   decodeCopy(w.Copy),
+		answers:      w.Answers,
+		slots:        w.Slots,
+		isLastResort: w.LastResort,
+		hasNoRoom:    w.NoRoom,
+		hadOwner:     w.HadOwner,
+		allHadOwners: w.AllHadOwners,
+		isLeaving:    w.Leaving,
+		isSafe:       w.Safe,
+	}
+	for _, encoded := range w.Reports {
+		r, err := reports.Decode(encoded, from, now)
+		if err != nil {
+			return Message{}, err
+		}
+		m.reports = append(m.reports, r)
+	}
+	for _, s := range w.Strays {
+		age := min(max(time.Duration(s.Age), 0), math.MaxInt64/2) // so that no sum of times overflows
+		m.siblings = append(m.siblings, sibling{bucketCopy: decodeCopy(s.Copy), time: now.Add(-age), holder: from})
+	}
+	return m, nil
+}
+
+func encodeCopy(s *bucketCopy) *pb.Copy {
+	w := &pb.Copy{Position: encodePosition(s.position), Incomplete: s.incomplete, Whole: s.whole, RefundAge: int64(s.refundAge), Buckets: s.buckets}
+	for _, p := range s.past {
+		w.Past = append(w.Past, encodePosition(p))
+	}
+	if len(s.lastReports) > 0 {
+		w.LastReports = make(map[uint64]uint64, len(s.lastReports))
+	}
+	for reporter, number := range s.lastReports {
+		w.LastReports[uint64(reporter)] = number
+	}
+	return w
+}
+
+func decodeCopy(w *pb.Copy) bucketCopy {
+	s := bucketCopy{whole: w.GetWhole(), refundAge: time.Duration(w.GetRefundAge()), buckets: w.GetBuckets()}
+	s.position, s.incomplete = decodePosition(w.GetPosition()), w.GetIncomplete()
+	for _, p := range w.GetPast() {
+		s.past = append(s.past, decodePosition(p))
+	}
+	for reporter, number := range w.GetLastReports() {
+		s.lastReports.Raise(replica.Incarnation(reporter), number)
+	}
+	return s
+}
+
+func encodePosition(p position) *pb.Position {
+	return &pb.Position{Version: encodeVersion(p.version), Seq: p.seq, Life: encodeVersion(p.term)}
+}
+
+func decodePosition(w *pb.Position) position {
+	return position{version: decodeVersion(w.GetVersion()), seq: w.GetSeq(), term: decodeVersion(w.GetLife())}
+}
+
+func encodeVersion(v handoff.Version) *pb.Version {
+	if v == (handoff.Version{}) {
+		return nil
+	}
+	return &pb.Version{Counter: v.Counter, Incarnation: uint64(v.Incarnation)}
+}
+
+func decodeVersion(w *pb.Version) handoff.Version {
+	return handoff.Version{Counter: w.GetCounter(), Incarnation: replica.Incarnation(w.GetIncarnation())}
+}
