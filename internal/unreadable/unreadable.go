@@ -1,0 +1,71 @@
+// Package unreadable counts the items that a reader skips. An item from another replica or from a snapshot,
+// such as a bucket with an unknown time zone, costs only itself: the reader uses all others, and then
+// returns an error of type Items.
+//
+//	var skipped unreadable.Items
+//	for _, item := range list {
+//		if err := use(item); err != nil {
+//			skipped.Add(err)
+//		}
+//	}
+//	return skipped.Err()
+//
+// The caller tells that error from a failure by Split.
+package unreadable
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Items are items that were skipped. The zero value has none.
+type Items struct {
+	Count int
+	Cause error // of the first
+}
+
+// One returns the error for a single item.
+func One(cause error) error { return Items{1, cause} }
+
+// Add adds one item with this cause, or all items if cause is of type Items. It ignores nil.
+func (i *Items) Add(cause error) {
+	if cause == nil {
+		return
+	}
+	more, ok := cause.(Items)
+	if !ok {
+		more = Items{1, cause}
+	}
+	if i.Count == 0 {
+		i.Cause = more.Cause
+	}
+	i.Count += more.Count
+}
+
+// Err returns the items as an error, or nil if there are none.
+func (i Items) Err() error {
+	if i.Count == 0 {
+		return nil
+	}
+	return i
+}
+
+func (i Items) Error() string { return fmt.Sprintf("%d unreadable items: %v", i.Count, i.Cause) }
+
+// Split separates the skipped items from all other errors. err may be nil, or a result of errors.Join.
+func Split(err error) (skipped Items, others error) {
+	if !errors.As(err, new(Items)) {
+		return Items{}, err
+	}
+	joined, ok := err.(interface{ Unwrap() []error })
+	if !ok {
+		errors.As(err, &skipped)
+		return skipped, nil
+	}
+	for _, part := range joined.Unwrap() {
+		items, other := Split(part)
+		skipped.Add(items.Err())
+		others = errors.Join(others, other)
+	}
+	return skipped, others
+}
