@@ -40,7 +40,8 @@ import (
 // Tasks that end by themselves, and at the latest in shut:
 //
 //	package cluster     "repeating a refund", "repeating a report"
-//	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions"
+//	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions",
+//	                    "logging unreadable items"
 //	package slack       "reporting slack"
 //	package slots       "slots"
 //	package membership  "joining", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"

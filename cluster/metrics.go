@@ -201,6 +201,10 @@ type OwnershipMetrics struct {
 	// lost some or all of their counts, because no copy was left or no replica had room. Suspensions
 	// counts how often this process was paused for more than a second.
 	Declined, Lost, Suspensions int64
+	// Unreadable counts the items from other replicas and from snapshots that this replica has skipped,
+	// such as a bucket with a time zone that it lacks. An item counts each time it arrives. The log names
+	// the cause.
+	Unreadable int64
 	// TooFew says that fewer replicas answer than Config.MinReplicas.
 	TooFew bool
 

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -223,14 +221,14 @@ func (h *recent) about(partition int, now clock.Instant) (answers []remembered) 
 	return answers
 }
 
-// Merge adds the result of Append at the previous owner.
+// Merge adds the result of Append at the previous owner. It skips unreadable answers, and the error is an
+// unreadable.Items.
 func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
 	var list pb.RememberedAnswers
-	if err := proto.Unmarshal(b, &list); err != nil {
-		return fmt.Errorf("transport: remembered answers: %w", err)
-	}
+	skipped := pb.ReadList(b, &list)
 	for _, w := range list.Answers {
 		if w.FrameVersion > Latest {
+			skipped.Add(fmt.Errorf("transport: a remembered answer has version %d, but this release reads up to %d", w.FrameVersion, Latest))
 			continue
 		}
 		r := remembered{counter: w.Id.GetCounter(), tokens: w.Tokens, expire: now.Add(time.Duration(w.Expire)), partition: uint16(partition)}
@@ -240,5 +238,5 @@ func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
 		h.remember(&r)
 		h.mu.Unlock()
 	}
-	return nil
+	return skipped.Err()
 }

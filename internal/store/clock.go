@@ -22,18 +22,16 @@ func (s *Store) SetEpoch(epoch int64, now clock.Instant) {
 }
 
 // Realigned takes a copy that was made while the wall clock was ahead, and returns it as SetEpoch would have
-// left it. The errors are those of Replace.
+// left it. The result lacks the unreadable buckets, and the error is an unreadable.Items.
 func (s *Store) Realigned(partition int, copy []byte, ahead time.Duration, now clock.Instant) ([]byte, error) {
 	if len(copy) == 0 {
 		return nil, nil
 	}
 	epoch := s.epoch.Load()
 	scratch := New(Config{Epoch: epoch + int64(ahead), Salt: s.salt})
-	if err := scratch.Replace(partition, copy, true, now); err != nil {
-		return nil, err
-	}
+	err := scratch.Replace(partition, copy, true, now)
 	scratch.SetEpoch(epoch, now)
-	return scratch.AppendCopy(nil, partition, now), nil
+	return scratch.AppendCopy(nil, partition, now), err
 }
 
 func (s *Store) realign(sh *shard, step int64, t limit.Time) {

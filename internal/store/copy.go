@@ -2,10 +2,12 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/unreadable"
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
@@ -83,39 +85,50 @@ func (r *record) isValid(partition int, made int64) bool {
 	return r.part == nil || r.part.IsPossible(r.state, made)
 }
 
-var errCopy = errors.New("store: malformed copy")
+var (
+	errCopy   = errors.New("store: malformed copy")
+	errBucket = errors.New("store: impossible bucket")
+)
 
-// readCopy reads and checks a copy of a partition. The time made is negative if a snapshot is older than the
-// process. s.copies.mu is held.
-func (s *Store) readCopy(b []byte, partition int, made int64) ([]record, error) {
+// copiedSpec is a Spec in a copy: a limit, or the reason why this replica can't read it.
+type copiedSpec struct {
+	part *limit.Part
+	err  error
+}
+
+// readCopy returns the readable buckets of a copy of a partition. After an error not even the records could be told
+// apart. The time made is negative if a snapshot is older than the process. s.copies.mu is held.
+func (s *Store) readCopy(b []byte, partition int, made int64) (records []record, skipped unreadable.Items, err error) {
 	c := wire.Codec{B: b, Reading: true, Now: made}
 	if len(b) > 0 {
 		wire.Header(&c)
 	}
 	if c.Err != nil {
-		return nil, c.Err
+		return nil, skipped, fmt.Errorf("%w: %w", errCopy, c.Err)
 	}
-	records := s.copies.records[:0]
-	parts := make([]*limit.Part, 1, limit.MaxParts) // by record.number
+	records = s.copies.records[:0]
+	specs := make([]copiedSpec, 1, limit.MaxParts) // by record.number
 	for len(c.B) > 0 {
 		var r record
 		r.code(&c)
 		if len(r.spec) > 0 {
 			part, err := s.specs.decode(r.spec)
-			if err != nil {
-				return nil, errCopy
-			}
-			parts = append(parts, part)
+			specs = append(specs, copiedSpec{part, err})
 		}
-		if c.Err != nil || r.number >= uint32(len(parts)) {
-			return nil, errCopy
+		if c.Err != nil || r.number >= uint32(len(specs)) {
+			return nil, skipped, errCopy
 		}
-		r.part = parts[r.number]
-		if !r.isValid(partition, made) {
-			return nil, errCopy
+		spec := specs[r.number]
+		r.part = spec.part
+		switch {
+		case spec.err != nil:
+			skipped.Add(spec.err)
+		case !r.isValid(partition, made):
+			skipped.Add(errBucket)
+		default:
+			records = append(records, r)
 		}
-		records = append(records, r)
 	}
 	s.copies.records = records
-	return records, nil
+	return records, skipped, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
 func TestChanges(t *testing.T) {
@@ -159,16 +160,12 @@ func TestMalformedCopiesChangeNothing(t *testing.T) {
 		return bad
 	}
 	for name, bad := range map[string][]byte{
-		"a byte":                {1, 0},
-		"a later version":       wrong(0, 2),
-		"cut short":             good[:len(good)-1],
-		"another partition":     wrong(1, 1),
-		"an unknown Spec":       wrong(17, 2),
-		"a Spec without a kind": wrong(28, 100),
-		"a Spec of 4 GB":        slices.Concat(good[:18], huge, good[19:]),
-		"a log of 32 GB":        slices.Concat(log[:len(log)-9], huge, log[len(log)-8:]),
-		"an empty log":          slices.Concat(log[:len(log)-9], []byte{0}),
-		"an unknown flag":       wrong(19+int(good[18]), 1),
+		"a byte":          {1, 0},
+		"a later version": wrong(0, 2),
+		"cut short":       good[:len(good)-1],
+		"an unknown Spec": wrong(17, 2),
+		"a Spec of 4 GB":  slices.Concat(good[:18], huge, good[19:]),
+		"a log of 32 GB":  slices.Concat(log[:len(log)-9], huge, log[len(log)-8:]),
 	} {
 		for _, whole := range []bool{false, true} {
 			s := newStore(0)
@@ -188,6 +185,46 @@ func TestMalformedCopiesChangeNothing(t *testing.T) {
 	}
 }
 
+func TestUnreadableBucketsAreSkipped(t *testing.T) {
+	rule, good := allAlgorithms(t)
+	withLog := newStore(0)
+	ask(t, withLog, store.Request{Rule: newRule(t, 0, specs["sliding log"]), Digest: store.Digest{Hi: 1}, Tokens: 1}, 3)
+	log := withLog.AppendCopy(nil, 0, 3)
+	wrong := func(i int, b byte) []byte {
+		bad := slices.Clone(good)
+		bad[i] = b
+		return bad
+	}
+	others := len(rule.Parts) - 1
+	for name, tt := range map[string]struct {
+		copy     []byte
+		readable int
+	}{
+		"another partition":     {wrong(1, 1), others},
+		"a Spec without a kind": {wrong(28, 100), others},
+		"an unknown flag":       {wrong(19+int(good[18]), 1), others},
+		"an empty log":          {slices.Concat(log[:len(log)-9], []byte{0}), 0},
+	} {
+		replaced, merged := newStore(0), newStore(0)
+		for s, err := range map[*store.Store]error{replaced: replaced.Replace(0, tt.copy, true, 3), merged: merged.Merge(0, tt.copy, false, 3, 3)} {
+			if skipped, others := unreadable.Split(err); skipped.Count != 1 || others != nil || s.Stats().Buckets != tt.readable {
+				t.Errorf("%s: %d buckets, want %d; error %v", name, s.Stats().Buckets, tt.readable, err)
+			}
+		}
+	}
+}
+
+// Charges on top of a copy are repeated for the overwritten buckets. For any other, they would count twice.
+func TestMalformedCopyOverwritesNothing(t *testing.T) {
+	_, good := allAlgorithms(t)
+	if set := newStore(0).Overwritten(0, good, true, 3); set != nil {
+		t.Errorf("a whole copy overwrites only %v", set)
+	}
+	if set := newStore(0).Overwritten(0, good[:len(good)-1], true, 3); set == nil || len(set) > 0 {
+		t.Errorf("a malformed copy overwrites %#v", set)
+	}
+}
+
 func FuzzReplace(f *testing.F) {
 	rule, good := allAlgorithms(f)
 	f.Add(good, true)
@@ -199,9 +236,7 @@ func FuzzReplace(f *testing.F) {
 		if merge {
 			receive = func() error { return s.Merge(0, b, false, clock.Instant(now), clock.Instant(now)) }
 		}
-		if receive() != nil {
-			return
-		}
+		_ = receive() // the readable buckets arrive in any case
 		for range 3 {
 			for op := store.Take; op <= store.Reset; op++ {
 				r := store.Request{Rule: rule, Digest: d, Tokens: 2, Op: op, Receipt: limit.Receipt{Tokens: 1, Age: 1}}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
 // ErrNoRoom says that Config.MaxBytes had no room for some buckets of a copy. The store has all other
@@ -13,8 +14,10 @@ import (
 var ErrNoRoom = errors.New("store: MaxMemory has no room for all buckets")
 
 // Replace overwrites buckets of a partition with a copy, whether the consumption rises or
-// falls. If whole is set, Replace also removes all buckets that the copy lacks. After an error
-// other than ErrNoRoom the partition is as before.
+// falls. If whole is set, Replace also removes all buckets that the copy lacks.
+//
+// The error is ErrNoRoom, an unreadable.Items, or both joined. An unreadable bucket is skipped, as if the copy
+// lacked it. If not even the buckets can be told apart, the copy is one item, and the partition is as before.
 func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instant) error {
 	return s.receive(partition, copy, now, func(sh *shard, records []record) {
 		if whole {
@@ -48,10 +51,14 @@ func (s *Store) Merge(partition int, copy []byte, supersedes bool, made, now clo
 // BucketSet is a set of buckets.
 type BucketSet map[Digest]bool
 
-// BucketsIn returns the buckets that are in a copy. A malformed copy has none.
-func (s *Store) BucketsIn(partition int, copy []byte, now clock.Instant) BucketSet {
+// Overwritten returns the buckets that Replace overwrites with a copy. nil means all of the partition.
+func (s *Store) Overwritten(partition int, copy []byte, whole bool, now clock.Instant) BucketSet {
 	set := BucketSet{}
-	_ = s.receive(partition, copy, now, func(_ *shard, records []record) {
+	_ = s.receive(partition, copy, now, func(_ *shard, records []record) { // Replace has reported the error
+		if whole {
+			set = nil
+			return
+		}
 		for i := range records {
 			set[records[i].id] = true
 		}
@@ -59,13 +66,13 @@ func (s *Store) BucketsIn(partition int, copy []byte, now clock.Instant) BucketS
 	return set
 }
 
-// receive checks a whole copy first, and then calls apply under the lock of the shard.
+// receive reads a copy first, and then calls apply with the readable buckets, under the lock of the shard.
 func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply func(*shard, []record)) error {
 	s.copies.mu.Lock()
 	defer s.copies.mu.Unlock()
-	records, err := s.readCopy(copy, partition, int64(made))
+	records, skipped, err := s.readCopy(copy, partition, int64(made))
 	if err != nil {
-		return err
+		return unreadable.One(err)
 	}
 	defer clear(records) // frees the copy
 	sh := s.shard(partition)
@@ -74,9 +81,9 @@ func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply fu
 	lostBefore := sh.counts.lost
 	apply(sh, records)
 	if sh.counts.lost > lostBefore {
-		return ErrNoRoom
+		return errors.Join(ErrNoRoom, skipped.Err())
 	}
-	return nil
+	return skipped.Err()
 }
 
 func (r *record) bucket() limit.Bucket { return limit.Bucket{Part: r.part, State: r.state} }

@@ -108,8 +108,11 @@ func (s *specs) decode(encoded []byte) (*limit.Part, error) {
 		return &known.Part, nil
 	}
 	rule, err := limit.DecodeRule(encoded)
-	if err != nil || len(rule.Parts) != 1 {
-		return nil, errCopy
+	if err != nil {
+		return nil, err
+	}
+	if len(rule.Parts) != 1 {
+		return nil, errBucket
 	}
 	return &rule.Parts[0], nil
 }

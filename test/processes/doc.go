@@ -5,6 +5,7 @@
 // comes from internal/loadtest.
 //
 //	go test ./test/processes/upgrade               a rolling deploy to the next version of the protocol
+//	go test ./test/processes/timezone              a standby lacks the time zone of a key
 //	go test -tags long ./test/processes/losses     a zone is killed; thirty replicas start at once
 //	go test -tags root ./test/processes/hosts      network namespaces: kills, pauses, splits, packet loss
 //	go run ./test/processes/scale                  a million buckets move under load

@@ -32,7 +32,8 @@ type buckets interface {
 	lose(reason error)
 }
 
-// storeBuckets are the buckets of a partition in the store.
+// storeBuckets are the buckets of a partition in the store. They count and skip what is unreadable, so their only
+// error is store.ErrNoRoom.
 type storeBuckets struct {
 	o         *Ownership
 	partition int
@@ -44,12 +45,12 @@ func (b storeBuckets) now() clock.Instant { return b.time }
 func (b storeBuckets) copy() []byte { return b.o.Store.AppendCopy(nil, b.partition, b.time) }
 
 func (b storeBuckets) replace(copy []byte, whole bool) error {
-	return b.o.Store.Replace(b.partition, copy, whole, b.time)
+	return b.o.skipUnreadableLocked(b.o.Store.Replace(b.partition, copy, whole, b.time))
 }
 
 func (b storeBuckets) merge(s *stray, supersedes bool) error {
 	b.o.received(b.partition)
-	return b.o.Store.Merge(b.partition, s.buckets, supersedes, s.time, b.time)
+	return b.o.skipUnreadableLocked(b.o.Store.Merge(b.partition, s.buckets, supersedes, s.time, b.time))
 }
 
 func (b storeBuckets) charge(n *reports.Note, tokens int64) {
@@ -60,10 +61,7 @@ func (b storeBuckets) recharge(c *bucketCopy, notes []*reports.Note, charged fun
 	if len(notes) == 0 {
 		return
 	}
-	var overwritten store.BucketSet // nil means all
-	if !c.whole {
-		overwritten = b.o.Store.BucketsIn(b.partition, c.buckets, b.time)
-	}
+	overwritten := b.o.Store.Overwritten(b.partition, c.buckets, c.whole, b.time)
 	for _, n := range notes {
 		charge := lateCharge(n, n.Owed(charged))
 		charge.Only = overwritten

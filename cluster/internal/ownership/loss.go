@@ -4,16 +4,21 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
 var errNoCopy = errors.New("their owner and their standby are gone, or can't be reached")
 
 // losses has the partitions whose loss isn't logged yet.
 type losses struct {
-	blank    map[int]bool    // taken over without a copy, but a snapshot may still fill them
-	unlogged map[error][]int // by reason
+	blank    map[int]bool     // taken over without a copy, but a snapshot may still fill them
+	unlogged map[string][]int // by reason
+
+	nextWarning clock.Instant // the earliest time of the next warning about unreadable items
 }
 
 // checkTakeover finds out whether a claim has found the buckets of a partition. o.mu is held.
@@ -62,10 +67,10 @@ func (o *Ownership) Refill(load func() (hasEnded bool)) {
 func (o *Ownership) lose(i int, reason error) {
 	o.metrics.Lost++
 	if o.losses.unlogged == nil {
-		o.losses.unlogged = map[error][]int{}
+		o.losses.unlogged = map[string][]int{}
 		o.Go("logging lost partitions", o.logLosses)
 	}
-	o.losses.unlogged[reason] = append(o.losses.unlogged[reason], i)
+	o.losses.unlogged[reason.Error()] = append(o.losses.unlogged[reason.Error()], i)
 }
 
 func (o *Ownership) logLosses() {
@@ -78,4 +83,35 @@ func (o *Ownership) logLosses() {
 		o.Log.Warn("partitions have lost their counts, so some keys start with full buckets and without their blocks",
 			"reason", reason, "partitions", len(partitions), "first", partitions[:min(len(partitions), 10)])
 	}
+}
+
+// warningInterval is the shortest time between two warnings about unreadable items. The bucket of a busy key
+// arrives ten times a second.
+const warningInterval = time.Minute
+
+// skipUnreadable counts and logs the unreadable items in err, and returns the other errors.
+func (o *Ownership) skipUnreadable(err error) error {
+	if err == nil {
+		return nil
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.skipUnreadableLocked(err)
+}
+
+// skipUnreadableLocked is skipUnreadable while o.mu is held, so another goroutine writes the log.
+func (o *Ownership) skipUnreadableLocked(err error) error {
+	skipped, others := unreadable.Split(err)
+	if skipped.Count == 0 {
+		return others
+	}
+	o.metrics.Unreadable += int64(skipped.Count)
+	if now, total := o.Now(), o.metrics.Unreadable; now >= o.losses.nextWarning {
+		o.losses.nextWarning = now.Add(warningInterval)
+		o.Go("logging unreadable items", func() {
+			o.Log.Warn("items from another replica or a snapshot can't be read, so their keys may lose their counts; give all replicas the same time zone database and the same release",
+				"cause", skipped.Cause, "total", total)
+		})
+	}
+	return others
 }

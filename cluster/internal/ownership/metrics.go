@@ -14,6 +14,7 @@ type Metrics struct {
 	WithoutStandby                           int
 	Sent, Received, Rejected, Forced, Merged int64
 	Declined, Lost, Suspensions              int64
+	Unreadable                               int64
 	TooFew                                   bool
 	// CopyLag may be up to copyInterval too long. If a partition has no standby with a whole copy, the time
 	// counts from the loss of the last standby. 0 means that no copy is due.

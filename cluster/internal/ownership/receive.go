@@ -29,7 +29,7 @@ func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind
 func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte, error) {
 	now := o.Now()
 	messages, err := decodeBatch(batch, from, o.Self, now)
-	if err != nil {
+	if err := o.skipUnreadable(err); err != nil {
 		return nil, fmt.Errorf("ownership: %w", err)
 	}
 	answers := newBatch(from)
@@ -45,7 +45,7 @@ func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte
 		}
 		answer, hasWork, err := o.receive(&m, now)
 		needsPass = needsPass || hasWork
-		if err != nil {
+		if err := o.skipUnreadable(err); err != nil {
 			return answers, fmt.Errorf("ownership: partition %d: %w", m.partition, err)
 		}
 		if answer.Kind != 0 {

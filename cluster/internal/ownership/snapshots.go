@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
@@ -115,28 +113,30 @@ func (o *Ownership) SaveAgain(group int) {
 
 // Restore brings the buckets of a snapshot to their owners. Of two snapshots of one replica, restore the
 // later first. A negative age says that the wall clock has gone backwards. Then no token comes back, and
-// calendar windows end when the present clock says.
+// calendar windows end when the present clock says. Unreadable items are skipped; the error says that
+// no partition is left.
 func (o *Ownership) Restore(name string, copies []byte, age time.Duration) error {
 	defer o.moves.Send()
 	var saved pb.SavedPartitions
-	if err := proto.Unmarshal(copies, &saved); err != nil {
-		return fmt.Errorf("ownership: %w", err)
+	skipped := pb.ReadList(copies, &saved)
+	if skipped.Count > 0 && len(saved.Partitions) == 0 {
+		return fmt.Errorf("ownership: %w", skipped.Cause)
 	}
 	made := o.Now().Add(-max(0, age))
 	for _, p := range saved.Partitions {
 		if p.Partition >= ring.Partitions {
-			return fmt.Errorf("ownership: there is no partition %d", p.Partition)
+			skipped.Add(fmt.Errorf("there is no partition %d", p.Partition))
+			continue
 		}
 		s := stray{bucketCopy: decodeCopy(p.Copy), time: made, snapshot: name}
 		if age < 0 {
 			var err error
-			if s.buckets, err = o.Store.Realigned(int(p.Partition), s.buckets, -age, made); err != nil {
-				return fmt.Errorf("ownership: partition %d: %w", p.Partition, err)
-			}
+			s.buckets, err = o.Store.Realigned(int(p.Partition), s.buckets, -age, made)
+			skipped.Add(err)
 		}
 		o.restore(int(p.Partition), s)
 	}
-	return nil
+	return o.skipUnreadable(skipped.Err())
 }
 
 func (o *Ownership) restore(i int, s stray) {

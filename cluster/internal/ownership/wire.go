@@ -5,13 +5,12 @@ import (
 	"math"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/reports"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/pb"
+	"github.com/shoal-dev/shoal/internal/unreadable"
 	"github.com/shoal-dev/shoal/ring"
 )
 
@@ -82,12 +81,10 @@ func appendMessage(batch []byte, m *message, now clock.Instant) []byte {
 }
 
 // decodeBatch returns the messages of a batch from one replica to another. It skips the kinds that
-// only later releases know.
+// only later releases know. If the error is an unreadable.Items, the messages have all the rest.
 func decodeBatch(batch []byte, from, to replica.Incarnation, now clock.Instant) ([]message, error) {
 	var w pb.Batch
-	if err := proto.Unmarshal(batch, &w); err != nil {
-		return nil, err
-	}
+	skipped := pb.ReadList(batch, &w)
 	if replica.Incarnation(w.To) != to {
 		return nil, fmt.Errorf("the batch is for incarnation %x, not %x", w.To, to)
 	}
@@ -96,16 +93,17 @@ func decodeBatch(batch []byte, from, to replica.Incarnation, now clock.Instant) 
 		if _, known := pb.PartitionMessage_Kind_name[int32(encoded.Kind)]; !known {
 			continue
 		}
-		m, err := decodeMessage(encoded, from, to, now)
+		m, err := decodeMessage(encoded, from, to, now, &skipped)
 		if err != nil {
-			return nil, err
+			skipped.Add(err)
+			continue
 		}
 		messages = append(messages, m)
 	}
-	return messages, nil
+	return messages, skipped.Err()
 }
 
-func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clock.Instant) (message, error) {
+func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clock.Instant, skipped *unreadable.Items) (message, error) {
 	if w.Partition >= ring.Partitions {
 		return message{}, fmt.Errorf("there is no partition %d", w.Partition)
 	}
@@ -128,9 +126,7 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clo
 	}
 	for _, encoded := range w.Reports {
 		r, err := reports.Decode(encoded, from, now)
-		if err != nil {
-			return message{}, err
-		}
+		skipped.Add(err)
 		m.reports = append(m.reports, r)
 	}
 	for _, s := range w.Strays {

@@ -65,7 +65,7 @@ func TestNoteKeepsOnlyTheNewestIDs(t *testing.T) {
 	}
 }
 
-// A rejected note would be sent forever, and would hold its batch up.
+// An unreadable note would never be charged.
 func TestEveryNoteCanBeRead(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	anySize := func(bits int) int64 { return random.Int64() >> (63 - random.IntN(bits+1)) }

@@ -8,6 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/unreadable"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -20,17 +21,20 @@ func (r Report) Encode(now clock.Instant) *pb.Report {
 	return w
 }
 
-// Decode reads a report that has arrived at the time now.
+// Decode reads a report that has arrived at the time now. It skips unreadable notes, and the error is an
+// unreadable.Items. The report keeps its number, so the owner acknowledges it, and it isn't sent for ever.
 func Decode(w *pb.Report, from replica.Incarnation, now clock.Instant) (Report, error) {
 	r := Report{From: from, Number: w.Number}
+	var skipped unreadable.Items
 	for _, encoded := range w.Notes {
 		n, err := decodeNote(encoded, now)
 		if err != nil {
-			return Report{}, fmt.Errorf("report %d: %w", w.Number, err)
+			skipped.Add(err)
+			continue
 		}
 		r.Notes = append(r.Notes, n)
 	}
-	return r, nil
+	return r, skipped.Err()
 }
 
 func encodeNote(n *Note, now clock.Instant) *pb.Note {
@@ -48,6 +52,9 @@ func encodeNote(n *Note, now clock.Instant) *pb.Note {
 }
 
 func decodeNote(w *pb.Note, now clock.Instant) (*Note, error) {
+	if w.Tokens < 0 {
+		return nil, fmt.Errorf("reports: a charge of %d tokens", w.Tokens)
+	}
 	rule, err := limit.DecodeRule(w.Rule)
 	if err != nil {
 		return nil, err

@@ -191,8 +191,9 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 }
 
 // Merge adds a list that Append has made on another replica. The digests name the partition.
+// Merge skips unreadable usages, and the error is an unreadable.Items.
 func (t *Table) Merge(_ int, b []byte, now clock.Instant) error {
-	list, err := decodeUsages(b)
+	list, err := readableUsages(b)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, u := range list {

@@ -73,11 +73,19 @@ func appendUsages(b []byte, usages ...usage) []byte {
 	return pb.Append(b, &list)
 }
 
-func decodeUsages(b []byte) (usages []usage, err error) {
-	var list pb.SlotUsages
-	if err := proto.Unmarshal(b, &list); err != nil {
+// decodeUsages returns the usages of a call. It refuses all or none, because the answers follow in the same order.
+func decodeUsages(b []byte) ([]usage, error) {
+	usages, err := readableUsages(b)
+	if err != nil {
 		return nil, fmt.Errorf("slots: %w", err)
 	}
+	return usages, nil
+}
+
+// readableUsages skips unreadable usages. The error is an unreadable.Items.
+func readableUsages(b []byte) (usages []usage, err error) {
+	var list pb.SlotUsages
+	skipped := pb.ReadList(b, &list)
 	for _, u := range list.Usages {
 		usages = append(usages, usage{
 			Digest: decodeDigest(u.Digest), Replica: replica.Incarnation(u.Replica), Number: u.Number,
@@ -85,7 +93,7 @@ func decodeUsages(b []byte) (usages []usage, err error) {
 			Since: clock.Instant(u.Since), Granted: u.Granted, Expire: clock.Instant(u.Expire),
 		})
 	}
-	return usages, nil
+	return usages, skipped.Err()
 }
 
 func appendAnswers(b []byte, answers ...answer) []byte {

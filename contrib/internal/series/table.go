@@ -128,6 +128,7 @@ func partitions() []Metric {
 		},
 		gauge("shoal.partitions.without.standby", "{partition}", "Owned partitions of which no other replica has a whole copy. A crash of this replica would lose them.", func(m *cluster.Metrics) float64 { return float64(m.Ownership.WithoutStandby) }),
 		counter("shoal.partitions.lost", "{partition}", "Partitions that lost some or all of their counts, because no copy was left or no replica had room.", func(m *cluster.Metrics) int64 { return m.Ownership.Lost }),
+		counter("shoal.items.unreadable", "{item}", "Items from other replicas or snapshots that this replica could not read and skipped, such as buckets with an unknown time zone.", func(m *cluster.Metrics) int64 { return m.Ownership.Unreadable }),
 		counter("shoal.partitions.forced", "{partition}", "Partitions that were taken over without the consent of a silent member.", func(m *cluster.Metrics) int64 { return m.Ownership.Forced }),
 		counter("shoal.partitions.merged", "{partition}", "Partitions that had two owners after a network split.", func(m *cluster.Metrics) int64 { return m.Ownership.Merged }),
 		gauge("shoal.copy.lag", "s", "Age of the oldest change that the standby has not acknowledged.", func(m *cluster.Metrics) float64 { return m.Ownership.CopyLag.Seconds() }),
