@@ -265,7 +265,7 @@ func (g *group) unsettled() (problem string) {
 		for i := range ring.Partitions {
 			s := m.status(i)
 			isOwner := s.Role == partition.Owner
-			switch hasStandby := isOwner && v.Standby(i) != 0; {
+			switch hasStandby := isOwner && v.Assigned[i] == m.Self && v.Standby(i) != 0; {
 			case s.Role == partition.Sending, s.Role == partition.Uncertain, isOwner != (v.Assigned[i] == m.Self):
 				problem = fmt.Sprintf("partition %d is in the role %v at %s, assigned to %d", i, s.Role, m.name, v.Assigned[i])
 			case !isOwner && s.Standby != 0:

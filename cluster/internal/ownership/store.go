@@ -27,12 +27,12 @@ func (c contents) Disown(i int) { c.o.Store.Disown(i) }
 func (c contents) Copy(i int, now clock.Instant) []byte { return c.o.Store.AppendCopy(nil, i, now) }
 
 func (c contents) Replace(i int, copy []byte, whole bool, now clock.Instant) error {
-	return c.o.Store.Replace(i, copy, whole, now)
+	return c.o.skipUnreadableLocked(c.o.Store.Replace(i, copy, whole, now))
 }
 
 func (c contents) Merge(i int, copy []byte, supersedes bool, made, now clock.Instant) error {
 	c.o.received(i)
-	return c.o.Store.Merge(i, copy, supersedes, made, now)
+	return c.o.skipUnreadableLocked(c.o.Store.Merge(i, copy, supersedes, made, now))
 }
 
 // received has the buckets that an owner got from elsewhere copied and saved.
@@ -53,10 +53,7 @@ func (c contents) Charge(n *reports.Note, tokens int64, now clock.Instant) {
 }
 
 func (c contents) Recharge(i int, copy []byte, whole bool, notes []*reports.Note, charged func(reports.Charge) int64, now clock.Instant) {
-	var overwritten store.BucketSet // nil means all
-	if !whole {
-		overwritten = c.o.Store.BucketsIn(i, copy, now)
-	}
+	overwritten := c.o.Store.Overwritten(i, copy, whole, now)
 	for _, n := range notes {
 		charge := lateCharge(n, n.Owed(charged))
 		charge.Only = overwritten
@@ -78,7 +75,7 @@ func (c contents) Answers(i int, now clock.Instant) []byte { return c.o.Answers.
 func (c contents) Slots(i int, now clock.Instant) []byte { return c.o.Slots.Append(nil, i, now) }
 
 func (c contents) MergeRequests(i int, answers, slots []byte, now clock.Instant) error {
-	return errors.Join(c.o.Answers.Merge(i, answers, now), c.o.Slots.Merge(i, slots, now))
+	return c.o.skipUnreadableLocked(errors.Join(c.o.Answers.Merge(i, answers, now), c.o.Slots.Merge(i, slots, now)))
 }
 
 // ChargedIn can't use Config.Answers, which also has this replica's own decisions.
