@@ -26,13 +26,18 @@ func (c contents) Disown(i int) { c.o.Store.Disown(i) }
 
 func (c contents) Copy(i int, now clock.Instant) []byte { return c.o.Store.AppendCopy(nil, i, now) }
 
-func (c contents) Replace(i int, copy []byte, whole bool, now clock.Instant) error {
-	return c.o.skipUnreadableLocked(c.o.Store.Replace(i, copy, whole, now))
+func (c contents) Replace(i int, copy []byte, whole bool, now clock.Instant) (fits bool) {
+	return c.fits(c.o.Store.Replace(i, copy, whole, now))
 }
 
-func (c contents) Merge(i int, copy []byte, supersedes bool, made, now clock.Instant) error {
+func (c contents) Merge(i int, copy []byte, supersedes bool, made, now clock.Instant) (fits bool) {
 	c.o.received(i)
-	return c.o.skipUnreadableLocked(c.o.Store.Merge(i, copy, supersedes, made, now))
+	return c.fits(c.o.Store.Merge(i, copy, supersedes, made, now))
+}
+
+// fits counts the unreadable items in an error of the store. Its only other error is the lack of room.
+func (c contents) fits(err error) bool {
+	return !errors.Is(c.o.skipUnreadableLocked(err), store.ErrNoRoom)
 }
 
 // received has the buckets that an owner got from elsewhere copied and saved.
@@ -74,14 +79,14 @@ func (c contents) Answers(i int, now clock.Instant) []byte { return c.o.Answers.
 
 func (c contents) Slots(i int, now clock.Instant) []byte { return c.o.Slots.Append(nil, i, now) }
 
-func (c contents) MergeRequests(i int, answers, slots []byte, now clock.Instant) error {
-	return c.o.skipUnreadableLocked(errors.Join(c.o.Answers.Merge(i, answers, now), c.o.Slots.Merge(i, slots, now)))
+func (c contents) MergeRequests(i int, answers, slots []byte, now clock.Instant) {
+	_ = c.o.skipUnreadableLocked(errors.Join(c.o.Answers.Merge(i, answers, now), c.o.Slots.Merge(i, slots, now))) // there is no other error
 }
 
 // ChargedIn can't use Config.Answers, which also has this replica's own decisions.
 func (c contents) ChargedIn(i int, encoded []byte, now clock.Instant) func(reports.Charge) int64 {
 	var answers transport.AnswerCache
-	_ = answers.Merge(i, encoded, now) // MergeRequests reports the error
+	_ = answers.Merge(i, encoded, now) // MergeRequests counts what is unreadable
 	return func(r reports.Charge) int64 {
 		tokens, _ := answers.Find(r.ID)
 		return tokens

@@ -1,12 +1,10 @@
 package partition
 
 import (
-	"errors"
 	"maps"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/reports"
-	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // bucketCopy is a copy of buckets, with what they contain.
@@ -28,26 +26,20 @@ func (p *partition) wholeCopy() bucketCopy {
 
 // install overwrites the buckets with a copy, and charges this replica's notes again. charged returns
 // what the sender of the copy has charged for a request.
-//
-// After store.ErrNoRoom the buckets are incomplete. After any other error they are unchanged.
-func (p *partition) install(c *bucketCopy, charged func(reports.Charge) int64) error {
+func (p *partition) install(c *bucketCopy, charged func(reports.Charge) int64) (fits bool) {
 	if c.whole {
 		p.keepUnlessIn(c.history())
 	}
-	err := p.Store.Replace(p.number, c.buckets, c.whole, p.now)
-	lacksRoom := errors.Is(err, store.ErrNoRoom)
-	if err != nil && !lacksRoom {
-		return err
-	}
+	fits = p.Store.Replace(p.number, c.buckets, c.whole, p.now)
 	if c.whole {
 		p.ancestry = c.ancestry
 	}
-	p.position, p.incomplete = c.position, p.incomplete || lacksRoom
+	p.position, p.incomplete = c.position, p.incomplete || !fits
 	p.lastReports, p.hadOwner, p.freshness = c.lastReports, true, stale
 	p.handoff.Observe(c.position.version)
 	p.notes.Forget(p.lastReports[p.Self])
 	p.recharge(c, charged)
-	return err
+	return fits
 }
 
 // discard removes the buckets. Only this replica's notes remain charged.
@@ -57,9 +49,7 @@ func (p *partition) discard() {
 	p.recharge(&bucketCopy{whole: true}, nothingCharged)
 }
 
-func (p *partition) removeBuckets() {
-	_ = p.Store.Replace(p.number, nil, true, p.now) // an empty copy is never malformed
-}
+func (p *partition) removeBuckets() { p.Store.Replace(p.number, nil, true, p.now) }
 
 // recharge charges this replica's notes again to the buckets that a copy has overwritten.
 func (p *partition) recharge(c *bucketCopy, charged func(reports.Charge) int64) {

@@ -110,11 +110,12 @@ func (p *partition) consent(claimant ancestry) (c bucketCopy, _ []reports.Report
 }
 
 // receiveClaimAnswer handles the answer to a claim, or to the query of an Uncertain replica.
-func (p *partition) receiveClaimAnswer(m *Message) (err error) {
+func (p *partition) receiveClaimAnswer(m *Message) {
 	wasClaiming := p.handoff.Claiming()
 	if wasClaiming && m.Kind == handoff.Consent {
 		p.keepSiblings(m.siblings...)
-		err = errors.Join(p.receiveConsent(m.From, &m.bucketCopy, m.reports), p.mergeRequests(m))
+		p.receiveConsent(m.From, &m.bucketCopy, m.reports)
+		p.mergeRequests(m)
 	}
 	p.handoff.Receive(p.view, m.Message)
 
@@ -136,22 +137,19 @@ func (p *partition) receiveClaimAnswer(m *Message) (err error) {
 	default:
 		p.claimAt = p.now.Add(pause)
 	}
-	return err
 }
 
 // receiveConsent installs the latest copy, and keeps everything else for beginOwnership.
-func (p *partition) receiveConsent(from replica.Incarnation, c *bucketCopy, all []reports.Report) error {
+func (p *partition) receiveConsent(from replica.Incarnation, c *bucketCopy, all []reports.Report) {
 	p.consents = append(p.consents, all...)
 	if c.position.after(p.position) {
-		p.freshness = stale
-		if err := p.install(c, nothingCharged); !errors.Is(err, store.ErrNoRoom) {
-			return err
+		if fits := p.install(c, nothingCharged); fits {
+			return
 		}
 	}
 	if !c.isBlank() && !c.incomplete {
 		p.keepSiblings(sibling{bucketCopy: *c, time: p.now, holder: from})
 	}
-	return nil
 }
 
 // takeOver begins a new term after a claim.

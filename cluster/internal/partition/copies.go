@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -9,7 +8,6 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
-	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // A new standby gets a whole copy, and then the changes. Once it has the whole copy, the owner tells
@@ -160,28 +158,25 @@ func (p *partition) repeatCopy(to replica.Incarnation) {
 }
 
 // receiveCopy takes a copy from the owner. It returns the kind of the answer, or 0 if all is well.
-func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind, err error) {
+func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	next := p.position
 	next.seq++
 	switch {
 	case p.isOwner(), !c.position.after(p.position):
-		return 0, nil // a late copy from a former owner
+		return 0 // a late copy from a former owner
 	case p.isSending():
 		// The copy has overtaken the answer to our transfer. Until that comes, we must be able to
 		// repeat the transfer.
-		return sendAgain, nil
+		return sendAgain
 	case !c.whole && c.position != next:
-		return sendAgain, nil // some changes are missing
+		return sendAgain // some changes are missing
 	}
-	err = p.install(c, nothingCharged)
-	if err != nil && !errors.Is(err, store.ErrNoRoom) {
-		return 0, err
-	}
+	fits := p.install(c, nothingCharged)
 	p.freshness = current
-	if err != nil {
-		return noRoom, nil
+	if !fits {
+		return noRoom
 	}
-	return 0, nil
+	return 0
 }
 
 // receiveDrop gives up a copy, because the owner has another standby. The result is that of receiveCopy.

@@ -146,7 +146,7 @@ func (s *state) receiveCopy(c sentCopy) {
 		if !rules.order {
 			p.position, copy.whole = position{}, true
 		}
-		_, _ = p.receiveCopy(copy)
+		p.receiveCopy(copy)
 		if !rules.onTop {
 			p.notes = notes
 		}
@@ -202,7 +202,7 @@ func (s *state) transfer(i int) {
 		from.answers, from.final = [operations]answer{}, 0xff
 	}
 	s.own(successor, func(p *partition, b *modelBuckets) {
-		_ = p.inherit(&copy, b.answeredBy(from.answers))
+		p.inherit(&copy, b.answeredBy(from.answers))
 	})
 	h := &s.replicas[successor]
 	h.final = from.final
@@ -250,7 +250,7 @@ func (s *state) claim(i int) {
 			for j := range c.all {
 				c.all[j].From = incarnation(c.from)
 			}
-			_ = p.receiveConsent(incarnation(c.from), &c.copy, c.all)
+			p.receiveConsent(incarnation(c.from), &c.copy, c.all)
 		}
 	})
 	h := &s.replicas[successor]

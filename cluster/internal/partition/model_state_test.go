@@ -253,21 +253,21 @@ func decodeBucket(e []byte) (b bucket) {
 	return b
 }
 
-func (m *modelBuckets) Replace(_ int, copy []byte, _ bool, _ clock.Instant) error {
+func (m *modelBuckets) Replace(_ int, copy []byte, _ bool, _ clock.Instant) (fits bool) {
 	if !rules.overwrite {
 		return m.Merge(0, copy, false, 0, 0)
 	}
 	m.bucket = decodeBucket(copy)
-	return nil
+	return true
 }
 
-func (m *modelBuckets) Merge(_ int, copy []byte, _ bool, _, _ clock.Instant) error {
+func (m *modelBuckets) Merge(_ int, copy []byte, _ bool, _, _ clock.Instant) (fits bool) {
 	b := decodeBucket(copy)
 	m.bucket.used = max(m.bucket.used, b.used)
 	for x := range b.counts {
 		m.bucket.counts[x] = max(m.bucket.counts[x], b.counts[x])
 	}
-	return nil
+	return true
 }
 
 func (m *modelBuckets) Lose(int, error) { panic("the model has room for its bucket") }

@@ -15,7 +15,6 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/pb"
-	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // network runs Tables with one partition in a single goroutine. It does what package ownership does, but its clock is
@@ -290,11 +289,11 @@ func (m *member) Disown(int)             { m.isOwner = false }
 
 func (m *member) Copy(int, clock.Instant) []byte { return strconv.AppendInt(nil, m.used, 10) }
 
-func (m *member) Replace(_ int, copy []byte, _ bool, _ clock.Instant) error {
+func (m *member) Replace(_ int, copy []byte, _ bool, _ clock.Instant) (fits bool) {
 	return m.set(usedIn(copy))
 }
 
-func (m *member) Merge(_ int, copy []byte, _ bool, _, _ clock.Instant) error {
+func (m *member) Merge(_ int, copy []byte, _ bool, _, _ clock.Instant) (fits bool) {
 	return m.set(max(m.used, usedIn(copy)))
 }
 
@@ -303,13 +302,13 @@ func usedIn(copy []byte) int64 {
 	return used
 }
 
-func (m *member) set(used int64) error {
+func (m *member) set(used int64) (fits bool) {
 	if m.room > 0 && used > m.room {
 		m.used = m.room
-		return store.ErrNoRoom
+		return false
 	}
 	m.used = used
-	return nil
+	return true
 }
 
 func (m *member) IsSaved(int) bool         { return !m.unsaved }
@@ -329,10 +328,10 @@ func (m *member) Recharge(_ int, _ []byte, _ bool, notes []*reports.Note, charge
 
 // Only one replica hears of each request here. The model in model_test.go has the others.
 
-func (m *member) Remember(int, reports.Charge, clock.Instant) int64      { return 0 }
-func (m *member) Answers(int, clock.Instant) []byte                      { return nil }
-func (m *member) Slots(int, clock.Instant) []byte                        { return nil }
-func (m *member) MergeRequests(int, []byte, []byte, clock.Instant) error { return nil }
+func (m *member) Remember(int, reports.Charge, clock.Instant) int64 { return 0 }
+func (m *member) Answers(int, clock.Instant) []byte                 { return nil }
+func (m *member) Slots(int, clock.Instant) []byte                   { return nil }
+func (m *member) MergeRequests(int, []byte, []byte, clock.Instant)  {}
 func (m *member) ChargedIn(int, []byte, clock.Instant) func(reports.Charge) int64 {
 	return nothingCharged
 }

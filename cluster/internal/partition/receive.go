@@ -2,7 +2,6 @@ package partition
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/internal/clock"
@@ -11,7 +10,7 @@ import (
 var errDeparted = errors.New("the sender is no member any more")
 
 // Receive handles a message, and appends its answer, if it has one, to a batch for the sender. isDue says that the
-// caller should call Due soon.
+// caller should call Due soon. The only error is that the sender has departed.
 func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte, isDue bool, err error) {
 	if t.view.HasDeparted(m.From) {
 		// The sender may live, and still count on us. It must not take its copy for delivered.
@@ -20,10 +19,7 @@ func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte
 	t.now, t.allHadOwners = now, t.allHadOwners || m.allHadOwners
 	p := &t.partitions[m.partition]
 	var answer Message
-	t.update(p, func(p *partition) { answer, err = p.receive(m) })
-	if err != nil {
-		return answers, p.isDueAfter(m.Kind), fmt.Errorf("partition %d: %w", m.partition, err)
-	}
+	t.update(p, func(p *partition) { answer = p.receive(m) })
 	if answer.Kind != 0 {
 		answer.partition, answer.owner, answer.allHadOwners = p.number, t.Owner(p.number), t.allHadOwners
 		answers = appendMessage(answers, &answer, now)
@@ -32,10 +28,10 @@ func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte
 }
 
 // receive passes a message to the rule for its kind. An answer of kind 0 is none.
-func (p *partition) receive(m *Message) (answer Message, err error) {
+func (p *partition) receive(m *Message) (answer Message) {
 	switch m.Kind {
 	case handoff.Transfer:
-		return p.receiveTransfer(m)
+		answer = p.receiveTransfer(m)
 	case handoff.Accepted, handoff.Rejected, handoff.Forgotten:
 		p.receiveTransferAnswer(m)
 
@@ -44,10 +40,10 @@ func (p *partition) receive(m *Message) (answer Message, err error) {
 	case handoff.Query:
 		answer.Message, _ = p.handoff.Receive(p.view, m.Message)
 	case handoff.Consent, handoff.OwnedHere, handoff.SendingHere, handoff.Outbid, handoff.OtherView:
-		err = p.receiveClaimAnswer(m)
+		p.receiveClaimAnswer(m)
 
 	case copyBuckets:
-		answer.Kind, err = p.receiveCopy(&m.bucketCopy)
+		answer.Kind = p.receiveCopy(&m.bucketCopy)
 		p.follow(m.From)
 	case dropCopy:
 		answer.Kind = p.receiveDrop(m.ancestry)
@@ -64,7 +60,7 @@ func (p *partition) receive(m *Message) (answer Message, err error) {
 	case notOwner:
 		p.receiveNotOwner(m)
 	}
-	return answer, err
+	return answer
 }
 
 // isDueAfter reports whether a received message may have made another one due at once. Copies are frequent, and

@@ -1,8 +1,6 @@
 package partition
 
 import (
-	"errors"
-
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -74,12 +72,11 @@ func (p *partition) merge(s *sibling) {
 	// Snapshots can arrive in any order. If this one descends from all that were merged before, it
 	// replaces their buckets, and so brings the resets and refunds in between.
 	supersedes := len(p.past) > 0 && s.history().contains(p.past...)
-	err := p.Store.Merge(p.number, s.buckets, supersedes, s.time, p.now)
-	if errors.Is(err, store.ErrNoRoom) && p.passOn(*s) {
-		return
-	}
-	if err != nil {
-		p.Store.Lose(p.number, err)
+	if fits := p.Store.Merge(p.number, s.buckets, supersedes, s.time, p.now); !fits {
+		if p.passOn(*s) {
+			return
+		}
+		p.Store.Lose(p.number, store.ErrNoRoom)
 	}
 	for reporter, number := range s.lastReports {
 		p.lastReports.Raise(reporter, number)

@@ -40,15 +40,15 @@ type Store interface {
 
 	// Copy returns all buckets.
 	Copy(i int, now clock.Instant) []byte
-	// Replace overwrites the buckets that are in a copy. A whole copy also removes all others. After
-	// store.ErrNoRoom the buckets are incomplete. After any other error they are unchanged.
-	Replace(i int, copy []byte, whole bool, now clock.Instant) error
+	// Replace overwrites the buckets that are in a copy. A whole copy also removes all others. If the
+	// copy doesn't fit, the buckets are incomplete. The Store skips what it can't read, here and below.
+	Replace(i int, copy []byte, whole bool, now clock.Instant) (fits bool)
 	// Merge keeps the larger consumption of each bucket. If the copy supersedes those merged before, their
-	// buckets are removed first, unless an owner has changed them. The errors are those of Replace.
-	Merge(i int, copy []byte, supersedes bool, made, now clock.Instant) error
+	// buckets are removed first, unless an owner has changed them.
+	Merge(i int, copy []byte, supersedes bool, made, now clock.Instant) (fits bool)
 	// IsSaved reports whether the snapshots, if there are any, have all buckets that came from elsewhere.
 	IsSaved(i int) bool
-	// Lose reports that some buckets are gone for good. The reason is ErrNoCopy, or an error of Merge.
+	// Lose reports that some buckets are gone for good. The reason is ErrNoCopy, or store.ErrNoRoom.
 	Lose(i int, reason error)
 
 	// Time returns a time on both clocks of the buckets.
@@ -64,7 +64,7 @@ type Store interface {
 	// Answers and Slots return what the next owner needs besides the buckets, for MergeRequests.
 	Answers(i int, now clock.Instant) []byte
 	Slots(i int, now clock.Instant) []byte
-	MergeRequests(i int, answers, slots []byte, now clock.Instant) error
+	MergeRequests(i int, answers, slots []byte, now clock.Instant)
 	// ChargedIn returns a function that tells what the Answers of another replica have charged for a request.
 	ChargedIn(i int, answers []byte, now clock.Instant) func(reports.Charge) int64
 }

@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"errors"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -82,11 +81,11 @@ func (p *partition) transfer(to replica.Incarnation) Message {
 }
 
 // receiveTransfer answers a transfer.
-func (p *partition) receiveTransfer(m *Message) (answer Message, err error) {
+func (p *partition) receiveTransfer(m *Message) (answer Message) {
 	// An accepted transfer can't be taken back, and only the Store can tell whether the buckets fit. So they
 	// go in before the handoff answers.
 	if p.handoff.WouldOwn(p.view, m.Message) {
-		answer.hasNoRoom, err = p.installOrDecline(m)
+		answer.hasNoRoom = p.installOrDecline(m)
 	}
 	var effect handoff.Effect
 	answer.Message, effect = p.handoff.Receive(p.view, m.Message)
@@ -94,49 +93,48 @@ func (p *partition) receiveTransfer(m *Message) (answer Message, err error) {
 	case handoff.Replace:
 		p.counts.Received++
 		p.keepSiblings(m.siblings...)
-		err = errors.Join(err, p.mergeRequests(m))
+		p.mergeRequests(m)
 		p.beginOwnership()
 	case handoff.Merge: // there were two owners
 		p.counts.Merged++
 		p.keepSiblings(sibling{bucketCopy: m.bucketCopy, time: p.now, holder: m.From})
 		p.keepSiblings(m.siblings...)
 		p.mergeSiblings()
-		err = p.mergeRequests(m)
+		p.mergeRequests(m)
 	}
-	return answer, err
+	return answer
 }
 
 // installOrDecline installs the buckets of a transfer. If they don't fit, it makes the handoff reject the transfer,
 // unless the sender has tried all other members.
-func (p *partition) installOrDecline(m *Message) (isDeclined bool, err error) {
+func (p *partition) installOrDecline(m *Message) (isDeclined bool) {
 	charged := nothingCharged
 	if !p.notes.IsEmpty() {
 		charged = p.Store.ChargedIn(p.number, m.answers, p.now)
 	}
-	err = p.inherit(&m.bucketCopy, charged)
-	switch {
-	case !errors.Is(err, store.ErrNoRoom):
-		return false, err
+	switch fits := p.inherit(&m.bucketCopy, charged); {
+	case fits:
+		return false
 	case m.isLastResort:
 		p.Store.Lose(p.number, store.ErrNoRoom)
-		return false, nil
+		return false
 	}
 	p.counts.Declined++
 	p.handoff.Decline(m.Version)
 	p.room.declined = true
 	p.discard()
-	return true, nil
+	return true
 }
 
 // inherit installs the buckets of the former owner. Its refunds stay possible.
-func (p *partition) inherit(c *bucketCopy, charged func(reports.Charge) int64) error {
+func (p *partition) inherit(c *bucketCopy, charged func(reports.Charge) int64) (fits bool) {
 	p.refundFrom = p.now.Add(-c.refundAge)
 	return p.install(c, charged)
 }
 
 // mergeRequests takes over the remembered answers and the running requests.
-func (p *partition) mergeRequests(m *Message) error {
-	return p.Store.MergeRequests(p.number, m.answers, m.slots, p.now)
+func (p *partition) mergeRequests(m *Message) {
+	p.Store.MergeRequests(p.number, m.answers, m.slots, p.now)
 }
 
 // receiveTransferAnswer ends a transfer.
