@@ -19,6 +19,7 @@ type charge struct {
 	certain  span          // the owner must have it
 	copied   time.Duration // from then on the standby has it too
 	reset    time.Duration // from then on a Reset may have undone it
+	isLate   bool          // the owner has heard of it only after an outage
 	side     side          // if only one side of a split has the charge
 }
 
@@ -72,6 +73,7 @@ func (t *trial) chargeOf(c *call) *charge {
 	}
 	ch.copied = t.after(c, arrived, t.copyTime())
 	ch.side = t.sideOf(c)
+	ch.isLate = c.Degraded || arrived > c.to+t.reportTime()
 	ch.certain = span{arrived, t.forgottenAt(ch)}
 	return ch
 }
@@ -122,12 +124,10 @@ func (t *trial) mustCharge(c *call, arrived time.Duration) bool {
 		return true
 	case c.Degraded && c.isAtLeaver(), c.asker.life.to <= arrived && t.endsWithoutReport(c):
 		return false
-	case c.BySlack && t.after(c, c.to, t.reportTime()) == c.to+t.reportTime():
-		return true
 	case c.Degraded && (t.rule.FailurePolicy() == bucket.Allow || !t.mayDegrade(c)):
 		return false
 	}
-	return t.isQuota() // in doubt, a late charge is forgiven
+	return true
 }
 
 // endsWithoutReport reports whether the asker of a call has ended in a way that can lose what it has admitted alone.
@@ -169,8 +169,7 @@ func (t *trial) forgottenAt(ch *charge) time.Duration {
 
 // chargedInVain returns the time in which a refused call may be charged: promise.FreeRefusals, with its fine print.
 func (t *trial) chargedInVain(c *call) span {
-	mayBeLate := t.mayDegrade(c) || len(t.touching(c, c.span)) > 0
-	isCharged := mayBeLate
+	isCharged := t.mayHaveLateAnswer(c)
 	switch {
 	case c.method == waitMethod && c.RetryAfter == 0:
 		return span{c.from, forever} // it has given up its turn, which comes back only if nobody waits behind it
@@ -188,6 +187,12 @@ func (t *trial) chargedInVain(c *call) span {
 		return span{c.from, forever}
 	}
 	return span{c.from, refunded}
+}
+
+// mayHaveLateAnswer reports whether some replica may have decided a call, besides the one whose decision it has. A call
+// that took no time has asked nobody.
+func (t *trial) mayHaveLateAnswer(c *call) bool {
+	return c.length() > 0 && (t.mayDegrade(c) || len(t.touching(c, c.span)) > 0)
 }
 
 // wasRefusedBefore reports whether the asker of a TakeAll knew that the other key would refuse it.

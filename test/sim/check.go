@@ -37,7 +37,7 @@ func (t *trial) check() (rigor Rigor) {
 		case t.workload.check != nil, !c.hasAnswer(), c.refused && c.Allowed:
 		case c.Degraded:
 			t.checkDegraded(c, excess)
-		case c.BySlack:
+		case c.BySlack && c.Allowed:
 			t.checkSlack(c)
 		default:
 			hasOneAnswer = t.checkExact(c)
@@ -95,8 +95,11 @@ func (t *trial) checkExact(c *call) (hasOneAnswer bool) {
 			t.checkAdmission(c, l, least, most)
 		}
 	}
-	if !c.Allowed {
+	switch {
+	case !c.Allowed:
 		t.checkDenial(c)
+	case c.method == waitMethod:
+		t.checkTurn(c)
 	}
 	t.checkPenalties(c)
 	return mustDeny || mustAllow
@@ -134,7 +137,11 @@ func (t *trial) remembered(c *call) span {
 // checkDenial checks a denial by the owner or the standby: the key must lack the tokens until its RetryAfter.
 // This is also the check of promise.NoDebt and promise.FreeRefusals, which charges.go puts into the yardstick.
 func (t *trial) checkDenial(c *call) {
-	if c.Reason == bucket.ByPenalty {
+	if c.Reason == bucket.ByPenalty && len(t.rule.Penalties()) > 0 {
+		return // see checkPenalties
+	}
+	if !slices.Contains(t.rule.Limits(), c.Limit) {
+		t.violate(Early, c, "the rule has no limit %v", c.Limit)
 		return
 	}
 	l, wait := c.Limit, max(0, c.RetryAfter-t.setup.timeout())
@@ -151,28 +158,25 @@ func (t *trial) checkDenial(c *call) {
 	}
 }
 
-// checkPenalties checks that a key is penalized once it was denied too often, and not before.
-func (t *trial) checkPenalties(c *call) {
-	for _, l := range t.rule.Penalties() {
-		var certain, possible []tokensAt
-		for _, other := range t.calls {
-			if other.tokens == 0 || other.from > c.to {
-				continue
-			}
-			if !other.isExact() || !other.Allowed {
-				possible = append(possible, tokensAt{1, other.to})
-			}
-			isCounted := other.isExact() && other.Reason == bucket.ByLimit && other.method != waitMethod
-			if isCounted && other.index < c.index && other.to <= c.from && t.isUntouched(c, span{other.from, c.to}) {
-				certain = append(certain, tokensAt{1, other.from})
-			}
-		}
-		if least := used(l, certain, c.to, t.backAtMost); c.Allowed && least >= l.Capacity() {
-			t.violate(Over, c, "the penalty %v is used up", l)
-		}
-		if most := used(l, possible, c.from-t.transitTime(c.to), t.backAtLeast); c.Reason == bucket.ByPenalty && most < l.Capacity() {
-			t.violate(Early, c, "at most %d denials count for the penalty %v", most, l)
-		}
+// checkTurn checks that a request has waited no longer than the key lacked its tokens, and that the requests
+// leave a leaky bucket one by one.
+func (t *trial) checkTurn(c *call) {
+	l := t.limit()
+	isInMove := slices.ContainsFunc(t.exposures, func(x *exposure) bool { return x.overlaps(span{c.from - l.Per, c.to}) })
+	if isInMove || len(t.rule.Limits()) > 1 {
+		return
+	}
+	room := l.Capacity() + t.rule.Slack()
+	if l.Algorithm == bucket.LeakyBucket {
+		room = 1
+	}
+	isAhead := func(ch *charge) bool { return ch.from <= c.from+t.setup.timeout() }
+	if c.decided.from > c.from && t.mostOf(l, c, c.span, c.decided.from, isAhead)+c.cost <= room-2*t.rule.Slack() && l.Algorithm != bucket.SlidingLog {
+		t.violate(Early, c, "its turn was earlier")
+	}
+	hasWaited := func(ch *charge) bool { return ch.method == waitMethod && ch.isExact() && ch.passed() }
+	if room == 1 && t.leastOf(l, c, hasWaited) > 1 {
+		t.violate(Over, c, "it leaves the queue too soon after other requests")
 	}
 }
 
@@ -184,6 +188,7 @@ func (t *trial) checkDegraded(c *call, excess map[span]int64) {
 	case len(touching) == 0, c.isAtLeaver(): // checkCall has judged it
 	case c.Allowed:
 		t.checkKnowledge(c, touching)
+		t.checkFailsClosed(c, touching[0])
 		t.checkExcess(c, touching[0].episode, excess)
 	case c.Reason == bucket.ByPolicy:
 		t.checkPolicyDenial(c)
@@ -192,13 +197,26 @@ func (t *trial) checkDegraded(c *call, excess map[span]int64) {
 	}
 }
 
+// isCopiedBefore reports whether the standby must have had a charge when the call was made.
+func (c *call) isCopiedBefore(ch *charge) bool {
+	return ch.copied <= c.from && ch.certain.covers(c.span) && ch.side == side{}
+}
+
+// checkFailsClosed checks that only a standby admits a request under the policy Deny. An answer that takes no time
+// comes from the asker itself.
+func (t *trial) checkFailsClosed(c *call, x *exposure) {
+	asker := nameOf(c.asker.number)
+	hasNoCopy := c.asker.role == worker || x.isAlone && x.hits(asker) && !x.splits() && !slices.Contains(x.holders, asker) && !t.flooded.Load()
+	if t.rule.FailurePolicy() == bucket.Deny && c.length() == 0 && hasNoCopy {
+		t.violate(Over, c, "the asker has no copy, and the failure policy is deny")
+	}
+}
+
 // checkKnowledge checks promise.KnowledgeUsed.
 func (t *trial) checkKnowledge(c *call, touching []*exposure) {
-	isUsedUp := func(l bucket.Limit) bool {
-		isCopied := func(ch *charge) bool { return ch.copied <= c.from && ch.certain.covers(c.span) && ch.side == side{} }
-		return t.leastOf(l, c, isCopied)+c.cost > l.Capacity()
-	}
-	if t.mayStartFromZero(c) || t.isLostDuring(c.span) || !slices.ContainsFunc(t.rule.Limits(), isUsedUp) {
+	isUsedUp := func(l bucket.Limit) bool { return t.leastOf(l, c, c.isCopiedBefore)+c.cost > l.Capacity() }
+	mustDeny := slices.ContainsFunc(t.rule.Limits(), isUsedUp) || t.isPenalized(c, c.isCopiedBefore)
+	if !mustDeny || t.mayStartFromZero(c) || t.isLostDuring(c.span) {
 		return
 	}
 	x, asker := touching[0], nameOf(c.asker.number)
@@ -219,7 +237,7 @@ func (t *trial) checkExcess(c *call, episode span, excess map[span]int64) {
 	}
 	counts := func(ch *charge) bool {
 		isAdmitted := ch.Degraded && ch.passed() && !ch.isAtLeaver() && episode.contains(ch.from) && ch.to <= c.from && c.to < ch.reset
-		return !t.isExcess[ch.call] && (isAdmitted || ch.copied <= c.from && ch.certain.covers(c.span) && ch.side == side{})
+		return !t.isExcess[ch.call] && (isAdmitted || c.isCopiedBefore(ch))
 	}
 	for _, l := range t.rule.Limits() {
 		if t.leastOf(l, c, counts)+c.cost <= l.Capacity() {

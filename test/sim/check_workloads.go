@@ -9,28 +9,62 @@ import (
 
 // This file has the checks and audits of the workloads that the yardstick doesn't fit.
 
-// checkSlots checks that an owner never grants a slot while all are in use.
+// checkSlots checks that a slot is granted exactly if one is free.
 func checkSlots(t *trial) {
-	limit, _ := t.rule.Concurrent()
 	for _, c := range t.calls {
-		if !c.passed() || c.isAtLeaver() {
-			continue
-		}
-		running := filter(t.calls, func(other *call) bool {
-			isRunning := other != c && other.held.from <= c.to && c.to < other.held.to
-			return isRunning && c.to < min(other.asker.closing, other.asker.life.to)
-		})
-		if c.Degraded { // a replica's share is at most the whole limit
-			running = filter(running, func(other *call) bool { return other.asker == c.asker })
-		} else {
-			running = filter(running, func(other *call) bool { return t.ownerKnows(other, c) })
-		}
-		if int64(len(running)) >= limit {
-			t.violate(Over, c, "these requests run: %v", running)
-			t.violations[len(t.violations)-1].running = running
+		switch {
+		case !c.hasAnswer(), c.isAtLeaver():
+		case c.Allowed:
+			t.checkGrant(c)
+		case c.method == acquireMethod:
+			t.checkNoSlot(c)
 		}
 	}
 }
+
+func (t *trial) checkGrant(c *call) {
+	limit, _ := t.rule.Concurrent()
+	running := filter(t.calls, func(other *call) bool {
+		isRunning := other != c && other.held.from <= c.to && c.to < other.held.to
+		return isRunning && c.to < min(other.asker.closing, other.asker.life.to)
+	})
+	if c.Degraded {
+		running = filter(running, func(other *call) bool { return other.asker == c.asker })
+		if keepsView := !slices.ContainsFunc(t.outages, func(o *outage) bool { return o.from <= c.to && o.stopsGossip() }); keepsView {
+			replicas := filter(t.servers(c.span), func(p *process) bool { return t.isUp(p, c.span) })
+			limit = max(1, limit/int64(max(1, len(replicas))))
+		}
+	} else {
+		running = filter(running, func(other *call) bool { return t.ownerKnows(other, c) })
+	}
+	if int64(len(running)) >= limit {
+		t.violate(Over, c, "these requests run: %v", running)
+		t.violations[len(t.violations)-1].running = running
+	}
+}
+
+// checkNoSlot checks a denial by the owner or by a local share.
+func (t *trial) checkNoSlot(c *call) {
+	needed, _ := t.rule.Concurrent()
+	linger := 2 * t.setup.timeout() // until the owner has heard of a release
+	if slices.ContainsFunc(t.outages, func(o *outage) bool { return o.overlaps(span{c.from - slotLifetime, c.to}) }) {
+		linger += 2 * slotLifetime // a message may be held back, and then count for its whole lifetime
+	}
+	if c.Degraded {
+		needed = 1
+	}
+	mayHold := func(other *call) bool {
+		isDenied := other.method == acquireMethod && other.isExact() && !other.Allowed
+		holds := span{other.from, t.after(other, max(other.to, other.held.to), linger)}
+		return other != c && !isDenied && holds.overlaps(c.span) && (!c.Degraded || other.asker == c.asker)
+	}
+	if int64(len(filter(t.calls, mayHold))) < needed {
+		t.violate(Early, c, "fewer than %d requests may run or wait", needed)
+	}
+}
+
+// slotLifetime is the time after which an owner forgets the running requests of a silent replica.
+const slotLifetime = 3 * time.Second
 
 // ownerKnows reports whether the owner that decides c must know of a running request.
 func (t *trial) ownerKnows(running, c *call) bool {

@@ -158,6 +158,11 @@ func (s *Cluster) end() {
 	}
 	closed.Wait()
 	for _, r := range s.past {
+		if r.Log.Has("broken invariant") { // the node has recovered from the panic
+			s.Errorf("%s has a broken invariant", r.Name())
+		}
+	}
+	for _, r := range s.past {
 		if s.Failed() {
 			s.Logf("log of %s:\n%s", r.Name(), r.Log)
 		}

@@ -12,7 +12,7 @@ const (
 	// maxGap is the longest time from one event of a burst to the next, apart from long schedules.
 	maxGap = 5 * time.Second
 	// longFactor is how much longer faults and gaps can be in a long schedule, which has a light load.
-	longFactor = 30
+	longFactor = 45
 )
 
 // Draw returns the random schedule of a seed: one or two bursts of two to five events.
@@ -57,7 +57,7 @@ func (d *drawing) drawSetup() Setup {
 	if d.oneIn(3) {
 		s.Zones = 2 + d.IntN(2)
 	}
-	if d.oneIn(3) {
+	if d.oneIn(2) {
 		s.MinReplicas = s.Replicas - d.IntN(1+d.IntN(s.Replicas)) // high ones more often
 	}
 	if d.oneIn(6) {
@@ -67,12 +67,16 @@ func (d *drawing) drawSetup() Setup {
 	return s
 }
 
-// drawKinds leaves out many kinds in every other schedule, so that the remaining ones meet each other more
-// often (Groce and others, Swarm Testing, 2012). Restarts stay, because they are always possible.
+// drawKinds leaves out many kinds in most schedules, so that the remaining ones meet each other more often (Groce
+// and others, Swarm Testing, 2012). While the network works, the promises about crashes are the strictest.
 func (d *drawing) drawKinds() []kind {
-	if d.oneIn(2) {
+	switch d.IntN(3) {
+	case 0:
 		return kinds
+	case 1:
+		return memberKinds
 	}
+	// Restarts stay, because they are always possible.
 	return slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.name != killAndRestartKind && !d.oneIn(4) })
 }
 
@@ -110,7 +114,7 @@ func (d *drawing) gap() time.Duration {
 // lengthen makes every other time of a long schedule longer.
 func (d *drawing) lengthen(t time.Duration) time.Duration {
 	if d.setup.Light && d.oneIn(2) {
-		return t * time.Duration(1+d.IntN(longFactor))
+		return t * time.Duration(longFactor-d.IntN(longFactor*3/4))
 	}
 	return t
 }

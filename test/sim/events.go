@@ -44,7 +44,10 @@ const (
 	changeLimit        = "change limit"
 )
 
-var kinds = []kind{
+var kinds = slices.Concat(memberKinds, otherKinds)
+
+// memberKinds start and end replicas.
+var memberKinds = []kind{
 	{"join", 8, func(d *drawing) (Event, bool) { return d.add(1 + d.IntN(2)) }, join},
 	{"leave", 8, func(d *drawing) (Event, bool) { return d.remove(d.some(1)) }, leave},
 	{"restart", 5, drawRestart, restart},
@@ -58,7 +61,9 @@ var kinds = []kind{
 	{"wrong secret", 2, drawOutsider, visitAsOutsider(withWrongSecret)},
 	{closeAll, 2, always, closeAndRestartAll},
 	{"kill all", 2, always, killAndRestartAll},
+}
 
+var otherKinds = []kind{
 	{paused, 6, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 4*time.Second) }, pause},
 	{"slow host", 4, drawDelay(80 * time.Millisecond), delay},
 	{"starved host", 2, drawDelay(2 * time.Second), delay},
@@ -151,8 +156,12 @@ func visit(role role) func(*round, Event) {
 	}
 }
 
-func kill(r *round, e Event)      { crash(r, e, (*simnet.Host).Kill) }
-func powerLoss(r *round, e Event) { crash(r, e, (*simnet.Host).Crash) }
+func kill(r *round, e Event) { crash(r, e, (*simnet.Host).Kill) }
+
+func powerLoss(r *round, e Event) {
+	r.change(func() { r.hasDeadStreams = true })
+	crash(r, e, (*simnet.Host).Crash)
+}
 
 func crash(r *round, e Event, stop func(*simnet.Host)) {
 	victims := r.find(e.Nodes...)
@@ -333,6 +342,7 @@ func splitOff(r *round, e Event) {
 // forgetStreams silences the open connections of a replica for good. It must notice, and connect again.
 func forgetStreams(r *round, e Event) {
 	defer r.repair(r.record(e, promise.SilentOwner))
+	r.change(func() { r.hasDeadStreams = true })
 	r.isolate(r.find(e.Nodes...), r.sim.Net.Forget, 0)
 	concurrently(r.living(), r.useConnections) // a connection without traffic would fall silent only after the episode
 }

@@ -49,7 +49,7 @@ var known = []*knownBug{
 		name: "A5: a refused request stays charged after a late answer", issue: 41,
 		schedule: Story(Setup{Replicas: 3}, Event{Kind: "all slow", For: 3000 * ms, By: 40 * ms}),
 		changeCharge: func(t *trial, ch *charge) {
-			if ch.hasAnswer() && !ch.Allowed && !t.isUntouched(ch.call, ch.span) {
+			if ch.hasAnswer() && !ch.Allowed && t.mayHaveLateAnswer(ch.call) {
 				ch.possible = span{ch.from, forever}
 			}
 		},
@@ -127,14 +127,20 @@ var known = []*knownBug{
 		},
 	},
 	{
-		name: "in regions, Acquire must first open a connection to a new owner, and that outlasts the timeout", issue: 41,
+		name: "a request misses the next owner of its key: between regions, and under a concurrency limit", issue: 41,
 		schedule: Story(Setup{Replicas: 5, Workers: 2, Distance: 50 * ms}, Event{Kind: "join", Nodes: []int{8}}, Event{At: 100 * ms, Kind: "leave", Nodes: []int{1}}),
 		causes: func(h *history, v *Violation) bool {
-			if v.call == nil || !v.call.Degraded || !v.trial.isSlot() || h.setup.Distance == 0 {
+			if v.call == nil || !v.call.Degraded || v.Promise != Degraded && v.Promise != Takeover {
 				return false
 			}
-			isMoving := func(o *outage) bool { return o.overlaps(v.call.span) }
-			return (v.Promise == Degraded || v.Promise == Takeover) && slices.ContainsFunc(h.outages, isMoving)
+			// A transfer takes several round trips, and gossip more than the owner waits for it.
+			isMoving := func(x *exposure) bool { return x.overlaps(v.call.span) && (x.hitsAHolder || v.trial.isSlot()) }
+			if h.setup.Distance > 0 && v.Promise == Degraded || h.setup.Distance > 0 && v.trial.isSlot() {
+				return slices.ContainsFunc(v.trial.exposures, isMoving)
+			}
+			// Acquire asks no standby, so only gossip tells it of the next owner.
+			justBefore := span{v.call.from - time.Second, v.call.from}
+			return v.trial.isSlot() && slices.ContainsFunc(v.trial.touching(v.call, justBefore), (*exposure).crashes)
 		},
 	},
 	{
@@ -183,8 +189,8 @@ func (h *history) delayTakeovers(s span) {
 		}
 	}
 	for _, o := range h.outages {
-		hasGivenUp := o.leaver != nil && o.lasted.length() >= promise.CloseTime-time.Second
-		if hasGivenUp && slices.ContainsFunc(h.overlapping(o), (*outage).crashes) && o.overlaps(s) {
+		givesUp := o.leaver != nil && s.contains(o.from+promise.CloseTime-time.Second)
+		if givesUp && slices.ContainsFunc(h.overlapping(o), (*outage).crashes) {
 			o.situation = promise.Crash // with the last copies of the crashed owner
 		}
 	}

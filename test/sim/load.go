@@ -37,7 +37,6 @@ type key struct {
 func (k *key) limit() bucket.Limit { return k.rule.Limits()[0] }
 func (k *key) isSlot() bool        { return k.limit().Algorithm == bucket.Concurrent }
 func (k *key) isSaved() bool       { return k.limit().Per >= time.Minute }
-func (k *key) isQuota() bool       { return len(k.rule.Limits()) == 1 && isQuota(k.limit()) }
 
 // add records a call that has returned.
 func (k *key) add(c *call) {
@@ -55,6 +54,7 @@ const (
 	waitMethod    = "Wait"
 	settleMethod  = "Settle"
 	resetMethod   = "Reset"
+	acquireMethod = "Acquire"
 )
 
 // call is a call of a method of Node.
@@ -87,9 +87,9 @@ func (c *call) isRefused() bool { return c.refused || c.hasAnswer() && !c.Allowe
 // isExact reports whether the call has an answer of the owner.
 func (c *call) isExact() bool { return c.hasAnswer() && !c.Degraded && !c.BySlack }
 
-// isAtLeaver reports whether Close had begun at the asker. Towards its end the failure policy decides, and
-// nobody reports that.
-func (c *call) isAtLeaver() bool { return c.asker.closing <= c.to }
+// isAtLeaver reports whether the asker's Close was about to end. Then the failure policy decides, and nobody
+// reports that.
+func (c *call) isAtLeaver() bool { return c.asker.disconnected <= c.to }
 
 func (c *call) String() string {
 	return fmt.Sprintf("%s of %d at %s %v (allowed %t, reason %v, remaining %d, retry after %v, degraded %t, by slack %t, hurried %t, error %v)",
@@ -103,6 +103,7 @@ func (r *round) newKeys(burst Burst) (keys []*key) {
 		rule := bucket.MustRule(fmt.Sprintf("%s %d.%d", w.name, r.number, place), limits)
 		name := fmt.Sprintf("%06x", r.random.IntN(1<<24)<<12|len(keys))
 		keys = append(keys, &key{workload: w, index: len(keys), limits: limits, rule: rule, name: name})
+		r.keyBytes += bytesOf(rule)
 		return keys[len(keys)-1]
 	}
 	for i := range workloads {
@@ -246,7 +247,8 @@ func (c *client) do(want call, method func(ctx context.Context, made *call)) *ca
 		made.decided.from = max(made.from, made.to-2*c.timeout()) // the answer comes, and the block is checked
 	}
 	_, now := c.askerState()
-	made.interrupted = now != interruptions || errors.Is(made.err, cluster.ErrClosed)
+	isEndedByClose := errors.Is(made.err, cluster.ErrClosed) && c.round.isClosing(c.asker)
+	made.interrupted = now != interruptions || isEndedByClose
 	c.key.add(made)
 	return made
 }

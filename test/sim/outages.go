@@ -25,7 +25,7 @@ type outage struct {
 	*fault
 	span                        // until the cluster must have recovered
 	situation promise.Situation // its row in the table of promises
-	isAlone   bool              // no other fault overlaps it
+	isAlone   bool              // no other fault overlaps it, apart from workers
 	episode   span              // of the faults that overlap it, those that overlap these, and so on
 }
 
@@ -61,7 +61,7 @@ func (r *round) history(bugs []*knownBug) *history {
 	// A worse situation takes longer, and can then overlap further faults.
 	for range 2 {
 		for _, o := range h.outages {
-			o.isAlone = len(h.overlapping(o)) == 0
+			o.isAlone = !slices.ContainsFunc(h.overlapping(o), func(other *outage) bool { return !other.is(workers) })
 			o.situation = h.situationOf(o)
 			o.to = o.lasted.to + h.recoveryTime(o)
 		}

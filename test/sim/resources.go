@@ -4,10 +4,13 @@ import (
 	"reflect"
 	"regexp"
 	"runtime/pprof"
+	"slices"
 	"strconv"
 	"strings"
 	"testing/synctest"
 	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
 )
 
 // This file checks promise.Bounded for the calm cluster at the end of a round. Simulations run side by side, so the
@@ -15,25 +18,41 @@ import (
 
 // A calm replica needs so much for itself, and so much more for each other replica.
 const (
-	ownGoroutines, peerGoroutines = 25, 40
-	ownBytes, peerBytes           = 2 << 20, 64 << 10 // besides the buckets
+	ownGoroutines, peerGoroutines = 20, 26
+	ownBytes, peerBytes           = 1200 << 10, 64 << 10 // besides the buckets
 )
 
 func (r *round) checkResources() {
 	synctest.Wait()
 	living, goroutines := r.living(), countGoroutines()
-	// The connections and the remembered answers of a member that has vanished last for a minute or two.
-	peers := len(r.where(func(p *process) bool { return p.life.to >= r.now()-2*time.Minute })) - 1
+	// The remembered answers of a member that has vanished last for a minute or two, and so do dead streams.
+	recent := len(r.where(func(p *process) bool { return p.life.to >= r.now()-2*time.Minute }))
+	connected, bucketBytes := len(living)-1, r.keyBytes
+	if r.hasDeadStreams {
+		connected = 2 * recent
+	}
+	if r.flooded.Load() {
+		bucketBytes = int(r.setup.MemoryMiB << 20)
+	}
 	for _, p := range living {
-		if n, bound := goroutines[label(p)], ownGoroutines+peerGoroutines*peers; n > bound {
+		if n, bound := goroutines[label(p)], ownGoroutines+peerGoroutines*connected; n > bound {
 			r.violate(Growing, "%s has %d goroutines instead of at most %d", p.Name(), n, bound)
 		}
-		m := p.Metrics()
-		buckets := min(m.Buckets.Bytes, m.Buckets.MaxBytes) + min(m.Shares.Bytes, m.Shares.MaxBytes)
-		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), buckets+ownBytes+peerBytes*peers; n > bound {
+		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), ownBytes+peerBytes*recent+bucketBytes; n > bound {
 			r.violate(Growing, "%s keeps %d bytes instead of at most %d", p.Name(), n, bound)
 		}
 	}
+}
+
+// bytesOf returns the most memory that the buckets of a key take, in the store and in a local share.
+func bytesOf(rule *bucket.Rule) (bytes int) {
+	for _, l := range slices.Concat(rule.Limits(), rule.Penalties()) {
+		bytes += 200
+		if l.Algorithm == bucket.SlidingLog {
+			bytes += 16 * int(min(l.Count, 250)) // no client takes more
+		}
+	}
+	return bytes
 }
 
 // processLabel is the pprof label that all goroutines of a process inherit.

@@ -67,7 +67,7 @@ var workloads = []workload{
 		clients: 2, every: time.Second / 4, ask: takeMany,
 	},
 	{
-		name: "penalized", limits: []string{"2/second; penalty 4/year", "4/second; penalty 2/second"}, keys: 1,
+		name: "penalized", limits: []string{"2/second; penalty 4/year", "4/second; penalty 2/second"}, keys: 2,
 		clients: 2, every: time.Second / 5, ask: takeOne,
 	},
 	{
@@ -99,7 +99,7 @@ var workloads = []workload{
 		clients: 2, every: time.Second / 5, ask: takeOne, audit: auditCalendar,
 	},
 	{ // no later charge hides what a fault has cost
-		name: "passing by", limits: []string{"1000/year fixed"}, keys: 24,
+		name: "passing by", limits: []string{"1000/year fixed", "10/second; 12/year fixed"}, keys: 12,
 		clients: 1, every: time.Second / 2, ask: takeOne, stays: 6 * time.Second,
 	},
 	{
@@ -143,8 +143,8 @@ var workloads = []workload{
 		clients: 2, every: time.Second / 4, ask: askForOne,
 	},
 	{
-		name: "blocked with slack", limits: []string{"100/year; slack 6"}, keys: 1, prepare: block,
-		clients: everywhere, every: time.Second / 10, ask: takeOne,
+		name: "blocked with slack", limits: []string{"100/year; slack 12"}, keys: 1, prepare: block,
+		clients: 2 * everywhere, every: time.Second / 4, ask: takeInARow,
 	},
 	{
 		name: "counted with slack", limits: []string{"1000/year; slack 12", "1000/year sliding; slack 12"}, keys: 1, prepare: use(20),
@@ -169,6 +169,15 @@ func block(c *client) {
 func takeOne(c *client)  { c.take(1) }
 func takeMany(c *client) { c.take(1 + c.Int64N(500)) }
 func peek(c *client)     { c.decide(peekMethod, c.asker.Peek, 1) }
+
+// takeInARow uses up a replica's allowance before any report is answered.
+func takeInARow(c *client) {
+	for range 100 {
+		if !c.take(1).BySlack {
+			return
+		}
+	}
+}
 
 // askForOne asks for one token, by one of the methods that can do that.
 func askForOne(c *client) {
@@ -265,7 +274,7 @@ func runFor(longest time.Duration) func(*client) {
 // acquire asks for a slot, and waits for it up to some time.
 func acquire(c *client, wait time.Duration) (_ *call, release func()) {
 	release = func() {}
-	want := call{method: "Acquire", cost: 1, patience: wait + c.timeout()}
+	want := call{method: acquireMethod, cost: 1, patience: wait + c.timeout()}
 	if wait > 0 {
 		want.method = "AcquireWait"
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/promise"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -21,15 +22,17 @@ type world struct {
 	began   time.Time
 	storage storageTrouble
 
-	mu        sync.Mutex
-	hosts     []placedHost   // all so far
-	disks     map[int]*disk  // by the number of the replica; 0 is the shared disk
-	starting  []int          // the numbers of the processes that are in Start
-	processes []*process     // all so far
-	clocks    []*clock.Clock // of all processes so far, also of those in Start
-	ahead     time.Duration  // the sum of the steps that all clocks have made
-	isSkewed  bool           // some clocks have made steps of their own
-	cuts      []*cut         // that last
+	mu             sync.Mutex
+	hosts          []placedHost   // all so far
+	disks          map[int]*disk  // by the number of the replica; 0 is the shared disk
+	starting       []int          // the numbers of the processes that are in Start
+	processes      []*process     // all so far
+	clocks         []*clock.Clock // of all processes so far, also of those in Start
+	ahead          time.Duration  // the sum of the steps that all clocks have made
+	isSkewed       bool           // some clocks have made steps of their own
+	hasDeadStreams bool           // some streams have ended without a word to their other end
+	keyBytes       int            // the most memory that the buckets of all keys so far can take
+	cuts           []*cut         // that last
 }
 
 // The secrets of the cluster. The digest key stays the same when the secret is rotated.
@@ -50,12 +53,13 @@ type process struct {
 	labels context.Context // of its goroutines, for package pprof
 
 	// world.mu guards these fields.
-	state    state
-	paused   bool
-	pauses   int
-	life     span          // from Start until it has ended, or forever
-	closing  time.Duration // when Close began, or forever
-	closeErr error
+	state        state
+	paused       bool
+	pauses       int
+	life         span          // from Start until it has ended, or forever
+	closing      time.Duration // when Close began, or forever
+	disconnected time.Duration // from then on Close may have left the cluster; or forever
+	closeErr     error
 }
 
 // placedHost is a host with the number of its replica.
@@ -93,7 +97,7 @@ func (w *world) start(role role, numbers ...int) {
 		if !w.reserve(n) {
 			continue
 		}
-		p := &process{number: n, role: role, life: span{w.now(), forever}, closing: forever}
+		p := &process{number: n, role: role, life: span{w.now(), forever}, closing: forever, disconnected: forever}
 		w.equip(p)
 		host := w.newHost(n)
 		started.Go(func() {
@@ -250,11 +254,19 @@ func (w *world) noteEnd(p *process) {
 	w.change(func() { p.state, p.life.to = ended, min(p.life.to, w.now()) })
 }
 
+func (w *world) isClosing(p *process) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return p.state != running
+}
+
 // close ends a process gracefully.
 func (w *world) close(p *process) {
 	w.change(func() { p.state, p.closing = max(p.state, leaving), min(p.closing, w.now()) })
 	err := p.Close(context.Background())
-	w.change(func() { p.closeErr = err })
+	// After it has left, Close only saves the snapshots and waits for its goroutines.
+	afterLeaving := w.setup.closeTime() - promise.CloseTime + time.Second/2
+	w.change(func() { p.closeErr, p.disconnected = err, max(p.closing, w.now()-afterLeaving) })
 	w.noteEnd(p)
 	p.Host.Resume() // a pause may have begun meanwhile, and would hold the last goroutines of memberlist
 }

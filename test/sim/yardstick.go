@@ -99,7 +99,8 @@ func (t *trial) least(l bucket.Limit, c *call) (least int64) {
 		}
 		least = max(least, t.leastOf(l, c, func(ch *charge) bool {
 			isOnSide := ch.side == s || ch.side == side{} && ch.from >= since
-			return isOnSide && t.mustKnow(c, ch)
+			mayBeForgiven := ch.isLate && !isQuota(l) // in doubt whether its tokens have come back
+			return isOnSide && !mayBeForgiven && t.mustKnow(c, ch)
 		}))
 	}
 	return least
@@ -147,9 +148,15 @@ func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int6
 
 // most returns the tokens that the charges of a time may have used at the time now, without the call c.
 func (t *trial) most(l bucket.Limit, c *call, during span, now time.Duration) int64 {
+	return t.mostOf(l, c, during, now, func(*charge) bool { return true })
+}
+
+// mostOf is most for some of the charges.
+func (t *trial) mostOf(l bucket.Limit, c *call, during span, now time.Duration, counts func(*charge) bool) int64 {
 	var charges []tokensAt
 	for _, ch := range t.charges {
 		switch {
+		case !counts(ch):
 		case ch.call == c:
 			charges = append(charges, tokensAt{max(0, ch.most-ch.tokens), ch.made.to})
 		case ch.tokens < 0 && ch.certain.covers(during) && ch.side == side{}:
