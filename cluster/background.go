@@ -60,15 +60,16 @@ func (n *Node) startLoops() {
 	if n.config.TLS != nil {
 		n.background("watching the certificate", n.watchCertificate)
 	}
-	if n.config.Zone != "" && n.members != nil {
+	if n.config.isStandalone() {
+		return
+	}
+	if n.config.Zone != "" {
 		n.background("watching the zones", n.watchZones)
 	}
-	if n.members != nil {
-		n.background("looking for the cluster", n.form)
-		n.background("sending settings", func() { n.settings.Run(n.ctx) })
-		n.background("timing reports of slack", func() { n.slack.Run(n.ctx) })
-		n.background("moving partitions", func() { n.ownership.Run(n.ctx) })
-	}
+	n.background("looking for the cluster", n.form)
+	n.background("sending settings", func() { n.settings.Run(n.ctx) })
+	n.background("timing reports of slack", func() { n.slack.Run(n.ctx) })
+	n.background("moving partitions", func() { n.ownership.Run(n.ctx) })
 }
 
 // background runs f in a goroutine that Close waits for. A panic in f stops the node; see panic.go.

@@ -39,7 +39,7 @@ func (n *Node) Close(ctx context.Context) error {
 	}
 	defer close(n.ended)
 	n.endWaits()
-	if n.members != nil && !n.failed.Load() {
+	if !n.config.isStandalone() && !n.failed.Load() {
 		n.closeErr = n.leave(context.WithoutCancel(ctx))
 	}
 	n.closed.Store(true)
@@ -94,8 +94,6 @@ func (n *Node) stayReachable(ctx context.Context, hasHandedOver bool) {
 func (n *Node) shut() {
 	n.shutDown.Do(func() {
 		n.cancel()
-		if n.members != nil {
-			n.members.Close()
-		}
+		n.members.Close()
 	})
 }

@@ -229,7 +229,7 @@ func (c Config) validate() error {
 	var f fieldErrors
 	c.validateValues(&f)
 	c.validateSecrets(&f)
-	if c.Bind == "" {
+	if c.isStandalone() {
 		c.validateStandalone(&f)
 	} else {
 		c.validateExposure(&f)
@@ -288,7 +288,7 @@ func (c Config) validateValues(f *fieldErrors) {
 	}
 	check("DigestKey", c.DigestKey)
 	check("Secret", c.Secret)
-	if c.Bind != "" {
+	if !c.isStandalone() {
 		c.validateAddresses(f)
 	}
 }
@@ -311,6 +311,9 @@ func (c Config) validateSecrets(f *fieldErrors) {
 		}
 	}
 }
+
+// isStandalone reports whether the replica has no port, and so stays a cluster of one.
+func (c Config) isStandalone() bool { return c.Bind == "" }
 
 // validateStandalone reports fields without a meaning for a standalone replica.
 func (c Config) validateStandalone(f *fieldErrors) {

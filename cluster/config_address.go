@@ -102,7 +102,7 @@ func (c Config) validateExposure(f *fieldErrors) {
 
 // isLocal reports whether no other host can reach the replica.
 func (c Config) isLocal() bool {
-	if c.Bind == "" {
+	if c.isStandalone() {
 		return true
 	}
 	return isLoopback(c.Bind) && !c.advertisesToOthers()

@@ -4,7 +4,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
-	"github.com/shoal-dev/shoal/ring"
 )
 
 // Member is a replica of the cluster.
@@ -22,9 +21,6 @@ type Member struct {
 
 // Members returns the living replicas, sorted by name, with this replica.
 func (n *Node) Members() []Member {
-	if n.members == nil {
-		return []Member{{Name: n.config.Name, Zone: n.config.Zone, Partitions: ring.Partitions, Reachable: true, Agrees: true, Self: true}}
-	}
 	v := n.members.Roster()
 	members := make([]Member, len(v.Members))
 	for i, m := range v.Members {
@@ -38,21 +34,11 @@ func (n *Node) Members() []Member {
 
 // LostMembers returns the addresses of the members that vanished within the last hour without a call of Close,
 // and aren't back. They have crashed, or they are cut off and count separately.
-func (n *Node) LostMembers() []string {
-	if n.members == nil {
-		return nil
-	}
-	return n.members.Lost()
-}
+func (n *Node) LostMembers() []string { return n.members.Lost() }
 
 // JoinError says why this replica has not found its cluster, such as a seed that doesn't answer or has
 // another Secret. It is nil once the replica has met another one, and if there is nobody to look for.
-func (n *Node) JoinError() error {
-	if n.members == nil {
-		return nil
-	}
-	return n.members.JoinError()
-}
+func (n *Node) JoinError() error { return n.members.JoinError() }
 
 // Partition is the state of a partition at this replica.
 type Partition struct {
@@ -80,9 +66,6 @@ func (n *Node) memberName(id replica.Incarnation) string {
 	if id == 0 {
 		return ""
 	}
-	if n.members == nil {
-		return n.config.Name
-	}
 	if m := n.member(id); m != nil {
 		return m.Name
 	}
@@ -91,18 +74,12 @@ func (n *Node) memberName(id replica.Incarnation) string {
 
 // Owner returns the name of the replica to which the key's partition is assigned.
 func (n *Node) Owner(rule *bucket.Rule, key string) string {
-	if n.members == nil {
-		return n.config.Name
-	}
 	return holderName(n.members.Roster().Assigned(n.digest(rule, key).Partition()))
 }
 
 // Standby returns the name of the replica that keeps a copy of the key's buckets for [Node.Owner], or ""
 // if there is no second replica.
 func (n *Node) Standby(rule *bucket.Rule, key string) string {
-	if n.members == nil {
-		return ""
-	}
 	return holderName(n.members.Roster().Standby(n.digest(rule, key).Partition()))
 }
 

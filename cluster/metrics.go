@@ -267,7 +267,7 @@ func (n *Node) Metrics() Metrics {
 	if n.config.TLS != nil {
 		_, m.CertificateExpires, _ = port.Validity(n.config.TLS) // watchCertificate logs the error
 	}
-	if n.members != nil {
+	if !n.config.isStandalone() { // or unrelated nodes would seem to have different views
 		m.addMembers(n)
 		m.addTraffic(n)
 	}

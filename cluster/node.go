@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -61,9 +62,9 @@ type Node struct {
 	slots     *slots.Table
 	snapshots *snapshots.Saver // nil without Config.Snapshots
 	settings  *settings.Table
-	members   *membership.Membership // nil in a standalone node
-	answers   transport.AnswerCache  // to the requests of other replicas
-	meter     transport.Meter        // of the requests to other replicas
+	members   membership.Cluster
+	answers   transport.AnswerCache // to the requests of other replicas
+	meter     transport.Meter       // of the requests to other replicas
 	exchanges transport.Exchanges
 
 	replacements atomic.Pointer[replacements] // nil without settings
@@ -122,7 +123,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		timeline:   timeline,
 		config:     c,
 		clock:      wall,
-		store:      store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, SnapshotLimits: c.SnapshotLimits}),
+		store:      store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: !c.isStandalone() || c.Snapshots != nil, SnapshotLimits: c.SnapshotLimits}),
 		shares:     store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
 		refunds:    refunds{running: make(chan struct{}, maxLateRefunds)},
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
@@ -145,8 +146,13 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 }
 
 // open connects the parts of the node. A standalone node owns every partition forever.
-func (n *Node) open(ctx context.Context) error {
+func (n *Node) open(ctx context.Context) (err error) {
 	self := replica.NewIncarnation()
+	// Every node begins as a cluster of one. Its name is unique, because several nodes may share a registry of metrics.
+	n.members, err = membership.Alone(cmp.Or(n.config.Name, "standalone-"+rand.Text()[:8]), n.config.Zone, self)
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
 	n.slots = slots.New(slots.Config{
 		Self: self, Call: n.callSlots,
 		Owned:    func(partition int) bool { return n.trustsOwnership(n.now()) && n.store.Owns(partition) },
@@ -165,23 +171,22 @@ func (n *Node) open(ctx context.Context) error {
 	if n.config.Snapshots != nil {
 		n.restore(ctx, self)
 	}
-	if n.config.Bind != "" {
+	if !n.config.isStandalone() {
 		return n.join(self)
 	}
-	if n.config.Name == "" {
-		n.config.Name = "standalone-" + rand.Text()[:8] // several nodes may share a registry of metrics
-	}
 	n.ownership.OwnAll()
+	n.ready.Store(true)
 	return nil
 }
 
 // join opens the port, and looks for other replicas.
-func (n *Node) join(self replica.Incarnation) (err error) {
-	n.members, err = membership.Open(n.membershipConfig(self))
+func (n *Node) join(self replica.Incarnation) error {
+	members, err := membership.Open(n.membershipConfig(self))
 	if err != nil {
 		return err
 	}
-	n.members.Start(handler{n}, n.viewChanged)
+	n.members = members
+	members.Start(handler{n}, n.viewChanged)
 	return nil
 }
 
@@ -204,7 +209,7 @@ func (c Config) digestKey() store.Key {
 	if secret == nil {
 		secret = c.Secret
 	}
-	if secret == nil && c.Bind == "" {
+	if secret == nil && c.isStandalone() {
 		secret = []byte(rand.Text())
 	}
 	return store.Key(port.DeriveKey(secret, c.Cluster, "digests")[:16])
@@ -226,12 +231,7 @@ func (n *Node) followWallClock(epoch int64, now clock.Instant) {
 
 // Name returns the name of this replica. Without Config.Name the name is the address, and changes
 // with the address.
-func (n *Node) Name() string {
-	if n.members == nil {
-		return n.config.Name
-	}
-	return n.members.Self().Name
-}
+func (n *Node) Name() string { return n.members.Self().Name }
 
 // String names the replica and the cluster. All verbs of package fmt and log/slog use the same text, so
 // no log has a secret.
@@ -247,12 +247,7 @@ func (n *Node) LogValue() slog.Value { return slog.StringValue(n.String()) }
 
 // GossipAddress returns the host:port for the Seeds of other replicas, or "" for a standalone
 // node.
-func (n *Node) GossipAddress() string {
-	if n.members == nil {
-		return ""
-	}
-	return n.members.Self().Address
-}
+func (n *Node) GossipAddress() string { return n.members.Self().Address }
 
 // stableTime is how long the view must be unchanged before the replica is ready.
 const stableTime = 500 * time.Millisecond
@@ -266,9 +261,6 @@ const stableTime = 500 * time.Millisecond
 func (n *Node) Ready() bool {
 	if n.closing.Load() {
 		return false
-	}
-	if n.members == nil {
-		return true
 	}
 	v := n.members.Roster()
 	if n.isReplaced(v) {

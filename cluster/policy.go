@@ -50,8 +50,5 @@ func (n *Node) decideByShare(r store.Request, now clock.Instant) (v store.Verdic
 
 // replicas returns the number of replicas, at least 1.
 func (n *Node) replicas() int {
-	if n.members == nil {
-		return 1
-	}
 	return max(1, n.config.MinReplicas, len(n.members.Roster().Members))
 }

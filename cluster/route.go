@@ -102,7 +102,7 @@ type target struct {
 func (n *Node) targets(partition int) iter.Seq[target] {
 	return func(yield func(target) bool) {
 		owner := n.ownership.Owner(partition)
-		if !yield(target{owner, asOwner}) || n.members == nil {
+		if !yield(target{owner, asOwner}) {
 			return
 		}
 		for _, t := range n.substitutes(owner, partition) {

@@ -233,9 +233,6 @@ func (n *Node) newSettings(self replica.Incarnation) *settings.Table {
 
 // otherMembers returns the members without this replica.
 func (n *Node) otherMembers() (others []replica.Incarnation) {
-	if n.members == nil {
-		return nil
-	}
 	for _, m := range n.members.Roster().Members {
 		if m.Peer != nil {
 			others = append(others, m.ID)

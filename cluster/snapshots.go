@@ -38,7 +38,7 @@ const restoreTime = 30 * time.Second
 // has another key, the saved buckets count, and the charges so far are lost.
 func (n *Node) findSnapshotKeys(storage Storage) func(context.Context) ([][]byte, error) {
 	c := n.config
-	if c.Bind != "" || c.DigestKey != nil {
+	if !c.isStandalone() || c.DigestKey != nil {
 		keys := c.snapshotKeys()
 		return func(context.Context) ([][]byte, error) { return keys, nil }
 	}
@@ -78,9 +78,9 @@ func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
 	c := snapshots.Config{
 		Storage: storage, Keys: n.findSnapshotKeys(storage), Self: self, Buckets: n.ownership, Settings: n.settings,
 		Changed: n.ownership.Changed(), Clock: n.clock, Log: n.config.Log,
-		IsMember: func(i replica.Incarnation) bool { return n.members != nil && n.members.Roster().ByID(i) != nil },
+		IsMember: func(i replica.Incarnation) bool { return n.member(i) != nil },
 	}
-	if n.config.Bind == "" {
+	if n.config.isStandalone() {
 		c.Alone, c.Changed = true, n.store.Changed()
 	}
 	n.snapshots = snapshots.New(c)

@@ -1,0 +1,51 @@
+package membership
+
+import (
+	"context"
+
+	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
+
+// Cluster is the local replica's cluster: a [Membership], which documents the methods, or the result of [Alone].
+type Cluster interface {
+	Self() *Member
+	Roster() *Roster
+	Lost() []string
+
+	Formed() bool
+	JoinError() error
+	HasClusterKey() bool
+	OneWay() bool
+	Health() int
+	PortCounts() port.Counts
+
+	Announce()
+	Understood(context.Context) error
+	Leave()
+	Close()
+}
+
+// Alone returns a cluster of one replica. It has no port and no goroutine, and never changes.
+func Alone(name, zone string, id replica.Incarnation) (Cluster, error) {
+	roster, err := newRoster([]*Member{{Name: name, Zone: zone, ID: id}})
+	return alone{roster}, err
+}
+
+type alone struct{ roster *Roster }
+
+func (a alone) Self() *Member   { return a.roster.Members[0] }
+func (a alone) Roster() *Roster { return a.roster }
+func (alone) Lost() []string    { return nil }
+
+func (alone) Formed() bool            { return true }
+func (alone) JoinError() error        { return nil }
+func (alone) HasClusterKey() bool     { return true }
+func (alone) OneWay() bool            { return false }
+func (alone) Health() int             { return 0 }
+func (alone) PortCounts() port.Counts { return port.Counts{} }
+
+func (alone) Announce()                        {}
+func (alone) Understood(context.Context) error { return nil }
+func (alone) Leave()                           {}
+func (alone) Close()                           {}
