@@ -119,13 +119,13 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 		return release, ErrNotConcurrent
 	case n.runningLimit(rule) == 0:
 		return release, ErrNever
-	case n.waits.Err() != nil:
+	case n.life.phase() >= leaving:
 		return release, ErrClosed
 	}
 	digest := n.digest(rule, key)
 	open, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(n.waits, func() { cancel(ErrClosed) })()
+	defer context.AfterFunc(n.life.before[leaving], func() { cancel(ErrClosed) })()
 	release, err = n.slots.Wait(open, digest, func() int64 {
 		limit := n.runningLimit(rule)
 		if limit == 0 { // an operator has changed the limit

@@ -9,7 +9,7 @@ import (
 
 // This file lists everything that runs in the background. Each goroutine has a name, which the log
 // shows after a panic, and starts through [Node.background]. So Close waits for all of them.
-// Close first leaves the cluster, and then calls shut, which ends n.ctx and closes n.members.
+// When the node stops, n.ctx ends; see phase.go.
 //
 // Loops that end with n.ctx:
 //
@@ -26,9 +26,9 @@ import (
 //	"moving partitions"         transfers and claims partitions, and sends reports; it starts the next three
 //	"copying to standbys"       sends changed buckets ten times a second
 //	"collecting charges"        wakes "moving partitions" once for many degraded charges
-//	"watching the clock"        notices that the process has stood still, or that too few replicas answer
+//	"watching the clock"        notices that the process was paused, or that too few replicas answer
 //
-// Loops that Membership.Close stops:
+// After the end of n.ctx, "closing the connections" calls Membership.Close, which stops these loops:
 //
 //	"receiving gossip"          opens datagrams for memberlist
 //	"taking requests of peers"  the gRPC server
@@ -37,9 +37,9 @@ import (
 //	"connection to a peer"      one for each member: connects, and reads answers
 //	"timeouts of a peer"        one for each member: ends late requests, and notices silence
 //
-// Tasks that end by themselves, and at the latest in shut:
+// Tasks that end by themselves, and at the latest when the node stops:
 //
-//	package cluster     "repeating a refund", "repeating a report"
+//	package cluster     "repeating a refund", "repeating a report", "leaving the cluster"
 //	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions"
 //	package slack       "reporting slack"
 //	package slots       "slots"
@@ -50,6 +50,10 @@ import (
 
 // startLoops starts the loops that end with n.ctx.
 func (n *Node) startLoops() {
+	n.background("closing the connections", func() {
+		<-n.ctx.Done()
+		n.members.Close()
+	})
 	n.background("sweeping buckets", func() { n.sweep(n.store) })
 	n.background("sweeping local shares", func() { n.sweep(n.shares) })
 	n.background("renewing slots", func() { n.slots.Run(n.ctx) })
@@ -74,23 +78,15 @@ func (n *Node) startLoops() {
 
 // background runs f in a goroutine that Close waits for. A panic in f stops the node; see panic.go.
 func (n *Node) background(name string, f func()) {
-	// A sync.WaitGroup would panic, because the release of a slot can start a goroutine while Close waits.
-	n.running.Add(1)
-	go func() {
-		defer func() {
-			if p := recover(); p != nil {
-				n.logPanic(name, p)
-				n.failed.Store(true)
-				n.closed.Store(true)
-				go n.shut() // shut waits for other goroutines, and perhaps they wait for this goroutine
-			}
-			running := n.running.Add(-1)
-			if running == 0 {
-				n.stopped.Send()
-			}
-		}()
-		f()
-	}()
+	n.life.add()
+	go n.runCounted(name, f)
+}
+
+// runCounted is the body of a goroutine that n.life has counted.
+func (n *Node) runCounted(name string, f func()) {
+	defer n.life.done()
+	defer n.recoverBackground(name)
+	f()
 }
 
 // sweep frees the memory of full buckets, and warns when keys begin to share buckets. It sleeps while the store is empty.

@@ -56,7 +56,7 @@ const changeTime = time.Second
 func (q *question) insist(ctx context.Context) (answer, error) {
 	n := q.node
 	for {
-		if n.closed.Load() {
+		if n.life.phase().hasStopped() {
 			return answer{}, ErrClosed
 		}
 		if a := q.attemptChange(ctx); a.result == decided {

@@ -33,46 +33,63 @@ const (
 // The last replica of a cluster hands nothing over, and returns no error. But the log warns if the replica
 // has lost members within the last hour, because such members may still run beyond a split.
 func (n *Node) Close(ctx context.Context) error {
-	if !n.closing.CompareAndSwap(false, true) {
-		<-n.ended
-		return n.closeErr
+	switch {
+	case n.life.advance(leaving):
+		n.background("leaving the cluster", func() {
+			n.leaveErr = errors.New("cluster: the partitions were not handed over, because of a panic")
+			n.leaveErr = n.leave(ctx)
+			n.life.advance(stopping)
+		})
+	case n.life.phase() == failed:
+		n.life.advance(stopping)
 	}
-	defer close(n.ended)
-	n.endWaits()
-	if !n.config.isStandalone() && !n.failed.Load() {
-		n.closeErr = n.leave(context.WithoutCancel(ctx))
-	}
-	n.closed.Store(true)
-	n.shut()
-	for n.running.Load() > 0 {
-		<-n.stopped
-	}
-	n.closeErr = errors.Join(n.closeErr, n.saveErr)
-	return n.closeErr
+	<-n.life.before[closed].Done()
+	return errors.Join(n.leaveErr, n.saveErr)
 }
 
-// leave hands all partitions over and says farewell.
+// leave does the work of the phases leaving and reporting. It uses only the values of ctx.
 func (n *Node) leave(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, closeTime)
-	defer cancel()
-	n.slack.Close(limited) // while the owners are still where they were
-	n.members.Announce()
-	err := n.ownership.HandOver(limited)
-	if !n.config.AskOnly {
-		n.stayReachable(limited, err == nil)
+	if n.config.isStandalone() {
+		return nil // nobody could take anything
 	}
-	n.refunds.drain(limited)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTime)
+	defer cancel()
+	defer context.AfterFunc(n.ctx, cancel)() // after a panic
+
+	err := n.handOver(ctx)
+
+	n.life.advance(reporting)
+	n.refunds.wait(ctx)
 	n.ownership.CloseCopies()
-	// This replica has gone on deciding, perhaps without an owner, so it may have more to report. But once
-	// a successor has its name, the members ignore it.
-	if err == nil && limited.Err() == nil && !n.isReplaced(n.members.Roster()) {
-		err = n.ownership.HandOver(limited)
+	if err == nil {
+		err = n.reportLastCharges(ctx)
 	}
 	n.members.Leave()
+
 	if err != nil {
 		n.config.Log.WarnContext(ctx, "left before all partitions have moved, so some limits may admit more for a while", "error", err)
 	}
 	return err
+}
+
+// handOver gives all partitions to the members.
+func (n *Node) handOver(ctx context.Context) error {
+	n.slack.Flush(ctx) // while the owners are still where they were
+	n.members.Announce()
+	err := n.ownership.HandOver(ctx)
+	if !n.config.AskOnly {
+		n.stayReachable(ctx, err == nil)
+	}
+	return err
+}
+
+// reportLastCharges waits until the owners have what this replica has admitted without them since handOver.
+func (n *Node) reportLastCharges(ctx context.Context) error {
+	isIgnored := n.isReplaced(n.members.Roster()) // a successor has the name
+	if isIgnored || ctx.Err() != nil {
+		return nil
+	}
+	return n.ownership.HandOver(ctx)
 }
 
 // stayReachable waits until the members know where the partitions of this replica are now.
@@ -84,16 +101,8 @@ func (n *Node) stayReachable(ctx context.Context, hasHandedOver bool) {
 	if !hasHandedOver {
 		return
 	}
-	_ = n.members.Understood(ctx) // the members also learn it from the farewell
+	_ = n.members.Understood(ctx) // the members also learn it from Leave
 	if len(n.members.Roster().Members) > 1 {
 		idle.Sleep(ctx, min(max(minLinger, 2*n.config.RequestTimeout), maxLinger))
 	}
-}
-
-// shut closes all connections, and ends the background goroutines.
-func (n *Node) shut() {
-	n.shutDown.Do(func() {
-		n.cancel()
-		n.members.Close()
-	})
 }

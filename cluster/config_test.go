@@ -198,7 +198,7 @@ func TestSecretsThatLookTyped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.failed.Store(true) // a farewell would only take time
+		n.life.advance(stopping) // leaving the cluster would only take time
 		_ = n.Close(t.Context())
 		if text := log.String(); strings.Contains(text, "doesn't look random") != warns || strings.Contains(text, secret) {
 			t.Errorf("%q: %s", secret, text)

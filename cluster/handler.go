@@ -76,6 +76,7 @@ func (n *Node) viewChanged(*membership.Roster) {
 	}
 	n.ownership.SetView(view)
 	n.shareSlack(roster)
+	n.life.advance(joining)
 }
 
 // form waits until the replica has found its cluster, or has given up looking for others.

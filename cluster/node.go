@@ -77,22 +77,12 @@ type Node struct {
 	view    replica.View // the last one; belongs to viewMu
 	changed atomic.Int64 // the clock.Instant at which the placement of partitions changed last
 	placed  idle.Signal  // receives after such a change
-	ready   atomic.Bool  // has been ready
-	closing atomic.Bool  // Close was called
-	closed  atomic.Bool  // the failure policy decides every request
-	failed  atomic.Bool  // a background goroutine has panicked; see panic.go
 	panics  atomic.Int64
 
-	ctx      context.Context // of the background goroutines
-	cancel   context.CancelFunc
-	waits    context.Context // of AcquireWait; ends when Close begins
-	endWaits context.CancelFunc
-	running  atomic.Int64 // the number of background goroutines
-	stopped  idle.Signal  // running has become 0
-	shutDown sync.Once
-	ended    chan struct{} // closed at the end of Close
-	closeErr error         // the result of Close
-	saveErr  error         // the result of saveSnapshots
+	life     lifecycle
+	ctx      context.Context // of the background goroutines; ends when the node stops
+	leaveErr error           // the result of leave; final in the phase closed
+	saveErr  error           // the same for saveSnapshots
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
@@ -129,14 +119,12 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
 		placed:     idle.NewSignal(),
-		stopped:    idle.NewSignal(),
-		ended:      make(chan struct{}),
 	}
 	n.setDigestKey(c)
-	n.ctx, n.cancel = context.WithCancel(clock.With(context.Background(), wall))
-	n.waits, n.endWaits = context.WithCancel(n.ctx)
+	n.life.begin(clock.With(context.Background(), wall))
+	n.ctx = n.life.before[failed]
 	if err := n.open(ctx); err != nil {
-		n.cancel()
+		n.life.advance(stopping)
 		return nil, err
 	}
 	// All keys are derived. Package fmt prints the fields of a Node that is in an unexported field.
@@ -175,7 +163,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		return n.join(self)
 	}
 	n.ownership.OwnAll()
-	n.ready.Store(true)
+	n.life.advance(ready)
 	return nil
 }
 
@@ -259,17 +247,15 @@ const stableTime = 500 * time.Millisecond
 // ready replica stays ready until Close, or until a newer replica takes its name: trouble with other
 // replicas must not take this replica out of service.
 func (n *Node) Ready() bool {
-	if n.closing.Load() {
-		return false
-	}
 	v := n.members.Roster()
 	if n.isReplaced(v) {
 		return false
 	}
-	if !n.ready.Load() && n.hasJoined(v) && n.ownership.IsSettled() {
-		n.ready.Store(true)
+	if n.life.phase() == joining && n.hasJoined(v) && n.ownership.IsSettled() {
+		n.life.advance(ready)
 	}
-	return n.ready.Load()
+	p := n.life.phase()
+	return p == ready || p == failed
 }
 
 // isReplaced reports whether a newer replica has taken the name of this one.
@@ -278,14 +264,14 @@ func (n *Node) isReplaced(v *membership.Roster) bool {
 	return self == nil || self.Peer != nil
 }
 
-// hasJoined reports whether the cluster is found and connects to this replica, the DigestKey is right, and
-// the view is stable.
+// hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the view is stable.
 func (n *Node) hasJoined(v *membership.Roster) bool {
 	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= stableTime
-	return n.members.Formed() && n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay()
+	return n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay()
 }
 
-// readyInterval is the time between two checks of WaitReady.
+// readyInterval is the time between two checks of WaitReady. No event marks the end of the phase joining,
+// because it depends on the time and on the connections.
 const readyInterval = 10 * time.Millisecond
 
 // WaitReady waits until the replica is Ready: about 0.6 s if the replica joins others or has no
@@ -293,10 +279,10 @@ const readyInterval = 10 * time.Millisecond
 // error is ErrClosed or the error of ctx.
 func (n *Node) WaitReady(ctx context.Context) error {
 	for !n.Ready() {
-		if n.closing.Load() {
+		if n.life.phase() >= leaving {
 			return ErrClosed
 		}
-		if !idle.Sleep(ctx, readyInterval) {
+		if !idle.WaitAtMost(ctx, n.life.before[leaving].Done(), readyInterval) {
 			return ctx.Err()
 		}
 	}

@@ -307,7 +307,7 @@ func TestGoroutinesStartDuringClose(t *testing.T) {
 			n.background("test", func() { close(done) })
 			select {
 			case <-done:
-			case <-n.ended:
+			case <-n.life.before[closed].Done():
 				isClosed = true
 			}
 		}

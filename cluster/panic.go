@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"runtime/debug"
 
@@ -18,6 +19,17 @@ import (
 func (n *Node) logPanic(where string, value any) {
 	n.panics.Add(1)
 	n.config.Log.Error("panic in the limiter", "where", where, "panic", fmt.Sprint(value), "stack", string(debug.Stack()))
+}
+
+// errPanic is the cause of Node.ctx after a panic in the background.
+var errPanic = errors.New("cluster: panic in the background")
+
+// recoverBackground stops the node after a panic in a background goroutine. It must be deferred.
+func (n *Node) recoverBackground(name string) {
+	if p := recover(); p != nil {
+		n.logPanic(name, p)
+		n.life.fail(errPanic)
+	}
 }
 
 // recoverDecision lets the failure policy decide a request during which the node has panicked.

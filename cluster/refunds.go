@@ -25,24 +25,36 @@ func (r *refunds) count(request *store.Request, v store.Verdict) {
 
 // refundLater repeats a refund in the background, so that the response doesn't wait for it.
 func (n *Node) refundLater(q question) {
+	if !n.startRefund(q) {
+		n.refunds.count(&q.request, store.Verdict{})
+	}
+}
+
+// startRefund returns false if too many refunds run, or if Close could no longer wait for this one.
+func (n *Node) startRefund(q question) bool {
 	select {
 	case n.refunds.running <- struct{}{}:
 	default:
-		n.refunds.count(&q.request, store.Verdict{})
-		return
+		return false
+	}
+	if n.life.phase() >= reporting { // after taking the place, or wait could miss the refund
+		<-n.refunds.running
+		return false
 	}
 	n.background("repeating a refund", func() {
 		defer func() { <-n.refunds.running }()
 		a, _ := q.insist(n.ctx) // the metric reports the failure
 		n.refunds.count(&q.request, a.verdict)
 	})
+	return true
 }
 
-// drain waits for the refunds in the background, and lets no further one begin. It gives up when ctx ends.
-func (r *refunds) drain(ctx context.Context) {
+// wait waits until all places are free, or until ctx ends.
+func (r *refunds) wait(ctx context.Context) {
 	for range cap(r.running) {
 		select {
 		case r.running <- struct{}{}:
+			defer func() { <-r.running }()
 		case <-ctx.Done():
 			return
 		}

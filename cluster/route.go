@@ -148,4 +148,4 @@ func (n *Node) third(owner replica.Incarnation, partition int) replica.Incarnati
 
 // canAsk reports whether this replica may use any buckets, its own or those of others. If not, the
 // failure policy decides at once.
-func (n *Node) canAsk() bool { return !n.closed.Load() && !n.ownership.TooFew() }
+func (n *Node) canAsk() bool { return !n.life.phase().hasStopped() && !n.ownership.TooFew() }

@@ -96,7 +96,7 @@ func (n *Node) restoreRule(rule *bucket.Rule, by string) error {
 
 // set changes a setting. A nil rule stands for all rules, and an empty text removes the setting.
 func (n *Node) set(key string, rule *bucket.Rule, text, by string) error {
-	if n.closed.Load() {
+	if n.life.phase().hasStopped() {
 		return ErrClosed
 	}
 	s := Setting{Text: text, By: by, At: n.clock.Wall().UTC().Truncate(time.Second)}
@@ -247,10 +247,10 @@ func (n *Node) WaitSettings(ctx context.Context) (replicas int) {
 	for {
 		others := n.otherMembers()
 		confirmed := n.settings.Confirmed(others)
-		if confirmed == len(others) || n.closed.Load() {
+		if confirmed == len(others) || n.life.phase().hasStopped() {
 			return confirmed + 1
 		}
-		if !idle.Sleep(ctx, 10*time.Millisecond) {
+		if !idle.WaitAtMost(ctx, n.ctx.Done(), 10*time.Millisecond) {
 			return confirmed + 1
 		}
 	}

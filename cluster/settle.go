@@ -142,7 +142,7 @@ func canOwe(rule *bucket.Rule) bool {
 // chargeMore raises a charge. If nobody answers, the difference goes into a report. The owner may
 // have got the request all the same, but then it knows the id, and doesn't charge twice.
 func (n *Node) chargeMore(ctx context.Context, q question) (answer, error) {
-	if n.closed.Load() {
+	if n.life.phase().hasStopped() {
 		return answer{}, ErrClosed
 	}
 	if a := q.attemptChange(ctx); a.result == decided {
@@ -178,7 +178,7 @@ func (n *Node) Refund(ctx context.Context, rule *bucket.Rule, key string, receip
 // refund lowers a charge. Only the owner can do that. It ignores a refund that is older than its
 // unbroken knowledge of the partition; see refundFrom in packages ownership and store.
 func (n *Node) refund(ctx context.Context, q question) (answer, error) {
-	if n.closed.Load() {
+	if n.life.phase().hasStopped() {
 		return answer{}, ErrClosed
 	}
 	a := q.attemptChange(ctx)

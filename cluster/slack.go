@@ -17,7 +17,8 @@ import (
 func (n *Node) newSlack(self replica.Incarnation) *slack.Table {
 	return slack.New(slack.Config{
 		Self: self, Send: n.sendReports, Now: n.now, Go: n.background, Log: n.config.Log,
-		Owner: func(partition int) replica.Incarnation { return n.ownership.Owner(partition) },
+		IsLeaving: func() bool { return n.life.phase() >= leaving },
+		Owner:     func(partition int) replica.Incarnation { return n.ownership.Owner(partition) },
 	})
 }
 

@@ -92,7 +92,7 @@ func (n *Node) saveSnapshots() {
 	// After a panic, here or elsewhere, the buckets may be wrong.
 	n.saveErr = errors.New("cluster: the last changes are not in the snapshots, because of a panic")
 	n.snapshots.Run(n.ctx)
-	if n.failed.Load() {
+	if errors.Is(context.Cause(n.ctx), errPanic) {
 		return
 	}
 	n.saveErr = n.snapshots.Finish()

@@ -66,7 +66,7 @@ func (n *Node) inspect(ctx context.Context, r store.Request) (v store.Verdict, e
 		return a.verdict, nil
 	case a.result == abandoned:
 		return v, ctx.Err()
-	case n.closed.Load():
+	case n.life.phase().hasStopped():
 		return v, ErrClosed
 	}
 	return v, ErrNoOwner

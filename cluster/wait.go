@@ -52,7 +52,7 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 	}
 	for {
 		version := n.versionOf(rule) // before the request, so that a change during it is noticed
-		if version.mode == bucket.Enforce && n.waits.Err() != nil {
+		if version.mode == bucket.Enforce && n.life.phase() >= leaving {
 			return bucket.Decision{}, ErrClosed
 		}
 		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: patience(ctx)})
@@ -142,7 +142,7 @@ func (n *Node) sleep(ctx context.Context, d time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-n.waits.Done():
+	case <-n.life.before[leaving].Done():
 		return ErrClosed
 	}
 }

@@ -13,7 +13,7 @@ func TestWhatEndsAnAllowance(t *testing.T) {
 	rule, other := bucket.MustRule("api", "100/hour; slack 10"), bucket.MustRule("api", "50/hour; slack 10")
 	for name, happen := range map[string]func(*Table, *store.Request){
 		"it is a Peek":                 func(_ *Table, r *store.Request) { r.Op = store.Peek },
-		"Close":                        func(table *Table, _ *store.Request) { table.Close(t.Context()) },
+		"the replica is leaving":       func(table *Table, _ *store.Request) { table.config.IsLeaving = func() bool { return true } },
 		"a report under another limit": func(table *Table, r *store.Request) { table.Admit(take(other, r.Digest, 1), 1) },
 		"only a standby sees plenty": func(table *Table, r *store.Request) {
 			table.Hear(r, store.Verdict{ResetAfter: time.Hour}, 1, 1)

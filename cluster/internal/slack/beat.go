@@ -23,8 +23,8 @@ const (
 	maxBatch = 512
 	// maxUrgent bounds the queue of urgent keys. Further reports wait for their beat.
 	maxUrgent = 1024
-	// closePause is the time between two looks of Close.
-	closePause = time.Millisecond
+	// flushPause is the time between two looks of Flush.
+	flushPause = time.Millisecond
 )
 
 // batches are reports by owner.
@@ -124,14 +124,13 @@ func (t *Table) send(due batches) {
 	}
 }
 
-// Close ends all allowances, sends all tokens, and waits until they are confirmed or ctx ends.
-func (t *Table) Close(ctx context.Context) {
-	t.closed.Store(true)
+// Flush sends all tokens, and waits until they are confirmed or ctx ends. Config.IsLeaving must be true.
+func (t *Table) Flush(ctx context.Context) {
 	for t.Metrics().Unconfirmed > 0 {
 		due := batches{}
 		t.collect(due, func(r *Report) bool { return r.tokens > 0 })
 		t.send(due)
-		if !idle.Sleep(ctx, closePause) {
+		if !idle.Sleep(ctx, flushPause) {
 			return
 		}
 	}

@@ -50,16 +50,17 @@ type Config struct {
 	Owner func(partition int) replica.Incarnation
 	// Send sends a batch of reports to their owner, and calls Table.Confirm for each. It may block.
 	Send func(owner replica.Incarnation, reports []*Report)
-	Now  func() clock.Instant
-	Go   func(name string, f func())
-	Log  *slog.Logger
+	// IsLeaving ends all allowances. It is called under a lock, and once true, it stays true.
+	IsLeaving func() bool
+	Now       func() clock.Instant
+	Go        func(name string, f func())
+	Log       *slog.Logger
 }
 
 // Table has the allowances of one replica. It is safe for concurrent use.
 type Table struct {
 	config  Config
 	members atomic.Pointer[members]
-	closed  atomic.Bool
 	shards  [shardCount]shard
 
 	opened atomic.Int64      // the number of open reports
@@ -113,7 +114,7 @@ func (t *Table) Admit(r *store.Request, now clock.Instant) *Report {
 	allowance := t.members.Load().allowance(r.Rule.Slack, r.Digest)
 	s := t.lock(r.Digest)
 	defer s.mu.Unlock()
-	if t.closed.Load() { // under the lock, or Close could miss the tokens
+	if t.config.IsLeaving() { // under the lock, or Flush could miss the tokens
 		return nil
 	}
 	k := s.keys[r.Digest]

@@ -14,7 +14,7 @@ import (
 )
 
 func newTable(self replica.Incarnation, ids ...replica.Incarnation) *Table {
-	t := New(Config{Self: self, Owner: func(int) replica.Incarnation { return 1 }, Now: func() clock.Instant { return 0 }})
+	t := New(Config{Self: self, Owner: func(int) replica.Incarnation { return 1 }, Now: func() clock.Instant { return 0 }, IsLeaving: func() bool { return false }})
 	t.SetMembers(ids)
 	return t
 }

@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+)
+
+// phase is a part of the life of a node. A node goes through the phases in their order. It may skip some,
+// but never goes back.
+type phase int32
+
+const (
+	// searching: the replica looks for its cluster. It takes calls, but has no view, so it claims no partition.
+	// The phase ends with the first view. A standalone node begins as ready.
+	searching phase = iota
+	// joining: the replica claims and receives partitions. None may be missing before the next phase.
+	joining
+	// ready: the replica should receive traffic.
+	ready
+	// leaving: Close was called. The replica still decides, but no caller may wait, and slack admits nothing.
+	// Before the next phase, no token of slack is unconfirmed, no partition is left, and the members know that.
+	leaving
+	// reporting: the replica settles what it has decided meanwhile. No refund may go into the background.
+	// Before the next phase, no refund and no report is left, and the members have heard that the replica is gone.
+	reporting
+	// failed: a ready node has had a panic in the background. It has stopped as in the next phase, but stays
+	// Ready until Close; see panic.go.
+	failed
+	// stopping: the failure policy decides every request, changes fail with ErrClosed, and all loops and
+	// connections end. No goroutine is left before the next phase.
+	stopping
+	// closed: Close has returned, or is about to.
+	closed
+)
+
+// hasStopped reports whether the node has given up its buckets and its cluster.
+func (p phase) hasStopped() bool { return p >= failed }
+
+// lifecycle has the phase of a node, and counts its goroutines. It is safe for concurrent use.
+type lifecycle struct {
+	current atomic.Int32 // a phase; changes under mu
+	// before has a context for each phase, which ends when the node reaches or skips that phase.
+	before [closed + 1]context.Context
+	end    [closed + 1]context.CancelCauseFunc
+
+	mu         sync.Mutex
+	goroutines int
+}
+
+// begin begins the first phase. All contexts get the values of ctx.
+func (l *lifecycle) begin(ctx context.Context) {
+	for p := range l.before {
+		l.before[p], l.end[p] = context.WithCancelCause(ctx)
+	}
+	l.end[searching](nil)
+}
+
+func (l *lifecycle) phase() phase { return phase(l.current.Load()) }
+
+// advance begins a phase. The result is false if the node is already there, or further.
+func (l *lifecycle) advance(next phase) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.enter(next, nil)
+}
+
+// fail stops the node at once. cause becomes the cause of the contexts that end.
+func (l *lifecycle) fail(cause error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch l.phase() {
+	case ready, failed:
+		l.enter(failed, cause)
+	default:
+		l.enter(stopping, cause)
+	}
+}
+
+// enter is advance with a cause for the contexts. l.mu is held.
+func (l *lifecycle) enter(next phase, cause error) bool {
+	if l.phase() >= next {
+		return false
+	}
+	l.current.Store(int32(next))
+	for _, end := range l.end[:next+1] {
+		end(cause)
+	}
+	l.closeIfEmpty()
+	return true
+}
+
+// add counts a goroutine, until done is called.
+func (l *lifecycle) add() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.goroutines++
+}
+
+func (l *lifecycle) done() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.goroutines--
+	l.closeIfEmpty()
+}
+
+// closeIfEmpty ends the phase stopping after the last goroutine. l.mu is held.
+func (l *lifecycle) closeIfEmpty() {
+	if l.phase() == stopping && l.goroutines == 0 {
+		l.enter(closed, nil)
+	}
+}
