@@ -16,7 +16,7 @@ var ErrNotConcurrent = errors.New("cluster: the rule limits no concurrency; give
 // Acquire starts a request of key if the rule's concurrency limit has a free slot, counted over
 // all replicas. Call release at the end of the request. release is never nil, and may be called
 // more than once. release returns when the owner of the key knows that the slot is free, or
-// after Config.RequestTimeout.
+// after Config.RequestTimeout. After Close it returns at once.
 //
 // Acquire doesn't wait for a free slot; see AcquireWait. A decision has no RetryAfter, since the
 // end of running requests is unknown. If the owner of the key doesn't answer within

@@ -8,7 +8,7 @@ import (
 )
 
 // This file lists everything that runs in the background. Each goroutine has a name, which the log
-// shows after a panic, and starts through [Node.background]. So Close waits for all of them.
+// shows after a panic, and starts through [Node.background] or a variant. So Close waits for all of them.
 // When the node stops, n.ctx ends; see phase.go.
 //
 // Loops that end with n.ctx:
@@ -50,7 +50,7 @@ import (
 
 // startLoops starts the loops that end with n.ctx.
 func (n *Node) startLoops() {
-	n.background("closing the connections", func() {
+	n.alwaysBackground("closing the connections", func() {
 		<-n.ctx.Done()
 		n.members.Close()
 	})
@@ -77,7 +77,23 @@ func (n *Node) startLoops() {
 }
 
 // background runs f in a goroutine that Close waits for. A panic in f stops the node; see panic.go.
-func (n *Node) background(name string, f func()) {
+//
+// Once the node has stopped, background drops f, so that no caller can keep Close waiting. Whoever waits for
+// f must use tryBackground.
+func (n *Node) background(name string, f func()) { n.tryBackground(name, f) }
+
+// tryBackground is background, and reports whether f runs.
+func (n *Node) tryBackground(name string, f func()) bool {
+	if !n.life.admit() {
+		return false
+	}
+	go n.runCounted(name, f)
+	return true
+}
+
+// alwaysBackground is background in every phase. It is for the connections, which need goroutines to close,
+// and wait for all that they have asked for. No caller of the node can start such a goroutine.
+func (n *Node) alwaysBackground(name string, f func()) {
 	n.life.add()
 	go n.runCounted(name, f)
 }

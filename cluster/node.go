@@ -146,7 +146,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		Owned:    func(partition int) bool { return n.trustsOwnership(n.now()) && n.store.Owns(partition) },
 		Owner:    func(partition int) replica.Incarnation { return n.ownership.Owner(partition) },
 		Redirect: func(partition int, owner replica.Incarnation) { n.ownership.Redirect(partition, owner) },
-		Now:      n.now, Go: n.background, Timeout: n.config.RequestTimeout,
+		Now:      n.now, Go: n.background, Stopped: n.ctx.Done(), Timeout: n.config.RequestTimeout,
 	})
 	n.settings = n.newSettings(self)
 	n.slack = n.newSlack(self)
@@ -183,7 +183,7 @@ func (n *Node) membershipConfig(self replica.Incarnation) membership.Config {
 	return membership.Config{
 		Config: port.Config{
 			Bind: c.Bind, Incarnation: uint64(self), Cluster: c.Cluster, Secret: c.Secret, AcceptSecrets: c.AcceptSecrets, TLS: c.TLS,
-			Network: c.Network, Clock: n.clock, Log: c.Log, Go: n.background,
+			Network: c.Network, Clock: n.clock, Log: c.Log, Go: n.alwaysBackground,
 		},
 		Name: c.Name, Advertise: c.Advertise, Zone: c.Zone, AskOnly: c.AskOnly, Seeds: c.Seeds, Discover: c.Discover,
 		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Meter: &n.meter, Answers: &n.answers, Now: n.now,

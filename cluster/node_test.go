@@ -297,7 +297,7 @@ func TestPanicInTheBackgroundIsACrash(t *testing.T) {
 	})
 }
 
-// The release of a slot starts a goroutine, also while Close waits for the last goroutine.
+// Callers try to start goroutines, also while Close waits for the last goroutine.
 func TestGoroutinesStartDuringClose(t *testing.T) {
 	for range 30 {
 		n := start(t, Config{})

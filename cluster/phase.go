@@ -27,8 +27,8 @@ const (
 	// failed: a ready node has had a panic in the background. It has stopped as in the next phase, but stays
 	// Ready until Close; see panic.go.
 	failed
-	// stopping: the failure policy decides every request, changes fail with ErrClosed, and all loops and
-	// connections end. No goroutine is left before the next phase.
+	// stopping: the failure policy decides every request, and changes fail with ErrClosed. No background
+	// work may start, and all loops and connections end. No goroutine is left before the next phase.
 	stopping
 	// closed: Close has returned, or is about to.
 	closed
@@ -87,6 +87,17 @@ func (l *lifecycle) enter(next phase, cause error) bool {
 		end(cause)
 	}
 	l.closeIfEmpty()
+	return true
+}
+
+// admit is add, unless the node has stopped.
+func (l *lifecycle) admit() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.phase().hasStopped() {
+		return false
+	}
+	l.goroutines++
 	return true
 }
 

@@ -37,16 +37,17 @@ func (n *Node) startRefund(q question) bool {
 	default:
 		return false
 	}
-	if n.life.phase() >= reporting { // after taking the place, or wait could miss the refund
-		<-n.refunds.running
-		return false
-	}
-	n.background("repeating a refund", func() {
+	repeat := func() {
 		defer func() { <-n.refunds.running }()
 		a, _ := q.insist(n.ctx) // the metric reports the failure
 		n.refunds.count(&q.request, a.verdict)
-	})
-	return true
+	}
+	isInTime := n.life.phase() < reporting // after taking the place, or wait could miss the refund
+	if isInTime && n.tryBackground("repeating a refund", repeat) {
+		return true
+	}
+	<-n.refunds.running
+	return false
 }
 
 // wait waits until all places are free, or until ctx ends.

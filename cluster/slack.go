@@ -61,10 +61,13 @@ func (n *Node) sendReports(owner replica.Incarnation, reports []*slack.Report) {
 	var repeating sync.WaitGroup
 	repeating.Add(len(undecided))
 	for r, id := range undecided {
-		n.background("repeating a report", func() {
+		repeat := func() {
 			defer repeating.Done()
 			n.insistOnReport(r, id, asked)
-		})
+		}
+		if !n.tryBackground("repeating a report", repeat) {
+			repeat() // asks nobody, because the node has stopped
+		}
 	}
 	// These come again and again while the owner is silent, so they get no goroutines.
 	for _, r := range unsent {

@@ -138,13 +138,6 @@ var known = []*knownBug{
 		},
 	},
 	{
-		name: "C1: Close doesn't return while requests under a concurrency limit go on", issue: 39,
-		schedule: Story(Setup{Replicas: 2, Undrained: true}, Event{Kind: "kill", Nodes: []int{1}}, Event{At: 300 * ms, Kind: "restart", Nodes: []int{2}}),
-		causes: func(h *history, v *Violation) bool {
-			return v.Promise == Slow && v.process != nil && h.setup.Undrained
-		},
-	},
-	{
 		name: "C2: a replica that is closed just after Start accepts partitions, and exits with them", issue: 39,
 		schedule: Story(Setup{Replicas: 3}, Event{At: 35 * ms, Kind: "short visit", Nodes: []int{4}, For: 10 * ms}),
 		changeOutages: func(h *history) {

@@ -108,6 +108,9 @@ func TestRegressions(t *testing.T) {
 			{At: 344 * ms, Kind: "leave", Nodes: []int{4}},
 			{At: 363 * ms, Kind: "join", Nodes: []int{7}},
 		}}},
+		"requests under a concurrency limit kept Close from returning": sim.Story(sim.Setup{Replicas: 2, Undrained: true},
+			sim.Event{Kind: "kill", Nodes: []int{1}},
+			sim.Event{At: 300 * ms, Kind: "restart", Nodes: []int{2}}),
 		"a clock step voided refunds": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})

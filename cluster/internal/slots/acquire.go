@@ -115,6 +115,10 @@ func (t *Table) releaseOnce(k *key) func() {
 	return sync.OnceFunc(func() {
 		t.mu.Lock()
 		k.running--
+		if t.hasStopped() { // the owner forgets this replica by itself
+			t.mu.Unlock()
+			return
+		}
 		c := t.tell(k, false)
 		t.mu.Unlock()
 		t.wait(context.Background(), c)

@@ -146,7 +146,7 @@ func (t *Table) tellGranted(k *key, to replica.Incarnation) {
 // renewal is due, because that makes the owner grant the slot again.
 func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 	began := t.Now()
-	for t.Now().Sub(began) < renewal && !t.stopped.Load() {
+	for t.Now().Sub(began) < renewal && !t.hasStopped() {
 		payload, err := t.Call(to, AnswerKind, appendAnswers(nil, a))
 		if err == nil {
 			next, _ := decodeUsages(payload)

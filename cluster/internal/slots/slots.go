@@ -32,7 +32,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
@@ -49,7 +48,7 @@ const (
 	maxUsages = 1024
 )
 
-// Config connects a Table with its replica. All fields are required.
+// Config connects a Table with its replica. All fields but Stopped are required.
 type Config struct {
 	Self replica.Incarnation
 	// Owned reports whether this replica owns the partition now. The Table calls Owned under
@@ -66,8 +65,10 @@ type Config struct {
 	Call func(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
 	// Now returns the present time.
 	Now func() clock.Instant
-	// Go starts a goroutine.
+	// Go starts a goroutine, unless Stopped is closed.
 	Go func(name string, f func())
+	// Stopped is closed when the replica can't call others any more. It may be nil.
+	Stopped <-chan struct{}
 	// Timeout is the longest time that Acquire or a release waits for the owner.
 	Timeout time.Duration
 }
@@ -76,8 +77,7 @@ type Config struct {
 // replicas. All methods are safe for concurrent use.
 type Table struct {
 	Config
-	wake    idle.Signal // after a key was added
-	stopped atomic.Bool // Run has returned, so nothing is tried again
+	wake idle.Signal // after a key was added
 
 	mu     sync.Mutex
 	keys   [ring.Partitions]map[store.Digest]*key
@@ -111,10 +111,18 @@ func (k *key) concernsOwner(now clock.Instant) bool {
 // New returns an empty Table.
 func New(c Config) *Table { return &Table{Config: c, wake: idle.NewSignal()} }
 
+func (t *Table) hasStopped() bool {
+	select {
+	case <-t.Stopped:
+		return true
+	default:
+		return false
+	}
+}
+
 // Run repeats the numbers of this replica each second, until ctx is done. Run sleeps while
 // the table is empty.
 func (t *Table) Run(ctx context.Context) {
-	defer t.stopped.Store(true)
 	idle.Repeat(ctx, t.wake, func() time.Duration { return t.renew(t.Now()) })
 }
 
