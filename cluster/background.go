@@ -70,7 +70,7 @@ func (n *Node) startLoops() {
 	if n.config.Zone != "" {
 		n.background("watching the zones", n.watchZones)
 	}
-	n.background("looking for the cluster", n.form)
+	n.background("looking for the cluster", func() { n.awaitView(n.ctx) })
 	n.background("sending settings", func() { n.settings.Run(n.ctx) })
 	n.background("timing reports of slack", func() { n.slack.Run(n.ctx) })
 	n.background("moving partitions", func() { n.ownership.Run(n.ctx) })

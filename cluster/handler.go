@@ -61,6 +61,9 @@ func (n *Node) viewChanged(*membership.Roster) {
 	n.settings.Wake()
 	roster := n.members.Roster()
 	view := roster.View()
+	if n.life.phase() >= reporting {
+		view.Leaving = true // the roster loses this replica in the end, but a late transfer must still be rejected
+	}
 	if !view.SamePlacement(&n.view) {
 		n.changed.Store(int64(n.now()))
 		n.placed.Send()
@@ -79,10 +82,11 @@ func (n *Node) viewChanged(*membership.Roster) {
 	n.life.advance(joining)
 }
 
-// form waits until the replica has found its cluster, or has given up looking for others.
-func (n *Node) form() {
+// awaitView waits until the replica has found its cluster or has given up, and then passes the view on.
+// It returns early if ctx ends.
+func (n *Node) awaitView(ctx context.Context) {
 	for !n.members.Formed() {
-		if !idle.Sleep(n.ctx, readyInterval) {
+		if !idle.Sleep(ctx, readyInterval) {
 			return
 		}
 	}

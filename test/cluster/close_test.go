@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -31,4 +32,46 @@ func TestCloseReturnsWhileRequestsGoOn(t *testing.T) {
 			s.Errorf("Close took %v", took)
 		}
 	})
+}
+
+// Whenever a replica is closed, it takes no bucket with it, and nobody takes it for crashed.
+func TestCloseAtAnyTimeAfterStart(t *testing.T) {
+	sim.Long(t)
+	const ms = time.Millisecond
+	for _, oneWay := range []time.Duration{sim.Latency, 15 * ms, 40 * ms} {
+		t.Run(fmt.Sprint(oneWay), func(t *testing.T) {
+			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+				rule, keys := bucket.MustRule("api", "10/day"), keysOf(50)
+				takeAll := func() (admitted int) {
+					for _, key := range keys {
+						if s.Any().MustTake(rule, key, 10).Allowed {
+							admitted++
+						}
+					}
+					return admitted
+				}
+				takeAll()
+				// Gossip has a period of 200 ms, and the first transfers begin after 300 ms.
+				for _, life := range []time.Duration{0, ms, 2 * ms, 5 * ms, 10 * ms, 20 * ms, 35 * ms, 50 * ms, 75 * ms, 100 * ms, 150 * ms, 250 * ms, 300 * ms, 350 * ms, 600 * ms} {
+					time.Sleep(time.Second + s.Between(0, 200*ms))
+					s.Net.SetLatency(oneWay)
+					visitor := s.Start(1)[0]
+					time.Sleep(life)
+					s.Leave(visitor)
+					visitor.Host.Kill()
+					if m := visitor.Metrics().Ownership; m.Owned+m.Sending+m.Uncertain > 0 {
+						s.Errorf("closed after %v, the replica exits with partitions: %+v", life, m)
+					}
+					s.Calm()
+					s.Settle()
+					if n := takeAll(); n > 0 {
+						s.Errorf("closed after %v: %d of %d keys are forgotten", life, n, len(keys))
+					}
+					if lost := s.Any().LostMembers(); len(lost) > 0 {
+						s.Fatalf("closed after %v: the members have lost %v", life, lost)
+					}
+				}
+			})
+		})
+	}
 }

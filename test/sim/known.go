@@ -138,17 +138,6 @@ var known = []*knownBug{
 		},
 	},
 	{
-		name: "C2: a replica that is closed just after Start accepts partitions, and exits with them", issue: 39,
-		schedule: Story(Setup{Replicas: 3}, Event{At: 35 * ms, Kind: "short visit", Nodes: []int{4}, For: 10 * ms}),
-		changeOutages: func(h *history) {
-			for _, o := range h.outages {
-				if o.leaver != nil && o.leaver.closing-o.leaver.life.from < readyTime/4 {
-					o.situation, o.to = promise.Crash, o.to+h.setup.stretch(promise.TakeoverTime)
-				}
-			}
-		},
-	},
-	{
 		name: "D1: calls of a storage that hangs pile up", issue: 42,
 		schedule: Story(Setup{Replicas: 2, Disks: "shared", Light: true}, Event{Kind: "hanging storage", For: 60_000 * ms}),
 		causes:   func(_ *history, v *Violation) bool { return v.Promise == Growing && v.event == hangingDisks },

@@ -111,6 +111,8 @@ func TestRegressions(t *testing.T) {
 		"requests under a concurrency limit kept Close from returning": sim.Story(sim.Setup{Replicas: 2, Undrained: true},
 			sim.Event{Kind: "kill", Nodes: []int{1}},
 			sim.Event{At: 300 * ms, Kind: "restart", Nodes: []int{2}}),
+		"a replica that was closed just after Start exited with partitions": sim.Story(sim.Setup{Replicas: 3},
+			sim.Event{At: 35 * ms, Kind: "short visit", Nodes: []int{4}, For: 10 * ms}),
 		"a clock step voided refunds": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})

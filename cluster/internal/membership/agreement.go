@@ -123,6 +123,9 @@ func (m *Membership) Understood(ctx context.Context) error {
 	defer cancel()
 	for ; limited.Err() == nil; idle.Sleep(limited, pause) {
 		v := m.Roster()
+		if !v.Tried() {
+			continue // until its first connection, a member would pass for silent
+		}
 		if m.allAgree(limited, v) && m.Roster() == v {
 			return nil
 		}

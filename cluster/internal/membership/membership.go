@@ -179,14 +179,20 @@ func (m *Membership) Roster() *Roster { return m.roster.Load() }
 const formTime = 3 * time.Second
 
 // Formed reports whether the local replica knows enough of the cluster to own partitions: the
-// replica has met another, has no seeds, or has looked for 3 s and has tried all seeds. No call of
-// changed follows when the result becomes true, and the result stays true.
+// replica has met another, has no seeds, or has tried all seeds and has either looked for 3 s or is
+// leaving. No call of changed follows when the result becomes true, and the result stays true.
 func (m *Membership) Formed() bool {
-	hasGivenUp := m.age() >= formTime && m.triedAll.Load()
+	hasGivenUp := m.triedAll.Load() && (m.age() >= formTime || m.isLeavingAlone())
 	if m.met.Load() || m.isFirst() || hasGivenUp {
 		m.formed.Store(true)
 	}
 	return m.formed.Load()
+}
+
+// isLeavingAlone reports whether the roster shows the local replica as leaving, and gossip knows no other replica.
+func (m *Membership) isLeavingAlone() bool {
+	self := m.Roster().byID[m.Self().ID]
+	return self != nil && self.Leaving && len(m.known.members()) == 1
 }
 
 func (m *Membership) age() time.Duration { return m.config.Now().Sub(m.opened) }
