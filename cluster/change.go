@@ -74,7 +74,7 @@ func (q *question) insist(ctx context.Context) (answer, error) {
 
 // attemptChange is attempt for a request that makes earlier denials of the key obsolete.
 func (q *question) attemptChange(ctx context.Context) answer {
-	if a := q.awaitReport(ctx); a.result != undecided {
+	if a, maySend := q.awaitReport(ctx); !maySend {
 		return a
 	}
 	a := q.attempt(ctx)

@@ -35,16 +35,16 @@ func (n *Node) shareSlack(roster *membership.Roster) {
 }
 
 // admitBySlack admits the request if its tokens fit this replica's allowance.
-func (n *Node) admitBySlack(r *request) answer {
+func (n *Node) admitBySlack(r *request) (a answer, ok bool) {
 	if r.Rule.Slack == 0 || !n.canAsk() {
-		return answer{result: undecided}
+		return a, false
 	}
 	n.slack.Check(r.rule.Name(), r.Rule.Slack)
 	r.report = n.slack.Admit(&r.Request, r.asked)
 	if r.report == nil {
-		return answer{result: undecided}
+		return a, false
 	}
-	return answer{decided, store.Verdict{Allowed: true, BySlack: true, Charged: r.Tokens}, PathSlack, r.asked}
+	return answer{decided, store.Verdict{Allowed: true, BySlack: true, Charged: r.Tokens}, PathSlack, r.asked}, true
 }
 
 // batchTime is the time for which a batch of reports waits for the owner. No caller waits with it, so
@@ -138,20 +138,20 @@ func (n *Node) refundSlack(ctx context.Context, q question, report *slack.Report
 }
 
 // awaitReport waits until the owner has the charge that q refunds. Otherwise the refund could arrive
-// first, and be lost in a full bucket. The result is undecided if the refund can be sent.
-func (q *question) awaitReport(ctx context.Context) answer {
+// first, and be lost in a full bucket. If the refund may not be sent, a is its answer.
+func (q *question) awaitReport(ctx context.Context) (a answer, maySend bool) {
 	if q.report == nil {
-		return answer{result: undecided}
+		return a, true
 	}
 	outcome, ok := q.node.slack.Await(ctx, q.report)
 	switch {
 	case !ok:
-		return answer{result: abandoned}
+		return answer{result: abandoned}, false
 	case outcome.Degraded: // a degraded charge is final
-		return answer{decided, store.Verdict{Allowed: true, Degraded: true}, PathPolicy, q.node.now()}
+		return answer{decided, store.Verdict{Allowed: true, Degraded: true}, PathPolicy, q.node.now()}, false
 	}
 	// For the owner, the charge is as old as the report. If the report has opened a window, the time of
 	// the decision would lie before that window, and nothing would be refunded.
 	q.request.Receipt.Age = q.made.Sub(outcome.Time)
-	return answer{result: undecided}
+	return a, true
 }

@@ -65,13 +65,13 @@ func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 	if r.mode == bucket.Off {
 		return answer{result: decided, path: PathOff, time: r.asked}, nil
 	}
-	if a := n.decideAsOwner(r); a.result == decided {
+	if a, ok := n.decideAsOwner(r); ok {
 		return a, nil
 	}
-	if a := n.repeatDenial(r); a.result == decided {
+	if a, ok := n.repeatDenial(r); ok {
 		return a, nil
 	}
-	if a := n.admitBySlack(r); a.result == decided {
+	if a, ok := n.admitBySlack(r); ok {
 		return a, nil
 	}
 	q := n.newQuestion(r.Request, r.asked)
@@ -85,12 +85,12 @@ func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 }
 
 // decideAsOwner decides the request if this replica owns its partition.
-func (n *Node) decideAsOwner(r *request) answer {
+func (n *Node) decideAsOwner(r *request) (a answer, ok bool) {
 	var v store.Verdict
 	if !n.decideIfOwner(&r.Request, r.asked, &v) {
-		return answer{result: undecided}
+		return a, false
 	}
-	return answer{decided, v, PathLocal, r.asked}
+	return answer{decided, v, PathLocal, r.asked}, true
 }
 
 // decideIfOwner is store.Store.Decide, unless this replica can't trust its ownership.
@@ -104,12 +104,12 @@ func (n *Node) trustsOwnership(now clock.Instant) bool {
 }
 
 // repeatDenial denies the request if the owner denied an equal request a moment ago.
-func (n *Node) repeatDenial(r *request) answer {
+func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	var v store.Verdict
 	if !n.denials.Decide(&r.Request, r.asked, &v) {
-		return answer{result: undecided}
+		return a, false
 	}
-	return answer{decided, v, PathDenied, r.asked}
+	return answer{decided, v, PathDenied, r.asked}, true
 }
 
 // decide checks a Take or a Peek, routes it, and counts it. It fills in the rule and the digest of op.
