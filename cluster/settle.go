@@ -52,53 +52,57 @@ var (
 // and ErrNoOwner for a lower cost.
 func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
-	ctx, now := context.WithoutCancel(ctx), n.now()
-	earlier, cost := earlierCharge(receipt, tokens, now)
-	if err := n.checkRate(ctx, rule, cost); err != nil {
+	ctx = context.WithoutCancel(ctx)
+	s := settlement{key: key, receipt: receipt, now: n.now()}
+	s.earlier, s.cost = earlierCharge(receipt, tokens, s.now)
+	if err := n.checkRate(ctx, rule, s.cost); err != nil {
 		return d, err
 	}
-	rule = n.InForce(rule)
-	mode := rule.Mode()
-	isRefund := cost < earlier.Tokens
-	// While a rule is off, nothing is charged. But a real charge from before can still be refunded.
-	refundsRealCharge := isRefund && receipt != (bucket.Receipt{})
-	isOff := mode == bucket.Off && !refundsRealCharge
-	isFree := earlier.Free || isOff
-	if !isFree && cost > earlier.Tokens {
-		rule = ruleForCost(rule, earlier)
-	}
-
-	q := n.newQuestion(store.Request{
-		Rule: opaque.Rule(rule).Compiled, Digest: n.digest(rule, key),
-		Op: store.Settle, Tokens: cost, Receipt: earlier.Charge(now),
-	}, now)
-	var a answer
+	s.rule = n.InForce(rule)
+	s.mode = s.rule.Mode()
 	switch {
-	case isFree:
-		return unchanged(rule, mode, receipt), nil
-	case isRefund && earlier.Degraded:
-		// A degraded charge is final. Its report may not have reached the owner yet, so the
-		// refund would free the tokens of other requests.
-		n.refunds.ignored.Add(earlier.Tokens - cost)
-		return unchanged(rule, mode, receipt), nil
-	case isRefund && earlier.Report != nil:
-		a, err = n.refundSlack(ctx, q, earlier.Report.(*slack.Report))
-	case isRefund:
-		a, err = n.refund(ctx, q)
-	case cost > earlier.Tokens && !canOwe(rule):
-		err = ErrNoDebt
-	default:
-		a, err = n.chargeMore(ctx, q)
+	case s.earlier.Free:
+		return s.unchanged(), nil
+	case s.cost < s.earlier.Tokens:
+		return n.refund(ctx, s)
 	}
-	if err != nil {
-		return d, err
-	}
-	d = newDecision(rule, mode, a.verdict)
+	return n.chargeMore(ctx, s)
+}
+
+// settlement is a call of Settle.
+type settlement struct {
+	rule    *bucket.Rule
+	mode    bucket.Mode // read once, because the mode of the rule can change at any time
+	key     string
+	receipt bucket.Receipt     // as the caller gave it
+	earlier opaque.ReceiptData // the charge that changes
+	cost    int64              // replaces earlier.Tokens
+	now     clock.Instant
+}
+
+// questionFor returns the question that tells the owner the cost.
+func (n *Node) questionFor(s settlement) question {
+	return n.newQuestion(store.Request{
+		Rule: opaque.Rule(s.rule).Compiled, Digest: n.digest(s.rule, s.key),
+		Op: store.Settle, Tokens: s.cost, Receipt: s.earlier.Charge(s.now),
+	}, s.now)
+}
+
+// decision returns the Decision for a verdict, with the receipt for the cost.
+func (s settlement) decision(v store.Verdict) bucket.Decision {
+	d := newDecision(s.rule, s.mode, v)
 	d.Delay = 0 // the verdict has the rest of a block there, which matters only to slack
 	next := opaque.Receipt(&d.Receipt)
-	next.Record(earlier.Time, cost, earlier.Degraded || a.verdict.Degraded)
-	next.Report, next.Rule = earlier.Report, earlier.Rule
-	return d, nil
+	next.Record(s.earlier.Time, s.cost, s.earlier.Degraded || v.Degraded)
+	next.Report, next.Rule = s.earlier.Report, s.earlier.Rule
+	return d
+}
+
+// unchanged returns the Decision if there is nothing to tell the owner.
+func (s settlement) unchanged() bucket.Decision {
+	d := newDecision(s.rule, s.mode, store.Verdict{Allowed: true, Degraded: s.earlier.Degraded})
+	d.Receipt = s.receipt
+	return d
 }
 
 // earlierCharge returns the charge that Settle changes, and the cost that replaces it. The zero
@@ -127,31 +131,34 @@ func ruleForCost(present *bucket.Rule, earlier opaque.ReceiptData) *bucket.Rule 
 	return admitting
 }
 
-// unchanged returns the Decision of a Settle that has nothing to tell the owner.
-func unchanged(rule *bucket.Rule, mode bucket.Mode, receipt bucket.Receipt) bucket.Decision {
-	d := newDecision(rule, mode, store.Verdict{Allowed: true, Degraded: opaque.Receipt(&receipt).Degraded})
-	d.Receipt = receipt
-	return d
-}
-
 // canOwe reports whether all limits of a rule can have a debt.
 func canOwe(rule *bucket.Rule) bool {
 	return !slices.ContainsFunc(rule.Limits(), func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog })
 }
 
-// chargeMore raises a charge. If nobody answers, the difference goes into a report. The owner may
-// have got the request all the same, but then it knows the id, and doesn't charge twice.
-func (n *Node) chargeMore(ctx context.Context, q question) (answer, error) {
-	if n.life.phase().hasStopped() {
-		return answer{}, ErrClosed
+// chargeMore raises a charge, or confirms it. If nobody answers, the difference goes into a report. The
+// owner may have got the request all the same, but then it knows the id, and doesn't charge twice.
+func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, error) {
+	if s.mode == bucket.Off {
+		return s.unchanged(), nil
 	}
+	if s.cost > s.earlier.Tokens {
+		s.rule = ruleForCost(s.rule, s.earlier)
+		if !canOwe(s.rule) {
+			return bucket.Decision{}, ErrNoDebt
+		}
+	}
+	if n.life.phase().hasStopped() {
+		return bucket.Decision{}, ErrClosed
+	}
+	q := n.questionFor(s)
 	if a := q.attemptChange(ctx); a.result == decided {
-		return a, nil
+		return s.decision(a.verdict), nil
 	}
 	now := n.now()
 	n.decideByShare(q.requestAt(now), now)
-	n.ownership.Note(&q.request, q.id, q.request.Tokens-q.request.Receipt.Tokens, now)
-	return answer{decided, store.Verdict{Allowed: true, Degraded: true}, PathPolicy, now}, nil
+	n.ownership.Note(&q.request, q.id, s.cost-s.earlier.Tokens, now)
+	return s.decision(store.Verdict{Allowed: true, Degraded: true}), nil
 }
 
 // Refund gives the tokens of a decision back to key, except tokens that have come back by
@@ -175,9 +182,32 @@ func (n *Node) Refund(ctx context.Context, rule *bucket.Rule, key string, receip
 	return err
 }
 
-// refund lowers a charge. Only the owner can do that. It ignores a refund that is older than its
+// refund lowers a charge.
+func (n *Node) refund(ctx context.Context, s settlement) (d bucket.Decision, err error) {
+	var a answer
+	switch {
+	case s.mode == bucket.Off && s.receipt == (bucket.Receipt{}):
+		// While a rule is off, nothing is charged. So only a real charge from before can be refunded.
+		return s.unchanged(), nil
+	case s.earlier.Degraded:
+		// A degraded charge is final. Its report may not have reached the owner yet, so the
+		// refund would free the tokens of other requests.
+		n.refunds.ignored.Add(s.earlier.Tokens - s.cost)
+		return s.unchanged(), nil
+	case s.earlier.Report != nil:
+		a, err = n.refundSlack(ctx, n.questionFor(s), s.earlier.Report.(*slack.Report))
+	default:
+		a, err = n.sendRefund(ctx, n.questionFor(s))
+	}
+	if err != nil {
+		return d, err
+	}
+	return s.decision(a.verdict), nil
+}
+
+// sendRefund asks the owner, because only the owner can refund. It ignores a refund that is older than its
 // unbroken knowledge of the partition; see refundFrom in packages ownership and store.
-func (n *Node) refund(ctx context.Context, q question) (answer, error) {
+func (n *Node) sendRefund(ctx context.Context, q question) (answer, error) {
 	if n.life.phase().hasStopped() {
 		return answer{}, ErrClosed
 	}

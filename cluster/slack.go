@@ -134,7 +134,7 @@ func (n *Node) refundSlack(ctx context.Context, q question, report *slack.Report
 	ctx, cancel := context.WithTimeout(ctx, n.config.RequestTimeout-returnTime) // for the report and the refund together
 	defer cancel()
 	q.report = report
-	return n.refund(ctx, q)
+	return n.sendRefund(ctx, q)
 }
 
 // awaitReport waits until the owner has the charge that q refunds. Otherwise the refund could arrive
