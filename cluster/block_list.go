@@ -89,12 +89,12 @@ func (n *Node) ListedBlocks(ctx context.Context) []ListedBlock {
 	for i := range blocks {
 		b := &blocks[i]
 		asking.Go(func() {
-			r, err := b.request(store.Inspect)
+			rule, err := b.parseRule()
 			if err != nil {
 				return
 			}
-			if v, err := n.inspect(ctx, r); err == nil {
-				b.Until = now.Add(v.Usage().Blocked)
+			if u, err := n.inspect(ctx, rule, b.digest, 0); err == nil {
+				b.Until = now.Add(u.Blocked)
 			}
 		})
 	}
@@ -124,22 +124,23 @@ func (n *Node) UnblockListed(ctx context.Context, id string) (err error) {
 	if i < 0 {
 		return ErrNotListed
 	}
-	r, err := blocks[i].request(store.Block) // for no time
+	rule, err := blocks[i].parseRule()
 	if err != nil {
 		return err
 	}
-	q := n.newQuestion(r, n.now())
+	unblock := store.Request{Op: store.Block, Rule: opaque.Rule(rule).Compiled, Digest: blocks[i].digest} // for no time
+	q := n.newQuestion(unblock, n.now())
 	_, err = q.insist(ctx)
 	return err
 }
 
-// request returns a request about the blocked key.
-func (b *ListedBlock) request(op store.Op) (store.Request, error) {
+// parseRule returns the rule under which the key is blocked.
+func (b *ListedBlock) parseRule() (*bucket.Rule, error) {
 	rule, err := bucket.ParseRule(b.Rule, b.text)
 	if err != nil {
-		return store.Request{}, fmt.Errorf("cluster: the rule of a listed block: %w", err)
+		return nil, fmt.Errorf("cluster: the rule of a listed block: %w", err)
 	}
-	return store.Request{Op: op, Rule: opaque.Rule(rule).Compiled, Digest: b.digest}, nil
+	return rule, nil
 }
 
 // blockEntries returns all readable entries, also those of blocks that have ended.

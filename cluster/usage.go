@@ -24,12 +24,10 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	data, digest := opaque.Rule(rule), n.digest(rule, key)
 
 	// An answer has room for one limit. The requests travel together.
-	verdicts, errs := make([]store.Verdict, len(data.Limits)), make([]error, len(data.Limits))
+	usages, errs := make([]store.Usage, len(data.Limits)), make([]error, len(data.Limits))
 	var requests sync.WaitGroup
 	for i := range data.Limits {
-		requests.Go(func() {
-			verdicts[i], errs[i] = n.inspect(ctx, store.Request{Op: store.Inspect, Rule: data.Compiled, Digest: digest, Tokens: int64(i)})
-		})
+		requests.Go(func() { usages[i], errs[i] = n.inspect(ctx, rule, digest, i) })
 	}
 	requests.Wait()
 	if err := cmp.Or(errs...); err != nil {
@@ -38,7 +36,7 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 
 	var usage bucket.Usage
 	for i, l := range data.Limits {
-		u := verdicts[i].Usage()
+		u := usages[i]
 		one := bucket.LimitUsage{Limit: l, Used: u.Used, Remaining: max(0, l.Capacity()-u.Used), Debt: u.Debt, ResetAfter: u.ResetAfter}
 		if i < len(data.Limits)-data.Compiled.Penalties {
 			usage.Limits = append(usage.Limits, one)
@@ -47,27 +45,29 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 		}
 		usage.BlockedFor = max(usage.BlockedFor, u.Blocked)
 		usage.Shared = usage.Shared || u.IsShared
-		usage.Degraded = usage.Degraded || verdicts[i].Degraded
+		usage.Degraded = usage.Degraded || u.Degraded
 	}
 	return usage, nil
 }
 
-// inspect routes a request like a Peek, but without cached denials and without the failure policy.
-func (n *Node) inspect(ctx context.Context, r store.Request) (v store.Verdict, err error) {
+// inspect returns the usage of a key under one limit or penalty of the rule. The request is routed like a
+// Peek, but without cached denials and without the failure policy.
+func (n *Node) inspect(ctx context.Context, rule *bucket.Rule, digest store.Digest, part int) (u store.Usage, err error) {
 	defer n.recoverChange(&err)
-	now := n.now()
+	r, now := store.Inspection(opaque.Rule(rule).Compiled, digest, part), n.now()
+	var v store.Verdict
 	if n.decideIfOwner(&r, now, &v) {
-		return v, nil
+		return v.Usage(), nil
 	}
 	q := n.newQuestion(r, now)
 	a := q.askOthers(ctx)
 	switch {
 	case a.result == decided:
-		return a.verdict, nil
+		return a.verdict.Usage(), nil
 	case a.result == abandoned:
-		return v, ctx.Err()
+		return u, ctx.Err()
 	case n.life.phase().hasStopped():
-		return v, ErrClosed
+		return u, ErrClosed
 	}
-	return v, ErrNoOwner
+	return u, ErrNoOwner
 }

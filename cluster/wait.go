@@ -116,11 +116,11 @@ func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, v
 // isBlocked asks the owner or the standby. If both are silent, the answer is no.
 func (n *Node) isBlocked(ctx context.Context, rule *bucket.Rule, key string) (blocked bool, err error) {
 	rule = n.InForce(rule)
-	v, err := n.inspect(ctx, store.Request{Op: store.Inspect, Rule: opaque.Rule(rule).Compiled, Digest: n.digest(rule, key)})
+	u, err := n.inspect(ctx, rule, n.digest(rule, key), 0)
 	if errors.Is(err, ErrNoOwner) {
 		return false, nil
 	}
-	return v.Usage().Blocked > 0, err
+	return u.Blocked > 0, err
 }
 
 // cancelTurn gives a turn back. If that fails, the turn stays unused, which is safe.

@@ -20,7 +20,7 @@ const (
 	Settle            // change the charge of the Receipt to Tokens; the buckets may then have a debt
 	Block             // deny every request for the time BlockFor
 	Reset             // make every bucket of the key full, and end a block
-	Inspect           // change nothing, and answer with the Usage of Rule.Parts[Tokens]
+	Inspect           // change nothing, and answer with a Usage; see Inspection
 )
 
 // IsReadOnly reports whether the operation never changes a bucket.

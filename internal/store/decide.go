@@ -44,7 +44,7 @@ func (s *Store) decide(sh *shard, r *Request, asked clock.Instant) (v Verdict) {
 	k := s.read(make([]bucket, 0, usualParts), sh, r.Rule, r.Digest, t)
 	switch r.Op {
 	case Inspect:
-		return k.usage(r.Tokens, blocked, t).verdict()
+		return k.usage(r, blocked, t).verdict()
 	case Take, Peek:
 		v = k.take(r, t)
 	case Settle:

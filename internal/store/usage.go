@@ -13,11 +13,18 @@ type Usage struct {
 	ResetAfter time.Duration // until the bucket is full
 	Blocked    time.Duration // until the block of the key ends
 	IsShared   bool          // the numbers are those of a shared bucket
+	Degraded   bool          // the numbers are those of a copy
 }
 
-// usage returns the state of the bucket at a place of the rule, as the next request would find it.
-func (k keyBuckets) usage(place int64, blocked time.Duration, t limit.Time) Usage {
-	b := k.at(int(min(place, int64(len(k.limits)+len(k.penalties)-1))))
+// Inspection returns the request for the Usage of rule.Parts[part]. An Inspect borrows the fields of other
+// requests and their verdicts, and only this file knows which.
+func Inspection(rule *limit.Rule, d Digest, part int) Request {
+	return Request{Op: Inspect, Rule: rule, Digest: d, Tokens: int64(part)}
+}
+
+// usage returns the state of the bucket that an Inspect asks for, as the next request would find it.
+func (k keyBuckets) usage(r *Request, blocked time.Duration, t limit.Time) Usage {
+	b := k.at(int(min(r.Tokens, int64(len(k.limits)+len(k.penalties)-1))))
 	current := b.before.Under(b.part, t)
 	if denied, wait := b.before.Take(b.part, 1, t); wait > 0 {
 		current = denied // no request passes, so the bucket may stay under a former limit
@@ -37,5 +44,5 @@ func (u Usage) verdict() Verdict {
 
 // Usage unpacks the answer to an Inspect.
 func (v *Verdict) Usage() Usage {
-	return Usage{Used: v.Remaining, Debt: -v.Charged, ResetAfter: v.ResetAfter, Blocked: v.Delay, IsShared: v.Reason == BySharedBucket}
+	return Usage{Used: v.Remaining, Debt: -v.Charged, ResetAfter: v.ResetAfter, Blocked: v.Delay, IsShared: v.Reason == BySharedBucket, Degraded: v.Degraded}
 }
