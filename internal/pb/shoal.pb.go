@@ -200,9 +200,10 @@ func (PartitionMessage_Kind) EnumDescriptor() ([]byte, []int) {
 //	request  digest 16, expiry i64 (ns, on the asker's clock), number u64, tokens u32, rule u16,
 //	         operation u8 (store.Op), flags u8
 //	rule     length u16, limit.Rule.Encoded. It follows the first request with this index.
-//	details  RequestID 24, tokens i64, the receipt's tokens i64 and age i64, the longest wait i64.
-//	         They follow if flag 1 is set. Without details the number is the counter of the id.
-//	flags    1 details, 2 asked as the standby, 8 take at most the tokens
+//	details  RequestID 24, tokens i64, the receipt's tokens i64 and age i64, the longest wait i64,
+//	         the length of a block i64. They follow if flag 1 is set. Without details the number is the
+//	         counter of the id.
+//	flags    1 details, 2 asked as the standby, 8 take at most the tokens, 16 the receipt is for a turn
 //
 // Kind 2, answers (frame_answers.go):
 //
@@ -210,6 +211,8 @@ func (PartitionMessage_Kind) EnumDescriptor() ([]byte, []int) {
 //	answer   number of the request u64, status u8, limit u8, allowed u8, flags u8 (4 degraded; store.Reason in the upper half),
 //	         remaining i64, retry-after or delay i64, reset-after i64, charged tokens i64
 //	status   0 decided, 1 not the owner (remaining is the owner, or 0), 2 late, 3 unavailable
+//
+// An Inspect and its answer use some fields for other values; see usage.go in internal/store.
 //
 // Kinds 3 and 4, a call and its answer (calls.go): CallKind u8, and a message of up to 64 MiB.
 type Frame struct {
