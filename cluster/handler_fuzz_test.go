@@ -17,7 +17,7 @@ func FuzzCalls(f *testing.F) {
 	}
 	defer n.Close(f.Context())
 	withoutSettings := func() *Node { // Start would take too long for each input
-		fresh := &Node{config: n.config}
+		fresh := &Node{config: n.config, life: n.life}
 		fresh.settings = fresh.newSettings(1)
 		return fresh
 	}

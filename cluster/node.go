@@ -79,7 +79,7 @@ type Node struct {
 	placed  idle.Signal  // receives after such a change
 	panics  atomic.Int64
 
-	life     lifecycle
+	life     *lifecycle
 	ctx      context.Context // of the background goroutines; ends when the node stops
 	leaveErr error           // the result of leave; final in the phase closed
 	saveErr  error           // the same for saveSnapshots
@@ -121,7 +121,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		placed:     idle.NewSignal(),
 	}
 	n.setDigestKey(c)
-	n.life.begin(clock.With(context.Background(), wall))
+	n.life = newLifecycle(clock.With(context.Background(), wall))
 	n.ctx = n.life.before[failed]
 	if err := n.open(ctx); err != nil {
 		n.life.advance(stopping)

@@ -48,12 +48,14 @@ type lifecycle struct {
 	goroutines int
 }
 
-// begin begins the first phase. All contexts get the values of ctx.
-func (l *lifecycle) begin(ctx context.Context) {
+// newLifecycle returns a lifecycle in the first phase. All its contexts have the values of ctx.
+func newLifecycle(ctx context.Context) *lifecycle {
+	l := new(lifecycle)
 	for p := range l.before {
 		l.before[p], l.end[p] = context.WithCancelCause(ctx)
 	}
 	l.end[searching](nil)
+	return l
 }
 
 func (l *lifecycle) phase() phase { return phase(l.current.Load()) }

@@ -178,8 +178,7 @@ func checkError(t *testing.T, method string, err error) {
 // A node that isn't ready doesn't become ready by a panic, and a panic ends the hand-over.
 func TestPanicOutsideOfThePhaseReady(t *testing.T) {
 	for _, p := range []phase{searching, joining, leaving, reporting} {
-		var l lifecycle
-		l.begin(t.Context())
+		l := newLifecycle(t.Context())
 		l.advance(p)
 		l.fail(errPanic)
 		if cause := context.Cause(l.before[failed]); l.phase() != closed || cause != errPanic {
