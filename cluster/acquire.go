@@ -16,7 +16,7 @@ var ErrNotConcurrent = errors.New("cluster: the rule limits no concurrency; give
 // Acquire starts a request of key if the rule's concurrency limit has a free slot, counted over
 // all replicas. Call release at the end of the request. release is never nil, and may be called
 // more than once. release returns when the owner of the key knows that the slot is free, or
-// after Config.RequestTimeout.
+// after Config.RequestTimeout. After Close it returns at once.
 //
 // Acquire doesn't wait for a free slot; see AcquireWait. A decision has no RetryAfter, since the
 // end of running requests is unknown. If the owner of the key doesn't answer within
@@ -119,13 +119,13 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 		return release, ErrNotConcurrent
 	case n.runningLimit(rule) == 0:
 		return release, ErrNever
-	case n.waits.Err() != nil:
+	case n.life.phase() >= leaving:
 		return release, ErrClosed
 	}
 	digest := n.digest(rule, key)
 	open, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(n.waits, func() { cancel(ErrClosed) })()
+	defer context.AfterFunc(n.life.before[leaving], func() { cancel(ErrClosed) })()
 	release, err = n.slots.Wait(open, digest, func() int64 {
 		limit := n.runningLimit(rule)
 		if limit == 0 { // an operator has changed the limit

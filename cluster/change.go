@@ -56,7 +56,7 @@ const changeTime = time.Second
 func (q *question) insist(ctx context.Context) (answer, error) {
 	n := q.node
 	for {
-		if n.closed.Load() {
+		if n.life.phase().hasStopped() {
 			return answer{}, ErrClosed
 		}
 		if a := q.attemptChange(ctx); a.result == decided {
@@ -74,7 +74,7 @@ func (q *question) insist(ctx context.Context) (answer, error) {
 
 // attemptChange is attempt for a request that makes earlier denials of the key obsolete.
 func (q *question) attemptChange(ctx context.Context) answer {
-	if a := q.awaitReport(ctx); a.result != undecided {
+	if a, maySend := q.awaitReport(ctx); !maySend {
 		return a
 	}
 	a := q.attempt(ctx)

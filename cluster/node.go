@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -61,9 +62,9 @@ type Node struct {
 	slots     *slots.Table
 	snapshots *snapshots.Saver // nil without Config.Snapshots
 	settings  *settings.Table
-	members   *membership.Membership // nil in a standalone node
-	answers   transport.AnswerCache  // to the requests of other replicas
-	meter     transport.Meter        // of the requests to other replicas
+	members   membership.Cluster
+	answers   transport.AnswerCache // to the requests of other replicas
+	meter     transport.Meter       // of the requests to other replicas
 	exchanges transport.Exchanges
 
 	replacements atomic.Pointer[replacements] // nil without settings
@@ -76,22 +77,12 @@ type Node struct {
 	view    replica.View // the last one; belongs to viewMu
 	changed atomic.Int64 // the clock.Instant at which the placement of partitions changed last
 	placed  idle.Signal  // receives after such a change
-	ready   atomic.Bool  // has been ready
-	closing atomic.Bool  // Close was called
-	closed  atomic.Bool  // the failure policy decides every request
-	failed  atomic.Bool  // a background goroutine has panicked; see panic.go
 	panics  atomic.Int64
 
-	ctx      context.Context // of the background goroutines
-	cancel   context.CancelFunc
-	waits    context.Context // of AcquireWait; ends when Close begins
-	endWaits context.CancelFunc
-	running  atomic.Int64 // the number of background goroutines
-	stopped  idle.Signal  // running has become 0
-	shutDown sync.Once
-	ended    chan struct{} // closed at the end of Close
-	closeErr error         // the result of Close
-	saveErr  error         // the result of saveSnapshots
+	life     *lifecycle
+	ctx      context.Context // of the background goroutines; ends when the node stops
+	leaveErr error           // the result of leave; final in the phase closed
+	saveErr  error           // the same for saveSnapshots
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
@@ -122,20 +113,18 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		timeline:   timeline,
 		config:     c,
 		clock:      wall,
-		store:      store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: c.Bind != "" || c.Snapshots != nil, SnapshotLimits: c.SnapshotLimits}),
+		store:      store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: !c.isStandalone() || c.Snapshots != nil, SnapshotLimits: c.SnapshotLimits}),
 		shares:     store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
 		refunds:    refunds{running: make(chan struct{}, maxLateRefunds)},
 		topDenied:  stats.NewTopKeys(c.DeniedKeys),
 		forwarding: newForwardingHistogram(),
 		placed:     idle.NewSignal(),
-		stopped:    idle.NewSignal(),
-		ended:      make(chan struct{}),
 	}
 	n.setDigestKey(c)
-	n.ctx, n.cancel = context.WithCancel(clock.With(context.Background(), wall))
-	n.waits, n.endWaits = context.WithCancel(n.ctx)
+	n.life = newLifecycle(clock.With(context.Background(), wall))
+	n.ctx = n.life.before[failed]
 	if err := n.open(ctx); err != nil {
-		n.cancel()
+		n.life.advance(stopping)
 		return nil, err
 	}
 	// All keys are derived. Package fmt prints the fields of a Node that is in an unexported field.
@@ -145,14 +134,19 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 }
 
 // open connects the parts of the node. A standalone node owns every partition forever.
-func (n *Node) open(ctx context.Context) error {
+func (n *Node) open(ctx context.Context) (err error) {
 	self := replica.NewIncarnation()
+	// Every node begins as a cluster of one. Its name is unique, because several nodes may share a registry of metrics.
+	n.members, err = membership.Alone(cmp.Or(n.config.Name, "standalone-"+rand.Text()[:8]), n.config.Zone, self)
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
 	n.slots = slots.New(slots.Config{
 		Self: self, Call: n.callSlots,
 		Owned:    func(partition int) bool { return n.trustsOwnership(n.now()) && n.store.Owns(partition) },
 		Owner:    func(partition int) replica.Incarnation { return n.ownership.Owner(partition) },
 		Redirect: func(partition int, owner replica.Incarnation) { n.ownership.Redirect(partition, owner) },
-		Now:      n.now, Go: n.background, Timeout: n.config.RequestTimeout,
+		Now:      n.now, Go: n.background, Stopped: n.ctx.Done(), Timeout: n.config.RequestTimeout,
 	})
 	n.settings = n.newSettings(self)
 	n.slack = n.newSlack(self)
@@ -166,23 +160,22 @@ func (n *Node) open(ctx context.Context) error {
 	if n.config.Snapshots != nil {
 		n.restore(ctx, self)
 	}
-	if n.config.Bind != "" {
+	if !n.config.isStandalone() {
 		return n.join(self)
 	}
-	if n.config.Name == "" {
-		n.config.Name = "standalone-" + rand.Text()[:8] // several nodes may share a registry of metrics
-	}
 	n.ownership.OwnAll()
+	n.life.advance(ready)
 	return nil
 }
 
 // join opens the port, and looks for other replicas.
-func (n *Node) join(self replica.Incarnation) (err error) {
-	n.members, err = membership.Open(n.membershipConfig(self))
+func (n *Node) join(self replica.Incarnation) error {
+	members, err := membership.Open(n.membershipConfig(self))
 	if err != nil {
 		return err
 	}
-	n.members.Start(handler{n}, n.viewChanged)
+	n.members = members
+	members.Start(handler{n}, n.viewChanged)
 	return nil
 }
 
@@ -191,7 +184,7 @@ func (n *Node) membershipConfig(self replica.Incarnation) membership.Config {
 	return membership.Config{
 		Config: port.Config{
 			Bind: c.Bind, Incarnation: uint64(self), Cluster: c.Cluster, Secret: c.Secret, AcceptSecrets: c.AcceptSecrets, TLS: c.TLS,
-			Network: c.Network, Clock: n.clock, Log: c.Log, Go: n.background,
+			Network: c.Network, Clock: n.clock, Log: c.Log, Go: n.alwaysBackground,
 		},
 		Name: c.Name, Advertise: c.Advertise, Zone: c.Zone, AskOnly: c.AskOnly, Seeds: c.Seeds, Discover: c.Discover,
 		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Meter: &n.meter, Answers: &n.answers, Now: n.now,
@@ -205,7 +198,7 @@ func (c Config) digestKey() store.Key {
 	if secret == nil {
 		secret = c.Secret
 	}
-	if secret == nil && c.Bind == "" {
+	if secret == nil && c.isStandalone() {
 		secret = []byte(rand.Text())
 	}
 	return store.Key(port.DeriveKey(secret, c.Cluster, "digests")[:16])
@@ -227,12 +220,7 @@ func (n *Node) followWallClock(epoch int64, now clock.Instant) {
 
 // Name returns the name of this replica. Without Config.Name the name is the address, and changes
 // with the address.
-func (n *Node) Name() string {
-	if n.members == nil {
-		return n.config.Name
-	}
-	return n.members.Self().Name
-}
+func (n *Node) Name() string { return n.members.Self().Name }
 
 // String names the replica and the cluster. All verbs of package fmt and log/slog use the same text, so
 // no log has a secret.
@@ -248,12 +236,7 @@ func (n *Node) LogValue() slog.Value { return slog.StringValue(n.String()) }
 
 // GossipAddress returns the host:port for the Seeds of other replicas, or "" for a standalone
 // node.
-func (n *Node) GossipAddress() string {
-	if n.members == nil {
-		return ""
-	}
-	return n.members.Self().Address
-}
+func (n *Node) GossipAddress() string { return n.members.Self().Address }
 
 // stableTime is how long the view must be unchanged before the replica is ready.
 const stableTime = 500 * time.Millisecond
@@ -265,20 +248,15 @@ const stableTime = 500 * time.Millisecond
 // ready replica stays ready until Close, or until a newer replica takes its name: trouble with other
 // replicas must not take this replica out of service.
 func (n *Node) Ready() bool {
-	if n.closing.Load() {
-		return false
-	}
-	if n.members == nil {
-		return true
-	}
 	v := n.members.Roster()
 	if n.isReplaced(v) {
 		return false
 	}
-	if !n.ready.Load() && n.hasJoined(v) && n.ownership.IsSettled() {
-		n.ready.Store(true)
+	if n.life.phase() == joining && n.hasJoined(v) && n.ownership.IsSettled() {
+		n.life.advance(ready)
 	}
-	return n.ready.Load()
+	p := n.life.phase()
+	return p == ready || p == failed
 }
 
 // isReplaced reports whether a newer replica has taken the name of this one.
@@ -287,14 +265,14 @@ func (n *Node) isReplaced(v *membership.Roster) bool {
 	return self == nil || self.Peer != nil
 }
 
-// hasJoined reports whether the cluster is found and connects to this replica, the DigestKey is right, and
-// the view is stable.
+// hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the view is stable.
 func (n *Node) hasJoined(v *membership.Roster) bool {
 	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= stableTime
-	return n.members.Formed() && n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay()
+	return n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay()
 }
 
-// readyInterval is the time between two checks of WaitReady.
+// readyInterval is the time between two checks of WaitReady. No event marks the end of the phase joining,
+// because it depends on the time and on the connections.
 const readyInterval = 10 * time.Millisecond
 
 // WaitReady waits until the replica is Ready: about 0.6 s if the replica joins others or has no
@@ -302,10 +280,10 @@ const readyInterval = 10 * time.Millisecond
 // error is ErrClosed or the error of ctx.
 func (n *Node) WaitReady(ctx context.Context) error {
 	for !n.Ready() {
-		if n.closing.Load() {
+		if n.life.phase() >= leaving {
 			return ErrClosed
 		}
-		if !idle.Sleep(ctx, readyInterval) {
+		if !idle.WaitAtMost(ctx, n.life.before[leaving].Done(), readyInterval) {
 			return ctx.Err()
 		}
 	}

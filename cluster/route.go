@@ -102,7 +102,7 @@ type target struct {
 func (n *Node) targets(partition int) iter.Seq[target] {
 	return func(yield func(target) bool) {
 		owner := n.ownership.Owner(partition)
-		if !yield(target{owner, asOwner}) || n.members == nil {
+		if !yield(target{owner, asOwner}) {
 			return
 		}
 		for _, t := range n.substitutes(owner, partition) {
@@ -148,4 +148,4 @@ func (n *Node) third(owner replica.Incarnation, partition int) replica.Incarnati
 
 // canAsk reports whether this replica may use any buckets, its own or those of others. If not, the
 // failure policy decides at once.
-func (n *Node) canAsk() bool { return !n.closed.Load() && !n.ownership.TooFew() }
+func (n *Node) canAsk() bool { return !n.life.phase().hasStopped() && !n.ownership.TooFew() }
