@@ -44,6 +44,26 @@ var bugs = []bug{
 		"test/sim", search,
 	},
 	{
+		"a local share reports its denials as charges", "cluster/policy.go",
+		"if v.Charged > 0 {\n\t\t\tn.ownership.Note(&r, id, v.Charged, now)", "if true {\n\t\t\tn.ownership.Note(&r, id, r.Tokens, now)",
+		"test/sim", "TestRows/all_are_silent",
+	},
+	{
+		"a share of the slots is the whole limit", "cluster/acquire.go",
+		"max(1, limit/int64(n.replicas()))", "limit",
+		"test/sim", "TestRows/all_are_silent",
+	},
+	{
+		"a degraded decision leaves a goroutine behind", "cluster/policy.go",
+		"\tv.Degraded = true", "\tv.Degraded = true\n\tgo func() { <-n.ctx.Done() }()",
+		"test/sim", "TestRows/all_are_silent",
+	},
+	{
+		"each allowance is twice as large", "cluster/internal/slack/slack.go",
+		"allowance := t.members", "allowance := 2 * t.members",
+		"test/sim", "TestRegressions/a_short_deadline",
+	},
+	{
 		"the standby never denies", ownership + "degraded.go",
 		"v.Degraded = true", "v.Degraded, v.Allowed = true, true",
 		"test/sim", "TestRows/silent_owner",

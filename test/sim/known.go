@@ -105,7 +105,7 @@ var known = []*knownBug{
 		name: "B6: a claim doesn't ask workers for their running requests", issue: 41,
 		schedule: Story(Setup{Replicas: 3, Workers: 2}, Event{At: 5000 * ms, Kind: "kill", Nodes: []int{1}}),
 		causes: func(_ *history, v *Violation) bool {
-			if v.running == nil {
+			if v.running == nil || v.call.Degraded {
 				return false
 			}
 			isKnown := func(c *call) bool {
