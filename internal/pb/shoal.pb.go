@@ -111,7 +111,7 @@ const (
 	PartitionMessage_COPY_BUCKETS    PartitionMessage_Kind = 100 // owner to standby: the changed buckets, or all
 	PartitionMessage_DROP_COPY       PartitionMessage_Kind = 101 // owner to a former standby
 	PartitionMessage_SEND_AGAIN      PartitionMessage_Kind = 102 // answers COPY_BUCKETS and DROP_COPY
-	PartitionMessage_SEND_REPORTS    PartitionMessage_Kind = 103 // to the owner: charges made without it, and strays
+	PartitionMessage_SEND_REPORTS    PartitionMessage_Kind = 103 // to the owner: charges made without it, and siblings
 	PartitionMessage_REPORTS_CHARGED PartitionMessage_Kind = 104 // answers SEND_REPORTS
 	PartitionMessage_NOT_OWNER       PartitionMessage_Kind = 105 // answers SEND_REPORTS
 	PartitionMessage_NO_ROOM         PartitionMessage_Kind = 106 // answers COPY_BUCKETS
@@ -524,10 +524,10 @@ type PartitionMessage struct {
 	View          uint64                 `protobuf:"fixed64,6,opt,name=view,proto3" json:"view,omitempty"`                                       // CLAIM: the hash of the sender's members
 	Copy          *Copy                  `protobuf:"bytes,7,opt,name=copy,proto3" json:"copy,omitempty"`                                         // with buckets in TRANSFER, CONSENT and COPY_BUCKETS
 	Reports       []*Report              `protobuf:"bytes,8,rep,name=reports,proto3" json:"reports,omitempty"`                                   // CONSENT, SEND_REPORTS
-	Strays        []*Stray               `protobuf:"bytes,9,rep,name=strays,proto3" json:"strays,omitempty"`                                     // TRANSFER, CONSENT, SEND_REPORTS
+	Siblings      []*Sibling             `protobuf:"bytes,9,rep,name=siblings,proto3" json:"siblings,omitempty"`                                 // TRANSFER, CONSENT, SEND_REPORTS
 	Answers       []byte                 `protobuf:"bytes,10,opt,name=answers,proto3" json:"answers,omitempty"`                                  // TRANSFER: RememberedAnswers
 	Slots         []byte                 `protobuf:"bytes,11,opt,name=slots,proto3" json:"slots,omitempty"`                                      // TRANSFER, CONSENT: SlotUsages
-	LastResort    bool                   `protobuf:"varint,12,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`         // TRANSFER: take it even without room; SEND_REPORTS: keep the strays
+	LastResort    bool                   `protobuf:"varint,12,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`         // TRANSFER: take it even without room; SEND_REPORTS: keep the siblings
 	NoRoom        bool                   `protobuf:"varint,13,opt,name=no_room,json=noRoom,proto3" json:"no_room,omitempty"`                     // REJECTED: the buckets didn't fit
 	HadOwner      bool                   `protobuf:"varint,14,opt,name=had_owner,json=hadOwner,proto3" json:"had_owner,omitempty"`               // CONSENT: the sender knows of an earlier owner
 	Leaving       bool                   `protobuf:"varint,15,opt,name=leaving,proto3" json:"leaving,omitempty"`                                 // SEND_REPORTS: the sender is leaving
@@ -623,9 +623,9 @@ func (x *PartitionMessage) GetReports() []*Report {
 	return nil
 }
 
-func (x *PartitionMessage) GetStrays() []*Stray {
+func (x *PartitionMessage) GetSiblings() []*Sibling {
 	if x != nil {
-		return x.Strays
+		return x.Siblings
 	}
 	return nil
 }
@@ -744,7 +744,7 @@ type Position struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"` // of the owner that made the copy
 	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	Life          *Version               `protobuf:"bytes,3,opt,name=life,proto3" json:"life,omitempty"` // of the last claim
+	Term          *Version               `protobuf:"bytes,3,opt,name=term,proto3" json:"term,omitempty"` // of the last claim
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -793,9 +793,9 @@ func (x *Position) GetSeq() uint64 {
 	return 0
 }
 
-func (x *Position) GetLife() *Version {
+func (x *Position) GetTerm() *Version {
 	if x != nil {
-		return x.Life
+		return x.Term
 	}
 	return nil
 }
@@ -804,7 +804,7 @@ func (x *Position) GetLife() *Version {
 type Copy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
-	Past          []*Position            `protobuf:"bytes,2,rep,name=past,proto3" json:"past,omitempty"`                                                                                                               // the last position in each earlier life
+	Past          []*Position            `protobuf:"bytes,2,rep,name=past,proto3" json:"past,omitempty"`                                                                                                               // the last position in each earlier term
 	Whole         bool                   `protobuf:"varint,3,opt,name=whole,proto3" json:"whole,omitempty"`                                                                                                            // all buckets, not only the changed ones
 	RefundAge     int64                  `protobuf:"varint,4,opt,name=refund_age,json=refundAge,proto3" json:"refund_age,omitempty"`                                                                                   // older charges can't be refunded
 	LastReports   map[uint64]uint64      `protobuf:"bytes,5,rep,name=last_reports,json=lastReports,proto3" json:"last_reports,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by reporter: the last report that the buckets contain
@@ -893,8 +893,8 @@ func (x *Copy) GetIncomplete() bool {
 	return false
 }
 
-// Stray is a copy that the owner may lack, for example from a snapshot.
-type Stray struct {
+// Sibling is a copy that the owner may lack, for example from a snapshot.
+type Sibling struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Copy          *Copy                  `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"`
 	Age           int64                  `protobuf:"varint,2,opt,name=age,proto3" json:"age,omitempty"`
@@ -902,20 +902,20 @@ type Stray struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Stray) Reset() {
-	*x = Stray{}
+func (x *Sibling) Reset() {
+	*x = Sibling{}
 	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Stray) String() string {
+func (x *Sibling) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Stray) ProtoMessage() {}
+func (*Sibling) ProtoMessage() {}
 
-func (x *Stray) ProtoReflect() protoreflect.Message {
+func (x *Sibling) ProtoReflect() protoreflect.Message {
 	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -927,19 +927,19 @@ func (x *Stray) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Stray.ProtoReflect.Descriptor instead.
-func (*Stray) Descriptor() ([]byte, []int) {
+// Deprecated: Use Sibling.ProtoReflect.Descriptor instead.
+func (*Sibling) Descriptor() ([]byte, []int) {
 	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{9}
 }
 
-func (x *Stray) GetCopy() *Copy {
+func (x *Sibling) GetCopy() *Copy {
 	if x != nil {
 		return x.Copy
 	}
 	return nil
 }
 
-func (x *Stray) GetAge() int64 {
+func (x *Sibling) GetAge() int64 {
 	if x != nil {
 		return x.Age
 	}
@@ -2138,7 +2138,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\tboth_ways\x18\x02 \x01(\bR\bbothWays\"O\n" +
 	"\x05Batch\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x06R\x02to\x126\n" +
-	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\xdf\x06\n" +
+	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\xe5\x06\n" +
 	"\x10PartitionMessage\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.shoal.v1.PartitionMessage.KindR\x04kind\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -2147,8 +2147,8 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x06latest\x18\x05 \x01(\v2\x11.shoal.v1.VersionR\x06latest\x12\x12\n" +
 	"\x04view\x18\x06 \x01(\x06R\x04view\x12\"\n" +
 	"\x04copy\x18\a \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12*\n" +
-	"\areports\x18\b \x03(\v2\x10.shoal.v1.ReportR\areports\x12'\n" +
-	"\x06strays\x18\t \x03(\v2\x0f.shoal.v1.StrayR\x06strays\x12\x18\n" +
+	"\areports\x18\b \x03(\v2\x10.shoal.v1.ReportR\areports\x12-\n" +
+	"\bsiblings\x18\t \x03(\v2\x11.shoal.v1.SiblingR\bsiblings\x12\x18\n" +
 	"\aanswers\x18\n" +
 	" \x01(\fR\aanswers\x12\x14\n" +
 	"\x05slots\x18\v \x01(\fR\x05slots\x12\x1f\n" +
@@ -2190,7 +2190,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\bPosition\x12+\n" +
 	"\aversion\x18\x01 \x01(\v2\x11.shoal.v1.VersionR\aversion\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12%\n" +
-	"\x04life\x18\x03 \x01(\v2\x11.shoal.v1.VersionR\x04life\"\xd1\x02\n" +
+	"\x04term\x18\x03 \x01(\v2\x11.shoal.v1.VersionR\x04term\"\xd1\x02\n" +
 	"\x04Copy\x12.\n" +
 	"\bposition\x18\x01 \x01(\v2\x12.shoal.v1.PositionR\bposition\x12&\n" +
 	"\x04past\x18\x02 \x03(\v2\x12.shoal.v1.PositionR\x04past\x12\x14\n" +
@@ -2204,8 +2204,8 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"incomplete\x1a>\n" +
 	"\x10LastReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"=\n" +
-	"\x05Stray\x12\"\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"?\n" +
+	"\aSibling\x12\"\n" +
 	"\x04copy\x18\x01 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\"F\n" +
 	"\x06Report\x12\x16\n" +
@@ -2331,7 +2331,7 @@ var file_shoal_v1_shoal_proto_goTypes = []any{
 	(*Version)(nil),            // 8: shoal.v1.Version
 	(*Position)(nil),           // 9: shoal.v1.Position
 	(*Copy)(nil),               // 10: shoal.v1.Copy
-	(*Stray)(nil),              // 11: shoal.v1.Stray
+	(*Sibling)(nil),            // 11: shoal.v1.Sibling
 	(*Report)(nil),             // 12: shoal.v1.Report
 	(*Note)(nil),               // 13: shoal.v1.Note
 	(*Charge)(nil),             // 14: shoal.v1.Charge
@@ -2359,13 +2359,13 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	8,  // 3: shoal.v1.PartitionMessage.latest:type_name -> shoal.v1.Version
 	10, // 4: shoal.v1.PartitionMessage.copy:type_name -> shoal.v1.Copy
 	12, // 5: shoal.v1.PartitionMessage.reports:type_name -> shoal.v1.Report
-	11, // 6: shoal.v1.PartitionMessage.strays:type_name -> shoal.v1.Stray
+	11, // 6: shoal.v1.PartitionMessage.siblings:type_name -> shoal.v1.Sibling
 	8,  // 7: shoal.v1.Position.version:type_name -> shoal.v1.Version
-	8,  // 8: shoal.v1.Position.life:type_name -> shoal.v1.Version
+	8,  // 8: shoal.v1.Position.term:type_name -> shoal.v1.Version
 	9,  // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
 	9,  // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
 	30, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
-	10, // 12: shoal.v1.Stray.copy:type_name -> shoal.v1.Copy
+	10, // 12: shoal.v1.Sibling.copy:type_name -> shoal.v1.Copy
 	13, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
 	15, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
 	14, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge

@@ -494,13 +494,13 @@ func TestSuspension(t *testing.T) {
 		g := newGroup(t, 2)
 		g.take(g.all[0], twentyPerDay, "k", 5)
 		time.Sleep(200 * time.Millisecond)
-		owner, heir := g.owner("k"), g.standby("k")
+		owner, next := g.owner("k"), g.standby("k")
 		if owner.Suspended(g.now()) || !owner.Suspended(g.now().Add(1300*time.Millisecond)) {
 			t.Error("Suspended is wrong")
 		}
-		heir.SetView(viewOf(heir)) // the others believe that the owner has crashed
+		next.SetView(viewOf(next)) // the others believe that the owner has crashed
 		time.Sleep(time.Second)
-		g.take(heir, twentyPerDay, "k", 5)
+		g.take(next, twentyPerDay, "k", 5)
 		owner.suspend()
 		if owner.Store.Owns(digestOf("k").Partition()) {
 			t.Error("the suspended replica still decides")

@@ -61,9 +61,9 @@ func FuzzOwnershipMessages(f *testing.F) {
 		note := &reports.Note{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Alone: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.Charge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
 		full := &pb.PartitionMessage{
 			Partition: i, Owner: 2, Version: position.Version,
-			Copy:    &pb.Copy{Position: position, Whole: true, LastReports: map[uint64]uint64{1: 1}, Buckets: buckets},
-			Reports: []*pb.Report{reports.Report{Number: 1, Notes: []*reports.Note{note}}.Encode(1)},
-			Strays:  []*pb.Stray{{Copy: &pb.Copy{Position: position, Past: []*pb.Position{position}, Buckets: buckets}}},
+			Copy:     &pb.Copy{Position: position, Whole: true, LastReports: map[uint64]uint64{1: 1}, Buckets: buckets},
+			Reports:  []*pb.Report{reports.Report{Number: 1, Notes: []*reports.Note{note}}.Encode(1)},
+			Siblings: []*pb.Sibling{{Copy: &pb.Copy{Position: position, Past: []*pb.Position{position}, Buckets: buckets}}},
 		}
 		f.Add(pb.Append(nil, &pb.SavedPartitions{Partitions: []*pb.SavedPartition{{Partition: i, Copy: full.Copy}}}))
 		for kind := range pb.PartitionMessage_Kind_name {

@@ -133,9 +133,9 @@ func TestIgnoredCopyIsSentAgain(t *testing.T) {
 	})
 }
 
-// A standby that was cut off during a takeover has a stray with its own charges, and a report about
+// A standby that was cut off during a takeover has a sibling with its own charges, and a report about
 // the same charges.
-func TestStrayAndReportChargeOnce(t *testing.T) {
+func TestSiblingAndReportChargeOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3)
 		owner, standby, third, newcomer := g.all[0], g.all[1], g.all[2], g.start("d")

@@ -68,7 +68,7 @@ var ways = map[string]way{
 		x.noteAll()
 		x.start("a")
 	}},
-	"stray":                    {kind: pb.PartitionMessage_SEND_REPORTS, travel: func(x *trial) { x.restoreAll(x.b, 0) }},
+	"sibling":                  {kind: pb.PartitionMessage_SEND_REPORTS, travel: func(x *trial) { x.restoreAll(x.b, 0) }},
 	"snapshot":                 {travel: func(x *trial) { x.restoreAll(x.a, 0) }},
 	"snapshot from the future": {travel: func(x *trial) { x.restoreAll(x.a, -time.Second) }},
 }
@@ -112,7 +112,7 @@ var damages = map[string]damage{
 // eachPacked calls f for the packed buckets and rules of a message.
 func eachPacked(m *pb.PartitionMessage, f func([]byte)) {
 	packed := [][]byte{m.Copy.GetBuckets()}
-	for _, s := range m.Strays {
+	for _, s := range m.Siblings {
 		packed = append(packed, s.Copy.GetBuckets())
 	}
 	for _, r := range m.Reports {
@@ -293,7 +293,7 @@ func (x *trial) restoreAll(m *member, age time.Duration) {
 	for _, p := range slices.Compact(partitions) {
 		version := &pb.Version{Counter: 1, Incarnation: stranger}
 		part := &pb.PartitionMessage{Partition: uint32(p), Copy: &pb.Copy{
-			Position: &pb.Position{Version: version, Seq: 1, Life: version}, Buckets: s.AppendCopy(nil, p, x.now()),
+			Position: &pb.Position{Version: version, Seq: 1, Term: version}, Buckets: s.AppendCopy(nil, p, x.now()),
 		}}
 		if x.kind == 0 {
 			x.damageMessage(part)

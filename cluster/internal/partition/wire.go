@@ -75,7 +75,7 @@ func appendMessage(batch []byte, m *Message, now clock.Instant) []byte {
 		w.Reports = append(w.Reports, r.Encode(now))
 	}
 	for _, s := range m.siblings {
-		w.Strays = append(w.Strays, &pb.Stray{Copy: encodeCopy(&s.bucketCopy), Age: int64(now.Sub(s.time))})
+		w.Siblings = append(w.Siblings, &pb.Sibling{Copy: encodeCopy(&s.bucketCopy), Age: int64(now.Sub(s.time))})
 	}
 	return pb.Append(batch, &pb.Batch{Messages: []*pb.PartitionMessage{w}})
 }
@@ -129,7 +129,7 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clo
 		skipped.Add(err)
 		m.reports = append(m.reports, r)
 	}
-	for _, s := range w.Strays {
+	for _, s := range w.Siblings {
 		age := min(max(time.Duration(s.Age), 0), math.MaxInt64/2) // so that no sum of times overflows
 		m.siblings = append(m.siblings, sibling{bucketCopy: decodeCopy(s.Copy), time: now.Add(-age), holder: from})
 	}
@@ -163,11 +163,11 @@ func decodeCopy(w *pb.Copy) bucketCopy {
 }
 
 func encodePosition(p position) *pb.Position {
-	return &pb.Position{Version: encodeVersion(p.version), Seq: p.seq, Life: encodeVersion(p.term)}
+	return &pb.Position{Version: encodeVersion(p.version), Seq: p.seq, Term: encodeVersion(p.term)}
 }
 
 func decodePosition(w *pb.Position) position {
-	return position{version: decodeVersion(w.GetVersion()), seq: w.GetSeq(), term: decodeVersion(w.GetLife())}
+	return position{version: decodeVersion(w.GetVersion()), seq: w.GetSeq(), term: decodeVersion(w.GetTerm())}
 }
 
 func encodeVersion(v handoff.Version) *pb.Version {
