@@ -23,6 +23,11 @@ type charge struct {
 	side     side          // if only one side of a split has the charge
 }
 
+// isEverywhere reports whether every owner must have the charge in some time, on whichever side of a split.
+func (ch *charge) isEverywhere(during span) bool {
+	return ch.certain.covers(during) && ch.side == side{}
+}
+
 // never is the empty span.
 var never = span{forever, -forever}
 

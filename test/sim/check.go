@@ -32,9 +32,10 @@ func (t *trial) check() (rigor Rigor) {
 		if c.cost == 0 {
 			continue
 		}
-		isExact, hasOneAnswer := c.isExact() && len(t.sidesFor(c)) > 0, false
+		hasOneAnswer := false
 		switch {
-		case t.workload.check != nil, !c.hasAnswer(), c.refused && c.Allowed:
+		case t.workload.check != nil, !c.hasAnswer():
+		case c.refused && c.Allowed: // TakeAll shows the state after the refund
 		case c.Degraded:
 			t.checkDegraded(c, excess)
 		case c.BySlack && c.Allowed:
@@ -44,7 +45,8 @@ func (t *trial) check() (rigor Rigor) {
 		}
 		isInFault := func(o *outage) bool { return o.situation != promise.MembersChange && o.overlaps(c.span) }
 		if slices.ContainsFunc(t.outages, isInFault) {
-			rigor.add(Rigor{1, int(oneIf(isExact)), int(oneIf(isExact && hasOneAnswer))})
+			isExact := c.isExact() && len(t.sidesFor(c)) > 0
+			rigor.add(Rigor{All: 1, Exact: count(isExact), OneAnswer: count(isExact && hasOneAnswer)})
 		}
 	}
 	return rigor
@@ -166,16 +168,18 @@ func (t *trial) checkTurn(c *call) {
 	if isInMove || len(t.rule.Limits()) > 1 {
 		return
 	}
-	room := l.Capacity() + t.rule.Slack()
+	room := l.Capacity() - t.rule.Slack()
 	if l.Algorithm == bucket.LeakyBucket {
 		room = 1
 	}
+	hasWaited, hasTurns := c.decided.from > c.from, l.Algorithm != bucket.SlidingLog
 	isAhead := func(ch *charge) bool { return ch.from <= c.from+t.setup.timeout() }
-	if c.decided.from > c.from && t.mostOf(l, c, c.span, c.decided.from, isAhead)+c.cost <= room-2*t.rule.Slack() && l.Algorithm != bucket.SlidingLog {
+	if hasWaited && hasTurns && t.mostOf(l, c, c.span, c.decided.from, isAhead)+c.cost <= room {
 		t.violate(Early, c, "its turn was earlier")
 	}
-	hasWaited := func(ch *charge) bool { return ch.method == waitMethod && ch.isExact() && ch.passed() }
-	if room == 1 && t.leastOf(l, c, hasWaited) > 1 {
+	// Only Wait waits for its turn. The times of the calls are inexact by less than one turn.
+	hasHadTurn := func(ch *charge) bool { return ch.method == waitMethod && ch.isExact() && ch.passed() }
+	if l.Algorithm == bucket.LeakyBucket && t.leastOf(l, c, hasHadTurn) > 1 {
 		t.violate(Over, c, "it leaves the queue too soon after other requests")
 	}
 }
@@ -199,14 +203,16 @@ func (t *trial) checkDegraded(c *call, excess map[span]int64) {
 
 // isCopiedBefore reports whether the standby must have had a charge when the call was made.
 func (c *call) isCopiedBefore(ch *charge) bool {
-	return ch.copied <= c.from && ch.certain.covers(c.span) && ch.side == side{}
+	return ch.copied <= c.from && ch.isEverywhere(c.span)
 }
 
 // checkFailsClosed checks that only a standby admits a request under the policy Deny. An answer that takes no time
 // comes from the asker itself.
 func (t *trial) checkFailsClosed(c *call, x *exposure) {
 	asker := nameOf(c.asker.number)
-	hasNoCopy := c.asker.role == worker || x.isAlone && x.hits(asker) && !x.splits() && !slices.Contains(x.holders, asker) && !t.flooded.Load()
+	// An owner departs from the ring's plan only for a standby that is silent or full, and never chooses a silent one instead.
+	keepsPlan := x.isAlone && x.hits(asker) && !x.splits() && !t.flooded.Load()
+	hasNoCopy := c.asker.role == worker || keepsPlan && !slices.Contains(x.holders, asker)
 	if t.rule.FailurePolicy() == bucket.Deny && c.length() == 0 && hasNoCopy {
 		t.violate(Over, c, "the asker has no copy, and the failure policy is deny")
 	}
@@ -323,8 +329,8 @@ func (t *trial) slackBound(c *call) int64 {
 	facts := promise.Facts{Slack: t.rule.Slack()}
 	for _, p := range t.servers(sofar) {
 		starts, ends := sofar.contains(p.life.from), sofar.contains(min(p.closing, p.life.to))
-		facts.Starts += int(oneIf(starts) + oneIf(ends))
-		facts.Replicas += int(oneIf(!starts && !ends)) // the fewest that there may have been
+		facts.Starts += count(starts) + count(ends)
+		facts.Replicas += count(!starts && !ends) // the fewest that there may have been
 	}
 	bound := promise.Slack.Over(facts)
 	for _, o := range t.outages {

@@ -8,7 +8,8 @@ import (
 
 // checkPenalties checks that the owner penalizes a key once it was denied too often, and not before.
 func (t *trial) checkPenalties(c *call) {
-	if c.Allowed && t.isPenalized(c, func(ch *charge) bool { return t.mustKnow(c, ch) && ch.side == side{} }) && !t.mayStartFromZero(c) {
+	isKnown := func(ch *charge) bool { return t.mustKnow(c, ch) && ch.side == side{} && !t.mayStartFromZero(c) }
+	if c.Allowed && t.isPenalized(c, isKnown) {
 		t.violate(Over, c, "a penalty lasts")
 	}
 	mayBePenalized := false
@@ -32,7 +33,7 @@ func (t *trial) isPenalized(c *call, known func(*charge) bool) bool {
 			return false
 		}
 		asCharge := *denial
-		asCharge.Allowed = true
+		asCharge.Allowed, asCharge.from = true, t.remembered(denial).from
 		return known(t.chargeOf(&asCharge))
 	})
 }

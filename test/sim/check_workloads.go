@@ -58,7 +58,12 @@ func (t *trial) checkNoSlot(c *call) {
 		holds := span{other.from, t.after(other, max(other.to, other.held.to), linger)}
 		return other != c && !isDenied && holds.overlaps(c.span) && (!c.Degraded || other.asker == c.asker)
 	}
-	if int64(len(filter(t.calls, mayHold))) < needed {
+	holders := filter(t.calls, mayHold)
+	// Callers that wait come first, even if they began to wait after the owner's answer had left.
+	isOvertaken := slices.ContainsFunc(holders, func(other *call) bool {
+		return other.method != acquireMethod && other.asker == c.asker && other.overlaps(c.span)
+	})
+	if int64(len(holders)) < needed && !isOvertaken {
 		t.violate(Early, c, "fewer than %d requests may run or wait", needed)
 	}
 }

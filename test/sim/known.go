@@ -29,7 +29,8 @@ var known = []*knownBug{
 		name: "A1: TakeAll charges a request that another rule refuses", issue: 41,
 		schedule: Story(Setup{Replicas: 3}, Event{At: 2000 * ms, Kind: "kill", Nodes: []int{1}}),
 		changeCharge: func(t *trial, ch *charge) {
-			if ch.other == nil || !ch.refused || ch.hasAnswer() && !ch.Allowed {
+			isDeniedHere := ch.hasAnswer() && !ch.Allowed
+			if ch.method != takeAllMethod || !ch.refused || isDeniedHere {
 				return
 			}
 			ch.possible = span{ch.from, ch.to}
@@ -42,7 +43,10 @@ var known = []*knownBug{
 		name: "A2: a late refund turns a refusal of TakeAll into an error", issue: 41,
 		schedule: Story(Setup{Replicas: 3, Distance: 50 * ms}, Event{At: 2000 * ms, Kind: "all silent", For: 1000 * ms}),
 		causes: func(_ *history, v *Violation) bool {
-			return v.Promise == Degraded && v.call != nil && v.call.other != nil && errors.Is(v.call.err, cluster.ErrNoOwner) && !v.trial.isUntouchedPair(v.call)
+			if v.Promise != Degraded || v.call == nil || v.call.method != takeAllMethod {
+				return false
+			}
+			return errors.Is(v.call.err, cluster.ErrNoOwner) && !v.trial.isUntouchedPair(v.call)
 		},
 	},
 	{
@@ -128,15 +132,18 @@ var known = []*knownBug{
 	},
 	{
 		name: "a request misses the next owner of its key: between regions, and under a concurrency limit", issue: 41,
-		schedule: Story(Setup{Replicas: 5, Workers: 2, Distance: 50 * ms}, Event{Kind: "join", Nodes: []int{8}}, Event{At: 100 * ms, Kind: "leave", Nodes: []int{1}}),
+		schedule: Story(Setup{Replicas: 5, Workers: 2, Distance: 50 * ms},
+			Event{Kind: "join", Nodes: []int{8}},
+			Event{At: 100 * ms, Kind: "leave", Nodes: []int{1}}),
 		causes: func(h *history, v *Violation) bool {
-			if v.call == nil || !v.call.Degraded || v.Promise != Degraded && v.Promise != Takeover {
+			isUnexcused := v.Promise == Degraded || v.Promise == Takeover
+			if !isUnexcused || v.call == nil || !v.call.Degraded {
 				return false
 			}
 			// A transfer takes several round trips, and gossip more than the owner waits for it.
 			isMoving := func(x *exposure) bool { return x.overlaps(v.call.span) && (x.hitsAHolder || v.trial.isSlot()) }
-			if h.setup.Distance > 0 && v.Promise == Degraded || h.setup.Distance > 0 && v.trial.isSlot() {
-				return slices.ContainsFunc(v.trial.exposures, isMoving)
+			if h.setup.Distance > 0 && slices.ContainsFunc(v.trial.exposures, isMoving) {
+				return true
 			}
 			// Acquire asks no standby, so only gossip tells it of the next owner.
 			justBefore := span{v.call.from - time.Second, v.call.from}

@@ -187,8 +187,9 @@ func (c *client) run(stopped *atomic.Bool) {
 		if stopped.Load() || c.round.now() > end {
 			return
 		}
-		// A client that isn't drained sticks to its replica.
-		if serves, _ := c.askerState(); !serves || c.IntN(20) == 0 && c.asker.Ready() {
+		// A client that isn't drained sticks to a replica that is closing.
+		serves, _ := c.askerState()
+		if movesOn := serves && c.IntN(20) == 0 && c.asker.Ready(); movesOn || !serves {
 			serving := c.round.serving()
 			if len(serving) == 0 {
 				continue

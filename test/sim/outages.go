@@ -95,7 +95,8 @@ func (h *history) situationOf(o *outage) promise.Situation {
 	}
 	// A partition gets a second owner only after a change of the members.
 	changesMembers := func(other *outage) bool {
-		return (other.stopsGossip() || !other.isNetwork() && !other.is(workers)) && other.overlaps(span{o.from, o.lasted.to + reconnectTime/2})
+		startsOrEndsServer := !other.isNetwork() && !other.is(workers)
+		return (other.stopsGossip() || startsOrEndsServer) && other.overlaps(span{o.from, o.lasted.to + reconnectTime/2})
 	}
 	hitsServer := slices.ContainsFunc(servers, func(p *process) bool { return o.hits(nameOf(p.number)) })
 	if o.isLongSilence() && hitsServer && slices.ContainsFunc(h.outages, changesMembers) {

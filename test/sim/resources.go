@@ -18,8 +18,8 @@ import (
 
 // A calm replica needs so much for itself, and so much more for each other replica.
 const (
-	ownGoroutines, peerGoroutines = 20, 26
-	ownBytes, peerBytes           = 1200 << 10, 64 << 10 // besides the buckets
+	ownGoroutines, peerGoroutines = 24, 26
+	ownBytes, peerBytes           = 1300 << 10, 256 << 10 // besides the buckets; the latter are remembered answers
 )
 
 func (r *round) checkResources() {

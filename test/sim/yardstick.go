@@ -48,7 +48,7 @@ func (t *trial) backAtMost(l bucket.Limit, s span) float64 {
 	periods := float64(s.length()) / float64(l.Per)
 	switch {
 	case l.Calendar:
-		periods = oneIf(s.overlaps(span{t.midnight, t.midnight + t.transitTime(s.to)}))
+		periods = float64(count(s.overlaps(span{t.midnight, t.midnight + t.transitTime(s.to)})))
 	case l.Algorithm == bucket.FixedWindow, l.Algorithm == bucket.SlidingWindow:
 		periods = math.Ceil(periods) // a window may end at once
 	case l.Algorithm == bucket.SlidingLog:
@@ -62,7 +62,7 @@ func (t *trial) backAtLeast(l bucket.Limit, s span) float64 {
 	periods := float64(s.length()) / float64(l.Per)
 	switch {
 	case l.Calendar:
-		periods = oneIf(s.from < t.midnight && t.midnight <= s.to)
+		periods = float64(count(s.from < t.midnight && t.midnight <= s.to))
 	case l.Algorithm == bucket.FixedWindow, l.Algorithm == bucket.SlidingLog:
 		periods = math.Floor(periods)
 	case l.Algorithm == bucket.SlidingWindow:
@@ -71,7 +71,8 @@ func (t *trial) backAtLeast(l bucket.Limit, s span) float64 {
 	return max(0, periods*float64(l.Count)-rounding)
 }
 
-func oneIf(condition bool) float64 {
+// count returns 1 if the condition holds.
+func count(condition bool) int {
 	if condition {
 		return 1
 	}
@@ -159,7 +160,7 @@ func (t *trial) mostOf(l bucket.Limit, c *call, during span, now time.Duration, 
 		case !counts(ch):
 		case ch.call == c:
 			charges = append(charges, tokensAt{max(0, ch.most-ch.tokens), ch.made.to})
-		case ch.tokens < 0 && ch.certain.covers(during) && ch.side == side{}:
+		case ch.tokens < 0 && ch.isEverywhere(during):
 			charges = append(charges, tokensAt{ch.tokens, ch.made.to})
 		case ch.tokens > 0 && ch.possible.overlaps(during):
 			charges = append(charges, tokensAt{ch.most, ch.made.to})
