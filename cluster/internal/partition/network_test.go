@@ -64,6 +64,9 @@ type member struct {
 	unsaved  bool
 	charges  []Charge
 	lastRole Role
+
+	refundFrom     clock.Instant
+	answers, slots string // they only travel; no request looks at them
 }
 
 func newNetwork() *network {
@@ -284,8 +287,8 @@ func (n *network) describe(m *Message) string {
 
 // The methods of Store.
 
-func (m *member) Own(int, clock.Instant) { m.isOwner = true }
-func (m *member) Disown(int)             { m.isOwner = false }
+func (m *member) Own(_ int, refundFrom clock.Instant) { m.isOwner, m.refundFrom = true, refundFrom }
+func (m *member) Disown(int)                          { m.isOwner = false }
 
 func (m *member) Copy(int, clock.Instant) []byte { return strconv.AppendInt(nil, m.used, 10) }
 
@@ -329,9 +332,14 @@ func (m *member) Recharge(_ int, _ []byte, _ bool, notes []*reports.Note, charge
 // Only one replica hears of each request here. The model in model_test.go has the others.
 
 func (m *member) Remember(int, reports.Charge, clock.Instant) int64 { return 0 }
-func (m *member) Answers(int, clock.Instant) []byte                 { return nil }
-func (m *member) Slots(int, clock.Instant) []byte                   { return nil }
-func (m *member) MergeRequests(int, []byte, []byte, clock.Instant)  {}
+func (m *member) Answers(int, clock.Instant) []byte                 { return []byte(m.answers) }
+func (m *member) Slots(int, clock.Instant) []byte                   { return []byte(m.slots) }
+
+func (m *member) MergeRequests(_ int, answers, slots []byte, _ clock.Instant) {
+	m.answers += string(answers)
+	m.slots += string(slots)
+}
+
 func (m *member) ChargedIn(int, []byte, clock.Instant) func(reports.Charge) int64 {
 	return nothingCharged
 }

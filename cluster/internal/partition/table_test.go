@@ -56,6 +56,54 @@ func TestSecondOwnerIsNotFollowed(t *testing.T) {
 	}
 }
 
+// Changes can enter the outbox while an earlier call is under way. If that call is lost, the standby must refuse
+// them. Otherwise its position would say that it has the lost changes, too.
+func TestChangesAfterGapAreRefused(t *testing.T) {
+	n := newNetwork()
+	n.play("setup a b")
+	owner, standby := n.find("a"), n.find("b")
+	change := func() {
+		owner.take(1)
+		owner.table.PutChanges(0, owner.Copy(0, n.now), n.now)
+	}
+	change()
+	lost, _ := owner.table.TakeCopies()
+	change()
+	owner.table.CopiesEnded(lost[0], true, n.now)
+
+	next, _ := owner.table.TakeCopies()
+	owner.table.CopiesEnded(next[0], owner.call(next[0].To, next[0].Batch) != nil, n.now)
+	if standby.used != 0 {
+		t.Errorf("the standby has taken changes after a gap:\n%s", &n.output)
+	}
+	n.play("run")
+	if standby.used != owner.used {
+		t.Errorf("in the end the standby has the count %d, want %d", standby.used, owner.used)
+	}
+}
+
+// Without the answers, the next owner would charge a repeated request twice. Without the slots, it would admit too
+// many requests under a concurrency limit.
+func TestTransferBringsRequests(t *testing.T) {
+	n := newNetwork()
+	n.play("setup a b")
+	former, next := n.find("a"), n.find("b")
+	former.answers, former.slots = "answers", "slots"
+	n.play("leave a", "view a b", "run")
+	if next.answers != former.answers || next.slots != former.slots {
+		t.Errorf("the next owner has %q and %q, want %q and %q", next.answers, next.slots, former.answers, former.slots)
+	}
+}
+
+// The claimant's copy may lack the last charges. A refund of those would give back tokens that others have used.
+func TestClaimEndsEarlierRefunds(t *testing.T) {
+	n := newNetwork()
+	n.play("setup a b", "take a 5", "crash a", "view b", "run")
+	if crashed, from := n.find("a").crashed, n.find("b").refundFrom; from <= crashed {
+		t.Errorf("the claimant refunds charges from %d on, but the owner crashed at %d", from, crashed)
+	}
+}
+
 func TestNotesWithLogsAreBounded(t *testing.T) {
 	const memory, bytesPerUnit = 1 << 20, 1024
 	rule, err := limit.NewRule([]limit.Part{{ID: 1, Spec: limit.Spec{Kind: limit.SlidingLog, Count: 1000, Per: int64(time.Hour), Burst: 1000}}}, 0)
