@@ -41,6 +41,8 @@ func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *trans
 	return nil
 }
 
+func (h handler) SkipUnreadable(err error) { _ = h.node.ownership.SkipUnreadable(err) } // there is no other error
+
 // Call answers a call. The kind says which package knows the payload.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	n := h.node

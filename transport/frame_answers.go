@@ -30,7 +30,7 @@ const reasonShift = 4
 const (
 	statusDecided     = iota
 	statusNotOwner    // remaining is the incarnation that may be the owner, or 0
-	statusLate        // nothing was decided, because the time was over
+	statusLate        // nothing was decided, because the time was over or the rule is unreadable
 	statusUnavailable // the peer can't be reached; never sent
 )
 

@@ -8,6 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
 // A frame of requests has a header and a record for each request. The rule follows the first
@@ -122,6 +123,7 @@ type requestReader struct {
 	sent    clock.Instant // when the frame was sent, on the asker's clock
 	rest    []byte        // that has not been read
 	rules   []*limit.Rule
+	skipped unreadable.Items // the rules of the frame that are nil
 }
 
 // begin reads the header of a frame.
@@ -133,7 +135,7 @@ func (r *requestReader) begin(b []byte) error {
 	r.count = int(binary.BigEndian.Uint16(f[2:]))
 	r.version = f[0]
 	r.sent = clock.Instant(binary.BigEndian.Uint64(f[4:]))
-	r.rest, r.rules = f[requestsHeader:], r.rules[:0]
+	r.rest, r.rules, r.skipped = f[requestsHeader:], r.rules[:0], unreadable.Items{}
 	if r.count > maxRequests || len(r.rest) < r.count*requestBytes {
 		return malformed("%d requests in %d bytes", r.count, len(r.rest))
 	}
@@ -141,7 +143,7 @@ func (r *requestReader) begin(b []byte) error {
 }
 
 // next reads the next request to c. The answer must repeat the number. left is the time that the
-// asker had left when the frame was sent, at most maxLeft.
+// asker had left when the frame was sent, at most maxLeft. The rule of the request is nil if it is unreadable.
 func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, err error) {
 	f, err := r.cut(requestBytes)
 	if err != nil {
@@ -200,8 +202,9 @@ func (r *requestReader) rule(place int) (*limit.Rule, error) {
 		return nil, err
 	}
 	rule, err := r.decoded.get(encoded)
+	r.skipped.Add(err) // such as a time zone that this replica lacks; the other requests are fine
 	r.rules = append(r.rules, rule)
-	return rule, err
+	return rule, nil
 }
 
 func (r *requestReader) readDetails(c *Exchange, isTurn bool) error {
@@ -233,7 +236,7 @@ func (c *ruleCache) get(encoded []byte) (*limit.Rule, error) {
 	}
 	r, err := limit.DecodeRule(encoded)
 	if err != nil {
-		return nil, malformed("%v", err)
+		return nil, err
 	}
 	if *c == nil || len(*c) >= maxCachedRules {
 		*c = make(ruleCache)

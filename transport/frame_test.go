@@ -231,7 +231,6 @@ func TestMalformedFrames(t *testing.T) {
 		{"half a request", cut(1)},
 		{"a rule that is skipped", change(record+36, 0, 1)},
 		{"a rule beyond the end", change(record+requestBytes, 0xff, 0xff)},
-		{"a rule that makes no sense", change(record+requestBytes+ruleHeader+9, 0xff)},
 		{"details beyond the end", change(len(good)-1, flagDetails)},
 		{"an unknown operation", change(record+38, 9)},
 	} {
@@ -241,6 +240,9 @@ func TestMalformedFrames(t *testing.T) {
 	}
 	if err := readAll(good); err != nil {
 		t.Error(err)
+	}
+	if err := readAll(change(record+requestBytes+ruleHeader+9, 0xff)); err != nil {
+		t.Errorf("an unreadable rule spoils its frame: %v", err)
 	}
 }
 
@@ -255,7 +257,8 @@ func readAll(frame []byte) error {
 		if _, _, err := r.next(&c); err != nil {
 			return err
 		}
-		if c.Request.Rule == nil || c.Request.Tokens < 0 || c.Request.Op > store.Reset {
+		lacksRule := c.Request.Rule == nil && r.skipped.Count == 0
+		if lacksRule || c.Request.Tokens < 0 || c.Request.Op > store.Reset {
 			return fmt.Errorf("no error for %+v", c.Request)
 		}
 	}

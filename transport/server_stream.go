@@ -45,6 +45,9 @@ func (s *Server) ask(stream grpc.ServerStream, from uint64) error {
 			return status.Error(codes.InvalidArgument, err.Error())
 		}
 		a.send(frame)
+		if err := a.reader.skipped.Err(); err != nil {
+			s.handler.SkipUnreadable(err)
+		}
 	}
 }
 
@@ -101,7 +104,7 @@ func (s *Server) decide(h *recent, c *Exchange, now, expire clock.Instant, e *en
 		*e = known.answer
 		return nil
 	}
-	if expire <= now {
+	if isUnreadable := c.Request.Rule == nil; isUnreadable || expire <= now {
 		*e = encodedAnswer{statusLate}
 		return nil
 	}

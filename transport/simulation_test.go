@@ -201,3 +201,5 @@ func (e *echo) wantDecided(from, to int) {
 func (e *echo) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	return e.call(ctx, from, kind, payload)
 }
+
+func (*echo) SkipUnreadable(error) {}

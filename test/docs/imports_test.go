@@ -29,7 +29,7 @@ var allowedImports = map[string][]string{
 	"internal/store":                      {"internal/clock", "internal/wire", "internal/limit", "internal/unreadable"},
 	"internal/opaque":                     {"internal/clock", "internal/limit"},
 	"bucket":                              {"internal/opaque", "internal/limit"},
-	"transport":                           {"internal/clock", "internal/pb", "internal/limit", "internal/store", "ring"},
+	"transport":                           {"internal/clock", "internal/pb", "internal/limit", "internal/store", "internal/unreadable", "ring"},
 	"cluster/internal/replica":            {},
 	"cluster/internal/handoff":            {"cluster/internal/replica"},
 	"cluster/internal/idle":               {"internal/clock"},

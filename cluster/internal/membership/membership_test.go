@@ -50,6 +50,8 @@ type silentHandler struct{}
 
 func (silentHandler) Now() clock.Instant                                        { return 0 }
 func (silentHandler) Decide(*transport.Exchange, clock.Instant) *transport.Peer { return nil }
+func (silentHandler) SkipUnreadable(error)                                      {}
+
 func (silentHandler) Call(context.Context, uint64, uint8, []byte) ([]byte, error) {
 	return []byte("called"), nil
 }

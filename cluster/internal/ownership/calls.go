@@ -54,7 +54,7 @@ func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind
 func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte, error) {
 	now := o.Now()
 	messages, err := partition.DecodeBatch(batch, from, o.Self, now)
-	if err := o.skipUnreadable(err); err != nil {
+	if err := o.SkipUnreadable(err); err != nil {
 		return nil, fmt.Errorf("ownership: %w", err)
 	}
 	answers := partition.NewBatch(from)

@@ -81,8 +81,8 @@ func (o *Ownership) logLosses() {
 // arrives ten times a second.
 const warningInterval = time.Minute
 
-// skipUnreadable counts and logs the unreadable items in err, and returns the other errors.
-func (o *Ownership) skipUnreadable(err error) error {
+// SkipUnreadable counts and logs the unreadable items in err, and returns the other errors.
+func (o *Ownership) SkipUnreadable(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -91,7 +91,7 @@ func (o *Ownership) skipUnreadable(err error) error {
 	return o.skipUnreadableLocked(err)
 }
 
-// skipUnreadableLocked is skipUnreadable while o.mu is held, so another goroutine writes the log.
+// skipUnreadableLocked is SkipUnreadable while o.mu is held, so another goroutine writes the log.
 func (o *Ownership) skipUnreadableLocked(err error) error {
 	skipped, others := unreadable.Split(err)
 	if skipped.Count == 0 {

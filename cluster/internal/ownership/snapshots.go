@@ -118,7 +118,7 @@ func (o *Ownership) Restore(name string, copies []byte, age time.Duration) error
 		}
 		o.restore(int(p.Partition), p.Copy, name, made)
 	}
-	return o.skipUnreadable(skipped.Err())
+	return o.SkipUnreadable(skipped.Err())
 }
 
 func (o *Ownership) restore(i int, c *pb.Copy, name string, made clock.Instant) {
