@@ -100,6 +100,9 @@ func (t *Table) leave(k *key, c *caller) bool {
 // AcquireShare takes a slot without the owner, if fewer than share requests of the key run
 // on this replica. The owner hears of the request with the next message.
 func (t *Table) AcquireShare(d store.Digest, share int64) (granted bool, remaining int64, release func()) {
+	if share == 0 {
+		return false, 0, func() {} // without a key, which nobody deletes after Close
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.key(d)
@@ -116,6 +119,9 @@ func (t *Table) releaseOnce(k *key) func() {
 		t.mu.Lock()
 		k.running--
 		if t.hasStopped() { // the owner forgets this replica by itself
+			if k.running == 0 { // renew no longer runs
+				delete(t.keys[k.digest.Partition()], k.digest)
+			}
 			t.mu.Unlock()
 			return
 		}

@@ -378,6 +378,19 @@ func TestNothingHappensWhileNothingRuns(t *testing.T) {
 	})
 }
 
+func TestStoppedTableKeepsNoKeys(t *testing.T) {
+	stopped := make(chan struct{})
+	close(stopped)
+	table := New(Config{Stopped: stopped})
+	for share := range int64(3) {
+		_, _, release := table.AcquireShare(key1, share)
+		release()
+		if n := len(table.keys[key1Partition]); n != 0 {
+			t.Errorf("%d keys after a request with a share of %d", n, share)
+		}
+	}
+}
+
 func TestMalformedMessages(t *testing.T) {
 	table := New(Config{})
 	if _, err := table.HandleCall(1, UsageKind, make([]byte, 47), 0); err == nil {
