@@ -111,6 +111,12 @@ func TestRegressions(t *testing.T) {
 		"requests under a concurrency limit kept Close from returning": sim.Story(sim.Setup{Replicas: 2, Undrained: true},
 			sim.Event{Kind: "kill", Nodes: []int{1}},
 			sim.Event{At: 300 * ms, Kind: "restart", Nodes: []int{2}}),
+		"a paused replica without room stayed uncertain": {Seed: 287, Setup: sim.Setup{Replicas: 3, MemoryMiB: 4, Undrained: true}, Bursts: []sim.Burst{{
+			{Kind: "flood", Nodes: []int{3}},
+			{At: 1646 * ms, Kind: "flood", Nodes: []int{1}},
+			{At: 2145 * ms, Kind: "leave", Nodes: []int{2}},
+			{At: 4039 * ms, Kind: "pause", Nodes: []int{3}, For: 2586 * ms},
+		}}},
 		"a replica that was closed just after Start exited with partitions": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{At: 35 * ms, Kind: "short visit", Nodes: []int{4}, For: 10 * ms}),
 		"a clock step voided refunds": sim.Story(sim.Setup{Replicas: 3},

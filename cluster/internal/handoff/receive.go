@@ -133,4 +133,8 @@ func (p *Partition) receiveClaimAnswer(v *replica.View, m Message) {
 		return
 	}
 	p.claim = nil
+	// The owner may keep the partition, if this replica has no room. So its transfer can't end the uncertainty.
+	if p.state == Uncertain && m.Kind == OwnedHere {
+		p.state = None
+	}
 }
