@@ -151,6 +151,19 @@ var known = []*knownBug{
 		},
 	},
 	{
+		name: "between regions, a report of slack during a takeover is charged twice", issue: 41,
+		schedule: Schedule{Seed: 268, Setup: Setup{Replicas: 5, MinReplicas: 2, MemoryMiB: 4, Distance: 47 * ms, Light: true}, Bursts: []Burst{{
+			{Kind: "leave", Nodes: []int{1}},
+			{At: 151 * ms, Kind: "power loss", Nodes: []int{2, 3}},
+			{At: 338 * ms, Kind: "join", Nodes: []int{6, 7}},
+		}}},
+		changeCharge: func(t *trial, ch *charge) {
+			if t.setup.Distance > 0 && ch.BySlack && slices.ContainsFunc(t.touching(ch.call, ch.span), (*exposure).crashes) {
+				ch.most = 2 * ch.tokens
+			}
+		},
+	},
+	{
 		name: "D1: calls of a storage that hangs pile up", issue: 42,
 		schedule: Story(Setup{Replicas: 2, Disks: "shared", Light: true}, Event{Kind: "hanging storage", For: 60_000 * ms}),
 		causes:   func(_ *history, v *Violation) bool { return v.Promise == Growing && v.event == hangingDisks },

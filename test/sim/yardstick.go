@@ -92,6 +92,11 @@ func (t *trial) transitTime(now time.Duration) (transit time.Duration) {
 
 // least returns the tokens that a limit must have used when the owner decides a call.
 func (t *trial) least(l bucket.Limit, c *call) (least int64) {
+	// If a crash forgets a turn, the next owner gives its tokens to later requests.
+	turnForgotten := forever
+	if hasHadTurn := c.method == waitMethod && c.isExact() && c.passed(); hasHadTurn {
+		turnForgotten = t.chargeOf(c).certain.to
+	}
 	for _, s := range t.sidesFor(c) {
 		// After a split, the larger count stays. A side without the earlier count has started from zero.
 		var since time.Duration
@@ -101,7 +106,7 @@ func (t *trial) least(l bucket.Limit, c *call) (least int64) {
 		least = max(least, t.leastOf(l, c, func(ch *charge) bool {
 			isOnSide := ch.side == s || ch.side == side{} && ch.from >= since
 			mayBeForgiven := ch.isLate && !isQuota(l) // in doubt whether its tokens have come back
-			return isOnSide && !mayBeForgiven && t.mustKnow(c, ch)
+			return isOnSide && !mayBeForgiven && ch.from <= turnForgotten && t.mustKnow(c, ch)
 		}))
 	}
 	return least
