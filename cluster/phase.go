@@ -7,7 +7,7 @@ import (
 )
 
 // phase is a part of the life of a node. A node goes through the phases in their order. It may skip some,
-// but never goes back.
+// but never goes back. Close ends a phase at its deadline, even if the work of the phase isn't done.
 type phase int32
 
 const (

@@ -24,7 +24,7 @@
 //	these three the ring assigns the partition to it     Claiming
 //	Claiming    all members consent                      Owner
 //	Claiming    a member refuses, or the view changes    as before
-//	any         a transfer arrives, and fits             Owner
+//	any         it accepts a transfer                    Owner
 //	Owner       the ring names another one, or it leaves Sending
 //	Owner       its process was paused                   Uncertain
 //	Sending     the receiver accepts                     Holding
@@ -35,7 +35,7 @@
 //
 // # The rules
 //
-// Only the owner changes the buckets. It chooses a standby (standby.go), and sends it a whole copy and then the
+// The buckets of the owner are the truth. It chooses a standby (standby.go), and sends it a whole copy and then the
 // changes (copies.go). When the ring names another owner, it stops deciding, and transfers the buckets (transfer.go).
 //
 // A replica that admits a request without the owner notes the charge. It sends its notes in numbered reports, and
@@ -46,10 +46,12 @@
 //
 // Buckets are overwritten only by their descendants. Each copy has a position, and a version vector of the terms
 // that went into it (history.go). A copy that the owner's buckets don't descend from is a sibling. It goes to the
-// owner, and the larger count stays (siblings.go). This one rule serves splits, paused replicas and snapshots.
+// owner, and the larger count stays (siblings.go). This one rule serves splits, paused replicas and snapshots. Of two
+// owners after a split, the one that the ring doesn't name transfers its buckets, and they arrive as a sibling.
 //
 // Nobody drops the last copy. A replica keeps its buckets until an owner has confirmed that it has all they contain
-// (retention.go, confirm.go). A replica without room declines a partition (room.go). What is lost all the same
+// (retention.go, confirm.go), and a former standby drops its copy when the owner says so (copies.go).
+// A replica without room declines a partition (room.go). What is lost all the same
 // goes to Store.Lose.
 //
 // # Changing the protocol
