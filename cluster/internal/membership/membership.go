@@ -20,7 +20,8 @@
 //
 // memberlist alone never heals a split. So a second goroutine resolves the seeds again and
 // again, and joins the addresses without a member (discovery.go). The same goroutine finds out at which
-// address other replicas reach the local replica (advertise.go).
+// address other replicas reach the local replica (advertise.go). If no seed answers, the replica becomes a cluster of its own
+// after a while; see [Membership.Formed].
 //
 // Gossip and requests share a port, which only replicas of the cluster can use (package port).
 package membership
