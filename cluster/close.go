@@ -30,13 +30,15 @@ const (
 // error say so. The log gets the values of ctx. A second call waits for the first, and returns the
 // same error. Config.Snapshots may take 10 s more, and the error also says if changes remain unsaved.
 //
+// After a panic in the background the node has already stopped as in a crash, and Close doesn't report that again.
+//
 // The last replica of a cluster hands nothing over, and returns no error. But the log warns if the replica
 // has lost members within the last hour, because such members may still run beyond a split.
 func (n *Node) Close(ctx context.Context) error {
 	switch {
 	case n.life.advance(leaving):
 		n.background("leaving the cluster", func() {
-			n.leaveErr = errors.New("cluster: the partitions were not handed over, because of a panic")
+			n.leaveErr = errors.New("cluster: the partitions were not handed over, because of a panic") // stays if leave panics
 			n.leaveErr = n.leave(ctx)
 			n.life.advance(stopping)
 		})
@@ -60,7 +62,7 @@ func (n *Node) leave(ctx context.Context) error {
 
 	n.life.advance(reporting)
 	n.refunds.wait(ctx)
-	n.ownership.CloseCopies()
+	n.ownership.CloseCopies() // or a copy could admit a request after the last report
 	if err == nil {
 		err = n.reportLastCharges(ctx)
 	}

@@ -27,8 +27,8 @@ const (
 	// failed: a ready node has had a panic in the background. It has stopped as in the next phase, but stays
 	// Ready until Close; see panic.go.
 	failed
-	// stopping: the failure policy decides every request, and changes fail with ErrClosed. No background
-	// work may start, and all loops and connections end. No goroutine is left before the next phase.
+	// stopping: the failure policy decides every request, and changes fail with ErrClosed. Only the
+	// connections may still start goroutines, and they and all loops end. No goroutine is left before the next phase.
 	stopping
 	// closed: Close has returned, or is about to.
 	closed

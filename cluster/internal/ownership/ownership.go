@@ -1,5 +1,6 @@
 // Package ownership runs the protocol of package partition, which moves partitions between replicas and copies their
-// buckets to a standby. It has no rules of its own, only the lock, the clock, the goroutines and the calls.
+// buckets to a standby. It has the lock, the clock, the goroutines and the calls, and decides only what concerns the
+// whole process: when it has been paused, and when a leaver gives up.
 //
 //	o := ownership.New(ownership.Config{Self: incarnation, Store: store, ...})
 //	o.SetView(view)     // after each change of the members

@@ -33,7 +33,7 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 	}
 }
 
-// Suspended reports whether the process has stood still for more than a second. Then the replica
+// Suspended reports whether the process has stood still, so that a pulse is more than maxPause late. Then the replica
 // may have lost its partitions, and must not decide until pulseLoop has run.
 func (o *Ownership) Suspended(now clock.Instant) bool {
 	last := o.lastPulse()

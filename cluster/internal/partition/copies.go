@@ -16,8 +16,8 @@ import (
 //	owner    ChooseStandby or PutChanges → TakeCopies → the call → CopiesEnded
 //	standby  Receive → receiveCopy → install
 
-// CopyInterval is the time between two copies to a standby. A crash of the owner loses at most
-// the charges of this time.
+// CopyInterval is the time between two copies to a standby. A crash of the owner loses the charges
+// of this time, or more if the standby is slow or silent.
 const CopyInterval = 100 * time.Millisecond
 
 // maxOutbox bounds the bytes in the outbox of a slow standby.

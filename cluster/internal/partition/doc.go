@@ -18,6 +18,7 @@
 //
 //	role        event                                    next role
 //	None        a copy arrives from the owner            Standby
+//	Holding     a copy arrives from the owner            Standby
 //	None        it admits a request, or loads a snapshot Holding
 //	Standby     the owner has another standby            None, or Holding until the owner confirms
 //	Holding     the owner confirms that it has all       None
@@ -27,6 +28,7 @@
 //	any         it accepts a transfer                    Owner
 //	Owner       the ring names another one, or it leaves Sending
 //	Owner       its process was paused                   Uncertain
+//	Owner       it is replaced, or regains MinReplicas   Uncertain
 //	Sending     the receiver accepts                     Holding
 //	Sending     the receiver rejects                     Owner
 //	Sending     the receiver departs                     Uncertain
@@ -42,7 +44,8 @@
 // the owner charges each number once (reports.go).
 //
 // After a crash, the assigned owner claims the partition. Each member's consent brings what the member has, so the
-// claimant starts with the latest copy and all reports (claim.go). That begins a new term.
+// claimant starts with the latest copy and all reports (claim.go). A member that is silent for a second counts
+// as consenting. The claim begins a new term.
 //
 // Buckets are overwritten only by their descendants. Each copy has a position, and a version vector of the terms
 // that went into it (history.go). A copy that the owner's buckets don't descend from is a sibling. It goes to the

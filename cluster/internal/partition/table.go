@@ -100,7 +100,7 @@ func NewTable(c Config) *Table {
 	return t
 }
 
-// update applies a rule to a partition. Every rule that changes the role, or replaces buckets, runs in update.
+// update applies a rule to a partition. Every rule that changes the ownership, or replaces buckets, runs in update.
 func (t *Table) update(p *partition, rule func(*partition)) {
 	// A request that the copy admitted during the rule could be overwritten before it is noted, and
 	// would then be missing from the copy. So close the copy, and note what it has admitted.
