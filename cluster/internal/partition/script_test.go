@@ -219,7 +219,11 @@ func (n *network) run(args []string) {
 		return
 	}
 	// A call of one replica may wake another that has had its turn.
-	for end := n.now.Add(restTime); n.tick() || n.tick(); {
+	for end := n.now.Add(restTime); ; {
+		isActive := n.tick()
+		if !isActive && !n.tick() {
+			return
+		}
 		if n.now > end {
 			n.printf("still active")
 			return
