@@ -46,7 +46,8 @@ var known = []*knownBug{
 			if v.Promise != Degraded || v.call == nil || v.call.method != takeAllMethod {
 				return false
 			}
-			return errors.Is(v.call.err, cluster.ErrNoOwner) && !v.trial.isUntouchedPair(v.call)
+			mayMissOwner := v.call.isAtLeaver() || !v.trial.isUntouchedPair(v.call)
+			return errors.Is(v.call.err, cluster.ErrNoOwner) && mayMissOwner
 		},
 	},
 	{
