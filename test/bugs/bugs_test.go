@@ -171,7 +171,7 @@ var bugs = []bug{
 	{
 		"one undeletable snapshot stops all deletions", "cluster/internal/snapshots/delete.go",
 		"\tif isStopped(ctx) {", "\t<-ctx.Done()\n\tif isStopped(ctx) {",
-		"test/sim", "TestOtherPromises/the_storage",
+		"test/sim", "TestOtherPromises/a_snapshot",
 	},
 	{
 		"calendars keep the wall clock of the start", "cluster/node.go",
