@@ -152,15 +152,16 @@ var known = []*knownBug{
 		},
 	},
 	{
-		name: "between regions, a report of slack during a takeover is charged twice", issue: 41,
+		name: "between regions, a request that is admitted during a takeover is charged twice", issue: 41,
 		schedule: Schedule{Seed: 268, Setup: Setup{Replicas: 5, MinReplicas: 2, MemoryMiB: 4, Distance: 47 * ms, Light: true}, Bursts: []Burst{{
 			{Kind: "leave", Nodes: []int{1}},
 			{At: 151 * ms, Kind: "power loss", Nodes: []int{2, 3}},
 			{At: 338 * ms, Kind: "join", Nodes: []int{6, 7}},
 		}}},
 		changeCharge: func(t *trial, ch *charge) {
-			if t.setup.Distance > 0 && ch.BySlack && slices.ContainsFunc(t.touching(ch.call, ch.span), (*exposure).crashes) {
-				ch.most = 2 * ch.tokens
+			isReported := ch.BySlack || ch.Degraded
+			if t.setup.Distance > 0 && isReported && slices.ContainsFunc(t.touching(ch.call, ch.span), (*exposure).crashes) {
+				ch.most = max(ch.most, 2*ch.tokens)
 			}
 		},
 	},
