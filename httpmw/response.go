@@ -24,7 +24,7 @@ type response struct {
 // writer returns the ResponseWriter for the handler. Handlers look for methods such as Flush and Hijack,
 // and do something else without them, so the writer has the methods of the original.
 func (w *response) writer() http.ResponseWriter {
-	return httpsnoop.Wrap(withFlush(w.ResponseWriter), httpsnoop.Hooks{
+	return httpsnoop.Wrap(withControl(w.ResponseWriter), httpsnoop.Hooks{
 		WriteHeader: func(httpsnoop.WriteHeaderFunc) httpsnoop.WriteHeaderFunc { return w.WriteHeader },
 		Write:       func(httpsnoop.WriteFunc) httpsnoop.WriteFunc { return w.Write },
 		ReadFrom:    func(httpsnoop.ReadFromFunc) httpsnoop.ReadFromFunc { return w.readFrom },
@@ -88,19 +88,38 @@ func (w *response) hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// withFlush adds the method FlushError to a wrapper that leaves all to http.ResponseController. Otherwise
-// the controller would unwrap the handler's writer, too, and send the header unnoticed.
-func withFlush(w http.ResponseWriter) http.ResponseWriter {
-	switch w.(type) {
-	case http.Flusher, http.Hijacker:
+// withControl adds the methods that a wrapper leaves to http.ResponseController. Otherwise the controller would
+// unwrap the handler's writer, too, and send the header or hijack the connection unnoticed.
+func withControl(w http.ResponseWriter) http.ResponseWriter {
+	_, isFlusher := w.(http.Flusher)
+	_, isHijacker := w.(http.Hijacker)
+	if unwrap(w) == nil || isFlusher && isHijacker {
 		return w
-	case interface{ Unwrap() http.ResponseWriter }:
-		return controlled{w}
 	}
-	return w
+	for inner := w; inner != nil; inner = unwrap(inner) {
+		if _, ok := inner.(http.Hijacker); ok {
+			return hijackable{controlled{w}}
+		}
+	}
+	return controlled{w}
+}
+
+// unwrap returns the writer inside of w, or nil.
+func unwrap(w http.ResponseWriter) http.ResponseWriter {
+	if outer, ok := w.(interface{ Unwrap() http.ResponseWriter }); ok {
+		return outer.Unwrap()
+	}
+	return nil
 }
 
 type controlled struct{ http.ResponseWriter }
 
+func (w controlled) Flush()                      { _ = w.FlushError() }
 func (w controlled) FlushError() error           { return http.NewResponseController(w.ResponseWriter).Flush() }
 func (w controlled) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+type hijackable struct{ controlled }
+
+func (w hijackable) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	return http.NewResponseController(w.ResponseWriter).Hijack()
+}

@@ -1,12 +1,15 @@
 package httpmw_test
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -158,5 +161,57 @@ func TestFlushThroughAnOuterLayer(t *testing.T) {
 	defer response.Body.Close()
 	if response.Header.Get("RateLimit") == "" {
 		t.Errorf("got %v", response.Header)
+	}
+}
+
+// These outer layers have one optional method, and leave the other to http.ResponseController.
+type (
+	flushingLayer  struct{ unwrapping }
+	hijackingLayer struct{ unwrapping }
+)
+
+func (w flushingLayer) Flush() { w.ResponseWriter.(http.Flusher).Flush() }
+
+func (w hijackingLayer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	return w.ResponseWriter.(http.Hijacker).Hijack()
+}
+
+// Whichever methods an outer layer has, the controller doesn't get past the middleware.
+func TestControllerThroughEveryOuterLayer(t *testing.T) {
+	layers := map[string]func(http.ResponseWriter) http.ResponseWriter{
+		"none":   func(w http.ResponseWriter) http.ResponseWriter { return w },
+		"Unwrap": func(w http.ResponseWriter) http.ResponseWriter { return unwrapping{w} },
+		"Flush":  func(w http.ResponseWriter) http.ResponseWriter { return flushingLayer{unwrapping{w}} },
+		"Hijack": func(w http.ResponseWriter) http.ResponseWriter { return hijackingLayer{unwrapping{w}} },
+	}
+	methods := map[string]func(*http.ResponseController) error{
+		"Flush": (*http.ResponseController).Flush,
+		"Hijack": func(c *http.ResponseController) error {
+			conn, _, err := c.Hijack()
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		},
+	}
+	for layerName, layer := range layers {
+		for methodName, method := range methods {
+			t.Run(methodName+" through "+layerName, func(t *testing.T) {
+				var isSettled atomic.Bool
+				cost := httpmw.CostAfter(func(int, http.Header) int64 { isSettled.Store(true); return 1 })
+				wasNoticed := make(chan bool, 1)
+				h := httpmw.New(newNode(t), everybody).Limit("rule", "9/hour", cost).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					wasNoticed <- method(http.NewResponseController(w)) == nil && isSettled.Load()
+				}))
+				server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(layer(w), r) }))
+				defer server.Close()
+				if response, err := server.Client().Get(server.URL); err == nil { // a hijacked connection has no response
+					response.Body.Close()
+				}
+				if !<-wasNoticed {
+					t.Error("the call has failed, or the middleware hasn't noticed it")
+				}
+			})
+		}
 	}
 }
