@@ -36,7 +36,10 @@ func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision
 	if a.X != (XFields{}) {
 		a.X.set(h, d)
 	}
-	if more, known := ratelimitfields.UntilMore(d); known && !d.Allowed {
+	if d.Allowed {
+		return
+	}
+	if more, known := ratelimitfields.UntilMore(d); known {
 		setRetryAfter(h, more, a.RetryDate)
 	}
 }

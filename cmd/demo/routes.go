@@ -49,11 +49,13 @@ const maxReadyWait = 5 * time.Second
 // probe, and the failure policy would decide them.
 func whenReady(node *cluster.Node, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), maxReadyWait)
-		defer cancel()
-		if errors.Is(node.WaitReady(ctx), context.DeadlineExceeded) {
-			writeProblem(w, http.StatusServiceUnavailable, "the replica is not ready")
-			return
+		if !node.Ready() {
+			ctx, cancel := context.WithTimeout(r.Context(), maxReadyWait)
+			defer cancel()
+			if errors.Is(node.WaitReady(ctx), context.DeadlineExceeded) {
+				writeProblem(w, http.StatusServiceUnavailable, "the replica is not ready")
+				return
+			}
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -52,6 +52,9 @@ func AddLimit(others []string, element string, denied bool) string {
 // parse reads a list of strings with parameters (RFC 9651, section 3.1). For anything else it returns nil,
 // so that such a field is replaced. Of two elements with one name, the one with fewer remaining tokens stays.
 func parse(lines ...string) (list []httpsfv.Item) {
+	if len(lines) == 0 { // the usual case
+		return nil
+	}
 	members, err := httpsfv.UnmarshalList(lines)
 	if err != nil {
 		return nil
