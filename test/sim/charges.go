@@ -148,7 +148,7 @@ func (t *trial) endsWithoutReport(c *call) bool {
 func (t *trial) sideOf(c *call) side {
 	for _, x := range t.touching(c, c.span) {
 		if x.splits() && x.isAlone && x.is(split, paused) && x.lasted.covers(c.span) && c.isExact() {
-			return side{x, x.hits(nameOf(c.asker.number))}
+			return side{x, x.hitsProcess(c.asker)}
 		}
 	}
 	return side{}

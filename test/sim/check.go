@@ -52,13 +52,14 @@ func (t *trial) check() (rigor Rigor) {
 	return rigor
 }
 
-func (t *trial) violate(p Promise, c *call, format string, args ...any) {
+func (t *trial) violate(p Promise, c *call, format string, args ...any) *Violation {
 	text := fmt.Sprintf("%s key %q under %q: %v", t.workload.name, t.name, t.limits, c)
 	if format != "" {
 		text += ": " + fmt.Sprintf(format, args...)
 	}
 	v := &Violation{Promise: p, Workload: t.workload.name, Text: text + "; " + t.describe(c), trial: t, call: c}
 	t.violations = append(t.violations, v)
+	return v
 }
 
 // checkCall checks the time of a call, and that only an outage keeps the owner from answering.
@@ -73,13 +74,12 @@ func (t *trial) checkCall(c *call) {
 	mayNeedOwner := c.cost == 0 && errors.Is(c.err, cluster.ErrNoOwner) // the failure policy can't refund or reset
 	// Settle repeats that the charge was degraded.
 	isDegraded := c.Degraded && (c.settles == nil || c.settles.isExact())
-	hasCrashed := func(x *exposure) bool { return x.crashes() }
 	switch {
 	case hasHungUp:
 	case c.err != nil && !mayNeedOwner:
 		t.violate(Degraded, c, "an error instead of a decision")
 	case c.err == nil && !isDegraded, t.mayDegrade(c):
-	case slices.ContainsFunc(t.touching(c, span{c.from - t.settleTime(), c.from}), hasCrashed):
+	case slices.ContainsFunc(t.touching(c, span{c.from - t.settleTime(), c.from}), (*exposure).crashes):
 		t.violate(Takeover, c, "")
 	default:
 		t.violate(Degraded, c, "")
@@ -178,8 +178,7 @@ func (t *trial) checkTurn(c *call) {
 		t.violate(Early, c, "its turn was earlier")
 	}
 	// Only Wait waits for its turn. The times of the calls are inexact by less than one turn.
-	hasHadTurn := func(ch *charge) bool { return ch.method == waitMethod && ch.isExact() && ch.passed() }
-	if l.Algorithm == bucket.LeakyBucket && t.leastOf(l, c, hasHadTurn) > 1 {
+	if l.Algorithm == bucket.LeakyBucket && t.leastOf(l, c, (*charge).hasHadTurn) > 1 {
 		t.violate(Over, c, "it leaves the queue too soon after other requests")
 	}
 }
@@ -328,7 +327,7 @@ func (t *trial) slackBound(c *call) int64 {
 	sofar := span{t.loadBegan, c.to}
 	facts := promise.Facts{Slack: t.rule.Slack()}
 	for _, p := range t.servers(sofar) {
-		starts, ends := sofar.contains(p.life.from), sofar.contains(min(p.closing, p.life.to))
+		starts, ends := sofar.contains(p.life.from), sofar.contains(p.staysUntil())
 		facts.Starts += count(starts) + count(ends)
 		facts.Replicas += count(!starts && !ends) // the fewest that there may have been
 	}

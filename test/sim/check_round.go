@@ -84,13 +84,13 @@ func (h *history) violations(keys []*key) (found []Violation) {
 func (r *round) checkCloses(h *history) {
 	for _, p := range r.where(func(p *process) bool { return r.loadBegan <= p.closing && p.closing < forever }) {
 		closing := span{p.closing, p.life.to}
-		isPaused := func(o *outage) bool { return o.is(paused) && o.hits(nameOf(p.number)) && o.lasted.overlaps(closing) }
+		isPaused := func(o *outage) bool { return o.is(paused) && o.hitsProcess(p) && o.lasted.overlaps(closing) }
 		if closing.length() > r.setup.closeTime() && !slices.ContainsFunc(h.outages, isPaused) {
-			r.violate(Slow, "%s: Close took %v, %v", p.Name(), closing.length(), closing).process = p
+			r.violate(Slow, "%s: Close took %v, %v", p.Name(), closing.length(), closing)
 		}
 		isOther := func(f *fault) bool { return f.leaver != p && !f.is(closeAll) && f.lasted.from <= closing.to }
 		if p.closeErr != nil && !slices.ContainsFunc(r.faults, isOther) && !r.flooded.Load() {
-			r.violate(Degraded, "%s: without any fault, Close has failed: %v", p.Name(), p.closeErr).process = p
+			r.violate(Degraded, "%s: without any fault, Close has failed: %v", p.Name(), p.closeErr)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (t *trial) checkGrant(c *call) {
 	limit, _ := t.rule.Concurrent()
 	running := filter(t.calls, func(other *call) bool {
 		isRunning := other != c && other.held.from <= c.to && c.to < other.held.to
-		return isRunning && c.to < min(other.asker.closing, other.asker.life.to)
+		return isRunning && c.to < other.asker.staysUntil()
 	})
 	if c.Degraded {
 		running = filter(running, func(other *call) bool { return other.asker == c.asker })
@@ -38,8 +38,7 @@ func (t *trial) checkGrant(c *call) {
 		running = filter(running, func(other *call) bool { return t.ownerKnows(other, c) })
 	}
 	if int64(len(running)) >= limit {
-		t.violate(Over, c, "these requests run: %v", running)
-		t.violations[len(t.violations)-1].running = running
+		t.violate(Over, c, "these requests run: %v", running).running = running
 	}
 }
 

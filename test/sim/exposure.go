@@ -53,7 +53,7 @@ func (h *history) newTrial(k *key) *trial {
 	return t
 }
 
-func (x *exposure) touches(c *call) bool { return x.hitsAHolder || x.hits(nameOf(c.asker.number)) }
+func (x *exposure) touches(c *call) bool { return x.hitsAHolder || x.hitsProcess(c.asker) }
 
 // touching returns the exposures that touch a call, in some time.
 func (t *trial) touching(c *call, during span) []*exposure {
@@ -104,7 +104,7 @@ func (t *trial) areAllHolders(x *exposure, some []string) bool {
 	// A standby without room has no copy.
 	lacksRoom := t.flooded.Load() || slices.ContainsFunc(t.outages, func(o *outage) bool { return o.is(smallReplica) && o.episode == x.episode })
 	// The standby must be in another zone, if there has been one.
-	steady := filter(t.servers(x.span), func(p *process) bool { return p.life.from < x.episode.from && min(p.closing, p.life.to) >= x.from })
+	steady := filter(t.servers(x.span), func(p *process) bool { return p.life.from < x.episode.from && p.staysUntil() >= x.from })
 	hasOtherZone := x.from == x.episode.from && t.spansZones(namesOf(steady))
 	return len(some) > 0 && (lacksRoom || t.spansZones(some) || len(some) == len(x.holders) && !hasOtherZone)
 }
@@ -159,7 +159,7 @@ func (t *trial) crashedWith(x *exposure) []string {
 }
 
 func (t *trial) addLoss(x *exposure, savedBy time.Duration) {
-	survives := func(p *process) bool { return p.life.from < x.episode.from && min(p.closing, p.life.to) > x.episode.to }
+	survives := func(p *process) bool { return p.life.from < x.episode.from && p.staysUntil() > x.episode.to }
 	l := loss{span: x.span, gone: x.lasted.to, isLogged: slices.ContainsFunc(t.servers(x.span), survives)}
 	if t.isSaved() {
 		l.savedBy = savedBy

@@ -95,3 +95,7 @@ func (f *fault) separates(a, b string) bool {
 	}
 	return f.hits(a) || f.hits(b)
 }
+
+func (f *fault) hitsProcess(p *process) bool {
+	return f.Nodes == nil || slices.Contains(f.Nodes, p.number)
+}

@@ -87,6 +87,9 @@ func (c *call) isRefused() bool { return c.refused || c.hasAnswer() && !c.Allowe
 // isExact reports whether the call has an answer of the owner.
 func (c *call) isExact() bool { return c.hasAnswer() && !c.Degraded && !c.BySlack }
 
+// hasHadTurn reports whether the owner has admitted a call of Wait.
+func (c *call) hasHadTurn() bool { return c.method == waitMethod && c.isExact() && c.passed() }
+
 // isAtLeaver reports whether the asker's Close was about to end. Then the failure policy decides, and nobody
 // reports that.
 func (c *call) isAtLeaver() bool { return c.asker.disconnected <= c.to }
@@ -98,9 +101,14 @@ func (c *call) String() string {
 
 // newKeys returns the keys of all workloads that fit the burst.
 func (r *round) newKeys(burst Burst) (keys []*key) {
+	rules := map[[2]string]*bucket.Rule{}
 	add := func(w *workload, place int, limits string) *key {
 		limits = strings.ReplaceAll(limits, "/second", fmt.Sprint("/", r.setup.pace(time.Second)))
-		rule := bucket.MustRule(fmt.Sprintf("%s %d.%d", w.name, r.number, place), limits)
+		text := [2]string{fmt.Sprintf("%s %d.%d", w.name, r.number, place), limits}
+		if rules[text] == nil {
+			rules[text] = bucket.MustRule(text[0], limits)
+		}
+		rule := rules[text]
 		name := fmt.Sprintf("%06x", r.random.IntN(1<<24)<<12|len(keys))
 		keys = append(keys, &key{workload: w, index: len(keys), limits: limits, rule: rule, name: name})
 		r.keyBytes += bytesOf(rule)

@@ -98,7 +98,7 @@ func (h *history) situationOf(o *outage) promise.Situation {
 		startsOrEndsServer := !other.isNetwork() && !other.is(workers)
 		return (other.stopsGossip() || startsOrEndsServer) && other.overlaps(span{o.from, o.lasted.to + reconnectTime/2})
 	}
-	hitsServer := slices.ContainsFunc(servers, func(p *process) bool { return o.hits(nameOf(p.number)) })
+	hitsServer := slices.ContainsFunc(servers, func(p *process) bool { return o.hitsProcess(p) })
 	if o.isLongSilence() && hitsServer && slices.ContainsFunc(h.outages, changesMembers) {
 		return promise.Split
 	}
@@ -107,10 +107,9 @@ func (h *history) situationOf(o *outage) promise.Situation {
 
 // isHindered reports whether a leaver may have found nobody to take its partitions.
 func (h *history) isHindered(leave *outage) bool {
-	leaver := nameOf(leave.leaver.number)
 	silences := filter(h.outages, func(o *outage) bool { return o.isLongSilence() && o.overlaps(leave.lasted) })
 	canReceive := func(p *process) bool {
-		return h.isUp(p, leave.lasted) && !slices.ContainsFunc(silences, func(o *outage) bool { return o.hits(leaver) || o.hits(nameOf(p.number)) })
+		return h.isUp(p, leave.lasted) && !slices.ContainsFunc(silences, func(o *outage) bool { return o.hitsProcess(leave.leaver) || o.hitsProcess(p) })
 	}
 	return !slices.ContainsFunc(h.servers(leave.lasted), canReceive)
 }
@@ -195,16 +194,19 @@ func (h *history) servers(s span) []*process {
 // isUp reports whether a process has had the time to become ready, and stays for some time.
 func (h *history) isUp(p *process, during span) bool {
 	isReady := p.life.from < h.loadBegan || p.life.from+h.setup.stretch(readyTime) <= during.from
-	return isReady && min(p.closing, p.life.to) > during.to
+	return isReady && p.staysUntil() > during.to
 }
 
 func (h *history) findShortages() {
+	if h.setup.MinReplicas == 0 {
+		return
+	}
 	var spans []span
 	const step = 100 * time.Millisecond
-	for t := h.loadBegan; t <= h.end(); t += step {
+	for t, end := h.loadBegan, h.end(); t <= end; t += step {
 		answers := func(p *process) bool {
 			isHit := func(o *outage) bool {
-				return o.isNetwork() && o.overlaps(span{t, t + step}) && o.hits(nameOf(p.number))
+				return o.isNetwork() && o.overlaps(span{t, t + step}) && o.hitsProcess(p)
 			}
 			return h.isUp(p, span{t, t + step}) && !slices.ContainsFunc(h.outages, isHit)
 		}

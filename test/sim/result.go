@@ -35,7 +35,6 @@ type Violation struct {
 	// What it is about, as far as the known bugs ask.
 	trial   *trial
 	call    *call
-	process *process
 	event   string
 	running []*call
 }

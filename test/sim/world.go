@@ -368,3 +368,6 @@ func namesOf(processes []*process) (names []string) {
 	}
 	return names
 }
+
+// staysUntil returns when the process began to close, or ended.
+func (p *process) staysUntil() time.Duration { return min(p.closing, p.life.to) }

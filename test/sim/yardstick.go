@@ -94,7 +94,7 @@ func (t *trial) transitTime(now time.Duration) (transit time.Duration) {
 func (t *trial) least(l bucket.Limit, c *call) (least int64) {
 	// If a crash forgets a turn, the next owner gives its tokens to later requests.
 	turnForgotten := forever
-	if hasHadTurn := c.method == waitMethod && c.isExact() && c.passed(); hasHadTurn {
+	if c.hasHadTurn() {
 		turnForgotten = t.chargeOf(c).certain.to
 	}
 	for _, s := range t.sidesFor(c) {
@@ -125,7 +125,10 @@ func (t *trial) sidesFor(c *call) (sides []side) {
 		sides = append(sides, own)
 	}
 	if t.mayStartFromZero(c) {
-		return filter(sides, func(s side) bool { return !t.flooded.Load() })
+		if t.flooded.Load() {
+			return nil
+		}
+		return sides
 	}
 	sides = append(sides, side{})
 	for _, x := range t.exposures {
