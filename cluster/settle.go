@@ -206,7 +206,7 @@ func (n *Node) refund(ctx context.Context, s settlement) (d bucket.Decision, err
 }
 
 // sendRefund asks the owner, because only the owner can refund. It ignores a refund that is older than its
-// unbroken knowledge of the partition; see refundFrom in packages ownership and store.
+// unbroken knowledge of the partition; see refundFrom in packages partition and store.
 func (n *Node) sendRefund(ctx context.Context, q question) (answer, error) {
 	if n.life.phase().hasStopped() {
 		return answer{}, ErrClosed
