@@ -29,6 +29,41 @@ var bugs = []bug{
 		"test/sim", search,
 	},
 	{
+		"callers keep Close waiting with background work", "cluster/phase.go",
+		"if l.phase().hasStopped() {", "if false {",
+		"cluster", "TestNoBackgroundWorkAfterTheEnd",
+	},
+	{
+		"a slot that is released after Close asks the owner", "cluster/internal/slots/acquire.go",
+		"if t.hasStopped() {", "if false {",
+		"cluster", "TestReleaseAfterClose",
+	},
+	{
+		"a replica that has just started leaves without a view", "cluster/close.go",
+		"n.awaitView(ctx)", "",
+		"test/cluster", "TestCloseAtAnyTimeAfterStart",
+	},
+	{
+		"an unreadable bucket spoils its copy", "internal/store/copy.go",
+		"skipped.Add(spec.err)", "return nil, skipped, spec.err",
+		"cluster/internal/ownership", "TestUnreadableItemCostsOnlyItself",
+	},
+	{
+		"an unreadable rule ends its stream", "transport/frame_requests.go",
+		"append(r.rules, rule)\n\treturn rule, nil", "append(r.rules, rule)\n\treturn rule, err",
+		"test/cluster", "TestUnreadableRuleAffectsOnlyItsRequests",
+	},
+	{
+		"keys of concurrency limits pile up after Close", "cluster/internal/slots/acquire.go",
+		"if k.running == 0 {", "if false {",
+		"cluster/internal/slots", "TestStoppedTableKeepsNoKeys",
+	},
+	{
+		"a claim that finds the owner leaves a replica uncertain", "cluster/internal/handoff/receive.go",
+		"if p.state == Uncertain && m.Kind == OwnedHere {", "if false {",
+		"test/sim", "TestRegressions/a_paused_replica",
+	},
+	{
 		"a claim forgets all running requests", partition + "claim.go",
 		"answer.slots = p.Store.Slots(p.number, p.now)", "",
 		"test/sim", search,
