@@ -27,6 +27,7 @@ type disk struct {
 	calls   int
 	cramped bool                // only the groups 0 and 1 have room
 	member  replica.Incarnation // the process that all others see
+	started replica.Incarnation // the latest process; they count from 1
 	locked  string              // the name of a file that can't be loaded
 }
 
@@ -167,14 +168,12 @@ type process struct {
 	end func()
 }
 
-var incarnations replica.Incarnation
-
 // start starts a process that saves to the disk.
 func start(t *testing.T, d *disk, key string) *process {
-	incarnations++
+	d.started++
 	p := &process{counter: &counter{texts: map[int]string{}, unsaved: map[int]bool{}, from: map[int]string{}, changed: make(chan struct{}, 1)}}
 	p.Saver = New(Config{
-		Storage: d, Self: incarnations, Buckets: p.counter, Settings: p.counter,
+		Storage: d, Self: d.started, Buckets: p.counter, Settings: p.counter,
 		Keys:  func(context.Context) ([][]byte, error) { return [][]byte{bytes.Repeat([]byte(key), 32)}, nil },
 		Clock: new(clock.Clock),
 		IsMember: func(i replica.Incarnation) bool {
@@ -445,7 +444,7 @@ func (hanging) Save(ctx context.Context, _ string, _ []byte) error {
 func TestClockWentBackwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}
-		keys, name := newKeyring(bytes.Repeat([]byte("k"), 32)), snapshotName{7, 1, 1}
+		keys, name := newKeyring(bytes.Repeat([]byte("k"), 32)), snapshotName{self: 1 << 60, group: 1, number: 1}
 		d.files[name.String()] = keys.seal(name, []byte("1 a"), time.Now().Add(time.Hour))
 		if p := start(t, d, "k"); p.texts[1] != "a" || p.age != -time.Hour {
 			t.Errorf("restored %v after %v", p.texts, p.age)
