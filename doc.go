@@ -11,10 +11,10 @@
 //	...
 //	node, err := cluster.Start(ctx, config)
 //	...
-//	defer node.Close(ctx)
+//	defer node.Close()
 //
 //	limits := httpmw.New(node, httpmw.ClientIP())
-//	mux.Handle("POST /login", limits.Limit("login", "5/minute").Wrap(login))
+//	mux.Handle("POST /login", limits.Rule("login", "5/minute").Wrap(login))
 //
 // [github.com/shoal-dev/shoal/cmd/hello] is the complete program. Most services need three packages:
 //

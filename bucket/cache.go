@@ -28,9 +28,7 @@ type Cache struct {
 
 type ruleText struct{ name, text string }
 
-// Rule is ParseRule, but usually returns the same Rule for the same arguments without allocating. To
-// change the mode of such a rule, use the text or Node.SetMode of package cluster: the effect of
-// Rule.SetMode would end when the Cache drops the rule.
+// Rule is ParseRule, but usually returns the same Rule for the same arguments without allocating.
 func (c *Cache) Rule(name, text string) (*Rule, error) {
 	c.mu.RLock()
 	rule := c.rules[ruleText{name, text}]

@@ -37,14 +37,14 @@ type Decision struct {
 	RetryAfter time.Duration
 	// ResetAfter is the time until Limit has all its tokens again.
 	ResetAfter time.Duration
-	// Delay is the time from the decision to the turn of an allowed request in the queue of a
-	// LeakyBucket. The caller waits that long. With all other algorithms Delay is 0.
+	// Delay is the time that the caller must still wait, for its turn in the queue of a LeakyBucket. With
+	// all other algorithms Delay is 0, and so it is after Limiter.Wait, which has waited already.
 	Delay time.Duration
-	// Receipt is the argument for Node.Settle and Node.Refund of package cluster.
+	// Receipt is the argument for Limiter.Settle and Limiter.Refund. It is zero unless tokens were granted.
 	Receipt Receipt
 }
 
-// Charge is an element of the list for Node.TakeAll of package cluster, which charges several keys
+// Charge is an element of the list for Limiter.TakeAll, which charges several keys
 // together or none.
 type Charge struct {
 	Rule   *Rule

@@ -2,8 +2,6 @@ package bucket_test
 
 import (
 	"encoding/json"
-	"strings"
-	"sync"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -13,41 +11,12 @@ import (
 
 func TestReceipt(t *testing.T) {
 	var d bucket.Decision
-	opaque.Receipt(&d.Receipt).Record(100, 5, true)
+	*opaque.Receipt(&d.Receipt) = opaque.ReceiptData{Time: 100, Tokens: 5}
 	if charge := opaque.Receipt(&d.Receipt).Charge(120); d.Receipt.Tokens() != 5 || charge != (limit.Receipt{Tokens: 5, Age: 20}) {
 		t.Errorf("got %+v", charge)
 	}
 	if charge := opaque.Receipt(&d.Receipt).Charge(90); charge.Age != 0 {
 		t.Errorf("a charge in the future has the age %d", charge.Age)
-	}
-}
-
-func TestModesChangeWhileTheRuleIsInUse(t *testing.T) {
-	rule := bucket.MustRule("r", "1/hour")
-	inUse := *rule // all copies of a rule change together
-	var requests sync.WaitGroup
-	requests.Go(func() {
-		for range 1000 {
-			if m := inUse.Mode(); m > bucket.Off {
-				t.Errorf("mode %v", m)
-			}
-		}
-	})
-	for i := range 1000 {
-		if err := rule.SetMode(bucket.Mode(i % 3)); err != nil {
-			t.Error(err)
-		}
-	}
-	requests.Wait()
-	if inUse.Mode() != rule.Mode() {
-		t.Errorf("%v and %v", inUse.Mode(), rule.Mode())
-	}
-	if err := rule.SetMode(3); err == nil || !strings.Contains(err.Error(), "unknown mode 3; choose") || rule.Mode() != bucket.Enforce {
-		t.Errorf("%v, %v", err, rule.Mode())
-	}
-	var zero bucket.Rule
-	if err := zero.SetMode(bucket.Off); err == nil || zero.Mode() != bucket.Enforce {
-		t.Errorf("%v, %v", err, zero.Mode())
 	}
 }
 

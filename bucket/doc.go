@@ -11,6 +11,11 @@
 // A request charges all limits of its rule together, or none. Each key, for example a user or
 // an address, has its own tokens. A [Decision] is the answer to one request.
 //
+// # Which call to use
+//
+// A [Limiter] makes the decisions. Its documentation says which method fits a refund, a cost that is known
+// afterwards, several keys, and a look without a charge.
+//
 // # Syntax
 //
 // [MustRule], [ParseRule] and [ParseLimits] read limits as text:
@@ -31,6 +36,7 @@
 //
 //	5/second; daily = 1000/day; penalty 20/hour fixed; policy deny; mode shadow
 //	1000/minute; slack 100
+//	1000/minute; low priority 20%
 //
 // In flags, JSON and YAML the name of the rule stands in front, as in "login: 5/second".
 package bucket

@@ -58,18 +58,6 @@ func ExampleWithPenalty() {
 	// login: 2 per 1 second; penalty 20 per 1 hour fixed <nil>
 }
 
-// A limit is tried out first, and enforced later.
-func ExampleRule_SetMode() {
-	rule := bucket.MustRule("api", "1/second; mode shadow")
-	fmt.Println(rule.Mode())
-
-	err := rule.SetMode(bucket.Enforce)
-	fmt.Println(rule.Mode(), err)
-	// Output:
-	// shadow
-	// enforce <nil>
-}
-
 func ExampleRule_flag() {
 	var rule bucket.Rule
 	flags := flag.NewFlagSet("serve", flag.ContinueOnError)

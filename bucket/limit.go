@@ -46,14 +46,15 @@ func (a Algorithm) String() string { return algorithms.string(a) }
 // isBucket reports whether a limit with the algorithm can have a Burst.
 func (a Algorithm) isBucket() bool { return a == TokenBucket || a == LeakyBucket }
 
-// Units for Limit.Per, besides the units of package time. If Calendar is set, the unit has the
-// length of the calendar's day, week, month or year.
+// Units for Limit.Per, besides the units of package time. A year is 12 * Month, as in Flask-Limiter. If Calendar is
+// set, a unit has the length of the calendar's day, week or month.
 const (
 	Day   = 24 * time.Hour
 	Week  = 7 * Day
 	Month = 30 * Day
-	Year  = 360 * Day
 )
+
+const year = 12 * Month
 
 // Limit is "at most Count tokens per Per". NewRule validates a Limit.
 type Limit struct {
@@ -76,7 +77,7 @@ type Limit struct {
 	// 1970 UTC, like the hours of a clock.
 	Aligned bool
 	// Calendar makes the windows of a FixedWindow follow the calendar. Per is Day, Week (from
-	// Monday), Month or Year.
+	// Monday), Month or 12 * Month.
 	Calendar bool
 	// FirstDay is the day on which a billing period begins, 1 to 31, if Calendar is set and Per is
 	// Month. A shorter month begins a period on its last day. Default: 1.

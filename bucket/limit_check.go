@@ -34,7 +34,7 @@ func (l Limit) problems() (problems []string) {
 	if l.Calendar {
 		check(l.Algorithm == FixedWindow, "field Calendar is set; only a FixedWindow follows the calendar")
 		check(!l.Aligned, "fields Aligned and Calendar are both set; choose one")
-		check(l.Per == Day || l.Per == Week || l.Per == Month || l.Per == Year, "field Per is %v; a limit with Calendar needs Day, Week, Month or Year", l.Per)
+		check(l.Per == Day || l.Per == Week || l.Per == Month || l.Per == year, "field Per is %v; a limit with Calendar needs Day, Week, Month or 12 * Month", l.Per)
 		check(isZone(l.Zone), "field Zone %q is not a known time zone; give an IANA name such as Europe/Berlin, and install tzdata or import time/tzdata", shorten(l.Zone, 64))
 	}
 	check(l.FirstDay >= 0 && l.FirstDay <= 31, "field FirstDay is %d; give a day of the month, 1 to 31", l.FirstDay)

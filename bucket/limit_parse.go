@@ -25,7 +25,7 @@ func (e *ParseError) Error() string {
 
 // ParseLimits reads limits, separated by comma, semicolon or bar. The syntax is Flask-Limiter's
 // with more words: see the documentation of the package. Units are second, minute, hour, day,
-// week, month (30 days) and year (360 days). Upper case and additional spaces have no meaning.
+// week, month (30 days) and year (12 such months). Upper case and additional spaces have no meaning.
 // The error wraps a *ParseError.
 func ParseLimits(s string) ([]Limit, error) {
 	var limits []Limit
@@ -122,7 +122,7 @@ func isLimitWord(word string) bool {
 
 // isRulePart reports whether a word begins a part of a rule.
 func isRulePart(word string) bool {
-	return slices.Contains([]string{"penalty", "policy", "mode", "slack"}, word)
+	return slices.Contains([]string{"penalty", "policy", "mode", "slack", "low priority"}, word)
 }
 
 // period returns the number before the unit, or 0.

@@ -17,7 +17,7 @@ func per(count int64, period time.Duration) bucket.Limit {
 }
 
 func TestParseLimits(t *testing.T) {
-	const s, m, h, day, month, year = time.Second, time.Minute, time.Hour, bucket.Day, bucket.Month, bucket.Year
+	const s, m, h, day, month, year = time.Second, time.Minute, time.Hour, bucket.Day, bucket.Month, 12 * bucket.Month
 	for text, want := range map[string][]bucket.Limit{
 		"10 per minute":                       {per(10, m)},
 		"10/minute":                           {per(10, m)},
@@ -59,7 +59,7 @@ func TestParseLimitsReadsHowToCount(t *testing.T) {
 		"5/minute\taligned\nsliding":  {Algorithm: bucket.SlidingWindow, Count: 5, Per: time.Minute, Aligned: true},
 		"100/hour log":                {Algorithm: bucket.SlidingLog, Count: 100, Per: time.Hour},
 		"5/week fixed CALENDAR":       {Algorithm: bucket.FixedWindow, Count: 5, Per: bucket.Week, Calendar: true},
-		"5 per 1 year calendar":       {Algorithm: bucket.FixedWindow, Count: 5, Per: bucket.Year, Calendar: true},
+		"5 per 1 year calendar":       {Algorithm: bucket.FixedWindow, Count: 5, Per: 12 * bucket.Month, Calendar: true},
 		"5/month in UTC calendar":     {Algorithm: bucket.FixedWindow, Count: 5, Per: bucket.Month, Calendar: true, Zone: "UTC"},
 		"5/month calendar from 17":    {Algorithm: bucket.FixedWindow, Count: 5, Per: bucket.Month, Calendar: true, FirstDay: 17},
 		"5/day calendar in Etc/GMT+5": {Algorithm: bucket.FixedWindow, Count: 5, Per: bucket.Day, Calendar: true, Zone: "Etc/GMT+5"},

@@ -69,7 +69,7 @@ func TestLimitText(t *testing.T) {
 		{per(60, 60*time.Second), "60 per 1 minute"},
 		{per(60, 90*time.Second), "60 per 90 second"},
 		{per(250, bucket.Week), "250 per 7 day"},
-		{per(1, bucket.Year), "1 per 1 year"},
+		{per(1, 12*bucket.Month), "1 per 1 year"},
 		{per(1<<63-1, 60*bucket.Day), "9223372036854775807 per 2 month"},
 		{per(1, 1500*time.Microsecond), "1 per 1.5ms"},
 		{per(1, 1500), "1 per 1.5us"},

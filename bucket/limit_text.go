@@ -18,7 +18,7 @@ var units = [...]struct {
 	{"day", Day},
 	{"week", Week}, // only with the word calendar
 	{"month", Month},
-	{"year", Year},
+	{"year", year},
 }
 
 // String returns the name of the limit, or the text of a limit without a name.

@@ -1,10 +1,5 @@
 package bucket
 
-import (
-	"errors"
-	"fmt"
-)
-
 // Mode says whether a rule is enforced. The zero value is Enforce.
 type Mode uint8
 
@@ -20,34 +15,17 @@ const (
 
 var modes = enum[Mode]{"mode", []string{Enforce: "enforce", Shadow: "shadow", Off: "off"}}
 
-// WithMode sets the first mode. The default is Enforce.
+// WithMode sets the mode. The default is Enforce. To change the mode while the service runs, see
+// Node.SetMode of package cluster.
 func WithMode(m Mode) RuleOption {
 	return func(r *Rule) error {
-		r.mode.Store(uint32(m))
+		r.mode = m
 		return modes.check(m)
 	}
 }
 
-// Mode returns the current mode.
-func (r *Rule) Mode() Mode {
-	if r.mode == nil {
-		return Enforce
-	}
-	return Mode(r.mode.Load())
-}
-
-// SetMode changes the mode on this replica. The rule can be in use meanwhile. SetMode returns an
-// error for an unknown mode, and for the zero Rule.
-func (r *Rule) SetMode(m Mode) error {
-	if r.mode == nil {
-		return errors.New("bucket: the rule is empty; make a rule with NewRule")
-	}
-	if err := modes.check(m); err != nil {
-		return fmt.Errorf("bucket: rule %q: %w", r.name, err)
-	}
-	r.mode.Store(uint32(m))
-	return nil
-}
+// Mode returns the mode.
+func (r *Rule) Mode() Mode { return r.mode }
 
 // String returns the mode in lower case.
 func (m Mode) String() string { return modes.string(m) }

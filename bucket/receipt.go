@@ -2,8 +2,12 @@ package bucket
 
 import "github.com/shoal-dev/shoal/internal/opaque"
 
-// Receipt describes a charge, so that Node.Settle and Node.Refund of package cluster can change the
-// charge. A Receipt has no meaning for other processes. The zero Receipt stands for no charge.
+// Receipt describes a charge: its rule, its key, its tokens and its time. Limiter.Settle and Limiter.Refund
+// change that charge, and no other. Only the limiter that has issued a Receipt accepts it. The zero Receipt
+// stands for no charge.
+//
+// A Receipt is a value, and doesn't know whether it was used. Settle or refund it once: a second call
+// would change the charge by the same difference again. Settle returns a Receipt for further changes.
 //
 // Some requests pass free of charge: in the mode Off, over a limit in the mode Shadow, and by the failure
 // policy Allow. With such a Receipt, Settle and Refund charge and refund nothing.

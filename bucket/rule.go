@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"github.com/shoal-dev/shoal/internal/opaque"
 )
@@ -17,8 +16,8 @@ const (
 	maxLimitName = 64
 )
 
-// Rule has a name and 1 to 8 limits. A request charges all limits together, or none. A Rule is
-// immutable except for its Mode, and safe for concurrent use. Use the zero Rule only as a variable
+// Rule has a name and 1 to 8 limits. A request charges all limits together, or none. A Rule never
+// changes once it is made, and is safe for concurrent use. Use the zero Rule only as a variable
 // for UnmarshalText or Set.
 //
 // Two rules with the same name share their buckets, in one process and between replicas. Within
@@ -36,8 +35,8 @@ type Rule struct {
 	penalties int     // the number of penalties
 	policy    FailurePolicy
 	slack     int64
-	kept      int            // percent of the tokens; see LowPriority
-	mode      *atomic.Uint32 // all copies of the Rule share the Mode
+	kept      int // percent of the tokens; see LowPriority
+	mode      Mode
 }
 
 //lint:ignore U1000 it keeps the embedded field unexported
@@ -53,8 +52,8 @@ type RuleOption func(*Rule) error
 // For example, "5/second; penalty 20/hour fixed" means: after 20 denials in an hour, a key is
 // denied for the rest of the hour.
 //
-// Callers of Node.Wait and requests of LowPriority take no tokens from a penalty. A rule can have several
-// penalties. Refunds don't fill a penalty, but Node.Reset does.
+// Callers of Limiter.Wait and requests of LowPriority take no tokens from a penalty. A rule can have several
+// penalties. Refunds don't fill a penalty, but Limiter.Reset does.
 func WithPenalty(l Limit) RuleOption {
 	return func(r *Rule) error {
 		r.limits = append(r.limits, l)
@@ -65,7 +64,7 @@ func WithPenalty(l Limit) RuleOption {
 
 // NewRule makes a rule. The name has 1 to 256 bytes. The error lists all problems.
 func NewRule(name string, limits []Limit, opts ...RuleOption) (*Rule, error) {
-	r := &Rule{name: name, limits: slices.Clone(limits), mode: new(atomic.Uint32)}
+	r := &Rule{name: name, limits: slices.Clone(limits)}
 	return r.complete(opts)
 }
 
@@ -96,31 +95,6 @@ func MustRule(name, text string, opts ...RuleOption) *Rule {
 	return r
 }
 
-// LowPriority returns the rule for requests that yield to others: such a request is denied if less
-// than the given percentage of a limit's tokens, rounded down, would be left. Both rules share their
-// buckets and their Mode. Requests of low priority never use slack. LowPriority panics if the percentage is not between 0 and 100, and for a rule
-// that limits running requests.
-//
-//	exports := api.LowPriority(20) // leaves 20 % to the users who wait
-func (r *Rule) LowPriority(percent int) *Rule {
-	if percent < 0 || percent > 100 {
-		panic(fmt.Sprintf("bucket: rule %q: LowPriority(%d); give 0 to 100 percent", r.name, percent))
-	}
-	if _, concurrent := r.Concurrent(); concurrent {
-		panic(fmt.Sprintf("bucket: rule %q limits running requests, which have no priority; give requests of low priority a rule of their own", r.name))
-	}
-	low := *r
-	low.kept = percent
-	result, err := low.complete(nil)
-	if err != nil {
-		panic(err) // only for the zero Rule
-	}
-	return result
-}
-
-// IsLowPriority reports whether LowPriority has made the rule, with more than 0 percent.
-func (r *Rule) IsLowPriority() bool { return r.kept > 0 }
-
 // Name returns the rule's name.
 func (r *Rule) Name() string { return r.name }
 
@@ -144,7 +118,7 @@ func (r *Rule) Capacity() int64 {
 }
 
 // Concurrent returns the Count of a rule with a Concurrent limit. Use such a rule with
-// Node.Acquire of package cluster.
+// Limiter.Acquire.
 func (r *Rule) Concurrent() (limit int64, ok bool) {
 	if len(r.limits) == 0 || r.limits[0].Algorithm != Concurrent {
 		return 0, false

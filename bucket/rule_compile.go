@@ -24,6 +24,9 @@ func (r *Rule) compile() (errs []error) {
 	if len(r.limits) > MaxLimits {
 		return []error{fmt.Errorf("%d limits; a rule has 1 to %d, penalties included", len(r.limits), MaxLimits)}
 	}
+	if err := r.checkPriority(); err != nil {
+		return []error{err}
+	}
 	parts := make([]limit.Part, len(r.limits))
 	for i, l := range r.limits {
 		if len(l.Name) > maxLimitName || !isPrintable(l.Name) {
@@ -46,11 +49,6 @@ func (r *Rule) compile() (errs []error) {
 		data.Compiled = compiled
 	}
 	return errs
-}
-
-// kept returns a percentage of the tokens, rounded down.
-func kept(tokens int64, percent int) int64 {
-	return tokens/100*int64(percent) + tokens%100*int64(percent)/100
 }
 
 // identity returns the ID of a limit's buckets: a hash of its name, or else of its algorithm and

@@ -180,11 +180,8 @@ func TestLowPriority(t *testing.T) {
 			t.Errorf("limit %d keeps %d tokens, want %d", i, got, want)
 		}
 	}
-	if opaque.Rule(rule).Compiled.Parts[0].Kept != 0 || low.Name() != rule.Name() || low.String() != rule.String() {
+	if opaque.Rule(rule).Compiled.Parts[0].Kept != 0 || low.Name() != rule.Name() || low.String() != rule.String()+"; low priority 25%" {
 		t.Errorf("%v became %v", rule, low)
-	}
-	if err := rule.SetMode(bucket.Off); err != nil || low.Mode() != bucket.Off {
-		t.Errorf("the mode is %v, %v", low.Mode(), err)
 	}
 	for _, x := range []struct {
 		text    string

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"unicode"
 )
 
@@ -27,7 +26,7 @@ func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
 }
 
 // Replace returns the rule with the changes in a text for ParseRule. What the text doesn't mention
-// stays: its limits replace all limits, its penalties all penalties, and so do a policy and a mode.
+// stays: its limits replace all limits, its penalties all penalties, and so do the other settings.
 // "penalty none" removes the penalties. The slack stays if the new limits can have it, and otherwise the
 // rule becomes exact. Both rules share their buckets.
 func (r *Rule) Replace(text string) (*Rule, error) {
@@ -47,9 +46,6 @@ func (r *Rule) Replace(text string) (*Rule, error) {
 	if len(next.checkSlack()) > 0 { // an operator who lowers a limit in a hurry shouldn't get an error
 		next.slack = 0
 	}
-	if p.hasMode {
-		next.mode = new(atomic.Uint32)
-	}
 	return next.complete(p.opts)
 }
 
@@ -65,21 +61,15 @@ func parseParts(name, text string) (p ruleParser, err error) {
 
 // ruleParser collects the parts of a rule. After an error, the parts serve only to find further errors.
 type ruleParser struct {
-	limits, penalties            []Limit
-	hasNoPenalty                 bool // the text has "penalty none"
-	opts                         []RuleOption
-	hasPolicy, hasMode, hasSlack bool
+	limits, penalties                         []Limit
+	hasNoPenalty                              bool // the text has "penalty none"
+	opts                                      []RuleOption
+	hasPolicy, hasMode, hasSlack, hasPriority bool
 }
 
 func (p *ruleParser) parse(part string) error {
-	word, rest := part, ""
-	if end := strings.IndexFunc(part, unicode.IsSpace); end > 0 {
-		word, rest = part[:end], strings.TrimSpace(part[end:])
-	}
-	if strings.HasPrefix(rest, "=") { // the limit's name is "policy", "mode", "penalty" or "slack"
-		word = ""
-	}
-	switch strings.ToLower(word) {
+	setting, rest := cutSetting(part)
+	switch setting {
 	case "policy":
 		policy, err := failurePolicies.parse(rest)
 		if err != nil || p.hasPolicy {
@@ -101,6 +91,13 @@ func (p *ruleParser) parse(part string) error {
 		}
 		p.hasSlack = true
 		p.opts = append(p.opts, WithSlack(tokens))
+	case "low priority":
+		percent, err := strconv.Atoi(strings.TrimSpace(strings.TrimSuffix(rest, "%")))
+		if err != nil || p.hasPriority {
+			return fmt.Errorf("low priority %q; give the percentage that is left to others, once, as in 100/minute; low priority 20%%", shorten(rest, 20))
+		}
+		p.hasPriority = true
+		p.opts = append(p.opts, withLowPriority(percent))
 	case "penalty":
 		if strings.EqualFold(rest, "none") {
 			p.hasNoPenalty = true
@@ -115,6 +112,28 @@ func (p *ruleParser) parse(part string) error {
 		return err
 	}
 	return nil
+}
+
+// cutSetting returns the name of the setting with which a text begins, and the rest. The name is "" if the text
+// begins otherwise, or if those words are the name of a limit.
+func cutSetting(text string) (setting, rest string) {
+	setting, rest = cutWord(text)
+	if second, after := cutWord(rest); setting == "low" && second == "priority" {
+		setting, rest = "low priority", after
+	}
+	if !isRulePart(setting) || strings.HasPrefix(rest, "=") {
+		return "", text
+	}
+	return setting, rest
+}
+
+// cutWord returns the first word in lower case, and the rest.
+func cutWord(text string) (word, rest string) {
+	end := strings.IndexFunc(text, unicode.IsSpace)
+	if end < 0 {
+		end = len(text)
+	}
+	return strings.ToLower(text[:end]), strings.TrimSpace(text[end:])
 }
 
 // parseNamedLimit reads [NAME "="] LIMIT.
@@ -157,9 +176,9 @@ func cutName(s, mark string) (name, rest string, err error) {
 
 // quoteName returns the name, in quotes if necessary.
 func quoteName(name string) string {
-	first, _, _ := strings.Cut(strings.ToLower(name), " ")
+	setting, _ := cutSetting(name)
 	if name == "" || name != strings.TrimSpace(name) || !isPrintable(name) || strings.ContainsAny(name, `"\:=,;|`) ||
-		isRulePart(first) {
+		setting != "" {
 		return strconv.Quote(name)
 	}
 	return name
@@ -173,7 +192,7 @@ func (r *Rule) String() string {
 	return quoteName(r.name) + ": " + r.Text()
 }
 
-// Text returns the limits and settings for ParseRule and Replace, without the name.
+// Text returns the limits and all settings, without the name. ParseRule makes an equal rule of it.
 func (r *Rule) Text() string {
 	parts := make([]string, 0, len(r.limits)+2)
 	for i, l := range r.limits {
@@ -189,11 +208,14 @@ func (r *Rule) Text() string {
 	if r.slack > 0 {
 		parts = append(parts, fmt.Sprint("slack ", r.slack))
 	}
+	if r.IsLowPriority() {
+		parts = append(parts, fmt.Sprintf("low priority %d%%", r.kept))
+	}
 	if r.policy != LocalShare {
 		parts = append(parts, "policy "+r.policy.String())
 	}
-	if m := r.Mode(); m != Enforce {
-		parts = append(parts, "mode "+m.String())
+	if r.mode != Enforce {
+		parts = append(parts, "mode "+r.mode.String())
 	}
 	return strings.Join(parts, "; ")
 }
@@ -211,9 +233,13 @@ func (r Rule) MarshalText() ([]byte, error) {
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler. The text has a name, a colon, and the text for
-// ParseRule. An error leaves the Rule unchanged. The Rule must not be in use meanwhile.
+// ParseRule. r must be the zero Rule, because a rule never changes once it is made. So set a default
+// after parsing, not before. An error leaves r unchanged.
 func (r *Rule) UnmarshalText(text []byte) error {
 	s := strings.TrimSpace(string(text))
+	if len(r.limits) > 0 {
+		return fmt.Errorf("bucket: rule %q can't become %q, because a rule never changes; parse once, into a zero Rule", shorten(r.String(), 100), shorten(s, 100))
+	}
 	name, rest, err := cutName(s, ":")
 	if err == nil && name == "" {
 		err = errors.New("no name; write the name and a colon before the limits, as in login: 5/second")

@@ -3,6 +3,7 @@ package bucket_test
 import (
 	"encoding/json"
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -30,16 +31,19 @@ func TestRuleText(t *testing.T) {
 
 func TestRuleTextErrors(t *testing.T) {
 	for text, says := range map[string]string{
-		"":                           "no name",
-		"5/second":                   "no name",
-		`"": 5/second`:               "no name",
-		`"login: 5/second`:           "has no end",
-		`"login" 5/second`:           "must be followed by :",
-		"login:":                     `part 1: rate string ""`,
-		"login: 5/second; 6/day; 7":  `part 3: rate string "7": at offset 1`,
-		"login: 5/second;; 7/day":    "part 2:",
-		"login: policy deny":         "0 limits",
-		"login: 5/second; policy no": `part 2: policy "no"; give one of local share, allow and deny, once`,
+		"":                                          "no name",
+		"5/second":                                  "no name",
+		`"": 5/second`:                              "no name",
+		`"login: 5/second`:                          "has no end",
+		`"login" 5/second`:                          "must be followed by :",
+		"login: 5/second; low priority":             "give the percentage that is left to others",
+		"login: 5/second; low priority 101%":        "give 0 to 100 percent",
+		"login: 2 concurrent; low priority 5%":      "running requests have no priority",
+		"login:":                                    `part 1: rate string ""`,
+		"login: 5/second; 6/day; 7":                 `part 3: rate string "7": at offset 1`,
+		"login: 5/second;; 7/day":                   "part 2:",
+		"login: policy deny":                        "0 limits",
+		"login: 5/second; policy no":                `part 2: policy "no"; give one of local share, allow and deny, once`,
 		"login: 5/second; policy deny; policy deny": "part 3: policy",
 		"login: 5/second; mode on":                  `part 2: mode "on"; give one of enforce, shadow and off, once`,
 		"login: 5/second; mode off; mode off":       "part 3: mode",
@@ -59,8 +63,8 @@ func TestRuleTextErrors(t *testing.T) {
 		strings.Repeat("x", 257) + ": 5/second":     "257 bytes",
 		"login: 1/day,1/day,1/day,1/day,1/day,1/day,1/day,1/day; penalty 1/day": "9 limits; a rule has 1 to 8, penalties included",
 	} {
-		r := *bucket.MustRule("before", "1/day")
-		if err := r.UnmarshalText([]byte(text)); err == nil || !strings.Contains(err.Error(), says) || !strings.HasPrefix(err.Error(), "bucket: rule ") || r.Name() != "before" {
+		var r bucket.Rule
+		if err := r.UnmarshalText([]byte(text)); err == nil || !strings.Contains(err.Error(), says) || !strings.HasPrefix(err.Error(), "bucket: rule ") || r.Name() != "" {
 			t.Errorf("%q is %v, %v; want %q", text, &r, err, says)
 		}
 	}
@@ -106,7 +110,7 @@ func TestZeroRuleHasNoText(t *testing.T) {
 // A rule with any names and settings survives JSON.
 func TestRulesAsJSON(t *testing.T) {
 	names := rapid.OneOf(
-		rapid.SampledFrom([]string{"login", "penalty", "Policy deny", "mode", "penalty x", `"`, `a"b`, "a;b", "a=b", "a: b", "1/second", " x ", `\`, "a, b|c", "api/v1"}),
+		rapid.SampledFrom([]string{"login", "penalty", "low", "low priority", "Low  priority 5", "slack", "Policy deny", "mode", "penalty x", `"`, `a"b`, "a;b", "a=b", "a: b", "1/second", " x ", `\`, "a, b|c", "api/v1"}),
 		rapid.StringMatching(`[ -~]{1,20}`),
 	)
 	rapid.Check(t, func(t *rapid.T) {
@@ -124,6 +128,7 @@ func TestRulesAsJSON(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		rule = rule.LowPriority(rapid.SampledFrom([]int{0, 1, 50, 100}).Draw(t, "priority"))
 		text, err := json.Marshal(struct{ Rule bucket.Rule }{*rule})
 		if err != nil {
 			t.Fatal(err)
@@ -135,13 +140,36 @@ func TestRulesAsJSON(t *testing.T) {
 	})
 }
 
+// sameRule compares every field, so the text can't miss one that is added later. A Burst that equals
+// the Count is the default, and has no text.
 func sameRule(a, b *bucket.Rule) bool {
-	return a.Name() == b.Name() && a.String() == b.String() && a.FailurePolicy() == b.FailurePolicy() && a.Mode() == b.Mode() &&
-		(opaque.Rule(a).Compiled == nil) == (opaque.Rule(b).Compiled == nil) && (opaque.Rule(a).Compiled == nil || opaque.Rule(a).Compiled.Encoded == opaque.Rule(b).Compiled.Encoded)
+	for _, r := range []*bucket.Rule{a, b} {
+		limits := opaque.Rule(r).Limits
+		for i := range limits {
+			limits[i].Burst = limits[i].Capacity()
+		}
+	}
+	return reflect.DeepEqual(a, b)
+}
+
+// No way of parsing changes a rule that is made.
+func TestRulesNeverChange(t *testing.T) {
+	const other = "other: 9/day; mode off"
+	for name, parse := range map[string]func(*bucket.Rule) error{
+		"Set":           func(r *bucket.Rule) error { return r.Set(other) },
+		"UnmarshalText": func(r *bucket.Rule) error { return r.UnmarshalText([]byte(other)) },
+		"JSON":          func(r *bucket.Rule) error { return json.Unmarshal([]byte(`"`+other+`"`), &r) },
+	} {
+		rule := bucket.MustRule("api", "1/hour")
+		if err := parse(rule); err == nil || !sameRule(rule, bucket.MustRule("api", "1/hour")) {
+			t.Errorf("%s has made %v, %v", name, rule, err)
+		}
+	}
 }
 
 func FuzzRuleText(f *testing.F) {
 	f.Add("login: 5/second; daily = 100/day fixed; penalty 20/hour; policy deny; mode shadow")
+	f.Add("api: low = 9/day; slack 2; low priority 20%")
 	f.Add("0:1/minute Burst1")
 	f.Add(`"a:\x00": "b;" = 5 per 1.5ms, 6/minute burst 7 | mode off`)
 	f.Add("uploads: 2 concurrent; policy allow")

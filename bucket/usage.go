@@ -3,7 +3,7 @@ package bucket
 import "time"
 
 // Usage is the state of one key under a rule, for a customer's usage page or for an operator. See
-// Node.Usage of package cluster.
+// Limiter.Usage.
 type Usage struct {
 	// Limits and Penalties have the order of the rule. The tokens of a penalty are denials.
 	Limits, Penalties []LimitUsage

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// ErrNotConcurrent: the rule has no limit on running requests.
-var ErrNotConcurrent = errors.New("cluster: the rule limits no concurrency; give a limit such as \"2 concurrent\"")
+// ErrNotConcurrencyLimit: the rule has no limit on running requests, so it has no slots.
+var ErrNotConcurrencyLimit = errors.New("cluster: the rule limits no concurrency; give a limit such as \"2 concurrent\"")
 
 // Acquire starts a request of key if the rule's concurrency limit has a free slot, counted over
 // all replicas. Call release at the end of the request. release is never nil, and may be called
@@ -22,29 +22,29 @@ var ErrNotConcurrent = errors.New("cluster: the rule limits no concurrency; give
 // end of running requests is unknown. If the owner of the key doesn't answer within
 // Config.RequestTimeout, the rule's failure policy decides, with a share of the limit for this
 // replica. If ctx ends earlier, the error is that of ctx, and no slot is taken. The slots of a
-// crashed replica are free after 3 s. The other errors are those of Take, and ErrNotConcurrent.
+// crashed replica are free after 3 s. The other errors are those of Take, and ErrNotConcurrencyLimit.
 func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	release = func() {}
 	if err := n.check(ctx, rule, 1); err != nil {
 		return release, d, err
 	}
-	rule = n.InForce(rule)
-	limit, ok := rule.Concurrent()
+	inForce := n.InForce(rule)
+	limit, ok := inForce.Concurrent()
 	if !ok {
-		return release, d, ErrNotConcurrent
+		return release, d, ErrNotConcurrencyLimit
 	}
-	defer n.recoverDecision(&d, rule)
-	r := request{Request: store.Request{Digest: n.digest(rule, key), Op: store.Take}, rule: rule, mode: rule.Mode(), asked: n.now()}
+	defer n.recoverDecision(&d, inForce)
+	r := request{Request: store.Request{Digest: n.digest(rule, key), Op: store.Take}, rule: inForce, asked: n.now()}
 	a := answer{result: decided, path: PathOff}
-	if r.mode != bucket.Off {
+	if inForce.Mode() != bucket.Off {
 		a, release = n.acquire(ctx, &r, limit)
-		r.mode = rule.Mode() // a job may run for long, so the latest mode counts
+		r.rule = n.InForce(rule) // a job may run for long, so the latest mode counts
 	}
 	if a.result == abandoned {
 		return release, d, ctx.Err()
 	}
 	a.time = n.now()
-	d = r.decision(a)
+	d = newDecision(r.rule, a.verdict)
 	n.count(&r, key, a, &d)
 	return release, d, nil
 }
@@ -90,7 +90,8 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 // AcquireWait waits for a free slot of the rule's concurrency limit, and starts a request of key.
 // Callers of all replicas get the slots in the order of the calls. Call release at the end of the
 // request. release is never nil, and may be called more than once, also after an error.
-// Acquire gets only slots for which nobody waits.
+// Acquire gets only slots for which nobody waits. The Decision is Allowed unless there is an error. After a wait
+// its Remaining is 0, because the caller doesn't learn how many others wait.
 //
 // The owner of the key wakes the next caller, usually within a few milliseconds. A slot of a
 // crashed replica is free after 3 s. While no replica owns the key, callers wait for the next
@@ -101,26 +102,26 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 // requests is unknown, so a deadline can't be checked earlier. AcquireWait returns ErrNever if the
 // limit is 0 or becomes 0, and at once ErrQueueFull if 10,000 callers of this replica wait for the
 // same key. Close ends all waits with ErrClosed. The other errors are those of Acquire.
-func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), err error) {
+func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
 	release = func() {}
 	if err := n.check(ctx, rule, 1); err != nil {
-		return release, err
+		return release, d, err
 	}
 	if n.InForce(rule).Mode() != bucket.Enforce {
 		release, d, err := n.Acquire(ctx, rule, key)
 		if err != nil || d.Allowed {
-			return release, err
+			return release, d, err
 		}
 		// The mode has become Enforce meanwhile, so the caller waits after all.
 	}
 	switch {
 	case !isConcurrent(rule):
-		return release, ErrNotConcurrent
+		return release, d, ErrNotConcurrencyLimit
 	case n.runningLimit(rule) == 0:
-		return release, ErrNever
+		return release, d, ErrNever
 	case n.life.phase() >= leaving:
-		return release, ErrClosed
+		return release, d, ErrClosed
 	}
 	digest := n.digest(rule, key)
 	open, cancel := context.WithCancelCause(ctx)
@@ -134,15 +135,16 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 		return limit
 	})
 
+	d = newDecision(n.InForce(rule), store.Verdict{Allowed: err == nil})
 	path, outcome := n.pathOfSlots(digest), Allowed
 	if err != nil {
-		outcome = Denied
+		outcome, d.Allowed = Denied, false // also if the mode has changed at the last moment
 	}
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
 	}
 	n.decisions.Add(rule.Name(), digest, uint8(path), uint8(outcome))
-	return release, err
+	return release, d, err
 }
 
 // runningLimit returns the present limit of the rule, or math.MaxInt64 in the modes Shadow and Off.

@@ -19,7 +19,7 @@ func TestAcquireWaitErrors(t *testing.T) {
 		defer cancel()
 		done, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := nodes[0].AcquireWait(t.Context(), rule, "alice"); err != nil {
+		if _, _, err := nodes[0].AcquireWait(t.Context(), rule, "alice"); err != nil {
 			t.Fatal(err)
 		}
 		for _, tt := range []struct {
@@ -30,12 +30,12 @@ func TestAcquireWaitErrors(t *testing.T) {
 			{patient, rule, context.DeadlineExceeded},
 			{done, rule, context.Canceled},
 			{t.Context(), nil, ErrNilRule},
-			{t.Context(), bucket.MustRule("export", "1/second"), ErrNotConcurrent},
+			{t.Context(), bucket.MustRule("export", "1/second"), ErrNotConcurrencyLimit},
 			{t.Context(), bucket.MustRule("export", "0 concurrent"), ErrNever},
 			{t.Context(), bucket.MustRule("export", "1 concurrent; mode shadow"), nil},
 			{t.Context(), bucket.MustRule("export", "1 concurrent; mode off"), nil},
 		} {
-			release, err := nodes[0].AcquireWait(tt.ctx, tt.rule, "alice")
+			release, _, err := nodes[0].AcquireWait(tt.ctx, tt.rule, "alice")
 			release()
 			if !errors.Is(err, tt.want) {
 				t.Errorf("%v: %v, want %v", tt.rule, err, tt.want)
@@ -47,26 +47,26 @@ func TestAcquireWaitErrors(t *testing.T) {
 func TestCloseEndsWaits(t *testing.T) {
 	rule := bucket.MustRule("export", "1 concurrent")
 	simulate(t, 2, func(t *testing.T, nodes []*Node) {
-		release, err := nodes[0].AcquireWait(t.Context(), rule, "alice")
+		release, _, err := nodes[0].AcquireWait(t.Context(), rule, "alice")
 		if err != nil {
 			t.Fatal(err)
 		}
 		waits := make(chan error, 1)
 		go func() {
-			_, err := nodes[1].AcquireWait(t.Context(), rule, "alice")
+			_, _, err := nodes[1].AcquireWait(t.Context(), rule, "alice")
 			waits <- err
 		}()
 		time.Sleep(time.Second)
-		go nodes[1].Close(t.Context())
+		go nodes[1].Close()
 		synctest.Wait()
 		if err := <-waits; !errors.Is(err, ErrClosed) {
 			t.Errorf("a waiting caller got %v", err)
 		}
-		if _, err := nodes[1].AcquireWait(t.Context(), rule, "alice"); !errors.Is(err, ErrClosed) {
+		if _, _, err := nodes[1].AcquireWait(t.Context(), rule, "alice"); !errors.Is(err, ErrClosed) {
 			t.Errorf("a late caller got %v", err)
 		}
 		release()
-		if _, err := nodes[0].AcquireWait(t.Context(), rule, "alice"); err != nil {
+		if _, _, err := nodes[0].AcquireWait(t.Context(), rule, "alice"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -79,7 +79,7 @@ func TestSettingsWakeCallers(t *testing.T) {
 		var running atomic.Int64
 		for i := range 8 {
 			go func() {
-				if _, err := nodes[i%2].AcquireWait(t.Context(), rule, "alice"); err == nil {
+				if _, _, err := nodes[i%2].AcquireWait(t.Context(), rule, "alice"); err == nil {
 					running.Add(1)
 				}
 			}()
@@ -107,7 +107,7 @@ func TestSettingsWakeCallers(t *testing.T) {
 func TestLimitZeroEndsWaits(t *testing.T) {
 	rule := bucket.MustRule("export", "1 concurrent")
 	simulate(t, 2, func(t *testing.T, nodes []*Node) {
-		release, err := nodes[0].AcquireWait(t.Context(), rule, "alice")
+		release, _, err := nodes[0].AcquireWait(t.Context(), rule, "alice")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -115,7 +115,7 @@ func TestLimitZeroEndsWaits(t *testing.T) {
 		waits := make(chan error)
 		for i := range 8 {
 			go func() {
-				_, err := nodes[i%2].AcquireWait(t.Context(), rule, "alice")
+				_, _, err := nodes[i%2].AcquireWait(t.Context(), rule, "alice")
 				waits <- err
 			}()
 		}

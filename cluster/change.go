@@ -7,7 +7,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
-	"github.com/shoal-dev/shoal/internal/ledger"
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )

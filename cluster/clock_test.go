@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,7 +43,7 @@ func TestCorrectedWallClock(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer n.Close(context.Background())
+				defer n.Close()
 				retryAfter := func() time.Duration {
 					d, err := n.Take(t.Context(), rule, "ann", 1)
 					if err != nil || d.Degraded {

@@ -20,26 +20,21 @@ const (
 // Ready, but still decides, while its partitions move to other replicas. Afterwards the failure
 // policy of the rule decides each request.
 //
-// The end of ctx has no effect, so
-//
-//	defer node.Close(ctx)
-//
-// is right even if a signal ends ctx. Close waits until the next owners have standbys
-// and snapshots. That usually takes 1 s, or 4 s with Config.Snapshots, and at most 11 s. If not all
-// partitions have moved by then, the cluster loses as much as after a crash; Config.Log and the
-// error say so. The log gets the values of ctx. A second call waits for the first, and returns the
-// same error. Config.Snapshots may take 10 s more, and the error also says if changes remain unsaved.
+// Close waits until the next owners have standbys and snapshots. That usually takes 1 s, or 4 s with
+// Config.Snapshots, and at most 11 s. If not all partitions have moved by then, the cluster loses as much as
+// after a crash; Config.Log and the error say so. Config.Snapshots may take 10 s more, and the error also
+// says if changes remain unsaved. A second call waits for the first, and returns the same error.
 //
 // After a panic in the background the node has already stopped as in a crash, and Close doesn't report that again.
 //
 // The last replica of a cluster hands nothing over, and returns no error. But the log warns if the replica
 // has lost members within the last hour, because such members may still run beyond a split.
-func (n *Node) Close(ctx context.Context) error {
+func (n *Node) Close() error {
 	switch {
 	case n.life.advance(leaving):
 		n.background("leaving the cluster", func() {
 			n.leaveErr = errors.New("cluster: the partitions were not handed over, because of a panic") // stays if leave panics
-			n.leaveErr = n.leave(ctx)
+			n.leaveErr = n.leave()
 			n.life.advance(stopping)
 		})
 	case n.life.phase() == failed:
@@ -49,14 +44,13 @@ func (n *Node) Close(ctx context.Context) error {
 	return errors.Join(n.leaveErr, n.saveErr)
 }
 
-// leave does the work of the phases leaving and reporting. It uses only the values of ctx.
-func (n *Node) leave(ctx context.Context) error {
+// leave does the work of the phases leaving and reporting.
+func (n *Node) leave() error {
 	if n.config.isStandalone() {
 		return nil // nobody could take anything
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTime)
+	ctx, cancel := context.WithTimeout(n.ctx, closeTime) // a panic ends it, too
 	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)() // after a panic
 
 	err := n.handOver(ctx)
 
@@ -69,7 +63,7 @@ func (n *Node) leave(ctx context.Context) error {
 	n.members.Leave()
 
 	if err != nil {
-		n.config.Log.WarnContext(ctx, "left before all partitions have moved, so some limits may admit more for a while", "error", err)
+		n.config.Log.Warn("left before all partitions have moved, so some limits may admit more for a while", "error", err)
 	}
 	return err
 }
@@ -99,7 +93,7 @@ func (n *Node) reportLastCharges(ctx context.Context) error {
 func (n *Node) stayReachable(ctx context.Context, hasHandedOver bool) {
 	isLast := !n.members.Roster().Assigned(0).Takes()
 	if lost := n.members.Lost(); isLast && len(lost) > 0 {
-		n.config.Log.WarnContext(ctx, "no member is left to take the partitions; if lost members still run, some limits may admit more for a while", "lost", lost)
+		n.config.Log.Warn("no member is left to take the partitions; if lost members still run, some limits may admit more for a while", "lost", lost)
 	}
 	if !hasHandedOver {
 		return

@@ -14,7 +14,7 @@ func TestReleaseAfterClose(t *testing.T) {
 		if err != nil || !d.Allowed {
 			t.Fatalf("%+v, %v", d, err)
 		}
-		if err := n.Close(t.Context()); err != nil {
+		if err := n.Close(); err != nil {
 			t.Error(err)
 		}
 		began := time.Now()

@@ -103,7 +103,7 @@ func TestConfigFaults(t *testing.T) {
 		n, err := Start(t.Context(), tt.config)
 		if err == nil {
 			t.Errorf("%+v was accepted", tt.config)
-			_ = n.Close(t.Context())
+			_ = n.Close()
 			continue
 		}
 		faults := strings.Split(err.Error(), "\n")
@@ -199,7 +199,7 @@ func TestSecretsThatLookTyped(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.life.advance(stopping) // leaving the cluster would only take time
-		_ = n.Close(t.Context())
+		_ = n.Close()
 		if text := log.String(); strings.Contains(text, "doesn't look random") != warns || strings.Contains(text, secret) {
 			t.Errorf("%q: %s", secret, text)
 		}
@@ -223,7 +223,7 @@ func TestNothingPrintsSecrets(t *testing.T) {
 	const secret = "k7Qz-w9Xp+2LmV4r"
 	c := Config{Bind: "127.0.0.1:0", Secret: []byte(secret), DigestKey: []byte(secret), AcceptSecrets: [][]byte{[]byte(secret)}}
 	n := start(t, c)
-	_ = n.Close(t.Context()) // fmt reads the fields of the node without a lock
+	_ = n.Close() // fmt reads the fields of the node without a lock
 	type service struct {
 		Config Config
 		Node   *Node
@@ -253,7 +253,7 @@ func TestNothingPrintsSecrets(t *testing.T) {
 			t.Errorf("%s is in\n%s", hidden, &out)
 		}
 	}
-	if base := base64.StdEncoding.EncodeToString([]byte(secret)); strings.Contains(out.String(), base) || !strings.Contains(out.String(), n.Name()) {
+	if base := base64.StdEncoding.EncodeToString([]byte(secret)); strings.Contains(out.String(), base) || !strings.Contains(out.String(), n.Status().Name) {
 		t.Errorf("the secret is there in base64, or the name is missing:\n%s", &out)
 	}
 }
@@ -326,13 +326,13 @@ func TestZeroConfigOpensNoSocket(t *testing.T) {
 			t.Errorf("call %d: %+v, %v", i, d, err)
 		}
 	}
-	if m := n.Members(); len(m) != 1 || m[0] != (Member{Name: n.Name(), Partitions: 1024, Reachable: true, Agrees: true, Self: true}) {
+	if m := n.Status().Members; len(m) != 1 || m[0] != (Member{Name: n.Status().Name, Partitions: 1024, Reachable: true, Agrees: true, Self: true}) {
 		t.Errorf("members %+v", m)
 	}
-	if !n.Ready() || !strings.HasPrefix(n.Name(), "standalone-") || n.GossipAddress() != "" || n.Owner(rule, "alice") != n.Name() {
-		t.Errorf("ready %v, name %q, at %q, owner %q", n.Ready(), n.Name(), n.GossipAddress(), n.Owner(rule, "alice"))
+	if !n.Ready() || !strings.HasPrefix(n.Status().Name, "standalone-") || n.Status().Address != "" || n.Locate(rule, "alice").Assigned != n.Status().Name {
+		t.Errorf("ready %v, name %q, at %q, owner %q", n.Ready(), n.Status().Name, n.Status().Address, n.Locate(rule, "alice").Assigned)
 	}
-	if err := n.Close(t.Context()); err != nil || n.Ready() {
+	if err := n.Close(); err != nil || n.Ready() {
 		t.Errorf("Close: %v; ready afterwards: %v", err, n.Ready())
 	}
 }
@@ -344,6 +344,6 @@ func start(t *testing.T, c Config) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.Close(context.Background()) })
+	t.Cleanup(func() { _ = n.Close() })
 	return n
 }

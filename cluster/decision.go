@@ -11,19 +11,18 @@ import (
 // decision translates the answer to a request into the words of its rule.
 func (r *request) decision(a answer) bucket.Decision {
 	v := a.verdict
-	d := newDecision(r.rule, r.mode, v)
+	d := newDecision(r.rule, v)
 	if r.Op != store.Take || !d.Allowed {
 		return d
 	}
+	receipt := opaque.Receipt(&d.Receipt)
 	isCharged := v.Allowed && (v.Charged > 0 || r.Tokens == 0)
 	if !isCharged {
-		opaque.Receipt(&d.Receipt).RecordFree(r.Tokens)
+		*receipt = opaque.ReceiptData{Account: r.account, Tokens: r.Tokens, Free: true}
 		return d
 	}
 	charged := a.time.Add(v.Late) // with an earlier time, the charge could seem older than its window
-	receipt := opaque.Receipt(&d.Receipt)
-	receipt.Record(charged, v.Charged, v.Degraded)
-	receipt.Rule = r.rule
+	*receipt = opaque.ReceiptData{Account: r.account, Time: charged, Tokens: v.Charged, Degraded: v.Degraded, Admitted: r.rule}
 	switch {
 	case v.BySlack:
 		receipt.Report = r.report
@@ -33,8 +32,8 @@ func (r *request) decision(a answer) bucket.Decision {
 	return d
 }
 
-// newDecision returns the decision for a verdict in a mode, without a Receipt.
-func newDecision(rule *bucket.Rule, mode bucket.Mode, v store.Verdict) bucket.Decision {
+// newDecision returns the decision for a verdict, without a Receipt.
+func newDecision(rule *bucket.Rule, v store.Verdict) bucket.Decision {
 	d := bucket.Decision{
 		Allowed: v.Allowed, Reason: bucket.Reason(v.Reason), Remaining: v.Remaining, Degraded: v.Degraded, BySlack: v.BySlack,
 		RetryAfter: v.RetryAfter, ResetAfter: v.ResetAfter, Delay: v.Delay,
@@ -45,14 +44,14 @@ func newDecision(rule *bucket.Rule, mode bucket.Mode, v store.Verdict) bucket.De
 			d.Reason = bucket.ByPolicy
 		}
 	}
-	complete(&d, rule, int(v.Limit), mode)
+	complete(&d, rule, int(v.Limit))
 	return d
 }
 
 // complete adds the Limit to a decision, and applies the mode. The place counts the limits, then
 // the penalties. In the mode Off, complete writes the whole decision.
-func complete(d *bucket.Decision, rule *bucket.Rule, place int, mode bucket.Mode) {
-	limits := opaque.Rule(rule).Limits
+func complete(d *bucket.Decision, rule *bucket.Rule, place int) {
+	limits, mode := opaque.Rule(rule).Limits, rule.Mode()
 	switch mode {
 	case bucket.Shadow:
 		d.Allowed, d.WouldDeny, d.Delay = true, !d.Allowed, 0

@@ -8,7 +8,8 @@ import (
 )
 
 func TestCompleteFollowsTheMode(t *testing.T) {
-	rule := bucket.MustRule("r", "5/hour leaky; 2/day; penalty 3/day fixed")
+	const text = "5/hour leaky; 2/day; penalty 3/day fixed"
+	rule := bucket.MustRule("r", text)
 	limits, penalty := rule.Limits(), rule.Penalties()[0]
 	for name, c := range map[string]struct {
 		mode       bucket.Mode
@@ -32,7 +33,7 @@ func TestCompleteFollowsTheMode(t *testing.T) {
 			bucket.Decision{Allowed: true, Remaining: 2, Limit: limits[1]}},
 	} {
 		d := c.made
-		if complete(&d, rule, c.place, c.mode); d != c.want {
+		if complete(&d, bucket.MustRule("r", text, bucket.WithMode(c.mode)), c.place); d != c.want {
 			t.Errorf("%s:\ngot  %+v\nwant %+v", name, d, c.want)
 		}
 	}

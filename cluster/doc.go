@@ -5,7 +5,7 @@
 //	...
 //	node, err := cluster.Start(ctx, config)
 //	...
-//	defer node.Close(ctx)
+//	defer node.Close()
 //
 //	decision, err := node.Take(ctx, rule, "alice", 1) // rule comes from package bucket
 //	if err != nil || !decision.Allowed {
@@ -13,6 +13,15 @@
 //	}
 //
 // To limit HTTP or gRPC requests, give the node to package httpmw or grpcmw.
+//
+// # Which call to use
+//
+//	to charge a request                          Take
+//	to charge several keys, all or none          TakeAll
+//	to look without a charge                     Peek for a decision, Usage for each limit
+//	to give a charge back                        Refund, with its receipt
+//	to charge a cost that is known afterwards    Take an estimate, then Settle its receipt
+//	to charge or give back without a receipt     Adjust
 //
 // # How a request is decided
 //

@@ -36,7 +36,7 @@ func Example_bytesPerSecond() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	file, w := bytes.NewReader(make([]byte, 1_000_000)), io.Discard // w would be an http.ResponseWriter
 
 	began := time.Now()
@@ -87,7 +87,7 @@ func Example_webSocketMessages() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	conn := &fakeConn{[]string{"hello", "how are you?", "bye"}}
 
 	began := time.Now()

@@ -18,7 +18,7 @@ var exports = bucket.MustRule("exports", "2 concurrent")
 
 // export waits for the customer's turn, and then writes a file.
 func export(ctx context.Context, node *cluster.Node, customer string) error {
-	release, err := node.AcquireWait(ctx, exports, customer)
+	release, _, err := node.AcquireWait(ctx, exports, customer)
 	if err != nil {
 		return err // ctx has ended, or the node was closed
 	}
@@ -34,7 +34,7 @@ func ExampleNode_AcquireWait() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background()) // after the last job
+	defer node.Close() // after the last job
 
 	queue := make(chan string)
 	var workers sync.WaitGroup

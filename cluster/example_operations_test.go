@@ -16,7 +16,7 @@ func ExampleNode_Settle() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	perUser := bucket.MustRule("model tokens", "10000/hour")
 
 	d, err := node.Take(ctx, perUser, "alice", 1000) // the estimate
@@ -25,7 +25,7 @@ func ExampleNode_Settle() {
 	}
 	fmt.Println("reserved, left:", d.Remaining)
 	answerTokens := int64(1800)
-	d, err = node.Settle(ctx, perUser, "alice", d.Receipt, answerTokens)
+	d, err = node.Settle(ctx, d.Receipt, answerTokens)
 	fmt.Println("settled, left:", d.Remaining, err)
 	// Output:
 	// reserved, left: 9000
@@ -39,7 +39,7 @@ func ExampleNode_Wait() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	provider := bucket.MustRule("provider", "50/second burst 1")
 
 	began := time.Now()
@@ -60,7 +60,7 @@ func ExampleNode_TakeAtMost() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	rows := bucket.MustRule("rows", "1000/day")
 
 	for range 3 {
@@ -83,7 +83,7 @@ func ExampleNode_Block() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	api := bucket.MustRule("api", "100/minute")
 
 	if err := node.Block(ctx, api, "203.0.113.7", time.Hour); err != nil {
@@ -101,7 +101,7 @@ func ExampleNode_Take_lowPriority() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	pages := bucket.MustRule("api", "10/minute")
 	exports := pages.LowPriority(20)
 
@@ -124,7 +124,7 @@ func ExampleNode_SetMode() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	api := bucket.MustRule("api", "1/hour")
 
 	for _, mode := range []bucket.Mode{bucket.Off, bucket.Enforce} {

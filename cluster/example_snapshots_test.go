@@ -31,7 +31,7 @@ func ExampleDir() {
 		}
 		d, err := node.Take(ctx, quota, "alice", 6000)
 		fmt.Println(d.Allowed, err)
-		node.Close(ctx)
+		node.Close()
 	}
 	// Output:
 	// true <nil>
@@ -81,7 +81,7 @@ func ExampleStorage() {
 		}
 		d, err := node.Take(ctx, quota, "alice", 6000)
 		fmt.Println(d.Allowed, err)
-		node.Close(ctx)
+		node.Close()
 	}
 	// Output:
 	// true <nil>

@@ -35,13 +35,13 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	log.Print("gossip address: ", node.GossipAddress())
+	log.Print("gossip address: ", node.Status().Address)
 
 	limits := httpmw.New(node, httpmw.ClientIP())
 	hello := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, "Hello, World!")
 	})
-	server := &http.Server{Addr: *listen, Handler: limits.Limit("hello", "1/minute").Wrap(hello)}
+	server := &http.Server{Addr: *listen, Handler: limits.Rule("hello", "1/minute").Wrap(hello)}
 	failed := make(chan error, 1)
 	go func() {
 		node.WaitReady(ctx)
@@ -55,7 +55,7 @@ func main() {
 		defer cancel()
 		err = server.Shutdown(within)
 	}
-	if err := errors.Join(err, node.Close(context.Background())); err != nil {
+	if err := errors.Join(err, node.Close()); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -99,7 +99,7 @@ func ExampleNode_WaitReady() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	fmt.Println(node.WaitReady(ctx))
@@ -129,7 +129,7 @@ func serve(ctx context.Context, addr string, node *cluster.Node, handler http.Ha
 	if errors.Is(err, http.ErrServerClosed) {
 		err = <-stopped
 	}
-	return errors.Join(err, node.Close(context.Background()))
+	return errors.Join(err, node.Close())
 }
 
 // A service should leave its cluster at SIGTERM.

@@ -34,10 +34,10 @@ func TestFIPS140(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := Config{Bind: "127.0.0.1:0", Secret: secret, RequestTimeout: maxRequestTimeout}
 			a := start(t, c)
-			c.Seeds = []string{a.GossipAddress()}
+			c.Seeds = []string{a.Status().Address}
 			b := start(t, c)
 			awaitSharedCounts(t, a, b)
-			if dropped := a.Metrics().DatagramsDropped + b.Metrics().DatagramsDropped; dropped > 0 {
+			if dropped := a.Status().Traffic.DatagramsDropped + b.Status().Traffic.DatagramsDropped; dropped > 0 {
 				t.Errorf("%d datagrams were dropped", dropped)
 			}
 		})

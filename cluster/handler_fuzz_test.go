@@ -15,7 +15,7 @@ func FuzzCalls(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	defer n.Close(f.Context())
+	defer n.Close()
 	withoutSettings := func() *Node { // Start would take too long for each input
 		fresh := &Node{config: n.config, life: n.life}
 		fresh.settings = fresh.newSettings(1)

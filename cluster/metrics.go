@@ -6,9 +6,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
-	"github.com/shoal-dev/shoal/internal/catalog"
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 	"github.com/shoal-dev/shoal/internal/store"
-	"github.com/shoal-dev/shoal/transport"
 )
 
 // Path says who made a decision.
@@ -17,8 +16,8 @@ type Path uint8
 const (
 	// PathLocal: this replica, as the owner of the key.
 	PathLocal Path = iota
-	// PathDenied: this replica, by a denial that the owner gave recently.
-	PathDenied
+	// PathCached: this replica, by a denial that the owner gave recently.
+	PathCached
 	// PathForwarded: the owner, asked by this replica or by the standby.
 	PathForwarded
 	// PathStandby: the standby by its copy, because the owner was silent.
@@ -32,7 +31,7 @@ const (
 )
 
 var pathNames = [...]string{
-	PathLocal: "local", PathDenied: "denied", PathForwarded: "forwarded",
+	PathLocal: "local", PathCached: "cached", PathForwarded: "forwarded",
 	PathStandby: "standby", PathPolicy: "policy", PathOff: "off", PathSlack: "slack",
 }
 
@@ -96,46 +95,44 @@ func (h Histogram) Count() (n int64) {
 	return n
 }
 
-// Metrics describes the state of a node. Counts begin at Start; other values are of this moment.
-// No key and no secret is in Metrics.
+// Metrics has the numbers for dashboards and alerts. Counts begin at Start; other values are of this moment.
+// No key and no secret is in Metrics. Its fields will stay; the details of the protocol are in [Status].
 type Metrics struct {
-	Name, Cluster string
-	Ready         bool
+	Ready bool
 	// Members is the number of living replicas, with this replica. Unreachable members don't
-	// answer this replica. Disagreeing members have another view. Both should soon return to 0.
-	Members, Unreachable, Disagreeing int
-	// OneWay means that this replica reaches others, but none of them is connected to it. If that
-	// lasts, its port is closed, or it advertises a wrong address.
-	OneWay bool
-	// TableHash is equal on two replicas if both assign every partition to the same owner.
-	TableHash uint64
-	// GossipHealth is memberlist's score of this replica, from 0 (healthy) to 7.
-	GossipHealth int
+	// answer this replica; their number should soon return to 0.
+	Members, Unreachable int
+	// TooFew says that fewer replicas answer than Config.MinReplicas.
+	TooFew bool
 
 	// Decisions has all decisions of Take and Acquire, sorted by rule, path and outcome. The rule of
 	// a middleware is listed from the start, with a Count of 0.
 	Decisions []Decisions
 	// Forwarding has the waiting times of callers for other replicas, in nanoseconds.
 	Forwarding Histogram
-	// Frames has the numbers of requests for each frame that was sent to another replica.
-	Frames Histogram
-	// QueueFull counts requests that found the queue to a peer full. StreamsLost counts streams
-	// that broke or could not be opened. Silences counts how often a connected peer did not
-	// answer in time.
-	QueueFull, StreamsLost, Silences int64
-	Peers                            []PeerMetrics
-	// DatagramsDropped counts gossip that did not come from a replica of this cluster, or came more
-	// than 12 s late. ConnectionsRejected counts connections of programs that are no such replica.
-	DatagramsDropped, ConnectionsRejected int64
 
 	// Buckets describes the memory of this replica's buckets, with the copies for other replicas.
 	// Shares describes the buckets of the policy LocalShare.
 	Buckets, Shares BucketMetrics
-	Ownership       OwnershipMetrics
-	Snapshots       SnapshotMetrics
-	Slack           SlackMetrics
-	// Settings are the changes of rules that hold on all replicas.
-	Settings []Setting
+
+	// WithoutStandby counts the partitions of this replica of which no other member has a whole copy, so that a
+	// crash of this replica would lose them. After a change of the members it soon returns to 0, unless
+	// this replica is alone.
+	WithoutStandby int
+	// CopyLag is the age of the oldest change that the standby has not acknowledged. A change
+	// counts only once it is collected, after up to 0.1 s. A crash loses such changes. 0.1 s is normal.
+	CopyLag   time.Duration
+	Snapshots SnapshotMetrics
+	// LostPartitions counts partitions that have lost some or all of their counts, because no copy was left or no
+	// replica had room.
+	LostPartitions int64
+	// UnreadableItems counts the items from other replicas and from snapshots that this replica has skipped,
+	// such as a bucket with a time zone that it lacks. An item counts each time it arrives. The log names
+	// the cause.
+	UnreadableItems int64
+	// ForgivenTokens counts tokens that were admitted without the owner and not charged afterwards,
+	// because the debt or the number of reports would have been too large.
+	ForgivenTokens int64
 	// IgnoredRefunds counts the tokens that callers of this replica refunded without effect: the charge was
 	// degraded, or the owner has crashed, was paused or was not reached.
 	IgnoredRefunds int64
@@ -143,15 +140,6 @@ type Metrics struct {
 	Panics int64
 	// CertificateExpires is the end of the current certificate in Config.TLS, or zero.
 	CertificateExpires time.Time
-}
-
-// PeerMetrics describes the connection to another replica.
-type PeerMetrics struct {
-	Name       string
-	Connected  bool
-	Silent     bool // the peer owes an answer, so requests fail at once
-	Queued     int  // requests that wait to be sent
-	Unanswered int  // frames without an answer
 }
 
 // BucketMetrics describes a table of buckets.
@@ -163,59 +151,6 @@ type BucketMetrics struct {
 	// SharedDecisions counts decisions by such buckets.
 	Shared          int
 	SharedDecisions int64
-	// Owed counts the debts of buckets: charges above the available tokens, by Wait, by Settle, and by
-	// reports. Later requests wait for the tokens.
-	Owed int64
-	// Forgiven counts tokens that were admitted without the owner and not charged afterwards,
-	// because the debt or the number of reports would have been too large.
-	Forgiven int64
-}
-
-// SlackMetrics describes this replica's part in rules with slack. Decisions counts the requests under
-// PathSlack.
-type SlackMetrics struct {
-	// Keys have unconfirmed tokens here, or are near their limit or blocked. Near MaxKeys, the requests of
-	// further keys wait for their owners.
-	Keys, MaxKeys int
-	// Unconfirmed is the number of admitted tokens that their owners haven't confirmed yet. A crash of
-	// this replica loses them.
-	Unconfirmed int64
-	// Unanswered counts the tokens whose owner didn't answer the report. They are charged later, like
-	// those of degraded decisions.
-	Unanswered int64
-}
-
-// OwnershipMetrics describes this replica's part in the ownership of the 1024 partitions.
-type OwnershipMetrics struct {
-	// This replica decides for Owned partitions. Sending partitions are on the way to the next owner.
-	// The latest copy of Uncertain partitions may be here.
-	Owned, Sending, Uncertain int
-	// WithoutStandby counts the Owned partitions of which no other member has a whole copy, so that a
-	// crash of this replica would lose them. After a change of the members it soon returns to 0, unless
-	// this replica is alone.
-	WithoutStandby int
-	// Sent and Received count finished transfers. Rejected counts transfers that the receiver
-	// rejected. Forced counts partitions that were taken over although a silent member did not
-	// consent. Merged counts partitions that had two owners after a network split.
-	Sent, Received, Rejected, Forced, Merged int64
-	// Declined counts transfers for which this replica had no room. Lost counts partitions that have
-	// lost some or all of their counts, because no copy was left or no replica had room. Suspensions
-	// counts how often this process was paused for more than a second.
-	Declined, Lost, Suspensions int64
-	// Unreadable counts the items from other replicas and from snapshots that this replica has skipped,
-	// such as a bucket with a time zone that it lacks. An item counts each time it arrives. The log names
-	// the cause.
-	Unreadable int64
-	// TooFew says that fewer replicas answer than Config.MinReplicas.
-	TooFew bool
-
-	// CopyLag is the age of the oldest change that the standby has not acknowledged. A change
-	// counts only once it is collected, after up to 0.1 s. A crash loses such changes. 0.1 s is normal.
-	CopyLag                 time.Duration
-	CopiedBytes, CopyErrors int64
-	// Unreported counts the admitted tokens without a report to the owner yet. Reported counts the
-	// tokens in received reports.
-	Unreported, Reported int64
 }
 
 // newForwardingHistogram returns the histogram for Metrics.Forwarding, with ranges around the usual 50 ms.
@@ -249,13 +184,20 @@ func (n *Node) count(r *request, key string, a answer, d *bucket.Decision) {
 
 // Metrics returns the current values. The cost is a fraction of a millisecond.
 func (n *Node) Metrics() Metrics {
+	o, buckets, roster := n.ownership.Metrics(), n.store.Stats(), n.members.Roster()
 	m := Metrics{
-		Name: n.Name(), Cluster: n.config.Cluster, Ready: n.Ready(), Members: 1,
-		Buckets: bucketMetrics(n.store.Stats()), Shares: bucketMetrics(n.shares.Stats()),
-		Ownership: OwnershipMetrics(n.ownership.Metrics()), Panics: n.panics.Load(), Settings: n.Settings(),
+		Ready: n.Ready(), Members: len(roster.Members), TooFew: o.TooFew,
+		Buckets: bucketMetrics(buckets), Shares: bucketMetrics(n.shares.Stats()),
+		WithoutStandby: o.WithoutStandby, CopyLag: o.CopyLag, LostPartitions: o.Lost, UnreadableItems: o.Unreadable,
+		ForgivenTokens: buckets.Forgiven + n.ownership.Forgiven(), IgnoredRefunds: n.refunds.ignored.Load(), Panics: n.panics.Load(),
+	}
+	for _, member := range roster.Members {
+		if !member.Reachable() {
+			m.Unreachable++
+		}
 	}
 	m.Forwarding.Bounds, m.Forwarding.Counts, m.Forwarding.Sum = n.forwarding.Read()
-	for _, route := range catalog.List(&n.routes) {
+	for _, route := range catalog.List(n) {
 		if route.Rule != nil {
 			n.decisions.Declare(route.Rule.Name())
 		}
@@ -263,55 +205,15 @@ func (n *Node) Metrics() Metrics {
 	for _, c := range n.decisions.List() {
 		m.Decisions = append(m.Decisions, Decisions{c.Rule, Path(c.Path), Outcome(c.Outcome), c.Count})
 	}
-	m.Slack = SlackMetrics(n.slack.Metrics())
-	m.IgnoredRefunds = n.refunds.ignored.Load()
-	m.Buckets.Forgiven += n.ownership.Forgiven()
 	if n.snapshots != nil {
 		m.Snapshots = SnapshotMetrics(n.snapshots.Metrics())
 	}
 	if n.config.TLS != nil {
 		_, m.CertificateExpires, _ = port.Validity(n.config.TLS) // watchCertificate logs the error
 	}
-	if !n.config.isStandalone() { // or unrelated nodes would seem to have different views
-		m.addMembers(n)
-		m.addTraffic(n)
-	}
 	return m
 }
 
 func bucketMetrics(s store.Stats) BucketMetrics {
-	return BucketMetrics{
-		Buckets: s.Buckets, Bytes: s.Bytes, MaxBytes: s.MaxBytes,
-		Shared: s.Shared, SharedDecisions: s.Overflow, Owed: s.Owed, Forgiven: s.Forgiven,
-	}
-}
-
-func (m *Metrics) addMembers(n *Node) {
-	v := n.members.Roster()
-	m.Members, m.TableHash, m.GossipHealth = len(v.Members), v.Table.Hash(), n.members.Health()
-	m.OneWay = n.members.OneWay()
-	for _, member := range v.Members {
-		switch {
-		case !member.Reachable():
-			m.Unreachable++
-		case !v.Agrees(member):
-			m.Disagreeing++
-		}
-		if member.Peer != nil {
-			h := member.Peer.Health()
-			isSilent := h.State == transport.Silent || h.State == transport.Unresponsive
-			m.Peers = append(m.Peers, PeerMetrics{member.Name, h.IsConnected(), isSilent, h.Queued, h.Unanswered})
-		}
-	}
-}
-
-func (m *Metrics) addTraffic(n *Node) {
-	p := n.members.PortCounts()
-	m.DatagramsDropped, m.ConnectionsRejected = p.Dropped, p.Rejected
-	t := n.meter.Traffic()
-	m.QueueFull, m.StreamsLost, m.Silences = t.Full, t.Lost, t.Silent
-	m.Frames = Histogram{Counts: t.Frames[:], Sum: t.Requests}
-	for i := range len(t.Frames) - 1 {
-		m.Frames.Bounds = append(m.Frames.Bounds, 1<<i)
-	}
+	return BucketMetrics{Buckets: s.Buckets, Bytes: s.Bytes, MaxBytes: s.MaxBytes, Shared: s.Shared, SharedDecisions: s.Overflow}
 }

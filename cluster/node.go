@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/denials"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
@@ -24,8 +25,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/cluster/internal/snapshots"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
-	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -37,14 +38,17 @@ import (
 //   - Lifecycle: [Node.Ready], [Node.WaitReady], [Node.Close].
 //   - Rate limits: [Node.Take], [Node.TakeAll], [Node.TakeAtMost], [Node.Wait].
 //   - Concurrency limits: [Node.Acquire], [Node.AcquireWait].
-//   - Correcting a charge: [Node.Settle], [Node.Refund].
+//   - Correcting a charge: [Node.Refund] gives it back, [Node.Settle] replaces it by the true cost, and
+//     [Node.Adjust] charges or gives back without a receipt.
 //   - Reading a key without charging it: [Node.Peek], [Node.Usage].
 //   - Resetting and blocking a key: [Node.Reset], [Node.Block], [Node.BlockAndList],
 //     [Node.ListedBlocks], [Node.ListedBlockOf], [Node.UnblockListed].
 //   - Changing a rule on all replicas: [Node.SetRule], [Node.SetMode], [Node.WaitSettings],
 //     [Node.Settings], [Node.InForce].
-//   - Monitoring: [Node.Metrics], [Node.DeniedKeys], [Node.Members], [Node.LostMembers], [Node.JoinError].
-//   - Debugging: [Node.Name], [Node.GossipAddress], [Node.Owner], [Node.Standby], [Node.Partitions].
+//   - Monitoring: [Node.Metrics], [Node.DeniedKeys].
+//   - Debugging: [Node.Status], [Node.Locate].
+//
+// A Node is a [bucket.Limiter], which is what the middleware needs.
 type Node struct {
 	routes // the limits that httpmw and grpcmw have made on this node
 
@@ -86,7 +90,9 @@ type Node struct {
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
-type routes = catalog.Catalog
+type routes = catalog.Catalog[*bucket.Rule]
+
+var _ bucket.Limiter = (*Node)(nil)
 
 // Start starts a replica. The replica looks for others in the background; see WaitReady. ctx
 // only matters until Start returns. The error names every error of the configuration, or the
@@ -218,14 +224,10 @@ func (n *Node) followWallClock(epoch int64, now clock.Instant) {
 	n.shares.SetEpoch(epoch, now)
 }
 
-// Name returns the name of this replica. Without Config.Name the name is the address, and changes
-// with the address.
-func (n *Node) Name() string { return n.members.Self().Name }
-
 // String names the replica and the cluster. All verbs of package fmt and log/slog use the same text, so
 // no log has a secret.
 func (n *Node) String() string {
-	return fmt.Sprintf("replica %s of cluster %s", n.Name(), n.config.Cluster)
+	return fmt.Sprintf("replica %s of cluster %s", n.members.Self().Name, n.config.Cluster)
 }
 
 // Format writes String for every verb of package fmt.
@@ -233,10 +235,6 @@ func (n *Node) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, n.String()
 
 // LogValue is String, for log/slog.
 func (n *Node) LogValue() slog.Value { return slog.StringValue(n.String()) }
-
-// GossipAddress returns the host:port for the Seeds of other replicas, or "" for a standalone
-// node.
-func (n *Node) GossipAddress() string { return n.members.Self().Address }
 
 // stableTime is how long the view must be unchanged before the replica is ready.
 const stableTime = 500 * time.Millisecond

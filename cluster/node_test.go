@@ -42,7 +42,7 @@ func simulate(t *testing.T, replicas int, f func(t *testing.T, nodes []*Node)) {
 func closeAll(nodes []*Node) {
 	var closed sync.WaitGroup
 	for _, n := range nodes {
-		closed.Go(func() { _ = n.Close(context.Background()) })
+		closed.Go(func() { _ = n.Close() })
 	}
 	closed.Wait()
 }
@@ -52,7 +52,7 @@ func take(t *testing.T, n *Node, rule *bucket.Rule, key string, tokens int64, al
 	t.Helper()
 	d, err := n.Take(t.Context(), rule, key, tokens)
 	if err != nil || d.Allowed != allowed || d.Remaining != remaining || d.Degraded {
-		t.Errorf("%s takes %d tokens from %s: %+v, %v; want allowed %t, remaining %d", n.Name(), tokens, key, d, err, allowed, remaining)
+		t.Errorf("%s takes %d tokens from %s: %+v, %v; want allowed %t, remaining %d", n.Status().Name, tokens, key, d, err, allowed, remaining)
 	}
 	return d
 }
@@ -78,7 +78,7 @@ func TestRefundAndReset(t *testing.T) {
 			for i, n := range nodes {
 				key := fmt.Sprint("key-", i)
 				d := take(t, n, rule, key, 6, true, 4)
-				if d, err := n.Settle(t.Context(), rule, key, d.Receipt, 2); err != nil || d.Remaining != 8 {
+				if d, err := n.Settle(t.Context(), d.Receipt, 2); err != nil || d.Remaining != 8 {
 					t.Errorf("%+v, %v", d, err)
 				}
 				take(t, n, rule, key, 8, true, 0)
@@ -88,11 +88,11 @@ func TestRefundAndReset(t *testing.T) {
 				}
 				d = take(t, n, rule, key, 10, true, 0)
 				for _, lost := range []struct{ tokens, remaining int64 }{{-4, 4}, {math.MinInt64, 10}} { // without their Receipt
-					if d, err := n.Settle(t.Context(), rule, key, bucket.Receipt{}, lost.tokens); err != nil || d.Remaining != lost.remaining {
+					if d, err := n.Adjust(t.Context(), rule, key, lost.tokens); err != nil || d.Remaining != lost.remaining {
 						t.Errorf("%+v, %v", d, err)
 					}
 				}
-				if _, err := n.Settle(t.Context(), rule, key, d.Receipt, -4); !errors.Is(err, ErrBadCost) {
+				if _, err := n.Settle(t.Context(), d.Receipt, -4); !errors.Is(err, ErrBadCost) {
 					t.Errorf("a negative cost: %v", err)
 				}
 			}
@@ -115,7 +115,7 @@ func TestRefundTravelsFasterThanTheRequest(t *testing.T) {
 				for _, n := range nodes {
 					n.config.Network.(*simnet.Host).SetDelay(0)
 				}
-				if err := nodes[0].Refund(t.Context(), rule, key, d.Receipt); err != nil {
+				if err := nodes[0].Refund(t.Context(), d.Receipt); err != nil {
 					t.Error(err)
 				}
 				take(t, nodes[1], rule, key, 10, true, 0)
@@ -198,10 +198,10 @@ func TestErrors(t *testing.T) {
 		{ask(ctx, nil, 1), ErrNilRule},
 		{ask(ctx, new(bucket.Rule), 1), ErrNilRule},
 		{ask(ctx, rule, -1), ErrBadCost},
-		{ask(ctx, concurrent, 1), ErrConcurrent},
+		{ask(ctx, concurrent, 1), ErrNotRateLimit},
 		{ask(canceled, rule, 1), context.Canceled},
-		{n.Reset(ctx, concurrent, "alice"), ErrConcurrent},
-		{notConcurrent, ErrNotConcurrent},
+		{n.Reset(ctx, concurrent, "alice"), ErrNotRateLimit},
+		{notConcurrent, ErrNotConcurrencyLimit},
 	} {
 		if !errors.Is(tt.got, tt.want) {
 			t.Errorf("got %v, want %v", tt.got, tt.want)
@@ -214,7 +214,7 @@ func TestRequestsAfterClose(t *testing.T) {
 	closed := func(t *testing.T, n *Node, share int) {
 		key := bucket.MustRule("api", "2/hour")
 		d := take(t, n, key, "alice", 1, true, 1)
-		if err := errors.Join(n.Close(t.Context()), n.Close(t.Context())); err != nil {
+		if err := errors.Join(n.Close(), n.Close()); err != nil {
 			t.Error(err)
 		}
 		began := time.Now()
@@ -241,7 +241,7 @@ func TestRequestsAfterClose(t *testing.T) {
 				t.Errorf("%v: %d requests and %d running requests are allowed, want %d", policy, allowed, acquired, want)
 			}
 		}
-		if err := n.Refund(t.Context(), key, "alice", d.Receipt); !errors.Is(err, ErrClosed) {
+		if err := n.Refund(t.Context(), d.Receipt); !errors.Is(err, ErrClosed) {
 			t.Errorf("Refund: %v", err)
 		}
 		if err := n.Reset(t.Context(), key, "alice"); !errors.Is(err, ErrClosed) {
@@ -266,7 +266,7 @@ func TestPanicWhileACallerWaits(t *testing.T) {
 		if err != nil || d.Allowed != allowed || !d.Degraded || !allowed && d.RetryAfter == 0 { // Wait sleeps for RetryAfter
 			t.Errorf("policy %v: %+v, %v", policy, d, err)
 		}
-		if err := n.Reset(t.Context(), rule, "alice"); !errors.Is(err, ErrNoOwner) || !strings.Contains(err.Error(), "panic") {
+		if err := n.Reset(t.Context(), rule, "alice"); err == nil || errors.Is(err, ErrNoOwner) || !strings.Contains(err.Error(), "panic") {
 			t.Errorf("Reset: %v", err)
 		}
 		n.ownership = ownership
@@ -291,7 +291,7 @@ func TestPanicInTheBackgroundIsACrash(t *testing.T) {
 				t.Errorf("the failed replica: %+v, %v; want a decision without the owner", d, err)
 			}
 		}
-		if got := len(nodes[0].Members()); got != 2 {
+		if got := len(nodes[0].Status().Members); got != 2 {
 			t.Errorf("%d members after a crash, want 2", got)
 		}
 	})
@@ -301,7 +301,7 @@ func TestPanicInTheBackgroundIsACrash(t *testing.T) {
 func TestGoroutinesStartDuringClose(t *testing.T) {
 	for range 30 {
 		n := start(t, Config{})
-		go n.Close(t.Context())
+		go n.Close()
 		for isClosed := false; !isClosed; {
 			done := make(chan struct{})
 			n.background("test", func() { close(done) })
@@ -333,7 +333,7 @@ func TestChangeOfTheModeDeniesNobody(t *testing.T) {
 	defer cancel()
 	go func() {
 		for ctx.Err() == nil {
-			_, _ = rule.SetMode(bucket.Off), rule.SetMode(bucket.Enforce)
+			_, _ = n.SetMode(rule, bucket.Off, ""), n.SetMode(rule, bucket.Enforce, "")
 		}
 	}()
 	for range 100_000 {

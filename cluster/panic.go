@@ -44,13 +44,13 @@ func (n *Node) recoverDecision(d *bucket.Decision, rule *bucket.Rule) {
 	if rule.FailurePolicy() == bucket.Deny {
 		v.Allowed, v.Reason, v.RetryAfter = false, store.ByPolicy, denyRetry
 	}
-	*d = newDecision(rule, rule.Mode(), v)
+	*d = newDecision(rule, v)
 }
 
 // recoverChange returns an error from a refund or a reset during which the node has panicked.
 func (n *Node) recoverChange(err *error) {
 	if p := recover(); p != nil {
 		n.logPanic("changing a bucket", p)
-		*err = fmt.Errorf("%w: panic: %v", ErrNoOwner, p)
+		*err = fmt.Errorf("cluster: panic in the limiter: %v", p)
 	}
 }

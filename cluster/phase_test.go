@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -74,7 +74,7 @@ func checkPhase(t *testing.T, n *Node, p phase) {
 		wantPanics = 1
 		n.background("test", func() { panic("a bug") })
 	case p >= leaving:
-		running.Go(func() { _ = n.Close(t.Context()) })
+		running.Go(func() { _ = n.Close() })
 	}
 	<-n.life.before[p].Done()
 	if want := p == ready || p == failed; n.Ready() != want {
@@ -86,7 +86,7 @@ func checkPhase(t *testing.T, n *Node, p phase) {
 		running.Go(call)
 	}
 	running.Wait()
-	if err := n.Close(t.Context()); err != nil {
+	if err := n.Close(); err != nil {
 		t.Errorf("Close: %v", err)
 	}
 	if took := time.Since(began); took > promise.CloseTime {
@@ -106,7 +106,7 @@ func releasesAndRefunds(t *testing.T, n *Node) (calls []func()) {
 		key := fmt.Sprint("earlier key ", i)
 		concurrent := bucket.MustRule("export", "2 concurrent")
 		first, _, errFirst := n.Acquire(t.Context(), concurrent, key)
-		second, errSecond := n.AcquireWait(t.Context(), concurrent, key)
+		second, _, errSecond := n.AcquireWait(t.Context(), concurrent, key)
 		if err := errors.Join(errFirst, errSecond); err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +116,7 @@ func releasesAndRefunds(t *testing.T, n *Node) (calls []func()) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			calls = append(calls, func() { checkError(t, "Refund", n.Refund(t.Context(), rule, key, d.Receipt)) })
+			calls = append(calls, func() { checkError(t, "Refund", n.Refund(t.Context(), d.Receipt)) })
 		}
 	}
 	return calls
@@ -136,7 +136,15 @@ func allMethods(t *testing.T, n *Node) (calls []func()) {
 			calls = append(calls, func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				defer cancel()
-				args := arguments(t, method.Type(), ctx, rule, key, int64(1), time.Minute, bucket.Enforce, bucket.Receipt{},
+				var receipt bucket.Receipt
+				if name == "Settle" || name == "Refund" {
+					d, _ := n.Take(ctx, rule, key, 2)
+					receipt = d.Receipt
+				}
+				if name == "Settle" && receipt.Tokens() == 0 {
+					return
+				}
+				args := arguments(t, method.Type(), ctx, rule, key, int64(1), time.Minute, bucket.Enforce, receipt,
 					[]bucket.Charge{{Rule: rule, Key: key, Tokens: 1}})
 				for _, result := range method.Call(args) {
 					switch result := result.Interface().(type) {
@@ -169,7 +177,7 @@ func arguments(t *testing.T, function reflect.Type, values ...any) (args []refle
 
 // checkError fails the test for an error that neither the phase nor the arguments explain.
 func checkError(t *testing.T, method string, err error) {
-	expected := []error{nil, ErrClosed, ErrNoOwner, ErrConcurrent, ErrNotConcurrent, ErrNotListed}
+	expected := []error{nil, ErrClosed, ErrNoOwner, ErrNotRateLimit, ErrNotConcurrencyLimit, ErrNotListed}
 	if !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		t.Errorf("%s: %v", method, err)
 	}

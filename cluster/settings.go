@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -122,10 +121,14 @@ func isConcurrent(rule *bucket.Rule) bool {
 	return ok
 }
 
-// programText returns the text of a rule without the mode, which can change while the program runs.
+// programText returns the text by which a setting knows its rule. It lacks the priority, so that a setting
+// holds for requests of every priority, and the mode, so that a setting outlasts a change of the mode.
 func programText(rule *bucket.Rule) string {
-	text := strings.TrimSuffix(rule.Text(), "; mode "+bucket.Shadow.String())
-	return strings.TrimSuffix(text, "; mode "+bucket.Off.String())
+	plain, err := rule.Replace("mode enforce; low priority 0%")
+	if err != nil {
+		return rule.Text() // of the zero Rule
+	}
+	return plain.Text()
 }
 
 // Settings returns the settings of the cluster, the oldest first.

@@ -13,7 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Errors of Settle, Refund and Reset, besides the errors of Take.
+// Errors of Settle, Refund, Adjust and Reset, besides the errors of Take.
 var (
 	// ErrNoOwner: the replica that owns the key could not be reached in time.
 	ErrNoOwner = errors.New("cluster: the owner of the key was not reached")
@@ -21,6 +21,8 @@ var (
 	ErrClosed = errors.New("cluster: node closed")
 	// ErrNoDebt: the cost is higher than the charge, and the rule has a SlidingLog.
 	ErrNoDebt = errors.New("cluster: a limit with a log can't have a debt; use another algorithm, or charge the highest cost first")
+	// ErrBadReceipt: the receipt is zero, or comes from another limiter.
+	ErrBadReceipt = errors.New("cluster: the receipt is not from an allowed Take of this node; without a receipt, use Adjust")
 )
 
 // Settle changes the charge of an earlier decision to the given number of tokens, up or down. Use
@@ -28,7 +30,7 @@ var (
 //
 //	d, err := node.Take(ctx, rule, key, estimate)
 //	...
-//	_, err = node.Settle(ctx, rule, key, d.Receipt, cost)
+//	_, err = node.Settle(ctx, d.Receipt, cost)
 //
 // A higher cost is always charged. If the owner doesn't answer, it gets a report later. The bucket
 // may then have a debt: later requests are denied until the debt is paid. A SlidingLog can't have a
@@ -37,29 +39,57 @@ var (
 // A debt can last for years, so bound a cost that a client can choose. Reset ends a debt. A bucket that
 // keys share for lack of memory is charged at most 3 bursts.
 //
-// If a limit was lowered, added or removed since the decision, a higher cost is charged under the rule
-// that admitted the request, and the Decision shows that rule.
+// If an operator has lowered, added or removed a limit since the decision, a higher cost is charged under
+// the rule that admitted the request, and the Decision shows that rule. Requests that passed free of charge
+// stay free; see bucket.Receipt.
 //
-// With the zero Receipt the whole cost is charged, and a negative number gives so many tokens back,
-// as if they had been charged just now. Requests that passed free of charge stay free; see
-// bucket.Receipt.
-//
-// The Decision is always Allowed, and its Receipt replaces the used Receipt. If the owner was asked,
-// the Decision shows the state of the key afterwards.
+// The Decision is always Allowed. Use a Receipt once; the Receipt of the Decision replaces it. If the owner
+// was asked, the Decision shows the state of the key afterwards.
 //
 // Settle returns within Config.RequestTimeout. It works even if ctx has ended, because the cost has
-// arisen all the same. The errors are ErrNilRule, ErrBadCost, ErrConcurrent, ErrNoDebt, ErrClosed,
-// and ErrNoOwner for a lower cost.
-func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (d bucket.Decision, err error) {
+// arisen all the same. The errors are ErrBadReceipt, ErrBadCost, ErrNoDebt, ErrClosed, and ErrNoOwner for a
+// lower cost.
+func (n *Node) Settle(ctx context.Context, receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
+	earlier := *opaque.Receipt(&receipt)
+	if earlier.Issuer != n {
+		return bucket.Decision{}, ErrBadReceipt
+	}
+	if err := checkTokens(tokens); err != nil {
+		return bucket.Decision{}, err
+	}
+	return n.settle(ctx, settlement{rule: n.InForce(earlier.Rule.(*bucket.Rule)), earlier: earlier, cost: tokens, now: n.now()})
+}
+
+// Adjust changes the usage of key without a receipt. If there is a receipt, prefer Settle and Refund: they
+// know how old the charge is, and so free no tokens of other requests.
+//
+// A positive number is charged like a higher cost in Settle: always, and with a debt if necessary. Use it for
+// a cost that has arisen without a Take, for example after a Peek. A negative number gives so many tokens
+// back, as if they had been charged just now, but never more than the key has used. In the mode Off,
+// Adjust changes nothing.
+//
+// The Decision, the time and the errors are those of Settle, with ErrNilRule and ErrNotRateLimit.
+func (n *Node) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	if err := n.checkRate(context.WithoutCancel(ctx), rule, 0); err != nil {
+		return bucket.Decision{}, err
+	}
+	s := settlement{rule: n.InForce(rule), now: n.now()}
+	// An adjustment settles a charge of just now: one of no tokens, or one of the tokens to give back.
+	s.earlier = opaque.ReceiptData{Account: n.account(rule, n.digest(rule, key)), Time: s.now}
+	switch {
+	case s.rule.Mode() == bucket.Off:
+		s.earlier.Free = true
+	case tokens < 0:
+		s.earlier.Tokens = -max(tokens, -math.MaxInt64)
+	default:
+		s.cost = tokens
+	}
+	return n.settle(ctx, s)
+}
+
+func (n *Node) settle(ctx context.Context, s settlement) (d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
 	ctx = context.WithoutCancel(ctx)
-	s := settlement{key: key, receipt: receipt, now: n.now()}
-	s.earlier, s.cost = earlierCharge(receipt, tokens, s.now)
-	if err := n.checkRate(ctx, rule, s.cost); err != nil {
-		return d, err
-	}
-	s.rule = n.InForce(rule)
-	s.mode = s.rule.Mode()
 	switch {
 	case s.earlier.Free:
 		return s.unchanged(), nil
@@ -69,12 +99,9 @@ func (n *Node) Settle(ctx context.Context, rule *bucket.Rule, key string, receip
 	return n.chargeMore(ctx, s)
 }
 
-// settlement is a call of Settle.
+// settlement is a call of Settle or Adjust.
 type settlement struct {
-	rule    *bucket.Rule
-	mode    bucket.Mode // read once, because the mode of the rule can change at any time
-	key     string
-	receipt bucket.Receipt     // as the caller gave it
+	rule    *bucket.Rule       // in force
 	earlier opaque.ReceiptData // the charge that changes
 	cost    int64              // replaces earlier.Tokens
 	now     clock.Instant
@@ -83,45 +110,33 @@ type settlement struct {
 // questionFor returns the question that tells the owner the cost.
 func (n *Node) questionFor(s settlement) question {
 	return n.newQuestion(store.Request{
-		Rule: opaque.Rule(s.rule).Compiled, Digest: n.digest(s.rule, s.key),
+		Rule: opaque.Rule(s.rule).Compiled, Digest: store.Digest{Hi: s.earlier.Digest[0], Lo: s.earlier.Digest[1]},
 		Op: store.Settle, Tokens: s.cost, Receipt: s.earlier.Charge(s.now),
 	}, s.now)
 }
 
 // decision returns the Decision for a verdict, with the receipt for the cost.
 func (s settlement) decision(v store.Verdict) bucket.Decision {
-	d := newDecision(s.rule, s.mode, v)
+	d := newDecision(s.rule, v)
 	d.Delay = 0 // the verdict has the rest of a block there, which matters only to slack
 	next := opaque.Receipt(&d.Receipt)
-	next.Record(s.earlier.Time, s.cost, s.earlier.Degraded || v.Degraded)
-	next.Report, next.Rule = s.earlier.Report, s.earlier.Rule
+	*next = s.earlier
+	next.Tokens, next.Degraded, next.IsTurn = s.cost, s.earlier.Degraded || v.Degraded, false
 	return d
 }
 
 // unchanged returns the Decision if there is nothing to tell the owner.
 func (s settlement) unchanged() bucket.Decision {
-	d := newDecision(s.rule, s.mode, store.Verdict{Allowed: true, Degraded: s.earlier.Degraded})
-	d.Receipt = s.receipt
+	d := newDecision(s.rule, store.Verdict{Allowed: true, Degraded: s.earlier.Degraded})
+	*opaque.Receipt(&d.Receipt) = s.earlier
 	return d
-}
-
-// earlierCharge returns the charge that Settle changes, and the cost that replaces it. The zero
-// Receipt stands for a charge of just now.
-func earlierCharge(receipt bucket.Receipt, tokens int64, now clock.Instant) (earlier opaque.ReceiptData, cost int64) {
-	switch {
-	case receipt != (bucket.Receipt{}):
-		return *opaque.Receipt(&receipt), tokens
-	case tokens < 0:
-		return opaque.ReceiptData{Time: now, Tokens: -max(tokens, -math.MaxInt64)}, 0
-	}
-	return opaque.ReceiptData{Time: now}, tokens
 }
 
 // ruleForCost returns the rule under which a higher cost is charged. That is the rule that admitted the
 // request, so that the cost becomes no debt under a lower or an added limit. But a raise applies at once.
 func ruleForCost(present *bucket.Rule, earlier opaque.ReceiptData) *bucket.Rule {
-	admitting, ok := earlier.Rule.(*bucket.Rule)
-	if !ok || admitting.Name() != present.Name() {
+	admitting, ok := earlier.Admitted.(*bucket.Rule)
+	if !ok {
 		return present
 	}
 	isRaised := opaque.Rule(present).Compiled.Covers(opaque.Rule(admitting).Compiled)
@@ -139,7 +154,7 @@ func canOwe(rule *bucket.Rule) bool {
 // chargeMore raises a charge, or confirms it. If nobody answers, the difference goes into a report. The
 // owner may have got the request all the same, but then it knows the id, and doesn't charge twice.
 func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, error) {
-	if s.mode == bucket.Off {
+	if s.rule.Mode() == bucket.Off {
 		return s.unchanged(), nil
 	}
 	if s.cost > s.earlier.Tokens {
@@ -161,8 +176,9 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 	return s.decision(store.Verdict{Allowed: true, Degraded: true}), nil
 }
 
-// Refund gives the tokens of a decision back to key, except tokens that have come back by
-// themselves. Use the Receipt of the decision once. The zero Receipt refunds nothing.
+// Refund gives the tokens of a decision back, except tokens that have come back by
+// themselves. Use the Receipt of the decision once. The zero Receipt, as that of a denial, refunds nothing.
+// To give back a part, use Settle. To give tokens back without a receipt, use Adjust.
 //
 // Windows and logs are exact. A token bucket gives back the share 1 - age/T of the charge. T is the
 // time in which an empty bucket becomes full. Other replicas may deny the key for up to 0.5 s longer,
@@ -174,11 +190,11 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 //
 // Refund returns within Config.RequestTimeout, and works even if ctx has ended. After ErrNoOwner the
 // node keeps trying for a second, so don't repeat the call. The other errors are those of Settle.
-func (n *Node) Refund(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt) error {
-	if receipt.Tokens() == 0 || receipt.IsFree() {
-		return n.check(context.WithoutCancel(ctx), rule, 0)
+func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
+	if receipt.Tokens() == 0 {
+		return nil
 	}
-	_, err := n.Settle(ctx, rule, key, receipt, 0)
+	_, err := n.Settle(ctx, receipt, 0)
 	return err
 }
 
@@ -186,9 +202,6 @@ func (n *Node) Refund(ctx context.Context, rule *bucket.Rule, key string, receip
 func (n *Node) refund(ctx context.Context, s settlement) (d bucket.Decision, err error) {
 	var a answer
 	switch {
-	case s.mode == bucket.Off && s.receipt == (bucket.Receipt{}):
-		// While a rule is off, nothing is charged. So only a real charge from before can be refunded.
-		return s.unchanged(), nil
 	case s.earlier.Degraded:
 		// A degraded charge is final. Its report may not have reached the owner yet, so the
 		// refund would free the tokens of other requests.

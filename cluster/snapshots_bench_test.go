@@ -79,7 +79,7 @@ func saveAndRestore(b *testing.B, keys int) {
 	b.ReportMetric(percentile99(saving), "ns-p99-saving")
 	b.ReportMetric(percentile99(saving)/percentile99(quiet), "p99-ratio")
 	b.ReportMetric(float64(slices.Max(saving))/1e6, "ms-max-saving")
-	if err := node.Close(b.Context()); err != nil {
+	if err := node.Close(); err != nil {
 		b.Fatal(err)
 	}
 	began := time.Now()
@@ -92,7 +92,7 @@ func saveAndRestore(b *testing.B, keys int) {
 	if n := node.Metrics().Buckets.Buckets; n != keys {
 		b.Errorf("%d buckets restored", n)
 	}
-	_ = node.Close(b.Context())
+	_ = node.Close()
 }
 
 func percentile99(times []int64) float64 {

@@ -49,7 +49,7 @@ func TestPlantedFiles(t *testing.T) {
 				if d, err := n.Take(t.Context(), rule, "alice", 1); d.Allowed != allowed || err != nil {
 					t.Errorf("%+v, %v", d, err)
 				}
-				if err := n.Close(t.Context()); err != nil {
+				if err := n.Close(); err != nil {
 					t.Error(err)
 				}
 				if m := n.Metrics().Snapshots; m.Unusable != 1 || m.Errors != 0 {

@@ -18,7 +18,7 @@ func startSaving(t *testing.T, c Config, dir string) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.Close(t.Context()) })
+	t.Cleanup(func() { _ = n.Close() })
 	return n
 }
 
@@ -29,7 +29,7 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 	if d, err := n.Take(t.Context(), rule, key, 10); !d.Allowed || err != nil {
 		t.Fatal(d, err)
 	}
-	_ = n.Close(t.Context())
+	_ = n.Close()
 	files, _ := filepath.Glob(filepath.Join(dir, "*"))
 	if len(files) < 2 {
 		t.Fatalf("files: %q", files)
@@ -59,7 +59,7 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 		if unusable := n.Metrics().Snapshots.Unusable > 0; unusable != tt.unusable {
 			t.Errorf("%v: unusable snapshots: %t", tt.config, unusable)
 		}
-		_ = n.Close(t.Context())
+		_ = n.Close()
 	}
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,8 +19,8 @@ var (
 	ErrNilRule = errors.New("cluster: rule is nil or empty; make a rule with bucket.NewRule")
 	// ErrBadCost: the number of tokens is negative.
 	ErrBadCost = errors.New("cluster: tokens must be at least 0")
-	// ErrConcurrent: the rule limits the number of running requests.
-	ErrConcurrent = errors.New("cluster: the rule limits concurrency; use Acquire")
+	// ErrNotRateLimit: the rule limits the number of running requests, so it has no tokens.
+	ErrNotRateLimit = errors.New("cluster: the rule limits concurrency; use Acquire")
 )
 
 // Take charges tokens to key if every limit of the rule has them, counted over all replicas.
@@ -33,7 +34,7 @@ var (
 //
 // If ctx ends before there is a decision, the error is that of ctx, and the failure policy isn't used:
 // don't serve the request. Its tokens may have been charged. The other errors are ErrNilRule,
-// ErrBadCost and ErrConcurrent. Take is safe for concurrent use.
+// ErrBadCost and ErrNotRateLimit. Take is safe for concurrent use.
 func (n *Node) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens})
 }
@@ -54,15 +55,15 @@ func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens i
 // request is a request of a caller of this replica.
 type request struct {
 	store.Request
-	rule   *bucket.Rule
-	mode   bucket.Mode // read once, because the mode of the rule can change at any time
-	asked  clock.Instant
-	report *slack.Report // has the tokens, if admitBySlack has admitted them
+	rule    *bucket.Rule   // in force
+	account opaque.Account // for the receipt
+	asked   clock.Instant
+	report  *slack.Report // has the tokens, if admitBySlack has admitted them
 }
 
 // route finds out who decides a request. The first who can, does.
 func (n *Node) route(ctx context.Context, r *request) (answer, error) {
-	if r.mode == bucket.Off {
+	if r.rule.Mode() == bucket.Off {
 		return answer{result: decided, path: PathOff, time: r.asked}, nil
 	}
 	if a, ok := n.decideAsOwner(r); ok {
@@ -109,7 +110,7 @@ func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	if !n.denials.Decide(&r.Request, r.asked, &v) {
 		return a, false
 	}
-	return answer{decided, v, PathDenied, r.asked}, true
+	return answer{decided, v, PathCached, r.asked}, true
 }
 
 // decide checks a Take or a Peek, routes it, and counts it. It fills in the rule and the digest of op.
@@ -118,10 +119,10 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 		return d, err
 	}
 	defer n.recoverDecision(&d, rule)
-	rule = n.InForce(rule)
-	r := request{Request: op, rule: rule, mode: rule.Mode(), asked: n.now()}
-	r.Rule, r.Digest = opaque.Rule(rule).Compiled, n.digest(rule, key)
-	if r.mode != bucket.Enforce || rule.IsLowPriority() {
+	r := request{Request: op, rule: n.InForce(rule), asked: n.now()}
+	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, n.digest(rule, key)
+	r.account = n.account(rule, r.Digest)
+	if r.rule.Mode() != bucket.Enforce || r.rule.IsLowPriority() {
 		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
 	}
 	a, err := n.route(ctx, &r)
@@ -141,14 +142,23 @@ func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
 	return n.digestKey.Load().Digest(&opaque.Rule(rule).NameHash, key)
 }
 
+// account returns what a receipt needs to find its buckets again.
+func (n *Node) account(rule *bucket.Rule, d store.Digest) opaque.Account {
+	return opaque.Account{Issuer: n, Rule: rule, Digest: [2]uint64{d.Hi, d.Lo}}
+}
+
 func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {
-	switch {
-	case isEmpty(rule):
+	if isEmpty(rule) {
 		return ErrNilRule
-	case tokens < 0:
+	}
+	return cmp.Or(checkTokens(tokens), ctx.Err())
+}
+
+func checkTokens(tokens int64) error {
+	if tokens < 0 {
 		return fmt.Errorf("%w, not %d", ErrBadCost, tokens)
 	}
-	return ctx.Err()
+	return nil
 }
 
 // checkRate is check for the methods that need a rule with tokens.
@@ -157,7 +167,7 @@ func (n *Node) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) e
 		return err
 	}
 	if isConcurrent(rule) {
-		return ErrConcurrent
+		return ErrNotRateLimit
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 		if receipt.Tokens() == 0 || receipt.IsFree() {
 			return nil
 		}
-		d, err := n.Settle(ctx, charges[i].Rule, charges[i].Key, receipt, 0)
+		d, err := n.Settle(ctx, receipt, 0)
 		if err == nil {
 			d.Receipt = bucket.Receipt{}
 			decisions[i] = d

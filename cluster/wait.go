@@ -30,7 +30,7 @@ const pollInterval = time.Second
 
 // Wait charges tokens to key, and returns when it's the turn of the request. The owner gives turns in
 // the order in which the requests of all replicas arrive. The tokens are charged at once, so the
-// bucket has a debt while requests wait.
+// bucket has a debt while requests wait. The Decision shows the key at that time, and has no Delay.
 //
 // A turn is given to one caller only. If ctx ends before the turn, its tokens come back as soon as nobody
 // waits for a later turn; until then the turn stays unused. The same holds for a Refund with the Receipt
@@ -67,9 +67,10 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 		}
 		isTurn, err := n.waitForTurn(ctx, rule, key, version, d.Delay)
 		if isTurn {
+			d.Delay = 0 // it is over
 			return d, nil
 		}
-		n.cancelTurn(ctx, rule, key, version, d.Receipt)
+		n.cancelTurn(ctx, rule, version, d.Receipt)
 		if err != nil {
 			return bucket.Decision{}, err
 		}
@@ -124,13 +125,13 @@ func (n *Node) isBlocked(ctx context.Context, rule *bucket.Rule, key string) (bl
 }
 
 // cancelTurn gives a turn back. If that fails, the turn stays unused, which is safe.
-func (n *Node) cancelTurn(ctx context.Context, rule *bucket.Rule, key string, version ruleVersion, receipt bucket.Receipt) {
+func (n *Node) cancelTurn(ctx context.Context, rule *bucket.Rule, version ruleVersion, receipt bucket.Receipt) {
 	if n.versionOf(rule).limits != version.limits {
 		// Under other numbers, the time of the turn doesn't tell its place in the queue. As a turn of
 		// just now, it is refunded only by limits without a queue.
 		opaque.Receipt(&receipt).Time = n.now()
 	}
-	_ = n.Refund(ctx, rule, key, receipt)
+	_ = n.Refund(ctx, receipt)
 }
 
 // sleep returns early with the error of ctx, or with ErrClosed.

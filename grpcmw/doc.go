@@ -1,8 +1,8 @@
 // Package grpcmw limits the calls to a gRPC server.
 //
 //	limits := grpcmw.New(node, grpcmw.ClientIP()).
-//		Limit("api", "1000/hour").
-//		Limit("export", "5/hour", grpcmw.Only("/shop.Orders/Export"))
+//		Rule("api", "1000/hour").
+//		Rule("export", "5/hour", grpcmw.Only("/shop.Orders/Export"))
 //
 //	server := grpc.NewServer(
 //		grpc.ChainUnaryInterceptor(limits.Unary()),

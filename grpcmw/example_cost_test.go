@@ -33,8 +33,8 @@ func ExampleSetCost() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	limits := grpcmw.New(node, grpcmw.ClientIP()).Limit("llm", "1000/hour", grpcmw.Cost(100), grpcmw.CostByHandler())
+	defer node.Close()
+	limits := grpcmw.New(node, grpcmw.ClientIP()).Rule("llm", "1000/hour", grpcmw.Cost(100), grpcmw.CostByHandler())
 	server := grpc.NewServer(grpc.ChainUnaryInterceptor(limits.Unary()))
 	testgrpc.RegisterTestServiceServer(server, model{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

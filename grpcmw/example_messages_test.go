@@ -37,8 +37,8 @@ func ExamplePerMessage() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	limits := grpcmw.New(node, grpcmw.ClientIP()).Limit("messages", "2/minute", grpcmw.PerMessage())
+	defer node.Close()
+	limits := grpcmw.New(node, grpcmw.ClientIP()).Rule("messages", "2/minute", grpcmw.PerMessage())
 	server := grpc.NewServer(grpc.ChainStreamInterceptor(limits.Stream()))
 	testgrpc.RegisterTestServiceServer(server, echo{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

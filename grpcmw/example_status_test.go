@@ -34,8 +34,8 @@ func ExampleOnlyStatus() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	limits := grpcmw.New(node, grpcmw.ClientIP()).Limit("login", "2/hour", grpcmw.OnlyStatus(codes.Unauthenticated))
+	defer node.Close()
+	limits := grpcmw.New(node, grpcmw.ClientIP()).Rule("login", "2/hour", grpcmw.OnlyStatus(codes.Unauthenticated))
 	server := grpc.NewServer(grpc.ChainUnaryInterceptor(limits.Unary()))
 	testgrpc.RegisterTestServiceServer(server, login{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

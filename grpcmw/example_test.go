@@ -25,8 +25,8 @@ func ExampleNew() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	limits := grpcmw.New(node, grpcmw.ClientIP()).Limit("api", "2/minute")
+	defer node.Close()
+	limits := grpcmw.New(node, grpcmw.ClientIP()).Rule("api", "2/minute")
 	server := grpc.NewServer(
 		grpc.ChainUnaryInterceptor(limits.Unary()),
 		grpc.ChainStreamInterceptor(limits.Stream()))
@@ -71,10 +71,10 @@ func ExampleLimits() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := grpcmw.New(node, grpcmw.ClientIP(), grpcmw.Except("/grpc.health.v1.Health/Watch")).
-		Limit("api", "1000/hour").
-		Limit("list", "1/minute", grpcmw.Only("/grpc.health.v1.Health/List"))
+		Rule("api", "1000/hour").
+		Rule("list", "1/minute", grpcmw.Only("/grpc.health.v1.Health/List"))
 	server := grpc.NewServer(grpc.ChainUnaryInterceptor(limits.Unary()), grpc.ChainStreamInterceptor(limits.Stream()))
 	healthgrpc.RegisterHealthServer(server, health.NewServer()) // stands for your service
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

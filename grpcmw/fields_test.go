@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
@@ -53,7 +54,7 @@ func TestFieldsAreTheHeaders(t *testing.T) {
 
 		s := &transport{}
 		ctx := grpc.NewContextWithServerTransportStream(t.Context(), s)
-		err := intercept(ctx, newLimit(&fake{d: d}, rule, everybody), s.Method())
+		err := intercept(ctx, newLimit(&fake{Limiter: buckettest.New(t), d: d}, rule, everybody), s.Method())
 		if (err == nil) != d.Allowed {
 			t.Fatalf("got %v", err)
 		}

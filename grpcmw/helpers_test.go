@@ -28,7 +28,7 @@ import (
 // fake is a Limiter with a fixed decision that records its calls of Take and Wait. The other methods
 // are those of the Limiter inside.
 type fake struct {
-	grpcmw.Limiter
+	bucket.Limiter
 	d   bucket.Decision
 	err error
 
@@ -78,7 +78,7 @@ func newNode(t *testing.T) *cluster.Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := node.Close(context.Background()); err != nil {
+		if err := node.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -86,8 +86,8 @@ func newNode(t *testing.T) *cluster.Node {
 }
 
 // newLimit returns a Limits with one rule.
-func newLimit(l grpcmw.Limiter, rule *bucket.Rule, key grpcmw.Key, opts ...grpcmw.Option) *grpcmw.Limits {
-	return grpcmw.New(l, key).Rule(rule, opts...)
+func newLimit(l bucket.Limiter, rule *bucket.Rule, key grpcmw.Key, opts ...grpcmw.Option) *grpcmw.Limits {
+	return grpcmw.New(l, key).With(rule, opts...)
 }
 
 // service is a server whose methods a test can replace.

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"pgregory.net/rapid"
 
+	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/httpmw"
 )
@@ -156,10 +157,10 @@ func TestCallsThatCantBeCharged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log strings.Builder
-			f := &fake{d: allowed}
+			f := &fake{Limiter: buckettest.New(t), d: allowed}
 			s := service{unary: func(context.Context) error { t.Error("the handler was called"); return nil }}
 			limits := grpcmw.New(f, everybody, grpcmw.Log(slog.New(slog.NewTextHandler(&log, nil))))
-			c := serve(t, limits.Limit("api", "10/minute", x.option), s)
+			c := serve(t, limits.Rule("api", "10/minute", x.option), s)
 			a := call(t.Context(), c)
 			_, err := kinds["bidi"](t.Context(), c)
 			for _, err := range []error{a.err, err} {
@@ -178,8 +179,8 @@ func TestCallsThatCantBeCharged(t *testing.T) {
 
 // A key function gets the peer, the metadata and the method.
 func TestKeyOfACall(t *testing.T) {
-	f := &fake{d: allowed}
-	c := serve(t, grpcmw.New(f, grpcmw.All(grpcmw.ClientIP(), grpcmw.Metadata("x-user"))).Limit("api", "10/minute"), service{})
+	f := &fake{Limiter: buckettest.New(t), d: allowed}
+	c := serve(t, grpcmw.New(f, grpcmw.All(grpcmw.ClientIP(), grpcmw.Metadata("x-user"))).Rule("api", "10/minute"), service{})
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "x-user", "ann")
 	checkCode(t, call(ctx, c).err, codes.OK)
 	_, err := kinds["client"](ctx, c)

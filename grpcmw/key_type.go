@@ -10,7 +10,7 @@ import (
 // one from a function such as [ClientIP] or [Metadata], or write your own with [KeyFunc]. A Key is safe
 // for concurrent use.
 //
-// A Key is also an [Option]: given to [Limits.Limit], it replaces the key of [New] for this limit.
+// A Key is also an [Option]: given to [Limits.Rule], it replaces the key of [New] for this limit.
 type Key interface {
 	// Key returns the key of a call. An empty key is an error, too. [ErrExempt] exempts the call.
 	// If the error is a status of package status, the client gets this status.

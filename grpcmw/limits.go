@@ -10,22 +10,6 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// Limiter decides about calls. *cluster.Node is a Limiter. Package buckettest has a Limiter for tests.
-type Limiter interface {
-	// Take charges tokens to key if every limit of the rule has them.
-	Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	// TakeAll makes all charges or none, and returns the decisions in the order of the charges.
-	TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error)
-	// Peek returns the decision of Take, and charges nothing.
-	Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	// Wait charges tokens to key, and returns when it's the turn of the call.
-	Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	// Settle replaces the charge of a decision by the true cost, and returns the state afterwards.
-	Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, cost int64) (bucket.Decision, error)
-	// Acquire counts a running call until release is called.
-	Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error)
-}
-
 // Call is a call to a method of the server, or a message of a stream. A Call is also the context of the
 // call, with its metadata and peer.
 type Call struct {
@@ -49,7 +33,7 @@ type Limits struct {
 // service is what all limits of a service share.
 type service struct {
 	*middleware.Service
-	limiter Limiter
+	limiter bucket.Limiter
 }
 
 // New returns a Limits without a limit, from which a service makes all its limits. l decides, and is
@@ -58,7 +42,7 @@ type service struct {
 //
 // New and the methods of Limits panic if an argument is wrong, as grpc.Server.RegisterService does. The
 // message names every error, with a remedy.
-func New(l Limiter, key Key, opts ...Option) *Limits {
+func New(l bucket.Limiter, key Key, opts ...Option) *Limits {
 	limits := &Limits{service: &service{Service: middleware.NewService("grpcmw", l), limiter: l}}
 	limits.base.Cost = 1
 	var errs []error
@@ -70,22 +54,22 @@ func New(l Limiter, key Key, opts ...Option) *Limits {
 	return limits
 }
 
-// Limit adds a limit, for example Limit("search", "5/minute; 100/day"). The name identifies the
+// Rule makes a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name identifies the
 // buckets: all methods, servers and replicas with this name share the limit. The text is explained at
-// bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then [Limits.Rule].
+// bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then [Limits.With].
 //
 // All limits of a Limits are charged together, or none if a limit denies the call. Make limits when the
 // service starts, not for each call.
-func (l *Limits) Limit(name, text string, opts ...Option) *Limits {
-	return l.parse("Limit", name, text, false, opts)
+func (l *Limits) Rule(name, text string, opts ...Option) *Limits {
+	return l.parse("Rule", name, text, false, opts)
 }
 
-// Rule adds the limits of a rule.
-func (l *Limits) Rule(rule *bucket.Rule, opts ...Option) *Limits {
+// With adds a rule that is already made.
+func (l *Limits) With(rule *bucket.Rule, opts ...Option) *Limits {
 	if rule == nil || rule.Name() == "" { // the zero Rule is a flag that nobody has set
-		mustBeValid("Rule", []error{errors.New("no rule, or an empty rule; make a rule with bucket.ParseRule")})
+		mustBeValid("With", []error{errors.New("no rule, or an empty rule; make a rule with bucket.ParseRule")})
 	}
-	return l.add("Rule", middleware.Limit[*Call]{Rule: rule}, opts)
+	return l.add("With", middleware.Limit[*Call]{Rule: rule}, opts)
 }
 
 // RuleBy adds the limits of a rule that f chooses for each call, for example by the user's plan. A call
@@ -93,7 +77,7 @@ func (l *Limits) Rule(rule *bucket.Rule, opts ...Option) *Limits {
 // have its own. f must be safe for concurrent use.
 func (l *Limits) RuleBy(f func(*Call) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
-		mustBeValid("RuleBy", []error{errors.New("no function; call Limit for a limit that is always the same")})
+		mustBeValid("RuleBy", []error{errors.New("no function; call Rule for a rule that is always the same")})
 	}
 	return l.add("RuleBy", middleware.Limit[*Call]{RuleBy: f}, opts)
 }

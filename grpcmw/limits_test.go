@@ -21,7 +21,7 @@ import (
 // name the limit that has denied the call.
 func TestSeveralLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := serve(t, grpcmw.New(newNode(t), everybody).Limit("all", "3/minute").Limit("unary", "1/minute", grpcmw.Only(testService+"UnaryCall")), service{})
+		c := serve(t, grpcmw.New(newNode(t), everybody).Rule("all", "3/minute").Rule("unary", "1/minute", grpcmw.Only(testService+"UnaryCall")), service{})
 		const policy = `"3 per 1 minute";q=3;w=60, "1 per 1 minute";q=1;w=60`
 		a := call(t.Context(), c)
 		checkFields(t, a.header, `"1 per 1 minute";r=0;t=60, "3 per 1 minute";r=2;t=20`, policy)
@@ -47,8 +47,8 @@ func TestSeveralLimits(t *testing.T) {
 func TestPenaltyForAllMethods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := grpcmw.New(newNode(t), everybody).Penalty("abuse", "2/hour fixed").
-			Limit("unary", "1/minute", grpcmw.Only(testService+"UnaryCall")).
-			Limit("messages", "1/minute", grpcmw.PerMessage())
+			Rule("unary", "1/minute", grpcmw.Only(testService+"UnaryCall")).
+			Rule("messages", "1/minute", grpcmw.PerMessage())
 		c := serve(t, limits, service{})
 		checkCode(t, call(t.Context(), c).err, codes.OK)
 		checkDenial(t, call(t.Context(), c).err, "unary", "1 per 1 minute")
@@ -76,8 +76,8 @@ func nested(t *testing.T, outer, inner *grpcmw.Limits, s service) testgrpc.TestS
 func TestInterceptorsInside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newNode(t)
-		all := grpcmw.New(node, everybody).Limit("all", "3/day")
-		c := nested(t, all, all.Limit("inner", "1/minute"), service{})
+		all := grpcmw.New(node, everybody).Rule("all", "3/day")
+		c := nested(t, all, all.Rule("inner", "1/minute"), service{})
 		for _, want := range []codes.Code{codes.OK, codes.ResourceExhausted, codes.ResourceExhausted} {
 			checkCode(t, call(t.Context(), c).err, want)
 		}
@@ -107,7 +107,7 @@ func TestFromContext(t *testing.T) {
 		},
 	}
 	limits := grpcmw.New(newNode(t), everybody)
-	c := nested(t, limits.Limit("few", "5/day").Penalty("abuse", "1/day"), limits.Limit("many", "10/day"), s)
+	c := nested(t, limits.Rule("few", "5/day").Penalty("abuse", "1/day"), limits.Rule("many", "10/day"), s)
 	checkCode(t, call(t.Context(), c).err, codes.OK)
 	_, err := kinds["bidi"](t.Context(), c)
 	checkCode(t, err, codes.OK)
@@ -125,7 +125,7 @@ func TestFromContext(t *testing.T) {
 func TestLog(t *testing.T) {
 	var log strings.Builder
 	logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	c := serve(t, grpcmw.New(newNode(t), everybody, grpcmw.Log(logger)).Limit("api", "0/day"), service{})
+	c := serve(t, grpcmw.New(newNode(t), everybody, grpcmw.Log(logger)).Rule("api", "0/day"), service{})
 	checkCode(t, call(t.Context(), c).err, codes.ResourceExhausted)
 	if got := log.String(); strings.Contains(got, "everybody") || !strings.Contains(got, `msg="grpcmw: denied" rule=api limit="0 per 1 day" method=/grpc.testing.TestService/UnaryCall`) {
 		t.Errorf("got %s", got)
@@ -137,7 +137,7 @@ func TestLog(t *testing.T) {
 func TestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newNode(t)
-		limits := grpcmw.New(node, everybody).Limit("day", "10/day fixed").Limit("pace", "1/second", grpcmw.Wait())
+		limits := grpcmw.New(node, everybody).Rule("day", "10/day fixed").Rule("pace", "1/second", grpcmw.Wait())
 		c := serve(t, limits, service{})
 		began := time.Now()
 		for i := range 3 {
@@ -160,7 +160,7 @@ func TestWait(t *testing.T) {
 // A call that costs more than a limit ever allows can never pass.
 func TestTooExpensive(t *testing.T) {
 	size := func(*grpcmw.Call) (int64, error) { return 11, nil }
-	a := call(t.Context(), serve(t, grpcmw.New(newNode(t), everybody).Limit("api", "10/day", grpcmw.CostBy(size)), service{}))
+	a := call(t.Context(), serve(t, grpcmw.New(newNode(t), everybody).Rule("api", "10/day", grpcmw.CostBy(size)), service{}))
 	checkCode(t, a.err, codes.InvalidArgument)
 	if !strings.Contains(a.err.Error(), `"10 per 1 day" ever allows, which is 10`) || valueOf(a.trailer, "grpc-retry-pushback-ms") != "-1" {
 		t.Errorf("got %v with %v", a.err, a.trailer)

@@ -120,7 +120,7 @@ func CostByHandler() Option {
 // OnlyStatus charges only calls with one of the statuses. Other calls get their tokens back, as
 // [CostAfter] explains. For example, count failed logins by
 //
-//	limits.Limit("login", "5/minute", grpcmw.OnlyStatus(codes.Unauthenticated))
+//	limits.Rule("login", "5/minute", grpcmw.OnlyStatus(codes.Unauthenticated))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
 // guesses, and no more. A call that is denied only by the first charges of running calls queues behind

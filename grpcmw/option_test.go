@@ -10,6 +10,7 @@ import (
 	_ "google.golang.org/grpc/reflection" // defines the service that a test exempts
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/grpcmw"
 )
 
@@ -33,8 +34,8 @@ func TestMethodsOfALimit(t *testing.T) {
 		"an exempt key":     {grpcmw.FirstOf(grpcmw.Metadata("x-user"), grpcmw.Exempt()), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := &fake{d: allowed}
-			c := serve(t, grpcmw.New(f, grpcmw.Method()).Limit("api", "10/minute", x.option), service{})
+			f := &fake{Limiter: buckettest.New(t), d: allowed}
+			c := serve(t, grpcmw.New(f, grpcmw.Method()).Rule("api", "10/minute", x.option), service{})
 			checkCode(t, call(t.Context(), c).err, codes.OK)
 			_, err := c.EmptyCall(t.Context(), &testgrpc.Empty{})
 			checkCode(t, err, codes.OK)
@@ -49,9 +50,9 @@ func TestMethodsOfALimit(t *testing.T) {
 
 // An exemption includes messages.
 func TestExemptStreams(t *testing.T) {
-	f := &fake{d: allowed}
+	f := &fake{Limiter: buckettest.New(t), d: allowed}
 	for name, limits := range map[string]*grpcmw.Limits{
-		"by name":       grpcmw.New(f, everybody, grpcmw.Except(testService)).Limit("calls", "1/day").Limit("messages", "1/day", grpcmw.PerMessage()),
+		"by name":       grpcmw.New(f, everybody, grpcmw.Except(testService)).Rule("calls", "1/day").Rule("messages", "1/day", grpcmw.PerMessage()),
 		"by a function": grpcmw.New(f, everybody).RuleBy(func(*grpcmw.Call) *bucket.Rule { return nil }, grpcmw.PerMessage()),
 		"no limit":      grpcmw.New(f, everybody),
 	} {
@@ -87,30 +88,30 @@ func TestRuleBy(t *testing.T) {
 
 // Construction fails with every fault and a remedy.
 func TestFaults(t *testing.T) {
-	limits := grpcmw.New(newNode(t), everybody).Limit("api", "10/minute")
+	limits := grpcmw.New(newNode(t), everybody).Rule("api", "10/minute")
 	for name, x := range map[string]struct {
 		construct func()
 		words     []string
 	}{
 		"nothing":          {func() { grpcmw.New(nil, nil, nil) }, []string{"New: ", "no limiter", "no key function", "an option is nil"}},
-		"a text":           {func() { limits.Limit("x", "often") }, []string{"Limit: ", "often"}},
+		"a text":           {func() { limits.Rule("x", "often") }, []string{"Rule: ", "often"}},
 		"a penalty's text": {func() { limits.Penalty("x", "often") }, []string{"Penalty: ", "often"}},
-		"no rule":          {func() { limits.Rule(nil) }, []string{"bucket.ParseRule"}},
+		"no rule":          {func() { limits.With(nil) }, []string{"bucket.ParseRule"}},
 		"no function":      {func() { limits.RuleBy(nil) }, []string{"no function"}},
 		"nil functions": {func() {
-			limits.Limit("x", "1/second", grpcmw.CostBy(nil), grpcmw.CostAfter(nil), grpcmw.SkipIf(nil), grpcmw.Log(nil), grpcmw.KeyFunc(nil))
+			limits.Rule("x", "1/second", grpcmw.CostBy(nil), grpcmw.CostAfter(nil), grpcmw.SkipIf(nil), grpcmw.Log(nil), grpcmw.KeyFunc(nil))
 		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "no key function"}},
-		"nothing named":         {func() { limits.Limit("x", "1/second", grpcmw.Only(), grpcmw.Except(), grpcmw.OnlyStatus()) }, []string{"Only names no", "Except names no", "OnlyStatus has no"}},
-		"a negative cost":       {func() { limits.Limit("x", "1/second", grpcmw.Cost(-1)) }, []string{"Cost is -1"}},
-		"two limits, one name":  {func() { limits.Limit("api", "11/minute") }, []string{"one name"}},
-		"slots for messages":    {func() { limits.Limit("x", "2 concurrent", grpcmw.PerMessage()) }, []string{`rule "x"`, "messages don't run"}},
-		"waiting for slots":     {func() { limits.Limit("x", "2 concurrent", grpcmw.Wait()) }, []string{`rule "x"`, "don't wait"}},
-		"a late cost":           {func() { limits.Limit("x", "1/second", grpcmw.PerMessage(), grpcmw.CostByHandler()) }, []string{"PerMessage"}},
+		"nothing named":         {func() { limits.Rule("x", "1/second", grpcmw.Only(), grpcmw.Except(), grpcmw.OnlyStatus()) }, []string{"Only names no", "Except names no", "OnlyStatus has no"}},
+		"a negative cost":       {func() { limits.Rule("x", "1/second", grpcmw.Cost(-1)) }, []string{"Cost is -1"}},
+		"two limits, one name":  {func() { limits.Rule("api", "11/minute") }, []string{"one name"}},
+		"slots for messages":    {func() { limits.Rule("x", "2 concurrent", grpcmw.PerMessage()) }, []string{`rule "x"`, "messages don't run"}},
+		"waiting for slots":     {func() { limits.Rule("x", "2 concurrent", grpcmw.Wait()) }, []string{`rule "x"`, "don't wait"}},
+		"a late cost":           {func() { limits.Rule("x", "1/second", grpcmw.PerMessage(), grpcmw.CostByHandler()) }, []string{"PerMessage"}},
 		"a penalty of messages": {func() { limits.Penalty("x", "1/second", grpcmw.PerMessage()) }, []string{"PerMessage"}},
-		"names": {func() { limits.Limit("x", "1/second", grpcmw.Only("", "/", "//", "//y", "/x", "x/y", "/x/y/")) },
+		"names": {func() { limits.Rule("x", "1/second", grpcmw.Only("", "/", "//", "//y", "/x", "x/y", "/x/y/")) },
 			[]string{`"" names`, `"/" names`, `"//" names`, `"//y" names`, `"/x" names`, `"x/y" names`, `"/x/y/" names`, "/package.Service/Method"}},
-		"an unknown service": {func() { limits.Limit("x", "1/second", grpcmw.Except("/grpc.testing.TestServices/")) }, []string{"defines the service grpc.testing.TestServices", "SkipIf"}},
-		"an unknown method":  {func() { limits.Limit("x", "1/second", grpcmw.Only(testService+"Unary")) }, []string{"only the methods EmptyCall, UnaryCall"}},
+		"an unknown service": {func() { limits.Rule("x", "1/second", grpcmw.Except("/grpc.testing.TestServices/")) }, []string{"defines the service grpc.testing.TestServices", "SkipIf"}},
+		"an unknown method":  {func() { limits.Rule("x", "1/second", grpcmw.Only(testService+"Unary")) }, []string{"only the methods EmptyCall, UnaryCall"}},
 		"keys":               {func() { grpcmw.All(everybody, nil) }, []string{"All: key function 1 is nil"}},
 		"no hops":            {func() { grpcmw.TrustHops(0) }, []string{"0 hops"}},
 		"too many hops":      {func() { grpcmw.TrustHops(1000) }, []string{"TrustHops"}},
@@ -135,12 +136,12 @@ func TestFaults(t *testing.T) {
 // Except exempts no method whose name only begins with the given one.
 func TestExceptNeedsTheWholeName(t *testing.T) {
 	const method = "/grpc.testing.TestService/UnaryCall"
-	limits := grpcmw.New(newNode(t), everybody).Limit("none", "0/hour", grpcmw.Except(method))
+	limits := grpcmw.New(newNode(t), everybody).Rule("none", "0/hour", grpcmw.Except(method))
 	checkCode(t, intercept(t.Context(), limits, method+"s"), codes.ResourceExhausted)
 }
 
 func TestPerMethod(t *testing.T) {
-	limits := grpcmw.New(newNode(t), everybody).Limit("default", "1/hour", grpcmw.PerMethod())
+	limits := grpcmw.New(newNode(t), everybody).Rule("default", "1/hour", grpcmw.PerMethod())
 	for _, x := range []struct {
 		method string
 		code   codes.Code

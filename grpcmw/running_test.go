@@ -83,7 +83,7 @@ func TestRunningStreams(t *testing.T) {
 
 func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
-	limits := grpcmw.New(node, everybody).Rule(slots).Limit("rule", "9/hour", grpcmw.CostAfter(func(codes.Code, any) int64 { panic("no cost") }))
+	limits := grpcmw.New(node, everybody).With(slots).Rule("rule", "9/hour", grpcmw.CostAfter(func(codes.Code, any) int64 { panic("no cost") }))
 	if call(t.Context(), serve(t, limits, service{})).err == nil {
 		t.Error("no panic")
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/grpcmw"
 )
 
@@ -121,7 +122,7 @@ func TestFieldsOfStreams(t *testing.T) {
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := serve(t, newLimit(&fake{d: allowed}, bucket.MustRule("api", "10/minute"), everybody), service{duplex: x.duplex})
+			c := serve(t, newLimit(&fake{Limiter: buckettest.New(t), d: allowed}, bucket.MustRule("api", "10/minute"), everybody), service{duplex: x.duplex})
 			s, _ := kinds["bidi"](t.Context(), c)
 			header, _ := s.Header()
 			if x.inHeader {
@@ -165,7 +166,7 @@ func TestMessageLimit(t *testing.T) {
 
 // After a denial the handler can't receive more messages, and can't hide the status.
 func TestDeniedStreamsEnd(t *testing.T) {
-	f := &fake{d: bucket.Decision{Limit: bucket.Limit{Count: 10, Per: time.Minute}, RetryAfter: time.Second}}
+	f := &fake{Limiter: buckettest.New(t), d: bucket.Decision{Limit: bucket.Limit{Count: 10, Per: time.Minute}, RetryAfter: time.Second}}
 	s := service{duplex: func(s testgrpc.TestService_FullDuplexCallServer) error {
 		for range 3 {
 			_, err := s.Recv()
@@ -183,7 +184,7 @@ func TestDeniedStreamsEnd(t *testing.T) {
 func TestMessagesAndCallsUnderOneRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := bucket.MustRule("api", "4/minute")
-		c := serve(t, newLimit(newNode(t), rule, everybody).Rule(rule, grpcmw.PerMessage()), service{})
+		c := serve(t, newLimit(newNode(t), rule, everybody).With(rule, grpcmw.PerMessage()), service{})
 		_, err := kinds["client"](t.Context(), c)
 		checkCode(t, err, codes.OK)
 		checkCode(t, call(t.Context(), c).err, codes.ResourceExhausted)
@@ -191,7 +192,7 @@ func TestMessagesAndCallsUnderOneRule(t *testing.T) {
 }
 
 func TestKeyAndCostOfMessages(t *testing.T) {
-	f := &fake{d: allowed}
+	f := &fake{Limiter: buckettest.New(t), d: allowed}
 	size := grpcmw.CostBy(func(c *grpcmw.Call) (int64, error) {
 		if m, ok := c.Request.(*testgrpc.StreamingInputCallRequest); ok {
 			return int64(len(m.Payload.GetBody())), nil
@@ -204,7 +205,7 @@ func TestKeyAndCostOfMessages(t *testing.T) {
 		}
 		return "a message", nil
 	})
-	limit := grpcmw.New(f, key, size).Limit("calls", "1000/minute").Limit("messages", "10/minute", grpcmw.PerMessage())
+	limit := grpcmw.New(f, key, size).Rule("calls", "1000/minute").Rule("messages", "10/minute", grpcmw.PerMessage())
 	s, err := serve(t, limit, service{}).StreamingInputCall(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -278,7 +279,7 @@ func TestMessageWaitWithADeadline(t *testing.T) {
 }
 
 func TestMessagesWithoutAKey(t *testing.T) {
-	f := &fake{d: allowed}
+	f := &fake{Limiter: buckettest.New(t), d: allowed}
 	key := grpcmw.KeyFunc(func(c *grpcmw.Call) (string, error) {
 		if c.Request == nil {
 			return "a stream", nil
@@ -286,7 +287,7 @@ func TestMessagesWithoutAKey(t *testing.T) {
 		return "", nil
 	})
 	rule := bucket.MustRule("api", "10/minute")
-	s, err := kinds["bidi"](t.Context(), serve(t, newLimit(f, rule, key).Rule(rule, grpcmw.PerMessage()), service{}))
+	s, err := kinds["bidi"](t.Context(), serve(t, newLimit(f, rule, key).With(rule, grpcmw.PerMessage()), service{}))
 	checkCode(t, err, codes.InvalidArgument)
 	checkFields(t, s.Trailer())
 	f.check(t, take{"api", "a stream", 1})
@@ -295,7 +296,7 @@ func TestMessagesWithoutAKey(t *testing.T) {
 // After a denied message the trailer has only the fields of the message, and the stream stays charged.
 func TestFieldsOfDeniedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		limit := newLimit(newNode(t), bucket.MustRule("streams", "1/minute"), everybody).Limit("messages", "0/minute", grpcmw.PerMessage())
+		limit := newLimit(newNode(t), bucket.MustRule("streams", "1/minute"), everybody).Rule("messages", "0/minute", grpcmw.PerMessage())
 		c := serve(t, limit, service{})
 		s, err := kinds["bidi"](t.Context(), c)
 		checkDenial(t, err, "messages", "0 per 1 minute")

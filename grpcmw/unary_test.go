@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/grpcmw"
 )
 
@@ -96,7 +97,7 @@ func TestFieldsOfFailedCalls(t *testing.T) {
 		"a header of its own": func(ctx context.Context) error { return grpc.SendHeader(ctx, metadata.Pairs("own", "1")) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := serve(t, newLimit(&fake{d: allowed}, bucket.MustRule("api", "10/minute"), everybody), service{unary: unary})
+			c := serve(t, newLimit(&fake{Limiter: buckettest.New(t), d: allowed}, bucket.MustRule("api", "10/minute"), everybody), service{unary: unary})
 			a := call(t.Context(), c)
 			checkFields(t, a.header)
 			checkFields(t, a.trailer, limit, policy)
@@ -133,7 +134,7 @@ func TestDenials(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := service{unary: func(context.Context) error { t.Error("the handler was called"); return nil }}
-			c := serve(t, newLimit(&fake{d: x.d, err: x.err}, bucket.MustRule("api", x.rule), everybody), s)
+			c := serve(t, newLimit(&fake{Limiter: buckettest.New(t), d: x.d, err: x.err}, bucket.MustRule("api", x.rule), everybody), s)
 			a := call(t.Context(), c)
 			checkCode(t, a.err, x.code)
 			retry, quota := details(t, a.err)
@@ -157,8 +158,8 @@ func TestDenials(t *testing.T) {
 
 // A change of the mode has an effect on the next call.
 func TestModes(t *testing.T) {
-	rule := bucket.MustRule("api", "0/minute")
-	c := serve(t, newLimit(newNode(t), rule, everybody), service{})
+	node, rule := newNode(t), bucket.MustRule("api", "0/minute")
+	c := serve(t, newLimit(node, rule, everybody), service{})
 	for _, x := range []struct {
 		mode   bucket.Mode
 		code   codes.Code
@@ -169,7 +170,7 @@ func TestModes(t *testing.T) {
 		{bucket.Off, codes.OK, "", ""},
 		{bucket.Shadow, codes.OK, `"0 per 1 minute";r=0`, `"0 per 1 minute";q=0;w=60`},
 	} {
-		if err := rule.SetMode(x.mode); err != nil {
+		if err := node.SetMode(rule, x.mode, ""); err != nil {
 			t.Fatal(err)
 		}
 		a := call(t.Context(), c)

@@ -146,7 +146,7 @@ func TestUntrustedProxyIsLoggedOnce(t *testing.T) {
 		{"a forged header", httpmw.ClientIP(), "203.0.113.7", "10.0.0.1", 0},
 	} {
 		var log strings.Builder
-		h := httpmw.New(newNode(t), tt.key, logTo(&log)).Limit("api", "9/day").Wrap(silent())
+		h := httpmw.New(newNode(t), tt.key, logTo(&log)).Rule("api", "9/day").Wrap(silent())
 		for range 3 {
 			r := httptest.NewRequest("GET", "/", nil)
 			r.RemoteAddr = tt.peer + ":4711"

@@ -33,11 +33,11 @@ func BenchmarkMiddleware(b *testing.B) {
 		return httpmw.New(newNode(b), key, opts...)
 	}
 	proxied := httpmw.ClientIP(netip.MustParsePrefix("192.0.2.0/24"))
-	api := limits(httpmw.ClientIP()).Rule(newRule(b, plenty))
+	api := limits(httpmw.ClientIP()).With(newRule(b, plenty))
 	tenASecond := bucket.Limit{Count: 10, Per: time.Second}
 	alone := func(a httpmw.Answers) http.Handler {
-		fake := always(bucket.Decision{Allowed: true, Limit: tenASecond, Remaining: 9, ResetAfter: time.Second})
-		return httpmw.New(fake, httpmw.ClientIP(), a).Rule(newRule(b, tenASecond)).Wrap(silent())
+		fake := always(b, bucket.Decision{Allowed: true, Limit: tenASecond, Remaining: 9, ResetAfter: time.Second})
+		return httpmw.New(fake, httpmw.ClientIP(), a).With(newRule(b, tenASecond)).Wrap(silent())
 	}
 	for _, c := range []struct {
 		name    string
@@ -47,16 +47,16 @@ func BenchmarkMiddleware(b *testing.B) {
 		{"bare, six constant headers", http.HandlerFunc(sixHeaders)},
 		{"the middleware alone, no headers", alone(noHeaders)},
 		{"the middleware alone, all headers", alone(allHeaders)},
-		{"limited by a constant", limits(everybody).Rule(newRule(b, plenty)).Wrap(silent())},
+		{"limited by a constant", limits(everybody).With(newRule(b, plenty)).Wrap(silent())},
 		{"limited by address", api.Wrap(silent())},
-		{"limited by forwarded address", limits(proxied).Rule(newRule(b, plenty)).Wrap(silent())},
-		{"limited by header", limits(httpmw.Header("X-Api-Key")).Rule(newRule(b, plenty)).Wrap(silent())},
-		{"limited by address, no headers", limits(httpmw.ClientIP(), noHeaders).Rule(newRule(b, plenty)).Wrap(silent())},
-		{"limited by address, all headers", limits(httpmw.ClientIP(), allHeaders).Rule(newRule(b, plenty)).Wrap(silent())},
-		{"two limits", limits(httpmw.ClientIP()).Rule(newRule(b, plenty)).Limit("other", "1000000000/second").Wrap(silent())},
-		{"a limit in a limit", limits(httpmw.ClientIP()).Limit("other", "1000000000/second").Wrap(api.Wrap(silent()))},
-		{"denied", limits(everybody).Limit("none", "0/second").Wrap(silent())},
-		{"without a key", limits(httpmw.Header("X-Absent")).Rule(newRule(b, plenty)).Wrap(silent())},
+		{"limited by forwarded address", limits(proxied).With(newRule(b, plenty)).Wrap(silent())},
+		{"limited by header", limits(httpmw.Header("X-Api-Key")).With(newRule(b, plenty)).Wrap(silent())},
+		{"limited by address, no headers", limits(httpmw.ClientIP(), noHeaders).With(newRule(b, plenty)).Wrap(silent())},
+		{"limited by address, all headers", limits(httpmw.ClientIP(), allHeaders).With(newRule(b, plenty)).Wrap(silent())},
+		{"two limits", limits(httpmw.ClientIP()).With(newRule(b, plenty)).Rule("other", "1000000000/second").Wrap(silent())},
+		{"a limit in a limit", limits(httpmw.ClientIP()).Rule("other", "1000000000/second").Wrap(api.Wrap(silent()))},
+		{"denied", limits(everybody).Rule("none", "0/second").Wrap(silent())},
+		{"without a key", limits(httpmw.Header("X-Absent")).With(newRule(b, plenty)).Wrap(silent())},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			w, r := sink{http.Header{}}, request()

@@ -2,7 +2,7 @@
 //
 //	limits := httpmw.New(node, httpmw.ClientIP())
 //
-//	mux.Handle("POST /search", limits.Limit("search", "5/minute").Wrap(search))
+//	mux.Handle("POST /search", limits.Rule("search", "5/minute").Wrap(search))
 //
 // A service makes one [Limits] with [New], and says there who decides (a cluster.Node) and under
 // which key a request is counted. The key has no default, because no default is safe everywhere.
@@ -14,10 +14,10 @@
 // Each method of a Limits returns a new Limits with one limit more. So the limits of a route are what
 // its line says:
 //
-//	api := limits.Limit("api", "1000/hour")                                         // a group
+//	api := limits.Rule("api", "1000/hour")                                         // a group
 //	mux.Handle("GET /list", api.Wrap(list))                                         // the group's limit
-//	mux.Handle("GET /export", api.Limit("export", "5/hour").Wrap(export))           // on top of the group's limit
-//	mux.Handle("GET /report", limits.Limit("report", "9/hour").Wrap(report))        // in place of the group's limit
+//	mux.Handle("GET /export", api.Rule("export", "5/hour").Wrap(export))           // on top of the group's limit
+//	mux.Handle("GET /report", limits.Rule("report", "9/hour").Wrap(report))        // in place of the group's limit
 //	mux.Handle("GET /health", health)                                               // no limit
 //
 // All routes with the same limit share its buckets, unless the limit has the option [PerRoute]. A
@@ -67,11 +67,21 @@
 // A browser sends a request with the method OPTIONS by itself, a preflight, before some requests to
 // another origin. Put the layer that answers preflights around the limits:
 //
-//	handler := cors(limits.Limit("app", "100/minute").Wrap(mux))
+//	handler := cors(limits.Rule("app", "100/minute").Wrap(mux))
 //
 // All other requests with the method OPTIONS are charged, because many handlers do their work for
 // every method. [Answers.Expose] lets scripts from other origins read the headers about limits. If
 // there is no such layer, see [SkipPreflights].
+//
+// # Which call to use
+//
+//	to refund requests by their status          OnlyStatus
+//	to charge a cost that is known afterwards   CostAfter, or CostByHandler and SetCost
+//	to charge several keys                      a rule for each key, all in one Wrap
+//	to look first, and charge afterwards        LookFirst
+//
+// Outside of a request, call the limiter itself: Adjust gives tokens back or charges them without a receipt,
+// and Peek and Usage look without a charge. See bucket.Limiter.
 //
 // # Failed requests
 //

@@ -20,14 +20,14 @@ func ExampleCostAfter() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	export := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Rows", "70") })
 	rows := func(_ int, header http.Header) int64 {
 		n, _ := strconv.ParseInt(header.Get("Rows"), 10, 64)
 		return n
 	}
 	limits := httpmw.New(node, httpmw.ClientIP())
-	handler := limits.Limit("export", "100/minute", httpmw.CostAfter(rows)).Wrap(export)
+	handler := limits.Rule("export", "100/minute", httpmw.CostAfter(rows)).Wrap(export)
 
 	for _, path := range []string{"/1", "/2", "/3"} {
 		w := httptest.NewRecorder()
@@ -48,11 +48,11 @@ func ExampleLookFirst() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
 	mux := http.NewServeMux()
 	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "a page") })
-	handler := limits.Limit("not found", "2/minute", httpmw.OnlyStatus(http.StatusNotFound), httpmw.LookFirst()).Wrap(mux)
+	handler := limits.Rule("not found", "2/minute", httpmw.OnlyStatus(http.StatusNotFound), httpmw.LookFirst()).Wrap(mux)
 
 	for _, path := range []string{"/page", "/a", "/b", "/c", "/page"} {
 		w := httptest.NewRecorder()
@@ -74,10 +74,10 @@ func ExampleContentLength() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := limits.Limit("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(page)
+	handler := limits.Rule("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(page)
 	for _, size := range []int64{60_000, 60_000, 200_000, -1} { // -1 is an unknown size
 		w, r := httptest.NewRecorder(), httptest.NewRequest("PUT", "/file", http.NoBody)
 		r.ContentLength = size
@@ -98,7 +98,7 @@ func ExampleSetHeaders() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	rule := bucket.MustRule("export", "1000/hour")
 	export := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		const rows = 600

@@ -23,7 +23,7 @@ func Example_plans() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
 	plans := map[string]*bucket.Rule{
@@ -71,7 +71,7 @@ func Example_recipes() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	mux := http.NewServeMux()
 	search := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})
 	export, upload := search, search
@@ -84,17 +84,17 @@ func Example_recipes() {
 	// Your authentication must run first, or each invented API key gets its own limit.
 	// All routes with the limit named "api" share the tokens. With chi: router.Use(api.Wrap)
 	byAPIKey := httpmw.Hashed(httpmw.Header("X-API-Key"))
-	api := limits.Limit("api", "10/second; 10000/day fixed", byAPIKey)
+	api := limits.Rule("api", "10/second; 10000/day fixed", byAPIKey)
 	mux.Handle("GET /search", api.Wrap(search))
 
 	// This route has a further limit.
-	mux.Handle("POST /import", api.Limit("import", "5/hour", byAPIKey).Wrap(upload))
+	mux.Handle("POST /import", api.Rule("import", "5/hour", byAPIKey).Wrap(upload))
 
 	// At most 2 exports run at a time, for all clients together.
-	mux.Handle("GET /export", limits.Limit("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
+	mux.Handle("GET /export", limits.Rule("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
 
 	// Only failed logins count. A login that still runs counts until it succeeds.
-	mux.Handle("POST /login", limits.Limit("login", "5/minute", httpmw.OnlyStatus(401)).Wrap(login))
+	mux.Handle("POST /login", limits.Rule("login", "5/minute", httpmw.OnlyStatus(401)).Wrap(login))
 
 	// Without HTTP, with the package github.com/shoal-dev/shoal/bucket:
 	perUser := bucket.MustRule("per user", "1000/hour")

@@ -20,10 +20,10 @@ func ExampleSetCost() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	costs := map[string]int64{"/short": 20, "/long": 1480} // of the model
 	limits := httpmw.New(node, httpmw.ClientIP())
-	llm := limits.Limit("llm", "1000/hour", httpmw.Cost(100), httpmw.CostByHandler())
+	llm := limits.Rule("llm", "1000/hour", httpmw.Cost(100), httpmw.CostByHandler())
 	ask := llm.Wrap(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		httpmw.SetCost(r.Context(), costs[r.URL.Path])
 	}))

@@ -28,7 +28,7 @@ func Example_tenants() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
 	var rules bucket.Cache

@@ -17,10 +17,10 @@ func ExampleNew() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
 	mux := http.NewServeMux()
-	mux.Handle("GET /hello", limits.Limit("hello", "2/minute").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	mux.Handle("GET /hello", limits.Rule("hello", "2/minute").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "Hello, World!")
 	})))
 
@@ -42,15 +42,15 @@ func ExampleLimits() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
 	limits := httpmw.New(node, httpmw.ClientIP())
-	api := limits.Limit("api", "1000/hour") // a group of routes
+	api := limits.Rule("api", "1000/hour") // a group of routes
 	mux.Handle("GET /list", api.Wrap(page))
-	mux.Handle("GET /export", api.Limit("export", "1/hour").Wrap(page))    // beside the group's limit
-	mux.Handle("GET /report", limits.Limit("report", "2/hour").Wrap(page)) // in place of the group's limit
-	mux.Handle("GET /health", page)                                        // no limit
+	mux.Handle("GET /export", api.Rule("export", "1/hour").Wrap(page))    // beside the group's limit
+	mux.Handle("GET /report", limits.Rule("report", "2/hour").Wrap(page)) // in place of the group's limit
+	mux.Handle("GET /health", page)                                       // no limit
 
 	for _, path := range []string{"/list", "/export", "/export", "/report", "/health"} {
 		w := httptest.NewRecorder()

@@ -1,31 +1,31 @@
 package httpmw_test
 
 import (
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // newShop is the code that the following tests check. The page docs/testing.md shows the tests.
-func newShop(limiter httpmw.Limiter) http.Handler {
+func newShop(limiter bucket.Limiter) http.Handler {
 	limits := httpmw.New(limiter, httpmw.ClientIP())
 	mux := http.NewServeMux()
-	mux.Handle("GET /search", limits.Limit("search", "1000/day").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	mux.Handle("GET /search", limits.Rule("search", "1000/day").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	return mux
 }
 
 func TestSearchWhenDenied(t *testing.T) {
-	var limiter buckettest.Limiter
+	limiter := buckettest.New(t)
 	limiter.Deny("search", time.Minute)
 	w := httptest.NewRecorder()
-	newShop(&limiter).ServeHTTP(w, httptest.NewRequest("GET", "/search", nil))
+	newShop(limiter).ServeHTTP(w, httptest.NewRequest("GET", "/search", nil))
 	if w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") != "60" {
 		t.Errorf("got %d, Retry-After: %s", w.Code, w.Header().Get("Retry-After"))
 	}
@@ -37,7 +37,7 @@ func TestSearchesOfADay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer node.Close(context.Background())
+		defer node.Close()
 		shop := newShop(node)
 		search := func() int {
 			w := httptest.NewRecorder()

@@ -23,7 +23,7 @@ func FuzzAnswers(f *testing.F) {
 	d := bucket.Decision{Limit: rule.Limits()[0], RetryAfter: 10 * time.Second}
 	f.Fuzz(func(t *testing.T, accept, had string) {
 		synctest.Test(t, func(t *testing.T) {
-			h := newLimit(always(d), rule, everybody, httpmw.Answers{ByAccept: true})(unserved(t))
+			h := newLimit(always(t, d), rule, everybody, httpmw.Answers{ByAccept: true})(unserved(t))
 			around := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Retry-After", had)
 				h.ServeHTTP(w, r)

@@ -30,7 +30,7 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 		"early hints":            {"2/hour", "9/hour", true, `"2 per 1 hour";r=1;t=1800, "9 per 1 hour";r=8;t=400`, "1"},
 		"the service has denied": {"0/hour", "9/hour", false, `"0 per 1 hour";r=0, "9 per 1 hour";r=8;t=400`, "0"},
 	} {
-		service := httptest.NewServer(httpmw.New(newNode(t), everybody, answers).Limit("service", x.inner).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		service := httptest.NewServer(httpmw.New(newNode(t), everybody, answers).Rule("service", x.inner).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if x.early {
 				w.WriteHeader(http.StatusEarlyHints)
 			}
@@ -40,7 +40,7 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		proxy := httptest.NewServer(httpmw.New(newNode(t), everybody, answers).Limit("proxy", x.outer).Wrap(http.StripPrefix("/api", httputil.NewSingleHostReverseProxy(target))))
+		proxy := httptest.NewServer(httpmw.New(newNode(t), everybody, answers).Rule("proxy", x.outer).Wrap(http.StripPrefix("/api", httputil.NewSingleHostReverseProxy(target))))
 		response, err := proxy.Client().Get(proxy.URL + "/api/x")
 		if err != nil {
 			t.Fatal(err)
@@ -67,8 +67,8 @@ func TestFieldsOfAHandlerAndItsService(t *testing.T) {
 			answers := httpmw.Answers{Draft: draft, X: httpmw.XRateLimit()}
 			limits := httpmw.New(newNode(t), everybody, answers)
 			own := newRule(t, bucket.Limit{Count: counts[0], Per: time.Hour})
-			proxy := proxyTo(t, limits.Limit("service", fmt.Sprint(counts[1], "/hour")).Wrap(silent()))
-			got := send(limits.Limit("app", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			proxy := proxyTo(t, limits.Rule("service", fmt.Sprint(counts[1], "/hour")).Wrap(silent()))
+			got := send(limits.Rule("app", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				answers.SetHeaders(w.Header(), own, bucket.Decision{Allowed: true, Limit: own.Limits()[0], Remaining: counts[0] - 1})
 				proxy.ServeHTTP(w, r)
 			})), "GET", "/").Header()
@@ -85,11 +85,11 @@ func TestFieldsOfAHandlerAndItsService(t *testing.T) {
 func TestFieldsOfAnUpgrade(t *testing.T) {
 	upgrade := http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
 	limits := httpmw.New(newNode(t), everybody, httpmw.Answers{X: httpmw.XRateLimit()})
-	service := limits.Limit("service", "2/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	service := limits.Rule("service", "2/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		maps.Copy(w.Header(), upgrade)
 		w.WriteHeader(http.StatusSwitchingProtocols)
 	}))
-	proxy := httptest.NewServer(limits.Limit("proxy", "9/hour").Wrap(proxyTo(t, service)))
+	proxy := httptest.NewServer(limits.Rule("proxy", "9/hour").Wrap(proxyTo(t, service)))
 	defer proxy.Close()
 	response, err := proxy.Client().Do(&http.Request{URL: &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String()}, Header: upgrade})
 	if err != nil || response.StatusCode != http.StatusSwitchingProtocols {

@@ -18,7 +18,7 @@ func testSeveral(t *testing.T) {
 	byUser := bucket.MustRule("user", "2/minute")
 	byAddress := bucket.MustRule("address", "3/minute")
 	node := newNode(t)
-	h := httpmw.New(node, userKey).Rule(byUser).Rule(byAddress, addressKey).Wrap(silent())
+	h := httpmw.New(node, userKey).With(byUser).With(byAddress, addressKey).Wrap(silent())
 	for i, x := range []struct {
 		user, address     string
 		status            int
@@ -97,7 +97,7 @@ func testStacked(t *testing.T) {
 func TestStackedInOlderForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: httpmw.Draft6, X: httpmw.XRateLimit()})
-		wide, narrow := limits.Limit("wide", "3/minute").Wrap, limits.Limit("narrow", "5/minute; 7/hour").Wrap
+		wide, narrow := limits.Rule("wide", "3/minute").Wrap, limits.Rule("narrow", "5/minute; 7/hour").Wrap
 		shown := func(h http.Header, prefix string) string {
 			return h.Get(prefix+"Remaining") + " of " + h.Get(prefix+"Limit")
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
 )
@@ -36,7 +37,7 @@ func newNode(t testing.TB) *cluster.Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := node.Close(context.Background()); err != nil {
+		if err := node.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -70,10 +71,10 @@ func freeSlots(t *testing.T, node *cluster.Node, rule *bucket.Rule, key string) 
 // takeFunc is a Limiter that only takes.
 type takeFunc func(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
 
-func limiterFunc(take takeFunc) httpmw.Limiter { return taker{take: take} }
+func limiterFunc(t buckettest.T, take takeFunc) bucket.Limiter { return taker{buckettest.New(t), take} }
 
 type taker struct {
-	httpmw.Limiter
+	bucket.Limiter
 	take takeFunc
 }
 
@@ -82,13 +83,13 @@ func (l taker) Take(ctx context.Context, rule *bucket.Rule, key string, tokens i
 }
 
 // always returns a Limiter with the same decision for all requests.
-func always(d bucket.Decision) httpmw.Limiter {
-	return limiterFunc(func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) { return d, nil })
+func always(t buckettest.T, d bucket.Decision) bucket.Limiter {
+	return limiterFunc(t, func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) { return d, nil })
 }
 
 // unreachable returns a Limiter that no request may reach.
-func unreachable(t *testing.T) httpmw.Limiter {
-	return limiterFunc(func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
+func unreachable(t *testing.T) bucket.Limiter {
+	return limiterFunc(t, func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
 		t.Error("the limiter was called")
 		return bucket.Decision{Allowed: true}, nil
 	})
@@ -134,8 +135,8 @@ func newRule(t tester, limits ...bucket.Limit) *bucket.Rule {
 }
 
 // newLimit returns a middleware with one rule.
-func newLimit(l httpmw.Limiter, rule *bucket.Rule, key httpmw.Key, opts ...httpmw.Option) func(http.Handler) http.Handler {
-	return httpmw.New(l, key, opts...).Rule(rule).Wrap
+func newLimit(l bucket.Limiter, rule *bucket.Rule, key httpmw.Key, opts ...httpmw.Option) func(http.Handler) http.Handler {
+	return httpmw.New(l, key, opts...).With(rule).Wrap
 }
 
 // send calls h with a request. headers has names and values in turn.

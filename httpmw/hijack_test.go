@@ -28,7 +28,7 @@ func TestStatusOnAHijackedConnection(t *testing.T) {
 	} {
 		var log strings.Builder
 		node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
-		h := httpmw.New(node, everybody, logTo(&log)).Rule(rule, x.option).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := httpmw.New(node, everybody, logTo(&log)).With(rule, x.option).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			x.before(w, r)
 			conn, _, err := w.(http.Hijacker).Hijack()
 			if err != nil {

@@ -140,7 +140,7 @@ func TestMistakesAtARequest(t *testing.T) {
 		"a header that is not":    {httpmw.Header("X-User"), "header X-User missing"},
 	} {
 		var log bytes.Buffer
-		h := httpmw.New(newNode(t), x.key, httpmw.Log(slog.New(slog.NewTextHandler(&log, nil)))).Limit("rule", "1/hour").Wrap(unserved(t))
+		h := httpmw.New(newNode(t), x.key, httpmw.Log(slog.New(slog.NewTextHandler(&log, nil)))).Rule("rule", "1/hour").Wrap(unserved(t))
 		for range 3 {
 			r := httptest.NewRequest("GET", "/secret", nil)
 			h.ServeHTTP(httptest.NewRecorder(), r.WithContext(context.WithValue(r.Context(), userKey{}, user{"alice"})))
@@ -167,8 +167,8 @@ func TestWarningAboutTwoKeyFunctions(t *testing.T) {
 	} {
 		var log strings.Builder
 		limits := httpmw.New(newNode(t), x.first, logTo(&log))
-		limits.Limit("api", "100/hour")
-		limits.Limit("api", "100/hour", x.second)
+		limits.Rule("api", "100/hour")
+		limits.Rule("api", "100/hour", x.second)
 		if strings.Contains(log.String(), "two key functions") != x.warns {
 			t.Errorf("%s: logged %q", name, log.String())
 		}
@@ -178,12 +178,12 @@ func TestWarningAboutTwoKeyFunctions(t *testing.T) {
 func TestWarningsBetweenHTTPAndGRPC(t *testing.T) {
 	var log strings.Builder
 	node := newNode(t)
-	grpcmw.New(node, grpcmw.Metadata("x-user")).Limit("api", "100/hour")
-	httpmw.New(node, httpmw.Header("X-User"), logTo(&log)).Limit("api", "100/hour")
+	grpcmw.New(node, grpcmw.Metadata("x-user")).Rule("api", "100/hour")
+	httpmw.New(node, httpmw.Header("X-User"), logTo(&log)).Rule("api", "100/hour")
 	if log.Len() > 0 {
 		t.Errorf("equal limits: logged %q", log.String())
 	}
-	httpmw.New(node, httpmw.ClientIP(), logTo(&log)).Limit("api", "100/hour")
+	httpmw.New(node, httpmw.ClientIP(), logTo(&log)).Rule("api", "100/hour")
 	if !strings.Contains(log.String(), `first="header X-User"`) {
 		t.Errorf("logged %q", log.String())
 	}

@@ -11,7 +11,7 @@ import (
 // one from a function such as [ClientIP] or [Header], or write your own with [KeyFunc]. A Key is safe
 // for concurrent use.
 //
-// A Key is also an [Option]: given to [Limits.Limit], it replaces the key of [New] for this limit.
+// A Key is also an [Option]: given to [Limits.Rule], it replaces the key of [New] for this limit.
 type Key interface {
 	// Key returns the key of a request. An empty key is an error, too. [ErrExempt] exempts the request.
 	Key(*http.Request) (key string, err error)

@@ -1,7 +1,6 @@
 package httpmw
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,21 +9,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
-
-// Limiter decides about requests. *cluster.Node is a Limiter. Package buckettest has a Limiter for
-// tests.
-type Limiter interface {
-	// Take charges tokens to key if every limit of the rule has them.
-	Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	// TakeAll makes all charges or none, and returns the decisions in the order of the charges.
-	TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error)
-	// Peek returns the decision of Take, and charges nothing.
-	Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	// Settle replaces the charge of a decision by the true cost, and returns the state afterwards.
-	Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, cost int64) (bucket.Decision, error)
-	// Acquire counts a running request until release is called.
-	Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error)
-}
 
 // limit says under which rule and key requests are charged, and how much.
 type limit = middleware.Limit[*http.Request]
@@ -45,7 +29,7 @@ type Limits struct {
 //
 // New and the methods of Limits panic if an argument is wrong, as http.ServeMux.Handle does. The
 // message names every error, with a remedy.
-func New(l Limiter, key Key, opts ...Option) *Limits {
+func New(l bucket.Limiter, key Key, opts ...Option) *Limits {
 	limits := &Limits{service: middleware.NewService("httpmw", l), base: limit{Cost: 1}}
 	var errs []error
 	if l == nil {
@@ -56,29 +40,29 @@ func New(l Limiter, key Key, opts ...Option) *Limits {
 	return limits
 }
 
-// Limit adds a limit, for example Limit("search", "5/minute; 100/day"). The name identifies the
+// Rule makes a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name identifies the
 // buckets: all routes and all replicas with this name share the limit. The text is explained at
-// bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then [Limits.Rule].
+// bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then [Limits.With].
 //
 // So one name must have one text and one key function. Two texts cause a panic, or a warning in the log if
 // they come from different calls of New on one node. Two key functions cause a warning.
 //
 // All limits of a Limits are charged together, or none if a limit denies the request. Make limits
 // when the service starts, not for each request.
-func (l *Limits) Limit(name, text string, opts ...Option) *Limits {
+func (l *Limits) Rule(name, text string, opts ...Option) *Limits {
 	rule, err := bucket.ParseRule(name, text)
 	if err != nil {
-		mustBeValid("Limit", []error{err})
-	}
-	return l.add("Limit", limit{Rule: rule}, opts)
-}
-
-// Rule adds the limits of a rule.
-func (l *Limits) Rule(rule *bucket.Rule, opts ...Option) *Limits {
-	if rule == nil || rule.Name() == "" { // the zero Rule is a flag that nobody has set
-		mustBeValid("Rule", []error{errors.New("no rule, or an empty rule; make a rule with bucket.ParseRule")})
+		mustBeValid("Rule", []error{err})
 	}
 	return l.add("Rule", limit{Rule: rule}, opts)
+}
+
+// With adds a rule that is already made.
+func (l *Limits) With(rule *bucket.Rule, opts ...Option) *Limits {
+	if rule == nil || rule.Name() == "" { // the zero Rule is a flag that nobody has set
+		mustBeValid("With", []error{errors.New("no rule, or an empty rule; make a rule with bucket.ParseRule")})
+	}
+	return l.add("With", limit{Rule: rule}, opts)
 }
 
 // RuleBy adds the limits of a rule that f chooses for each request, for example by the user's plan. A
@@ -86,7 +70,7 @@ func (l *Limits) Rule(rule *bucket.Rule, opts ...Option) *Limits {
 // may have its own. f must be safe for concurrent use.
 func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
-		mustBeValid("RuleBy", []error{errors.New("no function; call Limit for a limit that is always the same")})
+		mustBeValid("RuleBy", []error{errors.New("no function; call Rule for a rule that is always the same")})
 	}
 	return l.add("RuleBy", limit{RuleBy: f}, opts)
 }

@@ -27,8 +27,8 @@ func TestWrapInsideOfAWrap(t *testing.T) {
 		},
 	} {
 		node, rule := newNode(t), bucket.MustRule("app", "5/day")
-		app := httpmw.New(node, everybody, logTo(io.Discard)).Rule(rule)
-		wantStatuses(t, app.Wrap(between(app.Limit("route", "1/day").Wrap(silent()))), []string{"/a/b"}, 200, 429, 429)
+		app := httpmw.New(node, everybody, logTo(io.Discard)).With(rule)
+		wantStatuses(t, app.Wrap(between(app.Rule("route", "1/day").Wrap(silent()))), []string{"/a/b"}, 200, 429, 429)
 		if left := remaining(t, node, rule, "everybody"); left != 4 {
 			t.Errorf("%s: %d tokens are left", name, left)
 		}
@@ -38,11 +38,11 @@ func TestWrapInsideOfAWrap(t *testing.T) {
 // A Limits contains the limits of its parents, and never changes.
 func TestLimitsOfGroups(t *testing.T) {
 	limits := httpmw.New(newNode(t), everybody)
-	api := limits.Limit("api", "4/hour")
+	api := limits.Rule("api", "4/hour")
 	mux := http.NewServeMux()
 	mux.Handle("/list", api.Wrap(silent()))
-	mux.Handle("/search", api.Limit("search", "1/hour").Wrap(silent()))    // beside the group's limit
-	mux.Handle("/export", limits.Limit("export", "1/hour").Wrap(silent())) // in place of the group's limit
+	mux.Handle("/search", api.Rule("search", "1/hour").Wrap(silent()))    // beside the group's limit
+	mux.Handle("/export", limits.Rule("export", "1/hour").Wrap(silent())) // in place of the group's limit
 	mux.Handle("/health", silent())
 	for i, x := range []struct {
 		target string
@@ -68,8 +68,8 @@ func TestFromContext(t *testing.T) {
 		left int64
 	}{
 		"no limit":  {h, "", 0},
-		"exempt":    {limits.Limit("exempt", "1/hour", httpmw.Exempt()).Wrap(h), "", 0},
-		"one limit": {limits.Limit("one", "5/hour").Wrap(h), "one", 4},
+		"exempt":    {limits.Rule("exempt", "1/hour", httpmw.Exempt()).Wrap(h), "", 0},
+		"one limit": {limits.Rule("one", "5/hour").Wrap(h), "one", 4},
 	} {
 		got = httpmw.Decided{Rule: "unset"}
 		send(x.h, "GET", "/")
@@ -84,7 +84,7 @@ func TestFromContext(t *testing.T) {
 
 // PerRoute gives each route its own bucket, so a default limit doesn't count all routes together.
 func TestPerRoute(t *testing.T) {
-	each := httpmw.New(newNode(t), everybody).Limit("default", "1/hour", httpmw.PerRoute())
+	each := httpmw.New(newNode(t), everybody).Rule("default", "1/hour", httpmw.PerRoute())
 	mux := http.NewServeMux()
 	mux.Handle("/items/{id}", each.Wrap(silent()))
 	mux.Handle("/b", each.Wrap(silent()))
@@ -113,7 +113,7 @@ func TestNoWayAroundALimit(t *testing.T) {
 		"an address":         func(r *http.Request, i int) { r.Header.Set("X-Forwarded-For", fmt.Sprint("10.0.0.", i)) },
 		"X-Real-IP":          func(r *http.Request, i int) { r.Header.Set("X-Real-IP", fmt.Sprint("10.0.0.", i)) },
 	} {
-		h := httpmw.New(newNode(t), httpmw.ClientIP()).Limit("login", "1/minute").Wrap(silent())
+		h := httpmw.New(newNode(t), httpmw.ClientIP()).Rule("login", "1/minute").Wrap(silent())
 		for i := range 5 {
 			r, w := httptest.NewRequest("POST", "/login", nil), httptest.NewRecorder()
 			request(r, i)
@@ -132,29 +132,29 @@ func TestMistakesAtConstruction(t *testing.T) {
 	}
 	node := newNode(t)
 	limits := httpmw.New(node, everybody)
-	limits.Limit("known", "5/hour")
+	limits.Rule("known", "5/hour")
 	for _, x := range []struct {
 		build func()
 		want  []string
 	}{
-		{func() { limits.Limit("app", "1/hour", httpmw.Except(mux, "/health")) }, []string{`no route has the pattern "/health"`, `"GET /health"`}},
-		{func() { limits.Limit("app", "1/hour", httpmw.Except(mux, "/items/", "GET /static/")) }, []string{`"/items/"`, `"GET /static/"`, `"/static/"`}},
-		{func() { limits.Limit("app", "1/hour", httpmw.Except(mux, "/nowhere")) }, []string{`"/nowhere"`, "register the routes first"}},
-		{func() { limits.Limit("app", "1/hour", httpmw.Except(nil, "/")) }, []string{"no mux"}},
-		{func() { limits.Limit("known", "6/hour") }, []string{"known: 5 per 1 hour", "known: 6 per 1 hour", "choose another name"}},
+		{func() { limits.Rule("app", "1/hour", httpmw.Except(mux, "/health")) }, []string{`no route has the pattern "/health"`, `"GET /health"`}},
+		{func() { limits.Rule("app", "1/hour", httpmw.Except(mux, "/items/", "GET /static/")) }, []string{`"/items/"`, `"GET /static/"`, `"/static/"`}},
+		{func() { limits.Rule("app", "1/hour", httpmw.Except(mux, "/nowhere")) }, []string{`"/nowhere"`, "register the routes first"}},
+		{func() { limits.Rule("app", "1/hour", httpmw.Except(nil, "/")) }, []string{"no mux"}},
+		{func() { limits.Rule("known", "6/hour") }, []string{"known: 5 per 1 hour", "known: 6 per 1 hour", "choose another name"}},
 		{func() { limits.Penalty("known", "2/hour") }, []string{"choose another name"}},
-		{func() { limits.Limit("text", "10/m") }, []string{"write 10/minute"}},
-		{func() { limits.Limit("", "10/minute") }, []string{"name is empty"}},
-		{func() { limits.Rule(nil) }, []string{"no rule"}},
-		{func() { limits.Rule(new(bucket.Rule)) }, []string{"empty rule"}},
+		{func() { limits.Rule("text", "10/m") }, []string{"write 10/minute"}},
+		{func() { limits.Rule("", "10/minute") }, []string{"name is empty"}},
+		{func() { limits.With(nil) }, []string{"no rule"}},
+		{func() { limits.With(new(bucket.Rule)) }, []string{"empty rule"}},
 		{func() { limits.RuleBy(nil) }, []string{"no function"}},
 		{func() { limits.Wrap(nil) }, []string{"handler is nil"}},
-		{func() { limits.Limit("cost", "10/minute", httpmw.Cost(11)) }, []string{"Cost is 11", "more than 10 tokens"}},
-		{func() { limits.Limit("cost", "10/minute", httpmw.Cost(-1), nil) }, []string{"Cost is -1", "an option is nil"}},
+		{func() { limits.Rule("cost", "10/minute", httpmw.Cost(11)) }, []string{"Cost is 11", "more than 10 tokens"}},
+		{func() { limits.Rule("cost", "10/minute", httpmw.Cost(-1), nil) }, []string{"Cost is -1", "an option is nil"}},
 		{func() { limits.Penalty("cost", "2/hour", httpmw.Cost(2)) }, []string{"leave the cost out"}},
 		{func() { limits.Penalty("text", "often") }, []string{"Penalty: ", "often"}},
 		{func() {
-			limits.Limit("nil", "1/second", httpmw.CostBy(nil), httpmw.CostAfter(nil), httpmw.SkipIf(nil), httpmw.Log(nil), httpmw.KeyFunc(nil), httpmw.OnlyStatus())
+			limits.Rule("nil", "1/second", httpmw.CostBy(nil), httpmw.CostAfter(nil), httpmw.SkipIf(nil), httpmw.Log(nil), httpmw.KeyFunc(nil), httpmw.OnlyStatus())
 		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "no key function", "OnlyStatus has no"}},
 		{func() { httpmw.New(nil, nil) }, []string{"no limiter", "no key function"}},
 		{func() { httpmw.New(node, everybody, httpmw.Answers{Draft: 9}) }, []string{"Answers.Draft is 9"}},
@@ -175,15 +175,15 @@ func TestMistakesAtConstruction(t *testing.T) {
 			}
 		}
 	}
-	limits.Limit("known", "5/hour") // the same limits are no mistake
-	limits.Limit("all", "1/hour", httpmw.Except(mux, "", "GET /health", "/items/{id}", "/static/", "/exact/{$}", "/exact/", "api.example/v1/{rest...}", "POST /a", "GET /a"))
+	limits.Rule("known", "5/hour") // the same limits are no mistake
+	limits.Rule("all", "1/hour", httpmw.Except(mux, "", "GET /health", "/items/{id}", "/static/", "/exact/{$}", "/exact/", "api.example/v1/{rest...}", "POST /a", "GET /a"))
 }
 
 // A test can wait for years, with any algorithm. A node with a ticker would need hours for this test.
 func TestLongSimulatedTimes(t *testing.T) {
 	for _, text := range []string{"1/day", "1/day fixed", "1/day sliding", "1/day log"} {
 		synctest.Test(t, func(t *testing.T) {
-			h := httpmw.New(newNode(t), everybody).Limit("rule", text).Wrap(silent())
+			h := httpmw.New(newNode(t), everybody).Rule("rule", text).Wrap(silent())
 			for _, days := range []time.Duration{0, 7, 30, 3650} {
 				time.Sleep(days * 24 * time.Hour)
 				wantStatuses(t, h, []string{"/"}, 200, 429)

@@ -40,8 +40,8 @@ func testShadow(t *testing.T) {
 
 // A change of the mode has an effect on the next request.
 func TestModesChange(t *testing.T) {
-	rule := bucket.MustRule("rule", "0/minute")
-	h := newLimit(newNode(t), rule, everybody)(silent())
+	node, rule := newNode(t), bucket.MustRule("rule", "0/minute")
+	h := newLimit(node, rule, everybody)(silent())
 	for _, x := range []struct {
 		mode    bucket.Mode
 		status  int
@@ -52,7 +52,7 @@ func TestModesChange(t *testing.T) {
 		{bucket.Shadow, 200, true},
 		{bucket.Enforce, 429, true},
 	} {
-		if err := rule.SetMode(x.mode); err != nil {
+		if err := node.SetMode(rule, x.mode, ""); err != nil {
 			t.Fatal(err)
 		}
 		w := send(h, "GET", "/")

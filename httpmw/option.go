@@ -114,7 +114,7 @@ func CostByHandler() Option {
 // OnlyStatus charges only requests whose response has one of the statuses. Other requests get their
 // tokens back, as [CostAfter] explains. For example, count failed logins by
 //
-//	limits.Limit("login", "5/minute", httpmw.OnlyStatus(http.StatusUnauthorized))
+//	limits.Rule("login", "5/minute", httpmw.OnlyStatus(http.StatusUnauthorized))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
 // guesses, and no more. A request that is denied only by the first charges of running requests queues

@@ -128,7 +128,7 @@ func TestExcept(t *testing.T) {
 // An exemption for all limits of a service includes penalties and limits on running requests.
 func TestSkipIfHoldsForEveryKindOfLimit(t *testing.T) {
 	limits := httpmw.New(newNode(t), everybody, httpmw.SkipIf(func(r *http.Request) bool { return r.URL.Path == "/health" }))
-	h := limits.Limit("none", "0/hour").Limit("slots", "0 concurrent").Penalty("ban", "1/day").Wrap(silent())
+	h := limits.Rule("none", "0/hour").Rule("slots", "0 concurrent").Penalty("ban", "1/day").Wrap(silent())
 	wantStatuses(t, h, []string{"/", "/", "/health"}, 429, 429, 200)
 }
 
@@ -150,9 +150,9 @@ func TestPreflights(t *testing.T) {
 		h                  http.Handler
 		preflight, options int // statuses after the limit is used up
 	}{
-		"a CORS layer outside": {cors(limits.Limit("outside", "1/hour").Wrap(silent())), 204, 429},
-		"SkipPreflights":       {limits.Limit("skip", "1/hour", httpmw.SkipPreflights()).Wrap(silent()), 200, 429},
-		"neither":              {limits.Limit("neither", "1/hour").Wrap(silent()), 429, 429},
+		"a CORS layer outside": {cors(limits.Rule("outside", "1/hour").Wrap(silent())), 204, 429},
+		"SkipPreflights":       {limits.Rule("skip", "1/hour", httpmw.SkipPreflights()).Wrap(silent()), 200, 429},
+		"neither":              {limits.Rule("neither", "1/hour").Wrap(silent()), 429, 429},
 	} {
 		send(x.h, "PUT", "/")
 		if w := send(x.h, "OPTIONS", "/", preflight...); w.Code != x.preflight {
@@ -166,7 +166,7 @@ func TestPreflights(t *testing.T) {
 
 // The size of an upload counts, and an upload without a size is refused.
 func TestUploads(t *testing.T) {
-	h := httpmw.New(newNode(t), everybody).Limit("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(silent())
+	h := httpmw.New(newNode(t), everybody).Rule("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(silent())
 	for i, x := range []struct {
 		length int64
 		status int
@@ -202,7 +202,7 @@ func TestUploadsOnTheWire(t *testing.T) {
 		var read int64
 		upload := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, _ = io.Copy(io.Discard, r.Body) })
 		w := httptest.NewRecorder()
-		httpmw.New(newNode(t), everybody).Limit("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(upload).ServeHTTP(w, r)
+		httpmw.New(newNode(t), everybody).Rule("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(upload).ServeHTTP(w, r)
 		if w.Code != x.status || read != x.read {
 			t.Errorf("%s: got %d after %d bytes", name, w.Code, read)
 		}

@@ -43,7 +43,7 @@ func TestUnseenOutcomesStayCharged(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var log strings.Builder
 			node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
-			h := httpmw.New(node, everybody, logTo(&log)).Rule(rule, httpmw.OnlyStatus(401)).Wrap(x.handler)
+			h := httpmw.New(node, everybody, logTo(&log)).With(rule, httpmw.OnlyStatus(401)).Wrap(x.handler)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			func() {
@@ -107,9 +107,9 @@ func TestSetCost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				node, rule := newNode(t), bucket.MustRule("llm", "100/hour")
-				limits := httpmw.New(node, everybody).Limit("requests", "1000/second")
+				limits := httpmw.New(node, everybody).Rule("requests", "1000/second")
 				opts := append([]httpmw.Option{httpmw.Cost(10), httpmw.CostByHandler()}, x.opts...)
-				h := limits.Rule(rule, opts...).Wrap(x.handle)
+				h := limits.With(rule, opts...).Wrap(x.handle)
 				recovering := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					defer func() { _ = recover() }()
 					h.ServeHTTP(w, r)

@@ -60,11 +60,11 @@ func testPenalty(t *testing.T) {
 // Limits.Penalty counts the denials of all routes. It shows only when it denies.
 func TestPenaltyOfAGroup(t *testing.T) {
 	group := httpmw.New(newNode(t), everybody).Penalty("abuse", "1/day")
-	fast := group.Limit("fast", "100/hour").Wrap(silent())
+	fast := group.Rule("fast", "100/hour").Wrap(silent())
 	if got := send(fast, "GET", "/").Header().Get("RateLimit-Policy"); got != `"100 per 1 hour";q=100;w=3600` {
 		t.Errorf("got %s", got)
 	}
-	wantStatuses(t, group.Limit("slow", "1/hour").Wrap(silent()), []string{"/"}, 200, 429)
+	wantStatuses(t, group.Rule("slow", "1/hour").Wrap(silent()), []string{"/"}, 200, 429)
 	if w := send(fast, "GET", "/"); w.Code != 429 || !strings.Contains(w.Body.String(), "abnormal-usage-detected") {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}

@@ -68,7 +68,7 @@ func TestProblemMatchesTheHeaders(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rule := drawRule(t)
 		denied := bucket.Decision{Limit: rapid.SampledFrom(rule.Limits()).Draw(t, "limit"), RetryAfter: drawWait(t, "retry after")}
-		w := send(newLimit(always(denied), rule, everybody)(http.NotFoundHandler()), "GET", "/")
+		w := send(newLimit(always(t, denied), rule, everybody)(http.NotFoundHandler()), "GET", "/")
 
 		want := http.StatusTooManyRequests
 		if denied.RetryAfter == bucket.Never && denied.Limit.Capacity() > 0 {

@@ -28,7 +28,7 @@ func TestRefusedWithoutADecision(t *testing.T) {
 		fmt.Fprintf(w, "%s %v %v %v %v", why.Rule, why.Decision.Limit, after, why.Penalized(), why.Err)
 	}}
 	for name, x := range map[string]struct {
-		limiter httpmw.Limiter
+		limiter bucket.Limiter
 		key     httpmw.Key
 		opts    []httpmw.Option
 		status  int
@@ -40,7 +40,7 @@ func TestRefusedWithoutADecision(t *testing.T) {
 		"no length":      {newNode(t), everybody, []httpmw.Option{httpmw.CostBy(func(*http.Request) (int64, error) { return 0, httpmw.ErrNoLength })}, 411, ""},
 		"a silent owner": {downNode{newNode(t)}, everybody, nil, 503, ""},
 	} {
-		w := send(httpmw.New(x.limiter, x.key, answers).Limit("rule", "0/minute", x.opts...).Wrap(unserved(t)), "GET", "/")
+		w := send(httpmw.New(x.limiter, x.key, answers).Rule("rule", "0/minute", x.opts...).Wrap(unserved(t)), "GET", "/")
 		if w.Code != x.status || got.Status != x.status || got.Rule != x.rule || (got.Err == nil) != (x.rule != "") {
 			t.Errorf("%s: got %d, %+v", name, w.Code, got)
 		}
@@ -61,7 +61,7 @@ func TestTooExpensiveRequests(t *testing.T) {
 		"0/minute":             {"1", 429, "0 per 1 minute"},
 		"10/minute burst 20; ": {"20", 200, ""},
 	} {
-		h := httpmw.New(newNode(t), everybody, httpmw.CostBy(byHeader)).Limit("rule", strings.TrimSuffix(text, "; ")).Wrap(silent())
+		h := httpmw.New(newNode(t), everybody, httpmw.CostBy(byHeader)).Rule("rule", strings.TrimSuffix(text, "; ")).Wrap(silent())
 		w := send(h, "GET", "/", "X-Cost", x.cost)
 		if w.Code != x.status || w.Header().Get("Retry-After") != "" || !strings.Contains(w.Body.String(), x.detail) {
 			t.Errorf("%s: a cost of %s got %d %v %s", text, x.cost, w.Code, w.Header(), w.Body)
@@ -76,7 +76,7 @@ func TestDenialsAreSmall(t *testing.T) {
 	for i := range 50_000 {
 		fmt.Fprintf(&types, "text/%d;q=0.1,", i)
 	}
-	h := httpmw.New(newNode(t), userKey, httpmw.Answers{ByAccept: true, X: httpmw.XRateLimit()}).Limit("rule", "0/minute").Wrap(unserved(t))
+	h := httpmw.New(newNode(t), userKey, httpmw.Answers{ByAccept: true, X: httpmw.XRateLimit()}).Rule("rule", "0/minute").Wrap(unserved(t))
 	for name, r := range map[string]*http.Request{
 		"a path":      {Method: "GET", URL: &url.URL{Path: "/" + long}, Header: http.Header{"X-User": {"a"}}},
 		"a query":     {Method: "GET", URL: &url.URL{Path: "/", RawQuery: long}, Header: http.Header{"X-User": {"a"}}},
@@ -121,7 +121,7 @@ func TestNoDecision(t *testing.T) {
 		"deadline exceeded": context.DeadlineExceeded,
 	} {
 		t.Run(name, func(t *testing.T) {
-			failing := limiterFunc(func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
+			failing := limiterFunc(t, func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
 				return bucket.Decision{}, err
 			})
 			h := newLimit(failing, newRule(t, bucket.Limit{Count: 1, Per: 1}), everybody)(unserved(t))
@@ -188,7 +188,7 @@ func TestStatusByFailurePolicy(t *testing.T) {
 		bucket.Deny:       http.StatusServiceUnavailable,
 	} {
 		rule := bucket.MustRule("rule", "10/minute", bucket.WithFailurePolicy(policy))
-		w := send(newLimit(always(denied), rule, everybody)(silent()), "GET", "/")
+		w := send(newLimit(always(t, denied), rule, everybody)(silent()), "GET", "/")
 		if w.Code != want || w.Header().Get("Retry-After") != "1" || w.Header().Get("Cache-Control") != "no-store" {
 			t.Errorf("%v: got %d %v, want %d", policy, w.Code, w.Header(), want)
 		}
@@ -205,7 +205,7 @@ func TestRefusalNamesTheMissingPart(t *testing.T) {
 		": user name of Basic authentication missing": httpmw.BasicUser(),
 		"": httpmw.Route(),
 	} {
-		h := httpmw.New(unreachable(t), key).Limit("rule", "1/hour").Wrap(unserved(t))
+		h := httpmw.New(unreachable(t), key).Rule("rule", "1/hour").Wrap(unserved(t))
 		checkRefusal(t, send(h, "GET", "/"), http.StatusBadRequest,
 			`{"type":"about:blank","title":"Bad Request","status":400,"detail":"the request does not identify its client`+want+`"}`)
 	}

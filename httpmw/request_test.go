@@ -39,7 +39,7 @@ func TestKeyFromTheBody(t *testing.T) {
 			_ []byte // == panics for this type
 		}{ReadCloser: r.Body}
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		httpmw.New(newNode(t), key).Limit("login", "1/hour").Wrap(greet).ServeHTTP(w, r)
+		httpmw.New(newNode(t), key).Rule("login", "1/hour").Wrap(greet).ServeHTTP(w, r)
 		if w.Body.String() != "alice" {
 			t.Errorf("%s: got %q", name, w.Body)
 		}
@@ -48,7 +48,7 @@ func TestKeyFromTheBody(t *testing.T) {
 
 // Several goroutines may send one request through limits, because a limit only reads the request.
 func TestSharedRequest(t *testing.T) {
-	h := httpmw.New(newNode(t), everybody).Limit("part", "2/hour").Wrap(silent())
+	h := httpmw.New(newNode(t), everybody).Rule("part", "2/hour").Wrap(silent())
 	r := httptest.NewRequest("POST", "/", strings.NewReader("body"))
 	var served atomic.Int64
 	var all sync.WaitGroup
@@ -83,7 +83,7 @@ func TestOuterLayersSeeWhatTheHandlerHasFound(t *testing.T) {
 	form, mux := new(multipart.Form), http.NewServeMux()
 	mux.HandleFunc("/items/{id}", func(_ http.ResponseWriter, r *http.Request) { r.MultipartForm = form })
 	r := httptest.NewRequest("POST", "/items/1", nil)
-	httpmw.New(newNode(t), everybody).Limit("api", "1/hour").Wrap(mux).ServeHTTP(httptest.NewRecorder(), r)
+	httpmw.New(newNode(t), everybody).Rule("api", "1/hour").Wrap(mux).ServeHTTP(httptest.NewRecorder(), r)
 	if r.Pattern != "/items/{id}" || r.MultipartForm != form {
 		t.Errorf("got the pattern %q and the form %v", r.Pattern, r.MultipartForm)
 	}

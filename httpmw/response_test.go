@@ -122,7 +122,7 @@ func TestNoHijack(t *testing.T) {
 // the status open.
 func TestCopyToTheResponse(t *testing.T) {
 	for _, body := range []string{"", "short", strings.Repeat("long", 1000)} {
-		server := httptest.NewServer(httpmw.New(newNode(t), everybody).Limit("rule", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		server := httptest.NewServer(httpmw.New(newNode(t), everybody).Rule("rule", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if n, _ := w.(io.ReaderFrom).ReadFrom(io.MultiReader(strings.NewReader(body), iotest.ErrReader(errDown))); n == 0 {
 				w.WriteHeader(http.StatusBadGateway)
 			}
@@ -146,7 +146,7 @@ type unwrapping struct{ http.ResponseWriter }
 func (w unwrapping) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func TestFlushThroughAnOuterLayer(t *testing.T) {
-	h := httpmw.New(newNode(t), everybody).Limit("rule", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	h := httpmw.New(newNode(t), everybody).Rule("rule", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		c := http.NewResponseController(w)
 		if err := errors.Join(c.SetWriteDeadline(time.Time{}), c.Flush()); err != nil {
 			t.Error(err)
@@ -200,7 +200,7 @@ func TestControllerThroughEveryOuterLayer(t *testing.T) {
 				var isSettled atomic.Bool
 				cost := httpmw.CostAfter(func(int, http.Header) int64 { isSettled.Store(true); return 1 })
 				wasNoticed := make(chan bool, 1)
-				h := httpmw.New(newNode(t), everybody).Limit("rule", "9/hour", cost).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				h := httpmw.New(newNode(t), everybody).Rule("rule", "9/hour", cost).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 					wasNoticed <- method(http.NewResponseController(w)) == nil && isSettled.Load()
 				}))
 				server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(layer(w), r) }))

@@ -16,7 +16,7 @@ import (
 // A denial is an error in the protocol that the client has chosen.
 func TestDenialsOfCalls(t *testing.T) {
 	const failure = `{"code":"resource_exhausted","message":`
-	h := httpmw.New(newNode(t), everybody).Limit("api", "1/hour fixed").Wrap(silent())
+	h := httpmw.New(newNode(t), everybody).Rule("api", "1/hour fixed").Wrap(silent())
 	send(h, "GET", "/")
 	for _, c := range []struct {
 		method, target string
@@ -61,7 +61,7 @@ func TestStatusInTheTrailers(t *testing.T) {
 		"an unknown code": {after: http.Header{trailer: {"17"}}, charged: true},
 	} {
 		node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
-		h := httpmw.New(node, everybody, logTo(io.Discard)).Rule(rule, httpmw.OnlyStatus(401)).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := httpmw.New(node, everybody, logTo(io.Discard)).With(rule, httpmw.OnlyStatus(401)).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			maps.Copy(w.Header(), c.before)
 			rpc("application/grpc", "a message").ServeHTTP(w, r)
 			maps.Copy(w.Header(), c.after)
@@ -75,7 +75,7 @@ func TestStatusInTheTrailers(t *testing.T) {
 
 // A proxy that asks for permission passes on the client's headers, and takes 200 for a yes.
 func TestOnlyCallsAreRefusedWith200(t *testing.T) {
-	h := httpmw.New(newNode(t), everybody).Limit("none", "0/second").Wrap(unserved(t))
+	h := httpmw.New(newNode(t), everybody).Rule("none", "0/second").Wrap(unserved(t))
 	if w := send(h, "GET", "/", "Content-Type", "application/grpc"); w.Code != 429 {
 		t.Errorf("GET: got %d", w.Code)
 	}

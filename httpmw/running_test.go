@@ -112,7 +112,7 @@ func (c *fastHTTPContext) SetUserValue(_, value any) { c.values = append(c.value
 func TestSlotEndsWithTheRequestOfFastHTTP(t *testing.T) {
 	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
 	ctx := &fastHTTPContext{Context: t.Context()}
-	h := httpmw.New(node, everybody).Rule(slots).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	h := httpmw.New(node, everybody).With(slots).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
 	if freeSlots(t, node, slots, "everybody") != 0 {
 		t.Fatal("the slot is free before the end of the request")
@@ -124,7 +124,7 @@ func TestSlotEndsWithTheRequestOfFastHTTP(t *testing.T) {
 
 func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
-	limits := httpmw.New(node, everybody).Rule(slots).Limit("rule", "9/hour", httpmw.CostAfter(func(int, http.Header) int64 { panic("no cost") }))
+	limits := httpmw.New(node, everybody).With(slots).Rule("rule", "9/hour", httpmw.CostAfter(func(int, http.Header) int64 { panic("no cost") }))
 	p := recoverFrom(limits.Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	if free := freeSlots(t, node, slots, "everybody"); p == nil || free != 1 {
 		t.Errorf("%d slots are free after the panic %v", free, p)

@@ -44,7 +44,7 @@ func (c *call) start(ctx context.Context) (release func(), err error) {
 	// The slot comes first. Requests that had their turns before it would go out in a bunch.
 	release = func() {}
 	if c.concurrent != nil {
-		release, err = c.limiter.AcquireWait(waiting, c.concurrent, c.key)
+		release, _, err = c.limiter.AcquireWait(waiting, c.concurrent, c.key)
 		if err != nil {
 			return nil, &WaitError{Err: err}
 		}
@@ -170,7 +170,7 @@ func (c *call) refund(ctx context.Context) {
 	}
 	ctx, cancel := detach(ctx)
 	defer cancel()
-	_, _ = c.limiter.Settle(ctx, c.rule, c.key, c.receipt, 0)
+	_ = c.limiter.Refund(ctx, c.receipt)
 }
 
 // grace is the time that a block or a refund may take after the deadline of the request.

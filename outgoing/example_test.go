@@ -32,7 +32,7 @@ func ExampleTransport() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 
 	client := &http.Client{
 		Transport: &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "20/second burst 1")},
@@ -68,7 +68,7 @@ func ExampleWithSettle() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 
 	transport := &outgoing.Transport{
 		Limiter:    node,
@@ -142,7 +142,7 @@ func ExampleInterceptor() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 
 	limit := &outgoing.Interceptor{Limiter: node, Rule: bucket.MustRule("provider", "20/second burst 1")}
 	conn, err := grpc.NewClient(listener.Addr().String(),

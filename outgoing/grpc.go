@@ -31,7 +31,7 @@ import (
 // An Interceptor is safe for concurrent use. The fields must not change after the first call. Those
 // without a comment are as in Transport.
 type Interceptor struct {
-	Limiter Limiter
+	Limiter bucket.Limiter
 	Rule    *bucket.Rule
 	// Cost returns the tokens that a call takes from Rule. method is the full method,
 	// "/package.Service/Method". request is nil for a stream.

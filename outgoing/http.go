@@ -11,8 +11,8 @@ import (
 // Transport is an http.RoundTripper that sends each request at its turn. It is safe for concurrent
 // use. The fields must not change after the first request. Only Limiter and Rule are required.
 type Transport struct {
-	Limiter Limiter      // a *cluster.Node
-	Rule    *bucket.Rule // such as bucket.MustRule("provider", "20/second burst 1")
+	Limiter bucket.Limiter // a *cluster.Node
+	Rule    *bucket.Rule   // such as bucket.MustRule("provider", "20/second burst 1")
 	// Cost returns the tokens that a request takes from Rule, at least 0. A refused request gets them
 	// back. See also WithSettle. Default: each request takes 1 token, refused or not.
 	Cost func(*http.Request) int64

@@ -66,7 +66,7 @@ var (
 )
 
 // forgetful is a Limiter that loses all blocks.
-type forgetful struct{ outgoing.Limiter }
+type forgetful struct{ bucket.Limiter }
 
 func (forgetful) Block(context.Context, *bucket.Rule, string, time.Duration) error {
 	return cluster.ErrNoOwner
@@ -81,7 +81,7 @@ func withNode(t *testing.T, f func(t *testing.T, node *cluster.Node)) {
 			t.Fatal(err)
 		}
 		f(t, node)
-		if err := node.Close(context.Background()); err != nil {
+		if err := node.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -286,7 +286,7 @@ func TestLongPause(t *testing.T) {
 		for _, losesBlocks := range []bool{false, true} {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				p := &provider{answers: []http.Response{answer(429, "Retry-After", fmt.Sprint(pause.Seconds())), fine}, began: time.Now()}
-				newClient := func(l outgoing.Limiter) *http.Client {
+				newClient := func(l bucket.Limiter) *http.Client {
 					return &http.Client{Transport: &outgoing.Transport{Limiter: l, Rule: bucket.MustRule("provider", "10/second"), Base: p, MaxTries: 5}}
 				}
 				first, other := newClient(node), newClient(node)

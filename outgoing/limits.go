@@ -1,21 +1,12 @@
 package outgoing
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
-
-// Limiter has the methods of *cluster.Node that this package needs.
-type Limiter interface {
-	Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), err error)
-	Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error)
-	Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error
-}
 
 const (
 	defaultMaxWait  = time.Minute
@@ -24,7 +15,7 @@ const (
 
 // limits has the fields that Transport and Interceptor share.
 type limits struct {
-	limiter                    Limiter
+	limiter                    bucket.Limiter
 	rule, requests, concurrent *bucket.Rule
 	hasCost                    bool // rule counts tokens, not requests
 	maxWait, maxPause          time.Duration

@@ -31,7 +31,7 @@ func WithSettle(ctx context.Context) (_ context.Context, settle func(tokens int6
 		if c == nil {
 			return nil
 		}
-		_, err := c.limiter.Settle(context.WithoutCancel(ctx), c.rule, c.key, receipt, tokens)
+		_, err := c.limiter.Settle(context.WithoutCancel(ctx), receipt, tokens)
 		return err
 	}
 }

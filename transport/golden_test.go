@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/clock"
-	"github.com/shoal-dev/shoal/internal/golden"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/testutil/golden"
 )
 
 // The frame has every operation and flag, a rule that occurs twice, and a second rule.

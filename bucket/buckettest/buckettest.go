@@ -1,7 +1,7 @@
 // Package buckettest has a fake limiter for the tests of a service.
 //
-//	var limiter buckettest.Limiter
-//	handler := newHandler(&limiter) // the code under test calls httpmw.New(limiter, key)
+//	limiter := buckettest.New(t)
+//	handler := newHandler(limiter) // the code under test calls httpmw.New(limiter, key)
 //
 //	limiter.Deny("search", time.Minute)
 //	// now the handler answers 429, with Retry-After: 60
@@ -12,42 +12,99 @@
 package buckettest
 
 import (
-	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/opaque"
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
-// Limiter allows every request, except for the rules given to Deny, and counts the charges. The zero
-// value is ready for use. A Limiter has the methods of a cluster.Node that the packages httpmw and
-// grpcmw need, and is safe for concurrent use.
-type Limiter struct {
-	mu      sync.Mutex
-	denied  map[string]time.Duration // RetryAfter by rule
-	charged map[charge]int64         // in tokens, or in running requests
+// T is the part of testing.TB that a Limiter needs.
+type T interface {
+	Helper()
+	Errorf(format string, args ...any)
+	Cleanup(func())
 }
 
-type charge struct{ rule, key string }
+// Limiter is a bucket.Limiter that counts charges, and denies only what the test tells it to deny, or what the
+// code under test has blocked. Its tokens never come back by themselves. It is safe for concurrent use.
+//
+// A Limiter fails the test if a call is wrong: a nil rule, a negative cost, a rule of the wrong kind, a foreign
+// receipt, or a receipt that is used twice. At the end of the test it also reports each rule or limit that the test
+// has named and the code under test has not. So a typing error can't make a test pass.
+type Limiter struct {
+	routes // the limits that httpmw and grpcmw have made on this limiter
+	t      T
+
+	mu       sync.Mutex
+	denials  []denial
+	charged  map[account]int64 // in tokens, or in running requests
+	blocked  map[account]time.Time
+	receipts map[uint64]string // the keys of the receipts that are still unused, by their numbers
+	issued   uint64            // the number of the last receipt
+	named    map[name]bool     // by the test
+	known    map[name]bool     // from the code under test
+}
+
+// routes gives the embedded catalog a field name that isn't exported.
+type routes = catalog.Catalog[*bucket.Rule]
+
+var _ bucket.Limiter = (*Limiter)(nil)
+
+type account struct{ rule, key string }
+
+// name names a rule, or one of its limits.
+type name struct{ rule, limit string }
+
+// denial is a call of Deny, DenyKey or DenyLimit.
+type denial struct {
+	name
+	key        *string // nil for all keys
+	retryAfter time.Duration
+}
+
+// New returns a Limiter that allows every request. t is usually a *testing.T.
+func New(t T) *Limiter {
+	l := &Limiter{
+		t: t, charged: map[account]int64{}, blocked: map[account]time.Time{}, receipts: map[uint64]string{},
+		named: map[name]bool{}, known: map[name]bool{},
+	}
+	t.Cleanup(l.checkNames)
+	return l
+}
 
 // Deny denies all requests under the rule with this name from now on. retryAfter is the time that the
-// client is told to wait.
+// client is told to wait. The decisions name the limit with the smallest capacity.
 func (l *Limiter) Deny(rule string, retryAfter time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.denied == nil {
-		l.denied = map[string]time.Duration{}
-	}
-	l.denied[rule] = retryAfter
+	l.deny(denial{name{rule: rule}, nil, retryAfter})
 }
 
-// Allow ends the effect of Deny.
+// DenyKey is Deny for one key.
+func (l *Limiter) DenyKey(rule, key string, retryAfter time.Duration) {
+	l.deny(denial{name{rule: rule}, &key, retryAfter})
+}
+
+// DenyLimit is Deny by one limit or penalty of the rule. limit is its bucket.Limit.String: a name such as "quota",
+// or a text such as "10 per 1 minute". A rule with the same name but without that limit is not denied.
+func (l *Limiter) DenyLimit(rule, limit string, retryAfter time.Duration) {
+	l.deny(denial{name{rule, limit}, nil, retryAfter})
+}
+
+func (l *Limiter) deny(d denial) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.named[d.name] = true
+	l.denials = append(l.denials, d)
+}
+
+// Allow ends the effect of Deny, DenyKey and DenyLimit on the rule.
 func (l *Limiter) Allow(rule string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.denied, rule)
+	l.named[name{rule: rule}] = true
+	l.denials = slices.DeleteFunc(l.denials, func(d denial) bool { return d.rule == rule })
 }
 
 // Charged returns the tokens that key was charged under the rule, or the number of its running
@@ -55,105 +112,42 @@ func (l *Limiter) Allow(rule string) {
 func (l *Limiter) Charged(rule, key string) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.charged[charge{rule, key}]
+	l.named[name{rule: rule}] = true
+	return l.charged[account{rule, key}]
 }
 
-// Take charges the tokens, unless the rule is denied.
-func (l *Limiter) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return l.decide(rule, key, tokens), ctx.Err()
-}
-
-// Peek returns the decision that Take would return now.
-func (l *Limiter) Peek(ctx context.Context, rule *bucket.Rule, key string, _ int64) (bucket.Decision, error) {
-	return l.decide(rule, key, 0), ctx.Err()
-}
-
-// TakeAll makes all charges, or none if a rule is denied.
-func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
-	decisions, allowed := make([]bucket.Decision, len(charges)), true
-	for i, c := range charges {
-		decisions[i] = l.decide(c.Rule, c.Key, 0)
-		allowed = allowed && decisions[i].Allowed
+// learn notes the names of a rule and of its limits. l.mu is held.
+func (l *Limiter) learn(rule *bucket.Rule) {
+	l.known[name{rule: rule.Name()}] = true
+	for _, limit := range slices.Concat(rule.Limits(), rule.Penalties()) {
+		l.known[name{rule.Name(), limit.String()}] = true
 	}
-	for i, c := range charges {
-		if allowed {
-			decisions[i] = l.decide(c.Rule, c.Key, c.Tokens)
-		}
-	}
-	return decisions, ctx.Err()
 }
 
-// Settle replaces the charge in the receipt by tokens.
-func (l *Limiter) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
-	if !receipt.IsFree() {
-		l.add(rule, key, tokens-receipt.Tokens())
-		opaque.Receipt(&receipt).Record(0, tokens, false)
-	}
-	d := l.decide(rule, key, 0)
-	d.Allowed, d.Receipt = true, receipt
-	return d, ctx.Err()
-}
-
-// Acquire counts a running request until release is called, unless the rule is denied.
-func (l *Limiter) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
-	d = l.decide(rule, key, 1)
-	slots := opaque.Receipt(&d.Receipt).Charge(0).Tokens
-	d.Receipt = bucket.Receipt{} // release gives the slot back, not a refund
-	return sync.OnceFunc(func() { l.add(rule, key, -slots) }), d, ctx.Err()
-}
-
-// Wait is Take, and never waits.
-func (l *Limiter) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return l.Take(ctx, rule, key, tokens)
-}
-
-func (l *Limiter) add(rule *bucket.Rule, key string, tokens int64) {
+// checkNames fails the test for each unknown name. It waits for the end of the test, because a test may deny a
+// rule before the code under test first shows it.
+func (l *Limiter) checkNames() {
+	l.t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.charged == nil {
-		l.charged = map[charge]int64{}
-	}
-	l.charged[charge{rule.Name(), key}] += tokens
-}
-
-// decide charges tokens if the rule isn't denied. The decision is about the limit with the smallest
-// capacity, as if all charges had been made just now.
-func (l *Limiter) decide(rule *bucket.Rule, key string, tokens int64) (d bucket.Decision) {
-	l.mu.Lock()
-	retryAfter, denied := l.denied[rule.Name()]
-	l.mu.Unlock()
-	limits := rule.Limits()
-	place := slices.IndexFunc(limits, func(l bucket.Limit) bool { return l.Capacity() == rule.Capacity() })
-	if denied {
-		d.Reason, d.RetryAfter, d.ResetAfter = bucket.ByLimit, retryAfter, retryAfter
-	} else {
-		if rule.Mode() != bucket.Off {
-			l.add(rule, key, tokens)
-			opaque.Receipt(&d.Receipt).Record(0, tokens, false)
+	for _, route := range catalog.List(l) {
+		if route.Rule != nil {
+			l.learn(route.Rule)
 		}
-		used := min(l.Charged(rule.Name(), key), rule.Capacity())
-		d.Allowed, d.Remaining, d.ResetAfter = true, rule.Capacity()-used, refill(limits[place], used)
 	}
-	switch rule.Mode() {
-	case bucket.Shadow:
-		d.Allowed, d.WouldDeny = true, !d.Allowed
-	case bucket.Off:
-		d = bucket.Decision{Allowed: true, Remaining: rule.Capacity()}
+	limits := map[string][]string{} // by rule
+	for n := range l.known {
+		if n.limit != "" {
+			limits[n.rule] = append(limits[n.rule], n.limit)
+		}
 	}
-	d.Limit = limits[place]
-	if tokens > 0 && (d.WouldDeny || rule.Mode() == bucket.Off) {
-		opaque.Receipt(&d.Receipt).RecordFree(tokens)
+	for n := range l.named {
+		switch {
+		case l.known[n]:
+		case limits[n.rule] == nil:
+			l.t.Errorf("buckettest: the test names the rule %q, but the code under test has only the rules %q", n.rule, slices.Sorted(maps.Keys(limits)))
+		default:
+			l.t.Errorf("buckettest: the test names the limit %q, but the rule %q has only the limits %q", n.limit, n.rule, slices.Sorted(slices.Values(limits[n.rule])))
+		}
 	}
-	return d
-}
-
-// refill returns the time in which a limit gets its used tokens back.
-func refill(l bucket.Limit, used int64) time.Duration {
-	switch {
-	case used <= 0 || l.Algorithm == bucket.Concurrent:
-		return 0
-	case l.Algorithm == bucket.TokenBucket || l.Algorithm == bucket.LeakyBucket:
-		return time.Duration(float64(l.Per) / float64(l.Count) * float64(used))
-	}
-	return l.Per
 }

@@ -1,9 +1,14 @@
 package buckettest_test
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,10 +27,10 @@ func TestHeadersAreThoseOfANode(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer node.Close(t.Context())
+			defer node.Close()
 			served := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-			real := httpmw.New(node, httpmw.ClientIP()).Limit("rule", text).Wrap(served)
-			fake := httpmw.New(new(buckettest.Limiter), httpmw.ClientIP()).Limit("rule", text).Wrap(served)
+			real := httpmw.New(node, httpmw.ClientIP()).Rule("rule", text).Wrap(served)
+			fake := httpmw.New(buckettest.New(t), httpmw.ClientIP()).Rule("rule", text).Wrap(served)
 			for i := range 3 {
 				want, got := httptest.NewRecorder(), httptest.NewRecorder()
 				real.ServeHTTP(want, httptest.NewRequest("GET", "/", nil))
@@ -40,9 +45,9 @@ func TestHeadersAreThoseOfANode(t *testing.T) {
 
 // Deny denies one rule, with the headers of a real denial, and charges nothing.
 func TestDeny(t *testing.T) {
-	var limiter buckettest.Limiter
-	limits := httpmw.New(&limiter, httpmw.Const("everybody"))
-	h := limits.Limit("app", "10/hour").Limit("search", "5/minute").Limit("slots", "2 concurrent").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	limiter := buckettest.New(t)
+	limits := httpmw.New(limiter, httpmw.Const("everybody"))
+	h := limits.Rule("app", "10/hour").Rule("search", "5/minute").Rule("slots", "2 concurrent").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		if n := limiter.Charged("slots", "everybody"); n != 1 {
 			t.Errorf("%d requests are running", n)
 		}
@@ -65,7 +70,8 @@ func TestDeny(t *testing.T) {
 		if w.Code != x.status || w.Header().Get("RateLimit") != x.limit || w.Header().Get("Retry-After") != x.retryAfter {
 			t.Errorf("request %d: got %d %v", i, w.Code, w.Header())
 		}
-		limiter.Allow(x.denied)
+		limiter.Allow("search")
+		limiter.Allow("slots")
 	}
 	if app, slots := limiter.Charged("app", "everybody"), limiter.Charged("slots", "everybody"); app != 2 || slots != 0 {
 		t.Errorf("%d tokens of the application, %d slots", app, slots)
@@ -74,13 +80,13 @@ func TestDeny(t *testing.T) {
 
 // Settle changes a charge, and Wait never waits.
 func TestSettle(t *testing.T) {
-	var limiter buckettest.Limiter
+	limiter := buckettest.New(t)
 	rule := bucket.MustRule("rule", "10/hour")
 	d, err := limiter.Wait(t.Context(), rule, "a", 5)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, err = limiter.Settle(t.Context(), rule, "a", d.Receipt, 12)
+	d, err = limiter.Settle(t.Context(), d.Receipt, 12)
 	if err != nil || d.Remaining != 0 || limiter.Charged("rule", "a") != 12 {
 		t.Errorf("got %+v, %v, and %d tokens", d, err, limiter.Charged("rule", "a"))
 	}
@@ -89,16 +95,114 @@ func TestSettle(t *testing.T) {
 // A request that passes free of charge stays free, as with a node.
 func TestFreeRequests(t *testing.T) {
 	for _, mode := range []bucket.Mode{bucket.Off, bucket.Shadow} {
-		var limiter buckettest.Limiter
+		limiter := buckettest.New(t)
 		limiter.Deny("slots", time.Minute)
 		limiter.Deny("rate", time.Minute)
 		release, _, _ := limiter.Acquire(t.Context(), bucket.MustRule("slots", "2 concurrent", bucket.WithMode(mode)), "a")
 		release()
 		rate := bucket.MustRule("rate", "10/hour", bucket.WithMode(mode))
 		d, _ := limiter.Take(t.Context(), rate, "a", 2)
-		d, _ = limiter.Settle(t.Context(), rate, "a", d.Receipt, 5)
+		d, _ = limiter.Settle(t.Context(), d.Receipt, 5)
 		if slots, tokens := limiter.Charged("slots", "a"), limiter.Charged("rate", "a"); slots != 0 || tokens != 0 || !d.Receipt.IsFree() {
 			t.Errorf("mode %v: %d slots, %d tokens, receipt %+v", mode, slots, tokens, d.Receipt)
+		}
+	}
+}
+
+// A test can deny one key, or one limit.
+func TestDenyKeyAndLimit(t *testing.T) {
+	limiter, rule := buckettest.New(t), bucket.MustRule("api", "5/second; quota = 100/day; penalty ban = 3/hour")
+	want := func(key string, reason bucket.Reason, limit string) {
+		t.Helper()
+		if d, err := limiter.Take(t.Context(), rule, key, 1); err != nil || d.Reason != reason || d.Limit.String() != limit || d.Allowed != (reason == bucket.NotDenied) {
+			t.Errorf("%s: %+v, %v", key, d, err)
+		}
+	}
+	limiter.DenyKey("api", "alice", time.Second)
+	want("alice", bucket.ByLimit, "5 per 1 second")
+	want("bob", bucket.NotDenied, "5 per 1 second")
+	limiter.DenyLimit("api", "quota", time.Hour)
+	want("bob", bucket.ByLimit, "quota")
+	limiter.DenyLimit("api", "ban", time.Hour)
+	want("bob", bucket.ByPenalty, "ban")
+	if d, err := limiter.Wait(t.Context(), rule, "bob", 1); d.Allowed || !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Wait: %+v, %v", d, err)
+	}
+	limiter.Allow("api")
+	want("alice", bucket.NotDenied, "5 per 1 second")
+}
+
+// Within a limit, every method has the same result as at a node.
+func TestCallsAreThoseOfANode(t *testing.T) {
+	rule, slots := bucket.MustRule("api", "10/hour"), bucket.MustRule("jobs", "2 concurrent")
+	story := func(ctx context.Context, l bucket.Limiter) (lines []string) {
+		note := func(d bucket.Decision, err error) bucket.Receipt {
+			u, _ := l.Usage(ctx, rule, "a")
+			lines = append(lines, fmt.Sprint(d.Allowed, d.Reason, d.Receipt.Tokens(), err, u))
+			return d.Receipt
+		}
+		receipt := note(l.TakeAtMost(ctx, rule, "a", 3))
+		note(l.Peek(ctx, rule, "a", 2))
+		receipt = note(l.Settle(ctx, receipt, 5))
+		note(l.Adjust(ctx, rule, "a", 2))
+		note(bucket.Decision{}, l.Refund(ctx, receipt))
+		note(l.Adjust(ctx, rule, "a", -7))
+		note(l.Wait(ctx, l.InForce(rule), "a", 1))
+		note(bucket.Decision{}, errors.Join(l.Block(ctx, rule, "a", time.Hour), l.Block(ctx, rule, "a", time.Minute)))
+		note(l.Take(ctx, rule, "a", 1))
+		note(bucket.Decision{}, l.Reset(ctx, rule, "a"))
+		release, d, err := l.AcquireWait(ctx, slots, "a")
+		release()
+		note(d, err)
+		return lines
+	}
+	synctest.Test(t, func(t *testing.T) {
+		node, err := cluster.Start(t.Context(), cluster.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		if got, want := story(t.Context(), buckettest.New(t)), story(t.Context(), node); !slices.Equal(got, want) {
+			t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		}
+	})
+}
+
+// recorder is a test that keeps its errors.
+type recorder struct {
+	errors  strings.Builder
+	cleanup func()
+}
+
+func (r *recorder) Helper()                           {}
+func (r *recorder) Errorf(format string, args ...any) { fmt.Fprintf(&r.errors, format, args...) }
+func (r *recorder) Cleanup(f func())                  { r.cleanup = f }
+
+func TestMistakesFailTheTest(t *testing.T) {
+	ctx, rule := t.Context(), bucket.MustRule("search", "quota = 10/hour")
+	for says, mistake := range map[string]func(*buckettest.Limiter){
+		`rule "serach", but the code under test has only the rules ["search"]`: func(l *buckettest.Limiter) { l.Deny("serach", 0) },
+		`rule "key"`:     func(l *buckettest.Limiter) { l.DenyKey("key", "a", 0) },
+		`rule "allowed"`: func(l *buckettest.Limiter) { l.Allow("allowed") },
+		`rule "charged"`: func(l *buckettest.Limiter) { l.Charged("charged", "a") },
+		`limit "qouta", but the rule "search" has only the limits ["quota"]`: func(l *buckettest.Limiter) { l.DenyLimit("search", "qouta", 0) },
+		"the rule is nil": func(l *buckettest.Limiter) { _, _ = l.Take(ctx, nil, "a", 1) },
+		"at least 0":      func(l *buckettest.Limiter) { _, _ = l.Take(ctx, rule, "a", -1) },
+		"use Acquire":     func(l *buckettest.Limiter) { _, _, _ = l.Acquire(ctx, rule, "a") },
+		"use Adjust":      func(l *buckettest.Limiter) { _, _ = l.Settle(ctx, bucket.Receipt{}, 1) },
+		"used twice": func(l *buckettest.Limiter) {
+			d, _ := l.Take(ctx, rule, "a", 1)
+			_, _ = l.Refund(ctx, d.Receipt), l.Refund(ctx, d.Receipt)
+		},
+		"": func(l *buckettest.Limiter) { l.DenyLimit("search", "quota", 0) }, // no mistake, although no request has come
+	} {
+		var test recorder
+		limiter := buckettest.New(&test)
+		httpmw.New(limiter, httpmw.ClientIP()).With(rule)
+		mistake(limiter)
+		test.cleanup()
+		if got := test.errors.String(); !strings.Contains(got, says) || (got == "") != (says == "") {
+			t.Errorf("got %q, want %q", got, says)
 		}
 	}
 }

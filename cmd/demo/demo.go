@@ -112,8 +112,8 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 // seeds returns the gossip addresses of all replicas on the same side of a network split.
 func (d *demo) seeds(name string) (seeds []string) {
 	for _, r := range d.living() {
-		if d.net.Side(r.node.Name()) == d.net.Side(name) {
-			seeds = append(seeds, r.node.GossipAddress())
+		if d.net.Side(r.node.Status().Name) == d.net.Side(name) {
+			seeds = append(seeds, r.node.Status().Address)
 		}
 	}
 	return seeds
@@ -180,7 +180,7 @@ func (d *demo) printReady(w io.Writer) {
 	fmt.Fprintf(w, "  %-14s http://%s%s   open this page, and kill a replica\n", "dashboard", front, dashboardPath)
 	fmt.Fprintf(w, "  %-14s http://%s\n", "load balancer", front)
 	for _, r := range replicas {
-		fmt.Fprintf(w, "  %-14s http://%s  %s  gossip %s\n", r.node.Name(), r.server.address(), zoneName(r.number), r.node.GossipAddress())
+		fmt.Fprintf(w, "  %-14s http://%s  %s  gossip %s\n", r.node.Status().Name, r.server.address(), zoneName(r.number), r.node.Status().Address)
 	}
 	fmt.Fprintf(w, `
 Try

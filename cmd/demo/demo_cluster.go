@@ -26,7 +26,7 @@ func (d *demo) Replicas() []dashboard.Replica {
 	defer d.mu.Unlock()
 	for i, r := range slices.Concat(d.replicas, d.leaving) {
 		replicas = append(replicas, dashboard.Replica{
-			Node: r.node, Number: r.number, Zone: zoneName(r.number), Address: r.server.address(), Side: d.net.Side(r.node.Name()),
+			Node: r.node, Number: r.number, Zone: zoneName(r.number), Address: r.server.address(), Side: d.net.Side(r.node.Status().Name),
 			Leaving: i >= len(d.replicas), Killed: r.killed.Load,
 		})
 	}
@@ -56,7 +56,7 @@ func (d *demo) Start(ctx context.Context, name string) (string, error) {
 		_ = r.waitReady(context.Background()) // returns an error if the replica ends before
 		d.updateBalancer()
 	})
-	return r.node.Name(), nil
+	return r.node.Status().Name, nil
 }
 
 // freeNumber returns the number of a name, or without a name the lowest free number.
@@ -145,7 +145,7 @@ func (d *demo) remove(names []string, leaves bool) (removed []*replica, err erro
 	defer d.mu.Unlock()
 	rest := slices.Clone(d.replicas)
 	for _, name := range names {
-		i := slices.IndexFunc(rest, func(r *replica) bool { return r.node.Name() == name })
+		i := slices.IndexFunc(rest, func(r *replica) bool { return r.node.Status().Name == name })
 		if i < 0 {
 			return nil, fmt.Errorf("no replica has the name %q", name)
 		}
@@ -175,7 +175,7 @@ func (d *demo) Split() (names [2][]string, err error) {
 	}
 	sides := map[string]int{}
 	for i, r := range replicas {
-		name := r.node.Name()
+		name := r.node.Status().Name
 		if i >= (len(replicas)+1)/2 {
 			sides[name] = 1
 		}

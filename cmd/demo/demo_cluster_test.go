@@ -10,7 +10,7 @@ import (
 func (d *demo) numbers() string {
 	var numbers []string
 	for _, r := range d.Replicas() {
-		number := strings.TrimPrefix(r.Node.Name(), "replica-")
+		number := strings.TrimPrefix(r.Node.Status().Name, "replica-")
 		if r.Leaving {
 			number = "(" + number + ")"
 		}
@@ -37,7 +37,7 @@ func testChangingReplicas(t *testing.T, d *demo) {
 	if name, err := d.Start(t.Context(), ""); err != nil || name != "replica-4" || d.numbers() != "1 2 3 4" || d.Replicas()[3].Side != 0 {
 		t.Fatalf("%q, %v: %s", name, err, d.numbers())
 	}
-	eventually(t, "the first side has three members", func() bool { return len(d.replicas[3].node.Members()) == 3 })
+	eventually(t, "the first side has three members", func() bool { return len(d.replicas[3].node.Status().Members) == 3 })
 	checkService("during the split")
 	d.Heal()
 	eventually(t, "the replicas are one cluster", d.settled)

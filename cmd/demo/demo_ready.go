@@ -32,7 +32,7 @@ func (d *demo) waitReady(ctx context.Context) error {
 func (d *demo) settled() bool {
 	replicas := d.living()
 	for _, r := range replicas {
-		members := r.node.Members()
+		members := r.node.Status().Members
 		if !r.node.Ready() || len(members) != len(replicas) || slices.ContainsFunc(members, func(m cluster.Member) bool { return !m.Agrees }) {
 			return false
 		}
@@ -57,7 +57,7 @@ func keyOfEachOwner(replicas []*replica, rule *bucket.Rule) (keys []string) {
 	owners := map[string]bool{}
 	for i := 0; len(owners) < len(replicas) && i < maxProbes; i++ {
 		key := strconv.Itoa(i)
-		if owner := replicas[0].node.Owner(rule, key); !owners[owner] {
+		if owner := replicas[0].node.Locate(rule, key).Assigned; !owners[owner] {
 			owners[owner] = true
 			keys = append(keys, key)
 		}

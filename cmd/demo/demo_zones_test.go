@@ -62,9 +62,9 @@ func (d *demo) buckets() (n int) {
 // placed reports whether every partition is at its assigned owner and has a standby.
 func (d *demo) placed() bool {
 	for _, r := range d.living() {
-		members := r.node.Members()
+		members := r.node.Status().Members
 		self := members[slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })]
-		if o := r.node.Metrics().Ownership; o.Owned != self.Partitions || o.CopyLag > 0 {
+		if r.node.Status().Ownership.Owned != self.Partitions || r.node.Metrics().CopyLag > 0 {
 			return false
 		}
 	}

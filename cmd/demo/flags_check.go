@@ -73,7 +73,7 @@ func checkCluster(c cluster.Config) error {
 	c.Network, c.Snapshots = noNetwork{}, nil
 	node, err := cluster.Start(context.Background(), c)
 	if err == nil { // a standalone replica
-		return node.Close(context.Background())
+		return node.Close()
 	}
 	if errors.Is(err, errNoNetwork) {
 		return nil

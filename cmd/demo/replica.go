@@ -70,18 +70,18 @@ func startReplicaOn(ctx context.Context, l net.Listener, c replicaConfig) (*repl
 func (r *replica) ready() bool { return !r.closing.Load() && r.node.Ready() }
 
 func (r *replica) printStarted(w io.Writer) {
-	gossip := r.node.GossipAddress()
+	gossip := r.node.Status().Address
 	if gossip == "" {
 		gossip = "none"
 	}
-	fmt.Fprintf(w, "replica %s: http://%s, gossip %s\n", r.node.Name(), r.server.address(), gossip)
+	fmt.Fprintf(w, "replica %s: http://%s, gossip %s\n", r.node.Status().Name, r.server.address(), gossip)
 }
 
 func (r *replica) waitReady(ctx context.Context) error { return r.node.WaitReady(ctx) }
 
 func (r *replica) printReady(w io.Writer) {
-	m := r.node.Metrics()
-	fmt.Fprintf(w, "ready: %s, owns %d of 1024 partitions\n", count(m.Members, "replica"), m.Ownership.Owned)
+	s := r.node.Status()
+	fmt.Fprintf(w, "ready: %s, owns %d of 1024 partitions\n", count(len(s.Members), "replica"), s.Ownership.Owned)
 }
 
 // close ends the replica in three steps: the replica is no longer ready and load balancers
@@ -101,7 +101,7 @@ func (r *replica) closeServer(ctx context.Context) error {
 
 // closeNode leaves the cluster. The node logs an error: if all replicas end at the same time, no
 // replica can take the partitions.
-func (r *replica) closeNode(ctx context.Context) { _ = r.node.Close(ctx) }
+func (r *replica) closeNode(ctx context.Context) { _ = r.node.Close() }
 
 // cutOff ends the replica for the cluster like kill -9: its sockets close at once, and no replica
 // hears a farewell. Call release afterwards.
@@ -115,7 +115,7 @@ func (r *replica) release() {
 	_ = r.server.http.Close()
 	<-r.server.ended
 	_ = r.closeAtlas()
-	_ = r.node.Close(context.Background()) // frees the memory
+	_ = r.node.Close() // frees the memory
 }
 
 // count returns "1 replica" or "3 replicas".

@@ -58,7 +58,7 @@ func TestRequestsBeforeReady(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer node.Close(context.Background())
+			defer node.Close()
 			routes := newRoutes(node, httpmw.ClientIP(), node.Ready, atlas.Embedded, slog.New(slog.DiscardHandler))
 			get := func(path string) int {
 				w := httptest.NewRecorder()

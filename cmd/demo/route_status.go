@@ -27,8 +27,8 @@ type clusterMember struct {
 
 func members(node *cluster.Node) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
-		view := clusterView{Table: fmt.Sprintf("%016x", node.Metrics().TableHash)}
-		for _, m := range node.Members() {
+		view := clusterView{Table: fmt.Sprintf("%016x", node.Status().TableHash)}
+		for _, m := range node.Status().Members {
 			view.Members = append(view.Members, clusterMember{m.Name, m.Address, m.Partitions})
 		}
 		w.Header().Set("Cache-Control", "no-store")

@@ -62,7 +62,7 @@ func (t try) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Delay:      seconds(d.Delay),
 		Degraded:   d.Degraded,
 		WouldDeny:  d.WouldDeny,
-		Owner:      t.node.Owner(f.rule, f.key),
+		Owner:      t.node.Locate(f.rule, f.key).Assigned,
 	}
 	if d.Limit.Algorithm == bucket.Concurrent { // the end of running requests is unknown
 		answer.RetryAfter, answer.ResetAfter = nil, nil

@@ -212,7 +212,7 @@ func TestClosedNode(t *testing.T) {
 	t.Parallel()
 	node, h := newStandalone(t)
 	wantStatus(t, ask(h, "GET", "/readyz"), 200)
-	if err := node.Close(t.Context()); err != nil {
+	if err := node.Close(); err != nil {
 		t.Fatal(err)
 	}
 	wantStatus(t, ask(h, "GET", "/readyz"), 503)

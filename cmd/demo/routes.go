@@ -18,15 +18,15 @@ import (
 // the answer of /readyz.
 func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, continents tutorials.List, log *slog.Logger) http.Handler {
 	limits := httpmw.New(node, client)
-	test := limits.Limit("/resource/test", "1 per 10 second")
+	test := limits.Rule("/resource/test", "1 per 10 second")
 	services := tutorials.New(node, client, continents, log)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", index)
 	mux.HandleFunc("GET /test", hello)
 	mux.Handle("GET /resource/test", test.Wrap(http.HandlerFunc(resource)))
 	mux.Handle("POST /resource/test", test.Wrap(http.HandlerFunc(resource)))
-	mux.Handle("GET /resource/other", limits.Limit("/resource/other", "1/second").Wrap(http.HandlerFunc(resource)))
-	mux.Handle("GET /slow", slow(limits.Limit("/slow", "2 concurrent", user(client))))
+	mux.Handle("GET /resource/other", limits.Rule("/resource/other", "1/second").Wrap(http.HandlerFunc(resource)))
+	mux.Handle("GET /slow", slow(limits.Rule("/slow", "2 concurrent", user(client))))
 	mux.Handle("GET /try", try{node})
 	mux.Handle("POST /try", try{node})
 	for _, prefix := range []string{"/tutorial/", "/tour/", "/snippet/", "/continents", "/continents/"} {
@@ -39,7 +39,7 @@ func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, contine
 	all.Handle("GET /metrics", metrics(node))
 	all.Handle("GET /healthz", healthz())
 	all.Handle("GET /readyz", readyz(ready))
-	return servedBy(node.Name(), all)
+	return servedBy(node.Status().Name, all)
 }
 
 // maxReadyWait is longer than the start of a replica, even of the first one.

@@ -32,14 +32,14 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(ctx) // hands this replica's counts to the others
+	defer node.Close() // hands this replica's counts to the others
 	if node.WaitReady(ctx) != nil {
 		return // interrupted
 	}
 
 	limits := httpmw.New(node, httpmw.ClientIP())
 	hello := func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "Hello!") }
-	http.Handle("/", limits.Limit("hello", "5/minute").Wrap(http.HandlerFunc(hello)))
+	http.Handle("/", limits.Rule("hello", "5/minute").Wrap(http.HandlerFunc(hello)))
 
 	go func() { log.Fatal(http.ListenAndServe(*listen, nil)) }()
 	<-ctx.Done()

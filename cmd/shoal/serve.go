@@ -29,10 +29,8 @@ import (
 	"github.com/shoal-dev/shoal/contrib/rules"
 )
 
-const (
-	drainTime = 5 * time.Second  // for the requests that are under way at the end
-	leaveTime = 20 * time.Second // for handing the buckets to other replicas
-)
+// drainTime is the time for the requests that are under way at the end.
+const drainTime = 5 * time.Second
 
 // serve runs the sidecar until ctx ends or a server fails.
 func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
@@ -53,9 +51,7 @@ func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 		return err
 	}
 	defer func() { // after the servers have stopped, so that the last charges are handed over, too
-		leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTime)
-		defer cancel()
-		err = errors.Join(err, node.Close(leave))
+		err = errors.Join(err, node.Close())
 	}()
 
 	servers, err := newServers(node, file, o, log)

@@ -142,7 +142,7 @@ func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (foun
 		switch {
 		case err != nil && len(targets) == 1:
 			return nil, err
-		case errors.Is(err, cluster.ErrConcurrent):
+		case errors.Is(err, cluster.ErrNotRateLimit):
 			f.Verdict = "This rule limits running requests. It denies only while too many of them run, and keeps no usage."
 		case err != nil:
 			f.Verdict = "Unknown: " + err.Error()
@@ -289,13 +289,14 @@ func (a *admin) doneBySetting(ctx context.Context, text string) result {
 
 // doneByOwner confirms a change that the owner of a key has made for all who can ask it.
 func (a *admin) doneByOwner(text string) result {
-	reachable := slices.DeleteFunc(a.node.Members(), func(m cluster.Member) bool { return !m.Reachable })
+	reachable := slices.DeleteFunc(a.node.Status().Members, func(m cluster.Member) bool { return !m.Reachable })
 	return a.done(text+". In force for ", len(reachable))
 }
 
 func (a *admin) done(text string, replicas int) result {
 	text += count(replicas, "replica") + "."
-	silent, lost := len(a.node.Members())-replicas, len(a.node.LostMembers())
+	s := a.node.Status()
+	silent, lost := len(s.Members)-replicas, len(s.LostMembers)
 	if silent > 0 {
 		text += " Not confirmed by " + count(silent, "member") + "."
 	}

@@ -22,7 +22,7 @@ func FuzzForms(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	defer node.Close(f.Context())
+	defer node.Close()
 	rules := []*bucket.Rule{bucket.MustRule("login", "2/hour; 100/day"), bucket.MustRule("slots", "2 concurrent")}
 	handler, err := admin.New(node, admin.Options{
 		Rules: func() []*bucket.Rule { return rules }, Authorize: admin.Password("open"), Log: slog.New(slog.DiscardHandler),

@@ -20,8 +20,8 @@ func (s *server) browse(path string, form url.Values) *httptest.ResponseRecorder
 func TestBucketOfEverybody(t *testing.T) {
 	s := serverOn(t, newServer(t).node, admin.Options{})
 	total := bucket.MustRule("total", "9/hour")
-	httpmw.New(s.node, httpmw.Const("all")).Rule(total)
-	httpmw.New(s.node, httpmw.FirstOf(httpmw.Header("X-User"), httpmw.Const("?"))).Limit("users", "9/hour")
+	httpmw.New(s.node, httpmw.Const("all")).With(total)
+	httpmw.New(s.node, httpmw.FirstOf(httpmw.Header("X-User"), httpmw.Const("?"))).Rule("users", "9/hour")
 	s.want(s.ask("POST", "/block", form("rule", "total", "key", "alice", "time", "1h")), `all clients share`)
 	s.want(s.ask("POST", "/block", form("rule", "users", "key", "", "time", "1h")), `all clients share`)
 	if blocks := s.node.ListedBlocks(t.Context()); len(blocks) > 0 {

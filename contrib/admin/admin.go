@@ -131,8 +131,8 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	a := &admin{node, o, page, newGuesses(), httpmw.ClientIP()}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { a.page(w, r, http.StatusOK, view{}) })
-	mux.HandleFunc("GET /status", a.show(func() any { return status{a.node.Members(), a.node.LostMembers(), a.node.Metrics()} }))
-	mux.HandleFunc("GET /partitions", a.show(func() any { return a.node.Partitions() }))
+	mux.HandleFunc("GET /status", a.show(func() any { return a.status() }))
+	mux.HandleFunc("GET /partitions", a.show(func() any { return a.node.Status().Partitions }))
 	mux.HandleFunc("GET /rules", a.show(func() any { return a.rules() }))
 	mux.HandleFunc("GET /denied", a.show(func() any { return a.denied() }))
 	mux.HandleFunc("GET /settings", a.show(func() any { return append([]cluster.Setting{}, a.node.Settings()...) }))
@@ -181,9 +181,15 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 
 // status is the response to GET /status.
 type status struct {
-	Members []cluster.Member
-	Lost    []string
+	cluster.Status
 	Metrics cluster.Metrics
+}
+
+// status lacks the partitions, which have a page of their own.
+func (a *admin) status() status {
+	s := status{a.node.Status(), a.node.Metrics()}
+	s.Partitions = nil
+	return s
 }
 
 // rule is a rule in responses.

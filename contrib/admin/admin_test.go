@@ -33,7 +33,7 @@ func newServer(t *testing.T) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = node.Close(context.Background()) })
+	t.Cleanup(func() { _ = node.Close() })
 	s := &server{T: t, node: node, rules: []*bucket.Rule{
 		bucket.MustRule("login", "2/hour; 100/day"), bucket.MustRule("slots", "2 concurrent"),
 	}}
@@ -190,9 +190,9 @@ func TestResponses(t *testing.T) {
 	for path, want := range map[string]string{
 		"/":           "&lt;alice&gt;",
 		"/status":     `"Rule":"login","Path":"local","Outcome":"denied","Count":3`,
-		"/partitions": `{"Owner":"a","Assigned":"a","Standby":"","State":"owned"}`,
+		"/partitions": `{"Owner":"a","Assigned":"a","State":"owned"}`,
 		"/rules":      `{"Name":"login","Limits":["2 per 1 hour","100 per 1 day"],"Mode":"enforce","Policy":"local share",`,
-		"/denied":     `[{"Rule":"login","Key":"\u003calice\u003e","Denials":3,"Error":0}]`,
+		"/denied":     `[{"Rule":"login","Key":"\u003calice\u003e","Denials":3,"Uncertain":0}]`,
 	} {
 		w := s.ask(http.MethodGet, path, nil)
 		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) || w.Header().Get("Cache-Control") != "no-store" || !strings.Contains(w.Header().Get("Content-Security-Policy"), "default-src 'none'") {

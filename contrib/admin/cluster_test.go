@@ -22,7 +22,7 @@ import (
 // serverOn returns the page of a replica that has a limit by address.
 func serverOn(t *testing.T, node *cluster.Node, o admin.Options) *server {
 	rule := bucket.MustRule("api", "2/hour")
-	httpmw.New(node, httpmw.ClientIP()).Rule(rule)
+	httpmw.New(node, httpmw.ClientIP()).With(rule)
 	o.Log = slog.New(slog.DiscardHandler)
 	if o.Authorize == nil {
 		o.Authorize = func(*http.Request) bool { return true }

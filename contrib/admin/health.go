@@ -15,16 +15,17 @@ type health struct {
 	Problems []string
 }
 
-func (a *admin) health(m *cluster.Metrics, members []cluster.Member, lost []string) health {
-	ofCluster, ofReplica := clusterProblems(m, lost), replicaProblems(m)
-	h := health{Figures: figures(m, members, lost)}
-	switch joinErr := a.node.JoinError(); {
-	case joinErr != nil:
+func healthOf(s *status) health {
+	m := &s.Metrics
+	ofCluster, ofReplica := clusterProblems(s), replicaProblems(m)
+	h := health{Figures: figures(m, s.Members, s.LostMembers)}
+	switch {
+	case s.JoinProblem != "":
 		h.Title = "This replica has not found its cluster"
-		h.Problems = []string{fmt.Sprintf("The last search has failed: %v.", joinErr)}
+		h.Problems = []string{fmt.Sprintf("The last search has failed: %s.", s.JoinProblem)}
 	case len(ofCluster) > 0:
 		h.Title = "The cluster is not whole"
-	case len(members) == 1:
+	case len(s.Members) == 1:
 		h.Title = "This replica counts alone"
 		h.Problems = []string{"If the service has other replicas, they don't share its limits; check Bind and Seeds."}
 	case len(ofReplica) > 0:
@@ -32,7 +33,7 @@ func (a *admin) health(m *cluster.Metrics, members []cluster.Member, lost []stri
 	default:
 		h.Title, h.IsGood = "The cluster is whole", true
 	}
-	h.Problems = slices.Concat(h.Problems, ofCluster, ofReplica, pastProblems(m))
+	h.Problems = slices.Concat(h.Problems, ofCluster, ofReplica, pastProblems(s))
 	return h
 }
 
@@ -51,19 +52,20 @@ func figures(m *cluster.Metrics, members []cluster.Member, lost []string) []stri
 	}
 	return []string{
 		count(len(members), "member"), count(len(zones), "zone"), count(len(lost), "lost member"),
-		count(degraded, "degraded decision"), count(m.Ownership.Lost, "lost partition"),
+		count(degraded, "degraded decision"), count(m.LostPartitions, "lost partition"),
 	}
 }
 
 // clusterProblems returns the reasons why the cluster isn't whole.
-func clusterProblems(m *cluster.Metrics, lost []string) (problems []string) {
+func clusterProblems(s *status) (problems []string) {
+	m, lost := &s.Metrics, s.LostMembers
 	if len(lost) > 0 {
 		problems = append(problems, count(len(lost), "lost member")+": crashed or cut off within the last hour. Those that still run count separately, and don't get changes made here.")
 	}
-	if m.Ownership.TooFew {
+	if m.TooFew {
 		problems = append(problems, "Fewer replicas answer than MinReplicas, so the failure policies decide every request.")
 	}
-	if m.OneWay {
+	if s.OneWay {
 		problems = append(problems, "This replica reaches others, but none of them is connected to it. If this lasts, a firewall blocks its port, or its Advertise is wrong.")
 	}
 	if !m.Ready {
@@ -72,8 +74,9 @@ func clusterProblems(m *cluster.Metrics, lost []string) (problems []string) {
 	if m.Unreachable > 0 {
 		problems = append(problems, "No answer from "+count(m.Unreachable, "member")+". If this lasts, a firewall blocks the port, or the member lacks CPU.")
 	}
-	if m.Disagreeing > 0 {
-		problems = append(problems, "Another view of the cluster at "+count(m.Disagreeing, "member")+".")
+	disagreeing := slices.DeleteFunc(slices.Clone(s.Members), func(m cluster.Member) bool { return m.Agrees || !m.Reachable })
+	if len(disagreeing) > 0 {
+		problems = append(problems, "Another view of the cluster at "+count(len(disagreeing), "member")+".")
 	}
 	return problems
 }
@@ -90,12 +93,13 @@ func replicaProblems(m *cluster.Metrics) (problems []string) {
 }
 
 // pastProblems returns what has happened since the start. The cluster may be whole again.
-func pastProblems(m *cluster.Metrics) (problems []string) {
-	if m.Ownership.Lost > 0 {
-		problems = append(problems, count(m.Ownership.Lost, "lost partition")+" since this replica started: it took them over without their counts and blocks.")
+func pastProblems(s *status) (problems []string) {
+	m := &s.Metrics
+	if m.LostPartitions > 0 {
+		problems = append(problems, count(m.LostPartitions, "lost partition")+" since this replica started: it took them over without their counts and blocks.")
 	}
-	if m.ConnectionsRejected > 0 {
-		problems = append(problems, count(m.ConnectionsRejected, "rejected connection")+
+	if s.Traffic.ConnectionsRejected > 0 {
+		problems = append(problems, count(s.Traffic.ConnectionsRejected, "rejected connection")+
 			" since this replica started: from a replica with another Secret or Cluster, or from another program. The log has the addresses.")
 	}
 	return problems

@@ -12,8 +12,8 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/middleware"
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
 // Bucket names the buckets of one key under a rule, for Options.Find.
@@ -40,7 +40,7 @@ func plainKey() catalog.Source {
 }
 
 // entries returns each known rule with each source of its keys.
-func (a *admin) entries() (all []catalog.Entry) {
+func (a *admin) entries() (all []route) {
 	chosen := []catalog.Source{plainKey()} // the sources for rules that no route names
 	for _, e := range a.routes() {
 		if e.Rule == nil {
@@ -51,17 +51,20 @@ func (a *admin) entries() (all []catalog.Entry) {
 	}
 	routes := slices.Clone(all)
 	for _, rule := range a.options.Rules() {
-		if slices.ContainsFunc(routes, func(e catalog.Entry) bool { return e.Rule.Name() == rule.Name() }) {
+		if slices.ContainsFunc(routes, func(e route) bool { return e.Rule.Name() == rule.Name() }) {
 			continue
 		}
 		for _, source := range chosen {
-			all = append(all, catalog.Entry{Rule: rule, Source: source})
+			all = append(all, route{Rule: rule, Source: source})
 		}
 	}
 	return all
 }
 
-func (a *admin) routes() []catalog.Entry { return catalog.List(catalog.Of(a.node)) }
+// route is a limit of a middleware.
+type route = catalog.Entry[*bucket.Rule]
+
+func (a *admin) routes() []route { return catalog.List(a.node) }
 
 // allRules returns the known rules, each once.
 func (a *admin) allRules() (rules []*bucket.Rule) {
@@ -158,7 +161,7 @@ func hasExactKey(form url.Values) bool {
 
 // keyFor makes the key of a form under a rule. Spaces around a value usually come from copying it, so they
 // count only if the key with them has a bucket.
-func (a *admin) keyFor(ctx context.Context, e catalog.Entry, form url.Values) (string, error) {
+func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, error) {
 	values := valuesFor(e.Source, form)
 	asTyped, _ := e.Source.Key(values)
 	for name, value := range values {

@@ -39,7 +39,7 @@ func TestKeysOfTheHTTPAPI(t *testing.T) {
 // The field key stands for any field, so it needn't fit every rule.
 func TestKeyThatIsNoAddress(t *testing.T) {
 	s := serverOn(t, newServer(t).node, admin.Options{})
-	httpmw.New(s.node, httpmw.Hashed(httpmw.Header("X-API-Key"))).Limit("search", "0/hour")
+	httpmw.New(s.node, httpmw.Hashed(httpmw.Header("X-API-Key"))).Rule("search", "0/hour")
 	s.want(s.ask("POST", "/peek", form("key", "sk_123")), `"Rule":"search"`)
 	s.want(s.ask("POST", "/peek", form("key", "sk_123", "rule", "api")), "is not an IP address")
 	s.want(s.ask("POST", "/peek", form("field:header X-Api-Key", "sk_123", "field:address", "203.0.113")), "is not an IP address")

@@ -13,7 +13,6 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
 var (
@@ -91,13 +90,13 @@ func fitsForm(key string) bool {
 
 // page writes the page.
 func (a *admin) page(w http.ResponseWriter, r *http.Request, status int, v view) {
+	s := a.status()
 	data := pageData{
-		view: v, Name: a.node.Name(), Members: a.node.Members(), Lost: a.node.LostMembers(), Fields: a.fields(), Customer: customerOf(v.Form),
+		view: v, Name: s.Name, Cluster: s.Cluster, Health: healthOf(&s), Members: s.Members, Lost: s.LostMembers,
+		Fields: a.fields(), Customer: customerOf(v.Form),
 		Rules: a.rules(), Settings: a.node.Settings(), Blocks: a.node.ListedBlocks(r.Context()), Denied: a.denied(),
 	}
-	metrics := a.node.Metrics()
-	data.Cluster, data.Health = metrics.Cluster, a.health(&metrics, data.Members, data.Lost)
-	hasRuleBy := slices.ContainsFunc(a.routes(), func(e catalog.Entry) bool { return e.Rule == nil })
+	hasRuleBy := slices.ContainsFunc(a.routes(), func(e route) bool { return e.Rule == nil })
 	data.NeedsHook = hasRuleBy && a.options.Find == nil && len(a.options.Rules()) == 0
 	data.ModeOfAll = modeOfAll(data.Settings)
 	var page bytes.Buffer

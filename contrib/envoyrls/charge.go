@@ -97,10 +97,10 @@ func (s *Service) correction(p *part, requestIsOver bool) func(context.Context) 
 		return func(ctx context.Context) { _, _ = s.limiter.TakeAtMost(ctx, p.Rule, p.Key, p.tokens) }
 	case !exceeds && p.tokens > 0 && undo:
 		p.decision.Remaining = min(d.Remaining+p.tokens, d.Limit.Capacity())
-		return func(ctx context.Context) { _, _ = s.limiter.Settle(ctx, p.Rule, p.Key, d.Receipt, 0) }
+		return func(ctx context.Context) { _ = s.limiter.Refund(ctx, d.Receipt) }
 	case p.tokens < 0 && !undo:
 		p.decision.Remaining = min(d.Remaining-p.tokens, d.Limit.Capacity())
-		return func(ctx context.Context) { _, _ = s.limiter.Settle(ctx, p.Rule, p.Key, bucket.Receipt{}, p.tokens) }
+		return func(ctx context.Context) { _, _ = s.limiter.Adjust(ctx, p.Rule, p.Key, p.tokens) }
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func statusOf(err error) error {
 		code = status.FromContextError(err).Code()
 	case errors.Is(err, cluster.ErrClosed):
 		code = codes.Unavailable
-	case errors.Is(err, cluster.ErrConcurrent):
+	case errors.Is(err, cluster.ErrNotRateLimit):
 		code = codes.FailedPrecondition
 	}
 	return status.Errorf(code, "envoyrls: %v", err)

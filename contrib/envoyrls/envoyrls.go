@@ -66,14 +66,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// Limiter decides about requests. *cluster.Node is a Limiter.
-type Limiter interface {
-	Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error)
-}
-
 // Source finds the rule for a descriptor. A Source must be safe for concurrent use, must not block,
 // and must not keep the entries.
 type Source interface {
@@ -119,13 +111,13 @@ type Options struct {
 // Service implements the protocol. A Service is safe for concurrent use.
 type Service struct {
 	rls.UnimplementedRateLimitServiceServer
-	limiter Limiter
+	limiter bucket.Limiter
 	options Options
 	source  atomic.Pointer[Source]
 }
 
 // New returns a Service. The error names everything that is missing or wrong.
-func New(limiter Limiter, source Source, options Options) (*Service, error) {
+func New(limiter bucket.Limiter, source Source, options Options) (*Service, error) {
 	var errs []error
 	if limiter == nil {
 		errs = append(errs, errors.New("the limiter is nil; give a *cluster.Node"))

@@ -24,7 +24,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 
 	file, err := rules.Open("testdata/rules.yaml", rules.Options{})
 	if err != nil {
@@ -79,7 +79,7 @@ func ExampleLoadConfig() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 
 	config, err := envoyrls.LoadConfig("testdata/example.yaml")
 	if err != nil {
@@ -117,7 +117,7 @@ func Example_negativeHits() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	config, err := envoyrls.ParseConfig("imports.yaml", []byte(`
 domain: edge
 descriptors:

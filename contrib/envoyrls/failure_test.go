@@ -1,6 +1,7 @@
 package envoyrls_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -40,14 +41,11 @@ func (r *recorder) Take(ctx context.Context, rule *bucket.Rule, key string, toke
 	return r.Node.Take(ctx, rule, key, tokens)
 }
 
-func (r *recorder) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
+func (r *recorder) Refund(ctx context.Context, receipt bucket.Receipt) error {
 	r.mu.Lock()
 	r.refunds++
 	r.mu.Unlock()
-	if d, err := r.Node.Settle(ctx, rule, key, receipt, tokens); err != nil {
-		return d, err
-	}
-	return bucket.Decision{}, cluster.ErrNoOwner // as if the answer were lost
+	return cmp.Or(r.Node.Refund(ctx, receipt), cluster.ErrNoOwner) // as if the answer were lost
 }
 
 const simple = `{domain: d, descriptors: [{key: a, rate_limit: {unit: minute, requests_per_unit: 3}}]}`
@@ -61,7 +59,7 @@ func TestCodesAfterErrors(t *testing.T) {
 		{cluster.ErrClosed, codes.Unavailable},
 		{context.Canceled, codes.Canceled},
 		{context.DeadlineExceeded, codes.DeadlineExceeded},
-		{cluster.ErrConcurrent, codes.FailedPrecondition},
+		{cluster.ErrNotRateLimit, codes.FailedPrecondition},
 		{errors.New("odd"), codes.Internal},
 	} {
 		l := newRecorder(t)
@@ -99,9 +97,9 @@ func TestFailedRefund(t *testing.T) {
 // slowRefunds is a node whose refunds take a second.
 type slowRefunds struct{ *cluster.Node }
 
-func (slowRefunds) Settle(context.Context, *bucket.Rule, string, bucket.Receipt, int64) (bucket.Decision, error) {
+func (slowRefunds) Refund(context.Context, bucket.Receipt) error {
 	time.Sleep(time.Second)
-	return bucket.Decision{}, cluster.ErrNoOwner
+	return cluster.ErrNoOwner
 }
 
 // A denial that came after Envoy's deadline would let the request pass.

@@ -52,11 +52,11 @@ func newNode(t *testing.T) *cluster.Node {
 	t.Helper()
 	node, err := cluster.Start(context.Background(), cluster.Config{})
 	ok(t, err)
-	t.Cleanup(func() { ok(t, node.Close(context.Background())) })
+	t.Cleanup(func() { ok(t, node.Close()) })
 	return node
 }
 
-func service(t *testing.T, l envoyrls.Limiter, source envoyrls.Source, options envoyrls.Options) *envoyrls.Service {
+func service(t *testing.T, l bucket.Limiter, source envoyrls.Source, options envoyrls.Options) *envoyrls.Service {
 	t.Helper()
 	s, err := envoyrls.New(l, source, options)
 	ok(t, err)

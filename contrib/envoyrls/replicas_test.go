@@ -40,9 +40,9 @@ func replicas(t *testing.T, n int, source envoyrls.Source) []*replica {
 		all = append(all, start(t, network.Host(fmt.Sprint("10.0.0.", i+1)), envoy, source))
 	}
 	for _, r := range all {
-		for wait := 0; len(r.Members()) < n || !r.Ready(); wait++ {
+		for wait := 0; len(r.Status().Members) < n || !r.Ready(); wait++ {
 			if wait > 10_000 {
-				t.Fatalf("%s sees %v", r.Name(), r.Members())
+				t.Fatalf("%s sees %v", r.Status().Name, r.Status().Members)
 			}
 			time.Sleep(time.Millisecond)
 		}
@@ -83,7 +83,7 @@ func start(t *testing.T, host, envoy *simnet.Host, source envoyrls.Source) *repl
 func (r *replica) end() {
 	r.server.Stop()
 	r.host.Kill()
-	_ = r.Close(context.Background()) // returns an error for this reason
+	_ = r.Close() // returns an error for this reason
 }
 
 // ask sends a request with the default deadline of Envoy.
@@ -180,7 +180,7 @@ func TestErrorsOverGRPC(t *testing.T) {
 		if _, err := r.client.ShouldRateLimit(t.Context(), request("", "a=1")); status.Code(err) != codes.InvalidArgument {
 			t.Error(err)
 		}
-		ok(t, r.Close(t.Context()))
+		ok(t, r.Close())
 		for _, descriptors := range []string{"remote_address=a", "nothing=limits"} { // the failure policy decides
 			if answer, err := r.ask(t, descriptors); !strings.HasPrefix(answer, "OK: OK") {
 				t.Errorf("%s: %s, %v", descriptors, answer, err)

@@ -97,7 +97,7 @@ func TestSlackShowsNoLimit(t *testing.T) {
 	expect(t, s, request("edge", "user=ann"), "OK: OK")
 }
 
-type bySlack struct{ envoyrls.Limiter }
+type bySlack struct{ bucket.Limiter }
 
 func (bySlack) Take(_ context.Context, rule *bucket.Rule, _ string, _ int64) (bucket.Decision, error) {
 	return bucket.Decision{Allowed: true, BySlack: true, Limit: rule.Limits()[0]}, nil

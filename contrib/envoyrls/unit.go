@@ -45,7 +45,7 @@ func unitCode(per time.Duration) rls.RateLimitResponse_RateLimit_Unit {
 			return u.code
 		}
 	}
-	if per == bucket.Year {
+	if per == 12*bucket.Month { // a year in the text of a rule
 		return rls.RateLimitResponse_RateLimit_YEAR
 	}
 	return rls.RateLimitResponse_RateLimit_UNKNOWN

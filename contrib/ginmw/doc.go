@@ -1,7 +1,7 @@
 // Package ginmw applies Shoal's rate limits to the routes of [gin].
 //
 //	limits := httpmw.New(node, httpmw.ClientIP())
-//	router.Use(ginmw.Middleware(limits.Limit("api", "100/minute")))
+//	router.Use(ginmw.Middleware(limits.Rule("api", "100/minute")))
 //
 // Limits, keys, options and responses are those of package httpmw. [Middleware] turns them into a
 // gin.HandlerFunc for an engine, a group or a route. The other functions let a limit use the

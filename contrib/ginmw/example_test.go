@@ -20,7 +20,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	authenticate := func(c *gin.Context) { c.Set("user", c.Query("user")) }
 	export := func(c *gin.Context) { c.String(http.StatusOK, "exported") }
 	login := func(c *gin.Context) { c.String(http.StatusUnauthorized, "wrong password") }
@@ -32,12 +32,12 @@ func Example() {
 	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{Refused: tooMany})
 
 	// Only failed logins count.
-	router.POST("/login", ginmw.Middleware(limits.Limit("login", "1/minute", httpmw.OnlyStatus(401))), login)
+	router.POST("/login", ginmw.Middleware(limits.Rule("login", "1/minute", httpmw.OnlyStatus(401))), login)
 
 	// Count by the user that authenticate has stored with c.Set("user", ...).
 	byUser := ginmw.Value("user")
-	api := router.Group("/api", authenticate, ginmw.Middleware(limits.Limit("api", "100/minute", byUser)))
-	api.POST("/export", ginmw.Middleware(limits.Limit("export", "1/hour", byUser)), export)
+	api := router.Group("/api", authenticate, ginmw.Middleware(limits.Rule("api", "100/minute", byUser)))
+	api.POST("/export", ginmw.Middleware(limits.Rule("export", "1/hour", byUser)), export)
 
 	for _, target := range []string{"/login", "/login", "/api/export?user=a", "/api/export?user=a", "/api/export?user=b"} {
 		w := httptest.NewRecorder()

@@ -34,7 +34,7 @@ func newLimits(t *testing.T, opts ...httpmw.Option) (*httpmw.Limits, *strings.Bu
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { node.Close(context.Background()) })
+	t.Cleanup(func() { node.Close() })
 	log := new(strings.Builder)
 	opts = append(opts, httpmw.Log(slog.New(slog.NewTextHandler(log, nil))))
 	return httpmw.New(node, httpmw.ClientIP(), opts...), log
@@ -69,7 +69,7 @@ func TestDenialAborts(t *testing.T) {
 			aborted++
 		}
 	})
-	router.POST("/", ginmw.Middleware(limits.Limit("a", "1/hour")), func(*gin.Context) { served++ })
+	router.POST("/", ginmw.Middleware(limits.Rule("a", "1/hour")), func(*gin.Context) { served++ })
 	if h := send(router, "/").Result().Header; h.Get("RateLimit") == "" {
 		t.Errorf("a response without a body has the headers %v", h)
 	}
@@ -82,9 +82,9 @@ func TestDenialAborts(t *testing.T) {
 func TestRoutes(t *testing.T) {
 	limits, log := newLimits(t)
 	router := gin.New()
-	router.Use(ginmw.Middleware(limits.Limit("default", "2/hour", httpmw.PerRoute())))
+	router.Use(ginmw.Middleware(limits.Rule("default", "2/hour", httpmw.PerRoute())))
 	router.POST("/items/:id", ok)
-	router.POST("/tenants/:tenant", ginmw.Middleware(limits.Limit("tenant", "1/hour", httpmw.PathValue("tenant"))), ok)
+	router.POST("/tenants/:tenant", ginmw.Middleware(limits.Rule("tenant", "1/hour", httpmw.PathValue("tenant"))), ok)
 	expect(t, router,
 		"/items/1 200", "/items/2 200", "/items/3 429",
 		"/tenants/a 200", "/tenants/a 429", "/tenants/b 200", // the denial has not charged "default"
@@ -104,10 +104,10 @@ func TestFunctionsOfTheContext(t *testing.T) {
 		}
 	})
 	route := func(path string, l *httpmw.Limits) { router.POST(path, ginmw.Middleware(l), ok) }
-	route("/value", limits.Limit("value", "1/hour", ginmw.Value("id")))
-	route("/key", limits.Limit("key", "1/hour", ginmw.Key(func(c *gin.Context) string { return c.Query("id") })))
-	route("/skip", limits.Limit("skip", "1/hour", httpmw.SkipIf(ginmw.Func(func(c *gin.Context) bool { return c.GetInt("id") == 1 }))))
-	route("/cost", limits.Limit("cost", "5/hour", httpmw.CostBy(ginmw.Cost(func(c *gin.Context) (int64, error) {
+	route("/value", limits.Rule("value", "1/hour", ginmw.Value("id")))
+	route("/key", limits.Rule("key", "1/hour", ginmw.Key(func(c *gin.Context) string { return c.Query("id") })))
+	route("/skip", limits.Rule("skip", "1/hour", httpmw.SkipIf(ginmw.Func(func(c *gin.Context) bool { return c.GetInt("id") == 1 }))))
+	route("/cost", limits.Rule("cost", "5/hour", httpmw.CostBy(ginmw.Cost(func(c *gin.Context) (int64, error) {
 		return strconv.ParseInt(c.Query("n"), 10, 64)
 	}))))
 	route("/plan", limits.RuleBy(ginmw.Func(func(c *gin.Context) *bucket.Rule {
@@ -130,7 +130,7 @@ func TestKeyFromForm(t *testing.T) {
 	limits, _ := newLimits(t)
 	byUser := ginmw.Key(func(c *gin.Context) string { return c.PostForm("user") })
 	router := gin.New()
-	router.POST("/", ginmw.Middleware(limits.Limit("outer", "9/hour")), ginmw.Middleware(limits.Limit("a", "1/hour", byUser)), func(c *gin.Context) {
+	router.POST("/", ginmw.Middleware(limits.Rule("outer", "9/hour")), ginmw.Middleware(limits.Rule("a", "1/hour", byUser)), func(c *gin.Context) {
 		var form struct {
 			User string `form:"user" binding:"required"`
 		}
@@ -155,7 +155,7 @@ func TestKeyFromForm(t *testing.T) {
 
 func TestPartOfAHandler(t *testing.T) {
 	limits, _ := newLimits(t)
-	rows := limits.Limit("rows", "1/hour", ginmw.Key(func(c *gin.Context) string { return c.Param("id") }))
+	rows := limits.Rule("rows", "1/hour", ginmw.Key(func(c *gin.Context) string { return c.Param("id") }))
 	router := gin.New()
 	router.POST("/:id", ginmw.Middleware(limits), func(c *gin.Context) {
 		rows.Wrap(http.NotFoundHandler()).ServeHTTP(c.Writer, c.Request)
@@ -174,7 +174,7 @@ func TestRefused(t *testing.T) {
 	} {
 		limits, _ := newLimits(t, httpmw.Answers{Refused: ginmw.Refused(refuse)})
 		router := gin.New()
-		router.POST("/", renderErrors, ginmw.Middleware(limits.Limit("a", "1/hour")), ok)
+		router.POST("/", renderErrors, ginmw.Middleware(limits.Rule("a", "1/hour")), ok)
 		send(router, "/")
 		w := send(router, "/")
 		if got := fmt.Sprint(w.Code, " ", w.Body); got != want || w.Result().Header.Get("Retry-After") == "" {
@@ -187,7 +187,7 @@ func TestRefused(t *testing.T) {
 func TestStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits, _ := newLimits(t)
-		limits = limits.Limit("streams", "1 concurrent").Limit("tokens", "10/hour", httpmw.CostByHandler())
+		limits = limits.Rule("streams", "1 concurrent").Rule("tokens", "10/hour", httpmw.CostByHandler())
 		end := make(chan struct{})
 		router := gin.New()
 		router.Use(gin.RecoveryWithWriter(nil), ginmw.Middleware(limits))
@@ -219,7 +219,7 @@ func TestMistakesPanic(t *testing.T) {
 		"no key":      func() { ginmw.Key(nil) },
 		"no cost":     func() { ginmw.Cost(nil) },
 		"no refusal":  func() { ginmw.Refused(nil) },
-		"outside gin": func() { send(limits.Limit("a", "1/hour", ginmw.Key((*gin.Context).FullPath)).Wrap(gin.New()), "/") },
+		"outside gin": func() { send(limits.Rule("a", "1/hour", ginmw.Key((*gin.Context).FullPath)).Wrap(gin.New()), "/") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {

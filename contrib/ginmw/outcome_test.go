@@ -68,9 +68,9 @@ func TestOutcomes(t *testing.T) {
 		for _, nested := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", nested ", nested), func(t *testing.T) {
 				limits, log := newLimits(t)
-				chain := []gin.HandlerFunc{ginmw.Middleware(limits.Limit("login", "1/hour", httpmw.OnlyStatus(401)))}
+				chain := []gin.HandlerFunc{ginmw.Middleware(limits.Rule("login", "1/hour", httpmw.OnlyStatus(401)))}
 				if nested {
-					chain = append(chain, ginmw.Middleware(limits.Limit("inner", "9/hour")))
+					chain = append(chain, ginmw.Middleware(limits.Rule("inner", "9/hour")))
 				}
 				router = gin.New()
 				router.Use(gin.RecoveryWithWriter(nil), renderErrors)
@@ -104,7 +104,7 @@ func grpcStatus(code string) gin.HandlerFunc {
 func TestNotFound(t *testing.T) {
 	limits, log := newLimits(t)
 	router := gin.New()
-	router.Use(ginmw.Middleware(limits.Limit("login", "1/hour", httpmw.OnlyStatus(401)).Limit("scans", "2/hour", httpmw.OnlyStatus(404))))
+	router.Use(ginmw.Middleware(limits.Rule("login", "1/hour", httpmw.OnlyStatus(401)).Rule("scans", "2/hour", httpmw.OnlyStatus(404))))
 	router.POST("/", ok)
 	if body := send(router, "/a").Body.String(); body != "404 page not found" {
 		t.Errorf("got %q", body)
@@ -120,7 +120,7 @@ func TestHangUp(t *testing.T) {
 	limits, _ := newLimits(t)
 	ctx, hangUp := context.WithCancel(t.Context())
 	router := gin.New()
-	router.POST("/", ginmw.Middleware(limits.Limit("login", "1/hour", httpmw.OnlyStatus(401))), func(c *gin.Context) {
+	router.POST("/", ginmw.Middleware(limits.Rule("login", "1/hour", httpmw.OnlyStatus(401))), func(c *gin.Context) {
 		hangUp()
 		c.AbortWithStatus(http.StatusInternalServerError)
 	})
@@ -134,7 +134,7 @@ func TestParallelLogins(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			limits, _ := newLimits(t)
 			router := gin.New()
-			router.POST("/", ginmw.Middleware(limits.Limit("login", "5/hour", httpmw.OnlyStatus(401))), func(c *gin.Context) {
+			router.POST("/", ginmw.Middleware(limits.Rule("login", "5/hour", httpmw.OnlyStatus(401))), func(c *gin.Context) {
 				time.Sleep(100 * time.Millisecond)
 				c.Status(status)
 			})

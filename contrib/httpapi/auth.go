@@ -39,7 +39,7 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 		return &problem{status: statusOf(d), detail: "the request is denied; the reason: " + d.Reason.String()}
 	}
 	if err := sleep(r.Context(), d.Delay); err != nil { // the queue of a leaky bucket
-		_ = a.node.Refund(r.Context(), rule, key, d.Receipt) // or the turn stays unused
+		_ = a.node.Refund(r.Context(), d.Receipt) // or the turn stays unused
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)

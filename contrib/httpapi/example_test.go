@@ -19,7 +19,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	token := "from openssl rand -hex 32"
 
 	api, err := httpapi.New(node, httpapi.Options{

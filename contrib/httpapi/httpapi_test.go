@@ -33,7 +33,7 @@ func newServer(t *testing.T) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = node.Close(context.Background()) })
+	t.Cleanup(func() { _ = node.Close() })
 	rule := httpapi.Rules(
 		bucket.MustRule("api", "2/minute fixed; policy deny"), bucket.MustRule("edge/user", "2/minute"), bucket.MustRule("closed", "0/minute"),
 		bucket.MustRule("quota", "100/minute fixed; 1000/day fixed; penalty 5/hour"), bucket.MustRule("queue", "1/second leaky burst 5"),
@@ -83,7 +83,7 @@ func TestTake(t *testing.T) {
 		s.expect(s.post("/take", `{"rule": "api", "key": "b", "cost": 3}`), 429, `"retry_after":null`)
 		s.expect(s.post("/take", `{"rule": "queue", "key": "a"}`), 200, `"delay":0,`)
 		s.expect(s.post("/take", `{"rule": "queue", "key": "a"}`), 200, `"delay":1,`)
-		_ = s.node.Close(t.Context())
+		_ = s.node.Close()
 		s.expect(s.post("/take", `{"rule": "api", "key": "c"}`), 503, `"reason":"failure policy"`)
 		s.expect(s.post("/charge", `{"rule": "api", "key": "c", "cost": 1}`), 503, "closed")
 		s.expect(s.post("/auth/api", "", "X-Forwarded-For", "203.0.113.7"), 503, "failure policy")
@@ -164,7 +164,7 @@ func TestAllWaysShareABucket(t *testing.T) {
 			r := httptest.NewRequest("GET", "/", nil)
 			r.RemoteAddr = addresses[2]
 			w := httptest.NewRecorder()
-			httpmw.New(s.node, httpmw.ClientIP()).Rule(rule).Wrap(http.NotFoundHandler()).ServeHTTP(w, r)
+			httpmw.New(s.node, httpmw.ClientIP()).With(rule).Wrap(http.NotFoundHandler()).ServeHTTP(w, r)
 			if w.Code != http.StatusTooManyRequests {
 				t.Errorf("%v have several buckets", addresses)
 			}

@@ -62,7 +62,7 @@ func (a *api) charge(w http.ResponseWriter, r *http.Request) error {
 	if !q.hasCost {
 		return invalid("cost", "missing; give the tokens to charge")
 	}
-	d, err := a.node.Settle(r.Context(), q.rule, q.key, bucket.Receipt{}, q.cost)
+	d, err := a.node.Adjust(r.Context(), q.rule, q.key, q.cost)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	meterProvider := noop.NewMeterProvider() // in a service, the provider of the SDK
 
 	registration, err := otel.Register(meterProvider, node)
@@ -30,7 +30,7 @@ func Example() {
 	defer registration.Unregister()
 	limits := httpmw.New(otel.Trace(node), httpmw.ClientIP()) // attributes on the request's own span
 
-	hello := limits.Limit("hello", "1/minute").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	hello := limits.Rule("hello", "1/minute").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	for range 2 {
 		w := httptest.NewRecorder()
 		hello.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))

@@ -37,8 +37,8 @@ const scope = "github.com/shoal-dev/shoal/contrib/otel"
 
 // Source has the exported metrics. *cluster.Node is a Source.
 type Source interface {
-	Name() string
 	Metrics() cluster.Metrics
+	Status() cluster.Status
 }
 
 // Register makes the instruments for the metrics of a node. Call Unregister of the result to end
@@ -55,9 +55,9 @@ func Register(provider metric.MeterProvider, node Source) (metric.Registration, 
 	if r.err != nil {
 		return nil, r.err
 	}
-	replica := attribute.String("shoal.replica", node.Name())
+	replica := attribute.String("shoal.replica", node.Status().Name)
 	return r.meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		now := node.Metrics()
+		now := series.Sample{Metrics: node.Metrics(), Status: node.Status()}
 		for _, observe := range r.observers {
 			observe(o, &now, replica)
 		}
@@ -69,7 +69,7 @@ func Register(provider metric.MeterProvider, node Source) (metric.Registration, 
 type instruments struct {
 	meter       metric.Meter
 	observables []metric.Observable
-	observers   []func(o metric.Observer, now *cluster.Metrics, replica attribute.KeyValue)
+	observers   []func(o metric.Observer, now *series.Sample, replica attribute.KeyValue)
 	err         error // the first error
 }
 
@@ -90,7 +90,7 @@ func (r *instruments) add(name, unit, help string, kind series.Kind) (i metric.F
 
 func (r *instruments) values(m series.Metric) {
 	i := r.add(m.Name, m.Unit, m.Help, m.Kind)
-	r.observers = append(r.observers, func(o metric.Observer, now *cluster.Metrics, replica attribute.KeyValue) {
+	r.observers = append(r.observers, func(o metric.Observer, now *series.Sample, replica attribute.KeyValue) {
 		m.Values(now, func(value float64, labels ...string) {
 			attributes := []attribute.KeyValue{replica}
 			for at, label := range m.Labels {
@@ -105,7 +105,7 @@ func (r *instruments) histogram(m series.Metric) {
 	bucket := r.add(m.Name+".bucket", "{observation}", m.Help+" Number of values up to le.", series.Counter)
 	sum := r.add(m.Name+".sum", m.Unit, m.Help+" Sum of all values.", series.Counter)
 	count := r.add(m.Name+".count", "{observation}", m.Help+" Number of all values.", series.Counter)
-	r.observers = append(r.observers, func(o metric.Observer, now *cluster.Metrics, replica attribute.KeyValue) {
+	r.observers = append(r.observers, func(o metric.Observer, now *series.Sample, replica attribute.KeyValue) {
 		h, cumulative := m.Histogram(now), int64(0)
 		for i, n := range h.Counts {
 			le := "+Inf"

@@ -1,7 +1,6 @@
 package otel_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -23,7 +22,7 @@ func node(t *testing.T, name string) *cluster.Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.Close(context.Background()) })
+	t.Cleanup(func() { _ = n.Close() })
 	return n
 }
 

@@ -10,16 +10,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// Limiter has all methods that the packages httpmw and grpcmw need. *cluster.Node is a Limiter.
-type Limiter interface {
-	Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error)
-	Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error)
-	Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error)
-}
-
 // Trace returns a Limiter that decides by l, and sets attributes on the span of the context:
 //
 //	shoal.rule         the name of the rule
@@ -30,12 +20,15 @@ type Limiter interface {
 //
 // A span shows its last decision. For TakeAll, a span shows the first denial, or else the last
 // decision. The key is never an attribute. The result is safe for concurrent use if l is.
-func Trace(l Limiter) Limiter { return traced{l} }
+func Trace(l bucket.Limiter) bucket.Limiter { return traced{l} }
 
-type traced struct{ Limiter }
+type traced struct{ bucket.Limiter }
 
-// Unwrap lets the middlewares find the node, for the rules in force and for the admin page.
-func (t traced) Unwrap() any { return t.Limiter }
+func (t traced) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	d, err := t.Limiter.TakeAtMost(ctx, rule, key, tokens)
+	setAttributes(ctx, rule, &d, err)
+	return d, err
+}
 
 func (t traced) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	d, err := t.Limiter.Take(ctx, rule, key, tokens)
@@ -51,6 +44,12 @@ func (t traced) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens 
 
 func (t traced) Acquire(ctx context.Context, rule *bucket.Rule, key string) (func(), bucket.Decision, error) {
 	release, d, err := t.Limiter.Acquire(ctx, rule, key)
+	setAttributes(ctx, rule, &d, err)
+	return release, d, err
+}
+
+func (t traced) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (func(), bucket.Decision, error) {
+	release, d, err := t.Limiter.AcquireWait(ctx, rule, key)
 	setAttributes(ctx, rule, &d, err)
 	return release, d, err
 }

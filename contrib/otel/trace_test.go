@@ -21,7 +21,7 @@ func TestSpanOfARequest(t *testing.T) {
 	recorder := tracetest.NewSpanRecorder()
 	tracer := trace.NewTracerProvider(trace.WithSpanProcessor(recorder)).Tracer("test")
 	limiter := otel.Trace(node(t, "a"))
-	handler := httpmw.New(limiter, httpmw.Header("X-User")).Limit("api", "1/hour").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	handler := httpmw.New(limiter, httpmw.Header("X-User")).Rule("api", "1/hour").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	for range 2 {
 		ctx, span := tracer.Start(t.Context(), "GET /")
 		request := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)

@@ -3,7 +3,7 @@
 //	registry.MustRegister(prom.New(node))
 //	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 //
-// A [Collector] reads Node.Metrics at each scrape, which takes a fraction of a millisecond. The
+// A [Collector] reads Node.Metrics and Node.Status at each scrape, which takes a fraction of a millisecond. The
 // package registers nothing by itself. Every metric has the label replica with the name of the
 // node, so that several nodes in one process can share a registry.
 //
@@ -27,8 +27,8 @@ import (
 
 // Source has the exported metrics. *cluster.Node is a Source.
 type Source interface {
-	Name() string
 	Metrics() cluster.Metrics
+	Status() cluster.Status
 }
 
 // Collector is a prometheus.Collector. It is safe for concurrent use.
@@ -45,7 +45,7 @@ type metric struct {
 // New returns a collector for the metrics of a node.
 func New(node Source) *Collector {
 	c := &Collector{source: node}
-	replica := prometheus.Labels{"replica": node.Name()}
+	replica := prometheus.Labels{"replica": node.Status().Name}
 	for _, m := range series.Table() {
 		c.metrics = append(c.metrics, metric{m, prometheus.NewDesc(m.Prometheus(), m.Help, m.Labels, replica)})
 	}
@@ -61,7 +61,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect sends the current values of all metrics.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
-	now := c.source.Metrics()
+	now := series.Sample{Metrics: c.source.Metrics(), Status: c.source.Status()}
 	for _, m := range c.metrics {
 		if m.Kind == series.Histogram {
 			out <- m.histogram(&now)
@@ -78,7 +78,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 }
 
 // histogram returns cumulative counts, as Prometheus demands.
-func (m *metric) histogram(now *cluster.Metrics) prometheus.Metric {
+func (m *metric) histogram(now *series.Sample) prometheus.Metric {
 	h := m.Histogram(now)
 	buckets, cumulative := map[float64]uint64{}, uint64(0)
 	for i, bound := range h.Bounds {

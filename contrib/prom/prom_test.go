@@ -1,7 +1,6 @@
 package prom_test
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -23,7 +22,7 @@ func standalone(t *testing.T, name string) *cluster.Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.Close(context.Background()) })
+	t.Cleanup(func() { _ = n.Close() })
 	return n
 }
 
@@ -48,7 +47,7 @@ func TestTwoNodesInOneRegistry(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	httpmw.New(a, httpmw.ClientIP()).Limit("unused", "1/hour")
+	httpmw.New(a, httpmw.ClientIP()).Rule("unused", "1/hour")
 	page := scrape(t, registry)
 	for _, want := range []string{
 		`shoal_decisions_total{outcome="denied",path="forwarded",replica="a",rule="unused"} 0`,
@@ -105,7 +104,11 @@ func TestCardinalityIsBounded(t *testing.T) {
 // fixed is a Source with fixed values.
 type fixed struct{ now cluster.Metrics }
 
-func (f fixed) Name() string             { return "f" }
+func (f fixed) Status() cluster.Status {
+	frames := cluster.Histogram{Bounds: []int64{1, 2}, Counts: []int64{1, 0, 1}, Sum: 9}
+	return cluster.Status{Name: "f", Traffic: cluster.TrafficStatus{Frames: frames}}
+}
+
 func (f fixed) Metrics() cluster.Metrics { return f.now }
 
 func TestHistograms(t *testing.T) {
@@ -113,7 +116,6 @@ func TestHistograms(t *testing.T) {
 	registry.MustRegister(prom.New(fixed{now: cluster.Metrics{
 		Forwarding: cluster.Histogram{Bounds: []int64{1e6, 2e9}, Counts: []int64{3, 4, 5}, Sum: 7e9},
 		Decisions:  []cluster.Decisions{{Rule: "\xff", Count: 1}, {Rule: "(other)", Count: 2}, {Count: 3}},
-		Frames:     cluster.Histogram{Bounds: []int64{1, 2}, Counts: []int64{1, 0, 1}, Sum: 9},
 	}}))
 	page := scrape(t, registry)
 	for _, want := range []string{

@@ -22,7 +22,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 
 	file, err := rules.Open("testdata/shop.yaml", rules.Options{Require: []string{"login"}})
 	if err != nil {

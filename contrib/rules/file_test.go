@@ -53,7 +53,7 @@ func TestReloadKeepsUnchangedRules(t *testing.T) {
 	if got := rule(t, f, "same"); got != same {
 		t.Error("an unchanged rule in other words is another *bucket.Rule")
 	}
-	if got := rule(t, f, "mode"); got != mode || got.Mode() != bucket.Shadow {
+	if got := rule(t, f, "mode"); mode.Mode() != bucket.Enforce || got.Mode() != bucket.Shadow {
 		t.Errorf("the rule with a changed mode is %v; the mode is %v", got, mode.Mode())
 	}
 	if got := rule(t, f, "numbers"); got == numbers || got.Capacity() != 2 || numbers.Capacity() != 1 {
@@ -65,33 +65,6 @@ func TestReloadKeepsUnchangedRules(t *testing.T) {
 	rule(t, f, "new")
 }
 
-func TestReloadKeepsModesOfSetMode(t *testing.T) {
-	path := write(t, "rules: {a: 1/day, b: 1/day; mode off}")
-	f := open(t, path, rules.Options{})
-	for _, step := range []struct {
-		set  [2]bucket.Mode // by SetMode, before the reload
-		file string
-		want [2]bucket.Mode
-	}{
-		{[2]bucket.Mode{bucket.Shadow, bucket.Enforce}, "rules: {b: 1/day; mode off, a: 1/day}", [2]bucket.Mode{bucket.Shadow, bucket.Enforce}},
-		{[2]bucket.Mode{bucket.Shadow, bucket.Enforce}, "rules: {a: 2/day, b: 2/day; mode off}", [2]bucket.Mode{bucket.Shadow, bucket.Enforce}},
-		{[2]bucket.Mode{bucket.Shadow, bucket.Enforce}, "rules: {a: 2/day; mode off, b: 2/day; mode shadow}", [2]bucket.Mode{bucket.Off, bucket.Shadow}},
-		{[2]bucket.Mode{bucket.Shadow, bucket.Off}, "rules: {a: 3/day; mode enforce, b: 3/day; mode enforce}", [2]bucket.Mode{bucket.Enforce, bucket.Enforce}},
-	} {
-		a, b := rule(t, f, "a"), rule(t, f, "b")
-		if err := errors.Join(a.SetMode(step.set[0]), b.SetMode(step.set[1])); err != nil {
-			t.Fatal(err)
-		}
-		rewrite(t, path, step.file)
-		if err := f.Reload(); err != nil {
-			t.Fatal(err)
-		}
-		if got := [2]bucket.Mode{rule(t, f, "a").Mode(), rule(t, f, "b").Mode()}; got != step.want {
-			t.Errorf("%s: modes %v, want %v", step.file, got, step.want)
-		}
-	}
-}
-
 // After a change of the numbers, the usage stays.
 func TestConsumptionAfterAReload(t *testing.T) {
 	path := write(t, "rules: {a: 10/day}")
@@ -100,7 +73,7 @@ func TestConsumptionAfterAReload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer node.Close(t.Context())
+	defer node.Close()
 	if _, err := node.Take(t.Context(), rule(t, f, "a"), "alice", 8); err != nil {
 		t.Fatal(err)
 	}

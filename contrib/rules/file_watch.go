@@ -60,27 +60,14 @@ func (w *watch) update(found content) {
 	}
 }
 
-// keep takes the unchanged rules from an older set, and the modes that the file has not changed.
-// keep returns the names of the changed rules.
+// keep takes the unchanged rules from an older set, and returns the names of the others.
 func (s *Set) keep(old *Set) (changed []string) {
 	for _, name := range s.names {
-		e := s.entries[name]
-		before, ok := old.entries[name]
-		same := ok && before.text == e.text
-		if !same || before.mode != e.mode {
+		if before := old.rules[name]; before.String() == s.rules[name].String() {
+			s.rules[name] = before
+		} else {
 			changed = append(changed, name)
 		}
-		mode := e.mode
-		if ok && before.mode == e.mode {
-			mode = before.rule.Mode()
-		}
-		if same {
-			e.rule = before.rule
-		}
-		if e.rule.Mode() != mode {
-			_ = e.rule.SetMode(mode) // fails only for an unknown mode
-		}
-		s.entries[name] = e
 	}
 	return changed
 }
@@ -88,7 +75,7 @@ func (s *Set) keep(old *Set) (changed []string) {
 // without returns the names that are not in the other set.
 func (s *Set) without(other *Set) (names []string) {
 	for _, name := range s.names {
-		if _, ok := other.entries[name]; !ok {
+		if _, ok := other.rules[name]; !ok {
 			names = append(names, name)
 		}
 	}

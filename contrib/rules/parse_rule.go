@@ -43,12 +43,8 @@ func (p *parser) ruleList(n *yaml.Node, set *Set) {
 		if rule == nil {
 			continue
 		}
-		mode := rule.Mode()
-		_ = rule.SetMode(bucket.Enforce) // removes the mode from the text
-		text := rule.String()
-		_ = rule.SetMode(mode)
 		set.names = append(set.names, f.name)
-		set.entries[f.name] = entry{rule, text, mode}
+		set.rules[f.name] = rule
 	}
 }
 

@@ -59,22 +59,15 @@ const MaxSize = 1 << 20
 
 // Set has the rules of one file. A Set is safe for concurrent use.
 type Set struct {
-	names   []string
-	entries map[string]entry
-}
-
-// entry is a rule with its settings in the file.
-type entry struct {
-	rule *bucket.Rule
-	text string      // the rule without its mode
-	mode bucket.Mode // in the file; SetMode may have changed the mode of the rule
+	names []string
+	rules map[string]*bucket.Rule
 }
 
 // Parse reads the content of a file. name is the name of the file in errors. The error joins a
 // *Fault for each of the first 100 mistakes.
 func Parse(name string, data []byte) (*Set, error) {
 	p := &parser{file: name}
-	set := &Set{entries: map[string]entry{}}
+	set := &Set{rules: map[string]*bucket.Rule{}}
 	if root := p.document(data); root != nil {
 		p.rules(root, set)
 	}
@@ -116,8 +109,8 @@ func read(path string) ([]byte, error) {
 
 // Rule returns the rule with the name. ok is false if the file has no such rule.
 func (s *Set) Rule(name string) (rule *bucket.Rule, ok bool) {
-	e, ok := s.entries[name]
-	return e.rule, ok
+	rule, ok = s.rules[name]
+	return rule, ok
 }
 
 // Names returns the names of all rules in the order of the file.
@@ -127,7 +120,7 @@ func (s *Set) Names() []string { return slices.Clone(s.names) }
 func (s *Set) All() iter.Seq[*bucket.Rule] {
 	return func(yield func(*bucket.Rule) bool) {
 		for _, name := range s.names {
-			if !yield(s.entries[name].rule) {
+			if !yield(s.rules[name]) {
 				return
 			}
 		}

@@ -12,7 +12,7 @@ import (
 func TestLimiterIsAskedOnce(t *testing.T) {
 	type contextKey struct{}
 	s, api, calls := newService(t), newLimit("api", "1/second", by(byUser), cost(3)), 0
-	s.use(taking{take: func(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	s.use(taking{Limiter: s.node, take: func(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 		calls++
 		if ctx.Value(contextKey{}) != "of the call" || rule != api.Rule || key != "ann" || tokens != 3 {
 			t.Errorf("asked for %d tokens of %q under %v with %v", tokens, key, rule, ctx)

@@ -34,7 +34,7 @@ func TestDenial(t *testing.T) {
 		"one by a local share": {byPolicy, byPolicy, "local share", Denial{Violated: []string{"minute", "minute"}}},
 	} {
 		simulate(t, name, func(s *service) {
-			s.use(answering{decisions: []bucket.Decision{x.first, x.second}})
+			s.use(answering{Limiter: s.node, decisions: []bucket.Decision{x.first, x.second}})
 			_, got, err := s.admit(call{}, newLimit("first", "1/minute; policy deny"), newLimit("second", "1/hour; policy "+x.policy))
 			if err != nil || !reflect.DeepEqual(got, &x.want) {
 				s.t.Errorf("got %+v, %v, want %+v", got, err, x.want)

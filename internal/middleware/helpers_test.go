@@ -105,7 +105,7 @@ func newService(t *testing.T) *service {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := node.Close(context.Background()); err != nil {
+		if err := node.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -115,7 +115,7 @@ func newService(t *testing.T) *service {
 }
 
 // use replaces the Service by a new one with the limiter.
-func (s *service) use(l Limiter) {
+func (s *service) use(l bucket.Limiter) {
 	s.Service = NewService("test", l)
 	s.SetLog(slog.New(slog.NewTextHandler(&s.log, nil)))
 }
@@ -227,7 +227,7 @@ var errDown = errors.New("down")
 
 // taking is a limiter with another Take.
 type taking struct {
-	Limiter
+	bucket.Limiter
 	take func(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
 }
 
@@ -237,7 +237,7 @@ func (l taking) Take(ctx context.Context, rule *bucket.Rule, key string, tokens 
 
 // answering is a limiter whose Take and TakeAll have fixed results.
 type answering struct {
-	Limiter
+	bucket.Limiter
 	decisions []bucket.Decision
 	err       error
 }

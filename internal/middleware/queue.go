@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/ledger"
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
 // Under OnlyStatus a request is charged an estimate in advance, so that parallel guesses
@@ -136,7 +136,7 @@ func (q *Request[R]) reopenLedger(p *Part[R]) {
 	q.noteSilence(d, err)
 	missing := p.settled.Remaining - d.Remaining
 	if missing > 0 && !q.stalled.Load() {
-		q.noteSilence(q.service.limiter.Settle(ctx, p.Rule, ledger.Key(p.Key), bucket.Receipt{}, -missing))
+		q.noteSilence(q.service.limiter.Adjust(ctx, p.Rule, ledger.Key(p.Key), -missing))
 	}
 }
 
@@ -146,10 +146,10 @@ func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
 	isLog := func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog }
 	var d bucket.Decision
 	var err error
-	if slices.ContainsFunc(q.service.InForce(p.Rule).Limits(), isLog) { // Settle can't charge a log
+	if slices.ContainsFunc(q.service.InForce(p.Rule).Limits(), isLog) { // Adjust can't charge a log
 		d, err = q.service.limiter.Take(ctx, p.Rule, ledger.Key(p.Key), cost)
 	} else {
-		d, err = q.service.limiter.Settle(ctx, p.Rule, ledger.Key(p.Key), bucket.Receipt{}, cost)
+		d, err = q.service.limiter.Adjust(ctx, p.Rule, ledger.Key(p.Key), cost)
 	}
 	q.noteSilence(d, err)
 }

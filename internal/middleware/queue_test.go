@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/ledger"
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
 // good and bad return logins of a user that take a second.
@@ -56,7 +56,7 @@ func TestOnlyLimitsByStatusHaveALedger(t *testing.T) {
 
 // peeking is a limiter that counts its calls of Peek.
 type peeking struct {
-	Limiter
+	bucket.Limiter
 	peeks int
 }
 

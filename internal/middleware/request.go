@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/ledger"
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
 // Request is a request on its way through the limits of one middleware. A Request is also the context
@@ -211,7 +211,7 @@ func (q *Request[R]) hasCharged(p *Part[R]) bool {
 			if other.Key != p.Key || other.Rule.Name() != name {
 				continue
 			}
-			if other.Rule == p.Rule || other.Rule.Text() == p.Rule.Text() {
+			if other.Rule == p.Rule || haveSameLimits(other.Rule, p.Rule) {
 				q.service.Report(q, "a limit is applied twice, and only the first counts, with its cost and options; leave one out", name)
 				return true
 			}

@@ -116,7 +116,7 @@ func TestRuleBy(t *testing.T) {
 // No rule that RuleBy has chosen is kept, so the memory doesn't grow with the tenants.
 func TestRuleByKeepsNoRules(t *testing.T) {
 	s := newService(t)
-	s.use(answering{decisions: []bucket.Decision{{Allowed: true}}})
+	s.use(answering{Limiter: s.node, decisions: []bucket.Decision{{Allowed: true}}})
 	var rules []weak.Pointer[bucket.Rule]
 	h := s.wrap(respond, chosenBy(func(call) *bucket.Rule {
 		rule := bucket.MustRule(fmt.Sprint("tenant ", len(rules)), "1/hour")
@@ -201,7 +201,7 @@ func TestNearest(t *testing.T) {
 	}
 	simulate(t, "slack is far", func(s *service) {
 		bySlack, exact := bucket.Decision{Allowed: true, BySlack: true}, bucket.Decision{Allowed: true, Remaining: 9}
-		s.use(answering{decisions: []bucket.Decision{bySlack, exact, bySlack}})
+		s.use(answering{Limiter: s.node, decisions: []bucket.Decision{bySlack, exact, bySlack}})
 		if q, _, _ := s.admit(call{}, narrow, wide, newLimit("third", "1/day")); Nearest[call](q).Rule != wide.Rule {
 			s.t.Errorf("got %v", Nearest[call](q).Rule)
 		}

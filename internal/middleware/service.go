@@ -16,26 +16,14 @@ import (
 	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/catalog"
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
-
-// Limiter decides about requests. *cluster.Node is a Limiter. The methods are explained at
-// httpmw.Limiter.
-type Limiter interface {
-	Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error)
-	Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
-	Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, cost int64) (bucket.Decision, error)
-	Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error)
-}
 
 // Service is what all limits of a service share. A Service is safe for concurrent use.
 type Service struct {
-	limiter Limiter
-	node    any              // the limiter without its wrappers
-	catalog *catalog.Catalog // shared with the other services of the node
-	name    string           // of the package that reports mistakes
-	log     *slog.Logger     // nil for slog.Default
+	limiter bucket.Limiter
+	name    string       // of the package that reports mistakes
+	log     *slog.Logger // nil for slog.Default
 	queues  queues
 
 	mu       sync.Mutex // guards the fields below
@@ -50,23 +38,8 @@ type mistake struct{ message, rule string }
 const maxReports = 1000
 
 // NewService returns a Service whose messages in the log begin with name.
-func NewService(name string, l Limiter) *Service {
-	node := unwrap(l)
-	return &Service{
-		limiter: l, node: node, catalog: catalog.Of(node), name: name,
-		rules: map[string]*bucket.Rule{}, reported: map[mistake]bool{},
-	}
-}
-
-// unwrap returns the limiter inside of wrappers such as that of contrib/otel.
-func unwrap(limiter any) any {
-	for {
-		wrapper, ok := limiter.(interface{ Unwrap() any })
-		if !ok {
-			return limiter
-		}
-		limiter = wrapper.Unwrap()
-	}
+func NewService(name string, l bucket.Limiter) *Service {
+	return &Service{limiter: l, name: name, rules: map[string]*bucket.Rule{}, reported: map[mistake]bool{}}
 }
 
 // SetLog replaces slog.Default. SetLog must be called before the first request.
@@ -82,16 +55,7 @@ func (s *Service) Log() *slog.Logger {
 
 // InForce returns the rule by which the limiter decides. An operator can replace the rules of a
 // cluster.Node.
-func (s *Service) InForce(rule *bucket.Rule) *bucket.Rule {
-	if node, ok := s.node.(replacer); ok {
-		return node.InForce(rule)
-	}
-	return rule
-}
-
-type replacer interface {
-	InForce(*bucket.Rule) *bucket.Rule
-}
+func (s *Service) InForce(rule *bucket.Rule) *bucket.Rule { return s.limiter.InForce(rule) }
 
 // Report logs a mistake once for each rule. args are further attributes, as for slog.
 func (s *Service) Report(ctx context.Context, message, rule string, args ...any) {
@@ -120,14 +84,14 @@ const (
 // new limits.
 func (s *Service) Register(rule *bucket.Rule, source catalog.Source) error {
 	if rule == nil {
-		catalog.Add(s.catalog, catalog.Entry{Source: source})
+		catalog.Add(s.limiter, catalog.Entry[*bucket.Rule]{Source: source})
 		return nil
 	}
 	if first := s.firstWithName(rule); !haveSameLimits(first, rule) {
 		return fmt.Errorf("two rules with one name share their buckets, but %q and %q have different limits; choose another name", first, rule)
 	}
 	ctx := context.Background()
-	for _, other := range catalog.Add(s.catalog, catalog.Entry{Rule: rule, Source: source}) {
+	for _, other := range catalog.Add(s.limiter, catalog.Entry[*bucket.Rule]{Rule: rule, Source: source}) {
 		if !haveSameLimits(other.Rule, rule) {
 			s.Report(ctx, differentLimits, rule.Name(), "first", other.Rule.Text(), "second", rule.Text())
 		}

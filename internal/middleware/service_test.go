@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/catalog"
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
 // Within a service, one name has one text.
@@ -21,15 +21,13 @@ func TestRegister(t *testing.T) {
 			t.Errorf("%s: got %v", x.text, err)
 		}
 	}
-	if err := s.Register(nil, byUser.Source); err != nil || len(catalog.List(catalog.Of(s.node))) != 2 {
-		t.Errorf("got %v, and the catalog %v", err, catalog.List(catalog.Of(s.node)))
+	if err := s.Register(nil, byUser.Source); err != nil || len(catalog.List(s.node)) != 2 {
+		t.Errorf("got %v, and the catalog %v", err, catalog.List(s.node))
 	}
 }
 
 // wrapped is a limiter around another, like that of contrib/otel.
-type wrapped struct{ Limiter }
-
-func (w wrapped) Unwrap() any { return w.Limiter }
+type wrapped struct{ bucket.Limiter }
 
 // Between the services of a node, different things never share a bucket silently, and one thing never gets
 // several silently.

@@ -108,7 +108,7 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 		return calls
 	}
 	return append(calls, func() {
-		d, err := q.service.limiter.Settle(context.WithoutCancel(q.Context), p.Rule, p.Key, receipt, tokens)
+		d, err := q.settle(p, receipt, tokens)
 		q.noteSilence(d, err)
 		if err != nil {
 			q.service.Report(q, "the true cost of a request may not be charged", p.Rule.Name(), "error", err)
@@ -120,6 +120,15 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 		d.Allowed = true
 		p.settled = &d
 	})
+}
+
+// settle replaces a charge of p by tokens. The receipt is zero if there is no charge to replace, as under LookFirst.
+func (q *Request[R]) settle(p *Part[R], receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
+	ctx := context.WithoutCancel(q.Context)
+	if receipt == (bucket.Receipt{}) {
+		return q.service.limiter.Adjust(ctx, p.Rule, p.Key, tokens)
+	}
+	return q.service.limiter.Settle(ctx, receipt, tokens)
 }
 
 // noteSilence notes if the result of a call shows that the response has waited for a silent replica.

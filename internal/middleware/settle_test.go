@@ -135,10 +135,15 @@ func TestSetCostWithoutEffect(t *testing.T) {
 }
 
 // losingAnswers is a limiter whose settlements take effect, but whose answers get lost.
-type losingAnswers struct{ Limiter }
+type losingAnswers struct{ bucket.Limiter }
 
-func (l losingAnswers) Settle(ctx context.Context, rule *bucket.Rule, key string, receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
-	_, _ = l.Limiter.Settle(ctx, rule, key, receipt, tokens)
+func (l losingAnswers) Settle(ctx context.Context, receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
+	_, _ = l.Limiter.Settle(ctx, receipt, tokens)
+	return bucket.Decision{}, errDown
+}
+
+func (l losingAnswers) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	_, _ = l.Limiter.Adjust(ctx, rule, key, tokens)
 	return bucket.Decision{}, errDown
 }
 

@@ -23,7 +23,7 @@ func TestSlotLastsUntilTheHandlerReturns(t *testing.T) {
 
 // acquiring is a limiter whose Acquire has a fixed result, and counts the releases.
 type acquiring struct {
-	Limiter
+	bucket.Limiter
 	decision bucket.Decision
 	err      error
 	releases int

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shoal-dev/shoal/internal/catalog"
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 

@@ -6,7 +6,7 @@
 // outside of Shoal can:
 //
 //	compiled := opaque.Rule(rule).Compiled
-//	opaque.Receipt(&decision.Receipt).Record(now, tokens, false)
+//	tokens := opaque.Receipt(&decision.Receipt).Tokens
 package opaque
 
 import (
@@ -33,13 +33,22 @@ func Rule[L any](rule interface{ ruleData() *RuleData[L] }) *RuleData[L] { retur
 
 // ReceiptData is the content of a bucket.Receipt.
 type ReceiptData struct {
+	Account
 	Time     clock.Instant // of the charge
 	Tokens   int64
 	Degraded bool // the charge was made without the owner
 	Free     bool // the request passed, and nothing was charged
 	IsTurn   bool // the request waits in a queue, and Time is that of its turn
-	Rule     any  // the *bucket.Rule that admitted the request, or nil
+	Admitted any  // the *bucket.Rule that was in force for the request, or nil
 	Report   any  // the *slack.Report with the charge, if the request was admitted by slack
+}
+
+// Account names the buckets that a receipt is about. It lacks the text of the key, which may be a secret, and
+// which package fmt would print with each Decision.
+type Account struct {
+	Issuer any       // the limiter
+	Rule   any       // the *bucket.Rule that the caller gave
+	Digest [2]uint64 // stands for the name of the rule and the key, at the issuer
 }
 
 // InReceipt is embedded in bucket.Receipt.
@@ -51,14 +60,6 @@ func (r *InReceipt) receiptData() *ReceiptData { return &r.data }
 func Receipt(receipt interface{ receiptData() *ReceiptData }) *ReceiptData {
 	return receipt.receiptData()
 }
-
-// Record notes a charge.
-func (r *ReceiptData) Record(time clock.Instant, tokens int64, degraded bool) {
-	*r = ReceiptData{Time: time, Tokens: tokens, Degraded: degraded}
-}
-
-// RecordFree notes a request that passed free of charge.
-func (r *ReceiptData) RecordFree(tokens int64) { *r = ReceiptData{Tokens: tokens, Free: true} }
 
 // Charge returns the recorded charge as the owner of the key needs it.
 func (r *ReceiptData) Charge(now clock.Instant) limit.Receipt {

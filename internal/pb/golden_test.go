@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/shoal-dev/shoal/internal/golden"
+	"github.com/shoal-dev/shoal/internal/testutil/golden"
 )
 
 // Each message has a file NAME.txtpb with a value for every field. Its first line is a comment with

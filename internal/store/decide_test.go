@@ -208,3 +208,30 @@ func TestDecideDoesNotAllocate(t *testing.T) {
 		}
 	}
 }
+
+// The clock may show 0 when the first request arrives.
+func TestRefundsAtTimeZero(t *testing.T) {
+	for name, spec := range specs {
+		spec.Count, spec.Burst = 2, 2
+		s, rule := newStore(0), newRule(t, 0, spec, tokenBucket(2, minute))
+		for i := range 3 {
+			v := take(t, s, rule, "alice", 1, 0)
+			if !v.Allowed {
+				t.Errorf("%s: login %d is denied: %+v", name, i+1, v)
+			}
+			ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Settle, Receipt: limit.Receipt{Tokens: 1}}, 0)
+		}
+	}
+}
+
+// Each tenant of a service may have limits of its own.
+func TestManyDifferentLimits(t *testing.T) {
+	const rules = 70_000
+	s := newStore(0)
+	for i := range int64(rules) {
+		rule, tenant := newRule(t, 0, tokenBucket(i+1, hour)), strconv.FormatInt(i, 10)
+		if v := take(t, s, rule, tenant, i+1, 0); !v.Allowed {
+			t.Fatalf("rule %d: %+v", i, v)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -43,11 +44,13 @@ func (shoalAlone) join(ctx context.Context, _ []string, _, keys int) (asker, err
 // settled waits until the node knows all members, and all transfers and first copies have ended.
 func settled(ctx context.Context, n *cluster.Node, members int) error {
 	return retry(ctx, func() error {
-		m := n.Metrics()
-		if m.Ready && m.Members == members && m.Unreachable+m.Disagreeing+m.Ownership.Sending+m.Ownership.Uncertain == 0 && m.Ownership.CopyLag == 0 {
+		m, s := n.Metrics(), n.Status()
+		isAtOdds := slices.ContainsFunc(s.Members, func(m cluster.Member) bool { return !m.Reachable || !m.Agrees })
+		isMoving := s.Ownership.Sending+s.Ownership.Uncertain > 0 || m.CopyLag > 0
+		if m.Ready && m.Members == members && !isAtOdds && !isMoving {
 			return nil
 		}
-		return fmt.Errorf("%s has not settled: %d of %d members, %d unreachable, %+v", n.Name(), m.Members, members, m.Unreachable, m.Ownership)
+		return fmt.Errorf("%s has not settled: %d of %d members, %d unreachable, %+v", s.Name, m.Members, members, m.Unreachable, s.Ownership)
 	})
 }
 
@@ -56,7 +59,7 @@ func (s shoal) serve() (address string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return n.GossipAddress(), nil
+	return n.Status().Address, nil
 }
 
 func (s shoal) connect(ctx context.Context, address string, keys int) (asker, error) {
@@ -75,8 +78,9 @@ func (s shoal) connect(ctx context.Context, address string, keys int) (asker, er
 // lie as close together in memory as those of the other systems.
 func keysOfOthers(node *cluster.Node, rule *bucket.Rule, n int) []string {
 	var numbers []int
+	self := node.Status().Name
 	for i := 0; len(numbers) < n; i++ {
-		if node.Owner(rule, keyName(i)) != node.Name() {
+		if node.Locate(rule, keyName(i)).Assigned != self {
 			numbers = append(numbers, i)
 		}
 	}

@@ -32,8 +32,8 @@ func TestHostGetsAnotherAddress(t *testing.T) {
 			moved.Host.Move(fmt.Sprint("10.9.0.", i+1))
 			time.Sleep(time.Minute) // until the replica looks at its address
 			s.Settle()
-			if moved.GossipAddress() != fmt.Sprint("10.9.0.", i+1, sim.GossipPort) {
-				t.Errorf("%s advertises %s", moved.Name(), moved.GossipAddress())
+			if moved.Status().Address != fmt.Sprint("10.9.0.", i+1, sim.GossipPort) {
+				t.Errorf("%s advertises %s", moved.Name(), moved.Status().Address)
 			}
 			for key := range keys {
 				if s.Any().MustTake(rule, key, 1).Allowed {
@@ -92,7 +92,7 @@ func TestAnotherAddressKeepsTheBuckets(t *testing.T) {
 		moved.MustTake(rule, key, 7)
 		for range 300 {
 			time.Sleep(10 * time.Millisecond)
-			if members := s.Replicas[0].Members(); len(members) != 3 {
+			if members := s.Replicas[0].Status().Members; len(members) != 3 {
 				s.Fatalf("members %+v", members)
 			}
 		}

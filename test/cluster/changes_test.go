@@ -104,7 +104,7 @@ func TestSettleAcrossAPlanChange(t *testing.T) {
 		r := s.StartAlone()
 		gold, free := bucket.MustRule("api", "100000/month calendar"), bucket.MustRule("api", "1000/month calendar")
 		d := r.MustTake(gold, "ann", 10)
-		if _, err := r.Settle(s.Context(), free, "ann", d.Receipt, 30000); err != nil {
+		if _, err := r.Settle(s.Context(), d.Receipt, 30000); err != nil {
 			t.Fatal(err)
 		}
 		if u := mustUsage(s, r, free, "ann").Limits[0]; u.Used != 30000 || u.Debt != 0 || u.ResetAfter != 31*bucket.Day {
@@ -139,7 +139,7 @@ func TestSettleAfterTheBucketHasMoved(t *testing.T) {
 					for _, cost := range []int64{15, 50000} { // the second Settle has the Receipt of the first
 						r.MustTake(rule, "ann", 1)
 						var err error
-						if d, err = r.Settle(s.Context(), rule, "ann", d.Receipt, cost); err != nil {
+						if d, err = r.Settle(s.Context(), d.Receipt, cost); err != nil {
 							t.Fatal(err)
 						}
 					}
@@ -174,7 +174,7 @@ func TestUsageUnderALowerLimit(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
 				r, old := s.StartAlone(), bucket.MustRule("api", c.old)
 				d := r.MustTake(old, "ann", 900)
-				if _, err := r.Settle(s.Context(), old, "ann", d.Receipt, c.used); err != nil {
+				if _, err := r.Settle(s.Context(), d.Receipt, c.used); err != nil {
 					t.Fatal(err)
 				}
 				changed := bucket.MustRule("api", c.changed)

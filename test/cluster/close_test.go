@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -27,7 +27,7 @@ func TestCloseReturnsWhileRequestsGoOn(t *testing.T) {
 		time.Sleep(time.Second)
 		s.Kill(owner)
 		began := time.Now()
-		_ = leaver.Close(s.Context()) // nobody is left to take the partitions
+		_ = leaver.Close() // nobody is left to take the partitions
 		if took := time.Since(began); took > promise.CloseTime {
 			s.Errorf("Close took %v", took)
 		}
@@ -59,7 +59,7 @@ func TestCloseAtAnyTimeAfterStart(t *testing.T) {
 					time.Sleep(life)
 					s.Leave(visitor)
 					visitor.Host.Kill()
-					if m := visitor.Metrics().Ownership; m.Owned+m.Sending+m.Uncertain > 0 {
+					if m := visitor.Status().Ownership; m.Owned+m.Sending+m.Uncertain > 0 {
 						s.Errorf("closed after %v, the replica exits with partitions: %+v", life, m)
 					}
 					s.Calm()
@@ -67,7 +67,7 @@ func TestCloseAtAnyTimeAfterStart(t *testing.T) {
 					if n := takeAll(); n > 0 {
 						s.Errorf("closed after %v: %d of %d keys are forgotten", life, n, len(keys))
 					}
-					if lost := s.Any().LostMembers(); len(lost) > 0 {
+					if lost := s.Any().Status().LostMembers; len(lost) > 0 {
 						s.Fatalf("closed after %v: the members have lost %v", life, lost)
 					}
 				}

@@ -52,16 +52,16 @@ func entrances(r *sim.Replica, rule *bucket.Rule, key string) map[string]func(co
 		}
 	}
 	ways := map[string]func(context.Context) bool{
-		"HTTP":             get(web.Rule(rule)),
-		"HTTP, two limits": get(web.Limit("other", "1000/second; policy allow").Rule(rule)),
-		"unary":            unary(calls.Rule(rule)),
-		"stream":           stream(calls.Rule(rule)),
+		"HTTP":             get(web.With(rule)),
+		"HTTP, two limits": get(web.Rule("other", "1000/second; policy allow").With(rule)),
+		"unary":            unary(calls.With(rule)),
+		"stream":           stream(calls.With(rule)),
 	}
 	if _, concurrent := rule.Concurrent(); !concurrent {
-		ways["HTTP, OnlyStatus"] = get(web.Rule(rule, httpmw.OnlyStatus(401)))
-		ways["HTTP, LookFirst"] = get(web.Rule(rule, httpmw.OnlyStatus(401), httpmw.LookFirst()))
-		ways["unary, Wait"] = unary(calls.Rule(rule, grpcmw.Wait()))
-		ways["messages"] = stream(calls.Rule(rule, grpcmw.PerMessage()))
+		ways["HTTP, OnlyStatus"] = get(web.With(rule, httpmw.OnlyStatus(401)))
+		ways["HTTP, LookFirst"] = get(web.With(rule, httpmw.OnlyStatus(401), httpmw.LookFirst()))
+		ways["unary, Wait"] = unary(calls.With(rule, grpcmw.Wait()))
+		ways["messages"] = stream(calls.With(rule, grpcmw.PerMessage()))
 	}
 	return ways
 }
@@ -76,7 +76,7 @@ func TestNoDeadlineOpensTheMiddleware(t *testing.T) {
 			rule := bucket.MustRule(fmt.Sprint("rule ", i), text)
 			key := owner.KeyOf(rule, 0)
 			if _, concurrent := rule.Concurrent(); concurrent {
-				release, err := owner.AcquireWait(s.Context(), rule, key)
+				release, _, err := owner.AcquireWait(s.Context(), rule, key)
 				if err != nil {
 					s.Fatal(err)
 				}
@@ -126,11 +126,11 @@ func TestResponseWaitsOnceForSilentReplicas(t *testing.T) {
 				limits := httpmw.New(asker.Node, httpmw.ClientIP(), httpmw.Log(slog.New(slog.DiscardHandler)))
 				for _, name := range []string{"user", "address", "tenant"} {
 					rule := bucket.MustRule(name, "5/hour")
-					limits = limits.Rule(rule, append(x.opts, httpmw.Const(owner.KeyOf(rule, 0)))...)
+					limits = limits.With(rule, append(x.opts, httpmw.Const(owner.KeyOf(rule, 0)))...)
 				}
 				slots := bucket.MustRule("slots", "2 concurrent")
 				var start time.Time
-				limits.Rule(slots, httpmw.Const(owner.KeyOf(slots, 0))).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				limits.With(slots, httpmw.Const(owner.KeyOf(slots, 0))).Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))
 					start = time.Now()
 					httpmw.SetCost(r.Context(), 1)

@@ -278,7 +278,7 @@ func (p *pair) refund(ready []*sim.Replica) {
 		return
 	}
 	p.note("refund at %s: %+v", r.rule, r.key, r.asker.Name(), r.many)
-	r.asker.MustRefund(r.rule, r.key, r.many)
-	p.one.MustRefund(r.rule, r.key, r.one)
+	r.asker.MustRefund(r.many)
+	p.one.MustRefund(r.one)
 	p.refilled[r.rule.Name()+r.key] = refill{r.asker, time.Now()}
 }

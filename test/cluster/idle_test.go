@@ -23,7 +23,7 @@ func TestIdleStandaloneReplica(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer node.Close(t.Context())
+		defer node.Close()
 		if _, err := node.Take(t.Context(), bucket.MustRule("api", "10/second"), "alice", 1); err != nil {
 			t.Fatal(err)
 		}

@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"testing"
@@ -12,12 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// Four replicas restart, one after the other, and each hands its partitions over. The context of Close
-// has ended, as in a service after a signal. The fifth replica is in trouble.
+// Four replicas restart, one after the other, and each hands its partitions over. The fifth replica is in trouble.
 func TestLeave(t *testing.T) {
 	sim.Long(t)
-	ended, cancel := context.WithCancel(context.Background())
-	cancel()
 	for _, tt := range []struct {
 		name    string
 		trouble func(s *sim.Cluster, silent *sim.Replica)
@@ -41,7 +37,7 @@ func TestLeave(t *testing.T) {
 				time.Sleep(time.Second)
 				for _, r := range s.Others(silent) {
 					began := time.Now()
-					if err := r.Close(ended); err != nil {
+					if err := r.Close(); err != nil {
 						s.Errorf("%s: Close: %v", r.Name(), err)
 					}
 					// The leaver waits 3 s for the silent owner of its copies, and 1 s for its view.
@@ -59,7 +55,7 @@ func TestLeave(t *testing.T) {
 				asker := s.Others(silent)[0]
 				for i := range 200 {
 					key := fmt.Sprint("key ", i)
-					if asker.Owner(rule, key) != silent.Name() && asker.MustTake(rule, key, 1).Allowed {
+					if asker.Locate(rule, key).Assigned != silent.Name() && asker.MustTake(rule, key, 1).Allowed {
 						s.Errorf("%s is exhausted, and admits a request", key)
 					}
 				}
@@ -154,7 +150,7 @@ func TestLeaveFails(t *testing.T) {
 			s.Net.Hush(leaving.Host, r.Host)
 		}
 		began := time.Now()
-		err := leaving.Close(s.Context())
+		err := leaving.Close()
 		if took := time.Since(began); err == nil || took > 11*time.Second || !leaving.Log.Has(`level=WARN msg="left before`) {
 			s.Errorf("Close took %v: %v; want an error and a warning", took, err)
 		}
@@ -173,8 +169,8 @@ func TestAskerBecomesTheOwnerDuringARefund(t *testing.T) {
 		}
 		s.Net.CutOneWay(owner.Host, asker.Host)
 		time.AfterFunc(150*time.Millisecond, s.Net.HealAll)
-		for key, receipt := range receipts {
-			go func() { _ = asker.Refund(s.Context(), rule, key, receipt) }() // ends in the background
+		for _, receipt := range receipts {
+			go func() { _ = asker.Refund(s.Context(), receipt) }() // ends in the background
 		}
 		s.Leave(owner)
 		time.Sleep(time.Second)
@@ -198,7 +194,7 @@ func TestLeaverReportsItsLastCharges(t *testing.T) {
 		key := owner.KeyOf(rule, 0)
 		closed := make(chan error)
 		go func() {
-			err := leaver.Close(s.Context())
+			err := leaver.Close()
 			leaver.Host.Crash() // otherwise its kernel would still deliver the report
 			closed <- err
 		}()
@@ -230,7 +226,7 @@ func TestSuccessorStartsDuringClose(t *testing.T) {
 		s.Settle()
 		leaver, began := s.Replicas[0], time.Now()
 		closed := make(chan error)
-		go func() { closed <- leaver.Close(s.Context()) }()
+		go func() { closed <- leaver.Close() }()
 
 		time.Sleep(500 * time.Millisecond)
 		s.Remove(leaver)
@@ -257,7 +253,7 @@ func TestReplacedLeaverStopsWaiting(t *testing.T) {
 					time.Sleep(2 * time.Second)
 				}
 				began := time.Now()
-				err := leaver.Close(s.Context())
+				err := leaver.Close()
 				if took := time.Since(began); (err == nil) != closesFirst || took > 4*time.Second {
 					s.Errorf("Close took %v, with the error %v", took, err)
 				}
@@ -272,7 +268,7 @@ func TestLeaverClosesItsCopies(t *testing.T) {
 		leaver, owner, third := s.Replicas[0], s.Replicas[1], s.Replicas[2]
 		rule := bucket.MustRule("api", "90/day; policy deny")
 		key := owner.KeyOf(rule, 0)
-		for i := 1; owner.Standby(rule, key) != leaver.Name(); i++ {
+		for i := 1; owner.Locate(rule, key).Standby != leaver.Name(); i++ {
 			key = owner.KeyOf(rule, i)
 		}
 		time.Sleep(time.Second)

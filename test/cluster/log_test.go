@@ -30,7 +30,7 @@ func wantLogged(s *sim.Cluster, r *sim.Replica, pattern string) {
 
 func wantNoStrangers(s *sim.Cluster, r *sim.Replica) {
 	s.Helper()
-	if m := r.Metrics(); m.DatagramsDropped+m.ConnectionsRejected > 0 {
+	if m := r.Status().Traffic; m.DatagramsDropped+m.ConnectionsRejected > 0 {
 		s.Errorf("%s has dropped %d datagrams and rejected %d connections", r.Name(), m.DatagramsDropped, m.ConnectionsRejected)
 	}
 }
@@ -121,7 +121,7 @@ func TestLogNamesWhoComesAndGoes(t *testing.T) {
 
 		time.Sleep(time.Second) // until all partitions have a new standby
 		s.Kill(restarted)
-		_ = restarted.Close(s.Context()) // or its goroutines would use the restarted host
+		_ = restarted.Close() // or its goroutines would use the restarted host
 		restarted.Host.Restart()
 		successor := s.Replace(restarted, restarted.Host)
 		time.Sleep(10 * time.Second)

@@ -54,12 +54,12 @@ func TestParallelLogins(t *testing.T) {
 	sim.Long(t)
 	failed := httpmw.OnlyStatus(http.StatusUnauthorized)
 	one := func(text string) func(*httpmw.Limits) *httpmw.Limits {
-		return func(l *httpmw.Limits) *httpmw.Limits { return l.Limit("login "+text, text, failed) }
+		return func(l *httpmw.Limits) *httpmw.Limits { return l.Rule("login "+text, text, failed) }
 	}
 	limits := map[string]func(*httpmw.Limits) *httpmw.Limits{
 		"token bucket": one("5/minute"), "fixed": one("5/day fixed"), "sliding": one("5/day sliding"), "log": one("5/day log"),
 		"two limits": func(l *httpmw.Limits) *httpmw.Limits {
-			return l.Limit("user", "5/hour", failed).Limit("address", "7/hour", failed).Limit("all", "1000/second")
+			return l.Rule("user", "5/hour", failed).Rule("address", "7/hour", failed).Rule("all", "1000/second")
 		},
 	}
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {

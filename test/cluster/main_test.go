@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"context"
 	"runtime/debug"
 	"testing"
 
@@ -22,7 +21,7 @@ func alone(t *testing.T, f func(s *sim.Cluster, n *cluster.Node)) {
 		if err != nil {
 			s.Fatal(err)
 		}
-		defer n.Close(context.Background())
+		defer n.Close()
 		f(s, n)
 	})
 }

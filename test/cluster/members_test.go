@@ -94,7 +94,7 @@ func (u usage) take(key string, asker *sim.Replica) func() {
 	return func() {
 		slices.Reverse(receipts) // a queue frees a turn only if none stands behind it
 		for _, receipt := range receipts[:u.refunded] {
-			asker.MustRefund(u.compiled, key, receipt)
+			asker.MustRefund(receipt)
 		}
 		if u.reset {
 			asker.MustReset(u.compiled, key)

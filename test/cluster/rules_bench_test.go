@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -20,8 +19,8 @@ func BenchmarkManyRules(b *testing.B) {
 	for _, limits := range []int{1, 300, tenants} {
 		b.Run(fmt.Sprint(limits, " limits"), func(b *testing.B) {
 			asker := startOnLoopback(b)
-			owner := startOnLoopback(b, asker.GossipAddress())
-			for !slices.ContainsFunc(asker.Members(), func(m cluster.Member) bool { return m.Name == owner.Name() }) {
+			owner := startOnLoopback(b, asker.Status().Address)
+			for !slices.ContainsFunc(asker.Status().Members, func(m cluster.Member) bool { return m.Name == owner.Status().Name }) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			time.Sleep(2 * time.Second) // the partitions move
@@ -33,7 +32,7 @@ func BenchmarkManyRules(b *testing.B) {
 			}
 			anyRule := bucket.MustRule("api", texts[0])
 			for i := 0; len(keys) < tenants; i++ {
-				if key := fmt.Sprint("tenant ", i); asker.Owner(anyRule, key) == owner.Name() {
+				if key := fmt.Sprint("tenant ", i); asker.Locate(anyRule, key).Assigned == owner.Status().Name {
 					keys = append(keys, key)
 				}
 			}
@@ -78,6 +77,6 @@ func startOnLoopback(b *testing.B, seeds ...string) *cluster.Node {
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.Cleanup(func() { _ = node.Close(context.Background()) })
+	b.Cleanup(func() { _ = node.Close() })
 	return node
 }

@@ -72,7 +72,7 @@ func TestFloodFillsTheQueue(t *testing.T) {
 			time.Sleep(100 * time.Microsecond)
 		}
 		callers.Wait()
-		full := s.Replicas[0].Metrics().QueueFull
+		full := s.Replicas[0].Status().Traffic.QueueFull
 		if n := allowed.Load(); n < limit || n > limit+limit/2 || full == 0 {
 			s.Errorf("%d requests were allowed, and %d found a full queue", n, full)
 		}

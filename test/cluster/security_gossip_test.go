@@ -163,7 +163,7 @@ func TestRecordedConnections(t *testing.T) {
 		}
 		counted := int64(0)
 		for _, r := range s.Replicas {
-			counted += r.Metrics().ConnectionsRejected
+			counted += r.Status().Traffic.ConnectionsRejected
 			if left := r.Left(rule, s.Replicas[1].KeyOf(rule, 0)); left != 6 {
 				s.Errorf("%d tokens left", left)
 			}
@@ -227,7 +227,7 @@ func (a *stranger) expectDropped(sent int) {
 // dropped returns the number of datagrams that all replicas have dropped.
 func dropped(s *sim.Cluster) (all int64) {
 	for _, r := range s.Replicas {
-		all += r.Metrics().DatagramsDropped
+		all += r.Status().Traffic.DatagramsDropped
 	}
 	return all
 }

@@ -31,7 +31,7 @@ func TestNothingSecretIsTold(t *testing.T) {
 		for _, r := range s.Replicas {
 			for tokens := range int64(3) {
 				d, err := r.Take(s.Context(), bucket.MustRule("login", "1/hour"), key, tokens-1)
-				fmt.Fprintf(told, "%+v %v %v", d, err, r.Refund(s.Context(), nil, key, d.Receipt))
+				fmt.Fprintf(told, "%+v %v %v", d, err, r.Refund(s.Context(), d.Receipt))
 			}
 		}
 		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
@@ -40,7 +40,7 @@ func TestNothingSecretIsTold(t *testing.T) {
 		s.Settle()
 		for _, r := range s.Replicas {
 			metrics, err := json.Marshal(r.Metrics())
-			fmt.Fprintf(told, "%s %v %+v %+v", metrics, err, r.Members(), r.Partitions()[0])
+			fmt.Fprintf(told, "%s %v %+v %+v", metrics, err, r.Status().Members, r.Status().Partitions[0])
 		}
 		if !told.Has("level=DEBUG") || !told.Has("Secret:set") || !told.Has("login") {
 			s.Errorf("the replicas have told too little for this test:\n%s", told)
@@ -71,8 +71,8 @@ func TestCraftedKeys(t *testing.T) {
 		s.SettleWithin(sim.SettleTime, models...)
 		rule, count, owned := bucket.MustRule("api", "1/hour"), 0, map[string]int{}
 		for i := 0; count < 3000; i++ {
-			if key := fmt.Sprint(i); models[0].Owner(rule, key) == "node-1" {
-				owned[victims[0].Owner(rule, key)]++
+			if key := fmt.Sprint(i); models[0].Locate(rule, key).Assigned == "node-1" {
+				owned[victims[0].Locate(rule, key).Assigned]++
 				count++
 			}
 		}

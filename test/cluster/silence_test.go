@@ -171,14 +171,18 @@ func TestSettlementsDontHoldTheResponse(t *testing.T) {
 				before := asker.MustTake(rule, key, 5).Receipt
 				happen(s)
 				during := asker.MustTake(rule, key, 5).Receipt
-				for _, receipt := range []bucket.Receipt{before, during, {}} {
+				for _, receipt := range []bucket.Receipt{before, during} {
 					for _, cost := range []int64{0, 5, 9} {
 						began := time.Now()
-						_, err := asker.Settle(s.Context(), rule, key, receipt, cost)
+						_, err := asker.Settle(s.Context(), receipt, cost)
 						if took := time.Since(began); took > sim.RequestTimeout || cost > 0 && err != nil {
 							t.Errorf("%d tokens for %+v: %v after %v", cost, receipt, err, took)
 						}
 					}
+				}
+				began := time.Now()
+				if _, err := asker.Adjust(s.Context(), rule, key, 9); time.Since(began) > sim.RequestTimeout || err != nil {
+					t.Errorf("Adjust: %v after %v", err, time.Since(began))
 				}
 			})
 		})
@@ -200,7 +204,7 @@ func TestRefundEndsInTheBackground(t *testing.T) {
 				time.AfterFunc(outage, s.Net.HealAll)
 				ended, cancel := context.WithCancel(s.Context())
 				cancel()
-				_ = asker.Refund(ended, rule, key, receipt)
+				_ = asker.Refund(ended, receipt)
 				want := int64(0)
 				if outage > time.Second {
 					want = 4
@@ -228,7 +232,7 @@ func TestDegradedChargeIsFinal(t *testing.T) {
 			}
 			d := asker.MustTake(rule, key, 5)
 			s.Net.HealAll()
-			if _, err := asker.Settle(s.Context(), rule, key, d.Receipt, cost); err != nil || !d.Degraded {
+			if _, err := asker.Settle(s.Context(), d.Receipt, cost); err != nil || !d.Degraded {
 				t.Errorf("%+v, %v", d, err)
 			}
 			time.Sleep(2 * time.Second)
@@ -238,6 +242,25 @@ func TestDegradedChargeIsFinal(t *testing.T) {
 		}
 		if got := asker.Metrics().IgnoredRefunds; got != 8 {
 			t.Errorf("%d tokens are counted as ignored, want 5 + 3", got)
+		}
+	})
+}
+
+// The link between asker and owner is cut, and the standby passes the requests on. If the asker is
+// the standby, another replica does.
+func TestStandbyPassesRequestsOn(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		rule := bucket.MustRule("api", "10/day")
+		asker, owner := s.Replicas[0], s.Replicas[1]
+		s.Net.Cut(asker.Host, owner.Host)
+		for i := range 12 {
+			key := owner.KeyOf(rule, i)
+			asker.MustTake(rule, key, 4)
+			owner.MustTake(rule, key, 3)
+			if d := asker.MustTake(rule, key, 1); !d.Allowed || d.Degraded || d.Remaining != 2 {
+				t.Errorf("%s: %+v", key, d)
+			}
 		}
 	})
 }

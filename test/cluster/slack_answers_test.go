@@ -21,7 +21,7 @@ func TestSlackInventsNoHeaders(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		const text = "100/day; slack 20"
 		key := s.Replicas[1].KeyOf(bucket.MustRule("api", text), 0)
-		handler := httpmw.New(s.Replicas[0].Node, httpmw.Const(key)).Limit("api", text).Wrap(http.NotFoundHandler())
+		handler := httpmw.New(s.Replicas[0].Node, httpmw.Const(key)).Rule("api", text).Wrap(http.NotFoundHandler())
 		for i := 1; i <= 101; i++ {
 			w := httptest.NewRecorder()
 			handler.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
@@ -54,7 +54,7 @@ func TestSettlingDoesntEndABlockForSlack(t *testing.T) {
 					continue
 				}
 				passed++
-				if _, err := asker.Settle(s.Context(), rule, key, d.Receipt, int64(cost)); err != nil {
+				if _, err := asker.Settle(s.Context(), d.Receipt, int64(cost)); err != nil {
 					t.Error(err)
 				}
 			}
@@ -71,7 +71,7 @@ func TestSlackIsChargedOnceAfterALostAnswer(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		asker, owner := s.Replicas[0], s.Replicas[1]
 		rule, exact := bucket.MustRule("api", "100/day; slack 30"), bucket.MustRule("exact", "100000/day")
-		keys := slices.DeleteFunc(keysOf(600), func(key string) bool { return owner.Owner(rule, key) != owner.Name() })
+		keys := slices.DeleteFunc(keysOf(600), func(key string) bool { return owner.Locate(rule, key).Assigned != owner.Name() })
 		busy := owner.KeyOf(exact, 0)
 		for _, key := range keys {
 			asker.MustTake(rule, key, 5)
@@ -161,7 +161,7 @@ func TestUnansweredReportsStayCharged(t *testing.T) {
 		s.Settle()
 		time.Sleep(2 * time.Second)
 		for key, receipt := range receipts {
-			asker.MustRefund(rule, key, receipt) // a degraded charge is final
+			asker.MustRefund(receipt) // a degraded charge is final
 			if left := owner.Left(rule, key); left != 92 {
 				s.Errorf("%s: %d tokens are left", key, left)
 			}

@@ -147,11 +147,11 @@ func TestSlackRefundsAtEveryStageOfTheReport(t *testing.T) {
 				key := owner.KeyOf(rule, n)
 				d := asker.MustTake(rule, key, c.tokens)
 				time.Sleep(c.after)
-				settled, err := asker.Settle(s.Context(), rule, key, d.Receipt, 2)
+				settled, err := asker.Settle(s.Context(), d.Receipt, 2)
 				if !d.BySlack || d.Remaining != 0 || err != nil {
 					s.Fatalf("%+v, %v", d, err)
 				}
-				asker.MustRefund(rule, key, settled.Receipt)
+				asker.MustRefund(settled.Receipt)
 				time.Sleep(time.Second)
 				// A token bucket refunds a little less with each moment, and Left rounds down.
 				if left := owner.Left(rule, key); left < 999 || i > 0 && left != 1000 {
@@ -201,13 +201,13 @@ func TestSlackIsReportedInOneFrameAndAtClose(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1000/year; slack 100")
 		owner, asker := s.Replicas[0], s.Replicas[1]
-		before := asker.Metrics().Frames.Count()
+		before := asker.Status().Traffic.Frames.Count()
 		for n := range 50 {
 			asker.MustTake(rule, owner.KeyOf(rule, n), 1)
 		}
 		time.Sleep(300 * time.Millisecond)
-		if m := asker.Metrics(); m.Frames.Count() != before+1 || m.Slack.Keys != 0 {
-			s.Errorf("%d frames, %+v", m.Frames.Count()-before, m.Slack)
+		if m := asker.Status(); m.Traffic.Frames.Count() != before+1 || m.Slack.Keys != 0 {
+			s.Errorf("%d frames, %+v", m.Traffic.Frames.Count()-before, m.Slack)
 		}
 		key := owner.KeyOf(rule, 0)
 		asker.MustTake(rule, key, 7)

@@ -84,7 +84,7 @@ type jobs struct {
 // work runs jobs of 10 ms on a replica until its end.
 func (j *jobs) work(r *sim.Replica) {
 	for {
-		release, err := r.AcquireWait(j.Context(), j.rule, j.key)
+		release, _, err := r.AcquireWait(j.Context(), j.rule, j.key)
 		if errors.Is(err, cluster.ErrClosed) {
 			return
 		}
@@ -168,7 +168,7 @@ func TestSlotsWithoutAConnectionToTheOwner(t *testing.T) {
 		if _, d, err := asker.Acquire(s.Context(), rule, key); err != nil || d.Allowed || !d.Degraded {
 			t.Errorf("while the link is cut: %+v, %v", d, err)
 		}
-		release, err := asker.AcquireWait(s.Context(), rule, key)
+		release, _, err := asker.AcquireWait(s.Context(), rule, key)
 		release()
 		if after := time.Since(began); err != nil || after < 5*time.Second || after > 8*time.Second {
 			t.Errorf("the job began after %v, while the link was cut for 5 s: %v", after, err)
@@ -181,14 +181,14 @@ func TestModeChangesDuringAcquireWait(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		r, rule := s.Replicas[0], bucket.MustRule("export", "1 concurrent; mode shadow")
 		key := s.Replicas[1].KeyOf(rule, 0)
-		release, err := r.AcquireWait(s.Context(), rule, key)
+		release, _, err := r.AcquireWait(s.Context(), rule, key)
 		if err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		time.AfterFunc(time.Nanosecond, func() { _ = rule.SetMode(bucket.Enforce) })
+		time.AfterFunc(time.Nanosecond, func() { _ = r.SetMode(rule, bucket.Enforce, "") })
 		time.AfterFunc(time.Second, release)
-		if _, err := r.AcquireWait(s.Context(), rule, key); err != nil || time.Since(began) < time.Second {
+		if _, _, err := r.AcquireWait(s.Context(), rule, key); err != nil || time.Since(began) < time.Second {
 			t.Errorf("the second job starts after %v: %v", time.Since(began), err)
 		}
 	})
@@ -202,7 +202,7 @@ func TestNoSlotsMeansNone(t *testing.T) {
 			if _, d, err := n.Acquire(s.Context(), rule, "a"); d.Allowed || err != nil {
 				s.Errorf("%s: %+v, %v", when, d, err)
 			}
-			_ = n.Close(s.Context())
+			_ = n.Close()
 		}
 	})
 }

@@ -107,7 +107,7 @@ func TestRefundOnSlowNetwork(t *testing.T) {
 				owner.MustTake(rule, key, 11)
 				time.Sleep(time.Second)
 				s.Net.SetLatency(oneWay)
-				err := asker.Refund(s.Context(), rule, key, d.Receipt)
+				err := asker.Refund(s.Context(), d.Receipt)
 				s.Net.SetLatency(sim.Latency)
 				time.Sleep(3 * time.Second)
 				if charged := charged(s, question{rule, key}); charged != 11 && (err == nil || charged != 12) {
@@ -162,7 +162,7 @@ func TestOperationsWhileAnswersAreLate(t *testing.T) {
 			s.Errorf("a turn that was given is lost: %v", err)
 		}
 		time.Sleep(200 * time.Millisecond) // so that the request needn't wait behind another frame
-		d, err := asker.Settle(ctx, rule, key, receipt, 30)
+		d, err := asker.Settle(ctx, receipt, 30)
 		if err != nil || !d.Degraded {
 			s.Errorf("%+v, %v", d, err)
 		}
@@ -171,7 +171,7 @@ func TestOperationsWhileAnswersAreLate(t *testing.T) {
 		}
 		s.Net.SetLatency(time.Millisecond)
 		time.Sleep(2 * time.Second)
-		asker.MustRefund(rule, key, d.Receipt) // a degraded charge is final
+		asker.MustRefund(d.Receipt) // a degraded charge is final
 		if left := owner.Left(rule, key); left != 70 {
 			s.Errorf("%d tokens are left, want 70", left)
 		}

@@ -99,7 +99,7 @@ func TestSnapshotsOfFormerOwner(t *testing.T) {
 		s.Start(1, saved(latest))
 		s.Settle()
 		s.Remove(former)
-		_ = former.Close(s.Context()) // its disk is gone
+		_ = former.Close() // its disk is gone
 		for _, key := range reset {
 			s.Any().MustReset(monthly, key)
 		}
@@ -216,7 +216,7 @@ func TestStorageIsAwayAtATakeover(t *testing.T) {
 		shared.gone.Store(false)
 		time.Sleep(saveTime)
 		wantEach(s, keys, 40)
-		if lost := survivor.Metrics().Ownership.Lost; lost > 0 || survivor.Log.Has("lost their counts") {
+		if lost := survivor.Metrics().LostPartitions; lost > 0 || survivor.Log.Has("lost their counts") {
 			s.Errorf("%d partitions are counted as lost", lost)
 		}
 	})
@@ -232,7 +232,7 @@ func TestLossIsCountedWithoutStorage(t *testing.T) {
 		}
 		s.Settle()
 		time.Sleep(time.Minute + saveTime)
-		if survivor.Metrics().Ownership.Lost == 0 || !survivor.Log.Has("lost their counts") {
+		if survivor.Metrics().LostPartitions == 0 || !survivor.Log.Has("lost their counts") {
 			s.Error("no loss is counted and logged")
 		}
 	})

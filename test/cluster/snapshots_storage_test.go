@@ -93,7 +93,7 @@ func closeAll(s *sim.Cluster) error {
 	var all sync.WaitGroup
 	for i, r := range slices.Clone(s.Replicas) {
 		s.Remove(r)
-		all.Go(func() { errs[i] = r.Close(context.Background()) })
+		all.Go(func() { errs[i] = r.Close() })
 	}
 	all.Wait()
 	return errors.Join(errs...)
@@ -185,7 +185,7 @@ func TestTroubleWithOneName(t *testing.T) {
 					}
 					time.Sleep(saveTime)
 					storage.gone.Store(true) // like kill -9
-					_ = r.Close(s.Context())
+					_ = r.Close()
 					if files := shared.count(); files > tt.maxFiles {
 						s.Errorf("%d files", files)
 					}

@@ -161,7 +161,7 @@ func endAll(s *sim.Cluster, mounts []*mount, kill bool) {
 			continue
 		}
 		s.Remove(r)
-		ends.Go(func() { _ = r.Close(context.Background()) }) // no replica can take the partitions
+		ends.Go(func() { _ = r.Close() }) // no replica can take the partitions
 	}
 	ends.Wait()
 	time.Sleep(20 * time.Second)

@@ -39,7 +39,7 @@ func TestRequestsBeforeTheReplicaIsReady(t *testing.T) {
 					}
 				}
 				d := r.MustTake(rule, "bob", 3)
-				r.MustRefund(rule, "bob", d.Receipt) // a degraded charge is final
+				r.MustRefund(d.Receipt) // a degraded charge is final
 				r.MustTake(rule, "carol", 2)
 				if r.Ready() {
 					t.Error("ready before the replica has looked for others")
@@ -111,7 +111,7 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Seeds = []string{"10.0.0.99" + sim.GossipPort}
 		r, rule := s.Start(1)[0], bucket.MustRule("llm", "100/day")
-		if d, err := r.Settle(s.Context(), rule, "alice", r.MustTake(rule, "alice", 1).Receipt, 150); err != nil || !d.Allowed || !d.Degraded {
+		if d, err := r.Settle(s.Context(), r.MustTake(rule, "alice", 1).Receipt, 150); err != nil || !d.Allowed || !d.Degraded {
 			t.Errorf("Settle: %+v, %v", d, err)
 		}
 		if d := r.MustTake(rule, "alice", 1); d.Allowed || !d.Degraded {
@@ -141,8 +141,8 @@ func TestStaleSeeds(t *testing.T) {
 						return seeds, nil
 					}
 				})[0]
-				if err := r.WaitReady(s.Context()); err != nil || len(r.Members()) != 2 {
-					s.Errorf("ready with the members %+v: %v", r.Members(), err)
+				if err := r.WaitReady(s.Context()); err != nil || len(r.Status().Members) != 2 {
+					s.Errorf("ready with the members %+v: %v", r.Status().Members, err)
 				}
 			})
 		})

@@ -42,7 +42,7 @@ func (q *queue) arrive(r *sim.Replica, isRefused bool) context.CancelFunc {
 		case err != nil || d.Degraded:
 			q.s.Errorf("Wait: %+v, %v", d, err)
 		case isRefused:
-			r.MustRefund(q.rule, "a", d.Receipt)
+			r.MustRefund(d.Receipt)
 		default:
 			q.mu.Lock()
 			defer q.mu.Unlock()
@@ -206,7 +206,7 @@ func TestCloseEndsEveryWait(t *testing.T) {
 					ctx, cancel := context.WithTimeout(s.Context(), time.Hour)
 					defer cancel()
 					if _, concurrent := rule.Concurrent(); concurrent {
-						_, err = r.AcquireWait(ctx, rule, "a")
+						_, _, err = r.AcquireWait(ctx, rule, "a")
 					} else {
 						_, err = r.Wait(ctx, rule, "a", 1)
 					}
@@ -247,7 +247,7 @@ func TestHurriedCallerGetsNoPolicy(t *testing.T) {
 				rate, slots := bucket.MustRule("rate", "9/day; policy "+policy), bucket.MustRule("slots", "1 concurrent; policy "+policy)
 				rateKey, slotKey := owner.KeyOf(rate, 0), owner.KeyOf(slots, 0)
 				owner.MustTake(rate, rateKey, 9)
-				if _, err := owner.AcquireWait(s.Context(), slots, slotKey); err != nil {
+				if _, _, err := owner.AcquireWait(s.Context(), slots, slotKey); err != nil {
 					t.Fatal(err)
 				}
 				for name, passes := range map[string]func(context.Context) bool{
@@ -260,7 +260,7 @@ func TestHurriedCallerGetsNoPolicy(t *testing.T) {
 						return d.Allowed || d.Degraded
 					},
 					"AcquireWait": func(ctx context.Context) bool {
-						_, err := r.AcquireWait(ctx, slots, slotKey)
+						_, _, err := r.AcquireWait(ctx, slots, slotKey)
 						return err == nil
 					},
 				} {
@@ -301,7 +301,7 @@ func TestCostIsChargedAfterTheContextHasEnded(t *testing.T) {
 					cancel()
 				}
 				<-ctx.Done()
-				_, settleErr := r.Settle(ctx, rule, key, d.Receipt, tt.cost)
+				_, settleErr := r.Settle(ctx, d.Receipt, tt.cost)
 				if left := r.Left(rule, key); err != nil || settleErr != nil || left != 10000-tt.cost {
 					t.Errorf("case %d at %s: %d left; %v, %v", i, owner.Name(), left, err, settleErr)
 				}

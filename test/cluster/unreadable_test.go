@@ -27,7 +27,7 @@ func TestUnreadableRuleAffectsOnlyItsRequests(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		if n := owner.Metrics().Ownership.Unreadable; n < 50 {
+		if n := owner.Metrics().UnreadableItems; n < 50 {
 			s.Errorf("the owner counts %d unreadable items", n)
 		}
 	})

@@ -47,7 +47,7 @@ func TestUsage(t *testing.T) {
 			}
 		}
 		d := r.MustTake(rule, "ann", 30)
-		if _, err := r.Settle(s.Context(), rule, "ann", d.Receipt, 130); err != nil {
+		if _, err := r.Settle(s.Context(), d.Receipt, 130); err != nil {
 			t.Fatal(err)
 		}
 		r.MustTake(rule, "ann", 1)
@@ -121,7 +121,7 @@ func TestUsageErrors(t *testing.T) {
 			}
 		}
 		check(s.Context(), nil, cluster.ErrNilRule)
-		check(s.Context(), bucket.MustRule("jobs", "2 concurrent"), cluster.ErrConcurrent)
+		check(s.Context(), bucket.MustRule("jobs", "2 concurrent"), cluster.ErrNotRateLimit)
 		check(ended, rule, context.Canceled)
 		s.Leave(r)
 		check(s.Context(), rule, cluster.ErrClosed)
@@ -158,7 +158,7 @@ func TestDenialsSayWhy(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 60_000 {
-			if key := fmt.Sprint("stranger ", i); owner.Owner(rule, key) == owner.Name() {
+			if key := fmt.Sprint("stranger ", i); owner.Locate(rule, key).Assigned == owner.Name() {
 				owner.MustTake(rule, key, 1)
 			}
 		}

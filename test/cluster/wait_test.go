@@ -223,7 +223,7 @@ func TestChangeBeforeTheTurnIsKnown(t *testing.T) {
 		key := s.Replicas[1].KeyOf(rule, 0)
 		asker.MustTake(rule, key, 1)
 		s.Net.SetLatency(5 * time.Millisecond)
-		time.AfterFunc(time.Millisecond, func() { _ = rule.SetMode(bucket.Off) })
+		time.AfterFunc(time.Millisecond, func() { _ = asker.SetMode(rule, bucket.Off, "") })
 		began := time.Now()
 		if _, err := asker.Wait(s.Context(), rule, key, 1); err != nil || time.Since(began) > time.Second {
 			t.Errorf("waited %v, %v", time.Since(began), err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/golden"
+	"github.com/shoal-dev/shoal/internal/testutil/golden"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -59,7 +59,7 @@ func saveSnapshot(s *sim.Cluster, dir string) {
 	err := errors.Join(
 		node.SetRule(login, "2/hour", "operator"),
 		node.BlockAndList(ctx, login, "mallory", 24*time.Hour, "a label", "operator"),
-		node.Close(ctx),
+		node.Close(),
 	)
 	if err != nil {
 		s.Fatal(err)

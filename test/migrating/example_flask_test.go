@@ -20,10 +20,10 @@ func Example_keyFunc() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.Header("X-User"))
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	api := limits.Limit("api", "1/minute").Wrap(page)
+	api := limits.Rule("api", "1/minute").Wrap(page)
 
 	for _, user := range []string{"alice", "alice", "bob"} {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
@@ -44,10 +44,10 @@ func Example_keyFuncOfALimit() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	api := limits.Limit("api", "1/minute", httpmw.Header("X-User")).Wrap(page)
+	api := limits.Rule("api", "1/minute", httpmw.Header("X-User")).Wrap(page)
 
 	for _, user := range []string{"alice", "alice", "bob"} {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
@@ -68,8 +68,8 @@ func Example_defaultLimits() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	defaults := httpmw.New(node, httpmw.ClientIP()).Limit("default", "1/minute", httpmw.PerRoute())
+	defer node.Close()
+	defaults := httpmw.New(node, httpmw.ClientIP()).Rule("default", "1/minute", httpmw.PerRoute())
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
 	mux.Handle("/a", defaults.Wrap(page))
@@ -94,13 +94,13 @@ func Example_overrideDefaults() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
-	defaults := limits.Limit("default", "2/minute", httpmw.PerRoute())
+	defaults := limits.Rule("default", "2/minute", httpmw.PerRoute())
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
-	mux.Handle("/in-place", limits.Limit("in place", "3/minute").Wrap(page))
-	mux.Handle("/beside", defaults.Limit("beside", "3/minute").Wrap(page))
+	mux.Handle("/in-place", limits.Rule("in place", "3/minute").Wrap(page))
+	mux.Handle("/beside", defaults.Rule("beside", "3/minute").Wrap(page))
 
 	for _, path := range []string{"/in-place", "/in-place", "/in-place", "/beside", "/beside", "/beside"} {
 		w := httptest.NewRecorder()
@@ -123,8 +123,8 @@ func Example_applicationLimits() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	app := httpmw.New(node, httpmw.ClientIP()).Limit("app", "2/minute")
+	defer node.Close()
+	app := httpmw.New(node, httpmw.ClientIP()).Rule("app", "2/minute")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
 	mux.Handle("/a", page)
@@ -149,13 +149,13 @@ func Example_exempt() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
 	mux.Handle("GET /list", page)
 	mux.Handle("GET /health", page)
-	handler := limits.Limit("app", "1/minute", httpmw.Except(mux, "GET /health")).Wrap(mux)
+	handler := limits.Rule("app", "1/minute", httpmw.Except(mux, "GET /health")).Wrap(mux)
 
 	for _, path := range []string{"/list", "/list", "/health", "/health"} {
 		w := httptest.NewRecorder()
@@ -176,12 +176,12 @@ func Example_metaLimits() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	group := httpmw.New(node, httpmw.ClientIP()).Penalty("abuse", "2/hour")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
-	mux.Handle("/slow", group.Limit("slow", "1/minute").Wrap(page))
-	mux.Handle("/fast", group.Limit("fast", "100/minute").Wrap(page))
+	mux.Handle("/slow", group.Rule("slow", "1/minute").Wrap(page))
+	mux.Handle("/fast", group.Rule("fast", "100/minute").Wrap(page))
 
 	for _, path := range []string{"/slow", "/slow", "/fast", "/slow", "/fast"} {
 		w := httptest.NewRecorder()
@@ -203,8 +203,8 @@ func Example_sharedLimit() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	database := httpmw.New(node, httpmw.ClientIP()).Limit("database", "2/minute")
+	defer node.Close()
+	database := httpmw.New(node, httpmw.ClientIP()).Rule("database", "2/minute")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
 	mux.Handle("/search", database.Wrap(page))
@@ -229,12 +229,12 @@ func Example_blueprint() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	group := httpmw.New(node, httpmw.ClientIP()).Limit("group", "2/minute")
+	defer node.Close()
+	group := httpmw.New(node, httpmw.ClientIP()).Rule("group", "2/minute")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
 	mux.Handle("/list", group.Wrap(page))
-	mux.Handle("/export", group.Limit("export", "1/minute").Wrap(page))
+	mux.Handle("/export", group.Rule("export", "1/minute").Wrap(page))
 
 	for _, path := range []string{"/export", "/export", "/export", "/list", "/list"} {
 		w := httptest.NewRecorder()
@@ -256,8 +256,8 @@ func Example_perMethod() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	each := httpmw.New(node, httpmw.All(httpmw.Method(), httpmw.ClientIP())).Limit("each", "1/minute")
+	defer node.Close()
+	each := httpmw.New(node, httpmw.All(httpmw.Method(), httpmw.ClientIP())).Rule("each", "1/minute")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := each.Wrap(page)
 
@@ -279,8 +279,8 @@ func Example_methods() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	writes := httpmw.New(node, httpmw.ClientIP()).Limit("writes", "1/minute")
+	defer node.Close()
+	writes := httpmw.New(node, httpmw.ClientIP()).Rule("writes", "1/minute")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
 	mux.Handle("GET /item", page)
@@ -304,9 +304,9 @@ func Example_exemptWhen() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	staff := func(r *http.Request) bool { return r.Header.Get("X-Role") == "staff" }
-	api := httpmw.New(node, httpmw.ClientIP()).Limit("api", "1/minute", httpmw.SkipIf(staff))
+	api := httpmw.New(node, httpmw.ClientIP()).Rule("api", "1/minute", httpmw.SkipIf(staff))
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := api.Wrap(page)
 
@@ -329,7 +329,7 @@ func Example_deductWhen() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	login := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Password") != "sesame" {
 			http.Error(w, "wrong", http.StatusUnauthorized)
@@ -338,7 +338,7 @@ func Example_deductWhen() {
 		fmt.Fprintln(w, "welcome")
 	})
 	limits := httpmw.New(node, httpmw.ClientIP())
-	handler := limits.Limit("login", "2/minute", httpmw.OnlyStatus(http.StatusUnauthorized)).Wrap(login)
+	handler := limits.Rule("login", "2/minute", httpmw.OnlyStatus(http.StatusUnauthorized)).Wrap(login)
 
 	for _, password := range []string{"sesame", "sesame", "sesame", "open", "please", "sesame"} {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/login", nil)
@@ -362,10 +362,10 @@ func Example_cost() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := limits.Limit("render", "10/minute", httpmw.Cost(6)).Wrap(page)
+	handler := limits.Rule("render", "10/minute", httpmw.Cost(6)).Wrap(page)
 
 	for _, path := range []string{"/render", "/render"} {
 		w := httptest.NewRecorder()
@@ -385,7 +385,7 @@ func Example_dynamicLimit() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	free, paid := bucket.MustRule("free", "1/minute"), bucket.MustRule("paid", "1000/minute")
 	byPlan := func(r *http.Request) *bucket.Rule {
 		if r.Header.Get("X-Plan") == "paid" {
@@ -415,9 +415,9 @@ func Example_severalLimits() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
-	login := limits.Limit("login", "5/second; 20/hour").Limit("login of a user", "user = 2/minute", httpmw.Header("X-User"))
+	login := limits.Rule("login", "5/second; 20/hour").Rule("login of a user", "user = 2/minute", httpmw.Header("X-User"))
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := login.Wrap(page)
 
@@ -441,13 +441,13 @@ func Example_onBreach() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	refused := func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
 		fmt.Fprintf(w, "You have exceeded your rate-limit: %v\n", why.Decision.Limit)
 	}
 	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{Refused: refused})
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := limits.Limit("api", "0/minute").Wrap(page)
+	handler := limits.Rule("api", "0/minute").Wrap(page)
 
 	for _, path := range []string{"/"} {
 		w := httptest.NewRecorder()
@@ -465,11 +465,11 @@ func Example_errorMessage() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	message := func(*http.Request, httpmw.Refusal) string { return "chill!" }
 	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{Message: message, ByAccept: true})
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := limits.Limit("api", "0/minute").Wrap(page)
+	handler := limits.Rule("api", "0/minute").Wrap(page)
 
 	for _, accept := range []string{"text/plain", "application/json"} {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
@@ -489,10 +489,10 @@ func Example_headers() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{X: httpmw.XFields{Limit: "X-RateLimit-Limit", Remaining: "X-RateLimit-Remaining"}})
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := limits.Limit("api", "10/minute").Wrap(page)
+	handler := limits.Rule("api", "10/minute").Wrap(page)
 	w := httptest.NewRecorder()
 	handler.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
 	for _, name := range []string{"RateLimit-Policy", "RateLimit", "X-RateLimit-Limit", "X-RateLimit-Remaining"} {
@@ -512,9 +512,9 @@ func Example_currentLimit() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
-	handler := limits.Limit("api", "10/minute").Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := limits.Rule("api", "10/minute").Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		nearest := httpmw.FromContext(r.Context())
 		fmt.Fprintf(w, "%s: %d left of %v\n", nearest.Rule, nearest.Decision.Remaining, nearest.Decision.Limit)
 	}))
@@ -536,8 +536,8 @@ func Example_contextManager() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
-	export := httpmw.New(node, httpmw.ClientIP()).Limit("export", "1/minute")
+	defer node.Close()
+	export := httpmw.New(node, httpmw.ClientIP()).Rule("export", "1/minute")
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rows := "the first page"
 		if !r.URL.Query().Has("export") {
@@ -567,10 +567,10 @@ func Example_strategy() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := limits.Limit("api", "5/second; 10/minute fixed; 100/hour sliding; 500/day log").Wrap(page)
+	handler := limits.Rule("api", "5/second; 10/minute fixed; 100/hour sliding; 500/day log").Wrap(page)
 	w := httptest.NewRecorder()
 	handler.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
 	fmt.Println(w.Header().Get("RateLimit-Policy"))
@@ -586,9 +586,9 @@ func Example_swallowErrors() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	rule := bucket.MustRule("api", "100/minute; policy allow")
-	handler := httpmw.New(node, httpmw.ClientIP()).Rule(rule).Wrap(http.NotFoundHandler())
+	handler := httpmw.New(node, httpmw.ClientIP()).With(rule).Wrap(http.NotFoundHandler())
 	fmt.Println(rule.FailurePolicy(), handler != nil)
 
 	// Output:
@@ -601,12 +601,12 @@ func Example_enabled() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	rule := bucket.MustRule("api", "0/minute")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := httpmw.New(node, httpmw.ClientIP()).Rule(rule).Wrap(page)
+	handler := httpmw.New(node, httpmw.ClientIP()).With(rule).Wrap(page)
 	for _, mode := range []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} {
-		if err := rule.SetMode(mode); err != nil {
+		if err := node.SetMode(rule, mode, "alice"); err != nil {
 			log.Fatal(err)
 		}
 		w := httptest.NewRecorder()
@@ -626,7 +626,7 @@ func Example_logging() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	logger := slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{
 		Level: slog.LevelDebug,
 		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
@@ -638,7 +638,7 @@ func Example_logging() {
 	}))
 	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Log(logger))
 	mux := http.NewServeMux()
-	mux.Handle("GET /page", limits.Limit("page", "0/minute").Wrap(http.NotFoundHandler()))
+	mux.Handle("GET /page", limits.Rule("page", "0/minute").Wrap(http.NotFoundHandler()))
 	mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/page", nil))
 
 	// Output:
@@ -651,10 +651,10 @@ func Example_reset() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	rule := bucket.MustRule("api", "1/minute")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := httpmw.New(node, httpmw.Header("X-User")).Rule(rule).Wrap(page)
+	handler := httpmw.New(node, httpmw.Header("X-User")).With(rule).Wrap(page)
 	for range 3 {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
 		r.Header.Set("X-User", "alice")

@@ -50,19 +50,19 @@ func get(h http.Handler, paths ...string) {
 func Example_flaskLimiter() {
 	ctx := context.Background()
 	node := start(ctx)
-	defer node.Close(ctx)
+	defer node.Close()
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
 	// ClientIP is get_remote_address. Behind proxies, name their networks.
 	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{X: httpmw.XRateLimit(), ByAccept: true})
-	defaults := limits.Limit("default", "200/day fixed; 50/hour fixed", httpmw.PerRoute())
+	defaults := limits.Rule("default", "200/day fixed; 50/hour fixed", httpmw.PerRoute())
 
 	mux := http.NewServeMux()
-	mux.Handle("GET /list", defaults.Wrap(page))                                               // default_limits
-	mux.Handle("GET /slow", limits.Limit("slow", "1/day fixed").Wrap(page))                    // @limiter.limit("1/day")
-	mux.Handle("GET /both", defaults.Limit("both", "1/second").Wrap(page))                     // override_defaults=False
-	mux.Handle("GET /ping", page)                                                              // @limiter.exempt
-	mux.Handle("GET /key", limits.Limit("key", "5/minute", httpmw.Header("X-Key")).Wrap(page)) // key_func
+	mux.Handle("GET /list", defaults.Wrap(page))                                              // default_limits
+	mux.Handle("GET /slow", limits.Rule("slow", "1/day fixed").Wrap(page))                    // @limiter.limit("1/day")
+	mux.Handle("GET /both", defaults.Rule("both", "1/second").Wrap(page))                     // override_defaults=False
+	mux.Handle("GET /ping", page)                                                             // @limiter.exempt
+	mux.Handle("GET /key", limits.Rule("key", "5/minute", httpmw.Header("X-Key")).Wrap(page)) // key_func
 
 	get(mux, "/list", "/slow", "/slow", "/ping", "/key")
 	// Output:
@@ -77,7 +77,7 @@ func Example_flaskLimiter() {
 func Example_gubernator() {
 	ctx := context.Background()
 	node := start(ctx)
-	defer node.Close(ctx)
+	defer node.Close()
 
 	// RateLimitReq{Name: "requests", UniqueKey: "account:12345", Hits: 1, Limit: 10, Duration: 60_000}
 	requests := bucket.MustRule("requests", "10/minute fixed") // TOKEN_BUCKET
@@ -101,7 +101,7 @@ func Example_gubernator() {
 		log.Fatal(err)
 	}
 	fmt.Println(peeked.Remaining)
-	if err := node.Refund(ctx, smooth, "account:12345", decision.Receipt); err != nil {
+	if err := node.Refund(ctx, decision.Receipt); err != nil {
 		log.Fatal(err)
 	}
 	if err := node.Reset(ctx, requests, "account:12345"); err != nil {
@@ -117,7 +117,7 @@ func Example_gubernator() {
 func Example_redisRate() {
 	ctx := context.Background()
 	node := start(ctx)
-	defer node.Close(ctx)
+	defer node.Close()
 
 	// limiter.Allow(ctx, "user:1", redis_rate.PerMinute(60))
 	api := bucket.MustRule("api", "60/minute")

@@ -2,7 +2,7 @@
 //
 // Three packages serve all of them: child starts a process and calls its methods, replica runs a
 // cluster.Node in such a process, and judge compares requests with the table of promises. The load
-// comes from internal/loadtest.
+// comes from internal/testutil/loadtest.
 //
 //	go test ./test/processes/upgrade               a rolling deploy to the next version of the protocol
 //	go test ./test/processes/timezone              a standby lacks the time zone of a key

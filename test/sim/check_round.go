@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // This file judges a round as a whole.
@@ -122,7 +122,7 @@ func (r *round) checkLossesAreTold(h *history) {
 // lostPartitions adds up that metric of all processes so far.
 func (w *world) lostPartitions() (sum int64) {
 	for _, p := range w.all() {
-		sum += p.Metrics().Ownership.Lost
+		sum += p.Metrics().LostPartitions
 	}
 	return sum
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // This file has the checks and audits of the workloads that the yardstick doesn't fit.

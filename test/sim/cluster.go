@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -138,6 +137,7 @@ func (s *Cluster) startWithClock(host *simnet.Host, c *clock.Clock, options ...O
 	for _, change := range options {
 		change(&config)
 	}
+	r.name = config.Name
 	var err error
 	if r.Node, err = cluster.Start(clock.With(s.Context(), r.Clock), config); err != nil {
 		s.Fatal(err)
@@ -154,7 +154,7 @@ func (s *Cluster) end() {
 	s.Calm()
 	var closed sync.WaitGroup
 	for _, r := range s.past {
-		closed.Go(func() { _ = r.Close(context.Background()) }) // an error is certain for some replicas
+		closed.Go(func() { _ = r.Close() }) // an error is certain for some replicas
 	}
 	closed.Wait()
 	for _, r := range s.past {
@@ -202,7 +202,7 @@ func (s *Cluster) Join() *Replica {
 func (s *Cluster) Leave(r *Replica) {
 	s.Helper()
 	s.Remove(r)
-	if err := r.Close(context.Background()); err != nil {
+	if err := r.Close(); err != nil {
 		s.Errorf("%s: Close: %v", r.Name(), err)
 	}
 }
@@ -241,7 +241,7 @@ func (s *Cluster) Free(r *Replica) {
 	r.Clock.Pause() // or the replica would spend processor time on taking all partitions over
 	r.Host.Resume()
 	r.Log.end()
-	go func() { _ = r.Close(context.Background()) }()
+	go func() { _ = r.Close() }()
 }
 
 // Others returns the replicas without some of them.
@@ -302,13 +302,14 @@ func (s *Cluster) SettleWithin(limit time.Duration, replicas ...*Replica) time.D
 func unsettled(replicas []*Replica) string {
 	owned := 0
 	for _, r := range replicas {
-		m := r.Metrics()
-		owned += m.Ownership.Owned
+		s := r.Status()
+		owned += s.Ownership.Owned
+		isAtOdds := slices.ContainsFunc(s.Members, func(m cluster.Member) bool { return !m.Reachable || !m.Agrees })
 		switch {
-		case !r.Sees(replicas):
-			return fmt.Sprintf("%s sees %d members instead of these %d: %+v", r.Name(), len(r.Members()), len(replicas), r.Members())
-		case !m.Ready, m.Unreachable+m.Disagreeing > 0, m.Ownership.Sending+m.Ownership.Uncertain > 0:
-			return fmt.Sprintf("%s: %+v", r.Name(), m)
+		case !areExactly(s.Members, replicas):
+			return fmt.Sprintf("%s sees %d members instead of these %d: %+v", s.Name, len(s.Members), len(replicas), s.Members)
+		case !r.Ready(), isAtOdds, s.Ownership.Sending+s.Ownership.Uncertain > 0:
+			return fmt.Sprintf("%s: ready %t, %+v, %+v", s.Name, r.Ready(), s.Members, s.Ownership)
 		}
 	}
 	if owned != ring.Partitions && len(replicas) > 0 {

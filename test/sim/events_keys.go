@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // These events fill the memory with keys, and change the limits of keys.
@@ -20,9 +20,9 @@ func flood(r *round, e Event) {
 	r.flooded.Store(true)
 	rule := bucket.MustRule("flood", "10/day")
 	for _, p := range r.find(e.Nodes...) {
-		name, candidates := p.Name(), int(r.setup.MemoryMiB<<20)/bucketBytes*len(p.Members())
+		name, candidates := p.Name(), int(r.setup.MemoryMiB<<20)/bucketBytes*len(p.Status().Members)
 		for i := 0; i < candidates && p.Ready(); i++ {
-			if key := fmt.Sprint(i); p.Owner(rule, key) == name {
+			if key := fmt.Sprint(i); p.Locate(rule, key).Assigned == name {
 				_, _ = p.Take(r.sim.Context(), rule, key, 1) // the keys of the flood have no promise
 			}
 			if i%keysAtOnce == 0 {

@@ -1,11 +1,10 @@
 package sim
 
 import (
-	"context"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // An outsider is a replica that should belong to the cluster, but has a wrong configuration.
@@ -33,6 +32,6 @@ func visitAsOutsider(mistake Option) func(*round, Event) {
 		if outsider.Ready() && r.setup.MinReplicas > 1 {
 			r.violate(Silent, "a replica with a %s is ready, despite MinReplicas", e.Kind)
 		}
-		_ = outsider.Close(context.Background()) // it has nothing to lose
+		_ = outsider.Close() // it has nothing to lose
 	}
 }

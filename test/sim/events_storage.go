@@ -1,14 +1,13 @@
 package sim
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 func drawStorage(d *drawing) (Event, bool) {
@@ -70,7 +69,7 @@ func forgeSnapshots(r *round, e Event) {
 	if err := attacker.SetMode(nil, bucket.Off, "an attacker"); err != nil {
 		r.sim.Errorf("the attacker's SetMode: %v", err)
 	}
-	if err := attacker.Close(context.Background()); err != nil {
+	if err := attacker.Close(); err != nil {
 		r.sim.Errorf("the attacker's Close: %v", err)
 	}
 	for _, p := range r.find(e.Nodes...) {

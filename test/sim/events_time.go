@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // These events stop or slow processes, and set their clocks.

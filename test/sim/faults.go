@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // span is a time of the simulation, with both ends.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // changeTime is the time that Settle, Refund, Reset and Block may take.
@@ -151,7 +151,7 @@ func (r *round) prepareKeys() {
 
 // ownerAmong returns the owner of the key, whose calls need no messages.
 func (k *key) ownerAmong(processes []*process) *process {
-	owner := processes[0].Owner(k.rule, k.name)
+	owner := processes[0].Locate(k.rule, k.name).Assigned
 	return processes[max(0, slices.IndexFunc(processes, func(p *process) bool { return p.Name() == owner }))]
 }
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // This file says what the faults of a round excuse, and for how long. It reads only the schedule: no metric

@@ -17,15 +17,25 @@ import (
 type Replica struct {
 	*cluster.Node
 	sim  *Cluster
+	name string // of the configuration
 	Host *simnet.Host
 	Log  *Log
 	// Clock steps the wall clock of the replica. To stop the replica, call Pause.
 	Clock *clock.Clock
 }
 
+// Name returns the name of the replica.
+func (r *Replica) Name() string {
+	if r.name == "" {
+		return r.Status().Name
+	}
+	return r.name
+}
+
 // Sees reports whether the members for r are exactly these replicas.
-func (r *Replica) Sees(replicas []*Replica) bool {
-	members := r.Members()
+func (r *Replica) Sees(replicas []*Replica) bool { return areExactly(r.Status().Members, replicas) }
+
+func areExactly(members []cluster.Member, replicas []*Replica) bool {
 	return len(members) == len(replicas) && !slices.ContainsFunc(replicas, func(other *Replica) bool {
 		return !slices.ContainsFunc(members, func(m cluster.Member) bool {
 			return m.Name == other.Name() && m.Address == other.Address()
@@ -34,14 +44,7 @@ func (r *Replica) Sees(replicas []*Replica) bool {
 }
 
 // Address returns the address for requests of other replicas.
-func (r *Replica) Address() string {
-	for _, m := range r.Members() {
-		if m.Self {
-			return m.Address
-		}
-	}
-	return ""
-}
+func (r *Replica) Address() string { return r.Status().Address }
 
 // Pause stops the background loops and the network of the replica, like SIGSTOP. Send it no requests meanwhile.
 func (r *Replica) Pause() {
@@ -59,7 +62,7 @@ func (r *Replica) Resume() {
 func (r *Replica) KeyOf(rule *bucket.Rule, n int) string {
 	for i := 0; ; i++ {
 		key := fmt.Sprint(rule.Name(), " ", i)
-		if r.Owner(rule, key) != r.Name() {
+		if r.Locate(rule, key).Assigned != r.Name() {
 			continue
 		}
 		if n == 0 {
@@ -90,9 +93,9 @@ func (r *Replica) Left(rule *bucket.Rule, key string) int64 {
 }
 
 // MustRefund is Refund without an error.
-func (r *Replica) MustRefund(rule *bucket.Rule, key string, receipt bucket.Receipt) {
+func (r *Replica) MustRefund(receipt bucket.Receipt) {
 	r.sim.Helper()
-	if err := r.Refund(r.sim.Context(), rule, key, receipt); err != nil {
+	if err := r.Refund(r.sim.Context(), receipt); err != nil {
 		r.sim.Errorf("%s: Refund: %v", r.Name(), err)
 	}
 }

@@ -26,7 +26,7 @@ func (r *round) look() {
 	}
 	for _, p := range r.living() {
 		var names []string
-		for _, m := range p.Members() {
+		for _, m := range p.Status().Members {
 			if !m.Leaving && !m.AskOnly {
 				names = append(names, m.Name)
 			}
@@ -47,7 +47,7 @@ func (r *round) place(p *process, members string) [][2]string {
 	}
 	holders := make([][2]string, len(r.keys))
 	for i, k := range r.keys {
-		holders[i] = [2]string{p.Owner(k.rule, k.name), p.Standby(k.rule, k.name)}
+		holders[i] = [2]string{p.Locate(k.rule, k.name).Assigned, p.Locate(k.rule, k.name).Standby}
 	}
 	return holders
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // workload is a way to use keys. In its rules and times, a second is Setup.pace of a second.
@@ -223,7 +223,6 @@ func takeAll(c *client) {
 // takeAndSettle charges two tokens, and then changes the charge.
 func takeAndSettle(c *client) {
 	const estimate = 2
-	rule, key := c.key.rule, c.key.name
 	taken := c.take(estimate)
 	if !taken.passed() {
 		return
@@ -234,7 +233,7 @@ func takeAndSettle(c *client) {
 		cost = min(cost, estimate) // a log can't have a debt
 	}
 	c.do(call{method: settleMethod, tokens: cost - estimate, patience: c.timeout(), settles: taken}, func(ctx context.Context, made *call) {
-		made.Decision, made.err = c.asker.Settle(ctx, rule, key, taken.Receipt, cost)
+		made.Decision, made.err = c.asker.Settle(ctx, taken.Receipt, cost)
 	})
 }
 
@@ -285,7 +284,7 @@ func acquire(c *client, wait time.Duration) (_ *call, release func()) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, wait)
 		defer cancel()
-		release, made.err = c.asker.AcquireWait(ctx, c.key.rule, c.key.name)
+		release, _, made.err = c.asker.AcquireWait(ctx, c.key.rule, c.key.name)
 		made.Allowed = made.err == nil
 		if errors.Is(made.err, context.DeadlineExceeded) {
 			made.err = nil // all slots stayed in use

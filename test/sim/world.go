@@ -11,7 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/clock"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -263,7 +263,7 @@ func (w *world) isClosing(p *process) bool {
 // close ends a process gracefully.
 func (w *world) close(p *process) {
 	w.change(func() { p.state, p.closing = max(p.state, leaving), min(p.closing, w.now()) })
-	err := p.Close(context.Background())
+	err := p.Close()
 	// After it has left, Close only saves the snapshots and waits for its goroutines.
 	afterLeaving := w.setup.closeTime() - promise.CloseTime + time.Second/2
 	w.change(func() { p.closeErr, p.disconnected = err, max(p.closing, w.now()-afterLeaving) })
@@ -332,10 +332,10 @@ func (w *world) unsettled() string {
 	}
 	servers := w.where(func(p *process) bool { return p.state != ended && p.role != worker })
 	for _, r := range replicas {
-		m := r.Metrics().Ownership
+		m, unreported := r.Metrics(), r.Status().Ownership.Unreported
 		lacksStandbys := m.WithoutStandby > 0 && len(servers) > 1
-		if lacksStandbys || m.CopyLag > 2*w.copyTime() || m.Unreported > 0 {
-			return fmt.Sprintf("%s has copies or reports to send: %+v", r.Name(), m)
+		if lacksStandbys || m.CopyLag > 2*w.copyTime() || unreported > 0 {
+			return fmt.Sprintf("%s has copies or reports to send: %d partitions without a standby, a lag of %v, %d tokens", r.Name(), m.WithoutStandby, m.CopyLag, unreported)
 		}
 	}
 	return ""

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster/internal/port"
-	"github.com/shoal-dev/shoal/internal/golden"
+	"github.com/shoal-dev/shoal/internal/testutil/golden"
 )
 
 // Gossip tells the name, the metadata and the hashes of a member.

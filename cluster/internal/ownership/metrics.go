@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// Metrics has the fields of cluster.OwnershipMetrics, which explains them.
+// Metrics has numbers for cluster.Metrics and cluster.OwnershipStatus, which explain them.
 type Metrics struct {
 	Owned, Sending, Uncertain                int
 	WithoutStandby                           int
@@ -41,7 +41,6 @@ type Partition struct {
 	State    string              // "owned", "sending", "uncertain", "copy" or "none"
 	Owner    replica.Incarnation // the last known owner
 	Assigned replica.Incarnation // the owner that the ring names
-	Standby  replica.Incarnation // the standby of the assigned owner
 }
 
 // Partitions returns all partitions, in the order of their numbers.
@@ -53,8 +52,8 @@ func (o *Ownership) Partitions() []Partition {
 	}
 	o.mu.Unlock()
 	if v := o.View(); v != nil {
-		for i := range all { // without the lock, because Standby takes long
-			all[i].Assigned, all[i].Standby = v.Assigned[i], v.Standby(i)
+		for i := range all {
+			all[i].Assigned = v.Assigned[i]
 		}
 	}
 	return all

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/shoal-dev/shoal/internal/golden"
+	"github.com/shoal-dev/shoal/internal/testutil/golden"
 )
 
 const goldenSecret = "a secret only for the golden files"

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
@@ -28,9 +29,9 @@ type List func(ctx context.Context) ([]string, error)
 // Difference: the guide sends the status 200 to denied users. It counts under the plain name and
 // password, accepts every password, and admits too many simultaneous requests. Here the status is
 // 429, with the header Retry-After, the password is checked, and the key is a hash of the name.
-func Continents(l httpmw.Limiter, list List, log *slog.Logger) http.Handler {
+func Continents(l bucket.Limiter, list List, log *slog.Logger) http.Handler {
 	limits := httpmw.New(l, httpmw.Hashed(httpmw.BasicUser()), httpmw.Answers{Refused: writeWait})
-	return authenticate(limits.Limit("continents", "5/minute fixed").Wrap(continents{list, log}))
+	return authenticate(limits.Rule("continents", "5/minute fixed").Wrap(continents{list, log}))
 }
 
 // writeWait writes how many seconds the user has to wait.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
@@ -18,15 +19,15 @@ import (
 //
 // Difference: the snippet allows 3 requests instead of 4, and denies with the status 400. Here
 // the status is 429, with the header Retry-After.
-func Snippet(l httpmw.Limiter, client httpmw.Key) http.Handler {
+func Snippet(l bucket.Limiter, client httpmw.Key) http.Handler {
 	const limit = "4/minute fixed aligned"
 	silent := httpmw.Answers{Draft: httpmw.NoDraft, Refused: writeDenied}
 	limits := httpmw.New(l, client, httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XRateLimit(), Refused: writeDenied})
 	mux := http.NewServeMux()
-	mux.Handle("GET /rate-limited", limits.Limit("snippet view", limit).Wrap(http.HandlerFunc(writeRemaining)))
-	mux.Handle("GET /silent", limits.Limit("snippet silent", limit, silent).Wrap(text("fine")))
-	mux.Handle("GET /shadow", limits.Limit("snippet shadow", limit+"; mode shadow").Wrap(text("fine")))
-	mux.Handle("GET /user", limits.Limit("snippet user", limit, httpmw.All(client, httpmw.Header("X-User"))).Wrap(text("fine")))
+	mux.Handle("GET /rate-limited", limits.Rule("snippet view", limit).Wrap(http.HandlerFunc(writeRemaining)))
+	mux.Handle("GET /silent", limits.Rule("snippet silent", limit, silent).Wrap(text("fine")))
+	mux.Handle("GET /shadow", limits.Rule("snippet shadow", limit+"; mode shadow").Wrap(text("fine")))
+	mux.Handle("GET /user", limits.Rule("snippet user", limit, httpmw.All(client, httpmw.Header("X-User"))).Wrap(text("fine")))
 	return mux
 }
 

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
@@ -27,24 +28,24 @@ import (
 //
 // Difference: a denied request gets a problem document, and the RateLimit headers. The service
 // Tutorial has Flask's page.
-func Tour(l httpmw.Limiter, client httpmw.Key) http.Handler {
+func Tour(l bucket.Limiter, client httpmw.Key) http.Handler {
 	limits := httpmw.New(l, client)
 	mux := http.NewServeMux()
-	defaults := limits.Limit("tour default", "200/day fixed; 50/hour fixed", httpmw.PerRoute())
-	mux.Handle("GET /{$}", limits.Limit("tour index", "10/minute fixed").Wrap(text("Welcome to my Flask API")))
+	defaults := limits.Rule("tour default", "200/day fixed; 50/hour fixed", httpmw.PerRoute())
+	mux.Handle("GET /{$}", limits.Rule("tour index", "10/minute fixed").Wrap(text("Welcome to my Flask API")))
 	mux.Handle("GET /plain", defaults.Wrap(text("plain")))
 	mux.Handle("GET /other", defaults.Wrap(text("other")))
-	mux.Handle("GET /ping/", defaults.Limit("tour ping", "1/second fixed").Wrap(text("pong")))
+	mux.Handle("GET /ping/", defaults.Rule("tour ping", "1/second fixed").Wrap(text("pong")))
 	mux.Handle("GET /exempt", text("pong"))
 	// Difference: in the tour, requests without a key have no limit. Here they get the status 400.
 	byAPIKey := httpmw.Hashed(httpmw.Header("X-API-Key"))
-	mux.Handle("GET /key", limits.Limit("tour key", "2/minute fixed", byAPIKey).Wrap(text("yours")))
-	mux.Handle("GET /answer", limits.Limit("tour answer", "1/minute fixed", httpmw.Answers{Refused: writeExceeded}).Wrap(text("fine")))
-	mux.Handle("GET /several", limits.Limit("tour several", "100/day fixed; 10/hour fixed; 1/minute fixed").Wrap(text("fine")))
-	mux.Handle("GET /three", limits.Limit("tour day", "100/day fixed").Limit("tour hour", "10/hour fixed").Limit("tour minute", "1/minute fixed").Wrap(text("fine")))
+	mux.Handle("GET /key", limits.Rule("tour key", "2/minute fixed", byAPIKey).Wrap(text("yours")))
+	mux.Handle("GET /answer", limits.Rule("tour answer", "1/minute fixed", httpmw.Answers{Refused: writeExceeded}).Wrap(text("fine")))
+	mux.Handle("GET /several", limits.Rule("tour several", "100/day fixed; 10/hour fixed; 1/minute fixed").Wrap(text("fine")))
+	mux.Handle("GET /three", limits.Rule("tour day", "100/day fixed").Rule("tour hour", "10/hour fixed").Rule("tour minute", "1/minute fixed").Wrap(text("fine")))
 	// Difference: these limits are token buckets.
 	for i, limit := range []string{"10 per second", "60/hour", "5/second;60 per minute;2500 per hour", "50/day, 250/7days"} {
-		mux.Handle("GET /notation/"+strconv.Itoa(i), limits.Limit("tour notation "+strconv.Itoa(i), limit).Wrap(text("fine")))
+		mux.Handle("GET /notation/"+strconv.Itoa(i), limits.Rule("tour notation "+strconv.Itoa(i), limit).Wrap(text("fine")))
 	}
 	return mux
 }

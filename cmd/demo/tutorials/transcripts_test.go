@@ -1,7 +1,6 @@
 package tutorials_test
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -109,7 +108,7 @@ func TestTutorials(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer node.Close(context.Background())
+			defer node.Close()
 			if err := node.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}

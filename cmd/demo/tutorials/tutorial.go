@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
@@ -19,10 +20,10 @@ import (
 //
 // Difference: clients can ask for plain text or a problem document (RFC 9457) by the header
 // Accept, and responses have the RateLimit headers.
-func Tutorial(l httpmw.Limiter, client httpmw.Key) http.Handler {
+func Tutorial(l bucket.Limiter, client httpmw.Key) http.Handler {
 	limits := httpmw.New(l, client, httpmw.Answers{ByAccept: true, Message: flaskMessage})
-	group := limits.Limit("tutorial group", "1/second fixed", httpmw.PerRoute())
-	own := limits.Limit("tutorial resource", "1 per 10 second fixed")
+	group := limits.Rule("tutorial group", "1/second fixed", httpmw.PerRoute())
+	own := limits.Rule("tutorial resource", "1 per 10 second fixed")
 	mux := http.NewServeMux()
 	mux.Handle("GET /test", text("Hello, World!"))
 	mux.Handle("POST /resource/test", own.Wrap(message("This was a POST")))

@@ -17,12 +17,13 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // New returns all services, below the paths /tutorial, /tour, /snippet and /continents. client is
 // the key of a client, list returns the continents, and log receives the errors of list.
-func New(l httpmw.Limiter, client httpmw.Key, list List, log *slog.Logger) http.Handler {
+func New(l bucket.Limiter, client httpmw.Key, list List, log *slog.Logger) http.Handler {
 	continents := Continents(l, list, log)
 	mux := http.NewServeMux()
 	mux.Handle("/tutorial/", http.StripPrefix("/tutorial", Tutorial(l, client)))

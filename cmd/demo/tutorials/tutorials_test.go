@@ -23,7 +23,7 @@ func ExampleTutorial() {
 	if err != nil {
 		panic(err)
 	}
-	defer node.Close(ctx)
+	defer node.Close()
 	tutorial := tutorials.Tutorial(node, httpmw.ClientIP())
 	for _, method := range []string{"POST", "GET"} {
 		w := httptest.NewRecorder()
@@ -47,7 +47,7 @@ func newServices(t *testing.T, list tutorials.List) func(target, user string) *h
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = node.Close(context.Background()) })
+	t.Cleanup(func() { _ = node.Close() })
 	h := tutorials.New(node, httpmw.ClientIP(), list, slog.New(slog.DiscardHandler))
 	return func(target, user string) *httptest.ResponseRecorder {
 		r := httptest.NewRequest("GET", target, nil)

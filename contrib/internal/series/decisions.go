@@ -31,7 +31,7 @@ func outcomesOf(path cluster.Path) []cluster.Outcome {
 	switch path {
 	case cluster.PathOff:
 		return []cluster.Outcome{cluster.Allowed}
-	case cluster.PathDenied:
+	case cluster.PathCached:
 		return []cluster.Outcome{cluster.Denied, cluster.WouldDeny}
 	}
 	return []cluster.Outcome{cluster.Allowed, cluster.Denied, cluster.WouldDeny}

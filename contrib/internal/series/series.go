@@ -1,5 +1,5 @@
 // Package series lists Shoal's metrics in one table. Each row has the name, the unit, the labels
-// and the value in a cluster.Metrics. The packages for Prometheus (contrib/prom) and OpenTelemetry
+// and the value in a Sample. The packages for Prometheus (contrib/prom) and OpenTelemetry
 // (contrib/otel) use the same table, so both export the same metrics. A test compares the table
 // with docs/observability.md. To add a metric, add a row to Table.
 //
@@ -38,6 +38,12 @@ func (k Kind) String() string {
 	return [...]string{Counter: "counter", Gauge: "gauge", Histogram: "histogram"}[k]
 }
 
+// Sample is the state of a node at one moment.
+type Sample struct {
+	cluster.Metrics
+	Status cluster.Status
+}
+
 // Metric is one row of the table.
 type Metric struct {
 	Name   string // in OpenTelemetry
@@ -46,9 +52,9 @@ type Metric struct {
 	Labels []string
 	Help   string
 	// Values calls add for each value. Values is nil for a histogram.
-	Values func(m *cluster.Metrics, add Add)
+	Values func(m *Sample, add Add)
 	// Histogram returns the counts. A value divided by Divisor has the unit Unit.
-	Histogram func(m *cluster.Metrics) cluster.Histogram
+	Histogram func(m *Sample) cluster.Histogram
 	Divisor   float64
 }
 

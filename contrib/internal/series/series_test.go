@@ -31,7 +31,10 @@ func TestNames(t *testing.T) {
 
 // Each value has a value for each label.
 func TestLabels(t *testing.T) {
-	m := cluster.Metrics{Decisions: []cluster.Decisions{{Rule: "a", Count: 1}}, Peers: []cluster.PeerMetrics{{Name: "b"}}}
+	m := series.Sample{
+		Metrics: cluster.Metrics{Decisions: []cluster.Decisions{{Rule: "a", Count: 1}}},
+		Status:  cluster.Status{Members: []cluster.Member{{Name: "b"}}},
+	}
 	for _, metric := range series.Table() {
 		if metric.Kind == series.Histogram {
 			if metric.Histogram == nil || metric.Divisor == 0 {

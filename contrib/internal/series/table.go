@@ -20,7 +20,7 @@ func decisions() []Metric {
 		{
 			Name: "shoal.decisions", Unit: "{decision}", Kind: Counter, Labels: []string{"rule", "path", "outcome"},
 			Help: "Decisions for callers of this replica.",
-			Values: func(m *cluster.Metrics, add Add) {
+			Values: func(m *Sample, add Add) {
 				for _, d := range withZeros(m.Decisions) {
 					add(float64(d.Count), ruleLabel(d.Rule), d.Path.String(), d.Outcome.String())
 				}
@@ -28,16 +28,16 @@ func decisions() []Metric {
 		}, {
 			Name: "shoal.forwarding", Unit: "s", Kind: Histogram, Divisor: float64(time.Second),
 			Help:      "Time that callers waited for other replicas.",
-			Histogram: func(m *cluster.Metrics) cluster.Histogram { return m.Forwarding },
+			Histogram: func(m *Sample) cluster.Histogram { return m.Forwarding },
 		},
-		gauge("shoal.tokens.unreported", "{token}", "Tokens that this replica admitted without the owner, and has not reported yet.", func(m *cluster.Metrics) float64 { return float64(m.Ownership.Unreported) }),
-		counter("shoal.tokens.reported", "{token}", "Tokens that other replicas admitted without this owner, and reported.", func(m *cluster.Metrics) int64 { return m.Ownership.Reported }),
-		counter("shoal.tokens.owed", "{token}", "Tokens that were charged although the bucket lacked them.", func(m *cluster.Metrics) int64 { return m.Buckets.Owed }),
-		counter("shoal.refunds.ignored", "{token}", "Tokens whose refund was ignored, because the charge was degraded or the owner has failed.", func(m *cluster.Metrics) int64 { return m.IgnoredRefunds }),
-		gauge("shoal.slack.keys", "{key}", "Keys that have unconfirmed tokens here, or are near their limit under a rule with slack. Beyond 65536, requests wait for the owner.", func(m *cluster.Metrics) float64 { return float64(m.Slack.Keys) }),
-		gauge("shoal.slack.unconfirmed", "{token}", "Tokens that this replica admitted by slack, and that their owners have not confirmed yet.", func(m *cluster.Metrics) float64 { return float64(m.Slack.Unconfirmed) }),
-		counter("shoal.slack.unanswered", "{token}", "Tokens admitted by slack whose report the owner did not answer. They are charged later.", func(m *cluster.Metrics) int64 { return m.Slack.Unanswered }),
-		counter("shoal.tokens.forgiven", "{token}", "Tokens that were admitted without the owner and never charged.", func(m *cluster.Metrics) int64 { return m.Buckets.Forgiven }),
+		gauge("shoal.tokens.unreported", "{token}", "Tokens that this replica admitted without the owner, and has not reported yet.", func(m *Sample) float64 { return float64(m.Status.Ownership.Unreported) }),
+		counter("shoal.tokens.reported", "{token}", "Tokens that other replicas admitted without this owner, and reported.", func(m *Sample) int64 { return m.Status.Ownership.Reported }),
+		counter("shoal.tokens.owed", "{token}", "Tokens that were charged although the bucket lacked them.", func(m *Sample) int64 { return m.Status.Ownership.Owed }),
+		counter("shoal.refunds.ignored", "{token}", "Tokens whose refund was ignored, because the charge was degraded or the owner has failed.", func(m *Sample) int64 { return m.IgnoredRefunds }),
+		gauge("shoal.slack.keys", "{key}", "Keys that have unconfirmed tokens here, or are near their limit under a rule with slack. Beyond 65536, requests wait for the owner.", func(m *Sample) float64 { return float64(m.Status.Slack.Keys) }),
+		gauge("shoal.slack.unconfirmed", "{token}", "Tokens that this replica admitted by slack, and that their owners have not confirmed yet.", func(m *Sample) float64 { return float64(m.Status.Slack.Unconfirmed) }),
+		counter("shoal.slack.unanswered", "{token}", "Tokens admitted by slack whose report the owner did not answer. They are charged later.", func(m *Sample) int64 { return m.Status.Slack.Unanswered }),
+		counter("shoal.tokens.forgiven", "{token}", "Tokens that were admitted without the owner and never charged.", func(m *Sample) int64 { return m.ForgivenTokens }),
 	}
 }
 
@@ -56,7 +56,7 @@ func buckets() []Metric {
 func ofStores(name, unit string, kind Kind, help string, value func(*cluster.BucketMetrics) int64) Metric {
 	return Metric{
 		Name: name, Unit: unit, Kind: kind, Labels: []string{"store"}, Help: help,
-		Values: func(m *cluster.Metrics, add Add) {
+		Values: func(m *Sample, add Add) {
 			add(float64(value(&m.Buckets)), "keys")
 			add(float64(value(&m.Shares)), "shares")
 		},
@@ -68,23 +68,32 @@ const hashBits = 52
 
 func members() []Metric {
 	return []Metric{
-		gauge("shoal.ready", "", "1 if the replica is ready for requests.", func(m *cluster.Metrics) float64 { return flag(m.Ready) }),
-		gauge("shoal.members", "{member}", "Live replicas, including this one.", func(m *cluster.Metrics) float64 { return float64(m.Members) }),
-		gauge("shoal.members.unreachable", "{member}", "Members that don't answer this replica.", func(m *cluster.Metrics) float64 { return float64(m.Unreachable) }),
-		gauge("shoal.members.insufficient", "", "1 if fewer replicas answer than MinReplicas, so that the failure policies decide.", func(m *cluster.Metrics) float64 { return flag(m.Ownership.TooFew) }),
-		gauge("shoal.members.disagreeing", "{member}", "Members whose view differs from this replica's.", func(m *cluster.Metrics) float64 { return float64(m.Disagreeing) }),
-		gauge("shoal.table.hash", "", "First 52 bits of a hash of the assigned owners. Replicas with the same view have the same value.", func(m *cluster.Metrics) float64 { return float64(m.TableHash >> (64 - hashBits)) }),
-		gauge("shoal.gossip.health", "", "Score of this replica by memberlist, from 0 (healthy) to 7.", func(m *cluster.Metrics) float64 { return float64(m.GossipHealth) }),
-		counter("shoal.suspensions", "{suspension}", "Times that this process was paused for more than a second.", func(m *cluster.Metrics) int64 { return m.Ownership.Suspensions }),
-		counter("shoal.snapshots.saved", "By", "Bytes of saved snapshots.", func(m *cluster.Metrics) int64 { return m.Snapshots.SavedBytes }),
-		gauge("shoal.snapshots.unsaved", "s", "How long saving snapshots has been failing, or 0.", func(m *cluster.Metrics) float64 { return m.Snapshots.Unsaved.Seconds() }),
-		counter("shoal.snapshots.errors", "{error}", "Failed calls to the snapshot storage.", func(m *cluster.Metrics) int64 { return m.Snapshots.Errors }),
-		counter("shoal.snapshots.unusable", "{snapshot}", "Snapshots that could not be restored.", func(m *cluster.Metrics) int64 { return m.Snapshots.Unusable }),
-		counter("shoal.panics", "{panic}", "Panics in the limiter.", func(m *cluster.Metrics) int64 { return m.Panics }),
-		gauge("shoal.certificate.expiry", "s", "Unix time at which the certificate in Config.TLS expires, or 0 without.", func(m *cluster.Metrics) float64 {
+		gauge("shoal.ready", "", "1 if the replica is ready for requests.", func(m *Sample) float64 { return flag(m.Ready) }),
+		gauge("shoal.members", "{member}", "Live replicas, including this one.", func(m *Sample) float64 { return float64(m.Members) }),
+		gauge("shoal.members.unreachable", "{member}", "Members that don't answer this replica.", func(m *Sample) float64 { return float64(m.Unreachable) }),
+		gauge("shoal.members.insufficient", "", "1 if fewer replicas answer than MinReplicas, so that the failure policies decide.", func(m *Sample) float64 { return flag(m.TooFew) }),
+		gauge("shoal.members.disagreeing", "{member}", "Members whose view differs from this replica's.", func(m *Sample) float64 { return float64(disagreeing(m.Status.Members)) }),
+		gauge("shoal.table.hash", "", "First 52 bits of a hash of the assigned owners. Replicas with the same view have the same value.", func(m *Sample) float64 { return float64(m.Status.TableHash >> (64 - hashBits)) }),
+		gauge("shoal.gossip.health", "", "Score of this replica by memberlist, from 0 (healthy) to 7.", func(m *Sample) float64 { return float64(m.Status.GossipHealth) }),
+		counter("shoal.suspensions", "{suspension}", "Times that this process was paused for more than a second.", func(m *Sample) int64 { return m.Status.Ownership.Suspensions }),
+		counter("shoal.snapshots.saved", "By", "Bytes of saved snapshots.", func(m *Sample) int64 { return m.Snapshots.SavedBytes }),
+		gauge("shoal.snapshots.unsaved", "s", "How long saving snapshots has been failing, or 0.", func(m *Sample) float64 { return m.Snapshots.Unsaved.Seconds() }),
+		counter("shoal.snapshots.errors", "{error}", "Failed calls to the snapshot storage.", func(m *Sample) int64 { return m.Snapshots.Errors }),
+		counter("shoal.snapshots.unusable", "{snapshot}", "Snapshots that could not be restored.", func(m *Sample) int64 { return m.Snapshots.Unusable }),
+		counter("shoal.panics", "{panic}", "Panics in the limiter.", func(m *Sample) int64 { return m.Panics }),
+		gauge("shoal.certificate.expiry", "s", "Unix time at which the certificate in Config.TLS expires, or 0 without.", func(m *Sample) float64 {
 			return max(0, float64(m.CertificateExpires.Unix())) // the zero time is before 1970
 		}),
 	}
+}
+
+func disagreeing(members []cluster.Member) (n int) {
+	for _, m := range members {
+		if m.Reachable && !m.Agrees {
+			n++
+		}
+	}
+	return n
 }
 
 func peers() []Metric {
@@ -92,17 +101,17 @@ func peers() []Metric {
 		{
 			Name: "shoal.frame.requests", Unit: "{request}", Kind: Histogram, Divisor: 1,
 			Help:      "Requests in each frame to another replica.",
-			Histogram: func(m *cluster.Metrics) cluster.Histogram { return m.Frames },
+			Histogram: func(m *Sample) cluster.Histogram { return m.Status.Traffic.Frames },
 		},
-		counter("shoal.queue.full", "{request}", "Requests that found the queue to another replica full.", func(m *cluster.Metrics) int64 { return m.QueueFull }),
-		counter("shoal.streams.lost", "{stream}", "Streams to other replicas that broke or could not be opened.", func(m *cluster.Metrics) int64 { return m.StreamsLost }),
-		counter("shoal.datagrams.dropped", "{datagram}", "Gossip that did not come from a replica of this cluster, or came too late.", func(m *cluster.Metrics) int64 { return m.DatagramsDropped }),
-		counter("shoal.connections.rejected", "{connection}", "Connections from programs that are not replicas of this cluster.", func(m *cluster.Metrics) int64 { return m.ConnectionsRejected }),
-		counter("shoal.silences", "{silence}", "Times that a connected peer did not answer in time.", func(m *cluster.Metrics) int64 { return m.Silences }),
-		ofPeers("shoal.peer.connected", "", "1 if the peer is connected.", func(p cluster.PeerMetrics) float64 { return flag(p.Connected) }),
-		ofPeers("shoal.peer.silent", "", "1 if the peer owes an answer. Requests to the peer fail at once.", func(p cluster.PeerMetrics) float64 { return flag(p.Silent) }),
-		ofPeers("shoal.peer.queue", "{request}", "Requests that wait to be sent to the peer.", func(p cluster.PeerMetrics) float64 { return float64(p.Queued) }),
-		ofPeers("shoal.peer.unanswered", "{frame}", "Frames without an answer from the peer.", func(p cluster.PeerMetrics) float64 { return float64(p.Unanswered) }),
+		counter("shoal.queue.full", "{request}", "Requests that found the queue to another replica full.", func(m *Sample) int64 { return m.Status.Traffic.QueueFull }),
+		counter("shoal.streams.lost", "{stream}", "Streams to other replicas that broke or could not be opened.", func(m *Sample) int64 { return m.Status.Traffic.StreamsLost }),
+		counter("shoal.datagrams.dropped", "{datagram}", "Gossip that did not come from a replica of this cluster, or came too late.", func(m *Sample) int64 { return m.Status.Traffic.DatagramsDropped }),
+		counter("shoal.connections.rejected", "{connection}", "Connections from programs that are not replicas of this cluster.", func(m *Sample) int64 { return m.Status.Traffic.ConnectionsRejected }),
+		counter("shoal.silences", "{silence}", "Times that a connected peer did not answer in time.", func(m *Sample) int64 { return m.Status.Traffic.Silences }),
+		ofPeers("shoal.peer.connected", "", "1 if the peer is connected.", func(p cluster.Member) float64 { return flag(p.Connected) }),
+		ofPeers("shoal.peer.silent", "", "1 if the peer owes an answer. Requests to the peer fail at once.", func(p cluster.Member) float64 { return flag(p.Silent) }),
+		ofPeers("shoal.peer.queue", "{request}", "Requests that wait to be sent to the peer.", func(p cluster.Member) float64 { return float64(p.Queued) }),
+		ofPeers("shoal.peer.unanswered", "{frame}", "Frames without an answer from the peer.", func(p cluster.Member) float64 { return float64(p.Unanswered) }),
 	}
 }
 
@@ -111,44 +120,46 @@ func partitions() []Metric {
 		{
 			Name: "shoal.partitions", Unit: "{partition}", Kind: Gauge, Labels: []string{"state"},
 			Help: "Partitions of 1024 that this replica owns, is sending to another replica, or may have the latest copy of.",
-			Values: func(m *cluster.Metrics, add Add) {
-				add(float64(m.Ownership.Owned), "owned")
-				add(float64(m.Ownership.Sending), "sending")
-				add(float64(m.Ownership.Uncertain), "uncertain")
+			Values: func(m *Sample, add Add) {
+				add(float64(m.Status.Ownership.Owned), "owned")
+				add(float64(m.Status.Ownership.Sending), "sending")
+				add(float64(m.Status.Ownership.Uncertain), "uncertain")
 			},
 		}, {
 			Name: "shoal.transfers", Unit: "{partition}", Kind: Counter, Labels: []string{"result"},
 			Help: "Partitions that this replica sent, received, tried to send to a replica that rejected the transfer, or had no room for.",
-			Values: func(m *cluster.Metrics, add Add) {
-				add(float64(m.Ownership.Sent), "sent")
-				add(float64(m.Ownership.Received), "received")
-				add(float64(m.Ownership.Rejected), "rejected")
-				add(float64(m.Ownership.Declined), "no_room")
+			Values: func(m *Sample, add Add) {
+				add(float64(m.Status.Ownership.Sent), "sent")
+				add(float64(m.Status.Ownership.Received), "received")
+				add(float64(m.Status.Ownership.Rejected), "rejected")
+				add(float64(m.Status.Ownership.Declined), "no_room")
 			},
 		},
-		gauge("shoal.partitions.without.standby", "{partition}", "Owned partitions of which no other replica has a whole copy. A crash of this replica would lose them.", func(m *cluster.Metrics) float64 { return float64(m.Ownership.WithoutStandby) }),
-		counter("shoal.partitions.lost", "{partition}", "Partitions that lost some or all of their counts, because no copy was left or no replica had room.", func(m *cluster.Metrics) int64 { return m.Ownership.Lost }),
-		counter("shoal.items.unreadable", "{item}", "Items from other replicas or snapshots that this replica could not read and skipped, such as buckets with an unknown time zone.", func(m *cluster.Metrics) int64 { return m.Ownership.Unreadable }),
-		counter("shoal.partitions.forced", "{partition}", "Partitions that were taken over without the consent of a silent member.", func(m *cluster.Metrics) int64 { return m.Ownership.Forced }),
-		counter("shoal.partitions.merged", "{partition}", "Partitions that had two owners after a network split.", func(m *cluster.Metrics) int64 { return m.Ownership.Merged }),
-		gauge("shoal.copy.lag", "s", "Age of the oldest change that the standby has not acknowledged.", func(m *cluster.Metrics) float64 { return m.Ownership.CopyLag.Seconds() }),
-		counter("shoal.copy.sent", "By", "Copies that were sent to standbys.", func(m *cluster.Metrics) int64 { return m.Ownership.CopiedBytes }),
-		counter("shoal.copy.errors", "{call}", "Copies that a standby did not acknowledge.", func(m *cluster.Metrics) int64 { return m.Ownership.CopyErrors }),
+		gauge("shoal.partitions.without.standby", "{partition}", "Owned partitions of which no other replica has a whole copy. A crash of this replica would lose them.", func(m *Sample) float64 { return float64(m.WithoutStandby) }),
+		counter("shoal.partitions.lost", "{partition}", "Partitions that lost some or all of their counts, because no copy was left or no replica had room.", func(m *Sample) int64 { return m.LostPartitions }),
+		counter("shoal.items.unreadable", "{item}", "Items from other replicas or snapshots that this replica could not read and skipped, such as buckets with an unknown time zone.", func(m *Sample) int64 { return m.UnreadableItems }),
+		counter("shoal.partitions.forced", "{partition}", "Partitions that were taken over without the consent of a silent member.", func(m *Sample) int64 { return m.Status.Ownership.Forced }),
+		counter("shoal.partitions.merged", "{partition}", "Partitions that had two owners after a network split.", func(m *Sample) int64 { return m.Status.Ownership.Merged }),
+		gauge("shoal.copy.lag", "s", "Age of the oldest change that the standby has not acknowledged.", func(m *Sample) float64 { return m.CopyLag.Seconds() }),
+		counter("shoal.copy.sent", "By", "Copies that were sent to standbys.", func(m *Sample) int64 { return m.Status.Ownership.CopiedBytes }),
+		counter("shoal.copy.errors", "{call}", "Copies that a standby did not acknowledge.", func(m *Sample) int64 { return m.Status.Ownership.CopyErrors }),
 	}
 }
 
-func counter(name, unit, help string, value func(*cluster.Metrics) int64) Metric {
-	return Metric{Name: name, Unit: unit, Kind: Counter, Help: help, Values: func(m *cluster.Metrics, add Add) { add(float64(value(m))) }}
+func counter(name, unit, help string, value func(*Sample) int64) Metric {
+	return Metric{Name: name, Unit: unit, Kind: Counter, Help: help, Values: func(m *Sample, add Add) { add(float64(value(m))) }}
 }
 
-func gauge(name, unit, help string, value func(*cluster.Metrics) float64) Metric {
-	return Metric{Name: name, Unit: unit, Kind: Gauge, Help: help, Values: func(m *cluster.Metrics, add Add) { add(value(m)) }}
+func gauge(name, unit, help string, value func(*Sample) float64) Metric {
+	return Metric{Name: name, Unit: unit, Kind: Gauge, Help: help, Values: func(m *Sample, add Add) { add(value(m)) }}
 }
 
-func ofPeers(name, unit, help string, value func(cluster.PeerMetrics) float64) Metric {
-	return Metric{Name: name, Unit: unit, Kind: Gauge, Labels: []string{"peer"}, Help: help, Values: func(m *cluster.Metrics, add Add) {
-		for _, p := range m.Peers {
-			add(value(p), p.Name)
+func ofPeers(name, unit, help string, value func(cluster.Member) float64) Metric {
+	return Metric{Name: name, Unit: unit, Kind: Gauge, Labels: []string{"peer"}, Help: help, Values: func(m *Sample, add Add) {
+		for _, p := range m.Status.Members {
+			if !p.Self {
+				add(value(p), p.Name)
+			}
 		}
 	}}
 }

@@ -68,7 +68,7 @@ func openNode(b *testing.B) func() take {
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.Cleanup(func() { _ = n.Close(context.Background()) })
+	b.Cleanup(func() { _ = n.Close() })
 	rule, ctx := bucket.MustRule("api", limit), context.Background()
 	return func() take {
 		return func(key string) bool {

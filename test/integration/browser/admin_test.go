@@ -74,7 +74,7 @@ func startNode(t *testing.T, c cluster.Config) *cluster.Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = node.Close(context.Background()) })
+	t.Cleanup(func() { _ = node.Close() })
 	return node
 }
 
@@ -127,7 +127,7 @@ func TestAdminPage(t *testing.T) {
 		{"hook", httpmw.KeyFunc(func(*http.Request) (string, error) { return "tenant-7", nil }), map[string]string{"customer": "ann@example.org"}},
 		{"hashed", httpmw.Hashed(apiKey), map[string]string{"header X-Api-Key": "sk_123"}},
 	} {
-		route := httpmw.New(node, x.key).Limit(x.rule, limit).Wrap(http.NotFoundHandler())
+		route := httpmw.New(node, x.key).Rule(x.rule, limit).Wrap(http.NotFoundHandler())
 		get = func() int {
 			w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
 			r.RemoteAddr = "[" + ip + "]:4711"

@@ -77,7 +77,7 @@ func TestAdminPageOfAReplicaThatIsCutOff(t *testing.T) {
 // Wrong passwords are slowed down, also while all rules are off. The operator's browser isn't locked out.
 func TestAdminPageSlowsGuessesDown(t *testing.T) {
 	node := startNode(t, cluster.Config{Name: "api-1"})
-	httpmw.New(node, httpmw.ClientIP()).Limit("api", "10/minute")
+	httpmw.New(node, httpmw.ClientIP()).Rule("api", "10/minute")
 	var log program.Buffer
 	var wrong atomic.Int64
 	isRight := admin.Password("right")

@@ -69,14 +69,14 @@ func newAPI(t *testing.T, answers httpmw.Answers) *api {
 		t.Fatal(err)
 	}
 	a := &api{rule: bucket.MustRule("api", "1 per 2 seconds"), node: node}
-	limits := httpmw.New(node, httpmw.Const("all"), answers).Rule(a.rule)
+	limits := httpmw.New(node, httpmw.Const("all"), answers).With(a.rule)
 	routes := http.NewServeMux()
 	routes.HandleFunc("GET /", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("served")) })
 	server := httptest.NewServer(a.record(cors(a.rush(limits.Wrap(routes)))))
 	a.url = server.URL
 	t.Cleanup(func() {
 		server.Close()
-		if err := node.Close(t.Context()); err != nil {
+		if err := node.Close(); err != nil {
 			t.Log(err)
 		}
 	})

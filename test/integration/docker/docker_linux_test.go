@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/integration/internal/sandbox"
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"

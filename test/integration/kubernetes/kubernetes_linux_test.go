@@ -24,7 +24,7 @@ import (
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/integration/internal/sandbox"
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"

@@ -46,7 +46,7 @@ func (s *Store) Increment(ctx context.Context, key string, count int64, rate lim
 	case count > 0:
 		d, err = s.Node.TakeAtMost(ctx, rule, key, count)
 	case count < 0:
-		d, err = s.Node.Settle(ctx, rule, key, bucket.Receipt{}, count)
+		d, err = s.Node.Adjust(ctx, rule, key, count)
 	default:
 		d, err = s.Node.Peek(ctx, rule, key, 0)
 	}

@@ -29,7 +29,7 @@ func start() *cluster.Node {
 
 func Example_ululeStore() {
 	ctx, node := context.Background(), start()
-	defer node.Close(ctx)
+	defer node.Close()
 
 	store := &Store{Node: node, Name: "api"}
 	l := limiter.New(store, limiter.Rate{Limit: 2, Period: time.Minute})
@@ -46,12 +46,12 @@ func Example_ululeStore() {
 
 func Example_httprate() {
 	node := start()
-	defer node.Close(context.Background())
+	defer node.Close()
 	limits, router := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{X: httpmw.XRateLimit()}), chi.NewRouter()
 	byUser := func(r *http.Request) (string, error) { return r.URL.Query().Get("user"), nil }
 	item := func(http.ResponseWriter, *http.Request) {}
 
-	perRoute := limits.Limit("route", "10/minute sliding", httpmw.KeyFunc(byUser), httpmw.PerRoute())
+	perRoute := limits.Rule("route", "10/minute sliding", httpmw.KeyFunc(byUser), httpmw.PerRoute())
 	router.With(perRoute.Wrap).Get("/items/{id}", item)
 
 	for _, target := range []string{"/items/1?user=a", "/items/2?user=a", "/items/2?user=b"} {
@@ -67,7 +67,7 @@ func Example_httprate() {
 
 func Example_xTimeRate() {
 	ctx, node, user := context.Background(), start(), "alice"
-	defer node.Close(ctx)
+	defer node.Close()
 
 	api := bucket.MustRule("api", "10/second burst 20")
 

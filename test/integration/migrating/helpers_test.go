@@ -1,7 +1,6 @@
 package migrating
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -16,7 +15,7 @@ func simulate(t *testing.T, name string, f func(*testing.T, *cluster.Node)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			node := start()
-			defer node.Close(context.Background())
+			defer node.Close()
 			f(t, node)
 		})
 	})

@@ -27,7 +27,7 @@ func TestHttprateDifferences(t *testing.T) {
 		return httprate.LimitBy(count, time.Minute, key, opts...)(page)
 	}
 	ours := func(node *cluster.Node, text string, key httpmw.KeyFunc) http.Handler {
-		return httpmw.New(node, key, httpmw.Answers{X: httpmw.XRateLimit()}).Limit("api", text).Wrap(page)
+		return httpmw.New(node, key, httpmw.Answers{X: httpmw.XRateLimit()}).Rule("api", text).Wrap(page)
 	}
 	all := httprate.Key("*")
 	// passing returns how many of 20 requests pass now.
@@ -70,7 +70,7 @@ func TestHttprateDifferences(t *testing.T) {
 	})
 	simulate(t, "PerRoute in Use", func(t *testing.T, node *cluster.Node) {
 		router := chi.NewRouter()
-		router.Use(httpmw.New(node, httpmw.KeyFunc(all)).Limit("api", "1/minute", httpmw.PerRoute()).Wrap)
+		router.Use(httpmw.New(node, httpmw.KeyFunc(all)).Rule("api", "1/minute", httpmw.PerRoute()).Wrap)
 		router.Get("/", page)
 		expect(t, "400", get(router, "/").Code)
 	})

@@ -18,7 +18,7 @@ import (
 // Redis has the real time. The periods are so long that no token comes back during the test.
 func TestRedisRate(t *testing.T) {
 	ctx, node := t.Context(), start()
-	defer node.Close(ctx)
+	defer node.Close()
 	socket := filepath.Join(t.TempDir(), "s")
 	program.Start(t, exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--save", "")).Printed("(?i)(ready to accept)")
 	client := redis.NewClient(&redis.Options{Network: "unix", Addr: socket})

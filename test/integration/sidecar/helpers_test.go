@@ -3,7 +3,6 @@
 package sidecar
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"os"
@@ -84,7 +83,7 @@ func startNode(t *testing.T, bind string, seeds ...string) *cluster.Node {
 	t.Helper()
 	node, err := cluster.Start(t.Context(), cluster.Config{Cluster: "test", Bind: bind, Seeds: seeds, RequestTimeout: requestTimeout})
 	must(t, err)
-	t.Cleanup(func() { node.Close(context.Background()) })
+	t.Cleanup(func() { node.Close() })
 	return node
 }
 

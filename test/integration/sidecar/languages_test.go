@@ -34,7 +34,7 @@ func (s *service) start(t *testing.T, seeds []string) {
 	must(t, err)
 	mux := http.NewServeMux()
 	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
-	mux.Handle("/", httpmw.New(s.node, httpmw.ClientIP()).Rule(rule).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	mux.Handle("/", httpmw.New(s.node, httpmw.ClientIP()).With(rule).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	listener, err := net.Listen("tcp", s.address)
 	must(t, err)
 	server := &http.Server{Handler: mux}
@@ -80,7 +80,7 @@ func TestLanguagesShareALimit(t *testing.T) {
 	}
 	awaitCluster := func() {
 		for _, s := range services {
-			program.AwaitTrue(t, "a cluster of three", func() bool { return s.node.Ready() && len(s.node.Members()) == 3 })
+			program.AwaitTrue(t, "a cluster of three", func() bool { return s.node.Ready() && len(s.node.Status().Members) == 3 })
 		}
 	}
 	for _, s := range services {
@@ -107,7 +107,7 @@ func TestLanguagesShareALimit(t *testing.T) {
 	sendRequests(3)
 	for _, s := range services {
 		must(t, s.server.Shutdown(context.Background()))
-		must(t, s.node.Close(context.Background()))
+		must(t, s.node.Close())
 		s.start(t, seeds)
 		awaitCluster()
 		sendRequests(2)

@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"context"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -21,7 +20,7 @@ func TestOpenAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	api, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(bucket.MustRule("api", "3/day; penalty 9/day")), NoToken: true})
 	if err != nil {
 		t.Fatal(err)

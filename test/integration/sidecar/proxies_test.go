@@ -77,7 +77,7 @@ func TestProxiesShareALimit(t *testing.T) {
 	defer app.Close()
 	seed := program.FreeAddress(t)
 	node := startNode(t, seed)
-	replica := httptest.NewServer(httpmw.New(node, httpmw.ClientIP()).Rule(bucket.MustRule("api", limit)).Wrap(handler))
+	replica := httptest.NewServer(httpmw.New(node, httpmw.ClientIP()).With(bucket.MustRule("api", limit)).Wrap(handler))
 	defer replica.Close()
 
 	urls, sidecars, stops := []string{replica.URL + "/"}, []string{}, []func() error{}
@@ -93,7 +93,7 @@ func TestProxiesShareALimit(t *testing.T) {
 		sidecars = append(sidecars, api)
 		urls = append(urls, p.start(t, "127.0.0.1:7480", api, "127.0.0.1:3000", app.Listener.Addr().String()))
 	}
-	program.AwaitTrue(t, "four members", func() bool { return len(node.Members()) == 4 })
+	program.AwaitTrue(t, "four members", func() bool { return len(node.Status().Members) == 4 })
 
 	for i := range 40 {
 		url, method := urls[i%4], []string{"GET", "POST"}[i/4%2]

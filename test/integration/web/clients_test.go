@@ -29,7 +29,7 @@ func TestRetryableClient(t *testing.T) {
 	for name, answers := range map[string]httpmw.Answers{"seconds": {}, "a date": {RetryDate: true}} {
 		synctest.Test(t, func(t *testing.T) {
 			requests := 0
-			h := httpmw.New(newNode(t), httpmw.ClientIP(), answers).Limit("rule", "1 per 7 seconds").Wrap(http.HandlerFunc(served))
+			h := httpmw.New(newNode(t), httpmw.ClientIP(), answers).Rule("rule", "1 per 7 seconds").Wrap(http.HandlerFunc(served))
 			client := retryablehttp.NewClient()
 			client.Logger = nil
 			client.HTTPClient = &http.Client{Transport: direct{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

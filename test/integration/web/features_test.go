@@ -138,7 +138,7 @@ func TestFeatures(t *testing.T) {
 				t.Run(fmt.Sprintf("%s, %s, HTTP/2 %t", name, place, http2), func(t *testing.T) {
 					t.Parallel()
 					limits := httpmw.New(newNode(t), httpmw.ClientIP())
-					outside, inside := limits.Limit("outside", "9/hour"), limits.Limit("inside", "9/hour")
+					outside, inside := limits.Rule("outside", "9/hour"), limits.Rule("inside", "9/hour")
 					switch place {
 					case "outside":
 						inside = limits
@@ -146,7 +146,7 @@ func TestFeatures(t *testing.T) {
 						outside = limits
 					}
 					read := make(chan bool)
-					service := httptest.NewServer(limits.Limit("service", "5/hour").Wrap(http.HandlerFunc(served)))
+					service := httptest.NewServer(limits.Rule("service", "5/hour").Wrap(http.HandlerFunc(served)))
 					defer service.Close()
 					h := outside.Wrap(router(routes{
 						"/events": events(read), "/echoes": echoes, "/controls": controls,
@@ -175,7 +175,7 @@ func TestFeatures(t *testing.T) {
 func TestLimitInsideOfFeatures(t *testing.T) {
 	for name, router := range routers {
 		t.Run(name, func(t *testing.T) {
-			limit := httpmw.New(newNode(t), httpmw.ClientIP()).Limit("inside", "1/hour")
+			limit := httpmw.New(newNode(t), httpmw.ClientIP()).Rule("inside", "1/hour")
 			h := router(routes{"/a": served}, limit)
 			service := httptest.NewServer(http.StripPrefix("/prefix", http.TimeoutHandler(h, time.Hour, "")))
 			defer service.Close()
@@ -248,7 +248,7 @@ func checkEchoes(t *testing.T, server *httptest.Server) {
 // depends on the response.
 func TestGinStream(t *testing.T) {
 	gin.SetMode(gin.ReleaseMode)
-	failures := httpmw.New(newNode(t), httpmw.ClientIP()).Limit("failures", "9/hour", httpmw.OnlyStatus(http.StatusNotFound))
+	failures := httpmw.New(newNode(t), httpmw.ClientIP()).Rule("failures", "9/hour", httpmw.OnlyStatus(http.StatusNotFound))
 	stream := func(c *gin.Context) {
 		n := 0
 		c.Stream(func(w io.Writer) bool {
@@ -287,7 +287,7 @@ func TestTimeoutHandler(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			limits := httpmw.New(newNode(t), httpmw.ClientIP()).Limit("api", "2/hour")
+			limits := httpmw.New(newNode(t), httpmw.ClientIP()).Rule("api", "2/hour")
 			h := build(limits.Wrap, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 			for i, want := range []int{503, 503, 429} {
 				w := httptest.NewRecorder()

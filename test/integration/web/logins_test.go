@@ -34,7 +34,7 @@ import (
 func loginLimit(t *testing.T) (*httpmw.Limits, *strings.Builder) {
 	log := new(strings.Builder)
 	limits := httpmw.New(newNode(t), httpmw.ClientIP(), httpmw.Log(slog.New(slog.NewTextHandler(log, nil))))
-	return limits.Limit("login", "5/hour", httpmw.OnlyStatus(http.StatusUnauthorized)), log
+	return limits.Rule("login", "5/hour", httpmw.OnlyStatus(http.StatusUnauthorized)), log
 }
 
 // checkLogins wants good logins to be free, if the limit can see them, and 5 guesses of 50 to get through.
@@ -143,7 +143,7 @@ func TestLoginsInFrameworks(t *testing.T) {
 
 // Fiber calls the handler after the middleware has returned. The slot must last until then.
 func TestSlotsInFiber(t *testing.T) {
-	limits := httpmw.New(newNode(t), httpmw.ClientIP()).Limit("slots", "1 concurrent")
+	limits := httpmw.New(newNode(t), httpmw.ClientIP()).Rule("slots", "1 concurrent")
 	app := fiber.New()
 	try := postToFiber(t, app)
 	var second int
@@ -215,7 +215,7 @@ func TestLoginsInConnect(t *testing.T) {
 				isUnaryConnect := strings.HasPrefix(protocol, "Connect") && method == "Unary"
 				limits, _ := loginLimit(t)
 				checkLogins(t, protocol == "gRPC" || isUnaryConnect, logIn(t, limits))
-				checkLogins(t, true, logIn(t, httpmw.New(newNode(t), httpmw.ClientIP()).Limit("login", "5/hour", httpmw.CostByHandler())))
+				checkLogins(t, true, logIn(t, httpmw.New(newNode(t), httpmw.ClientIP()).Rule("login", "5/hour", httpmw.CostByHandler())))
 			})
 		}
 	}

@@ -31,7 +31,7 @@ func newNode(t *testing.T) *cluster.Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := node.Close(context.Background()); err != nil {
+		if err := node.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -50,10 +50,10 @@ func newLimits(t *testing.T, route httpmw.KeyFunc) limits {
 	t.Helper()
 	l := httpmw.New(newNode(t), httpmw.ClientIP())
 	return limits{
-		app:   l.Limit("app", "12/hour"),
-		group: l.Limit("group", "4/hour"),
-		route: l.Limit("route", "1/hour", route),
-		login: l.Limit("login", "2/hour", httpmw.OnlyStatus(http.StatusUnauthorized)),
+		app:   l.Rule("app", "12/hour"),
+		group: l.Rule("group", "4/hour"),
+		route: l.Rule("route", "1/hour", route),
+		login: l.Rule("login", "2/hour", httpmw.OnlyStatus(http.StatusUnauthorized)),
 	}
 }
 

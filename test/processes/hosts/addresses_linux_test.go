@@ -101,7 +101,7 @@ func (l *testbed) testAddresses(t *testing.T) {
 				return
 			}
 			l.settle()
-			if m := l.states()[4].View; !slices.ContainsFunc(m, func(m cluster.Member) bool { return m.Address == tt.address }) {
+			if m := l.states()[4].Status.Members; !slices.ContainsFunc(m, func(m cluster.Member) bool { return m.Address == tt.address }) {
 				t.Errorf("no member has the address %s: %+v", tt.address, m)
 			}
 		})
@@ -115,8 +115,8 @@ func (l *testbed) checkAlone() {
 		l.check(replica.Await(replica.Settled, p))
 	}
 	for _, s := range l.states() {
-		if address := s.View[0].Address; strings.HasPrefix(address, "0.0.0.0") || strings.HasPrefix(address, "[::]") {
-			l.Errorf("%s has the address %s", s.Name, address)
+		if address := s.Status.Members[0].Address; strings.HasPrefix(address, "0.0.0.0") || strings.HasPrefix(address, "[::]") {
+			l.Errorf("%s has the address %s", s.Status.Name, address)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/judge"
 	"github.com/shoal-dev/shoal/test/processes/replica"
@@ -88,7 +88,7 @@ func (l *testbed) play(number int, s scenario) {
 	}
 	if l.Failed() {
 		for _, state := range l.states() {
-			l.Logf("%s: %+v", state.Name, state.Ownership)
+			l.Logf("%s: %+v", state.Status.Name, state.Status.Ownership)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )

@@ -83,7 +83,7 @@ func (r *Replica) BeginStories(part int, _ *child.None) error {
 			return err
 		case s.then == "refund":
 			for _, receipt := range receipts {
-				err = errors.Join(err, n.Refund(ctx, rule, key, receipt))
+				err = errors.Join(err, n.Refund(ctx, receipt))
 			}
 		case s.then == "reset":
 			err = n.Reset(ctx, rule, key)

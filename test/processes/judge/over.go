@@ -3,8 +3,8 @@ package judge
 import (
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/loadtest"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // messageTime is the longest time for a message, or for a signal, on a machine without stalls.

@@ -5,7 +5,6 @@
 package memory
 
 import (
-	"context"
 	"log/slog"
 	"runtime"
 	"runtime/debug"
@@ -31,7 +30,7 @@ func TestFloodFitsAPod(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer node.Close(context.Background())
+	defer node.Close()
 	take := func(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
 		d, err := node.Take(t.Context(), rule, key, tokens)
 		if err != nil {

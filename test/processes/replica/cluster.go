@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/test/processes/child"
 )
@@ -67,22 +67,22 @@ func Await(check func([]State) error, ps ...*child.Process) error {
 func Agreed(states []State) error {
 	var want []string
 	for _, s := range states {
-		want = append(want, s.Name)
+		want = append(want, s.Status.Name)
 	}
 	slices.Sort(want)
 	for _, s := range states {
 		var got []string
-		for _, m := range s.View {
+		for _, m := range s.Status.Members {
 			got = append(got, m.Name)
 			if m.Leaving {
-				return fmt.Errorf("%s sees %s leaving", s.Name, m.Name)
+				return fmt.Errorf("%s sees %s leaving", s.Status.Name, m.Name)
 			}
 		}
 		if !slices.Equal(got, want) {
-			return fmt.Errorf("%s sees %q, want %q", s.Name, got, want)
+			return fmt.Errorf("%s sees %q, want %q", s.Status.Name, got, want)
 		}
-		if s.TableHash != states[0].TableHash {
-			return fmt.Errorf("%s and %s have different tables", s.Name, states[0].Name)
+		if s.Status.TableHash != states[0].Status.TableHash {
+			return fmt.Errorf("%s and %s have different tables", s.Status.Name, states[0].Status.Name)
 		}
 	}
 	return nil
@@ -96,10 +96,10 @@ func Settled(states []State) error {
 	}
 	owned := 0
 	for _, s := range states {
-		o := s.Ownership
+		o := s.Status.Ownership
 		moving := o.Sending+o.Uncertain > 0
-		if !s.Ready || moving || o.CopyLag > 2*promise.CopyTime {
-			return fmt.Errorf("%s has not settled: ready %t, %+v", s.Name, s.Ready, o)
+		if !s.Ready || moving || s.CopyLag > 2*promise.CopyTime {
+			return fmt.Errorf("%s has not settled: ready %t, %+v", s.Status.Name, s.Ready, o)
 		}
 		owned += o.Owned
 	}
@@ -113,8 +113,8 @@ func Settled(states []State) error {
 // that is rarely so.
 func AtRest(states []State) error {
 	for _, s := range states {
-		if o := s.Ownership; o.CopyLag > 0 || o.Unreported > 0 {
-			return fmt.Errorf("%s has not passed on all charges: %+v", s.Name, o)
+		if o := s.Status.Ownership; s.CopyLag > 0 || o.Unreported > 0 {
+			return fmt.Errorf("%s has not passed on all charges: %+v", s.Status.Name, o)
 		}
 	}
 	return Settled(states)

@@ -59,22 +59,24 @@ func (s *Server) Start(c Config, address *string) (err error) {
 	if err != nil {
 		return err
 	}
-	*address = s.Node.GossipAddress()
+	*address = s.Node.Status().Address
 	return nil
 }
 
 // Close lets the node leave the cluster.
-func (s *Server) Close(child.None, *child.None) error { return s.Node.Close(context.Background()) }
+func (s *Server) Close(child.None, *child.None) error { return s.Node.Close() }
 
 // State is what a replica knows about itself and the others.
 type State struct {
 	cluster.Metrics
-	View []cluster.Member
+	Status   cluster.Status // without the partitions
+	Settings []cluster.Setting
 }
 
 // State returns the present state.
 func (s *Server) State(_ child.None, state *State) error {
-	*state = State{s.Node.Metrics(), s.Node.Members()}
+	*state = State{s.Node.Metrics(), s.Node.Status(), s.Node.Settings()}
+	state.Status.Partitions = nil
 	return nil
 }
 

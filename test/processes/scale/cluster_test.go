@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"runtime"
@@ -79,7 +78,7 @@ func (c *testCluster) end() {
 func free(nodes []*cluster.Node) {
 	var closed sync.WaitGroup
 	for _, n := range nodes {
-		closed.Go(func() { _ = n.Close(context.Background()) })
+		closed.Go(func() { _ = n.Close() })
 	}
 	closed.Wait()
 }
@@ -101,20 +100,20 @@ func (c *testCluster) settle(change string) {
 	c.Helper()
 	began, cpu, sent := time.Now(), cpuTime(), c.meter.read()
 	agreed := c.waitFor("agree on the assignment", began, agreeTime, func() bool {
-		hash := c.nodes[0].Metrics().TableHash
+		hash := c.nodes[0].Status().TableHash
 		return !slices.ContainsFunc(c.nodes, func(n *cluster.Node) bool {
-			m := n.Metrics()
-			return m.Members != len(c.nodes) || m.TableHash != hash
+			s := n.Status()
+			return len(s.Members) != len(c.nodes) || s.TableHash != hash
 		})
 	})
 	owned, forced := 0, int64(0)
 	placed := c.waitFor("own their partitions", began, settleTime, func() bool {
 		owned, forced = 0, 0
 		for _, n := range c.nodes {
-			m := n.Metrics()
-			if !m.Ready {
+			if !n.Ready() {
 				return false
 			}
+			m := n.Status()
 			owned, forced = owned+m.Ownership.Owned, forced+m.Ownership.Forced
 		}
 		return owned == ring.Partitions
@@ -139,8 +138,8 @@ func (c *testCluster) waitFor(what string, began time.Time, limit time.Duration,
 	for !done() {
 		if time.Since(began) > limit {
 			for _, n := range c.nodes {
-				m := n.Metrics()
-				c.Logf("%s: ready %v, %d members, table %x, %+v", m.Name, m.Ready, m.Members, m.TableHash, m.Ownership)
+				m := n.Status()
+				c.Logf("%s: ready %v, %d members, table %x, %+v", m.Name, n.Ready(), len(m.Members), m.TableHash, m.Ownership)
 			}
 			c.Fatalf("after %v not all nodes %s", limit, what)
 		}
@@ -211,7 +210,7 @@ func TestTrafficAtRest(t *testing.T) {
 
 // copies returns the partitions whose copy is at a node.
 func copies(n *cluster.Node) (partitions []int) {
-	for i, p := range n.Partitions() {
+	for i, p := range n.Status().Partitions {
 		if p.State == "copy" {
 			partitions = append(partitions, i)
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )

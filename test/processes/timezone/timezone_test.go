@@ -28,7 +28,7 @@ type Server struct{ replica.Server }
 func (s *Server) ChargeOwnKey(limit string, _ *child.None) error {
 	rule := bucket.MustRule("quota", limit)
 	for i := 0; ; i++ {
-		if key := fmt.Sprint(i); s.Node.Owner(rule, key) == s.Node.Name() {
+		if key := fmt.Sprint(i); s.Node.Locate(rule, key).Assigned == s.Node.Status().Name {
 			_, err := s.Node.Take(context.Background(), rule, key, 1)
 			return err
 		}
@@ -85,8 +85,8 @@ func TestStandbyLacksATimeZone(t *testing.T) {
 	}
 	states, err := replica.States(standby)
 	check(err)
-	if m := states[0].Ownership; m.Unreadable == 0 || m.Lost > 0 {
-		t.Errorf("%d unreadable items and %d lost partitions, want some and none", m.Unreadable, m.Lost)
+	if m := states[0].Metrics; m.UnreadableItems == 0 || m.LostPartitions > 0 {
+		t.Errorf("%d unreadable items and %d lost partitions, want some and none", m.UnreadableItems, m.LostPartitions)
 	}
 	check(replica.Leave(standby)) // now the log is complete
 	if !strings.Contains(log.String(), "unknown time zone Atlantis") {

@@ -35,7 +35,7 @@ type Decision struct {
 // Take takes a token of a key.
 func (r *Replica) Take(key string, result *Decision) error {
 	d, err := r.Node.Take(context.Background(), rule, key, 1)
-	*result = Decision{d.Remaining, d.Degraded, r.Node.Owner(rule, key)}
+	*result = Decision{d.Remaining, d.Degraded, r.Node.Locate(rule, key).Assigned}
 	return err
 }
 
@@ -92,12 +92,12 @@ func (p *process) stop() { must(p.t, replica.Leave(p.Process)) }
 
 // crash kills a replica as soon as its standbys have all changes.
 func (p *process) crash() {
-	before := p.await("its copies", func(s replica.State) bool { return s.Ownership.CopyLag == 0 })
+	before := p.await("its copies", func(s replica.State) bool { return s.CopyLag == 0 })
 	// The next copy has one more change, and all that are earlier.
 	for i := 0; p.take(fmt.Sprint("marker", i)).Owner != p.Name; i++ {
 	}
 	p.await("its copies", func(s replica.State) bool {
-		return s.Ownership.CopyLag == 0 && s.Ownership.CopiedBytes > before.Ownership.CopiedBytes
+		return s.CopyLag == 0 && s.Status.Ownership.CopiedBytes > before.Status.Ownership.CopiedBytes
 	})
 	p.Kill()
 }

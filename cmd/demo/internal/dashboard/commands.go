@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 var errClosed = errors.New("the demo is ending")
@@ -98,7 +98,7 @@ func (d *Dashboard) killZone(_ *http.Request, body []byte) (any, error) {
 		var names []string
 		for _, r := range d.cluster.Replicas() {
 			if r.Zone == t.Name && !r.Leaving {
-				names = append(names, r.Node.Name())
+				names = append(names, r.Node.Status().Name)
 			}
 		}
 		if len(names) == 0 {
@@ -112,8 +112,8 @@ func (d *Dashboard) killZone(_ *http.Request, body []byte) (any, error) {
 func (d *Dashboard) crash(subject string, names []string) (string, error) {
 	var lag time.Duration
 	for _, r := range d.cluster.Replicas() {
-		if slices.Contains(names, r.Node.Name()) {
-			lag = max(lag, r.Node.Metrics().Ownership.CopyLag)
+		if slices.Contains(names, r.Node.Status().Name) {
+			lag = max(lag, r.Node.Metrics().CopyLag)
 		}
 	}
 	if err := d.cluster.Kill(names...); err != nil {

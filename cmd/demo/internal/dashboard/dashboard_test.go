@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
 // fakeCluster has standalone replicas, and notes the commands.
@@ -32,7 +32,7 @@ func newFakeCluster(t *testing.T, n int) *fakeCluster {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = node.Close(context.Background()) })
+		t.Cleanup(func() { _ = node.Close() })
 		c.replicas = append(c.replicas, Replica{Node: node, Number: i + 1, Zone: []string{"zone-a", "zone-b"}[i%2], Killed: func() bool { return false }})
 	}
 	return c

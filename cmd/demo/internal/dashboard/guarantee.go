@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/loadtest"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 const (

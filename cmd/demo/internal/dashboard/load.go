@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
 // load sends requests of some users to all replicas, as a load balancer does. The limiter of each

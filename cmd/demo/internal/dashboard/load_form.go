@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
 // loadForm is the form "Load" of the page.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/loadtest"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // At the time 10 s, most returns what the guarantees allow for 2 keys with 10/second burst 20.

@@ -14,13 +14,14 @@ type observation []observed
 type observed struct {
 	Replica
 	metrics  cluster.Metrics
+	status   cluster.Status
 	assigned int // number of partitions that the replica should own
 }
 
 func observe(replicas []Replica) (o observation) {
 	for _, r := range replicas {
-		one := observed{Replica: r, metrics: r.Node.Metrics()}
-		for _, m := range r.Node.Members() {
+		one := observed{Replica: r, metrics: r.Node.Metrics(), status: r.Node.Status()}
+		for _, m := range one.status.Members {
 			if m.Self {
 				one.assigned = m.Partitions
 			}
@@ -40,11 +41,11 @@ func (o observation) settled() bool {
 	sides := map[int]side{}
 	for _, r := range o {
 		s := sides[r.Side]
-		sides[r.Side] = side{s.size + 1, s.owned + r.metrics.Ownership.Owned, r.metrics.TableHash}
+		sides[r.Side] = side{s.size + 1, s.owned + r.status.Ownership.Owned, r.status.TableHash}
 	}
 	for _, r := range o {
 		s := sides[r.Side]
-		if r.Leaving || r.metrics.Ownership.Owned != r.assigned || r.metrics.Members != s.size || r.metrics.TableHash != s.table || s.owned != ring.Partitions {
+		if r.Leaving || r.status.Ownership.Owned != r.assigned || r.metrics.Members != s.size || r.status.TableHash != s.table || s.owned != ring.Partitions {
 			return false
 		}
 	}
@@ -61,13 +62,13 @@ func (o observation) split() bool {
 
 // has reports whether a replica with the name exists.
 func (o observation) has(name string) bool {
-	return slices.ContainsFunc(o, func(r observed) bool { return r.metrics.Name == name })
+	return slices.ContainsFunc(o, func(r observed) bool { return r.status.Name == name })
 }
 
 // knows reports whether another replica has the named replica as a member.
 func (o observation) knows(name string) bool {
 	return slices.ContainsFunc(o, func(r observed) bool {
-		return slices.ContainsFunc(r.metrics.Peers, func(p cluster.PeerMetrics) bool { return p.Name == name })
+		return slices.ContainsFunc(r.status.Members, func(m cluster.Member) bool { return m.Name == name && !m.Self })
 	})
 }
 
@@ -76,9 +77,9 @@ func (o observation) knows(name string) bool {
 func (o observation) forced(last observation) bool {
 	before := map[*cluster.Node]int64{}
 	for _, r := range last {
-		before[r.Node] = r.metrics.Ownership.Forced
+		before[r.Node] = r.status.Ownership.Forced
 	}
-	return slices.ContainsFunc(o, func(r observed) bool { return r.metrics.Ownership.Forced > before[r.Node] })
+	return slices.ContainsFunc(o, func(r observed) bool { return r.status.Ownership.Forced > before[r.Node] })
 }
 
 // shareWithoutWait returns the share of a rule's decisions, from 0 to 1, for which a replica asked no
@@ -92,7 +93,7 @@ func (o observation) shareWithoutWait(rule string) float64 {
 			}
 			all += d.Count
 			switch d.Path {
-			case cluster.PathLocal, cluster.PathDenied, cluster.PathSlack:
+			case cluster.PathLocal, cluster.PathCached, cluster.PathSlack:
 				alone += d.Count
 			}
 		}

@@ -12,13 +12,12 @@ import (
 func settledCluster() (o observation) {
 	names := []string{"replica-1", "replica-2", "replica-3"}
 	for i, name := range names {
-		m := cluster.Metrics{Name: name, Members: 3, TableHash: 9, Ownership: cluster.OwnershipMetrics{Owned: 341 + i/2}}
-		for _, peer := range names {
-			if peer != name {
-				m.Peers = append(m.Peers, cluster.PeerMetrics{Name: peer})
-			}
+		s := cluster.Status{Name: name, TableHash: 9, Ownership: cluster.OwnershipStatus{Owned: 341 + i/2}}
+		for _, member := range names {
+			s.Members = append(s.Members, cluster.Member{Name: member, Self: member == name})
 		}
-		o = append(o, observed{Replica: Replica{Node: new(cluster.Node), Number: i + 1}, metrics: m, assigned: m.Ownership.Owned})
+		r := Replica{Node: new(cluster.Node), Number: i + 1}
+		o = append(o, observed{Replica: r, metrics: cluster.Metrics{Members: 3}, status: s, assigned: s.Ownership.Owned})
 	}
 	return o
 }
@@ -29,9 +28,9 @@ func TestSettled(t *testing.T) {
 	}
 	for name, change := range map[string]func(observation){
 		"a partition that has to come":  func(o observation) { o[0].assigned++ },
-		"a partition that has to leave": func(o observation) { o[0].metrics.Ownership.Owned++ },
-		"a partition without an owner":  func(o observation) { o[0].metrics.Ownership.Owned--; o[0].assigned-- },
-		"another table":                 func(o observation) { o[1].metrics.TableHash = 8 },
+		"a partition that has to leave": func(o observation) { o[0].status.Ownership.Owned++ },
+		"a partition without an owner":  func(o observation) { o[0].status.Ownership.Owned--; o[0].assigned-- },
+		"another table":                 func(o observation) { o[1].status.TableHash = 8 },
 		"an unknown member":             func(o observation) { o[1].metrics.Members = 2 },
 		"a leaving replica":             func(o observation) { o[2].Leaving = true },
 		"a replica on the wrong side":   func(o observation) { o[2].Side = 1 },
@@ -45,9 +44,9 @@ func TestSettled(t *testing.T) {
 
 func TestSplitIsNotWhole(t *testing.T) {
 	o := settledCluster()
-	o[2].Side, o[2].metrics.Members, o[2].metrics.Ownership.Owned, o[2].assigned = 1, 1, 1024, 1024
+	o[2].Side, o[2].metrics.Members, o[2].status.Ownership.Owned, o[2].assigned = 1, 1, 1024, 1024
 	o[0].metrics.Members, o[1].metrics.Members = 2, 2
-	o[0].metrics.Ownership.Owned, o[0].assigned = 1024-341, 1024-341
+	o[0].status.Ownership.Owned, o[0].assigned = 1024-341, 1024-341
 	if !o.settled() || !o.split() || o.whole() {
 		t.Errorf("settled: %v, split: %v, whole: %v", o.settled(), o.split(), o.whole())
 	}
@@ -55,12 +54,12 @@ func TestSplitIsNotWhole(t *testing.T) {
 
 func TestForced(t *testing.T) {
 	last := settledCluster()
-	last[1].metrics.Ownership.Forced = 5
+	last[1].status.Ownership.Forced = 5
 	o := slices.Clone(last)
 	if o.forced(last) {
 		t.Error("forced without a change")
 	}
-	o[1].metrics.Ownership.Forced = 6
+	o[1].status.Ownership.Forced = 6
 	if !o.forced(last) {
 		t.Error("not forced")
 	}
@@ -75,7 +74,7 @@ func TestEffects(t *testing.T) {
 	}
 	o := settledCluster()[:2]
 	for i := range o {
-		o[i].metrics.Peers = o[i].metrics.Peers[:1]
+		o[i].status.Members = o[i].status.Members[:2]
 	}
 	if got := e.arrived(o, 2300*time.Millisecond); !slices.Equal(got, []string{"removed, after 1.3 s"}) {
 		t.Errorf("%v", got)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 func TestSlackWidensTheBound(t *testing.T) {
@@ -42,7 +42,7 @@ func TestShareWithoutWait(t *testing.T) {
 	replica := func(d ...cluster.Decisions) observed { return observed{metrics: cluster.Metrics{Decisions: d}} }
 	o := observation{
 		replica(cluster.Decisions{Rule: "a", Path: cluster.PathLocal, Count: 1}, cluster.Decisions{Rule: "a", Path: cluster.PathSlack, Count: 3}),
-		replica(cluster.Decisions{Rule: "a", Path: cluster.PathDenied, Count: 2}, cluster.Decisions{Rule: "a", Path: cluster.PathForwarded, Count: 2}),
+		replica(cluster.Decisions{Rule: "a", Path: cluster.PathCached, Count: 2}, cluster.Decisions{Rule: "a", Path: cluster.PathForwarded, Count: 2}),
 		replica(cluster.Decisions{Rule: "b", Path: cluster.PathStandby, Count: 5}),
 	}
 	for rule, want := range map[string]float64{"a": 0.75, "b": 0, "unused": 0} {

@@ -71,7 +71,7 @@ func (s statuses) refresh(o observation) (all []replicaStatus) {
 		s[number] = r
 	}
 	for i := range o {
-		s[o[i].Number] = o[i].status()
+		s[o[i].Number] = o[i].describe()
 	}
 	for _, r := range s {
 		all = append(all, r)
@@ -80,7 +80,7 @@ func (s statuses) refresh(o observation) (all []replicaStatus) {
 	return all
 }
 
-func (r *observed) status() replicaStatus {
+func (r *observed) describe() replicaStatus {
 	state := "joining"
 	switch {
 	case r.Leaving:
@@ -89,8 +89,8 @@ func (r *observed) status() replicaStatus {
 		state = "ready"
 	}
 	return replicaStatus{
-		Number: r.Number, Name: r.metrics.Name, Zone: r.Zone, Address: r.Address, Side: r.Side, State: state,
-		Share: float64(r.metrics.Ownership.Owned) / ring.Partitions, killed: r.Killed,
+		Number: r.Number, Name: r.status.Name, Zone: r.Zone, Address: r.Address, Side: r.Side, State: state,
+		Share: float64(r.status.Ownership.Owned) / ring.Partitions, killed: r.Killed,
 	}
 }
 

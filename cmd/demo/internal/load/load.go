@@ -27,7 +27,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
 // Placeholders in Config.Route.

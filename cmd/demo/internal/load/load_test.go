@@ -19,7 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
-	"github.com/shoal-dev/shoal/internal/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
 // server is an HTTP server with a limit, without sockets. An answer takes a millisecond.
@@ -39,7 +39,7 @@ func newServer(t *testing.T, limits string) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = node.Close(context.Background()) })
+	t.Cleanup(func() { _ = node.Close() })
 	return &server{rule: bucket.MustRule("load", limits), node: node, urls: map[string]int{}}
 }
 

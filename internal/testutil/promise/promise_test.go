@@ -10,7 +10,7 @@ import (
 )
 
 func TestDocsHaveThePromises(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guarantees.md")
+	page, err := os.ReadFile("../../../docs/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,21 +4,21 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-
-	"github.com/shoal-dev/shoal/bucket"
 )
 
-func entry(rule, source string) Entry {
-	return Entry{Rule: bucket.MustRule(rule, "1/hour"), Source: Source{Text: source}}
-}
+type rule string
+
+func (r rule) Name() string { return string(r) }
+
+func entry(name, source string) Entry[rule] { return Entry[rule]{rule(name), Source{Text: source}} }
 
 func TestList(t *testing.T) {
-	var node struct{ Catalog }
-	for _, e := range []Entry{entry("b", "user"), entry("a", "user"), entry("b", "address"), entry("b", "user"), {Source: Source{Text: "tenant"}}} {
-		Add(Of(&node), e)
+	var node struct{ Catalog[rule] }
+	for _, e := range []Entry[rule]{entry("b", "user"), entry("a", "user"), entry("b", "address"), entry("b", "user"), {Source: Source{Text: "tenant"}}} {
+		Add(&node, e)
 	}
 	var got []string
-	for _, e := range List(Of(&node)) {
+	for _, e := range List(&node) {
 		got = append(got, e.Source.Text)
 	}
 	if want := []string{"tenant", "user", "address", "user"}; !slices.Equal(got, want) {
@@ -28,7 +28,7 @@ func TestList(t *testing.T) {
 
 // A service may make its limits for each request.
 func TestCatalogIsBounded(t *testing.T) {
-	c := Of("a limiter without a catalog")
+	c := new(Catalog[rule])
 	for i := range 2 * maxNames {
 		Add(c, entry("one name", fmt.Sprint(i)))
 		Add(c, entry(fmt.Sprint(i), "one source"))

@@ -7,8 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-
-	"github.com/shoal-dev/shoal/bucket"
 )
 
 // maxNames bounds the number of rule names in a Catalog, and maxVariants the number of entries for one
@@ -31,54 +29,57 @@ type Source struct {
 // Values has the parts of a request as a person types them, by the names in Source.Fields.
 type Values map[string]string
 
+// Rule is *bucket.Rule. Package bucket imports this package, for its interface Limiter.
+type Rule interface {
+	comparable
+	Name() string
+}
+
 // Entry is a limit of a middleware.
-type Entry struct {
-	Rule   *bucket.Rule // nil if a function chooses the rule for each request
+type Entry[R Rule] struct {
+	Rule   R // nil if a function chooses the rule for each request
 	Source Source
 }
 
 // Catalog is a set of entries. The zero value is empty, and a Catalog is safe for concurrent use.
 //
-// cluster.Node embeds a Catalog. A Catalog therefore has no exported methods: they would become
-// methods of the node.
-type Catalog struct {
+// Each limiter embeds a Catalog. A Catalog therefore has no exported methods: they would become
+// methods of the limiter.
+type Catalog[R Rule] struct {
 	mu      sync.RWMutex
-	entries map[string][]Entry // by the name of the rule, or "" without a rule
+	entries map[string][]Entry[R] // by the name of the rule, or "" without a rule
 }
 
-func (c *Catalog) catalog() *Catalog { return c }
+// Holder is a Catalog, or a type that embeds one. A bucket.Limiter is a Holder, and so are its wrappers.
+type Holder[R Rule] interface{ catalog() *Catalog[R] }
 
-// Of returns the catalog of a limiter, or a new one if the limiter has none.
-func Of(limiter any) *Catalog {
-	if holder, ok := limiter.(interface{ catalog() *Catalog }); ok {
-		return holder.catalog()
-	}
-	return new(Catalog)
-}
+func (c *Catalog[R]) catalog() *Catalog[R] { return c }
 
-// Add adds an entry to c, and returns the earlier entries whose rules have the same name. The entry
+// Add adds an entry to the catalog of h, and returns the earlier entries whose rules have the same name. The entry
 // replaces an earlier one with the same name and source.
-func Add(c *Catalog, e Entry) (earlier []Entry) {
-	name := ""
-	if e.Rule != nil {
+func Add[R Rule](h Holder[R], e Entry[R]) (earlier []Entry[R]) {
+	var none R
+	c, name := h.catalog(), ""
+	if e.Rule != none {
 		name = e.Rule.Name()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	earlier = c.entries[name]
-	others := slices.DeleteFunc(slices.Clone(earlier), func(o Entry) bool { return o.Source.Text == e.Source.Text })
+	others := slices.DeleteFunc(slices.Clone(earlier), func(o Entry[R]) bool { return o.Source.Text == e.Source.Text })
 	hasRoom := earlier != nil || len(c.entries) < maxNames
 	if hasRoom && len(others) < maxVariants {
 		if c.entries == nil {
-			c.entries = map[string][]Entry{}
+			c.entries = map[string][]Entry[R]{}
 		}
 		c.entries[name] = append(others, e)
 	}
 	return earlier
 }
 
-// List returns the entries of c, sorted by the names of their rules.
-func List(c *Catalog) (all []Entry) {
+// List returns the entries in the catalog of h, sorted by the names of their rules.
+func List[R Rule](h Holder[R]) (all []Entry[R]) {
+	c := h.catalog()
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	for _, name := range slices.Sorted(maps.Keys(c.entries)) {

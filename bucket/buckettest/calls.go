@@ -1,0 +1,328 @@
+package buckettest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
+)
+
+// This file has the methods of bucket.Limiter.
+
+// Take charges the tokens, unless the request is denied.
+func (l *Limiter) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	decisions, err := l.TakeAll(ctx, []bucket.Charge{{Rule: rule, Key: key, Tokens: tokens}})
+	if err != nil {
+		return bucket.Decision{}, err
+	}
+	return decisions[0], nil
+}
+
+// TakeAtMost is Take.
+func (l *Limiter) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	return l.Take(ctx, rule, key, tokens)
+}
+
+// TakeAll makes all charges, or none if one is denied.
+func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	decisions, isAllowed := make([]bucket.Decision, len(charges)), true
+	for i, c := range charges {
+		if err := l.checkRate(ctx, c.Rule, c.Tokens); err != nil {
+			return nil, err
+		}
+		decisions[i] = l.decide(c.Rule, c.Key, 0)
+		isAllowed = isAllowed && decisions[i].Allowed
+	}
+	if !isAllowed {
+		return decisions, nil
+	}
+	for i, c := range charges {
+		d := l.decide(c.Rule, c.Key, c.Tokens)
+		isFree := !isCounted(c.Rule, d)
+		if !isFree {
+			l.add(c.Rule, c.Key, c.Tokens)
+		}
+		d.Receipt = l.issue(c.Rule, c.Key, c.Tokens, isFree)
+		decisions[i] = d
+	}
+	return decisions, nil
+}
+
+// Peek returns the decision that Take would return now.
+func (l *Limiter) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.checkRate(ctx, rule, tokens); err != nil {
+		return bucket.Decision{}, err
+	}
+	return l.decide(rule, key, tokens), nil
+}
+
+// errTooLate is the error of a denied request that would wait.
+var errTooLate = fmt.Errorf("buckettest: the request is denied, and a fake doesn't wait: %w", context.DeadlineExceeded)
+
+// Wait is Take, and never waits. A denial comes with an error that wraps context.DeadlineExceeded, as if the turn
+// came after the deadline.
+func (l *Limiter) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	d, err := l.Take(ctx, rule, key, tokens)
+	if err == nil && !d.Allowed {
+		err = errTooLate
+	}
+	return d, err
+}
+
+// Acquire counts a running request until release is called, unless the request is denied.
+func (l *Limiter) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	release = func() {}
+	if err := l.check(ctx, rule, true); err != nil {
+		return release, d, err
+	}
+	d = l.decide(rule, key, 1)
+	d.RetryAfter, d.ResetAfter = 0, 0 // nobody knows when a running request ends
+	if !isCounted(rule, d) {
+		return release, d, nil
+	}
+	l.add(rule, key, 1)
+	return sync.OnceFunc(func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.add(rule, key, -1)
+	}), d, nil
+}
+
+// AcquireWait is Acquire, and never waits. A denial comes with an error, as in Wait.
+func (l *Limiter) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
+	release, d, err = l.Acquire(ctx, rule, key)
+	if err == nil && !d.Allowed {
+		err = errTooLate
+	}
+	return release, d, err
+}
+
+// Settle replaces the charge of the receipt by tokens.
+func (l *Limiter) Settle(_ context.Context, receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	earlier := opaque.Receipt(&receipt)
+	if earlier.Issuer != l {
+		return bucket.Decision{}, l.fail("the receipt is not from an allowed Take of this limiter; without a receipt, use Adjust")
+	}
+	rule, number := earlier.Rule.(*bucket.Rule), earlier.Digest[0]
+	if err := l.checkRate(context.Background(), rule, tokens); err != nil {
+		return bucket.Decision{}, err
+	}
+	key, isUnused := l.receipts[number]
+	if !isUnused {
+		return bucket.Decision{}, l.fail("rule %q: a receipt is used twice; go on with the receipt that Settle returns", rule.Name())
+	}
+	delete(l.receipts, number)
+	if earlier.Free {
+		tokens = earlier.Tokens
+	}
+	l.add(rule, key, tokens-earlier.Tokens)
+	d := l.state(rule, key, 0)
+	d.Receipt = l.issue(rule, key, tokens, earlier.Free)
+	return d, nil
+}
+
+// Refund gives the charge of the receipt back.
+func (l *Limiter) Refund(ctx context.Context, receipt bucket.Receipt) error {
+	if receipt.Tokens() == 0 {
+		return nil
+	}
+	_, err := l.Settle(ctx, receipt, 0)
+	return err
+}
+
+// Adjust adds tokens to the charge of key, which doesn't fall below 0.
+func (l *Limiter) Adjust(_ context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.checkRate(context.Background(), rule, 0); err != nil {
+		return bucket.Decision{}, err
+	}
+	isFree := rule.Mode() == bucket.Off
+	if isFree {
+		tokens = 0
+	}
+	l.add(rule, key, tokens)
+	d := l.state(rule, key, 0)
+	d.Receipt = l.issue(rule, key, max(0, tokens), isFree)
+	return d, nil
+}
+
+// Usage shows the charge of key under each limit, and its block. Penalties are unused.
+func (l *Limiter) Usage(ctx context.Context, rule *bucket.Rule, key string) (u bucket.Usage, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.checkRate(ctx, rule, 0); err != nil {
+		return u, err
+	}
+	for _, limit := range rule.Limits() {
+		u.Limits = append(u.Limits, usageOf(limit, l.charged[account{rule.Name(), key}]))
+	}
+	for _, penalty := range rule.Penalties() {
+		u.Penalties = append(u.Penalties, usageOf(penalty, 0))
+	}
+	u.BlockedFor = l.blockedFor(rule, key)
+	return u, nil
+}
+
+// Reset forgets the charge and the block of key. The denials that the test has asked for stay.
+func (l *Limiter) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.checkRate(ctx, rule, 0); err != nil {
+		return err
+	}
+	delete(l.charged, account{rule.Name(), key})
+	delete(l.blocked, account{rule.Name(), key})
+	return nil
+}
+
+// Block denies key for the time d, by the clock of package time. Of several blocks the longest counts, and a
+// time of 0 ends the block.
+func (l *Limiter) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.checkRate(ctx, rule, 0); err != nil {
+		return err
+	}
+	if d < 0 {
+		return l.fail("rule %q: a block of %v; give at least 0", rule.Name(), d)
+	}
+	if d == 0 || d > l.blockedFor(rule, key) {
+		l.blocked[account{rule.Name(), key}] = time.Now().Add(d)
+	}
+	return nil
+}
+
+// InForce returns the rule, because a fake has no operators.
+func (l *Limiter) InForce(rule *bucket.Rule) *bucket.Rule { return rule }
+
+// For all methods below, l.mu is held.
+
+// check fails the test unless the rule fits the call. needsSlots says whether the call is for running requests.
+func (l *Limiter) check(ctx context.Context, rule *bucket.Rule, needsSlots bool) error {
+	if rule == nil || rule.Name() == "" {
+		return l.fail("the rule is nil or empty; make a rule with bucket.NewRule")
+	}
+	l.learn(rule)
+	if _, hasSlots := rule.Concurrent(); hasSlots != needsSlots {
+		return l.fail("rule %q: use Acquire for a concurrency limit, and only for such a limit", rule.Name())
+	}
+	return ctx.Err()
+}
+
+func (l *Limiter) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) error {
+	if tokens < 0 {
+		return l.fail("tokens must be at least 0, not %d", tokens)
+	}
+	return l.check(ctx, rule, false)
+}
+
+// fail fails the test, and returns the same text as an error.
+func (l *Limiter) fail(format string, args ...any) error {
+	err := errors.New("buckettest: " + fmt.Sprintf(format, args...))
+	l.t.Errorf("%v", err)
+	return err
+}
+
+func (l *Limiter) add(rule *bucket.Rule, key string, tokens int64) {
+	a := account{rule.Name(), key}
+	l.charged[a] = max(0, l.charged[a]+tokens)
+}
+
+func (l *Limiter) issue(rule *bucket.Rule, key string, tokens int64, isFree bool) (r bucket.Receipt) {
+	l.issued++
+	l.receipts[l.issued] = key
+	*opaque.Receipt(&r) = opaque.ReceiptData{
+		Account: opaque.Account{Issuer: l, Rule: rule, Digest: [2]uint64{l.issued}}, Tokens: tokens, Free: isFree,
+	}
+	return r
+}
+
+// decide returns the decision about a request, and charges nothing.
+func (l *Limiter) decide(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
+	d, isDenied := l.denialOf(rule, key)
+	if !isDenied || rule.Mode() == bucket.Off {
+		return l.state(rule, key, tokens)
+	}
+	if rule.Mode() == bucket.Shadow {
+		d.Allowed, d.WouldDeny = true, true
+	}
+	return d
+}
+
+// isCounted reports whether a decision adds to the charge of its key.
+func isCounted(rule *bucket.Rule, d bucket.Decision) bool {
+	return d.Reason == bucket.NotDenied && rule.Mode() != bucket.Off
+}
+
+// denialOf returns the denial by a block, or else by the latest call of the test that concerns the key.
+func (l *Limiter) denialOf(rule *bucket.Rule, key string) (_ bucket.Decision, isDenied bool) {
+	denied := func(reason bucket.Reason, limit bucket.Limit, wait time.Duration) (bucket.Decision, bool) {
+		return bucket.Decision{Reason: reason, Limit: limit, RetryAfter: wait, ResetAfter: wait}, true
+	}
+	if wait := l.blockedFor(rule, key); wait > 0 {
+		return denied(bucket.ByBlock, smallestLimit(rule), wait)
+	}
+	for _, d := range slices.Backward(l.denials) {
+		isForKey := d.key == nil || *d.key == key
+		if d.rule != rule.Name() || !isForKey {
+			continue
+		}
+		if d.limit == "" {
+			return denied(bucket.ByLimit, smallestLimit(rule), d.retryAfter)
+		}
+		isNamed := func(limit bucket.Limit) bool { return limit.String() == d.limit }
+		if i := slices.IndexFunc(rule.Limits(), isNamed); i >= 0 {
+			return denied(bucket.ByLimit, rule.Limits()[i], d.retryAfter)
+		}
+		if i := slices.IndexFunc(rule.Penalties(), isNamed); i >= 0 {
+			return denied(bucket.ByPenalty, rule.Penalties()[i], d.retryAfter)
+		}
+	}
+	return bucket.Decision{}, false
+}
+
+func (l *Limiter) blockedFor(rule *bucket.Rule, key string) time.Duration {
+	return max(0, time.Until(l.blocked[account{rule.Name(), key}]))
+}
+
+// state returns an allowed decision that shows the key after more tokens, as if all had been charged just now.
+func (l *Limiter) state(rule *bucket.Rule, key string, more int64) bucket.Decision {
+	used := l.charged[account{rule.Name(), key}] + more
+	if rule.Mode() == bucket.Off {
+		used = 0
+	}
+	u := usageOf(smallestLimit(rule), used)
+	return bucket.Decision{Allowed: true, Limit: u.Limit, Remaining: u.Remaining, ResetAfter: u.ResetAfter}
+}
+
+func smallestLimit(rule *bucket.Rule) bucket.Limit {
+	limits := rule.Limits()
+	return limits[slices.IndexFunc(limits, func(l bucket.Limit) bool { return l.Capacity() == rule.Capacity() })]
+}
+
+func usageOf(l bucket.Limit, used int64) bucket.LimitUsage {
+	held := min(used, l.Capacity())
+	u := bucket.LimitUsage{Limit: l, Used: used, Remaining: l.Capacity() - held, Debt: used - held}
+	switch {
+	case held == 0:
+	case l.Algorithm == bucket.TokenBucket || l.Algorithm == bucket.LeakyBucket:
+		u.ResetAfter = time.Duration(float64(l.Per) / float64(l.Count) * float64(held))
+	default:
+		u.ResetAfter = l.Per
+	}
+	return u
+}

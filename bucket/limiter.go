@@ -1,0 +1,69 @@
+package bucket
+
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
+)
+
+// Limiter decides about requests. A *cluster.Node is a Limiter, and package buckettest has a fake for tests. The
+// methods of cluster.Node have the details and the errors. A Limiter is safe for concurrent use.
+//
+//	to charge a request                          Take
+//	to charge several keys, all or none          TakeAll
+//	to look without a charge                     Peek for a decision, Usage for each limit
+//	to give a charge back                        Refund, with its Receipt
+//	to charge a cost that is known afterwards    Take an estimate, then Settle its Receipt
+//	to charge or give back without a Receipt     Adjust
+//
+// Limiter will gain methods, so it has an unexported one. To wrap a limiter, embed the interface, and override
+// the methods of interest. The embedded value must not be nil; for a fake, embed that of package buckettest.
+//
+//	type logged struct{ bucket.Limiter }
+//
+//	func (l logged) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+//		d, err := l.Limiter.Take(ctx, rule, key, tokens)
+//		slog.Info("decided", "rule", rule.Name(), "allowed", d.Allowed)
+//		return d, err
+//	}
+type Limiter interface {
+	// Take charges tokens to key if every limit of the rule has them.
+	Take(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
+	// TakeAtMost charges as many tokens as key has, up to the given number. Receipt.Tokens says how many.
+	TakeAtMost(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
+	// TakeAll makes all charges or none, and returns the decisions in the order of the charges.
+	TakeAll(ctx context.Context, charges []Charge) ([]Decision, error)
+	// Peek returns the decision that Take would return now, and charges nothing.
+	Peek(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
+	// Wait charges tokens to key, and returns when it's the turn of the request.
+	Wait(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
+
+	// Acquire counts a running request under a concurrency limit, until release is called.
+	Acquire(ctx context.Context, rule *Rule, key string) (release func(), d Decision, err error)
+	// AcquireWait is Acquire, but waits for a free slot.
+	AcquireWait(ctx context.Context, rule *Rule, key string) (release func(), d Decision, err error)
+
+	// Settle replaces the charge of a receipt by its true cost, which may be higher or lower.
+	Settle(ctx context.Context, receipt Receipt, tokens int64) (Decision, error)
+	// Refund gives the whole charge of a receipt back.
+	Refund(ctx context.Context, receipt Receipt) error
+	// Adjust changes the usage of key without a receipt. A positive number is charged, with a debt if
+	// necessary. A negative number gives tokens back, at most those that are used.
+	Adjust(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
+
+	// Usage returns what key has used under each limit of the rule, and changes nothing.
+	Usage(ctx context.Context, rule *Rule, key string) (Usage, error)
+	// Reset gives key all its tokens back, and ends a block.
+	Reset(ctx context.Context, rule *Rule, key string) error
+	// Block denies every request for key for the given time.
+	Block(ctx context.Context, rule *Rule, key string, d time.Duration) error
+
+	// InForce returns the rule that decides in place of the given one, which an operator may have changed.
+	InForce(rule *Rule) *Rule
+
+	sealed
+}
+
+// sealed has the unexported method of Limiter. The middleware finds the catalog of its routes through it.
+type sealed = catalog.Holder[*Rule]

@@ -1,0 +1,45 @@
+package bucket
+
+import "fmt"
+
+// LowPriority returns the rule for requests that yield to others: such a request is denied if less
+// than the given percentage of a limit's tokens, rounded down, would be left. Both rules share their
+// buckets. Requests of low priority never use slack. In the text of a rule: "100/minute; low priority 20%".
+//
+//	exports := api.LowPriority(20) // leaves 20 % to the users who wait
+//
+// LowPriority panics if the percentage is not between 0 and 100, and for a rule that limits running requests.
+func (r *Rule) LowPriority(percent int) *Rule {
+	low := *r
+	result, err := low.complete([]RuleOption{withLowPriority(percent)})
+	if err != nil {
+		panic(err)
+	}
+	return result
+}
+
+// IsLowPriority reports whether the rule leaves more than 0 percent of the tokens to others.
+func (r *Rule) IsLowPriority() bool { return r.kept > 0 }
+
+func withLowPriority(percent int) RuleOption {
+	return func(r *Rule) error {
+		r.kept = percent
+		return nil
+	}
+}
+
+// checkPriority explains why the rule can't have its priority.
+func (r *Rule) checkPriority() error {
+	if r.kept < 0 || r.kept > 100 {
+		return fmt.Errorf("low priority %d%%; give 0 to 100 percent", r.kept)
+	}
+	if _, concurrent := r.Concurrent(); concurrent && r.IsLowPriority() {
+		return fmt.Errorf("low priority %d%%; running requests have no priority, so give those of low priority a rule of their own", r.kept)
+	}
+	return nil
+}
+
+// kept returns a percentage of the tokens, rounded down.
+func kept(tokens int64, percent int) int64 {
+	return tokens/100*int64(percent) + tokens%100*int64(percent)/100
+}

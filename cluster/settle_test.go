@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// However often a receipt is used, and wherever, it changes only the buckets that it was issued for.
+func TestReceiptChangesOnlyItsOwnBuckets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		api, search := bucket.MustRule("api", "20/day"), bucket.MustRule("search", "20/day")
+		for source, issue := range map[string]func(*Node) (bucket.Decision, error){
+			"Take":       func(n *Node) (bucket.Decision, error) { return n.Take(ctx, api, "alice", 1) },
+			"TakeAtMost": func(n *Node) (bucket.Decision, error) { return n.TakeAtMost(ctx, api, "alice", 1) },
+			"Wait":       func(n *Node) (bucket.Decision, error) { return n.Wait(ctx, api, "alice", 1) },
+			"Adjust":     func(n *Node) (bucket.Decision, error) { return n.Adjust(ctx, api, "alice", 1) },
+			"TakeAll": func(n *Node) (bucket.Decision, error) {
+				ds, err := n.TakeAll(ctx, []bucket.Charge{{Rule: search, Key: "carol", Tokens: 1}, {Rule: api, Key: "alice", Tokens: 1}})
+				return ds[1], err
+			},
+			"Settle": func(n *Node) (bucket.Decision, error) {
+				d, _ := n.Take(ctx, api, "alice", 3)
+				return n.Settle(ctx, d.Receipt, 1)
+			},
+		} {
+			n, other := start(t, Config{}), start(t, Config{})
+			bystanders := []struct {
+				node *Node
+				rule *bucket.Rule
+				key  string
+			}{{n, api, "bob"}, {n, search, "alice"}, {other, api, "alice"}}
+			for _, b := range bystanders {
+				take(t, b.node, b.rule, b.key, 10, true, 10)
+			}
+			d, err := issue(n)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := n.Settle(ctx, d.Receipt, 6); err != nil {
+				t.Error(err)
+			}
+			take(t, n, api, "alice", 0, true, 14)
+			for range 10 {
+				if own, foreign := n.Refund(ctx, d.Receipt), other.Refund(ctx, d.Receipt); own != nil || !errors.Is(foreign, ErrBadReceipt) {
+					t.Errorf("%s: %v, and at another node %v", source, own, foreign)
+				}
+			}
+			for _, b := range bystanders {
+				take(t, b.node, b.rule, b.key, 0, true, 10)
+			}
+		}
+	})
+}
+
+func TestZeroReceipt(t *testing.T) {
+	n := start(t, Config{})
+	if _, err := n.Settle(t.Context(), bucket.Receipt{}, 1); !errors.Is(err, ErrBadReceipt) {
+		t.Errorf("Settle: %v", err)
+	}
+	if err := n.Refund(t.Context(), bucket.Receipt{}); err != nil {
+		t.Errorf("Refund: %v", err)
+	}
+}
+
+// A key may be a credential, and decisions end up in logs.
+func TestDecisionPrintsNoKey(t *testing.T) {
+	d, err := start(t, Config{}).Take(t.Context(), bucket.MustRule("api", "1/day"), "sk-secret", 1)
+	if text := fmt.Sprintf("%v %+v %#v", d, d, d); err != nil || strings.Contains(text, "sk-secret") {
+		t.Errorf("%s, %v", text, err)
+	}
+}
+
+// What is given back beyond the usage is no credit for later.
+func TestAdjustGivesBackAtMostWhatIsUsed(t *testing.T) {
+	for _, algorithm := range []string{"token", "leaky", "fixed", "fixed aligned", "calendar", "sliding", "log"} {
+		synctest.Test(t, func(t *testing.T) {
+			n, rule := start(t, Config{}), bucket.MustRule(algorithm, "10/day "+algorithm)
+			take(t, n, rule, "alice", 4, true, 6)
+			time.Sleep(time.Second)
+			for _, step := range []struct{ tokens, left int64 }{{-1, 7}, {-100, 10}, {-1 << 63, 10}} {
+				if d, err := n.Adjust(t.Context(), rule, "alice", step.tokens); err != nil || d.Remaining != step.left {
+					t.Errorf("%s: Adjust(%d): %+v, %v", algorithm, step.tokens, d, err)
+				}
+			}
+			take(t, n, rule, "alice", 10, true, 0)
+			take(t, n, rule, "alice", 1, false, 0)
+		})
+	}
+}
+
+func TestWaitReturnsNoDelay(t *testing.T) {
+	for _, algorithm := range []string{"token", "leaky", "leaky burst 5", "fixed", "sliding", "log"} {
+		synctest.Test(t, func(t *testing.T) {
+			n, rule, began := start(t, Config{}), bucket.MustRule("api", "1/second "+algorithm), time.Now()
+			for range 3 {
+				if d, err := n.Wait(t.Context(), rule, "alice", 1); err != nil || d.Delay != 0 {
+					t.Errorf("%s: %+v, %v", algorithm, d, err)
+				}
+			}
+			if waited := time.Since(began); waited < 2*time.Second {
+				t.Errorf("%s: waited only %v", algorithm, waited)
+			}
+		})
+	}
+}

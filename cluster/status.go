@@ -1,0 +1,188 @@
+package cluster
+
+import (
+	"github.com/shoal-dev/shoal/cluster/internal/membership"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// Status describes a replica and its view of the cluster, for status pages and for debugging. Counts begin at
+// Start; other values are of this moment. No key and no secret is in a Status.
+//
+// Name, Cluster, Address and Members will stay. The other fields follow the protocol, and may change in any
+// release; build dashboards and alerts on [Metrics].
+type Status struct {
+	// Name is the name of this replica. Without Config.Name the name is the address, and changes with it.
+	Name    string
+	Cluster string
+	// Address is the host:port for the Seeds of other replicas, or "" for a standalone node.
+	Address string
+	// Members has the living replicas, sorted by name, with this replica.
+	Members []Member
+	// LostMembers has the addresses of the members that vanished within the last hour without a call of Close,
+	// and aren't back. They have crashed, or they are cut off and count separately.
+	LostMembers []string
+	// JoinProblem says why this replica has not found its cluster, such as a seed that doesn't answer or has
+	// another Secret. It is "" once the replica has met another one, and if there is nobody to look for.
+	JoinProblem string
+	// OneWay means that this replica reaches others, but none of them is connected to it. If that
+	// lasts, its port is closed, or it advertises a wrong address.
+	OneWay bool
+	// TableHash is equal on two replicas if both assign every partition to the same owner. It is 0 for a
+	// standalone node.
+	TableHash uint64
+	// GossipHealth is memberlist's score of this replica, from 0 (healthy) to 7.
+	GossipHealth int
+
+	// Partitions has all 1024 partitions, in the order of their numbers.
+	Partitions []Partition
+	Ownership  OwnershipStatus
+	Traffic    TrafficStatus
+	Slack      SlackStatus
+}
+
+// Member is a replica of the cluster.
+type Member struct {
+	Name       string
+	Address    string // for requests of other replicas, host:port; "" for a standalone node
+	Partitions int    // how many of the 1024 partitions are assigned to the member
+	Zone       string // see Config.Zone
+	AskOnly    bool   // see Config.AskOnly
+	Leaving    bool   // the member hands its partitions over
+	Reachable  bool   // the member answers this replica
+	Agrees     bool   // the member has the same view as this replica
+	Self       bool   // the member is this replica; then the rest is zero
+
+	Connected  bool
+	Silent     bool // the member owes an answer, so requests fail at once
+	Queued     int  // requests that wait to be sent
+	Unanswered int  // frames without an answer
+}
+
+// Partition is the state of a partition at this replica.
+type Partition struct {
+	// Owner decides for the partition now. Assigned will be the owner when all transfers have ended. Each is
+	// the name of a replica, or "" if no replica is known.
+	Owner, Assigned string
+	// State is the role of this replica: "owned", "sending" (to the next owner), "uncertain" (perhaps
+	// the latest copy), "copy" (as the standby) or "none".
+	State string
+}
+
+// OwnershipStatus describes this replica's part in the ownership of the partitions.
+type OwnershipStatus struct {
+	// Owned, Sending and Uncertain are the numbers of partitions with that State.
+	Owned, Sending, Uncertain int
+	// Sent and Received count finished transfers. Rejected counts transfers that the receiver rejected, and
+	// Declined those for which this replica had no room.
+	Sent, Received, Rejected, Declined int64
+	// Forced counts partitions that were taken over although a silent member did not consent. Merged counts
+	// partitions that had two owners after a network split.
+	Forced, Merged int64
+	// Suspensions counts how often this process was paused for more than a second.
+	Suspensions             int64
+	CopiedBytes, CopyErrors int64
+	// Unreported counts the admitted tokens without a report to the owner yet. Reported counts the
+	// tokens in received reports.
+	Unreported, Reported int64
+	// Owed counts the debts of buckets: charges above the available tokens, by Wait, by Settle, and by
+	// reports. Later requests wait for the tokens.
+	Owed int64
+}
+
+// TrafficStatus describes the connections to other replicas.
+type TrafficStatus struct {
+	// Frames has the numbers of requests for each frame that was sent to another replica.
+	Frames Histogram
+	// QueueFull counts requests that found the queue to a peer full. StreamsLost counts streams
+	// that broke or could not be opened. Silences counts how often a connected peer did not
+	// answer in time.
+	QueueFull, StreamsLost, Silences int64
+	// DatagramsDropped counts gossip that did not come from a replica of this cluster, or came more
+	// than 12 s late. ConnectionsRejected counts connections of programs that are no such replica.
+	DatagramsDropped, ConnectionsRejected int64
+}
+
+// SlackStatus describes this replica's part in rules with slack. Metrics.Decisions counts the requests under
+// PathSlack.
+type SlackStatus struct {
+	// Keys have unconfirmed tokens here, or are near their limit or blocked. Near MaxKeys, the requests of
+	// further keys wait for their owners.
+	Keys, MaxKeys int
+	// Unconfirmed is the number of admitted tokens that their owners haven't confirmed yet. A crash of
+	// this replica loses them.
+	Unconfirmed int64
+	// Unanswered counts the tokens whose owner didn't answer the report. They are charged later, like
+	// those of degraded decisions.
+	Unanswered int64
+}
+
+// Status returns the current status. It asks no other replica. The cost is a fraction of a millisecond, so
+// don't call it for each request.
+func (n *Node) Status() Status {
+	self, roster := n.members.Self(), n.members.Roster()
+	s := Status{
+		Name: self.Name, Cluster: n.config.Cluster, Address: self.Address,
+		LostMembers: n.members.Lost(), OneWay: n.members.OneWay(), GossipHealth: n.members.Health(),
+		Ownership: n.ownershipStatus(), Slack: SlackStatus(n.slack.Metrics()),
+	}
+	for _, m := range roster.Members {
+		s.Members = append(s.Members, describeMember(roster, m))
+	}
+	if err := n.members.JoinError(); err != nil {
+		s.JoinProblem = err.Error()
+	}
+	partitions := n.ownership.Partitions()
+	s.Partitions = make([]Partition, len(partitions))
+	for i, p := range partitions {
+		s.Partitions[i] = Partition{memberName(roster, p.Owner), memberName(roster, p.Assigned), p.State}
+	}
+	if !n.config.isStandalone() { // or unrelated nodes would seem to have different views
+		s.TableHash, s.Traffic = roster.Table.Hash(), n.trafficStatus()
+	}
+	return s
+}
+
+func describeMember(roster *membership.Roster, m *membership.Member) Member {
+	member := Member{
+		Name: m.Name, Address: m.Address, Zone: m.Zone, AskOnly: m.AskOnly, Partitions: roster.Partitions(m),
+		Leaving: m.Leaving, Reachable: m.Reachable(), Agrees: roster.Agrees(m), Self: m.Peer == nil,
+	}
+	if !member.Self {
+		h := m.Peer.Health()
+		member.Connected, member.Queued, member.Unanswered = h.IsConnected(), h.Queued, h.Unanswered
+		member.Silent = h.State == transport.Silent || h.State == transport.Unresponsive
+	}
+	return member
+}
+
+// memberName returns the name of a member, or "".
+func memberName(roster *membership.Roster, id replica.Incarnation) string {
+	if m := roster.ByID(id); m != nil {
+		return m.Name
+	}
+	return ""
+}
+
+func (n *Node) ownershipStatus() OwnershipStatus {
+	o := n.ownership.Metrics()
+	return OwnershipStatus{
+		Owned: o.Owned, Sending: o.Sending, Uncertain: o.Uncertain,
+		Sent: o.Sent, Received: o.Received, Rejected: o.Rejected, Declined: o.Declined,
+		Forced: o.Forced, Merged: o.Merged, Suspensions: o.Suspensions, CopiedBytes: o.CopiedBytes, CopyErrors: o.CopyErrors,
+		Unreported: o.Unreported, Reported: o.Reported, Owed: n.store.Stats().Owed,
+	}
+}
+
+func (n *Node) trafficStatus() TrafficStatus {
+	port, t := n.members.PortCounts(), n.meter.Traffic()
+	s := TrafficStatus{
+		Frames:    Histogram{Counts: t.Frames[:], Sum: t.Requests},
+		QueueFull: t.Full, StreamsLost: t.Lost, Silences: t.Silent,
+		DatagramsDropped: port.Dropped, ConnectionsRejected: port.Rejected,
+	}
+	for i := range len(t.Frames) - 1 {
+		s.Frames.Bounds = append(s.Frames.Bounds, 1<<i)
+	}
+	return s
+}
