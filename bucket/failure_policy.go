@@ -18,10 +18,10 @@ var failurePolicies = enum[FailurePolicy]{"failure policy", []string{LocalShare:
 
 // WithFailurePolicy sets the failure policy. The default is LocalShare.
 func WithFailurePolicy(p FailurePolicy) RuleOption {
-	return func(r *Rule) error {
+	return ruleOption(func(r *Rule) error {
 		r.policy = p
 		return failurePolicies.check(p)
-	}
+	})
 }
 
 // String returns the policy in lower case.

@@ -18,7 +18,8 @@ import (
 //	to charge or give back without a Receipt     Adjust
 //
 // Limiter will gain methods, so it has an unexported one. To wrap a limiter, embed the interface, and override
-// the methods of interest. The embedded value must not be nil; for a fake, embed that of package buckettest.
+// the methods of interest. The embedded value must not be nil; for a fake, embed that of package buckettest. No
+// method calls another one of the wrapper: to see every charge of a middleware, override TakeAll as well as Take.
 //
 //	type logged struct{ bucket.Limiter }
 //

@@ -18,10 +18,10 @@ var modes = enum[Mode]{"mode", []string{Enforce: "enforce", Shadow: "shadow", Of
 // WithMode sets the mode. The default is Enforce. To change the mode while the service runs, see
 // Node.SetMode of package cluster.
 func WithMode(m Mode) RuleOption {
-	return func(r *Rule) error {
+	return ruleOption(func(r *Rule) error {
 		r.mode = m
 		return modes.check(m)
-	}
+	})
 }
 
 // Mode returns the mode.

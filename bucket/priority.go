@@ -22,10 +22,10 @@ func (r *Rule) LowPriority(percent int) *Rule {
 func (r *Rule) IsLowPriority() bool { return r.kept > 0 }
 
 func withLowPriority(percent int) RuleOption {
-	return func(r *Rule) error {
+	return ruleOption(func(r *Rule) error {
 		r.kept = percent
 		return nil
-	}
+	})
 }
 
 // checkPriority explains why the rule can't have its priority.

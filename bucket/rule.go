@@ -42,8 +42,12 @@ type Rule struct {
 //lint:ignore U1000 it keeps the embedded field unexported
 type compiledRule = opaque.InRule[Limit]
 
-// RuleOption changes one setting of a new rule.
-type RuleOption func(*Rule) error
+// RuleOption sets one setting of a new rule. The functions named With make the options.
+type RuleOption interface{ apply(*Rule) error }
+
+type ruleOption func(*Rule) error
+
+func (o ruleOption) apply(r *Rule) error { return o(r) }
 
 // WithPenalty adds a penalty: a limit for denials. If a limit of the rule denies a request, the
 // request takes 1 token from the penalty, whatever its cost. Without tokens the penalty denies
@@ -55,11 +59,11 @@ type RuleOption func(*Rule) error
 // Callers of Limiter.Wait and requests of LowPriority take no tokens from a penalty. A rule can have several
 // penalties. Refunds don't fill a penalty, but Limiter.Reset does.
 func WithPenalty(l Limit) RuleOption {
-	return func(r *Rule) error {
+	return ruleOption(func(r *Rule) error {
 		r.limits = append(r.limits, l)
 		r.penalties++
 		return nil
-	}
+	})
 }
 
 // NewRule makes a rule. The name has 1 to 256 bytes. The error lists all problems.
@@ -78,7 +82,11 @@ func (r *Rule) complete(opts []RuleOption) (*Rule, error) {
 		errs = append(errs, fmt.Errorf("the name has %d bytes; give at most %d", len(r.name), maxRuleName))
 	}
 	for _, opt := range opts {
-		errs = append(errs, opt(r))
+		if opt == nil {
+			errs = append(errs, errors.New("an option is nil; leave it out"))
+			continue
+		}
+		errs = append(errs, opt.apply(r))
 	}
 	if err := errors.Join(append(errs, r.compile()...)...); err != nil {
 		return nil, fmt.Errorf("bucket: rule %q: %w", shorten(r.name, 100), err)

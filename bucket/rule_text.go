@@ -28,11 +28,14 @@ func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
 // Replace returns the rule with the changes in a text for ParseRule. What the text doesn't mention
 // stays: its limits replace all limits, its penalties all penalties, and so do the other settings.
 // "penalty none" removes the penalties. The slack stays if the new limits can have it, and otherwise the
-// rule becomes exact. Both rules share their buckets.
+// rule becomes exact. The priority can't be replaced. Both rules share their buckets.
 func (r *Rule) Replace(text string) (*Rule, error) {
 	p, err := parseParts(r.name, text)
 	if err != nil {
 		return nil, err
+	}
+	if p.hasPriority {
+		return nil, fmt.Errorf("bucket: rule %q: the priority belongs to the requests, so a change of the rule can't set it; leave low priority out", shorten(r.name, 100))
 	}
 	limits, penalties := p.limits, p.penalties
 	if len(limits) == 0 {

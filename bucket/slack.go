@@ -17,10 +17,10 @@ import (
 // times the cost of a request. 0 makes the rule exact, which is the default. Only rules of token
 // buckets, fixed windows and sliding windows can have slack, and only without a penalty.
 func WithSlack(tokens int64) RuleOption {
-	return func(r *Rule) error {
+	return ruleOption(func(r *Rule) error {
 		r.slack = tokens
 		return nil
-	}
+	})
 }
 
 // Slack returns the slack in tokens, or 0 for an exact rule. See WithSlack.

@@ -90,8 +90,7 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 // AcquireWait waits for a free slot of the rule's concurrency limit, and starts a request of key.
 // Callers of all replicas get the slots in the order of the calls. Call release at the end of the
 // request. release is never nil, and may be called more than once, also after an error.
-// Acquire gets only slots for which nobody waits. The Decision is Allowed unless there is an error. After a wait
-// its Remaining is 0, because the caller doesn't learn how many others wait.
+// Acquire gets only slots for which nobody waits. The Decision is Allowed unless there is an error.
 //
 // The owner of the key wakes the next caller, usually within a few milliseconds. A slot of a
 // crashed replica is free after 3 s. While no replica owns the key, callers wait for the next
@@ -119,7 +118,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	case !isConcurrent(rule):
 		return release, d, ErrNotConcurrencyLimit
 	case n.runningLimit(rule) == 0:
-		return release, d, ErrNever
+		return release, newDecision(n.InForce(rule), store.Verdict{}), ErrNever
 	case n.life.phase() >= leaving:
 		return release, d, ErrClosed
 	}
@@ -127,7 +126,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	open, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(n.life.before[leaving], func() { cancel(ErrClosed) })()
-	release, err = n.slots.Wait(open, digest, func() int64 {
+	remaining, release, err := n.slots.Wait(open, digest, func() int64 {
 		limit := n.runningLimit(rule)
 		if limit == 0 { // an operator has changed the limit
 			cancel(ErrNever)
@@ -135,7 +134,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 		return limit
 	})
 
-	d = newDecision(n.InForce(rule), store.Verdict{Allowed: err == nil})
+	d = newDecision(n.InForce(rule), store.Verdict{Allowed: err == nil, Remaining: remaining})
 	path, outcome := n.pathOfSlots(digest), Allowed
 	if err != nil {
 		outcome, d.Allowed = Denied, false // also if the mode has changed at the last moment

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -124,11 +125,7 @@ func isConcurrent(rule *bucket.Rule) bool {
 // programText returns the text by which a setting knows its rule. It lacks the priority, so that a setting
 // holds for requests of every priority, and the mode, so that a setting outlasts a change of the mode.
 func programText(rule *bucket.Rule) string {
-	plain, err := rule.Replace("mode enforce; low priority 0%")
-	if err != nil {
-		return rule.Text() // of the zero Rule
-	}
-	return plain.Text()
+	return strings.TrimSuffix(rule.LowPriority(0).Text(), "; mode "+rule.Mode().String())
 }
 
 // Settings returns the settings of the cluster, the oldest first.

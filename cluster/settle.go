@@ -39,8 +39,8 @@ var (
 // A debt can last for years, so bound a cost that a client can choose. Reset ends a debt. A bucket that
 // keys share for lack of memory is charged at most 3 bursts.
 //
-// If an operator has lowered, added or removed a limit since the decision, a higher cost is charged under
-// the rule that admitted the request, and the Decision shows that rule. Requests that passed free of charge
+// The charge is changed under the rule that admitted the request, and the Decision shows that rule, unless an
+// operator has only raised its limits since. Requests that passed free of charge
 // stay free; see bucket.Receipt.
 //
 // The Decision is always Allowed. Use a Receipt once; the Receipt of the Decision replaces it. If the owner
@@ -65,7 +65,8 @@ func (n *Node) Settle(ctx context.Context, receipt bucket.Receipt, tokens int64)
 //
 // A positive number is charged like a higher cost in Settle: always, and with a debt if necessary. Use it for
 // a cost that has arisen without a Take, for example after a Peek. A negative number gives so many tokens
-// back, as if they had been charged just now, but never more than the key has used. In the mode Off,
+// back, as if they had been charged just now, but never more than the key has used. So a SlidingWindow gives
+// back only tokens of its current window, and tokens that slack hasn't reported yet stay charged. In the mode Off,
 // Adjust changes nothing.
 //
 // The Decision, the time and the errors are those of Settle, with ErrNilRule and ErrNotRateLimit.
@@ -132,16 +133,16 @@ func (s settlement) unchanged() bucket.Decision {
 	return d
 }
 
-// ruleForCost returns the rule under which a higher cost is charged. That is the rule that admitted the
-// request, so that the cost becomes no debt under a lower or an added limit. But a raise applies at once.
-func ruleForCost(present *bucket.Rule, earlier opaque.ReceiptData) *bucket.Rule {
-	admitting, ok := earlier.Admitted.(*bucket.Rule)
+// ruleOfCharge returns the rule under which a charge is changed. That is the rule that admitted the request: an
+// added limit never had the charge, and a higher cost must not become a debt under a lower limit. But a raise
+// applies at once.
+func (s settlement) ruleOfCharge() *bucket.Rule {
+	admitting, ok := s.earlier.Admitted.(*bucket.Rule)
 	if !ok {
-		return present
+		return s.rule
 	}
-	isRaised := opaque.Rule(present).Compiled.Covers(opaque.Rule(admitting).Compiled)
-	if isRaised || !canOwe(admitting) {
-		return present
+	if isRaised := opaque.Rule(s.rule).Compiled.Covers(opaque.Rule(admitting).Compiled); isRaised {
+		return s.rule
 	}
 	return admitting
 }
@@ -158,7 +159,9 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 		return s.unchanged(), nil
 	}
 	if s.cost > s.earlier.Tokens {
-		s.rule = ruleForCost(s.rule, s.earlier)
+		if rule := s.ruleOfCharge(); canOwe(rule) {
+			s.rule = rule
+		}
 		if !canOwe(s.rule) {
 			return bucket.Decision{}, ErrNoDebt
 		}
@@ -200,6 +203,7 @@ func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
 
 // refund lowers a charge.
 func (n *Node) refund(ctx context.Context, s settlement) (d bucket.Decision, err error) {
+	s.rule = s.ruleOfCharge()
 	var a answer
 	switch {
 	case s.earlier.Degraded:

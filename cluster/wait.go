@@ -39,7 +39,7 @@ const pollInterval = time.Second
 //
 // Wait returns an error at once if the request can never pass (ErrNever), if the deadline of ctx is too
 // early (context.DeadlineExceeded), or if the turn is more than an hour away (ErrQueueFull). The Decision
-// then says why and for how long the request is denied. Close ends all waits with ErrClosed. The other
+// then says why and for how long the request is denied, except for a turn in the queue of a LeakyBucket. Close ends all waits with ErrClosed. The other
 // errors are those of Take.
 //
 // Wait asks again when tokens are back, and promises no order, in three cases: under a SlidingLog, which

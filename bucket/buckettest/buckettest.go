@@ -28,8 +28,8 @@ type T interface {
 	Cleanup(func())
 }
 
-// Limiter is a bucket.Limiter that counts charges, and denies only what the test tells it to deny, or what the
-// code under test has blocked. Its tokens never come back by themselves. It is safe for concurrent use.
+// Limiter is a bucket.Limiter that counts charges, and denies only what the test tells it to deny, what the
+// code under test has blocked, and what no full bucket could pay. Its tokens never come back by themselves. It is safe for concurrent use.
 //
 // A Limiter fails the test if a call is wrong: a nil rule, a negative cost, a rule of the wrong kind, a foreign
 // receipt, or a receipt that is used twice. At the end of the test it also reports each rule or limit that the test
@@ -44,6 +44,8 @@ type Limiter struct {
 	blocked  map[account]time.Time
 	receipts map[uint64]string // the keys of the receipts that are still unused, by their numbers
 	issued   uint64            // the number of the last receipt
+	asked    map[account]bool  // the keys of all decisions
+	keys     map[account]bool  // of DenyKey
 	named    map[name]bool     // by the test
 	known    map[name]bool     // from the code under test
 }
@@ -69,7 +71,7 @@ type denial struct {
 func New(t T) *Limiter {
 	l := &Limiter{
 		t: t, charged: map[account]int64{}, blocked: map[account]time.Time{}, receipts: map[uint64]string{},
-		named: map[name]bool{}, known: map[name]bool{},
+		named: map[name]bool{}, known: map[name]bool{}, asked: map[account]bool{}, keys: map[account]bool{},
 	}
 	t.Cleanup(l.checkNames)
 	return l
@@ -81,7 +83,8 @@ func (l *Limiter) Deny(rule string, retryAfter time.Duration) {
 	l.deny(denial{name{rule: rule}, nil, retryAfter})
 }
 
-// DenyKey is Deny for one key.
+// DenyKey is Deny for one key, as the limiter gets it: a key function such as httpmw.Bearer makes a digest of
+// the value. The test fails if no request has that key.
 func (l *Limiter) DenyKey(rule, key string, retryAfter time.Duration) {
 	l.deny(denial{name{rule: rule}, &key, retryAfter})
 }
@@ -96,6 +99,9 @@ func (l *Limiter) deny(d denial) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.named[d.name] = true
+	if d.key != nil {
+		l.keys[account{d.rule, *d.key}] = true
+	}
 	l.denials = append(l.denials, d)
 }
 
@@ -133,6 +139,11 @@ func (l *Limiter) checkNames() {
 	for _, route := range catalog.List(l) {
 		if route.Rule != nil {
 			l.learn(route.Rule)
+		}
+	}
+	for a := range l.keys {
+		if !l.asked[a] {
+			l.t.Errorf("buckettest: the test denies the key %q under the rule %q, but no request had that key", a.key, a.rule)
 		}
 	}
 	limits := map[string][]string{} // by rule

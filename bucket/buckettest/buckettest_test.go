@@ -147,6 +147,8 @@ func TestCallsAreThoseOfANode(t *testing.T) {
 		note(l.Adjust(ctx, rule, "a", 2))
 		note(bucket.Decision{}, l.Refund(ctx, receipt))
 		note(l.Adjust(ctx, rule, "a", -7))
+		note(l.Take(ctx, rule, "a", 11))
+		note(bucket.Decision{}, l.Refund(ctx, note(l.TakeAtMost(ctx, rule, "a", 50))))
 		note(l.Wait(ctx, l.InForce(rule), "a", 1))
 		note(bucket.Decision{}, errors.Join(l.Block(ctx, rule, "a", time.Hour), l.Block(ctx, rule, "a", time.Minute)))
 		note(l.Take(ctx, rule, "a", 1))
@@ -183,6 +185,8 @@ func TestMistakesFailTheTest(t *testing.T) {
 	for says, mistake := range map[string]func(*buckettest.Limiter){
 		`rule "serach", but the code under test has only the rules ["search"]`: func(l *buckettest.Limiter) { l.Deny("serach", 0) },
 		`rule "key"`:     func(l *buckettest.Limiter) { l.DenyKey("key", "a", 0) },
+		`key "alcie"`:    func(l *buckettest.Limiter) { l.DenyKey("search", "alcie", 0) },
+		"have a debt":    func(l *buckettest.Limiter) { _, _ = l.Adjust(ctx, bucket.MustRule("log", "5/day log"), "a", 1) },
 		`rule "allowed"`: func(l *buckettest.Limiter) { l.Allow("allowed") },
 		`rule "charged"`: func(l *buckettest.Limiter) { l.Charged("charged", "a") },
 		`limit "qouta", but the rule "search" has only the limits ["quota"]`: func(l *buckettest.Limiter) { l.DenyLimit("search", "qouta", 0) },

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
@@ -23,8 +25,11 @@ func (l *Limiter) Take(ctx context.Context, rule *bucket.Rule, key string, token
 	return decisions[0], nil
 }
 
-// TakeAtMost is Take.
+// TakeAtMost is Take, for at most the capacity of the rule.
 func (l *Limiter) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	if rule.String() != "" && rule.Mode() == bucket.Enforce {
+		tokens = min(tokens, max(1, rule.Capacity()))
+	}
 	return l.Take(ctx, rule, key, tokens)
 }
 
@@ -37,8 +42,12 @@ func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucke
 		if err := l.checkRate(ctx, c.Rule, c.Tokens); err != nil {
 			return nil, err
 		}
-		decisions[i] = l.decide(c.Rule, c.Key, 0)
-		isAllowed = isAllowed && decisions[i].Allowed
+		decisions[i] = l.decide(c.Rule, c.Key, c.Tokens)
+		if !decisions[i].Allowed {
+			isAllowed = false
+			continue
+		}
+		decisions[i] = l.decide(c.Rule, c.Key, 0) // in case another charge is denied
 	}
 	if !isAllowed {
 		return decisions, nil
@@ -128,10 +137,19 @@ func (l *Limiter) Settle(_ context.Context, receipt bucket.Receipt, tokens int64
 	if earlier.Free {
 		tokens = earlier.Tokens
 	}
+	if tokens > earlier.Tokens && hasLog(rule) {
+		return bucket.Decision{}, l.fail(noDebt, rule.Name())
+	}
 	l.add(rule, key, tokens-earlier.Tokens)
 	d := l.state(rule, key, 0)
 	d.Receipt = l.issue(rule, key, tokens, earlier.Free)
 	return d, nil
+}
+
+const noDebt = "rule %q: a limit with a log can't have a debt; use another algorithm, or charge the highest cost first"
+
+func hasLog(rule *bucket.Rule) bool {
+	return slices.ContainsFunc(rule.Limits(), func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog })
 }
 
 // Refund gives the charge of the receipt back.
@@ -153,6 +171,9 @@ func (l *Limiter) Adjust(_ context.Context, rule *bucket.Rule, key string, token
 	isFree := rule.Mode() == bucket.Off
 	if isFree {
 		tokens = 0
+	}
+	if tokens > 0 && hasLog(rule) {
+		return bucket.Decision{}, l.fail(noDebt, rule.Name())
 	}
 	l.add(rule, key, tokens)
 	d := l.state(rule, key, 0)
@@ -197,8 +218,8 @@ func (l *Limiter) Block(ctx context.Context, rule *bucket.Rule, key string, d ti
 	if err := l.checkRate(ctx, rule, 0); err != nil {
 		return err
 	}
-	if d < 0 {
-		return l.fail("rule %q: a block of %v; give at least 0", rule.Name(), d)
+	if d < 0 || d > 366*bucket.Day {
+		return l.fail("rule %q: a block of %v; give 0 to a year", rule.Name(), d)
 	}
 	if d == 0 || d > l.blockedFor(rule, key) {
 		l.blocked[account{rule.Name(), key}] = time.Now().Add(d)
@@ -239,7 +260,7 @@ func (l *Limiter) fail(format string, args ...any) error {
 
 func (l *Limiter) add(rule *bucket.Rule, key string, tokens int64) {
 	a := account{rule.Name(), key}
-	l.charged[a] = max(0, l.charged[a]+tokens)
+	l.charged[a] = max(0, l.charged[a]+min(tokens, math.MaxInt64-l.charged[a]))
 }
 
 func (l *Limiter) issue(rule *bucket.Rule, key string, tokens int64, isFree bool) (r bucket.Receipt) {
@@ -253,7 +274,7 @@ func (l *Limiter) issue(rule *bucket.Rule, key string, tokens int64, isFree bool
 
 // decide returns the decision about a request, and charges nothing.
 func (l *Limiter) decide(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
-	d, isDenied := l.denialOf(rule, key)
+	d, isDenied := l.denialOf(rule, key, tokens)
 	if !isDenied || rule.Mode() == bucket.Off {
 		return l.state(rule, key, tokens)
 	}
@@ -268,16 +289,20 @@ func isCounted(rule *bucket.Rule, d bucket.Decision) bool {
 	return d.Reason == bucket.NotDenied && rule.Mode() != bucket.Off
 }
 
-// denialOf returns the denial by a block, or else by the latest call of the test that concerns the key.
-func (l *Limiter) denialOf(rule *bucket.Rule, key string) (_ bucket.Decision, isDenied bool) {
+// denialOf returns the denial by a block, by the cost, or else by the latest call of the test that concerns the key.
+func (l *Limiter) denialOf(rule *bucket.Rule, key string, tokens int64) (_ bucket.Decision, isDenied bool) {
 	denied := func(reason bucket.Reason, limit bucket.Limit, wait time.Duration) (bucket.Decision, bool) {
 		return bucket.Decision{Reason: reason, Limit: limit, RetryAfter: wait, ResetAfter: wait}, true
 	}
 	if wait := l.blockedFor(rule, key); wait > 0 {
 		return denied(bucket.ByBlock, smallestLimit(rule), wait)
 	}
+	if tokens > rule.Capacity() {
+		return bucket.Decision{Reason: bucket.ByLimit, Limit: smallestLimit(rule), RetryAfter: bucket.Never}, true
+	}
+	l.asked[account{rule.Name(), key}] = true
 	for _, d := range slices.Backward(l.denials) {
-		isForKey := d.key == nil || *d.key == key
+		isForKey := d.key == nil || key == *d.key || key == ledger.Key(*d.key) // or OnlyStatus would wait for a refund
 		if d.rule != rule.Name() || !isForKey {
 			continue
 		}

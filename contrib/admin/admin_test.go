@@ -308,3 +308,22 @@ func TestNewNamesEverythingThatIsMissing(t *testing.T) {
 		t.Errorf("without rules: %s", w.Body)
 	}
 }
+
+// The priority belongs to the requests. A change that an operator makes must not lower it for all of them.
+func TestChangesKeepThePriority(t *testing.T) {
+	s := newServer(t)
+	normal := s.rules[0]
+	low := normal.LowPriority(50)
+	s.rules[0] = low
+	if page := s.ask(http.MethodGet, "/rules", nil).Body.String(); strings.Contains(page, "priority") {
+		t.Errorf("the form would send the priority back: %s", page)
+	}
+	for text, want := range map[string]int{"20/hour": http.StatusOK, "20/hour; low priority 10%": http.StatusBadRequest} {
+		if w := s.ask(http.MethodPost, "/limit", url.Values{"rule": {"login"}, "limit": {text}}); w.Code != want {
+			t.Errorf("%s: %d %s", text, w.Code, w.Body)
+		}
+	}
+	if n, l := s.node.InForce(normal).Text(), s.node.InForce(low).Text(); n != "20 per 1 hour" || l != "20 per 1 hour; low priority 50%" {
+		t.Errorf("in force: %s, and %s", n, l)
+	}
+}

@@ -58,6 +58,11 @@ func (a *admin) entries() (all []route) {
 			all = append(all, route{Rule: rule, Source: source})
 		}
 	}
+	for i, e := range all {
+		if e.Rule.IsLowPriority() { // an operator changes a rule for requests of every priority
+			all[i].Rule = e.Rule.LowPriority(0)
+		}
+	}
 	return all
 }
 

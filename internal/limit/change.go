@@ -98,6 +98,10 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 	case n <= 0:
 		return Bucket{b.Part, b.Part.Refund(b.State, -n, r, t)}
 	}
+	if fitsOwnLimit := n <= b.Part.Spec.Burst-b.Used(t); fitsOwnLimit && r.Tokens > 0 {
+		// p may be the limit of an old request. Converted to it, the bucket could refill much faster.
+		return b.Charge(n, t)
+	}
 	current := b.Under(p, t)
 	charged := current.Charge(n, t)
 	fits := n <= p.Spec.Burst-current.Used(t)

@@ -145,7 +145,7 @@ func (t *Table) Suspend(now clock.Instant) {
 	}
 }
 
-// Counts counts events since NewTable. cluster.OwnershipMetrics explains them.
+// Counts counts events since NewTable. cluster.Metrics and cluster.OwnershipStatus explain them.
 type Counts struct {
 	Sent, Received, Rejected, Forced, Merged, Declined int64 // partitions
 	Reported, Forgiven                                 int64 // tokens
@@ -155,7 +155,7 @@ type Counts struct {
 // Counts returns the present counts.
 func (t *Table) Counts() Counts { return t.counts }
 
-// Summary describes all partitions. cluster.OwnershipMetrics explains the fields.
+// Summary describes all partitions. cluster.Metrics and cluster.OwnershipStatus explain the fields.
 type Summary struct {
 	Roles          [Uncertain + 1]int // the number of partitions in each
 	WithoutStandby int

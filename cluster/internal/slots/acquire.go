@@ -62,13 +62,13 @@ func (t *Table) Acquire(ctx context.Context, d store.Digest, limit int64) (grant
 
 // Wait waits for one of limit() slots. Callers of all replicas get slots in the order of their
 // calls. limit is called again each second, under a lock. The errors are ErrQueueFull and the cause
-// of ctx. release is the same as for Acquire.
-func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (release func(), err error) {
+// of ctx. remaining and release are the same as for Acquire.
+func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (remaining int64, release func(), err error) {
 	t.mu.Lock()
 	k := t.key(d)
 	if len(k.queue) >= maxQueue {
 		t.mu.Unlock()
-		return func() {}, ErrQueueFull
+		return 0, func() {}, ErrQueueFull
 	}
 	c := &caller{wants: true, asked: t.Now(), limit: limit, done: make(chan struct{})}
 	k.queue = append(k.queue, c)
@@ -78,10 +78,10 @@ func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (r
 	case <-c.done:
 	case <-ctx.Done():
 		if t.leave(k, c) {
-			return func() {}, context.Cause(ctx)
+			return 0, func() {}, context.Cause(ctx)
 		}
 	}
-	return t.releaseOnce(k), nil
+	return c.remaining, t.releaseOnce(k), nil
 }
 
 // leave removes a caller from the queue. The result is false if the caller has got a slot.

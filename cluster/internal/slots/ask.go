@@ -140,6 +140,7 @@ func (t *Table) accept(k *key, a answer, callers []*caller, now clock.Instant) (
 		first := k.queue[0]
 		k.queue = slices.Delete(k.queue, 0, 1)
 		k.start(first)
+		first.remaining = a.Free
 		close(first.done)
 		left--
 	}

@@ -6,7 +6,7 @@
 //		defer release()
 //	}
 //
-//	release, err := table.Wait(ctx, digest, limit)
+//	remaining, release, err := table.Wait(ctx, digest, limit)
 //	defer release()
 //
 // A slot is the permission for one request to run. The owner of a key grants slots. Each

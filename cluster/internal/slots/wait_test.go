@@ -19,7 +19,7 @@ func fixed(limit int) func() int64 { return func() int64 { return int64(limit) }
 // wait waits for one of limit slots of key1, until the end of the test.
 func (r *replicas) wait(id replica.Incarnation, limit int) (release func()) {
 	r.Helper()
-	release, err := r.tables[id].Wait(r.Context(), key1, fixed(limit))
+	_, release, err := r.tables[id].Wait(r.Context(), key1, fixed(limit))
 	if err != nil && r.Context().Err() == nil {
 		r.Errorf("replica %d: %v", id, err)
 	}
@@ -85,7 +85,7 @@ func TestCancelledCallerLeavesTheQueue(t *testing.T) {
 		cancelled := make(chan error)
 		for _, id := range []replica.Incarnation{1, 2} {
 			r.Go(func() {
-				release, err := r.tables[id].Wait(ctx, key1, fixed(1))
+				_, release, err := r.tables[id].Wait(ctx, key1, fixed(1))
 				release()
 				cancelled <- err
 			})
@@ -138,10 +138,10 @@ func TestQueueHasABound(t *testing.T) {
 		release := r.wait(1, 1)
 		ctx, cancel := context.WithCancel(r.Context())
 		for range maxQueue {
-			r.Go(func() { _, _ = r.tables[2].Wait(ctx, key1, fixed(1)) })
+			r.Go(func() { _, _, _ = r.tables[2].Wait(ctx, key1, fixed(1)) })
 		}
 		synctest.Wait()
-		if _, err := r.tables[2].Wait(ctx, key1, fixed(1)); err != ErrQueueFull {
+		if _, _, err := r.tables[2].Wait(ctx, key1, fixed(1)); err != ErrQueueFull {
 			t.Errorf("caller %d got %v", maxQueue+1, err)
 		}
 		cancel()
@@ -158,7 +158,7 @@ func TestHigherLimitWakesCallers(t *testing.T) {
 		limit.Store(1)
 		for i := range 12 {
 			r.Go(func() {
-				if _, err := r.tables[replica.Incarnation(i%3+1)].Wait(r.Context(), key1, limit.Load); err == nil {
+				if _, _, err := r.tables[replica.Incarnation(i%3+1)].Wait(r.Context(), key1, limit.Load); err == nil {
 					running.Add(1)
 				}
 			})
@@ -240,7 +240,7 @@ func (j *jobs) count(id replica.Incarnation, run, wait int) (waiting int) {
 // run waits until ctx ends, and then runs for the time d.
 func (j *jobs) run(ctx context.Context, id replica.Incarnation, d time.Duration) {
 	j.count(id, 0, 1)
-	release, err := j.tables[id].Wait(ctx, key1, fixed(j.limit))
+	_, release, err := j.tables[id].Wait(ctx, key1, fixed(j.limit))
 	defer release()
 	if err != nil {
 		j.count(id, 0, -1)

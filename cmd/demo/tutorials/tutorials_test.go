@@ -40,7 +40,7 @@ func ExampleTutorial() {
 }
 
 // newServices returns a function that sends a request to all services on a standalone replica.
-// The file test/tutorials_test.go compares each service with its tutorial, on three replicas.
+// The file transcripts_test.go compares each service with its tutorial, on three replicas.
 func newServices(t *testing.T, list tutorials.List) func(target, user string) *httptest.ResponseRecorder {
 	t.Helper()
 	node, err := cluster.Start(t.Context(), cluster.Config{})
