@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -51,7 +52,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 
 // acquire asks the owner of the key for a slot.
 func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, release func()) {
-	if !n.canAsk() {
+	if !n.canAsk() || n.ownership.IsVacant(r.Digest.Partition()) {
 		return n.acquireByPolicy(r, limit)
 	}
 	a = answer{result: decided, path: n.pathOfSlots(r.Digest)}
@@ -64,6 +65,19 @@ func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, 
 		return answer{result: abandoned}, release
 	}
 	return n.acquireByPolicy(r, limit)
+}
+
+// slotsOwner returns the replica to ask about slots. While the owner can't be reached, that is the standby, which
+// is the first to know of a takeover.
+func (n *Node) slotsOwner(partition int) replica.Incarnation {
+	owner := n.ownership.Owner(partition)
+	if n.member(owner).Reachable() {
+		return owner
+	}
+	if standby := n.member(n.ownership.Standby(partition)); standby.Reachable() && standby.Peer != nil {
+		return standby.ID
+	}
+	return owner
 }
 
 func (n *Node) pathOfSlots(d store.Digest) Path {

@@ -34,6 +34,7 @@ import (
 //	"taking requests of peers"  the gRPC server
 //	"following gossip"          makes the next roster and view after a change of the members
 //	"discovery"                 joins seeds and lost members
+//	"calling the roll"          finds crashed members while vanished workers slow gossip down
 //	"connection to a peer"      one for each member: connects, and reads answers
 //	"timeouts of a peer"        one for each member: ends late requests, and notices silence
 //
@@ -44,7 +45,7 @@ import (
 //	                    "logging unreadable items"
 //	package slack       "reporting slack"
 //	package slots       "slots"
-//	package membership  "joining", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"
+//	package membership  "joining", "probing", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"
 //
 // memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only a call
 // of a Storage that ignores its context can outlive Close.

@@ -72,14 +72,19 @@ func (q *question) insist(ctx context.Context) (answer, error) {
 	}
 }
 
-// attemptChange is attempt for a request that makes earlier denials of the key obsolete.
+// attemptChange is attempt for a request that changes what earlier denials of the key have said.
 func (q *question) attemptChange(ctx context.Context) answer {
 	if a, maySend := q.awaitReport(ctx); !maySend {
 		return a
 	}
 	a := q.attempt(ctx)
-	if a.result == decided {
-		q.node.denials.Remove(q.request.Digest, q.node.now())
+	if a.result != decided {
+		return a
+	}
+	if q.request.GivesBack() {
+		q.node.denials.Forget(q.request.Digest, q.node.now())
+	} else {
+		q.node.denials.Outdate(q.request.Digest, q.node.now())
 	}
 	return a
 }

@@ -96,17 +96,19 @@ type Config struct {
 	AskOnly bool
 
 	// MinReplicas keeps a replica from counting alone. It counts the replicas without AskOnly that
-	// answer, including itself. With fewer, it doesn't become ready, and the failure policies decide
-	// all its requests. It keeps its buckets, and hands them over or saves them in Close.
+	// answer, including itself. With fewer, the replica doesn't become ready, and starts no count from
+	// nothing: the failure policies decide for keys whose buckets no replica within reach has. For all other keys
+	// it goes on deciding, and takes over after a crash.
 	//
-	// 2 is enough to stop a deploy with wrong Seeds or a wrong Secret that starts one replica at a
-	// time. Only a number above half of the replicas covers every network split. Choose a number
-	// below that of the replicas, or one crash degrades all requests. Default: no minimum.
+	// 2 is enough to stop a deploy with wrong Seeds that starts one replica at a time. No number prevents a split:
+	// each side that has a key's count admits what remains of it. Default: no minimum.
 	MinReplicas int
 
 	// RequestTimeout is the longest time that a caller of Take waits for other replicas, from
 	// 5 ms to 10 s. Then the failure policy of the rule decides. After half of the time the standby
-	// is asked too. Give at least twice the round trip between two replicas. Default: 50 ms.
+	// is asked too. Give at least three times the longest round trip between two replicas; the log warns if
+	// round trips take more than half of it. With a longer time, gossip waits longer for its probes, and a takeover
+	// takes longer in proportion. Default: 250 ms, which outlasts the pauses of a process with a CPU limit.
 	RequestTimeout time.Duration
 
 	// MaxMemory bounds the memory of buckets and copies in bytes, at least 1 MiB. A bucket that
@@ -151,7 +153,7 @@ const (
 	defaultCluster        = "shoal"
 	defaultMaxMemory      = 128 << 20
 	minMaxMemory          = 1 << 20
-	defaultRequestTimeout = 50 * time.Millisecond
+	defaultRequestTimeout = 250 * time.Millisecond
 	defaultSnapshotLimits = time.Minute
 	minRequestTimeout     = 5 * time.Millisecond
 	maxRequestTimeout     = 10 * time.Second

@@ -33,7 +33,7 @@ import (
 //	SHOAL_ZONE             Zone            eu-west-1a
 //	SHOAL_ASK_ONLY         AskOnly         true
 //	SHOAL_MIN_REPLICAS     MinReplicas     2
-//	SHOAL_REQUEST_TIMEOUT  RequestTimeout  50ms
+//	SHOAL_REQUEST_TIMEOUT  RequestTimeout  250ms
 //	SHOAL_MAX_MEMORY       MaxMemory       64MiB, 64Mi, 64MB or 67108864
 //	SHOAL_SNAPSHOTS        Snapshots       /var/lib/shoal, for a [Dir]
 //	SHOAL_SNAPSHOT_LIMITS  SnapshotLimits  1m

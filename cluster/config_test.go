@@ -267,7 +267,7 @@ func TestConfigDefaults(t *testing.T) {
 	if !slices.Equal(c.Seeds, want) {
 		t.Errorf("seeds %q, want %q", c.Seeds, want)
 	}
-	if c.Cluster != "" || c.RequestTimeout != 50*time.Millisecond || c.Log == nil {
+	if c.Cluster != "" || c.RequestTimeout != 250*time.Millisecond || c.Log == nil {
 		t.Errorf("%+v", c)
 	}
 	if c := (Config{Bind: "[::1]:7946"}).withDefaults(); c.Cluster != "shoal" {

@@ -32,9 +32,10 @@
 //  2. The owner denied the same request a moment ago, so this replica repeats the denial.
 //  3. The rule has slack, and the request fits this replica's part of it.
 //  4. The owner answers. After half of [Config.RequestTimeout], the standby is asked too.
-//  5. Nobody has answered, so the failure policy of the rule decides.
+//  5. Nobody has answered, and this replica remembers the key as used up or blocked.
+//  6. The failure policy of the rule decides.
 //
-// A decision by the standby or the failure policy is marked Degraded. It is not an error.
+// A decision without the owner is marked Degraded. It is not an error.
 //
 // # When replicas come and go
 //

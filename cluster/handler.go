@@ -34,7 +34,7 @@ func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *trans
 	if c.Standby && n.ownership.DecideByCopy(&c.Request, c.ID, now, &c.Verdict) {
 		return nil
 	}
-	c.NotOwner = true
+	c.NotOwner, c.GivesUp = true, n.ownership.IsVacant(c.Request.Digest.Partition())
 	if isElsewhere {
 		c.Owner = uint64(owner.ID)
 	}
@@ -47,7 +47,7 @@ func (h handler) SkipUnreadable(err error) { _ = h.node.ownership.SkipUnreadable
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	n := h.node
 	switch kind {
-	case slots.UsageKind, slots.AnswerKind:
+	case slots.UsageKind, slots.AnswerKind, slots.CensusKind:
 		return n.slots.HandleCall(replica.Incarnation(from), kind, payload, n.now())
 	case settingsKind:
 		return n.settings.Merge(payload)

@@ -131,10 +131,11 @@ type Metrics struct {
 	// the cause.
 	UnreadableItems int64
 	// ForgivenTokens counts tokens that were admitted without the owner and not charged afterwards,
-	// because the debt or the number of reports would have been too large.
+	// because they may belong to an earlier window, or the debt or the number of reports would have been too large.
 	ForgivenTokens int64
 	// IgnoredRefunds counts the tokens that callers of this replica refunded without effect: the charge was
-	// degraded, or the owner has crashed, was paused or was not reached.
+	// degraded, or the owner has crashed, was paused or was not reached. It also counts the tokens of refused
+	// requests that may have stayed charged.
 	IgnoredRefunds int64
 	// Panics counts panics in the limiter.
 	Panics int64
@@ -153,10 +154,10 @@ type BucketMetrics struct {
 	SharedDecisions int64
 }
 
-// newForwardingHistogram returns the histogram for Metrics.Forwarding, with ranges around the usual 50 ms.
+// newForwardingHistogram returns the histogram for Metrics.Forwarding, with ranges around the usual timeout.
 func newForwardingHistogram() *stats.Histogram {
 	const ms = int64(time.Millisecond)
-	return stats.NewHistogram(ms/10, ms/5, ms/2, ms, 2*ms, 5*ms, 10*ms, 20*ms, 50*ms, 100*ms, 1000*ms, 10_000*ms)
+	return stats.NewHistogram(ms/10, ms/5, ms/2, ms, 2*ms, 5*ms, 10*ms, 20*ms, 50*ms, 100*ms, 250*ms, 1000*ms, 10_000*ms)
 }
 
 // count counts a decision for the metrics.
@@ -189,7 +190,7 @@ func (n *Node) Metrics() Metrics {
 		Ready: n.Ready(), Members: len(roster.Members), TooFew: o.TooFew,
 		Buckets: bucketMetrics(buckets), Shares: bucketMetrics(n.shares.Stats()),
 		WithoutStandby: o.WithoutStandby, CopyLag: o.CopyLag, LostPartitions: o.Lost, UnreadableItems: o.Unreadable,
-		ForgivenTokens: buckets.Forgiven + n.ownership.Forgiven(), IgnoredRefunds: n.refunds.ignored.Load(), Panics: n.panics.Load(),
+		ForgivenTokens: buckets.Forgiven + o.Forgiven, IgnoredRefunds: n.refunds.ignored.Load() + o.IgnoredRefunds, Panics: n.panics.Load(),
 	}
 	for _, member := range roster.Members {
 		if !member.Reachable() {

@@ -60,6 +60,7 @@ type Node struct {
 	store     *store.Store // the buckets of this replica's partitions, and copies for others
 	shares    *store.Store // the buckets of local shares, for the policy LocalShare
 	denials   denials.Cache
+	doubts    doubts
 	slack     *slack.Table
 	refunds   refunds
 	ownership *ownership.Ownership
@@ -150,7 +151,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	n.slots = slots.New(slots.Config{
 		Self: self, Call: n.callSlots,
 		Owned:    func(partition int) bool { return n.trustsOwnership(n.now()) && n.store.Owns(partition) },
-		Owner:    func(partition int) replica.Incarnation { return n.ownership.Owner(partition) },
+		Owner:    n.slotsOwner,
 		Redirect: func(partition int, owner replica.Incarnation) { n.ownership.Redirect(partition, owner) },
 		Now:      n.now, Go: n.background, Stopped: n.ctx.Done(), Timeout: n.config.RequestTimeout,
 	})
@@ -242,7 +243,8 @@ const stableTime = 500 * time.Millisecond
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
 // joined the cluster (or has found no other replica for 3 s), the view is stable, and all
 // partitions that are assigned to the replica have arrived. A replica also needs the same DigestKey as
-// the oldest replica, a port that the others can reach, and Config.MinReplicas replicas that answer. A
+// the oldest replica, a port that the others can reach, and Config.MinReplicas replicas that answer. And it
+// waits while most of the seeds that answer reject it, for its Secret or its Cluster. A
 // ready replica stays ready until Close, or until a newer replica takes its name: trouble with other
 // replicas must not take this replica out of service.
 func (n *Node) Ready() bool {
@@ -266,7 +268,7 @@ func (n *Node) isReplaced(v *membership.Roster) bool {
 // hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the view is stable.
 func (n *Node) hasJoined(v *membership.Roster) bool {
 	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= stableTime
-	return n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay()
+	return n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay() && !n.members.IsRejected()
 }
 
 // readyInterval is the time between two checks of WaitReady. No event marks the end of the phase joining,

@@ -14,8 +14,33 @@ import (
 // partition by then.
 const denyRetry = time.Second
 
-// applyPolicy decides by the failure policy. id is the id under which other replicas were asked,
-// or zero.
+// decideAlone decides a request that no other replica has decided. id is the id under which they were asked, or zero.
+func (n *Node) decideAlone(r *request, id transport.ID) answer {
+	if a, ok := n.denyIfKnown(r.Request); ok {
+		return a
+	}
+	return n.applyPolicy(r.rule.FailurePolicy(), r.Request, id)
+}
+
+// denyIfKnown denies a request if this replica remembers its key as used up or blocked: by its own buckets,
+// however old, or by the owner's last denial.
+func (n *Node) denyIfKnown(r store.Request) (a answer, ok bool) {
+	now := n.now()
+	r.Op, r.MaxWait = store.Peek, 0
+	var v store.Verdict
+	n.store.DecideCopy(&r, now, &v)
+	isInBuckets := !v.Allowed && v.Reason != store.BySharedBucket
+	if !isInBuckets && !n.denials.Recall(&r, now, &v) {
+		return a, false
+	}
+	v.Degraded = true
+	if v.RetryAfter != bucket.Never {
+		v.RetryAfter = min(v.RetryAfter, denyRetry) // the key may have been reset since
+	}
+	return answer{decided, v, PathPolicy, now}, true
+}
+
+// applyPolicy decides by the failure policy.
 func (n *Node) applyPolicy(policy bucket.FailurePolicy, r store.Request, id transport.ID) answer {
 	now := n.now()
 	var v store.Verdict
@@ -48,7 +73,7 @@ func (n *Node) decideByShare(r store.Request, now clock.Instant) (v store.Verdic
 	return v
 }
 
-// replicas returns the number of replicas, at least 1.
+// replicas returns the divisor for local shares, at least 1.
 func (n *Node) replicas() int {
-	return max(1, n.config.MinReplicas, len(n.members.Roster().Members))
+	return max(1, n.config.MinReplicas, n.members.Roster().Size(n.now()))
 }

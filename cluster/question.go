@@ -47,7 +47,8 @@ type question struct {
 	made    clock.Instant // when the age of the request's receipt was right
 	// id is given by the first replica that is asked. All others get the same id, so the owner
 	// charges the request once, whoever admits it.
-	id transport.ID
+	id   transport.ID
+	sent int // the number of exchanges
 	// report has the charge that the request refunds, if that was admitted by slack.
 	report *slack.Report
 
@@ -113,6 +114,8 @@ func (q *question) ask(ctx context.Context, t target) answer {
 	switch {
 	case t.role == asSlowOwner:
 		return q.awaitSlowOwner(ctx)
+	case isSelf && q.node.ownership.IsVacant(q.request.Digest.Partition()):
+		return answer{result: silent}
 	case isSelf && t.role == asOwner:
 		return q.askSelf(q.node.decideIfOwner)
 	case isSelf:
@@ -122,6 +125,14 @@ func (q *question) ask(ctx context.Context, t target) answer {
 		return q.askOwner(ctx, t.id, !q.isFirstHalf())
 	}
 	return q.askStandby(ctx, t.id)
+}
+
+// mayBeCharged reports whether some replica may have charged the request although the answer refuses it. That is
+// impossible only if the owner has given that answer, and nobody else was asked.
+func (q *question) mayBeCharged(a answer) bool {
+	isRefused := a.result != decided || !a.verdict.Allowed
+	isOnlyAnswer := q.sent == 1 && a.path == PathForwarded
+	return q.request.Op == store.Take && q.request.Tokens > 0 && isRefused && q.sent > 0 && !isOnlyAnswer
 }
 
 // askOwner waits for the owner for half of the time that is left. After that, the exchange becomes
@@ -218,6 +229,7 @@ func (q *question) send(to replica.Incarnation, standby bool) *transport.Exchang
 		return nil
 	}
 	q.id = c.ID
+	q.sent++
 	return c
 }
 
@@ -234,7 +246,7 @@ func (q *question) readOwner(c *transport.Exchange) answer {
 func (q *question) read(c *transport.Exchange) answer {
 	switch {
 	case c.IsDecided():
-		q.node.denials.Add(&q.request, &c.Verdict, q.made, c.Answered)
+		q.node.denials.Hear(&q.request, &c.Verdict, q.made, c.Answered)
 		q.node.slack.Hear(&q.request, c.Verdict, q.made, c.Answered)
 		return decidedByOthers(c.Verdict, c.Answered)
 	case c.NotOwner:

@@ -146,6 +146,5 @@ func (n *Node) third(owner replica.Incarnation, partition int) replica.Incarnati
 	return 0
 }
 
-// canAsk reports whether this replica may use any buckets, its own or those of others. If not, the
-// failure policy decides at once.
-func (n *Node) canAsk() bool { return !n.life.phase().hasStopped() && !n.ownership.TooFew() }
+// canAsk reports whether this replica may decide by buckets, its own or those of others.
+func (n *Node) canAsk() bool { return !n.life.phase().hasStopped() }

@@ -34,11 +34,24 @@ type Status struct {
 	// GossipHealth is memberlist's score of this replica, from 0 (healthy) to 7.
 	GossipHealth int
 
-	// Partitions has all 1024 partitions, in the order of their numbers.
-	Partitions []Partition
-	Ownership  OwnershipStatus
-	Traffic    TrafficStatus
-	Slack      SlackStatus
+	Ownership OwnershipStatus
+	Traffic   TrafficStatus
+	Slack     SlackStatus
+
+	node *Node
+}
+
+// Partitions returns all 1024 partitions, in the order of their numbers. That costs more than the rest of a Status,
+// so they are read only now.
+func (s Status) Partitions() (partitions []Partition) {
+	if s.node == nil {
+		return nil
+	}
+	roster := s.node.members.Roster()
+	for _, p := range s.node.ownership.Partitions() {
+		partitions = append(partitions, Partition{memberName(roster, p.Owner), memberName(roster, p.Assigned), p.State})
+	}
+	return partitions
 }
 
 // Member is a replica of the cluster.
@@ -124,18 +137,13 @@ func (n *Node) Status() Status {
 	s := Status{
 		Name: self.Name, Cluster: n.config.Cluster, Address: self.Address,
 		LostMembers: n.members.Lost(), OneWay: n.members.OneWay(), GossipHealth: n.members.Health(),
-		Ownership: n.ownershipStatus(), Slack: SlackStatus(n.slack.Metrics()),
+		Ownership: n.ownershipStatus(), Slack: SlackStatus(n.slack.Metrics()), node: n,
 	}
 	for _, m := range roster.Members {
 		s.Members = append(s.Members, describeMember(roster, m))
 	}
 	if err := n.members.JoinError(); err != nil {
 		s.JoinProblem = err.Error()
-	}
-	partitions := n.ownership.Partitions()
-	s.Partitions = make([]Partition, len(partitions))
-	for i, p := range partitions {
-		s.Partitions[i] = Partition{memberName(roster, p.Owner), memberName(roster, p.Assigned), p.State}
 	}
 	if !n.config.isStandalone() { // or unrelated nodes would seem to have different views
 		s.TableHash, s.Traffic = roster.Table.Hash(), n.trafficStatus()

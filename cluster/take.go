@@ -29,11 +29,12 @@ var (
 // Under a rule with slack, most requests are admitted at once; see bucket.WithSlack.
 //
 // Take returns within Config.RequestTimeout, unless this process is paused meanwhile. If no replica
-// that knows the key answers in that time, the failure policy of the rule decides. Such a decision
-// is Degraded, and not an error.
+// that knows the key answers in that time, this replica denies a key that it remembers as used up or
+// blocked, and otherwise the failure policy of the rule decides. Such a decision is Degraded, and not an error.
+// A denied request costs nothing: if a slow replica has charged it all the same, the owner gives that back.
 //
 // If ctx ends before there is a decision, the error is that of ctx, and the failure policy isn't used:
-// don't serve the request. Its tokens may have been charged. The other errors are ErrNilRule,
+// don't serve the request. If its tokens were charged, they come back in a moment. The other errors are ErrNilRule,
 // ErrBadCost and ErrNotRateLimit. Take is safe for concurrent use.
 func (n *Node) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens})
@@ -76,13 +77,17 @@ func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 		return a, nil
 	}
 	q := n.newQuestion(r.Request, r.asked)
-	switch a := q.askOthers(ctx); a.result { // the owner, the standby, former standbys
-	case decided:
-		return a, nil
-	case abandoned:
+	a := q.askOthers(ctx) // the owner, the standby, former standbys
+	if a.result == silent {
+		a = n.decideAlone(r, q.id) // what this replica knows, and then the failure policy
+	}
+	if q.mayBeCharged(a) {
+		n.ownership.NoteRefusal(&r.Request, q.id, n.now())
+	}
+	if a.result == abandoned {
 		return a, ctx.Err()
 	}
-	return n.applyPolicy(r.rule.FailurePolicy(), r.Request, q.id), nil // a local share, allow or deny
+	return a, nil
 }
 
 // decideAsOwner decides the request if this replica owns its partition.
@@ -91,6 +96,7 @@ func (n *Node) decideAsOwner(r *request) (a answer, ok bool) {
 	if !n.decideIfOwner(&r.Request, r.asked, &v) {
 		return a, false
 	}
+	n.denials.Hear(&r.Request, &v, r.asked, r.asked)
 	return answer{decided, v, PathLocal, r.asked}, true
 }
 
@@ -107,7 +113,7 @@ func (n *Node) trustsOwnership(now clock.Instant) bool {
 // repeatDenial denies the request if the owner denied an equal request a moment ago.
 func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	var v store.Verdict
-	if !n.denials.Decide(&r.Request, r.asked, &v) {
+	if !n.denials.Repeat(&r.Request, r.asked, &v) {
 		return a, false
 	}
 	return answer{decided, v, PathCached, r.asked}, true

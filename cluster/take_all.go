@@ -3,57 +3,165 @@ package cluster
 import (
 	"context"
 	"errors"
+	"math"
+	"slices"
 	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// TakeAll charges several keys under their rules, for example a user and an address, all or
-// nothing. The decisions have the order of the charges. The request can go on if every decision
-// is Allowed. Otherwise TakeAll has refunded the allowed charges before it returns. Their decisions
-// show the state after the refund, and their Receipts are zero. In the meantime other requests may be
-// denied for lack of these tokens.
+// TakeAll charges several keys under their rules, for example a user and an address, all or nothing. The decisions
+// have the order of the charges. The request can go on if every decision is Allowed. Otherwise all Receipts are
+// zero, and the allowed decisions show their keys without the charge.
 //
-// TakeAll asks all owners at once, and takes as long as a Take and a Refund. An error of any
-// charge is an error of all, and the others are refunded. As in Refund, a degraded charge stays. The
-// errors are those of Take; ErrNoOwner says that a refund may be lost.
+// TakeAll looks at all keys first, and charges nothing if one would deny. So a client that keeps asking costs no
+// tokens, neither its own nor those of a key that it shares with others. Then it takes the scarcest key, and then
+// the rest. If another request takes a last token in between, TakeAll refunds its charges; as in Refund, that
+// can fail if a replica does, and Metrics.IgnoredRefunds counts it.
+//
+// If all charges have the same key, TakeAll skips the look, unless it has seen one of them denied in the last minute,
+// or a degraded decision in the last 10 s. So a usual request takes one round trip, and only the first
+// denial at a replica is charged and refunded. The same holds for each key under a rule with slack.
+//
+// TakeAll takes at most four times as long as Take. Once it has begun to charge, it ignores the end of ctx. The errors
+// are those of Take, and nothing is charged then.
 func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
-	decisions := make([]bucket.Decision, len(charges))
-	err := inParallel(len(charges), func(i int) (err error) {
-		c := charges[i]
-		decisions[i], err = n.Take(ctx, c.Rule, c.Key, c.Tokens)
-		return err
-	})
-	allowed := err == nil
-	for _, d := range decisions {
-		allowed = allowed && d.Allowed
+	g := group{n, charges, make([]bucket.Decision, len(charges))}
+	var errs []error
+	rest := make([]int, len(charges))
+	for i, c := range charges {
+		errs, rest[i] = append(errs, n.checkRate(ctx, c.Rule, c.Tokens)), i
 	}
-	if allowed {
-		return decisions, nil
+	if err := errors.Join(errs...); err != nil {
+		return g.decisions, err
 	}
-	refundErr := inParallel(len(charges), func(i int) error {
-		receipt := decisions[i].Receipt
-		decisions[i].Receipt = bucket.Receipt{}
-		if receipt.Tokens() == 0 || receipt.IsFree() {
-			return nil
+	// An abandoned Take has no receipt. If a client could hang up between two of them, it could hold tokens for free.
+	lasting := context.WithoutCancel(ctx)
+	if g.needsLook() {
+		if err := g.ask(ctx, rest, g.look); err != nil {
+			return g.decisions, err
 		}
-		d, err := n.Settle(ctx, receipt, 0)
-		if err == nil {
-			d.Receipt = bucket.Receipt{}
-			decisions[i] = d
+		first := g.scarcest()
+		rest = slices.DeleteFunc(rest, func(i int) bool { return slices.Contains(first, i) })
+		_ = g.ask(lasting, first, g.take) // with checked charges and this context, there is no error
+		if g.isDenied() {
+			_ = g.ask(lasting, rest, g.show)
+			rest = nil
 		}
-		return err
-	})
-	return decisions, errors.Join(err, refundErr)
+	}
+	_ = g.ask(lasting, rest, g.take)
+	if g.isDenied() {
+		g.refund(lasting)
+	}
+	return g.decisions, nil
 }
 
-// inParallel calls f for 0 to n-1 at the same time, and joins the errors.
-func inParallel(n int, f func(i int) error) error {
-	errs := make([]error, n)
-	var wg sync.WaitGroup
-	for i := range n {
-		wg.Go(func() { errs[i] = f(i) })
+// group is a call of TakeAll. Its methods name the charges by their places.
+type group struct {
+	node      *Node
+	charges   []bucket.Charge
+	decisions []bucket.Decision
+}
+
+func (g group) isDenied() bool {
+	return slices.ContainsFunc(g.decisions, func(d bucket.Decision) bool { return !d.Allowed })
+}
+
+// needsLook is false if charging at once is unlikely to need a refund, and can't hold the tokens of another client.
+func (g group) needsLook() bool {
+	if len(g.charges) < 2 {
+		return false
 	}
-	wg.Wait()
+	hasOtherKey := func(c bucket.Charge) bool { return c.Key != g.charges[0].Key }
+	return slices.ContainsFunc(g.charges, hasOtherKey) || slices.ContainsFunc(g.charges, g.wasDenied) || g.node.doubts.wasDegraded(g.node.now())
+}
+
+func (g group) wasDenied(c bucket.Charge) bool {
+	return g.node.doubts.wasDenied(g.node.digest(c.Rule, c.Key), g.node.now())
+}
+
+// ask gets the decisions about some charges at the same time.
+func (g group) ask(ctx context.Context, places []int, call func(context.Context, bucket.Charge) (bucket.Decision, error)) error {
+	errs := make([]error, len(g.charges))
+	inParallel(places, func(i int) {
+		c := g.charges[i]
+		g.decisions[i], errs[i] = call(ctx, c)
+		if errs[i] == nil {
+			g.node.doubts.note(g.node.digest(c.Rule, c.Key), &g.decisions[i], g.node.now())
+		}
+	})
 	return errors.Join(errs...)
+}
+
+func (g group) take(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
+	return g.node.Take(ctx, c.Rule, c.Key, c.Tokens)
+}
+
+// look is Peek, but spares the owner of a key with slack until the key is denied.
+func (g group) look(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
+	if rule := g.node.InForce(c.Rule); rule.Slack() > 0 && !g.wasDenied(c) {
+		return newDecision(rule, store.Verdict{Allowed: true, BySlack: true}), nil
+	}
+	return g.node.Peek(ctx, c.Rule, c.Key, c.Tokens)
+}
+
+// show returns the state of a key that isn't charged after all. The look has shown it after the charge.
+func (g group) show(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
+	c.Tokens = 0
+	return g.look(ctx, c)
+}
+
+// scarcest returns the charges to take first, after the look. Those that would be denied get their Take all the same,
+// for their penalties and the metrics. Without any, it is the one with room for the fewest such requests: of many
+// equal requests at once, those that pass there fit everywhere.
+func (g group) scarcest() (denied []int) {
+	place, least := 0, int64(math.MaxInt64)
+	for i, c := range g.charges {
+		d := &g.decisions[i]
+		if !d.Allowed {
+			denied = append(denied, i)
+			continue
+		}
+		canDeny := c.Tokens > 0 && !d.BySlack && g.node.InForce(c.Rule).Mode() == bucket.Enforce
+		if canDeny && d.Remaining/c.Tokens < least {
+			place, least = i, d.Remaining/c.Tokens
+		}
+	}
+	if denied == nil {
+		return []int{place}
+	}
+	return denied
+}
+
+// refund gives the charges of a denied request back. A refund that fails goes on in the background, and
+// the decision stays.
+func (g group) refund(ctx context.Context) {
+	var charged []int
+	for i, d := range g.decisions {
+		if d.Receipt.Tokens() > 0 && !d.Receipt.IsFree() {
+			charged = append(charged, i)
+		}
+	}
+	inParallel(charged, func(i int) {
+		if d, err := g.node.Settle(ctx, g.decisions[i].Receipt, 0); err == nil {
+			g.decisions[i] = d
+		}
+	})
+	for i := range g.decisions {
+		g.decisions[i].Receipt = bucket.Receipt{}
+	}
+}
+
+// inParallel calls f for all places at the same time.
+func inParallel(places []int, f func(i int)) {
+	if len(places) == 0 {
+		return
+	}
+	var others sync.WaitGroup
+	for _, i := range places[1:] {
+		others.Go(func() { f(i) })
+	}
+	f(places[0])
+	others.Wait()
 }

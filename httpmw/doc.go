@@ -24,9 +24,10 @@
 // limit around a mux counts all its routes, and also requests without a route; [Except] leaves routes
 // out. [Limits.Penalty] denies a key on all routes of a group after too many denials.
 //
-// A denied request charges no limit. That is so if one Wrap has all limits, and if a Wrap is around
-// another, as with the middleware of a router. One Wrap is faster, because the limiter decides about
-// all limits at once. A limit that is around a handler twice is charged once, with the options of the
+// A denied request costs nothing if one Wrap has all limits: the limiter looks at them together. If a Wrap is
+// around another, as with the middleware of a router, the outer one charges and then refunds. That is slower, holds
+// the tokens for a moment, and can fail when a replica does. The same holds for queues, which come last.
+// A limit that is around a handler twice is charged once, with the options of the
 // outer limit, and the log has a warning.
 //
 // # Responses

@@ -18,6 +18,7 @@ type call struct {
 
 	tries    int
 	receipt  bucket.Receipt // of the current try, under rule
+	turn     bucket.Receipt // the same under requests
 	pauseEnd time.Time      // of the pause that the last try has caused
 }
 
@@ -71,7 +72,7 @@ func (c *call) waitForTurn(ctx context.Context) error {
 			return nil
 		}
 		// Another call was refused during the wait, and its block hasn't reached the owner of the key.
-		c.refund(ctx)
+		c.refund(ctx, c.receipt, c.turn)
 	}
 }
 
@@ -87,9 +88,10 @@ func (c *call) charge(ctx context.Context) error {
 	}
 	d, err = c.limiter.Wait(ctx, c.requests, c.key, 1)
 	if err != nil {
-		c.refund(ctx)
+		c.refund(ctx, c.receipt)
 		return waitError(d, err)
 	}
+	c.turn = d.Receipt
 	return nil
 }
 
@@ -129,9 +131,11 @@ func (c *call) finish(ctx context.Context, a answer) {
 	if a.pause > 0 {
 		c.pause(ctx, min(a.pause, cmp.Or(c.maxPause, defaultMaxPause)))
 	}
-	if a.refused { // after the pause has begun, or the next caller would spend these tokens at once
+	// Providers count a refused request, but not its tokens. The refund comes after the pause has begun, or the next
+	// caller would spend these tokens at once.
+	if a.refused && c.hasCost {
 		settlementOf(ctx).forget(c)
-		c.refund(ctx)
+		c.refund(ctx, c.receipt)
 	}
 }
 
@@ -163,14 +167,13 @@ func (c *call) pause(ctx context.Context, d time.Duration) {
 	remove()
 }
 
-// refund gives the tokens of the current try back. If that fails, they stay charged, which is safe.
-func (c *call) refund(ctx context.Context) {
-	if !c.hasCost {
-		return // providers count refused requests, too
-	}
+// refund gives charges of the current try back. If that fails, they stay, which is safe.
+func (c *call) refund(ctx context.Context, receipts ...bucket.Receipt) {
 	ctx, cancel := detach(ctx)
 	defer cancel()
-	_ = c.limiter.Refund(ctx, c.receipt)
+	for _, receipt := range receipts {
+		_ = c.limiter.Refund(ctx, receipt)
+	}
 }
 
 // grace is the time that a block or a refund may take after the deadline of the request.

@@ -163,6 +163,9 @@ func TestPausesWithoutBlocks(t *testing.T) {
 			a.Errorf("%v after %v", err, took)
 		}
 		a.want("two refusals and an answer", 10)
+		if turns, _ := a.node.Usage(a.Context(), transport.Requests, accountKey); turns.Limits[0].Used != 1 {
+			a.Errorf("%+v; the turn that the pause has spoiled must cost nothing", turns.Limits)
+		}
 	})
 }
 

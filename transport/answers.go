@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -31,7 +32,7 @@ const (
 
 	// maxPairs bounds the memory, to 128 MB in the worst case.
 	maxPairs = 1024
-	// reportTime is the time after the asker's deadline in which a replica may report a charge
+	// reportTime is the time after a decision in which a replica may report a charge
 	// for the same request. Append leaves out older answers, and a new pair drops the older pairs.
 	reportTime = time.Minute
 	// maxAppend bounds the answers that Append adds. Each takes less than 100 bytes.
@@ -49,9 +50,9 @@ type recent struct {
 
 // remembered is the answer to one request.
 type remembered struct {
-	counter   uint64        // 0 means an empty place
-	tokens    int64         // that were charged
-	expire    clock.Instant // when the asker's time ends
+	counter   uint64 // 0 means an empty place
+	tokens    int64  // that were charged. They stay after Cancel, so that no report charges them again
+	decided   clock.Instant
 	answer    encodedAnswer
 	partition uint16
 }
@@ -110,17 +111,40 @@ func (h *recent) find(counter uint64) *remembered {
 // one request the larger charge counts: the owner may deny a request that another replica admits.
 // h.mu is held.
 func (h *recent) remember(r *remembered) {
-	place := r.counter % recentSize
-	page := &h.pages[place/pageSize]
-	if *page == nil {
-		*page = new([pageSize]remembered)
-	}
-	known := &(*page)[place%pageSize]
+	known := h.place(r.counter)
 	isLater := r.counter > known.counter
 	isLarger := r.counter == known.counter && r.tokens > known.tokens
 	if isLater || isLarger {
 		*known = *r
 	}
+}
+
+// place returns the place for the answer to a request. h.mu is held.
+func (h *recent) place(counter uint64) *remembered {
+	i := counter % recentSize
+	page := &h.pages[i/pageSize]
+	if *page == nil {
+		*page = new([pageSize]remembered)
+	}
+	return &(*page)[i%pageSize]
+}
+
+// Cancel notes that the asker has refused a request for some tokens. It returns what was charged for the request, and
+// the caller must refund that. A second call returns nothing. If the request or a report about it comes
+// later, it charges nothing.
+func (a *AnswerCache) Cancel(id ID, partition int, tokens int64, now clock.Instant) (charge limit.Receipt) {
+	h := a.lock(pair{id.Asker, id.First}, now)
+	defer h.mu.Unlock()
+	known := h.place(id.Counter)
+	if known.counter > id.Counter {
+		return charge // the answer is forgotten
+	}
+	if known.counter == id.Counter {
+		charged, delay := known.answer.charge()
+		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decided.Add(delay)), IsTurn: delay > 0}
+	}
+	*known = remembered{counter: id.Counter, tokens: tokens, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
+	return charge
 }
 
 // Find returns the tokens that a request was charged, 0 if the request was denied. known is
@@ -143,7 +167,7 @@ func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 // Remember keeps the answer to a request that was decided or charged outside of the Server. The
 // result is the earlier charge of the request, or 0. From now on the Server repeats the answer.
 func (a *AnswerCache) Remember(id ID, partition int, tokens int64, v *store.Verdict, now clock.Instant) (earlier int64) {
-	r := remembered{counter: id.Counter, tokens: tokens, expire: now, partition: uint16(partition)}
+	r := remembered{counter: id.Counter, tokens: tokens, decided: now, partition: uint16(partition)}
 	r.answer.encode(&Answer{Verdict: *v})
 	h := a.lock(pair{id.Asker, id.First}, now)
 	defer h.mu.Unlock()
@@ -173,7 +197,7 @@ func (a *AnswerCache) Once(id ID, r *store.Request, now clock.Instant, v *store.
 	if !decide() {
 		return false
 	}
-	decided := remembered{counter: id.Counter, tokens: v.Charged, expire: now, partition: uint16(r.Digest.Partition())}
+	decided := remembered{counter: id.Counter, tokens: v.Charged, decided: now, partition: uint16(r.Digest.Partition())}
 	decided.answer.encode(&Answer{Verdict: *v})
 	h.remember(&decided)
 	return true
@@ -193,7 +217,7 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 			}
 			list.Answers = append(list.Answers, &pb.RememberedAnswer{
 				Id:     &pb.RequestID{Asker: p.asker, First: p.first, Counter: r.counter},
-				Tokens: r.tokens, Expire: int64(r.expire.Sub(now)), Answer: r.answer[:], FrameVersion: Oldest,
+				Tokens: r.tokens, Decided: int64(r.decided.Sub(now)), Answer: r.answer[:], FrameVersion: Oldest,
 			})
 		}
 	}
@@ -213,7 +237,7 @@ func (h *recent) about(partition int, now clock.Instant) (answers []remembered) 
 			if r.counter == 0 || int(r.partition) != partition {
 				continue
 			}
-			if now <= r.expire.Add(reportTime) {
+			if now <= r.decided.Add(reportTime) {
 				answers = append(answers, *r)
 			}
 		}
@@ -231,10 +255,10 @@ func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
 			skipped.Add(fmt.Errorf("transport: a remembered answer has version %d, but this release reads up to %d", w.FrameVersion, Latest))
 			continue
 		}
-		r := remembered{counter: w.Id.GetCounter(), tokens: w.Tokens, expire: now.Add(time.Duration(w.Expire)), partition: uint16(partition)}
+		r := remembered{counter: w.Id.GetCounter(), tokens: w.Tokens, decided: now.Add(time.Duration(w.Decided)), partition: uint16(partition)}
 		copy(r.answer[:], w.Answer)
 		// The pair is as old as its answers. Otherwise each transfer would keep those of departed replicas alive.
-		h := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, min(r.expire, now))
+		h := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, min(r.decided, now))
 		h.remember(&r)
 		h.mu.Unlock()
 	}

@@ -169,9 +169,20 @@ func (p *Peer) callsConn() (*connection, error) {
 	case p.refusal == ErrClosed:
 		return nil, ErrClosed
 	case p.calls == nil:
-		p.calls = p.newConn(callsTime, callsIdle, maxCallFrame)
+		idle := callsIdle
+		if p.config.IsDistant {
+			idle = 0
+		}
+		p.calls = p.newConn(callsTime, idle, maxCallFrame)
 	}
 	return p.calls, nil
+}
+
+// openCalls opens the connection for calls in the background.
+func (p *Peer) openCalls() {
+	if conn, err := p.callsConn(); err == nil {
+		conn.Connect()
+	}
 }
 
 // callError translates an error of gRPC.

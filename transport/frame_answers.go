@@ -30,7 +30,7 @@ const reasonShift = 4
 const (
 	statusDecided     = iota
 	statusNotOwner    // remaining is the incarnation that may be the owner, or 0
-	statusLate        // nothing was decided, because the time was over or the rule is unreadable
+	statusLate        // nothing was decided, for example because the time was over or the rule is unreadable
 	statusUnavailable // the peer can't be reached; never sent
 )
 
@@ -78,6 +78,14 @@ func (e *encodedAnswer) decode(c *Exchange) error {
 	v.ResetAfter = time.Duration(binary.BigEndian.Uint64(e[20:]))
 	v.Charged = int64(binary.BigEndian.Uint64(e[28:]))
 	return nil
+}
+
+// charge returns the tokens that the answer has charged, and the time until their turn.
+func (e *encodedAnswer) charge() (tokens int64, delay time.Duration) {
+	if isAllowed := e[0] == statusDecided && e[2] != 0; !isAllowed {
+		return 0, 0
+	}
+	return int64(binary.BigEndian.Uint64(e[28:])), time.Duration(binary.BigEndian.Uint64(e[12:]))
 }
 
 // appendAnswer appends an answer to a frame. The first answersStart bytes are for sealAnswers.

@@ -17,7 +17,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// PeerConfig says how to reach a peer. All fields but Version are required.
+// PeerConfig says how to reach a peer. All fields but Version, Timeout and IsDistant are required.
 type PeerConfig struct {
 	Name        string // for the log
 	Address     string // of the peer's Server, host:port
@@ -30,9 +30,14 @@ type PeerConfig struct {
 	Credentials credentials.TransportCredentials
 	// Silence is how long the peer may leave a frame unanswered before requests fail at once.
 	Silence time.Duration
-	Log     *slog.Logger
-	Meter   *Meter   // counts for metrics; peers may share a Meter
-	Dialing *Dialing // all peers of a replica share a Dialing
+	// Timeout is the RequestTimeout of package cluster. The log warns if round trips don't fit it.
+	Timeout time.Duration
+	// IsDistant says that a handshake may take longer than a caller waits. Then the connection for calls opens at
+	// once, and stays open.
+	IsDistant bool
+	Log       *slog.Logger
+	Meter     *Meter   // counts for metrics; peers may share a Meter
+	Dialing   *Dialing // all peers of a replica share a Dialing
 	// Go starts a goroutine for the peer, and may handle a panic in f.
 	Go func(name string, f func())
 }
@@ -46,6 +51,7 @@ type Peer struct {
 	timer   *time.Timer                // wakes watch; changed under mu
 	message message                    // being sent; belongs to the goroutine that has claimed
 	answers []numberedAnswer           // of the frame being read; belongs to receive
+	slow    slowTrips                  // belongs to receive
 	spare   atomic.Pointer[callStream] // for the next call, or nil
 
 	mu         sync.Mutex

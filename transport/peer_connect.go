@@ -45,6 +45,9 @@ func (p *Peer) connect() {
 	delay := firstBackoff
 	for {
 		start := p.config.Now()
+		if p.config.IsDistant {
+			p.openCalls()
+		}
 		connected, err := p.attempt(max(dialTime, 2*delay)) // on a starved machine a handshake needs seconds
 		if p.ctx.Err() != nil {
 			return

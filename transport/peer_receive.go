@@ -19,6 +19,7 @@ func (p *Peer) receive(stream grpc.ClientStream) error {
 		if err != nil {
 			return err
 		}
+		p.warnIfSlow()
 		runtime.Gosched() // the callers ask again, and their requests share the next frame
 		if p.received(isReply) {
 			p.send()
@@ -43,6 +44,7 @@ func (p *Peer) deliver(b []byte) (isReply bool, err error) {
 		// The fastest round trip counts, because a busy peer needs large batches.
 		sent := p.sent[0].time
 		p.distant = now.Sub(sent)-p.trips.measure(sent, now) > distantTrip
+		p.slow.add(sent, now, p.config.Timeout/2)
 	}
 	p.heard, p.silent = now, false
 	for _, a := range p.answers {

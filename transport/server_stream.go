@@ -112,10 +112,14 @@ func (s *Server) decide(h *recent, c *Exchange, now, expire clock.Instant, e *en
 	if owner := s.handler.Decide(c, now); owner != nil {
 		return owner
 	}
+	if c.GivesUp {
+		*e = encodedAnswer{statusLate}
+		return nil
+	}
 	e.encode(&c.Answer)
 	if !c.NotOwner {
 		h.remember(&remembered{
-			counter: c.ID.Counter, tokens: c.Verdict.Charged, expire: expire, answer: *e,
+			counter: c.ID.Counter, tokens: c.Verdict.Charged, decided: now, answer: *e,
 			partition: uint16(c.Request.Digest.Partition()),
 		})
 	}

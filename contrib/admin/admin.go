@@ -132,7 +132,7 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { a.page(w, r, http.StatusOK, view{}) })
 	mux.HandleFunc("GET /status", a.show(func() any { return a.status() }))
-	mux.HandleFunc("GET /partitions", a.show(func() any { return a.node.Status().Partitions }))
+	mux.HandleFunc("GET /partitions", a.show(func() any { return a.node.Status().Partitions() }))
 	mux.HandleFunc("GET /rules", a.show(func() any { return a.rules() }))
 	mux.HandleFunc("GET /denied", a.show(func() any { return a.denied() }))
 	mux.HandleFunc("GET /settings", a.show(func() any { return append([]cluster.Setting{}, a.node.Settings()...) }))
@@ -185,11 +185,8 @@ type status struct {
 	Metrics cluster.Metrics
 }
 
-// status lacks the partitions, which have a page of their own.
 func (a *admin) status() status {
-	s := status{a.node.Status(), a.node.Metrics()}
-	s.Partitions = nil
-	return s
+	return status{a.node.Status(), a.node.Metrics()}
 }
 
 // rule is a rule in responses.

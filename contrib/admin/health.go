@@ -63,7 +63,7 @@ func clusterProblems(s *status) (problems []string) {
 		problems = append(problems, count(len(lost), "lost member")+": crashed or cut off within the last hour. Those that still run count separately, and don't get changes made here.")
 	}
 	if m.TooFew {
-		problems = append(problems, "Fewer replicas answer than MinReplicas, so the failure policies decide every request.")
+		problems = append(problems, "Fewer replicas answer than MinReplicas, so the failure policies decide for keys whose counts are elsewhere.")
 	}
 	if s.OneWay {
 		problems = append(problems, "This replica reaches others, but none of them is connected to it. If this lasts, a firewall blocks its port, or its Advertise is wrong.")

@@ -33,7 +33,7 @@
 //
 // # Envoy's deadline
 //
-// Set the filter's timeout above the node's RequestTimeout (50 ms by default), for example to 0.1s. The
+// Set the filter's timeout above the node's RequestTimeout (250 ms by default), for example to 0.3s. The
 // rule's failure policy decides only after the owner and the standby of a key have been silent for
 // RequestTimeout. With a shorter timeout, such as Envoy's default of 20 ms, a request can end in
 // DeadlineExceeded before that, and then Envoy's failure_mode_deny decides.

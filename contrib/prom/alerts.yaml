@@ -39,7 +39,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.replica }} reaches fewer replicas than MinReplicas"
-          description: The failure policies decide its requests. It is cut off, has a wrong seed or secret, or too few replicas run.
+          description: The failure policies decide for keys that it doesn't know. It is cut off, has a wrong seed or secret, or too few replicas run.
       - alert: ShoalNotReady
         expr: shoal_ready == 0
         for: 2m
@@ -118,12 +118,12 @@ groups:
           summary: "The standbys of {{ $labels.replica }} are {{ $value | humanizeDuration }} behind"
           description: A crash of the replica would lose the changes of this time. 0.1 s is normal.
       - alert: ShoalSlowForwarding
-        expr: histogram_quantile(0.99, sum by (job, le) (rate(shoal_forwarding_seconds_bucket[5m]))) > 0.02
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(shoal_forwarding_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: "1 % of the callers of {{ $labels.job }} who wait for another replica wait longer than {{ $value | humanizeDuration }}"
-          description: After half of RequestTimeout (50 ms by default) the decision is made without the owner.
+          description: After half of RequestTimeout (250 ms by default) the decision is made without the owner.
       - alert: ShoalQueueFull
         expr: rate(shoal_queue_full_total[5m]) > 0
         for: 5m

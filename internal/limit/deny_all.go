@@ -8,6 +8,7 @@ type denyAll struct{}
 
 func (denyAll) Until(State, int64, Time) int64           { return math.MaxInt64 }
 func (denyAll) Charge(State, int64, Time) State          { return State{} }
+func (denyAll) AddLate(State, State, int64, Time) State  { return State{} }
 func (denyAll) Refund(State, int64, Receipt, Time) State { return State{} }
 func (denyAll) Used(State, Time) int64                   { return 0 }
 func (denyAll) Convert(State, *Part, Time) State         { return State{} }

@@ -34,10 +34,22 @@ func (f *fixedWindow) Charge(s State, n int64, t Time) State {
 	return f.state(add(used, n), end, t)
 }
 
+func (f *fixedWindow) AddLate(s, late State, n int64, t Time) State {
+	_, lateEnd := f.current(late, t)
+	if s.IsFull(t.Now) {
+		return f.state(n, lateEnd, t)
+	}
+	used, end := f.current(s, t)
+	if f.isEarlierWindow(end - lateEnd) {
+		return s
+	}
+	return f.state(add(used, n), end, t)
+}
+
 func (f *fixedWindow) Refund(s State, n int64, r Receipt, t Time) State {
 	used, end := f.current(s, t)
 	elapsed := t.Now - f.after(end, -1, t)
-	return f.state(used-min(n, f.stillCounts(r.Tokens, f.windowsSince(int64(r.Age), elapsed))), end, t)
+	return f.state(used-min(n, f.stillCounts(r.Tokens, f.windowsSince(r, elapsed))), end, t)
 }
 
 func (f *fixedWindow) Used(s State, t Time) int64 {

@@ -74,6 +74,8 @@ type Receipt struct {
 	Age    time.Duration // since the charge; at least 0 for an Algorithm
 	// IsTurn: the request waits in a queue. Age counts from its turn, and is negative before it.
 	IsTurn bool
+	// HasMoved: the bucket or the charge has come from another replica since. Only the owner sets it.
+	HasMoved bool
 }
 
 // Algorithm counts the tokens of one limit. All methods are pure. The number of tokens is
@@ -86,6 +88,10 @@ type Algorithm interface {
 	// Charge charges n tokens, even if the bucket then has a debt. A debt may be as large as
 	// the tokens of 146 years.
 	Charge(s State, n int64, t Time) State
+	// AddLate adds a late charge. late is a bucket that has only had those charges, and n of the tokens that it has
+	// used are added, so n is at most Used(late). They come back when they would have in late. If s has no place
+	// for that time, they are forgiven: a key that has stayed within the limit never gets a debt.
+	AddLate(s, late State, n int64, t Time) State
 	// Refund gives n of the r.Tokens tokens of a charge back, except for tokens that are back
 	// already. The bucket never gets more than full.
 	Refund(s State, n int64, r Receipt, t Time) State

@@ -51,6 +51,22 @@ func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
 	return p.Charge(s, n, t), 0
 }
 
+// LeastWait returns a time for which a bucket must still lack the tokens of a request, if it lacks them now and a
+// request for so many more tokens has to wait for wait nanoseconds. The result is 0 if that tells nothing.
+func (p *Part) LeastWait(more, wait int64) int64 {
+	switch {
+	case p.Spec.Count == 0:
+		return wait
+	case wait == math.MaxInt64 || more > p.Spec.Burst:
+		return 0
+	case p.IsSteady():
+		return max(0, wait-p.Charge(State{}, more, Time{}).FullAt)
+	case p.Spec.Kind == FixedWindow: // no token comes back before the end of the window
+		return (wait-1)%p.Spec.Per + 1
+	}
+	return 0
+}
+
 // canHold reports whether a full bucket would allow a request for n tokens.
 func (p *Part) canHold(n int64) bool { return p.Spec.Burst > 0 && n <= p.Spec.Burst-p.Kept }
 

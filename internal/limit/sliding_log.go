@@ -24,6 +24,15 @@ func (l *slidingLog) Charge(s State, n int64, t Time) State {
 	return l.append(log, min(n, l.Count-int64(len(log))), t)
 }
 
+// AddLate adds the oldest tokens of late with their times, as far as the log has room.
+func (l *slidingLog) AddLate(s, late State, n int64, t Time) State {
+	log := l.current(s, t)
+	room := max(0, l.Count-int64(len(log)))
+	merged := slices.Concat(log, l.current(late, t)[:min(n, room)])
+	slices.Sort(merged)
+	return l.state(merged)
+}
+
 // Refund removes the tokens whose times are nearest to the time of the charge.
 func (l *slidingLog) Refund(s State, n int64, r Receipt, t Time) State {
 	log := l.current(s, t)

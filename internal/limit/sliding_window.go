@@ -26,9 +26,28 @@ func (w *slidingWindow) Charge(s State, n int64, t Time) State {
 	return w.state(p, t)
 }
 
+// AddLate adds the window before only to a full bucket, whose windows can begin like those of late.
+func (w *slidingWindow) AddLate(s, late State, n int64, t Time) State {
+	l := w.pair(late, t)
+	others := w.Used(late, t) - n // they are the newest, in doubt
+	current := max(0, l.current-others)
+	if s.IsFull(t.Now) {
+		if others > l.current {
+			return s
+		}
+		return w.state(windowPair{l.before, current, l.elapsed}, t)
+	}
+	p := w.pair(s, t)
+	if w.isEarlierWindow(l.elapsed - p.elapsed) {
+		return s
+	}
+	p.current = add(p.current, current)
+	return w.state(p, t)
+}
+
 func (w *slidingWindow) Refund(s State, n int64, r Receipt, t Time) State {
 	p := w.pair(s, t)
-	windows := w.windowsSince(int64(r.Age), p.elapsed)
+	windows := w.windowsSince(r, p.elapsed)
 	current := min(n, w.stillCounts(r.Tokens, windows))
 	p.current = max(0, p.current-current)
 	if windows > 0 {

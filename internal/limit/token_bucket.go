@@ -41,6 +41,19 @@ func (g *gcra) Charge(s State, n int64, t Time) State {
 	return g.state(g.add(owed(s, t.Now), g.cost(n)), t.Now)
 }
 
+// AddLate leaves out the part of a token that has come back.
+func (g *gcra) AddLate(s, late State, n int64, t Time) State {
+	if n == 0 {
+		return s
+	}
+	all := owed(late, t.Now)
+	back := g.sub(g.cost(g.used(all)), all)
+	if back.nanos < 0 { // a cost has a maximum
+		back = span{}
+	}
+	return g.state(g.add(owed(s, t.Now), g.sub(g.cost(n), back)), t.Now)
+}
+
 // Refund gives back at most the share 1 - Age/T of the charge. T is the time in which an empty
 // bucket becomes full. A busy bucket gets the share Age/T of its tokens back during the time Age,
 // so these tokens must not come back again. A longer memory of charges would allow exact refunds,

@@ -1,6 +1,9 @@
 package limit
 
-import "math"
+import (
+	"math"
+	"time"
+)
 
 // windows says where the windows of a limit begin and end.
 type windows interface {
@@ -38,9 +41,23 @@ func (s Spec) maxUsed() int64 {
 	return s.Count * windows
 }
 
+// isEarlierWindow reports whether some charges of a window may lie before another one, which has begun so much
+// later. A hundredth of a window doesn't count: the first request under a monthly quota may well be reported
+// after the second one has opened the window.
+func (s Spec) isEarlierWindow(lead int64) bool { return lead > s.Per/100 }
+
+// maxTransit bounds the time that a bucket is taken to have been on its way between replicas.
+const maxTransit = int64(time.Second)
+
 // windowsSince returns the number of windows that have begun since a charge. elapsed is the time
-// since the last window began, and age the time since the charge.
-func (s Spec) windowsSince(age, elapsed int64) int64 {
+// since the last window began.
+func (s Spec) windowsSince(r Receipt, elapsed int64) int64 {
+	age := int64(r.Age)
+	if r.HasMoved {
+		// Only durations travel, so the window has become younger by the time on its way. The charge that has
+		// opened it would seem to belong to the window before.
+		age -= min(maxTransit, s.Per/10)
+	}
 	if age <= elapsed {
 		return 0
 	}

@@ -15,11 +15,12 @@
 package pb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -41,6 +42,8 @@ const (
 	CallKind_CALL_SETTINGS     CallKind = 4 // Settings, answered by Settings
 	CallKind_CALL_VIEW         CallKind = 5 // empty, answered by ViewHashes
 	CallKind_CALL_GOSSIP       CallKind = 6 // TunneledGossip, with an empty answer
+	CallKind_CALL_SLOT_CENSUS  CallKind = 7 // from a new owner to a replica that only asks: Partitions, answered by SlotUsages
+	CallKind_CALL_PROBE        CallKind = 8 // Probe, answered by ProbeResult
 )
 
 // Enum value maps for CallKind.
@@ -53,6 +56,8 @@ var (
 		4: "CALL_SETTINGS",
 		5: "CALL_VIEW",
 		6: "CALL_GOSSIP",
+		7: "CALL_SLOT_CENSUS",
+		8: "CALL_PROBE",
 	}
 	CallKind_value = map[string]int32{
 		"CALL_UNKNOWN":      0,
@@ -62,6 +67,8 @@ var (
 		"CALL_SETTINGS":     4,
 		"CALL_VIEW":         5,
 		"CALL_GOSSIP":       6,
+		"CALL_SLOT_CENSUS":  7,
+		"CALL_PROBE":        8,
 	}
 )
 
@@ -187,7 +194,7 @@ func (x PartitionMessage_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PartitionMessage_Kind.Descriptor instead.
 func (PartitionMessage_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{5, 0}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7, 0}
 }
 
 // Frame has the bytes of one frame. Frames are the hot path, so Shoal packs them by hand. Integers
@@ -406,6 +413,96 @@ func (x *ViewHashes) GetTable() uint64 {
 	return 0
 }
 
+// Probe asks a member to ping another one.
+type Probe struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Member        uint64                 `protobuf:"fixed64,1,opt,name=member,proto3" json:"member,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Probe) Reset() {
+	*x = Probe{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Probe) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Probe) ProtoMessage() {}
+
+func (x *Probe) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Probe.ProtoReflect.Descriptor instead.
+func (*Probe) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Probe) GetMember() uint64 {
+	if x != nil {
+		return x.Member
+	}
+	return 0
+}
+
+// ProbeResult says whether that member has answered.
+type ProbeResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answered      bool                   `protobuf:"varint,1,opt,name=answered,proto3" json:"answered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeResult) Reset() {
+	*x = ProbeResult{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeResult) ProtoMessage() {}
+
+func (x *ProbeResult) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeResult.ProtoReflect.Descriptor instead.
+func (*ProbeResult) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ProbeResult) GetAnswered() bool {
+	if x != nil {
+		return x.Answered
+	}
+	return false
+}
+
 // TunneledGossip is a datagram of gossip that travels as a call, because UDP may be blocked.
 type TunneledGossip struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -417,7 +514,7 @@ type TunneledGossip struct {
 
 func (x *TunneledGossip) Reset() {
 	*x = TunneledGossip{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -429,7 +526,7 @@ func (x *TunneledGossip) String() string {
 func (*TunneledGossip) ProtoMessage() {}
 
 func (x *TunneledGossip) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -442,7 +539,7 @@ func (x *TunneledGossip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunneledGossip.ProtoReflect.Descriptor instead.
 func (*TunneledGossip) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{3}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TunneledGossip) GetMessage() []byte {
@@ -470,7 +567,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +579,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +592,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{4}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Batch) GetTo() uint64 {
@@ -539,7 +636,7 @@ type PartitionMessage struct {
 
 func (x *PartitionMessage) Reset() {
 	*x = PartitionMessage{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -551,7 +648,7 @@ func (x *PartitionMessage) String() string {
 func (*PartitionMessage) ProtoMessage() {}
 
 func (x *PartitionMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -564,7 +661,7 @@ func (x *PartitionMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMessage.ProtoReflect.Descriptor instead.
 func (*PartitionMessage) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{5}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PartitionMessage) GetKind() PartitionMessage_Kind {
@@ -697,7 +794,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -709,7 +806,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -722,7 +819,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{6}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Version) GetCounter() uint64 {
@@ -751,7 +848,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +860,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +873,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Position) GetVersion() *Version {
@@ -816,7 +913,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +925,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +938,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{8}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Copy) GetPosition() *Position {
@@ -904,7 +1001,7 @@ type Sibling struct {
 
 func (x *Sibling) Reset() {
 	*x = Sibling{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1013,7 @@ func (x *Sibling) String() string {
 func (*Sibling) ProtoMessage() {}
 
 func (x *Sibling) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1026,7 @@ func (x *Sibling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sibling.ProtoReflect.Descriptor instead.
 func (*Sibling) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{9}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Sibling) GetCopy() *Copy {
@@ -957,7 +1054,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1066,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1079,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{10}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Report) GetNumber() uint64 {
@@ -1007,13 +1104,14 @@ type Note struct {
 	Tokens        int64                  `protobuf:"varint,3,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	Alone         []byte                 `protobuf:"bytes,4,opt,name=alone,proto3" json:"alone,omitempty"` // the key's buckets with only these charges; packed, with a version
 	Charges       []*Charge              `protobuf:"bytes,5,rep,name=charges,proto3" json:"charges,omitempty"`
+	Refused       []*Refusal             `protobuf:"bytes,6,rep,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Note) Reset() {
 	*x = Note{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1025,7 +1123,7 @@ func (x *Note) String() string {
 func (*Note) ProtoMessage() {}
 
 func (x *Note) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1038,7 +1136,7 @@ func (x *Note) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Note.ProtoReflect.Descriptor instead.
 func (*Note) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{11}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Note) GetRule() []byte {
@@ -1076,6 +1174,13 @@ func (x *Note) GetCharges() []*Charge {
 	return nil
 }
 
+func (x *Note) GetRefused() []*Refusal {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
 // Charge is the charge of a request that the owner may have decided, too.
 type Charge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1087,7 +1192,7 @@ type Charge struct {
 
 func (x *Charge) Reset() {
 	*x = Charge{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1204,7 @@ func (x *Charge) String() string {
 func (*Charge) ProtoMessage() {}
 
 func (x *Charge) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1217,7 @@ func (x *Charge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Charge.ProtoReflect.Descriptor instead.
 func (*Charge) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{12}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Charge) GetId() *RequestID {
@@ -1129,6 +1234,59 @@ func (x *Charge) GetTokens() int64 {
 	return 0
 }
 
+// Refusal is a request that the reporter hasn't served. Whatever was charged for it goes back.
+type Refusal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Charge        *Charge                `protobuf:"bytes,1,opt,name=charge,proto3" json:"charge,omitempty"`
+	Time          int64                  `protobuf:"zigzag64,2,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Refusal) Reset() {
+	*x = Refusal{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Refusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Refusal) ProtoMessage() {}
+
+func (x *Refusal) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
+func (*Refusal) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Refusal) GetCharge() *Charge {
+	if x != nil {
+		return x.Charge
+	}
+	return nil
+}
+
+func (x *Refusal) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
 // Digest stands for a key. Keys never leave a replica.
 type Digest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1140,7 +1298,7 @@ type Digest struct {
 
 func (x *Digest) Reset() {
 	*x = Digest{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1310,7 @@ func (x *Digest) String() string {
 func (*Digest) ProtoMessage() {}
 
 func (x *Digest) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1323,7 @@ func (x *Digest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Digest.ProtoReflect.Descriptor instead.
 func (*Digest) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{13}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Digest) GetHi() uint64 {
@@ -1194,7 +1352,7 @@ type RequestID struct {
 
 func (x *RequestID) Reset() {
 	*x = RequestID{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1364,7 @@ func (x *RequestID) String() string {
 func (*RequestID) ProtoMessage() {}
 
 func (x *RequestID) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1377,7 @@ func (x *RequestID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestID.ProtoReflect.Descriptor instead.
 func (*RequestID) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{14}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RequestID) GetAsker() uint64 {
@@ -1253,7 +1411,7 @@ type RememberedAnswers struct {
 
 func (x *RememberedAnswers) Reset() {
 	*x = RememberedAnswers{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1423,7 @@ func (x *RememberedAnswers) String() string {
 func (*RememberedAnswers) ProtoMessage() {}
 
 func (x *RememberedAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1436,7 @@ func (x *RememberedAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberedAnswers.ProtoReflect.Descriptor instead.
 func (*RememberedAnswers) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{15}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RememberedAnswers) GetAnswers() []*RememberedAnswer {
@@ -1292,8 +1450,8 @@ func (x *RememberedAnswers) GetAnswers() []*RememberedAnswer {
 type RememberedAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            *RequestID             `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Tokens        int64                  `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`                                 // that were charged
-	Expire        int64                  `protobuf:"zigzag64,3,opt,name=expire,proto3" json:"expire,omitempty"`                               // when the asker's time ends
+	Tokens        int64                  `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`                                 // that were charged, or that no report may charge any more
+	Decided       int64                  `protobuf:"zigzag64,3,opt,name=decided,proto3" json:"decided,omitempty"`                             // when
 	Answer        []byte                 `protobuf:"bytes,4,opt,name=answer,proto3" json:"answer,omitempty"`                                  // as in a Frame, without the number
 	FrameVersion  uint32                 `protobuf:"varint,5,opt,name=frame_version,json=frameVersion,proto3" json:"frame_version,omitempty"` // of answer
 	unknownFields protoimpl.UnknownFields
@@ -1302,7 +1460,7 @@ type RememberedAnswer struct {
 
 func (x *RememberedAnswer) Reset() {
 	*x = RememberedAnswer{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1472,7 @@ func (x *RememberedAnswer) String() string {
 func (*RememberedAnswer) ProtoMessage() {}
 
 func (x *RememberedAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1485,7 @@ func (x *RememberedAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberedAnswer.ProtoReflect.Descriptor instead.
 func (*RememberedAnswer) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{16}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RememberedAnswer) GetId() *RequestID {
@@ -1344,9 +1502,9 @@ func (x *RememberedAnswer) GetTokens() int64 {
 	return 0
 }
 
-func (x *RememberedAnswer) GetExpire() int64 {
+func (x *RememberedAnswer) GetDecided() int64 {
 	if x != nil {
-		return x.Expire
+		return x.Decided
 	}
 	return 0
 }
@@ -1375,7 +1533,7 @@ type SlotUsages struct {
 
 func (x *SlotUsages) Reset() {
 	*x = SlotUsages{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1545,7 @@ func (x *SlotUsages) String() string {
 func (*SlotUsages) ProtoMessage() {}
 
 func (x *SlotUsages) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1558,7 @@ func (x *SlotUsages) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotUsages.ProtoReflect.Descriptor instead.
 func (*SlotUsages) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{17}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SlotUsages) GetUsages() []*SlotUsage {
@@ -1429,7 +1587,7 @@ type SlotUsage struct {
 
 func (x *SlotUsage) Reset() {
 	*x = SlotUsage{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1599,7 @@ func (x *SlotUsage) String() string {
 func (*SlotUsage) ProtoMessage() {}
 
 func (x *SlotUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1612,7 @@ func (x *SlotUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotUsage.ProtoReflect.Descriptor instead.
 func (*SlotUsage) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{18}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SlotUsage) GetDigest() *Digest {
@@ -1527,6 +1685,51 @@ func (x *SlotUsage) GetExpire() int64 {
 	return 0
 }
 
+// Partitions is a list of the numbers of partitions.
+type Partitions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Numbers       []uint32               `protobuf:"varint,1,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Partitions) Reset() {
+	*x = Partitions{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Partitions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Partitions) ProtoMessage() {}
+
+func (x *Partitions) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Partitions.ProtoReflect.Descriptor instead.
+func (*Partitions) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Partitions) GetNumbers() []uint32 {
+	if x != nil {
+		return x.Numbers
+	}
+	return nil
+}
+
 // SlotAnswers is a list.
 type SlotAnswers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1537,7 +1740,7 @@ type SlotAnswers struct {
 
 func (x *SlotAnswers) Reset() {
 	*x = SlotAnswers{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1752,7 @@ func (x *SlotAnswers) String() string {
 func (*SlotAnswers) ProtoMessage() {}
 
 func (x *SlotAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1765,7 @@ func (x *SlotAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotAnswers.ProtoReflect.Descriptor instead.
 func (*SlotAnswers) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{19}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SlotAnswers) GetAnswers() []*SlotAnswer {
@@ -1588,7 +1791,7 @@ type SlotAnswer struct {
 
 func (x *SlotAnswer) Reset() {
 	*x = SlotAnswer{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1803,7 @@ func (x *SlotAnswer) String() string {
 func (*SlotAnswer) ProtoMessage() {}
 
 func (x *SlotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1816,7 @@ func (x *SlotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotAnswer.ProtoReflect.Descriptor instead.
 func (*SlotAnswer) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{20}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SlotAnswer) GetDecided() bool {
@@ -1675,7 +1878,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1890,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1903,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{21}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Settings) GetEntries() []*SettingEntry {
@@ -1727,7 +1930,7 @@ type SettingEntry struct {
 
 func (x *SettingEntry) Reset() {
 	*x = SettingEntry{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1942,7 @@ func (x *SettingEntry) String() string {
 func (*SettingEntry) ProtoMessage() {}
 
 func (x *SettingEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1955,7 @@ func (x *SettingEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingEntry.ProtoReflect.Descriptor instead.
 func (*SettingEntry) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{22}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SettingEntry) GetKey() []byte {
@@ -1804,7 +2007,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +2019,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +2032,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{23}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Setting) GetRule() []byte {
@@ -1883,7 +2086,7 @@ type ListedBlock struct {
 
 func (x *ListedBlock) Reset() {
 	*x = ListedBlock{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +2098,7 @@ func (x *ListedBlock) String() string {
 func (*ListedBlock) ProtoMessage() {}
 
 func (x *ListedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +2111,7 @@ func (x *ListedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedBlock.ProtoReflect.Descriptor instead.
 func (*ListedBlock) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListedBlock) GetRule() []byte {
@@ -1971,7 +2174,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2186,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2199,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Snapshot) GetSaved() int64 {
@@ -2024,7 +2227,7 @@ type SavedPartitions struct {
 
 func (x *SavedPartitions) Reset() {
 	*x = SavedPartitions{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2036,7 +2239,7 @@ func (x *SavedPartitions) String() string {
 func (*SavedPartitions) ProtoMessage() {}
 
 func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2049,7 +2252,7 @@ func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartitions.ProtoReflect.Descriptor instead.
 func (*SavedPartitions) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{26}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SavedPartitions) GetPartitions() []*SavedPartition {
@@ -2070,7 +2273,7 @@ type SavedPartition struct {
 
 func (x *SavedPartition) Reset() {
 	*x = SavedPartition{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2285,7 @@ func (x *SavedPartition) String() string {
 func (*SavedPartition) ProtoMessage() {}
 
 func (x *SavedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2298,7 @@ func (x *SavedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartition.ProtoReflect.Descriptor instead.
 func (*SavedPartition) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{27}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SavedPartition) GetPartition() uint32 {
@@ -2132,7 +2335,11 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\n" +
 	"ViewHashes\x12\x18\n" +
 	"\amembers\x18\x01 \x01(\x06R\amembers\x12\x14\n" +
-	"\x05table\x18\x02 \x01(\x06R\x05table\"G\n" +
+	"\x05table\x18\x02 \x01(\x06R\x05table\"\x1f\n" +
+	"\x05Probe\x12\x16\n" +
+	"\x06member\x18\x01 \x01(\x06R\x06member\")\n" +
+	"\vProbeResult\x12\x1a\n" +
+	"\banswered\x18\x01 \x01(\bR\banswered\"G\n" +
 	"\x0eTunneledGossip\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\fR\amessage\x12\x1b\n" +
 	"\tboth_ways\x18\x02 \x01(\bR\bbothWays\"O\n" +
@@ -2210,16 +2417,20 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\"F\n" +
 	"\x06Report\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12$\n" +
-	"\x05notes\x18\x02 \x03(\v2\x0e.shoal.v1.NoteR\x05notes\"\x9e\x01\n" +
+	"\x05notes\x18\x02 \x03(\v2\x0e.shoal.v1.NoteR\x05notes\"\xcb\x01\n" +
 	"\x04Note\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\fR\x04rule\x12(\n" +
 	"\x06digest\x18\x02 \x01(\v2\x10.shoal.v1.DigestR\x06digest\x12\x16\n" +
 	"\x06tokens\x18\x03 \x01(\x03R\x06tokens\x12\x14\n" +
 	"\x05alone\x18\x04 \x01(\fR\x05alone\x12*\n" +
-	"\acharges\x18\x05 \x03(\v2\x10.shoal.v1.ChargeR\acharges\"E\n" +
+	"\acharges\x18\x05 \x03(\v2\x10.shoal.v1.ChargeR\acharges\x12+\n" +
+	"\arefused\x18\x06 \x03(\v2\x11.shoal.v1.RefusalR\arefused\"E\n" +
 	"\x06Charge\x12#\n" +
 	"\x02id\x18\x01 \x01(\v2\x13.shoal.v1.RequestIDR\x02id\x12\x16\n" +
-	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\"(\n" +
+	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\"G\n" +
+	"\aRefusal\x12(\n" +
+	"\x06charge\x18\x01 \x01(\v2\x10.shoal.v1.ChargeR\x06charge\x12\x12\n" +
+	"\x04time\x18\x02 \x01(\x12R\x04time\"(\n" +
 	"\x06Digest\x12\x0e\n" +
 	"\x02hi\x18\x01 \x01(\x06R\x02hi\x12\x0e\n" +
 	"\x02lo\x18\x02 \x01(\x06R\x02lo\"Q\n" +
@@ -2228,11 +2439,11 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x05first\x18\x02 \x01(\x06R\x05first\x12\x18\n" +
 	"\acounter\x18\x03 \x01(\x04R\acounter\"I\n" +
 	"\x11RememberedAnswers\x124\n" +
-	"\aanswers\x18\x01 \x03(\v2\x1a.shoal.v1.RememberedAnswerR\aanswers\"\xa4\x01\n" +
+	"\aanswers\x18\x01 \x03(\v2\x1a.shoal.v1.RememberedAnswerR\aanswers\"\xa6\x01\n" +
 	"\x10RememberedAnswer\x12#\n" +
 	"\x02id\x18\x01 \x01(\v2\x13.shoal.v1.RequestIDR\x02id\x12\x16\n" +
-	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\x12\x16\n" +
-	"\x06expire\x18\x03 \x01(\x12R\x06expire\x12\x16\n" +
+	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\x12\x18\n" +
+	"\adecided\x18\x03 \x01(\x12R\adecided\x12\x16\n" +
 	"\x06answer\x18\x04 \x01(\fR\x06answer\x12#\n" +
 	"\rframe_version\x18\x05 \x01(\rR\fframeVersion\"9\n" +
 	"\n" +
@@ -2249,7 +2460,10 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x05since\x18\b \x01(\x12R\x05since\x12\x18\n" +
 	"\agranted\x18\t \x01(\x03R\agranted\x12\x16\n" +
 	"\x06expire\x18\n" +
-	" \x01(\x12R\x06expire\"=\n" +
+	" \x01(\x12R\x06expire\"&\n" +
+	"\n" +
+	"Partitions\x12\x18\n" +
+	"\anumbers\x18\x01 \x03(\rR\anumbers\"=\n" +
 	"\vSlotAnswers\x12.\n" +
 	"\aanswers\x18\x01 \x03(\v2\x14.shoal.v1.SlotAnswerR\aanswers\"\xc4\x01\n" +
 	"\n" +
@@ -2292,7 +2506,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"partitions\"R\n" +
 	"\x0eSavedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\"\n" +
-	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy*\x91\x01\n" +
+	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy*\xb7\x01\n" +
 	"\bCallKind\x12\x10\n" +
 	"\fCALL_UNKNOWN\x10\x00\x12\x13\n" +
 	"\x0fCALL_PARTITIONS\x10\x01\x12\x14\n" +
@@ -2300,7 +2514,10 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x11CALL_SLOT_ANSWERS\x10\x03\x12\x11\n" +
 	"\rCALL_SETTINGS\x10\x04\x12\r\n" +
 	"\tCALL_VIEW\x10\x05\x12\x0f\n" +
-	"\vCALL_GOSSIP\x10\x062d\n" +
+	"\vCALL_GOSSIP\x10\x06\x12\x14\n" +
+	"\x10CALL_SLOT_CENSUS\x10\a\x12\x0e\n" +
+	"\n" +
+	"CALL_PROBE\x10\b2d\n" +
 	"\aReplica\x12+\n" +
 	"\x03Ask\x12\x0f.shoal.v1.Frame\x1a\x0f.shoal.v1.Frame(\x010\x01\x12,\n" +
 	"\x04Call\x12\x0f.shoal.v1.Frame\x1a\x0f.shoal.v1.Frame(\x010\x01B(Z&github.com/shoal-dev/shoal/internal/pbb\x06proto3"
@@ -2318,76 +2535,82 @@ func file_shoal_v1_shoal_proto_rawDescGZIP() []byte {
 }
 
 var file_shoal_v1_shoal_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_shoal_v1_shoal_proto_goTypes = []any{
 	(CallKind)(0),              // 0: shoal.v1.CallKind
 	(PartitionMessage_Kind)(0), // 1: shoal.v1.PartitionMessage.Kind
 	(*Frame)(nil),              // 2: shoal.v1.Frame
 	(*Metadata)(nil),           // 3: shoal.v1.Metadata
 	(*ViewHashes)(nil),         // 4: shoal.v1.ViewHashes
-	(*TunneledGossip)(nil),     // 5: shoal.v1.TunneledGossip
-	(*Batch)(nil),              // 6: shoal.v1.Batch
-	(*PartitionMessage)(nil),   // 7: shoal.v1.PartitionMessage
-	(*Version)(nil),            // 8: shoal.v1.Version
-	(*Position)(nil),           // 9: shoal.v1.Position
-	(*Copy)(nil),               // 10: shoal.v1.Copy
-	(*Sibling)(nil),            // 11: shoal.v1.Sibling
-	(*Report)(nil),             // 12: shoal.v1.Report
-	(*Note)(nil),               // 13: shoal.v1.Note
-	(*Charge)(nil),             // 14: shoal.v1.Charge
-	(*Digest)(nil),             // 15: shoal.v1.Digest
-	(*RequestID)(nil),          // 16: shoal.v1.RequestID
-	(*RememberedAnswers)(nil),  // 17: shoal.v1.RememberedAnswers
-	(*RememberedAnswer)(nil),   // 18: shoal.v1.RememberedAnswer
-	(*SlotUsages)(nil),         // 19: shoal.v1.SlotUsages
-	(*SlotUsage)(nil),          // 20: shoal.v1.SlotUsage
-	(*SlotAnswers)(nil),        // 21: shoal.v1.SlotAnswers
-	(*SlotAnswer)(nil),         // 22: shoal.v1.SlotAnswer
-	(*Settings)(nil),           // 23: shoal.v1.Settings
-	(*SettingEntry)(nil),       // 24: shoal.v1.SettingEntry
-	(*Setting)(nil),            // 25: shoal.v1.Setting
-	(*ListedBlock)(nil),        // 26: shoal.v1.ListedBlock
-	(*Snapshot)(nil),           // 27: shoal.v1.Snapshot
-	(*SavedPartitions)(nil),    // 28: shoal.v1.SavedPartitions
-	(*SavedPartition)(nil),     // 29: shoal.v1.SavedPartition
-	nil,                        // 30: shoal.v1.Copy.LastReportsEntry
+	(*Probe)(nil),              // 5: shoal.v1.Probe
+	(*ProbeResult)(nil),        // 6: shoal.v1.ProbeResult
+	(*TunneledGossip)(nil),     // 7: shoal.v1.TunneledGossip
+	(*Batch)(nil),              // 8: shoal.v1.Batch
+	(*PartitionMessage)(nil),   // 9: shoal.v1.PartitionMessage
+	(*Version)(nil),            // 10: shoal.v1.Version
+	(*Position)(nil),           // 11: shoal.v1.Position
+	(*Copy)(nil),               // 12: shoal.v1.Copy
+	(*Sibling)(nil),            // 13: shoal.v1.Sibling
+	(*Report)(nil),             // 14: shoal.v1.Report
+	(*Note)(nil),               // 15: shoal.v1.Note
+	(*Charge)(nil),             // 16: shoal.v1.Charge
+	(*Refusal)(nil),            // 17: shoal.v1.Refusal
+	(*Digest)(nil),             // 18: shoal.v1.Digest
+	(*RequestID)(nil),          // 19: shoal.v1.RequestID
+	(*RememberedAnswers)(nil),  // 20: shoal.v1.RememberedAnswers
+	(*RememberedAnswer)(nil),   // 21: shoal.v1.RememberedAnswer
+	(*SlotUsages)(nil),         // 22: shoal.v1.SlotUsages
+	(*SlotUsage)(nil),          // 23: shoal.v1.SlotUsage
+	(*Partitions)(nil),         // 24: shoal.v1.Partitions
+	(*SlotAnswers)(nil),        // 25: shoal.v1.SlotAnswers
+	(*SlotAnswer)(nil),         // 26: shoal.v1.SlotAnswer
+	(*Settings)(nil),           // 27: shoal.v1.Settings
+	(*SettingEntry)(nil),       // 28: shoal.v1.SettingEntry
+	(*Setting)(nil),            // 29: shoal.v1.Setting
+	(*ListedBlock)(nil),        // 30: shoal.v1.ListedBlock
+	(*Snapshot)(nil),           // 31: shoal.v1.Snapshot
+	(*SavedPartitions)(nil),    // 32: shoal.v1.SavedPartitions
+	(*SavedPartition)(nil),     // 33: shoal.v1.SavedPartition
+	nil,                        // 34: shoal.v1.Copy.LastReportsEntry
 }
 var file_shoal_v1_shoal_proto_depIdxs = []int32{
-	7,  // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
+	9,  // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
 	1,  // 1: shoal.v1.PartitionMessage.kind:type_name -> shoal.v1.PartitionMessage.Kind
-	8,  // 2: shoal.v1.PartitionMessage.version:type_name -> shoal.v1.Version
-	8,  // 3: shoal.v1.PartitionMessage.latest:type_name -> shoal.v1.Version
-	10, // 4: shoal.v1.PartitionMessage.copy:type_name -> shoal.v1.Copy
-	12, // 5: shoal.v1.PartitionMessage.reports:type_name -> shoal.v1.Report
-	11, // 6: shoal.v1.PartitionMessage.siblings:type_name -> shoal.v1.Sibling
-	8,  // 7: shoal.v1.Position.version:type_name -> shoal.v1.Version
-	8,  // 8: shoal.v1.Position.term:type_name -> shoal.v1.Version
-	9,  // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
-	9,  // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
-	30, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
-	10, // 12: shoal.v1.Sibling.copy:type_name -> shoal.v1.Copy
-	13, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
-	15, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
-	14, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge
-	16, // 16: shoal.v1.Charge.id:type_name -> shoal.v1.RequestID
-	18, // 17: shoal.v1.RememberedAnswers.answers:type_name -> shoal.v1.RememberedAnswer
-	16, // 18: shoal.v1.RememberedAnswer.id:type_name -> shoal.v1.RequestID
-	20, // 19: shoal.v1.SlotUsages.usages:type_name -> shoal.v1.SlotUsage
-	15, // 20: shoal.v1.SlotUsage.digest:type_name -> shoal.v1.Digest
-	22, // 21: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
-	15, // 22: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
-	24, // 23: shoal.v1.Settings.entries:type_name -> shoal.v1.SettingEntry
-	29, // 24: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
-	10, // 25: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
-	2,  // 26: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
-	2,  // 27: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
-	2,  // 28: shoal.v1.Replica.Ask:output_type -> shoal.v1.Frame
-	2,  // 29: shoal.v1.Replica.Call:output_type -> shoal.v1.Frame
-	28, // [28:30] is the sub-list for method output_type
-	26, // [26:28] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	10, // 2: shoal.v1.PartitionMessage.version:type_name -> shoal.v1.Version
+	10, // 3: shoal.v1.PartitionMessage.latest:type_name -> shoal.v1.Version
+	12, // 4: shoal.v1.PartitionMessage.copy:type_name -> shoal.v1.Copy
+	14, // 5: shoal.v1.PartitionMessage.reports:type_name -> shoal.v1.Report
+	13, // 6: shoal.v1.PartitionMessage.siblings:type_name -> shoal.v1.Sibling
+	10, // 7: shoal.v1.Position.version:type_name -> shoal.v1.Version
+	10, // 8: shoal.v1.Position.term:type_name -> shoal.v1.Version
+	11, // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
+	11, // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
+	34, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
+	12, // 12: shoal.v1.Sibling.copy:type_name -> shoal.v1.Copy
+	15, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
+	18, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
+	16, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge
+	17, // 16: shoal.v1.Note.refused:type_name -> shoal.v1.Refusal
+	19, // 17: shoal.v1.Charge.id:type_name -> shoal.v1.RequestID
+	16, // 18: shoal.v1.Refusal.charge:type_name -> shoal.v1.Charge
+	21, // 19: shoal.v1.RememberedAnswers.answers:type_name -> shoal.v1.RememberedAnswer
+	19, // 20: shoal.v1.RememberedAnswer.id:type_name -> shoal.v1.RequestID
+	23, // 21: shoal.v1.SlotUsages.usages:type_name -> shoal.v1.SlotUsage
+	18, // 22: shoal.v1.SlotUsage.digest:type_name -> shoal.v1.Digest
+	26, // 23: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
+	18, // 24: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
+	28, // 25: shoal.v1.Settings.entries:type_name -> shoal.v1.SettingEntry
+	33, // 26: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
+	12, // 27: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
+	2,  // 28: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
+	2,  // 29: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
+	2,  // 30: shoal.v1.Replica.Ask:output_type -> shoal.v1.Frame
+	2,  // 31: shoal.v1.Replica.Call:output_type -> shoal.v1.Frame
+	30, // [30:32] is the sub-list for method output_type
+	28, // [28:30] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_shoal_v1_shoal_proto_init() }
@@ -2401,7 +2624,7 @@ func file_shoal_v1_shoal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shoal_v1_shoal_proto_rawDesc), len(file_shoal_v1_shoal_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   29,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,6 +38,11 @@ type Request struct {
 	Receipt  limit.Receipt // Settle only; the zero Receipt has no charge
 }
 
+// GivesBack reports whether the request can end a denial.
+func (r *Request) GivesBack() bool {
+	return r.Op == Reset || r.Op == Block && r.BlockFor == 0 || r.Op == Settle && r.Tokens < r.Receipt.Tokens
+}
+
 // Reason says why a request is denied.
 type Reason uint8
 

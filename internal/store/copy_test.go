@@ -40,7 +40,7 @@ func TestChanges(t *testing.T) {
 	owner.Sweep(clock.Instant(now))
 	step("after a reset and a sweep", 1, 10)
 	take(t, standby, rule, "alice", 3, now) // by the copy, and the owner never hears
-	owner.ChargeUpTo(store.LateCharge{Rule: rule, Digest: digest("alice"), Tokens: 0, MaxBursts: 4}, clock.Instant(now))
+	owner.ChargeLate(lateCharge(rule, 0), clock.Instant(now))
 	step("after a report that adds nothing", 1, 10)
 }
 

@@ -93,6 +93,7 @@ func (sh *shard) settle(k keyBuckets, r *Request, t limit.Time) Verdict {
 		return sh.cancel(k, receipt, t)
 	}
 	receipt.Age = max(0, receipt.Age)
+	receipt.HasMoved = receipt.HasMoved || clock.Instant(t.Now).Add(-receipt.Age) < sh.arrived[r.Digest.Partition()/shardCount]
 	for i := range k.limits {
 		b := &k.limits[i]
 		tokens := change

@@ -170,32 +170,6 @@ func TestRefundsOfEarlierChargesAreIgnored(t *testing.T) {
 	}
 }
 
-func TestChargeUpTo(t *testing.T) {
-	for _, c := range []struct{ reported, charged, wait int64 }{
-		{3, 3, 0},
-		{15, 15, 6 * hour},   // a debt of 5, and the request needs one token
-		{100, 40, 31 * hour}, // 4 bursts
-	} {
-		s, rule := newStore(0), newRule(t, 0, tokenBucket(10, 10*hour), tokenBucket(1000, hour))
-		if n := s.ChargeUpTo(store.LateCharge{Rule: rule, Digest: digest("alice"), Tokens: c.reported, MaxBursts: 4}, 0); n != c.charged {
-			t.Errorf("%d of %d tokens charged, want %d", n, c.reported, c.charged)
-		}
-		if forgiven := s.Stats().Forgiven; forgiven != c.reported-c.charged {
-			t.Errorf("%d tokens forgiven of %d, want %d", forgiven, c.reported, c.reported-c.charged)
-		}
-		if owed := s.Stats().Owed; owed != max(0, c.charged-10) {
-			t.Errorf("%d tokens owed after a charge of %d", owed, c.charged)
-		}
-		if v := take(t, s, rule, "alice", 1, 0); int64(v.RetryAfter) != c.wait {
-			t.Errorf("after %d reported tokens: %+v, want a wait of %v", c.reported, v, time.Duration(c.wait))
-		}
-		s.ChargeUpTo(store.LateCharge{Rule: rule, Digest: digest("alice"), Tokens: 1 << 62, MaxBursts: 4}, 0)
-		if v := take(t, s, rule, "alice", 1, 0); int64(v.ResetAfter) != 40*hour {
-			t.Error("the debt is not 3 bursts")
-		}
-	}
-}
-
 func TestDecideDoesNotAllocate(t *testing.T) {
 	s, now := newStore(0), int64(0)
 	one, four := newRule(t, 0, tokenBucket(10, second)), newRule(t, 1, tokenBucket(10, second), specs["fixed window"], specs["sliding window"], tokenBucket(5, day))

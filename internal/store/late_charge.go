@@ -11,44 +11,45 @@ import (
 type LateCharge struct {
 	Rule   *limit.Rule
 	Digest Digest
-	Tokens int64
-	// Alone is nil, or has a bucket with only these charges for each limit. A full bucket in the store
-	// would have got the same tokens back since the charges, and is charged only the rest.
+	// Alone has a bucket with only these charges for each limit. It tells which tokens haven't come back since.
 	Alone []limit.State
+	// Known is the number of these tokens that the store has been charged already.
+	Known int64
 	// MaxBursts bounds the consumption under each limit, in bursts.
 	MaxBursts int64
 	// Only has the buckets to charge. nil means all limits of the rule.
 	Only BucketSet
 }
 
-// ChargeUpTo charges tokens afterwards, with a debt if necessary. The result is c.Tokens without the
-// excess over c.MaxBursts; Stats counts the excess as forgiven. The key is in the next Changes, even if
-// nothing is charged. ChargeUpTo works without ownership.
-func (s *Store) ChargeUpTo(c LateCharge, now clock.Instant) (charged int64) {
+// ChargeLate charges the tokens that haven't come back since, with a debt if necessary. It forgives the excess over
+// c.MaxBursts, and tokens that may belong to an earlier window; Stats counts both. The key is in the next Changes,
+// even if nothing is charged. ChargeLate works without ownership.
+func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 	sh := s.shard(c.Digest.Partition())
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	t := s.Time(now)
 	k := s.read(make([]bucket, 0, usualParts), sh, c.Rule, c.Digest, t)
-	charged = c.Tokens
+	var forgiven int64
 	for i := range k.limits {
 		b := &k.limits[i]
 		if c.Only != nil && !c.Only[b.id] {
 			continue
 		}
-		current, owed := b.before.Under(b.part, t), c.Tokens
-		if c.Alone != nil && current.IsFull(t.Now) {
-			owed = min(c.Tokens, b.part.Used(c.Alone[i], t))
-		}
+		current := b.before.Under(b.part, t)
 		used := current.Used(t)
-		most := bursts(c.MaxBursts, current.Part)
-		b.set(current.Charge(min(owed, max(0, most-used)), t))
-		charged = min(charged, c.Tokens-owed+b.after.Used(t)-used)
+		owed := max(0, b.part.Used(c.Alone[i], t)-c.Known) // in doubt, the known tokens are the newest
+		tokens := min(owed, max(0, bursts(c.MaxBursts, current.Part)-used))
+		if current.IsUnder(b.part) {
+			b.set(limit.Bucket{Part: b.part, State: b.part.AddLate(current.State, c.Alone[i], tokens, t)})
+		} else {
+			b.set(current.Charge(tokens, t)) // a former limit can't read the times in c.Alone
+		}
+		forgiven = max(forgiven, owed-(b.after.Used(t)-used))
 	}
 	sh.countDebt(k.limits, t)
 	s.write(sh, k, t.Now)
-	sh.counts.forgiven += c.Tokens - charged
-	return charged
+	sh.counts.forgiven += forgiven
 }
 
 // bursts returns the tokens in n bursts of a limit, without overflow.

@@ -146,7 +146,7 @@ func TestModel(t *testing.T) {
 			}
 		}
 		m, owner, standby := model{}, newReplica(0), newReplica(rapid.Int64Range(0, day).Draw(t, "clock"))
-		now := int64(0)
+		now, arrived := int64(0), map[*store.Store]int64{} // the time of the last whole copy
 		for range 50 {
 			key, rule := rapid.SampledFrom(keys).Draw(t, "key"), rules[0]
 			if rapid.IntRange(0, 9).Draw(t, "version") == 0 {
@@ -162,14 +162,17 @@ func TestModel(t *testing.T) {
 				owner.Sweep(clock.Instant(now + owner.clock))
 			case 1:
 				owner.sendAll(t, standby, keys, now)
+				arrived[standby.Store] = now
 				owner, standby = standby, owner
 			case 2:
 				owner.sendChanges(t, standby, now)
 				owner, standby = standby, owner
 				owner.sendAll(t, standby, keys, now)
+				arrived[standby.Store] = now
 			case 3:
 				r.Op, r.Receipt = store.Settle, limit.Receipt{Tokens: r.Tokens + 1, Age: time.Duration(rapid.Int64Range(0, now).Draw(t, "age"))}
 				ask(t, owner.Store, r, now+owner.clock)
+				r.Receipt.HasMoved = now-int64(r.Receipt.Age) < arrived[owner.Store]
 				for i := range limits {
 					m.set(key, &limits[i], m.get(key, &limits[i]).Settle(&limits[i], -1, r.Receipt, at))
 				}

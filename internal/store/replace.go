@@ -21,6 +21,7 @@ var ErrNoRoom = errors.New("store: MaxMemory has no room for all buckets")
 func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instant) error {
 	return s.receive(partition, copy, now, func(sh *shard, records []record) {
 		if whole {
+			sh.arrived[partition/shardCount] = now
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.id.Partition() == partition })
 		}
 		for i := range records {

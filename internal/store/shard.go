@@ -20,6 +20,7 @@ type shard struct {
 	sharedBytes int                     // their part of bytes
 	evictAt     int                     // the slot where makeRoom continues
 	refundFrom  [perShard]clock.Instant // see Own
+	arrived     [perShard]clock.Instant // when the last whole copy of each partition came
 	counts      counts
 
 	cancelled      map[Digest]cancelledTurns // by the id of the bucket; see turns.go

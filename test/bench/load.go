@@ -124,7 +124,7 @@ func (l *load) arrive(ticks io.ReadCloser, perTick uint64) {
 
 const (
 	// maxLatency is the time that a service gives to a decision: Shoal's default.
-	maxLatency = 50 * time.Millisecond
+	maxLatency = 250 * time.Millisecond
 	// maxWaiting is the largest number of requests that wait in one replica.
 	maxWaiting = 1000
 )

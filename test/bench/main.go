@@ -19,7 +19,7 @@
 // The added latency is the duration of the call. The CPU time is the time of all processes, the Redis
 // server included, for one request. The time that the same callers use without a limiter is measured
 // in each round, and subtracted. "overloaded" means that more than 1 % of the requests had no decision
-// within 50 ms, or a decision without the owner. Such requests have no part in the latencies.
+// within 250 ms, or a decision without the owner. Such requests have no part in the latencies.
 //
 // From about 10,000 requests a second on, the timers of the callers alone keep the cores busy. Then too
 // much is subtracted. With -together several requests share a tick of the timer. Distrust a CPU time that

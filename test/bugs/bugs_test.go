@@ -69,8 +69,8 @@ var bugs = []bug{
 		"test/sim", search,
 	},
 	{
-		"late charges ignore the refill and the largest debt", ownership + "store.go",
-		"Alone: n.Alone, MaxBursts: maxBursts", "MaxBursts: 1 << 20",
+		"late charges ignore the refill", "internal/store/late_charge.go",
+		"if current.IsUnder(b.part) {", "if tokens = min(3*b.part.Spec.Burst, 2*tokens); false {",
 		"test/sim", search,
 	},
 	{
@@ -90,7 +90,7 @@ var bugs = []bug{
 	},
 	{
 		"a degraded decision leaves a goroutine behind", "cluster/policy.go",
-		"\tv.Degraded = true", "\tv.Degraded = true\n\tgo func() { <-n.ctx.Done() }()",
+		"\tswitch policy {", "\tgo func() { <-n.ctx.Done() }()\n\tswitch policy {",
 		"test/sim", "TestRows/all_are_silent",
 	},
 	{
@@ -125,7 +125,7 @@ var bugs = []bug{
 	},
 	{
 		"a short deadline gets the failure policy", "cluster/take.go",
-		"case abandoned:\n\t\treturn a, ctx.Err()", "case abandoned:",
+		"if a.result == silent {", "if a.result != decided {",
 		"test/sim", "TestRegressions/a_short_deadline",
 	},
 	{
@@ -222,6 +222,56 @@ var bugs = []bug{
 		"a hijacked connection counts as a good end", "httpmw/request.go",
 		"unseen(http.StatusSwitchingProtocols", "q.outcome(http.StatusSwitchingProtocols",
 		"httpmw", "TestStatusOnAHijackedConnection",
+	},
+	{
+		"TakeAll charges without a look", "cluster/take_all.go",
+		`if g.needsLook() {`, `if false {`,
+		"test/cluster", "TestRefusedClientHoldsNoSharedTokens",
+	},
+	{
+		"TakeAll forgets denials", "cluster/doubts.go",
+		`if !decision.Allowed {`, `if false {`,
+		"test/cluster", "TestRetriesCostNoQuota",
+	},
+	{
+		"TakeAll always looks", "cluster/take_all.go",
+		`if g.needsLook() {`, `if true {`,
+		"test/cluster", "TestTwoRulesForOneKeyTakeOneRoundTrip",
+	},
+	{
+		"a refused request stays charged", "cluster/take.go",
+		`if q.mayBeCharged(a) {`, `if false {`,
+		"test/cluster", "TestLateAdmissionsAreRefunded",
+	},
+	{
+		"the failure policy ignores the last denial", "cluster/policy.go",
+		`!n.denials.Recall(&r, now, &v)`, `true`,
+		"test/cluster", "TestKnownDenialsOutlastAnOutage",
+	},
+	{
+		"a share grows when the view shrinks", "cluster/policy.go",
+		`n.members.Roster().Size(n.now())`, `len(n.members.Roster().Members)`,
+		"test/cluster", "TestSharesDontGrowWhenTheViewShrinks",
+	},
+	{
+		"below the minimum, nobody takes over", partition + "claim.go",
+		`|| !p.isBlank() || hasLeaver`, `|| hasLeaver`,
+		"test/sim", "TestRegressions/below_MinReplicas",
+	},
+	{
+		"rejected replicas get ready", "cluster/node.go",
+		` && !n.members.IsRejected()`, ``,
+		"test/cluster", "TestReplicasThatMostSeedsRejectAreNotReady",
+	},
+	{
+		"a crash loop has no probation", "cluster/internal/membership/probation.go",
+		`member.onProbation = hasOtherTaker`, `member.onProbation = hasOtherTaker && false`,
+		"test/sim", "TestRegressions/a_replica_that_crashed",
+	},
+	{
+		"a new owner doesn't ask the workers", partition + "claim.go",
+		`if len(p.view.AskOnly) > 0 {`, `if false {`,
+		"test/sim", "TestRegressions/a_new_owner",
 	},
 }
 

@@ -86,7 +86,7 @@ func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 	})
 }
 
-// The host of an owner is switched off. After 0.3 s no request waits for the owner any more.
+// The host of an owner is switched off. After twice the timeout, no request waits for the owner any more.
 func TestRequestsNoticeACrash(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -99,7 +99,7 @@ func TestRequestsNoticeACrash(t *testing.T) {
 		if len(waited) == 0 {
 			s.Fatal("no request has waited")
 		}
-		if last := waited[len(waited)-1].returned.Sub(l.began); last > 300*time.Millisecond {
+		if last := waited[len(waited)-1].returned.Sub(l.began); last > 2*sim.RequestTimeout {
 			s.Errorf("requests wait until %v after the crash", last)
 		}
 	})

@@ -45,10 +45,14 @@ func TestClustersStayApart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
 				s.Seeds = []string{"10.0.0.1" + sim.GossipPort, "10.0.0.3" + sim.GossipPort}
-				first, second := s.Start(2, clusters[0]), s.Start(2, clusters[1])
+				first := s.Start(2, clusters[0])
+				s.Settle()
+				second := s.Start(2, clusters[1])
 				time.Sleep(time.Minute)
 				s.SettleWithin(0, first...)
-				s.SettleWithin(0, second...)
+				if !second[0].Sees(second) || !second[1].Sees(second) {
+					t.Error("the second cluster has other members than its own")
+				}
 			})
 		})
 	}
@@ -87,7 +91,9 @@ func TestRecycledAddress(t *testing.T) {
 			time.Sleep(time.Second)
 			s.SettleWithin(0, production[:2]...)
 		}
-		s.SettleWithin(0, staging)
+		if !staging.Sees([]*sim.Replica{staging}) {
+			t.Errorf("staging has the members %v", staging.Status().Members)
+		}
 		calls.Range(func(address, last any) bool {
 			if late := last.(time.Time).Sub(end); strings.HasPrefix(address.(string), left.Host.Addr()+":") && late > 2*time.Second {
 				t.Errorf("%s was called %v after the replica had left", address, late)

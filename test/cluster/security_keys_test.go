@@ -40,7 +40,7 @@ func TestNothingSecretIsTold(t *testing.T) {
 		s.Settle()
 		for _, r := range s.Replicas {
 			metrics, err := json.Marshal(r.Metrics())
-			fmt.Fprintf(told, "%s %v %+v %+v", metrics, err, r.Status().Members, r.Status().Partitions[0])
+			fmt.Fprintf(told, "%s %v %+v %+v", metrics, err, r.Status().Members, r.Status().Partitions()[0])
 		}
 		if !told.Has("level=DEBUG") || !told.Has("Secret:set") || !told.Has("login") {
 			s.Errorf("the replicas have told too little for this test:\n%s", told)

@@ -65,7 +65,8 @@ func TestNoDeadlineGetsPastABlock(t *testing.T) {
 						began := time.Now()
 						d, err := ask(ctx, asker, rule, keys[i%len(keys)])
 						cancel()
-						if d.Allowed || d.Degraded || err != nil && !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > deadline {
+						isLate := time.Since(began) > deadline && operation != "TakeAll" // which finishes what it has begun
+						if d.Allowed || d.Degraded || err != nil && !errors.Is(err, context.DeadlineExceeded) || isLate {
 							s.Fatalf("%s with %v to go, after %v: %+v, %v", operation, deadline, time.Since(began), d, err)
 						}
 						if err != nil && operation != "Wait" {

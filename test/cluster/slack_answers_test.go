@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -119,11 +118,9 @@ func TestSilentOwnersCostNoGoroutinePerKey(t *testing.T) {
 	})
 }
 
-// A report whose answer is late is charged once. Below MinReplicas, slack admits nothing.
+// A report whose answer is late is charged once.
 func TestLateReportIsChargedOnce(t *testing.T) {
-	sim.Run(t, func(s *sim.Cluster) {
-		s.Start(2, func(c *cluster.Config) { c.MinReplicas = 2 })
-		s.Settle()
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		asker, owner := s.Replicas[0], s.Replicas[1]
 		rule := bucket.MustRule("api", "100/year; slack 20; policy deny")
 		key := owner.KeyOf(rule, 0)
@@ -134,11 +131,6 @@ func TestLateReportIsChargedOnce(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if left := owner.Left(rule, key); !d.BySlack || left != 92 {
 			s.Errorf("%d tokens are left after %+v", left, d)
-		}
-		s.Kill(owner)
-		time.Sleep(10 * time.Second)
-		if d := asker.MustTake(rule, "another", 1); d.Allowed {
-			s.Errorf("alone: %+v", d)
 		}
 	})
 }

@@ -157,11 +157,11 @@ func TestOperationsWhileAnswersAreLate(t *testing.T) {
 			s.Fatal(err)
 		}
 		asker.MustTake(paced, owner.KeyOf(paced, 0), 1)
-		time.AfterFunc(20*time.Millisecond, func() { s.Net.SetLatency(35 * time.Millisecond) })
+		time.AfterFunc(20*time.Millisecond, func() { s.Net.SetLatency(sim.RequestTimeout * 7 / 10) })
 		if _, err := asker.Wait(ctx, paced, owner.KeyOf(paced, 0), 1); err != nil {
 			s.Errorf("a turn that was given is lost: %v", err)
 		}
-		time.Sleep(200 * time.Millisecond) // so that the request needn't wait behind another frame
+		time.Sleep(4 * sim.RequestTimeout) // so that the request needn't wait behind another frame
 		d, err := asker.Settle(ctx, receipt, 30)
 		if err != nil || !d.Degraded {
 			s.Errorf("%+v, %v", d, err)

@@ -1,12 +1,31 @@
 package cluster_test
 
 import (
+	"context"
+	"fmt"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
+
+// takeAll reports whether a request that costs one token under each question may go on.
+func takeAll(ctx context.Context, r *sim.Replica, questions ...question) bool {
+	var charges []bucket.Charge
+	for _, q := range questions {
+		charges = append(charges, bucket.Charge{Rule: q.rule, Key: q.key, Tokens: 1})
+	}
+	all, err := r.TakeAll(ctx, charges)
+	for _, d := range all {
+		if !d.Allowed {
+			return false
+		}
+	}
+	return err == nil
+}
 
 func TestNoReceiptsAfterADeniedTakeAll(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
@@ -18,3 +37,99 @@ func TestNoReceiptsAfterADeniedTakeAll(t *testing.T) {
 		}
 	})
 }
+
+func TestTwoRulesForOneKeyTakeOneRoundTrip(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		s.Start(1, asksOnly)
+		s.Settle()
+		quota, pace := question{bucket.MustRule("quota", "100/year"), "acme"}, question{bucket.MustRule("pace", "50/hour"), "acme"}
+		for range 20 {
+			time.Sleep(10 * time.Millisecond)
+			began := time.Now()
+			if ok := takeAll(s.Context(), s.Replicas[2], quota, pace); !ok || time.Since(began) > sim.RoundTrip {
+				s.Fatalf("allowed is %v after %v", ok, time.Since(began))
+			}
+		}
+	})
+}
+
+// A client that has used its own limit asks on many connections. Another client still gets all tokens of a key that
+// they share.
+func TestRefusedClientHoldsNoSharedTokens(t *testing.T) {
+	sim.Long(t)
+	for name, patience := range map[string]time.Duration{"waits": time.Minute, "hangs up": sim.Latency, "hangs up later": 3 * sim.Latency} {
+		for _, own := range []string{"10/hour", "10/hour fixed", "10/hour log", "10/hour; slack 2"} {
+			t.Run(name+", "+own, func(t *testing.T) {
+				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+					perClient, total := bucket.MustRule("client", own), bucket.MustRule("total", "5/minute")
+					greedy, shared := question{perClient, s.Replicas[1].KeyOf(perClient, 0)}, question{total, s.Replicas[2].KeyOf(total, 0)}
+					s.Replicas[1].MustTake(greedy.rule, greedy.key, 10)
+					for takeAll(s.Context(), s.Replicas[0], greedy, shared) { // slack admits some more
+						s.Replicas[0].MustReset(shared.rule, shared.key)
+					}
+					time.Sleep(time.Second)
+					flood, stop := context.WithCancel(s.Context())
+					var connections sync.WaitGroup
+					for i := range 200 {
+						connections.Go(func() {
+							for time.Sleep(time.Duration(i) * 25 * time.Microsecond); flood.Err() == nil; time.Sleep(5 * time.Millisecond) {
+								ctx, cancel := context.WithTimeout(flood, patience)
+								takeAll(ctx, s.Replicas[0], greedy, shared)
+								cancel()
+							}
+						})
+					}
+					for i := range 5 {
+						time.Sleep(7 * time.Millisecond)
+						if !takeAll(s.Context(), s.Replicas[1], question{perClient, "polite"}, shared) {
+							t.Errorf("request %d of the polite client is denied", i+1)
+						}
+					}
+					stop()
+					connections.Wait()
+				})
+			})
+		}
+	}
+}
+
+// Customers over their hourly limit retry, and a replica fails. Their monthly quota has only the admitted requests.
+func TestRetriesCostNoQuota(t *testing.T) {
+	sim.Long(t)
+	for name, happen := range map[string]func(*sim.Cluster){
+		"kill":    func(s *sim.Cluster) { s.Kill(s.Replicas[2]) },
+		"crash":   func(s *sim.Cluster) { s.Crash(s.Replicas[2]) },
+		"restart": func(s *sim.Cluster) { s.Restart(s.Replicas[2]) },
+		"slow":    func(s *sim.Cluster) { s.Net.SetLatency(sim.RequestTimeout) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				const customers = 12
+				quota, hourly := bucket.MustRule("quota", "1000/year"), bucket.MustRule("hourly", "5/hour")
+				askers, end := []*sim.Replica{s.Replicas[0], s.Replicas[1]}, time.Now().Add(8*time.Second)
+				var retries sync.WaitGroup
+				for c := range customers {
+					retries.Go(func() {
+						for i, key := 0, fmt.Sprint("customer ", c); time.Now().Before(end); i++ {
+							takeAll(context.Background(), askers[i%2], question{quota, key}, question{hourly, key})
+							time.Sleep(100 * time.Millisecond)
+						}
+					})
+				}
+				time.Sleep(2 * time.Second)
+				happen(s)
+				retries.Wait()
+				s.Calm()
+				s.Settle()
+				time.Sleep(time.Second)
+				for c := range customers {
+					if tokens := charged(s, question{quota, fmt.Sprint("customer ", c)}); tokens != 5 {
+						t.Errorf("customer %d is charged %d tokens for 5 requests", c, tokens)
+					}
+				}
+			})
+		})
+	}
+}
+
+func asksOnly(c *cluster.Config) { c.AskOnly = true }

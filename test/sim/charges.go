@@ -44,11 +44,6 @@ func (t *trial) findCharges() {
 			continue
 		}
 		ch := t.chargeOf(c)
-		for _, b := range t.bugs {
-			if b.changeCharge != nil {
-				b.changeCharge(t, ch)
-			}
-		}
 		if c.method == resetMethod {
 			resets = append(resets, ch)
 		} else if ch.possible != never {
@@ -73,6 +68,9 @@ func (t *trial) chargeOf(c *call) *charge {
 	if c.BySlack {
 		ch.made.to = arrived // this is why slack may deny early
 	}
+	if t.mayBeHeldBack(c) {
+		ch.made.to = arrived
+	}
 	if t.mayRepeat(c, arrived) {
 		ch.most += c.tokens
 	}
@@ -84,6 +82,13 @@ func (t *trial) chargeOf(c *call) *charge {
 	ch.isLate = c.Degraded || arrived > c.to+t.reportTime()
 	ch.certain = span{arrived, t.forgottenAt(ch)}
 	return ch
+}
+
+// mayBeHeldBack reports whether the request of a degraded call may reach the owner only after a silence. An owner
+// that has had no recent request from the asker can't tell how old it is, and charges it as new.
+func (t *trial) mayBeHeldBack(c *call) bool {
+	holdsBack := func(x *exposure) bool { return x.isNetwork() && !x.isDelay() }
+	return c.Degraded && c.length() >= t.setup.timeout()/4 && slices.ContainsFunc(t.touching(c, c.span), holdsBack)
 }
 
 // reportTime returns the time in which the owner hears of a charge that it hasn't decided.
@@ -188,6 +193,9 @@ func (t *trial) chargedInVain(c *call) span {
 	}
 	if !isCharged {
 		return never
+	}
+	if c.Allowed && c.Degraded { // a fault has hit this key, and a degraded charge is final
+		return span{c.from, forever}
 	}
 	refunded := t.after(c, c.to, t.reportTime())
 	hitsTheRefund := func(x *exposure) bool { return !x.isDelay() || x.splits() }

@@ -57,7 +57,7 @@ func (t *trial) violate(p Promise, c *call, format string, args ...any) *Violati
 	if format != "" {
 		text += ": " + fmt.Sprintf(format, args...)
 	}
-	v := &Violation{Promise: p, Workload: t.workload.name, Text: text + "; " + t.describe(c), trial: t, call: c}
+	v := &Violation{Promise: p, Workload: t.workload.name, Text: text + "; " + t.describe(c), call: c}
 	t.violations = append(t.violations, v)
 	return v
 }
@@ -298,7 +298,7 @@ func (t *trial) checkPolicyDenial(c *call) {
 
 // shareOf returns the local share of a limit: its part of the rate and of the burst, but at least one token.
 func shareOf(l bucket.Limit, replicas int64) bucket.Limit {
-	if l.Algorithm == bucket.TokenBucket || l.Algorithm == bucket.LeakyBucket {
+	if isSteady(l) {
 		l.Burst, l.Per = max(1, l.Capacity()/replicas), l.Per*time.Duration(replicas)
 		return l
 	}

@@ -56,7 +56,9 @@ func (t *trial) leastDenials(l bucket.Limit, c *call) int64 {
 		return 0 // a penalized key's denials are free, and the checker can't tell which those were
 	}
 	denials := filter(t.calls[:c.index], func(other *call) bool {
-		return other.isExact() && !other.Allowed && other.method == takeMethod && other.to <= c.from && t.isUntouched(c, span{other.from, c.to})
+		isDenial := other.isExact() && !other.Allowed && other.method == takeMethod && other.to <= c.from
+		between := span{other.from, c.to}
+		return isDenial && t.isUntouched(other, between) && t.isUntouched(c, between)
 	})
 	return int64(len(denials))
 }

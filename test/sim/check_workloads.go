@@ -38,7 +38,7 @@ func (t *trial) checkGrant(c *call) {
 		running = filter(running, func(other *call) bool { return t.ownerKnows(other, c) })
 	}
 	if int64(len(running)) >= limit {
-		t.violate(Over, c, "these requests run: %v", running).running = running
+		t.violate(Over, c, "these requests run: %v", running)
 	}
 }
 

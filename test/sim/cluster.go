@@ -22,7 +22,7 @@ const (
 	GossipPort = ":7946"
 
 	// RequestTimeout is the default of cluster.Config.RequestTimeout.
-	RequestTimeout = 50 * time.Millisecond
+	RequestTimeout = 250 * time.Millisecond
 	// SlowTime is the time after which an asker takes the owner for silent, or a bit less.
 	SlowTime = RequestTimeout * 2 / 5
 	// DenialTime is the longest time for which a replica repeats a denial of the owner.

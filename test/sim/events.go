@@ -62,7 +62,7 @@ var memberKinds = []kind{
 
 var otherKinds = []kind{
 	{paused, 6, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 4*time.Second) }, pause},
-	{"slow host", 4, drawDelay(80 * time.Millisecond), delay},
+	{"slow host", 4, drawDelay(RequestTimeout * 8 / 5), delay},
 	{"starved host", 2, drawDelay(2 * time.Second), delay},
 	{"all slow", 4, drawDelayOfAll, delay},
 	{clockStep, 3, drawStep, stepClock},

@@ -67,11 +67,6 @@ func (r *round) history(bugs []*knownBug) *history {
 		}
 	}
 	h.findShortages()
-	for _, b := range bugs {
-		if b.changeOutages != nil {
-			b.changeOutages(h)
-		}
-	}
 	h.recoverTogether()
 	h.findEpisodes()
 	return h

@@ -32,11 +32,9 @@ type Violation struct {
 	Workload string // the name of the key's workload, if the violation is about a key
 	Text     string
 
-	// What it is about, as far as the known bugs ask.
-	trial   *trial
-	call    *call
-	event   string
-	running []*call
+	// What it is about, if anything.
+	call  *call
+	event string
 }
 
 // String returns the promise and the text.

@@ -27,7 +27,7 @@ func (r *round) look() {
 	for _, p := range r.living() {
 		var names []string
 		for _, m := range p.Status().Members {
-			if !m.Leaving && !m.AskOnly {
+			if m.Partitions > 0 && !m.Leaving {
 				names = append(names, m.Name)
 			}
 		}

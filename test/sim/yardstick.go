@@ -40,6 +40,11 @@ func used(l bucket.Limit, charges []tokensAt, now time.Duration, back func(bucke
 // isQuota reports whether no token comes back during a simulation.
 func isQuota(l bucket.Limit) bool { return l.Per >= bucket.Month }
 
+// isSteady reports whether the tokens come back one by one.
+func isSteady(l bucket.Limit) bool {
+	return l.Algorithm == bucket.TokenBucket || l.Algorithm == bucket.LeakyBucket
+}
+
 // rounding is larger than the errors of floats, and smaller than any fraction of a token that matters.
 const rounding = 1e-6
 
@@ -81,9 +86,12 @@ func count(condition bool) int {
 
 // transitTime returns how much later tokens may come back because their bucket has moved by now. Only durations
 // travel, so the time on the way makes a bucket stricter.
-func (t *trial) transitTime(now time.Duration) (transit time.Duration) {
+func (t *trial) transitTime(now time.Duration) time.Duration { return t.transitTimeIn(span{now, now}) }
+
+// transitTimeIn is transitTime for a bucket that was never full in a span. It keeps the delays of all moves.
+func (t *trial) transitTimeIn(s span) (transit time.Duration) {
 	for _, x := range t.exposures {
-		if x.from <= now && now <= x.to+t.setup.pace(4*time.Second) {
+		if s.overlaps(span{x.from, x.to + t.setup.pace(4*time.Second)}) {
 			transit += t.setup.timeout() + 2*x.By
 		}
 	}
@@ -106,10 +114,23 @@ func (t *trial) least(l bucket.Limit, c *call) (least int64) {
 		least = max(least, t.leastOf(l, c, func(ch *charge) bool {
 			isOnSide := ch.side == s || ch.side == side{} && ch.from >= since
 			mayBeForgiven := ch.isLate && !isQuota(l) // in doubt whether its tokens have come back
-			return isOnSide && !mayBeForgiven && ch.from <= turnForgotten && t.mustKnow(c, ch)
+			return isOnSide && !mayBeForgiven && !t.mayBeReplaced(l, ch, c) && ch.from <= turnForgotten && t.mustKnow(c, ch)
 		}))
 	}
 	return least
+}
+
+// mayBeReplaced reports whether a call may meet the count of another side of a split in place of a charge. That count
+// was the larger one when they met, but in a window or a log its tokens may come back sooner.
+func (t *trial) mayBeReplaced(l bucket.Limit, ch *charge, c *call) bool {
+	if isSteady(l) || isQuota(l) {
+		return false
+	}
+	return slices.ContainsFunc(t.exposures, func(x *exposure) bool {
+		isStillSplit := x.is(split) && c.to < x.lasted.to
+		return x.splits() && !isStillSplit && x.overlaps(span{ch.from, c.to}) &&
+			slices.ContainsFunc(t.calls, func(other *call) bool { return x.touches(other) && x.overlaps(other.span) })
+	})
 }
 
 // mustKnow reports whether a charge has reached the owner that decides a call, apart from splits.
@@ -147,6 +168,13 @@ func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int6
 		if isRefund && ch.possible.overlaps(c.span) || !isRefund && ch.index < c.index && counts(ch) {
 			charges = append(charges, tokensAt{ch.tokens, ch.made.from})
 		}
+		// A token bucket can't tell whether the tokens of a charge in vain have come back before their refund, and a
+		// log whether it had room for them.
+		mayRefundOthers := !isQuota(l) && (isSteady(l) || l.Algorithm == bucket.SlidingLog)
+		wasLate := ch.Degraded || ch.length() >= t.setup.timeout()/4
+		if mayRefundOthers && wasLate && ch.isRefused() && ch.from <= c.to {
+			charges = append(charges, tokensAt{-ch.tokens, min(c.to, t.after(ch.call, ch.to, t.reportTime()))})
+		}
 	}
 	least := used(l, charges, c.decided.to, t.backAtMost)
 	if l.Algorithm == bucket.SlidingLog {
@@ -166,6 +194,9 @@ func (t *trial) mostOf(l bucket.Limit, c *call, during span, now time.Duration, 
 	for _, ch := range t.charges {
 		switch {
 		case !counts(ch):
+		case ch.call == c && c.Degraded && c.length() > 0:
+			// A slow owner may have charged this very request, and its copy have reached the standby first.
+			charges = append(charges, tokensAt{ch.most, ch.made.to})
 		case ch.call == c:
 			charges = append(charges, tokensAt{max(0, ch.most-ch.tokens), ch.made.to})
 		case ch.tokens < 0 && ch.isEverywhere(during):
@@ -178,5 +209,8 @@ func (t *trial) mostOf(l bucket.Limit, c *call, during span, now time.Duration, 
 			}
 		}
 	}
-	return used(l, charges, now-t.transitTime(c.to), t.backAtLeast)
+	return used(l, charges, now, func(l bucket.Limit, s span) float64 {
+		transit := t.transitTimeIn(span{min(s.from, c.to), c.to})
+		return t.backAtLeast(l, span{min(s.from, s.to-transit), s.to - transit})
+	})
 }

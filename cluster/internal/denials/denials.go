@@ -1,18 +1,19 @@
-// Package denials remembers for a short time what the owners of keys have denied. So an
-// asker can deny the same request again without a message to the owner.
+// Package denials remembers what the owners of keys have denied. So an asker can deny the same request again
+// without a message, and it knows a used-up key while the owner is silent.
 //
-//	if !cache.Decide(&request, asked, &verdict) {
+//	if !cache.Repeat(&request, asked, &verdict) {
 //		verdict = askOwner(&request)
-//		cache.Add(&request, &verdict, asked, answered)
+//		cache.Hear(&request, &verdict, asked, answered)
 //	}
 //
-// Only requests with the cost of the denied request are decided here. For any other cost
-// the owner computes another RetryAfter.
+//	isDenied := cache.Recall(&request, now, &verdict) // if the owner hasn't answered
 package denials
 
 import (
+	"cmp"
 	"math"
-	"sync/atomic"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/clock"
@@ -23,115 +24,192 @@ const (
 	// maxAge bounds the time for which a key stays denied here after a refund or a reset
 	// by another replica.
 	maxAge = 500 * time.Millisecond
-	// size is the largest number of denials.
-	size = 4096
+	// The digest of a key determines its set. A full set drops the denial that it has heard first.
+	sets, setSize = 512, 8
 )
 
-// Cache holds recent denials, at most 4096. The zero Cache is empty and ready for use. All
-// methods are safe for concurrent use, and take no lock. All times must be greater than 0.
-type Cache struct {
-	end    atomic.Int64 // the clock.Instant from which no denial is valid
-	places [size]place
+// Cache holds the last denial of each key, for at most 4096 keys. The zero Cache is empty and ready for use. All
+// methods are safe for concurrent use. All times must be greater than 0.
+type Cache struct{ sets [sets]set }
+
+type set struct {
+	mu      sync.Mutex
+	denials []denial
+	changed clock.Instant // of the last Forget or Outdate. The answers to earlier requests are ignored
 }
 
-// place has room for one denial. The digest of a key determines the place. So two keys may
-// replace each other's denials, and the owner is then asked more often.
-type place struct {
-	denial atomic.Pointer[denial]
-	// removed is the clock.Instant of the last Remove. Only denials of requests that were sent later
-	// are valid.
-	removed atomic.Int64
-}
-
-// denial is immutable.
 type denial struct {
-	digest   store.Digest
-	rule     string // limit.Rule.Encoded
-	tokens   int64
-	asked    clock.Instant
-	answered clock.Instant
-	end      clock.Instant
-	verdict  store.Verdict
+	digest  store.Digest
+	rule    string // limit.Rule.Encoded
+	tokens  int64  // that the key lacks
+	verdict store.Verdict
+	// The owner decided at an unknown time between these two. So the denial ends at asked + RetryAfter, and no
+	// request is denied too long. Clients are told to wait until answered + RetryAfter, and are then admitted.
+	asked, answered clock.Instant
+	isRepeatable    bool
 }
 
-// appliesTo reports whether r equals the denied request.
-func (d *denial) appliesTo(r *store.Request) bool {
-	return d.digest == r.Digest && d.tokens == r.Tokens && decides(r) && d.rule == r.Rule.Encoded
+// lock returns the locked set of a key, and the place of the key's denial or -1.
+func (c *Cache) lock(key store.Digest) (_ *set, place int) {
+	s := &c.sets[key.Lo%sets]
+	s.mu.Lock()
+	for i := range s.denials {
+		if s.denials[i].digest == key {
+			return s, i
+		}
+	}
+	return s, -1
 }
 
-// Decide returns true if the owner has denied an equal request recently, and would still
-// deny the request at the time now. Then v is the verdict. Otherwise Decide leaves v
-// unchanged.
-func (c *Cache) Decide(r *store.Request, now clock.Instant, v *store.Verdict) bool {
-	if int64(now) >= c.end.Load() {
+// find returns the denial of a key.
+func (c *Cache) find(key store.Digest) (d denial, ok bool) {
+	s, i := c.lock(key)
+	defer s.mu.Unlock()
+	if i < 0 {
+		return d, false
+	}
+	return s.denials[i], true
+}
+
+// Repeat returns true if the owner has denied an equal request a moment ago, and would still deny it at the time
+// now. Then v is the verdict. For any other cost the owner would compute another RetryAfter.
+func (c *Cache) Repeat(r *store.Request, now clock.Instant, v *store.Verdict) bool {
+	d, ok := c.find(r.Digest)
+	if !ok || !d.isRepeatable {
 		return false
 	}
-	p := &c.places[r.Digest.Lo%size]
-	d := p.denial.Load()
-	if d == nil || !d.appliesTo(r) {
+	isEqual := isPlain(r) && d.tokens == r.Tokens && d.rule == r.Rule.Encoded
+	if !isEqual || now.Sub(d.asked) >= min(d.verdict.RetryAfter, maxAge) {
 		return false
 	}
-	isRemoved := int64(d.asked) <= p.removed.Load()
-	if isRemoved || now >= d.end {
-		return false
-	}
-	*v = d.verdict
-	v.RetryAfter = rest(v.RetryAfter, now.Sub(d.answered))
-	v.ResetAfter = rest(v.ResetAfter, now.Sub(d.answered))
+	*v = d.verdictAt(now)
 	return true
 }
 
-// Add remembers the owner's verdict about r, if the verdict is a denial that the asker can
-// repeat. The request was sent at the time asked, and the answer came at the time answered.
-//
-// The owner decided at an unknown time between asked and answered. So the denial ends at
-// asked + RetryAfter, and no request is denied too long. Clients are told to wait until
-// answered + RetryAfter, and are then admitted.
-//
-// An admission that leaves the tokens of a remembered denial ends the denial: they have come back early.
-func (c *Cache) Add(r *store.Request, v *store.Verdict, asked, answered clock.Instant) {
-	if v.Allowed && !v.Degraded {
-		c.outdate(r.Digest, v.Remaining)
+// Recall returns true if the owner's last denial of the key, however old, shows that a Take or a Peek must still be
+// denied. Then v is the verdict. It is out of date if the key has been reset or refunded elsewhere.
+func (c *Cache) Recall(r *store.Request, now clock.Instant, v *store.Verdict) bool {
+	d, ok := c.find(r.Digest)
+	if !ok {
+		return false
 	}
-	end := asked.Add(min(v.RetryAfter, maxAge))
-	if v.Allowed || v.Degraded || end <= answered || !decides(r) {
+	d.verdict.RetryAfter = d.waitFor(r)
+	if now.Sub(d.asked) >= d.verdict.RetryAfter {
+		return false
+	}
+	*v = d.verdictAt(now)
+	v.Remaining = 0 // others may have taken the rest
+	return true
+}
+
+// waitFor returns the least RetryAfter that the owner would have given to another request.
+func (d *denial) waitFor(r *store.Request) time.Duration {
+	tokens, wait := needed(r), d.verdict.RetryAfter
+	switch {
+	case d.verdict.Reason == store.ByBlock:
+		return wait
+	case d.rule != r.Rule.Encoded, d.verdict.Reason == store.BySharedBucket:
+		return 0
+	case tokens >= d.tokens, d.verdict.Reason == store.ByPenalty:
+		return wait
+	case tokens <= d.verdict.Remaining:
+		return 0
+	}
+	return time.Duration(r.Rule.Parts[d.verdict.Limit].LeastWait(d.tokens-tokens, int64(wait)))
+}
+
+func (d *denial) verdictAt(now clock.Instant) store.Verdict {
+	v := d.verdict
+	v.RetryAfter = rest(v.RetryAfter, now.Sub(d.answered))
+	v.ResetAfter = rest(v.ResetAfter, now.Sub(d.answered))
+	return v
+}
+
+// Hear notes the owner's verdict about a Take or a Peek, and ignores any other. The request was sent at the time
+// asked, and the answer came at the time answered.
+func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.Instant) {
+	isDecision := r.Op == store.Take || r.Op == store.Peek
+	if !isDecision || v.Degraded {
 		return
 	}
+	s, i := c.lock(r.Digest)
+	defer s.mu.Unlock()
+	if v.Allowed {
+		if i >= 0 && s.denials[i].isEndedBy(r, v, asked) {
+			s.denials = slices.Delete(s.denials, i, i+1)
+		}
+		return
+	}
+	if asked <= s.changed {
+		return
+	}
+	if isTooCostly := v.RetryAfter == math.MaxInt64; isTooCostly && i >= 0 {
+		return // the earlier denial tells more about the key
+	}
+	if i < 0 {
+		i = s.freePlace()
+	}
+	s.denials[i] = denial{r.Digest, r.Rule.Encoded, needed(r), *v, asked, answered, isRepeatable(r, v)}
+}
+
+// isEndedBy reports whether an admission shows that the tokens have come back, or that a block is over. An
+// admission that was asked for earlier shows nothing: it may have taken the last token.
+func (d *denial) isEndedBy(r *store.Request, v *store.Verdict, asked clock.Instant) bool {
+	hasTokens := v.Delay == 0 && d.tokens <= v.Remaining+r.Tokens
+	return asked >= d.answered && (hasTokens || d.verdict.Reason != store.ByLimit)
+}
+
+// freePlace returns the place for another denial. s.mu is held.
+func (s *set) freePlace() int {
+	if len(s.denials) < setSize {
+		s.denials = append(s.denials, denial{})
+		return len(s.denials) - 1
+	}
+	oldest := slices.MinFunc(s.denials, func(a, b denial) int { return cmp.Compare(a.answered, b.answered) })
+	return slices.Index(s.denials, oldest)
+}
+
+// isRepeatable reports whether a denial may be given again without the owner.
+func isRepeatable(r *store.Request, v *store.Verdict) bool {
 	// The owner counts the denials of a limit for the penalties of the rule, and must
 	// hear of each. Denials by a penalty itself are not counted.
-	isByLimit := int(v.Limit) < len(r.Rule.Parts)-r.Rule.Penalties
-	if isByLimit && r.Rule.Penalties > 0 {
-		return
-	}
-	c.places[r.Digest.Lo%size].denial.Store(&denial{r.Digest, r.Rule.Encoded, r.Tokens, asked, answered, end, *v})
-	c.raiseEnd(int64(end))
+	isCounted := r.Rule.Penalties > 0 && int(v.Limit) < len(r.Rule.Parts)-r.Rule.Penalties
+	// Other requests can take remaining tokens at any time, and then the figures would be out of date.
+	return isPlain(r) && !isCounted && v.Remaining == 0
 }
 
-// raiseEnd sets c.end, unless another goroutine has set a later time.
-func (c *Cache) raiseEnd(end int64) {
-	for last := c.end.Load(); last < end; last = c.end.Load() {
-		c.end.CompareAndSwap(last, end)
-	}
-}
-
-// outdate forgets the denial of a key if the remaining tokens cover the denied request.
-func (c *Cache) outdate(key store.Digest, remaining int64) {
-	p := &c.places[key.Lo%size]
-	if d := p.denial.Load(); d != nil && d.digest == key && d.tokens <= remaining {
-		p.denial.CompareAndSwap(d, nil)
+// Forget forgets the denial of a key. Call it when the owner has answered a refund or a reset at the time now.
+func (c *Cache) Forget(key store.Digest, now clock.Instant) {
+	s, i := c.lock(key)
+	defer s.mu.Unlock()
+	s.changed = now
+	if i >= 0 {
+		s.denials = slices.Delete(s.denials, i, i+1)
 	}
 }
 
-// Remove forgets the denials of a key. Call Remove when the owner has answered a refund or
-// a reset of the key at the time now. If the answer to an earlier request comes later, Add
-// has no effect.
-func (c *Cache) Remove(d store.Digest, now clock.Instant) {
-	c.places[d.Lo%size].removed.Store(int64(now))
+// Outdate keeps the denial of a key only for Recall. Call it when the owner has answered a higher cost or a block at
+// the time now: the key is still denied, but for longer.
+func (c *Cache) Outdate(key store.Digest, now clock.Instant) {
+	s, i := c.lock(key)
+	defer s.mu.Unlock()
+	s.changed = now
+	if i >= 0 {
+		s.denials[i].isRepeatable = false
+	}
 }
 
-// decides reports whether the request is denied as soon as one limit lacks the tokens.
-func decides(r *store.Request) bool {
+// isPlain reports whether a request is denied as soon as one limit lacks its tokens.
+func isPlain(r *store.Request) bool {
 	return (r.Op == store.Take || r.Op == store.Peek) && !r.AtMost && r.MaxWait == 0
+}
+
+// needed returns the tokens without which a request is denied.
+func needed(r *store.Request) int64 {
+	if r.AtMost {
+		return min(r.Tokens, 1)
+	}
+	return r.Tokens
 }
 
 // rest returns what is left of a duration after some time. The longest duration means never.

@@ -43,13 +43,13 @@ func TestHowLongADenialLasts(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var c Cache
 			r := request
-			denied := store.Verdict{Limit: 1, Remaining: 2, RetryAfter: tt.retry, ResetAfter: tt.retry}
-			c.Add(&r, &denied, 10*ms, 12*ms)
+			denied := store.Verdict{Limit: 1, RetryAfter: tt.retry, ResetAfter: tt.retry}
+			c.Hear(&r, &denied, 10*ms, 12*ms)
 			var v, want store.Verdict
 			if tt.ok {
-				want = store.Verdict{Limit: 1, Remaining: 2, RetryAfter: tt.left, ResetAfter: tt.left}
+				want = store.Verdict{Limit: 1, RetryAfter: tt.left, ResetAfter: tt.left}
 			}
-			if ok := c.Decide(&r, tt.now*ms, &v); ok != tt.ok || v != want {
+			if ok := c.Repeat(&r, tt.now*ms, &v); ok != tt.ok || v != want {
 				t.Errorf("%t %+v, want %t %+v", ok, v, tt.ok, want)
 			}
 		})
@@ -59,7 +59,7 @@ func TestHowLongADenialLasts(t *testing.T) {
 // Only a request with the same key, rule and cost gets the same answer.
 func TestWhichRequestsAreDenied(t *testing.T) {
 	var c Cache
-	c.Add(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms)
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms)
 	for _, tt := range []struct {
 		name   string
 		change func(*store.Request)
@@ -76,11 +76,11 @@ func TestWhichRequestsAreDenied(t *testing.T) {
 		{"at most", func(r *store.Request) { r.AtMost = true }, false},
 		{"a request that can wait", func(r *store.Request) { r.MaxWait = 1 }, false},
 		{"another key", func(r *store.Request) { r.Digest.Lo = 7 }, false},
-		{"another key in the same place", func(r *store.Request) { r.Digest.Lo += size }, false},
+		{"another key in the same place", func(r *store.Request) { r.Digest.Lo += sets }, false},
 	} {
 		r := request
 		tt.change(&r)
-		if got := c.Decide(&r, 3*ms, new(store.Verdict)); got != tt.want {
+		if got := c.Repeat(&r, 3*ms, new(store.Verdict)); got != tt.want {
 			t.Errorf("%s: denied is %t", tt.name, got)
 		}
 	}
@@ -98,6 +98,7 @@ func TestWhichAnswersAreKept(t *testing.T) {
 		{"a denied Peek", plain, store.Peek, store.Verdict{}, true},
 		{"allowed", plain, store.Take, store.Verdict{Allowed: true}, false},
 		{"without the owner", plain, store.Take, store.Verdict{Degraded: true}, false},
+		{"tokens are left, which others may take", plain, store.Take, store.Verdict{Remaining: 2}, false},
 		{"a refund", plain, store.Settle, store.Verdict{}, false},
 		{"a denial that a penalty counts", penalty, store.Take, store.Verdict{Limit: 0}, false},
 		{"a denial by a penalty", penalty, store.Take, store.Verdict{Limit: 1}, true},
@@ -105,9 +106,9 @@ func TestWhichAnswersAreKept(t *testing.T) {
 		var c Cache
 		r := request
 		r.Rule, r.Op, tt.v.RetryAfter = tt.rule, tt.op, time.Second
-		c.Add(&r, &tt.v, ms, 2*ms)
+		c.Hear(&r, &tt.v, ms, 2*ms)
 		r.Op = store.Take
-		if got := c.Decide(&r, 3*ms, new(store.Verdict)); got != tt.want {
+		if got := c.Repeat(&r, 3*ms, new(store.Verdict)); got != tt.want {
 			t.Errorf("%s: kept is %t", tt.name, got)
 		}
 	}
@@ -115,21 +116,75 @@ func TestWhichAnswersAreKept(t *testing.T) {
 
 // After a reset, only denials of later requests count, also if the answer to an earlier request
 // comes last.
-func TestRemove(t *testing.T) {
+func TestForget(t *testing.T) {
 	var c Cache
-	denied := func() bool { return c.Decide(&request, 5*ms, new(store.Verdict)) }
-	c.Add(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms)
-	c.Remove(request.Digest, 3*ms)
+	denied := func() bool { return c.Repeat(&request, 5*ms, new(store.Verdict)) }
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms)
+	c.Forget(request.Digest, 3*ms)
 	if denied() {
 		t.Error("denied after the reset")
 	}
-	c.Add(&request, &store.Verdict{RetryAfter: time.Second}, 2*ms, 4*ms)
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, 2*ms, 4*ms)
 	if denied() {
 		t.Error("denied by the answer to an earlier request")
 	}
-	c.Add(&request, &store.Verdict{RetryAfter: time.Second}, 4*ms, 5*ms)
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, 4*ms, 5*ms)
 	if !denied() {
 		t.Error("the denial of a later request is ignored")
+	}
+}
+
+// Recall denies exactly as long as the owner would, if it can tell, and never longer.
+func TestRecall(t *testing.T) {
+	const hour = int64(time.Hour)
+	for kind, knowsCheaper := range map[limit.Kind]bool{limit.TokenBucket: true, limit.FixedWindow: true, limit.SlidingWindow: false, limit.SlidingLog: false} {
+		rule, err := limit.NewRule([]limit.Part{{ID: 1, Spec: limit.Spec{Kind: kind, Count: 10, Per: 10 * hour, Burst: 10}}}, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, used := range []int64{7, 10} {
+			var c Cache
+			owner := store.New(store.Config{MaxBytes: 1 << 20})
+			ask := func(op store.Op, tokens int64, now clock.Instant) (r store.Request, v store.Verdict) {
+				r = store.Request{Rule: rule, Digest: request.Digest, Op: op, Tokens: tokens}
+				owner.DecideCopy(&r, now, &v)
+				return r, v
+			}
+			for _, tokens := range []int64{used, 5, 11} { // the last can never pass, and tells nothing
+				r, v := ask(store.Take, tokens, 1)
+				c.Hear(&r, &v, 1, 1)
+			}
+			c.Outdate(request.Digest, 1)
+			for now := clock.Instant(2); now < clock.Instant(20*hour); now += clock.Instant(hour / 2) {
+				for tokens := int64(1); tokens <= 10; tokens++ {
+					r, truth := ask(store.Peek, tokens, now)
+					isDenied := c.Recall(&r, now, new(store.Verdict))
+					mustKnow := tokens == 5 || tokens < 5 && knowsCheaper
+					if isDenied && truth.Allowed || mustKnow && isDenied == truth.Allowed {
+						t.Fatalf("kind %d, %d used, %d tokens after %v: denied is %t, and the owner says %+v", kind, used, tokens, time.Duration(now), isDenied, truth)
+					}
+				}
+			}
+		}
+	}
+}
+
+// A full set drops its oldest denial, and a refund of one key leaves the others alone.
+func TestKeysOfOneSet(t *testing.T) {
+	var c Cache
+	key := func(i int) *store.Request {
+		r := request
+		r.Digest.Lo += uint64(i) * sets
+		return &r
+	}
+	for i := range setSize + 1 {
+		c.Hear(key(i), &store.Verdict{RetryAfter: time.Hour}, clock.Instant(i+1), clock.Instant(i+1))
+	}
+	c.Forget(key(3).Digest, ms)
+	for i := range setSize + 1 {
+		if isKnown := c.Recall(key(i), 2*ms, new(store.Verdict)); isKnown != (i != 0 && i != 3) {
+			t.Errorf("key %d: known is %t", i, isKnown)
+		}
 	}
 }
 
@@ -137,7 +192,7 @@ func TestRemove(t *testing.T) {
 func TestConcurrentUse(t *testing.T) {
 	var c Cache
 	add := func(n int64) {
-		c.Add(&request, &store.Verdict{Remaining: n, RetryAfter: time.Second + time.Duration(n)}, 1, 2)
+		c.Hear(&request, &store.Verdict{ResetAfter: time.Duration(n), RetryAfter: time.Second + time.Duration(n)}, 1, 2)
 	}
 	add(1)
 	var writers sync.WaitGroup
@@ -151,28 +206,28 @@ func TestConcurrentUse(t *testing.T) {
 	}
 	for range 10_000 {
 		var v store.Verdict
-		if !c.Decide(&request, 2, &v) || v.RetryAfter != time.Second+time.Duration(v.Remaining) {
+		if !c.Repeat(&request, 2, &v) || v.RetryAfter != time.Second+v.ResetAfter {
 			t.Fatalf("%+v", v)
 		}
 	}
 }
 
-func BenchmarkDecide(b *testing.B) {
+func BenchmarkRepeat(b *testing.B) {
 	run := func(name string, c *Cache) {
 		b.Run(name, func(b *testing.B) {
 			r, v := request, store.Verdict{}
 			for b.Loop() {
 				r.Digest.Lo += 0x9e3779b97f4a7c15
-				c.Decide(&r, 3, &v)
+				c.Repeat(&r, 3, &v)
 			}
 		})
 	}
 	run("nothing is denied", new(Cache))
 	full := new(Cache)
-	for i := range uint64(size) {
+	for i := range uint64(sets * setSize) {
 		r := request
 		r.Digest.Lo = i
-		full.Add(&r, &store.Verdict{RetryAfter: time.Second}, 1, 2)
+		full.Hear(&r, &store.Verdict{RetryAfter: time.Second}, 1, 2)
 	}
 	run("other keys are denied", full)
 }

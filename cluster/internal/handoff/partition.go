@@ -57,12 +57,23 @@ func (p *Partition) Release(v *replica.View, receiver replica.Incarnation) {
 // several claimants would outbid each other forever. The only member of a view owns the
 // partition at once.
 func (p *Partition) StartClaim(v *replica.View) {
+	p.Ask(v)
+	p.Force(v, v.Self)
+}
+
+// Ask is StartClaim without the claimant's own consent. So the claimant can look at what the members have, and
+// then decide whether it wants the partition: Force gives its consent.
+func (p *Partition) Ask(v *replica.View) {
 	if v.Leaving || p.state == Owned || p.state == Sending {
 		return
 	}
 	p.version = Version{p.version.Counter + 1, v.Self}
 	p.claim = &claim{version: p.version}
-	p.completeClaim(v)
+}
+
+// Awaits reports whether a claim lacks the consent of a member.
+func (p *Partition) Awaits(member replica.Incarnation) bool {
+	return p.claim != nil && !slices.Contains(p.claim.consented, member)
 }
 
 // Suspend ends an ownership because the partition may have a new owner already, for example after
@@ -97,7 +108,7 @@ func (p *Partition) Pending(v *replica.View, to, assigned replica.Incarnation) (
 		return Message{}, false
 	case p.state == Sending && p.receiver == to:
 		m.Kind = Transfer
-	case p.claim != nil && slices.Contains(v.Members, to) && !slices.Contains(p.claim.consented, to):
+	case p.Awaits(to) && slices.Contains(v.Members, to):
 		m.Kind, m.Version, m.View = Claim, p.claim.version, v.Hash
 	case p.state == Uncertain && assigned == to:
 		m.Kind = Query
@@ -111,7 +122,7 @@ func (p *Partition) Pending(v *replica.View, to, assigned replica.Incarnation) (
 // The silent member may be the owner. So Force has the guarantees of a network split, and is only
 // for members with a long silence. Force reports whether a claim waited for the member.
 func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
-	if p.claim == nil || slices.Contains(p.claim.consented, silent) || !slices.Contains(v.Members, silent) {
+	if !p.Awaits(silent) || !slices.Contains(v.Members, silent) {
 		return false
 	}
 	p.claim.consented = append(p.claim.consented, silent)
@@ -122,7 +133,7 @@ func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
 // completeClaim begins the ownership if all members have consented.
 func (p *Partition) completeClaim(v *replica.View) {
 	for _, m := range v.Members {
-		if m != v.Self && !slices.Contains(p.claim.consented, m) {
+		if p.Awaits(m) {
 			return
 		}
 	}

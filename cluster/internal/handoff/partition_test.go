@@ -36,7 +36,7 @@ func before(s State) Partition {
 
 func claiming(s State) Partition {
 	p := before(s)
-	p.version, p.claim = at(6, 2), &claim{version: at(6, 2)}
+	p.version, p.claim = at(6, 2), &claim{version: at(6, 2), consented: []replica.Incarnation{2}}
 	return p
 }
 
@@ -56,6 +56,9 @@ func TestSteps(t *testing.T) {
 		{"claim", before(None), func(p *Partition) { p.StartClaim(pair()) }, None, true},
 		{"claim while uncertain", before(Uncertain), func(p *Partition) { p.StartClaim(pair()) }, Uncertain, true},
 		{"claim without other members", before(None), func(p *Partition) { p.StartClaim(viewAfter(1)) }, Owned, false},
+		{"asking without other members", before(None), func(p *Partition) { p.Ask(viewAfter(1)) }, None, true},
+		{"all consents but the own", before(None), func(p *Partition) { p.Ask(pair()); p.Force(pair(), 1) }, None, true},
+		{"the own consent last", before(None), func(p *Partition) { p.Ask(pair()); p.Force(pair(), 1); p.Force(pair(), 2) }, Owned, false},
 		{"claim by the owner", before(Owned), func(p *Partition) { p.StartClaim(pair()) }, Owned, false},
 		{"claim by a sender", before(Sending), func(p *Partition) { p.StartClaim(pair()) }, Sending, false},
 		{"claim by a leaving replica", before(None), func(p *Partition) { p.StartClaim(leavingPair()) }, None, false},

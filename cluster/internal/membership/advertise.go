@@ -30,7 +30,12 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 	var candidates []netip.Addr
 	local := []netip.Addr{ip}
 	if ip.IsUnspecified() {
-		candidates, local = sourceIPs(seeds), hostIPs()
+		var err error
+		local, err = hostIPs(m.interfaceAddrs)
+		if err != nil && last.IsValid() {
+			return last // the process may have run out of file descriptors
+		}
+		candidates = sourceIPs(seeds)
 	}
 	if host != "" {
 		named, err := lookupIPs(ctx, host)
@@ -84,12 +89,12 @@ func sourceIPs(seeds []string) (ips []netip.Addr) {
 }
 
 // hostIPs returns the addresses of the local host for other hosts.
-func hostIPs() (ips []netip.Addr) {
-	addresses, _ := net.InterfaceAddrs()
+func hostIPs(list func() ([]net.Addr, error)) (ips []netip.Addr, err error) {
+	addresses, err := list()
 	for _, a := range addresses {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
 			ips = append(ips, prefix.Addr().Unmap())
 		}
 	}
-	return ips
+	return ips, err
 }

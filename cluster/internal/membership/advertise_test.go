@@ -1,10 +1,13 @@
 package membership
 
 import (
+	"net"
 	"net/netip"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -88,3 +91,33 @@ func TestNameOfLoopbackIsNotAdvertised(t *testing.T) {
 		}
 	})
 }
+
+// A process without a free file descriptor can't list its interfaces.
+func TestFailedLookKeepsTheAddress(t *testing.T) {
+	simulate(t, func(t *testing.T, network *simnet.Net) {
+		c := at(network, "10.0.0.2", "a")
+		c.Network = unspecifiedNetwork{c.Network}
+		m, err := Open(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(m.Close)
+		m.interfaceAddrs = func() ([]net.Addr, error) { return nil, syscall.EMFILE }
+		last := netip.MustParseAddrPort("10.0.0.2:7946")
+		if got := m.advertise(t.Context(), nil, last); got != last {
+			t.Errorf("the address is %v", got)
+		}
+	})
+}
+
+// unspecifiedNetwork has listeners that don't name their address, like those of the operating system.
+type unspecifiedNetwork struct{ port.Network }
+
+func (n unspecifiedNetwork) Open(bind string) (net.Listener, net.PacketConn, error) {
+	l, packets, err := n.Network.Open(bind)
+	return unspecifiedListener{l}, packets, err
+}
+
+type unspecifiedListener struct{ net.Listener }
+
+func (unspecifiedListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero, Port: 7946} }

@@ -105,6 +105,8 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 		return nil, err
 	case kind == viewKind:
 		return h.m.Roster().hashes().encode(), nil
+	case kind == probeKind:
+		return h.m.answerProbe(payload)
 	case kind == tunnelKind:
 		return nil, h.m.receiveTunneled(limited, from, sender.address, payload)
 	}

@@ -38,6 +38,8 @@ type discovery struct {
 	unlogged []error         // the reasons that warnIfAlone has not logged yet
 	tried    map[string]bool // the seeds since the replica is alone
 
+	wasRejected bool // at the last search
+
 	oneWaySince clock.Instant // the first of the latest searches that have all found OneWay, or 0
 	lastReached clock.Instant // the latest search at which a replica has answered
 }
@@ -87,14 +89,19 @@ func (d *discovery) search() (complete bool) {
 		d.m.move(address.String())
 	}
 	alive, lost := d.m.known.addresses()
+	if seedsErr == nil || len(seeds) > 0 { // a failed look is no news
+		d.m.seeds.list(seeds, alive, d.m.Self().Address)
+	}
 	missing := slices.DeleteFunc(slices.Clone(seeds), func(address string) bool { return alive[address] })
 	disagreeing := d.disagreeing()
 	chosen, leavesOut := d.widen(choose(missing, lost), missing)
 	joinErrs := d.join(append(chosen, disagreeing...))
+	joinErrs = append(joinErrs, d.join(d.m.seeds.open())...)
 	d.m.triedAll.Store(!leavesOut)
 	reason := explain(seeds, seedsErr, joinErrs)
 	d.m.joinErr.Store(&reason)
 	d.warnIfAlone(seeds)
+	d.warnIfRejected()
 	d.warnIfOneWay()
 	reachesSeeds := len(missing) == 0 || len(joinErrs) == 0
 	hasCluster := d.m.met.Load() || d.m.isFirst()
@@ -177,7 +184,9 @@ func (d *discovery) join(addresses []string) (errs []error) {
 	failures := make(chan error, len(addresses))
 	isStarting := d.m.age() < formTime || !d.m.Formed()
 	forAll(d.m, "joining", addresses, func(address string) {
-		switch err := d.m.join(address); {
+		err := d.m.join(address)
+		d.m.seeds.note(address, err)
+		switch {
 		case err == nil:
 			reached.Store(true)
 			if !d.joined && isStarting {

@@ -15,21 +15,26 @@ var (
 	errNoAddress   = errors.New("a seed has no address; check the names in Seeds, and Discover")
 )
 
+// classify returns the reason for the error of a join. memberlist keeps only its text.
+func classify(err error) error {
+	says := func(text string) bool { return strings.Contains(err.Error(), text) }
+	switch {
+	case says("timeout"), says("deadline exceeded"):
+		return errSilentSeed
+	case says("certificate"), says("Secret"):
+		return errForeignSeed
+	case says("refused"):
+		return errRefused
+	}
+	return errSilentSeed
+}
+
 // explain returns the most telling reason why a search has met no replica, or nil if every seed has
 // answered. lookupErr comes from resolving the seeds, and joinErrs from joining their addresses.
 func explain(addresses []string, lookupErr error, joinErrs []error) error {
-	for _, known := range []struct {
-		text   string // memberlist keeps only the text of an error
-		reason error
-	}{
-		{"certificate", errForeignSeed},
-		{"Secret", errForeignSeed},
-		{"refused", errRefused},
-		{"", errSilentSeed},
-	} {
-		i := slices.IndexFunc(joinErrs, func(err error) bool { return strings.Contains(err.Error(), known.text) })
-		if i >= 0 {
-			return fmt.Errorf("%w (%w)", known.reason, joinErrs[i])
+	for _, reason := range []error{errForeignSeed, errRefused, errSilentSeed} {
+		if i := slices.IndexFunc(joinErrs, func(err error) bool { return classify(err) == reason }); i >= 0 {
+			return fmt.Errorf("%w (%w)", reason, joinErrs[i])
 		}
 	}
 	switch {
@@ -67,4 +72,13 @@ func (d *discovery) warnIfAlone(addresses []string) {
 	d.unlogged = slices.Delete(d.unlogged, i, i+1)
 	d.m.config.Log.Warn("found no other replica, so this replica counts alone, and keeps looking",
 		"error", err, "seeds", d.m.config.Seeds, "addresses", addresses)
+}
+
+// warnIfRejected says why a replica that has met others isn't ready. warnIfAlone tells the rest.
+func (d *discovery) warnIfRejected() {
+	isRejected := d.m.met.Load() && d.m.IsRejected()
+	if isRejected && !d.wasRejected {
+		d.m.config.Log.Warn("most seeds that answer have another Secret or Cluster, so a replica that isn't ready yet stays so", "rejecting", d.m.seeds.with(rejects))
+	}
+	d.wasRejected = isRejected
 }

@@ -14,17 +14,25 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// The probes detect a crash within 1.2 s (median), without false alarms at up to 5 % packet
+// With the default Config.Timeout, the probes detect a crash within 1.2 s (median), without false alarms at up to 5 % packet
 // loss. Faster probes take busy replicas for dead.
 //
 // An interval of 200 ms with 12 receivers sends as many messages as memberlist's default of
 // 50 ms with 3 receivers, spreads news as fast, and wakes the process a quarter as often.
 const (
-	probeInterval  = 200 * time.Millisecond
-	probeTimeout   = 100 * time.Millisecond
-	gossipInterval = 200 * time.Millisecond
-	gossipNodes    = 12
+	minProbeTimeout, maxProbeTimeout = 100 * time.Millisecond, 500 * time.Millisecond
+	gossipInterval                   = 200 * time.Millisecond
+	gossipNodes                      = 12
 )
+
+// localTimeout is the default of Config.Timeout. A longer one says that round trips take longer, as between regions.
+const localTimeout = 250 * time.Millisecond
+
+// probeInterval returns the time from one probe to the next. Half of it must suffice for a round trip.
+func (m *Membership) probeInterval() time.Duration {
+	timeout := time.Duration(float64(minProbeTimeout) * float64(m.config.Timeout) / float64(localTimeout))
+	return 2 * min(max(minProbeTimeout, timeout), maxProbeTimeout)
+}
 
 // unnamed stands for an empty Config.Name in gossip. A real name has no space.
 const unnamed = "no name"
@@ -60,7 +68,7 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.Transport = gossipPort{m.port, m}
 	c.UDPBufferSize -= port.Overhead
 	c.AdvertiseAddr, c.AdvertisePort = self.address().Addr().String(), int(self.address().Port())
-	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
+	c.ProbeInterval, c.ProbeTimeout = m.probeInterval(), m.probeInterval()/2
 	c.GossipInterval, c.GossipNodes = gossipInterval, gossipNodes
 	// Each message is sent 12·log10(members) times. With a factor of 4, 1 in 20 joins to a
 	// cluster of nine stays unknown to some member until the next push/pull; with 12, none.

@@ -37,9 +37,11 @@ type replicas struct {
 // peerNews is the latest news of an incarnation.
 type peerNews struct {
 	metadata
-	name  string
-	node  string        // the name in memberlist
-	ended clock.Instant // when gossip gave the incarnation up; 0 if the incarnation is alive
+	name     string
+	node     string        // the name in memberlist
+	ended    clock.Instant // when gossip gave the incarnation up; 0 if the incarnation is alive
+	seen     clock.Instant // when gossip first told of it
+	isAbsent bool          // it has failed the roll call, so it is no member although gossip hasn't given it up
 }
 
 func newReplicas(own metadata, log *slog.Logger, now func() clock.Instant) *replicas {
@@ -52,10 +54,10 @@ func (r *replicas) members() (members []*Member) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, known := range r.byID {
-		if known.ended == 0 && known.fingerprint == r.own.fingerprint {
+		if known.ended == 0 && !known.isAbsent && known.fingerprint == r.own.fingerprint {
 			members = append(members, &Member{
 				Name: known.name, ID: id, Address: known.address, Leaving: known.leaving, Zone: known.zone, AskOnly: known.askOnly,
-				generation: known.generation, version: known.version,
+				generation: known.generation, version: known.version, seen: known.seen,
 			})
 		}
 	}
@@ -92,6 +94,40 @@ func (r *replicas) addresses() (alive, lost map[string]bool) {
 	}
 	maps.DeleteFunc(lost, func(address string, _ bool) bool { return alive[address] })
 	return alive, lost
+}
+
+// holders returns the other incarnations that can hold buckets and that gossip takes for alive, also absent ones.
+func (r *replicas) holders(self replica.Incarnation) map[replica.Incarnation]peerNews {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	holders := maps.Clone(r.byID)
+	maps.DeleteFunc(holders, func(id replica.Incarnation, n peerNews) bool {
+		return id == self || n.ended != 0 || n.askOnly || n.fingerprint != r.own.fingerprint
+	})
+	return holders
+}
+
+// hasEndedSince reports whether gossip has given some incarnation up since the time t, or has heard its farewell.
+func (r *replicas) hasEndedSince(t clock.Instant) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, known := range r.byID {
+		if known.ended != 0 && known.ended >= t {
+			return true
+		}
+	}
+	return false
+}
+
+// setAbsent notes the result of a roll call.
+func (r *replicas) setAbsent(id replica.Incarnation, isAbsent bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if known, ok := r.byID[id]; ok && known.isAbsent != isAbsent {
+		known.isAbsent = isAbsent
+		r.byID[id] = known
+		r.changes.Send()
+	}
 }
 
 // hasAnnounced reports whether an incarnation has said that it will leave.
@@ -169,8 +205,10 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 	if data.fingerprint != r.ownMetadata().fingerprint {
 		r.log.Error("ignoring a replica with another DigestKey; only replicas with the DigestKey of the oldest replica become ready; stop the replicas with the wrong DigestKey", "replica", name, "address", data.address)
 	}
+	now := r.now()
 	r.mu.Lock()
-	r.byID[replica.Incarnation(id)] = peerNews{metadata: data, name: name, node: n.Name}
+	seen := cmp.Or(r.byID[replica.Incarnation(id)].seen, now)
+	r.byID[replica.Incarnation(id)] = peerNews{metadata: data, name: name, node: n.Name, seen: seen}
 	close(r.added)
 	r.added = make(chan struct{})
 	r.mu.Unlock()

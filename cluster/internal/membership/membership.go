@@ -23,12 +23,16 @@
 // address other replicas reach the local replica (advertise.go). If no seed answers, the replica becomes a cluster of its own
 // after a while; see [Membership.Formed].
 //
+// Two rules keep a takeover short when gossip is slow or the members keep changing: a roll call (roll_call.go),
+// and a probation for replicas that start just after a crash (probation.go).
+//
 // Gossip and requests share a port, which only replicas of the cluster can use (package port).
 package membership
 
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -63,20 +67,25 @@ type Config struct {
 
 // Membership is the local replica's part in a cluster. All methods are safe for concurrent use.
 type Membership struct {
-	config   Config
-	opened   clock.Instant // when Open was called
-	self     atomic.Pointer[Member]
-	port     *port.Port
-	server   *transport.Server // nil before Start
-	gossip   *memberlist.Memberlist
-	known    *replicas // the news of gossip
-	dialing  *transport.Dialing
-	changed  func(*Roster)
-	met      atomic.Bool           // a view has had another member
-	triedAll atomic.Bool           // no search is trying a new seed, or has left a seed out
-	joinErr  atomic.Pointer[error] // the result of the last search; see JoinError
-	formed   atomic.Bool           // see Formed
-	search   idle.Signal           // discovery has a reason to look soon
+	config    Config
+	opened    clock.Instant // when Open was called
+	self      atomic.Pointer[Member]
+	port      *port.Port
+	server    *transport.Server // nil before Start
+	gossip    *memberlist.Memberlist
+	known     *replicas // the news of gossip
+	dialing   *transport.Dialing
+	changed   func(*Roster)
+	met       atomic.Bool           // a view has had another member
+	triedAll  atomic.Bool           // no search is trying a new seed, or has left a seed out
+	joinErr   atomic.Pointer[error] // the result of the last search; see JoinError
+	formed    atomic.Bool           // see Formed
+	search    idle.Signal           // discovery has a reason to look soon
+	published idle.Signal           // there is a new roster
+
+	seeds          seedAnswers
+	interfaceAddrs func() ([]net.Addr, error) // net.InterfaceAddrs
+	lastCrash      clock.Instant              // see isAfterCrash; belongs to update
 
 	wasOneWay atomic.Bool // for oneWayTime, and discovery has seen no peer since; see OneWay
 
@@ -100,14 +109,16 @@ func Open(c Config) (*Membership, error) {
 		return nil, fmt.Errorf("cluster: Config.Bind: %w", err)
 	}
 	m := &Membership{
-		config:    c,
-		opened:    c.Now(),
-		port:      p,
-		telling:   make(chan struct{}, 1),
-		search:    idle.NewSignal(),
-		dialing:   transport.NewDialing(),
-		changed:   func(*Roster) {},
-		connected: map[replica.Incarnation]*Member{},
+		config:         c,
+		opened:         c.Now(),
+		port:           p,
+		interfaceAddrs: net.InterfaceAddrs,
+		telling:        make(chan struct{}, 1),
+		search:         idle.NewSignal(),
+		published:      idle.NewSignal(),
+		dialing:        transport.NewDialing(),
+		changed:        func(*Roster) {},
+		connected:      map[replica.Incarnation]*Member{},
 	}
 	m.ctx, m.cancel = context.WithCancel(clock.With(context.Background(), c.Clock))
 	noWait, cancel := context.WithTimeout(m.ctx, 0) // a name server may be slow, and LookupSRV heeds only deadlines
@@ -143,6 +154,9 @@ func (m *Membership) Start(h transport.Handler, changed func(*Roster)) {
 	})
 	m.run("following gossip", m.follow)
 	m.run("discovery", m.discover)
+	if !m.config.AskOnly {
+		m.run("calling the roll", m.callRoll)
+	}
 }
 
 // run starts a goroutine that Close waits for.

@@ -37,6 +37,8 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 		Self:        m.config.Incarnation,
 		Log:         m.config.Log,
 		Silence:     min(max(minSilence, m.config.Timeout), maxSilence),
+		Timeout:     m.config.Timeout,
+		IsDistant:   m.config.Timeout > localTimeout,
 		Meter:       m.config.Meter,
 		Dialing:     m.dialing,
 		Go:          m.config.Go,

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -26,8 +27,10 @@ type Member struct {
 	AskOnly bool            // the member holds no buckets
 	Peer    *transport.Peer // nil for the local replica
 
-	generation uint64 // orders the incarnations of one name
-	version    uint8  // the latest version of the protocol that the member knows
+	onProbation bool          // the member holds no buckets yet; see probation.go
+	seen        clock.Instant // when gossip first told of the incarnation
+	generation  uint64        // orders the incarnations of one name
+	version     uint8         // the latest version of the protocol that the member knows
 	// reported identifies the member's view, as far as the member has told; nil before.
 	reported atomic.Pointer[hashes]
 }
@@ -42,7 +45,10 @@ func (m *Member) Reachable() bool {
 }
 
 // Takes reports whether the member takes partitions and copies. m may be nil.
-func (m *Member) Takes() bool { return m != nil && !m.Leaving && !m.AskOnly }
+func (m *Member) Takes() bool { return m != nil && !m.Leaving && m.canHold() }
+
+// canHold reports whether the member takes part in the ownership of partitions.
+func (m *Member) canHold() bool { return !m.AskOnly && !m.onProbation }
 
 // newerThan orders incarnations of one name. Equal generations are unlikely; then the id
 // decides.
@@ -52,7 +58,8 @@ func (m *Member) newerThan(other *Member) bool {
 
 // sameAs reports whether the news of the member is unchanged.
 func (m *Member) sameAs(other *Member) bool {
-	return m.ID == other.ID && m.Name == other.Name && m.Address == other.Address && m.Leaving == other.Leaving && m.generation == other.generation
+	return m.ID == other.ID && m.Name == other.Name && m.Address == other.Address && m.Leaving == other.Leaving && m.generation == other.generation &&
+		m.onProbation == other.onProbation
 }
 
 func (m *Member) address() netip.AddrPort { return netip.MustParseAddrPort(m.Address) }
@@ -72,20 +79,29 @@ type Roster struct {
 	byID      map[replica.Incarnation]*Member
 	connected map[replica.Incarnation]*Member // with an open Peer, also if gossip has given the member up
 	made      clock.Instant                   // on the clock Config.Now
+	largest   int                             // see Size
+	hasLost   bool                            // Lost wasn't empty when the roster was made
 }
 
-// newRoster makes a roster of all living incarnations. Of several incarnations with the same name only
-// the newest is a member. Gossip will soon report the end of the older incarnations.
-func newRoster(alive []*Member) (*Roster, error) {
-	newest := map[string]*Member{}
+// newest returns the newest incarnation of each name, sorted by name. Gossip will soon report the end of the
+// older incarnations.
+func newest(alive []*Member) (members []*Member) {
+	byName := map[string]*Member{}
 	for _, m := range alive {
-		if known := newest[m.Name]; known == nil || m.newerThan(known) {
-			newest[m.Name] = m
+		if known := byName[m.Name]; known == nil || m.newerThan(known) {
+			byName[m.Name] = m
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		members = append(members, byName[name])
+	}
+	return members
+}
+
+// newRoster makes a roster of the newest of all living incarnations.
+func newRoster(alive []*Member) (*Roster, error) {
 	r := &Roster{byID: map[replica.Incarnation]*Member{}}
-	for _, name := range slices.Sorted(maps.Keys(newest)) {
-		m := newest[name]
+	for _, m := range newest(alive) {
 		r.Members = append(r.Members, m)
 		r.byID[m.ID] = m
 		if m.Takes() {
@@ -125,7 +141,7 @@ func (r *Roster) View() replica.View {
 		if m.Peer == nil {
 			view.Self, view.Leaving = m.ID, m.Leaving
 		}
-		if m.AskOnly {
+		if !m.canHold() {
 			view.AskOnly = append(view.AskOnly, m.ID)
 			continue
 		}
@@ -181,10 +197,22 @@ func (r *Roster) ByID(id replica.Incarnation) *Member {
 // Partitions returns how many partitions are assigned to the member.
 func (r *Roster) Partitions(m *Member) int {
 	i := slices.IndexFunc(r.assigned, func(a *Member) bool { return a.ID == m.ID })
-	if i < 0 || m.AskOnly {
+	if i < 0 || !m.canHold() {
 		return 0
 	}
 	return r.Table.Owned(i)
+}
+
+// calmTime is how long a roster must last without a lost member before it counts as the whole cluster.
+const calmTime = time.Minute
+
+// Size returns the number of replicas that may be running. Those that have vanished may only be cut off, so the
+// number falls only when the cluster is calm again.
+func (r *Roster) Size(now clock.Instant) int {
+	if isCalm := !r.hasLost && now.Sub(r.made) >= calmTime; isCalm {
+		return len(r.Members)
+	}
+	return max(r.largest, len(r.Members))
 }
 
 // Tried reports whether the local replica has tried to connect to every member that it may ask.
@@ -194,6 +222,7 @@ func (r *Roster) Tried() bool {
 	})
 }
 
-func (r *Roster) sameAs(last *Roster) bool {
-	return last != nil && slices.EqualFunc(r.Members, last.Members, (*Member).sameAs)
+// hasMembers reports whether the roster has exactly these members, with the same news. r may be nil.
+func (r *Roster) hasMembers(members []*Member) bool {
+	return r != nil && slices.EqualFunc(r.Members, members, (*Member).sameAs)
 }

@@ -31,7 +31,7 @@ func TestNewestIncarnationIsTheMember(t *testing.T) {
 	want := mustRoster(t, alive[1], alive[4], alive[6])
 	for range 50 {
 		rand.Shuffle(len(alive), func(i, j int) { alive[i], alive[j] = alive[j], alive[i] })
-		if v := mustRoster(t, alive...); !v.sameAs(want) || v.hashes() != want.hashes() {
+		if v := mustRoster(t, alive...); !v.hasMembers(want.Members) || v.hashes() != want.hashes() {
 			t.Fatalf("members %v", v.Members)
 		}
 	}
@@ -54,8 +54,8 @@ func TestChangedViews(t *testing.T) {
 		{"a member less", mustRoster(t, incarnation("a", 1, 1)), false, false},
 		{"a leaving member", mustRoster(t, incarnation("a", 1, 1), leaving), false, true},
 	} {
-		if v.sameAs(tt.other) != tt.same || (v.Hash == tt.other.Hash) != tt.hash {
-			t.Errorf("%s: same %v, hash %x and %x", tt.name, v.sameAs(tt.other), v.Hash, tt.other.Hash)
+		if v.hasMembers(tt.other.Members) != tt.same || (v.Hash == tt.other.Hash) != tt.hash {
+			t.Errorf("%s: same %v, hash %x and %x", tt.name, v.hasMembers(tt.other.Members), v.Hash, tt.other.Hash)
 		}
 	}
 }

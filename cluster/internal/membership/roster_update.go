@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
@@ -19,7 +20,7 @@ const (
 
 // follow makes a new view after every change that gossip reports.
 func (m *Membership) follow() {
-	for idle.Wait(m.ctx, m.known.changes) {
+	for m.awaitChange() {
 		debounce(m.ctx, m.known.changes)
 		m.awaitRefutations()
 		if m.ctx.Err() != nil {
@@ -29,6 +30,14 @@ func (m *Membership) follow() {
 			m.config.Log.Error("keeping the former view of the cluster", "error", err)
 		}
 	}
+}
+
+// awaitChange waits until the next view may differ. The result is false after Close.
+func (m *Membership) awaitChange() bool {
+	if slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.onProbation }) {
+		return idle.WaitAtMost(m.ctx, m.known.changes, quietTime)
+	}
+	return idle.Wait(m.ctx, m.known.changes)
 }
 
 // debounce waits for the end of a burst of changes.
@@ -88,19 +97,24 @@ func (m *Membership) rumored(ctx context.Context) (members []*Member) {
 // update makes a view of all living replicas, and publishes the view after a change. Open calls
 // update first, and then only follow.
 func (m *Membership) update() error {
-	alive := m.known.members()
+	alive := newest(m.known.members())
 	if len(alive) == 0 {
 		return nil // the last replica has said farewell
+	}
+	last := m.Roster()
+	m.putOnProbation(last, alive)
+	if last.hasMembers(alive) {
+		return nil
 	}
 	next, err := newRoster(alive)
 	if err != nil {
 		return fmt.Errorf("cluster: %d members: %w", len(alive), err)
 	}
-	last := m.Roster()
-	if next.sameAs(last) {
-		return nil
+	if last != nil {
+		next.largest, next.hasLost = last.Size(m.config.Now()), len(m.Lost()) > 0
 	}
 	m.publish(next)
+	m.published.Send()
 	m.changed(next)
 	// The call of changed comes first. A replica that is Formed in a view of one member owns all
 	// partitions at once.

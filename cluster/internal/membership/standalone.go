@@ -17,6 +17,7 @@ type Cluster interface {
 	JoinError() error
 	HasClusterKey() bool
 	OneWay() bool
+	IsRejected() bool
 	Health() int
 	PortCounts() port.Counts
 
@@ -42,6 +43,7 @@ func (alone) Formed() bool            { return true }
 func (alone) JoinError() error        { return nil }
 func (alone) HasClusterKey() bool     { return true }
 func (alone) OneWay() bool            { return false }
+func (alone) IsRejected() bool        { return false }
 func (alone) Health() int             { return 0 }
 func (alone) PortCounts() port.Counts { return port.Counts{} }
 

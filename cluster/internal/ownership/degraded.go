@@ -23,14 +23,14 @@ type charges struct {
 
 	mu       sync.Mutex
 	waiting  []partition.Charge
-	forgiven int64 // the tokens that found no room
-	isClosed bool  // see CloseCopies
+	dropped  partition.Dropped
+	isClosed bool // see CloseCopies
 }
 
 // add keeps a charge. q.mu is held.
 func (q *charges) add(c partition.Charge) {
 	if len(q.waiting) >= q.max {
-		q.forgiven += c.Tokens
+		q.dropped.Add(c)
 		return
 	}
 	q.waiting = append(q.waiting, c)
@@ -54,7 +54,7 @@ func (o *Ownership) DecideByCopy(r *store.Request, id transport.ID, now clock.In
 	isHigherCost := r.Op == store.Settle && r.Tokens >= r.Receipt.Tokens
 	isCharge := r.Op == store.Take || isHigherCost
 	needsOwner := !isCharge && !r.Op.IsReadOnly()
-	if needsOwner || o.TooFew() {
+	if needsOwner {
 		return false
 	}
 	// With this lock, the Table either takes the charge, or has closed the copy before.
@@ -88,18 +88,26 @@ func (o *Ownership) Note(r *store.Request, id transport.ID, tokens int64, now cl
 	if tokens == 0 {
 		return
 	}
+	o.note(newCharge(r, id, tokens, now))
+}
+
+// NoteRefusal notes a Take that wasn't served, although a replica whose answer is missing may have charged it. The
+// owner gets a report, and gives such a charge back.
+func (o *Ownership) NoteRefusal(r *store.Request, id transport.ID, now clock.Instant) {
+	c := newCharge(r, id, r.Tokens, now)
+	c.IsRefused = true
+	o.note(c)
+}
+
+func (o *Ownership) note(c partition.Charge) {
 	o.charges.mu.Lock()
 	defer o.charges.mu.Unlock()
-	o.charges.add(newCharge(r, id, tokens, now))
+	o.charges.add(c)
 	o.charged.Send()
 }
 
-// Forgiven returns the tokens that were never reported, because there was no room for them.
-func (o *Ownership) Forgiven() int64 {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	byTable := o.table.Counts().Forgiven
-	o.charges.mu.Lock()
-	defer o.charges.mu.Unlock()
-	return byTable + o.charges.forgiven
+func (q *charges) droppedSoFar() partition.Dropped {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.dropped
 }

@@ -560,8 +560,8 @@ func TestNotesAreBounded(t *testing.T) {
 		for i := range 2000 {
 			o.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(fmt.Sprint(i))}, transport.ID{}, 1, 1)
 		}
-		if m := o.Metrics(); m.Unreported != 1024 || o.Forgiven() != 976 {
-			t.Errorf("%d notes, %d tokens forgiven", m.Unreported, o.Forgiven())
+		if m := o.Metrics(); m.Unreported != 1024 || m.Forgiven != 976 {
+			t.Errorf("%d notes, %d tokens forgiven", m.Unreported, m.Forgiven)
 		}
 	})
 }

@@ -56,7 +56,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 	for i := range uint32(4) {
 		r := requestIn(uint64(i))
 		other := store.New(store.Config{})
-		other.ChargeUpTo(store.LateCharge{Rule: r.Rule, Digest: r.Digest, Tokens: 3, MaxBursts: 1}, 1)
+		other.DecideCopy(&store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: 3}, 1, new(store.Verdict))
 		position, buckets := &pb.Position{Version: &pb.Version{Counter: 9, Incarnation: 2}, Seq: 1}, other.AppendCopy(nil, int(i), 1)
 		note := &reports.Note{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Alone: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.Charge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
 		full := &pb.PartitionMessage{

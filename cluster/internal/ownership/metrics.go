@@ -19,6 +19,7 @@ type Metrics struct {
 	CopyLag                                  time.Duration
 	CopiedBytes, CopyErrors                  int64
 	Unreported, Reported                     int64
+	Forgiven, IgnoredRefunds                 int64
 }
 
 // Metrics returns the present numbers.
@@ -26,6 +27,7 @@ func (o *Ownership) Metrics() Metrics {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s, c := o.table.Summary(o.Now()), o.table.Counts()
+	dropped := o.charges.droppedSoFar()
 	return Metrics{
 		Owned: s.Roles[partition.Owner], Sending: s.Roles[partition.Sending], Uncertain: s.Roles[partition.Uncertain],
 		WithoutStandby: s.WithoutStandby,
@@ -33,6 +35,7 @@ func (o *Ownership) Metrics() Metrics {
 		Declined: c.Declined, Lost: o.losses.count, Suspensions: o.suspensions, Unreadable: o.losses.unreadable, TooFew: o.TooFew(),
 		CopyLag: s.CopyLag, CopiedBytes: c.CopiedBytes, CopyErrors: c.CopyErrors,
 		Unreported: s.Unreported, Reported: c.Reported,
+		Forgiven: c.Dropped.Admitted + dropped.Admitted, IgnoredRefunds: o.ignoredRefunds + c.Dropped.Refused + dropped.Refused,
 	}
 }
 

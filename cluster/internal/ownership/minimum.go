@@ -10,9 +10,7 @@ import (
 func (o *Ownership) checkMinimum(now clock.Instant) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if hasRecovered := o.table.CheckMinimum(now); hasRecovered {
-		o.moves.Send()
-	}
+	o.table.CheckMinimum(now)
 }
 
 // shortageTime is how long too few replicas are normal, as while all of them start or stop.
@@ -35,7 +33,7 @@ func (o *Ownership) logShortage(s shortageLog, now clock.Instant) shortageLog {
 		s.since = now
 	case !s.isLogged && now.Sub(s.since) >= shortageTime:
 		s.isLogged = true
-		o.Log.Warn("fewer replicas answer than Config.MinReplicas, so the failure policies decide every request; check the seeds, the secret and the network, or start more replicas", "MinReplicas", o.MinReplicas)
+		o.Log.Warn("fewer replicas answer than Config.MinReplicas, so the failure policies decide for keys whose counts are elsewhere; check the seeds, the secret and the network, or start more replicas", "MinReplicas", o.MinReplicas)
 	}
 	return s
 }

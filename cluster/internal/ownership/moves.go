@@ -69,9 +69,9 @@ func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int)
 		delete(o.calling, to)
 	}()
 	batch := partition.NewBatch(to)
-	// A transfer stops all decisions for its partition until the member answers. So an empty batch
-	// first makes sure that it does.
-	if slices.ContainsFunc(due, o.Store.Owns) {
+	// An empty batch first makes sure that the member answers. A transfer stops all decisions for its partition
+	// until then. And a report that waited on its way would charge tokens that have come back meanwhile.
+	if isSilent := o.SilentSince(to) != 0; isSilent || slices.ContainsFunc(due, o.Store.Owns) {
 		if err := o.send(ctx, to, batch); err != nil {
 			return
 		}

@@ -52,6 +52,7 @@ type Config struct {
 type Slots interface {
 	Append(b []byte, partition int, now clock.Instant) []byte
 	Merge(partition int, b []byte, now clock.Instant) error
+	Count(partition int, at []replica.Incarnation)
 }
 
 // Ownership knows the owner of each partition, and has the partitions of the local replica. An
@@ -68,12 +69,13 @@ type Ownership struct {
 	// Each signal wakes one goroutine of Run, or the saver of snapshots.
 	moves, copies, charged, saves idle.Signal
 
-	mu          sync.Mutex // never held during a call
-	table       *partition.Table
-	calling     map[replica.Incarnation]bool // members with a running call about moves
-	groups      [Groups]savedGroup
-	losses      losses
-	suspensions int64
+	mu             sync.Mutex // never held during a call
+	table          *partition.Table
+	calling        map[replica.Incarnation]bool // members with a running call about moves
+	groups         [Groups]savedGroup
+	losses         losses
+	suspensions    int64
+	ignoredRefunds int64 // tokens of refused requests that the owner couldn't give back
 }
 
 // New returns an Ownership that owns nothing.

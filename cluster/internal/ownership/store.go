@@ -3,6 +3,7 @@ package ownership
 import (
 	"errors"
 
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/reports"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
@@ -54,7 +55,7 @@ func (c contents) Lose(i int, reason error) { c.o.loseUnlessSaved(i, reason) }
 func (c contents) Time(now clock.Instant) limit.Time { return c.o.Store.Time(now) }
 
 func (c contents) Charge(n *reports.Note, tokens int64, now clock.Instant) {
-	c.o.Store.ChargeUpTo(lateCharge(n, tokens), now)
+	c.o.Store.ChargeLate(lateCharge(n, tokens), now)
 }
 
 func (c contents) Recharge(i int, copy []byte, whole bool, notes []*reports.Note, charged func(reports.Charge) int64, now clock.Instant) {
@@ -62,18 +63,36 @@ func (c contents) Recharge(i int, copy []byte, whole bool, notes []*reports.Note
 	for _, n := range notes {
 		charge := lateCharge(n, n.Owed(charged))
 		charge.Only = overwritten
-		c.o.Store.ChargeUpTo(charge, now)
+		c.o.Store.ChargeLate(charge, now)
 	}
 }
 
 func lateCharge(n *reports.Note, tokens int64) store.LateCharge {
-	return store.LateCharge{Rule: n.Rule, Digest: n.Digest, Tokens: tokens, Alone: n.Alone, MaxBursts: maxBursts}
+	return store.LateCharge{Rule: n.Rule, Digest: n.Digest, Alone: n.Alone, Known: n.Tokens - tokens, MaxBursts: maxBursts}
 }
 
 func (c contents) Remember(i int, r reports.Charge, now clock.Instant) (earlier int64) {
 	v := store.Verdict{Allowed: true, Degraded: true, Charged: r.Tokens}
 	return c.o.Answers.Remember(r.ID, i, r.Tokens, &v, now)
 }
+
+func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clock.Instant) {
+	charge := c.o.Answers.Cancel(r.ID, n.Digest.Partition(), r.Tokens, now)
+	if charge.Tokens <= 0 {
+		return
+	}
+	if age := now.Sub(r.Time); age > charge.Age && !charge.IsTurn {
+		// The charge came with a standby's report, which has left out the tokens that had come back by then.
+		charge.Age, charge.HasMoved = age, true
+	}
+	var v store.Verdict
+	if now.Add(-charge.Age) >= refundFrom { // an owner that is just taking over hasn't told the store yet
+		c.o.Store.DecideCopy(&store.Request{Rule: n.Rule, Digest: n.Digest, Op: store.Settle, Receipt: charge}, now, &v)
+	}
+	c.o.ignoredRefunds += charge.Tokens + v.Charged
+}
+
+func (c contents) CountSlots(i int, at []replica.Incarnation) { c.o.Slots.Count(i, at) }
 
 func (c contents) Answers(i int, now clock.Instant) []byte { return c.o.Answers.Append(nil, i, now) }
 

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -25,30 +26,53 @@ var ErrNoCopy = errors.New("their owner and their standby are gone, or can't be 
 
 // driveClaim claims a partition that is assigned to this replica. Silent members count as consenting.
 func (t *Table) driveClaim(p *partition) {
-	if t.mayClaim() && !p.handoff.Claiming() && t.now >= p.claimAt {
+	if !p.handoff.Claiming() && t.now >= p.claimAt {
 		t.update(p, (*partition).startClaim)
 	}
-	if !p.handoff.Claiming() || t.TooFew() {
+	if !p.handoff.Claiming() {
 		return
+	}
+	if !p.mayOwn() {
+		// The claim stays open, and nobody is forced: a silent member may be back, and be the owner, by the time
+		// that there are enough replicas again.
+		p.routes[p.number].isVacant.Store(!slices.ContainsFunc(p.view.Members, p.mayBringCopy))
+		return
+	}
+	if p.handoff.Awaits(p.Self) {
+		t.update(p, (*partition).consentToOwnClaim)
 	}
 	for _, m := range t.observe().silent {
 		t.update(p, func(p *partition) { p.force(m) })
 	}
 }
 
-// mayClaim reports whether this replica may start claims. Below the minimum it does so only while a
-// member leaves: that member may hold the last copy of a partition without an owner.
-func (t *Table) mayClaim() bool {
-	hasLeaver := len(t.view.Staying) < len(t.view.Members)
-	return !t.TooFew() || hasLeaver
+// mayOwn reports whether a claim may succeed. Below the minimum, no partition starts from nothing. A snapshot
+// alone is no proof that the partition has no owner elsewhere, but a leaver needs somebody to take it.
+func (p *partition) mayOwn() bool {
+	hasLeaver := len(p.view.Staying) < len(p.view.Members)
+	return !p.TooFew() || !p.isBlank() || hasLeaver && len(p.siblings) > 0
+}
+
+// mayBringCopy reports whether the claim still expects the consent of a member.
+func (p *partition) mayBringCopy(m replica.Incarnation) bool {
+	return m != p.Self && p.handoff.Awaits(m) && !p.healthOf(m).isSilent()
 }
 
 func (p *partition) startClaim() {
-	if p.isOwner() {
-		return
+	switch {
+	case p.isOwner():
+	case !p.mayOwn():
+		p.handoff.Ask(p.view)
+	default:
+		p.handoff.StartClaim(p.view)
+		if p.isOwner() { // there is no other member
+			p.takeOver()
+		}
 	}
-	p.handoff.StartClaim(p.view)
-	if p.isOwner() { // there is no other member
+}
+
+func (p *partition) consentToOwnClaim() {
+	if p.handoff.Force(p.view, p.Self) && p.isOwner() {
 		p.takeOver()
 	}
 }
@@ -72,7 +96,7 @@ func (p *partition) isTurnForClaim(to replica.Incarnation) bool {
 		if former == p.Self {
 			continue
 		}
-		_, awaitsFormer := p.handoff.Pending(p.view, former, p.Self)
+		awaitsFormer := slices.Contains(p.view.Members, former) && p.mayBringCopy(former)
 		return to == former || !awaitsFormer
 	}
 	return true
@@ -143,12 +167,29 @@ func (p *partition) receiveClaimAnswer(m *Message) {
 func (p *partition) receiveConsent(from replica.Incarnation, c *bucketCopy, all []reports.Report) {
 	p.consents = append(p.consents, all...)
 	if c.position.after(p.position) {
-		if fits := p.install(c, nothingCharged); fits {
+		if fits := p.install(c, chargedIn(all)); fits {
 			return
 		}
 	}
 	if !c.isBlank() && !c.incomplete {
 		p.keepSiblings(sibling{bucketCopy: *c, time: p.now, holder: from})
+	}
+}
+
+// chargedIn returns what the copy in a consent has charged for a request, as far as the sender's reports tell. The
+// claimant may have admitted the same request, if the sender's answer came too late.
+func chargedIn(all []reports.Report) func(reports.Charge) int64 {
+	var charges []reports.Charge
+	for _, r := range all {
+		for _, n := range r.Notes {
+			charges = append(charges, n.Charges...)
+		}
+	}
+	return func(asked reports.Charge) int64 {
+		if i := slices.IndexFunc(charges, func(c reports.Charge) bool { return c.ID == asked.ID }); i >= 0 {
+			return charges[i].Tokens
+		}
+		return 0
 	}
 }
 
@@ -169,6 +210,9 @@ func (p *partition) takeOver() {
 		p.removeBuckets()
 		p.mergeSiblings()
 		p.recharge(&bucketCopy{whole: true}, nothingCharged)
+	}
+	if len(p.view.AskOnly) > 0 { // they take no part in claims
+		p.Store.CountSlots(p.number, p.view.AskOnly)
 	}
 	p.beginOwnership()
 }

@@ -279,7 +279,7 @@ func (m *modelBuckets) Recharge(_ int, _ []byte, _ bool, notes []*reports.Note, 
 }
 
 func (m *modelBuckets) Charge(n *reports.Note, tokens int64, _ clock.Instant) {
-	if m.bucket.used == 0 { // like Store.ChargeUpTo
+	if m.bucket.used == 0 { // like Store.ChargeLate
 		tokens = min(tokens, max(n.Alone[0].FullAt, 0))
 	}
 	for _, c := range n.Charges {

@@ -331,9 +331,11 @@ func (m *member) Recharge(_ int, _ []byte, _ bool, notes []*reports.Note, charge
 
 // Only one replica hears of each request here. The model in model_test.go has the others.
 
-func (m *member) Remember(int, reports.Charge, clock.Instant) int64 { return 0 }
-func (m *member) Answers(int, clock.Instant) []byte                 { return []byte(m.answers) }
-func (m *member) Slots(int, clock.Instant) []byte                   { return []byte(m.slots) }
+func (m *member) Remember(int, reports.Charge, clock.Instant) int64                   { return 0 }
+func (m *member) Cancel(*reports.Note, reports.Refusal, clock.Instant, clock.Instant) {}
+func (m *member) CountSlots(int, []replica.Incarnation)                               {}
+func (m *member) Answers(int, clock.Instant) []byte                                   { return []byte(m.answers) }
+func (m *member) Slots(int, clock.Instant) []byte                                     { return []byte(m.slots) }
 
 func (m *member) MergeRequests(_ int, answers, slots []byte, _ clock.Instant) {
 	m.answers += string(answers)

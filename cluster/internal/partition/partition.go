@@ -107,11 +107,21 @@ func (p *partition) assigned() replica.Incarnation { return p.view.Assigned[p.nu
 
 // beginOwnership must follow when the handoff has made this replica the owner.
 func (p *partition) beginOwnership() {
-	// The buckets contain this replica's notes. Another replica may still report the same requests.
-	for _, n := range p.notes.Notes() {
+	// The buckets contain this replica's notes, and the reports that came with a copy. Another replica may still
+	// report the same requests.
+	contained := p.notes.Notes()
+	for _, r := range p.consents {
+		if r.Number <= p.lastReports[r.From] {
+			contained = append(contained, r.Notes...)
+		}
+	}
+	for _, n := range contained {
 		for _, c := range n.Charges {
 			p.remember(c)
 		}
+	}
+	for _, n := range contained {
+		p.cancelRefused(n)
 	}
 	p.lastReports.Raise(p.Self, p.notes.Written)
 	p.notes.Clear()

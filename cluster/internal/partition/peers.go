@@ -108,19 +108,12 @@ func (t *Table) forgetReplica(m replica.Incarnation) {
 }
 
 // CheckMinimum counts the members that answer, for Routes.TooFew. Gossip gives members up one by one, so the view
-// alone would be too late. The result is true if there are enough again, so that Due may have changed.
-func (t *Table) CheckMinimum(now clock.Instant) (hasRecovered bool) {
+// alone would be too late.
+func (t *Table) CheckMinimum(now clock.Instant) {
 	if t.MinReplicas == 0 {
-		return false
+		return
 	}
 	t.now = now
 	answering := len(t.view.Members) - len(t.observe().silent)
-	tooFew := answering < t.MinReplicas
-	hasRecovered = t.TooFew() && !tooFew
-	if hasRecovered {
-		// The others may have gone on without us. This comes first, so that no request sees our old buckets.
-		t.Suspend(now)
-	}
-	t.tooFew.Store(tooFew)
-	return hasRecovered
+	t.tooFew.Store(answering < t.MinReplicas)
 }

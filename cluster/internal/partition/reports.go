@@ -15,13 +15,15 @@ import (
 // reportTime is how long a replica keeps an acknowledged report. By then the standby has a copy with the charges.
 const reportTime = 4 * time.Second
 
-// Charge is the charge of a request that this replica has admitted without the owner.
+// Charge is the charge of a request that this replica has admitted without the owner, or has refused without
+// knowing whether others have charged it.
 type Charge struct {
 	reports.Charge
-	Rule   *limit.Rule
-	Digest store.Digest
-	Time   clock.Instant
-	InCopy bool // the local buckets have it already
+	Rule      *limit.Rule
+	Digest    store.Digest
+	Time      clock.Instant
+	InCopy    bool // the local buckets have it already
+	IsRefused bool
 }
 
 // NoteCharges moves the results of Config.Charges into the partitions. The other methods do that when they need to.
@@ -37,21 +39,40 @@ func (t *Table) NoteCharges() {
 
 func (t *Table) noteCharge(c Charge) {
 	p, time := &t.partitions[c.Digest.Partition()], t.Store.Time(c.Time)
+	alone := reports.NewNote(c.Rule, c.Digest, c.Charge, time)
+	size := p.notes.Size()
 	switch {
+	case p.isOwner() && c.IsRefused:
+		t.Store.Cancel(alone, reports.Refusal{Charge: c.Charge, Time: c.Time}, p.refundFrom, c.Time)
 	case p.isOwner(): // the partition has arrived since
-		n := new(reports.Ledger).Add(c.Rule, c.Digest, c.Charge, time)
-		t.Store.Charge(n, n.Owed(func(r reports.Charge) int64 { return t.Store.Remember(p.number, r, c.Time) }), c.Time)
+		t.Store.Charge(alone, alone.Owed(func(r reports.Charge) int64 { return t.Store.Remember(p.number, r, c.Time) }), c.Time)
 	case t.noted+len(t.postponed) >= t.MaxNoted:
-		t.counts.Forgiven += c.Tokens
+		t.counts.Dropped.Add(c)
 	case p.isSending(): // a repeated transfer would carry the charge, and the report would, too
 		t.postponed = append(t.postponed, c)
+	case c.IsRefused:
+		p.notes.Refuse(c.Rule, c.Digest, c.Charge, time)
 	default:
-		size := p.notes.Size()
-		n := p.notes.Add(c.Rule, c.Digest, c.Charge, time)
-		t.noted += p.notes.Size() - size
+		p.notes.Add(c.Rule, c.Digest, c.Charge, time)
 		if !c.InCopy {
-			t.Store.Charge(n, c.Tokens, c.Time)
+			t.Store.Charge(alone, c.Tokens, c.Time)
 		}
+	}
+	t.noted += p.notes.Size() - size
+}
+
+// Dropped counts the tokens of charges that found no room among the notes.
+type Dropped struct {
+	Admitted int64 // they are forgiven
+	Refused  int64 // they may stay charged
+}
+
+// Add counts a charge.
+func (d *Dropped) Add(c Charge) {
+	if c.IsRefused {
+		d.Refused += c.Tokens
+	} else {
+		d.Admitted += c.Tokens
 	}
 }
 
@@ -69,10 +90,18 @@ func (p *partition) chargeReport(r reports.Report) (tokens int64) {
 		// The request itself may arrive at the same moment. So remember looks it up and marks it
 		// as charged in one step.
 		p.Store.Charge(n, n.Owed(p.remember), p.now)
+		p.cancelRefused(n)
 		tokens += n.Tokens
 	}
 	p.lastReports.Raise(r.From, r.Number)
 	return tokens
+}
+
+// cancelRefused gives back what the owner's buckets were charged for the refused requests of a note.
+func (p *partition) cancelRefused(n *reports.Note) {
+	for _, r := range n.Refused {
+		p.Store.Cancel(n, r, p.refundFrom, p.now)
+	}
 }
 
 func (p *partition) remember(c reports.Charge) (earlier int64) {

@@ -17,8 +17,8 @@ type Routes struct {
 }
 
 type route struct {
-	owner            atomic.Uint64
-	isOwned, hasCopy atomic.Bool
+	owner                      atomic.Uint64
+	isOwned, hasCopy, isVacant atomic.Bool
 }
 
 func (r *route) own(self replica.Incarnation) {
@@ -40,8 +40,14 @@ func (r *Routes) View() *replica.View { return r.latest.Load() }
 func (r *Routes) HasView() bool { return r.View() != nil }
 
 // TooFew reports whether fewer than Config.MinReplicas members answer. Then this replica may be cut off
-// from the cluster, so it must not decide by its buckets or its copies. It keeps them all the same.
+// from the cluster, so it starts no partition from nothing.
 func (r *Routes) TooFew() bool { return r.tooFew.Load() }
+
+// IsVacant reports whether a partition stays without an owner as long as there are TooFew: it is assigned to this
+// replica, and no member that answers has its buckets. So a request needn't wait.
+func (r *Routes) IsVacant(partition int) bool {
+	return r.routes[partition].isVacant.Load() && r.TooFew()
+}
 
 // HasCopy reports whether this replica may decide by its copy. It is false while the copy changes. A charge
 // that is made after a true result must be in the next result of Config.Charges.
@@ -64,7 +70,7 @@ func (r *Routes) Redirect(partition int, owner replica.Incarnation) {
 		owner = r.self
 	case owner == r.self: // the other replica hasn't heard of our transfer yet
 		owner = v.Assigned[partition]
-	case !slices.Contains(v.Members, owner):
+	case !slices.Contains(v.Members, owner) && !slices.Contains(v.AskOnly, owner): // others may have ended its probation
 		owner = v.Assigned[partition]
 	}
 	r.routes[partition].owner.Store(uint64(owner))

@@ -61,6 +61,11 @@ type Store interface {
 
 	// Remember remembers a request as allowed, and returns the tokens that were charged for it before.
 	Remember(i int, c reports.Charge, now clock.Instant) (earlier int64)
+	// Cancel refunds what was charged for a request to the key of a note, unless that was before refundFrom. From then
+	// on the request counts as charged, so that no report charges it.
+	Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clock.Instant)
+	// CountSlots finds out which requests run at the replicas that only ask. Until then no slot is granted.
+	CountSlots(i int, at []replica.Incarnation)
 	// Answers and Slots return what the next owner needs besides the buckets, for MergeRequests.
 	Answers(i int, now clock.Instant) []byte
 	Slots(i int, now clock.Instant) []byte
@@ -111,6 +116,7 @@ func (t *Table) update(p *partition, rule func(*partition)) {
 	rule(p)
 	if !p.handoff.Claiming() {
 		p.consents = nil
+		t.routes[p.number].isVacant.Store(false)
 	}
 	t.noted += p.notes.Size() - size
 	t.routes[p.number].hasCopy.Store(p.canDecideByCopy())
@@ -148,7 +154,8 @@ func (t *Table) Suspend(now clock.Instant) {
 // Counts counts events since NewTable. cluster.Metrics and cluster.OwnershipStatus explain them.
 type Counts struct {
 	Sent, Received, Rejected, Forced, Merged, Declined int64 // partitions
-	Reported, Forgiven                                 int64 // tokens
+	Reported                                           int64 // tokens
+	Dropped                                            Dropped
 	CopiedBytes, CopyErrors                            int64
 }
 

@@ -119,7 +119,7 @@ func TestNotesWithLogsAreBounded(t *testing.T) {
 	if bytes := 8 * unreported; bytes > memory/7 {
 		t.Errorf("the logs of the notes take %d of %d bytes", bytes, memory)
 	}
-	if sum := unreported + m.table.Counts().Forgiven; sum != 1000*500 {
+	if sum := unreported + m.table.Counts().Dropped.Admitted; sum != 1000*500 {
 		t.Errorf("%d tokens are noted or forgiven, want all", sum)
 	}
 	n := &m.table.partitions[0].notes

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"syscall"
 	"time"
 
@@ -70,6 +71,10 @@ func (p *Port) noteRejection(from net.Addr, err error) {
 		if errors.Is(err, hangUp) {
 			return
 		}
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		p.config.Log.Warn("a connection has timed out during its handshake; the other side lacks CPU, or the network drops large packets, so check the MTU", "from", from.String(), "error", err)
+		return
 	}
 	p.rejected.Add(1)
 	p.config.Log.Warn("rejected a connection; it comes from a replica with another Secret or Cluster, or from another program", "from", from.String(), "error", err)

@@ -379,3 +379,20 @@ func TestDeriveKey(t *testing.T) {
 		}
 	}
 }
+
+// A path that drops large packets lets a handshake begin, but never end.
+func TestTimeoutIsNoRejection(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		a, b := s.open(1, nil), s.open(2, nil)
+		conn, err := a.Dial(s.Context(), b.address.Addr)
+		if err != nil {
+			s.Fatal(err)
+		}
+		defer conn.Close()
+		time.Sleep(5 * time.Second)
+		synctest.Wait()
+		if log := s.log.String(); !strings.Contains(log, "timed out") || strings.Contains(log, "Secret") {
+			s.Errorf("the log is %q", log)
+		}
+	})
+}

@@ -21,8 +21,24 @@ type Ledger struct {
 // Size returns the memory of all notes, in units of about 128 bytes.
 func (l *Ledger) Size() int { return l.size }
 
-// Add adds a charge to the fresh note of a key, and returns that note.
-func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) *Note {
+// NewNote returns a note with one charge.
+func NewNote(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) *Note {
+	n := &Note{Digest: d}
+	n.add(rule, c, t)
+	return n
+}
+
+// Add adds a charge to the fresh note of a key.
+func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) {
+	l.change(d, func(n *Note) { n.add(rule, c, t) })
+}
+
+// Refuse adds a refused request to the fresh note of a key.
+func (l *Ledger) Refuse(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) {
+	l.change(d, func(n *Note) { n.refuse(rule, c, t) })
+}
+
+func (l *Ledger) change(d store.Digest, change func(*Note)) {
 	if l.Fresh == nil {
 		l.Fresh = map[store.Digest]*Note{}
 	}
@@ -33,9 +49,8 @@ func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) *
 	} else {
 		l.size -= n.size()
 	}
-	n.add(rule, c, t)
+	change(n)
 	l.size += n.size()
-	return n
 }
 
 // IsEmpty reports whether the Ledger has no note.

@@ -7,7 +7,9 @@
 //	ledger.Acknowledge(n)    // the owner has charged the report
 //	ledger.Forget(n)         // the standby's copy has the charges, too
 //
-// Reports only add. A charge that was made without the owner is never refunded.
+// A report also names the requests that the replica has refused while it was still waiting for an answer. The owner
+// or a standby may have charged them, and the owner gives that back. Any other charge that was made without the
+// owner is final.
 package reports
 
 import (
@@ -15,6 +17,7 @@ import (
 	"slices"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
@@ -34,6 +37,7 @@ type Note struct {
 	Tokens  int64
 	Alone   []limit.State // for each limit: a bucket with only these charges, to tell what has come back
 	Charges []Charge      // the newest charges that have an id
+	Refused []Refusal     // the newest requests whose charges must go back
 }
 
 // Charge is the charge of one request. The ID is zero if no other replica was asked.
@@ -42,30 +46,55 @@ type Charge struct {
 	Tokens int64
 }
 
+// Refusal is a request that wasn't served. Its Tokens are those that it has asked for.
+type Refusal struct {
+	Charge
+	Time clock.Instant // of the refusal; a charge for it is no younger
+}
+
 // maxCharges is the number of answers that an owner remembers for each asker. Older ids are useless.
 const maxCharges = 2048
 
-// add adds a charge to the note. Under a changed limit, all tokens of the note count as new.
+// add adds a charge to the note.
 func (n *Note) add(rule *limit.Rule, c Charge, t limit.Time) {
 	n.Tokens += min(c.Tokens, math.MaxInt64-n.Tokens)
 	alone := make([]limit.State, len(rule.Parts)-rule.Penalties)
 	for i := range alone {
 		part := &rule.Parts[i]
-		isUnchanged := i < len(n.Alone) && part.SameSpec(&n.Rule.Parts[i])
-		if isUnchanged {
-			alone[i] = part.Charge(n.Alone[i], c.Tokens, t)
-		} else {
-			alone[i] = part.Charge(limit.State{}, n.Tokens, t)
-		}
+		alone[i] = part.Charge(n.aloneUnder(part, t), c.Tokens, t)
 	}
 	n.Rule, n.Alone = rule, alone
-
-	if len(n.Charges) >= 2*maxCharges {
-		n.Charges = slices.Delete(n.Charges, 0, maxCharges)
-	}
 	if c.ID != (transport.ID{}) {
-		n.Charges = append(n.Charges, c)
+		n.Charges = appendNewest(n.Charges, c)
 	}
+}
+
+// aloneUnder returns the earlier charges as a bucket of a limit that may have changed. A new limit has none.
+func (n *Note) aloneUnder(part *limit.Part, t limit.Time) limit.State {
+	for i, state := range n.Alone {
+		former := &n.Rule.Parts[i]
+		switch {
+		case former.ID != part.ID:
+		case former.SameSpec(part):
+			return state
+		case !state.IsFull(t.Now):
+			return part.Convert(state, former, t)
+		}
+	}
+	return limit.State{}
+}
+
+// refuse adds a refused request to the note.
+func (n *Note) refuse(rule *limit.Rule, c Charge, t limit.Time) {
+	n.add(rule, Charge{}, t)
+	n.Refused = appendNewest(n.Refused, Refusal{c, clock.Instant(t.Now)})
+}
+
+func appendNewest[C any](charges []C, c C) []C {
+	if len(charges) >= 2*maxCharges {
+		charges = slices.Delete(charges, 0, maxCharges)
+	}
+	return append(charges, c)
 }
 
 // Owed returns the tokens of the note that aren't charged yet. The owner may have decided some of
@@ -81,7 +110,7 @@ func (n *Note) Owed(charged func(Charge) int64) int64 {
 
 // size returns the memory of the note, in units of about 128 bytes.
 func (n *Note) size() int {
-	size := 1 + len(n.Charges)
+	size := 1 + len(n.Charges) + len(n.Refused)
 	for _, s := range n.Alone {
 		if s.Log != nil {
 			size += len(*s.Log) / 16

@@ -2,6 +2,7 @@ package reports
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
@@ -45,10 +46,16 @@ func encodeNote(n *Note, now clock.Instant) *pb.Note {
 		Alone:  limit.EncodeStates(n.Alone, int64(now)),
 	}
 	for _, c := range n.Charges {
-		id := &pb.RequestID{Asker: c.ID.Asker, First: c.ID.First, Counter: c.ID.Counter}
-		w.Charges = append(w.Charges, &pb.Charge{Id: id, Tokens: c.Tokens})
+		w.Charges = append(w.Charges, encodeCharge(c))
+	}
+	for _, r := range n.Refused {
+		w.Refused = append(w.Refused, &pb.Refusal{Charge: encodeCharge(r.Charge), Time: int64(r.Time.Sub(now))})
 	}
 	return w
+}
+
+func encodeCharge(c Charge) *pb.Charge {
+	return &pb.Charge{Id: &pb.RequestID{Asker: c.ID.Asker, First: c.ID.First, Counter: c.ID.Counter}, Tokens: c.Tokens}
 }
 
 func decodeNote(w *pb.Note, now clock.Instant) (*Note, error) {
@@ -65,8 +72,15 @@ func decodeNote(w *pb.Note, now clock.Instant) (*Note, error) {
 	}
 	n := &Note{Rule: rule, Digest: store.Digest{Hi: w.Digest.GetHi(), Lo: w.Digest.GetLo()}, Tokens: w.Tokens, Alone: alone}
 	for _, c := range w.Charges {
-		id := transport.ID{Asker: c.Id.GetAsker(), First: c.Id.GetFirst(), Counter: c.Id.GetCounter()}
-		n.Charges = append(n.Charges, Charge{ID: id, Tokens: c.Tokens})
+		n.Charges = append(n.Charges, decodeCharge(c))
+	}
+	for _, r := range w.Refused {
+		n.Refused = append(n.Refused, Refusal{decodeCharge(r.Charge), now.Add(time.Duration(min(0, r.Time)))})
 	}
 	return n, nil
+}
+
+func decodeCharge(w *pb.Charge) Charge {
+	id := w.GetId()
+	return Charge{transport.ID{Asker: id.GetAsker(), First: id.GetFirst(), Counter: id.GetCounter()}, max(0, w.GetTokens())}
 }

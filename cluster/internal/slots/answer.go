@@ -10,6 +10,9 @@ import (
 
 // HandleCall answers a payload from Config.Call of another replica.
 func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte, now clock.Instant) ([]byte, error) {
+	if kind == CensusKind {
+		return t.answerCensus(payload, now)
+	}
 	if kind == AnswerKind {
 		answers, err := decodeAnswers(payload)
 		var usages []usage
@@ -34,7 +37,7 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 func (t *Table) answer(from replica.Incarnation, u usage, now clock.Instant) answer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.Owned(u.Digest.Partition()) {
+	if !t.decides(u.Digest.Partition()) {
 		return answer{}
 	}
 	u = u.receivedAt(now)

@@ -31,7 +31,7 @@ func (t *Table) ask(k *key) {
 	}
 	p, now := k.digest.Partition(), t.Now()
 	t.prepare(k, now)
-	if t.Owned(p) {
+	if t.decides(p) {
 		t.endCall(k, t.decide(k, k.question, now))
 		return
 	}

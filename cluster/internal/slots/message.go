@@ -17,6 +17,7 @@ import (
 const (
 	UsageKind  = uint8(pb.CallKind_CALL_SLOT_USAGES)
 	AnswerKind = uint8(pb.CallKind_CALL_SLOT_ANSWERS)
+	CensusKind = uint8(pb.CallKind_CALL_SLOT_CENSUS) // see census.go
 )
 
 // usage tells the owner of a key how many requests of a replica run and wait. The owner keeps the

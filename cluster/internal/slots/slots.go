@@ -82,6 +82,7 @@ type Table struct {
 	mu     sync.Mutex
 	keys   [ring.Partitions]map[store.Digest]*key
 	number uint64 // of the last usage
+	census census
 }
 
 // key is the state of one key. Table.mu guards all fields.
@@ -156,7 +157,7 @@ func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 func (t *Table) due(partition int, now clock.Instant) (due []*key, again clock.Instant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	owned := t.Owned(partition)
+	owned := t.decides(partition)
 	again = clock.Never
 	for d, k := range t.keys[partition] {
 		if owned {

@@ -71,7 +71,7 @@ func members() []Metric {
 		gauge("shoal.ready", "", "1 if the replica is ready for requests.", func(m *Sample) float64 { return flag(m.Ready) }),
 		gauge("shoal.members", "{member}", "Live replicas, including this one.", func(m *Sample) float64 { return float64(m.Members) }),
 		gauge("shoal.members.unreachable", "{member}", "Members that don't answer this replica.", func(m *Sample) float64 { return float64(m.Unreachable) }),
-		gauge("shoal.members.insufficient", "", "1 if fewer replicas answer than MinReplicas, so that the failure policies decide.", func(m *Sample) float64 { return flag(m.TooFew) }),
+		gauge("shoal.members.insufficient", "", "1 if fewer replicas answer than MinReplicas, so that no partition starts from nothing.", func(m *Sample) float64 { return flag(m.TooFew) }),
 		gauge("shoal.members.disagreeing", "{member}", "Members whose view differs from this replica's.", func(m *Sample) float64 { return float64(disagreeing(m.Status.Members)) }),
 		gauge("shoal.table.hash", "", "First 52 bits of a hash of the assigned owners. Replicas with the same view have the same value.", func(m *Sample) float64 { return float64(m.Status.TableHash >> (64 - hashBits)) }),
 		gauge("shoal.gossip.health", "", "Score of this replica by memberlist, from 0 (healthy) to 7.", func(m *Sample) float64 { return float64(m.Status.GossipHealth) }),

@@ -8,7 +8,7 @@ import (
 
 const (
 	// timeout is the default of cluster.Config.RequestTimeout.
-	timeout = 50 * time.Millisecond
+	timeout = 250 * time.Millisecond
 	// minStall is the least delay that can make an answer late. The standby is asked after half of the
 	// timeout, and a process notices only a part of each stall.
 	minStall = timeout / 4

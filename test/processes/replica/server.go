@@ -69,14 +69,13 @@ func (s *Server) Close(child.None, *child.None) error { return s.Node.Close() }
 // State is what a replica knows about itself and the others.
 type State struct {
 	cluster.Metrics
-	Status   cluster.Status // without the partitions
+	Status   cluster.Status
 	Settings []cluster.Setting
 }
 
 // State returns the present state.
 func (s *Server) State(_ child.None, state *State) error {
 	*state = State{s.Node.Metrics(), s.Node.Status(), s.Node.Settings()}
-	state.Status.Partitions = nil
 	return nil
 }
 

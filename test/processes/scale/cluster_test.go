@@ -210,7 +210,7 @@ func TestTrafficAtRest(t *testing.T) {
 
 // copies returns the partitions whose copy is at a node.
 func copies(n *cluster.Node) (partitions []int) {
-	for i, p := range n.Status().Partitions {
+	for i, p := range n.Status().Partitions() {
 		if p.State == "copy" {
 			partitions = append(partitions, i)
 		}

@@ -131,8 +131,8 @@ tests:
   - name: slow forwarding
     interval: 30s
     input_series:
-      - {series: 'shoal_forwarding_seconds_bucket{job="shoal", instance="1", replica="a", le="0.02"}', values: '0+50x40'}
-      - {series: 'shoal_forwarding_seconds_bucket{job="shoal", instance="1", replica="a", le="0.05"}', values: '0+100x40'}
+      - {series: 'shoal_forwarding_seconds_bucket{job="shoal", instance="1", replica="a", le="0.1"}', values: '0+50x40'}
+      - {series: 'shoal_forwarding_seconds_bucket{job="shoal", instance="1", replica="a", le="0.25"}', values: '0+100x40'}
       - {series: 'shoal_forwarding_seconds_bucket{job="shoal", instance="1", replica="a", le="+Inf"}', values: '0+100x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSlowForwarding", severity="ticket"}', value: 1}]}

@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// TakeAll looks first for so long after a denial of a key, and after a degraded decision about any key.
+const deniedDoubt, degradedDoubt = time.Minute, 10 * time.Second
+
+// doubts says until when TakeAll must look before it charges. Each element is a clock.Instant. Keys share places,
+// and nothing is evicted: a collision only costs round trips, and no flood can remove a doubt.
+type doubts struct {
+	degraded atomic.Int64
+	denied   [4096]atomic.Int64
+}
+
+func (d *doubts) place(key store.Digest) *atomic.Int64 {
+	return &d.denied[key.Lo%uint64(len(d.denied))]
+}
+
+func (d *doubts) note(key store.Digest, decision *bucket.Decision, now clock.Instant) {
+	if !decision.Allowed {
+		d.place(key).Store(int64(now.Add(deniedDoubt)))
+	}
+	if decision.Degraded {
+		d.degraded.Store(int64(now.Add(degradedDoubt)))
+	}
+}
+
+func (d *doubts) wasDenied(key store.Digest, now clock.Instant) bool {
+	return int64(now) < d.place(key).Load()
+}
+
+func (d *doubts) wasDegraded(now clock.Instant) bool { return int64(now) < d.degraded.Load() }

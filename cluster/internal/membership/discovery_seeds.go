@@ -1,0 +1,78 @@
+package membership
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+)
+
+// seedAnswer is the result of the last attempt to join a seed.
+type seedAnswer uint8
+
+const (
+	untried  seedAnswer = iota
+	noAnswer            // or the seed is this replica
+	accepts
+	rejects // it has another Secret or Cluster
+)
+
+// seedAnswers has the answer of each seed, by its address. It is safe for concurrent use.
+type seedAnswers struct {
+	mu        sync.Mutex
+	byAddress map[string]seedAnswer
+}
+
+// list sets the seeds. members are the addresses of the other living replicas.
+func (s *seedAnswers) list(seeds []string, members map[string]bool, self string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := map[string]seedAnswer{}
+	for _, address := range seeds {
+		switch {
+		case address == self:
+		case members[address]:
+			next[address] = accepts
+		default:
+			next[address] = s.byAddress[address]
+		}
+	}
+	s.byAddress = next
+}
+
+// note notes the result of a join.
+func (s *seedAnswers) note(address string, err error) {
+	answer := noAnswer
+	switch {
+	case err == nil:
+		answer = accepts
+	case errors.Is(classify(err), errForeignSeed):
+		answer = rejects
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, isSeed := s.byAddress[address]; isSeed {
+		s.byAddress[address] = answer
+	}
+}
+
+// with returns the seeds that have given an answer.
+func (s *seedAnswers) with(answer seedAnswer) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Keys(s.byAddress)), func(address string) bool { return s.byAddress[address] != answer })
+}
+
+// open returns the untried seeds if one seed rejects the replica. They may do so too.
+func (s *seedAnswers) open() []string {
+	if len(s.with(rejects)) == 0 {
+		return nil
+	}
+	return s.with(untried)
+}
+
+// IsRejected reports whether most of the seeds that answer reject this replica, or may turn out to. Then it probably
+// belongs to a deploy with a wrong Secret or Cluster, even if it has met others of that deploy.
+func (m *Membership) IsRejected() bool {
+	return len(m.seeds.with(rejects))+len(m.seeds.open()) > len(m.seeds.with(accepts))
+}

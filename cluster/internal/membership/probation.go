@@ -1,0 +1,64 @@
+package membership
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// A replica that starts just after a crash may be the same program, about to crash again. If it were assigned
+// partitions at once, each attempt would restart the takeover, and none would finish it. So the others treat it like
+// a replica that only asks, until it has answered for a moment. Meanwhile they take over among themselves.
+
+const (
+	// probationTime is enough for gossip to spread a change, and for the claims that follow.
+	probationTime = 700 * time.Millisecond
+	// crashMemory is the time after a crash in which newcomers are on probation.
+	crashMemory = 10 * time.Second
+)
+
+// putOnProbation marks the members of the next roster that are on probation.
+func (m *Membership) putOnProbation(last *Roster, next []*Member) {
+	if !m.met.Load() { // then this replica is the newcomer
+		return
+	}
+	now := m.config.Now()
+	if m.hasCrash(last, next) {
+		m.lastCrash = now
+	}
+	isAfterCrash := m.lastCrash != 0 && now.Sub(m.lastCrash) < crashMemory
+	var newcomers []*Member
+	hasOtherTaker := false
+	for _, member := range next {
+		before := last.byID[member.ID]
+		isYoung := now.Sub(member.seen) < probationTime
+		startsAfterCrash := before == nil && isYoung && isAfterCrash
+		staysOnProbation := before != nil && before.onProbation && (isYoung || !before.Reachable())
+		switch {
+		case !member.Takes():
+		case startsAfterCrash, staysOnProbation:
+			newcomers = append(newcomers, member)
+		case before.Reachable():
+			hasOtherTaker = true
+		}
+	}
+	for _, member := range newcomers {
+		member.onProbation = hasOtherTaker // or a leaver would find nobody to take its partitions
+	}
+}
+
+// hasCrash reports whether a member that could hold buckets has vanished without a word, or is about to.
+func (m *Membership) hasCrash(last *Roster, next []*Member) bool {
+	stays := func(id replica.Incarnation) bool {
+		return slices.ContainsFunc(next, func(member *Member) bool { return member.ID == id })
+	}
+	return slices.ContainsFunc(last.Members, func(member *Member) bool {
+		if member.Peer == nil || member.AskOnly || m.known.hasAnnounced(member.ID) {
+			return false
+		}
+		h := member.Peer.Health()
+		return !stays(member.ID) || h.WasConnected && h.State == transport.Disconnected
+	})
+}

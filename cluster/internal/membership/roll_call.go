@@ -1,0 +1,156 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/pb"
+)
+
+// memberlist notices a crash in time only if most of the nodes that it knows are alive. Replicas with AskOnly may
+// vanish by the dozen. memberlist then spends its probes on them, takes their silence for trouble of its own, and
+// waits for confirmations that they will never send. In a small cluster it even waits for nodes that have just ended.
+//
+// So in those states the holders of buckets call the roll among themselves, as in SWIM: each pings all others. One
+// that is silent for a while, takes no call, and that none of the rest can ping either, is absent. It is no member
+// until it answers again. A member that is merely starved still takes a call.
+
+const (
+	// absentProbes is the number of probe intervals for which an absent member has been silent. memberlist takes
+	// as long in a healthy cluster.
+	absentProbes = 5
+	// rollCallTime is how long the roll call goes on after gossip has recovered, whose suspicions run until then.
+	rollCallTime = 10 * time.Second
+	// confirmers is the number of living nodes with which a suspicion takes the shortest time: one has it, and two confirm it.
+	confirmers = 3
+	// countedTime is how long memberlist may still count a node that has ended.
+	countedTime = time.Minute
+)
+
+// probeKind is the kind of a call that asks for a ping.
+const probeKind = uint8(pb.CallKind_CALL_PROBE)
+
+// callRoll calls the roll whenever that is needed, until Close.
+func (m *Membership) callRoll() {
+	var until clock.Instant
+	silent := map[replica.Incarnation]clock.Instant{} // since when
+	for m.ctx.Err() == nil {
+		began := m.config.Now()
+		hasAskers := slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.AskOnly })
+		holders := m.known.holders(m.Self().ID)
+		isConfused := hasAskers && m.Health() > 0
+		lacksConfirmers := len(holders) < confirmers && (hasAskers || m.known.hasEndedSince(began.Add(-countedTime)))
+		if isConfused || lacksConfirmers && len(holders) > 0 {
+			until = began.Add(rollCallTime)
+		}
+		hasAbsent := slices.ContainsFunc(slices.Collect(maps.Values(holders)), func(n peerNews) bool { return n.isAbsent })
+		switch {
+		case began < until || hasAbsent:
+			silent = m.pingAll(holders, silent)
+			m.judge(holders, silent)
+		case hasAskers:
+			clear(silent)
+		default:
+			clear(silent)
+			idle.Wait(m.ctx, m.published)
+			continue
+		}
+		idle.Sleep(m.ctx, began.Add(m.probeInterval()).Sub(m.config.Now()))
+	}
+}
+
+// pingAll returns since when each of the holders has been silent that doesn't answer now.
+func (m *Membership) pingAll(holders map[replica.Incarnation]peerNews, before map[replica.Incarnation]clock.Instant) map[replica.Incarnation]clock.Instant {
+	var mu sync.Mutex
+	began, silent := m.config.Now(), map[replica.Incarnation]clock.Instant{}
+	forAll(m, "probing", slices.Collect(maps.Keys(holders)), func(id replica.Incarnation) {
+		if m.ping(holders[id]) {
+			m.known.setAbsent(id, false)
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		silent[id] = cmp.Or(before[id], began)
+	})
+	return silent
+}
+
+func (m *Membership) ping(n peerNews) (hasAnswered bool) {
+	_, err := m.gossip.Ping(n.node, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(n.address)))
+	return err == nil
+}
+
+// judge marks the holders as absent that have been silent for long, if the witnesses agree.
+func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[replica.Incarnation]clock.Instant) {
+	var witnesses, accused []*Member
+	for _, member := range m.Roster().Members {
+		_, isHolder := holders[member.ID]
+		since, isSilent := silent[member.ID]
+		switch {
+		case !isHolder, member.onProbation:
+		case !isSilent:
+			witnesses = append(witnesses, member)
+		case m.config.Now().Sub(since) >= absentProbes*m.probeInterval():
+			accused = append(accused, member)
+		}
+	}
+	if isMinority := 1+len(witnesses) < len(accused); isMinority {
+		return // this replica may be the one that is cut off
+	}
+	forAll(m, "probing", accused, func(member *Member) {
+		if m.isAbsent(member, witnesses) {
+			m.known.setAbsent(member.ID, true)
+		}
+	})
+}
+
+// isAbsent calls a member, and asks the witnesses to ping it. It reports whether all say that they have got no answer.
+func (m *Membership) isAbsent(accused *Member, witnesses []*Member) bool {
+	var isInDoubt atomic.Bool
+	forAll(m, "probing", append([]*Member{accused}, witnesses...), func(member *Member) {
+		switch {
+		case member == accused && m.takesCall(accused), member != accused && !m.misses(member, accused):
+			isInDoubt.Store(true)
+		}
+	})
+	return !isInDoubt.Load()
+}
+
+func (m *Membership) takesCall(member *Member) bool {
+	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
+	defer cancel()
+	_, err := member.Peer.Call(ctx, viewKind, nil)
+	return err == nil
+}
+
+// misses reports whether a witness says that it has got no answer from a member.
+func (m *Membership) misses(witness, member *Member) bool {
+	ctx, cancel := context.WithTimeout(m.ctx, absentProbes*m.probeInterval())
+	defer cancel()
+	var result pb.ProbeResult
+	answer, err := witness.Peer.Call(ctx, probeKind, pb.Append(nil, &pb.Probe{Member: uint64(member.ID)}))
+	return err == nil && proto.Unmarshal(answer, &result) == nil && !result.Answered
+}
+
+// answerProbe answers a call of misses.
+func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
+	var probe pb.Probe
+	if err := proto.Unmarshal(payload, &probe); err != nil {
+		return nil, fmt.Errorf("cluster: a probe: %w", err)
+	}
+	news, isAlive := m.known.holders(m.Self().ID)[replica.Incarnation(probe.Member)]
+	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(news)}), nil
+}

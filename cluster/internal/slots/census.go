@@ -1,0 +1,102 @@
+package slots
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/pb"
+	"github.com/shoal-dev/shoal/ring"
+)
+
+// After a crash, the members bring their running requests to the next owner with their consent. The replicas that
+// only ask have no say in a takeover. So the new owner asks them for theirs, and grants no slot meanwhile.
+
+// censusTries is the number of calls to a replica that doesn't answer. The first may have to open a connection.
+const censusTries = 2
+
+// census is the state of those questions. Table.mu guards it.
+type census struct {
+	open [ring.Partitions]int // the number of counts that haven't ended
+	// The next count has these partitions and replicas. A takeover has hundreds of partitions, which share the calls.
+	partitions []uint32
+	at         []replica.Incarnation
+	isRunning  bool
+}
+
+// decides reports whether this replica grants the slots of a partition now. t.mu is held.
+func (t *Table) decides(partition int) bool {
+	return t.census.open[partition] == 0 && t.Owned(partition)
+}
+
+// Count asks some replicas for their running requests in a partition, in the background. Call it before
+// Config.Owned becomes true.
+func (t *Table) Count(partition int, at []replica.Incarnation) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := &t.census
+	c.open[partition]++
+	c.partitions, c.at = append(c.partitions, uint32(partition)), at
+	if !c.isRunning {
+		c.isRunning = true
+		t.Go("slots", t.runCensus)
+	}
+}
+
+func (t *Table) runCensus() {
+	var counted []uint32
+	for {
+		partitions, at := t.nextCount(counted)
+		if len(partitions) == 0 {
+			return
+		}
+		question := pb.Append(nil, &pb.Partitions{Numbers: partitions})
+		var calls sync.WaitGroup
+		for _, id := range at {
+			calls.Go(func() { t.countAt(id, question) })
+		}
+		calls.Wait()
+		counted = partitions
+	}
+}
+
+// nextCount ends the last count, and begins the next one if there is any.
+func (t *Table) nextCount(last []uint32) (partitions []uint32, at []replica.Incarnation) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := &t.census
+	for _, p := range last {
+		c.open[p]--
+	}
+	partitions, c.partitions = c.partitions, nil
+	c.isRunning = len(partitions) > 0
+	return partitions, c.at
+}
+
+// countAt gives up on a silent replica, as an owner does after the lifetime of a usage.
+func (t *Table) countAt(id replica.Incarnation, question []byte) {
+	for range censusTries {
+		if usages, err := t.Call(id, CensusKind, question); err == nil {
+			_ = t.Merge(0, usages, t.Now()) // the next renewal repeats what is unreadable
+			return
+		}
+	}
+}
+
+func (t *Table) answerCensus(payload []byte, now clock.Instant) (usages []byte, err error) {
+	var question pb.Partitions
+	if err := proto.Unmarshal(payload, &question); err != nil {
+		return nil, fmt.Errorf("slots: %w", err)
+	}
+	for _, p := range slices.Compact(slices.Sorted(slices.Values(question.Numbers))) {
+		if p >= ring.Partitions {
+			return nil, fmt.Errorf("slots: partition %d of %d", p, ring.Partitions)
+		}
+		usages = t.Append(usages, int(p), now)
+	}
+	return usages, nil
+}

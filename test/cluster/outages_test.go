@@ -1,0 +1,117 @@
+package cluster_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+func minimum(n int) sim.Option { return func(c *cluster.Config) { c.MinReplicas = n } }
+
+// A client uses half of its limit, also while its replica is cut off for minutes. Nothing is denied after the repair.
+func TestOutageLeavesNoDebt(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		worker := s.Start(1, asksOnly)[0]
+		s.Settle()
+		var rules []*bucket.Rule
+		for _, algorithm := range []string{"", " fixed", " sliding", " log", " leaky"} {
+			rules = append(rules, bucket.MustRule("api"+fmt.Sprint(len(rules)), "60/minute"+algorithm))
+		}
+		use := func(d time.Duration) (denials int) {
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(2 * time.Second) {
+				for _, rule := range rules {
+					if !worker.MustTake(rule, "client", 1).Allowed {
+						denials++
+					}
+				}
+			}
+			return denials
+		}
+		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
+		use(6 * time.Minute)
+		s.Net.HealAll()
+		s.SettleWithin(time.Minute, s.Replicas...)
+		if denials := use(time.Minute); denials > 0 {
+			t.Errorf("%d requests are denied after the repair", denials)
+		}
+	})
+}
+
+// All replicas are cut off from each other, and below the minimum. Their local shares add up to one limit.
+func TestSharesDontGrowWhenTheViewShrinks(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		s.Start(6, minimum(2))
+		s.Settle()
+		for i, r := range s.Replicas {
+			s.Net.Partition(sim.Hosts([]*sim.Replica{r}), sim.Hosts(s.Replicas[:i]))
+		}
+		time.Sleep(3 * time.Minute)
+		rule, byShares := bucket.MustRule("api", "600/day"), 0
+		for _, r := range s.Replicas {
+			for range 600 {
+				if d := r.MustTake(rule, "key", 1); d.Allowed && d.Degraded {
+					byShares++
+				}
+			}
+		}
+		if byShares == 0 || byShares > 600 {
+			t.Errorf("the shares admit %d requests", byShares)
+		}
+	})
+}
+
+// A machine with two of three replicas dies. The survivor is below the minimum, and decides by its copies.
+func TestSurvivorBelowTheMinimumKeepsBlocks(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		zone := func(name string) sim.Option { return func(c *cluster.Config) { c.Zone = name } }
+		survivor, dying := s.Start(1, minimum(2), zone("a"))[0], s.Start(2, minimum(2), zone("b"))
+		s.Settle()
+		rule := bucket.MustRule("api", "60/minute")
+		for i := range 100 {
+			if err := survivor.Block(s.Context(), rule, fmt.Sprint(i), time.Hour); err != nil {
+				s.Fatal(err)
+			}
+		}
+		time.Sleep(time.Second)
+		s.Crash(dying[0])
+		s.Crash(dying[1])
+		for i := range 300 {
+			if d := survivor.MustTake(rule, fmt.Sprint(i%100), 1); d.Allowed {
+				s.Fatalf("request %d: %+v", i, d)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}
+
+// A deploy with a wrong secret is stuck at its first pod, and a second one appears. They meet, but neither gets ready.
+func TestReplicasThatMostSeedsRejectAreNotReady(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		for i := range 5 {
+			s.Seeds = append(s.Seeds, s.Host(i+1).Addr()+sim.GossipPort)
+		}
+		old := s.Start(3, minimum(2), secret(ours))
+		s.Settle()
+		first := s.Start(1, minimum(2), secret(theirs))[0]
+		time.Sleep(20 * time.Second)
+		second := s.Start(1, minimum(2), secret(theirs))[0]
+		for range 600 {
+			time.Sleep(100 * time.Millisecond)
+			if first.Ready() || second.Ready() {
+				s.Fatalf("a replica with the wrong secret is ready")
+			}
+		}
+		if !second.Sees([]*sim.Replica{first, second}) || !second.Log.Has("most seeds that answer have another Secret") {
+			t.Error("the new replicas haven't met, or don't say why they aren't ready")
+		}
+		s.SettleWithin(0, old...)
+	})
+}

@@ -1,0 +1,124 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+var algorithms = []string{"", " fixed", " sliding", " log", " calendar"}
+
+// The owner admits requests whose callers have got a denial or an error. None of them stays charged.
+func TestLateAdmissionsAreRefunded(t *testing.T) {
+	sim.Long(t)
+	for _, algorithm := range algorithms {
+		for name, patience := range map[string]time.Duration{"denied": time.Minute, "hung up": 10 * time.Millisecond} {
+			t.Run(name+algorithm, func(t *testing.T) {
+				sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+					asker := s.Start(1, asksOnly)[0]
+					s.Settle()
+					rule := bucket.MustRule("api", "100/month"+algorithm+"; policy deny")
+					owner, key := s.Replicas[0], s.Replicas[0].KeyOf(rule, 0)
+					asker.MustTake(rule, key, 1)
+					for _, r := range s.Replicas[:2] {
+						r.Host.SetDelay(2 * sim.RequestTimeout)
+					}
+					least := int64(100)
+					for range 10 {
+						ctx, cancel := context.WithTimeout(s.Context(), patience)
+						if d, _ := asker.Take(ctx, rule, key, 25); d.Allowed {
+							s.Fatalf("%+v", d)
+						}
+						cancel()
+						least = min(least, owner.Left(rule, key))
+					}
+					s.Calm()
+					time.Sleep(3 * time.Second)
+					if left := owner.Left(rule, key); left != 99 || least == 99 {
+						t.Errorf("%d tokens are left, and meanwhile %d were; want 99, and fewer meanwhile", left, least)
+					}
+				})
+			})
+		}
+	}
+}
+
+// No owner answers in time. The failure policy admits no key whose denial the asker has seen.
+func TestKnownDenialsOutlastAnOutage(t *testing.T) {
+	sim.Long(t)
+	for _, policy := range []string{"", "; policy allow"} {
+		t.Run(policy, func(t *testing.T) {
+			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+				asker := s.Start(1, asksOnly)[0]
+				s.Settle()
+				rule := bucket.MustRule("api", "10/month fixed"+policy)
+				var keys []string
+				for i := range 50 {
+					usedUp, blocked := fmt.Sprint("used up ", i), fmt.Sprint("blocked ", i)
+					s.Replicas[0].MustTake(rule, usedUp, 10)
+					if err := s.Replicas[0].Block(s.Context(), rule, blocked, time.Hour); err != nil {
+						s.Fatal(err)
+					}
+					keys = append(keys, usedUp, blocked)
+				}
+				for _, key := range keys {
+					asker.MustTake(rule, key, 1)
+				}
+				time.Sleep(time.Minute)
+				s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
+				for _, key := range keys {
+					if d := asker.MustTake(rule, key, 2); d.Allowed || !d.Degraded {
+						t.Errorf("%s: %+v", key, d)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestRepeatedDenialShowsNoOldFigure(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rule := bucket.MustRule("api", "10/day")
+		asker, owner := s.Replicas[0], s.Replicas[1]
+		for i, spender := range s.Replicas {
+			key := owner.KeyOf(rule, i)
+			asker.MustTake(rule, key, 1)
+			asker.MustTake(rule, key, 10)
+			spender.MustTake(rule, key, 9)
+			if d := asker.MustTake(rule, key, 10); d.Allowed || d.Remaining != 0 {
+				t.Errorf("after a charge at %s: %+v", spender.Name(), d)
+			}
+		}
+	})
+}
+
+func TestRefundsAfterMoves(t *testing.T) {
+	sim.Long(t)
+	for _, algorithm := range algorithms {
+		t.Run(algorithm, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				asker, rule := s.Replicas[0], bucket.MustRule("api", "10/month"+algorithm)
+				s.Net.SetLatency(2 * time.Millisecond) // a bucket is younger by its time on the way
+				var receipts []bucket.Receipt
+				for i := range 4 * 40 {
+					receipts = append(receipts, asker.MustTake(rule, fmt.Sprint(i/4), 1).Receipt)
+				}
+				s.Join()
+				s.Leave(s.Replicas[1])
+				s.Settle()
+				for _, r := range receipts {
+					asker.MustRefund(r)
+				}
+				for i := range 40 {
+					if left := asker.Left(rule, fmt.Sprint(i)); left != 10 {
+						t.Errorf("key %d has %d of 10 tokens", i, left)
+					}
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,44 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// The round trips of a peer don't fit the timeout if so many in a row were slow, over so long a time. A pause of the
+// peer delays only the frames of a moment.
+const slowCount, slowTime = 5, 2 * time.Second
+
+// slowTrips describes the latest round trips, if they were all slow.
+type slowTrips struct {
+	count       int
+	first, last clock.Instant // when their frames were sent
+	fastest     time.Duration
+	isLogged    bool
+}
+
+// add adds a round trip. It is slow if it takes longer than limit, unless that is 0.
+func (s *slowTrips) add(sent, now clock.Instant, limit time.Duration) {
+	trip := now.Sub(sent)
+	if limit == 0 || trip <= limit {
+		*s = slowTrips{}
+		return
+	}
+	if s.count == 0 {
+		s.first, s.fastest = sent, trip
+	}
+	s.count, s.last, s.fastest = s.count+1, sent, min(s.fastest, trip)
+}
+
+// warnIfSlow warns once for each series of slow round trips.
+func (p *Peer) warnIfSlow() {
+	s := &p.slow
+	isSeries := s.count >= slowCount && s.last.Sub(s.first) >= slowTime
+	if !isSeries || s.isLogged {
+		return
+	}
+	s.isLogged = true
+	p.config.Log.Warn("round trips to a replica take more than half of Config.RequestTimeout, so decisions are degraded; raise it to three times the round trip",
+		"replica", p.config.Name, "round_trip", s.fastest.Round(time.Millisecond), "RequestTimeout", p.config.Timeout)
+}
