@@ -29,6 +29,7 @@ func TestHosts(t *testing.T) {
 	l.test(t, "idle keys", l.tellStories)
 	l.test(t, "restart of all", l.restartAll)
 	l.test(t, "faulty disk", l.useFaultyDisk)
+	l.test(t, "refused customers", l.refuseCustomers)
 	l.test(t, "30 starved replicas", l.starve)
 	l.testAddresses(t)
 }
@@ -53,7 +54,7 @@ const (
 	calm = 1500 * time.Millisecond
 	// deadline is the default of cluster.Config.RequestTimeout, and 100 ms for waits that are too short
 	// for the journal.
-	deadline = 150 * time.Millisecond
+	deadline = 350 * time.Millisecond
 )
 
 // play runs a scenario under load, and judges all requests.
