@@ -25,6 +25,7 @@ type demoConfig struct {
 	replicas int
 	listen   string        // of the load balancer; replica i has the i-th port after that, or any port after port 0
 	mysql    string        // see replicaConfig
+	distance time.Duration // the round trip between the zones
 	timeout  time.Duration // cluster.Config.RequestTimeout
 	log      *slog.Logger
 }
@@ -59,7 +60,7 @@ func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &demo{config: c, secret: newBalancerSecret(), net: cutnet.New(), began: time.Now()}
+	d := &demo{config: c, secret: newBalancerSecret(), net: cutnet.New(c.distance), began: time.Now()}
 	front := listeners[0].Addr().(*net.TCPAddr)
 	if d.host = front.IP.String(); !strings.HasSuffix(c.listen, ":0") {
 		d.port = front.Port
@@ -82,7 +83,7 @@ func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 // start starts a replica that accepts clients at l. After an error l is closed.
 func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica, error) {
 	name := replicaName(number)
-	host := d.net.Host(name)
+	host := d.net.Host(name, zoneName(number))
 	r, err := startReplicaOn(ctx, l, replicaConfig{
 		cluster: cluster.Config{
 			Name:           name,

@@ -21,6 +21,7 @@ const (
 	// maxReplicas is the number of replicas that two busy cores can run.
 	maxReplicas = 20
 	maxLinger   = 30 * time.Second
+	maxDistance = 300 * time.Millisecond
 )
 
 const demoUsage = `Usage: demo [flags]            several replicas and a load balancer, in one process
@@ -38,10 +39,11 @@ Flags:
 `
 
 func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
-	c := demoConfig{timeout: defaultTimeout}
+	var c demoConfig
 	fs := flag.NewFlagSet("demo", flag.ContinueOnError)
 	fs.IntVar(&c.replicas, "replicas", 3, "number of replicas, 1 to "+strconv.Itoa(maxReplicas))
 	fs.StringVar(&c.listen, "listen", "127.0.0.1:8080", "`host:port` of the load balancer; the replicas have the next ports, or any free ports if the port is 0")
+	fs.DurationVar(&c.distance, "distance", 0, "round trip between the two zones, such as 100ms for two regions; at most "+maxDistance.String())
 	mysql := mysqlFlag(fs)
 	verbose := verboseFlag(fs)
 	if err := parse(fs, args, stdout, demoUsage); err != nil {
@@ -51,6 +53,10 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 	if c.replicas < 1 || c.replicas > maxReplicas {
 		return c, usagef("-replicas %d is not between 1 and %d", c.replicas, maxReplicas)
 	}
+	if c.distance < 0 || c.distance > maxDistance {
+		return c, usagef("-distance %v is not between 0s and %v", c.distance, maxDistance)
+	}
+	c.timeout = defaultTimeout + 3*c.distance
 	port, err := checkAddress(c.listen)
 	if err != nil {
 		return c, usagef("-listen: %w", err)
@@ -77,7 +83,7 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	fs.StringVar(&c.cluster.Cluster, "cluster", env.Cluster, "`name` of the cluster; replicas of other clusters are rejected; required if other hosts can reach -bind")
 	secret := fs.String("secret-file", "", "`path` of a file with the secret of all replicas, at least 16 random bytes; with a secret, all traffic between replicas is encrypted")
 	fs.BoolVar(&c.cluster.Insecure, "insecure", env.Insecure, "allow -bind beyond this host without a secret")
-	fs.DurationVar(&c.cluster.RequestTimeout, "request-timeout", env.RequestTimeout, "longest time to wait for the decision of other replicas (default 50ms)")
+	fs.DurationVar(&c.cluster.RequestTimeout, "request-timeout", env.RequestTimeout, "longest time to wait for the decision of other replicas (default 250ms)")
 	data := fs.String("data", "", "`directory` that persists quotas across a restart of all replicas; several replicas may share a directory (default none)")
 	trusted := fs.String("trusted-proxies", "", "`cidr,...` of the proxies whose X-Forwarded-For counts (default none)")
 	fs.DurationVar(&c.linger, "linger", 500*time.Millisecond, "how long to serve after SIGTERM, no longer ready, so that a load balancer notices; at most "+maxLinger.String())

@@ -15,6 +15,8 @@ type conn struct {
 	once   sync.Once
 	closed chan struct{}
 
+	underWay chan segment // nil if the Net has no distances
+
 	readMu sync.Mutex
 	unread []byte // received from the operating system, and not read by the node yet
 
@@ -28,8 +30,12 @@ func (h *Host) newConn(c net.Conn) (net.Conn, error) {
 	if err := h.add(c); err != nil {
 		return nil, err
 	}
-	return &conn{Conn: c, host: h, remote: c.RemoteAddr().String(),
-		closed: make(chan struct{}), moved: make(chan struct{})}, nil
+	wrapped := &conn{Conn: c, host: h, remote: c.RemoteAddr().String(), closed: make(chan struct{}), moved: make(chan struct{})}
+	if h.net.roundTrip > 0 {
+		wrapped.underWay = make(chan segment, window)
+		go wrapped.deliver()
+	}
+	return wrapped, nil
 }
 
 // Read implements net.Conn. During a split, Read keeps received bytes, and also the end of the
@@ -106,5 +112,8 @@ func (c *conn) Close() error {
 		close(c.closed)
 		c.host.remove(c.Conn)
 	})
+	if c.underWay != nil {
+		return c.Conn.SetReadDeadline(time.Now()) // deliver closes the socket
+	}
 	return c.Conn.Close()
 }

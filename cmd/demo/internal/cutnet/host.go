@@ -19,7 +19,10 @@ type Host struct {
 }
 
 // Host returns a host. No other living host may have the name.
-func (n *Net) Host(name string) *Host {
+func (n *Net) Host(name, zone string) *Host {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.zones[name] = zone
 	return &Host{net: n, name: name, sockets: map[io.Closer]bool{}, killed: make(chan struct{})}
 }
 

@@ -1,7 +1,7 @@
-// Package cutnet connects the replicas in one process, and simulates network splits and crashes.
+// Package cutnet connects the replicas in one process, and simulates network splits, crashes and distance.
 //
-//	net := cutnet.New()
-//	node, err := cluster.Start(ctx, cluster.Config{Network: net.Host("replica-1"), ...})
+//	net := cutnet.New(0)
+//	node, err := cluster.Start(ctx, cluster.Config{Network: net.Host("replica-1", "zone-a"), ...})
 //	net.Split(map[string]int{"replica-1": 1}) // replica-1 is alone
 //	net.Heal()
 //
@@ -12,6 +12,7 @@
 //     after the split, as with TCP. A new connection waits for the end of the split.
 //   - A killed host loses all sockets at once. The peers get a reset, as if the process had
 //     received SIGKILL. The node can't send anything more, so no replica hears a farewell.
+//   - Packets and bytes between zones take half of the round trip. Opening a connection takes no time.
 //
 // Hosts have names. The Net remembers the host of each address, so both ends of a connection
 // are known.
@@ -19,19 +20,23 @@ package cutnet
 
 import (
 	"sync"
+	"time"
 )
 
 // Net is the network. A Net is safe for concurrent use.
 type Net struct {
+	roundTrip time.Duration // between zones
+
 	mu      sync.Mutex
 	hosts   map[string]string // the name of the host by address, also for closed sockets
+	zones   map[string]string // by host
 	sides   map[string]int    // by host, during a split; all other hosts are on side 0
 	changed chan struct{}     // closed, and replaced, when sides changes
 }
 
-// New returns a network without hosts.
-func New() *Net {
-	return &Net{hosts: map[string]string{}, changed: make(chan struct{})}
+// New returns a network without hosts. roundTrip is that between two zones, and may be 0.
+func New(roundTrip time.Duration) *Net {
+	return &Net{roundTrip: roundTrip, hosts: map[string]string{}, zones: map[string]string{}, changed: make(chan struct{})}
 }
 
 // Split separates hosts with different numbers. All other hosts, also later ones, have the

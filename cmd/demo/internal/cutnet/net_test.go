@@ -23,8 +23,8 @@ func check(t *testing.T, err error) {
 // connect returns a network with a connection from host a to host b.
 func connect(t *testing.T) (n *Net, a, b *Host, dialed, accepted net.Conn) {
 	t.Helper()
-	n = New()
-	a, b = n.Host("a"), n.Host("b")
+	n = New(0)
+	a, b = n.Host("a", ""), n.Host("b", "")
 	l, err := b.listen("127.0.0.1:0")
 	check(t, err)
 	t.Cleanup(func() { _ = l.Close() })
@@ -152,9 +152,9 @@ func TestKill(t *testing.T) {
 }
 
 func TestPackets(t *testing.T) {
-	n := New()
+	n := New(0)
 	open := func(host string) (net.Listener, net.PacketConn) {
-		l, p, err := n.Host(host).Open("127.0.0.1:0")
+		l, p, err := n.Host(host, "").Open("127.0.0.1:0")
 		check(t, err)
 		t.Cleanup(func() { _ = l.Close(); _ = p.Close() })
 		if l.Addr().(*net.TCPAddr).Port != p.LocalAddr().(*net.UDPAddr).Port {
@@ -189,5 +189,24 @@ func TestPackets(t *testing.T) {
 	_ = a.Close()
 	if err := <-reading; !errors.Is(err, net.ErrClosed) {
 		t.Errorf("a read on the killed host: %v", err)
+	}
+}
+
+func TestBytesBetweenZonesAreLate(t *testing.T) {
+	n := New(2 * shortly)
+	l, err := n.Host("b", "east").listen("127.0.0.1:0")
+	check(t, err)
+	defer l.Close()
+	a, err := n.Host("a", "west").Dial(t.Context(), l.Addr().String())
+	check(t, err)
+	b, err := l.Accept()
+	check(t, err)
+	defer b.Close()
+	sent := time.Now()
+	write(t, a, "first, ")
+	write(t, a, "last")
+	check(t, a.Close())
+	if got, err := io.ReadAll(b); string(got) != "first, last" || err != nil || time.Since(sent) < shortly {
+		t.Errorf("%q, %v after %v", got, err, time.Since(sent))
 	}
 }

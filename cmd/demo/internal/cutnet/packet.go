@@ -1,10 +1,12 @@
 package cutnet
 
 import (
+	"bytes"
 	"errors"
 	"net"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // Open implements cluster.Network.
@@ -55,6 +57,11 @@ func (p *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	default:
 	}
 	if separated, _ := p.host.net.separated(p.host.name, to.String()); separated {
+		return len(b), nil
+	}
+	if delay := p.host.net.delay(p.host.name, to.String()); delay > 0 {
+		packet := bytes.Clone(b)
+		time.AfterFunc(delay, func() { _, _ = p.PacketConn.WriteTo(packet, to) })
 		return len(b), nil
 	}
 	return p.PacketConn.WriteTo(b, to)

@@ -1,0 +1,56 @@
+package cutnet
+
+import (
+	"bytes"
+	"net"
+	"time"
+)
+
+// delay returns the time that bytes take from a host to an address.
+func (n *Net) delay(host, address string) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	other, known := n.hosts[address]
+	if !known || n.zones[host] == n.zones[other] {
+		return 0
+	}
+	return n.roundTrip / 2
+}
+
+// segment is the argument of one Write.
+type segment struct {
+	data []byte
+	due  time.Time
+}
+
+// window is the number of segments that can be under way in one connection.
+const window = 1024
+
+// Write implements net.Conn.
+func (c *conn) Write(b []byte) (int, error) {
+	if c.underWay == nil {
+		return c.Conn.Write(b)
+	}
+	select {
+	case c.underWay <- segment{bytes.Clone(b), time.Now().Add(c.host.net.delay(c.host.name, c.remote))}:
+		return len(b), nil
+	case <-c.closed:
+		return 0, net.ErrClosed
+	}
+}
+
+// deliver writes the segments when they are due. After Close it writes the rest, and closes the socket.
+func (c *conn) deliver() {
+	for {
+		select {
+		case s := <-c.underWay:
+			time.Sleep(time.Until(s.due))
+			_, _ = c.Conn.Write(s.data) // the reader notices a broken connection
+		case <-c.closed:
+			if len(c.underWay) == 0 {
+				_ = c.Conn.Close()
+				return
+			}
+		}
+	}
+}
