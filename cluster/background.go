@@ -47,8 +47,8 @@ import (
 //	package slots       "slots"
 //	package membership  "joining", "probing", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"
 //
-// memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only a call
-// of a Storage that ignores its context can outlive Close.
+// memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only the user's
+// code can outlive Close, if it hangs: see package usercode and log_queue.go.
 
 // startLoops starts the loops that end with n.ctx.
 func (n *Node) startLoops() {

@@ -41,6 +41,7 @@ func (n *Node) Close() error {
 		n.life.advance(stopping)
 	}
 	<-n.life.before[closed].Done()
+	n.logs.flush()
 	return errors.Join(n.leaveErr, n.saveErr)
 }
 
@@ -71,6 +72,9 @@ func (n *Node) leave() error {
 // handOver gives all partitions to the members.
 func (n *Node) handOver(ctx context.Context) error {
 	n.slack.Flush(ctx) // while the owners are still where they were
+	if n.snapshots != nil {
+		n.snapshots.Leave()
+	}
 	n.members.Announce()
 	n.awaitView(ctx) // just after Start, the members may know more of this replica than it knows of them
 	err := n.ownership.HandOver(ctx)

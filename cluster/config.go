@@ -53,7 +53,7 @@ type Config struct {
 	Seeds []string
 	// Discover returns further addresses of replicas, in the form of Seeds, for example from the API
 	// of a cloud. Discover is called again and again, and must return when ctx ends: after 2 s, or at
-	// Close. Addresses count even if there is also an error.
+	// Close. Addresses count even if there is also an error, up to 1,024 of them. A panic is an error.
 	Discover func(ctx context.Context) (addresses []string, err error) `json:"-"`
 
 	// Secret is shared by all replicas: at least 16 random bytes. An empty Secret means none. Only
@@ -133,7 +133,8 @@ type Config struct {
 	DeniedKeys int
 
 	// Log receives events of the cluster, never keys or secrets. Equal messages are limited to 10
-	// at once and then 1 per second. Default: warnings and errors go to slog.Default(), and a
+	// at once and then 1 per second. One goroutine calls the handler, and nothing waits for it but Start and Close, for 1 s. If
+	// the handler is 256 records behind, further ones are dropped. Default: warnings and errors go to slog.Default(), and a
 	// healthy start, deploy and stop have none. For no log at all, give slog.New(slog.DiscardHandler).
 	Log *slog.Logger
 	// Network opens sockets. Default: the operating system.
@@ -206,7 +207,7 @@ func (c Config) withDefaults() Config {
 	c.MaxMemory = cmp.Or(c.MaxMemory, defaultMaxMemory)
 	c.SnapshotLimits = cmp.Or(c.SnapshotLimits, defaultSnapshotLimits)
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, defaultRequestTimeout)
-	c.Log = throttled(cmp.Or(c.Log, defaultLogger()))
+	c.Log = cmp.Or(c.Log, defaultLogger())
 	c.Seeds = c.withPorts(c.Seeds)
 	if c.Discover != nil {
 		c.Discover = c.discoverSafely()

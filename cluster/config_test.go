@@ -278,7 +278,7 @@ func TestConfigDefaults(t *testing.T) {
 	}
 	given := Config{Seeds: []string{"a"}, Bind: "127.0.0.1:1", Cluster: "c", RequestTimeout: 4, Log: slog.Default(), Network: noNetwork{t}}
 	kept := given.withDefaults()
-	if kept.Cluster != "c" || kept.RequestTimeout != 4 || kept.Log.Handler().(throttle).Handler != given.Log.Handler() || kept.Network != given.Network {
+	if kept.Cluster != "c" || kept.RequestTimeout != 4 || kept.Log != given.Log || kept.Network != given.Network {
 		t.Errorf("%+v", kept)
 	}
 	if given.Seeds[0] != "a" {

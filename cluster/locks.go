@@ -17,3 +17,5 @@ package cluster
 //
 // All other locks, such as lifecycle.mu, slack.shard.mu, settings.Table.mu and transport.AnswerCache.mu, come
 // last: their holders take none of the locks above, and don't call Node.now.
+//
+// Logging takes only the last locks, and never waits: the user's handler runs in a goroutine of its own (log_queue.go).

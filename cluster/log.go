@@ -4,15 +4,17 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"strings"
 	"sync"
 	"time"
 )
 
 const (
-	logBurst    = 10          // equal messages that pass at once
-	logInterval = time.Second // between further equal messages
-	maxLogKinds = 256         // different messages that are counted separately
+	logBurst     = 10          // equal messages that pass at once
+	logInterval  = time.Second // between further equal messages
+	maxKindBytes = 100         // of a message that tell its kind
+	maxLogKinds  = 256         // different messages that are counted separately
 )
 
 // defaultLogger returns a logger that passes warnings and errors to slog.Default.
@@ -60,11 +62,14 @@ type logLimiter struct {
 func (l *logLimiter) take(kind logKind, now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.full[kind] == nil && len(l.full) >= maxLogKinds {
+		maps.DeleteFunc(l.full, func(_ logKind, b *logBucket) bool { return b.full.Before(now) })
+	}
+	if l.full[kind] == nil && len(l.full) >= maxLogKinds {
+		kind = logKind{} // all further kinds share one bucket
+	}
 	b := l.full[kind]
 	if b == nil {
-		if len(l.full) == maxLogKinds {
-			clear(l.full)
-		}
 		b = &logBucket{}
 		l.full[kind] = b
 	}
@@ -99,7 +104,7 @@ func (t throttle) Handle(ctx context.Context, r slog.Record) (err error) {
 		}
 	}()
 	text, _, _ := strings.Cut(r.Message, ":")
-	suppressed, ok := t.limiter.take(logKind{r.Level, text}, r.Time)
+	suppressed, ok := t.limiter.take(logKind{r.Level, strings.Clone(text[:min(len(text), maxKindBytes)])}, r.Time)
 	if !ok {
 		return nil
 	}

@@ -44,13 +44,15 @@ func TestEqualMessagesAreLimited(t *testing.T) {
 	}
 }
 
-func TestMemoryOfLogLimiterIsBounded(t *testing.T) {
-	l := &logLimiter{full: map[logKind]*logBucket{}}
+func TestManyKindsOfMessagesAreLimited(t *testing.T) {
+	l, now, passed := &logLimiter{full: map[logKind]*logBucket{}}, time.Now(), 0
 	for i := range 10 * maxLogKinds {
-		l.take(logKind{text: fmt.Sprint(i)}, time.Now())
+		if _, ok := l.take(logKind{text: fmt.Sprint(i)}, now); ok {
+			passed++
+		}
 	}
-	if len(l.full) > maxLogKinds {
-		t.Errorf("%d kinds, want at most %d", len(l.full), maxLogKinds)
+	if len(l.full) > maxLogKinds+1 || passed > maxLogKinds+logBurst {
+		t.Errorf("%d kinds are kept, and %d messages passed", len(l.full), passed)
 	}
 }
 

@@ -84,6 +84,7 @@ type Node struct {
 	placed  idle.Signal  // receives after such a change
 	panics  atomic.Int64
 
+	logs     *logQueue // behind config.Log
 	life     *lifecycle
 	ctx      context.Context // of the background goroutines; ends when the node stops
 	leaveErr error           // the result of leave; final in the phase closed
@@ -106,6 +107,9 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
+	logs := new(logQueue)
+	defer logs.flush()
+	c.Log = throttled(logs.logger(c.Log))
 	if looksTyped(c.Secret) || slices.ContainsFunc(c.AcceptSecrets, looksTyped) {
 		c.Log.Warn("a secret in Config doesn't look random, and a stranger can try guesses without a connection; use openssl rand -hex 32")
 	}
@@ -119,6 +123,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	n = &Node{
 		timeline:   timeline,
 		config:     c,
+		logs:       logs,
 		clock:      wall,
 		store:      store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: !c.isStandalone() || c.Snapshots != nil, SnapshotLimits: c.SnapshotLimits}),
 		shares:     store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),

@@ -2267,6 +2267,7 @@ type SavedPartition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	Copy          *Copy                  `protobuf:"bytes,2,opt,name=copy,proto3" json:"copy,omitempty"`
+	BaseAge       int64                  `protobuf:"varint,3,opt,name=base_age,json=baseAge,proto3" json:"base_age,omitempty"` // in a snapshot of changes: how much older the whole snapshot is
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2313,6 +2314,13 @@ func (x *SavedPartition) GetCopy() *Copy {
 		return x.Copy
 	}
 	return nil
+}
+
+func (x *SavedPartition) GetBaseAge() int64 {
+	if x != nil {
+		return x.BaseAge
+	}
+	return 0
 }
 
 var File_shoal_v1_shoal_proto protoreflect.FileDescriptor
@@ -2503,10 +2511,11 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x0fSavedPartitions\x128\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x18.shoal.v1.SavedPartitionR\n" +
-	"partitions\"R\n" +
+	"partitions\"m\n" +
 	"\x0eSavedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\"\n" +
-	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy*\xb7\x01\n" +
+	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x19\n" +
+	"\bbase_age\x18\x03 \x01(\x03R\abaseAge*\xb7\x01\n" +
 	"\bCallKind\x12\x10\n" +
 	"\fCALL_UNKNOWN\x10\x00\x12\x13\n" +
 	"\x0fCALL_PARTITIONS\x10\x01\x12\x14\n" +

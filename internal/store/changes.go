@@ -28,7 +28,7 @@ func (s *Store) Changes(now clock.Instant, wanted func(partition int, isSaved bo
 		for j := range c.copies {
 			if w := &c.copies[j]; len(w.b) > 0 {
 				each(j*shardCount+i, w.b)
-				w.b, w.specs = w.b[:0], w.specs[:0]
+				w.reset()
 			}
 		}
 	}
@@ -47,40 +47,16 @@ func (s *Store) copyChanges(sh *shard, now int64, wanted func(partition int, isS
 		if e != nil {
 			e.spec &^= changedFlag
 		}
-		if wanted(id.Partition(), e == nil || s.specOf(e).isSaved) {
+		isSaved := e == nil || s.specOf(e).isSaved
+		if isSaved {
+			sh.journal(id.Partition()).note(id, sh)
+		}
+		if wanted(id.Partition(), isSaved) {
 			w.add(s, sh, id, e, now)
 		}
 	}
 	sh.changed = sh.changed[:0]
 	return true
-}
-
-// Shards is the number of parts of a Store. Partitions with the same remainder modulo Shards are in the same
-// part.
-const Shards = shardCount
-
-// CopySaved calls each for every partition of a shard. The copy has all buckets of saved limits, and is
-// valid until each returns.
-func (s *Store) CopySaved(shard int, now clock.Instant, each func(partition int, copy []byte)) {
-	c := &s.copies
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s.copySaved(&s.shards[shard], int64(now))
-	for i := range c.copies {
-		w := &c.copies[i]
-		each(i*shardCount+shard, w.b)
-		w.b, w.specs = w.b[:0], w.specs[:0]
-	}
-}
-
-func (s *Store) copySaved(sh *shard, now int64) {
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	for i := range sh.slots {
-		if e := &sh.slots[i]; e.isLive(now) && s.specOf(e).isSaved && !isShared(e.id) {
-			s.copies.copies[e.id.Partition()/shardCount].add(s, sh, e.id, e, now)
-		}
-	}
 }
 
 // Changed returns a channel that receives when Changes has work again.

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
@@ -39,18 +38,41 @@ func (r *record) code(c *wire.Codec) {
 // copyWriter writes a copy.
 type copyWriter struct {
 	b     []byte
-	start int      // of the copy in b
-	specs []uint32 // numbers in Store.specs, in the order of the copy
+	start int               // of the copy in b
+	specs map[uint32]uint32 // the number in the copy for each number in Store.specs
+}
+
+// reset keeps the memory for the next copy, unless there were so many Specs that clearing it would take long each time.
+func (w *copyWriter) reset() {
+	const usualSpecs = 64
+	if len(w.specs) > usualSpecs {
+		w.specs = nil
+	}
+	clear(w.specs)
+	w.b = w.b[:0]
+}
+
+// number returns the number of an entry's Spec in the copy, and whether it is new there.
+func (w *copyWriter) number(e *entry) (n uint32, isNew bool) {
+	if n := w.specs[e.spec&specMask]; n != 0 {
+		return n, false
+	}
+	if w.specs == nil {
+		w.specs = map[uint32]uint32{}
+	}
+	n = uint32(1 + len(w.specs))
+	w.specs[e.spec&specMask] = n
+	return n, true
 }
 
 // add adds the bucket with this id. A full bucket may have no entry.
 func (w *copyWriter) add(s *Store, sh *shard, id Digest, e *entry, now int64) {
 	r := record{id: id}
 	if e != nil && e.full > now {
-		if !slices.Contains(w.specs, e.spec&specMask) {
-			w.specs, r.spec = append(w.specs, e.spec&specMask), s.specOf(e).encoded
+		var isNew bool
+		if r.number, isNew = w.number(e); isNew {
+			r.spec = s.specOf(e).encoded
 		}
-		r.number = uint32(1 + slices.Index(w.specs, e.spec&specMask))
 		r.flag, r.state = e.spec&copiedFlags, sh.state(e)
 	}
 	c := wire.Codec{B: w.b, Now: now, Version: wire.WrittenVersion}

@@ -79,6 +79,7 @@ func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply fu
 	sh := s.shard(partition)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
+	*sh.journal(partition) = journal{}
 	lostBefore := sh.counts.lost
 	apply(sh, records)
 	if sh.counts.lost > lostBefore {
@@ -109,7 +110,7 @@ func (s *Store) replace(sh *shard, id Digest, b limit.Bucket, flags uint32, now 
 		if b.Part == nil {
 			return
 		}
-		if !s.makeRoom(sh, id, bucketBytes(b.Part), knownKey, now) {
+		if !s.makeRoom(sh, id, bucketBytes(b.Part), copiedKey, now) {
 			sh.counts.lost++
 			return
 		}

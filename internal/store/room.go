@@ -21,7 +21,9 @@ type priority int
 const (
 	// newKey lets one flooded rule take 3/4 of the memory, and two rules 3/7 each.
 	newKey priority = 3
-	// knownKey is for further buckets of a key, for blocks, and for copies. One rule can take 15/16.
+	// copiedKey lets the buckets from other replicas take 5/6, since those may fill up a little later.
+	copiedKey priority = 5
+	// knownKey is for further buckets of a key, and for blocks. One rule can take 15/16.
 	knownKey priority = 15
 )
 
@@ -54,7 +56,7 @@ func (s *Store) hasRoom(id Digest, bytes int, p priority) bool {
 	if s.maxBytes == 0 {
 		return true
 	}
-	free := int64(s.maxBytes-bytes) - s.usedBytes.Load()
+	free := int64(s.maxBytes-bytes) - s.usedBytes.Load() - s.specs.bytes.Load()
 	return s.ruleBytes.of(id).Load() <= int64(p)*free
 }
 
@@ -93,9 +95,7 @@ func (s *Store) share(sh *shard, limits []bucket, d Digest, now int64) bool {
 		}
 		id := sharedID(d, b.part)
 		if !hasRoom {
-			if sh.find(id) == nil && !s.hasRoomToShare(sh) {
-				id = sharedID(Digest{Hi: d.Hi}, b.part) // without the tag: for all rules that lack room
-			}
+			id = s.chooseShared(sh, d, b.part, i)
 			b.id = id
 		}
 		b.before = s.load(sh, sh.find(id))
@@ -110,10 +110,22 @@ func sharedID(d Digest, part *limit.Part) Digest {
 	return bucketID(Digest{partition, d.Lo & tagMask}, part)
 }
 
-// hasRoomToShare reports whether a further rule can have shared buckets of its own. They take a sixteenth
-// of Config.MaxBytes on top, and even the smallest store has room for those of four limits.
-func (s *Store) hasRoomToShare(sh *shard) bool {
-	return sh.sharedBytes < max(s.maxBytes/shardCount/16, 4*perShard*roomBytes)
+// chooseShared returns the id of the shared bucket for the limit at a place in its rule. The more shared buckets a shard
+// has, the more keys share one. Together they take an eighth of Config.MaxBytes on top, and even the smallest store has
+// room for those of four limits.
+func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, place int) Digest {
+	room := max(s.maxBytes/shardCount/16, 4*perShard*roomBytes)
+	if lacksRoomForSpec := !s.hasRoom(d, specBytes, copiedKey) && !s.specs.has(part); lacksRoomForSpec {
+		room = 0
+	}
+	if ofRule := sharedID(d, part); sh.sharedBytes < room || sh.find(ofRule) != nil {
+		return ofRule
+	}
+	withoutTag := Digest{Hi: d.Hi}
+	if ofLimit := sharedID(withoutTag, part); sh.sharedBytes < 2*room || sh.find(ofLimit) != nil {
+		return ofLimit
+	}
+	return sharedID(withoutTag, &limit.Part{ID: uint64(place)})
 }
 
 // isShared reports whether an id is that of a shared bucket. A real key has such an id with a
@@ -125,7 +137,7 @@ func isShared(id Digest) bool { return id.Hi<<partitionBits == 0 }
 func (s *Store) slotsFor(sh *shard, entries int) int {
 	slots := entries + entries/2
 	if used := s.usedBytes.Load(); s.maxBytes > 0 && used > 0 {
-		share := float64(s.maxBytes) * float64(sh.bytes) / float64(used)
+		share := float64(int64(s.maxBytes)-s.specs.bytes.Load()) * float64(sh.bytes) / float64(used)
 		slots = min(slots, (int(share)-sh.logBytes())/entryBytes)
 	}
 	return max(slots, entries+entries/7+minSlots)

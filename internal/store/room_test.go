@@ -223,12 +223,6 @@ func TestSharedBucketsDoNotMove(t *testing.T) {
 
 func TestMemoryOfAFlood(t *testing.T) {
 	const maxBytes, fixed = 4 << 20, 1 << 18
-	heap := func() int64 {
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&stats)
-		return int64(stats.HeapAlloc)
-	}
 	for name, spec := range map[string]limit.Spec{"token bucket": specs["token bucket"], "log": specs["sliding log"]} {
 		before := heap()
 		s := store.New(store.Config{MaxBytes: maxBytes})
@@ -284,4 +278,44 @@ func TestAnyPartitionsCanUseAllMemory(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Each key has a limit of its own. Only the count differs, or the period too, so that the keys can't share by limit.
+func TestMemoryOfManyLimits(t *testing.T) {
+	const maxBytes, fixed = 4 << 20, 1 << 18
+	for name, spec := range specs {
+		for _, hasOwnPeriod := range []bool{false, true} {
+			if spec.Kind == limit.SlidingLog || spec.Calendar && hasOwnPeriod {
+				continue // a log reserves more than its limit takes, and a calendar has four periods
+			}
+			before := heap()
+			s := store.New(store.Config{MaxBytes: maxBytes})
+			var v store.Verdict
+			for i := range uint64(30_000) {
+				own := limit.Part{ID: 1, Spec: spec}
+				own.Spec.Count, own.Spec.Burst = int64(1+i), int64(1+i)
+				if hasOwnPeriod {
+					own.ID, own.Spec.Per = i, day+int64(i)*second
+				}
+				rule, err := limit.NewRule([]limit.Part{own}, 0)
+				if err != nil {
+					t.Fatal(err)
+				}
+				d := store.Digest{Hi: i * 0x9e3779b97f4a7c15, Lo: i * 0xd1342543de82ef95 >> 32}
+				s.DecideCopy(&store.Request{Rule: rule, Digest: d, Tokens: 1}, 0, &v)
+			}
+			grown, stats := heap()-before, s.Stats()
+			if grown > maxBytes*9/8+partitions*768 || grown > int64(stats.Bytes)*9/8+fixed {
+				t.Errorf("%s, own period %v: the heap grows by %d bytes: %+v", name, hasOwnPeriod, grown, stats)
+			}
+			runtime.KeepAlive(s)
+		}
+	}
+}
+
+func heap() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
 }

@@ -21,6 +21,7 @@ type shard struct {
 	evictAt     int                     // the slot where makeRoom continues
 	refundFrom  [perShard]clock.Instant // see Own
 	arrived     [perShard]clock.Instant // when the last whole copy of each partition came
+	journals    [perShard]journal
 	counts      counts
 
 	cancelled      map[Digest]cancelledTurns // by the id of the bucket; see turns.go
@@ -61,7 +62,7 @@ func (s *Store) load(sh *shard, e *entry) limit.Bucket {
 func (s *Store) save(sh *shard, e *entry, b limit.Bucket) {
 	state := b.State
 	if b.Part != nil && !s.specOf(e).SameSpec(b.Part) {
-		number := s.specs.acquire(b.Part)
+		number := s.specs.acquire(b.Part, s.ruleBytes.of(e.id))
 		s.releaseSpec(sh, e)
 		s.setSpec(sh, e, number)
 	}
@@ -108,7 +109,7 @@ func (s *Store) insert(sh *shard, id Digest, part *limit.Part, now int64) *entry
 		signal(s.filled)
 	}
 	e := entry{id: id}
-	s.setSpec(sh, &e, s.specs.acquire(part))
+	s.setSpec(sh, &e, s.specs.acquire(part, s.ruleBytes.of(id)))
 	return sh.place(e)
 }
 

@@ -14,6 +14,7 @@ import (
 type specs struct {
 	list     atomic.Pointer[[]*spec] // by number, from 1 on
 	minSaved time.Duration           // Config.SnapshotLimits
+	bytes    atomic.Int64            // of all specs
 
 	mu      sync.RWMutex // guards the rest, and changes of list. A shard may be locked before
 	index   map[limit.Spec]uint32
@@ -26,7 +27,11 @@ type spec struct {
 	encoded    []byte // for limit.DecodeRule
 	isSaved    bool   // see Config.SnapshotLimits
 	entries    atomic.Int64
+	payer      *atomic.Int64 // the memory of the rule that has used the Spec first
 }
+
+// specBytes is the memory of a spec, with its algorithm and its places in the maps of specs.
+const specBytes = 768
 
 func newSpecs(minSaved time.Duration) *specs {
 	s := &specs{minSaved: minSaved, index: make(map[limit.Spec]uint32), encoded: make(map[string]*spec)}
@@ -37,8 +42,15 @@ func newSpecs(minSaved time.Duration) *specs {
 // at returns the Spec of an entry with number i. The entry's shard must be locked.
 func (s *specs) at(i uint32) *spec { return (*s.list.Load())[i] }
 
-// acquire returns the number of a limit's Spec, for one more entry.
-func (s *specs) acquire(part *limit.Part) uint32 {
+// has reports whether some entry has a limit's Spec.
+func (s *specs) has(part *limit.Part) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.index[part.Spec] != 0
+}
+
+// acquire returns the number of a limit's Spec, for one more entry. The memory of a new Spec is added to payer.
+func (s *specs) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 	s.mu.RLock()
 	i, ok := s.index[part.Spec]
 	if ok {
@@ -52,18 +64,19 @@ func (s *specs) acquire(part *limit.Part) uint32 {
 	defer s.mu.Unlock()
 	i, ok = s.index[part.Spec] // another caller may have added it between the two locks
 	if !ok {
-		i = s.add(part.Spec)
+		i = s.add(part.Spec, payer)
 	}
 	s.at(i).entries.Add(1)
 	return i
 }
 
-func (s *specs) add(numbers limit.Spec) (i uint32) {
+func (s *specs) add(numbers limit.Spec, payer *atomic.Int64) (i uint32) {
 	rule, err := limit.NewRule([]limit.Part{{Spec: numbers}}, 0)
 	if err != nil {
 		panic(err) // impossible: the Spec comes from another rule
 	}
-	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), isSaved: fillTime(&numbers) >= s.minSaved}
+	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), isSaved: fillTime(&numbers) >= s.minSaved, payer: payer}
+	s.count(added, +specBytes)
 	list := *s.list.Load()
 	if last := len(s.free) - 1; last >= 0 {
 		i, s.free = s.free[last], s.free[:last]
@@ -75,6 +88,11 @@ func (s *specs) add(numbers limit.Spec) (i uint32) {
 	}
 	s.index[numbers], s.encoded[rule.Encoded] = i, added
 	return i
+}
+
+func (s *specs) count(one *spec, bytes int64) {
+	s.bytes.Add(bytes)
+	one.payer.Add(bytes)
 }
 
 // fillTime returns the time in which an empty bucket becomes full.
@@ -94,6 +112,7 @@ func (s *specs) release(i uint32) {
 	if unused := list[i]; unused != nil && unused.entries.Load() == 0 { // no other call was faster
 		delete(s.index, unused.Spec)
 		delete(s.encoded, string(unused.encoded))
+		s.count(unused, -specBytes)
 		list[i] = nil
 		s.free = append(s.free, i)
 	}

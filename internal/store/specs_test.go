@@ -2,6 +2,7 @@ package store
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/shoal-dev/shoal/internal/limit"
@@ -14,16 +15,16 @@ func partOf(count int64) *limit.Part {
 
 func TestNumbersOfSpecsAreUsedAgain(t *testing.T) {
 	s := newSpecs(0)
-	a, b := s.acquire(partOf(1)), s.acquire(partOf(2))
-	if a == b || a == 0 || b == 0 || s.acquire(partOf(1)) != a || s.at(b).Spec.Count != 2 {
+	a, b := s.acquire(partOf(1), new(atomic.Int64)), s.acquire(partOf(2), new(atomic.Int64))
+	if a == b || a == 0 || b == 0 || s.acquire(partOf(1), new(atomic.Int64)) != a || s.at(b).Spec.Count != 2 {
 		t.Fatalf("numbers %d and %d", a, b)
 	}
 	s.release(a)
-	if c := s.acquire(partOf(3)); c == a {
+	if c := s.acquire(partOf(3), new(atomic.Int64)); c == a {
 		t.Error("a number is used again, though one entry still has it")
 	}
 	s.release(a)
-	if c := s.acquire(partOf(4)); c != a || s.at(a).Spec.Count != 4 {
+	if c := s.acquire(partOf(4), new(atomic.Int64)); c != a || s.at(a).Spec.Count != 4 {
 		t.Errorf("got number %d, want %d again", c, a)
 	}
 }
@@ -35,7 +36,7 @@ func TestConcurrentSpecs(t *testing.T) {
 		entries.Go(func() {
 			for k := range int64(2000) {
 				count := (i+k)%5 + 1
-				number := s.acquire(partOf(count))
+				number := s.acquire(partOf(count), new(atomic.Int64))
 				if got := s.at(number).Spec.Count; got != count {
 					t.Errorf("Spec %d has the number of Spec %d", count, got)
 				}

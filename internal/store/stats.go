@@ -19,17 +19,17 @@ func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 type Stats struct {
 	Buckets  int   // buckets that are not full, or not swept yet
 	Shared   int   // buckets among them that keys without room share
-	Bytes    int   // memory of the buckets
+	Bytes    int   // memory of the buckets and their limits
 	MaxBytes int   // see Config
 	Overflow int64 // requests that were decided by shared buckets
 	Owed     int64 // tokens that were charged although the bucket lacked them
-	Forgiven int64 // tokens that ChargeUpTo has not charged
+	Forgiven int64 // tokens that ChargeLate has not charged
 	Lost     int64 // buckets of copies that found no room: after a crash the keys get one burst more
 }
 
 // Stats returns the present numbers. It locks each of 256 shards for some nanoseconds.
 func (s *Store) Stats() Stats {
-	stats := Stats{MaxBytes: s.maxBytes}
+	stats := Stats{MaxBytes: s.maxBytes, Bytes: int(s.specs.bytes.Load())}
 	for i := range s.shards {
 		sh := &s.shards[i]
 		sh.mu.Lock()

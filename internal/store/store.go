@@ -38,7 +38,7 @@ type Config struct {
 	// windows that follow the wall clock need an Epoch.
 	Epoch int64
 	// MaxBytes bounds the memory of the buckets; 0 means no bound. A bucket takes 46 to 60
-	// bytes. The bucket of a SlidingLog takes 9 more for each token of the limit.
+	// bytes. The bucket of a SlidingLog takes 9 more for each token of the limit, and each different limit 768.
 	MaxBytes int
 	// Track makes the store keep lists of changed buckets. Then Changes must be called
 	// whenever Changed receives.
@@ -107,6 +107,7 @@ func (s *Store) Disown(partition int) {
 	sh := s.shard(partition)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
+	*sh.journal(partition) = journal{}
 	s.owned[partition/64].And(^uint64(1 << (partition % 64)))
 }
 

@@ -52,14 +52,13 @@ func (t *trial) check() (rigor Rigor) {
 	return rigor
 }
 
-func (t *trial) violate(p Promise, c *call, format string, args ...any) *Violation {
+func (t *trial) violate(p Promise, c *call, format string, args ...any) {
 	text := fmt.Sprintf("%s key %q under %q: %v", t.workload.name, t.name, t.limits, c)
 	if format != "" {
 		text += ": " + fmt.Sprintf(format, args...)
 	}
-	v := &Violation{Promise: p, Workload: t.workload.name, Text: text + "; " + t.describe(c), call: c}
+	v := Violation{Promise: p, Workload: t.workload.name, Text: text + "; " + t.describe(c)}
 	t.violations = append(t.violations, v)
-	return v
 }
 
 // checkCall checks the time of a call, and that only an outage keeps the owner from answering.

@@ -13,7 +13,7 @@ import (
 // audit looks at the calm cluster after the load.
 func (r *round) audit() {
 	// By then nothing is excused any more, and all that was admitted has been reported.
-	h := r.history(nil)
+	h := r.history()
 	time.Sleep(max(0, h.end()-r.now()) + r.auditDelay())
 	serving := r.serving()
 	for _, k := range r.keys {
@@ -38,46 +38,17 @@ func (r *round) auditDelay() time.Duration {
 	return 3 * changeTime
 }
 
-// judge returns the violations of the round. It judges each key by the promises. If that fails, it judges the key
-// again with all known bugs, and then without each of them, to see which ones have shown.
+// judge judges each key by the promises, and returns the violations of the round.
 func (r *round) judge() (result Result) {
-	strict, lenient := r.history(nil), r.history(known)
-	var failed []*key
+	h := r.history()
+	result.Violations = slices.Clone(r.violations)
 	for _, k := range r.keys {
-		t := strict.newTrial(k)
+		t := h.newTrial(k)
 		result.Rigor.add(t.check())
 		result.Calls += len(k.calls)
-		if len(t.violations) > 0 {
-			failed = append(failed, k)
-		}
-	}
-	result.Violations, result.Known = lenient.violations(failed), map[string]Violation{}
-	for i, b := range known {
-		without := r.history(slices.Delete(slices.Clone(known), i, i+1)).violations(failed)
-		isNew := func(v Violation) bool {
-			return !slices.ContainsFunc(result.Violations, func(w Violation) bool { return v.call == w.call && v.Promise == w.Promise })
-		}
-		if i := slices.IndexFunc(without, isNew); i >= 0 {
-			result.Known[b.name] = without[i]
-		}
+		result.Violations = append(result.Violations, t.violations...)
 	}
 	return result
-}
-
-// violations returns those of some keys and of the round that the bugs of the history don't explain.
-func (h *history) violations(keys []*key) (found []Violation) {
-	all := slices.Clone(h.round.violations)
-	for _, k := range keys {
-		t := h.newTrial(k)
-		t.check()
-		all = append(all, t.violations...)
-	}
-	for _, v := range all {
-		if !slices.ContainsFunc(h.bugs, func(b *knownBug) bool { return b.causes != nil && b.causes(h, v) }) {
-			found = append(found, *v)
-		}
-	}
-	return found
 }
 
 // checkCloses checks the time of each Close, and that only another fault makes it fail.

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -97,7 +96,7 @@ func (m *mount) Delete(ctx context.Context, name string) error {
 	return err
 }
 
-// mostVersions returns the snapshot with the most files on the disk. Their names differ in the last number.
+// mostVersions returns the snapshot with the most files on the disk. Their names differ in the last numbers.
 func (m *mount) mostVersions() (snapshot string, count int) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
@@ -106,7 +105,7 @@ func (m *mount) mostVersions() (snapshot string, count int) {
 		if m.disk.foreign[name] {
 			continue
 		}
-		prefix := strings.TrimRight(name, "0123456789")
+		prefix := name[:min(len(name), len("shoal-0123456789abcdef-00"))]
 		counts[prefix]++
 		if counts[prefix] > count {
 			snapshot, count = prefix, counts[prefix]

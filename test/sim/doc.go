@@ -15,8 +15,7 @@
 //	go test ./test/sim -run Random -v -seeds 50 -first 1000   the seeds 1000 to 1049
 //	go test ./test/sim -run Random -v -first 7                only seed 7
 //
-// At the end, a search prints which share of the calls during faults was judged exactly, and the seeds in
-// which known bugs have shown.
+// At the end, a search prints which share of the calls during faults was judged exactly.
 //
 // A seed gives the same schedule until Draw or the kinds of events change. The goroutines and gossip
 // have no fixed order, though, so a violation may need several runs (-count) to show again.
@@ -43,8 +42,6 @@
 //  1. Paste the shrunk test into stories_test.go, and see it fail: go test ./test/sim -run 'TestSchedule$'.
 //  2. Fix the bug, and see the test pass.
 //  3. Make the schedule a row of TestRegressions, named after the bug.
-//
-// If the fix must wait, add the bug to known, in known.go, so that the search ignores what it causes.
 //
 // # Extending the simulator
 //

@@ -29,8 +29,8 @@ func failStorage(r *round, e Event) {
 	r.storage.failing.Store(false)
 }
 
-// mostStorageCalls is enough to save all groups of partitions twice at once.
-const mostStorageCalls = 32
+// mostStorageCalls is the bound of docs/security.md.
+const mostStorageCalls = 52
 
 func hangStorage(r *round, e Event) {
 	defer r.repair(r.record(e, promise.Healthy))
@@ -41,7 +41,7 @@ func hangStorage(r *round, e Event) {
 	time.Sleep(e.For)
 	for _, p := range r.living() {
 		if calls := p.mount.calls.Load(); calls > mostStorageCalls {
-			r.violate(Growing, "%s waits for %d calls of a storage that hangs", p.Name(), calls).event = e.Kind
+			r.violate(Growing, "%s waits for %d calls of a storage that hangs", p.Name(), calls)
 		}
 	}
 	r.storage.hanging.Store(nil)
@@ -110,5 +110,5 @@ func (r *round) checkDisks() {
 	}
 }
 
-// maxVersions allows for the present snapshot, the last one, and one that can't be deleted.
-const maxVersions = 3
+// maxVersions allows for the present whole snapshot and the last one, each with changes, and one that can't be deleted.
+const maxVersions = 5

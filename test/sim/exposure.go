@@ -19,7 +19,7 @@ type trial struct {
 	losses     []loss
 	charges    []*charge
 	isExcess   map[*call]bool // see checkExcess
-	violations []*Violation
+	violations []Violation
 }
 
 // exposure is an outage, as one key meets it.

@@ -45,12 +45,11 @@ func (o *outage) String() string { return fmt.Sprintf("%s %v %v", o.Kind, o.Node
 type history struct {
 	*round
 	outages   []*outage
-	shortages []span      // fewer than MinReplicas may have answered; each lasts until the cluster has recovered
-	bugs      []*knownBug // are excused too
+	shortages []span // fewer than MinReplicas may have answered; each lasts until the cluster has recovered
 }
 
-func (r *round) history(bugs []*knownBug) *history {
-	h := &history{round: r, bugs: bugs}
+func (r *round) history() *history {
+	h := &history{round: r}
 	for _, f := range r.faults {
 		if !f.isHarmless() {
 			o := &outage{fault: f, situation: f.situation}

@@ -3,7 +3,6 @@ package sim_test
 import (
 	"flag"
 	"fmt"
-	"maps"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -29,7 +28,7 @@ func TestMain(m *testing.M) {
 
 func TestRandomSchedules(t *testing.T) {
 	sim.Long(t)
-	search := &search{seeds: map[string][]uint64{}}
+	search := &search{}
 	t.Cleanup(search.print)
 	for seed := *first; seed < *first+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -40,7 +39,7 @@ func TestRandomSchedules(t *testing.T) {
 			s := sim.Draw(seed)
 			t.Logf("to run this seed alone: go test ./test/sim -v -run Random -first %d\n%v", seed, s)
 			result := sim.Simulate(t, s)
-			search.add(seed, result)
+			search.add(result)
 			if len(result.Violations) == 0 {
 				if *seeds == 1 {
 					t.Log(result.Summary())
@@ -59,16 +58,12 @@ func TestRandomSchedules(t *testing.T) {
 type search struct {
 	mu    sync.Mutex
 	total sim.Result
-	seeds map[string][]uint64 // in which each known bug has shown
 }
 
-func (s *search) add(seed uint64, r sim.Result) {
+func (s *search) add(r sim.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.total.Add(sim.Result{Violations: r.Violations[:min(1, len(r.Violations))], Calls: r.Calls, Rigor: r.Rigor})
-	for name := range r.Known {
-		s.seeds[name] = append(s.seeds[name], seed)
-	}
 }
 
 func (s *search) hasFailed() bool {
@@ -80,10 +75,6 @@ func (s *search) hasFailed() bool {
 // print prints the totals, also if the test passes.
 func (s *search) print() {
 	fmt.Printf("%d calls; %v\n", s.total.Calls, s.total.Rigor)
-	for _, name := range slices.Sorted(maps.Keys(s.seeds)) {
-		seeds := slices.Sorted(slices.Values(s.seeds[name]))
-		fmt.Printf("known bug in %d seeds, first %v: %s\n", len(seeds), seeds[:min(5, len(seeds))], name)
-	}
 }
 
 // showShrunk logs a short test with the first violation of a result.

@@ -2,8 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 )
 
@@ -31,32 +29,25 @@ type Violation struct {
 	Promise  Promise
 	Workload string // the name of the key's workload, if the violation is about a key
 	Text     string
-
-	// What it is about, if anything.
-	call  *call
-	event string
 }
 
 // String returns the promise and the text.
 func (v Violation) String() string { return fmt.Sprintf("%s: %s", v.Promise, v.Text) }
 
 // violate notes a broken promise that is about no key.
-func (r *round) violate(p Promise, format string, args ...any) *Violation {
-	v := &Violation{Promise: p, Text: fmt.Sprintf(format, args...)}
+func (r *round) violate(p Promise, format string, args ...any) {
+	v := Violation{Promise: p, Text: fmt.Sprintf(format, args...)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.violations = append(r.violations, v)
-	return v
 }
 
 // Result is the outcome of one or more simulations.
 type Result struct {
-	Violations []Violation // that no known bug explains
-	// Known has one violation for each known bug that has shown, by the name of the bug.
-	Known map[string]Violation
-	Calls int    // of the load
-	Rigor Rigor  // of the checker
-	Log   string // of all replicas, in the order of time
+	Violations []Violation
+	Calls      int    // of the load
+	Rigor      Rigor  // of the checker
+	Log        string // of all replicas, in the order of time
 }
 
 // Rigor counts the requests for a decision while a replica was slow, silent, cut off or crashed, or
@@ -83,10 +74,6 @@ func (r *Rigor) add(other Rigor) {
 // Add adds another result, without its log.
 func (r *Result) Add(other Result) {
 	r.Violations = append(r.Violations, other.Violations...)
-	if r.Known == nil {
-		r.Known = map[string]Violation{}
-	}
-	maps.Copy(r.Known, other.Known)
 	r.Calls += other.Calls
 	r.Rigor.add(other.Rigor)
 }
@@ -102,9 +89,6 @@ func (r Result) Summary() string {
 			seen[class] = true
 			fmt.Fprintf(&b, "\n%v", v)
 		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(r.Known)) {
-		fmt.Fprintf(&b, "\nknown, %s: %v", name, r.Known[name])
 	}
 	return b.String()
 }

@@ -92,8 +92,8 @@ type round struct {
 	lastView map[*process]*view
 
 	mu         sync.Mutex
-	faults     []*fault     // in the order of their beginnings
-	violations []*Violation // that are about no key
+	faults     []*fault    // in the order of their beginnings
+	violations []Violation // that are about no key
 }
 
 func (r *round) run(burst Burst) {

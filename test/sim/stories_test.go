@@ -152,6 +152,8 @@ func TestRegressions(t *testing.T) {
 			{At: 151 * ms, Kind: "power loss", Nodes: []int{2, 3}},
 			{At: 338 * ms, Kind: "join", Nodes: []int{6, 7}},
 		}}},
+		"calls of a storage that hung piled up": sim.Story(sim.Setup{Replicas: 2, Disks: "shared", Light: true},
+			sim.Event{Kind: "hanging storage", For: 60_000 * ms}),
 		"a clock step voided refunds": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})

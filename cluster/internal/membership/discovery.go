@@ -12,11 +12,14 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/cluster/internal/usercode"
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 const (
 	resolveTime  = 2 * time.Second // for each of Config.Discover, the seeds, and Config.Advertise
+	maxSeeds     = 1024            // addresses from Config.Discover and DNS; a replica that is alone tries all at once
+	maxDiscovers = 2               // calls of a Config.Discover that hangs
 	maxJoins     = 4               // missing seeds in one search
 	maxLostJoins = 2               // lost addresses in one search; some belong to replicas that have ended
 )
@@ -139,12 +142,11 @@ func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err err
 	if m.config.Discover != nil {
 		limited, cancel := context.WithTimeout(ctx, resolveTime)
 		defer cancel()
-		var found []string
-		found, err = m.config.Discover(limited)
-		seeds = slices.Concat(seeds, found)
+		found := usercode.Call(limited, &m.discovers, "", m.config.Discover)
+		seeds, err = slices.Concat(seeds, found.Value[:min(len(found.Value), maxSeeds)]), found.Err
 	}
 	addresses, errSeeds := resolve(ctx, seeds)
-	return addresses, errors.Join(err, errSeeds)
+	return addresses[:min(len(addresses), maxSeeds)], errors.Join(err, errSeeds)
 }
 
 // isFirst reports whether the local replica looks for no other replica.

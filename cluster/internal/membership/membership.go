@@ -43,6 +43,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/usercode"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -84,6 +85,7 @@ type Membership struct {
 	published idle.Signal           // there is a new roster
 
 	seeds          seedAnswers
+	discovers      usercode.Calls             // of Config.Discover
 	interfaceAddrs func() ([]net.Addr, error) // net.InterfaceAddrs
 	lastCrash      clock.Instant              // see isAfterCrash; belongs to update
 
@@ -112,6 +114,7 @@ func Open(c Config) (*Membership, error) {
 		config:         c,
 		opened:         c.Now(),
 		port:           p,
+		discovers:      usercode.Calls{Max: maxDiscovers},
 		interfaceAddrs: net.InterfaceAddrs,
 		telling:        make(chan struct{}, 1),
 		search:         idle.NewSignal(),

@@ -73,7 +73,8 @@ func FuzzOwnershipMessages(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, batch []byte) {
 		o := inAllRoles(t)
-		_ = o.Restore("snapshot", batch, 1)
+		_ = o.Restore("snapshot", batch, nil, 1)
+		_ = o.Restore("snapshot", batch, batch, 1)
 		answers, _ := o.receiveBatch(2, batch)
 		if _, err := partition.DecodeBatch(answers, 1, 2, fuzzTime); err != nil && len(answers) > 0 {
 			t.Errorf("answers %x: %v", answers, err)

@@ -205,7 +205,7 @@ func TestSnapshotFromTheFuture(t *testing.T) {
 		before.take(before.owner("k"), twentyPerDay, "k", 12)
 		for group := range Groups {
 			snapshot := before.owner("k").AppendSnapshot(nil, group)
-			if err := after.owner("k").Restore("a snapshot", snapshot, -6*time.Hour); err != nil {
+			if err := after.owner("k").Restore("a snapshot", snapshot, nil, -6*time.Hour); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -231,7 +231,7 @@ func TestSnapshotsFromBothSidesOfASplit(t *testing.T) {
 		for _, order := range [][]*member{{owner, standby}, {standby, owner}} {
 			next := g.start("c")
 			for _, m := range order {
-				if err := next.Restore(m.name, m.AppendSnapshot(nil, digestOf("k").Partition()%Groups), 0); err != nil {
+				if err := next.Restore(m.name, m.AppendSnapshot(nil, digestOf("k").Partition()%Groups), nil, 0); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -302,7 +302,7 @@ func (x *trial) restoreAll(m *member, age time.Duration) {
 		saved.ProtoReflect().SetUnknown(part.ProtoReflect().GetUnknown())
 		snapshot.Partitions = append(snapshot.Partitions, saved)
 	}
-	if err := m.Restore("snapshot", pb.Append(nil, &snapshot), age); err != nil {
+	if err := m.Restore("snapshot", pb.Append(nil, &snapshot), nil, age); err != nil {
 		x.t.Error(err)
 	}
 }

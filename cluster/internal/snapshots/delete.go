@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	deletesAtOnce = 32
+	deletesAtOnce = 16
 	// deleteAttempts bounds the work for a storage that allows no deletions. The next replica that
 	// starts finds the snapshot again.
 	deleteAttempts = 3
@@ -25,6 +25,8 @@ func (s *Saver) discard(names ...string) {
 
 // deleteObsolete deletes the discarded snapshots.
 func (s *Saver) deleteObsolete(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 2*deleteAttempts*callTime) // Tidy has more to do
+	defer cancel()
 	left, err := s.delete(ctx, s.obsolete.take())
 	for range deleteAttempts - 1 {
 		if len(left) == 0 || !idle.Sleep(ctx, lastPause) {
@@ -36,12 +38,19 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 		return
 	}
 	if isStopped(ctx) {
-		s.obsolete.add(left...) // for Finish
+		s.obsolete.add(left...) // for deleteLast
 		return
 	}
 	s.warnOfLeftovers.Do(func() {
 		s.Log.Warn("old snapshots can't be deleted; no count is lost, but they take space and slow a start down", "first", left[0], "error", err)
 	})
+}
+
+// deleteLast deletes the discarded snapshots at the end. The next start deletes what is left.
+func (s *Saver) deleteLast(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lastDeleteTime)
+	defer cancel()
+	s.delete(ctx, s.obsolete.take())
 }
 
 // delete makes one attempt for each name. It returns the names that are left, and the first error.
@@ -51,12 +60,12 @@ func (s *Saver) delete(ctx context.Context, names []string) (left []string, firs
 			left = append(left, some...)
 			continue
 		}
-		results := callEach(ctx, s, some, func(ctx context.Context, name string) (any, error) {
-			return nil, s.Storage.Delete(ctx, name)
+		results := each(some, func(name string) (any, error) {
+			return call(ctx, s, &s.deletes, name, func(ctx context.Context) (any, error) { return nil, s.Storage.Delete(ctx, name) })
 		})
 		for i, r := range results {
-			if r.err != nil {
-				left, first = append(left, some[i]), cmp.Or(first, r.err)
+			if r.Err != nil {
+				left, first = append(left, some[i]), cmp.Or(first, r.Err)
 			}
 		}
 	}

@@ -24,12 +24,13 @@ const (
 
 // loading is what a replica knows of the snapshots of other processes.
 type loading struct {
-	listed   map[snapshotName]bool // found in the storage at the last look; nil before it, and after a Reload
-	unread   []snapshotName        // listed, and not loaded yet
-	restored []snapshotName        // loaded, and not discarded yet
-	orphans  map[snapshotName]bool // see retireDelivered
-	retireAt time.Time             // restoredTime after the last load; zero if nothing is due
-	giveUpAt time.Time             // reloadTime after the last Reload
+	listed map[snapshotName]bool // found in the storage at the last look; nil before it, and after a Reload
+	// The name of a whole snapshot stands for its series from here on.
+	unread   []snapshotName            // listed, and not loaded yet
+	restored map[snapshotName][]string // loaded, and not discarded yet; with the files that have the right seal
+	orphans  map[snapshotName]bool     // see askAboutOrphans
+	retireAt time.Time                 // restoredTime after the last load; zero if nothing is due
+	giveUpAt time.Time                 // reloadTime after the last Reload
 	failing  bool
 }
 
@@ -50,18 +51,31 @@ func (s *Saver) Reload() {
 	s.chores.Send()
 }
 
+// Leave must be called before the replica hands its partitions over. Then it can leave no restored snapshot behind,
+// which could undo later resets. Leave returns at once.
+func (s *Saver) Leave() {
+	s.mustAsk.Store(true)
+	s.chores.Send()
+}
+
 // Tidy loads late snapshots and deletes obsolete ones until ctx ends.
 func (s *Saver) Tidy(ctx context.Context) {
 	for {
 		s.deleteObsolete(ctx)
 		if !s.awaitChores(ctx) {
-			return
+			break
+		}
+		if s.mustAsk.Swap(false) {
+			s.askAboutOrphans()
 		}
 		if at := s.loading.retireAt; !at.IsZero() && !time.Now().Before(at) {
 			s.retireDelivered()
 		}
+		s.findMissing(ctx)
 		s.Buckets.Refill(func() bool { return s.loadLate(ctx) })
 	}
+	s.retireOrphans()
+	s.deleteLast(context.WithoutCancel(ctx))
 }
 
 // loadLate loads what is due, and reports whether the last Reload has ended. A storage or a single
@@ -96,24 +110,10 @@ func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.self) }
 func (s *Saver) retireDelivered() {
 	l := &s.loading
 	l.retireAt = time.Now().Add(restoredTime)
-	if s.isFailing() || !s.Buckets.OwnersHaveSaved() { // the old snapshots may be the last
+	if !s.retireOrphans() {
 		return
 	}
-	// A writer may have left a moment ago, and then the next owners haven't saved its partitions yet.
-	// So a new orphan waits for the next round, and the owners are asked meanwhile.
-	s.retire(func(n snapshotName) bool { return l.orphans[n] })
-	known := l.orphans
-	l.orphans = map[snapshotName]bool{}
-	hasNew := false
-	for _, n := range l.restored {
-		if s.isOrphan(n) {
-			l.orphans[n] = true
-			hasNew = hasNew || !known[n]
-		}
-	}
-	if hasNew {
-		s.Buckets.AskOwners()
-	} else {
+	if hasNew := s.askAboutOrphans(); !hasNew {
 		l.retireAt = time.Time{}
 	}
 	// In a deploy, the last replica of the old release leaves after the last start. Nobody else would
@@ -121,17 +121,41 @@ func (s *Saver) retireDelivered() {
 	s.mustList.Store(true)
 }
 
-// retire discards chosen snapshots of other processes, unless an owner needs them.
-func (s *Saver) retire(isChosen func(snapshotName) bool) {
-	var kept []snapshotName
-	for _, n := range s.loading.restored {
-		if isChosen(n) && !s.Buckets.Needs(n.String()) {
-			s.discard(n.String())
-		} else {
-			kept = append(kept, n)
+// retireOrphans discards the orphans that the owners were asked about. It reports false if it is too early for that.
+func (s *Saver) retireOrphans() bool {
+	if s.isFailing() || !s.Buckets.OwnersHaveSaved() { // the old snapshots may be the last
+		return false
+	}
+	s.retire(func(n snapshotName) bool { return s.loading.orphans[n] })
+	return true
+}
+
+// askAboutOrphans notes the restored snapshots whose writer is gone. It may have left a moment ago, and then the next
+// owners haven't saved its partitions yet. So they are asked.
+func (s *Saver) askAboutOrphans() (hasNew bool) {
+	l := &s.loading
+	known := l.orphans
+	l.orphans = map[snapshotName]bool{}
+	for n := range l.restored {
+		if s.isOrphan(n) {
+			l.orphans[n] = true
+			hasNew = hasNew || !known[n]
 		}
 	}
-	s.loading.restored = kept
+	if hasNew {
+		s.Buckets.AskOwners()
+	}
+	return hasNew
+}
+
+// retire discards chosen snapshots of other processes, unless an owner needs them.
+func (s *Saver) retire(isChosen func(snapshotName) bool) {
+	for n, files := range s.loading.restored {
+		if isChosen(n) && !s.Buckets.Needs(n.String()) {
+			s.discard(files...)
+			delete(s.loading.restored, n)
+		}
+	}
 }
 
 // load restores the snapshots that list finds, and logs the first of several errors. After an
@@ -157,7 +181,7 @@ func (s *Saver) list(ctx context.Context) error {
 	if !s.mustList.Swap(false) {
 		return nil
 	}
-	all, err := call(ctx, s, s.Storage.List)
+	all, err := call(ctx, s, &s.loads, "list", s.Storage.List)
 	if err != nil {
 		s.mustList.Store(true)
 		return fmt.Errorf("listing: %w", err)
@@ -172,12 +196,12 @@ func (s *Saver) list(ctx context.Context) error {
 			listed[n] = true
 		} else if l.listed == nil || s.isOrphan(n) {
 			listed[n] = true
-			l.unread = append(l.unread, n)
+			l.unread = append(l.unread, n.whole())
 		}
 	}
 	l.listed = listed
 	slices.SortFunc(l.unread, func(a, b snapshotName) int {
-		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.self, b.self))
+		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.self, b.self), cmp.Compare(a.group, b.group))
 	})
 	l.unread = slices.Compact(l.unread)
 	return nil
@@ -187,31 +211,31 @@ func (s *Saver) list(ctx context.Context) error {
 func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 	names := s.loading.unread
 	s.loading.unread = nil
-	var restored, unusable int
-	var firstUnusable error
+	var restored int
+	var unusable []error
 	for some := range slices.Chunk(names, loadsAtOnce) {
 		if ctx.Err() != nil {
 			s.loading.unread, first = append(s.loading.unread, some...), cmp.Or(first, ctx.Err())
 			continue
 		}
-		for i, r := range callEach(ctx, s, some, s.loadBlob) {
+		for i, r := range each(some, func(n snapshotName) ([]blob, error) { return s.loadSeries(ctx, n) }) {
 			n := some[i]
-			if r.err != nil {
-				s.loading.unread, first = append(s.loading.unread, n), cmp.Or(first, fmt.Errorf("loading %s: %w", n, r.err))
+			if r.Err != nil {
+				s.loading.unread, first = append(s.loading.unread, n), cmp.Or(first, fmt.Errorf("loading %s: %w", n, r.Err))
 				continue
 			}
-			switch err := s.restore(keys, n, r.value); {
-			case err == nil:
+			opened, errs := open(keys, r.Value)
+			if err := s.restore(n, opened); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", n, err))
+			} else if len(opened) > 0 {
 				restored++
-			case !errors.Is(err, fs.ErrNotExist): // a missing snapshot has a successor
-				unusable++
-				firstUnusable = cmp.Or(firstUnusable, fmt.Errorf("%s: %w", n, err))
 			}
+			unusable = append(unusable, errs...)
 		}
 	}
-	if unusable > 0 {
-		s.unusable.Add(int64(unusable))
-		s.Log.Warn("snapshots can't be restored, so some limits may start with full buckets; delete the files, or give the replica their secret and cluster name", "snapshots", unusable, "first", firstUnusable)
+	if len(unusable) > 0 {
+		s.unusable.Add(int64(len(unusable)))
+		s.Log.Warn("snapshots can't be restored, so some limits may start with full buckets; delete the files, or give the replica their secret and cluster name", "snapshots", len(unusable), "first", unusable[0])
 	}
 	if restored > 0 {
 		s.loading.retireAt = time.Now().Add(restoredTime)
@@ -223,39 +247,86 @@ func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 
 // blob is the final answer of the Storage for a name: data, or an error that no retry would change.
 type blob struct {
+	name snapshotName
 	data []byte
 	err  error
 }
 
-func (s *Saver) loadBlob(ctx context.Context, n snapshotName) (blob, error) {
-	data, err := s.Storage.Load(ctx, n.String())
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
-		return blob{err: err}, nil
+// loadSeries loads the listed snapshots of a series, the oldest first.
+func (s *Saver) loadSeries(ctx context.Context, whole snapshotName) (blobs []blob, _ error) {
+	for n := range s.loading.listed {
+		if n.whole() != whole {
+			continue
+		}
+		data, err := call(ctx, s, &s.loads, n.String(), func(ctx context.Context) (blob, error) {
+			data, err := s.Storage.Load(ctx, n.String())
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
+				return blob{n, nil, err}, nil
+			}
+			return blob{n, data, nil}, err
+		})
+		if err != nil {
+			return nil, err
+		}
+		blobs = append(blobs, data)
 	}
-	return blob{data: data}, err
+	slices.SortFunc(blobs, func(a, b blob) int { return cmp.Compare(a.name.number, b.name.number) })
+	return blobs, nil
 }
 
-func (s *Saver) restore(keys keyring, n snapshotName, b blob) error {
-	if b.err != nil {
-		return b.err
-	}
-	content, saved, err := keys.open(n, b.data)
-	if err != nil {
-		return err
-	}
-	if n.group == settingsGroup {
-		if _, err := s.Settings.Merge(content); err != nil {
-			return err
+// opened is a snapshot with the right seal.
+type opened struct {
+	name    snapshotName
+	content []byte
+	saved   time.Time
+}
+
+// open returns the snapshots with the right seal, and an error for each other one.
+func open(keys keyring, blobs []blob) (all []opened, errs []error) {
+	for _, b := range blobs {
+		one, err := opened{name: b.name}, b.err
+		if err == nil {
+			one.content, one.saved, err = keys.open(b.name, b.data)
 		}
-		s.merged.add(n.String())
+		switch {
+		case err == nil:
+			all = append(all, one)
+		case !errors.Is(err, fs.ErrNotExist): // a missing snapshot has a successor
+			errs = append(errs, fmt.Errorf("%s: %w", b.name, err))
+		}
+	}
+	return all, errs
+}
+
+// restore restores the whole snapshot n with its latest changes. Changes alone are of no use, and are only deleted.
+func (s *Saver) restore(n snapshotName, series []opened) error {
+	if len(series) == 0 {
 		return nil
 	}
-	// Only the wall clock knows how long all replicas were away.
-	age := min(max(-maxAge, s.Clock.Wall().Sub(saved)), maxAge)
-	if err := s.Buckets.Restore(n.String(), content, age); err != nil {
+	whole, latest := series[0], series[len(series)-1]
+	if n.group == settingsGroup {
+		_, err := s.Settings.Merge(whole.content)
+		if err == nil {
+			s.merged.add(n.String())
+		}
 		return err
 	}
-	s.loading.restored = append(s.loading.restored, n)
+	if whole.name == n {
+		var changes []byte
+		if latest.name != n {
+			changes = latest.content
+		}
+		// Only the wall clock knows how long all replicas were away.
+		age := min(max(-maxAge, s.Clock.Wall().Sub(latest.saved)), maxAge)
+		if err := s.Buckets.Restore(n.String(), whole.content, changes, age); err != nil {
+			return err
+		}
+	}
+	var files []string
+	for _, one := range series {
+		files = append(files, one.name.String())
+	}
+	s.loading.restored[n] = files
 	delete(s.loading.orphans, n) // after a Reload, the owners must be asked again
 	return nil
 }

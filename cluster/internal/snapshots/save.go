@@ -5,9 +5,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/usercode"
 )
 
 const (
@@ -24,7 +26,7 @@ const (
 // saving is what a replica knows of its own snapshots.
 type saving struct {
 	number   int            // of the last snapshot
-	present  map[int]string // the names of the latest snapshots, by group
+	present  map[int]series // by group
 	replaced []string       // the snapshots that got a successor in the last save
 	settings []byte         // as last saved
 }
@@ -74,9 +76,11 @@ func (s *Saver) Finish() error {
 	}
 	s.report(err)
 
-	deleting, stop := context.WithTimeout(ctx, lastDeleteTime)
-	defer stop()
-	s.delete(deleting, s.obsolete.take()) // the next start deletes what is left
+	if err == nil {
+		s.discard(s.saving.replaced...) // what has moved is saved by its next owner, or in the last snapshots
+		s.saving.replaced = nil
+	}
+	s.deleteLast(ctx)
 	return err
 }
 
@@ -86,6 +90,11 @@ func (s *Saver) save(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if s.saves.IsFull() { // so don't copy all buckets in vain
+		s.errors.Add(1)
+		return usercode.ErrBusy
+	}
+	s.distrustMissing()
 	// A replaced snapshot stays for one more save. By then, the next owners of partitions that have
 	// moved have saved them, too.
 	replaced := s.saving.replaced
@@ -93,11 +102,12 @@ func (s *Saver) save(ctx context.Context) error {
 
 	batch, size := s.sealSettings(keys), 0
 	for _, group := range s.Buckets.Unsaved() {
-		content := s.Buckets.AppendSnapshot(nil, group)
-		if len(content) == 0 {
-			continue // other replicas own all partitions
+		content, base := s.copyGroup(group)
+		if len(content) == 0 { // all partitions are safe at other replicas
+			s.saving.forget(group)
+			continue
 		}
-		batch = append(batch, s.seal(keys, group, content, func(isSaved bool) {
+		batch = append(batch, s.seal(keys, group, base, content, func(isSaved bool) {
 			if isSaved {
 				s.Buckets.Saved(group)
 			} else {
@@ -122,7 +132,7 @@ func (s *Saver) sealSettings(keys keyring) []sealed {
 	if len(merged) == 0 && bytes.Equal(settings, s.saving.settings) {
 		return nil
 	}
-	return []sealed{s.seal(keys, settingsGroup, settings, func(isSaved bool) {
+	return []sealed{s.seal(keys, settingsGroup, 0, settings, func(isSaved bool) {
 		if !isSaved {
 			s.merged.add(merged...)
 			return
@@ -133,29 +143,32 @@ func (s *Saver) sealSettings(keys keyring) []sealed {
 }
 
 // seal makes the next snapshot of a group. done will learn whether the snapshot was saved.
-func (s *Saver) seal(keys keyring, group int, content []byte, done func(isSaved bool)) sealed {
+func (s *Saver) seal(keys keyring, group, base int, content []byte, done func(isSaved bool)) sealed {
 	s.saving.number++
-	name := snapshotName{s.Self, group, s.saving.number}
+	name := snapshotName{s.Self, group, s.saving.number, base}
 	return sealed{name, keys.seal(name, content, s.Clock.Wall()), done}
 }
 
 // write saves some snapshots at the same time, and returns the first error.
 func (s *Saver) write(ctx context.Context, batch []sealed) (first error) {
-	results := callEach(ctx, s, batch, func(ctx context.Context, one sealed) (any, error) {
-		return nil, s.Storage.Save(ctx, one.name.String(), one.data)
+	results := each(batch, func(one sealed) (any, error) {
+		return call(ctx, s, &s.saves, strconv.Itoa(one.name.group), func(ctx context.Context) (any, error) {
+			return nil, s.Storage.Save(ctx, one.name.String(), one.data)
+		})
 	})
 	for i, one := range batch {
-		err := results[i].err
+		err := results[i].Err
 		one.done(err == nil)
 		if err != nil {
 			first = cmp.Or(first, fmt.Errorf("saving %s: %w", one.name, err))
 			continue
 		}
 		s.saved.Add(int64(len(one.data)))
-		if former := s.saving.present[one.name.group]; former != "" {
-			s.saving.replaced = append(s.saving.replaced, former)
+		s.saving.replace(one.name, len(one.data))
+		if one.name.base != 0 {
+			s.bases.add(one.name.whole().String())
+			s.chores.Send()
 		}
-		s.saving.present[one.name.group] = one.name.String()
 	}
 	return first
 }

@@ -9,7 +9,7 @@ import (
 // FuzzSnapshot reads any bytes as the name of a snapshot, as a snapshot, and as the sealed text: without
 // a secret every program can seal a text. FuzzOwnershipMessages reads the copies in the text.
 func FuzzSnapshot(f *testing.F) {
-	keys, name := newKeyring(make([]byte, 32)), snapshotName{1, 2, 3}
+	keys, name := newKeyring(make([]byte, 32)), snapshotName{1, 2, 3, 0}
 	f.Add([]byte(name.String()))
 	f.Add(keys.seal(name, []byte("copies"), time.Unix(1, 0)))
 	f.Add([]byte{1})
@@ -21,7 +21,7 @@ func FuzzSnapshot(f *testing.F) {
 		if err == nil && (string(content) != "copies" || saved.UnixNano() != 1e9) {
 			t.Errorf("a changed snapshot has %q from %v", content, saved)
 		}
-		if _, _, err := keys.open(snapshotName{1, settingsGroup, 3}, b); err == nil {
+		if _, _, err := keys.open(snapshotName{1, settingsGroup, 3, 0}, b); err == nil {
 			t.Error("a renamed snapshot was opened")
 		}
 		content, _, _ = keys.open(name, keys[0].Seal([]byte(header), nil, b, associatedData(name)))

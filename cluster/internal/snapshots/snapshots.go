@@ -6,7 +6,7 @@
 //	s.Run(ctx)        // saves changes until ctx ends
 //	err := s.Finish() // saves the last changes
 //
-// Each replica saves the partitions that it owns, in snapshots of some partitions each. The name of a
+// Each replica saves the partitions that it owns, in snapshots of some partitions each; see changes.go. The name of a
 // snapshot is new each time, and has the incarnation. So replicas with a common storage need no lock, and
 // neither do the old and the new process of a deploy. A replica that starts loads all snapshots. Package
 // ownership brings their copies to the owners. Snapshots that nobody needs any more are deleted.
@@ -17,6 +17,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -26,6 +27,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/usercode"
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
@@ -67,10 +69,11 @@ type Storage interface {
 type Buckets interface {
 	Unsaved() (groups []int)
 	AppendSnapshot(b []byte, group int) []byte
+	AppendChanges(b []byte, group int) (_ []byte, ok bool)
 	Saved(group int)
 	SaveAgain(group int)
 	Refill(load func() (hasEnded bool))
-	Restore(name string, copies []byte, age time.Duration) error
+	Restore(name string, whole, changes []byte, age time.Duration) error
 	Needs(name string) bool
 	AskOwners()
 	OwnersHaveSaved() bool
@@ -91,14 +94,18 @@ type Saver struct {
 	Config
 	keys atomic.Pointer[keyring] // nil until Keys succeeds
 
+	saves, loads, deletes usercode.Calls
+
 	saving  saving  // belongs to Run and Finish
 	loading loading // belongs to Restore and Tidy
 
-	wake, chores idle.Signal // wake Run and Tidy
-	mustList     atomic.Bool // the storage may have new snapshots
-	mustReload   atomic.Bool // see Reload
-	obsolete     nameList    // snapshots to delete
-	merged       nameList    // snapshots whose settings are in Settings, and not yet in a snapshot of this replica
+	wake, chores   idle.Signal // wake Run and Tidy
+	mustList       atomic.Bool // the storage may have new snapshots
+	mustReload     atomic.Bool // see Reload
+	mustAsk        atomic.Bool // see Leave
+	bases, missing nameList    // see findMissing
+	obsolete       nameList    // snapshots to delete
+	merged         nameList    // snapshots whose settings are in Settings, and not yet in a snapshot of this replica
 
 	unsavedSince            atomic.Pointer[time.Time] // nil unless the last save has failed
 	saved, errors, unusable atomic.Int64
@@ -115,8 +122,10 @@ type Metrics struct {
 // Run and Finish.
 func New(c Config) *Saver {
 	s := &Saver{
-		Config: c,
-		saving: saving{present: map[int]string{}, settings: c.Settings.Encode()},
+		Config:  c,
+		saving:  saving{present: map[int]series{}, settings: c.Settings.Encode()},
+		loading: loading{restored: map[snapshotName][]string{}},
+		saves:   usercode.Calls{Max: maxSaves}, loads: usercode.Calls{Max: maxLoads}, deletes: usercode.Calls{Max: maxDeletes},
 		wake:   idle.NewSignal(),
 		chores: idle.NewSignal(),
 	}
@@ -141,7 +150,7 @@ func (s *Saver) keyring(ctx context.Context) (keyring, error) {
 	if keys := s.keys.Load(); keys != nil {
 		return *keys, nil
 	}
-	secrets, err := call(ctx, s, s.Keys)
+	secrets, err := call(ctx, s, &s.loads, "keys", s.Keys)
 	if err != nil {
 		return nil, err
 	}
@@ -149,6 +158,9 @@ func (s *Saver) keyring(ctx context.Context) (keyring, error) {
 	s.keys.Store(&keys)
 	return keys, nil
 }
+
+// maxNames bounds a nameList while the storage hangs. The next replica that starts finds what wasn't deleted.
+const maxNames = 1 << 14
 
 // nameList passes names of snapshots from one goroutine to another.
 type nameList struct {
@@ -159,7 +171,7 @@ type nameList struct {
 func (l *nameList) add(names ...string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.names = append(l.names, names...)
+	l.names = append(l.names, names[:min(len(names), maxNames-len(l.names))]...)
 }
 
 // take empties the list, and returns the names.
@@ -175,15 +187,26 @@ func (l *nameList) take() []string {
 type snapshotName struct {
 	self          replica.Incarnation
 	group, number int
+	base          int // the number of the whole snapshot, if this one has only changes; otherwise 0
 }
 
-const nameFormat = "shoal-%016x-%02d-%d"
+const wholeFormat, changesFormat = "shoal-%016x-%02d-%d", "shoal-%016x-%02d-%d-%d"
 
 func (n snapshotName) String() string {
-	return fmt.Sprintf(nameFormat, uint64(n.self), n.group, n.number)
+	if n.base == 0 {
+		return fmt.Sprintf(wholeFormat, uint64(n.self), n.group, n.number)
+	}
+	return fmt.Sprintf(changesFormat, uint64(n.self), n.group, n.base, n.number)
+}
+
+// whole returns the name of the whole snapshot in the same series.
+func (n snapshotName) whole() snapshotName {
+	return snapshotName{self: n.self, group: n.group, number: cmp.Or(n.base, n.number)}
 }
 
 func parseName(text string) (n snapshotName, ok bool) {
-	_, err := fmt.Sscanf(text, nameFormat, &n.self, &n.group, &n.number)
-	return n, err == nil && n.String() == text
+	if _, err := fmt.Sscanf(text, changesFormat, &n.self, &n.group, &n.base, &n.number); err != nil {
+		n.base, n.number = 0, n.base
+	}
+	return n, n.String() == text
 }

@@ -112,6 +112,8 @@ func (c *counter) AppendSnapshot(b []byte, group int) []byte {
 	return fmt.Appendf(b, "%d %s", group, c.texts[group])
 }
 
+func (c *counter) AppendChanges(b []byte, _ int) ([]byte, bool) { return b, false }
+
 func (c *counter) Saved(int) {}
 
 func (c *counter) AskOwners() {}
@@ -126,7 +128,7 @@ func (c *counter) SaveAgain(group int) {
 	c.unsaved[group] = true
 }
 
-func (c *counter) Restore(name string, copies []byte, age time.Duration) error {
+func (c *counter) Restore(name string, copies, _ []byte, age time.Duration) error {
 	c.Lock()
 	defer c.Unlock()
 	var group int
@@ -303,7 +305,7 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 			p.end()
 			p.set(group, "a")
 			p.Finish()
-			names = append(names, p.saving.present[group])
+			names = append(names, p.saving.present[group].whole.String())
 			if group == ofMember {
 				d.member = p.Self
 			}
@@ -398,26 +400,6 @@ func TestSecret(t *testing.T) {
 	})
 }
 
-// deaf is a Storage that ignores ctx.
-type deaf struct {
-	Storage
-	end chan struct{}
-}
-
-func (d deaf) Save(context.Context, string, []byte) error { <-d.end; return nil }
-
-func TestStorageThatIgnoresTheContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := deaf{&disk{files: map[string][]byte{}}, make(chan struct{})}
-		defer close(d.end)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if _, err := call(ctx, new(Saver), func(ctx context.Context) (any, error) { return nil, d.Save(ctx, "a", nil) }); !errors.Is(err, context.DeadlineExceeded) {
-			t.Error(err)
-		}
-	})
-}
-
 // A slow Storage can't stop Close, and the log says that charges are lost.
 func TestHangingStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -450,13 +432,6 @@ func TestClockWentBackwards(t *testing.T) {
 			t.Errorf("restored %v after %v", p.texts, p.age)
 		}
 	})
-}
-
-// A panic in the user's code must not end the process.
-func TestPanickingStorage(t *testing.T) {
-	if _, err := call(t.Context(), new(Saver), func(context.Context) (any, error) { panic("boom") }); err == nil || !strings.Contains(err.Error(), "boom") {
-		t.Error(err)
-	}
 }
 
 // Reload brings back the buckets of other replicas, even if they were restored before. One that has just

@@ -98,7 +98,8 @@ func TestReplacedSnapshotStaysForOneSave(t *testing.T) {
 		p := stopped(t, d)
 		for i, want := range []int{1, 2, 2} {
 			p.set(1, strings.Repeat("a", i+1))
-			if err := p.Finish(); err != nil || len(d.files) != want {
+			err := p.save(t.Context())
+			if p.deleteLast(t.Context()); err != nil || len(d.files) != want {
 				t.Errorf("save %d: %v, %d files", i+1, err, len(d.files))
 			}
 		}

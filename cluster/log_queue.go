@@ -1,0 +1,124 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+)
+
+// The user's log handler may be slow, hang on a full pipe, or call the node. So no part of the node calls it, or waits
+// for it: records go into a queue, which one goroutine empties.
+
+const (
+	maxQueuedRecords = 256
+	maxLogText       = 4096        // bytes of a message or a value; enough for the stack of a panic
+	flushTime        = time.Second // that Close gives the handler for the last records
+)
+
+// logQueue has the records that wait for their handlers. Its goroutine runs while there are any.
+type logQueue struct {
+	mu      sync.Mutex
+	waiting []queuedRecord
+	dropped int           // since the last record that found room
+	emptied chan struct{} // closed when the goroutine ends; nil while none runs
+}
+
+type queuedRecord struct {
+	slog.Record
+	handler slog.Handler
+}
+
+// logger returns a logger that writes to l through the queue.
+func (q *logQueue) logger(l *slog.Logger) *slog.Logger { return slog.New(queued{l.Handler(), q}) }
+
+func (q *logQueue) add(r queuedRecord) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) == maxQueuedRecords {
+		q.dropped++
+		return
+	}
+	if q.dropped > 0 {
+		r.AddAttrs(slog.Int("dropped_before", q.dropped))
+	}
+	q.waiting, q.dropped = append(q.waiting, r), 0
+	if q.emptied == nil {
+		q.emptied = make(chan struct{})
+		go q.run()
+	}
+}
+
+func (q *logQueue) run() {
+	for r, ok := q.next(); ok; r, ok = q.next() {
+		r.write()
+	}
+}
+
+func (q *logQueue) next() (r queuedRecord, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) == 0 {
+		close(q.emptied)
+		q.waiting, q.emptied = nil, nil
+		return r, false
+	}
+	r, q.waiting = q.waiting[0], q.waiting[1:]
+	return r, true
+}
+
+func (r queuedRecord) write() {
+	defer func() { _ = recover() }() // the user's code; there is nowhere else to report it
+	_ = r.handler.Handle(context.Background(), r.Record)
+}
+
+// flush waits until the queue is empty, for flushTime at most.
+func (q *logQueue) flush() {
+	q.mu.Lock()
+	emptied := q.emptied
+	q.mu.Unlock()
+	if emptied == nil {
+		return
+	}
+	select {
+	case <-emptied:
+	case <-time.After(flushTime):
+	}
+}
+
+// queued is a slog.Handler in front of the user's handler.
+type queued struct {
+	slog.Handler
+	queue *logQueue
+}
+
+func (h queued) Handle(_ context.Context, r slog.Record) error {
+	short := slog.NewRecord(r.Time, r.Level, shorten(r.Message), r.PC)
+	r.Attrs(func(a slog.Attr) bool {
+		// The text of a slice or an error is made now, because its owner may change it later.
+		if v := a.Value.Resolve(); v.Kind() == slog.KindString || v.Kind() == slog.KindAny {
+			a.Value = slog.StringValue(shorten(fmt.Sprint(v.Any())))
+		}
+		short.AddAttrs(a)
+		return true
+	})
+	h.queue.add(queuedRecord{short, h.Handler})
+	return nil
+}
+
+func (h queued) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return queued{h.Handler.WithAttrs(attrs), h.queue}
+}
+
+func (h queued) WithGroup(name string) slog.Handler {
+	return queued{h.Handler.WithGroup(name), h.queue}
+}
+
+func shorten(text string) string {
+	if len(text) <= maxLogText {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxLogText], "") + "…"
+}
