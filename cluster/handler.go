@@ -110,7 +110,11 @@ func (n *Node) call(ctx context.Context, to replica.Incarnation, kind uint8, pay
 
 // callSlots sends a call of package slots to another replica.
 func (n *Node) callSlots(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.config.RequestTimeout)
+	timeout := n.config.RequestTimeout
+	if kind == slots.CensusKind {
+		timeout *= slots.CensusTimeouts
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, timeout)
 	defer cancel()
 	return n.call(ctx, to, kind, payload)
 }

@@ -20,8 +20,8 @@ import (
 // the rest. If another request takes a last token in between, TakeAll refunds its charges; as in Refund, that
 // can fail if a replica does, and Metrics.IgnoredRefunds counts it.
 //
-// If all charges have the same key, TakeAll skips the look, unless it has seen one of them denied in the last minute,
-// or a degraded decision in the last 10 s. So a usual request takes one round trip, and only the first
+// If all charges have the same key, TakeAll skips the look, unless it remembers one of them as denied,
+// or has seen a degraded decision in the last 10 s. So a usual request takes one round trip, and only the first
 // denial at a replica is charged and refunded. The same holds for each key under a rule with slack.
 //
 // TakeAll takes at most four times as long as Take. Once it has begun to charge, it ignores the end of ctx. The errors
@@ -42,7 +42,7 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 		if err := g.ask(ctx, rest, g.look); err != nil {
 			return g.decisions, err
 		}
-		first := g.scarcest()
+		first := g.withSameBuckets(g.scarcest())
 		rest = slices.DeleteFunc(rest, func(i int) bool { return slices.Contains(first, i) })
 		_ = g.ask(lasting, first, g.take) // with checked charges and this context, there is no error
 		if g.isDenied() {
@@ -78,7 +78,8 @@ func (g group) needsLook() bool {
 }
 
 func (g group) wasDenied(c bucket.Charge) bool {
-	return g.node.doubts.wasDenied(g.node.digest(c.Rule, c.Key), g.node.now())
+	key := g.node.digest(c.Rule, c.Key)
+	return g.node.doubts.wasDenied(key, g.node.now()) || g.node.denials.Has(key)
 }
 
 // ask gets the decisions about some charges at the same time.
@@ -132,6 +133,20 @@ func (g group) scarcest() (denied []int) {
 		return []int{place}
 	}
 	return denied
+}
+
+// withSameBuckets adds the charges that repeat the rule and key of one of the places. The look has missed that they may
+// not fit together.
+func (g group) withSameBuckets(places []int) (all []int) {
+	for i, c := range g.charges {
+		isSame := func(place int) bool {
+			return g.charges[place].Key == c.Key && g.charges[place].Rule.Name() == c.Rule.Name()
+		}
+		if slices.ContainsFunc(places, isSame) {
+			all = append(all, i)
+		}
+	}
+	return all
 }
 
 // refund gives the charges of a denied request back. A refund that fails goes on in the background, and

@@ -131,20 +131,20 @@ func (h *recent) place(counter uint64) *remembered {
 
 // Cancel notes that the asker has refused a request for some tokens. It returns what was charged for the request, and
 // the caller must refund that. A second call returns nothing. If the request or a report about it comes
-// later, it charges nothing.
-func (a *AnswerCache) Cancel(id ID, partition int, tokens int64, now clock.Instant) (charge limit.Receipt) {
+// later, it charges nothing. ok is false if the answer is forgotten.
+func (a *AnswerCache) Cancel(id ID, partition int, tokens int64, now clock.Instant) (charge limit.Receipt, ok bool) {
 	h := a.lock(pair{id.Asker, id.First}, now)
 	defer h.mu.Unlock()
 	known := h.place(id.Counter)
 	if known.counter > id.Counter {
-		return charge // the answer is forgotten
+		return charge, false
 	}
 	if known.counter == id.Counter {
 		charged, delay := known.answer.charge()
 		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decided.Add(delay)), IsTurn: delay > 0}
 	}
 	*known = remembered{counter: id.Counter, tokens: tokens, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
-	return charge
+	return charge, true
 }
 
 // Find returns the tokens that a request was charged, 0 if the request was denied. known is

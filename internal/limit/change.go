@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"time"
 )
 
 // Bucket is a State together with the limit under which it refills. After the limit of a rule has
@@ -88,6 +89,18 @@ func (b Bucket) Take(p *Part, n int64, t Time) (next Bucket, wait int64) {
 // Charge charges n tokens under the bucket's own limit, even if the bucket then has a debt.
 func (b Bucket) Charge(n int64, t Time) Bucket {
 	return Bucket{b.Part, b.Part.Charge(b.State, n, t)}
+}
+
+// MayIgnore reports whether a refund may wrongly have no effect: the bucket has moved, and its window began so shortly
+// after the charge that the time on the way could explain it.
+func (b Bucket) MayIgnore(r Receipt, t Time) bool {
+	if !r.HasMoved || b.IsFull(t.Now) || b.Part.IsSteady() {
+		return false
+	}
+	younger := r
+	younger.Age = max(0, r.Age-time.Duration(maxTransit))
+	usedAfter := func(r Receipt) int64 { return b.Part.Used(b.Part.Refund(b.State, r.Tokens, r, t), t) }
+	return usedAfter(younger) < usedAfter(r)
 }
 
 // Settle changes the charge of the receipt by n tokens, which are negative for a refund.

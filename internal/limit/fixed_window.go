@@ -36,12 +36,12 @@ func (f *fixedWindow) Charge(s State, n int64, t Time) State {
 
 func (f *fixedWindow) AddLate(s, late State, n int64, t Time) State {
 	_, lateEnd := f.current(late, t)
-	if s.IsFull(t.Now) {
-		return f.state(n, lateEnd, t)
-	}
-	used, end := f.current(s, t)
+	used, end := f.current(s, t) // a full bucket may have had a window until now
 	if f.isEarlierWindow(end - lateEnd) {
 		return s
+	}
+	if used == 0 {
+		end = lateEnd
 	}
 	return f.state(add(used, n), end, t)
 }

@@ -55,8 +55,9 @@ func (s Spec) windowsSince(r Receipt, elapsed int64) int64 {
 	age := int64(r.Age)
 	if r.HasMoved {
 		// Only durations travel, so the window has become younger by the time on its way. The charge that has
-		// opened it would seem to belong to the window before.
-		age -= min(maxTransit, s.Per/10)
+		// opened it would seem to belong to the window before. The last charges of that window gain by this too, so
+		// the time is short; see Bucket.MayIgnore.
+		age -= min(maxTransit, s.Per/1000)
 	}
 	if age <= elapsed {
 		return 0

@@ -94,15 +94,19 @@ func (sh *shard) settle(k keyBuckets, r *Request, t limit.Time) Verdict {
 	}
 	receipt.Age = max(0, receipt.Age)
 	receipt.HasMoved = receipt.HasMoved || clock.Instant(t.Now).Add(-receipt.Age) < sh.arrived[r.Digest.Partition()/shardCount]
+	v := Verdict{Allowed: true, Charged: change}
 	for i := range k.limits {
 		b := &k.limits[i]
+		if change < 0 && b.before.MayIgnore(receipt, t) {
+			v.Charged = 0 // so the asker counts the refund as ignored
+		}
 		tokens := change
 		if isShared(b.id) {
 			tokens = min(change, bursts(maxSharedBursts, b.part))
 		}
 		b.set(b.before.Settle(b.part, tokens, receipt, t))
 	}
-	return Verdict{Allowed: true, Charged: change}
+	return v
 }
 
 func (k keyBuckets) reset() Verdict {

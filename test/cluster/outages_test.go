@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -113,5 +114,42 @@ func TestReplicasThatMostSeedsRejectAreNotReady(t *testing.T) {
 			t.Error("the new replicas haven't met, or don't say why they aren't ready")
 		}
 		s.SettleWithin(0, old...)
+	})
+}
+
+// The owner's window ends during an outage. Late charges from that window don't count in the next.
+func TestLateChargesOpenNoWindow(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		worker, rule := s.Start(1, asksOnly)[0], bucket.MustRule("api", "60/minute fixed")
+		s.Settle()
+		worker.MustTake(rule, "client", 1)
+		time.Sleep(50 * time.Second)
+		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
+		worker.MustTake(rule, "client", 20)
+		time.Sleep(12 * time.Second)
+		s.Calm()
+		s.Settle()
+		time.Sleep(time.Second)
+		wantLeft(s, worker, rule, "client", 60)
+	})
+}
+
+// The owner of a job is killed. The next one waits for the slow worker that runs the job.
+func TestJobOfASlowWorkerRunsOnce(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		workers, rule := s.Start(2, asksOnly), bucket.MustRule("job", "1 concurrent")
+		s.Settle()
+		key := s.Replicas[2].KeyOf(rule, 0)
+		release, _, _ := workers[0].AcquireWait(s.Context(), rule, key)
+		defer release()
+		workers[0].Host.SetDelay(150 * time.Millisecond)
+		s.Kill(s.Replicas[2])
+		ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
+		defer cancel()
+		if _, _, err := workers[1].AcquireWait(ctx, rule, key); err == nil {
+			t.Error("the job runs twice")
+		}
 	})
 }

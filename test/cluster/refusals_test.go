@@ -122,3 +122,74 @@ func TestRefundsAfterMoves(t *testing.T) {
 		})
 	}
 }
+
+// A worker sees that a quota is used up, then gets another denial, and is cut off. It still knows the first.
+func TestLaterDenialErasesNoKnowledge(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		worker := s.Start(1, asksOnly)[0]
+		s.Settle()
+		var rules []*bucket.Rule
+		for name, next := range map[string]func(*bucket.Rule){
+			"cost":     func(r *bucket.Rule) { worker.MustTake(r, "key", 2) },
+			"priority": func(r *bucket.Rule) { worker.MustTake(r.LowPriority(20), "key", 1) },
+			"block": func(r *bucket.Rule) {
+				_ = s.Replicas[0].Block(s.Context(), r, "key", 2*time.Second)
+				time.Sleep(sim.DenialTime)
+				worker.MustTake(r, "key", 1)
+			},
+		} {
+			for _, algorithm := range algorithms {
+				rule := bucket.MustRule(name+algorithm, "100/month"+algorithm)
+				s.Replicas[0].MustTake(rule, "key", 100)
+				worker.MustTake(rule, "key", 1)
+				next(rule)
+				rules = append(rules, rule)
+			}
+		}
+		time.Sleep(3 * time.Second)
+		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
+		for _, rule := range rules {
+			if worker.MustTake(rule, "key", 1).Allowed {
+				t.Errorf("a request passes under %s", rule.Name())
+			}
+		}
+	})
+}
+
+// After a move, a refund from just before the present window frees none of its tokens, and counts as ignored.
+func TestRefundOfTheWindowBeforeAfterAMove(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		asker, rule := s.Replicas[0], bucket.MustRule("api", "100 per 20s fixed")
+		key := s.Replicas[1].KeyOf(rule, 0)
+		asker.MustTake(rule, key, 1)
+		time.Sleep(19900 * time.Millisecond)
+		old := asker.MustTake(rule, key, 99)
+		time.Sleep(200 * time.Millisecond)
+		asker.MustTake(rule, key, 100)
+		s.Leave(s.Replicas[1])
+		asker.MustRefund(old.Receipt)
+		if left, ignored := asker.Left(rule, key), asker.Metrics().IgnoredRefunds; left != 0 || ignored != 99 {
+			t.Errorf("%d tokens are left, and %d count as ignored", left, ignored)
+		}
+	})
+}
+
+// More callers hang up at once than the owner remembers answers.
+func TestRefusalsThatStayChargedAreCounted(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10000/month fixed")
+		key := owner.KeyOf(rule, 0)
+		ctx, cancel := context.WithTimeout(s.Context(), sim.Latency)
+		defer cancel()
+		for range 3000 {
+			go asker.Take(ctx, rule, key, 1)
+		}
+		time.Sleep(5 * time.Second)
+		if charged, ignored := 10000-owner.Left(rule, key), owner.Metrics().IgnoredRefunds; charged == 0 || charged > ignored {
+			t.Errorf("%d tokens stay charged, and %d count as ignored", charged, ignored)
+		}
+	})
+}

@@ -133,3 +133,41 @@ func TestRetriesCostNoQuota(t *testing.T) {
 }
 
 func asksOnly(c *cluster.Config) { c.AskOnly = true }
+
+// Two charges of one key fit only one by one. The refusals cost nothing under a quota whose owner has crashed.
+func TestSameKeyTwiceCostsNoQuota(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		asker, own, quota := s.Replicas[0], bucket.MustRule("own", "1/day"), bucket.MustRule("quota", "1000/year")
+		twice, paid := question{own, asker.KeyOf(own, 0)}, question{quota, s.Replicas[2].KeyOf(quota, 0)}
+		s.Crash(s.Replicas[2])
+		for range 10 {
+			takeAll(s.Context(), asker, twice, twice, paid)
+		}
+		s.Settle()
+		time.Sleep(time.Second)
+		if tokens := charged(s, paid); tokens > 0 {
+			t.Errorf("%d tokens are charged", tokens)
+		}
+	})
+}
+
+func TestRareRetriesCostNoQuota(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		worker := s.Start(1, asksOnly)[0]
+		s.Settle()
+		quota, daily := question{bucket.MustRule("quota", "1000/year"), "acme"}, question{bucket.MustRule("daily", "5/day fixed"), "acme"}
+		for takeAll(s.Context(), worker, quota, daily) {
+		}
+		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
+		time.Sleep(2 * time.Minute)
+		takeAll(s.Context(), worker, quota, daily)
+		s.Calm()
+		s.SettleWithin(time.Minute, s.Replicas...)
+		time.Sleep(time.Second)
+		if tokens := charged(s, quota); tokens != 5 {
+			t.Errorf("%d tokens are charged for 5 requests", tokens)
+		}
+	})
+}

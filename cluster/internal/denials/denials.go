@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -34,14 +35,22 @@ type Cache struct{ sets [sets]set }
 
 type set struct {
 	mu      sync.Mutex
-	denials []denial
+	denials []entry
 	changed clock.Instant // of the last Forget or Outdate. The answers to earlier requests are ignored
 }
 
+// entry has what is known about one key.
+type entry struct {
+	digest store.Digest
+	denial // the last one
+	// earlier tells more than the last one about some requests, as a used-up quota does beside a short block. Or it
+	// is zero.
+	earlier denial
+}
+
 type denial struct {
-	digest  store.Digest
-	rule    string // limit.Rule.Encoded
-	tokens  int64  // that the key lacks
+	rule    *limit.Rule
+	tokens  int64 // that the key lacks
 	verdict store.Verdict
 	// The owner decided at an unknown time between these two. So the denial ends at asked + RetryAfter, and no
 	// request is denied too long. Clients are told to wait until answered + RetryAfter, and are then admitted.
@@ -62,7 +71,7 @@ func (c *Cache) lock(key store.Digest) (_ *set, place int) {
 }
 
 // find returns the denial of a key.
-func (c *Cache) find(key store.Digest) (d denial, ok bool) {
+func (c *Cache) find(key store.Digest) (d entry, ok bool) {
 	s, i := c.lock(key)
 	defer s.mu.Unlock()
 	if i < 0 {
@@ -78,7 +87,7 @@ func (c *Cache) Repeat(r *store.Request, now clock.Instant, v *store.Verdict) bo
 	if !ok || !d.isRepeatable {
 		return false
 	}
-	isEqual := isPlain(r) && d.tokens == r.Tokens && d.rule == r.Rule.Encoded
+	isEqual := isPlain(r) && d.tokens == r.Tokens && d.rule.Encoded == r.Rule.Encoded
 	if !isEqual || now.Sub(d.asked) >= min(d.verdict.RetryAfter, maxAge) {
 		return false
 	}
@@ -89,8 +98,19 @@ func (c *Cache) Repeat(r *store.Request, now clock.Instant, v *store.Verdict) bo
 // Recall returns true if the owner's last denial of the key, however old, shows that a Take or a Peek must still be
 // denied. Then v is the verdict. It is out of date if the key has been reset or refunded elsewhere.
 func (c *Cache) Recall(r *store.Request, now clock.Instant, v *store.Verdict) bool {
-	d, ok := c.find(r.Digest)
-	if !ok {
+	e, _ := c.find(r.Digest)
+	return e.denial.denies(r, now, v) || e.earlier.denies(r, now, v)
+}
+
+// Has reports whether the last that the owner has said about a key was a denial.
+func (c *Cache) Has(key store.Digest) bool {
+	_, ok := c.find(key)
+	return ok
+}
+
+// denies is Recall for one denial, which may be zero.
+func (d denial) denies(r *store.Request, now clock.Instant, v *store.Verdict) bool {
+	if d.rule == nil {
 		return false
 	}
 	d.verdict.RetryAfter = d.waitFor(r)
@@ -108,7 +128,7 @@ func (d *denial) waitFor(r *store.Request) time.Duration {
 	switch {
 	case d.verdict.Reason == store.ByBlock:
 		return wait
-	case d.rule != r.Rule.Encoded, d.verdict.Reason == store.BySharedBucket:
+	case d.rule.Encoded != r.Rule.Encoded, d.verdict.Reason == store.BySharedBucket:
 		return 0
 	case tokens >= d.tokens, d.verdict.Reason == store.ByPenalty:
 		return wait
@@ -135,8 +155,8 @@ func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.I
 	s, i := c.lock(r.Digest)
 	defer s.mu.Unlock()
 	if v.Allowed {
-		if i >= 0 && s.denials[i].isEndedBy(r, v, asked) {
-			s.denials = slices.Delete(s.denials, i, i+1)
+		if i >= 0 {
+			s.end(i, func(d *denial) bool { return d.isEndedBy(r, v, asked) })
 		}
 		return
 	}
@@ -146,10 +166,42 @@ func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.I
 	if isTooCostly := v.RetryAfter == math.MaxInt64; isTooCostly && i >= 0 {
 		return // the earlier denial tells more about the key
 	}
+	next := entry{digest: r.Digest, denial: denial{r.Rule, needed(r), *v, asked, answered, isRepeatable(r, v)}}
 	if i < 0 {
 		i = s.freePlace()
+		s.denials[i] = next
+		return
 	}
-	s.denials[i] = denial{r.Digest, r.Rule.Encoded, needed(r), *v, asked, answered, isRepeatable(r, v)}
+	for _, d := range []denial{s.denials[i].denial, s.denials[i].earlier} {
+		if d.outlasts(&next.denial) && d.outlasts(&next.earlier) {
+			next.earlier = d
+		}
+	}
+	s.denials[i] = next
+}
+
+// outlasts reports whether d denies its own request for longer than another denial does. Either may be zero.
+func (d *denial) outlasts(other *denial) bool {
+	if d.rule == nil || other.rule == nil {
+		return d.rule != nil
+	}
+	own := store.Request{Rule: d.rule, Tokens: d.tokens}
+	return rest(d.verdict.RetryAfter, other.asked.Sub(d.asked)) > other.waitFor(&own)
+}
+
+// end removes the denials of an entry that have ended. s.mu is held.
+func (s *set) end(i int, hasEnded func(*denial) bool) {
+	e := &s.denials[i]
+	if hasEnded(&e.earlier) {
+		e.earlier = denial{}
+	}
+	if hasEnded(&e.denial) {
+		e.denial, e.earlier = e.earlier, denial{}
+		e.isRepeatable = false
+	}
+	if e.rule == nil {
+		s.denials = slices.Delete(s.denials, i, i+1)
+	}
 }
 
 // isEndedBy reports whether an admission shows that the tokens have come back, or that a block is over. An
@@ -162,10 +214,10 @@ func (d *denial) isEndedBy(r *store.Request, v *store.Verdict, asked clock.Insta
 // freePlace returns the place for another denial. s.mu is held.
 func (s *set) freePlace() int {
 	if len(s.denials) < setSize {
-		s.denials = append(s.denials, denial{})
+		s.denials = append(s.denials, entry{})
 		return len(s.denials) - 1
 	}
-	oldest := slices.MinFunc(s.denials, func(a, b denial) int { return cmp.Compare(a.answered, b.answered) })
+	oldest := slices.MinFunc(s.denials, func(a, b entry) int { return cmp.Compare(a.answered, b.answered) })
 	return slices.Index(s.denials, oldest)
 }
 

@@ -84,10 +84,10 @@ type Membership struct {
 	search    idle.Signal           // discovery has a reason to look soon
 	published idle.Signal           // there is a new roster
 
-	seeds          seedAnswers
-	discovers      usercode.Calls             // of Config.Discover
-	interfaceAddrs func() ([]net.Addr, error) // net.InterfaceAddrs
-	lastCrash      clock.Instant              // see isAfterCrash; belongs to update
+	seeds                   seedAnswers
+	discovers               usercode.Calls             // of Config.Discover
+	interfaceAddrs          func() ([]net.Addr, error) // net.InterfaceAddrs
+	afterCrash, inCrashLoop clock.Instant              // until when; see probation.go. They belong to update
 
 	wasOneWay atomic.Bool // for oneWayTime, and discovery has seen no peer since; see OneWay
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
-	"github.com/shoal-dev/shoal/transport"
 )
 
 // A replica that starts just after a crash may be the same program, about to crash again. If it were assigned
@@ -15,6 +14,8 @@ import (
 const (
 	// probationTime is enough for gossip to spread a change, and for the claims that follow.
 	probationTime = 700 * time.Millisecond
+	// loopProbationTime is for a crash loop, in which a newcomer has crashed too. It is enough for a whole takeover.
+	loopProbationTime = 3 * time.Second
 	// crashMemory is the time after a crash in which newcomers are on probation.
 	crashMemory = 10 * time.Second
 )
@@ -25,17 +26,24 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		return
 	}
 	now := m.config.Now()
-	if m.hasCrash(last, next) {
-		m.lastCrash = now
+	for _, crashed := range m.crashed(last, next) {
+		m.afterCrash = now.Add(crashMemory)
+		if crashed.isSuspect && now.Sub(crashed.seen) < crashMemory {
+			m.inCrashLoop = now.Add(crashMemory)
+		}
 	}
-	isAfterCrash := m.lastCrash != 0 && now.Sub(m.lastCrash) < crashMemory
+	isAfterCrash, length := now < m.afterCrash, probationTime
+	if now < m.inCrashLoop {
+		length = loopProbationTime
+	}
 	var newcomers []*Member
 	hasOtherTaker := false
 	for _, member := range next {
 		before := last.byID[member.ID]
-		isYoung := now.Sub(member.seen) < probationTime
+		isYoung := now.Sub(member.seen) < length
 		startsAfterCrash := before == nil && isYoung && isAfterCrash
 		staysOnProbation := before != nil && before.onProbation && (isYoung || !before.Reachable())
+		member.isSuspect = startsAfterCrash || before != nil && before.isSuspect
 		switch {
 		case !member.Takes():
 		case startsAfterCrash, staysOnProbation:
@@ -49,16 +57,16 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	}
 }
 
-// hasCrash reports whether a member that could hold buckets has vanished without a word, or is about to.
-func (m *Membership) hasCrash(last *Roster, next []*Member) bool {
+// crashed returns the members that could hold buckets and have vanished without a word, or seem to.
+func (m *Membership) crashed(last *Roster, next []*Member) []*Member {
 	stays := func(id replica.Incarnation) bool {
 		return slices.ContainsFunc(next, func(member *Member) bool { return member.ID == id })
 	}
-	return slices.ContainsFunc(last.Members, func(member *Member) bool {
+	return slices.DeleteFunc(slices.Clone(last.Members), func(member *Member) bool {
 		if member.Peer == nil || member.AskOnly || m.known.hasAnnounced(member.ID) {
-			return false
+			return true
 		}
 		h := member.Peer.Health()
-		return !stays(member.ID) || h.WasConnected && h.State == transport.Disconnected
+		return stays(member.ID) && (!h.WasConnected || h.IsReachable())
 	})
 }

@@ -28,6 +28,7 @@ type Member struct {
 	Peer    *transport.Peer // nil for the local replica
 
 	onProbation bool          // the member holds no buckets yet; see probation.go
+	isSuspect   bool          // it has started just after a crash
 	seen        clock.Instant // when gossip first told of the incarnation
 	generation  uint64        // orders the incarnations of one name
 	version     uint8         // the latest version of the protocol that the member knows

@@ -77,7 +77,10 @@ func (c contents) Remember(i int, r reports.Charge, now clock.Instant) (earlier 
 }
 
 func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clock.Instant) {
-	charge := c.o.Answers.Cancel(r.ID, n.Digest.Partition(), r.Tokens, now)
+	charge, ok := c.o.Answers.Cancel(r.ID, n.Digest.Partition(), r.Tokens, now)
+	if !ok {
+		c.o.ignoredRefunds += r.Tokens
+	}
 	if charge.Tokens <= 0 {
 		return
 	}

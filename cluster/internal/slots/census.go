@@ -16,8 +16,9 @@ import (
 // After a crash, the members bring their running requests to the next owner with their consent. The replicas that
 // only ask have no say in a takeover. So the new owner asks them for theirs, and grants no slot meanwhile.
 
-// censusTries is the number of calls to a replica that doesn't answer. The first may have to open a connection.
-const censusTries = 2
+// CensusTimeouts is the time for a call of the census, in multiples of Config.Timeout. It may have to open a
+// connection to a slow replica. A longer silence counts as a network split.
+const CensusTimeouts = 4
 
 // census is the state of those questions. Table.mu guards it.
 type census struct {
@@ -77,13 +78,9 @@ func (t *Table) nextCount(last []uint32) (partitions []uint32, at []replica.Inca
 	return partitions, c.at
 }
 
-// countAt gives up on a silent replica, as an owner does after the lifetime of a usage.
 func (t *Table) countAt(id replica.Incarnation, question []byte) {
-	for range censusTries {
-		if usages, err := t.Call(id, CensusKind, question); err == nil {
-			_ = t.Merge(0, usages, t.Now()) // the next renewal repeats what is unreadable
-			return
-		}
+	if usages, err := t.Call(id, CensusKind, question); err == nil {
+		_ = t.Merge(0, usages, t.Now()) // the next renewal repeats what is unreadable
 	}
 }
 
