@@ -1,0 +1,91 @@
+// Package credential holds the token of package httpapi and the password of package admin, so that no log
+// and no error can show them.
+//
+//	Token: credential.New(os.Getenv("LIMITS_TOKEN")),
+//
+// Generate each secret with
+//
+//	openssl rand -hex 32
+//
+// Shoal doesn't slow down wrong guesses. Behind a proxy the guesser and the operator have the same address,
+// so that would let a stranger lock the operator out. The length of the secret is its only defense.
+package credential
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// Secret is a text that fmt, log/slog and encoding/json can't print, even in an unexported field. The zero
+// value is no secret. A Secret is safe for concurrent use.
+type Secret struct {
+	text *string // package fmt prints only the address
+}
+
+// New returns a Secret, or the zero value for an empty text. It ignores white space around the text, such
+// as the last newline of a file.
+func New(text string) Secret {
+	text = strings.TrimSpace(text)
+	if text == "" {
+		return Secret{}
+	}
+	return Secret{&text}
+}
+
+// IsZero reports whether there is no secret.
+func (s Secret) IsZero() bool { return s.text == nil }
+
+// Reveal returns the text.
+func (s Secret) Reveal() string {
+	if s.IsZero() {
+		return ""
+	}
+	return *s.text
+}
+
+// Matches reports whether given is the secret, in a time that tells nothing about the secret's characters.
+// Nothing matches the zero value.
+func (s Secret) Matches(given string) bool {
+	got, want := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(s.Reveal()))
+	return subtle.ConstantTimeCompare(got[:], want[:]) == 1 && !s.IsZero()
+}
+
+const (
+	minLength = 32 // 128 bits in hexadecimal digits
+	// minSteps is the least number of different steps from a character to the next. A text such as
+	// abcdabcd or 0123456789 has few, and random characters have many, even if they are digits.
+	minSteps = 8
+)
+
+// placeholder matches the words of templates, and what should have been replaced by its content: a command,
+// a variable or a file. The words are so long that about one in a million random secrets has one.
+var placeholder = regexp.MustCompile(`(?i)change.?me|replace|insert|example|placeholder|secret|password|token|openssl|random|` +
+	`^\$[{(]?\w+[})]?$|^<[\w-]+>$|^/(run|etc|var|mnt)/`)
+
+// Check returns an error if the secret has fewer than 32 characters, has others than visible ASCII, is a
+// placeholder, or follows a pattern. The error has the remedy, and no part of the secret.
+func (s Secret) Check() error {
+	const remedy = "generate one with openssl rand -hex 32"
+	switch text := s.Reveal(); {
+	case len(text) < minLength:
+		return fmt.Errorf("has %d characters, but needs at least %d; %s", len(text), minLength, remedy)
+	case placeholder.MatchString(text):
+		return fmt.Errorf("is a placeholder, a command, or the name of a variable or a file; %s", remedy)
+	case strings.ContainsFunc(text, func(c rune) bool { return c <= ' ' || c > '~' }):
+		return fmt.Errorf("has a space, or a character that isn't visible ASCII; %s", remedy)
+	case countSteps(text) < minSteps:
+		return fmt.Errorf("follows a pattern that is easy to guess; %s", remedy)
+	}
+	return nil
+}
+
+func countSteps(text string) int {
+	steps := map[byte]bool{}
+	for i := 1; i < len(text); i++ {
+		steps[text[i]-text[i-1]] = true
+	}
+	return len(steps)
+}

@@ -1,0 +1,143 @@
+package bounded
+
+import (
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// writeTimeout is the time for each write to a connection. A time for the whole response would include
+	// the wait in the queue of a leaky bucket.
+	writeTimeout = 10 * time.Second
+	// evictionTime is how long a listener waits for an evicted connection to end, before it evicts another.
+	evictionTime = 100 * time.Millisecond
+)
+
+// Connections returns most, or the n-th part of the files that the process may open if that is less.
+func Connections(most, n int) int {
+	return int(max(1, min(uint64(most), fileLimit()/uint64(n))))
+}
+
+// Listener returns a listener that has at most n connections, and one that waits for its place.
+//
+// A connection over the bound evicts the one that has been silent for the longest time. If it had to wait
+// instead, a stranger could lock everybody out by idle connections. An evicted connection keeps its place until
+// the server has closed it, so the work for it still counts.
+func Listener(l net.Listener, n int) net.Listener {
+	return &listener{Listener: l, places: make(chan struct{}, n), closed: make(chan struct{}), conns: map[*conn]bool{}}
+}
+
+type listener struct {
+	net.Listener
+	places    chan struct{} // has an element for each connection that the server hasn't closed
+	events    atomic.Uint64 // numbers the reads and writes of all connections
+	closed    chan struct{}
+	closeOnce sync.Once
+
+	mu    sync.Mutex
+	conns map[*conn]bool // without the evicted ones
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	accepted, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	if !l.takePlace() {
+		_ = accepted.Close()
+		return nil, net.ErrClosed
+	}
+	c := &conn{Conn: accepted, listener: l}
+	c.touch()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.conns[c] = true
+	return c, nil
+}
+
+func (l *listener) Close() error {
+	l.closeOnce.Do(func() { close(l.closed) })
+	return l.Listener.Close()
+}
+
+// takePlace makes room for a connection. It returns false if the listener is closed meanwhile.
+func (l *listener) takePlace() bool {
+	select {
+	case l.places <- struct{}{}:
+		return true
+	default:
+	}
+	for {
+		if c := l.removeQuietest(); c != nil {
+			_ = c.Conn.Close()
+		}
+		select {
+		case l.places <- struct{}{}:
+			return true
+		case <-l.closed:
+			return false
+		case <-time.After(evictionTime):
+		}
+	}
+}
+
+// removeQuietest returns the connection that has been silent for the longest time, or nil.
+func (l *listener) removeQuietest() (quietest *conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.conns {
+		if quietest == nil || c.lastEvent.Load() < quietest.lastEvent.Load() {
+			quietest = c
+		}
+	}
+	delete(l.conns, quietest)
+	return quietest
+}
+
+func (l *listener) release(c *conn) {
+	l.mu.Lock()
+	delete(l.conns, c)
+	l.mu.Unlock()
+	<-l.places
+}
+
+type conn struct {
+	net.Conn
+	listener  *listener
+	lastEvent atomic.Uint64
+	closeOnce sync.Once
+}
+
+func (c *conn) touch() { c.lastEvent.Store(c.listener.events.Add(1)) }
+
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.touch()
+	}
+	return n, err
+}
+
+func (c *conn) Write(p []byte) (int, error) {
+	c.touch()
+	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
+}
+
+// CloseWrite lets net/http deliver a refusal to a client that is still sending.
+func (c *conn) CloseWrite() error {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		return tcp.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+func (c *conn) Close() error {
+	defer c.closeOnce.Do(func() { c.listener.release(c) })
+	return c.Conn.Close()
+}

@@ -1,0 +1,38 @@
+package bounded
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unicode/utf8"
+)
+
+func TestLongTextIsCut(t *testing.T) {
+	if fits := strings.Repeat("x", MaxText); Text(fits) != fits {
+		t.Error("a text that fits has changed")
+	}
+	if got := Text(strings.Repeat("é", MaxText)); len(got) > MaxText || !utf8.ValidString(got) || !strings.HasSuffix(got, "é...") {
+		t.Errorf("%d bytes: %q", len(got), got)
+	}
+}
+
+func TestLogOfStrangersIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		log, long := Log(slog.New(slog.NewTextHandler(&out, nil))), strings.Repeat("x", 10*MaxText)
+		for range 100 {
+			log.With("a", 1).WithGroup("b").Warn(long, "text", long, "error", errors.New(long))
+		}
+		if n := strings.Count(out.String(), "\n"); n != RecordsPerMinute || out.Len() > n*4*MaxText {
+			t.Errorf("%d records of %d bytes", n, out.Len())
+		}
+		time.Sleep(time.Minute)
+		log.Warn("next")
+		if !strings.HasSuffix(out.String(), "msg=next dropped=90\n") {
+			t.Error("the log doesn't count the dropped records")
+		}
+	})
+}
