@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-dev/shoal/internal/bounded"
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
@@ -32,7 +33,7 @@ func (q *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	}
 	p := q.Parts[denial.Place]
 	if log := q.limits.service.Log(); log.Enabled(c, slog.LevelDebug) {
-		log.DebugContext(c, "grpcmw: denied", "rule", p.Rule.Name(), "limit", p.Decision.Limit.String(), "method", c.Method)
+		log.DebugContext(c, "grpcmw: denied", "rule", p.Rule.Name(), "limit", p.Decision.Limit.String(), "method", bounded.Text(c.Method))
 	}
 	fields := q.fields()
 	q.addDenial(fields, p)

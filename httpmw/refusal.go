@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/bounded"
 	"github.com/shoal-dev/shoal/internal/middleware"
 	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
@@ -60,7 +61,7 @@ func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Den
 		w.Header().Del("Retry-After") // of another limit; no wait helps
 	}
 	if log := q.limits.service.Log(); log.Enabled(q, slog.LevelDebug) {
-		log.DebugContext(q, "httpmw: denied", "rule", why.Rule, "limit", why.Decision.Limit.String(), "method", r.Method, "route", r.Pattern)
+		log.DebugContext(q, "httpmw: denied", "rule", why.Rule, "limit", why.Decision.Limit.String(), "method", bounded.Text(r.Method), "route", r.Pattern)
 	}
 	q.refuse(w, r, why)
 }

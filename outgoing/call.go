@@ -160,11 +160,9 @@ func (c *call) pause(ctx context.Context, d time.Duration) {
 	if err == nil {
 		err = c.limiter.Block(ctx, c.rule, c.key, d)
 	}
-	if err != nil { // the other replicas learn of the pause from their own requests
-		time.AfterFunc(d, remove)
-		return
+	if err == nil { // or else the other replicas learn of the pause from their own requests
+		remove()
 	}
-	remove()
 }
 
 // refund gives charges of the current try back. If that fails, they stay, which is safe.

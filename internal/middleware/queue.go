@@ -29,6 +29,8 @@ import (
 const (
 	// maxQueueTime is the longest time for which a request queues.
 	maxQueueTime = 5 * time.Second
+	// maxQueued is the number of requests in all queues of a service. Further ones are denied at once.
+	maxQueued = 4096
 	// pollInterval is the time between two looks at the bucket. On each replica, only the first request
 	// in the queue of a key looks.
 	pollInterval = 10 * time.Millisecond
@@ -158,6 +160,7 @@ func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
 type queues struct {
 	mu    sync.Mutex
 	byKey map[queueKey]*queue
+	total int // of the lengths
 }
 
 type queueKey struct{ rule, key string }
@@ -168,10 +171,13 @@ type queue struct {
 }
 
 // enter waits until the caller is the first in the queue of a key, which it stays until it calls leave.
-// ok is false if ctx ends earlier.
+// ok is false if ctx ends earlier, or if the queues are full.
 func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok bool) {
 	key.key = strings.Clone(key.key) // fasthttp reuses the memory of a request's strings
 	q := qs.grow(key, 1)
+	if q == nil {
+		return nil, false
+	}
 	select {
 	case q.head <- struct{}{}:
 		return func() {
@@ -184,10 +190,14 @@ func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok boo
 	}
 }
 
-// grow changes the length of a queue. Empty queues take no memory.
+// grow changes the length of a queue, or returns nil if there is no room. Empty queues take no memory.
 func (qs *queues) grow(key queueKey, by int) *queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
+	if qs.total+by > maxQueued {
+		return nil
+	}
+	qs.total += by
 	if qs.byKey == nil {
 		qs.byKey = map[queueKey]*queue{}
 	}

@@ -269,3 +269,18 @@ func TestQueues(t *testing.T) {
 		}
 	})
 }
+
+func TestQueuesAreBounded(t *testing.T) {
+	var qs queues
+	var leave func()
+	for i := range maxQueued {
+		leave, _ = qs.enter(t.Context(), queueKey{"login", fmt.Sprint(i)})
+	}
+	if _, ok := qs.enter(t.Context(), queueKey{"login", "ann"}); ok || len(qs.byKey) != maxQueued {
+		t.Errorf("%d queues", len(qs.byKey))
+	}
+	leave()
+	if _, ok := qs.enter(t.Context(), queueKey{"login", "bob"}); !ok {
+		t.Error("a free place isn't used")
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/bounded"
 	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
@@ -34,8 +35,11 @@ type Service struct {
 // mistake is a warning about a rule.
 type mistake struct{ message, rule string }
 
-// maxReports bounds the memory for reports about rules that a service makes for each request.
-const maxReports = 1000
+// These bound the memory for rules that a service makes for each request.
+const (
+	maxReports = 1000
+	maxRules   = 1000 // further rules aren't compared with earlier ones
+)
 
 // NewService returns a Service whose messages in the log begin with name.
 func NewService(name string, l bucket.Limiter) *Service {
@@ -57,7 +61,8 @@ func (s *Service) Log() *slog.Logger {
 // cluster.Node.
 func (s *Service) InForce(rule *bucket.Rule) *bucket.Rule { return s.limiter.InForce(rule) }
 
-// Report logs a mistake once for each rule. args are further attributes, as for slog.
+// Report logs a mistake once for each rule. args are further attributes, as for slog. Their texts are cut,
+// because the error of a key function may quote the request.
 func (s *Service) Report(ctx context.Context, message, rule string, args ...any) {
 	m := mistake{message, rule}
 	s.mu.Lock()
@@ -67,7 +72,7 @@ func (s *Service) Report(ctx context.Context, message, rule string, args ...any)
 	}
 	s.mu.Unlock()
 	if isNew {
-		s.Log().WarnContext(ctx, s.name+": "+message, append([]any{"rule", rule}, args...)...)
+		s.Log().LogAttrs(ctx, slog.LevelWarn, s.name+": "+message, bounded.Attrs(append([]any{"rule", rule}, args...)...)...)
 	}
 }
 
@@ -106,10 +111,13 @@ func (s *Service) Register(rule *bucket.Rule, source catalog.Source) error {
 func (s *Service) firstWithName(rule *bucket.Rule) *bucket.Rule {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.rules[rule.Name()] == nil {
+	if first := s.rules[rule.Name()]; first != nil {
+		return first
+	}
+	if len(s.rules) < maxRules {
 		s.rules[rule.Name()] = rule
 	}
-	return s.rules[rule.Name()]
+	return rule
 }
 
 func haveSameLimits(a, b *bucket.Rule) bool {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/bounded"
 	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
@@ -62,5 +63,25 @@ func TestReportsAreBounded(t *testing.T) {
 	}
 	if n := strings.Count(s.log.String(), "test: a mistake"); n != maxReports {
 		t.Errorf("%d reports", n)
+	}
+}
+
+func TestReportsAreShort(t *testing.T) {
+	s := newService(t)
+	s.Report(t.Context(), "a mistake", "api", "error", errors.New(strings.Repeat("x", 1<<20)))
+	if n := len(s.log.String()); n > 2*bounded.MaxText {
+		t.Errorf("%d bytes", n)
+	}
+}
+
+func TestRegisteredRulesAreBounded(t *testing.T) {
+	s := newService(t)
+	for i := range 2 * maxRules {
+		if err := s.Register(bucket.MustRule(fmt.Sprint("tenant ", i), "5/hour"), everybody.Source); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(s.rules) != maxRules {
+		t.Errorf("%d rules", len(s.rules))
 	}
 }

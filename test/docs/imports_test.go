@@ -24,6 +24,7 @@ var allowedImports = map[string][]string{
 	"internal/pb":                         {"internal/unreadable"},
 	"internal/clock":                      {},
 	"internal/middleware/ledger":          {},
+	"internal/bounded":                    {},
 	"internal/wire":                       {},
 	"internal/limit":                      {"internal/wire"},
 	"internal/store":                      {"internal/clock", "internal/wire", "internal/limit", "internal/unreadable"},
@@ -47,9 +48,9 @@ var allowedImports = map[string][]string{
 	"internal/middleware/clientaddr":      {},
 	"internal/middleware/ratelimitfields": {"bucket"},
 	"internal/middleware/catalog":         {},
-	"internal/middleware":                 {"bucket", "internal/middleware/catalog", "internal/middleware/clientaddr", "internal/middleware/ledger"},
-	"httpmw":                              {"bucket", "internal/middleware"},
-	"grpcmw":                              {"bucket", "httpmw", "internal/middleware"},
+	"internal/middleware":                 {"bucket", "internal/bounded", "internal/middleware/catalog", "internal/middleware/clientaddr", "internal/middleware/ledger"},
+	"httpmw":                              {"bucket", "internal/bounded", "internal/middleware"},
+	"grpcmw":                              {"bucket", "httpmw", "internal/bounded", "internal/middleware"},
 	"outgoing":                            {"bucket"},
 }
 
