@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"strings"
+
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
 const (
@@ -29,6 +31,7 @@ type balancer struct {
 // newBalancer serves at l. ready decides the answer of /readyz. The replicas know this
 // balancer by the secret. page is served below dashboardPath.
 func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, ready func() bool, page http.Handler, log *slog.Logger) *balancer {
+	failures := bounded.Log(log)
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme = "http"
@@ -38,8 +41,8 @@ func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, r
 			secret.sign(r.Out.Header)
 		},
 		Transport:    replicas,
-		ErrorHandler: proxyError(log),
-		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelInfo),
+		ErrorHandler: proxyError(failures),
+		ErrorLog:     slog.NewLogLogger(failures.Handler(), slog.LevelInfo),
 	}
 	health, readiness := healthz(), readyz(ready)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -2,9 +2,9 @@ package main
 
 import (
 	"crypto/rand"
-	"crypto/subtle"
 	"net/http"
 
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
@@ -15,24 +15,24 @@ const secretHeader = "X-Demo-Balancer"
 // then X-Forwarded-For counts. An address can't prove that, because all clients on this host
 // have the same address as the balancer.
 type balancerSecret struct {
-	text             string
+	text             credential.Secret
 	direct, balanced httpmw.Key
 }
 
 func newBalancerSecret() *balancerSecret {
 	return &balancerSecret{
-		text:     rand.Text(),
+		text:     credential.New(rand.Text()),
 		direct:   httpmw.ClientIP(),
 		balanced: httpmw.TrustHops(1),
 	}
 }
 
 // sign adds the secret to a request. The balancer has set X-Forwarded-For to the client's address.
-func (s *balancerSecret) sign(h http.Header) { h.Set(secretHeader, s.text) }
+func (s *balancerSecret) sign(h http.Header) { h.Set(secretHeader, s.text.Reveal()) }
 
 // client is an httpmw.KeyFunc: the address of the client.
 func (s *balancerSecret) client(r *http.Request) (string, error) {
-	if subtle.ConstantTimeCompare([]byte(r.Header.Get(secretHeader)), []byte(s.text)) == 1 {
+	if s.text.Matches(r.Header.Get(secretHeader)) {
 		return s.balanced.Key(r)
 	}
 	return s.direct.Key(r)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cmd/demo/atlas"
 	"github.com/shoal-dev/shoal/cmd/demo/tutorials"
+	"github.com/shoal-dev/shoal/contrib/credential"
 )
 
 // mysqlVariable is an environment variable with the same meaning as -mysql. All users of a host
@@ -20,24 +21,24 @@ func mysqlFlag(fs *flag.FlagSet) *string {
 
 // chooseMySQL returns the value of the flag, or else of the environment variable. chooseMySQL
 // checks the syntax, but doesn't connect.
-func chooseMySQL(value string, log *slog.Logger) (dsn string, err error) {
-	dsn, source := value, "-mysql"
-	if dsn == "" {
-		dsn, source = os.Getenv(mysqlVariable), mysqlVariable
+func chooseMySQL(value string, log *slog.Logger) (credential.Secret, error) {
+	dsn, source := credential.New(value), "-mysql"
+	if dsn.IsZero() {
+		dsn, source = credential.New(os.Getenv(mysqlVariable)), mysqlVariable
 	}
 	_, closeAtlas, err := openAtlas(dsn, log)
 	if err != nil {
-		return "", usagef("%s: %w", source, err)
+		return credential.Secret{}, usagef("%s: %w", source, err)
 	}
 	return dsn, closeAtlas()
 }
 
 // openAtlas returns the list of continents, from a database unless dsn is empty.
-func openAtlas(dsn string, log *slog.Logger) (list tutorials.List, closeAtlas func() error, err error) {
-	if dsn == "" {
+func openAtlas(dsn credential.Secret, log *slog.Logger) (list tutorials.List, closeAtlas func() error, err error) {
+	if dsn.IsZero() {
 		return atlas.Embedded, func() error { return nil }, nil
 	}
-	db, err := atlas.Open(dsn, log)
+	db, err := atlas.Open(dsn.Reveal(), log)
 	if err != nil {
 		return nil, nil, err
 	}

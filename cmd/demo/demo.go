@@ -17,16 +17,17 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/internal/cutnet"
 	"github.com/shoal-dev/shoal/cmd/demo/internal/dashboard"
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // demoConfig has the flags of the command without a name.
 type demoConfig struct {
 	replicas int
-	listen   string        // of the load balancer; replica i has the i-th port after that, or any port after port 0
-	mysql    string        // see replicaConfig
-	distance time.Duration // the round trip between the zones
-	timeout  time.Duration // cluster.Config.RequestTimeout
+	listen   string            // of the load balancer; replica i has the i-th port after that, or any port after port 0
+	mysql    credential.Secret // see replicaConfig
+	distance time.Duration     // the round trip between the zones
+	timeout  time.Duration     // cluster.Config.RequestTimeout
 	log      *slog.Logger
 }
 
@@ -85,7 +86,7 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 	name := replicaName(number)
 	host := d.net.Host(name, zoneName(number))
 	r, err := startReplicaOn(ctx, l, replicaConfig{
-		cluster: cluster.Config{
+		Cluster: cluster.Config{
 			Name:           name,
 			Cluster:        "demo",
 			Zone:           zoneName(number),

@@ -73,17 +73,17 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	if err != nil {
 		return replicaConfig{}, usageError{err}
 	}
-	c := replicaConfig{cluster: env}
+	c := replicaConfig{Cluster: env}
 	fs := flag.NewFlagSet("demo replica", flag.ContinueOnError)
 	fs.StringVar(&c.http, "http", "127.0.0.1:8081", "`host:port` for clients")
-	fs.StringVar(&c.cluster.Bind, "bind", cmp.Or(env.Bind, "127.0.0.1:7946"), "`host:port` for other replicas, TCP and UDP; \"\" starts a standalone replica")
+	fs.StringVar(&c.Cluster.Bind, "bind", cmp.Or(env.Bind, "127.0.0.1:7946"), "`host:port` for other replicas, TCP and UDP; \"\" starts a standalone replica")
 	seeds := fs.String("seeds", strings.Join(env.Seeds, ","), "`host:port,...`: addresses of some replicas")
-	fs.StringVar(&c.cluster.Name, "name", env.Name, "stable `name` of this replica (default the advertised address)")
-	fs.StringVar(&c.cluster.Advertise, "advertise", env.Advertise, "`host:port` at which other replicas reach -bind, if that address differs; an IP alone has the port of -bind")
-	fs.StringVar(&c.cluster.Cluster, "cluster", env.Cluster, "`name` of the cluster; replicas of other clusters are rejected; required if other hosts can reach -bind")
-	secret := fs.String("secret-file", "", "`path` of a file with the secret of all replicas, at least 16 random bytes; with a secret, all traffic between replicas is encrypted")
-	fs.BoolVar(&c.cluster.Insecure, "insecure", env.Insecure, "allow -bind beyond this host without a secret")
-	fs.DurationVar(&c.cluster.RequestTimeout, "request-timeout", env.RequestTimeout, "longest time to wait for the decision of other replicas (default 250ms)")
+	fs.StringVar(&c.Cluster.Name, "name", env.Name, "stable `name` of this replica (default the advertised address)")
+	fs.StringVar(&c.Cluster.Advertise, "advertise", env.Advertise, "`host:port` at which other replicas reach -bind, if that address differs; an IP alone has the port of -bind")
+	fs.StringVar(&c.Cluster.Cluster, "cluster", env.Cluster, "`name` of the cluster; replicas of other clusters are rejected; required if other hosts can reach -bind")
+	secret := fs.String("secret-file", "", "`path` of a file with the secret of all replicas, at least 16 random bytes, as from openssl rand -hex 32; with a secret, all traffic between replicas is encrypted")
+	fs.BoolVar(&c.Cluster.Insecure, "insecure", env.Insecure, "allow -bind beyond this host without a secret")
+	fs.DurationVar(&c.Cluster.RequestTimeout, "request-timeout", env.RequestTimeout, "longest time to wait for the decision of other replicas (default 250ms)")
 	data := fs.String("data", "", "`directory` that persists quotas across a restart of all replicas; several replicas may share a directory (default none)")
 	trusted := fs.String("trusted-proxies", "", "`cidr,...` of the proxies whose X-Forwarded-For counts (default none)")
 	fs.DurationVar(&c.linger, "linger", 500*time.Millisecond, "how long to serve after SIGTERM, no longer ready, so that a load balancer notices; at most "+maxLinger.String())
@@ -93,17 +93,17 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 		return c, err
 	}
 	c.log = newLog(stderr, *verbose)
-	c.cluster.Log = c.log
-	c.cluster.Seeds = list(*seeds)
+	c.Cluster.Log = c.log
+	c.Cluster.Seeds = list(*seeds)
 	if *data != "" {
-		c.cluster.Snapshots = cluster.Dir(*data)
+		c.Cluster.Snapshots = cluster.Dir(*data)
 	}
 	if *secret != "" {
 		text, err := os.ReadFile(*secret)
 		if err != nil {
 			return c, usagef("-secret-file: %w", err)
 		}
-		if c.cluster.Secret = bytes.TrimRight(text, "\r\n"); len(c.cluster.Secret) == 0 {
+		if c.Cluster.Secret = bytes.TrimRight(text, "\r\n"); len(c.Cluster.Secret) == 0 {
 			return c, usagef("-secret-file: %s is empty", *secret)
 		}
 	}
@@ -121,7 +121,7 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	if c.mysql, err = chooseMySQL(*mysql, c.log); err != nil {
 		return c, err
 	}
-	return c, checkCluster(c.cluster)
+	return c, checkCluster(c.Cluster)
 }
 
 func verboseFlag(fs *flag.FlagSet) *bool {

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"regexp"
@@ -10,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/testutil/leak"
 )
 
 // output has the text that a program has written so far.
@@ -236,8 +239,8 @@ func TestMySQLVariable(t *testing.T) {
 		var stdout, stderr output
 		demo, err1 := parseDemo(strings.Fields(args), &stdout, &stderr)
 		replica, err2 := parseReplica(strings.Fields(args), &stdout, &stderr)
-		if demo.mysql != want || replica.mysql != want || err1 != nil || err2 != nil {
-			t.Errorf("%q: %q, %v and %q, %v", args, demo.mysql, err1, replica.mysql, err2)
+		if demo.mysql.Reveal() != want || replica.mysql.Reveal() != want || err1 != nil || err2 != nil {
+			t.Errorf("%q: %q, %v and %q, %v", args, demo.mysql.Reveal(), err1, replica.mysql.Reveal(), err2)
 		}
 	}
 	var help output
@@ -267,4 +270,20 @@ func TestInterruptedStart(t *testing.T) {
 			t.Errorf("%q: exit %d, %q", args, code, stderr.String())
 		}
 	}
+}
+
+func TestDemoPrintsNoSecret(t *testing.T) {
+	const secret = "5f0c1e9ab7d24386c0a9e4f17b3d8265"
+	t.Setenv("SHOAL_SECRET", secret)
+	t.Setenv(mysqlVariable, "user:"+secret+"@tcp(127.0.0.1:3306)/world")
+	var help strings.Builder
+	_, _ = parseReplica([]string{"-h"}, &help, &help)
+	replica, replicaErr := parseReplica(nil, &help, &help)
+	demo, demoErr := parseDemo(nil, &help, &help)
+	if err := errors.Join(replicaErr, demoErr); err != nil {
+		t.Fatal(err)
+	}
+	leak.Check(t, secret, help.String(), replica, &replica, demo, &demo)
+	balancer := newBalancerSecret()
+	leak.Check(t, balancer.text.Reveal(), balancer, leak.Hidden(balancer))
 }

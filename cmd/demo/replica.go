@@ -12,16 +12,17 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/internal/cutnet"
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // replicaConfig has the flags of "demo replica".
 type replicaConfig struct {
-	http    string // host:port for clients
-	cluster cluster.Config
-	client  httpmw.Key    // the key of a client
-	linger  time.Duration // how long to serve after the replica is no longer ready
-	mysql   string        // the data source of the continents, or "" for a table in the program
+	http    string            // host:port for clients
+	Cluster cluster.Config    // exported, or package fmt would print its secret
+	client  httpmw.Key        // the key of a client
+	linger  time.Duration     // how long to serve after the replica is no longer ready
+	mysql   credential.Secret // the data source of the continents, or zero for a table in the program
 	log     *slog.Logger
 }
 
@@ -56,7 +57,7 @@ func startReplicaOn(ctx context.Context, l net.Listener, c replicaConfig) (*repl
 		_ = l.Close()
 		return nil, err
 	}
-	node, err := cluster.Start(ctx, c.cluster)
+	node, err := cluster.Start(ctx, c.Cluster)
 	if err != nil {
 		_ = l.Close()
 		return nil, errors.Join(err, closeAtlas())

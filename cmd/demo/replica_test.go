@@ -21,7 +21,7 @@ func TestLinger(t *testing.T) {
 	t.Parallel()
 	r, err := startReplica(t.Context(), replicaConfig{
 		http:    "127.0.0.1:0",
-		cluster: cluster.Config{Name: "standalone"},
+		Cluster: cluster.Config{Name: "standalone"},
 		client:  httpmw.ClientIP(),
 		linger:  maxLinger,
 		log:     slog.New(slog.DiscardHandler),

@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/tutorials"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
 // newRoutes returns the handler of a replica. client is the key of a client, and ready decides
@@ -19,7 +20,7 @@ import (
 func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, continents tutorials.List, log *slog.Logger) http.Handler {
 	limits := httpmw.New(node, client)
 	test := limits.Rule("/resource/test", "1 per 10 second")
-	services := tutorials.New(node, client, continents, log)
+	services := tutorials.New(node, client, continents, bounded.Log(log))
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", index)
 	mux.HandleFunc("GET /test", hello)
@@ -132,5 +133,5 @@ func writeProblem(w http.ResponseWriter, status int, detail string) {
 		Title  string `json:"title"`
 		Status int    `json:"status"`
 		Detail string `json:"detail"`
-	}{"about:blank", http.StatusText(status), status, detail})
+	}{"about:blank", http.StatusText(status), status, bounded.Text(detail)})
 }

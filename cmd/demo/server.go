@@ -8,19 +8,12 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// A proxy must close idle connections earlier than the server. Otherwise the proxy may send a
-// request on a connection that the server is closing. So idleTimeout is shorter than the other
-// times.
-const (
-	idleTimeout      = 5 * time.Second // of the balancer's connections to replicas
-	headerTimeout    = 10 * time.Second
-	readWriteTimeout = 30 * time.Second
-	keepAliveTimeout = 2 * time.Minute
-	maxHeaderBytes   = 64 << 10
-	drainTime        = maxDuration + time.Second // net/http closes new connections without a request after 5 s
-)
+// drainTime is the time for the running requests at the end. net/http closes new connections without a request after 5 s.
+const drainTime = maxDuration + time.Second
 
 // server is an HTTP server with one listener.
 type server struct {
@@ -31,23 +24,11 @@ type server struct {
 
 // serve starts a server.
 func serve(l net.Listener, h http.Handler, log *slog.Logger) *server {
-	s := &server{
-		listener: l,
-		http: &http.Server{
-			Handler:                      h,
-			ReadHeaderTimeout:            headerTimeout,
-			ReadTimeout:                  readWriteTimeout,
-			WriteTimeout:                 readWriteTimeout,
-			IdleTimeout:                  keepAliveTimeout,
-			MaxHeaderBytes:               maxHeaderBytes,
-			DisableGeneralOptionsHandler: true, // the handler answers "OPTIONS *" with X-Served-By
-			ErrorLog:                     slog.NewLogLogger(log.Handler(), slog.LevelInfo),
-		},
-		ended: make(chan struct{}),
-	}
+	s := &server{listener: l, http: bounded.HTTPServer(h, log), ended: make(chan struct{})}
+	s.http.DisableGeneralOptionsHandler = true // the handler answers "OPTIONS *" with X-Served-By
 	go func() {
 		defer close(s.ended)
-		if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(bounded.Listener(l, bounded.Connections(4096, 8))); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("a server has stopped", "address", l.Addr(), "error", err)
 		}
 	}()

@@ -16,6 +16,7 @@ package atlas
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -48,11 +49,12 @@ type Database struct{ db *sql.DB }
 // only the syntax. log receives the driver's messages.
 func Open(dsn string, log *slog.Logger) (*Database, error) {
 	config, err := mysql.ParseDSN(dsn)
-	if err == nil && config.DBName == "" {
-		err = fmt.Errorf("the name of the database is missing")
-	}
+	const form = "want user:password@tcp(host:port)/database"
 	if err != nil {
-		return nil, fmt.Errorf("want user:password@tcp(host:port)/database: %w", err)
+		return nil, errors.New(form) // the driver's error may quote the password
+	}
+	if config.DBName == "" {
+		return nil, errors.New(form + ": the name of the database is missing")
 	}
 	config.Timeout = queryTimeout
 	config.Logger = logger{log}

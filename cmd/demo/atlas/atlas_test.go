@@ -34,7 +34,7 @@ func TestEmbeddedEqualsTable(t *testing.T) {
 
 // An invalid data source name is an error without the password.
 func TestOpenErrors(t *testing.T) {
-	for _, dsn := range []string{"nonsense", "user:hunter2@tcp(host:3306", "user:hunter2@tcp(host:3306)/", "user:hunter2@udpx(host)/db?timeout=x", "mysql://user:hunter2@host/db"} {
+	for _, dsn := range []string{"nonsense", "user:hunter2/db", "user:hunter2@tcp(host:3306", "user:hunter2@tcp(host:3306)/", "user:hunter2@udpx(host)/db?timeout=x", "mysql://user:hunter2@host/db"} {
 		db, err := Open(dsn, slog.New(slog.DiscardHandler))
 		if err == nil {
 			db.Close()
