@@ -35,6 +35,7 @@
 //   - [github.com/shoal-dev/shoal/contrib/rules] reads rules from a YAML file, and reloads it.
 //   - [github.com/shoal-dev/shoal/contrib/prom] and [github.com/shoal-dev/shoal/contrib/otel] export metrics.
 //   - [github.com/shoal-dev/shoal/contrib/admin] is a web page for operators.
+//   - [github.com/shoal-dev/shoal/contrib/credential] holds its password, and the token of httpapi.
 //   - [github.com/shoal-dev/shoal/bucket/buckettest] is a fake limiter for your tests.
 //
 // The packages ring and transport, and those under test, are not for users.

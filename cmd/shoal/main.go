@@ -17,9 +17,10 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	_ "time/tzdata" // for calendar limits in an image without time zones
+
+	"github.com/shoal-dev/shoal/contrib/credential"
 )
 
 const usage = `Usage:
@@ -30,6 +31,7 @@ Environment:
   SHOAL_API_TOKEN        the token that callers of the HTTP API must send
   SHOAL_ADMIN_PASSWORD   the password of the admin page; without it there is no admin page
   SHOAL_BIND, SHOAL_SEEDS, SHOAL_SECRET and others: the cluster; see cluster.ConfigFromEnv
+Generate the token and the password with openssl rand -hex 32.
 
 Flags:
 `
@@ -66,8 +68,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 type options struct {
 	rules                     string
 	listen, operations, envoy string
-	token, adminPassword      string
+	token, adminPassword      credential.Secret
 	noToken                   bool
+	hosts                     []string
 	hops                      int
 }
 
@@ -83,7 +86,11 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	flags.StringVar(&o.listen, "listen", "127.0.0.1:7480", "the `address` of the HTTP API")
 	flags.StringVar(&o.operations, "ops", "127.0.0.1:7481", "the `address` of /healthz, /readyz, /metrics and /admin/")
 	flags.StringVar(&o.envoy, "envoy", "", "the `address` of Envoy's rate limit service, which has no token; off by default")
-	flags.BoolVar(&o.noToken, "no-token", false, "let everybody who can reach the HTTP API call it")
+	flags.BoolVar(&o.noToken, "no-token", false, "let every program that can reach the HTTP API call it, but no web page")
+	flags.Func("host", "with -no-token, a `name` by which callers reach the HTTP API, besides localhost and IP addresses; may be repeated", func(name string) error {
+		o.hosts = append(o.hosts, name)
+		return nil
+	})
 	flags.IntVar(&o.hops, "hops", 1, "the `number` of your own proxies that append to X-Forwarded-For")
 	if err := flags.Parse(args); errors.Is(err, flag.ErrHelp) {
 		return o, err
@@ -101,10 +108,9 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 }
 
 // takeEnv reads and removes a variable, so that cluster.ConfigFromEnv doesn't warn that it is unknown.
-// Like that function it ignores white space around the value, such as the last newline of a secret's file.
-func takeEnv(name string) string {
+func takeEnv(name string) credential.Secret {
 	defer os.Unsetenv(name)
-	return strings.TrimSpace(os.Getenv(name))
+	return credential.New(os.Getenv(name))
 }
 
 func (o options) check() error {
@@ -112,11 +118,17 @@ func (o options) check() error {
 	if o.rules == "" {
 		errs = append(errs, errors.New("no rules; give -rules FILE"))
 	}
-	switch {
-	case o.noToken && o.token != "":
+	switch err := o.token.Check(); {
+	case o.noToken && !o.token.IsZero():
 		errs = append(errs, errors.New("both SHOAL_API_TOKEN and -no-token are set; choose one"))
-	case !o.noToken && len(o.token) < 16:
-		errs = append(errs, fmt.Errorf("SHOAL_API_TOKEN has %d characters; set it to at least 16 random ones, or give -no-token", len(o.token)))
+	case !o.noToken && err != nil:
+		errs = append(errs, fmt.Errorf("SHOAL_API_TOKEN %w, or give -no-token", err))
+	}
+	if err := o.adminPassword.Check(); err != nil && !o.adminPassword.IsZero() {
+		errs = append(errs, fmt.Errorf("SHOAL_ADMIN_PASSWORD %w", err))
+	}
+	if !o.noToken && len(o.hosts) > 0 {
+		errs = append(errs, errors.New("-host has no effect without -no-token; leave it out"))
 	}
 	if o.listen == "" || o.operations == "" { // the empty address would mean all interfaces
 		errs = append(errs, errors.New("-listen or -ops is empty; give an address such as 127.0.0.1:7480"))

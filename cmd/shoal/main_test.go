@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -17,7 +18,14 @@ import (
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/internal/testutil/leak"
 )
+
+const secret = "5f0c1e9ab7d24386c0a9e4f17b3d8265"
 
 // rulesOfTheDocs writes the rules file of docs/sidecar.md, and returns its path.
 func rulesOfTheDocs(t *testing.T) string {
@@ -56,7 +64,7 @@ func (o *output) String() string {
 
 // address waits until the log has the address of a server.
 func (o *output) address(t *testing.T, flag string) string {
-	return o.await(t, regexp.MustCompile(`msg=listening `+flag+`=(\S+)\n`))
+	return o.await(t, regexp.MustCompile(`msg=listening `+flag+`=(\S+) `))
 }
 
 // await waits until the log matches a pattern, and returns the first group of the match.
@@ -70,9 +78,22 @@ func (o *output) await(t *testing.T, pattern *regexp.Regexp) string {
 	return ""
 }
 
+// askEnvoy charges 7 tokens to the tenant acme.
+func askEnvoy(t *testing.T, address string) {
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	answer, err := rls.NewRateLimitServiceClient(conn).ShouldRateLimit(t.Context(), &rls.RateLimitRequest{Domain: "edge", HitsAddend: 7,
+		Descriptors: []*common.RateLimitDescriptor{{Entries: []*common.RateLimitDescriptor_Entry{{Key: "tenant", Value: "acme"}}}}})
+	if answer.GetOverallCode() != rls.RateLimitResponse_OK {
+		t.Errorf("Envoy got %v, %v", answer, err)
+	}
+}
+
 // One process serves everything, and Envoy shares its buckets with the JSON API.
 func TestSidecar(t *testing.T) {
-	const secret = "a secret for this test only"
 	t.Setenv("SHOAL_API_TOKEN", secret+"\n")
 	t.Setenv("SHOAL_ADMIN_PASSWORD", secret+"\n")
 	ctx, stop := context.WithCancel(t.Context())
@@ -82,16 +103,7 @@ func TestSidecar(t *testing.T) {
 	go func() { ended <- run(ctx, args, io.Discard, log) }()
 	api, operations := "http://"+log.address(t, "listen"), "http://"+log.address(t, "ops")
 
-	conn, err := grpc.NewClient(log.address(t, "envoy"), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	answer, err := rls.NewRateLimitServiceClient(conn).ShouldRateLimit(ctx, &rls.RateLimitRequest{Domain: "edge", HitsAddend: 7,
-		Descriptors: []*common.RateLimitDescriptor{{Entries: []*common.RateLimitDescriptor_Entry{{Key: "tenant", Value: "acme"}}}}})
-	if answer.GetOverallCode() != rls.RateLimitResponse_OK {
-		t.Errorf("Envoy got %v, %v", answer, err)
-	}
+	askEnvoy(t, log.address(t, "envoy"))
 
 	for _, tt := range []struct {
 		method, url, secret string
@@ -173,7 +185,9 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"check", "-rules", good}, "", "write shoal check FILE"},
 		{nil, "Usage:", "invalid command line"},
 		{[]string{"chek", good}, "", `unknown argument "chek"`},
-		{[]string{"-hops", "0"}, "", "no rules; give -rules FILE\nSHOAL_API_TOKEN has 0 characters; set it to at least 16 random ones, or give -no-token\n-hops is 0"},
+		{[]string{"-hops", "0"}, "", "no rules; give -rules FILE\nSHOAL_API_TOKEN has 0 characters, but needs at least 32; generate one with openssl rand -hex 32, or give -no-token\n-hops is 0"},
+		{[]string{"-rules", good, "-host", "shoal"}, "", "-host has no effect"},
+		{[]string{"-no-token", "-rules", good, "-host", "shoal:7480"}, "", "without a port"},
 		{[]string{"-no-token", "-rules", bad}, "", "rules.yaml:2:"},
 		{[]string{"-no-token", "-rules", good, "-listen", ""}, "", "-listen or -ops is empty"},
 		{[]string{"-no-token", "-rules", good, "-listen", "127.0.0.1:0", "-ops", "7481"}, "", "-ops: listen tcp"},
@@ -184,4 +198,42 @@ func TestCommandLine(t *testing.T) {
 			t.Errorf("%v: %v\n%s", tt.args, err, out)
 		}
 	}
+}
+
+func TestSidecarRefusesGuessableCredentials(t *testing.T) {
+	const placeholder = "change-me-before-going-to-production"
+	t.Setenv("SHOAL_API_TOKEN", placeholder)
+	t.Setenv("SHOAL_ADMIN_PASSWORD", secret[1:])
+	_, err := parseOptions([]string{"-rules", "rules.yaml"}, io.Discard)
+	if err == nil || !regexp.MustCompile("TOKEN is a placeholder.*\n.*PASSWORD has 31 characters").MatchString(err.Error()) {
+		t.Fatal(err)
+	}
+	leak.Check(t, placeholder, err)
+	leak.Check(t, secret[1:], err)
+}
+
+func TestNoValuePrintsACredential(t *testing.T) {
+	t.Setenv("SHOAL_API_TOKEN", secret)
+	t.Setenv("SHOAL_ADMIN_PASSWORD", secret)
+	usage := new(output)
+	o, _ := parseOptions([]string{"-help"}, usage)
+	if !o.token.Matches(secret) {
+		t.Fatal("the options lack the token")
+	}
+	node, err := cluster.Start(t.Context(), cluster.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	apiOptions, adminOptions := httpapi.Options{Rule: httpapi.Rules(), Token: o.token}, admin.Options{Password: o.adminPassword}
+	api, apiErr := httpapi.New(node, apiOptions)
+	page, pageErr := admin.New(node, adminOptions)
+	if err := errors.Join(apiErr, pageErr); err != nil {
+		t.Fatal(err)
+	}
+	leak.Check(t, secret, usage.String(), api, page,
+		o.token, &o.token, leak.Hidden(o.token), leak.Hidden(&o.token),
+		o, &o, leak.Hidden(o), leak.Hidden(&o),
+		apiOptions, &apiOptions, leak.Hidden(apiOptions), leak.Hidden(&apiOptions),
+		adminOptions, &adminOptions, leak.Hidden(adminOptions), leak.Hidden(&adminOptions))
 }

@@ -23,10 +23,12 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/contrib/prom"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
 // drainTime is the time for the requests that are under way at the end.
@@ -84,12 +86,13 @@ func reloadOnHangup(file *rules.File, log *slog.Logger) (stop func()) {
 // server is an HTTP or gRPC server of the sidecar.
 type server struct {
 	flag, address string
+	connections   int
 	serve         func(net.Listener) error
 	stop          func(context.Context)
 }
 
 func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logger) ([]server, error) {
-	api, err := httpapi.New(node, httpapi.Options{Rule: file.Rule, Token: o.token, NoToken: o.noToken, Hops: o.hops})
+	api, err := httpapi.New(node, httpapi.Options{Rule: file.Rule, Token: o.token, NoToken: o.noToken, Hosts: o.hosts, Hops: o.hops, Log: log})
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +100,11 @@ func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logge
 	if err != nil {
 		return nil, err
 	}
-	servers := []server{httpServer("listen", o.listen, api), httpServer("ops", o.operations, operations)}
+	// Together the servers take less than half of the files that the process may open. The rest is for the cluster.
+	servers := []server{
+		httpServer("listen", o.listen, bounded.Connections(4096, 4), bounded.HTTPServer(api, log)),
+		httpServer("ops", o.operations, bounded.Connections(64, 16), bounded.HTTPServer(operations, log)),
+	}
 	if o.envoy == "" {
 		return servers, nil
 	}
@@ -105,11 +112,11 @@ func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logge
 	if err != nil {
 		return nil, err
 	}
-	return append(servers, envoyServer(o.envoy, service)), nil
+	return append(servers, envoyServer(o.envoy, bounded.Connections(1024, 8), service)), nil
 }
 
 // operationsHandler serves health checks, metrics and, if there is a password, the admin page.
-func operationsHandler(node *cluster.Node, file *rules.File, password string, log *slog.Logger) (http.Handler, error) {
+func operationsHandler(node *cluster.Node, file *rules.File, password credential.Secret, log *slog.Logger) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
@@ -122,13 +129,13 @@ func operationsHandler(node *cluster.Node, file *rules.File, password string, lo
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prom.New(node), collectors.NewGoCollector())
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	if password == "" {
+	if password.IsZero() {
 		return mux, nil
 	}
 	page, err := admin.New(node, admin.Options{
-		Rules:     func() []*bucket.Rule { return slices.Collect(file.Set().All()) },
-		Authorize: admin.Password(password),
-		Log:       log,
+		Rules:    func() []*bucket.Rule { return slices.Collect(file.Set().All()) },
+		Password: password,
+		Log:      log,
 	})
 	if err != nil {
 		return nil, err
@@ -137,19 +144,18 @@ func operationsHandler(node *cluster.Node, file *rules.File, password string, lo
 	return mux, nil
 }
 
-func httpServer(flag, address string, handler http.Handler) server {
-	s := &http.Server{Handler: handler, ReadTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
-	return server{flag, address, s.Serve, func(ctx context.Context) {
+func httpServer(flag, address string, connections int, s *http.Server) server {
+	return server{flag, address, connections, s.Serve, func(ctx context.Context) {
 		if s.Shutdown(ctx) != nil {
 			_ = s.Close()
 		}
 	}}
 }
 
-func envoyServer(address string, service *envoyrls.Service) server {
-	s := grpc.NewServer()
+func envoyServer(address string, connections int, service *envoyrls.Service) server {
+	s := grpc.NewServer(envoyrls.ServerOptions()...)
 	envoyrls.Register(s, service)
-	return server{"envoy", address, s.Serve, func(ctx context.Context) {
+	return server{"envoy", address, connections, s.Serve, func(ctx context.Context) {
 		defer context.AfterFunc(ctx, s.Stop)()
 		s.GracefulStop()
 	}}
@@ -170,8 +176,8 @@ func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
 		if err != nil {
 			return fmt.Errorf("-%s: %w", s.flag, err)
 		}
-		log.Info("listening", s.flag, listener.Addr().String())
-		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(listener)) }()
+		log.Info("listening", s.flag, listener.Addr().String(), "max_connections", s.connections)
+		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(bounded.Listener(listener, s.connections))) }()
 	}
 	select {
 	case <-ctx.Done():

@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/credential"
 )
 
 // FuzzForms posts any body to each action. The response is JSON, and no fault of the server.
@@ -25,7 +26,7 @@ func FuzzForms(f *testing.F) {
 	defer node.Close()
 	rules := []*bucket.Rule{bucket.MustRule("login", "2/hour; 100/day"), bucket.MustRule("slots", "2 concurrent")}
 	handler, err := admin.New(node, admin.Options{
-		Rules: func() []*bucket.Rule { return rules }, Authorize: admin.Password("open"), Log: slog.New(slog.DiscardHandler),
+		Rules: func() []*bucket.Rule { return rules }, Password: credential.New(password), Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		f.Fatal(err)
@@ -34,7 +35,7 @@ func FuzzForms(f *testing.F) {
 		for _, path := range []string{"/mode", "/block", "/peek", "/reset"} {
 			r, w := httptest.NewRequest("POST", path, strings.NewReader(body)), httptest.NewRecorder()
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-			r.SetBasicAuth("alice", "open")
+			r.SetBasicAuth("alice", password)
 			if handler.ServeHTTP(w, r); w.Code >= 500 || !json.Valid(w.Body.Bytes()) {
 				t.Errorf("%s: %d %s", path, w.Code, w.Body)
 			}

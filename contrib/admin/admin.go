@@ -1,7 +1,7 @@
 // Package admin is a page and a small API for operators. It says whether the cluster is whole and why a
 // customer is denied, and it resets and blocks keys and changes limits and modes.
 //
-//	handler, err := admin.New(node, admin.Options{Authorize: admin.Password(os.Getenv("ADMIN_PASSWORD"))})
+//	handler, err := admin.New(node, admin.Options{Password: credential.New(os.Getenv("ADMIN_PASSWORD"))})
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", handler))
 //
@@ -10,10 +10,10 @@
 // the route does. For a key function of your own the operator must enter its result, unless you set
 // [Options.Find]. The page also knows how httpapi makes keys, but needs its rules in [Options.Rules].
 //
-// An operator can switch limits off, reset keys and read keys. So New demands a function Authorize:
-// [Password], or a function that checks the session or the certificate of the operator. After 20 failures,
-// an address gets one attempt in 5 s; after 100 failures, all addresses together get one a second. If
-// possible, serve the handler on a port that is not public. A log has the name of the operator for each action.
+// An operator can switch limits off, reset keys and read keys. So New demands a long [Options.Password], or a
+// function that checks the session or the certificate of the operator. Wrong passwords are logged, but not slowed
+// down, so nobody can lock the operators out. If possible, serve the handler on a port that is not public. A log
+// has the name of the operator for each action.
 //
 //	GET  /            the page, which works without scripts
 //	GET  /status      members, lost members and metrics
@@ -43,8 +43,6 @@ package admin
 
 import (
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -56,10 +54,11 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/contrib/credential"
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// Options configures the handler. Authorize is required.
+// Options configures the handler. Either Password or Authorize is required.
 type Options struct {
 	// Rules returns further rules that operators can see and change: those that the service gives to the
 	// node itself, and those that RuleBy chooses. Rules is called for each request. Default: none.
@@ -68,27 +67,18 @@ type Options struct {
 	// tenants. The page then has a field "customer", for an e-mail address or whatever Find accepts. The
 	// operator sees the error. Default: no such field.
 	Find func(ctx context.Context, customer string) ([]Bucket, error)
-	// Authorize reports whether a request comes from an operator. Other requests get 401, and a
-	// browser asks for a name and a password (RFC 7617). If an outer handler already checks the
-	// operator, Authorize may always return true.
+	// Password is the password of all operators. A browser asks for it, and for a name for the log
+	// (RFC 7617). It must pass [credential.Secret.Check]; generate it with openssl rand -hex 32.
+	Password credential.Secret
+	// Authorize reports whether a request comes from an operator, in place of Password. Other requests
+	// get 401. If an outer handler already checks the operator, Authorize may always return true.
 	Authorize func(*http.Request) bool
 	// Operator returns the name of the operator for the log. Default: the name that the browser has
 	// asked for, or the common name of the client's certificate.
 	Operator func(*http.Request) string
-	// Log receives a record for each action, without the key, and for each wrong password. Default: slog.Default().
+	// Log receives a record for each action, without the key, and up to 10 records a minute for wrong
+	// passwords. Default: slog.Default().
 	Log *slog.Logger
-}
-
-// Password returns a function for Options.Authorize. All operators have the same password, and each
-// operator gives a name for the log. An empty password, as from an environment variable that isn't
-// set, admits nobody.
-func Password(password string) func(*http.Request) bool {
-	want := sha256.Sum256([]byte(password))
-	return func(r *http.Request) bool {
-		_, given, _ := r.BasicAuth()
-		got := sha256.Sum256([]byte(given))
-		return subtle.ConstantTimeCompare(got[:], want[:]) == 1 && password != ""
-	}
 }
 
 // maxForm is the largest size of a request body in bytes.
@@ -98,22 +88,20 @@ type admin struct {
 	node     *cluster.Node
 	options  Options
 	template *template.Template
-	guesses  *guesses
-	address  httpmw.Key
+	refusals *slog.Logger
 }
 
 // New returns the handler. The handler needs a path that ends with a slash, and http.StripPrefix.
-// The error names everything that is missing.
+// The error names everything that is missing or wrong.
 func New(node *cluster.Node, o Options) (http.Handler, error) {
-	var errs []error
-	if node == nil {
-		errs = append(errs, errors.New("admin: no node"))
+	if err := check(node, o); err != nil {
+		return nil, err
 	}
 	if o.Authorize == nil {
-		errs = append(errs, errors.New("admin: Options.Authorize is nil; give a function that recognizes operators, because operators can switch limits off"))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
+		o.Authorize = func(r *http.Request) bool {
+			_, given, _ := r.BasicAuth()
+			return o.Password.Matches(given)
+		}
 	}
 	if o.Rules == nil {
 		o.Rules = func() []*bucket.Rule { return nil }
@@ -128,7 +116,7 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	if err != nil {
 		return nil, fmt.Errorf("admin: %w", err)
 	}
-	a := &admin{node, o, page, newGuesses(), httpmw.ClientIP()}
+	a := &admin{node, o, page, bounded.Log(o.Log)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { a.page(w, r, http.StatusOK, view{}) })
 	mux.HandleFunc("GET /status", a.show(func() any { return a.status() }))
@@ -148,6 +136,20 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	return a.authorize(http.NewCrossOriginProtection().Handler(mux)), nil
 }
 
+func check(node *cluster.Node, o Options) error {
+	var errs []error
+	if node == nil {
+		errs = append(errs, errors.New("admin: no node"))
+	}
+	switch err := o.Password.Check(); {
+	case o.Authorize != nil && !o.Password.IsZero():
+		errs = append(errs, errors.New("admin: both Options.Password and Options.Authorize are set; choose one"))
+	case o.Authorize == nil && err != nil:
+		errs = append(errs, fmt.Errorf("admin: Options.Password %w, or set Options.Authorize", err))
+	}
+	return errors.Join(errs...)
+}
+
 // authorize refuses requests of others than operators, and forbids caching and framing.
 func (a *admin) authorize(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -156,23 +158,13 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
-		address, _ := a.address.Key(r) // connections without an address share a bucket
-		isLimited := !a.guesses.hasPass(r)
-		if isLimited && !a.guesses.take(address) {
-			h.Set("Retry-After", "5")
-			http.Error(w, "too many wrong passwords; try again later", http.StatusTooManyRequests)
-			return
-		}
 		if !a.options.Authorize(r) {
 			if r.Header.Get("Authorization") != "" { // a browser first asks without a password
-				a.options.Log.WarnContext(r.Context(), "the page for operators has refused a password or a token", "address", r.RemoteAddr)
+				a.refusals.WarnContext(r.Context(), "the page for operators has refused a password or a token", "address", r.RemoteAddr)
 			}
 			h.Set("WWW-Authenticate", `Basic realm="Shoal", charset="UTF-8"`)
 			http.Error(w, "for operators only", http.StatusUnauthorized)
 			return
-		}
-		if isLimited {
-			a.guesses.refund(w, r, address)
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		next.ServeHTTP(w, r)
@@ -261,10 +253,10 @@ func (a *admin) do(act action) http.HandlerFunc {
 			outcome, err = p.run()
 		}
 		if err != nil {
-			outcome = result{Error: err.Error()}
+			outcome = result{Error: bounded.Text(err.Error())}
 		}
 		attrs := append([]any{"operator", operator, "address", r.RemoteAddr, "action", name}, details(form, outcome, err)...)
-		a.options.Log.InfoContext(r.Context(), "an operator uses the limiter", attrs...)
+		a.options.Log.LogAttrs(r.Context(), slog.LevelInfo, "an operator uses the limiter", bounded.Attrs(attrs...)...)
 		if !isBrowser {
 			writeJSON(w, statusOf(err), outcome)
 			return

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"log/slog"
 	"net/http"
@@ -18,7 +19,11 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/credential"
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
+
+const password = "5f0c1e9ab7d24386c0a9e4f17b3d8265"
 
 // server is a node with its admin handler at /shoal/.
 type server struct {
@@ -88,16 +93,13 @@ func form(pairs ...string) url.Values {
 
 // Only operators can see or change anything. Changes need POST requests from the same origin, or
 // from a program that isn't a browser.
-func TestAuthorization(t *testing.T) { synctest.Test(t, testAuthorization) }
-
-func testAuthorization(t *testing.T) {
+func TestAuthorization(t *testing.T) {
 	s := newServer(t)
 	for range 3 {
 		s.take("alice")
 	}
 	off := form("rule", "login", "mode", "off", "key", "alice")
 	for path, right := range routes {
-		time.Sleep(time.Minute) // failures are slowed down
 		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodHead, http.MethodPut, http.MethodDelete, http.MethodOptions} {
 			if w := s.ask(method, path, off, "Authorization", ""); w.Code != http.StatusUnauthorized || !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ") || strings.Contains(w.Body.String(), "alice") {
 				t.Errorf("%s %s without authorization: %d %s", method, path, w.Code, w.Body)
@@ -128,12 +130,12 @@ func testAuthorization(t *testing.T) {
 // A browser asks for a name and the password. The log says who did what, but has no key.
 func TestPasswordAndLog(t *testing.T) {
 	s := newServer(t)
-	ask := func(password, name, given string) (status int, log string) {
+	ask := func(name, given string) (status int, log string) {
 		var out bytes.Buffer
 		h, err := admin.New(s.node, admin.Options{
-			Rules:     func() []*bucket.Rule { return s.rules },
-			Authorize: admin.Password(password),
-			Log:       slog.New(slog.NewTextHandler(&out, nil)),
+			Rules:    func() []*bucket.Rule { return s.rules },
+			Password: credential.New(password),
+			Log:      slog.New(slog.NewTextHandler(&out, nil)),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -146,15 +148,74 @@ func TestPasswordAndLog(t *testing.T) {
 		return w.Code, out.String()
 	}
 	for _, tt := range []struct {
-		password, given string
-		status          int
-	}{{"opensesame", "opensesame", 200}, {"opensesame", "", 401}, {"opensesame", "opensesam", 401}, {"", "", 401}} {
-		status, log := ask(tt.password, "carol", tt.given)
-		if status != tt.status || strings.Contains(log, "refused a password") != (status == 401) || strings.Contains(log, "opensesam") {
+		given  string
+		status int
+	}{{password, 200}, {"", 401}, {password[1:], 401}} {
+		status, log := ask("carol", tt.given)
+		if status != tt.status || strings.Contains(log, "refused a password") != (status == 401) || strings.Contains(log, password[1:]) {
 			t.Errorf("%+v: %d, log %q", tt, status, log)
 		}
 		if status == 200 && (!strings.Contains(log, "operator=carol address=192.0.2.1:1234 action=mode rule=login mode=off duration=1h status=200") || strings.Contains(log, "alice")) {
 			t.Errorf("log: %s", log)
+		}
+	}
+}
+
+// A stranger behind the operators' ingress neither locks them out nor fills the log.
+func TestWrongPasswordsLockNobodyOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		s := withPassword(t, &log)
+		for range 40 * 2 {
+			for _, guess := range []string{"", basic("eve", "guess")} {
+				if w := s.ask("GET", "/rules", nil, "Authorization", guess); w.Code != http.StatusUnauthorized {
+					t.Fatalf("a guess gets %d", w.Code)
+				}
+			}
+			if w := s.ask("GET", "/rules", nil, "Authorization", basic("carol", password)); w.Code != http.StatusOK || w.Header().Get("Set-Cookie") != "" {
+				t.Fatalf("the operator gets %d %v", w.Code, w.Header())
+			}
+			time.Sleep(time.Second / 2)
+		}
+		if n := strings.Count(log.String(), "refused a password"); n != bounded.RecordsPerMinute {
+			t.Errorf("%d records", n)
+		}
+	})
+}
+
+func TestLongFormsAreCut(t *testing.T) {
+	var log bytes.Buffer
+	long := strings.Repeat("x", 15_000)
+	w := withPassword(t, &log).ask("POST", "/limit", form("rule", long, "limit", long, "mode", long, "time", long), "Authorization", basic(long, password))
+	if w.Code != http.StatusNotFound || w.Body.Len() > 2*bounded.MaxText || log.Len() > 6*bounded.MaxText {
+		t.Errorf("status %d with %d bytes, and %d bytes of log", w.Code, w.Body.Len(), log.Len())
+	}
+}
+
+func withPassword(t *testing.T, log *bytes.Buffer) *server {
+	s := newServer(t)
+	h, err := admin.New(s.node, admin.Options{Password: credential.New(password), Log: slog.New(slog.NewTextHandler(log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.handler = http.StripPrefix("/shoal", h)
+	return s
+}
+
+func basic(name, password string) string {
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte(name+":"+password))
+}
+
+func TestInvalidPasswords(t *testing.T) {
+	s := newServer(t)
+	for want, o := range map[string]admin.Options{
+		"Password has 0 characters":  {Password: credential.New("")},
+		"Password has 10 characters": {Password: credential.New("opensesame")},
+		"Password is a placeholder":  {Password: credential.New("change-me-before-going-to-production")},
+		"choose one":                 {Password: credential.New(password), Authorize: func(*http.Request) bool { return true }},
+	} {
+		if _, err := admin.New(s.node, o); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %s", err, want)
 		}
 	}
 }

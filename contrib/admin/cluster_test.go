@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -93,33 +92,4 @@ func TestFind(t *testing.T) {
 	s.want(s.ask("POST", "/peek", form("field:customer", "ann@example.org")), `"Rule":"tenant 7"`)
 	s.want(s.ask("POST", "/block", form("field:customer", "ann@example.org", "rule", "tenant 7", "time", "1h")), "is blocked")
 	s.want(s.ask("POST", "/peek", form("field:address", "203.0.113")), "is not an IP address")
-}
-
-// Guesses are slowed down, from one address or from many, and also while all rules are off. An operator at
-// work isn't locked out.
-func TestWrongPasswordsAreSlowedDown(t *testing.T) {
-	for addresses, want := range map[int]int{1: 20, 10_000: 100} {
-		synctest.Test(t, func(t *testing.T) {
-			checked := 0
-			s := serverOn(t, newServer(t).node, admin.Options{Authorize: func(r *http.Request) bool {
-				checked++
-				return r.Header.Get("Authorization") == "operator"
-			}})
-			cookie := s.ask("POST", "/mode", form("rule", "", "mode", "off")).Result().Cookies()[0]
-			checked = 0
-			for i := range 10_000 {
-				r := &http.Request{URL: httptest.NewRequest("GET", "/shoal/", nil).URL, RemoteAddr: fmt.Sprintf("192.0.%d.%d:1", 2+i%addresses/250, 1+i%addresses%250)}
-				s.handler.ServeHTTP(httptest.NewRecorder(), r)
-			}
-			if checked != want {
-				t.Errorf("from %d addresses, %d passwords were checked", addresses, checked)
-			}
-			if without, with := s.ask("GET", "/rules", nil), s.ask("GET", "/rules", nil, "Cookie", cookie.Name+"="+cookie.Value); without.Code != 429 || with.Code != 200 {
-				t.Errorf("the right password: %d, and with the cookie %d", without.Code, with.Code)
-			}
-			if w := s.ask("GET", "/rules", nil, "Cookie", cookie.Name+"=invented"); w.Code != 429 {
-				t.Errorf("with an invented cookie: %d", w.Code)
-			}
-		})
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/credential"
 )
 
 func Example() {
@@ -18,8 +19,8 @@ func Example() {
 	}
 	login := bucket.MustRule("login", "5/minute")
 	handler, err := admin.New(node, admin.Options{
-		Rules:     func() []*bucket.Rule { return []*bucket.Rule{login} },
-		Authorize: admin.Password(os.Getenv("ADMIN_PASSWORD")),
+		Rules:    func() []*bucket.Rule { return []*bucket.Rule{login} },
+		Password: credential.New(os.Getenv("ADMIN_PASSWORD")), // from openssl rand -hex 32
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -25,7 +25,8 @@ func TestKeysOfTheHTTPAPI(t *testing.T) {
 		{"/header/X-User", "X-User", "alice", "key"},
 	} {
 		s.want(s.ask("POST", "/block", form("rule", "login", tt.field, tt.value, "time", "1h")), "is blocked")
-		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/auth/login"+tt.path, nil)
+		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost/auth/login"+tt.path, nil)
+		r.Header.Set("X-Forwarded-For", "192.0.2.1")
 		r.Header.Set(tt.header, tt.value)
 		api.ServeHTTP(w, r)
 		if w.Code != http.StatusTooManyRequests {

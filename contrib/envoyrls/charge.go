@@ -17,8 +17,12 @@ import (
 const returnTime = 2 * time.Millisecond
 
 // decideAll decides all parts at once, and reports whether the request is over the limit. An error in one
-// part never hides the denial of another, because Envoy lets a request pass after an error.
+// part never hides the denial of another, because Envoy lets a request pass after an error. The error is
+// a status.
 func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err error) {
+	if !s.pending.take(len(parts)) {
+		return false, status.Errorf(codes.ResourceExhausted, "envoyrls: %d descriptors are being decided; add replicas", maxPending)
+	}
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-returnTime))
@@ -29,14 +33,16 @@ func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err e
 		p.decision, p.err = s.decide(ctx, p)
 	})
 	over = isOver(parts)
-	s.correct(ctx, parts, over)
+	s.correct(ctx, parts, over, func() { s.pending.giveBack(len(parts)) })
 	if over {
 		return true, nil
 	}
 	for i := range parts {
-		err = errors.Join(err, parts[i].err)
+		if err := parts[i].err; err != nil {
+			return false, statusOf(err)
+		}
 	}
-	return false, err
+	return false, nil
 }
 
 func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) {
@@ -58,8 +64,9 @@ func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) 
 }
 
 // correct makes the charges and refunds that depend on the decisions. The response doesn't depend on
-// their results, so it waits for them only until ctx ends. The Limiter bounds their time.
-func (s *Service) correct(ctx context.Context, parts []part, over bool) {
+// their results, so it waits for them only until ctx ends. The Limiter bounds their time. finish is called
+// when they have ended.
+func (s *Service) correct(ctx context.Context, parts []part, over bool, finish func()) {
 	var corrections []func(context.Context)
 	for i := range parts {
 		if f := s.correction(&parts[i], over); f != nil {
@@ -67,11 +74,13 @@ func (s *Service) correct(ctx context.Context, parts []part, over bool) {
 		}
 	}
 	if len(corrections) == 0 {
+		finish()
 		return
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		defer finish()
 		forEach(len(corrections), func(i int) { corrections[i](context.WithoutCancel(ctx)) })
 	}()
 	select {

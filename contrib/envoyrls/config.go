@@ -12,6 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
+const maxFileSize = 16 << 20
+
 // Config is a Source with a configuration in the format of envoyproxy/ratelimit. A Config is
 // immutable.
 //
@@ -64,7 +66,7 @@ func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Confi
 
 // LoadConfig reads all files that match a pattern of filepath.Glob, in the order of their names.
 // It skips directories. Several files may have parts of one domain. The errors are those of ParseConfig and of package
-// os. A pattern without a file is an error.
+// os. A pattern without a file is an error, and so is a file of over 16 MiB.
 func LoadConfig(pattern string, options ...bucket.RuleOption) (*Config, error) {
 	paths, err := filepath.Glob(pattern)
 	if err != nil {
@@ -99,6 +101,8 @@ func readFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("envoyrls: %w", err)
 	case !info.Mode().IsRegular(): // the read of a pipe could block
 		return nil, fmt.Errorf("envoyrls: %s is not a regular file", path)
+	case info.Size() > maxFileSize:
+		return nil, fmt.Errorf("envoyrls: %s is over %d MiB; split it", path, maxFileSize>>20)
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {

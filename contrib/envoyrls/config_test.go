@@ -196,6 +196,14 @@ func TestInvalidOption(t *testing.T) {
 	}
 }
 
+func TestConfigFilesAreBounded(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a.yaml")
+	ok(t, os.WriteFile(path, make([]byte, 16<<20+1), 0o600))
+	if _, err := envoyrls.LoadConfig(path); err == nil || !strings.Contains(err.Error(), "is over 16 MiB") {
+		t.Error(err)
+	}
+}
+
 func TestLoadConfig(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) {

@@ -4,7 +4,7 @@
 //
 //	config, err := envoyrls.LoadConfig("/etc/ratelimit/config/*.yaml")
 //	service, err := envoyrls.New(node, config, envoyrls.Options{})
-//	server := grpc.NewServer()
+//	server := grpc.NewServer(envoyrls.ServerOptions()...)
 //	envoyrls.Register(server, service)
 //
 // # Rules
@@ -43,7 +43,8 @@
 // After an error Envoy lets the request pass, by default. So a descriptor that is over its limit always
 // gives OVER_LIMIT, whatever the other descriptors contain. The errors are:
 //
-//	InvalidArgument     the request has no domain or no descriptors
+//	InvalidArgument     the request has no domain, no descriptors, over 1,024 descriptors or over 4,096 entries
+//	ResourceExhausted   the service works on 16,384 descriptors already; see also [ServerOptions]
 //	Unavailable         the node is closed
 //	FailedPrecondition  the rule has a concurrency limit
 //	Canceled, DeadlineExceeded
@@ -114,6 +115,7 @@ type Service struct {
 	limiter bucket.Limiter
 	options Options
 	source  atomic.Pointer[Source]
+	pending budget // of descriptors
 }
 
 // New returns a Service. The error names everything that is missing or wrong.
@@ -131,7 +133,7 @@ func New(limiter bucket.Limiter, source Source, options Options) (*Service, erro
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("envoyrls: %w", err)
 	}
-	s := &Service{limiter: limiter, options: options}
+	s := &Service{limiter: limiter, options: options, pending: budget{limit: maxPending}}
 	s.Use(source)
 	return s, nil
 }
@@ -148,7 +150,7 @@ func (s *Service) ShouldRateLimit(ctx context.Context, request *rls.RateLimitReq
 	}
 	over, err := s.decideAll(ctx, parts)
 	if err != nil {
-		return nil, statusOf(err)
+		return nil, err
 	}
 	return s.response(request, parts, over), nil
 }

@@ -36,7 +36,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := grpc.NewServer()
+	server := grpc.NewServer(envoyrls.ServerOptions()...)
 	envoyrls.Register(server, service)
 	listener, err := net.Listen("tcp", "127.0.0.1:0") // in a service, the address in Envoy's configuration
 	if err != nil {

@@ -3,6 +3,7 @@ package envoyrls
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
@@ -17,7 +18,7 @@ import (
 // Register registers the service as envoy.service.ratelimit.v3.RateLimitService. Call it before
 // server.Serve, and instead of the generated RegisterRateLimitServiceServer: Envoy copies the bytes of
 // a client's header into a descriptor, and the generated code refuses a request whose strings aren't
-// UTF-8. Envoy would then let that client pass.
+// UTF-8. Envoy would then let that client pass. The generated code also accepts any number of descriptors.
 func Register(server grpc.ServiceRegistrar, s *Service) {
 	desc := rls.RateLimitService_ServiceDesc
 	desc.Methods = []grpc.MethodDesc{{MethodName: "ShouldRateLimit", Handler: handle}}
@@ -50,69 +51,78 @@ const (
 	fieldValue       protowire.Number = 2 // of Entry
 )
 
-// decodeRequest is proto.Unmarshal, but accepts any bytes in the entries.
+// decodeRequest is proto.Unmarshal, but accepts any bytes in the entries. It checks the bounds as it goes,
+// because an element of 2 bytes takes a hundred times as much memory.
 func decodeRequest(b []byte) (*rls.RateLimitRequest, error) {
-	descriptors, rest, err := cutField(b, fieldDescriptors)
-	if err != nil {
-		return nil, err
-	}
-	request := &rls.RateLimitRequest{}
-	if err := proto.Unmarshal(rest, request); err != nil {
-		return nil, err
-	}
-	for _, b := range descriptors {
-		d, err := decodeDescriptor(b)
+	request, entries := &rls.RateLimitRequest{}, 0
+	rest, err := eachField(b, fieldDescriptors, func(content []byte) error {
+		if len(request.Descriptors) == maxDescriptors {
+			return fmt.Errorf("too many descriptors; give at most %d", maxDescriptors)
+		}
+		d, err := decodeDescriptor(content, maxEntries-entries)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		request.Descriptors = append(request.Descriptors, d)
-	}
-	return request, nil
-}
-
-func decodeDescriptor(b []byte) (*common.RateLimitDescriptor, error) {
-	entries, rest, err := cutField(b, fieldEntries)
+		request.Descriptors, entries = append(request.Descriptors, d), entries+len(d.Entries)
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	d := &common.RateLimitDescriptor{}
-	if err := proto.Unmarshal(rest, d); err != nil {
-		return nil, err
-	}
-	for _, b := range entries {
-		keys, _, keyErr := cutField(b, fieldKey)
-		values, _, valueErr := cutField(b, fieldValue)
-		if err := errors.Join(keyErr, valueErr); err != nil {
-			return nil, err
-		}
-		d.Entries = append(d.Entries, &common.RateLimitDescriptor_Entry{Key: last(keys), Value: last(values)})
-	}
-	return d, nil
+	return request, decodeRest(rest, request)
 }
 
-// cutField splits an encoded message into the contents of a length-delimited field, and all other fields.
-func cutField(b []byte, field protowire.Number) (contents [][]byte, rest []byte, err error) {
+// decodeDescriptor decodes a descriptor that may have so many entries.
+func decodeDescriptor(b []byte, room int) (*common.RateLimitDescriptor, error) {
+	d := &common.RateLimitDescriptor{}
+	rest, err := eachField(b, fieldEntries, func(content []byte) error {
+		if len(d.Entries) == room {
+			return fmt.Errorf("too many entries; give at most %d in all descriptors together", maxEntries)
+		}
+		key, keyErr := stringField(content, fieldKey)
+		value, valueErr := stringField(content, fieldValue)
+		d.Entries = append(d.Entries, &common.RateLimitDescriptor_Entry{Key: key, Value: value})
+		return errors.Join(keyErr, valueErr)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return d, decodeRest(rest, d)
+}
+
+// decodeRest adds the fields that eachField has left to m.
+func decodeRest(rest []byte, m proto.Message) error {
+	return proto.UnmarshalOptions{Merge: true, DiscardUnknown: true}.Unmarshal(rest, m)
+}
+
+// eachField calls f with each content of a length-delimited field of an encoded message, and returns all
+// other fields.
+func eachField(b []byte, field protowire.Number, f func(content []byte) error) (rest []byte, err error) {
 	for len(b) > 0 {
 		number, kind, size := protowire.ConsumeField(b)
 		if size < 0 {
-			return nil, nil, protowire.ParseError(size)
+			return nil, protowire.ParseError(size)
 		}
 		if number == field && kind == protowire.BytesType {
 			_, _, tagSize := protowire.ConsumeTag(b)
 			content, _ := protowire.ConsumeBytes(b[tagSize:])
-			contents = append(contents, content)
+			if err := f(content); err != nil {
+				return nil, err
+			}
 		} else {
 			rest = append(rest, b[:size]...)
 		}
 		b = b[size:]
 	}
-	return contents, rest, nil
+	return rest, nil
 }
 
-// last returns the value of a string field: of several, the last one counts.
-func last(contents [][]byte) string {
-	if len(contents) == 0 {
-		return ""
-	}
-	return string(contents[len(contents)-1])
+// stringField returns the value of a string field: of several, the last one counts.
+func stringField(b []byte, field protowire.Number) (string, error) {
+	var last []byte
+	_, err := eachField(b, field, func(content []byte) error {
+		last = content
+		return nil
+	})
+	return string(last), err
 }

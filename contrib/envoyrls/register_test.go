@@ -25,14 +25,7 @@ import (
 // serve returns a function that asks the service over gRPC. Like Envoy, it sends bytes that aren't UTF-8:
 // it replaces each "¿?" of a request by three such bytes.
 func serve(t *testing.T, s *envoyrls.Service, options ...grpc.ServerOption) func(*rls.RateLimitRequest) string {
-	listener, server := bufconn.Listen(1<<16), grpc.NewServer(options...)
-	envoyrls.Register(server, s)
-	go func() { _ = server.Serve(listener) }()
-	t.Cleanup(server.Stop)
-	conn, err := grpc.NewClient("passthrough:///shoal", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
-	ok(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
+	conn := dial(t, listen(t, s, options...))
 	return func(r *rls.RateLimitRequest) string {
 		encoded, err := proto.Marshal(r)
 		ok(t, err)
@@ -40,6 +33,22 @@ func serve(t *testing.T, s *envoyrls.Service, options ...grpc.ServerOption) func
 		raw.ProtoReflect().SetUnknown(bytes.ReplaceAll(encoded, []byte("¿?"), []byte("\xff\xfe\xc0")))
 		return text(response, conn.Invoke(t.Context(), rls.RateLimitService_ShouldRateLimit_FullMethodName, raw, response))
 	}
+}
+
+func listen(t *testing.T, s *envoyrls.Service, options ...grpc.ServerOption) *bufconn.Listener {
+	listener, server := bufconn.Listen(1<<16), grpc.NewServer(append(envoyrls.ServerOptions(), options...)...)
+	envoyrls.Register(server, s)
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(server.Stop)
+	return listener
+}
+
+func dial(t *testing.T, listener *bufconn.Listener) *grpc.ClientConn {
+	conn, err := grpc.NewClient("passthrough:///shoal", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
+	ok(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
 }
 
 // Whatever stands beside an address that is over its limit, the request is denied.

@@ -68,13 +68,13 @@ func (s *Service) match(source Source, domain string, d *common.RateLimitDescrip
 	if !ok {
 		return m
 	}
-	name, values := escape(domain), make([]string, len(d.Entries))
+	path, values := []string{escape(domain)}, make([]string, len(d.Entries))
 	for i, e := range d.Entries {
-		name += "/" + escape(e.GetKey())
+		path = append(path, escape(e.GetKey()))
 		values[i] = e.GetValue()
 	}
 	// The unit is a part of the name, so limits with different units have different buckets.
-	name = bounded(name + "#" + strings.ToLower(u.name))
+	name := bounded(strings.Join(path, "/") + "#" + strings.ToLower(u.name))
 	rule, err := bucket.NewRule(name, []bucket.Limit{window(int64(d.Limit.RequestsPerUnit), u.per)}, s.options.Override...)
 	if err != nil {
 		return m

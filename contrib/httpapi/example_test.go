@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 )
 
@@ -20,11 +22,11 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	token := "from openssl rand -hex 32"
+	token := rand.Text() + rand.Text() // in a service, from the environment
 
 	api, err := httpapi.New(node, httpapi.Options{
 		Rule:  httpapi.Rules(bucket.MustRule("api", "10/minute")),
-		Token: token,
+		Token: credential.New(token), // from openssl rand -hex 32
 	})
 	if err != nil {
 		log.Fatal(err)

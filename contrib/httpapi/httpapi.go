@@ -3,7 +3,7 @@
 //
 //	api, err := httpapi.New(node, httpapi.Options{
 //		Rule:  file.Rule, // of a rules.File, or httpapi.Rules(rule1, rule2)
-//		Token: os.Getenv("LIMITS_TOKEN"),
+//		Token: credential.New(os.Getenv("LIMITS_TOKEN")),
 //	})
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
@@ -25,43 +25,51 @@
 package httpapi
 
 import (
-	"crypto/sha256"
-	"crypto/subtle"
+	"cmp"
 	_ "embed"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
 // TokenHeader is the header for Options.Token. It leaves Authorization to a proxy's client. Other
 // callers may send the token as "Authorization: Bearer".
 const TokenHeader = "Shoal-Token"
 
-const (
-	minTokenSize = 16
-	maxHops      = 16
-)
+const maxHops = 16
 
 // Options configures the handler. Rule is required, and either Token or NoToken.
 type Options struct {
 	// Rule returns the rule with a name, as the method Rule of a rules.File does. It is called for each
 	// request, and must be safe for concurrent use.
 	Rule func(name string) (rule *bucket.Rule, ok bool)
-	// Token is the secret that callers must send; see TokenHeader. It has at least 16 characters.
-	Token string
-	// NoToken lets everybody call the handler: for a port on loopback, or behind your own authentication.
+	// Token is the secret that callers must send; see TokenHeader. It must pass
+	// [credential.Secret.Check]; generate it with openssl rand -hex 32.
+	Token credential.Secret
+	// NoToken lets every program call the handler: for a port on loopback, or behind your own
+	// authentication. What a web page could make a browser send gets 403: a Host other than an IP address,
+	// localhost or one of Hosts; /auth without X-Forwarded-For; and the JSON API with Origin or Sec-Fetch-Site.
 	NoToken bool
+	// Hosts has the names, without ports, by which callers reach the handler under NoToken. Default: none.
+	Hosts []string
 	// Hops is the number of your own proxies that append to X-Forwarded-For, as in httpmw.TrustHops: 2 if a
 	// load balancer stands before the proxy. At most 16. Default: 1.
 	Hops int
 	// Client returns the key for /auth/{rule}, in place of Hops. Default: the client's address in
 	// X-Forwarded-For, which the proxy must set.
 	Client httpmw.Key
+	// Log receives up to 10 records a minute for wrong tokens and for requests that a web page could have
+	// sent. Default: slog.Default().
+	Log *slog.Logger
 }
 
 // Rules returns a function for Options.Rule that has a fixed list of rules. It panics if two have one name.
@@ -86,6 +94,7 @@ type api struct {
 	node      *cluster.Node
 	options   Options
 	forwarded httpmw.Key
+	refusals  *slog.Logger
 }
 
 // New returns the handler, which is safe for concurrent use. The error names all invalid options.
@@ -93,7 +102,8 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	if err := check(node, o); err != nil {
 		return nil, fmt.Errorf("httpapi: %w", err)
 	}
-	a := &api{node: node, options: o, forwarded: httpmw.TrustHops(max(1, o.Hops))}
+	o.Hosts = slices.Clone(o.Hosts)
+	a := &api{node: node, options: o, forwarded: httpmw.TrustHops(max(1, o.Hops)), refusals: bounded.Log(cmp.Or(o.Log, slog.Default()))}
 	a.announceKeys()
 	mux := http.NewServeMux()
 	mux.Handle("/auth/{rule}", a.guard(a.auth))
@@ -145,43 +155,7 @@ func check(node *cluster.Node, o Options) error {
 	case o.Hops > 0 && o.Client != nil:
 		errs = append(errs, errors.New("both Hops and Client are set; choose one"))
 	}
-	switch {
-	case o.NoToken && o.Token != "":
-		errs = append(errs, errors.New("both Token and NoToken are set; choose one"))
-	case !o.NoToken && len(o.Token) < minTokenSize:
-		errs = append(errs, fmt.Errorf("the field Token has %d characters; give at least %d random ones, or set NoToken", len(o.Token), minTokenSize))
-	case o.Token != strings.TrimSpace(o.Token):
-		errs = append(errs, errors.New("the field Token begins or ends with white space, which a header can't carry; remove it"))
-	}
-	return errors.Join(errs...)
-}
-
-// guard returns a handler that checks the token, calls f, and writes f's error.
-func (a *api) guard(f func(http.ResponseWriter, *http.Request) error) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Cache-Control", "no-store")
-		if !a.hasToken(r) {
-			w.Header().Set("WWW-Authenticate", `Bearer realm="Shoal"`)
-			writeError(w, &problem{http.StatusUnauthorized, TokenHeader, "the token is missing or wrong"})
-			return
-		}
-		if err := f(w, r); err != nil {
-			writeError(w, err)
-		}
-	})
-}
-
-func (a *api) hasToken(r *http.Request) bool {
-	if a.options.NoToken {
-		return true
-	}
-	token := r.Header.Get(TokenHeader)
-	scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if token == "" && strings.EqualFold(scheme, "Bearer") {
-		token = bearer
-	}
-	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(a.options.Token))
-	return subtle.ConstantTimeCompare(got[:], want[:]) == 1
+	return errors.Join(append(errs, checkAccess(o)...)...)
 }
 
 // rule returns the rule with a name as it is in force, if this API can apply it.

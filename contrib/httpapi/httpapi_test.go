@@ -13,12 +13,13 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-const token = "a token for this test only"
+const token = "5f0c1e9ab7d24386c0a9e4f17b3d8265"
 
 // server is the handler on a standalone node.
 type server struct {
@@ -39,7 +40,7 @@ func newServer(t *testing.T) *server {
 		bucket.MustRule("quota", "100/minute fixed; 1000/day fixed; penalty 5/hour"), bucket.MustRule("queue", "1/second leaky burst 5"),
 		bucket.MustRule("exports", "1 concurrent"), bucket.MustRule("log", "5/minute log"), bucket.MustRule("trial", "1/minute; mode shadow"),
 	)
-	handler, err := httpapi.New(node, httpapi.Options{Rule: rule, Token: token})
+	handler, err := httpapi.New(node, httpapi.Options{Rule: rule, Token: credential.New(token)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +131,7 @@ func TestLargestCharge(t *testing.T) {
 func TestDecisionBySlack(t *testing.T) {
 	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
 		rule := bucket.MustRule("api", "10000/second; slack 1000")
-		handler, err := httpapi.New(c.Replicas[0].Node, httpapi.Options{Rule: httpapi.Rules(rule), Token: token})
+		handler, err := httpapi.New(c.Replicas[0].Node, httpapi.Options{Rule: httpapi.Rules(rule), Token: credential.New(token)})
 		if err != nil {
 			c.Fatal(err)
 		}
@@ -242,7 +243,7 @@ func TestAuthFollowsTheModeInForce(t *testing.T) {
 func TestClientOption(t *testing.T) {
 	simulate(t, func(s *server) {
 		var err error
-		s.Handler, err = httpapi.New(s.node, httpapi.Options{Rule: s.rule, Token: token, Client: httpmw.TrustHops(2)})
+		s.Handler, err = httpapi.New(s.node, httpapi.Options{Rule: s.rule, Token: credential.New(token), Client: httpmw.TrustHops(2)})
 		if err != nil {
 			s.Fatal(err)
 		}
@@ -255,7 +256,7 @@ func TestClientOption(t *testing.T) {
 func TestHops(t *testing.T) {
 	simulate(t, func(s *server) {
 		var err error
-		s.Handler, err = httpapi.New(s.node, httpapi.Options{Rule: s.rule, Token: token, Hops: 2})
+		s.Handler, err = httpapi.New(s.node, httpapi.Options{Rule: s.rule, Token: credential.New(token), Hops: 2})
 		if err != nil {
 			s.Fatal(err)
 		}
@@ -349,13 +350,15 @@ func TestAddressWithZone(t *testing.T) {
 func TestInvalidOptions(t *testing.T) {
 	s := newServer(t)
 	for want, o := range map[string]httpapi.Options{
+		"Hosts has no effect":    {Rule: s.rule, Token: credential.New(token), Hosts: []string{"shoal"}},
+		"without a port":         {Rule: s.rule, NoToken: true, Hosts: []string{"shoal:7480"}},
 		"the field Rule is nil":  {NoToken: true},
 		"Hops is 65":             {Rule: s.rule, NoToken: true, Hops: 65},
 		"both Hops and Client":   {Rule: s.rule, NoToken: true, Hops: 2, Client: httpmw.ClientIP()},
 		"Token has 0 characters": {Rule: s.rule},
-		"Token has 6 characters": {Rule: s.rule, Token: "secret"},
-		"both Token and NoToken": {Rule: s.rule, Token: token, NoToken: true},
-		"ends with white space":  {Rule: s.rule, Token: token + "\n"},
+		"Token has 6 characters": {Rule: s.rule, Token: credential.New("secret")},
+		"both Token and NoToken": {Rule: s.rule, Token: credential.New(token), NoToken: true},
+		"Token is a placeholder": {Rule: s.rule, Token: credential.New("change-me-before-going-to-production")},
 	} {
 		if _, err := httpapi.New(s.node, o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

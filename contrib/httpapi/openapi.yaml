@@ -118,7 +118,8 @@ components:
           schema: {$ref: "#/components/schemas/Decision"}
     Problem:
       description: >-
-        400: invalid input. 401: a missing or wrong token. 404: an unknown rule. 413: the body is too large.
+        400: invalid input. 401: a missing or wrong token. 403: there is no token, and a web page could have sent
+        the request. 404: an unknown rule. 413: the body is too large.
         415: the body isn't application/json. 422: the rule can't work this way. 429: over the limit, with
         Retry-After if a wait helps. 503: no decision.
       content:

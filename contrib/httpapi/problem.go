@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
 // problem is a refusal with its status.
@@ -36,7 +37,7 @@ func writeError(w http.ResponseWriter, err error) {
 		Status int    `json:"status"`
 		Detail string `json:"detail"`
 		Field  string `json:"field,omitempty"`
-	}{http.StatusText(status), status, err.Error(), field})
+	}{http.StatusText(status), status, bounded.Text(err.Error()), bounded.Text(field)})
 }
 
 func writeJSON(w http.ResponseWriter, status int, contentType string, v any) {

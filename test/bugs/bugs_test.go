@@ -273,6 +273,36 @@ var bugs = []bug{
 		`if len(p.view.AskOnly) > 0 {`, `if false {`,
 		"test/sim", "TestRegressions/a_new_owner",
 	},
+	{
+		"a port of the sidecar takes any number of connections", "cmd/shoal/serve.go",
+		"bounded.Listener(listener, s.connections)", "listener",
+		"cmd/shoal", "TestNoPortStarvesAnother",
+	},
+	{
+		"an evicted connection no longer counts", "internal/bounded/listener.go",
+		"_ = c.Conn.Close()", "_ = c.Close()",
+		"internal/bounded", "TestEvictedConnectionCountsUntilItsWorkEnds",
+	},
+	{
+		"a request to Envoy's service has any number of descriptors", "contrib/envoyrls/register.go",
+		"len(request.Descriptors) == maxDescriptors", "false",
+		"contrib/envoyrls", "TestEnvoyRequestsAreBounded",
+	},
+	{
+		"refunds that outlive their request don't count", "contrib/envoyrls/charge.go",
+		"defer finish()", "finish()",
+		"contrib/envoyrls", "TestPendingDescriptorsAreBounded",
+	},
+	{
+		"the API without a token accepts any Host", "contrib/httpapi/access.go",
+		"!a.isOwnHost(host)", "false",
+		"contrib/httpapi", "TestWebPagesAreRefused",
+	},
+	{
+		"a credential prints itself", "contrib/credential/credential.go",
+		"// IsZero reports", "func (s Secret) String() string { return s.Reveal() }\n\n// IsZero reports",
+		"cmd/shoal", "TestNoValuePrintsACredential",
+	},
 }
 
 // apply returns the text of the file with the bug.

@@ -54,7 +54,7 @@ func (p page) shows(selector, want string) {
 // serveAdmin serves the page of a node, and returns its URL. By default everybody is an operator.
 func serveAdmin(t *testing.T, node *cluster.Node, o admin.Options) string {
 	t.Helper()
-	if o.Authorize == nil {
+	if o.Password.IsZero() {
 		o.Authorize = func(*http.Request) bool { return true }
 		o.Operator = func(*http.Request) string { return "operator" }
 	}

@@ -4,11 +4,11 @@ package browser
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/simnet"
@@ -74,44 +75,30 @@ func TestAdminPageOfAReplicaThatIsCutOff(t *testing.T) {
 	p.pictures("admin-cut-off")
 }
 
-// Wrong passwords are slowed down, also while all rules are off. The operator's browser isn't locked out.
-func TestAdminPageSlowsGuessesDown(t *testing.T) {
+// Wrong passwords from the operator's own address don't lock the operator out.
+func TestAdminPageWorksDuringGuesses(t *testing.T) {
 	node := startNode(t, cluster.Config{Name: "api-1"})
 	httpmw.New(node, httpmw.ClientIP()).Rule("api", "10/minute")
-	var log program.Buffer
-	var wrong atomic.Int64
-	isRight := admin.Password("right")
-	url := serveAdmin(t, node, admin.Options{Log: slog.New(slog.NewTextHandler(&log, nil)), Authorize: func(r *http.Request) bool {
-		_, _, hasPassword := r.BasicAuth() // a browser first asks without one
-		if hasPassword && !isRight(r) {
-			wrong.Add(1)
-		}
-		return isRight(r)
-	}})
+	password := rand.Text() + rand.Text()
+	url := serveAdmin(t, node, admin.Options{Password: credential.New(password)})
 	p := newTab(t)
 	p.do(chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error { // the page lets no script send requests
 		_, err := cdp.Call(ctx, tab, cdppage.SetBypassCSP, cdppage.SetBypassCSPParams{Enabled: true})
 		return err
 	}))
-	began := time.Now()
-	p.do(chromedp.Navigate(strings.Replace(url, "//", "//ann:right@", 1)))
+	p.do(chromedp.Navigate(strings.Replace(url, "//", "//ann:"+password+"@", 1)))
 
 	const guesses = 200
 	guess := func() {
 		t.Helper()
-		// Without credentials, the browser sends no cookie and asks nobody for a password.
+		// Without credentials, the browser asks nobody for a password.
 		statuses := evaluate[[]int](p, fmt.Sprintf(`Promise.all(Array.from({length: %d}, (_, i) =>
 			fetch(%q + "rules?" + i, {credentials: "omit", headers: {Authorization: "Basic " + btoa("ann:guess" + i)}}).then(r => r.status)))`, guesses, url))
 		counts := map[int]int{}
 		for _, status := range statuses {
 			counts[status]++
 		}
-		allowed := 20 + int(time.Since(began)/(5*time.Second))
-		checked, logged := int(wrong.Load()), strings.Count(log.String(), "refused a password")
-		if checked > allowed || logged > allowed || logged == 0 {
-			t.Errorf("%d wrong passwords were checked and %d logged, want 1 to %d", checked, logged, allowed)
-		}
-		if counts[401]+counts[429] != guesses || counts[429] == 0 {
+		if counts[http.StatusUnauthorized] != guesses {
 			t.Errorf("statuses: %v", counts)
 		}
 	}

@@ -69,7 +69,7 @@ func TestCompose(t *testing.T) {
 func TestSidecar(t *testing.T) {
 	startDaemon(t)
 	buildImage(t, "Dockerfile.sidecar", "shoal")
-	dir, token := t.TempDir(), rand.Text()
+	dir, token := t.TempDir(), rand.Text()+rand.Text()
 	check(t, os.Chmod(dir, 0o755))
 	check(t, os.WriteFile(dir+"/rules.yaml", []byte("rules: {api: 1/day}"), 0o644))
 	id := docker(t, "run", "--detach", "--read-only", "--cap-drop=ALL", "--volume", dir+":/etc/shoal:ro", "--env", "SHOAL_API_TOKEN="+token,

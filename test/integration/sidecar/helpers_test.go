@@ -87,12 +87,16 @@ func startNode(t *testing.T, bind string, seeds ...string) *cluster.Node {
 	return node
 }
 
-// send sends a request that tries to choose its own key, on a new connection.
+// send sends a request that tries to choose its own key, on a new connection. It looks like that of a
+// browser on a site with a name.
 func send(t *testing.T, method, url, forged string) (status int, header http.Header) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url+"?key="+forged, strings.NewReader("body"))
 	must(t, err)
 	request.Close = true
+	request.Host = "shop.example"
+	request.Header.Set("Origin", "https://other.example")
+	request.Header.Set("Sec-Fetch-Site", "cross-site")
 	for _, name := range []string{"X-Forwarded-For", "X-Real-IP", "X-User"} {
 		request.Header.Set(name, forged)
 	}

@@ -12,12 +12,13 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-const token = "a token for this test only"
+const token = "5f0c1e9ab7d24386c0a9e4f17b3d8265"
 
 // service is a Go replica with a limited page and the JSON API.
 type service struct {
@@ -30,7 +31,7 @@ func (s *service) start(t *testing.T, seeds []string) {
 	t.Helper()
 	rule := bucket.MustRule("api", limit)
 	s.node = startNode(t, s.gossip, seeds...)
-	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(rule), Token: token})
+	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(rule), Token: credential.New(token)})
 	must(t, err)
 	mux := http.NewServeMux()
 	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))

@@ -50,7 +50,7 @@ func TestOpenAPI(t *testing.T) {
 		{"GET", "/auth/api", "", 204},
 		{"GET", "/auth/api/header/X-User", "", 429},
 	} {
-		r, w := httptest.NewRequest(tt.method, tt.path, strings.NewReader(tt.body)), httptest.NewRecorder()
+		r, w := httptest.NewRequest(tt.method, "http://localhost"+tt.path, strings.NewReader(tt.body)), httptest.NewRecorder()
 		r.Header = map[string][]string{"Content-Type": {"application/json"}, "X-Forwarded-For": {"203.0.113.7"}, "X-User": {"a"}}
 		route, parameters, err := router.FindRoute(r)
 		if err != nil {

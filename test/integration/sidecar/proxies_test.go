@@ -34,6 +34,7 @@ var proxies = []proxy{
 		return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config+snippet+"}\n")}
 	}},
 	{"Caddy", "caddyfile", func(t *testing.T, dir, snippet, _ string) []string {
+		snippet = strings.Replace(snippet, "http://127.0.0.1:", "http://shop.example:", 1)
 		return []string{"caddy", "run", "--config", write(t, dir, "Caddyfile", "{\n\tadmin off\n\tdefault_bind 127.0.0.1\n}\n"+snippet)}
 	}},
 	{"Traefik", "yaml", func(t *testing.T, dir, snippet, address string) []string {

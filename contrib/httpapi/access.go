@@ -1,0 +1,105 @@
+package httpapi
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// checkAccess returns the errors in the options that say who may call the handler.
+func checkAccess(o Options) (errs []error) {
+	switch err := o.Token.Check(); {
+	case o.NoToken && !o.Token.IsZero():
+		errs = append(errs, errors.New("both Token and NoToken are set; choose one"))
+	case !o.NoToken && err != nil:
+		errs = append(errs, fmt.Errorf("the field Token %w, or set NoToken", err))
+	}
+	if !o.NoToken && len(o.Hosts) > 0 {
+		errs = append(errs, errors.New("the field Hosts has no effect without NoToken; leave it out"))
+	}
+	for _, host := range o.Hosts {
+		if host == "" || strings.ContainsAny(host, ":/* ") {
+			errs = append(errs, fmt.Errorf("the field Hosts has %q; give a name such as shoal.internal, without a port", host))
+		}
+	}
+	return errs
+}
+
+// guard returns a handler that checks the caller, calls f, and writes f's error.
+func (a *api) guard(f func(http.ResponseWriter, *http.Request) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		err := a.admit(w, r)
+		if err == nil {
+			err = f(w, r)
+		}
+		if err != nil {
+			writeError(w, err)
+		}
+	})
+}
+
+// admit returns an error if the sender of a request may not call the API.
+func (a *api) admit(w http.ResponseWriter, r *http.Request) error {
+	if a.options.NoToken {
+		err := a.refuseWebPages(r)
+		if err != nil {
+			a.refusals.WarnContext(r.Context(), "the HTTP API has refused a request that a web page could have sent", "address", r.RemoteAddr, "error", err)
+		}
+		return err
+	}
+	token := tokenOf(r)
+	if a.options.Token.Matches(token) {
+		return nil
+	}
+	if token != "" {
+		a.refusals.WarnContext(r.Context(), "the HTTP API has refused a token", "address", r.RemoteAddr)
+	}
+	w.Header().Set("WWW-Authenticate", `Bearer realm="Shoal"`)
+	return &problem{http.StatusUnauthorized, TokenHeader, "the token is missing or wrong"}
+}
+
+func tokenOf(r *http.Request) string {
+	token := r.Header.Get(TokenHeader)
+	scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if token == "" && strings.EqualFold(scheme, "Bearer") {
+		return bearer
+	}
+	return token
+}
+
+// refuseWebPages returns an error for each request that a foreign page could make a browser send.
+//
+// A page that has given its own name to this host (DNS rebinding) can set most headers, but not Host. Any other
+// page can't set X-Forwarded-For, because the API allows no preflight (CORS). That header is the only sign for
+// /auth, where proxies pass on the Origin and Sec-Fetch-Site of their clients.
+func (a *api) refuseWebPages(r *http.Request) error {
+	if host := (&url.URL{Host: r.Host}).Hostname(); !a.isOwnHost(host) {
+		return &problem{http.StatusForbidden, "Host", fmt.Sprintf("without a token, use an IP address or localhost, or allow the name %.253q", host)}
+	}
+	if strings.HasPrefix(r.URL.Path, "/auth/") {
+		if r.Header.Get("X-Forwarded-For") == "" {
+			return &problem{http.StatusForbidden, "X-Forwarded-For", "missing; without a token, the proxy must set it"}
+		}
+		return nil
+	}
+	for _, name := range []string{"Origin", "Sec-Fetch-Site"} {
+		if r.Header.Get(name) != "" {
+			return &problem{http.StatusForbidden, name, "browsers may not call this API without a token"}
+		}
+	}
+	return nil
+}
+
+// isOwnHost reports whether no stranger's DNS decides where host leads.
+func (a *api) isOwnHost(host string) bool {
+	if _, err := netip.ParseAddr(host); err == nil {
+		return true
+	}
+	is := func(name string) bool { return strings.EqualFold(name, host) }
+	return is("localhost") || slices.ContainsFunc(a.options.Hosts, is)
+}
