@@ -60,8 +60,9 @@ type Limiter interface {
 	// Block denies every request for key for the given time.
 	Block(ctx context.Context, rule *Rule, key string, d time.Duration) error
 
-	// InForce returns the rule that decides in place of the given one, which an operator may have changed.
-	InForce(rule *Rule) *Rule
+	// InForce returns the rule that decides for key in place of the given one. An operator's override or an
+	// exception in a rules file may have changed it.
+	InForce(rule *Rule, key string) *Rule
 
 	sealed
 }

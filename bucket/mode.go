@@ -16,7 +16,7 @@ const (
 var modes = enum[Mode]{"mode", []string{Enforce: "enforce", Shadow: "shadow", Off: "off"}}
 
 // WithMode sets the mode. The default is Enforce. To change the mode while the service runs, see
-// Node.SetMode of package cluster.
+// Node.Override of package cluster.
 func WithMode(m Mode) RuleOption {
 	return ruleOption(func(r *Rule) error {
 		r.mode = m

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/shoal-dev/shoal/internal/opaque"
 )
@@ -25,12 +26,16 @@ const (
 // adding, removing or reordering limits leaves the others alone, and a limit keeps the usage of its keys
 // when its Count or Burst changes. To keep it when Per or Algorithm changes, the limit needs a Name.
 //
+// A name such as "api@gold" makes a plan: the rule has the name "api", and so shares its buckets with "api" and with
+// "api@free". A customer who changes the plan keeps the usage. Overrides and metrics tell the plans apart.
+//
 // A lower limit creates no debt. A key that has used more than the new limit allows is denied, and gets
 // its tokens back as fast as the faster of the two limits gives them.
 type Rule struct {
 	//lint:ignore U1000 package opaque reaches it through a promoted method
 	compiledRule
-	name      string
+	fullName  string
+	name      string  // the part of fullName before the plan
 	limits    []Limit // the limits, then the penalties
 	penalties int     // the number of penalties
 	policy    FailurePolicy
@@ -66,9 +71,10 @@ func WithPenalty(l Limit) RuleOption {
 	})
 }
 
-// NewRule makes a rule. The name has 1 to 256 bytes. The error lists all problems.
+// NewRule makes a rule. The name has 1 to 256 bytes, and an @ only before a plan. The error lists all problems.
 func NewRule(name string, limits []Limit, opts ...RuleOption) (*Rule, error) {
-	r := &Rule{name: name, limits: slices.Clone(limits)}
+	r := &Rule{fullName: name, limits: slices.Clone(limits)}
+	r.name, _, _ = strings.Cut(name, "@")
 	return r.complete(opts)
 }
 
@@ -78,8 +84,11 @@ func (r *Rule) complete(opts []RuleOption) (*Rule, error) {
 	if r.name == "" {
 		errs = append(errs, errors.New("the name is empty; buckets belong to the name of their rule"))
 	}
-	if len(r.name) > maxRuleName {
-		errs = append(errs, fmt.Errorf("the name has %d bytes; give at most %d", len(r.name), maxRuleName))
+	if len(r.fullName) > maxRuleName {
+		errs = append(errs, fmt.Errorf("the name has %d bytes; give at most %d", len(r.fullName), maxRuleName))
+	}
+	if hasPlan := r.name != r.fullName; hasPlan && (r.Plan() == "" || strings.Contains(r.Plan(), "@")) {
+		errs = append(errs, errors.New("an @ must be followed by the name of a plan, once, as in api@gold"))
 	}
 	for _, opt := range opts {
 		if opt == nil {
@@ -89,7 +98,7 @@ func (r *Rule) complete(opts []RuleOption) (*Rule, error) {
 		errs = append(errs, opt.apply(r))
 	}
 	if err := errors.Join(append(errs, r.compile()...)...); err != nil {
-		return nil, fmt.Errorf("bucket: rule %q: %w", shorten(r.name, 100), err)
+		return nil, fmt.Errorf("bucket: rule %q: %w", shorten(r.fullName, 100), err)
 	}
 	return r, nil
 }
@@ -103,8 +112,14 @@ func MustRule(name, text string, opts ...RuleOption) *Rule {
 	return r
 }
 
-// Name returns the rule's name.
+// Name returns the rule's name without the plan. It identifies the buckets.
 func (r *Rule) Name() string { return r.name }
+
+// Plan returns "gold" for the rule "api@gold", and "" for a rule without a plan.
+func (r *Rule) Plan() string { return strings.TrimPrefix(r.fullName[len(r.name):], "@") }
+
+// FullName returns the name with the plan, as it was given.
+func (r *Rule) FullName() string { return r.fullName }
 
 // Limits returns a copy of the limits, without the penalties.
 func (r *Rule) Limits() []Limit { return slices.Clone(r.limits[:r.firstPenalty()]) }

@@ -197,19 +197,3 @@ func TestLowPriority(t *testing.T) {
 		}()
 	}
 }
-
-func TestReplaceKeepsWhatItDoesNotMention(t *testing.T) {
-	rule := bucket.MustRule("r", "5/minute; penalty 20/hour; policy deny; mode shadow")
-	for text, want := range map[string]string{
-		"10/minute":                     "10/minute; penalty 20/hour; policy deny; mode shadow",
-		"1/second; 9/day":               "1/second; 9/day; penalty 20/hour; policy deny; mode shadow",
-		"penalty 3/hour":                "5/minute; penalty 3/hour; policy deny; mode shadow",
-		"penalty none":                  "5/minute; policy deny; mode shadow",
-		"10/minute; policy local share": "10/minute; penalty 20/hour; mode shadow",
-		"mode enforce":                  "5/minute; penalty 20/hour; policy deny",
-	} {
-		if got, err := rule.Replace(text); err != nil || got.Text() != bucket.MustRule("r", want).Text() {
-			t.Errorf("%s: %v, %v", text, got, err)
-		}
-	}
-}

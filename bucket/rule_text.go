@@ -3,7 +3,6 @@ package bucket
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -15,8 +14,11 @@ import (
 // a name. The order of the parts is free. The error lists every invalid part, or else all problems
 // that NewRule finds.
 func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
-	p, err := parseParts(name, text)
-	if err != nil {
+	p, errs := parseParts(text)
+	for i, err := range errs {
+		errs[i] = fmt.Errorf("bucket: rule %q: %w", shorten(name, 100), err)
+	}
+	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 	for _, l := range p.penalties {
@@ -25,47 +27,20 @@ func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
 	return NewRule(name, p.limits, append(p.opts, opts...)...)
 }
 
-// Replace returns the rule with the changes in a text for ParseRule. What the text doesn't mention
-// stays: its limits replace all limits, its penalties all penalties, and so do the other settings.
-// "penalty none" removes the penalties. The slack stays if the new limits can have it, and otherwise the
-// rule becomes exact. The priority can't be replaced. Both rules share their buckets.
-func (r *Rule) Replace(text string) (*Rule, error) {
-	p, err := parseParts(r.name, text)
-	if err != nil {
-		return nil, err
-	}
-	if p.hasPriority {
-		return nil, fmt.Errorf("bucket: rule %q: the priority belongs to the requests, so a change of the rule can't set it; leave low priority out", shorten(r.name, 100))
-	}
-	limits, penalties := p.limits, p.penalties
-	if len(limits) == 0 {
-		limits = r.Limits()
-	}
-	if len(penalties) == 0 && !p.hasNoPenalty {
-		penalties = r.Penalties()
-	}
-	next := *r
-	next.limits, next.penalties = slices.Concat(limits, penalties), len(penalties)
-	if len(next.checkSlack()) > 0 { // an operator who lowers a limit in a hurry shouldn't get an error
-		next.slack = 0
-	}
-	return next.complete(p.opts)
-}
-
-func parseParts(name, text string) (p ruleParser, err error) {
-	var errs []error
+// parseParts returns an error for each invalid part.
+func parseParts(text string) (p ruleParser, errs []error) {
 	for i, part := range parts(text) {
 		if err := p.parse(strings.TrimSpace(part)); err != nil {
-			errs = append(errs, fmt.Errorf("bucket: rule %q: part %d: %w", shorten(name, 100), i+1, err))
+			errs = append(errs, fmt.Errorf("part %d: %w", i+1, err))
 		}
 	}
-	return p, errors.Join(errs...)
+	return p, errs
 }
 
 // ruleParser collects the parts of a rule. After an error, the parts serve only to find further errors.
 type ruleParser struct {
 	limits, penalties                         []Limit
-	hasNoPenalty                              bool // the text has "penalty none"
+	mode                                      Mode
 	opts                                      []RuleOption
 	hasPolicy, hasMode, hasSlack, hasPriority bool
 }
@@ -85,7 +60,7 @@ func (p *ruleParser) parse(part string) error {
 		if err != nil || p.hasMode {
 			return fmt.Errorf("mode %q; give one of enforce, shadow and off, once", shorten(rest, 20))
 		}
-		p.hasMode = true
+		p.mode, p.hasMode = mode, true
 		p.opts = append(p.opts, WithMode(mode))
 	case "slack":
 		tokens, err := strconv.ParseInt(rest, 10, 64)
@@ -102,10 +77,6 @@ func (p *ruleParser) parse(part string) error {
 		p.hasPriority = true
 		p.opts = append(p.opts, withLowPriority(percent))
 	case "penalty":
-		if strings.EqualFold(rest, "none") {
-			p.hasNoPenalty = true
-			return nil
-		}
 		l, err := parseNamedLimit(rest)
 		p.penalties = append(p.penalties, l)
 		return err
@@ -192,17 +163,15 @@ func (r *Rule) String() string {
 	if r == nil || len(r.limits) == 0 {
 		return ""
 	}
-	return quoteName(r.name) + ": " + r.Text()
+	return quoteName(r.FullName()) + ": " + r.Text()
 }
 
-// Text returns the limits and all settings, without the name. ParseRule makes an equal rule of it.
+// Text returns the limits and all settings, without the name. ParseRule makes an equal rule of it, but
+// without the exceptions that a rules file gives to single keys.
 func (r *Rule) Text() string {
 	parts := make([]string, 0, len(r.limits)+2)
 	for i, l := range r.limits {
-		part := l.text()
-		if l.Name != "" {
-			part = quoteName(l.Name) + " = " + part
-		}
+		part := l.namedText()
 		if i >= r.firstPenalty() {
 			part = "penalty " + part
 		}
@@ -221,6 +190,14 @@ func (r *Rule) Text() string {
 		parts = append(parts, "mode "+r.mode.String())
 	}
 	return strings.Join(parts, "; ")
+}
+
+// namedText returns the text of a limit in a rule.
+func (l Limit) namedText() string {
+	if l.Name == "" {
+		return l.text()
+	}
+	return quoteName(l.Name) + " = " + l.text()
 }
 
 // MarshalText implements encoding.TextMarshaler. The text has the name, the limits and the settings:

@@ -16,15 +16,6 @@ func TestSlackSurvivesItsText(t *testing.T) {
 	}
 }
 
-func TestReplaceKeepsSlackIfItFits(t *testing.T) {
-	rule := bucket.MustRule("api", "1000/minute; slack 100")
-	for text, want := range map[string]int64{"mode shadow": 100, "2000/minute": 100, "slack 20": 20, "slack 0": 0, "10/minute": 0, "0/minute": 0} {
-		if next, err := rule.Replace(text); err != nil || next.Slack() != want {
-			t.Errorf("%s: %v, %v; want slack %d", text, next, err, want)
-		}
-	}
-}
-
 func TestImpossibleSlackSaysWhy(t *testing.T) {
 	for text, want := range map[string]string{
 		"100/minute; slack 51":                "give at most 50",

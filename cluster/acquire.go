@@ -29,24 +29,27 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	if err := n.check(ctx, rule, 1); err != nil {
 		return release, d, err
 	}
-	inForce := n.InForce(rule)
-	limit, ok := inForce.Concurrent()
+	s := n.subject(rule, key)
+	r := request{Request: store.Request{Digest: s.digest, Op: store.Take}, resolved: n.resolve(s), asked: n.now()}
+	limit, ok := r.rule.Concurrent()
 	if !ok {
 		return release, d, ErrNotConcurrencyLimit
 	}
-	defer n.recoverDecision(&d, inForce)
-	r := request{Request: store.Request{Digest: n.digest(rule, key), Op: store.Take}, rule: inForce, asked: n.now()}
-	a := answer{result: decided, path: PathOff}
-	if inForce.Mode() != bucket.Off {
+	defer n.recoverDecision(&d, r.rule)
+	a, isBlocked := n.denyByOverride(&r)
+	switch {
+	case r.rule.Mode() == bucket.Off:
+		a = answer{result: decided, path: PathOff}
+	case !isBlocked:
 		a, release = n.acquire(ctx, &r, limit)
-		r.rule = n.InForce(rule) // a job may run for long, so the latest mode counts
+		r.resolved = n.resolve(s) // a job may run for long, so the latest mode counts
 	}
 	if a.result == abandoned {
 		return release, d, ctx.Err()
 	}
 	a.time = n.now()
 	d = newDecision(r.rule, a.verdict)
-	n.count(&r, key, a, &d)
+	n.count(&r, s, key, a, &d)
 	return release, d, nil
 }
 
@@ -113,7 +116,7 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 //
 // A caller whose ctx ends leaves the queue at once, and gets the error of ctx. The end of running
 // requests is unknown, so a deadline can't be checked earlier. AcquireWait returns ErrNever if the
-// limit is 0 or becomes 0, and at once ErrQueueFull if 10,000 callers of this replica wait for the
+// limit is 0 or becomes 0, as for a key that an Override blocks, and at once ErrQueueFull if 10,000 callers of this replica wait for the
 // same key. Close ends all waits with ErrClosed. The other errors are those of Acquire.
 func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
@@ -121,7 +124,8 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	if err := n.check(ctx, rule, 1); err != nil {
 		return release, d, err
 	}
-	if n.InForce(rule).Mode() != bucket.Enforce {
+	s := n.subject(rule, key)
+	if n.resolve(s).rule.Mode() != bucket.Enforce {
 		release, d, err := n.Acquire(ctx, rule, key)
 		if err != nil || d.Allowed {
 			return release, d, err
@@ -131,41 +135,43 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	switch {
 	case !isConcurrent(rule):
 		return release, d, ErrNotConcurrencyLimit
-	case n.runningLimit(rule) == 0:
-		return release, newDecision(n.InForce(rule), store.Verdict{}), ErrNever
+	case n.runningLimit(s) == 0:
+		return release, newDecision(n.resolve(s).rule, store.Verdict{}), ErrNever
 	case n.life.phase() >= leaving:
 		return release, d, ErrClosed
 	}
-	digest := n.digest(rule, key)
 	open, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(n.life.before[leaving], func() { cancel(ErrClosed) })()
-	remaining, release, err := n.slots.Wait(open, digest, func() int64 {
-		limit := n.runningLimit(rule)
+	remaining, release, err := n.slots.Wait(open, s.digest, func() int64 {
+		limit := n.runningLimit(s)
 		if limit == 0 { // an operator has changed the limit
 			cancel(ErrNever)
 		}
 		return limit
 	})
 
-	d = newDecision(n.InForce(rule), store.Verdict{Allowed: err == nil, Remaining: remaining})
-	path, outcome := n.pathOfSlots(digest), Allowed
+	d = newDecision(n.resolve(s).rule, store.Verdict{Allowed: err == nil, Remaining: remaining})
+	path, outcome := n.pathOfSlots(s.digest), Allowed
 	if err != nil {
 		outcome, d.Allowed = Denied, false // also if the mode has changed at the last moment
 	}
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
 	}
-	n.decisions.Add(rule.Name(), digest, uint8(path), uint8(outcome))
+	n.decisions.Add(rule.FullName(), s.digest, uint8(path), uint8(outcome))
 	return release, d, err
 }
 
-// runningLimit returns the present limit of the rule, or math.MaxInt64 in the modes Shadow and Off.
-func (n *Node) runningLimit(rule *bucket.Rule) int64 {
-	rule = n.InForce(rule)
-	if rule.Mode() != bucket.Enforce {
+// runningLimit returns the present limit for a key, or math.MaxInt64 in the modes Shadow and Off.
+func (n *Node) runningLimit(s subject) int64 {
+	r := n.resolve(s)
+	switch {
+	case r.rule.Mode() != bucket.Enforce:
 		return math.MaxInt64
+	case n.blockedFor(r) > 0:
+		return 0
 	}
-	limit, _ := rule.Concurrent()
+	limit, _ := r.rule.Concurrent()
 	return limit
 }

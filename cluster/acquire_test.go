@@ -89,8 +89,8 @@ func TestSettingsWakeCallers(t *testing.T) {
 			want int64
 		}{
 			{func() error { return nil }, 1},
-			{func() error { return nodes[0].SetRule(rule, "3 concurrent", "test") }, 3},
-			{func() error { return nodes[1].SetMode(rule, bucket.Off, "test") }, 8},
+			{func() error { return override(nodes[0], rule, "3 concurrent") }, 3},
+			{func() error { return override(nodes[1], rule, "mode off") }, 8},
 		} {
 			if err := change.set(); err != nil {
 				t.Error(err)
@@ -120,7 +120,7 @@ func TestLimitZeroEndsWaits(t *testing.T) {
 			}()
 		}
 		time.Sleep(time.Second)
-		if err := nodes[0].SetRule(rule, "0 concurrent", "test"); err != nil {
+		if err := override(nodes[0], rule, "0 concurrent"); err != nil {
 			t.Fatal(err)
 		}
 		changed := time.Now()

@@ -21,7 +21,7 @@ import (
 //	"watching the certificate"  warns before the certificate in Config.TLS expires
 //	"watching the zones"        warns if they are very unequal
 //	"looking for the cluster"   passes the first view to package ownership, and ends
-//	"sending settings"          sends changed settings to the members
+//	"keeping overrides"         ends overrides in time, and finds the members that lack changes
 //	"timing reports of slack"   collects the tokens that were admitted by slack into batches
 //	"moving partitions"         transfers and claims partitions, and sends reports; it starts the next three
 //	"copying to standbys"       sends changed buckets ten times a second
@@ -43,6 +43,7 @@ import (
 //	package cluster     "repeating a refund", "repeating a report", "leaving the cluster"
 //	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions",
 //	                    "logging unreadable items"
+//	package overrides   "sending overrides"
 //	package slack       "reporting slack"
 //	package slots       "slots"
 //	package membership  "joining", "probing", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"
@@ -59,6 +60,7 @@ func (n *Node) startLoops() {
 	n.background("sweeping buckets", func() { n.sweep(n.store) })
 	n.background("sweeping local shares", func() { n.sweep(n.shares) })
 	n.background("renewing slots", func() { n.slots.Run(n.ctx) })
+	n.background("keeping overrides", func() { n.overrides.Run(n.ctx) })
 	if n.snapshots != nil {
 		n.background("saving snapshots", n.saveSnapshots)
 		n.background("tidying snapshots", func() { n.snapshots.Tidy(n.ctx) })
@@ -73,7 +75,6 @@ func (n *Node) startLoops() {
 		n.background("watching the zones", n.watchZones)
 	}
 	n.background("looking for the cluster", func() { n.awaitView(n.ctx) })
-	n.background("sending settings", func() { n.settings.Run(n.ctx) })
 	n.background("timing reports of slack", func() { n.slack.Run(n.ctx) })
 	n.background("moving partitions", func() { n.ownership.Run(n.ctx) })
 }

@@ -21,6 +21,8 @@ const maxBlock = 366 * 24 * time.Hour
 // charged nor refunded. Requests that wait for their turn wait for the end of the block. Under a rule
 // with slack, the other replicas may still admit up to the slack.
 //
+// Block is for programs, and suits many keys. No list has such a block. An operator blocks by an Override.
+//
 // The errors are those of Reset, ErrNoMemory, and an error for a duration out of range.
 func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {
 	if d < 0 || d > maxBlock {
@@ -30,7 +32,7 @@ func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.
 	if err == nil && !v.Allowed {
 		return ErrNoMemory
 	}
-	if err == nil && n.InForce(rule).Slack() > 0 {
+	if err == nil && n.InForce(rule, key).Slack() > 0 {
 		n.slack.Block(n.digest(rule, key), d, n.now())
 	}
 	return err

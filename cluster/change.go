@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Reset makes every bucket of key full, under all limits and penalties of the rule, and ends a block.
+// Reset makes every bucket of key full, under all limits and penalties of the rule, and ends a block by Block.
 //
 // Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges
 // that were made without the owner or by slack, and are reported after the Reset, still count. Reset returns
@@ -37,7 +37,7 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r stor
 	if err := n.checkRate(ctx, rule, 0); err != nil {
 		return v, err
 	}
-	rule = n.InForce(rule)
+	rule = n.InForce(rule, key)
 	r.Rule, r.Digest = opaque.Rule(rule).Compiled, n.digest(rule, key)
 	if r.Op == store.Reset {
 		n.decideByShare(r, n.now())

@@ -128,9 +128,9 @@ type Config struct {
 	// long to refill. Other buckets would be full soon after a restart anyway. Default: 1 minute.
 	SnapshotLimits time.Duration
 
-	// DeniedKeys is the number of keys that [Node.DeniedKeys] lists with their text, at most
-	// 1000. Default: 0, because keys may be personal data. The text never leaves this replica.
-	DeniedKeys int
+	// TopKeys is the number of keys in each list of [Node.TopKeys], at most
+	// 100. Default: 0, because keys may be personal data. The text never leaves this replica.
+	TopKeys int
 
 	// Log receives events of the cluster, never keys or secrets. Equal messages are limited to 10
 	// at once and then 1 per second. One goroutine calls the handler, and nothing waits for it but Start and Close, for 1 s. If
@@ -161,15 +161,15 @@ const (
 	maxNameBytes          = 64
 	maxClusterBytes       = 255 // enough for a namespace and a name of Kubernetes
 	maxZoneBytes          = 253 // enough for the name of a Kubernetes node
-	maxDeniedKeys         = 1000
+	maxTopKeys            = 100
 )
 
 // String describes the configuration without its secrets. All verbs of package fmt and log/slog use
 // the same text. But fmt calls no methods for a Config in an unexported field of another struct, and
 // prints the secrets. Make such a field a *Config, or export the field.
 func (c Config) String() string {
-	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t MinReplicas:%d RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v DeniedKeys:%d}",
-		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.MinReplicas, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.DeniedKeys)
+	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t MinReplicas:%d RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v TopKeys:%d}",
+		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.MinReplicas, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.TopKeys)
 }
 
 // Format writes String for every verb of package fmt.
@@ -278,8 +278,8 @@ func (c Config) validateValues(f *fieldErrors) {
 	if c.SnapshotLimits < 0 {
 		f.add("SnapshotLimits", "is %v; give 0 for %v, or a longer time", c.SnapshotLimits, defaultSnapshotLimits)
 	}
-	if c.DeniedKeys < 0 || c.DeniedKeys > maxDeniedKeys {
-		f.add("DeniedKeys", "%d is not between 0 and %d", c.DeniedKeys, maxDeniedKeys)
+	if c.TopKeys < 0 || c.TopKeys > maxTopKeys {
+		f.add("TopKeys", "%d is not between 0 and %d", c.TopKeys, maxTopKeys)
 	}
 	check := func(field string, secret []byte) {
 		if err := checkSecret(secret); secret != nil && err != nil {

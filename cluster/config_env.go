@@ -37,7 +37,7 @@ import (
 //	SHOAL_MAX_MEMORY       MaxMemory       64MiB, 64Mi, 64MB or 67108864
 //	SHOAL_SNAPSHOTS        Snapshots       /var/lib/shoal, for a [Dir]
 //	SHOAL_SNAPSHOT_LIMITS  SnapshotLimits  1m
-//	SHOAL_DENIED_KEYS      DeniedKeys      20
+//	SHOAL_TOP_KEYS         TopKeys         20
 //
 // SHOAL_SECRET_FILE, SHOAL_ACCEPT_SECRETS_FILE and SHOAL_DIGEST_KEY_FILE name a file that has the
 // value instead. White space around a value is ignored.
@@ -61,7 +61,7 @@ func ConfigFromEnv() (Config, error) {
 	read(&env, "SHOAL_MAX_MEMORY", &c.MaxMemory, parseSize)
 	read(&env, "SHOAL_SNAPSHOTS", &c.Snapshots, parseDir)
 	read(&env, "SHOAL_SNAPSHOT_LIMITS", &c.SnapshotLimits, parseDuration)
-	read(&env, "SHOAL_DENIED_KEYS", &c.DeniedKeys, parseInt)
+	read(&env, "SHOAL_TOP_KEYS", &c.TopKeys, parseInt)
 	c.Secret = env.secret("SHOAL_SECRET")
 	c.DigestKey = env.secret("SHOAL_DIGEST_KEY")
 	for line := range bytes.Lines(env.secret("SHOAL_ACCEPT_SECRETS")) {

@@ -117,28 +117,29 @@ func ExampleNode_Take_lowPriority() {
 	// pages: true
 }
 
-// An operator switches all limits off on every replica, and on again.
-func ExampleNode_SetMode() {
+// An operator gives one customer a higher quota for three days, and ends that early.
+func ExampleNode_Override() {
 	ctx := context.Background()
 	node, err := cluster.Start(ctx, cluster.Config{})
 	if err != nil {
 		panic(err)
 	}
 	defer node.Close()
-	api := bucket.MustRule("api", "1/hour")
+	api := bucket.MustRule("api", "10/second; quota = 1000/month calendar")
 
-	for _, mode := range []bucket.Mode{bucket.Off, bucket.Enforce} {
-		if err := node.SetMode(nil, mode, "alice"); err != nil {
-			panic(err)
-		}
-		for range 2 {
-			d, _ := node.Take(ctx, api, "bob", 1)
-			fmt.Println(mode, d.Allowed)
-		}
+	id, replicas, err := node.Override(ctx, cluster.Override{
+		Rule: "api", Key: "acme", Change: "quota = 2000/month calendar",
+		Until: time.Now().Add(3 * bucket.Day), By: "alice", Note: "Acme Inc., ticket 4711",
+	})
+	if err != nil {
+		panic(err)
 	}
+	fmt.Println("on", replicas, "replica:", node.InForce(api, "acme"))
+	if _, err := node.EndOverride(ctx, id, "alice"); err != nil {
+		panic(err)
+	}
+	fmt.Println("afterwards:", node.InForce(api, "acme"))
 	// Output:
-	// off true
-	// off true
-	// enforce true
-	// enforce false
+	// on 1 replica: api: 10 per 1 second; quota = 2000 per 1 month calendar
+	// afterwards: api: 10 per 1 second; quota = 1000 per 1 month calendar
 }

@@ -49,8 +49,8 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 	switch kind {
 	case slots.UsageKind, slots.AnswerKind, slots.CensusKind:
 		return n.slots.HandleCall(replica.Incarnation(from), kind, payload, n.now())
-	case settingsKind:
-		return n.settings.Merge(payload)
+	case overridesKind:
+		return n.mergeOverrides(payload)
 	}
 	return n.ownership.HandleCall(ctx, replica.Incarnation(from), kind, payload)
 }
@@ -60,7 +60,7 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 func (n *Node) viewChanged(*membership.Roster) {
 	n.viewMu.Lock()
 	defer n.viewMu.Unlock()
-	n.settings.Wake()
+	n.overrides.Wake()
 	roster := n.members.Roster()
 	view := roster.View()
 	if n.life.phase() >= reporting {

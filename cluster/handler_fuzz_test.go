@@ -7,7 +7,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 )
 
-// FuzzCalls reads any bytes as a call about slots, and as settings with their rules. The node must go on
+// FuzzCalls reads any bytes as a call about slots, and as overrides with their changes. The node must go on
 // without a panic.
 func FuzzCalls(f *testing.F) {
 	rule := bucket.MustRule("api", "10/hour")
@@ -16,21 +16,22 @@ func FuzzCalls(f *testing.F) {
 		f.Fatal(err)
 	}
 	defer n.Close()
-	withoutSettings := func() *Node { // Start would take too long for each input
-		fresh := &Node{config: n.config, life: n.life}
-		fresh.settings = fresh.newSettings(1)
+	withoutOverrides := func() *Node { // Start would take too long for each input
+		fresh := &Node{config: n.config, life: n.life, members: n.members, ownership: n.ownership}
+		fresh.digestKey.Store(n.digestKey.Load())
+		fresh.overrides = fresh.newOverrides()
 		return fresh
 	}
-	sender := withoutSettings()
-	if err := sender.SetRule(rule, "5/minute; policy deny", "alice"); err != nil {
+	sender := withoutOverrides()
+	if err := override(sender, rule, "5/hour; mode shadow"); err != nil {
 		f.Fatal(err)
 	}
-	f.Add(sender.settings.Encode())
+	f.Add(sender.overrides.Encode())
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		_, _ = handler{n}.Call(t.Context(), 2, slots.UsageKind, payload)
-		receiver := withoutSettings()
-		_, _ = handler{receiver}.Call(t.Context(), 2, settingsKind, payload)
-		_, _ = n.Peek(t.Context(), receiver.InForce(rule), "alice", 1) // a setting may cause an error
+		receiver := withoutOverrides()
+		_, _ = handler{receiver}.Call(t.Context(), 2, overridesKind, payload)
+		_, _ = n.Peek(t.Context(), receiver.InForce(rule, "alice"), "alice", 1)
 		if n.panics.Load() > 0 {
 			t.Error("the node has panicked")
 		}

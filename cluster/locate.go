@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"encoding/hex"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 )
@@ -12,6 +14,8 @@ type Location struct {
 	// Owner decides for the key now. Assigned will be the owner when all transfers have ended, and Standby
 	// keeps a copy for Assigned. Each is the name of a replica, or "" if there is none.
 	Owner, Assigned, Standby string
+	// Digest stands for the name of the rule and the key, as in Override.
+	Digest string
 }
 
 // Locate says where the buckets of a key are, for debugging and tests. It asks no other replica. Without a rule,
@@ -20,10 +24,11 @@ func (n *Node) Locate(rule *bucket.Rule, key string) Location {
 	if isEmpty(rule) {
 		return Location{}
 	}
-	p, roster := n.digest(rule, key).Partition(), n.members.Roster()
+	digest := n.digest(rule, key)
+	p, roster := digest.Partition(), n.members.Roster()
 	return Location{
 		Partition: p, Owner: memberName(roster, n.ownership.Owner(p)),
-		Assigned: holderName(roster.Assigned(p)), Standby: holderName(roster.Standby(p)),
+		Assigned: holderName(roster.Assigned(p)), Standby: holderName(roster.Standby(p)), Digest: hex.EncodeToString(encodeDigest(digest)),
 	}
 }
 

@@ -161,7 +161,7 @@ func newForwardingHistogram() *stats.Histogram {
 }
 
 // count counts a decision for the metrics.
-func (n *Node) count(r *request, key string, a answer, d *bucket.Decision) {
+func (n *Node) count(r *request, s subject, key string, a answer, d *bucket.Decision) {
 	rule, path := r.rule, a.path
 	if r.Op == store.Peek {
 		return
@@ -173,9 +173,11 @@ func (n *Node) count(r *request, key string, a answer, d *bucket.Decision) {
 	case !d.Allowed:
 		outcome = Denied
 	}
-	n.decisions.Add(rule.Name(), r.Digest, uint8(path), uint8(outcome))
-	if outcome != Allowed {
-		n.topDenied.Add(r.Digest, rule.Name(), key, r.asked)
+	n.decisions.Add(rule.FullName(), r.Digest, uint8(path), uint8(outcome))
+	if outcome == Allowed {
+		n.rank(s, key, stats.Used, a.verdict.Charged)
+	} else {
+		n.rank(s, key, stats.Denied, 1)
 	}
 	hasWaited := path == PathForwarded || path == PathStandby || path == PathPolicy
 	if hasWaited {
@@ -200,7 +202,7 @@ func (n *Node) Metrics() Metrics {
 	m.Forwarding.Bounds, m.Forwarding.Counts, m.Forwarding.Sum = n.forwarding.Read()
 	for _, route := range catalog.List(n) {
 		if route.Rule != nil {
-			n.decisions.Declare(route.Rule.Name())
+			n.decisions.Declare(route.Rule.FullName())
 		}
 	}
 	for _, c := range n.decisions.List() {

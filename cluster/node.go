@@ -17,10 +17,10 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/denials"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
+	"github.com/shoal-dev/shoal/cluster/internal/overrides"
 	"github.com/shoal-dev/shoal/cluster/internal/ownership"
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
-	"github.com/shoal-dev/shoal/cluster/internal/settings"
 	"github.com/shoal-dev/shoal/cluster/internal/slack"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/cluster/internal/snapshots"
@@ -41,11 +41,10 @@ import (
 //   - Correcting a charge: [Node.Refund] gives it back, [Node.Settle] replaces it by the true cost, and
 //     [Node.Adjust] charges or gives back without a receipt.
 //   - Reading a key without charging it: [Node.Peek], [Node.Usage].
-//   - Resetting and blocking a key: [Node.Reset], [Node.Block], [Node.BlockAndList],
-//     [Node.ListedBlocks], [Node.ListedBlockOf], [Node.UnblockListed].
-//   - Changing a rule on all replicas: [Node.SetRule], [Node.SetMode], [Node.WaitSettings],
-//     [Node.Settings], [Node.InForce].
-//   - Monitoring: [Node.Metrics], [Node.DeniedKeys].
+//   - Resetting and blocking a key: [Node.Reset], [Node.Block].
+//   - Changing a rule on all replicas, for all keys or one: [Node.Override], [Node.EndOverride], [Node.Overrides],
+//     [Node.InForce].
+//   - Monitoring: [Node.Metrics], [Node.TopKeys].
 //   - Debugging: [Node.Status], [Node.Locate].
 //
 // A Node is a [bucket.Limiter], which is what the middleware needs.
@@ -66,16 +65,16 @@ type Node struct {
 	ownership *ownership.Ownership
 	slots     *slots.Table
 	snapshots *snapshots.Saver // nil without Config.Snapshots
-	settings  *settings.Table
+	overrides *overrides.Table
 	members   membership.Cluster
 	answers   transport.AnswerCache // to the requests of other replicas
 	meter     transport.Meter       // of the requests to other replicas
 	exchanges transport.Exchanges
 
-	replacements atomic.Pointer[replacements] // nil without settings
+	inForce atomic.Pointer[inForce] // nil without overrides
 
 	decisions  stats.Decisions
-	topDenied  *stats.TopKeys
+	topKeys    stats.TopKeys[*bucket.Rule]
 	forwarding *stats.Histogram
 
 	viewMu  sync.Mutex   // held while package ownership receives a view
@@ -128,7 +127,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		store:      store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(c.MaxMemory - sharesMemory), Track: !c.isStandalone() || c.Snapshots != nil, SnapshotLimits: c.SnapshotLimits}),
 		shares:     store.New(store.Config{Epoch: epoch, Salt: mathrand.Uint64(), MaxBytes: int(sharesMemory)}),
 		refunds:    refunds{running: make(chan struct{}, maxLateRefunds)},
-		topDenied:  stats.NewTopKeys(c.DeniedKeys),
+		topKeys:    stats.TopKeys[*bucket.Rule]{Size: c.TopKeys},
 		forwarding: newForwardingHistogram(),
 		placed:     idle.NewSignal(),
 	}
@@ -160,7 +159,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		Redirect: func(partition int, owner replica.Incarnation) { n.ownership.Redirect(partition, owner) },
 		Now:      n.now, Go: n.background, Stopped: n.ctx.Done(), Timeout: n.config.RequestTimeout,
 	})
-	n.settings = n.newSettings(self)
+	n.overrides = n.newOverrides()
 	n.slack = n.newSlack(self)
 	n.ownership = ownership.New(ownership.Config{
 		Self: self, Store: n.store, Answers: &n.answers, Slots: n.slots,

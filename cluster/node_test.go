@@ -333,7 +333,7 @@ func TestChangeOfTheModeDeniesNobody(t *testing.T) {
 	defer cancel()
 	go func() {
 		for ctx.Err() == nil {
-			_, _ = n.SetMode(rule, bucket.Off, ""), n.SetMode(rule, bucket.Enforce, "")
+			_, _ = override(n, rule, "mode off"), override(n, rule, "mode enforce")
 		}
 	}()
 	for range 100_000 {

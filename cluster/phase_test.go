@@ -132,7 +132,7 @@ func allMethods(t *testing.T, n *Node) (calls []func()) {
 			continue
 		}
 		for j, limits := range slices.Repeat([]string{"100/hour", "100/hour; slack 10", "2 concurrent"}, 3) {
-			rule, key := bucket.MustRule(fmt.Sprint(name, j), limits), fmt.Sprint(j+1, "/minute") // also a text for SetRule
+			rule, key := bucket.MustRule(fmt.Sprint(name, j), limits), fmt.Sprint(j)
 			calls = append(calls, func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				defer cancel()
@@ -144,16 +144,15 @@ func allMethods(t *testing.T, n *Node) (calls []func()) {
 				if name == "Settle" && receipt.Tokens() == 0 {
 					return
 				}
-				args := arguments(t, method.Type(), ctx, rule, key, int64(1), time.Minute, bucket.Enforce, receipt,
+				args := arguments(t, method.Type(), ctx, rule, key, int64(1), time.Minute, receipt,
+					Override{Rule: rule.Name(), Change: "mode shadow", Until: time.Now().Add(time.Hour), By: "alice"},
 					[]bucket.Charge{{Rule: rule, Key: key, Tokens: 1}})
 				for _, result := range method.Call(args) {
 					switch result := result.Interface().(type) {
 					case func():
 						result()
 					case error:
-						if name != "SetRule" || !isConcurrent(rule) { // a rate can't replace that rule
-							checkError(t, name, result)
-						}
+						checkError(t, name, result)
 					}
 				}
 			})
@@ -177,7 +176,7 @@ func arguments(t *testing.T, function reflect.Type, values ...any) (args []refle
 
 // checkError fails the test for an error that neither the phase nor the arguments explain.
 func checkError(t *testing.T, method string, err error) {
-	expected := []error{nil, ErrClosed, ErrNoOwner, ErrNotRateLimit, ErrNotConcurrencyLimit, ErrNotListed}
+	expected := []error{nil, ErrClosed, ErrNoOwner, ErrNotRateLimit, ErrNotConcurrencyLimit, ErrUnknownOverride}
 	if !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		t.Errorf("%s: %v", method, err)
 	}

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/shoal-dev/shoal/cluster/internal/stats"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/slack"
 	"github.com/shoal-dev/shoal/internal/clock"
@@ -57,7 +59,7 @@ func (n *Node) Settle(ctx context.Context, receipt bucket.Receipt, tokens int64)
 	if err := checkTokens(tokens); err != nil {
 		return bucket.Decision{}, err
 	}
-	return n.settle(ctx, settlement{rule: n.InForce(earlier.Rule.(*bucket.Rule)), earlier: earlier, cost: tokens, now: n.now()})
+	return n.settle(ctx, settlement{rule: n.resolve(subjectOf(earlier.Account)).rule, earlier: earlier, cost: tokens, now: n.now()})
 }
 
 // Adjust changes the usage of key without a receipt. If there is a receipt, prefer Settle and Refund: they
@@ -74,9 +76,10 @@ func (n *Node) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens
 	if err := n.checkRate(context.WithoutCancel(ctx), rule, 0); err != nil {
 		return bucket.Decision{}, err
 	}
-	s := settlement{rule: n.InForce(rule), now: n.now()}
+	subject := n.subject(rule, key)
+	s := settlement{rule: n.resolve(subject).rule, now: n.now()}
 	// An adjustment settles a charge of just now: one of no tokens, or one of the tokens to give back.
-	s.earlier = opaque.ReceiptData{Account: n.account(rule, n.digest(rule, key)), Time: s.now}
+	s.earlier = opaque.ReceiptData{Account: n.account(subject), Time: s.now}
 	switch {
 	case s.rule.Mode() == bucket.Off:
 		s.earlier.Free = true
@@ -84,6 +87,7 @@ func (n *Node) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens
 		s.earlier.Tokens = -max(tokens, -math.MaxInt64)
 	default:
 		s.cost = tokens
+		n.rank(subject, key, stats.Used, tokens)
 	}
 	return n.settle(ctx, s)
 }

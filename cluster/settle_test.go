@@ -111,31 +111,19 @@ func TestWaitReturnsNoDelay(t *testing.T) {
 	}
 }
 
-// A receipt is older than a change of its rule.
+// A receipt is older than a change of its rule. The quota must not refill in a minute.
 func TestReceiptOfAFormerRule(t *testing.T) {
-	for _, x := range []struct {
-		before, after string
-		cost, left    int64
-	}{
-		{"100/minute", "100/day", 0, 10},                           // the daily limit never had the charge
-		{"100/minute", "100/day log", 0, 10},                       // the same
-		{"q = 100/minute", "q = 100/month calendar from 15", 7, 3}, // the quota must not refill in a minute
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			n, rule := start(t, Config{}), bucket.MustRule("api", x.before)
-			d, err := n.Take(t.Context(), rule, "alice", 5)
-			if err := errors.Join(err, n.SetRule(rule, x.after, "")); err != nil {
-				t.Fatal(err)
-			}
-			_, errTake := n.Take(t.Context(), rule, "alice", 90)
-			_, errSettle := n.Settle(t.Context(), d.Receipt, x.cost)
-			if err := errors.Join(errTake, errSettle); err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(2 * time.Minute)
-			take(t, n, rule, "alice", 0, true, x.left)
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n, before, after := start(t, Config{}), bucket.MustRule("api", "q = 100/minute"), bucket.MustRule("api", "q = 100/month calendar from 15")
+		d, err := n.Take(t.Context(), before, "alice", 5)
+		_, errTake := n.Take(t.Context(), after, "alice", 90)
+		_, errSettle := n.Settle(t.Context(), d.Receipt, 7)
+		if err := errors.Join(err, errTake, errSettle); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Minute)
+		take(t, n, after, "alice", 0, true, 3)
+	})
 }
 
 func TestAcquireWaitShowsFreeSlots(t *testing.T) {

@@ -76,7 +76,7 @@ func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
 		storage = boundedDir{dir, max(n.config.MaxMemory/8, minSnapshotBound)}
 	}
 	c := snapshots.Config{
-		Storage: storage, Keys: n.findSnapshotKeys(storage), Self: self, Buckets: n.ownership, Settings: n.settings,
+		Storage: storage, Keys: n.findSnapshotKeys(storage), Self: self, Buckets: n.ownership, Overrides: savedOverrides{n},
 		Changed: n.ownership.Changed(), Clock: n.clock, Log: n.config.Log,
 		IsMember: func(i replica.Incarnation) bool { return n.member(i) != nil },
 	}
@@ -86,6 +86,13 @@ func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
 	n.snapshots = snapshots.New(c)
 	n.snapshots.Restore(ctx)
 }
+
+// savedOverrides implements snapshots.Overrides.
+type savedOverrides struct{ node *Node }
+
+func (s savedOverrides) Encode() []byte { return s.node.overrides.Encode() }
+
+func (s savedOverrides) Merge(table []byte) ([]byte, error) { return s.node.mergeOverrides(table) }
 
 // saveSnapshots saves all changes until Close, and then once more.
 func (n *Node) saveSnapshots() {

@@ -56,16 +56,19 @@ func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens i
 // request is a request of a caller of this replica.
 type request struct {
 	store.Request
-	rule    *bucket.Rule   // in force
-	account opaque.Account // for the receipt
-	asked   clock.Instant
-	report  *slack.Report // has the tokens, if admitBySlack has admitted them
+	resolved                // the rule in force
+	account  opaque.Account // for the receipt
+	asked    clock.Instant
+	report   *slack.Report // has the tokens, if admitBySlack has admitted them
 }
 
 // route finds out who decides a request. The first who can, does.
 func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 	if r.rule.Mode() == bucket.Off {
 		return answer{result: decided, path: PathOff, time: r.asked}, nil
+	}
+	if a, ok := n.denyByOverride(r); ok {
+		return a, nil
 	}
 	if a, ok := n.decideAsOwner(r); ok {
 		return a, nil
@@ -88,6 +91,15 @@ func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 		return a, ctx.Err()
 	}
 	return a, nil
+}
+
+// denyByOverride denies the request if an operator has blocked its key.
+func (n *Node) denyByOverride(r *request) (a answer, ok bool) {
+	rest := n.blockedFor(r.resolved)
+	if rest == 0 {
+		return a, false
+	}
+	return answer{decided, store.Verdict{Reason: store.ByBlock, RetryAfter: rest, ResetAfter: rest}, PathLocal, r.asked}, true
 }
 
 // decideAsOwner decides the request if this replica owns its partition.
@@ -125,9 +137,9 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 		return d, err
 	}
 	defer n.recoverDecision(&d, rule)
-	r := request{Request: op, rule: n.InForce(rule), asked: n.now()}
-	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, n.digest(rule, key)
-	r.account = n.account(rule, r.Digest)
+	s := n.subject(rule, key)
+	r := request{Request: op, resolved: n.resolve(s), account: n.account(s), asked: n.now()}
+	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, s.digest
 	if r.rule.Mode() != bucket.Enforce || r.rule.IsLowPriority() {
 		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
 	}
@@ -138,7 +150,7 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 	d = r.decision(a)
 	asksAgain := op.MaxWait > 0 && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil
 	if !asksAgain { // a call of Wait counts as one request
-		n.count(&r, key, a, &d)
+		n.count(&r, s, key, a, &d)
 	}
 	return d, nil
 }
@@ -146,11 +158,6 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 // digest returns the identity of the key's buckets.
 func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
 	return n.digestKey.Load().Digest(&opaque.Rule(rule).NameHash, key)
-}
-
-// account returns what a receipt needs to find its buckets again.
-func (n *Node) account(rule *bucket.Rule, d store.Digest) opaque.Account {
-	return opaque.Account{Issuer: n, Rule: rule, Digest: [2]uint64{d.Hi, d.Lo}}
 }
 
 func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {
@@ -179,3 +186,8 @@ func (n *Node) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) e
 }
 
 func isEmpty(rule *bucket.Rule) bool { return rule == nil || rule.Name() == "" }
+
+func isConcurrent(rule *bucket.Rule) bool {
+	_, ok := rule.Concurrent()
+	return ok
+}

@@ -101,7 +101,7 @@ func (g group) take(ctx context.Context, c bucket.Charge) (bucket.Decision, erro
 
 // look is Peek, but spares the owner of a key with slack until the key is denied.
 func (g group) look(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
-	if rule := g.node.InForce(c.Rule); rule.Slack() > 0 && !g.wasDenied(c) {
+	if rule := g.node.InForce(c.Rule, c.Key); rule.Slack() > 0 && !g.wasDenied(c) {
 		return newDecision(rule, store.Verdict{Allowed: true, BySlack: true}), nil
 	}
 	return g.node.Peek(ctx, c.Rule, c.Key, c.Tokens)
@@ -124,7 +124,7 @@ func (g group) scarcest() (denied []int) {
 			denied = append(denied, i)
 			continue
 		}
-		canDeny := c.Tokens > 0 && !d.BySlack && g.node.InForce(c.Rule).Mode() == bucket.Enforce
+		canDeny := c.Tokens > 0 && !d.BySlack && g.node.InForce(c.Rule, c.Key).Mode() == bucket.Enforce
 		if canDeny && d.Remaining/c.Tokens < least {
 			place, least = i, d.Remaining/c.Tokens
 		}

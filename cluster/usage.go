@@ -20,21 +20,22 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	if err := n.checkRate(ctx, rule, 0); err != nil {
 		return bucket.Usage{}, err
 	}
-	rule = n.InForce(rule)
-	data, digest := opaque.Rule(rule), n.digest(rule, key)
+	s := n.subject(rule, key)
+	r := n.resolve(s)
+	data := opaque.Rule(r.rule)
 
 	// An answer has room for one limit. The requests travel together.
 	usages, errs := make([]store.Usage, len(data.Limits)), make([]error, len(data.Limits))
 	var requests sync.WaitGroup
 	for i := range data.Limits {
-		requests.Go(func() { usages[i], errs[i] = n.inspect(ctx, rule, digest, i) })
+		requests.Go(func() { usages[i], errs[i] = n.inspect(ctx, r.rule, s.digest, i) })
 	}
 	requests.Wait()
 	if err := cmp.Or(errs...); err != nil {
 		return bucket.Usage{}, err
 	}
 
-	var usage bucket.Usage
+	usage := bucket.Usage{BlockedFor: n.blockedFor(r)}
 	for i, l := range data.Limits {
 		u := usages[i]
 		one := bucket.LimitUsage{Limit: l, Used: u.Used, Remaining: max(0, l.Capacity()-u.Used), Debt: u.Debt, ResetAfter: u.ResetAfter}

@@ -50,8 +50,9 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 	if err := n.checkRate(ctx, rule, tokens); err != nil {
 		return bucket.Decision{}, err
 	}
+	s := n.subject(rule, key)
 	for {
-		version := n.versionOf(rule) // before the request, so that a change during it is noticed
+		version := n.versionOf(s) // before the request, so that a change during it is noticed
 		if version.mode == bucket.Enforce && n.life.phase() >= leaving {
 			return bucket.Decision{}, ErrClosed
 		}
@@ -65,12 +66,12 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 			}
 			continue
 		}
-		isTurn, err := n.waitForTurn(ctx, rule, key, version, d.Delay)
+		isTurn, err := n.waitForTurn(ctx, s, version, d.Delay)
 		if isTurn {
 			d.Delay = 0 // it is over
 			return d, nil
 		}
-		n.cancelTurn(ctx, rule, version, d.Receipt)
+		n.cancelTurn(ctx, s, version, d.Receipt)
 		if err != nil {
 			return bucket.Decision{}, err
 		}
@@ -95,7 +96,7 @@ func (n *Node) waitToAskAgain(ctx context.Context, retryAfter time.Duration) err
 
 // waitForTurn sleeps until a reserved turn. The turn is void if the rule changes earlier, or if the key is
 // blocked by then.
-func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, version ruleVersion, delay time.Duration) (isTurn bool, err error) {
+func (n *Node) waitForTurn(ctx context.Context, s subject, version ruleVersion, delay time.Duration) (isTurn bool, err error) {
 	if delay == 0 {
 		return true, nil
 	}
@@ -103,21 +104,24 @@ func (n *Node) waitForTurn(ctx context.Context, rule *bucket.Rule, key string, v
 		return false, err
 	}
 	for turn := time.Now().Add(delay); time.Now().Before(turn); {
-		if n.versionOf(rule) != version {
+		if n.versionOf(s) != version {
 			return false, nil
 		}
 		if err := n.sleep(ctx, min(time.Until(turn), pollInterval)); err != nil {
 			return false, err
 		}
 	}
-	blocked, err := n.isBlocked(ctx, rule, key)
+	blocked, err := n.isBlocked(ctx, s)
 	return err == nil && !blocked, err
 }
 
 // isBlocked asks the owner or the standby. If both are silent, the answer is no.
-func (n *Node) isBlocked(ctx context.Context, rule *bucket.Rule, key string) (blocked bool, err error) {
-	rule = n.InForce(rule)
-	u, err := n.inspect(ctx, rule, n.digest(rule, key), 0)
+func (n *Node) isBlocked(ctx context.Context, s subject) (blocked bool, err error) {
+	r := n.resolve(s)
+	if n.blockedFor(r) > 0 {
+		return true, nil
+	}
+	u, err := n.inspect(ctx, r.rule, s.digest, 0)
 	if errors.Is(err, ErrNoOwner) {
 		return false, nil
 	}
@@ -125,8 +129,8 @@ func (n *Node) isBlocked(ctx context.Context, rule *bucket.Rule, key string) (bl
 }
 
 // cancelTurn gives a turn back. If that fails, the turn stays unused, which is safe.
-func (n *Node) cancelTurn(ctx context.Context, rule *bucket.Rule, version ruleVersion, receipt bucket.Receipt) {
-	if n.versionOf(rule).limits != version.limits {
+func (n *Node) cancelTurn(ctx context.Context, s subject, version ruleVersion, receipt bucket.Receipt) {
+	if n.versionOf(s).limits != version.limits {
 		// Under other numbers, the time of the turn doesn't tell its place in the queue. As a turn of
 		// just now, it is refunded only by limits without a queue.
 		opaque.Receipt(&receipt).Time = n.now()
@@ -154,8 +158,8 @@ type ruleVersion struct {
 	limits string
 }
 
-func (n *Node) versionOf(rule *bucket.Rule) ruleVersion {
-	rule = n.InForce(rule)
+func (n *Node) versionOf(s subject) ruleVersion {
+	rule := n.resolve(s).rule
 	return ruleVersion{rule.Mode(), opaque.Rule(rule).Compiled.Encoded}
 }
 

@@ -35,7 +35,7 @@ func (q *request) fields() metadata.MD {
 // addFields adds the fields about one limit. The limit that has denied the call comes first, or else the
 // limit with the fewest tokens left.
 func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
-	rule := q.limits.service.InForce(p.Rule)
+	rule := q.limits.service.InForce(p.Rule, p.Key)
 	if rule.Mode() == bucket.Off {
 		return
 	}

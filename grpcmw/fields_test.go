@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"pgregory.net/rapid"
@@ -79,11 +81,11 @@ func TestFieldsAreTheHeaders(t *testing.T) {
 }
 
 // The fields follow the settings of the cluster.
-func TestFieldsFollowSettings(t *testing.T) {
+func TestFieldsFollowOverrides(t *testing.T) {
 	node, rule := newNode(t), bucket.MustRule("rule", "5/hour")
 	c := serve(t, newLimit(node, rule, everybody), service{})
-	for text, want := range map[string]string{"9/hour": `"9 per 1 hour";q=9;w=3600`, "9/hour; mode off": ""} {
-		if err := node.SetRule(rule, text, "alice"); err != nil {
+	for text, want := range map[string]string{"9/hour; mode enforce": `"9 per 1 hour";q=9;w=3600`, "9/hour; mode off": ""} {
+		if err := operator.Change(node, rule, text); err != nil {
 			t.Fatal(err)
 		}
 		if got := valueOf(call(t.Context(), c).header, "ratelimit-policy"); got != want {

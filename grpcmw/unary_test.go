@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -170,7 +172,7 @@ func TestModes(t *testing.T) {
 		{bucket.Off, codes.OK, "", ""},
 		{bucket.Shadow, codes.OK, `"0 per 1 minute";r=0`, `"0 per 1 minute";q=0;w=60`},
 	} {
-		if err := node.SetMode(rule, x.mode, ""); err != nil {
+		if err := operator.Change(node, rule, "mode "+x.mode.String()); err != nil {
 			t.Fatal(err)
 		}
 		a := call(t.Context(), c)

@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 )
 
@@ -52,7 +54,7 @@ func TestModesChange(t *testing.T) {
 		{bucket.Shadow, 200, true},
 		{bucket.Enforce, 429, true},
 	} {
-		if err := node.SetMode(rule, x.mode, ""); err != nil {
+		if err := operator.Change(node, rule, "mode "+x.mode.String()); err != nil {
 			t.Fatal(err)
 		}
 		w := send(h, "GET", "/")
@@ -62,17 +64,17 @@ func TestModesChange(t *testing.T) {
 	}
 }
 
-// The fields follow the settings of the cluster.
-func TestFieldsFollowSettings(t *testing.T) {
+// The fields follow the overrides.
+func TestFieldsFollowOverrides(t *testing.T) {
 	node, rule := newNode(t), bucket.MustRule("rule", "5/hour")
 	h := newLimit(node, rule, everybody)(silent())
-	if err := node.SetRule(rule, "9/hour", "alice"); err != nil {
+	if err := operator.Change(node, rule, "9/hour"); err != nil {
 		t.Fatal(err)
 	}
 	if got := send(h, "GET", "/").Header(); got.Get("RateLimit-Policy") != `"9 per 1 hour";q=9;w=3600` {
 		t.Errorf("under another limit: %v", got)
 	}
-	if err := node.SetMode(nil, bucket.Off, "alice"); err != nil {
+	if err := operator.Change(node, nil, "mode off"); err != nil {
 		t.Fatal(err)
 	}
 	if got := send(h, "GET", "/").Header(); len(got) > 0 {

@@ -55,7 +55,7 @@ func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Den
 	}
 	q.setFields(w.Header())
 	if len(q.Parts) > 1 {
-		q.limits.answers.setFields(w.Header(), q.limits.service.InForce(p.Rule), &p.Decision) // again, so that this limit comes first
+		q.limits.answers.setFields(w.Header(), q.limits.service.InForce(p.Rule, p.Key), &p.Decision) // again, so that this limit comes first
 	}
 	if d.Impossible {
 		w.Header().Del("Retry-After") // of another limit; no wait helps

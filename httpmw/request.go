@@ -149,7 +149,7 @@ func (f closer) Close() error {
 func (q *request) setFields(h http.Header) {
 	for _, p := range q.Parts {
 		if p.IsShown() {
-			q.limits.answers.setFields(h, q.limits.service.InForce(p.Rule), p.State())
+			q.limits.answers.setFields(h, q.limits.service.InForce(p.Rule, p.Key), p.State())
 		}
 	}
 }

@@ -149,7 +149,7 @@ func TestCallsAreThoseOfANode(t *testing.T) {
 		note(l.Adjust(ctx, rule, "a", -7))
 		note(l.Take(ctx, rule, "a", 11))
 		note(bucket.Decision{}, l.Refund(ctx, note(l.TakeAtMost(ctx, rule, "a", 50))))
-		note(l.Wait(ctx, l.InForce(rule), "a", 1))
+		note(l.Wait(ctx, l.InForce(rule, ""), "a", 1))
 		note(bucket.Decision{}, errors.Join(l.Block(ctx, rule, "a", time.Hour), l.Block(ctx, rule, "a", time.Minute)))
 		note(l.Take(ctx, rule, "a", 1))
 		note(bucket.Decision{}, l.Reset(ctx, rule, "a"))

@@ -228,7 +228,7 @@ func (l *Limiter) Block(ctx context.Context, rule *bucket.Rule, key string, d ti
 }
 
 // InForce returns the rule, because a fake has no operators.
-func (l *Limiter) InForce(rule *bucket.Rule) *bucket.Rule { return rule }
+func (l *Limiter) InForce(rule *bucket.Rule, _ string) *bucket.Rule { return rule }
 
 // For all methods below, l.mu is held.
 

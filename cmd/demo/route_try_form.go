@@ -64,7 +64,7 @@ func tryRule(text string) (*bucket.Rule, error) {
 		return nil, errors.New(strings.ReplaceAll(err.Error(), `bucket: rule "`+prefix+`": `, ""))
 	}
 	name := strings.TrimPrefix(r.String(), prefix+": ")
-	if len(name) > maxRuleName {
+	if len(name) > maxRuleName || strings.Contains(name, "@") {
 		sum := sha256.Sum256([]byte(name))
 		name = hex.EncodeToString(sum[:])
 	}

@@ -32,7 +32,7 @@ type result struct {
 	Buckets   []finding `json:",omitempty"`
 	IsPartial bool      `json:"-"` // some replicas may lack the change, or it has no effect yet
 
-	block *cluster.ListedBlock // that was made or ended, for the log; or nil
+	block *cluster.Override // that was made or ended, for the log; or nil
 }
 
 // but adds the reason why a change has no effect yet.
@@ -51,7 +51,7 @@ func statusOf(err error) int {
 	if err == nil {
 		return http.StatusOK
 	}
-	if _, ok := errors.AsType[notFound](err); ok || errors.Is(err, cluster.ErrNotListed) {
+	if _, ok := errors.AsType[notFound](err); ok || errors.Is(err, cluster.ErrUnknownOverride) {
 		return http.StatusNotFound
 	}
 	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrNoMemory, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
@@ -72,7 +72,7 @@ func (a *admin) ruleOf(form url.Values) (*bucket.Rule, error) {
 	case 1:
 		return rules[0], nil
 	}
-	return nil, fmt.Errorf("text: %d rules have the name %q; give the text of one, such as %q", len(rules), name, rules[0].Text())
+	return nil, fmt.Errorf("rule: %d rules have the name %q; give one plan, such as %q", len(rules), name, rules[0].FullName())
 }
 
 // someTargets is targets, with an error that says what to enter if there are none.
@@ -179,38 +179,31 @@ func (a *admin) block(ctx context.Context, form url.Values, operator string) (pl
 		return plan{}, err
 	}
 	d, err := time.ParseDuration(form.Get("time"))
-	if err != nil || d < 0 {
-		return plan{}, fmt.Errorf("time: %q is not a duration such as 10m or 24h; 0 ends a block", form.Get("time"))
+	if err != nil || d <= 0 {
+		return plan{}, fmt.Errorf("time: %q is not a duration such as 10m or 24h", form.Get("time"))
 	}
-	p := plan{run: func() (result, error) {
-		if err := a.node.BlockAndList(ctx, t.Rule, t.Key, d, form.Get("label"), operator); err != nil {
-			return result{}, err
+	return plan{fmt.Sprintf("Block %v for %s?", t, timeText(d)), func() (result, error) {
+		o := cluster.Override{Rule: t.Rule.Name(), Key: t.Key, Block: true, Until: time.Now().Add(d), By: operator, Note: form.Get("label")}
+		_, replicas, err := a.node.Override(ctx, o)
+		done := a.done(t.Rule.Name()+": the key is blocked for "+timeText(d)+". In force for ", replicas)
+		done.block = &o
+		if mode := a.node.InForce(t.Rule, t.Key).Mode(); mode != bucket.Enforce {
+			done = done.but(fmt.Sprintf("%s is in the mode %v, and denies no request.", t.Rule.Name(), mode))
 		}
-		if d == 0 {
-			return a.doneByOwner(t.Rule.Name() + ": the key is not blocked"), nil
-		}
-		done := a.doneByOwner(t.Rule.Name() + ": the key is blocked for " + timeText(d))
-		done.block = &cluster.ListedBlock{Rule: t.Rule.Name(), Label: form.Get("label")}
-		if mode := a.node.InForce(t.Rule).Mode(); mode != bucket.Enforce {
-			return done.but(fmt.Sprintf("%s is in the mode %v, and denies no request.", t.Rule.Name(), mode)), nil
-		}
-		return done, nil
-	}}
-	if d > 0 {
-		p.question = fmt.Sprintf("Block %v for %s?", t, timeText(d))
-	}
-	return p, nil
+		return done, err
+	}}, nil
 }
 
-func (a *admin) unblock(ctx context.Context, form url.Values, _ string) (plan, error) {
+func (a *admin) end(ctx context.Context, form url.Values, operator string) (plan, error) {
 	return plan{run: func() (result, error) {
-		id, done := form.Get("id"), a.doneByOwner("The block has ended")
-		for _, b := range a.node.ListedBlocks(ctx) {
-			if b.ID == id {
-				done.block = &b
+		replicas, err := a.node.EndOverride(ctx, form.Get("id"), operator)
+		done := a.done("The override has ended. Set on ", replicas)
+		for _, o := range a.node.Overrides() {
+			if o.ID == form.Get("id") {
+				done.block = &o
 			}
 		}
-		return done, a.node.UnblockListed(ctx, id)
+		return done, err
 	}}, nil
 }
 
@@ -225,66 +218,42 @@ func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (
 	if err := mode.UnmarshalText([]byte(form.Get("mode"))); err != nil {
 		return plan{}, err
 	}
-	name := "every rule"
+	o := cluster.Override{Change: "mode " + mode.String(), Until: time.Now().Add(bucket.Day), By: operator}
 	if rule != nil {
-		name = rule.Name()
+		o.Rule = rule.FullName()
 	}
-	state := fmt.Sprint("the mode ", mode)
-	if isForAll && mode == bucket.Enforce {
-		state = "its own mode"
-	}
-	question := fmt.Sprintf("Give %s %s, on all replicas?", name, state)
-	if mode != bucket.Enforce {
-		question += " It will then deny no request."
-	}
-	return plan{question, func() (result, error) {
-		if err := a.node.SetMode(rule, mode, operator); err != nil {
-			return result{}, err
+	name := cmp.Or(o.Rule, "every rule")
+	return plan{fmt.Sprintf("Give %s the mode %v for a day, on all replicas?", name, mode), func() (result, error) {
+		_, replicas, err := a.node.Override(ctx, o)
+		done := a.done(fmt.Sprintf("%s has the mode %v. Set on ", name, mode), replicas)
+		if all := modeOfAll(a.node.Overrides()); all != bucket.Enforce && all != mode {
+			done = done.but(fmt.Sprintf("the mode %v of all rules comes first.", all))
 		}
-		done := a.doneBySetting(ctx, name+" has "+state)
-		if all := modeOfAll(a.node.Settings()); all != bucket.Enforce && all != mode {
-			return done.but(fmt.Sprintf("the mode %v of all rules comes first.", all)), nil
-		}
-		return done, nil
+		return done, err
 	}}, nil
 }
 
-// setLimit changes the text of a rule. An empty text restores that of the program.
+// setLimit changes limits of a rule for a day.
 func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) (plan, error) {
 	rule, err := a.ruleOf(form)
 	if err != nil {
 		return plan{}, err
 	}
-	if !form.Has("limit") {
-		return plan{}, errors.New("limit: missing; give a text such as 20/minute, or an empty one to restore the program's")
+	change, err := bucket.ParseChange(form.Get("limit"))
+	if err != nil {
+		return plan{}, fmt.Errorf("limit: %w", err)
 	}
-	text, next := strings.TrimSpace(form.Get("limit")), rule
-	if text != "" {
-		next, err = rule.Replace(text)
-		if err != nil {
-			return plan{}, fmt.Errorf("limit: %w", err)
-		}
+	before := a.node.InForce(rule, "")
+	after, err := before.Apply(change)
+	if err != nil {
+		return plan{}, fmt.Errorf("limit: %w", err)
 	}
-	question := fmt.Sprintf("Change %s from “%s” to “%s”, on all replicas? Keys keep their usage.", rule.Name(), a.node.InForce(rule).Text(), next.Text())
-	if text == "" {
-		question += " This restores the program's limits and modes of all rules with this name."
-	}
+	question := fmt.Sprintf("Change %s from “%s” to “%s” for a day, on all replicas?", rule.FullName(), before.Text(), after.Text())
 	return plan{question, func() (result, error) {
-		if err := a.node.SetRule(rule, text, operator); err != nil {
-			return result{}, err
-		}
-		return a.doneBySetting(ctx, fmt.Sprintf("%s is “%s”", rule.Name(), a.node.InForce(rule).Text())), nil
+		o := cluster.Override{Rule: rule.FullName(), Change: change.String(), Until: time.Now().Add(bucket.Day), By: operator}
+		_, replicas, err := a.node.Override(ctx, o)
+		return a.done(fmt.Sprintf("%s is “%s”. Set on ", o.Rule, after.Text()), replicas), err
 	}}, nil
-}
-
-// confirmTime is how long an action waits for the other replicas to confirm a setting.
-const confirmTime = 2 * time.Second
-
-// doneBySetting confirms a setting, and says how many replicas have it.
-func (a *admin) doneBySetting(ctx context.Context, text string) result {
-	ctx, cancel := context.WithTimeout(ctx, confirmTime)
-	defer cancel()
-	return a.done(text+". Set on ", a.node.WaitSettings(ctx))
 }
 
 // doneByOwner confirms a change that the owner of a key has made for all who can ask it.

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/admin"
@@ -24,7 +25,7 @@ func TestBucketOfEverybody(t *testing.T) {
 	httpmw.New(s.node, httpmw.FirstOf(httpmw.Header("X-User"), httpmw.Const("?"))).Rule("users", "9/hour")
 	s.want(s.ask("POST", "/block", form("rule", "total", "key", "alice", "time", "1h")), `all clients share`)
 	s.want(s.ask("POST", "/block", form("rule", "users", "key", "", "time", "1h")), `all clients share`)
-	if blocks := s.node.ListedBlocks(t.Context()); len(blocks) > 0 {
+	if blocks := s.node.Overrides(); len(blocks) > 0 {
 		t.Errorf("blocked: %v", blocks)
 	}
 	s.want(s.browse("/block", form("rule", "total", "exact", "all", "time", "1h")), "ALL clients")
@@ -42,7 +43,7 @@ func TestChangeWithoutEffect(t *testing.T) {
 	s.ask("POST", "/mode", form("rule", "", "mode", "off"))
 	s.want(s.ask("POST", "/block", block), "But login is in the mode off")
 	s.want(s.ask("POST", "/mode", enforce), "But the mode off of all rules comes first.")
-	s.ask("POST", "/mode", form("rule", "", "mode", "enforce"))
+	s.endAll("")
 	s.want(s.ask("POST", "/block", block), `1 replica."`)
 	s.want(s.ask("POST", "/mode", enforce), `1 replica."`)
 }
@@ -51,8 +52,8 @@ func TestChangeWithoutEffect(t *testing.T) {
 // look-up would show another bucket.
 func TestDeniedKeyThatAFormCannotCarry(t *testing.T) {
 	for key, canLookUp := range map[string]bool{
-		"alice": true, `ä "<&> ` + "\t": true, strings.Repeat("k", 127): true,
-		strings.Repeat("k", 129): false, "caf\xe9": false, "a\nb": false, "a\rb": false, "a\x00b": false,
+		"alice": true, `ä "<&> ` + "\t": true, strings.Repeat("k", 256): true,
+		strings.Repeat("k", 257): false, "caf\xe9": false, "a\nb": false, "a\rb": false, "a\x00b": false,
 	} {
 		s := newServer(t)
 		for range 3 {
@@ -67,14 +68,13 @@ func TestDeniedKeyThatAFormCannotCarry(t *testing.T) {
 // Plans have one name. An action changes the plan that it names, or the question says otherwise.
 func TestPlans(t *testing.T) {
 	s := newServer(t)
-	free, pro := bucket.MustRule("plan", "1/hour"), bucket.MustRule("plan", "9/hour")
+	free, pro := bucket.MustRule("plan@free", "1/hour"), bucket.MustRule("plan@pro", "9/hour")
 	s.rules = []*bucket.Rule{free, pro}
 	s.want(s.ask("POST", "/mode", form("rule", "plan", "mode", "off")), "2 rules have the name")
-	s.ask("POST", "/mode", form("rule", "plan", "text", pro.Text(), "mode", "off"))
-	if s.node.InForce(free).Mode() != bucket.Enforce || s.node.InForce(pro).Mode() != bucket.Off {
-		t.Errorf("in force: %v and %v", s.node.InForce(free), s.node.InForce(pro))
+	s.ask("POST", "/mode", form("rule", "plan@pro", "mode", "off"))
+	if s.node.InForce(free, "").Mode() != bucket.Enforce || s.node.InForce(pro, "").Mode() != bucket.Off {
+		t.Errorf("in force: %v and %v", s.node.InForce(free, ""), s.node.InForce(pro, ""))
 	}
-	s.want(s.browse("/limit", form("rule", "plan", "text", free.Text(), "limit", "")), "limits and modes of all rules with this name")
 }
 
 // Without a confirmation, a browser changes nothing.
@@ -89,14 +89,16 @@ func TestBrowserIsAskedFirst(t *testing.T) {
 	} {
 		s.want(s.browse(path, f), "Nothing has changed yet")
 	}
-	if d := s.take("alice"); !d.Allowed || d.Remaining != 0 || len(s.node.Settings()) > 0 {
-		t.Errorf("%+v, settings %v", d, s.node.Settings())
+	if d := s.take("alice"); !d.Allowed || d.Remaining != 0 || len(s.node.Overrides()) > 0 {
+		t.Errorf("%+v, settings %v", d, s.node.Overrides())
 	}
 }
 
 func TestResetEndsTheBlockOfAnUnusedKey(t *testing.T) {
 	s := newServer(t)
-	s.ask("POST", "/block", form("rule", "login", "key", "alice", "time", "1h"))
+	if err := s.node.Block(t.Context(), s.rules[0], "alice", time.Hour); err != nil {
+		t.Fatal(err)
+	}
 	w := s.ask("POST", "/reset", form("rule", "login", "key", "alice"))
 	if !s.take("alice").Allowed {
 		t.Errorf("still blocked after %s", w.Body)

@@ -19,19 +19,18 @@
 //	GET  /status      members, lost members and metrics
 //	GET  /partitions  the owner and the standby of each partition
 //	GET  /rules       the rules and their modes
-//	GET  /denied      the keys that this replica has denied most
-//	GET  /settings    the changes of rules that hold on all replicas
-//	GET  /blocks      the blocks that were made here, on any replica
+//	GET  /top         the keys that stand out at this replica
+//	GET  /overrides   the overrides in force, and those of the last week
 //	POST /peek        key, and optionally rule and tokens: the usage and the decision, without a charge
 //	POST /reset       rule, key: makes the buckets of the key full
-//	POST /block       rule, key, time, label: denies the key for a time such as 10m; 0 ends a block
-//	POST /unblock     id: ends a listed block
-//	POST /mode        rule, mode: sets enforce, shadow or off; an empty rule stands for all rules
-//	POST /limit       rule, limit: changes the text of a rule; an empty limit restores the program's
+//	POST /block       rule, key, time, label: denies the key for a time such as 10m
+//	POST /end         id: ends an override
+//	POST /mode        rule, mode: sets enforce, shadow or off for a day; an empty rule stands for all rules
+//	POST /limit       rule, limit: changes the count and the burst of limits
 //
 // key is what the customer has. If a key function reads several parts of a request, give each by its name
 // on the page, such as "field:address". Or give the finished key as exact, which a change of a bucket that all
-// clients share requires; it may be empty. Among rules with one name, text chooses one by its text in the program.
+// clients share requires; it may be empty.
 //
 // Responses are JSON, or the page for a browser, which asks before a dangerous change. Requests from pages
 // of another origin are refused (http.CrossOriginProtection). Keys are only in the bodies of requests,
@@ -42,6 +41,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -122,12 +122,9 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	mux.HandleFunc("GET /status", a.show(func() any { return a.status() }))
 	mux.HandleFunc("GET /partitions", a.show(func() any { return a.node.Status().Partitions() }))
 	mux.HandleFunc("GET /rules", a.show(func() any { return a.rules() }))
-	mux.HandleFunc("GET /denied", a.show(func() any { return a.denied() }))
-	mux.HandleFunc("GET /settings", a.show(func() any { return append([]cluster.Setting{}, a.node.Settings()...) }))
-	mux.HandleFunc("GET /blocks", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, append([]cluster.ListedBlock{}, a.node.ListedBlocks(r.Context())...))
-	})
-	mux.HandleFunc("POST /unblock", a.do(a.unblock))
+	mux.HandleFunc("GET /top", a.show(func() any { return a.denied() }))
+	mux.HandleFunc("GET /overrides", a.show(func() any { return append([]cluster.Override{}, a.node.Overrides()...) }))
+	mux.HandleFunc("POST /end", a.do(a.end))
 	mux.HandleFunc("POST /limit", a.do(a.setLimit))
 	mux.HandleFunc("POST /mode", a.do(a.setMode))
 	mux.HandleFunc("POST /peek", a.do(a.peek))
@@ -197,15 +194,15 @@ type rule struct {
 func (a *admin) rules() []rule {
 	all, decisions := []rule{}, a.node.Metrics().Decisions
 	for _, program := range a.allRules() {
-		r := a.node.InForce(program)
+		r := a.node.InForce(program, "")
 		text := strings.TrimSuffix(r.Text(), "; mode "+r.Mode().String())
-		result := rule{Name: r.Name(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy(), Text: text, Program: program.Text()}
+		result := rule{Name: r.FullName(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy(), Text: text, Program: program.Text()}
 		for _, l := range r.Limits() {
 			result.Limits = append(result.Limits, l.String())
 		}
 		for _, d := range decisions {
 			switch {
-			case d.Rule != r.Name():
+			case d.Rule != r.FullName():
 			case d.Outcome == cluster.Denied:
 				result.Denied += d.Count
 			default:
@@ -217,8 +214,21 @@ func (a *admin) rules() []rule {
 	return all
 }
 
-func (a *admin) denied() []cluster.DeniedKey {
-	return append([]cluster.DeniedKey{}, a.node.DeniedKeys()...)
+// topKey is a cluster.TopKey in responses.
+type topKey struct {
+	Rule, Key        string
+	IsCut            bool
+	Count, Uncertain int64
+}
+
+func (a *admin) denied() []topKey {
+	all := []topKey{}
+	for _, top := range a.node.TopKeys() {
+		for _, k := range top.Denied {
+			all = append(all, topKey{k.Rule.FullName(), k.Key, k.IsCut, k.Count, k.Uncertain})
+		}
+	}
+	return all
 }
 
 // show returns a handler that writes the result of f.
@@ -239,7 +249,7 @@ func operator(r *http.Request) string {
 // must confirm a dangerous action.
 func (a *admin) do(act action) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		name, operator := strings.TrimPrefix(r.URL.Path, "/"), a.options.Operator(r)
+		name, operator := strings.TrimPrefix(r.URL.Path, "/"), cmp.Or(a.options.Operator(r), "an unknown operator")
 		isBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
 		p, err := prepare(act, r, operator)
 		form := r.PostForm
@@ -273,7 +283,7 @@ func details(form url.Values, outcome result, err error) []any {
 	rule := form.Get("rule")
 	var more []any
 	if b := outcome.block; b != nil {
-		rule, more = b.Rule, []any{"label", b.Label}
+		rule, more = b.Rule, []any{"label", b.Note}
 	}
 	if form.Has("limit") {
 		more = append(more, "limit", form.Get("limit"))

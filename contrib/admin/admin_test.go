@@ -34,7 +34,7 @@ type server struct {
 }
 
 func newServer(t *testing.T) *server {
-	node, err := cluster.Start(t.Context(), cluster.Config{Name: "a", DeniedKeys: 10})
+	node, err := cluster.Start(t.Context(), cluster.Config{Name: "a", TopKeys: 10})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,10 +77,19 @@ func (s *server) take(key string) bucket.Decision {
 	return decision
 }
 
+// endAll ends the overrides of a rule.
+func (s *server) endAll(rule string) {
+	for _, o := range s.node.Overrides() {
+		if o.Rule == rule {
+			s.ask("POST", "/end", form("id", o.ID))
+		}
+	}
+}
+
 var routes = map[string]string{
-	"/": http.MethodGet, "/status": http.MethodGet, "/partitions": http.MethodGet, "/rules": http.MethodGet, "/denied": http.MethodGet, "/settings": http.MethodGet,
+	"/": http.MethodGet, "/status": http.MethodGet, "/partitions": http.MethodGet, "/rules": http.MethodGet, "/top": http.MethodGet, "/overrides": http.MethodGet,
 	"/mode": http.MethodPost, "/block": http.MethodPost, "/peek": http.MethodPost, "/reset": http.MethodPost,
-	"/blocks": http.MethodGet, "/unblock": http.MethodPost, "/limit": http.MethodPost,
+	"/end": http.MethodPost, "/limit": http.MethodPost,
 }
 
 func form(pairs ...string) url.Values {
@@ -117,7 +126,7 @@ func TestAuthorization(t *testing.T) {
 			}
 		}
 	}
-	if s.node.InForce(s.rules[0]).Mode() != bucket.Enforce || s.take("alice").Allowed {
+	if s.node.InForce(s.rules[0], "").Mode() != bucket.Enforce || s.take("alice").Allowed {
 		t.Error("a refused request has changed something")
 	}
 	for _, path := range []string{"/other", "/mode/", "/debug/pprof/"} {
@@ -234,7 +243,7 @@ func TestLogHasRuleAndLabel(t *testing.T) {
 	}
 	s.handler = http.StripPrefix("/shoal", h)
 	s.ask("POST", "/block", form("rule", "login", "key", "alice", "time", "1h", "label", "scraper"))
-	s.ask("POST", "/unblock", form("id", s.node.ListedBlocks(t.Context())[0].ID, "rule", "another"))
+	s.ask("POST", "/end", form("id", s.node.Overrides()[0].ID, "rule", "another"))
 	for line := range strings.Lines(log.String()) {
 		if !strings.Contains(line, "rule=login") || !strings.Contains(line, "status=200 label=scraper") || strings.Contains(line, "alice") {
 			t.Errorf("log: %s", line)
@@ -253,7 +262,7 @@ func TestResponses(t *testing.T) {
 		"/status":     `"Rule":"login","Path":"local","Outcome":"denied","Count":3`,
 		"/partitions": `{"Owner":"a","Assigned":"a","State":"owned"}`,
 		"/rules":      `{"Name":"login","Limits":["2 per 1 hour","100 per 1 day"],"Mode":"enforce","Policy":"local share",`,
-		"/denied":     `[{"Rule":"login","Key":"\u003calice\u003e","Denials":3,"Uncertain":0}]`,
+		"/top":        `[{"Rule":"login","Key":"\u003calice\u003e","IsCut":false,"Count":3,"Uncertain":0}]`,
 	} {
 		w := s.ask(http.MethodGet, path, nil)
 		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) || w.Header().Get("Cache-Control") != "no-store" || !strings.Contains(w.Header().Get("Content-Security-Policy"), "default-src 'none'") {
@@ -290,18 +299,15 @@ func TestActions(t *testing.T) {
 		{"/block", form("rule", "login", "key", "alice", "time", "-1s"), 400, `is not a duration`},
 		{"/block", form("rule", "login", "key", "alice", "time", "10m"), 200, `blocked for 10 min. In force for 1 replica.`},
 		{"/peek", form("rule", "login", "key", "alice"), 200, `"Allowed":false`},
-		{"/block", form("rule", "login", "key", "alice", "time", "0"), 200, `is not blocked`},
 		{"/reset", form("rule", "login", "key", "nobody"), 404, `no such bucket`},
 		{"/peek", form("rule", "login"), 404, `login needs key`},
-		{"/unblock", form("id", "1"), 404, `no listed block`},
+		{"/end", form("id", "1"), 404, `override`},
 		{"/limit", form("rule", "login", "limit", "many"), 400, `limit: `},
 		{"/limit", form("rule", "login", "limit", "9/hour"), 200, `Set on 1 replica.`},
-		{"/peek", form("rule", "login", "key", "alice", "tokens", "9"), 200, `"Allowed":true`},
-		{"/limit", form("rule", "login", "limit", ""), 200, `100 per 1 day`},
+		{"/peek", form("rule", "login", "key", "bob", "tokens", "9"), 200, `"Allowed":true`},
 		{"/mode", form("rule", "", "mode", "off"), 200, `every rule has the mode off`},
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "1000"), 200, `"Allowed":true`},
 		{"/mode", form("mode", "off"), 404, `no rule has the name`},
-		{"/mode", form("rule", "", "mode", "enforce"), 200, `its own mode`},
 		{"/mode", form("rule", "login", "mode", "shadow"), 200, `login has the mode shadow`},
 	} {
 		w := s.ask(http.MethodPost, step.path, step.form)
@@ -309,14 +315,15 @@ func TestActions(t *testing.T) {
 			t.Errorf("%s %.60q: %d %s; want %d, %s", step.path, step.form.Encode(), w.Code, w.Body, step.status, step.want)
 		}
 	}
-	if s.node.InForce(s.rules[0]).Mode() != bucket.Shadow {
+	s.endAll("")
+	if s.node.InForce(s.rules[0], "").Mode() != bucket.Shadow {
 		t.Error("the mode has not changed")
 	}
 	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "enforce", "confirmed", "yes"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
-	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login has the mode enforce") || s.node.InForce(s.rules[0]).Mode() != bucket.Enforce {
+	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login has the mode enforce") || s.node.InForce(s.rules[0], "").Mode() != bucket.Enforce {
 		t.Errorf("a browser: %d %s", w.Code, w.Body)
 	}
-	w = s.ask(http.MethodPost, "/peek", form("rule", "login", "key", "alice"), "Accept", "text/html")
+	w = s.ask(http.MethodPost, "/peek", form("rule", "login", "key", "carol"), "Accept", "text/html")
 	if !strings.Contains(w.Body.String(), "No such bucket") {
 		t.Errorf("a browser: %s", w.Body)
 	}
@@ -384,7 +391,7 @@ func TestChangesKeepThePriority(t *testing.T) {
 			t.Errorf("%s: %d %s", text, w.Code, w.Body)
 		}
 	}
-	if n, l := s.node.InForce(normal).Text(), s.node.InForce(low).Text(); n != "20 per 1 hour" || l != "20 per 1 hour; low priority 50%" {
+	if n, l := s.node.InForce(normal, "").Text(), s.node.InForce(low, "").Text(); n != "20 per 1 hour; 100 per 1 day" || l != "20 per 1 hour; 100 per 1 day; low priority 50%" {
 		t.Errorf("in force: %s, and %s", n, l)
 	}
 }

@@ -3,7 +3,6 @@ package admin_test
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -46,18 +45,15 @@ func TestPagesOfACluster(t *testing.T) {
 		a, b := serverOn(c.T, c.Replicas[0].Node, admin.Options{}), serverOn(c.T, c.Replicas[1].Node, admin.Options{})
 		a.want(a.ask("POST", "/block", form("rule", "api", "key", "2001:db8::7", "time", "1h", "label", "scraper")), "In force for 3 replicas.")
 		time.Sleep(time.Second)
-		listed := b.ask("GET", "/blocks", nil).Body.String()
-		var blocks []cluster.ListedBlock
-		if err := json.Unmarshal([]byte(listed), &blocks); err != nil || len(blocks) != 1 || blocks[0].Label != "scraper" || strings.Contains(listed, "2001") {
+		listed := b.ask("GET", "/overrides", nil).Body.String()
+		var blocks []cluster.Override
+		if err := json.Unmarshal([]byte(listed), &blocks); err != nil || len(blocks) != 1 || blocks[0].Note != "scraper" || strings.Contains(listed, "2001:") {
 			c.Fatalf("listed %s, %v", listed, err)
 		}
 		if b.take("2001:db8::/64").Allowed {
 			c.Error("the network of the address isn't blocked")
 		}
-		b.want(b.ask("POST", "/peek", form("key", "2001:db8::7")), `"Label":"scraper","By":"`+blocks[0].By)
-		b.want(b.ask("POST", "/peek", form("key", "2001:db8::7"), "Accept", "text/html"), ": scraper.")
-		b.want(b.ask("POST", "/unblock", form("id", blocks[0].ID)), "has ended")
-		a.want(a.ask("GET", "/blocks", nil), "[]")
+		b.want(b.ask("POST", "/end", form("id", blocks[0].ID)), "has ended")
 		if !b.take("2001:db8::/64").Allowed {
 			c.Error("the block hasn't ended")
 		}
@@ -72,16 +68,6 @@ func TestPagesOfACluster(t *testing.T) {
 		time.Sleep(time.Minute)
 		a.want(a.ask("GET", "/", nil), "The cluster is whole") // although this replica has counted lost partitions
 	})
-}
-
-func TestListOfBlocksIsBounded(t *testing.T) {
-	s := serverOn(t, newServer(t).node, admin.Options{})
-	for i := range 120 {
-		s.ask("POST", "/block", form("rule", "api", "key", fmt.Sprint("192.0.2.", i), "time", fmt.Sprint(i+1, "h"), "label", fmt.Sprint(i)))
-	}
-	if blocks := s.node.ListedBlocks(t.Context()); len(blocks) != 100 || blocks[0].Label != "20" || s.take("192.0.2.0").Allowed {
-		t.Errorf("%d blocks are listed", len(blocks))
-	}
 }
 
 func TestFind(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 )
 
 func Example() {
-	node, err := cluster.Start(context.Background(), cluster.Config{DeniedKeys: 20})
+	node, err := cluster.Start(context.Background(), cluster.Config{TopKeys: 20})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/middleware"
 	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
@@ -103,7 +102,7 @@ type target struct {
 
 // matches reports whether a form allows the rule. Plans have one name, and differ in their texts.
 func matches(form url.Values, rule *bucket.Rule) bool {
-	return cmp.Or(form.Get("rule"), rule.Name()) == rule.Name() && cmp.Or(form.Get("text"), rule.Text()) == rule.Text()
+	return slices.Contains([]string{"", rule.Name(), rule.FullName()}, form.Get("rule")) && cmp.Or(form.Get("text"), rule.Text()) == rule.Text()
 }
 
 // targets makes the keys for the customer in a form, as the routes do.
@@ -198,13 +197,12 @@ func valuesFor(source catalog.Source, form url.Values) catalog.Values {
 // finding is the state of a bucket, in responses.
 type finding struct {
 	Rule, Text, Key string
-	Verdict         string               // a sentence for the operator
-	ForEverybody    bool                 `json:",omitempty"`
-	Exists          bool                 // the key has used tokens, or is blocked
-	Decision        *decision            `json:",omitempty"`
-	Usage           *bucket.Usage        `json:",omitempty"`
-	Block           *cluster.ListedBlock `json:",omitempty"` // who has blocked the key, and why
-	IsPlan          bool                 `json:"-"`          // other rules have the same name
+	Verdict         string        // a sentence for the operator
+	ForEverybody    bool          `json:",omitempty"`
+	Exists          bool          // the key has used tokens, or is blocked
+	Decision        *decision     `json:",omitempty"`
+	Usage           *bucket.Usage `json:",omitempty"`
+	IsPlan          bool          `json:"-"` // other rules have the same name
 }
 
 // decision is a bucket.Decision in responses.
@@ -229,17 +227,10 @@ func (a *admin) inspect(ctx context.Context, t target, tokens int64) (finding, e
 	}
 	isUsed := func(l bucket.LimitUsage) bool { return l.Used > 0 }
 	f.Exists = usage.BlockedFor > 0 || slices.ContainsFunc(slices.Concat(usage.Limits, usage.Penalties), isUsed)
-	f.Usage, f.Verdict = &usage, verdict(d, f.Exists, a.node.InForce(t.Rule).Mode())
+	f.Usage, f.Verdict = &usage, verdict(d, f.Exists, a.node.InForce(t.Rule, t.Key).Mode())
 	f.Decision = &decision{
 		Allowed: d.Allowed, Degraded: d.Degraded, WouldDeny: d.WouldDeny, Reason: d.Reason, Limit: d.Limit.String(),
 		Remaining: d.Remaining, RetryAfter: timeText(d.RetryAfter), ResetAfter: timeText(d.ResetAfter),
-	}
-	if usage.BlockedFor == 0 {
-		return f, nil
-	}
-	if b, isListed := a.node.ListedBlockOf(ctx, t.Rule, t.Key); isListed {
-		f.Block = &b
-		f.Verdict += fmt.Sprintf(" Blocked by %s: %s.", cmp.Or(b.By, "an unknown operator"), cmp.Or(b.Label, "no label"))
 	}
 	return f, nil
 }

@@ -53,9 +53,8 @@ type pageData struct {
 	NeedsHook bool       // a function chooses rules that the page doesn't know
 	Rules     []rule
 	ModeOfAll bucket.Mode
-	Settings  []cluster.Setting
-	Blocks    []cluster.ListedBlock
-	Denied    []cluster.DeniedKey
+	Overrides []cluster.Override
+	Denied    []topKey
 }
 
 // customerOf returns the fields of a form that describe a customer.
@@ -70,22 +69,19 @@ func customerOf(form url.Values) url.Values {
 }
 
 // modeOfAll returns the mode that is set for all rules, or Enforce if each has its own.
-func modeOfAll(settings []cluster.Setting) (mode bucket.Mode) {
-	for _, s := range settings {
-		if s.Rule == "" {
-			_ = mode.UnmarshalText([]byte(strings.TrimPrefix(s.Text, "mode "))) // the table of changes shows any other text
+func modeOfAll(overrides []cluster.Override) (mode bucket.Mode) {
+	for _, s := range overrides {
+		if s.Rule == "" && s.Ended.IsZero() {
+			_ = mode.UnmarshalText([]byte(strings.TrimPrefix(s.Change, "mode "))) // the table of changes shows any other text
 		}
 	}
 	return mode
 }
 
-// maxDeniedKey is the length at which cluster.DeniedKey cuts a key.
-const maxDeniedKey = 128
-
 // fitsForm reports whether a form can name the bucket of a denied key. A browser changes line breaks, NUL and
 // bytes that aren't UTF-8.
-func fitsForm(key string) bool {
-	return len(key) < maxDeniedKey && utf8.ValidString(key) && !strings.ContainsAny(key, "\r\n\x00")
+func fitsForm(k topKey) bool {
+	return !k.IsCut && utf8.ValidString(k.Key) && !strings.ContainsAny(k.Key, "\r\n\x00")
 }
 
 // page writes the page.
@@ -94,11 +90,11 @@ func (a *admin) page(w http.ResponseWriter, r *http.Request, status int, v view)
 	data := pageData{
 		view: v, Name: s.Name, Cluster: s.Cluster, Health: healthOf(&s), Members: s.Members, Lost: s.LostMembers,
 		Fields: a.fields(), Customer: customerOf(v.Form),
-		Rules: a.rules(), Settings: a.node.Settings(), Blocks: a.node.ListedBlocks(r.Context()), Denied: a.denied(),
+		Rules: a.rules(), Overrides: a.node.Overrides(), Denied: a.denied(),
 	}
 	hasRuleBy := slices.ContainsFunc(a.routes(), func(e route) bool { return e.Rule == nil })
 	data.NeedsHook = hasRuleBy && a.options.Find == nil && len(a.options.Rules()) == 0
-	data.ModeOfAll = modeOfAll(data.Settings)
+	data.ModeOfAll = modeOfAll(data.Overrides)
 	var page bytes.Buffer
 	if err := a.template.Execute(&page, data); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -145,6 +145,7 @@ func escape(s string) string { return escapes.Replace(s) }
 // bounded replaces the end of a name by a digest if the name is too long for package bucket.
 func bounded(name string) string {
 	const maxName = 256
+	name = strings.ReplaceAll(name, "@", "%40") // it would begin a plan
 	if len(name) <= maxName {
 		return name
 	}

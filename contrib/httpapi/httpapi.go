@@ -158,7 +158,7 @@ func check(node *cluster.Node, o Options) error {
 	return errors.Join(append(errs, checkAccess(o)...)...)
 }
 
-// rule returns the rule with a name as it is in force, if this API can apply it.
+// rule returns the rule with a name, if this API can apply it.
 func (a *api) rule(name string) (*bucket.Rule, error) {
 	rule, ok := a.options.Rule(name)
 	if !ok || rule == nil {
@@ -167,5 +167,5 @@ func (a *api) rule(name string) (*bucket.Rule, error) {
 	if _, concurrent := rule.Concurrent(); concurrent {
 		return nil, &problem{http.StatusUnprocessableEntity, "rule", "it limits concurrency, but this API never learns when a request ends; use a rate"}
 	}
-	return a.node.InForce(rule), nil
+	return a.node.InForce(rule, ""), nil
 }

@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/credential"
@@ -233,7 +235,7 @@ func TestAuthRefundsAnUnusedTurn(t *testing.T) {
 // An operator's mode holds for requests without a key, too.
 func TestAuthFollowsTheModeInForce(t *testing.T) {
 	simulate(t, func(s *server) {
-		if err := s.node.SetMode(nil, bucket.Off, "alice"); err != nil {
+		if err := operator.Change(s.node, nil, "mode off"); err != nil {
 			s.Fatal(err)
 		}
 		s.expect(s.post("/auth/api/header/X-User", ""), 204, "")

@@ -79,7 +79,7 @@ func setAttributes(ctx context.Context, rule *bucket.Rule, d *bucket.Decision, e
 		outcome = "denied"
 	}
 	span.SetAttributes(
-		attribute.String("shoal.rule", rule.Name()),
+		attribute.String("shoal.rule", rule.FullName()),
 		attribute.String("shoal.outcome", outcome),
 		attribute.Bool("shoal.degraded", d.Degraded),
 	)

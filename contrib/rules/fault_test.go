@@ -25,7 +25,7 @@ func TestFaults(t *testing.T) {
 		{"- a", "f:1:1: expected the field rules: with the rules, not a list"},
 		{"rules", "f:1:1: expected the field rules: with the rules, not a text"},
 		{"{}", "f:1:1: no field rules; write rules: and below the rules"},
-		{"limits: 5", "f:1:1: unknown field \"limits\"; a file has only rules\nf:1:1: no field rules; write rules: and below the rules"},
+		{"limits: 5", "f:1:1: unknown field \"limits\"; a file has only rules and exceptions\nf:1:1: no field rules; write rules: and below the rules"},
 		{"rules:", "f:1:7: no rules; write the name and the limits of each rule, such as login: 5/second"},
 		{"rules: {}", "f:1:8: no rules; write the name and the limits of each rule, such as login: 5/second"},
 		{"rules: [a]", "f:1:8: no rules; write the name and the limits of each rule, such as login: 5/second"},
@@ -55,7 +55,7 @@ func TestFaults(t *testing.T) {
 		{"rules:\n  a: policy deny", `f:2:6: rule "a": 0 limits; a rule has 1 to 8`},
 		{"rules:\n  a: 1/day fixed burst 2; 2/day token aligned", `f:2:6: rule "a": limit 1: field Burst is 2; a fixed window holds Count, so leave it 0; limit 2: field Aligned is set; …`},
 		{"rules:\n  " + strings.Repeat("a", 257) + ": 1/days!", `f:2:3: rule "` + strings.Repeat("a", 50) + `…": the name has 257 bytes; give at most 256`},
-		{"x: &x 1/day\nrules:\n  a: *x", "f:1:1: unknown field \"x\"; a file has only rules\nf:3:6: rule \"a\": an alias, \"*x\"; write its value instead"},
+		{"x: &x 1/day\nrules:\n  a: *x", "f:1:1: unknown field \"x\"; a file has only rules and exceptions\nf:3:6: rule \"a\": an alias, \"*x\"; write its value instead"},
 
 		// Several faults, in the order of the file.
 		{"rules:\n  a: 1\n  b: 1/day; mode y\n  c: 1/day", `f:2:6: rule "a": part 1: rate string "1": at offset 1: expected /, per or concurrent after the count, not the end` +

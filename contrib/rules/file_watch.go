@@ -2,7 +2,11 @@ package rules
 
 import (
 	"crypto/sha256"
+	"slices"
 	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/exception"
 )
 
 // watch is the state of the goroutine that reads the file again.
@@ -63,13 +67,19 @@ func (w *watch) update(found content) {
 // keep takes the unchanged rules from an older set, and returns the names of the others.
 func (s *Set) keep(old *Set) (changed []string) {
 	for _, name := range s.names {
-		if before := old.rules[name]; before.String() == s.rules[name].String() {
+		if before := old.rules[name]; before != nil && isSame(before, s.rules[name]) {
 			s.rules[name] = before
 		} else {
 			changed = append(changed, name)
 		}
 	}
 	return changed
+}
+
+func isSame(a, b *bucket.Rule) bool {
+	return a.String() == b.String() && slices.EqualFunc(exception.List(a), exception.List(b), func(x, y exception.Exception) bool {
+		return x.Key == y.Key && x.Change.String() == y.Change.String()
+	})
 }
 
 // without returns the names that are not in the other set.

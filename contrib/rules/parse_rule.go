@@ -15,17 +15,23 @@ func (p *parser) rules(root *yaml.Node, set *Set) {
 		p.fault(root, "", "expected the field rules: with the rules, not a %s", kindName(root))
 		return
 	}
-	found := false
+	var rules, exceptions *yaml.Node
 	for f := range p.fields(root) {
-		if f.name != "rules" {
-			p.fault(f.key, "", "unknown field %q; a file has only rules", shorten(f.name))
-			continue
+		switch f.name {
+		case "rules":
+			rules = f.value
+			p.ruleList(rules, set)
+		case "exceptions":
+			exceptions = f.value
+		default:
+			p.fault(f.key, "", "unknown field %q; a file has only rules and exceptions", shorten(f.name))
 		}
-		found = true
-		p.ruleList(f.value, set)
 	}
-	if !found {
+	if rules == nil {
 		p.fault(root, "", "no field rules; write rules: and below the rules")
+	}
+	if exceptions != nil && p.count == 0 { // an exception for a faulty rule would be a fault too
+		p.exceptions(exceptions, set)
 	}
 }
 

@@ -18,6 +18,24 @@
 //
 // The name of a rule identifies its buckets; see [bucket.Rule]. JSON is YAML, so the file may be JSON.
 //
+// # Plans and exceptions
+//
+//	rules:
+//	  api: 100/minute; quota = 1000/month calendar
+//	  api@gold: 1000/minute; quota = 100000/month calendar   # a plan: it shares the usage of api
+//	exceptions:
+//	  api:
+//	    acme: quota = 5000/month calendar
+//	    10.0.0.0/8: mode off
+//
+// An exception changes a rule for one key, as [bucket.ParseChange] describes. The node applies it, so the program needs
+// no code for it. The usage stays when an exception comes or goes. Exceptions under a name hold for each of its plans
+// that they fit, and those under a plan are stronger.
+//
+// The key is that of the limiter, so a hashed credential must be given as its hash. A network matches the keys that are
+// addresses or smaller networks in it, and the smallest network is strongest. The middleware counts IPv6 clients by their
+// /64, so give at least that.
+//
 // # Mistakes
 //
 // The rules of a file are accepted all together or not at all. The error has a [*Fault] for each
@@ -37,8 +55,8 @@
 // Options.Require.
 //
 // The replicas read their own copies of the file, and may do so at different times. A limit with
-// changed numbers keeps the usage. An unchanged rule keeps its *bucket.Rule, and a mode from
-// SetMode stays until the file gives another mode.
+// changed numbers keeps the usage. An unchanged rule keeps its *bucket.Rule. A change of the file ends no
+// cluster.Override.
 //
 // The YAML library is go.yaml.in/yaml/v4, which has no dependencies.
 package rules
@@ -107,7 +125,7 @@ func read(path string) ([]byte, error) {
 	return data, nil
 }
 
-// Rule returns the rule with the name. ok is false if the file has no such rule.
+// Rule returns the rule with the name, such as "api" or "api@gold". ok is false if the file has no such rule.
 func (s *Set) Rule(name string) (rule *bucket.Rule, ok bool) {
 	rule, ok = s.rules[name]
 	return rule, ok

@@ -148,7 +148,7 @@ func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
 	isLog := func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog }
 	var d bucket.Decision
 	var err error
-	if slices.ContainsFunc(q.service.InForce(p.Rule).Limits(), isLog) { // Adjust can't charge a log
+	if slices.ContainsFunc(q.service.InForce(p.Rule, p.Key).Limits(), isLog) { // Adjust can't charge a log
 		d, err = q.service.limiter.Take(ctx, p.Rule, ledger.Key(p.Key), cost)
 	} else {
 		d, err = q.service.limiter.Adjust(ctx, p.Rule, ledger.Key(p.Key), cost)

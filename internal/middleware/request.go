@@ -181,7 +181,7 @@ func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
 		return p, nil
 	case errors.Is(err, ErrExempt), q.ended() != nil:
 		return nil, nil
-	case q.service.InForce(p.Rule).Mode() != bucket.Enforce:
+	case q.service.InForce(p.Rule, p.Key).Mode() != bucket.Enforce:
 		q.service.Report(q, "a request can't be charged, and would be refused in the mode enforce", p.Rule.Name(), "error", err)
 		return nil, nil
 	}

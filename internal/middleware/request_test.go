@@ -10,6 +10,8 @@ import (
 	"time"
 	"weak"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 )
 
@@ -142,8 +144,10 @@ func TestCallsThatCantBeCharged(t *testing.T) {
 	}{{call{}, "no key: user missing", false}, {call{user: "ann", cost: -1}, "the cost is -1", true}} {
 		for mode, status := range map[bucket.Mode]int{bucket.Enforce: invalid, bucket.Shadow: ok, bucket.Off: ok} {
 			simulate(t, fmt.Sprint(x.reason, ", ", mode), func(s *service) {
-				if err := s.node.SetMode(nil, mode, "an operator"); err != nil {
-					s.t.Fatal(err)
+				for _, name := range []string{"slots", "api"} {
+					if err := operator.Change(s.node, bucket.MustRule(name, "1/hour"), "mode "+mode.String()); err != nil {
+						s.t.Fatal(err)
+					}
 				}
 				slots, api := newLimit("slots", "1 concurrent"), newLimit("api", "5/hour", by(byUser), costOfCall)
 				s.want(s.wrap(respond, slots, api), x.call, status, status)

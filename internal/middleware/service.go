@@ -59,7 +59,9 @@ func (s *Service) Log() *slog.Logger {
 
 // InForce returns the rule by which the limiter decides. An operator can replace the rules of a
 // cluster.Node.
-func (s *Service) InForce(rule *bucket.Rule) *bucket.Rule { return s.limiter.InForce(rule) }
+func (s *Service) InForce(rule *bucket.Rule, key string) *bucket.Rule {
+	return s.limiter.InForce(rule, key)
+}
 
 // Report logs a mistake once for each rule. args are further attributes, as for slog. Their texts are cut,
 // because the error of a key function may quote the request.
@@ -84,7 +86,7 @@ const (
 
 // Register adds a limit to the catalog of the node. rule is nil for RuleBy.
 //
-// Rules with the same name share their buckets, so different limits under one name are an error within
+// Rules with the same name share their buckets, so different limits under one name and plan are an error within
 // a service. Between services they are a warning, because a program may build its handlers again with
 // new limits.
 func (s *Service) Register(rule *bucket.Rule, source catalog.Source) error {
@@ -93,11 +95,11 @@ func (s *Service) Register(rule *bucket.Rule, source catalog.Source) error {
 		return nil
 	}
 	if first := s.firstWithName(rule); !haveSameLimits(first, rule) {
-		return fmt.Errorf("two rules with one name share their buckets, but %q and %q have different limits; choose another name", first, rule)
+		return fmt.Errorf("two rules with one name share their buckets, but %q and %q have different limits; choose another name, or name the plans as in api@gold", first, rule)
 	}
 	ctx := context.Background()
 	for _, other := range catalog.Add(s.limiter, catalog.Entry[*bucket.Rule]{Rule: rule, Source: source}) {
-		if !haveSameLimits(other.Rule, rule) {
+		if other.Rule.Plan() == rule.Plan() && !haveSameLimits(other.Rule, rule) {
 			s.Report(ctx, differentLimits, rule.Name(), "first", other.Rule.Text(), "second", rule.Text())
 		}
 		if other.Source.Text != source.Text {
@@ -111,11 +113,11 @@ func (s *Service) Register(rule *bucket.Rule, source catalog.Source) error {
 func (s *Service) firstWithName(rule *bucket.Rule) *bucket.Rule {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if first := s.rules[rule.Name()]; first != nil {
+	if first := s.rules[rule.FullName()]; first != nil {
 		return first
 	}
 	if len(s.rules) < maxRules {
-		s.rules[rule.Name()] = rule
+		s.rules[rule.FullName()] = rule
 	}
 	return rule
 }

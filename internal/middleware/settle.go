@@ -71,7 +71,7 @@ func (q *Request[R]) canSettle(p *Part[R]) bool {
 		return false
 	}
 	isFree := p.Decision.WouldDeny || p.Decision.Receipt.IsFree()
-	return !isFree && q.service.InForce(p.Rule).Mode() != bucket.Off
+	return !isFree && q.service.InForce(p.Rule, p.Key).Mode() != bucket.Off
 }
 
 // ReportUnseen logs, once for each limit that charges by the status, that the service hides the status.

@@ -17,10 +17,11 @@ import (
 // RuleData is the content of a bucket.Rule. It doesn't change after the rule is made. L is
 // bucket.Limit, which this package can't import.
 type RuleData[L any] struct {
-	Compiled *limit.Rule // for the owner of a key; nil for a concurrency limit and for the zero Rule
-	NameHash [2]uint64
-	Limits   []L   // the limits, then the penalties, in the order of Compiled.Parts
-	Memo     *Memo // nil for the zero Rule
+	Compiled   *limit.Rule // for the owner of a key; nil for a concurrency limit and for the zero Rule
+	NameHash   [2]uint64
+	Limits     []L   // the limits, then the penalties, in the order of Compiled.Parts
+	Memo       *Memo // nil for the zero Rule
+	Exceptions any   // belongs to package exception; usually nil
 }
 
 // InRule is embedded in bucket.Rule.
@@ -46,9 +47,10 @@ type ReceiptData struct {
 // Account names the buckets that a receipt is about. It lacks the text of the key, which may be a secret, and
 // which package fmt would print with each Decision.
 type Account struct {
-	Issuer any       // the limiter
-	Rule   any       // the *bucket.Rule that the caller gave
-	Digest [2]uint64 // stands for the name of the rule and the key, at the issuer
+	Issuer    any       // the limiter
+	Rule      any       // the *bucket.Rule that the caller gave
+	Digest    [2]uint64 // stands for the name of the rule and the key, at the issuer
+	Exception any       // the *exception.Exception for the key, which may be nil
 }
 
 // InReceipt is embedded in bucket.Receipt.

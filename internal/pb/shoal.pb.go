@@ -39,7 +39,7 @@ const (
 	CallKind_CALL_PARTITIONS   CallKind = 1 // Batch, answered by Batch
 	CallKind_CALL_SLOT_USAGES  CallKind = 2 // to the owner: SlotUsages, answered by SlotAnswers
 	CallKind_CALL_SLOT_ANSWERS CallKind = 3 // from the owner, for waiting callers: SlotAnswers, answered by SlotUsages
-	CallKind_CALL_SETTINGS     CallKind = 4 // Settings, answered by Settings
+	CallKind_CALL_OVERRIDES    CallKind = 4 // Overrides, answered by Overrides
 	CallKind_CALL_VIEW         CallKind = 5 // empty, answered by ViewHashes
 	CallKind_CALL_GOSSIP       CallKind = 6 // TunneledGossip, with an empty answer
 	CallKind_CALL_SLOT_CENSUS  CallKind = 7 // from a new owner to a replica that only asks: Partitions, answered by SlotUsages
@@ -53,7 +53,7 @@ var (
 		1: "CALL_PARTITIONS",
 		2: "CALL_SLOT_USAGES",
 		3: "CALL_SLOT_ANSWERS",
-		4: "CALL_SETTINGS",
+		4: "CALL_OVERRIDES",
 		5: "CALL_VIEW",
 		6: "CALL_GOSSIP",
 		7: "CALL_SLOT_CENSUS",
@@ -64,7 +64,7 @@ var (
 		"CALL_PARTITIONS":   1,
 		"CALL_SLOT_USAGES":  2,
 		"CALL_SLOT_ANSWERS": 3,
-		"CALL_SETTINGS":     4,
+		"CALL_OVERRIDES":    4,
 		"CALL_VIEW":         5,
 		"CALL_GOSSIP":       6,
 		"CALL_SLOT_CENSUS":  7,
@@ -1868,28 +1868,28 @@ func (x *SlotAnswer) GetFree() int64 {
 	return 0
 }
 
-// Settings is the whole table of changed rules and modes, in a call or in a snapshot.
-type Settings struct {
+// Overrides is the whole table of overrides, in a call or in a snapshot.
+type Overrides struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Entries       []*SettingEntry        `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	Overrides     []*Override            `protobuf:"bytes,1,rep,name=overrides,proto3" json:"overrides,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Settings) Reset() {
-	*x = Settings{}
+func (x *Overrides) Reset() {
+	*x = Overrides{}
 	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Settings) String() string {
+func (x *Overrides) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Settings) ProtoMessage() {}
+func (*Overrides) ProtoMessage() {}
 
-func (x *Settings) ProtoReflect() protoreflect.Message {
+func (x *Overrides) ProtoReflect() protoreflect.Message {
 	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1901,47 +1901,51 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Settings.ProtoReflect.Descriptor instead.
-func (*Settings) Descriptor() ([]byte, []int) {
+// Deprecated: Use Overrides.ProtoReflect.Descriptor instead.
+func (*Overrides) Descriptor() ([]byte, []int) {
 	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
 }
 
-func (x *Settings) GetEntries() []*SettingEntry {
+func (x *Overrides) GetOverrides() []*Override {
 	if x != nil {
-		return x.Entries
+		return x.Overrides
 	}
 	return nil
 }
 
-// SettingEntry is the latest change for a key. The larger pair of counter and replica wins.
-type SettingEntry struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// An encoded Setting, or empty after a removal. As bytes it keeps its new fields on the way
-	// through an older replica.
-	Value   []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Counter uint64 `protobuf:"varint,3,opt,name=counter,proto3" json:"counter,omitempty"`
-	Replica uint64 `protobuf:"fixed64,4,opt,name=replica,proto3" json:"replica,omitempty"`
-	// The change is at least so old. A snapshot leaves the age out.
-	Age           int64 `protobuf:"varint,5,opt,name=age,proto3" json:"age,omitempty"`
+// Override is cluster.Override. Only its last two fields ever change. Texts of users are bytes, because they needn't
+// be UTF-8. Times are Unix times in nanoseconds.
+type Override struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	Rule          []byte                 `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
+	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"` // the digest, its upper half first; or empty
+	Change        []byte                 `protobuf:"bytes,4,opt,name=change,proto3" json:"change,omitempty"`
+	Block         bool                   `protobuf:"varint,5,opt,name=block,proto3" json:"block,omitempty"`
+	Made          int64                  `protobuf:"varint,6,opt,name=made,proto3" json:"made,omitempty"`
+	Until         int64                  `protobuf:"varint,7,opt,name=until,proto3" json:"until,omitempty"`
+	By            []byte                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`
+	Note          []byte                 `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	Ended         int64                  `protobuf:"varint,10,opt,name=ended,proto3" json:"ended,omitempty"` // 0 unless it was ended early
+	EndedBy       []byte                 `protobuf:"bytes,11,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *SettingEntry) Reset() {
-	*x = SettingEntry{}
+func (x *Override) Reset() {
+	*x = Override{}
 	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *SettingEntry) String() string {
+func (x *Override) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*SettingEntry) ProtoMessage() {}
+func (*Override) ProtoMessage() {}
 
-func (x *SettingEntry) ProtoReflect() protoreflect.Message {
+func (x *Override) ProtoReflect() protoreflect.Message {
 	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1953,228 +1957,100 @@ func (x *SettingEntry) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use SettingEntry.ProtoReflect.Descriptor instead.
-func (*SettingEntry) Descriptor() ([]byte, []int) {
+// Deprecated: Use Override.ProtoReflect.Descriptor instead.
+func (*Override) Descriptor() ([]byte, []int) {
 	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{26}
 }
 
-func (x *SettingEntry) GetKey() []byte {
+func (x *Override) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Override) GetRule() []byte {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *Override) GetKey() []byte {
 	if x != nil {
 		return x.Key
 	}
 	return nil
 }
 
-func (x *SettingEntry) GetValue() []byte {
+func (x *Override) GetChange() []byte {
 	if x != nil {
-		return x.Value
+		return x.Change
 	}
 	return nil
 }
 
-func (x *SettingEntry) GetCounter() uint64 {
+func (x *Override) GetBlock() bool {
 	if x != nil {
-		return x.Counter
+		return x.Block
+	}
+	return false
+}
+
+func (x *Override) GetMade() int64 {
+	if x != nil {
+		return x.Made
 	}
 	return 0
 }
 
-func (x *SettingEntry) GetReplica() uint64 {
-	if x != nil {
-		return x.Replica
-	}
-	return 0
-}
-
-func (x *SettingEntry) GetAge() int64 {
-	if x != nil {
-		return x.Age
-	}
-	return 0
-}
-
-// Setting is cluster.Setting. Texts of users are bytes, because they needn't be UTF-8.
-type Setting struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rule          []byte                 `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
-	Replaces      []byte                 `protobuf:"bytes,2,opt,name=replaces,proto3" json:"replaces,omitempty"`
-	Text          []byte                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
-	By            []byte                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
-	At            int64                  `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"` // Unix time in seconds
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Setting) Reset() {
-	*x = Setting{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Setting) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Setting) ProtoMessage() {}
-
-func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Setting.ProtoReflect.Descriptor instead.
-func (*Setting) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{27}
-}
-
-func (x *Setting) GetRule() []byte {
-	if x != nil {
-		return x.Rule
-	}
-	return nil
-}
-
-func (x *Setting) GetReplaces() []byte {
-	if x != nil {
-		return x.Replaces
-	}
-	return nil
-}
-
-func (x *Setting) GetText() []byte {
-	if x != nil {
-		return x.Text
-	}
-	return nil
-}
-
-func (x *Setting) GetBy() []byte {
-	if x != nil {
-		return x.By
-	}
-	return nil
-}
-
-func (x *Setting) GetAt() int64 {
-	if x != nil {
-		return x.At
-	}
-	return 0
-}
-
-// ListedBlock is cluster.ListedBlock, the value of a setting whose key begins with "block ".
-type ListedBlock struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rule          []byte                 `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
-	Text          []byte                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"` // of the rule
-	DigestHi      uint64                 `protobuf:"fixed64,3,opt,name=digest_hi,json=digestHi,proto3" json:"digest_hi,omitempty"`
-	DigestLo      uint64                 `protobuf:"fixed64,4,opt,name=digest_lo,json=digestLo,proto3" json:"digest_lo,omitempty"`
-	Label         []byte                 `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
-	By            []byte                 `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
-	Until         int64                  `protobuf:"varint,7,opt,name=until,proto3" json:"until,omitempty"` // Unix time in seconds
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ListedBlock) Reset() {
-	*x = ListedBlock{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ListedBlock) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ListedBlock) ProtoMessage() {}
-
-func (x *ListedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ListedBlock.ProtoReflect.Descriptor instead.
-func (*ListedBlock) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{28}
-}
-
-func (x *ListedBlock) GetRule() []byte {
-	if x != nil {
-		return x.Rule
-	}
-	return nil
-}
-
-func (x *ListedBlock) GetText() []byte {
-	if x != nil {
-		return x.Text
-	}
-	return nil
-}
-
-func (x *ListedBlock) GetDigestHi() uint64 {
-	if x != nil {
-		return x.DigestHi
-	}
-	return 0
-}
-
-func (x *ListedBlock) GetDigestLo() uint64 {
-	if x != nil {
-		return x.DigestLo
-	}
-	return 0
-}
-
-func (x *ListedBlock) GetLabel() []byte {
-	if x != nil {
-		return x.Label
-	}
-	return nil
-}
-
-func (x *ListedBlock) GetBy() []byte {
-	if x != nil {
-		return x.By
-	}
-	return nil
-}
-
-func (x *ListedBlock) GetUntil() int64 {
+func (x *Override) GetUntil() int64 {
 	if x != nil {
 		return x.Until
 	}
 	return 0
 }
 
+func (x *Override) GetBy() []byte {
+	if x != nil {
+		return x.By
+	}
+	return nil
+}
+
+func (x *Override) GetNote() []byte {
+	if x != nil {
+		return x.Note
+	}
+	return nil
+}
+
+func (x *Override) GetEnded() int64 {
+	if x != nil {
+		return x.Ended
+	}
+	return 0
+}
+
+func (x *Override) GetEndedBy() []byte {
+	if x != nil {
+		return x.EndedBy
+	}
+	return nil
+}
+
 // Snapshot is what a file in Config.Snapshots has under its seal (cluster/internal/snapshots/seal.go).
 type Snapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Saved         int64                  `protobuf:"varint,1,opt,name=saved,proto3" json:"saved,omitempty"`    // Unix time in nanoseconds
-	Content       []byte                 `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"` // SavedPartitions or Settings, as the file's name says
+	Content       []byte                 `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"` // SavedPartitions or Overrides, as the file's name says
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2062,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2075,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{29}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Snapshot) GetSaved() int64 {
@@ -2227,7 +2103,7 @@ type SavedPartitions struct {
 
 func (x *SavedPartitions) Reset() {
 	*x = SavedPartitions{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[30]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2115,7 @@ func (x *SavedPartitions) String() string {
 func (*SavedPartitions) ProtoMessage() {}
 
 func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[30]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2128,7 @@ func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartitions.ProtoReflect.Descriptor instead.
 func (*SavedPartitions) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{30}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SavedPartitions) GetPartitions() []*SavedPartition {
@@ -2274,7 +2150,7 @@ type SavedPartition struct {
 
 func (x *SavedPartition) Reset() {
 	*x = SavedPartition{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[31]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2286,7 +2162,7 @@ func (x *SavedPartition) String() string {
 func (*SavedPartition) ProtoMessage() {}
 
 func (x *SavedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[31]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2299,7 +2175,7 @@ func (x *SavedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartition.ProtoReflect.Descriptor instead.
 func (*SavedPartition) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{31}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SavedPartition) GetPartition() uint32 {
@@ -2482,29 +2358,22 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x18\n" +
 	"\agranted\x18\x05 \x01(\x03R\agranted\x12\x16\n" +
 	"\x06before\x18\x06 \x01(\x12R\x06before\x12\x12\n" +
-	"\x04free\x18\a \x01(\x03R\x04free\"<\n" +
-	"\bSettings\x120\n" +
-	"\aentries\x18\x01 \x03(\v2\x16.shoal.v1.SettingEntryR\aentries\"|\n" +
-	"\fSettingEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
-	"\acounter\x18\x03 \x01(\x04R\acounter\x12\x18\n" +
-	"\areplica\x18\x04 \x01(\x06R\areplica\x12\x10\n" +
-	"\x03age\x18\x05 \x01(\x03R\x03age\"m\n" +
-	"\aSetting\x12\x12\n" +
-	"\x04rule\x18\x01 \x01(\fR\x04rule\x12\x1a\n" +
-	"\breplaces\x18\x02 \x01(\fR\breplaces\x12\x12\n" +
-	"\x04text\x18\x03 \x01(\fR\x04text\x12\x0e\n" +
-	"\x02by\x18\x04 \x01(\fR\x02by\x12\x0e\n" +
-	"\x02at\x18\x05 \x01(\x03R\x02at\"\xab\x01\n" +
-	"\vListedBlock\x12\x12\n" +
-	"\x04rule\x18\x01 \x01(\fR\x04rule\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\fR\x04text\x12\x1b\n" +
-	"\tdigest_hi\x18\x03 \x01(\x06R\bdigestHi\x12\x1b\n" +
-	"\tdigest_lo\x18\x04 \x01(\x06R\bdigestLo\x12\x14\n" +
-	"\x05label\x18\x05 \x01(\fR\x05label\x12\x0e\n" +
-	"\x02by\x18\x06 \x01(\fR\x02by\x12\x14\n" +
-	"\x05until\x18\a \x01(\x03R\x05until\":\n" +
+	"\x04free\x18\a \x01(\x03R\x04free\"=\n" +
+	"\tOverrides\x120\n" +
+	"\toverrides\x18\x01 \x03(\v2\x12.shoal.v1.OverrideR\toverrides\"\xed\x01\n" +
+	"\bOverride\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
+	"\x04rule\x18\x02 \x01(\fR\x04rule\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\fR\x03key\x12\x16\n" +
+	"\x06change\x18\x04 \x01(\fR\x06change\x12\x14\n" +
+	"\x05block\x18\x05 \x01(\bR\x05block\x12\x12\n" +
+	"\x04made\x18\x06 \x01(\x03R\x04made\x12\x14\n" +
+	"\x05until\x18\a \x01(\x03R\x05until\x12\x0e\n" +
+	"\x02by\x18\b \x01(\fR\x02by\x12\x12\n" +
+	"\x04note\x18\t \x01(\fR\x04note\x12\x14\n" +
+	"\x05ended\x18\n" +
+	" \x01(\x03R\x05ended\x12\x19\n" +
+	"\bended_by\x18\v \x01(\fR\aendedBy\":\n" +
 	"\bSnapshot\x12\x14\n" +
 	"\x05saved\x18\x01 \x01(\x03R\x05saved\x12\x18\n" +
 	"\acontent\x18\x02 \x01(\fR\acontent\"K\n" +
@@ -2515,13 +2384,13 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x0eSavedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\"\n" +
 	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x19\n" +
-	"\bbase_age\x18\x03 \x01(\x03R\abaseAge*\xb7\x01\n" +
+	"\bbase_age\x18\x03 \x01(\x03R\abaseAge*\xb8\x01\n" +
 	"\bCallKind\x12\x10\n" +
 	"\fCALL_UNKNOWN\x10\x00\x12\x13\n" +
 	"\x0fCALL_PARTITIONS\x10\x01\x12\x14\n" +
 	"\x10CALL_SLOT_USAGES\x10\x02\x12\x15\n" +
-	"\x11CALL_SLOT_ANSWERS\x10\x03\x12\x11\n" +
-	"\rCALL_SETTINGS\x10\x04\x12\r\n" +
+	"\x11CALL_SLOT_ANSWERS\x10\x03\x12\x12\n" +
+	"\x0eCALL_OVERRIDES\x10\x04\x12\r\n" +
 	"\tCALL_VIEW\x10\x05\x12\x0f\n" +
 	"\vCALL_GOSSIP\x10\x06\x12\x14\n" +
 	"\x10CALL_SLOT_CENSUS\x10\a\x12\x0e\n" +
@@ -2544,7 +2413,7 @@ func file_shoal_v1_shoal_proto_rawDescGZIP() []byte {
 }
 
 var file_shoal_v1_shoal_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_shoal_v1_shoal_proto_goTypes = []any{
 	(CallKind)(0),              // 0: shoal.v1.CallKind
 	(PartitionMessage_Kind)(0), // 1: shoal.v1.PartitionMessage.Kind
@@ -2573,14 +2442,12 @@ var file_shoal_v1_shoal_proto_goTypes = []any{
 	(*Partitions)(nil),         // 24: shoal.v1.Partitions
 	(*SlotAnswers)(nil),        // 25: shoal.v1.SlotAnswers
 	(*SlotAnswer)(nil),         // 26: shoal.v1.SlotAnswer
-	(*Settings)(nil),           // 27: shoal.v1.Settings
-	(*SettingEntry)(nil),       // 28: shoal.v1.SettingEntry
-	(*Setting)(nil),            // 29: shoal.v1.Setting
-	(*ListedBlock)(nil),        // 30: shoal.v1.ListedBlock
-	(*Snapshot)(nil),           // 31: shoal.v1.Snapshot
-	(*SavedPartitions)(nil),    // 32: shoal.v1.SavedPartitions
-	(*SavedPartition)(nil),     // 33: shoal.v1.SavedPartition
-	nil,                        // 34: shoal.v1.Copy.LastReportsEntry
+	(*Overrides)(nil),          // 27: shoal.v1.Overrides
+	(*Override)(nil),           // 28: shoal.v1.Override
+	(*Snapshot)(nil),           // 29: shoal.v1.Snapshot
+	(*SavedPartitions)(nil),    // 30: shoal.v1.SavedPartitions
+	(*SavedPartition)(nil),     // 31: shoal.v1.SavedPartition
+	nil,                        // 32: shoal.v1.Copy.LastReportsEntry
 }
 var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	9,  // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
@@ -2594,7 +2461,7 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	10, // 8: shoal.v1.Position.term:type_name -> shoal.v1.Version
 	11, // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
 	11, // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
-	34, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
+	32, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
 	12, // 12: shoal.v1.Sibling.copy:type_name -> shoal.v1.Copy
 	15, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
 	18, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
@@ -2608,8 +2475,8 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	18, // 22: shoal.v1.SlotUsage.digest:type_name -> shoal.v1.Digest
 	26, // 23: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
 	18, // 24: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
-	28, // 25: shoal.v1.Settings.entries:type_name -> shoal.v1.SettingEntry
-	33, // 26: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
+	28, // 25: shoal.v1.Overrides.overrides:type_name -> shoal.v1.Override
+	31, // 26: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
 	12, // 27: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
 	2,  // 28: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
 	2,  // 29: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
@@ -2633,7 +2500,7 @@ func file_shoal_v1_shoal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shoal_v1_shoal_proto_rawDesc), len(file_shoal_v1_shoal_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   33,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

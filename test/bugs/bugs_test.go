@@ -24,6 +24,26 @@ const search = "Random -seeds=150 -shrink=false -failfast"
 
 var bugs = []bug{
 	{
+		"an old table brings an override back", "cluster/internal/overrides/overrides.go",
+		`		return o.Ended != 0`, `		return o.Ended == 0`,
+		"cluster/internal/overrides", "TestNoOverrideComesBack",
+	},
+	{
+		"the end of an override reaches no other replica", "cluster/internal/overrides/overrides.go",
+		`!ok || endsEarlier(o, known.Override)`, `!ok`,
+		"test/sim", "TestRegressions",
+	},
+	{
+		"a replica that joins gets no overrides", "cluster/handler.go",
+		`n.overrides.Wake()`, ``,
+		"test/sim", "TestMembersChange",
+	},
+	{
+		"the kill switch yields to a key", "cluster/in_force.go",
+		`result.rule = r.switched(result.rule)`, ``,
+		"cluster", "TestStrongestOverrideCounts",
+	},
+	{
 		"a takeover takes 6 s", partition + "partition.go",
 		"p.claimAt = 0\n\tp.asking", "if p.freshness == current {\n\t\tp.claimAt = p.now.Add(5e9)\n\t}\n\tp.asking",
 		"test/sim", search,

@@ -9,21 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// waysToChange returns the rule for the requests after a change. A release, a rules file and another plan
-// all give the node another rule with the same name.
-var waysToChange = map[string]func(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, text string) *bucket.Rule{
-	"another rule": func(_ *sim.Cluster, _ *sim.Replica, rule *bucket.Rule, text string) *bucket.Rule {
-		return bucket.MustRule(rule.Name(), text)
-	},
-	"SetRule": func(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, text string) *bucket.Rule {
-		if err := r.SetRule(rule, text, "test"); err != nil {
-			s.Fatal(err)
-		}
-		return rule
-	},
-}
-
-// A key has used some tokens, and the rule changes. The key is denied for the time wait, whether it
+// A key has used some tokens, and the rule changes, as by a release or another plan. The key is denied for the time wait, whether it
 // looks in between or not, and then has the given tokens. Simulated time begins on 1 January.
 func TestChangedRules(t *testing.T) {
 	sim.Long(t)
@@ -52,32 +38,30 @@ func TestChangedRules(t *testing.T) {
 		{"5/minute fixed; 5/day fixed", 5, "5/day fixed; 9/minute fixed", day, 5},
 		{"5/day fixed", 5, "9/week fixed; 5/day fixed; 7/hour fixed", day, 5},
 	} {
-		for way, change := range waysToChange {
-			for _, looks := range []bool{false, true} {
-				t.Run(fmt.Sprintf("%s to %s/%s/looks %t", c.old, c.changed, way, looks), func(t *testing.T) {
-					sim.Run(t, func(s *sim.Cluster) {
-						r, rule := s.StartAlone(), bucket.MustRule("api", c.old)
-						r.MustTake(rule, "ann", c.used)
-						rule = change(s, r, rule, c.changed)
-						if c.wait > 0 {
-							if d := r.MustTake(rule, "ann", 1); d.Allowed || d.RetryAfter != c.wait {
-								t.Fatalf("%+v, want a wait of %v", d, c.wait)
-							}
+		for _, looks := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s to %s/looks %t", c.old, c.changed, looks), func(t *testing.T) {
+				sim.Run(t, func(s *sim.Cluster) {
+					r, rule := s.StartAlone(), bucket.MustRule("api", c.old)
+					r.MustTake(rule, "ann", c.used)
+					rule = bucket.MustRule("api", c.changed)
+					if c.wait > 0 {
+						if d := r.MustTake(rule, "ann", 1); d.Allowed || d.RetryAfter != c.wait {
+							t.Fatalf("%+v, want a wait of %v", d, c.wait)
 						}
-						for range 4 {
-							if looks {
-								r.Left(rule, "ann")
-								mustUsage(s, r, rule, "ann")
-							}
-							time.Sleep(c.wait / 4)
+					}
+					for range 4 {
+						if looks {
+							r.Left(rule, "ann")
+							mustUsage(s, r, rule, "ann")
 						}
-						time.Sleep(c.wait % 4)
-						if d, err := r.TakeAtMost(s.Context(), rule, "ann", 1e6); err != nil || d.Receipt.Tokens() != c.tokens {
-							t.Errorf("%d tokens, want %d: %+v, %v", d.Receipt.Tokens(), c.tokens, d, err)
-						}
-					})
+						time.Sleep(c.wait / 4)
+					}
+					time.Sleep(c.wait % 4)
+					if d, err := r.TakeAtMost(s.Context(), rule, "ann", 1e6); err != nil || d.Receipt.Tokens() != c.tokens {
+						t.Errorf("%d tokens, want %d: %+v, %v", d.Receipt.Tokens(), c.tokens, d, err)
+					}
 				})
-			}
+			})
 		}
 	}
 }
@@ -130,31 +114,29 @@ func TestSettleAfterTheBucketHasMoved(t *testing.T) {
 		{"q = 100000/day fixed", "q = 20/day log", bucket.Day},
 		{"100000/day fixed", "100000/day fixed; 20/hour fixed", bucket.Day},
 	} {
-		for way, change := range waysToChange {
-			t.Run(fmt.Sprintf("%s to %s/%s", c.old, c.changed, way), func(t *testing.T) {
-				sim.Run(t, func(s *sim.Cluster) {
-					r, rule := s.StartAlone(), bucket.MustRule("api", c.old)
-					d := r.MustTake(rule, "ann", 10)
-					rule = change(s, r, rule, c.changed)
-					for _, cost := range []int64{15, 50000} { // the second Settle has the Receipt of the first
-						r.MustTake(rule, "ann", 1)
-						var err error
-						if d, err = r.Settle(s.Context(), d.Receipt, cost); err != nil {
-							t.Fatal(err)
-						}
+		t.Run(fmt.Sprintf("%s to %s", c.old, c.changed), func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				r, rule := s.StartAlone(), bucket.MustRule("api", c.old)
+				d := r.MustTake(rule, "ann", 10)
+				rule = bucket.MustRule("api", c.changed)
+				for _, cost := range []int64{15, 50000} { // the second Settle has the Receipt of the first
+					r.MustTake(rule, "ann", 1)
+					var err error
+					if d, err = r.Settle(s.Context(), d.Receipt, cost); err != nil {
+						t.Fatal(err)
 					}
-					limits := mustUsage(s, r, rule, "ann").Limits
-					if limits[0].Used != 50002 {
-						t.Errorf("%d tokens used, want 50002", limits[0].Used)
+				}
+				limits := mustUsage(s, r, rule, "ann").Limits
+				if limits[0].Used != 50002 {
+					t.Errorf("%d tokens used, want 50002", limits[0].Used)
+				}
+				for _, u := range limits {
+					if u.Debt != 0 || u.ResetAfter > c.resetAfter {
+						t.Errorf("%+v", u)
 					}
-					for _, u := range limits {
-						if u.Debt != 0 || u.ResetAfter > c.resetAfter {
-							t.Errorf("%+v", u)
-						}
-					}
-				})
+				}
 			})
-		}
+		})
 	}
 }
 
@@ -193,30 +175,28 @@ func TestUsageUnderALowerLimit(t *testing.T) {
 // without tokens gets them back as soon as it was promised, and every answer says the same.
 func TestALongerWindow(t *testing.T) {
 	for used, want := range map[int64]time.Duration{1: 7 * time.Second, 10: 4 * time.Second} {
-		for way, change := range waysToChange {
-			t.Run(fmt.Sprintf("%d used/%s", used, way), func(t *testing.T) {
-				sim.Run(t, func(s *sim.Cluster) {
-					r, rule := s.StartAlone(), bucket.MustRule("api", "a = 10 per 5s fixed")
-					r.MustTake(rule, "ann", used)
-					time.Sleep(time.Second)
-					rule = change(s, r, rule, "a = 10 per 8s fixed")
-					if u := mustUsage(s, r, rule, "ann").Limits[0]; u.Remaining != 10-used || u.ResetAfter != want {
-						t.Errorf("Usage: %+v, want a reset after %v", u, want)
-					}
-					if d := r.MustTake(rule, "ann", 1); d.ResetAfter != want {
-						t.Errorf("Take: %+v, want a reset after %v", d, want)
-					}
-					time.Sleep(want - 1)
-					if left := r.Left(rule, "ann"); left == 10 {
-						t.Error("the window has ended early")
-					}
-					time.Sleep(time.Nanosecond)
-					if left := r.Left(rule, "ann"); left != 10 {
-						t.Errorf("%d tokens after the end of the window", left)
-					}
-				})
+		t.Run(fmt.Sprintf("%d used", used), func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				r, rule := s.StartAlone(), bucket.MustRule("api", "a = 10 per 5s fixed")
+				r.MustTake(rule, "ann", used)
+				time.Sleep(time.Second)
+				rule = bucket.MustRule("api", "a = 10 per 8s fixed")
+				if u := mustUsage(s, r, rule, "ann").Limits[0]; u.Remaining != 10-used || u.ResetAfter != want {
+					t.Errorf("Usage: %+v, want a reset after %v", u, want)
+				}
+				if d := r.MustTake(rule, "ann", 1); d.ResetAfter != want {
+					t.Errorf("Take: %+v, want a reset after %v", d, want)
+				}
+				time.Sleep(want - 1)
+				if left := r.Left(rule, "ann"); left == 10 {
+					t.Error("the window has ended early")
+				}
+				time.Sleep(time.Nanosecond)
+				if left := r.Left(rule, "ann"); left != 10 {
+					t.Errorf("%d tokens after the end of the window", left)
+				}
 			})
-		}
+		})
 	}
 }
 
@@ -232,54 +212,6 @@ func TestTurnsAfterALowerLimit(t *testing.T) {
 			}
 			if got, want := time.Since(began), time.Duration(i+1)*time.Second; got != want {
 				t.Errorf("turn %d after %v, want %v", i, got, want)
-			}
-		}
-	})
-}
-
-// The latest change wins, also if its replica has just started, knows no earlier one, and has a clock
-// that is behind.
-func TestSettingsOfANewReplica(t *testing.T) {
-	sim.Long(t)
-	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		rule := bucket.MustRule("login", "5/hour; penalty 20/hour; policy deny")
-		for _, c := range []struct{ text, want string }{
-			{"40/hour", "40/hour; penalty 20/hour; policy deny"},
-			{"", rule.Text()},
-		} {
-			for _, text := range []string{"20/hour", "30/hour"} {
-				if err := s.Replicas[0].SetRule(rule, text, "test"); err != nil {
-					t.Fatal(err)
-				}
-			}
-			time.Sleep(time.Second)
-			newcomer := s.Start(1)[0]
-			newcomer.Clock.Step(-time.Hour)
-			if err := newcomer.SetRule(rule, c.text, "test"); err != nil {
-				t.Fatal(err)
-			}
-			s.Settle()
-			for _, r := range s.Replicas {
-				if got := r.InForce(rule).Text(); got != bucket.MustRule("login", c.want).Text() {
-					t.Errorf("%s has %s, want %s", r.Name(), got, c.want)
-				}
-			}
-		}
-	})
-}
-
-// Plans are rules with one name. A setting for one of them leaves the setting of another alone.
-func TestSettingsOfPlans(t *testing.T) {
-	sim.Run(t, func(s *sim.Cluster) {
-		r, free, gold := s.StartAlone(), bucket.MustRule("api", "1/day"), bucket.MustRule("api", "100/day")
-		capacities := func() [2]int64 { return [2]int64{r.InForce(free).Capacity(), r.InForce(gold).Capacity()} }
-		for _, c := range []struct {
-			rule *bucket.Rule
-			text string
-			want [2]int64
-		}{{free, "2/day", [2]int64{2, 100}}, {gold, "200/day", [2]int64{2, 200}}, {free, "", [2]int64{1, 100}}} {
-			if err := r.SetRule(c.rule, c.text, "test"); err != nil || capacities() != c.want {
-				t.Errorf("%q: %v, %v", c.text, capacities(), err)
 			}
 		}
 	})

@@ -21,7 +21,7 @@ func TestNothingSecretIsTold(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		told := &sim.Log{}
 		s.Start(4, secret(ours), func(c *cluster.Config) {
-			c.DigestKey, c.AcceptSecrets, c.DeniedKeys = []byte(theirs), [][]byte{[]byte(theirs)}, 10
+			c.DigestKey, c.AcceptSecrets, c.TopKeys = []byte(theirs), [][]byte{[]byte(theirs)}, 10
 			c.Log = slog.New(slog.NewTextHandler(told, &slog.HandlerOptions{Level: slog.LevelDebug}))
 			c.Log.Debug("starting", "config", *c)
 			fmt.Fprintf(told, "%v %+v %#v %s", *c, *c, *c, *c)

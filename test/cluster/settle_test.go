@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -22,17 +24,9 @@ func TestSettleUsesTheRightWindowAndRule(t *testing.T) {
 			s.Errorf("a raised charge of the last window has freed tokens of this one: %+v, %v", d, err)
 		}
 
-		// The rule that admitted the request can't have a debt, but the one in force can.
-		logged := bucket.MustRule("logged", "200/minute log")
-		d, _ = n.Take(ctx, logged, "alice", 1)
-		_ = n.SetRule(logged, "100/minute fixed", "")
-		if d, err := n.Settle(ctx, d.Receipt, 5); err != nil || d.Limit.Count != 100 {
-			s.Errorf("after a decision under a log: %+v, %v", d, err)
-		}
-
-		_ = n.SetRule(rule, "1000/minute fixed", "")
+		_ = operator.Change(n, rule, "1000/minute fixed")
 		if d, err := n.Adjust(ctx, rule, "new", 5); err != nil || d.Remaining != 995 {
-			s.Errorf("after SetRule: %+v, %v", d, err)
+			s.Errorf("after an override: %+v, %v", d, err)
 		}
 	})
 }
@@ -123,7 +117,7 @@ func TestFreeRequestsLeaveNoDebt(t *testing.T) {
 			if left := r.Left(rule, "alice"); mode == bucket.Shadow && left > 0 {
 				s.Errorf("%v: %d tokens are left, want 0", mode, left)
 			}
-			_ = r.SetMode(rule, bucket.Enforce, "")
+			_ = operator.Change(r.Node, rule, "mode enforce")
 			if d := r.MustTake(rule, "alice", 1); d.RetryAfter > time.Second {
 				s.Errorf("%v: a debt remains: %+v", mode, d)
 			}
@@ -137,11 +131,11 @@ func TestNegativeCostWhileOff(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r, rule := s.StartAlone(), bucket.MustRule("api", "10/hour")
 		d := r.MustTake(rule, "alice", 5)
-		_ = r.SetMode(rule, bucket.Off, "")
+		_ = operator.Change(r.Node, rule, "mode off")
 		_, less := r.Adjust(s.Context(), rule, "alice", -3)
 		_, more := r.Adjust(s.Context(), rule, "alice", 2)
 		_, settled := r.Settle(s.Context(), d.Receipt, 1)
-		_ = r.SetMode(rule, bucket.Enforce, "")
+		_ = operator.Change(r.Node, rule, "mode enforce")
 		if left, err := r.Left(rule, "alice"), errors.Join(less, more, settled); left != 9 || err != nil {
 			t.Errorf("%d tokens are left, want 9: %v", left, err)
 		}

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -186,7 +188,7 @@ func TestModeChangesDuringAcquireWait(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		time.AfterFunc(time.Nanosecond, func() { _ = r.SetMode(rule, bucket.Enforce, "") })
+		time.AfterFunc(time.Nanosecond, func() { _ = operator.Change(r.Node, rule, "mode enforce") })
 		time.AfterFunc(time.Second, release)
 		if _, _, err := r.AcquireWait(s.Context(), rule, key); err != nil || time.Since(began) < time.Second {
 			t.Errorf("the second job starts after %v: %v", time.Since(began), err)
@@ -197,7 +199,7 @@ func TestModeChangesDuringAcquireWait(t *testing.T) {
 func TestNoSlotsMeansNone(t *testing.T) {
 	alone(t, func(s *sim.Cluster, n *cluster.Node) {
 		rule := bucket.MustRule("jobs", "5 concurrent; policy allow")
-		_ = n.SetRule(rule, "0 concurrent", "")
+		_ = operator.Change(n, rule, "0 concurrent")
 		for _, when := range []string{"at the owner", "by the failure policy"} {
 			if _, d, err := n.Acquire(s.Context(), rule, "a"); d.Allowed || err != nil {
 				s.Errorf("%s: %+v, %v", when, d, err)

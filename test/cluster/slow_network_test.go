@@ -151,11 +151,8 @@ func TestOperationsWhileAnswersAreLate(t *testing.T) {
 		s.Settle()
 		ctx, owner, asker := s.Context(), s.Replicas[0], s.Replicas[1]
 		rule, paced := bucket.MustRule("api", "100/year"), bucket.MustRule("paced", "1 per 100ms")
-		key, blocked := owner.KeyOf(rule, 0), owner.KeyOf(rule, 1)
+		key := owner.KeyOf(rule, 0)
 		receipt := asker.MustTake(rule, key, 10).Receipt
-		if err := asker.BlockAndList(ctx, rule, blocked, time.Hour, "", ""); err != nil {
-			s.Fatal(err)
-		}
 		asker.MustTake(paced, owner.KeyOf(paced, 0), 1)
 		time.AfterFunc(20*time.Millisecond, func() { s.Net.SetLatency(sim.RequestTimeout * 7 / 10) })
 		if _, err := asker.Wait(ctx, paced, owner.KeyOf(paced, 0), 1); err != nil {
@@ -165,9 +162,6 @@ func TestOperationsWhileAnswersAreLate(t *testing.T) {
 		d, err := asker.Settle(ctx, receipt, 30)
 		if err != nil || !d.Degraded {
 			s.Errorf("%+v, %v", d, err)
-		}
-		if blocks := asker.ListedBlocks(ctx); len(blocks) != 1 {
-			s.Errorf("%d blocks are listed", len(blocks))
 		}
 		s.Net.SetLatency(time.Millisecond)
 		time.Sleep(2 * time.Second)

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -211,7 +213,7 @@ func TestSnapshotsFollowTheSecret(t *testing.T) {
 		s.Start(1, secrets(shared, leaked, ""), func(c *cluster.Config) { c.DigestKey = nil })
 		s.Settle()
 		takeEach(s, keys, 60)
-		if err := s.Any().SetRule(bucket.MustRule("api", "1/day"), "2/day", "operator"); err != nil {
+		if err := operator.Change(s.Any().Node, bucket.MustRule("api", "1/day"), "2/day"); err != nil {
 			s.Fatal(err)
 		}
 		for _, step := range [][2]string{{leaked, next}, {next, leaked}, {next, ""}} {
@@ -235,7 +237,7 @@ func TestSnapshotsFollowTheSecret(t *testing.T) {
 		forged := newDisk()
 		stranger := s.Start(1, secrets(forged, leaked, ""))[0]
 		s.Settle()
-		if err := stranger.SetMode(nil, bucket.Off, "stranger"); err != nil {
+		if err := operator.Change(stranger.Node, nil, "mode off"); err != nil {
 			s.Fatal(err)
 		}
 		takeEach(s, keys, 100)
@@ -245,8 +247,8 @@ func TestSnapshotsFollowTheSecret(t *testing.T) {
 		r := s.Start(1, secrets(shared, next, ""))[0]
 		s.Settle()
 		wantEach(s, keys, 37)
-		if settings := r.Settings(); len(settings) != 1 || settings[0].By != "operator" {
-			s.Errorf("settings: %+v", settings)
+		if overrides := r.Overrides(); len(overrides) != 1 || overrides[0].By != "operator" {
+			s.Errorf("overrides: %+v", overrides)
 		}
 		if unusable := r.Metrics().Snapshots.Unusable; unusable != int64(forged.count()) {
 			s.Errorf("%d of %d forged snapshots are unusable", unusable, forged.count())

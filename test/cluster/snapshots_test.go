@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -279,13 +281,13 @@ func TestSnapshotsInRollingRestart(t *testing.T) {
 	})
 }
 
-func TestSettingsOutliveRestartOfAll(t *testing.T) {
+func TestOverridesOutliveRestartOfAll(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		shared := newDisk()
 		s.Start(3, saved(shared))
 		s.Settle()
-		if err := s.Any().SetMode(nil, bucket.Off, "test"); err != nil {
+		if err := operator.Change(s.Any().Node, nil, "mode off"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(saveTime)
@@ -295,8 +297,8 @@ func TestSettingsOutliveRestartOfAll(t *testing.T) {
 			s.Start(1, saved(shared))
 			s.Settle()
 			for _, r := range s.Replicas {
-				if len(r.Settings()) != 1 {
-					t.Errorf("%s has the settings %+v", r.Name(), r.Settings())
+				if len(r.Overrides()) != 1 {
+					t.Errorf("%s has the overrides %+v", r.Name(), r.Overrides())
 				}
 			}
 		}

@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -150,7 +152,7 @@ func TestTurnsAfterAChangeOfTheLimit(t *testing.T) {
 					q.arrive(r, false)
 					time.Sleep(10 * time.Millisecond)
 				}
-				if err := r.SetRule(q.rule, text, "alice"); err != nil {
+				if err := operator.Change(r.Node, q.rule, text); err != nil {
 					t.Fatal(err)
 				}
 				q.check(1, min(span, time.Second))

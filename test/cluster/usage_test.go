@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -64,11 +66,15 @@ func TestUsage(t *testing.T) {
 		})
 		want("nobody", bucket.Usage{Limits: []bucket.LimitUsage{{Remaining: 100}, {Remaining: 100000}}, Penalties: []bucket.LimitUsage{{Remaining: 5}}})
 
-		if err := r.SetRule(rule, "50/month calendar; penalty none; mode off", "test"); err != nil {
+		if err := operator.Change(r.Node, rule, "50/month calendar; mode off"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		want("ann", bucket.Usage{Limits: []bucket.LimitUsage{{Used: 130, ResetAfter: 31 * bucket.Day}}, BlockedFor: 10 * time.Minute})
+		want("ann", bucket.Usage{
+			Limits:     []bucket.LimitUsage{{Used: 130, Debt: 30, ResetAfter: 2 * time.Hour}, {Used: 130, ResetAfter: 31 * bucket.Day}},
+			Penalties:  []bucket.LimitUsage{{Used: 1, Remaining: 4, ResetAfter: bucket.Day}},
+			BlockedFor: 10 * time.Minute,
+		})
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -185,8 +187,8 @@ func TestWaitersNoticeChanges(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r, rule := s.StartAlone(), bucket.MustRule("provider", "1/hour")
 		for name, change := range map[string]func() error{
-			"all limits are off": func() error { return r.SetMode(nil, bucket.Off, "alice") },
-			"a higher limit":     func() error { return r.SetRule(rule, "3/hour", "alice") },
+			"all limits are off": func() error { return operator.Change(r.Node, nil, "mode off") },
+			"a higher limit":     func() error { return operator.Change(r.Node, rule, "3/hour") },
 			"the end of a block": func() error { return r.Block(s.Context(), rule, "blocked", 0) },
 		} {
 			key := "a"
@@ -209,7 +211,7 @@ func TestWaitersNoticeChanges(t *testing.T) {
 			if m := r.Metrics().Decisions; len(m) > 0 && m[len(m)-1].Outcome == cluster.Denied {
 				t.Errorf("%s: a caller that waits counts as denied: %+v", name, m)
 			}
-			if err := errors.Join(r.SetMode(nil, bucket.Enforce, "alice"), r.SetRule(rule, "", "alice"), r.Reset(s.Context(), rule, "a"), r.Reset(s.Context(), rule, "blocked")); err != nil {
+			if err := errors.Join(operator.EndAll(r.Node), r.Reset(s.Context(), rule, "a"), r.Reset(s.Context(), rule, "blocked")); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -223,7 +225,7 @@ func TestChangeBeforeTheTurnIsKnown(t *testing.T) {
 		key := s.Replicas[1].KeyOf(rule, 0)
 		asker.MustTake(rule, key, 1)
 		s.Net.SetLatency(5 * time.Millisecond)
-		time.AfterFunc(time.Millisecond, func() { _ = asker.SetMode(rule, bucket.Off, "") })
+		time.AfterFunc(time.Millisecond, func() { _ = operator.Change(asker.Node, rule, "mode off") })
 		began := time.Now()
 		if _, err := asker.Wait(s.Context(), rule, key, 1); err != nil || time.Since(began) > time.Second {
 			t.Errorf("waited %v, %v", time.Since(began), err)

@@ -13,7 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A node restores the usage, the blocks and the settings from the sealed snapshots of an earlier release.
+// A node restores the usage, the blocks and the overrides from the sealed snapshots of an earlier release.
 // That also takes the same keys from the secret, the same partitions, and the same names of files.
 func TestGoldenSnapshot(t *testing.T) {
 	saved := golden.Path(t, "snapshot.v1", func(dir string) error {
@@ -36,10 +36,10 @@ func TestGoldenSnapshot(t *testing.T) {
 		if usage, err := node.Usage(t.Context(), login, "mallory"); err != nil || usage.BlockedFor != 24*time.Hour+secondCharge-sampleTime {
 			t.Errorf("the blocked key has %+v, %v", usage, err)
 		}
-		if blocks := node.ListedBlocks(t.Context()); len(blocks) != 1 || blocks[0].Label != "a label" || blocks[0].By != "operator" {
-			t.Errorf("the blocks are %+v", blocks)
+		if all := node.Overrides(); len(all) != 1 || all[0].Note != "a note" || all[0].By != "operator" {
+			t.Errorf("the overrides are %+v", all)
 		}
-		if limits := node.InForce(login).Limits(); limits[0].Count != 2 {
+		if limits := node.InForce(login, "bob").Limits(); limits[0].Count != 2 {
 			t.Errorf("the changed rule has %v", limits)
 		}
 	})
@@ -56,12 +56,8 @@ func saveSnapshot(s *sim.Cluster, dir string) {
 	time.Sleep(secondCharge)
 	charge(3)
 	ctx, login := s.Context(), bucket.MustRule("login", "5/hour")
-	err := errors.Join(
-		node.SetRule(login, "2/hour", "operator"),
-		node.BlockAndList(ctx, login, "mallory", 24*time.Hour, "a label", "operator"),
-		node.Close(),
-	)
-	if err != nil {
+	_, _, err := node.Override(ctx, cluster.Override{Rule: "login", Key: "bob", Change: "2/hour", Until: time.Now().Add(bucket.Week), By: "operator", Note: "a note"})
+	if err := errors.Join(err, node.Block(ctx, login, "mallory", 24*time.Hour), node.Close()); err != nil {
 		s.Fatal(err)
 	}
 }

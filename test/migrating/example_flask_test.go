@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -606,7 +607,8 @@ func Example_enabled() {
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := httpmw.New(node, httpmw.ClientIP()).With(rule).Wrap(page)
 	for _, mode := range []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} {
-		if err := node.SetMode(rule, mode, "alice"); err != nil {
+		o := cluster.Override{Rule: "api", Change: "mode " + mode.String(), Until: time.Now().Add(time.Hour), By: "alice"}
+		if _, _, err := node.Override(context.Background(), o); err != nil {
 			log.Fatal(err)
 		}
 		w := httptest.NewRecorder()

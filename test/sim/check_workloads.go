@@ -118,7 +118,7 @@ func checkNewcomers(t *trial) {
 
 // auditLowerLimit looks at a key, unless the replica with the new limit has ended too soon.
 func auditLowerLimit(c *client) {
-	if c.asker.InForce(c.key.rule) != c.key.rule {
+	if c.asker.InForce(c.key.rule, "") != c.key.rule {
 		peek(c)
 	}
 }

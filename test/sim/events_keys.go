@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
@@ -46,7 +48,7 @@ func lowerLimits(r *round, e Event) {
 	for _, p := range r.find(e.Nodes...) {
 		for _, k := range r.keys {
 			if k.workload.lower != nil {
-				_ = p.SetRule(k.rule, k.workload.lower(k.limits), "the simulator") // the checker asks what is in force
+				_ = operator.Change(p.Node, k.rule, k.workload.lower(k.limits)) // the checker asks what is in force
 			}
 		}
 	}

@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
@@ -66,7 +67,7 @@ func forgeSnapshots(r *round, e Event) {
 	attacker := r.sim.StartOn(r.newHost(0), func(c *cluster.Config) {
 		c.Seeds, c.Secret, c.DigestKey, c.Snapshots = nil, []byte(retiredSecret), []byte(digestKey), forged
 	})
-	if err := attacker.SetMode(nil, bucket.Off, "an attacker"); err != nil {
+	if err := operator.Change(attacker.Node, nil, "mode off"); err != nil {
 		r.sim.Errorf("the attacker's SetMode: %v", err)
 	}
 	if err := attacker.Close(); err != nil {

@@ -21,6 +21,7 @@ const (
 	Takeover    Promise = "late takeover"    // the same, after a crash
 	Silent      Promise = "silent"           // buckets were lost or a replica counts alone, and nothing says so
 	OffCalendar Promise = "off the calendar" // a window doesn't end when the wall clock says
+	Overridden  Promise = "overrides"        // the replicas differ in their overrides, or one has returned after its end
 	Unsettled   Promise = "unsettled"        // the cluster didn't recover
 )
 

@@ -34,7 +34,7 @@ func Check(t *testing.T, s Schedule) {
 func Simulate(t *testing.T, s Schedule) (result Result) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{sim: New(t), setup: s.Setup, began: time.Now(), disks: map[int]*disk{}}
+		w := &world{sim: New(t), setup: s.Setup, began: time.Now(), disks: map[int]*disk{}, ended: map[string]bool{}}
 		w.sim.Net = simnet.New(simnet.Options{Seed: s.Seed})
 		for n := range s.Setup.Replicas {
 			w.start(server, n+1)
@@ -107,6 +107,7 @@ func (r *round) run(burst Burst) {
 
 	stopLoad := r.startLoad()
 	r.watch(leadTime)
+	stopOperators := r.startOperators()
 	var events atomic.Int64
 	for _, e := range burst {
 		events.Add(1)
@@ -118,8 +119,13 @@ func (r *round) run(burst Burst) {
 	for events.Load() > 0 {
 		r.watch(lookInterval)
 	}
+	stopOperators()
 	isCalm := r.awaitCalm("after the last event")
-	r.watch(r.setup.pace(calmTime))
+	r.watch(r.setup.pace(agreeTime))
+	if isCalm {
+		r.checkOverrides()
+	}
+	r.watch(r.setup.pace(calmTime - agreeTime))
 	stopLoad()
 	if isCalm {
 		r.audit()

@@ -21,6 +21,7 @@ type world struct {
 	setup   Setup
 	began   time.Time
 	storage storageTrouble
+	ended   map[string]bool // the IDs of the overrides whose end all replicas have known; belongs to checkOverrides
 
 	mu             sync.Mutex
 	hosts          []placedHost   // all so far

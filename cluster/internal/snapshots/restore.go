@@ -304,8 +304,8 @@ func (s *Saver) restore(n snapshotName, series []opened) error {
 		return nil
 	}
 	whole, latest := series[0], series[len(series)-1]
-	if n.group == settingsGroup {
-		_, err := s.Settings.Merge(whole.content)
+	if n.group == overridesGroup {
+		_, err := s.Overrides.Merge(whole.content)
 		if err == nil {
 			s.merged.add(n.String())
 		}

@@ -25,10 +25,10 @@ const (
 
 // saving is what a replica knows of its own snapshots.
 type saving struct {
-	number   int            // of the last snapshot
-	present  map[int]series // by group
-	replaced []string       // the snapshots that got a successor in the last save
-	settings []byte         // as last saved
+	number    int            // of the last snapshot
+	present   map[int]series // by group
+	replaced  []string       // the snapshots that got a successor in the last save
+	overrides []byte         // as last saved
 }
 
 // sealed is a snapshot that is ready to be saved.
@@ -100,7 +100,7 @@ func (s *Saver) save(ctx context.Context) error {
 	replaced := s.saving.replaced
 	s.saving.replaced = nil
 
-	batch, size := s.sealSettings(keys), 0
+	batch, size := s.sealOverrides(keys), 0
 	for _, group := range s.Buckets.Unsaved() {
 		content, base := s.copyGroup(group)
 		if len(content) == 0 { // all partitions are safe at other replicas
@@ -125,19 +125,19 @@ func (s *Saver) save(ctx context.Context) error {
 	return err
 }
 
-// sealSettings returns the snapshot of the settings, if one is due.
-func (s *Saver) sealSettings(keys keyring) []sealed {
+// sealOverrides returns the snapshot of the overrides, if one is due.
+func (s *Saver) sealOverrides(keys keyring) []sealed {
 	merged := s.merged.take() // before Encode, so that the new snapshot contains all of these
-	settings := s.Settings.Encode()
-	if len(merged) == 0 && bytes.Equal(settings, s.saving.settings) {
+	overrides := s.Overrides.Encode()
+	if len(merged) == 0 && bytes.Equal(overrides, s.saving.overrides) {
 		return nil
 	}
-	return []sealed{s.seal(keys, settingsGroup, 0, settings, func(isSaved bool) {
+	return []sealed{s.seal(keys, overridesGroup, 0, overrides, func(isSaved bool) {
 		if !isSaved {
 			s.merged.add(merged...)
 			return
 		}
-		s.saving.settings = settings
+		s.saving.overrides = overrides
 		s.discard(merged...)
 	})}
 }

@@ -21,7 +21,7 @@ func FuzzSnapshot(f *testing.F) {
 		if err == nil && (string(content) != "copies" || saved.UnixNano() != 1e9) {
 			t.Errorf("a changed snapshot has %q from %v", content, saved)
 		}
-		if _, _, err := keys.open(snapshotName{1, settingsGroup, 3, 0}, b); err == nil {
+		if _, _, err := keys.open(snapshotName{1, overridesGroup, 3, 0}, b); err == nil {
 			t.Error("a renamed snapshot was opened")
 		}
 		content, _, _ = keys.open(name, keys[0].Seal([]byte(header), nil, b, associatedData(name)))

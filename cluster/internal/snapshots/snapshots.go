@@ -44,12 +44,12 @@ type Config struct {
 	Storage Storage
 	// Keys returns keys of 32 bytes. The first seals the snapshots, and all open them. Until a call
 	// succeeds the Saver asks again, also from several goroutines at a time.
-	Keys     func(context.Context) ([][]byte, error)
-	IsMember func(replica.Incarnation) bool
-	Self     replica.Incarnation
-	Buckets  Buckets
-	Settings Settings
-	Changed  <-chan struct{} // receives when Buckets.Unsaved has a group again
+	Keys      func(context.Context) ([][]byte, error)
+	IsMember  func(replica.Incarnation) bool
+	Self      replica.Incarnation
+	Buckets   Buckets
+	Overrides Overrides
+	Changed   <-chan struct{} // receives when Buckets.Unsaved has a group again
 	// Alone: the replica belongs to no cluster. So a second process with the same storage is a split, and
 	// the Saver unites the buckets of both.
 	Alone bool
@@ -79,17 +79,17 @@ type Buckets interface {
 	OwnersHaveSaved() bool
 }
 
-// Settings are the settings of the cluster, as one text. The methods are those of settings.Table. Merge keeps the
-// latest change of each setting, so the order of snapshots doesn't matter.
-type Settings interface {
+// Overrides are the overrides of the cluster, as one text. The methods are those of overrides.Table. Merge keeps the
+// early end of each override, so the order of snapshots doesn't matter.
+type Overrides interface {
 	Encode() []byte
 	Merge(encoded []byte) ([]byte, error)
 }
 
-// settingsGroup is the group of the snapshot with the settings. Lower numbers are groups of buckets.
-const settingsGroup = 99
+// overridesGroup is the group of the snapshot with the overrides. Lower numbers are groups of buckets.
+const overridesGroup = 99
 
-// Saver saves and restores the buckets of one replica, and the settings.
+// Saver saves and restores the buckets of one replica, and the overrides.
 type Saver struct {
 	Config
 	keys atomic.Pointer[keyring] // nil until Keys succeeds
@@ -105,7 +105,7 @@ type Saver struct {
 	mustAsk        atomic.Bool // see Leave
 	bases, missing nameList    // see findMissing
 	obsolete       nameList    // snapshots to delete
-	merged         nameList    // snapshots whose settings are in Settings, and not yet in a snapshot of this replica
+	merged         nameList    // snapshots whose overrides are in Overrides, and not yet in a snapshot of this replica
 
 	unsavedSince            atomic.Pointer[time.Time] // nil unless the last save has failed
 	saved, errors, unusable atomic.Int64
@@ -123,7 +123,7 @@ type Metrics struct {
 func New(c Config) *Saver {
 	s := &Saver{
 		Config:  c,
-		saving:  saving{present: map[int]series{}, settings: c.Settings.Encode()},
+		saving:  saving{present: map[int]series{}, overrides: c.Overrides.Encode()},
 		loading: loading{restored: map[snapshotName][]string{}},
 		saves:   usercode.Calls{Max: maxSaves}, loads: usercode.Calls{Max: maxLoads}, deletes: usercode.Calls{Max: maxDeletes},
 		wake:   idle.NewSignal(),
@@ -133,7 +133,7 @@ func New(c Config) *Saver {
 	return s
 }
 
-// Wake must be called after each change of the settings.
+// Wake must be called after each change of the overrides.
 func (s *Saver) Wake() { s.wake.Send() }
 
 // Metrics returns the present numbers.

@@ -78,15 +78,15 @@ func (d *disk) set(err error) {
 	d.err = err
 }
 
-// counter stands for buckets and settings: a text for each group.
+// counter stands for buckets and overrides: a text for each group.
 type counter struct {
 	sync.Mutex
-	texts   map[int]string
-	unsaved map[int]bool
-	from    map[int]string // the snapshot that a text comes from
-	age     time.Duration
-	changed chan struct{}
-	setting string
+	texts    map[int]string
+	unsaved  map[int]bool
+	from     map[int]string // the snapshot that a text comes from
+	age      time.Duration
+	changed  chan struct{}
+	override string
 }
 
 func (c *counter) set(group int, text string) {
@@ -152,13 +152,13 @@ func (c *counter) Needs(name string) bool {
 func (c *counter) Encode() []byte {
 	c.Lock()
 	defer c.Unlock()
-	return []byte(c.setting)
+	return []byte(c.override)
 }
 
 func (c *counter) Merge(b []byte) ([]byte, error) {
 	c.Lock()
 	defer c.Unlock()
-	c.setting = max(c.setting, string(b))
+	c.override = max(c.override, string(b))
 	return nil, nil
 }
 
@@ -175,7 +175,7 @@ func start(t *testing.T, d *disk, key string) *process {
 	d.started++
 	p := &process{counter: &counter{texts: map[int]string{}, unsaved: map[int]bool{}, from: map[int]string{}, changed: make(chan struct{}, 1)}}
 	p.Saver = New(Config{
-		Storage: d, Self: d.started, Buckets: p.counter, Settings: p.counter,
+		Storage: d, Self: d.started, Buckets: p.counter, Overrides: p.counter,
 		Keys:  func(context.Context) ([][]byte, error) { return [][]byte{bytes.Repeat([]byte(key), 32)}, nil },
 		Clock: new(clock.Clock),
 		IsMember: func(i replica.Incarnation) bool {
@@ -222,14 +222,14 @@ func TestChangesAreSaved(t *testing.T) {
 		}
 		a.end()
 		a.set(1, "last0")
-		a.setting = "off"
+		a.override = "off"
 		a.Finish()
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		for i := range 5 { // each process deletes what is superseded
 			b := start(t, d, "k")
-			if b.texts[1] != fmt.Sprint("last", i) || b.setting != "off" || b.age != time.Hour {
-				t.Errorf("restored %v and %q after %v", b.texts, b.setting, b.age)
+			if b.texts[1] != fmt.Sprint("last", i) || b.override != "off" || b.age != time.Hour {
+				t.Errorf("restored %v and %q after %v", b.texts, b.override, b.age)
 			}
 			b.set(1, fmt.Sprint("last", i+1))
 			b.end()

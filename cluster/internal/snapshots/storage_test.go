@@ -16,12 +16,12 @@ func stopped(t *testing.T, d *disk) *process {
 	return p
 }
 
-// The next process finds the settings, although the one between could delete but not save.
-func TestSettingsStayUntilSavedAgain(t *testing.T) {
+// The next process finds the overrides, although the one between could delete but not save.
+func TestOverridesStayUntilSavedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}
 		a := stopped(t, d)
-		a.setting = "off"
+		a.override = "off"
 		if err := a.Finish(); err != nil {
 			t.Fatal(err)
 		}
@@ -30,8 +30,8 @@ func TestSettingsStayUntilSavedAgain(t *testing.T) {
 		if err := b.Finish(); err == nil {
 			t.Error("no error")
 		}
-		if c := stopped(t, d); c.setting != "off" {
-			t.Errorf("restored %q", c.setting)
+		if c := stopped(t, d); c.override != "off" {
+			t.Errorf("restored %q", c.override)
 		}
 	})
 }

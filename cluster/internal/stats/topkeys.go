@@ -2,6 +2,8 @@ package stats
 
 import (
 	"cmp"
+	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -12,108 +14,148 @@ import (
 )
 
 const (
-	// maxKeyBytes is the length to which the text of a key is cut.
-	maxKeyBytes = 128
-	// halfLife is the time after which a denial counts half as much.
-	halfLife = time.Minute
+	maxKeyBytes = 256 // of the text of a key
+	maxTopRules = 64
+	// placesPerKey is how many keys a ranking counts for each that it lists. With more, the counts are more exact.
+	placesPerKey = 10
+	// halfLife is the time after which a count is half as large.
+	halfLife = time.Hour
 )
 
-// TopKeys finds the keys that were denied most, by the algorithm Space-Saving (Metwally,
-// Agrawal, El Abbadi: Efficient Computation of Frequent and Top-k Elements in Data Streams,
-// 2005). The memory is fixed: a key without a place takes the place of the key with the
-// fewest denials, and takes over the count as well. So every key with more than 1/size of
-// all denials has a place. All methods are safe for concurrent use.
-type TopKeys struct {
-	mu     sync.Mutex
-	heap   []topKey             // a binary heap; the fewest denials are first
+// TopKeys finds the keys that use the most and that are denied most, for each name of a rule. R is the type of a rule.
+// All methods are safe for concurrent use.
+type TopKeys[R any] struct {
+	Size int // of each list; with 0 nothing is counted
+
+	mu    sync.Mutex
+	rules map[string]*[2]ranking[R] // by Kind
+}
+
+// Kind says what a ranking counts.
+type Kind int
+
+// The kinds.
+const (
+	Used Kind = iota
+	Denied
+)
+
+// TopKey has the fields of cluster.TopKey, which explains them.
+type TopKey[R any] struct {
+	Rule             R
+	Key              string
+	IsCut            bool
+	Count, Uncertain int64
+}
+
+// Add adds k.Count to a key at the time now. Add never waits: while another goroutine uses t, nothing is counted.
+func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R], now clock.Instant) {
+	if t.Size == 0 || k.Count <= 0 || !t.mu.TryLock() {
+		return
+	}
+	defer t.mu.Unlock()
+	if t.rules[name] == nil {
+		if len(t.rules) == maxTopRules {
+			return
+		}
+		if t.rules == nil {
+			t.rules = map[string]*[2]ranking[R]{}
+		}
+		t.rules[name] = new([2]ranking[R])
+	}
+	t.rules[name][kind].add(digest, k, placesPerKey*t.Size, now)
+}
+
+// TopRule has the lists for one name.
+type TopRule[R any] struct {
+	Name         string
+	Used, Denied []TopKey[R]
+}
+
+// List returns the lists at the time now, sorted by name.
+func (t *TopKeys[R]) List(now clock.Instant) (all []TopRule[R]) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(t.rules)) {
+		r := t.rules[name]
+		all = append(all, TopRule[R]{name, r[Used].list(t.Size, now), r[Denied].list(t.Size, now)})
+	}
+	return all
+}
+
+// ranking is the algorithm Space-Saving (Metwally, Agrawal, El Abbadi: Efficient Computation of Frequent and Top-k
+// Elements in Data Streams, 2005). A key without a place takes that of the key with the lowest count, and the count as
+// well. So with n places, every key with more than 1/n of the sum has one.
+type ranking[R any] struct {
+	heap   []place[R]           // a binary heap; the lowest count is first
 	places map[store.Digest]int // the index in heap
 	halved clock.Instant        // the time of the last halving
 }
 
-type topKey struct {
+type place[R any] struct {
 	digest store.Digest
-	TopKey
+	TopKey[R]
 }
 
-// TopKey is a key that was denied often.
-type TopKey struct {
-	Rule string
-	Key  string // the first 128 bytes
-	// Denials is the number of denials. Every minute the number is halved. Up to Error
-	// denials may belong to keys that had the same place before.
-	Denials, Error int64
-}
-
-// NewTopKeys returns a TopKeys with size places. With size 0 nothing is counted.
-func NewTopKeys(size int) *TopKeys {
-	return &TopKeys{heap: make([]topKey, size), places: make(map[store.Digest]int, size)}
-}
-
-// Add counts a denial at the time now. Add never waits: while another
-// goroutine uses t, the denial is not counted.
-func (t *TopKeys) Add(digest store.Digest, rule, key string, now clock.Instant) {
-	if len(t.heap) == 0 || !t.mu.TryLock() {
-		return
+func (r *ranking[R]) add(digest store.Digest, k TopKey[R], places int, now clock.Instant) {
+	if r.heap == nil {
+		r.heap, r.places, r.halved = make([]place[R], places), map[store.Digest]int{}, now
 	}
-	defer t.mu.Unlock()
-	t.halve(now)
-	i, ok := t.places[digest]
+	r.halve(now)
+	i, ok := r.places[digest]
+	p := &r.heap[i]
 	if !ok {
-		least := &t.heap[0]
-		delete(t.places, least.digest)
-		t.places[digest] = 0
+		delete(r.places, p.digest)
+		r.places[digest] = 0
 		// The text may be part of a long string, so a copy is kept.
-		*least = topKey{digest, TopKey{rule, strings.Clone(key[:min(len(key), maxKeyBytes)]), least.Denials, least.Denials}}
+		p.digest, p.Key, p.IsCut, p.Uncertain = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, p.Count
 	}
-	t.heap[i].Denials++
-	t.sink(i)
+	p.Rule = k.Rule
+	p.Count += min(k.Count, math.MaxInt64-p.Count)
+	r.sink(i)
 }
 
-// halve halves all counts once for each halfLife that has passed. The order of the heap
-// stays.
-func (t *TopKeys) halve(now clock.Instant) {
-	times := now.Sub(t.halved) / halfLife
+// halve halves all counts once for each halfLife that has passed. The order of the heap stays.
+func (r *ranking[R]) halve(now clock.Instant) {
+	times := now.Sub(r.halved) / halfLife
 	if times <= 0 {
 		return
 	}
-	t.halved = t.halved.Add(times * halfLife)
-	for i := range t.heap {
-		t.heap[i].Denials >>= times
-		t.heap[i].Error >>= times
+	r.halved = r.halved.Add(times * halfLife)
+	for i := range r.heap {
+		r.heap[i].Count >>= times
+		r.heap[i].Uncertain >>= times
 	}
 }
 
-// sink moves an entry down the heap, below all entries with fewer denials.
-func (t *TopKeys) sink(i int) {
+// sink moves an entry down the heap, below all entries with lower counts.
+func (r *ranking[R]) sink(i int) {
 	for {
 		least := i
-		for child := 2*i + 1; child <= 2*i+2 && child < len(t.heap); child++ {
-			if t.heap[child].Denials < t.heap[least].Denials {
+		for child := 2*i + 1; child <= 2*i+2 && child < len(r.heap); child++ {
+			if r.heap[child].Count < r.heap[least].Count {
 				least = child
 			}
 		}
 		if least == i {
 			return
 		}
-		t.heap[i], t.heap[least] = t.heap[least], t.heap[i]
-		t.places[t.heap[i].digest], t.places[t.heap[least].digest] = i, least
+		r.heap[i], r.heap[least] = r.heap[least], r.heap[i]
+		r.places[r.heap[i].digest], r.places[r.heap[least].digest] = i, least
 		i = least
 	}
 }
 
-// List returns the keys with their denials until the time now, the most denied key first.
-func (t *TopKeys) List(now clock.Instant) []TopKey {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.halve(now)
-	var keys []TopKey
-	for _, k := range t.heap {
-		if k.Denials > 0 {
-			keys = append(keys, k.TopKey)
+// list returns the n keys whose counts are certainly highest. A key of a flood has a high count, but all of it is uncertain.
+func (r *ranking[R]) list(n int, now clock.Instant) (keys []TopKey[R]) {
+	r.halve(now)
+	for _, p := range r.heap {
+		if p.Count > 0 {
+			keys = append(keys, p.TopKey)
 		}
 	}
-	slices.SortFunc(keys, func(a, b TopKey) int {
-		return cmp.Or(cmp.Compare(b.Denials, a.Denials), cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Key, b.Key))
+	slices.SortFunc(keys, func(a, b TopKey[R]) int {
+		return cmp.Or(cmp.Compare(b.Count-b.Uncertain, a.Count-a.Uncertain), cmp.Compare(a.Key, b.Key))
 	})
-	return keys
+	return keys[:min(n, len(keys))]
 }

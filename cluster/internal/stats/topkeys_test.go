@@ -2,71 +2,59 @@ package stats
 
 import (
 	"fmt"
-	"slices"
+	"math"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Two keys with more than their share of all denials are found among 5000 others.
+func add(t *TopKeys[int], name string, kind Kind, key string, n int64) {
+	t.Add(name, kind, store.Digest{Hi: xxhash.Sum64String(key)}, TopKey[int]{Key: key, Count: n}, 1)
+}
+
+// Two keys with more than their share are found among 5000 others, and a flood hides no key of another list.
 func TestTopKeysInAFlood(t *testing.T) {
-	top := NewTopKeys(10)
-	for i := range uint64(5000) {
-		top.Add(store.Digest{Hi: 1, Lo: i}, "login", fmt.Sprint("flood ", i), 1)
+	top := &TopKeys[int]{Size: 2}
+	add(top, "api", Used, "alice", 1)
+	add(top, "login", Used, "bob", 1)
+	for i := range 5000 {
+		add(top, "login", Denied, fmt.Sprint("flood ", i), 1)
 		if i%4 == 0 {
-			top.Add(store.Digest{Hi: 2}, "login", "mallory", 1)
+			add(top, "login", Denied, "mallory", 1)
 		}
-		if i%5 == 0 {
-			top.Add(store.Digest{Hi: 3}, "login", "trudy", 1)
+		if i%10 == 0 {
+			add(top, "login", Denied, "trudy", 2)
 		}
 	}
-	keys := top.List(1)
-	if len(keys) != 10 {
-		t.Fatalf("%d keys, want 10", len(keys))
-	}
-	for i, want := range []TopKey{{"login", "mallory", 1250, 0}, {"login", "trudy", 1000, 0}} {
-		k := keys[i]
-		if k.Key != want.Key || k.Denials < want.Denials || k.Denials-k.Error > want.Denials {
-			t.Errorf("%+v, want %s with %d denials", k, want.Key, want.Denials)
-		}
+	const want = "[{api [{0 alice false 1 0}] []} {login [{0 bob false 1 0}] [{0 mallory false 1250 0} {0 trudy false 1000 0}]}]"
+	if got := fmt.Sprint(top.List(1)); got != want {
+		t.Error(got)
 	}
 }
 
-func TestTopKeysHalveEachMinute(t *testing.T) {
-	top := NewTopKeys(3)
-	for range 8 {
-		top.Add(store.Digest{Hi: 1}, "api", "alice", 0)
-	}
-	for range 4 {
-		top.Add(store.Digest{Hi: 2}, "api", "bob", 0)
-	}
-	for _, tt := range []struct {
-		minutes int64
-		want    []TopKey
-	}{
-		{0, []TopKey{{"api", "alice", 8, 0}, {"api", "bob", 4, 0}}},
-		{2, []TopKey{{"api", "alice", 2, 0}, {"api", "bob", 1, 0}}},
-		{3, []TopKey{{"api", "alice", 1, 0}}},
-		{1000, nil},
-	} {
-		if got := top.List(clock.Instant(tt.minutes * int64(time.Minute))); !slices.Equal(got, tt.want) {
-			t.Errorf("after %d minutes %v, want %v", tt.minutes, got, tt.want)
+func TestTopKeysAreHalved(t *testing.T) {
+	top := &TopKeys[int]{Size: 3}
+	add(top, "api", Used, "alice", 8)
+	add(top, "api", Used, "bob", 4)
+	for i, want := range []string{"[{0 alice false 8 0} {0 bob false 4 0}]", "[{0 alice false 1 0}]", "[]"} {
+		if got := fmt.Sprint(top.List(1 + clock.Instant(3*i)*clock.Instant(halfLife))[0].Used); got != want {
+			t.Errorf("after %d halvings: %s", 3*i, got)
 		}
 	}
 }
 
 func TestTopKeysAreBounded(t *testing.T) {
-	top := NewTopKeys(1)
-	top.Add(store.Digest{Hi: 1}, "api", strings.Repeat("k", 1000), 0)
-	if keys := top.List(0); len(keys) != 1 || len(keys[0].Key) != maxKeyBytes {
-		t.Errorf("%+v", keys)
+	top, off := &TopKeys[int]{Size: 1}, new(TopKeys[int])
+	for i := range 4 * maxTopRules {
+		add(top, fmt.Sprint(i/2), Used, strings.Repeat("k", 1000), math.MaxInt64)
+		add(off, "api", Used, "alice", 1)
 	}
-	off := NewTopKeys(0)
-	off.Add(store.Digest{Hi: 1}, "api", "alice", 0)
-	if keys := off.List(0); len(keys) != 0 {
-		t.Errorf("a TopKeys without places lists %+v", keys)
+	all := top.List(1)
+	if k := all[0].Used[0]; len(all) != maxTopRules || len(k.Key) != maxKeyBytes || !k.IsCut || k.Count != math.MaxInt64 || off.List(1) != nil {
+		t.Errorf("%d rules, %+v; without places %v", len(all), k, off.List(1))
 	}
 }

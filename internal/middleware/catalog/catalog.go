@@ -33,6 +33,7 @@ type Values map[string]string
 type Rule interface {
 	comparable
 	Name() string
+	Plan() string
 }
 
 // Entry is a limit of a middleware.
@@ -56,7 +57,7 @@ type Holder[R Rule] interface{ catalog() *Catalog[R] }
 func (c *Catalog[R]) catalog() *Catalog[R] { return c }
 
 // Add adds an entry to the catalog of h, and returns the earlier entries whose rules have the same name. The entry
-// replaces an earlier one with the same name and source.
+// replaces an earlier one with the same name, plan and source.
 func Add[R Rule](h Holder[R], e Entry[R]) (earlier []Entry[R]) {
 	var none R
 	c, name := h.catalog(), ""
@@ -66,7 +67,9 @@ func Add[R Rule](h Holder[R], e Entry[R]) (earlier []Entry[R]) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	earlier = c.entries[name]
-	others := slices.DeleteFunc(slices.Clone(earlier), func(o Entry[R]) bool { return o.Source.Text == e.Source.Text })
+	others := slices.DeleteFunc(slices.Clone(earlier), func(o Entry[R]) bool {
+		return o.Source.Text == e.Source.Text && (e.Rule == none || o.Rule.Plan() == e.Rule.Plan())
+	})
 	hasRoom := earlier != nil || len(c.entries) < maxNames
 	if hasRoom && len(others) < maxVariants {
 		if c.entries == nil {

@@ -9,6 +9,7 @@ import (
 type rule string
 
 func (r rule) Name() string { return string(r) }
+func (rule) Plan() string   { return "" }
 
 func entry(name, source string) Entry[rule] { return Entry[rule]{rule(name), Source{Text: source}} }
 

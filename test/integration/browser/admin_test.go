@@ -100,7 +100,7 @@ func (p page) pictures(name string) {
 
 // The operator types what the customer has, and the page tells the truth, for each kind of key function.
 func TestAdminPage(t *testing.T) {
-	node := startNode(t, cluster.Config{Name: "api-1", DeniedKeys: 3})
+	node := startNode(t, cluster.Config{Name: "api-1", TopKeys: 3})
 	const limit = "1/hour; 100/day"
 	url := serveAdmin(t, node, admin.Options{Find: func(_ context.Context, customer string) ([]admin.Bucket, error) {
 		if customer != "ann@example.org" {
@@ -152,9 +152,9 @@ func TestAdminPage(t *testing.T) {
 		p.submit(card + ".block button")
 		p.submit("#question button")
 		p.shows(card+".verdict", "the key is blocked")
-		p.shows("#blocks", "under "+x.rule+", by operator")
+		p.shows("#overrides", "under "+x.rule+", by operator")
 		blocked := get()
-		p.submit("#blocks button")
+		p.submit("#overrides button")
 		if after := get(); blocked != 429 || after != 404 {
 			t.Errorf("%s: got %d during the block, and %d after the reset and the block", x.rule, blocked, after)
 		}

@@ -69,7 +69,7 @@ func TestAdminPageOfAReplicaThatIsCutOff(t *testing.T) {
 	awaitPage("The cluster is not whole", "4 lost members")
 	setMode("off")
 	p.shows("#result.warn", "Set on 1 replica. Not reached: 4 lost members.")
-	if mode := nodes[1].InForce(rule).Mode(); mode != bucket.Shadow {
+	if mode := nodes[1].InForce(rule, "").Mode(); mode != bucket.Shadow {
 		t.Errorf("the other side has the mode %v", mode)
 	}
 	p.pictures("admin-cut-off")
@@ -108,7 +108,6 @@ func TestAdminPageWorksDuringGuesses(t *testing.T) {
 	p.submit("#question button")
 	p.shows("#all .tag", "off")
 	guess()
-	p.submit("#all [value=enforce]")
-	p.submit("#question button")
+	p.submit("#overrides button")
 	p.shows("#all", "have their own modes")
 }

@@ -29,7 +29,7 @@ type Config struct {
 	Seeds          []string
 	Snapshots      string // a directory; the default is none
 	RequestTimeout time.Duration
-	DeniedKeys     int
+	TopKeys        int
 	LogLevel       slog.Level
 }
 
@@ -46,7 +46,7 @@ func (s *Server) Start(c Config, address *string) (err error) {
 	config := cluster.Config{
 		Name: c.Name, Zone: c.Zone, Cluster: "test", Secret: []byte("S3cret of the test processes"),
 		Bind: c.Bind, Advertise: c.Advertise, Seeds: c.Seeds,
-		RequestTimeout: c.RequestTimeout, DeniedKeys: c.DeniedKeys,
+		RequestTimeout: c.RequestTimeout, TopKeys: c.TopKeys,
 		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: c.LogLevel})),
 	}
 	if c.Bind == "" {
@@ -69,13 +69,13 @@ func (s *Server) Close(child.None, *child.None) error { return s.Node.Close() }
 // State is what a replica knows about itself and the others.
 type State struct {
 	cluster.Metrics
-	Status   cluster.Status
-	Settings []cluster.Setting
+	Status    cluster.Status
+	Overrides []cluster.Override
 }
 
 // State returns the present state.
 func (s *Server) State(_ child.None, state *State) error {
-	*state = State{s.Node.Metrics(), s.Node.Status(), s.Node.Settings()}
+	*state = State{s.Node.Metrics(), s.Node.Status(), s.Node.Overrides()}
 	return nil
 }
 

@@ -73,7 +73,7 @@ func (s *soak) replace(ctx context.Context, round int) error {
 
 func (s *soak) start(ctx context.Context, i int) error {
 	name := fmt.Sprint("replica-", i)
-	p, address, err := replica.Start(ctx, replica.Config{Name: name, Seeds: s.seeds, DeniedKeys: 100, LogLevel: replica.Quiet}, child.Options{})
+	p, address, err := replica.Start(ctx, replica.Config{Name: name, Seeds: s.seeds, TopKeys: 100, LogLevel: replica.Quiet}, child.Options{})
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
@@ -39,9 +40,10 @@ func (r *Replica) Take(key string, result *Decision) error {
 	return err
 }
 
-// Set changes a setting in the name of somebody.
+// Set makes an override in the name of somebody.
 func (r *Replica) Set(by string, _ *child.None) error {
-	return r.Node.SetRule(bucket.MustRule("other", "1/day"), "2/day", by)
+	_, _, err := r.Node.Override(context.Background(), cluster.Override{Rule: "other", Change: "2/day", Until: time.Now().Add(time.Hour), By: by})
+	return err
 }
 
 // process is a running replica.

@@ -94,7 +94,7 @@ func (s *service) remove(name string) *process {
 }
 
 func (s *service) hasSetting(of replica.State) bool {
-	return len(of.Settings) == 1 && of.Settings[0].By == fmt.Sprint(s.used)
+	return len(of.Overrides) > 0 && of.Overrides[len(of.Overrides)-1].By == fmt.Sprint(s.used)
 }
 
 // check charges each key and changes a setting at each replica, and expects all earlier changes.

@@ -1,0 +1,111 @@
+package bucket
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Change is what an operator's override, or an exception in a rules file, can change about a rule: its mode, and the
+// count and burst of limits that it has. It can't change a period or an algorithm, so no key loses its usage.
+type Change struct {
+	// Limits have the new Count and Burst. Their other fields say which limit of the rule they stand for. Name,
+	// FirstDay and Zone may be left out, if that leaves no doubt.
+	Limits []Limit
+	// Mode counts only if HasMode is set.
+	Mode    Mode
+	HasMode bool
+}
+
+// ParseChange reads limits and a mode as ParseRule does, for example "quota = 5000/month calendar" or "mode off".
+func ParseChange(text string) (Change, error) {
+	p, errs := parseParts(text)
+	if err := errors.Join(errs...); err != nil {
+		return Change{}, fmt.Errorf("bucket: change %q: %w", shorten(text, 100), err)
+	}
+	if len(p.penalties) > 0 || p.hasPolicy || p.hasSlack || p.hasPriority {
+		return Change{}, fmt.Errorf("bucket: change %q: give only limits and a mode; penalties, policy, slack and priority belong to the rule", shorten(text, 100))
+	}
+	return Change{Limits: p.limits, Mode: p.mode, HasMode: p.hasMode}, nil
+}
+
+// String returns the text for ParseChange.
+func (c Change) String() string {
+	var parts []string
+	for _, l := range c.Limits {
+		parts = append(parts, l.namedText())
+	}
+	if c.HasMode {
+		parts = append(parts, "mode "+c.Mode.String())
+	}
+	return strings.Join(parts, "; ")
+}
+
+// Apply returns the rule with a change. Both rules share their buckets. If the new limits are too small for the
+// slack, the result is exact. The error says why the change doesn't fit the rule, and names the limits that it has.
+func (r *Rule) Apply(c Change) (*Rule, error) {
+	next := *r
+	next.limits = slices.Clone(r.limits)
+	var changed []int
+	var errs []error
+	for _, l := range c.Limits {
+		place, err := r.placeOf(l)
+		switch {
+		case err != nil:
+			errs = append(errs, err)
+		case slices.Contains(changed, place):
+			errs = append(errs, fmt.Errorf("%s changes a limit for the second time; keep one", l.namedText()))
+		default:
+			changed = append(changed, place)
+			next.limits[place].Count, next.limits[place].Burst = l.Count, l.Burst
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, fmt.Errorf("bucket: rule %q: %w", shorten(r.FullName(), 100), err)
+	}
+	if len(next.checkSlack()) > 0 { // an operator who lowers a limit in a hurry shouldn't get an error
+		next.slack = 0
+	}
+	if c.HasMode {
+		return next.complete([]RuleOption{WithMode(c.Mode)})
+	}
+	return next.complete(nil)
+}
+
+// placeOf returns the place of the limit that a limit of a Change stands for.
+func (r *Rule) placeOf(l Limit) (int, error) {
+	var places []int
+	for i, own := range r.limits[:r.firstPenalty()] {
+		if !l.standsFor(own) {
+			continue
+		}
+		if l.Name == own.Name {
+			return i, nil
+		}
+		places = append(places, i)
+	}
+	if len(places) == 1 {
+		return places[0], nil
+	}
+	has := Change{Limits: r.Limits()}
+	if len(places) > 1 {
+		return 0, fmt.Errorf("%s could mean several limits; give its name, as in %v", l.namedText(), has)
+	}
+	return 0, fmt.Errorf("%s is none of its limits; change only the count and the burst of %v", l.namedText(), has)
+}
+
+// standsFor reports whether l differs from a limit of a rule only in its numbers, and in what it leaves out.
+func (l Limit) standsFor(own Limit) bool {
+	l.Count, l.Burst = own.Count, own.Burst
+	if l.Name == "" {
+		l.Name = own.Name
+	}
+	if l.FirstDay == 0 {
+		l.FirstDay = own.FirstDay
+	}
+	if l.Zone == "" {
+		l.Zone = own.Zone
+	}
+	return l.Name == own.Name && l.spec() == own.spec()
+}

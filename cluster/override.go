@@ -1,0 +1,246 @@
+package cluster
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/overrides"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// MaxOverride is the longest time for which an Override can hold.
+const MaxOverride = 90 * bucket.Day
+
+const (
+	maxChangeBytes = 512
+	maxNoteBytes   = 200 // of a note or an author
+	// confirmTime bounds the wait for the members after a change, and each call about overrides.
+	confirmTime = 2 * time.Second
+)
+
+// Errors of Override and EndOverride.
+var (
+	// ErrTooManyOverrides: 1,000 overrides haven't reached their Until. Those that were ended early count too.
+	ErrTooManyOverrides = overrides.ErrFull
+	// ErrUnknownOverride: this replica knows no override with the ID.
+	ErrUnknownOverride = overrides.ErrUnknown
+)
+
+// Override is an operator's change of a rule, on all replicas and for a limited time. Deploys don't end it. With
+// Config.Snapshots it outlives a restart of all replicas. What should last belongs into the code or the rules file.
+//
+// The mode, a block and each limit are resolved separately. The strongest override that sets one counts: that for all
+// rules, for the key under its plan, for the key, an exception of the rules file, for the plan, for the name. Among
+// equals, the later one counts. While an override doesn't fit a replica's rule, it has no effect there; to find that
+// out, try bucket.Rule.Apply.
+type Override struct {
+	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". "" stands for all rules:
+	// that is the kill switch, whose Change must be "mode off" or "mode shadow".
+	Rule string
+	// Key is the key that the override is for, or "" for all keys. Only its digest is kept, so Overrides returns "".
+	Key string
+	// Change has a mode, new numbers for limits of the rule, or both; see bucket.ParseChange. It has at most 512 bytes,
+	// and is "" for a block alone.
+	Change string
+	// Block denies every request for the key while the rule is enforced. Reset doesn't end such a block.
+	Block bool
+	// Until is the end, at most MaxOverride away. Each replica goes by its own wall clock.
+	Until time.Time
+	// By names the author, and is required. Note says whose key it is, and why. Each has at most 200 bytes.
+	By, Note string
+
+	// Override ignores the following fields, and Overrides sets them.
+
+	ID     string
+	Digest string // of the key, as in Location; "" for all keys
+	Made   time.Time
+	// Ended is zero while the override is in force. EndedBy is "" unless it was ended early, or replaced.
+	Ended   time.Time
+	EndedBy string
+}
+
+// Override puts an override in force, here at once. It ends the earlier ones for the same rule and key that set nothing
+// else than it does. Then it waits until all members have it, until ctx ends, or for 2 s. replicas is the number of those
+// that have it, with this one. The others get it as soon as they can be reached, and so do replicas that join later.
+//
+// The errors are ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The kill switch always has room.
+func (n *Node) Override(ctx context.Context, o Override) (id string, replicas int, err error) {
+	if n.life.phase().hasStopped() {
+		return "", 0, ErrClosed
+	}
+	change, err := o.check(n.clock.Wall())
+	if err != nil {
+		return "", 0, err
+	}
+	w := &pb.Override{
+		Rule: []byte(o.Rule), Change: []byte(change.String()), Block: o.Block, Until: o.Until.UnixNano(), By: []byte(o.By), Note: []byte(o.Note),
+	}
+	if o.Key != "" {
+		w.Key = encodeDigest(n.digest(namedRule(o.Rule), o.Key))
+	}
+	number, err := n.overrides.Add(w, func(earlier *pb.Override) bool { return replaces(w, earlier) })
+	if err != nil {
+		return "", 0, err
+	}
+	id = formatID(number)
+	n.config.Log.Info("made an override", "id", id, "rule", o.Rule, "change", change, "block", o.Block, "until", o.Until, "by", o.By, "note", o.Note)
+	return id, n.awaitOverrides(ctx), nil
+}
+
+// EndOverride ends an override early, for good. by names who does it. It waits like Override. The errors are ErrClosed,
+// ErrUnknownOverride, and one for an invalid name. An override that has ended already is no error.
+func (n *Node) EndOverride(ctx context.Context, id, by string) (replicas int, err error) {
+	if n.life.phase().hasStopped() {
+		return 0, ErrClosed
+	}
+	if err := checkAuthor(by); err != nil {
+		return 0, fmt.Errorf("cluster: ending an override: %w", err)
+	}
+	number, err := strconv.ParseUint(id, 16, 64)
+	if err != nil {
+		return 0, ErrUnknownOverride
+	}
+	if err := n.overrides.End(number, []byte(by)); err != nil {
+		return 0, err
+	}
+	n.config.Log.Info("ended an override", "id", id, "by", by)
+	return n.awaitOverrides(ctx), nil
+}
+
+// Overrides returns the overrides in force, and those that have ended in the last week, the oldest first.
+func (n *Node) Overrides() (all []Override) {
+	for _, e := range n.overrides.List() {
+		o := Override{
+			Rule: string(e.Rule), Change: string(e.Change), Block: e.Block, Until: time.Unix(0, e.Until).UTC(), By: string(e.By), Note: string(e.Note),
+			ID: formatID(e.Id), Digest: hex.EncodeToString(e.Key), Made: time.Unix(0, e.Made).UTC(), EndedBy: string(e.EndedBy),
+		}
+		switch {
+		case e.Ended != 0:
+			o.Ended = time.Unix(0, e.Ended).UTC()
+		case e.HasExpired:
+			o.Ended = o.Until
+		}
+		all = append(all, o)
+	}
+	return all
+}
+
+// check returns the change of a new override, or all that is wrong with it.
+func (o Override) check(now time.Time) (change bucket.Change, err error) {
+	var errs []error
+	require := func(ok bool, format string, args ...any) {
+		if !ok {
+			errs = append(errs, fmt.Errorf(format, args...))
+		}
+	}
+	if o.Change != "" || !o.Block {
+		change, err = bucket.ParseChange(o.Change)
+		require(err == nil, "field Change needs limits or a mode, unless Block is set: %w", err)
+		require(len(change.String()) <= maxChangeBytes, "field Change has more than %d bytes", maxChangeBytes)
+	}
+	if o.Rule == "" {
+		isKillSwitch := o.Key == "" && len(change.Limits) == 0 && change.Mode != bucket.Enforce
+		require(isKillSwitch || err != nil, `field Rule is empty, which means all rules; then give only the Change "mode off" or "mode shadow"`)
+	} else {
+		require(namedRule(o.Rule) != nil, "field Rule is no name of a rule or a plan, such as api or api@gold")
+	}
+	require(!o.Block || o.Key != "", "field Block needs a Key; to deny all keys, change a limit to 0")
+	require(o.Until.After(now) && !o.Until.After(now.Add(MaxOverride)), "field Until must be in the future, and at most 90 days away, not %s", o.Until.Format(time.RFC3339))
+	require(len(o.Note) <= maxNoteBytes, "field Note has %d bytes; give at most %d", len(o.Note), maxNoteBytes)
+	if err := errors.Join(append(errs, checkAuthor(o.By))...); err != nil {
+		return change, fmt.Errorf("cluster: override: %w", err)
+	}
+	return change, nil
+}
+
+func checkAuthor(by string) error {
+	if strings.TrimSpace(by) == "" || len(by) > maxNoteBytes {
+		return fmt.Errorf("field By must name the operator, in 1 to %d bytes", maxNoteBytes)
+	}
+	return nil
+}
+
+// namedRule returns some rule with a name, or nil if the name is invalid.
+func namedRule(name string) *bucket.Rule {
+	rule, _ := bucket.NewRule(name, []bucket.Limit{{Count: 1, Per: time.Second}})
+	return rule
+}
+
+// replaces reports whether an override sets all that an earlier one sets.
+func replaces(later, earlier *pb.Override) bool {
+	next, last := changeOf(later), changeOf(earlier)
+	isLeft := func(l bucket.Limit) bool {
+		return !slices.ContainsFunc(next.Limits, func(m bucket.Limit) bool {
+			m.Count, m.Burst = l.Count, l.Burst
+			return m == l
+		})
+	}
+	return (later.Block || !earlier.Block) && (next.HasMode || !last.HasMode) && !slices.ContainsFunc(last.Limits, isLeft)
+}
+
+// changeOf returns the change of an override. A text that only a later release can read changes nothing.
+func changeOf(o *pb.Override) bucket.Change {
+	change, _ := bucket.ParseChange(string(o.Change))
+	return change
+}
+
+func formatID(id uint64) string { return fmt.Sprintf("%016x", id) }
+
+func encodeDigest(d store.Digest) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, d.Hi), d.Lo)
+}
+
+// awaitOverrides waits until all members have the overrides of this replica, and returns how many replicas have them.
+func (n *Node) awaitOverrides(ctx context.Context) (replicas int) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTime)
+	defer cancel()
+	for version := n.overrides.Version(); ; {
+		others := n.otherMembers()
+		confirmed := n.overrides.Confirmed(others, version)
+		if confirmed == len(others) || n.life.phase().hasStopped() || !idle.Sleep(ctx, readyInterval) {
+			return confirmed + 1
+		}
+	}
+}
+
+// overridesKind is the kind of the calls about overrides.
+const overridesKind = uint8(pb.CallKind_CALL_OVERRIDES)
+
+func (n *Node) newOverrides() *overrides.Table {
+	return overrides.New(overrides.Config{
+		Members: n.otherMembers,
+		Call: func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
+			ctx, cancel := context.WithTimeout(ctx, confirmTime)
+			defer cancel()
+			return n.call(ctx, to, overridesKind, payload)
+		},
+		Changed: n.overridesChanged, Wall: n.clock.Wall, Go: n.background, Log: n.config.Log,
+	})
+}
+
+// mergeOverrides merges the table of another replica or of a snapshot.
+func (n *Node) mergeOverrides(table []byte) ([]byte, error) {
+	merged, err := n.overrides.Merge(table)
+	return merged, n.ownership.SkipUnreadable(err)
+}
+
+// otherMembers returns the members without this replica.
+func (n *Node) otherMembers() (others []replica.Incarnation) {
+	for _, m := range n.members.Roster().Members {
+		if m.Peer != nil {
+			others = append(others, m.ID)
+		}
+	}
+	return others
+}

@@ -1,0 +1,216 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+)
+
+// override changes a rule for all keys, and doesn't wait for other replicas.
+func override(n *Node, rule *bucket.Rule, change string) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	_, _, err := n.Override(ctx, Override{Rule: rule.FullName(), Change: change, Until: time.Now().Add(time.Hour), By: "alice"})
+	return err
+}
+
+// mustOverride makes an override, by default for an hour.
+func mustOverride(t *testing.T, n *Node, o Override) (id string) {
+	t.Helper()
+	if o.By = "alice"; o.Until.IsZero() {
+		o.Until = time.Now().Add(time.Hour)
+	}
+	id, _, err := n.Override(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id
+}
+
+func wantInForce(t *testing.T, n *Node, rule *bucket.Rule, key, want string) {
+	t.Helper()
+	if got := n.InForce(rule, key); got.Text() != bucket.MustRule("r", want).Text() {
+		t.Errorf("%s has %v, want %s", key, got, want)
+	}
+}
+
+// In every combination and in both orders, the strongest source of the mode and of each limit counts.
+func TestStrongestOverrideCounts(t *testing.T) {
+	scopes := []Override{{Rule: "api"}, {Rule: "api@gold"}, {}, {Rule: "api", Key: "acme"}, {Rule: "api@gold", Key: "acme"}} // the third is an exception
+	for chosen := range 2 << len(scopes) {
+		n, rule := start(t, Config{}), bucket.MustRule("api@gold", "1/second; 1/hour; 1/day")
+		hourly, daily, isReversed := 1, 1, chosen>>len(scopes) == 1
+		for step := range scopes {
+			i := step
+			if isReversed {
+				i = len(scopes) - 1 - step
+			}
+			if chosen>>i&1 == 0 {
+				continue
+			}
+			o := scopes[i]
+			o.Change, hourly = fmt.Sprint(10+i, "/hour"), max(hourly, 10+i)
+			if i%2 == 0 {
+				o.Change, daily = fmt.Sprint(o.Change, "; ", 20+i, "/day"), max(daily, 20+i)
+			}
+			if change, _ := bucket.ParseChange(o.Change); o.Rule == "" {
+				exception.Attach(rule, []exception.Exception{{Key: "acme", Change: change}})
+			} else {
+				mustOverride(t, n, o)
+			}
+		}
+		want := fmt.Sprint("1/second; ", hourly, "/hour; ", daily, "/day")
+		wantInForce(t, n, rule, "acme", want)
+		wantInForce(t, n, rule, ledger.Key("acme"), want)
+		wantInForce(t, n, rule.LowPriority(10), "acme", want+"; low priority 10%")
+		mustOverride(t, n, Override{Change: "mode off"})
+		mustOverride(t, n, Override{Rule: "api@gold", Key: "acme", Change: "mode enforce"})
+		wantInForce(t, n, rule, "acme", want+"; mode off")
+	}
+}
+
+func TestOverrideLeavesOthersAlone(t *testing.T) {
+	n, free, gold := start(t, Config{}), bucket.MustRule("api@free", "1/hour"), bucket.MustRule("api@gold", "5/hour; 9/day")
+	mustOverride(t, n, Override{Rule: "api@gold", Change: "6/hour"})
+	mustOverride(t, n, Override{Rule: "api", Key: "acme", Change: "2/hour; 99/day", Block: true}) // it fits only gold
+	wantInForce(t, n, gold, "bob", "6/hour; 9/day")
+	wantInForce(t, n, gold, "acme", "2/hour; 99/day")
+	take(t, n, free, "acme", 1, true, 0)
+	other := bucket.MustRule("other", "5/hour")
+	if n.InForce(other, "acme") != other || testing.AllocsPerRun(10, func() { n.InForce(gold, "acme") }) > 0 {
+		t.Error("another rule has changed, or a look allocates")
+	}
+}
+
+// A quota keeps its usage when an override comes and goes, and a cost is settled under the limit of its key.
+func TestOverrideKeepsTheUsage(t *testing.T) {
+	for _, limit := range []string{"/month calendar", "/year fixed", "/year sliding", "/year"} {
+		synctest.Test(t, func(t *testing.T) {
+			n, rule := start(t, Config{}), bucket.MustRule("api", "quota = 10"+limit)
+			take(t, n, rule, "acme", 10, true, 0)
+			mustOverride(t, n, Override{Rule: "api", Key: "acme", Change: "20" + limit})
+			d, _ := n.Take(t.Context(), rule, "acme", 1)
+			if d, err := n.Settle(t.Context(), d.Receipt, 3); err != nil || d.Remaining != 7 {
+				t.Errorf("%s: %+v, %v", limit, d, err)
+			}
+			time.Sleep(time.Hour)
+			synctest.Wait()
+			if u, _ := n.Usage(t.Context(), rule, "acme"); u.Limits[0].Used != 13 || u.Limits[0].Limit.Count != 10 {
+				t.Errorf("%s after the end: %+v", limit, u)
+			}
+		})
+	}
+}
+
+func TestOverrideBlocksEveryWayToAsk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, ctx := start(t, Config{}), t.Context()
+		rate, running := bucket.MustRule("api", "10/second; slack 2"), bucket.MustRule("api", "5 concurrent")
+		id := mustOverride(t, n, Override{Rule: "api", Key: "mallory", Block: true})
+		_ = n.Reset(ctx, rate, "mallory")
+		taken, _ := n.Take(ctx, rate, "mallory", 1)
+		peeked, _ := n.Peek(ctx, rate, "mallory", 0)
+		all, _ := n.TakeAll(ctx, []bucket.Charge{{Rule: rate, Key: "bob", Tokens: 1}, {Rule: rate, Key: "mallory", Tokens: 1}})
+		_, acquired, _ := n.Acquire(ctx, running, "mallory")
+		for i, d := range []bucket.Decision{taken, peeked, all[1], acquired} {
+			if d.Allowed || d.Reason != bucket.ByBlock || d.RetryAfter != time.Hour {
+				t.Errorf("decision %d: %+v", i, d)
+			}
+		}
+		usage, _ := n.Usage(ctx, rate, "mallory")
+		if _, _, err := n.AcquireWait(ctx, running, "mallory"); !errors.Is(err, ErrNever) || usage.BlockedFor != time.Hour {
+			t.Errorf("%v, %+v", err, usage)
+		}
+		began := time.Now()
+		time.AfterFunc(time.Minute, func() { _, _ = n.EndOverride(ctx, id, "bob") })
+		if _, err := n.Wait(ctx, rate, "mallory", 1); err != nil || time.Since(began).Truncate(2*time.Second) != time.Minute {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
+	})
+}
+
+// A later override replaces one that sets nothing else. So that doesn't come back when the later one ends.
+func TestReplacedOverrideStaysEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, rule := start(t, Config{}), bucket.MustRule("api", "1/hour")
+		month := time.Now().Add(bucket.Month)
+		mustOverride(t, n, Override{Rule: "api", Change: "mode shadow", Until: month})
+		mustOverride(t, n, Override{Rule: "api", Change: "2/hour", Until: month})
+		mustOverride(t, n, Override{Rule: "api", Change: "3/hour"})
+		wantInForce(t, n, rule, "", "3/hour; mode shadow")
+		time.Sleep(bucket.Day)
+		wantInForce(t, n, rule, "", "1/hour; mode shadow")
+		if all := n.Overrides(); len(all) != 3 || !all[0].Ended.IsZero() || all[1].EndedBy != "alice" || all[2].Ended != all[2].Until {
+			t.Errorf("%+v", all)
+		}
+		time.Sleep(bucket.Week)
+		if all := n.Overrides(); len(all) != 1 {
+			t.Errorf("after a week: %+v", all)
+		}
+	})
+}
+
+func TestInvalidOverrides(t *testing.T) {
+	n, soon := start(t, Config{}), time.Now().Add(time.Hour)
+	for says, o := range map[string]Override{
+		"Change needs":   {Rule: "api", Until: soon, By: "a"},
+		"only limits":    {Rule: "api", Change: "slack 5", Until: soon, By: "a"},
+		"more than 512":  {Rule: "api", Change: strings.Repeat("n", 600) + " = 5/hour", Until: soon, By: "a"},
+		"all rules":      {Change: "5/hour; mode off", Until: soon, By: "a"},
+		"give only the":  {Change: "mode enforce", Until: soon, By: "a"},
+		"Rule is no":     {Rule: "api@", Change: "5/hour", Until: soon, By: "a"},
+		"needs a Key":    {Rule: "api", Block: true, Until: soon, By: "a"},
+		"in the future":  {Rule: "api", Change: "5/hour", By: "a"},
+		"90 days":        {Rule: "api", Change: "5/hour", Until: soon.Add(MaxOverride), By: "a"},
+		"By must":        {Rule: "api", Change: "5/hour", Until: soon},
+		"Note has 201 b": {Rule: "api", Change: "5/hour", Until: soon, By: "a", Note: strings.Repeat("n", 201)},
+	} {
+		if _, _, err := n.Override(t.Context(), o); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("%+v: %v, want %q", o, err, says)
+		}
+	}
+	if _, err := n.EndOverride(t.Context(), "17", "a"); !errors.Is(err, ErrUnknownOverride) || len(n.Overrides()) > 0 {
+		t.Errorf("%v, %+v", err, n.Overrides())
+	}
+}
+
+func TestPlansInMetricsAndTopKeys(t *testing.T) {
+	n, free, gold := start(t, Config{TopKeys: 2}), bucket.MustRule("api@free", "5/day"), bucket.MustRule("api@gold", "100/day")
+	take(t, n, gold, "acme", 50, true, 50)
+	take(t, n, free, "acme", 1, false, 0)
+	take(t, n, free, "bob", 1, true, 4)
+	_, _ = n.Adjust(t.Context(), gold, "carol", 7)
+	_, _ = n.Adjust(t.Context(), gold, ledger.Key("carol"), 99)
+	want := []TopKeys{{"api", []TopKey{{gold, "acme", false, 50, 0}, {gold, "carol", false, 7, 0}}, []TopKey{{free, "acme", false, 1, 0}}}}
+	if got := n.TopKeys(); fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+	if m := n.Metrics().Decisions; len(m) != 3 || m[0].Rule != "api@free" || m[2].Rule != "api@gold" {
+		t.Errorf("%+v", m)
+	}
+}
+
+// BenchmarkOtherOverrides decides under a rule without overrides, while other rules have some.
+func BenchmarkOtherOverrides(b *testing.B) {
+	for _, overrides := range []int{0, 1000} {
+		b.Run(fmt.Sprint(overrides), func(b *testing.B) {
+			n, _ := Start(b.Context(), Config{})
+			defer n.Close()
+			rule := bucket.MustRule("api", "1000000000/second")
+			for i := range overrides {
+				_ = override(n, bucket.MustRule(fmt.Sprint(i), "1/hour"), "2/hour")
+			}
+			for b.Loop() {
+				_, _ = n.Take(b.Context(), rule, "alice", 1)
+			}
+		})
+	}
+}

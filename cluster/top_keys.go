@@ -1,0 +1,46 @@
+package cluster
+
+import (
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/stats"
+)
+
+// TopKeys has the keys that stand out under the rules with one name, as this replica has seen them. That is a sample:
+// the requests at other replicas don't count. For the real figures of a key, call Node.Usage.
+type TopKeys struct {
+	Rule string // the name, without a plan
+	// Used counts the tokens that were charged by Take and its variants, or by Adjust. Denied counts the denials, also
+	// those in the mode Shadow. Both are in descending order.
+	Used, Denied []TopKey
+}
+
+// TopKey is a key in TopKeys.
+type TopKey struct {
+	Rule  *bucket.Rule // of its last request, before overrides and exceptions
+	Key   string       // the first 256 bytes
+	IsCut bool         // the key is longer
+	// Count is halved every hour. Up to Uncertain of it may belong to other keys.
+	Count, Uncertain int64
+}
+
+// TopKeys returns up to Config.TopKeys keys in each list, for the first 64 names of rules that this replica has seen,
+// sorted by name. Keys may be personal data; no log and no other replica has their text.
+func (n *Node) TopKeys() (all []TopKeys) {
+	convert := func(keys []stats.TopKey[*bucket.Rule]) (converted []TopKey) {
+		for _, k := range keys {
+			converted = append(converted, TopKey(k))
+		}
+		return converted
+	}
+	for _, r := range n.topKeys.List(n.now()) {
+		all = append(all, TopKeys{r.Name, convert(r.Used), convert(r.Denied)})
+	}
+	return all
+}
+
+// rank counts tokens or denials for the top keys.
+func (n *Node) rank(s subject, key string, kind stats.Kind, count int64) {
+	if isLedger := s.holder != s.digest; n.topKeys.Size > 0 && !isLedger {
+		n.topKeys.Add(s.rule.Name(), kind, s.digest, stats.TopKey[*bucket.Rule]{Rule: s.rule, Key: key, Count: count}, n.now())
+	}
+}

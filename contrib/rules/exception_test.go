@@ -1,0 +1,112 @@
+package rules_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/rules"
+)
+
+const plans = `
+rules:
+  api: 100/minute; quota = 1000/month calendar
+  api@gold: 1000/minute; quota = 100000/month calendar
+  api@trial: 5/minute
+`
+
+func startNode(t *testing.T) *cluster.Node {
+	node, err := cluster.Start(t.Context(), cluster.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = node.Close() })
+	return node
+}
+
+func TestExceptions(t *testing.T) {
+	set, err := rules.Parse("rules.yaml", []byte(`
+exceptions:
+  api:
+    acme: quota = 5000/month calendar
+    10.1.2.3: 7/minute
+    10.1.0.0/16: 9/minute; mode shadow
+    10.0.0.0/8: mode off
+    2001:db8::/32: mode off
+  api@gold:
+    acme: 2000/minute
+`+plans))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const quota = "; quota = 1000/month calendar"
+	node := startNode(t)
+	for _, x := range []struct{ rule, key, want string }{
+		{"api", "acme", "100/minute; quota = 5000/month calendar"},
+		{"api@gold", "acme", "2000/minute; quota = 5000/month calendar"},
+		{"api@trial", "acme", "5/minute"},
+		{"api", "bob", "100/minute" + quota},
+		{"api", "10.9.9.9", "100/minute; mode off" + quota},
+		{"api", "10.1.9.0/24", "9/minute; mode shadow" + quota},
+		{"api", "10.1.2.3", "7/minute; mode shadow" + quota},
+		{"api", "::ffff:10.1.2.3", "7/minute; mode shadow" + quota},
+		{"api", "10.0.0.0/7", "100/minute" + quota},
+		{"api", "11.0.0.1", "100/minute" + quota},
+		{"api@trial", "2001:db8:1:2::/64", "5/minute; mode off"},
+	} {
+		rule, _ := set.Rule(x.rule)
+		if got := node.InForce(rule, x.key); got.String() != bucket.MustRule(x.rule, x.want).String() {
+			t.Errorf("%s has %v, want %s", x.key, got, x.want)
+		}
+	}
+}
+
+func TestUsageStaysWhenAnExceptionComesAndGoes(t *testing.T) {
+	path, node := filepath.Join(t.TempDir(), "rules.yaml"), startNode(t)
+	write := func(text string) {
+		if err := os.WriteFile(path, []byte("rules: {api: 10/year fixed}\nexceptions:\n"+text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("")
+	file, err := rules.Open(path, rules.Options{Interval: -1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	for _, x := range []struct {
+		exceptions string
+		left       int64
+	}{{"", 8}, {"  api: {acme: 50/year fixed}", 46}, {"  api: {acme: 60/year fixed}", 54}, {"", 2}} {
+		write(x.exceptions)
+		if err := file.Reload(); err != nil {
+			t.Fatal(err)
+		}
+		rule, _ := file.Rule("api")
+		d, _ := node.Take(t.Context(), rule, "acme", 1)
+		if d, err := node.Settle(t.Context(), d.Receipt, 2); err != nil || d.Remaining != x.left {
+			t.Errorf("with %q: %+v, %v", x.exceptions, d, err)
+		}
+	}
+}
+
+func TestFaultyExceptions(t *testing.T) {
+	for text, says := range map[string]string{
+		"[api]":                                      "expected exceptions, not a list",
+		"{web: {acme: mode off}}":                    "the file lacks",
+		"{api: mode off}":                            "a key and its change",
+		"{api: {acme: 5/day}}":                       "none of its limits",
+		"{api@trial: {acme: 5/month calendar}}":      "none of its limits",
+		"{api: {acme: policy deny}}":                 "only limits and a mode",
+		"{api: {acme: }}":                            "no value",
+		"{api: {10.1.2.3/8: mode off}}":              "write 10.0.0.0/8",
+		"{api: {acme: mode off, acme: mode shadow}}": "a second",
+	} {
+		if _, err := rules.Parse("rules.yaml", []byte(plans+"exceptions: "+text)); err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "rules.yaml:6:") {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}

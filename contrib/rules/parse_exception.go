@@ -1,0 +1,73 @@
+package rules
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/exception"
+)
+
+// exceptions reads the value of the field exceptions, and gives them to the rules.
+func (p *parser) exceptions(n *yaml.Node, set *Set) {
+	if !p.isMapping(n, "", "the name of a rule, and below it the keys") {
+		return
+	}
+	byName := map[string][]exception.Exception{}
+	for f := range p.fields(n) {
+		rules := slices.DeleteFunc(slices.Collect(set.All()), func(r *bucket.Rule) bool { return r.Name() != f.name && r.FullName() != f.name })
+		if len(rules) == 0 {
+			p.fault(f.key, f.name, "exceptions for a rule that the file lacks; give a name from below rules:")
+			continue
+		}
+		if !p.isMapping(f.value, f.name, "a key and its change, such as acme: 100/minute") {
+			continue
+		}
+		for key := range p.fields(f.value) {
+			if change, ok := p.change(key, f.name, rules); ok {
+				byName[f.name] = append(byName[f.name], exception.Exception{Key: key.name, Change: change})
+			}
+		}
+	}
+	for rule := range set.All() {
+		own := byName[rule.Name()]
+		if rule.Plan() != "" {
+			own = slices.Concat(own, byName[rule.FullName()])
+		}
+		exception.Attach(rule, own)
+	}
+}
+
+// isMapping reports whether n has fields. A blank has none, which is no fault.
+func (p *parser) isMapping(n *yaml.Node, rule, content string) bool {
+	if p.plain(n, rule) && n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
+		p.fault(n, rule, "expected exceptions, not a %s; write %s", kindName(n), content)
+	}
+	return n.Kind == yaml.MappingNode
+}
+
+// change reads one exception. It must fit one of the rules.
+func (p *parser) change(f field, name string, rules []*bucket.Rule) (_ bucket.Change, ok bool) {
+	if network, err := netip.ParsePrefix(f.name); err == nil && network != network.Masked() {
+		p.fault(f.key, name, "the network %v has bits beyond its length; write %v, or the address alone", network, network.Masked())
+	}
+	text, ok := p.text(f.value, name)
+	if !ok {
+		return bucket.Change{}, false
+	}
+	change, misfit := bucket.ParseChange(text)
+	if misfit == nil {
+		for _, rule := range rules {
+			_, err := rule.Apply(change)
+			if err == nil {
+				return change, true
+			}
+			misfit = cmp.Or(misfit, err)
+		}
+	}
+	p.addError(f.value, name, misfit)
+	return change, false
+}

@@ -1,0 +1,37 @@
+// Package operator makes overrides for tests.
+package operator
+
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+// Change changes a rule for all keys, for 80 days. A nil rule stands for all rules. It doesn't wait for
+// other replicas.
+func Change(node *cluster.Node, rule *bucket.Rule, change string) error {
+	o := cluster.Override{Change: change, Until: time.Now().Add(80 * bucket.Day), By: "operator"}
+	if rule != nil {
+		o.Rule = rule.FullName()
+	}
+	_, _, err := node.Override(ended(), o)
+	return err
+}
+
+// EndAll ends all overrides.
+func EndAll(node *cluster.Node) error {
+	for _, o := range node.Overrides() {
+		if _, err := node.EndOverride(ended(), o.ID, "operator"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func ended() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
