@@ -177,7 +177,10 @@ func (t *trial) checkTurn(c *call) {
 		t.violate(Early, c, "its turn was earlier")
 	}
 	// Only Wait waits for its turn. The times of the calls are inexact by less than one turn.
-	if l.Algorithm == bucket.LeakyBucket && t.leastOf(l, c, (*charge).hasHadTurn) > 1 {
+	isInSameQueue := func(ch *charge) bool { // each side of a split has its own
+		return ch.hasHadTurn() && !slices.ContainsFunc(t.exposures, func(x *exposure) bool { return x.splits() && x.overlaps(span{ch.from, c.to}) })
+	}
+	if l.Algorithm == bucket.LeakyBucket && t.leastOf(l, c, isInSameQueue) > 1 {
 		t.violate(Over, c, "it leaves the queue too soon after other requests")
 	}
 }

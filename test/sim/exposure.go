@@ -82,6 +82,11 @@ func (t *trial) after(c *call, sent, usually time.Duration) time.Duration {
 		for _, x := range t.touching(c, span{sent, sent + usually}) {
 			held = max(held, x.to+1)
 		}
+		for _, l := range t.losses { // below the minimum, the key may have no owner for long
+			if l.overlaps(span{sent, sent + usually}) {
+				held = max(held, l.to+1)
+			}
+		}
 		if held == sent {
 			return sent + usually
 		}

@@ -188,6 +188,18 @@ func (t *trial) most(l bucket.Limit, c *call, during span, now time.Duration) in
 	return t.mostOf(l, c, during, now, func(*charge) bool { return true })
 }
 
+// keptByRefunds returns how much later a token bucket gets full, because a refund leaves the share of its charge that
+// may have come back. It counts the charges in vain during outages that were refunded before a time.
+func (t *trial) keptByRefunds(l bucket.Limit, before time.Duration) (kept, last time.Duration) {
+	for _, ch := range t.charges {
+		if isSteady(l) && ch.isRefused() && ch.Degraded && ch.possible.to < before {
+			kept += min(ch.possible.length(), t.reportTime()+2*t.setup.timeout()) * time.Duration(ch.tokens) / time.Duration(l.Capacity())
+			last = max(last, ch.possible.to)
+		}
+	}
+	return kept, last
+}
+
 // mostOf is most for some of the charges.
 func (t *trial) mostOf(l bucket.Limit, c *call, during span, now time.Duration, counts func(*charge) bool) int64 {
 	var charges []tokensAt
@@ -209,8 +221,12 @@ func (t *trial) mostOf(l bucket.Limit, c *call, during span, now time.Duration, 
 			}
 		}
 	}
+	kept, lastRefund := t.keptByRefunds(l, during.from)
 	return used(l, charges, now, func(l bucket.Limit, s span) float64 {
 		transit := t.transitTimeIn(span{min(s.from, c.to), c.to})
+		if s.from <= lastRefund {
+			transit += kept
+		}
 		return t.backAtLeast(l, span{min(s.from, s.to-transit), s.to - transit})
 	})
 }
