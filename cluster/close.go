@@ -41,6 +41,7 @@ func (n *Node) Close() error {
 		n.life.advance(stopping)
 	}
 	<-n.life.before[closed].Done()
+	n.wasClosed.Store(true)
 	n.logs.flush()
 	return errors.Join(n.leaveErr, n.saveErr)
 }

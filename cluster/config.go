@@ -132,6 +132,11 @@ type Config struct {
 	// 100. Default: 0, because keys may be personal data. The text never leaves this replica.
 	TopKeys int
 
+	// RulesError reports whether the program's rules have failed to load, for Metrics.RulesFailing, and so for the
+	// alerts and the admin page. For a file of contrib/rules it is File.Err. Each call of Node.Metrics calls it, so it
+	// must return at once and be safe for concurrent use. Default: nil, the rules never fail.
+	RulesError func() error
+
 	// Log receives events of the cluster, never keys or secrets. Equal messages are limited to 10
 	// at once and then 1 per second. One goroutine calls the handler, and nothing waits for it but Start and Close, for 1 s. If
 	// the handler is 256 records behind, further ones are dropped. Default: warnings and errors go to slog.Default(), and a

@@ -67,7 +67,7 @@ func TestEveryPlainFieldHasAVariable(t *testing.T) {
 		reflect.TypeFor[time.Duration](): "2s", reflect.TypeFor[Storage](): "data",
 	}
 	for field := range reflect.TypeFor[Config]().Fields() {
-		if slices.Contains([]string{"Discover", "TLS", "Log", "Network"}, field.Name) || !field.IsExported() {
+		if slices.Contains([]string{"Discover", "TLS", "RulesError", "Log", "Network"}, field.Name) || !field.IsExported() {
 			continue
 		}
 		variable := variableOf(field.Name)

@@ -99,6 +99,12 @@ func (h Histogram) Count() (n int64) {
 // No key and no secret is in Metrics. Its fields will stay; the details of the protocol are in [Status].
 type Metrics struct {
 	Ready bool
+	// Closed says that Close has returned. From then on only the counts mean something.
+	Closed bool
+	// Uptime is the time since Start.
+	Uptime time.Duration
+	// RulesFailing says that Config.RulesError returns an error.
+	RulesFailing bool
 	// Members is the number of living replicas, with this replica. Unreachable members don't
 	// answer this replica; their number should soon return to 0.
 	Members, Unreachable int
@@ -123,8 +129,9 @@ type Metrics struct {
 	// counts only once it is collected, after up to 0.1 s. A crash loses such changes. 0.1 s is normal.
 	CopyLag   time.Duration
 	Snapshots SnapshotMetrics
-	// LostPartitions counts partitions that have lost some or all of their counts, because no copy was left or no
-	// replica had room.
+	// LostPartitions counts partitions that have perhaps lost some or all of their counts, because no copy was within
+	// reach or no replica had room. If a replica with a copy was only paused or cut off, the counts return with it,
+	// but the partition stays counted.
 	LostPartitions int64
 	// UnreadableItems counts the items from other replicas and from snapshots that this replica has skipped,
 	// such as a bucket with a time zone that it lacks. An item counts each time it arrives. The log names
@@ -179,6 +186,9 @@ func (n *Node) count(r *request, s subject, key string, a answer, d *bucket.Deci
 	} else {
 		n.rank(s, key, stats.Denied, 1)
 	}
+	if path == PathOff {
+		n.history.wake.Send()
+	}
 	hasWaited := path == PathForwarded || path == PathStandby || path == PathPolicy
 	if hasWaited {
 		n.forwarding.Add(int64(a.time.Sub(r.asked)))
@@ -194,6 +204,8 @@ func (n *Node) Metrics() Metrics {
 		WithoutStandby: o.WithoutStandby, CopyLag: o.CopyLag, LostPartitions: o.Lost, UnreadableItems: o.Unreadable,
 		ForgivenTokens: buckets.Forgiven + o.Forgiven, IgnoredRefunds: n.refunds.ignored.Load() + o.IgnoredRefunds, Panics: n.panics.Load(),
 	}
+	m.Closed, m.Uptime = n.wasClosed.Load(), n.now().Sub(n.started)
+	m.RulesFailing = n.config.RulesError != nil && n.config.RulesError() != nil
 	for _, member := range roster.Members {
 		if !member.Reachable() {
 			m.Unreachable++

@@ -53,6 +53,7 @@ type Node struct {
 
 	config    Config
 	timeline  *clock.Timeline
+	started   clock.Instant
 	clock     *clock.Clock              // the wall clock
 	digestKey atomic.Pointer[store.Key] // see findSnapshotKeys
 
@@ -76,6 +77,7 @@ type Node struct {
 	decisions  stats.Decisions
 	topKeys    stats.TopKeys[*bucket.Rule]
 	forwarding *stats.Histogram
+	history    history
 
 	viewMu  sync.Mutex   // held while package ownership receives a view
 	view    replica.View // the last one; belongs to viewMu
@@ -83,11 +85,12 @@ type Node struct {
 	placed  idle.Signal  // receives after such a change
 	panics  atomic.Int64
 
-	logs     *logQueue // behind config.Log
-	life     *lifecycle
-	ctx      context.Context // of the background goroutines; ends when the node stops
-	leaveErr error           // the result of leave; final in the phase closed
-	saveErr  error           // the same for saveSnapshots
+	logs      *logQueue // behind config.Log
+	life      *lifecycle
+	ctx       context.Context // of the background goroutines; ends when the node stops
+	wasClosed atomic.Bool     // by Close; a panic can end in the phase closed, too
+	leaveErr  error           // the result of leave; final in the phase closed
+	saveErr   error           // the same for saveSnapshots
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
@@ -129,8 +132,10 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 		refunds:    refunds{running: make(chan struct{}, maxLateRefunds)},
 		topKeys:    stats.TopKeys[*bucket.Rule]{Size: c.TopKeys},
 		forwarding: newForwardingHistogram(),
+		history:    history{wake: idle.NewSignal()},
 		placed:     idle.NewSignal(),
 	}
+	n.started = n.now()
 	n.setDigestKey(c)
 	n.life = newLifecycle(clock.With(context.Background(), wall))
 	n.ctx = n.life.before[failed]

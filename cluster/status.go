@@ -22,6 +22,8 @@ type Status struct {
 	// LostMembers has the addresses of the members that vanished within the last hour without a call of Close,
 	// and aren't back. They have crashed, or they are cut off and count separately.
 	LostMembers []string
+	// MissingSeeds has the addresses of the seeds that aren't members, and didn't accept the last attempt to join them.
+	MissingSeeds []string
 	// JoinProblem says why this replica has not found its cluster, such as a seed that doesn't answer or has
 	// another Secret. It is "" once the replica has met another one, and if there is nobody to look for.
 	JoinProblem string
@@ -34,6 +36,7 @@ type Status struct {
 	// GossipHealth is memberlist's score of this replica, from 0 (healthy) to 7.
 	GossipHealth int
 
+	Recent    RecentStatus
 	Ownership OwnershipStatus
 	Traffic   TrafficStatus
 	Slack     SlackStatus
@@ -136,8 +139,8 @@ func (n *Node) Status() Status {
 	self, roster := n.members.Self(), n.members.Roster()
 	s := Status{
 		Name: self.Name, Cluster: n.config.Cluster, Address: self.Address,
-		LostMembers: n.members.Lost(), OneWay: n.members.OneWay(), GossipHealth: n.members.Health(),
-		Ownership: n.ownershipStatus(), Slack: SlackStatus(n.slack.Metrics()), node: n,
+		LostMembers: n.members.Lost(), MissingSeeds: n.members.MissingSeeds(), OneWay: n.members.OneWay(), GossipHealth: n.members.Health(),
+		Recent: n.history.recent(n.totals()), Ownership: n.ownershipStatus(), Slack: SlackStatus(n.slack.Metrics()), node: n,
 	}
 	for _, m := range roster.Members {
 		s.Members = append(s.Members, describeMember(roster, m))

@@ -141,6 +141,31 @@ func TestSidecar(t *testing.T) {
 	}
 }
 
+func TestMistakeInTheRulesIsAMetric(t *testing.T) {
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	path, log, ended := rulesOfTheDocs(t), new(output), make(chan error, 1)
+	args := []string{"-rules", path, "-no-token", "-listen", "127.0.0.1:0", "-ops", "127.0.0.1:0"}
+	go func() { ended <- run(ctx, args, io.Discard, log) }()
+	metrics := "http://" + log.address(t, "ops") + "/metrics"
+	if err := os.WriteFile(path, []byte("rules:\n  api: 5/minuet\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	log.await(t, regexp.MustCompile(`(mistake) in the new rules`))
+	w, err := http.Get(metrics)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Body.Close()
+	if body, _ := io.ReadAll(w.Body); !regexp.MustCompile(`(?m)^shoal_rules_failing\{.*\} 1$`).Match(body) {
+		t.Errorf("shoal_rules_failing is not 1:\n%s", body)
+	}
+	stop()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}
+
 func TestDefaultsAreLoopback(t *testing.T) {
 	o, err := parseOptions([]string{"-rules", "rules.yaml", "-no-token"}, io.Discard)
 	if err != nil || o.listen != "127.0.0.1:7480" || o.operations != "127.0.0.1:7481" || o.envoy != "" {

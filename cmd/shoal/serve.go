@@ -48,6 +48,7 @@ func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 	}
 	defer file.Close()
 	defer reloadOnHangup(file, log)()
+	config.RulesError = file.Err
 	node, err := cluster.Start(ctx, config)
 	if err != nil {
 		return err

@@ -76,3 +76,17 @@ func TestFirstLineNamesFullMemory(t *testing.T) {
 		page.want(page.ask("POST", "/peek", form("exact", "19999"), "Accept", "text/html"), "a bucket that it shares with other keys")
 	})
 }
+
+// A standalone replica has no timer while it is idle, and still forgets that a rule was off.
+func TestFirstLineNamesRuleThatIsOff(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r := s.StartAlone()
+		page := serverOn(s.T, r.Node, admin.Options{})
+		time.Sleep(time.Hour)
+		r.MustTake(bucket.MustRule("api", "1/day; mode off"), "alice", 1)
+		time.Sleep(5 * time.Minute)
+		page.want(page.ask("GET", "/", nil), "A rule that is off has let 1 request pass")
+		time.Sleep(2 * time.Minute)
+		page.want(page.ask("GET", "/", nil), "This replica counts alone")
+	})
+}

@@ -1,5 +1,10 @@
-# Alerting rules for Prometheus, with the metrics of package prom. A job is a cluster. The severity page
-# is for problems that harm callers now, and ticket for those that can wait for working hours.
+# Alerting rules for Prometheus, with the metrics of package prom. The severity page is for problems that harm
+# callers or quotas now, and ticket for those that can wait for working hours.
+#
+# A job may have several clusters, so no rule expects its replicas to have the same view.
+#
+# increase() misses what has happened before the first scrape. So the rules for losses also look at the counter
+# itself during the first 10 minutes of a replica.
 groups:
   - name: shoal
     rules:
@@ -7,32 +12,64 @@ groups:
         expr: >
           sum by (job) (rate(shoal_decisions_total{path=~"standby|policy"}[5m]))
           / sum by (job) (rate(shoal_decisions_total[5m])) > 0.01
-        for: 5m
+        for: 6m # longer than the range, which a single burst stays in
         labels: {severity: page}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the decisions of {{ $labels.job }} are made without the owners of the keys"
           description: Replicas don't reach each other in time. Look at shoal_peer_silent and shoal_peer_connected, and at the CPU of the replicas.
-      - alert: ShoalMemberUnreachable
-        expr: sum by (job, instance, replica) (shoal_members_unreachable) > 0
-        for: 2m
-        labels: {severity: ticket}
+      - alert: ShoalRuleOff
+        expr: sum by (job, rule) (rate(shoal_decisions_total{path="off"}[5m])) > 0
+        for: 15m
+        labels: {severity: page}
         annotations:
-          summary: "{{ $labels.replica }} doesn't reach {{ $value }} members"
-          description: Gossip reaches these members. So a firewall blocks the port for requests, or a single link is cut.
-      - alert: ShoalViewsDiffer
-        expr: count by (job) (count by (job, hash) (count_values by (job) ("hash", shoal_table_hash))) > 1
+          summary: "The rule {{ $labels.rule }} of {{ $labels.job }} stays off"
+          description: Its requests have been passing uncounted for more than 10 minutes. Look at the rule's mode and at the admin page.
+      - alert: ShoalRulesFailing
+        expr: count by (job) (shoal_rules_failing == 1)
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "The replicas of {{ $labels.job }} have {{ $value }} different views"
-          description: The network is split, or the job has replicas with another secret or another Cluster. Each part admits up to the whole limit.
+          summary: "The rules of {{ $labels.job }} don't load on {{ $value }} replicas"
+          description: The previous rules stay in force, but a replica that restarts can't read the file. The log has the mistake.
+      - alert: ShoalMemberUnreachable
+        expr: shoal_peer_reachable == 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.replica }} doesn't reach {{ $labels.peer }}"
+          description: Gossip reaches this member. So a firewall blocks the port for requests, or a single link is cut.
+      - alert: ShoalMemberLost
+        expr: max by (job) (shoal_members_lost) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} replicas of {{ $labels.job }} have vanished within the last hour"
+          description: They have crashed, are cut off, or were killed before Close had ended. Their last charges, usually of 0.1 s, are perhaps lost.
+      - alert: ShoalSplit
+        expr: count by (job) (count by (job, link) (count by (job, link, replica) (shoal_link_missing)) > 1)
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} pairs of replicas of {{ $labels.job }} look for each other in vain"
+          description: The network is split, or some replicas have another Secret or Cluster. Each side admits up to the whole limit. shoal_link_missing has the addresses.
+      - alert: ShoalViewsDiffer
+        expr: >
+          shoal_members_disagreeing > 0 and changes(shoal_members[2m]) == 0 and changes(shoal_table_hash[2m]) == 0
+        for: 3m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} members have another view than {{ $labels.replica }}, although none joins or leaves"
+          description: Gossip doesn't reach all members, so partitions may not move. Look at the firewall and at the log.
+      # A replica without seeds looks like a cluster of one. Two of them may be two clusters; three are a mistake.
       - alert: ShoalCountsAlone
-        expr: shoal_members == 1 and on (job) count by (job) (shoal_members) > 1
+        expr: >
+          (shoal_join_failing == 1 and on (job) count by (job) (shoal_members) > 1)
+          or (shoal_members == 1 and on (job) count by (job) (shoal_members == 1) > 2)
         for: 2m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.replica }} sees none of the other replicas of {{ $labels.job }}"
-          description: It admits up to the whole limit by itself. Its log says whether the seeds, the firewall, the Secret or the Cluster is wrong.
+          description: It admits up to the whole limit by itself. Its log says whether the seeds, the firewall, the Secret or the Cluster is wrong. Replicas that should count alone need a job each.
       - alert: ShoalBelowMinimum
         expr: shoal_members_insufficient == 1
         for: 2m
@@ -48,32 +85,57 @@ groups:
           summary: "{{ $labels.replica }} is not ready"
           description: The replica can't join the cluster, or partitions that are assigned to the replica don't arrive. Look at its log.
       - alert: ShoalPartitionsStuck
-        expr: sum by (job, instance, replica) (shoal_partitions{state=~"sending|uncertain"}) > 0
-        for: 1m
+        expr: >
+          sum without (state) (shoal_partitions{state=~"sending|uncertain"}) > 0 and changes(shoal_table_hash[2m]) == 0
+        for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.replica }} have been moving for a minute"
+          summary: "{{ $value }} partitions of {{ $labels.replica }} have been moving for minutes"
           description: A transfer usually takes milliseconds. The next owner doesn't answer, or the views differ.
       - alert: ShoalPartitionsLost
-        expr: increase(shoal_partitions_lost_total[10m]) > 0
-        labels: {severity: ticket}
+        expr: >
+          (shoal_partitions_lost_total > 0 and shoal_uptime_seconds < 600)
+          or increase(shoal_partitions_lost_total[10m]) > 0
+        labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanize }} partitions of {{ $labels.replica }} have lost counts"
-          description: Their keys have full buckets again. Owner and standby failed together, or no replica had room; the log says which. Set Zone or Snapshots, or raise MaxMemory.
+          summary: "{{ $value | humanize }} partitions of {{ $labels.replica }} have perhaps lost counts"
+          description: Their keys have started with full buckets. Owner and standby failed together, or no replica had room; the log says which. If those replicas were only paused or cut off, the counts return with them. Set Zone or Snapshots, or raise MaxMemory.
+      - alert: ShoalItemsUnreadable
+        expr: >
+          (shoal_items_unreadable_total > 0 and shoal_uptime_seconds < 600)
+          or increase(shoal_items_unreadable_total[10m]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.replica }} can't read {{ $value | humanize }} items from other replicas or snapshots"
+          description: Their keys lose their counts when this replica becomes their owner. The log has the cause, such as an unknown time zone.
+      - alert: ShoalSnapshotsUnusable
+        expr: >
+          (shoal_snapshots_unusable_total > 0 and shoal_uptime_seconds < 600)
+          or increase(shoal_snapshots_unusable_total[10m]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.replica }} can't restore {{ $value | humanize }} snapshots"
+          description: Their counts are lost, unless a running replica has them. The files are damaged, or have another Secret, DigestKey or Cluster.
       - alert: ShoalForcedTakeOver
-        expr: increase(shoal_partitions_forced_total[10m]) > 0
+        expr: >
+          (shoal_partitions_forced_total > 0 and shoal_uptime_seconds < 600)
+          or increase(shoal_partitions_forced_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.replica }} took over {{ $value | humanize }} partitions without the consent of a silent member"
           description: If the silent member still runs, both replicas have decided for these partitions.
       - alert: ShoalPartitionsMerged
-        expr: increase(shoal_partitions_merged_total[10m]) > 0
+        expr: >
+          (shoal_partitions_merged_total > 0 and shoal_uptime_seconds < 600)
+          or increase(shoal_partitions_merged_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value | humanize }} partitions of {{ $labels.replica }} had two owners"
           description: The network was split, or partitions of a silent member were taken over. Meanwhile each owner admitted up to the whole limit.
       - alert: ShoalTokensForgiven
-        expr: increase(shoal_tokens_forgiven_total[10m]) > 0
+        expr: >
+          (shoal_tokens_forgiven_total > 0 and shoal_uptime_seconds < 600)
+          or increase(shoal_tokens_forgiven_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.replica }} has not charged {{ $value | humanize }} tokens that were admitted without the owner"
@@ -86,7 +148,9 @@ groups:
           summary: "{{ $value | humanize }} decisions per second of {{ $labels.replica }} are made by shared buckets"
           description: The memory of the buckets is full, so new keys share buckets and may be denied early. A client sends very many keys, or MaxMemory is too small.
       - alert: ShoalPanics
-        expr: increase(shoal_panics_total[10m]) > 0
+        expr: >
+          (shoal_panics_total > 0 and shoal_uptime_seconds < 600)
+          or increase(shoal_panics_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.replica }} had {{ $value | humanize }} panics in the limiter"
@@ -104,12 +168,12 @@ groups:
           summary: "{{ $labels.replica }} hasn't saved its changes for {{ $value | humanizeDuration }}"
           description: A restart of all replicas would forget the charges of this time. The log has the error.
       - alert: ShoalSnapshotErrors
-        expr: increase(shoal_snapshots_errors_total[5m]) > 0
-        for: 10m
+        expr: increase(shoal_snapshots_errors_total[3m]) > 0
+        for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.replica }} keeps getting errors from the storage of its snapshots"
-          description: Some snapshots can't be loaded, saved or deleted. The log has the error.
+          description: Some snapshots can't be loaded, saved or deleted. After a restart of all replicas, counts are missing until they are loaded. The log has the error.
       - alert: ShoalCopyLag
         expr: shoal_copy_lag_seconds > 2
         for: 1m

@@ -18,17 +18,17 @@ import (
 // A service reads its limits from a file.
 func Example() {
 	ctx := context.Background()
-	node, err := cluster.Start(ctx, cluster.Config{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close()
-
 	file, err := rules.Open("testdata/shop.yaml", rules.Options{Require: []string{"login"}})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer file.Close()
+
+	node, err := cluster.Start(ctx, cluster.Config{RulesError: file.Err}) // for the alerts and the admin page
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
 
 	login := func(w http.ResponseWriter, r *http.Request) {
 		rule, _ := file.Rule("login") // always exists because of Require

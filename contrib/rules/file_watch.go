@@ -52,8 +52,8 @@ func (w *watch) update(found content) {
 	old := f.Set()
 	set, err := f.parse(found)
 	if err != nil {
-		log.Error("mistake in the new rules; the previous rules stay in force", "error", err)
 		f.state.Store(&state{set: old, err: notInForce(err)})
+		log.Error("mistake in the new rules; the previous rules stay in force", "error", err)
 		return
 	}
 	changed := set.keep(old)

@@ -76,3 +76,10 @@ func (s *seedAnswers) open() []string {
 func (m *Membership) IsRejected() bool {
 	return len(m.seeds.with(rejects))+len(m.seeds.open()) > len(m.seeds.with(accepts))
 }
+
+// MissingSeeds returns the sorted addresses of the seeds that aren't members, and didn't accept the last join.
+func (m *Membership) MissingSeeds() []string {
+	missing := append(m.seeds.with(noAnswer), m.seeds.with(rejects)...)
+	slices.Sort(missing)
+	return missing
+}

@@ -33,7 +33,7 @@ func TestNames(t *testing.T) {
 func TestLabels(t *testing.T) {
 	m := series.Sample{
 		Metrics: cluster.Metrics{Decisions: []cluster.Decisions{{Rule: "a", Count: 1}}},
-		Status:  cluster.Status{Members: []cluster.Member{{Name: "b"}}},
+		Status:  cluster.Status{Members: []cluster.Member{{Name: "b"}}, LostMembers: []string{"10.0.0.3:7946"}},
 	}
 	for _, metric := range series.Table() {
 		if metric.Kind == series.Histogram {

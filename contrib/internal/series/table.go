@@ -1,6 +1,7 @@
 package series
 
 import (
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
@@ -12,7 +13,22 @@ func Table() []Metric {
 	for _, part := range [][]Metric{decisions(), buckets(), members(), peers(), partitions()} {
 		all = append(all, part...)
 	}
+	for i, m := range all {
+		if m.Kind == Gauge {
+			all[i].Values = untilClosed(m.Values)
+		}
+	}
 	return all
+}
+
+// untilClosed ends a gauge at Close. A process may serve metrics for minutes after that, and would seem to be
+// cut off from its cluster.
+func untilClosed(values func(*Sample, Add)) func(*Sample, Add) {
+	return func(m *Sample, add Add) {
+		if !m.Closed {
+			values(m, add)
+		}
+	}
 }
 
 func decisions() []Metric {
@@ -30,6 +46,7 @@ func decisions() []Metric {
 			Help:      "Time that callers waited for other replicas.",
 			Histogram: func(m *Sample) cluster.Histogram { return m.Forwarding },
 		},
+		gauge("shoal.rules.failing", "", "1 if the latest rules have failed to load, by Config.RulesError.", func(m *Sample) float64 { return flag(m.RulesFailing) }),
 		gauge("shoal.tokens.unreported", "{token}", "Tokens that this replica admitted without the owner, and has not reported yet.", func(m *Sample) float64 { return float64(m.Status.Ownership.Unreported) }),
 		counter("shoal.tokens.reported", "{token}", "Tokens that other replicas admitted without this owner, and reported.", func(m *Sample) int64 { return m.Status.Ownership.Reported }),
 		counter("shoal.tokens.owed", "{token}", "Tokens that were charged although the bucket lacked them.", func(m *Sample) int64 { return m.Status.Ownership.Owed }),
@@ -69,8 +86,15 @@ const hashBits = 52
 func members() []Metric {
 	return []Metric{
 		gauge("shoal.ready", "", "1 if the replica is ready for requests.", func(m *Sample) float64 { return flag(m.Ready) }),
+		gauge("shoal.uptime", "s", "Time since the start of the replica.", func(m *Sample) float64 { return m.Uptime.Seconds() }),
+		gauge("shoal.join.failing", "", "1 if the replica has never met another one, and its last search has failed.", func(m *Sample) float64 { return flag(m.Status.JoinProblem != "") }),
 		gauge("shoal.members", "{member}", "Live replicas, including this one.", func(m *Sample) float64 { return float64(m.Members) }),
 		gauge("shoal.members.unreachable", "{member}", "Members that don't answer this replica.", func(m *Sample) float64 { return float64(m.Unreachable) }),
+		gauge("shoal.members.lost", "{member}", "Members that vanished within the last hour without leaving, and aren't back. They have crashed or are cut off.", func(m *Sample) float64 { return float64(len(m.Status.LostMembers)) }),
+		{
+			Name: "shoal.link.missing", Kind: Gauge, Labels: []string{"link"}, Values: missingLinks,
+			Help: "1 for each lost member, and each seed that this replica can't join. If both ends report a link, they run but count separately.",
+		},
 		gauge("shoal.members.insufficient", "", "1 if fewer replicas answer than MinReplicas, so that no partition starts from nothing.", func(m *Sample) float64 { return flag(m.TooFew) }),
 		gauge("shoal.members.disagreeing", "{member}", "Members whose view differs from this replica's.", func(m *Sample) float64 { return float64(disagreeing(m.Status.Members)) }),
 		gauge("shoal.table.hash", "", "First 52 bits of a hash of the assigned owners. Replicas with the same view have the same value.", func(m *Sample) float64 { return float64(m.Status.TableHash >> (64 - hashBits)) }),
@@ -84,6 +108,15 @@ func members() []Metric {
 		gauge("shoal.certificate.expiry", "s", "Unix time at which the certificate in Config.TLS expires, or 0 without.", func(m *Sample) float64 {
 			return max(0, float64(m.CertificateExpires.Unix())) // the zero time is before 1970
 		}),
+	}
+}
+
+// missingLinks names a link by the addresses of its ends, in an order that is the same at both.
+func missingLinks(m *Sample, add Add) {
+	self, missing := m.Status.Address, slices.Concat(m.Status.LostMembers, m.Status.MissingSeeds)
+	slices.Sort(missing)
+	for _, other := range slices.Compact(missing) {
+		add(1, min(self, other)+" "+max(self, other))
 	}
 }
 
@@ -108,6 +141,7 @@ func peers() []Metric {
 		counter("shoal.datagrams.dropped", "{datagram}", "Gossip that did not come from a replica of this cluster, or came too late.", func(m *Sample) int64 { return m.Status.Traffic.DatagramsDropped }),
 		counter("shoal.connections.rejected", "{connection}", "Connections from programs that are not replicas of this cluster.", func(m *Sample) int64 { return m.Status.Traffic.ConnectionsRejected }),
 		counter("shoal.silences", "{silence}", "Times that a connected peer did not answer in time.", func(m *Sample) int64 { return m.Status.Traffic.Silences }),
+		ofPeers("shoal.peer.reachable", "", "1 if the peer answers this replica.", func(p cluster.Member) float64 { return flag(p.Reachable) }),
 		ofPeers("shoal.peer.connected", "", "1 if the peer is connected.", func(p cluster.Member) float64 { return flag(p.Connected) }),
 		ofPeers("shoal.peer.silent", "", "1 if the peer owes an answer. Requests to the peer fail at once.", func(p cluster.Member) float64 { return flag(p.Silent) }),
 		ofPeers("shoal.peer.queue", "{request}", "Requests that wait to be sent to the peer.", func(p cluster.Member) float64 { return float64(p.Queued) }),
@@ -136,7 +170,7 @@ func partitions() []Metric {
 			},
 		},
 		gauge("shoal.partitions.without.standby", "{partition}", "Owned partitions of which no other replica has a whole copy. A crash of this replica would lose them.", func(m *Sample) float64 { return float64(m.WithoutStandby) }),
-		counter("shoal.partitions.lost", "{partition}", "Partitions that lost some or all of their counts, because no copy was left or no replica had room.", func(m *Sample) int64 { return m.LostPartitions }),
+		counter("shoal.partitions.lost", "{partition}", "Partitions that perhaps lost counts, because no copy was within reach or no replica had room. They stay counted if a paused or cut-off replica brings the counts back.", func(m *Sample) int64 { return m.LostPartitions }),
 		counter("shoal.items.unreadable", "{item}", "Items from other replicas or snapshots that this replica could not read and skipped, such as buckets with an unknown time zone.", func(m *Sample) int64 { return m.UnreadableItems }),
 		counter("shoal.partitions.forced", "{partition}", "Partitions that were taken over without the consent of a silent member.", func(m *Sample) int64 { return m.Status.Ownership.Forced }),
 		counter("shoal.partitions.merged", "{partition}", "Partitions that had two owners after a network split.", func(m *Sample) int64 { return m.Status.Ownership.Merged }),

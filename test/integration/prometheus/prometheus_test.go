@@ -8,7 +8,10 @@
 //
 // The programs prometheus and promtool are in Debian's package prometheus. The test starts its own
 // server with its own configuration and directory on a free port. promtool runs the tests in
-// testdata.
+// testdata, which have made-up values for each alert.
+//
+// promtool also runs the alerts over stories: clusters in simulated time that are deployed, scaled or broken while
+// their metrics and the first lines of their admin pages are recorded.
 package prometheus
 
 import (

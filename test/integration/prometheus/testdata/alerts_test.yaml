@@ -8,7 +8,8 @@ tests:
     input_series:
       - {series: 'shoal_decisions_total{job="shoal", instance="1", replica="a", rule="api", path="local", outcome="allowed"}', values: '0+1000x40'}
       - {series: 'shoal_decisions_total{job="shoal", instance="1", replica="a", rule="api", path="policy", outcome="allowed"}', values: '0+1x40'}
-      - {series: 'shoal_members_unreachable{job="shoal", instance="1", replica="a"}', values: '0x40'}
+      - {series: 'shoal_peer_reachable{job="shoal", instance="1", replica="a", peer="b"}', values: '1x40'}
+      - {series: 'shoal_uptime_seconds{job="shoal", instance="1", replica="a"}', values: '0+30x40'}
       - {series: 'shoal_table_hash{job="shoal", instance="1", replica="a"}', values: '7x40'}
       - {series: 'shoal_table_hash{job="shoal", instance="2", replica="b"}', values: '7x40'}
       - {series: 'shoal_ready{job="shoal", instance="1", replica="a"}', values: '1x40'}
@@ -44,16 +45,43 @@ tests:
   - name: an unreachable member
     interval: 30s
     input_series:
-      - {series: 'shoal_members_unreachable{job="shoal", instance="1", replica="a"}', values: '1x40'}
+      - {series: 'shoal_peer_reachable{job="shoal", instance="1", replica="a", peer="b"}', values: '0x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalMemberUnreachable", severity="ticket"}', value: 1}]}
+  - name: a lost member
+    interval: 30s
+    input_series:
+      - {series: 'shoal_members_lost{job="shoal", instance="1", replica="a"}', values: '1x40'}
+      - {series: 'shoal_link_missing{job="shoal", instance="1", replica="a", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalMemberLost", severity="ticket"}', value: 1}]}
+  - name: a split
+    interval: 30s
+    input_series:
+      - {series: 'shoal_link_missing{job="shoal", instance="1", replica="a", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+      - {series: 'shoal_link_missing{job="shoal", instance="2", replica="b", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSplit", severity="page"}', value: 1}]}
+  - name: a plan stays off
+    interval: 30s
+    input_series:
+      - {series: 'shoal_decisions_total{job="shoal", instance="1", replica="a", rule="api@gold", path="off"}', values: '0+1x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalRuleOff", severity="page"}', value: 1}]}
+  - name: the rules don't load
+    interval: 30s
+    input_series:
+      - {series: 'shoal_rules_failing{job="shoal", instance="1", replica="a"}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalRulesFailing", severity="page"}', value: 1}]}
   - name: two views
     interval: 30s
     input_series:
+      - {series: 'shoal_members_disagreeing{job="shoal", instance="1", replica="a"}', values: '1x40'}
+      - {series: 'shoal_members{job="shoal", instance="1", replica="a"}', values: '3x40'}
       - {series: 'shoal_table_hash{job="shoal", instance="1", replica="a"}', values: '7x40'}
-      - {series: 'shoal_table_hash{job="shoal", instance="2", replica="b"}', values: '8x40'}
     promql_expr_test:
-      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalViewsDiffer", severity="page"}', value: 1}]}
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalViewsDiffer", severity="ticket"}', value: 1}]}
   - name: not ready
     interval: 30s
     input_series:
@@ -64,6 +92,7 @@ tests:
     interval: 30s
     input_series:
       - {series: 'shoal_partitions{job="shoal", instance="1", replica="a", state="uncertain"}', values: '9x40'}
+      - {series: 'shoal_table_hash{job="shoal", instance="1", replica="a"}', values: '7x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalPartitionsStuck", severity="ticket"}', value: 1}]}
   - name: partitions of a silent member
@@ -95,7 +124,21 @@ tests:
     input_series:
       - {series: 'shoal_partitions_lost_total{job="shoal", instance="1", replica="a"}', values: '0x35 400x5'}
     promql_expr_test:
-      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalPartitionsLost", severity="ticket"}', value: 1}]}
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalPartitionsLost", severity="page"}', value: 1}]}
+  - name: unreadable items before the first scrape
+    interval: 30s
+    input_series:
+      - {series: 'shoal_items_unreadable_total{job="shoal", instance="1", replica="a"}', values: '_x35 9x5'}
+      - {series: 'shoal_uptime_seconds{job="shoal", instance="1", replica="a"}', values: '_x35 20+30x5'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalItemsUnreadable", severity="page"}', value: 1}]}
+  - name: each start finds the same unusable snapshots
+    interval: 30s
+    input_series:
+      - {series: 'shoal_snapshots_unusable_total{job="shoal", instance="1", replica="a"}', values: '16x40'}
+      - {series: 'shoal_uptime_seconds{job="shoal", instance="1", replica="a"}', values: '20+30x34 20+30x5'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSnapshotsUnusable", severity="page"}', value: 1}]}
   - name: too few replicas
     interval: 30s
     input_series:
@@ -108,6 +151,7 @@ tests:
       - {series: 'shoal_members{job="shoal", instance="1", replica="a"}', values: '2x40'}
       - {series: 'shoal_members{job="shoal", instance="2", replica="b"}', values: '2x40'}
       - {series: 'shoal_members{job="shoal", instance="3", replica="c"}', values: '1x40'}
+      - {series: 'shoal_join_failing{job="shoal", instance="3", replica="c"}', values: '1x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalCountsAlone", severity="page"}', value: 1}]}
   - name: snapshots can't be saved
