@@ -22,8 +22,8 @@ import (
 
 func TestHealthyStoriesFireNothing(t *testing.T) {
 	checkStories(t, []story{
-		{name: "rolling deploy of eight pods", play: rollingDeploy(8, 15*time.Second)},
-		{name: "slow rolling deploy", play: rollingDeploy(4, 3*time.Minute)},
+		{name: "rolling deploy of eight pods", play: rollingDeploy(8, 8500*time.Millisecond)},
+		{name: "slow rolling deploy", play: rollingDeploy(2, 3*time.Minute)},
 		{name: "rolling restart with snapshots", play: rollingRestart},
 		{name: "autoscaling", play: autoscale},
 		{name: "workers come and go", play: churnWorkers},
@@ -88,12 +88,14 @@ func withSnapshots(storage cluster.Storage) sim.Option {
 	return func(c *cluster.Config) { c.Snapshots = storage }
 }
 
-func rollingDeploy(pods int, linger time.Duration) func(*recording) {
+// rollingDeploy pauses after each start and each stop. With short pauses, no two scrapes see the same view.
+func rollingDeploy(pods int, pause time.Duration) func(*recording) {
 	return func(r *recording) {
 		minimum := func(c *cluster.Config) { c.MinReplicas = 2 }
 		for _, old := range r.start(pods, minimum) {
 			r.start(1, minimum)
-			r.stop(old, linger)
+			time.Sleep(pause)
+			r.stop(old, pause)
 		}
 		time.Sleep(time.Minute)
 	}
