@@ -39,7 +39,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	a, isBlocked := n.denyByOverride(&r)
 	switch {
 	case r.rule.Mode() == bucket.Off:
-		a = answer{result: decided, path: PathOff}
+		a = answer{result: decided, path: r.pathIfOff()}
 	case !isBlocked:
 		a, release = n.acquire(ctx, &r, limit)
 		r.resolved = n.resolve(s) // a job may run for long, so the latest mode counts

@@ -57,6 +57,14 @@ func subjectOf(a opaque.Account) subject {
 type resolved struct {
 	rule         *bucket.Rule
 	blockedUntil int64 // Unix time in nanoseconds; 0 without a block by an override
+	isExempt     bool  // the rule is off for this key, and not for all
+}
+
+func (r resolved) pathIfOff() Path {
+	if r.isExempt {
+		return PathExempt
+	}
+	return PathOff
 }
 
 // blockedFor returns the rest of a block by an override, or 0.
@@ -166,6 +174,7 @@ func (r *resolver) special(v variant) resolved {
 		}
 	}
 	result.rule = r.switched(result.rule)
+	result.isExempt = result.rule.Mode() == bucket.Off && r.usual.Mode() != bucket.Off
 	r.variants.Store(v, result)
 	return result
 }

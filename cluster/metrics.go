@@ -28,11 +28,13 @@ const (
 	PathOff
 	// PathSlack: this replica, by its part of the rule's slack. The owner is told afterwards.
 	PathSlack
+	// PathExempt: the rule is off only for this key, by an override or an exception.
+	PathExempt
 )
 
 var pathNames = [...]string{
 	PathLocal: "local", PathCached: "cached", PathForwarded: "forwarded",
-	PathStandby: "standby", PathPolicy: "policy", PathOff: "off", PathSlack: "slack",
+	PathStandby: "standby", PathPolicy: "policy", PathOff: "off", PathSlack: "slack", PathExempt: "exempt",
 }
 
 // String returns the name that metrics use, such as "local".

@@ -49,6 +49,7 @@ import (
 //
 // A Node is a [bucket.Limiter], which is what the middleware needs.
 type Node struct {
+	//lint:ignore U1000 package catalog reaches it through a promoted method
 	routes // the limits that httpmw and grpcmw have made on this node
 
 	config    Config
@@ -94,6 +95,8 @@ type Node struct {
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
+//
+//lint:ignore U1000 see the field
 type routes = catalog.Catalog[*bucket.Rule]
 
 var _ bucket.Limiter = (*Node)(nil)

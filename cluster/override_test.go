@@ -214,3 +214,15 @@ func BenchmarkOtherOverrides(b *testing.B) {
 		})
 	}
 }
+
+// An alert pages for a rule that stays off, but not for an exempt key.
+func TestExemptKeyHasItsOwnPath(t *testing.T) {
+	n, rule := start(t, Config{}), bucket.MustRule("api", "5/day")
+	mustOverride(t, n, Override{Rule: "api", Key: "monitor", Change: "mode off"})
+	take(t, n, rule, "monitor", 1, true, 5)
+	mustOverride(t, n, Override{Change: "mode off"})
+	take(t, n, rule, "monitor", 1, true, 5)
+	if m := n.Metrics().Decisions; len(m) != 2 || m[0].Path != PathOff || m[1].Path != PathExempt {
+		t.Errorf("%+v", m)
+	}
+}

@@ -65,7 +65,7 @@ type request struct {
 // route finds out who decides a request. The first who can, does.
 func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 	if r.rule.Mode() == bucket.Off {
-		return answer{result: decided, path: PathOff, time: r.asked}, nil
+		return answer{result: decided, path: r.pathIfOff(), time: r.asked}, nil
 	}
 	if a, ok := n.denyByOverride(r); ok {
 		return a, nil

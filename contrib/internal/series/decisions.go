@@ -29,7 +29,7 @@ func withZeros(counted []cluster.Decisions) []cluster.Decisions {
 
 func outcomesOf(path cluster.Path) []cluster.Outcome {
 	switch path {
-	case cluster.PathOff:
+	case cluster.PathOff, cluster.PathExempt:
 		return []cluster.Outcome{cluster.Allowed}
 	case cluster.PathCached:
 		return []cluster.Outcome{cluster.Denied, cluster.WouldDeny}
