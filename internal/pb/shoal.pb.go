@@ -2144,6 +2144,7 @@ type SavedPartition struct {
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	Copy          *Copy                  `protobuf:"bytes,2,opt,name=copy,proto3" json:"copy,omitempty"`
 	BaseAge       int64                  `protobuf:"varint,3,opt,name=base_age,json=baseAge,proto3" json:"base_age,omitempty"` // in a snapshot of changes: how much older the whole snapshot is
+	Age           int64                  `protobuf:"varint,4,opt,name=age,proto3" json:"age,omitempty"`                        // how much older than the snapshot the copy is, if it is a sibling
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2195,6 +2196,13 @@ func (x *SavedPartition) GetCopy() *Copy {
 func (x *SavedPartition) GetBaseAge() int64 {
 	if x != nil {
 		return x.BaseAge
+	}
+	return 0
+}
+
+func (x *SavedPartition) GetAge() int64 {
+	if x != nil {
+		return x.Age
 	}
 	return 0
 }
@@ -2380,11 +2388,12 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x0fSavedPartitions\x128\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x18.shoal.v1.SavedPartitionR\n" +
-	"partitions\"m\n" +
+	"partitions\"\x7f\n" +
 	"\x0eSavedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\"\n" +
 	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x19\n" +
-	"\bbase_age\x18\x03 \x01(\x03R\abaseAge*\xb8\x01\n" +
+	"\bbase_age\x18\x03 \x01(\x03R\abaseAge\x12\x10\n" +
+	"\x03age\x18\x04 \x01(\x03R\x03age*\xb8\x01\n" +
 	"\bCallKind\x12\x10\n" +
 	"\fCALL_UNKNOWN\x10\x00\x12\x13\n" +
 	"\x0fCALL_PARTITIONS\x10\x01\x12\x14\n" +

@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/partition"
 
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -239,6 +240,24 @@ func TestSnapshotsFromBothSidesOfASplit(t *testing.T) {
 			if used := usedOf(next, "k"); used != 15 {
 				t.Errorf("with the snapshot of %s first: %d tokens are charged, want 15", order[0].name, used)
 			}
+		}
+	})
+}
+
+func TestRestoredSiblingKeepsItsAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		before, after := newGroup(t, 1), newGroup(t, 1)
+		before.take(before.owner("k"), twentyPerDay, "k", 12)
+		var saved pb.SavedPartitions
+		pb.ReadList(before.owner("k").AppendSnapshot(nil, digestOf("k").Partition()%Groups), &saved)
+		for _, p := range saved.Partitions {
+			p.Age = int64(6 * time.Hour)
+		}
+		if err := after.owner("k").Restore("a snapshot", pb.Append(nil, &saved), nil, 0); err != nil {
+			t.Fatal(err)
+		}
+		if used := usedOf(after.owner("k"), "k"); used != 7 {
+			t.Errorf("%d tokens are charged, want 7", used)
 		}
 	})
 }

@@ -18,6 +18,9 @@ import (
 // Groups.
 const Groups = 16
 
+// maxSiblingAge keeps sums of times within an int64.
+const maxSiblingAge = 366 * 24 * time.Hour
+
 // savedGroup says what the snapshots of a group lack.
 type savedGroup struct {
 	isUnsaved bool // there are changes since the last AppendSnapshot
@@ -91,7 +94,7 @@ func (o *Ownership) AppendChanges(b []byte, group int) (_ []byte, ok bool) {
 	var saved pb.SavedPartitions
 	for i := group; i < ring.Partitions; i += Groups {
 		changes, age, isKnown := o.Store.CopyUnsaved(i, o.Now())
-		copies := o.table.Save(i, changes)
+		copies := o.table.Save(i, changes, o.Now())
 		if len(copies) == 0 {
 			continue
 		}
@@ -109,8 +112,9 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var saved pb.SavedPartitions
-	o.Store.CopySaved(shard, o.Now(), func(i int, buckets []byte) {
-		saved.Partitions = append(saved.Partitions, o.table.Save(i, buckets)...)
+	now := o.Now()
+	o.Store.CopySaved(shard, now, func(i int, buckets []byte) {
+		saved.Partitions = append(saved.Partitions, o.table.Save(i, buckets, now)...)
 	})
 	return pb.Append(b, &saved)
 }
@@ -154,7 +158,7 @@ func (o *Ownership) Restore(name string, whole, changes []byte, age time.Duratio
 			p.Copy.Buckets, err = o.Store.Realigned(int(p.Partition), p.Copy.Buckets, -age, made)
 			skipped.Add(err)
 		}
-		o.restore(int(p.Partition), p.Copy, name, made)
+		o.restore(int(p.Partition), p.Copy, name, made.Add(-min(max(0, time.Duration(p.Age)), maxSiblingAge)))
 	}
 	return o.SkipUnreadable(skipped.Err())
 }

@@ -147,7 +147,7 @@ func (m *member) do(command string, args []string) {
 	case "room": // TOKENS: larger buckets don't fit
 		m.room = number(args[0])
 	case "save": // NAME: of the snapshot
-		m.snapshots[args[0]], m.unsaved = m.table.Save(0, m.Copy(0, m.now)), false
+		m.snapshots[args[0]], m.unsaved = m.table.Save(0, m.Copy(0, m.now), m.now), false
 	case "unsaved": // until the next save
 		m.unsaved = true
 	case "restore": // NAME

@@ -12,22 +12,22 @@ import (
 
 // Save returns the copies of a partition for a snapshot: all for which this replica may be the last holder. buckets
 // are those of the Store that are worth saving. Save doesn't use the Store.
-func (t *Table) Save(i int, buckets []byte) (saved []*pb.SavedPartition) {
+func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.SavedPartition) {
 	p := &t.partitions[i]
-	add := func(a ancestry, buckets []byte) {
+	add := func(a ancestry, buckets []byte, made clock.Instant) {
 		c := encodeCopy(&bucketCopy{ancestry: a, buckets: slices.Clone(buckets)})
-		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c})
+		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c, Age: int64(now.Sub(made))})
 	}
 	if p.isOwner() && p.standby.replica == 0 {
 		p.position.seq++ // a snapshot is a copy, and no copies for a standby count the changes
 	}
 	isResponsible := p.isOwner() || p.retention != released
 	if isResponsible && !p.isBlank() && !p.incomplete {
-		add(p.ancestry, buckets)
+		add(p.ancestry, buckets, now)
 	}
 	for _, s := range p.siblings {
 		if s.snapshot == "" {
-			add(s.ancestry, s.buckets)
+			add(s.ancestry, s.buckets, s.time)
 		}
 	}
 	return saved

@@ -154,3 +154,12 @@ func TestCheckFindsBrokenInvariants(t *testing.T) {
 		}
 	}
 }
+
+// A sibling may wait long for its owner. Saved as new, its windows would end later by that time.
+func TestSavedSiblingKeepsItsAge(t *testing.T) {
+	table := newNetwork().start("a").table
+	table.partitions[0].siblings = []sibling{{time: clock.Instant(time.Second)}}
+	if saved := table.Save(0, nil, clock.Instant(time.Minute)); len(saved) != 1 || time.Duration(saved[0].Age) != 59*time.Second {
+		t.Errorf("%v", saved)
+	}
+}
