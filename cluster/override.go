@@ -55,7 +55,8 @@ type Override struct {
 	Change string
 	// Block denies every request for the key while the rule is enforced. Reset doesn't end such a block.
 	Block bool
-	// Until is the end, at most MaxOverride away. Each replica goes by its own wall clock.
+	// Until is the end, at most MaxOverride away. Each replica goes by its own wall clock. If one steps beyond the end and
+	// back, the override ends everywhere.
 	Until time.Time
 	// By names the author, and is required. Note says whose key it is, and why. Each has at most 200 bytes.
 	By, Note string
@@ -70,8 +71,8 @@ type Override struct {
 	EndedBy string
 }
 
-// Override puts an override in force, here at once. It ends the earlier ones for the same rule and key that set nothing
-// else than it does. Then it waits until all members have it, until ctx ends, or for 2 s. replicas is the number of those
+// Override puts an override in force, here at once. It ends the earlier ones for the same rule and key that name the same
+// limits and set nothing else than it does. Then it waits until all members have it, until ctx ends, or for 2 s. replicas is the number of those
 // that have it, with this one. The others get it as soon as they can be reached, and so do replicas that join later.
 //
 // The errors are ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The kill switch always has room.
@@ -177,7 +178,8 @@ func namedRule(name string) *bucket.Rule {
 	return rule
 }
 
-// replaces reports whether an override sets all that an earlier one sets.
+// replaces reports whether an override sets all that an earlier one sets. It must have no further limit, since it might
+// then not fit a rule that the earlier one fits.
 func replaces(later, earlier *pb.Override) bool {
 	next, last := changeOf(later), changeOf(earlier)
 	isLeft := func(l bucket.Limit) bool {
@@ -186,7 +188,8 @@ func replaces(later, earlier *pb.Override) bool {
 			return m == l
 		})
 	}
-	return (later.Block || !earlier.Block) && (next.HasMode || !last.HasMode) && !slices.ContainsFunc(last.Limits, isLeft)
+	hasSameLimits := len(next.Limits) == len(last.Limits) && !slices.ContainsFunc(last.Limits, isLeft)
+	return hasSameLimits && (later.Block || !earlier.Block) && (next.HasMode || !last.HasMode)
 }
 
 // changeOf returns the change of an override. A text that only a later release can read changes nothing.

@@ -145,10 +145,12 @@ func TestReplacedOverrideStaysEnded(t *testing.T) {
 		mustOverride(t, n, Override{Rule: "api", Change: "mode shadow", Until: month})
 		mustOverride(t, n, Override{Rule: "api", Change: "2/hour", Until: month})
 		mustOverride(t, n, Override{Rule: "api", Change: "3/hour"})
+		misfit := mustOverride(t, n, Override{Rule: "api", Change: "4/hour; 5/day; mode off"})
 		wantInForce(t, n, rule, "", "3/hour; mode shadow")
+		_, _ = n.EndOverride(t.Context(), misfit, "bob")
 		time.Sleep(bucket.Day)
 		wantInForce(t, n, rule, "", "1/hour; mode shadow")
-		if all := n.Overrides(); len(all) != 3 || !all[0].Ended.IsZero() || all[1].EndedBy != "alice" || all[2].Ended != all[2].Until {
+		if all := n.Overrides(); len(all) != 4 || !all[0].Ended.IsZero() || all[1].EndedBy != "alice" || all[2].Ended != all[2].Until {
 			t.Errorf("%+v", all)
 		}
 		time.Sleep(bucket.Week)
@@ -184,7 +186,10 @@ func TestInvalidOverrides(t *testing.T) {
 
 func TestPlansInMetricsAndTopKeys(t *testing.T) {
 	n, free, gold := start(t, Config{TopKeys: 2}), bucket.MustRule("api@free", "5/day"), bucket.MustRule("api@gold", "100/day")
-	take(t, n, gold, "acme", 50, true, 50)
+	d, _ := n.Take(t.Context(), gold, "acme", 1)
+	_, _ = n.Settle(t.Context(), d.Receipt, 50)
+	d, _ = n.Take(t.Context(), gold, "dave", 90)
+	_ = n.Refund(t.Context(), d.Receipt)
 	take(t, n, free, "acme", 1, false, 0)
 	take(t, n, free, "bob", 1, true, 4)
 	_, _ = n.Adjust(t.Context(), gold, "carol", 7)

@@ -59,7 +59,11 @@ func (n *Node) Settle(ctx context.Context, receipt bucket.Receipt, tokens int64)
 	if err := checkTokens(tokens); err != nil {
 		return bucket.Decision{}, err
 	}
-	return n.settle(ctx, settlement{rule: n.resolve(subjectOf(earlier.Account)).rule, earlier: earlier, cost: tokens, now: n.now()})
+	subject := subjectOf(earlier.Account)
+	if !earlier.Free {
+		n.topKeys.Correct(subject.rule.Name(), subject.digest, tokens-earlier.Tokens)
+	}
+	return n.settle(ctx, settlement{rule: n.resolve(subject).rule, earlier: earlier, cost: tokens, now: n.now()})
 }
 
 // Adjust changes the usage of key without a receipt. If there is a receipt, prefer Settle and Refund: they
@@ -87,7 +91,11 @@ func (n *Node) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens
 		s.earlier.Tokens = -max(tokens, -math.MaxInt64)
 	default:
 		s.cost = tokens
-		n.rank(subject, key, stats.Used, tokens)
+	}
+	if s.cost > 0 {
+		n.rank(subject, key, stats.Used, s.cost)
+	} else {
+		n.topKeys.Correct(rule.Name(), subject.digest, -s.earlier.Tokens)
 	}
 	return n.settle(ctx, s)
 }

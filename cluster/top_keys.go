@@ -9,7 +9,7 @@ import (
 // the requests at other replicas don't count. For the real figures of a key, call Node.Usage.
 type TopKeys struct {
 	Rule string // the name, without a plan
-	// Used counts the tokens that were charged by Take and its variants, or by Adjust. Denied counts the denials, also
+	// Used counts the tokens that were charged, with the corrections of Settle, Refund and Adjust. Denied counts the denials, also
 	// those in the mode Shadow. Both are in descending order.
 	Used, Denied []TopKey
 }
@@ -19,7 +19,7 @@ type TopKey struct {
 	Rule  *bucket.Rule // of its last request, before overrides and exceptions
 	Key   string       // the first 256 bytes
 	IsCut bool         // the key is longer
-	// Count is halved every hour. Up to Uncertain of it may belong to other keys.
+	// Count is halved every day in Used, and every hour in Denied. Up to Uncertain of it may belong to other keys.
 	Count, Uncertain int64
 }
 

@@ -36,6 +36,7 @@ exceptions:
     10.1.0.0/16: 9/minute; mode shadow
     10.0.0.0/8: mode off
     2001:db8::/32: mode off
+    ::ffff:12.0.0.0/104: 3/minute
   api@gold:
     acme: 2000/minute
 `+plans))
@@ -54,6 +55,7 @@ exceptions:
 		{"api", "10.1.2.3", "7/minute; mode shadow" + quota},
 		{"api", "::ffff:10.1.2.3", "7/minute; mode shadow" + quota},
 		{"api", "10.0.0.0/7", "100/minute" + quota},
+		{"api", "12.0.0.1", "3/minute" + quota},
 		{"api", "11.0.0.1", "100/minute" + quota},
 		{"api@trial", "2001:db8:1:2::/64", "5/minute; mode off"},
 	} {

@@ -32,9 +32,12 @@
 // no code for it. The usage stays when an exception comes or goes. Exceptions under a name hold for each of its plans
 // that they fit, and those under a plan are stronger.
 //
-// The key is that of the limiter, so a hashed credential must be given as its hash. A network matches the keys that are
-// addresses or smaller networks in it, and the smallest network is strongest. The middleware counts IPv6 clients by their
-// /64, so give at least that.
+// The key is the whole key of the limiter, as the admin page shows it. So a hashed credential must be given as its hash,
+// and a key that the middleware has combined of several parts, as with PerRoute or FirstOf, in that form.
+//
+// A network matches the keys that read as an address or a smaller network in it, and the smallest network is strongest.
+// So give networks only to rules that count by the address alone: a user who is called "10.0.0.1" would match too. The
+// middleware counts IPv6 clients by their /64, so give at least that.
 //
 // # Mistakes
 //

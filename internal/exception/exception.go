@@ -97,5 +97,8 @@ func Network(key string) netip.Prefix {
 		return netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen())
 	}
 	network, _ := netip.ParsePrefix(key)
+	if a := network.Addr(); a.Is4In6() && network.Bits() >= 96 {
+		network = netip.PrefixFrom(a.Unmap(), network.Bits()-96)
+	}
 	return network.Masked()
 }

@@ -74,6 +74,7 @@ func (t *Table) beginCalls(members []replica.Incarnation) (due []replica.Incarna
 func (t *Table) exchange(ctx context.Context, id replica.Incarnation) {
 	defer t.Wake()
 	t.mu.Lock()
+	t.tidy()
 	version, table := t.version, t.encode()
 	t.mu.Unlock()
 	answer, err := t.config.Call(ctx, id, table)

@@ -10,6 +10,7 @@
 package overrides
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -31,7 +32,7 @@ import (
 // The bounds of a table.
 const (
 	Room        = 1000 // overrides before their original end
-	switchRoom  = 100  // further ones for all rules
+	switchRoom  = 1000 // further ones for all rules
 	historyRoom = 1000 // overrides after their original end
 	historyTime = 7 * 24 * time.Hour
 	maxBytes    = 2048 // of one override
@@ -88,14 +89,12 @@ func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (i
 	defer t.mu.Unlock()
 	t.tidy()
 	added := Entry{Override: o}
-	if taken := len(t.sorted(takesRoom)); taken >= Room && takesRoom(added) {
+	if takesRoom(added) && t.count(takesRoom) >= Room {
 		return 0, ErrFull
 	}
 	o.Id, o.Made = rand.Uint64(), t.config.Wall().UnixNano()
-	for _, e := range t.sorted(Entry.IsInForce) {
-		if isRival := string(e.Rule) == string(o.Rule) && string(e.Key) == string(o.Key); !isRival {
-			continue
-		}
+	isRival := func(e Entry) bool { return e.IsInForce() && bytes.Equal(e.Rule, o.Rule) && bytes.Equal(e.Key, o.Key) }
+	for _, e := range t.sorted(isRival) {
 		o.Made = max(o.Made, e.Made+1) // the later one wins, also if the clock of this replica is behind
 		if replaces(e.Override) {
 			t.end(e, o.By)
@@ -135,6 +134,16 @@ func (t *Table) List() []Entry {
 	t.tidy()
 	since := t.config.Wall().Add(-historyTime).UnixNano()
 	return t.sorted(func(e Entry) bool { return e.Ended == 0 || e.Ended > since })
+}
+
+// count counts some entries. t.mu is held.
+func (t *Table) count(isCounted func(Entry) bool) (n int) {
+	for _, e := range t.entries {
+		if isCounted(e) {
+			n++
+		}
+	}
+	return n
 }
 
 // sorted returns some entries, the oldest first. t.mu is held.
@@ -212,19 +221,24 @@ func takesRoom(e Entry) bool { return !e.HasExpired && !e.isForAllRules() }
 // tidy notes which overrides have expired, and keeps the table within its bounds. All replicas drop the same ones.
 // t.mu is held.
 func (t *Table) tidy() {
-	now, hasExpired := t.config.Wall(), false
+	now, hasExpired := t.config.Wall().UnixNano(), false
 	for id, e := range t.entries {
-		if !e.HasExpired && e.Until <= now.UnixNano() {
+		if !e.HasExpired && e.Until <= now {
 			e.HasExpired, hasExpired = true, true
 			t.entries[id] = e
 		}
-		if e.Until <= now.Add(-historyTime).UnixNano() {
+		if hasClockReturned := e.HasExpired && e.Until > now; hasClockReturned && e.Ended == 0 {
+			t.end(e, []byte("a step of the clock")) // or it would be in force at a replica that joins now
+			t.version++
+			t.Wake()
+		}
+		if e.Until <= now-int64(historyTime) {
 			delete(t.entries, id)
 		}
 	}
 	t.keepLast(historyRoom, func(e Entry) bool { return e.HasExpired })
-	t.keepLast(switchRoom, func(e Entry) bool { return !e.HasExpired && e.isForAllRules() })
-	if dropped := t.keepLast(Room, takesRoom); dropped > 0 {
+	dropped := t.keepLast(switchRoom, func(e Entry) bool { return !e.HasExpired && e.isForAllRules() })
+	if dropped += t.keepLast(Room, takesRoom); dropped > 0 {
 		t.config.Log.Warn("the replicas together have more than 1,000 overrides, so those that end first are dropped", "dropped", dropped)
 	}
 	if hasExpired {
@@ -234,7 +248,7 @@ func (t *Table) tidy() {
 
 // keepLast drops those of some entries that end first, so that n remain. A kill switch in force is dropped last.
 func (t *Table) keepLast(n int, isChosen func(Entry) bool) (dropped int) {
-	if len(t.entries) <= n {
+	if t.count(isChosen) <= n {
 		return 0
 	}
 	rank := func(e Entry) int {

@@ -88,7 +88,7 @@ func TestTableOfOverridesIsBounded(t *testing.T) {
 	if _, err := a.add("one more", time.Hour); !errors.Is(err, ErrFull) {
 		t.Errorf("a full table: %v", err)
 	}
-	for i := range 2 * switchRoom {
+	for i := range switchRoom + 9 {
 		if id, err := a.add("", time.Hour-time.Duration(i)); err != nil || !a.entries[id].IsInForce() || a.entries[id].Override == nil {
 			t.Fatalf("kill switch %d: %v", i, err)
 		}
@@ -116,5 +116,18 @@ func TestUnreadableOverrideCostsOnlyItself(t *testing.T) {
 	_, err := r.Merge(pb.Append(nil, &pb.Overrides{Overrides: []*pb.Override{{Id: 1, Until: until, Note: make([]byte, maxBytes)}, {Id: 2, Until: until}}}))
 	if err == nil || len(r.inForce) != 1 {
 		t.Errorf("%v, %v", err, r.inForce)
+	}
+}
+
+// An override has expired, and then all clocks step back. A replica that joins doesn't take it for running.
+func TestClockStepRevivesNoOverride(t *testing.T) {
+	old, joiner := newTable(), newTable()
+	_, _ = old.add("api", time.Hour)
+	old.now = old.now.Add(2 * time.Hour)
+	old.List()
+	old.now = joiner.now
+	answer, _ := old.Merge(nil)
+	if _, _ = joiner.Merge(answer); len(joiner.inForce) > 0 || len(joiner.List()) != 1 {
+		t.Errorf("in force: %v", joiner.inForce)
 	}
 }

@@ -18,8 +18,6 @@ const (
 	maxTopRules = 64
 	// placesPerKey is how many keys a ranking counts for each that it lists. With more, the counts are more exact.
 	placesPerKey = 10
-	// halfLife is the time after which a count is half as large.
-	halfLife = time.Hour
 )
 
 // TopKeys finds the keys that use the most and that are denied most, for each name of a rule. R is the type of a rule.
@@ -39,6 +37,14 @@ const (
 	Used Kind = iota
 	Denied
 )
+
+// r.kind.halfLife() returns the time after which a count is half as large. A quota is used over days.
+func (k Kind) halfLife() time.Duration {
+	if k == Used {
+		return 24 * time.Hour
+	}
+	return time.Hour
+}
 
 // TopKey has the fields of cluster.TopKey, which explains them.
 type TopKey[R any] struct {
@@ -61,9 +67,20 @@ func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R
 		if t.rules == nil {
 			t.rules = map[string]*[2]ranking[R]{}
 		}
-		t.rules[name] = new([2]ranking[R])
+		t.rules[name] = &[2]ranking[R]{{kind: Used}, {kind: Denied}}
 	}
 	t.rules[name][kind].add(digest, k, placesPerKey*t.Size, now)
+}
+
+// Correct changes the usage of a key, up or down, if it has a place. Like Add, it never waits.
+func (t *TopKeys[R]) Correct(name string, digest store.Digest, tokens int64) {
+	if t.Size == 0 || !t.mu.TryLock() {
+		return
+	}
+	defer t.mu.Unlock()
+	if rankings := t.rules[name]; rankings != nil {
+		rankings[Used].correct(digest, tokens)
+	}
 }
 
 // TopRule has the lists for one name.
@@ -87,6 +104,7 @@ func (t *TopKeys[R]) List(now clock.Instant) (all []TopRule[R]) {
 // Elements in Data Streams, 2005). A key without a place takes that of the key with the lowest count, and the count as
 // well. So with n places, every key with more than 1/n of the sum has one.
 type ranking[R any] struct {
+	kind   Kind
 	heap   []place[R]           // a binary heap; the lowest count is first
 	places map[store.Digest]int // the index in heap
 	halved clock.Instant        // the time of the last halving
@@ -115,13 +133,31 @@ func (r *ranking[R]) add(digest store.Digest, k TopKey[R], places int, now clock
 	r.sink(i)
 }
 
-// halve halves all counts once for each halfLife that has passed. The order of the heap stays.
+func (r *ranking[R]) correct(digest store.Digest, n int64) {
+	i, ok := r.places[digest]
+	if !ok {
+		return
+	}
+	p := &r.heap[i]
+	p.Count = max(p.Uncertain, p.Count+min(n, math.MaxInt64-p.Count))
+	for ; i > 0 && r.heap[i].Count < r.heap[(i-1)/2].Count; i = (i - 1) / 2 {
+		r.swap(i, (i-1)/2)
+	}
+	r.sink(i)
+}
+
+func (r *ranking[R]) swap(i, j int) {
+	r.heap[i], r.heap[j] = r.heap[j], r.heap[i]
+	r.places[r.heap[i].digest], r.places[r.heap[j].digest] = i, j
+}
+
+// halve halves all counts once for each half-life that has passed. The order of the heap stays.
 func (r *ranking[R]) halve(now clock.Instant) {
-	times := now.Sub(r.halved) / halfLife
+	times := now.Sub(r.halved) / r.kind.halfLife()
 	if times <= 0 {
 		return
 	}
-	r.halved = r.halved.Add(times * halfLife)
+	r.halved = r.halved.Add(times * r.kind.halfLife())
 	for i := range r.heap {
 		r.heap[i].Count >>= times
 		r.heap[i].Uncertain >>= times
@@ -140,8 +176,7 @@ func (r *ranking[R]) sink(i int) {
 		if least == i {
 			return
 		}
-		r.heap[i], r.heap[least] = r.heap[least], r.heap[i]
-		r.places[r.heap[i].digest], r.places[r.heap[least].digest] = i, least
+		r.swap(i, least)
 		i = least
 	}
 }

@@ -41,7 +41,7 @@ func TestTopKeysAreHalved(t *testing.T) {
 	add(top, "api", Used, "alice", 8)
 	add(top, "api", Used, "bob", 4)
 	for i, want := range []string{"[{0 alice false 8 0} {0 bob false 4 0}]", "[{0 alice false 1 0}]", "[]"} {
-		if got := fmt.Sprint(top.List(1 + clock.Instant(3*i)*clock.Instant(halfLife))[0].Used); got != want {
+		if got := fmt.Sprint(top.List(1 + clock.Instant(3*i)*clock.Instant(Used.halfLife()))[0].Used); got != want {
 			t.Errorf("after %d halvings: %s", 3*i, got)
 		}
 	}
