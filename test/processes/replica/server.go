@@ -39,6 +39,8 @@ const Quiet = slog.LevelError
 // Server has the methods that the parent process calls.
 type Server struct {
 	Node *cluster.Node // nil before Start
+	// WrapStorage, if not nil, makes the node's storage from the directory of Config.Snapshots.
+	WrapStorage func(cluster.Storage) cluster.Storage
 }
 
 // Start starts the node, and returns its address for Config.Seeds.
@@ -54,6 +56,9 @@ func (s *Server) Start(c Config, address *string) (err error) {
 	}
 	if c.Snapshots != "" {
 		config.Snapshots = cluster.Dir(c.Snapshots)
+	}
+	if s.WrapStorage != nil {
+		config.Snapshots = s.WrapStorage(config.Snapshots)
 	}
 	s.Node, err = cluster.Start(context.Background(), config)
 	if err != nil {

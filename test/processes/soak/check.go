@@ -50,7 +50,8 @@ func (s *soak) check() error {
 			}
 		}
 		last := p.samples[len(p.samples)-1]
-		fmt.Fprintf(s.out, "%s: %d decisions, %d degraded, %d errors, %d buckets\n", p.name, last.Decisions, last.Degraded, last.Errors, last.Buckets)
+		fmt.Fprintf(s.out, "%s: %d decisions, %d degraded, %d errors, %d buckets, no save for %v\n",
+			p.name, last.Decisions, last.Degraded, last.Errors, last.Buckets, last.Unsaved.Round(time.Second))
 		if last.Errors > 0 || last.Decisions == 0 {
 			errs = append(errs, fmt.Errorf("%s: %d errors in %d decisions", p.name, last.Errors, last.Decisions))
 		}

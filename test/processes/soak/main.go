@@ -10,6 +10,9 @@
 // Each replica sends requests for four kinds of keys: hot keys that all replicas use, keys with
 // steady use, idle keys with one request per minute, and random keys that never return.
 //
+// All replicas save snapshots in one directory. For the staying replicas it hangs during the second
+// half, and ignores the contexts of the calls. Afterwards they must save again.
+//
 // Each staying replica is measured every second, after a garbage collection. The first half of the
 // time is for warming up. For the second half, soak computes a line of least squares for each
 // figure. The line may rise by a tenth of the mean, or by the needs of a few connections. No
@@ -33,7 +36,7 @@ import (
 )
 
 func main() {
-	child.Main(new(Replica))
+	child.Main(newReplica())
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout); err != nil {
@@ -53,7 +56,12 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	s := &soak{interval: *interval, rate: *rate, duration: time.Duration(*minutes * float64(time.Minute)), out: out}
+	dir, err := os.MkdirTemp("", "soak")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	s := &soak{snapshots: dir, interval: *interval, rate: *rate, duration: time.Duration(*minutes * float64(time.Minute)), out: out}
 	if err := s.run(ctx); err != nil {
 		return err
 	}

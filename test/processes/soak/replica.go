@@ -29,6 +29,25 @@ const (
 type Replica struct {
 	replica.Server
 	decisions, degraded, errors atomic.Int64
+	drive                       drive
+}
+
+func newReplica() *Replica {
+	r := new(Replica)
+	r.WrapStorage = r.drive.wrap
+	return r
+}
+
+// HangStorage makes all calls of the storage wait for ResumeStorage.
+func (r *Replica) HangStorage(child.None, *child.None) error {
+	r.drive.hung.Lock()
+	return nil
+}
+
+// ResumeStorage ends HangStorage.
+func (r *Replica) ResumeStorage(child.None, *child.None) error {
+	r.drive.hung.Unlock()
+	return nil
 }
 
 // StartLoad sends rate requests per second, as long as the process runs.
@@ -73,6 +92,7 @@ type Sample struct {
 	Heap                        uint64 // bytes after a garbage collection
 	Buckets                     int
 	Decisions, Degraded, Errors int64
+	Unsaved                     time.Duration // for which saves have been failing
 }
 
 // Measure returns a sample.
@@ -80,9 +100,10 @@ func (r *Replica) Measure(_ child.None, s *Sample) error {
 	runtime.GC()
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
+	m := r.Node.Metrics()
 	*s = Sample{
-		Goroutines: ownGoroutines(), Files: openFiles(), Heap: live[0].Value.Uint64(), Buckets: r.Node.Metrics().Buckets.Buckets,
-		Decisions: r.decisions.Load(), Degraded: r.degraded.Load(), Errors: r.errors.Load(),
+		Goroutines: ownGoroutines(), Files: openFiles(), Heap: live[0].Value.Uint64(), Buckets: m.Buckets.Buckets,
+		Decisions: r.decisions.Load(), Degraded: r.degraded.Load(), Errors: r.errors.Load(), Unsaved: m.Snapshots.Unsaved,
 	}
 	return nil
 }

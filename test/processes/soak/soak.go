@@ -13,14 +13,20 @@ import (
 const (
 	replicas = 5
 	staying  = 3 // replicas that run the whole time; they come first
+
+	// fillTime is the time in which calls of a hung storage reach their bounds. The storage hangs that much before
+	// the second half.
+	fillTime = 30 * time.Second
 )
 
 // soak is one run of the test.
 type soak struct {
 	interval, duration time.Duration
 	rate               int
+	snapshots          string // a directory
 	out                io.Writer
 
+	began     time.Time // of the load
 	seeds     []string
 	processes [replicas]*process
 	replaced  []time.Duration // times since the load began
@@ -42,19 +48,57 @@ func (s *soak) run(ctx context.Context) error {
 		}
 	}
 	fmt.Fprintf(s.out, "%d replicas have started; the test takes %v\n", replicas, s.duration)
-	for began := time.Now(); time.Since(began) < s.duration; time.Sleep(time.Second) {
+	s.began = time.Now()
+	if err := s.measureUntil(ctx, s.duration/2-fillTime); err != nil {
+		return err
+	}
+	if err := s.tellStaying("HangStorage"); err != nil {
+		return err
+	}
+	if err := s.measureUntil(ctx, s.duration); err != nil {
+		return err
+	}
+	if err := s.tellStaying("ResumeStorage"); err != nil {
+		return err
+	}
+	return replica.Await(areSaving, s.stayers()...)
+}
+
+// measureUntil measures the staying replicas and replaces the others, until the load has run for end.
+func (s *soak) measureUntil(ctx context.Context, end time.Duration) error {
+	for ; time.Since(s.began) < end; time.Sleep(time.Second) {
 		for _, p := range s.processes[:staying] {
 			sample, err := child.Call[child.None, Sample](p.Process, "Measure", child.None{})
 			if err != nil {
 				return err
 			}
-			p.samples, p.times = append(p.samples, sample), append(p.times, time.Since(began))
+			p.samples, p.times = append(p.samples, sample), append(p.times, time.Since(s.began))
 		}
-		if now := time.Since(began); now > time.Duration(len(s.replaced)+1)*s.interval {
+		if now := time.Since(s.began); now > time.Duration(len(s.replaced)+1)*s.interval {
 			if err := s.replace(ctx, len(s.replaced)); err != nil {
 				return err
 			}
 			s.replaced = append(s.replaced, now)
+		}
+	}
+	return nil
+}
+
+func (s *soak) stayers() (all []*child.Process) {
+	for _, p := range s.processes[:staying] {
+		all = append(all, p.Process)
+	}
+	return all
+}
+
+func (s *soak) tellStaying(method string) error {
+	return child.DoAll(s.stayers(), method, child.Same(child.None{}))
+}
+
+func areSaving(states []replica.State) error {
+	for _, s := range states {
+		if s.Snapshots.Unsaved > 0 {
+			return fmt.Errorf("%s hasn't saved for %v", s.Status.Name, s.Snapshots.Unsaved)
 		}
 	}
 	return nil
@@ -73,7 +117,7 @@ func (s *soak) replace(ctx context.Context, round int) error {
 
 func (s *soak) start(ctx context.Context, i int) error {
 	name := fmt.Sprint("replica-", i)
-	p, address, err := replica.Start(ctx, replica.Config{Name: name, Seeds: s.seeds, TopKeys: 100, LogLevel: replica.Quiet}, child.Options{})
+	p, address, err := replica.Start(ctx, replica.Config{Name: name, Seeds: s.seeds, Snapshots: s.snapshots, TopKeys: 100, LogLevel: replica.Quiet}, child.Options{})
 	if err != nil {
 		return err
 	}
