@@ -63,6 +63,9 @@ func (s *Store) save(sh *shard, e *entry, b limit.Bucket) {
 	state := b.State
 	if b.Part != nil && !s.specOf(e).SameSpec(b.Part) {
 		number := s.specs.acquire(b.Part, s.ruleBytes.of(e.id))
+		if s.specOf(e).isSaved && !isShared(e.id) { // the next Spec may not be, and then Changes notes nothing
+			sh.journal(e.id.Partition()).note(e.id, sh)
+		}
 		s.releaseSpec(sh, e)
 		s.setSpec(sh, e, number)
 	}

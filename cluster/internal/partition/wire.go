@@ -130,8 +130,7 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clo
 		m.reports = append(m.reports, r)
 	}
 	for _, s := range w.Siblings {
-		age := min(max(time.Duration(s.Age), 0), math.MaxInt64/2) // so that no sum of times overflows
-		m.siblings = append(m.siblings, sibling{bucketCopy: decodeCopy(s.Copy), time: now.Add(-age), holder: from})
+		m.siblings = append(m.siblings, sibling{bucketCopy: decodeCopy(s.Copy), time: now.Add(-decodeAge(s.Age)), holder: from})
 	}
 	return m, nil
 }
@@ -151,7 +150,7 @@ func encodeCopy(s *bucketCopy) *pb.Copy {
 }
 
 func decodeCopy(w *pb.Copy) bucketCopy {
-	s := bucketCopy{whole: w.GetWhole(), refundAge: time.Duration(w.GetRefundAge()), buckets: w.GetBuckets()}
+	s := bucketCopy{whole: w.GetWhole(), refundAge: decodeAge(w.GetRefundAge()), buckets: w.GetBuckets()}
 	s.position, s.incomplete = decodePosition(w.GetPosition()), w.GetIncomplete()
 	for _, p := range w.GetPast() {
 		s.past = append(s.past, decodePosition(p))
@@ -161,6 +160,9 @@ func decodeCopy(w *pb.Copy) bucketCopy {
 	}
 	return s
 }
+
+// decodeAge bounds an age, so that no sum of times overflows.
+func decodeAge(nanos int64) time.Duration { return time.Duration(min(max(nanos, 0), math.MaxInt64/2)) }
 
 func encodePosition(p position) *pb.Position {
 	return &pb.Position{Version: encodeVersion(p.version), Seq: p.seq, Term: encodeVersion(p.term)}

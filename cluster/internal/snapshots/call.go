@@ -13,8 +13,8 @@ import (
 const callTime = 10 * time.Second
 
 // These bound the calls of a Storage that hangs, as a network drive does. Each is a few more than the usual calls at
-// the same time. Only saves hold much memory.
-const maxSaves, maxLoads, maxDeletes = 20, 12, 20
+// the same time. Only saves hold much memory. At the end, Tidy and Finish delete while Tidy's last calls still run.
+const maxSaves, maxLoads, maxDeletes = 20, 12, 3*deletesAtOnce + 4
 
 // call runs f, which calls the user's Storage, and counts errors.
 func call[T any](ctx context.Context, s *Saver, calls *usercode.Calls, subject string, f func(context.Context) (T, error)) (T, error) {

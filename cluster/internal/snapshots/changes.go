@@ -58,6 +58,18 @@ func (v *saving) forget(group int) {
 	delete(v.present, group)
 }
 
+// endSeries makes all further snapshots whole ones, and lets them replace the changes. After the end, findMissing
+// couldn't notice that changes have lost their whole snapshot.
+func (s *Saver) endSeries() {
+	for group, r := range s.saving.present {
+		if r.changes != (snapshotName{}) {
+			s.Buckets.SaveAgain(group)
+		}
+		r.credit = 0
+		s.saving.present[group] = r
+	}
+}
+
 // findMissing looks for the whole snapshots that the last changes rest on. A replica beyond a split may have taken this
 // one for dead, and deleted them.
 func (s *Saver) findMissing(ctx context.Context) {
@@ -71,6 +83,7 @@ func (s *Saver) findMissing(ctx context.Context) {
 			s.missing.add(name)
 			s.Buckets.SaveAgain(n.group)
 			s.Wake()
+			s.urgent.Send() // the changes have waited for saveInterval already
 		}
 	}
 }

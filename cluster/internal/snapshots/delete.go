@@ -41,8 +41,12 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 		s.obsolete.add(left...) // for deleteLast
 		return
 	}
+	s.warnOf(left, err)
+}
+
+func (s *Saver) warnOf(left []string, err error) {
 	s.warnOfLeftovers.Do(func() {
-		s.Log.Warn("old snapshots can't be deleted; no count is lost, but they take space and slow a start down", "first", left[0], "error", err)
+		s.Log.Warn("old snapshots can't be deleted; no count is lost, but they take space, and may undo later resets if they are restored much later", "first", left[0], "error", err)
 	})
 }
 
@@ -50,7 +54,9 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 func (s *Saver) deleteLast(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, lastDeleteTime)
 	defer cancel()
-	s.delete(ctx, s.obsolete.take())
+	if left, err := s.delete(ctx, s.obsolete.take()); len(left) > 0 {
+		s.warnOf(left, cmp.Or(err, ctx.Err()))
+	}
 }
 
 // delete makes one attempt for each name. It returns the names that are left, and the first error.

@@ -69,12 +69,14 @@ func (s *Saver) Tidy(ctx context.Context) {
 			s.askAboutOrphans()
 		}
 		if at := s.loading.retireAt; !at.IsZero() && !time.Now().Before(at) {
-			s.retireDelivered()
+			s.retireDelivered(ctx)
 		}
 		s.findMissing(ctx)
 		s.Buckets.Refill(func() bool { return s.loadLate(ctx) })
 	}
-	s.retireOrphans()
+	if s.areOrphansDelivered() {
+		s.retire(func(n snapshotName) bool { return s.loading.orphans[n] })
+	}
 	s.deleteLast(context.WithoutCancel(ctx))
 }
 
@@ -107,28 +109,26 @@ func everySnapshot(snapshotName) bool { return true }
 func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.self) }
 
 // retireDelivered discards the orphans whose buckets the owners have saved again.
-func (s *Saver) retireDelivered() {
+func (s *Saver) retireDelivered(ctx context.Context) {
 	l := &s.loading
 	l.retireAt = time.Now().Add(restoredTime)
-	if !s.retireOrphans() {
+	if !s.areOrphansDelivered() {
 		return
 	}
+	delivered := l.orphans
 	if hasNew := s.askAboutOrphans(); !hasNew {
 		l.retireAt = time.Time{}
 	}
 	// In a deploy, the last replica of the old release leaves after the last start. Nobody else would
 	// delete its snapshots before their secret is retired.
 	s.mustList.Store(true)
+	s.load(ctx)
+	// A writer beyond a split may have saved further changes. Then load has taken its series from l.orphans.
+	s.retire(func(n snapshotName) bool { return delivered[n] && l.orphans[n] })
 }
 
-// retireOrphans discards the orphans that the owners were asked about. It reports false if it is too early for that.
-func (s *Saver) retireOrphans() bool {
-	if s.isFailing() || !s.Buckets.OwnersHaveSaved() { // the old snapshots may be the last
-		return false
-	}
-	s.retire(func(n snapshotName) bool { return s.loading.orphans[n] })
-	return true
-}
+// areOrphansDelivered reports whether the owners have saved the orphans that they were asked about.
+func (s *Saver) areOrphansDelivered() bool { return !s.isFailing() && s.Buckets.OwnersHaveSaved() }
 
 // askAboutOrphans notes the restored snapshots whose writer is gone. It may have left a moment ago, and then the next
 // owners haven't saved its partitions yet. So they are asked.
@@ -210,7 +210,14 @@ func (s *Saver) list(ctx context.Context) error {
 // loadUnread returns the first error of the Storage.
 func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 	names := s.loading.unread
+	if len(names) == 0 {
+		return nil
+	}
 	s.loading.unread = nil
+	files := map[snapshotName][]snapshotName{} // of each series
+	for n := range s.loading.listed {
+		files[n.whole()] = append(files[n.whole()], n)
+	}
 	var restored int
 	var unusable []error
 	for some := range slices.Chunk(names, loadsAtOnce) {
@@ -218,7 +225,7 @@ func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 			s.loading.unread, first = append(s.loading.unread, some...), cmp.Or(first, ctx.Err())
 			continue
 		}
-		for i, r := range each(some, func(n snapshotName) ([]blob, error) { return s.loadSeries(ctx, n) }) {
+		for i, r := range each(some, func(n snapshotName) ([]blob, error) { return s.loadSeries(ctx, files[n]) }) {
 			n := some[i]
 			if r.Err != nil {
 				s.loading.unread, first = append(s.loading.unread, n), cmp.Or(first, fmt.Errorf("loading %s: %w", n, r.Err))
@@ -252,12 +259,9 @@ type blob struct {
 	err  error
 }
 
-// loadSeries loads the listed snapshots of a series, the oldest first.
-func (s *Saver) loadSeries(ctx context.Context, whole snapshotName) (blobs []blob, _ error) {
-	for n := range s.loading.listed {
-		if n.whole() != whole {
-			continue
-		}
+// loadSeries loads the snapshots of a series, the oldest first.
+func (s *Saver) loadSeries(ctx context.Context, files []snapshotName) (blobs []blob, _ error) {
+	for _, n := range files {
 		data, err := call(ctx, s, &s.loads, n.String(), func(ctx context.Context) (blob, error) {
 			data, err := s.Storage.Load(ctx, n.String())
 			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {

@@ -17,10 +17,12 @@ const (
 	// groups fit.
 	batchBytes = 8 << 20
 
-	// Finish makes lastAttempts to save, and then has lastDeleteTime for deletions.
+	// Finish waits for Run's last saves for awaitTime, makes lastAttempts to save, and then has lastDeleteTime for
+	// deletions.
+	awaitTime      = time.Second
 	lastAttempts   = 3
 	lastPause      = 200 * time.Millisecond
-	lastDeleteTime = time.Second
+	lastDeleteTime = 5 * time.Second
 )
 
 // saving is what a replica knows of its own snapshots.
@@ -48,7 +50,7 @@ func (s *Saver) Run(ctx context.Context) {
 			case <-s.wake:
 			}
 		}
-		if !idle.Sleep(ctx, saveInterval) {
+		if !idle.WaitAtMost(ctx, s.urgent, saveInterval) {
 			return
 		}
 		if s.Alone && len(s.Buckets.Unsaved()) > 0 { // a second process may be counting, too
@@ -67,6 +69,8 @@ func (s *Saver) Run(ctx context.Context) {
 func (s *Saver) Finish() error {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
+	s.awaitSaves(ctx)
+	s.endSeries()
 	err := s.save(ctx)
 	for range lastAttempts - 1 {
 		if err == nil || !idle.Sleep(ctx, lastPause) {
@@ -82,6 +86,15 @@ func (s *Saver) Finish() error {
 	}
 	s.deleteLast(ctx)
 	return err
+}
+
+// awaitSaves waits for the saves that Run has given up, so that Finish can delete their snapshots.
+func (s *Saver) awaitSaves(ctx context.Context) {
+	const pollTime = 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, awaitTime)
+	defer cancel()
+	for !s.saves.IsIdle() && idle.Sleep(ctx, pollTime) {
+	}
 }
 
 // save saves all changes, and returns the first error.
@@ -122,6 +135,9 @@ func (s *Saver) save(ctx context.Context) error {
 	}
 	err = cmp.Or(err, s.write(ctx, batch))
 	s.discard(replaced...)
+	if err == nil { // until then, the late snapshots may be the latest
+		s.saving.replaced = append(s.saving.replaced, s.late.take()...)
+	}
 	return err
 }
 
@@ -153,7 +169,12 @@ func (s *Saver) seal(keys keyring, group, base int, content []byte, done func(is
 func (s *Saver) write(ctx context.Context, batch []sealed) (first error) {
 	results := each(batch, func(one sealed) (any, error) {
 		return call(ctx, s, &s.saves, strconv.Itoa(one.name.group), func(ctx context.Context) (any, error) {
-			return nil, s.Storage.Save(ctx, one.name.String(), one.data)
+			err := s.Storage.Save(ctx, one.name.String(), one.data)
+			if ctx.Err() != nil {
+				s.late.add(one.name.String())
+				return nil, ctx.Err()
+			}
+			return nil, err
 		})
 	})
 	for i, one := range batch {

@@ -100,10 +100,12 @@ type Saver struct {
 	loading loading // belongs to Restore and Tidy
 
 	wake, chores   idle.Signal // wake Run and Tidy
+	urgent         idle.Signal // makes Run save at once
 	mustList       atomic.Bool // the storage may have new snapshots
 	mustReload     atomic.Bool // see Reload
 	mustAsk        atomic.Bool // see Leave
 	bases, missing nameList    // see findMissing
+	late           nameList    // snapshots whose save was given up, and may have succeeded
 	obsolete       nameList    // snapshots to delete
 	merged         nameList    // snapshots whose overrides are in Overrides, and not yet in a snapshot of this replica
 
@@ -128,6 +130,7 @@ func New(c Config) *Saver {
 		saves:   usercode.Calls{Max: maxSaves}, loads: usercode.Calls{Max: maxLoads}, deletes: usercode.Calls{Max: maxDeletes},
 		wake:   idle.NewSignal(),
 		chores: idle.NewSignal(),
+		urgent: idle.NewSignal(),
 	}
 	s.mustList.Store(true)
 	return s

@@ -31,6 +31,13 @@ func (c *Calls) IsFull() bool {
 	return c.running == c.Max
 }
 
+// IsIdle reports whether no call runs.
+func (c *Calls) IsIdle() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.running == 0
+}
+
 func (c *Calls) begin(subject string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
