@@ -38,7 +38,7 @@ type Config struct {
 	Reload      func() // with Saves: has Refill called soon; must not wait
 	Checks      bool   // see partition.Config
 
-	// Call sends a payload to HandleCall of a member, and returns the answer.
+	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the payload.
 	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
 	// SilentSince returns transport.Health.SilentSince of a member.
 	SilentSince func(replica.Incarnation) clock.Instant

@@ -28,7 +28,11 @@ const maxOutbox = 2 << 20
 type outbox struct {
 	copies         // for the next call
 	sending copies // of the call that is under way, if any
+	spare   []byte // the memory of the last batch, as long as one follows the other
 }
+
+// maxSpare bounds outbox.spare. It is enough for a change in every partition.
+const maxSpare = 256 << 10
 
 // copies are a batch of messages.
 type copies struct {
@@ -75,7 +79,7 @@ func (p *partition) putDrop(to replica.Incarnation) {
 }
 
 func (p *partition) put(box *outbox, kind handoff.Kind, c bucketCopy) {
-	box.batch = appendMessage(box.batch, &Message{Message: handoff.Message{Kind: kind}, partition: p.number, bucketCopy: c}, p.now)
+	box.batch = p.encoder.appendMessage(box.batch, &Message{Message: handoff.Message{Kind: kind}, partition: p.number, bucketCopy: c}, p.now)
 	box.partitions = append(box.partitions, p.number)
 }
 
@@ -86,7 +90,7 @@ func (s *shared) outboxOf(to replica.Incarnation) *outbox {
 		s.outboxes[to] = box
 	}
 	if len(box.batch) == 0 {
-		box.batch = NewBatch(to)
+		box.batch, box.spare = append(box.spare[:0], NewBatch(to)...), nil
 	}
 	return box
 }
@@ -109,14 +113,16 @@ func (t *Table) TakeCopies() (calls []Call, isActive bool) {
 			isActive = true
 		case len(box.batch) > 0:
 			isActive = true
-			*box = outbox{sending: box.copies}
+			box.sending, box.copies = box.copies, copies{}
 			calls = append(calls, Call{to, box.sending.batch, box})
+		default:
+			box.spare = nil
 		}
 	}
 	return calls, isActive
 }
 
-// CopiesEnded notes the end of a call, after Receive has had its answers.
+// CopiesEnded notes the end of a call, after Receive has had its answers. Then its Batch may be overwritten.
 func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
 	t.now = now
 	t.counts.CopiedBytes += int64(len(c.Batch))
@@ -127,6 +133,9 @@ func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
 	}
 	for _, i := range c.box.sending.partitions {
 		ended(&t.partitions[i], c.To)
+	}
+	if cap(c.Batch) <= maxSpare {
+		c.box.spare = c.Batch
 	}
 	c.box.sending = copies{}
 }

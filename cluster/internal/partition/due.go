@@ -123,7 +123,7 @@ func (t *Table) AppendDue(batch []byte, i int, to replica.Incarnation, now clock
 		}
 	})
 	m.partition, m.allHadOwners = i, t.allHadOwners
-	return appendMessage(batch, &m, now)
+	return t.encoder.appendMessage(batch, &m, now)
 }
 
 // pending returns the handoff's part of a message that is due.

@@ -183,7 +183,7 @@ func (m *member) sendCopies() (isActive bool) {
 	m.changed = false
 	calls, isActive := m.table.TakeCopies()
 	for _, c := range calls {
-		m.table.CopiesEnded(c, m.call(c.To, c.Batch) != nil, m.now)
+		m.table.CopiesEnded(c, m.call(c.To, slices.Clone(c.Batch)) != nil, m.now)
 	}
 	return isActive || waits
 }

@@ -22,7 +22,7 @@ func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte
 	t.update(p, func(p *partition) { answer = p.receive(m) })
 	if answer.Kind != 0 {
 		answer.partition, answer.owner, answer.allHadOwners = p.number, t.Owner(p.number), t.allHadOwners
-		answers = appendMessage(answers, &answer, now)
+		answers = t.encoder.appendMessage(answers, &answer, now)
 	}
 	return answers, p.isDueAfter(m.Kind), nil
 }

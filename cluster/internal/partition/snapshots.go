@@ -15,7 +15,7 @@ import (
 func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.SavedPartition) {
 	p := &t.partitions[i]
 	add := func(a ancestry, buckets []byte, made clock.Instant) {
-		c := encodeCopy(&bucketCopy{ancestry: a, buckets: slices.Clone(buckets)})
+		c := encodeCopy(new(pb.Copy), &bucketCopy{ancestry: a, buckets: slices.Clone(buckets)})
 		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c, Age: int64(now.Sub(made))})
 	}
 	if p.isOwner() && p.standby.replica == 0 {

@@ -90,6 +90,7 @@ type shared struct {
 	now      clock.Instant // of the running step
 	outboxes map[replica.Incarnation]*outbox
 	counts   Counts
+	encoder  encoder
 	// allHadOwners says that the first start is over, so a partition without a copy is a loss. Messages
 	// pass it on to replicas that have joined later.
 	allHadOwners bool

@@ -52,16 +52,27 @@ func NewBatch(to replica.Incarnation) []byte {
 	return pb.Append(nil, &pb.Batch{To: uint64(to)})
 }
 
+// encoder has the largest parts of an encoded message. The next message uses them again, because under load an owner
+// sends a message for almost every request.
+type encoder struct {
+	batch   pb.Batch
+	list    [1]*pb.PartitionMessage
+	message pb.PartitionMessage
+	copy    pb.Copy
+}
+
 // appendMessage appends a message to a batch. From and To belong to the batch.
-func appendMessage(batch []byte, m *Message, now clock.Instant) []byte {
-	w := &pb.PartitionMessage{
+func (e *encoder) appendMessage(batch []byte, m *Message, now clock.Instant) []byte {
+	defer func() { *e = encoder{} }() // frees the buckets
+	w := &e.message
+	*w = pb.PartitionMessage{
 		Kind:         pb.PartitionMessage_Kind(m.Kind),
 		Partition:    uint32(m.partition),
 		Owner:        uint64(m.owner),
 		Version:      encodeVersion(m.Version),
 		Latest:       encodeVersion(m.Latest),
 		View:         m.View,
-		Copy:         encodeCopy(&m.bucketCopy),
+		Copy:         encodeCopy(&e.copy, &m.bucketCopy),
 		Answers:      m.answers,
 		Slots:        m.slots,
 		LastResort:   m.isLastResort,
@@ -75,9 +86,10 @@ func appendMessage(batch []byte, m *Message, now clock.Instant) []byte {
 		w.Reports = append(w.Reports, r.Encode(now))
 	}
 	for _, s := range m.siblings {
-		w.Siblings = append(w.Siblings, &pb.Sibling{Copy: encodeCopy(&s.bucketCopy), Age: int64(now.Sub(s.time))})
+		w.Siblings = append(w.Siblings, &pb.Sibling{Copy: encodeCopy(new(pb.Copy), &s.bucketCopy), Age: int64(now.Sub(s.time))})
 	}
-	return pb.Append(batch, &pb.Batch{Messages: []*pb.PartitionMessage{w}})
+	e.batch.Messages = append(e.list[:0], w)
+	return pb.Append(batch, &e.batch)
 }
 
 // DecodeBatch returns the messages of a batch from one replica to another. It skips the kinds that
@@ -135,8 +147,9 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clo
 	return m, nil
 }
 
-func encodeCopy(s *bucketCopy) *pb.Copy {
-	w := &pb.Copy{Position: encodePosition(s.position), Incomplete: s.incomplete, Whole: s.whole, RefundAge: int64(s.refundAge), Buckets: s.buckets}
+// encodeCopy overwrites w, and returns it.
+func encodeCopy(w *pb.Copy, s *bucketCopy) *pb.Copy {
+	*w = pb.Copy{Position: encodePosition(s.position), Incomplete: s.incomplete, Whole: s.whole, RefundAge: int64(s.refundAge), Buckets: s.buckets}
 	for _, p := range s.past {
 		w.Past = append(w.Past, encodePosition(p))
 	}

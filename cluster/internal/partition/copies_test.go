@@ -1,0 +1,48 @@
+package partition
+
+import (
+	"testing"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
+
+// BenchmarkCopies sends the changes of 100 partitions in one call, as an owner does ten times a second.
+func BenchmarkCopies(b *testing.B) {
+	const owner, standby, changed = 1 << 60, 1 << 61, 100
+	t := NewTable(Config{Self: owner, Partitions: changed})
+	t.view.Members = []replica.Incarnation{owner, standby}
+	version := handoff.Version{Counter: 3, Incarnation: owner}
+	for i := range changed {
+		p := &t.partitions[i]
+		p.standby.replica, p.position = standby, position{version, version, 1000}
+	}
+	changes := make([]byte, 60) // one bucket
+	b.ReportAllocs()
+	for b.Loop() {
+		for i := range changed {
+			t.PutChanges(i, changes, 0)
+		}
+		calls, _ := t.TakeCopies()
+		if messages, err := DecodeBatch(calls[0].Batch, owner, standby, 0); err != nil || len(messages) != changed {
+			b.Fatal(len(messages), err)
+		}
+		t.CopiesEnded(calls[0], false, 0)
+	}
+}
+
+// A standby whose call never ends will get a whole copy later.
+func TestOutboxIsBounded(t *testing.T) {
+	const owner, standby = 1, 2
+	table := NewTable(Config{Self: owner, Partitions: 1, CopiesDue: func() {}})
+	table.partitions[0].standby.replica = standby
+	changes := make([]byte, 1000)
+	for range 2 * maxOutbox / len(changes) {
+		if table.HasStandby(0) {
+			table.PutChanges(0, changes, 0)
+		}
+	}
+	if size := len(table.outboxes[standby].batch); size > maxOutbox+2*len(changes) || table.HasStandby(0) {
+		t.Errorf("%d bytes wait", size)
+	}
+}
