@@ -300,3 +300,16 @@ func FuzzFrames(f *testing.F) {
 		_ = new(AnswerCache).Merge(1, frame, 0)
 	})
 }
+
+func TestRulesOfAStreamAreBounded(t *testing.T) {
+	var cache ruleCache
+	for i := range int64(2*maxCachedRules + 1) {
+		rule, err := limit.NewRule([]limit.Part{{Spec: limit.Spec{Count: 1 + i, Per: 1e9, Burst: 1}}}, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := cache.get([]byte(rule.Encoded)); err != nil || got.Encoded != rule.Encoded || len(cache) > maxCachedRules {
+			t.Fatalf("rule %d: %v, with %d rules in the cache", i, err, len(cache))
+		}
+	}
+}

@@ -285,8 +285,8 @@ func TestMemoryOfManyLimits(t *testing.T) {
 	const maxBytes, fixed = 4 << 20, 1 << 18
 	for name, spec := range specs {
 		for _, hasOwnPeriod := range []bool{false, true} {
-			if spec.Kind == limit.SlidingLog || spec.Calendar && hasOwnPeriod {
-				continue // a log reserves more than its limit takes, and a calendar has four periods
+			if spec.Calendar && hasOwnPeriod {
+				continue // a calendar has four periods
 			}
 			before := heap()
 			s := store.New(store.Config{MaxBytes: maxBytes})
@@ -294,6 +294,9 @@ func TestMemoryOfManyLimits(t *testing.T) {
 			for i := range uint64(30_000) {
 				own := limit.Part{ID: 1, Spec: spec}
 				own.Spec.Count, own.Spec.Burst = int64(1+i), int64(1+i)
+				if spec.Kind == limit.SlidingLog { // it is never longer
+					own.Spec.Count, own.Spec.Burst = int64(1+i%1024), int64(1+i%1024)
+				}
 				if hasOwnPeriod {
 					own.ID, own.Spec.Per = i, day+int64(i)*second
 				}

@@ -323,6 +323,51 @@ var bugs = []bug{
 		"// IsZero reports", "func (s Secret) String() string { return s.Reveal() }\n\n// IsZero reports",
 		"cmd/shoal", "TestNoValuePrintsACredential",
 	},
+	{
+		"calls of a hung storage pile up", "cluster/internal/usercode/usercode.go",
+		"c.running == c.Max || c.bySubject[subject] == perSubject", "false",
+		"test/cluster", "TestUsersCodeHangs/Storage",
+	},
+	{
+		"a restore ignores the snapshots of changes", "cluster/internal/snapshots/restore.go",
+		"changes = latest.content", "changes = nil",
+		"test/cluster", "TestChangesOutliveACrashOfAll/fixed",
+	},
+	{
+		"Close saves only changes", "cluster/internal/snapshots/save.go",
+		"s.endSeries()", "",
+		"test/cluster", "TestCloseNeedsNoEarlierSnapshot",
+	},
+	{
+		"a series is deleted although it has new changes", "cluster/internal/snapshots/restore.go",
+		"delivered[n] && l.orphans[n]", "delivered[n]",
+		"test/cluster", "TestSecondProcessDeletesNothingThatACrashNeeds",
+	},
+	{
+		"a missing whole snapshot waits for the next save", "cluster/internal/snapshots/changes.go",
+		"s.urgent.Send()", "",
+		"test/cluster", "TestSecondProcessDeletesNothingThatACrashNeeds",
+	},
+	{
+		"a leaver keeps its snapshots", "cluster/internal/snapshots/save.go",
+		"s.saving.forget(group)", "",
+		"test/cluster", "TestLeaverLeavesNoSnapshots",
+	},
+	{
+		"snapshots that were saved too late stay", "cluster/internal/snapshots/save.go",
+		"s.late.add(one.name.String())", "",
+		"test/cluster", "TestSnapshotsThatWereSavedTooLateAreDeleted",
+	},
+	{
+		"limits take no memory", "internal/store/specs.go",
+		"const specBytes = 768", "const specBytes = 0",
+		"internal/store", "TestMemoryOfManyLimits",
+	},
+	{
+		"a flood that has moved takes all memory", "internal/store/room.go",
+		"copiedKey priority = 5", "copiedKey priority = 1 << 20",
+		"test/cluster", "TestFloodStaysInItsPartAfterAMove",
+	},
 }
 
 // apply returns the text of the file with the bug.

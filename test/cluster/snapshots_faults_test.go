@@ -299,7 +299,7 @@ func (d *disk) clone() *disk {
 func TestSecondProcessDeletesNothingThatACrashNeeds(t *testing.T) {
 	sim.Long(t)
 	const deletion = 120 // seconds after the start of the idle process
-	for name, charges := range map[string][]int{"changes before": {30, 90}, "a change afterwards": {deletion + 5}} {
+	for name, charges := range map[string][]int{"a change before": {deletion - 30}, "a change afterwards": {deletion + 5}} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
 				d := newDisk()

@@ -119,6 +119,9 @@ func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
 		return chosen, false
 	}
 	isFirstTry := len(d.tried) == 0
+	if len(d.tried) > maxSeeds { // Discover may name new addresses for ever
+		maps.DeleteFunc(d.tried, func(seed string, _ bool) bool { return !slices.Contains(seeds, seed) })
+	}
 	for _, seed := range seeds {
 		if d.tried[seed] {
 			continue

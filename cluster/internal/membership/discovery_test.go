@@ -1,14 +1,17 @@
 package membership
 
 import (
+	"context"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/shoal-dev/shoal/cluster/internal/usercode"
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
@@ -115,5 +118,29 @@ func TestLostAddresses(t *testing.T) {
 	r.NotifyLeave(nodeOf("alive", 1))
 	if len(r.byID) != 2 {
 		t.Errorf("%d incarnations are kept", len(r.byID))
+	}
+}
+
+// Discover names too many addresses, and others each time.
+func TestSeedsAreBounded(t *testing.T) {
+	next := netip.MustParseAddr("10.0.0.0")
+	m := &Membership{known: new(replicas), discovers: usercode.Calls{Max: maxDiscovers}}
+	m.config.Discover = func(context.Context) (found []string, _ error) {
+		for range 2 * maxSeeds {
+			next = next.Next()
+			found = append(found, netip.AddrPortFrom(next, 7946).String())
+		}
+		return found, nil
+	}
+	d := &discovery{m: m, tried: map[string]bool{}}
+	for range 5 {
+		seeds, err := m.findSeeds(t.Context())
+		if len(seeds) != maxSeeds || err != nil {
+			t.Fatalf("%d seeds, %v", len(seeds), err)
+		}
+		d.widen(seeds[:1:1], seeds)
+	}
+	if len(d.tried) > 2*maxSeeds {
+		t.Errorf("%d seeds are remembered", len(d.tried))
 	}
 }

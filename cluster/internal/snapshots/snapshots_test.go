@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -494,4 +495,67 @@ func TestRestoredSnapshotsStayUntilSavedAgain(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNamesAreBounded(t *testing.T) {
+	var l nameList
+	for range maxNames {
+		l.add("a", "b", "c")
+	}
+	if n := len(l.take()); n != maxNames {
+		t.Errorf("%d names", n)
+	}
+}
+
+// stuck is a Storage whose loads and deletions ignore their context.
+type stuck struct {
+	Storage
+	calls atomic.Int64
+	end   chan struct{}
+}
+
+func (s *stuck) Delete(context.Context, string) error {
+	s.calls.Add(1)
+	<-s.end
+	return nil
+}
+
+func (s *stuck) Load(ctx context.Context, name string) ([]byte, error) {
+	return nil, s.Delete(ctx, name)
+}
+
+func TestHungLoadsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{files: map[string][]byte{}}
+		p := start(t, d, "k")
+		p.end()
+		for i := range 100 {
+			d.files[snapshotName{self: 9, number: 1 + i}.String()] = nil
+		}
+		storage := &stuck{Storage: d, end: make(chan struct{})}
+		defer close(storage.end)
+		p.Storage = storage
+		p.Reload()
+		p.loadLate(t.Context())
+		if calls := storage.calls.Load(); calls != maxLoads {
+			t.Errorf("%d calls wait", calls)
+		}
+	})
+}
+
+func TestHungDeletionsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := start(t, &disk{files: map[string][]byte{}}, "k")
+		p.end()
+		storage := &stuck{Storage: p.Storage, end: make(chan struct{})}
+		defer close(storage.end)
+		p.Storage = storage
+		for i := range 1000 {
+			p.discard(fmt.Sprint(i))
+		}
+		p.deleteObsolete(t.Context())
+		if calls := storage.calls.Load(); calls != maxDeletes || p.logged("can't be deleted") != 1 {
+			t.Errorf("%d calls wait; the log:\n%s", calls, &p.log)
+		}
+	})
 }
