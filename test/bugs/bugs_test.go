@@ -341,7 +341,7 @@ var bugs = []bug{
 	{
 		"a series is deleted although it has new changes", "cluster/internal/snapshots/restore.go",
 		"delivered[n] && l.orphans[n]", "delivered[n]",
-		"test/cluster", "TestSecondProcessDeletesNothingThatACrashNeeds",
+		"test/cluster", "TestSplitWithOneStorageLosesNoChanges",
 	},
 	{
 		"a missing whole snapshot waits for the next save", "cluster/internal/snapshots/changes.go",

@@ -328,34 +328,37 @@ func TestSecondProcessDeletesNothingThatACrashNeeds(t *testing.T) {
 	}
 }
 
-// Both sides of a split delete snapshots of the other, and then all replicas crash.
+// One side of a split looks for orphans once a minute, and finds the snapshots of the other side. All replicas crash
+// just after such a look.
 func TestSplitWithOneStorageLosesNoChanges(t *testing.T) {
 	sim.Long(t)
-	const length = 30
-	sim.Run(t, func(s *sim.Cluster) {
-		v := &volumes{Cluster: s, shared: newDisk(), mounts: map[*sim.Replica]*slowMount{}}
-		v.start()
-		s.Settle()
-		chargeManyKeys(s.Any(), monthly)
-		v.start()
-		s.Settle()
-		time.Sleep(saveTime)
-		s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))
-		time.Sleep(30 * time.Second)
-		for range length {
-			for i, key := range keysOf(20) {
-				s.Replicas[i%2].MustTake(monthly, key, 1)
-			}
-			time.Sleep(saveTime)
-		}
-		v.restartAll(true)
-		s.Net.HealAll()
-		s.Settle()
-		for _, key := range keysOf(20) {
-			wantLeft(s, s.Any(), monthly, key, 99-length)
-		}
-		endAll(s, nil, false)
-	})
+	for _, look := range []time.Duration{2 * time.Minute, 3 * time.Minute, 4 * time.Minute} {
+		t.Run(look.String(), func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				v := &volumes{Cluster: s, shared: newDisk(), mounts: map[*sim.Replica]*slowMount{}}
+				v.start()
+				s.Settle()
+				chargeManyKeys(s.Any(), monthly)
+				v.start()
+				crash := time.Now().Add(look + 1500*time.Millisecond)
+				s.Settle()
+				time.Sleep(saveTime)
+				s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))
+				time.Sleep(time.Until(crash) - 30*time.Second)
+				for _, key := range keysOf(20) {
+					s.Replicas[0].MustTake(monthly, key, 1)
+				}
+				time.Sleep(time.Until(crash))
+				v.restartAll(true)
+				s.Net.HealAll()
+				s.Settle()
+				for _, key := range keysOf(20) {
+					wantLeft(s, s.Any(), monthly, key, 98)
+				}
+				endAll(s, nil, false)
+			})
+		})
+	}
 }
 
 // Damaged changes cost only the changes, and a damaged whole snapshot only its group.

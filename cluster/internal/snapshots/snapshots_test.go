@@ -559,3 +559,33 @@ func TestHungDeletionsAreBounded(t *testing.T) {
 		}
 	})
 }
+
+// slowAtFirst is a Storage whose first save ignores its context, and takes half a second.
+type slowAtFirst struct {
+	Storage
+	saves atomic.Int64
+}
+
+func (s *slowAtFirst) Save(ctx context.Context, name string, data []byte) error {
+	if s.saves.Add(1) == 1 {
+		time.Sleep(time.Second / 2)
+	}
+	return s.Storage.Save(ctx, name, data)
+}
+
+func TestSaveThatTheEndInterruptsLeavesNoFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{files: map[string][]byte{}}
+		p := start(t, d, "k")
+		synctest.Wait()
+		p.Storage = &slowAtFirst{Storage: d}
+		p.counter.set(1, "a")
+		time.Sleep(saveInterval + time.Millisecond)
+		p.end()
+		err := p.Finish()
+		time.Sleep(time.Second)
+		if names, _ := d.List(t.Context()); err != nil || len(names) != 1 {
+			t.Errorf("%v, with the files %q", err, names)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -34,9 +35,9 @@ const (
 )
 
 // check prints the figures of the staying replicas, and returns an error if one has grown or if
-// decisions have failed.
+// decisions or leaves have failed.
 func (s *soak) check() error {
-	var errs []error
+	errs := slices.Clone(s.failedLeaves)
 	for _, p := range s.processes[:staying] {
 		half := len(p.samples) / 2
 		if len(p.samples)-half < minSamples {

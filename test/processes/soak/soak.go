@@ -30,6 +30,8 @@ type soak struct {
 	seeds     []string
 	processes [replicas]*process
 	replaced  []time.Duration // times since the load began
+	// failedLeaves make the test fail, but only at its end, so that the figures aren't lost.
+	failedLeaves []error
 }
 
 // process is a replica with its measurements.
@@ -110,7 +112,8 @@ func (s *soak) replace(ctx context.Context, round int) error {
 	if round%2 == 1 {
 		s.processes[i].Kill()
 	} else if err := replica.Leave(s.processes[i].Process); err != nil {
-		return err
+		s.failedLeaves = append(s.failedLeaves, fmt.Errorf("after %v: %w", time.Since(s.began).Round(time.Second), err))
+		s.processes[i].Kill()
 	}
 	return s.start(ctx, i)
 }
