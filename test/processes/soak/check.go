@@ -39,7 +39,7 @@ const (
 func (s *soak) check() error {
 	errs := slices.Clone(s.failedLeaves)
 	for _, p := range s.processes[:staying] {
-		half := len(p.samples) / 2
+		half, _ := slices.BinarySearch(p.times, s.duration/2) // leaves take longer while the storage hangs, so samples are rarer
 		if len(p.samples)-half < minSamples {
 			return fmt.Errorf("%s has only %d samples; run the test longer", p.name, len(p.samples))
 		}

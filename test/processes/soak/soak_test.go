@@ -40,7 +40,7 @@ func TestCheck(t *testing.T) {
 		t.Error("a failed decision is no error")
 	}
 	short := newRun(0)
-	short.processes[2].samples = short.processes[2].samples[:30]
+	short.processes[2].samples, short.processes[2].times = short.processes[2].samples[:70], short.processes[2].times[:70]
 	if err := short.check(); err == nil {
 		t.Error("too few samples are no error")
 	}
