@@ -34,14 +34,18 @@ func (f *fixedWindow) Charge(s State, n int64, t Time) State {
 	return f.state(add(used, n), end, t)
 }
 
+// AddLate reads s.FullAt also in a full bucket, as the end of its last window.
 func (f *fixedWindow) AddLate(s, late State, n int64, t Time) State {
 	_, lateEnd := f.current(late, t)
-	used, end := f.current(s, t) // a full bucket may have had a window until now
+	if s.IsFull(t.Now) {
+		if !f.FollowsClock() && s.FullAt > 0 && f.isEarlierWindow(s.FullAt-(lateEnd-f.Per)) {
+			return s // some late charges may belong to that window
+		}
+		return f.state(n, lateEnd, t)
+	}
+	used, end := f.current(s, t)
 	if f.isEarlierWindow(end - lateEnd) {
 		return s
-	}
-	if used == 0 {
-		end = lateEnd
 	}
 	return f.state(add(used, n), end, t)
 }

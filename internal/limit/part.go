@@ -34,6 +34,9 @@ func (p *Part) ExtraBytes() int {
 // CanOwe reports whether the bucket can have a debt.
 func (p *Part) CanOwe() bool { return p.Spec.Kind != SlidingLog && p.Spec.Count > 0 }
 
+// OpensWindows reports whether a full bucket begins a fixed window with its next charge.
+func (p *Part) OpensWindows() bool { return p.Spec.Kind == FixedWindow && !p.Spec.FollowsClock() }
+
 // IsSteady reports whether tokens come back singly, at equal intervals.
 func (p *Part) IsSteady() bool { return p.Spec.Kind == TokenBucket || p.Spec.Kind == LeakyBucket }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/shoal-dev/shoal/internal/clock"
@@ -37,6 +38,10 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 			continue
 		}
 		current := b.before.Under(b.part, t)
+		if current.IsFull(t.Now) && b.part.OpensWindows() {
+			// The key may have had a window during the outage. If its entry is gone, that of another key tells.
+			current.FullAt = min(t.Now, cmp.Or(b.before.FullAt, sh.lastWindowEnd))
+		}
 		used := current.Used(t)
 		owed := max(0, b.part.Used(c.Alone[i], t)-c.Known) // in doubt, the known tokens are the newest
 		tokens := min(owed, max(0, bursts(c.MaxBursts, current.Part)-used))

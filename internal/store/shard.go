@@ -13,16 +13,17 @@ type shard struct {
 	latest clock.Instant // the time of the last decision
 	table
 
-	changed     []Digest                // ids of changed buckets, for Changes
-	logs        map[Digest]*limit.Log   // limit.State.Log by id
-	bytes       int                     // reserved for the entries and their logs
-	shared      int                     // number of shared buckets
-	sharedBytes int                     // their part of bytes
-	evictAt     int                     // the slot where makeRoom continues
-	refundFrom  [perShard]clock.Instant // see Own
-	arrived     [perShard]clock.Instant // when the last whole copy of each partition came
-	journals    [perShard]journal
-	counts      counts
+	changed       []Digest                // ids of changed buckets, for Changes
+	logs          map[Digest]*limit.Log   // limit.State.Log by id
+	bytes         int                     // reserved for the entries and their logs
+	shared        int                     // number of shared buckets
+	sharedBytes   int                     // their part of bytes
+	evictAt       int                     // the slot where makeRoom continues
+	refundFrom    [perShard]clock.Instant // see Own
+	arrived       [perShard]clock.Instant // when the last whole copy of each partition came
+	journals      [perShard]journal
+	lastWindowEnd int64 // the latest end of a fixed window whose entry was removed; see ChargeLate
+	counts        counts
 
 	cancelled      map[Digest]cancelledTurns // by the id of the bucket; see turns.go
 	cancelledCount int                       // of all turns in cancelled
@@ -141,6 +142,9 @@ func (s *Store) reserve(sh *shard, e *entry, sign int) {
 
 // release frees all that an entry has outside of the table.
 func (s *Store) release(sh *shard, e *entry) {
+	if s.specOf(e).OpensWindows() {
+		sh.lastWindowEnd = max(sh.lastWindowEnd, e.full)
+	}
 	s.releaseSpec(sh, e)
 	if e.spec&logFlag != 0 {
 		delete(sh.logs, e.id)
