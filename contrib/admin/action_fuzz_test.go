@@ -15,9 +15,10 @@ import (
 
 // FuzzForms posts any body to each action. The response is JSON, and no fault of the server.
 func FuzzForms(f *testing.F) {
-	f.Add("rule=login&key=alice&tokens=2&time=10m&mode=shadow")
-	f.Add("rule=login&key=%00&tokens=9223372036854775807&time=2562047h&mode=enforce")
-	f.Add("rule=slots&key=&tokens=-1&time=0&mode=<script>")
+	f.Add("rule=login&key=alice&tokens=2&until=10m&mode=shadow")
+	f.Add("rule=login&key=%00&tokens=9223372036854775807&until=2562047h&mode=enforce")
+	f.Add("rule=slots&key=&tokens=-1&until=0&mode=<script>")
+	f.Add("rule=login&count:2/hour=9223372036854775807&burst:2/hour=1&limit=5/day&until=1h")
 	f.Add("rule=&mode=off&%")
 	node, err := cluster.Start(f.Context(), cluster.Config{}) // too slow for each input
 	if err != nil {
@@ -32,7 +33,7 @@ func FuzzForms(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, body string) {
-		for _, path := range []string{"/mode", "/block", "/peek", "/reset"} {
+		for _, path := range []string{"/limit", "/give", "/unblock", "/end", "/mode", "/block", "/peek", "/reset"} {
 			r, w := httptest.NewRequest("POST", path, strings.NewReader(body)), httptest.NewRecorder()
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 			r.SetBasicAuth("alice", password)

@@ -23,26 +23,26 @@ func TestBucketOfEverybody(t *testing.T) {
 	total := bucket.MustRule("total", "9/hour")
 	httpmw.New(s.node, httpmw.Const("all")).With(total)
 	httpmw.New(s.node, httpmw.FirstOf(httpmw.Header("X-User"), httpmw.Const("?"))).Rule("users", "9/hour")
-	s.want(s.ask("POST", "/block", form("rule", "total", "key", "alice", "time", "1h")), `all clients share`)
-	s.want(s.ask("POST", "/block", form("rule", "users", "key", "", "time", "1h")), `all clients share`)
+	s.want(s.ask("POST", "/block", form("rule", "total", "key", "alice", "until", "1h")), `all clients share`)
+	s.want(s.ask("POST", "/block", form("rule", "users", "key", "", "until", "1h")), `all clients share`)
 	if blocks := s.node.Overrides(); len(blocks) > 0 {
 		t.Errorf("blocked: %v", blocks)
 	}
-	s.want(s.browse("/block", form("rule", "total", "exact", "all", "time", "1h")), "ALL clients")
-	s.want(s.ask("POST", "/block", form("rule", "total", "exact", "all", "time", "1h")), "is blocked")
-	s.want(s.ask("POST", "/block", form("rule", "users", "key", "alice", "time", "1h")), "is blocked")
+	s.want(s.browse("/block", form("rule", "total", "exact", "all", "until", "1h")), "ALL clients")
+	s.want(s.ask("POST", "/block", form("rule", "total", "exact", "all", "until", "1h")), "is blocked")
+	s.want(s.ask("POST", "/block", form("rule", "users", "key", "alice", "until", "1h")), "is blocked")
 }
 
 // A confirmation says so if a mode keeps the change from having an effect.
 func TestChangeWithoutEffect(t *testing.T) {
 	s := newServer(t)
-	block, enforce := form("rule", "login", "key", "alice", "time", "1h"), form("rule", "login", "mode", "enforce")
-	s.ask("POST", "/mode", form("rule", "login", "mode", "shadow"))
+	block, enforce := form("rule", "login", "key", "alice", "until", "1h"), form("rule", "login", "mode", "enforce", "until", "1h")
+	s.ask("POST", "/mode", form("rule", "login", "mode", "shadow", "until", "1h"))
 	s.want(s.ask("POST", "/block", block), "But login is in the mode shadow, and denies no request.")
 	s.want(s.ask("POST", "/peek", block), "Allowed only because the rule is in shadow mode: the key is blocked")
-	s.ask("POST", "/mode", form("rule", "", "mode", "off"))
+	s.ask("POST", "/mode", form("rule", "", "mode", "off", "until", "1h"))
 	s.want(s.ask("POST", "/block", block), "But login is in the mode off")
-	s.want(s.ask("POST", "/mode", enforce), "But the mode off of all rules comes first.")
+	s.want(s.ask("POST", "/mode", enforce), "But a stronger override comes first for login.")
 	s.endAll("")
 	s.want(s.ask("POST", "/block", block), `1 replica."`)
 	s.want(s.ask("POST", "/mode", enforce), `1 replica."`)
@@ -65,26 +65,15 @@ func TestDeniedKeyThatAFormCannotCarry(t *testing.T) {
 	}
 }
 
-// Plans have one name. An action changes the plan that it names, or the question says otherwise.
-func TestPlans(t *testing.T) {
-	s := newServer(t)
-	free, pro := bucket.MustRule("plan@free", "1/hour"), bucket.MustRule("plan@pro", "9/hour")
-	s.rules = []*bucket.Rule{free, pro}
-	s.want(s.ask("POST", "/mode", form("rule", "plan", "mode", "off")), "2 rules have the name")
-	s.ask("POST", "/mode", form("rule", "plan@pro", "mode", "off"))
-	if s.node.InForce(free, "").Mode() != bucket.Enforce || s.node.InForce(pro, "").Mode() != bucket.Off {
-		t.Errorf("in force: %v and %v", s.node.InForce(free, ""), s.node.InForce(pro, ""))
-	}
-}
-
 // Without a confirmation, a browser changes nothing.
 func TestBrowserIsAskedFirst(t *testing.T) {
 	s := newServer(t)
 	s.take("alice")
 	for path, f := range map[string]url.Values{
-		"/mode":  form("rule", "", "mode", "off"),
-		"/limit": form("rule", "login", "limit", "9/hour"),
-		"/block": form("rule", "login", "key", "alice", "time", "1h"),
+		"/mode":  form("rule", "", "mode", "off", "until", "1h"),
+		"/limit": form("rule", "login", "limit", "9/hour", "until", "1h"),
+		"/block": form("rule", "login", "key", "alice", "until", "1h"),
+		"/give":  form("rule", "login", "key", "alice", "tokens", "1"),
 		"/reset": form("rule", "login", "key", "alice"),
 	} {
 		s.want(s.browse(path, f), "Nothing has changed yet")

@@ -1,5 +1,5 @@
-// Package admin is a page and a small API for operators. It says whether the cluster is whole and why a
-// customer is denied, and it resets and blocks keys and changes limits and modes.
+// Package admin is a page and a small API for operators. It says whether the cluster is whole, why a customer is
+// denied, and who uses the most. It gives tokens back, resets and blocks keys, and changes limits and modes for a time.
 //
 //	handler, err := admin.New(node, admin.Options{Password: credential.New(os.Getenv("ADMIN_PASSWORD"))})
 //	...
@@ -12,27 +12,35 @@
 //
 // An operator can switch limits off, reset keys and read keys. So New demands a long [Options.Password], or a
 // function that checks the session or the certificate of the operator. Wrong passwords are logged, but not slowed
-// down, so nobody can lock the operators out. If possible, serve the handler on a port that is not public. A log
-// has the name of the operator for each action.
+// down, so nobody can lock the operators out. If possible, serve the handler on a port that is not public. Each action
+// is one record in the log, with the operator, the note and the digest of the key.
 //
 //	GET  /            the page, which works without scripts
 //	GET  /status      members, lost members and metrics
 //	GET  /partitions  the owner and the standby of each partition
 //	GET  /rules       the rules and their modes
-//	GET  /top         the keys that stand out at this replica
-//	GET  /overrides   the overrides in force, and those of the last week
+//	GET  /top         who uses the most and who is denied most at this replica, with their real usage
+//	GET  /overrides   the overrides in force, and those that have ended in the last week
 //	POST /peek        key, and optionally rule and tokens: the usage and the decision, without a charge
+//	POST /give        rule, key, tokens: gives used tokens back, under each limit of the rule
 //	POST /reset       rule, key: makes the buckets of the key full
-//	POST /block       rule, key, time, label: denies the key for a time such as 10m
+//	POST /block       rule, key, until: denies the key under all plans of the rule
+//	POST /unblock     rule, key: ends the blocks of the key, also that by Node.Block
+//	POST /limit       rule, limit, until, and optionally key: changes the count and the burst of limits
+//	POST /mode        rule, mode, until, and optionally key: sets enforce, shadow or off; an empty rule is all rules
 //	POST /end         id: ends an override
-//	POST /mode        rule, mode: sets enforce, shadow or off for a day; an empty rule stands for all rules
-//	POST /limit       rule, limit: changes the count and the burst of limits
+//
+// /block, /limit and /mode make a [cluster.Override]. rule is a name, which includes its plans, or a plan such as
+// api@gold. limit is a text such as "5000/month calendar"; it is refused unless it stands for limits that the rule
+// has, and the other limits stay. until is a last day in UTC (2027-01-31), a time in RFC 3339, or a duration (24h).
+// Each action takes a note of up to 200 bytes, which says whose key it is, and why.
 //
 // key is what the customer has. If a key function reads several parts of a request, give each by its name
 // on the page, such as "field:address". Or give the finished key as exact, which a change of a bucket that all
-// clients share requires; it may be empty.
+// clients share requires; it may be empty. Among rules with one name, text chooses one by its text in the program.
 //
-// Responses are JSON, or the page for a browser, which asks before a dangerous change. Requests from pages
+// Responses are JSON, or the page for a browser, which asks before a change. The response to a change has
+// Effects, which are computed from the rules before and after it, and the number of Replicas that have it. Requests from pages
 // of another origin are refused (http.CrossOriginProtection). Keys are only in the bodies of requests,
 // because proxies log addresses.
 //
@@ -41,16 +49,14 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"html/template"
 	"log/slog"
+	"math"
 	"net/http"
-	"net/url"
-	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -73,7 +79,7 @@ type Options struct {
 	// Authorize reports whether a request comes from an operator, in place of Password. Other requests
 	// get 401. If an outer handler already checks the operator, Authorize may always return true.
 	Authorize func(*http.Request) bool
-	// Operator returns the name of the operator for the log. Default: the name that the browser has
+	// Operator returns the name of the operator, for overrides and the log. Default: the name that the browser has
 	// asked for, or the common name of the client's certificate.
 	Operator func(*http.Request) string
 	// Log receives a record for each action, without the key, and up to 10 records a minute for wrong
@@ -122,8 +128,12 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	mux.HandleFunc("GET /status", a.show(func() any { return a.status() }))
 	mux.HandleFunc("GET /partitions", a.show(func() any { return a.node.Status().Partitions() }))
 	mux.HandleFunc("GET /rules", a.show(func() any { return a.rules() }))
-	mux.HandleFunc("GET /top", a.show(func() any { return a.denied() }))
-	mux.HandleFunc("GET /overrides", a.show(func() any { return append([]cluster.Override{}, a.node.Overrides()...) }))
+	mux.HandleFunc("GET /top", func(w http.ResponseWriter, r *http.Request) {
+		writeJSON(w, http.StatusOK, a.top(r.Context(), math.MaxInt))
+	})
+	mux.HandleFunc("GET /overrides", a.show(func() any { return a.overrides() }))
+	mux.HandleFunc("POST /give", a.do(a.giveBack))
+	mux.HandleFunc("POST /unblock", a.do(a.unblock))
 	mux.HandleFunc("POST /end", a.do(a.end))
 	mux.HandleFunc("POST /limit", a.do(a.setLimit))
 	mux.HandleFunc("POST /mode", a.do(a.setMode))
@@ -178,59 +188,6 @@ func (a *admin) status() status {
 	return status{a.node.Status(), a.node.Metrics()}
 }
 
-// rule is a rule in responses.
-type rule struct {
-	Name   string
-	Limits []string
-	Slack  int64 `json:",omitempty"`
-	Mode   bucket.Mode
-	Policy bucket.FailurePolicy
-	// Text is the text in force, and Program the text without the changes of operators.
-	Text, Program string
-	// Allowed and Denied count the decisions at this replica, for all rules with the name.
-	Allowed, Denied int64
-}
-
-func (a *admin) rules() []rule {
-	all, decisions := []rule{}, a.node.Metrics().Decisions
-	for _, program := range a.allRules() {
-		r := a.node.InForce(program, "")
-		text := strings.TrimSuffix(r.Text(), "; mode "+r.Mode().String())
-		result := rule{Name: r.FullName(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy(), Text: text, Program: program.Text()}
-		for _, l := range r.Limits() {
-			result.Limits = append(result.Limits, l.String())
-		}
-		for _, d := range decisions {
-			switch {
-			case d.Rule != r.FullName():
-			case d.Outcome == cluster.Denied:
-				result.Denied += d.Count
-			default:
-				result.Allowed += d.Count
-			}
-		}
-		all = append(all, result)
-	}
-	return all
-}
-
-// topKey is a cluster.TopKey in responses.
-type topKey struct {
-	Rule, Key        string
-	IsCut            bool
-	Count, Uncertain int64
-}
-
-func (a *admin) denied() []topKey {
-	all := []topKey{}
-	for _, top := range a.node.TopKeys() {
-		for _, k := range top.Denied {
-			all = append(all, topKey{k.Rule.FullName(), k.Key, k.IsCut, k.Count, k.Uncertain})
-		}
-	}
-	return all
-}
-
 // show returns a handler that writes the result of f.
 func (a *admin) show(f func() any) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, f()) }
@@ -243,59 +200,6 @@ func operator(r *http.Request) string {
 		name = r.TLS.PeerCertificates[0].Subject.CommonName
 	}
 	return name
-}
-
-// do returns a handler that runs an action, logs it, and writes its result. A browser gets the page, and
-// must confirm a dangerous action.
-func (a *admin) do(act action) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		name, operator := strings.TrimPrefix(r.URL.Path, "/"), cmp.Or(a.options.Operator(r), "an unknown operator")
-		isBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
-		p, err := prepare(act, r, operator)
-		form := r.PostForm
-		mustAsk := isBrowser && p.question != "" && !form.Has("confirmed")
-		if mustAsk {
-			a.page(w, r, http.StatusOK, view{Question: p.question, Action: name, Form: form})
-			return
-		}
-		var outcome result
-		if err == nil {
-			outcome, err = p.run()
-		}
-		if err != nil {
-			outcome = result{Error: bounded.Text(err.Error())}
-		}
-		attrs := append([]any{"operator", operator, "address", r.RemoteAddr, "action", name}, details(form, outcome, err)...)
-		a.options.Log.LogAttrs(r.Context(), slog.LevelInfo, "an operator uses the limiter", bounded.Attrs(attrs...)...)
-		if !isBrowser {
-			writeJSON(w, statusOf(err), outcome)
-			return
-		}
-		if customer := customerOf(form); name != "peek" && len(customer) > 0 {
-			outcome.Buckets, _ = a.lookUp(r.Context(), customer, 1) // shows the effect; an error would hide the result
-		}
-		a.page(w, r, statusOf(err), view{result: outcome, Form: form})
-	}
-}
-
-// details describes an action for the log. It has no key, which may be a credential.
-func details(form url.Values, outcome result, err error) []any {
-	rule := form.Get("rule")
-	var more []any
-	if b := outcome.block; b != nil {
-		rule, more = b.Rule, []any{"label", b.Note}
-	}
-	if form.Has("limit") {
-		more = append(more, "limit", form.Get("limit"))
-	}
-	return append([]any{"rule", rule, "mode", form.Get("mode"), "duration", form.Get("time"), "status", statusOf(err)}, more...)
-}
-
-func prepare(act action, r *http.Request, operator string) (plan, error) {
-	if err := r.ParseForm(); err != nil {
-		return plan{}, fmt.Errorf("invalid form: %w", err)
-	}
-	return act(r.Context(), r.PostForm, operator)
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {

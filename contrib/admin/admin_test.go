@@ -89,7 +89,7 @@ func (s *server) endAll(rule string) {
 var routes = map[string]string{
 	"/": http.MethodGet, "/status": http.MethodGet, "/partitions": http.MethodGet, "/rules": http.MethodGet, "/top": http.MethodGet, "/overrides": http.MethodGet,
 	"/mode": http.MethodPost, "/block": http.MethodPost, "/peek": http.MethodPost, "/reset": http.MethodPost,
-	"/end": http.MethodPost, "/limit": http.MethodPost,
+	"/end": http.MethodPost, "/give": http.MethodPost, "/unblock": http.MethodPost, "/limit": http.MethodPost,
 }
 
 func form(pairs ...string) url.Values {
@@ -149,7 +149,7 @@ func TestPasswordAndLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := httptest.NewRequest(http.MethodPost, "/mode", strings.NewReader("rule=login&mode=off&time=1h&key=alice"))
+		r := httptest.NewRequest(http.MethodPost, "/mode", strings.NewReader("rule=login&mode=off&until=1h&key=alice"))
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		r.SetBasicAuth(name, given)
 		w := httptest.NewRecorder()
@@ -164,7 +164,7 @@ func TestPasswordAndLog(t *testing.T) {
 		if status != tt.status || strings.Contains(log, "refused a password") != (status == 401) || strings.Contains(log, password[1:]) {
 			t.Errorf("%+v: %d, log %q", tt, status, log)
 		}
-		if status == 200 && (!strings.Contains(log, "operator=carol address=192.0.2.1:1234 action=mode rule=login mode=off duration=1h status=200") || strings.Contains(log, "alice")) {
+		if status == 200 && (!strings.Contains(log, "operator=carol address=192.0.2.1:1234 action=mode status=200 rule=login digest=") || strings.Contains(log, "alice")) {
 			t.Errorf("log: %s", log)
 		}
 	}
@@ -195,7 +195,7 @@ func TestWrongPasswordsLockNobodyOut(t *testing.T) {
 func TestLongFormsAreCut(t *testing.T) {
 	var log bytes.Buffer
 	long := strings.Repeat("x", 15_000)
-	w := withPassword(t, &log).ask("POST", "/limit", form("rule", long, "limit", long, "mode", long, "time", long), "Authorization", basic(long, password))
+	w := withPassword(t, &log).ask("POST", "/limit", form("rule", long, "limit", long, "mode", long, "until", long), "Authorization", basic(long, password))
 	if w.Code != http.StatusNotFound || w.Body.Len() > 2*bounded.MaxText || log.Len() > 6*bounded.MaxText {
 		t.Errorf("status %d with %d bytes, and %d bytes of log", w.Code, w.Body.Len(), log.Len())
 	}
@@ -229,8 +229,8 @@ func TestInvalidPasswords(t *testing.T) {
 	}
 }
 
-// The log tells whose ban an operator has lifted, although the form has only an id.
-func TestLogHasRuleAndLabel(t *testing.T) {
+// Each action is one record with its note, also if the form has only an id. No record has the key.
+func TestLogHasEachActionWithItsNote(t *testing.T) {
 	s := newServer(t)
 	var log bytes.Buffer
 	h, err := admin.New(s.node, admin.Options{
@@ -242,12 +242,21 @@ func TestLogHasRuleAndLabel(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.handler = http.StripPrefix("/shoal", h)
-	s.ask("POST", "/block", form("rule", "login", "key", "alice", "time", "1h", "label", "scraper"))
+	s.take("alice")
+	paths := []string{"/limit", "/block", "/unblock", "/give", "/block", "/reset", "/mode"}
+	for _, path := range paths {
+		s.ask("POST", path, form("rule", "login", "key", "alice", "until", "1h", "note", "scraper", "limit", "9/hour", "tokens", "1", "mode", "off"))
+	}
 	s.ask("POST", "/end", form("id", s.node.Overrides()[0].ID, "rule", "another"))
-	for line := range strings.Lines(log.String()) {
-		if !strings.Contains(line, "rule=login") || !strings.Contains(line, "status=200 label=scraper") || strings.Contains(line, "alice") {
-			t.Errorf("log: %s", line)
+	digest := s.node.Locate(s.rules[0], "alice").Digest
+	for _, want := range []string{"status=200 rule=login digest=" + digest, "note=scraper", "replicas=1\n", "\n"} {
+		if strings.Count(log.String(), want) != len(paths)+1 {
+			t.Errorf("want %q in each line of\n%s", want, &log)
 		}
+	}
+	s.ask("POST", "/block", form("rule", "login", "key", "alice", "until", "never"))
+	if strings.Contains(log.String(), "alice") {
+		t.Errorf("log: %s", &log)
 	}
 }
 
@@ -262,7 +271,7 @@ func TestResponses(t *testing.T) {
 		"/status":     `"Rule":"login","Path":"local","Outcome":"denied","Count":3`,
 		"/partitions": `{"Owner":"a","Assigned":"a","State":"owned"}`,
 		"/rules":      `{"Name":"login","Limits":["2 per 1 hour","100 per 1 day"],"Mode":"enforce","Policy":"local share",`,
-		"/top":        `[{"Rule":"login","Key":"\u003calice\u003e","IsCut":false,"Count":3,"Uncertain":0}]`,
+		"/top":        `"Key":"\u003calice\u003e","Count":3,"Uncertain":0,"Usage":{"Limit":"100 per 1 day","Used":2,`,
 	} {
 		w := s.ask(http.MethodGet, path, nil)
 		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) || w.Header().Get("Cache-Control") != "no-store" || !strings.Contains(w.Header().Get("Content-Security-Policy"), "default-src 'none'") {
@@ -291,24 +300,34 @@ func TestActions(t *testing.T) {
 		{"/peek", form("rule", "slots", "key", "bob"), 400, `concurrency`},
 		{"/reset", form("rule", "slots", "key", "bob"), 400, `concurrency`},
 		{"/reset", form("rule", "none", "key", "alice"), 404, `no rule has the name \"none\"`},
-		{"/mode", form("rule", "login", "mode", "maybe"), 400, `unknown mode`},
+		{"/mode", form("rule", "login", "mode", "maybe", "until", "1h"), 400, `unknown mode`},
 		{"/mode", form("key", strings.Repeat("x", 100_000)), 400, `invalid form`},
-		{"/reset", form("rule", "login", "key", "alice"), 200, `all buckets of the key are full`},
+		{"/reset", form("rule", "login", "key", "alice"), 200, `all its tokens`},
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "2"), 200, `"Allowed":true`},
-		{"/block", form("rule", "login", "key", "alice", "time", "soon"), 400, `is not a duration`},
-		{"/block", form("rule", "login", "key", "alice", "time", "-1s"), 400, `is not a duration`},
-		{"/block", form("rule", "login", "key", "alice", "time", "10m"), 200, `blocked for 10 min. In force for 1 replica.`},
+		{"/block", form("rule", "login", "key", "alice", "until", "soon"), 400, `is no end`},
+		{"/block", form("rule", "login", "key", "alice", "until", "-1s"), 400, `in the future`},
+		{"/block", form("rule", "login", "key", "alice", "until", "2161h"), 400, `at most 90 days`},
+		{"/block", form("rule", "login", "key", "alice", "until", "10m"), 200, `UTC. It took effect on 1 replica.`},
 		{"/peek", form("rule", "login", "key", "alice"), 200, `"Allowed":false`},
-		{"/reset", form("rule", "login", "key", "nobody"), 404, `no such bucket`},
+		{"/reset", form("rule", "login", "key", "alice"), 200, `But an override still blocks it.`},
+		{"/unblock", form("rule", "login", "key", "alice"), 200, `is not blocked`},
+		{"/peek", form("rule", "login", "key", "alice"), 200, `"Allowed":true`},
+		{"/give", form("rule", "login", "key", "alice", "tokens", "-1"), 400, `above 0`},
+		{"/limit", form("rule", "login", "key", "", "limit", "9/hour", "until", "1h"), 404, `login needs key`},
+		{"/limit", form("rule", "login", "limit", "mode off", "until", "1h"), 400, `has a mode`},
+		{"/limit", form("rule", "login", "count:2/hour", "", "until", "1h"), 400, `limit: missing`},
+		{"/limit", form("rule", "login", "count:2/hour", "x", "until", "1h"), 400, `not a whole number`},
+		{"/mode", form("rule", "", "mode", "enforce", "until", "1h"), 400, `end that override`},
+		{"/reset", form("rule", "login", "key", "nobody"), 404, `no usage`},
 		{"/peek", form("rule", "login"), 404, `login needs key`},
 		{"/end", form("id", "1"), 404, `override`},
-		{"/limit", form("rule", "login", "limit", "many"), 400, `limit: `},
-		{"/limit", form("rule", "login", "limit", "9/hour"), 200, `Set on 1 replica.`},
+		{"/limit", form("rule", "login", "limit", "many", "until", "1h"), 400, `limit: `},
+		{"/limit", form("rule", "login", "limit", "9/hour", "until", "1h"), 200, `It took effect on 1 replica.`},
 		{"/peek", form("rule", "login", "key", "bob", "tokens", "9"), 200, `"Allowed":true`},
-		{"/mode", form("rule", "", "mode", "off"), 200, `every rule has the mode off`},
+		{"/mode", form("rule", "", "mode", "off", "until", "1h"), 200, `All rules: all keys have mode off`},
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "1000"), 200, `"Allowed":true`},
-		{"/mode", form("mode", "off"), 404, `no rule has the name`},
-		{"/mode", form("rule", "login", "mode", "shadow"), 200, `login has the mode shadow`},
+		{"/mode", form("mode", "off", "until", "1h"), 404, `no rule has the name`},
+		{"/mode", form("rule", "login", "mode", "shadow", "until", "1h"), 200, `login: all keys have mode shadow`},
 	} {
 		w := s.ask(http.MethodPost, step.path, step.form)
 		if w.Code != step.status || !strings.Contains(w.Body.String(), step.want) || !json.Valid(w.Body.Bytes()) {
@@ -319,12 +338,12 @@ func TestActions(t *testing.T) {
 	if s.node.InForce(s.rules[0], "").Mode() != bucket.Shadow {
 		t.Error("the mode has not changed")
 	}
-	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "enforce", "confirmed", "yes"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
-	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login has the mode enforce") || s.node.InForce(s.rules[0], "").Mode() != bucket.Enforce {
+	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "enforce", "until", "1h", "confirmed", "yes"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
+	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login: from the mode shadow to enforce") || s.node.InForce(s.rules[0], "").Mode() != bucket.Enforce {
 		t.Errorf("a browser: %d %s", w.Code, w.Body)
 	}
 	w = s.ask(http.MethodPost, "/peek", form("rule", "login", "key", "carol"), "Accept", "text/html")
-	if !strings.Contains(w.Body.String(), "No such bucket") {
+	if !strings.Contains(w.Body.String(), "No usage") {
 		t.Errorf("a browser: %s", w.Body)
 	}
 }
@@ -352,7 +371,7 @@ func TestModeChangesAtOnce(t *testing.T) {
 			}
 		})
 	}
-	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "off"))
+	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "off", "until", "1h"))
 	isOff.Store(true)
 	if w.Code != http.StatusOK {
 		t.Error(w.Code, w.Body)
@@ -387,7 +406,7 @@ func TestChangesKeepThePriority(t *testing.T) {
 		t.Errorf("the form would send the priority back: %s", page)
 	}
 	for text, want := range map[string]int{"20/hour": http.StatusOK, "20/hour; low priority 10%": http.StatusBadRequest} {
-		if w := s.ask(http.MethodPost, "/limit", url.Values{"rule": {"login"}, "limit": {text}}); w.Code != want {
+		if w := s.ask(http.MethodPost, "/limit", url.Values{"rule": {"login"}, "limit": {text}, "until": {"1h"}}); w.Code != want {
 			t.Errorf("%s: %d %s", text, w.Code, w.Body)
 		}
 	}

@@ -43,7 +43,7 @@ func (s *server) want(w *httptest.ResponseRecorder, text string) {
 func TestPagesOfACluster(t *testing.T) {
 	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
 		a, b := serverOn(c.T, c.Replicas[0].Node, admin.Options{}), serverOn(c.T, c.Replicas[1].Node, admin.Options{})
-		a.want(a.ask("POST", "/block", form("rule", "api", "key", "2001:db8::7", "time", "1h", "label", "scraper")), "In force for 3 replicas.")
+		a.want(a.ask("POST", "/block", form("rule", "api", "key", "2001:db8::7", "until", "1h", "note", "scraper")), "It took effect on 3 replicas.")
 		time.Sleep(time.Second)
 		listed := b.ask("GET", "/overrides", nil).Body.String()
 		var blocks []cluster.Override
@@ -53,16 +53,17 @@ func TestPagesOfACluster(t *testing.T) {
 		if b.take("2001:db8::/64").Allowed {
 			c.Error("the network of the address isn't blocked")
 		}
+		b.want(b.browse("/peek", form("key", "2001:db8::7")), "<q>scraper</q>")
 		b.want(b.ask("POST", "/end", form("id", blocks[0].ID)), "has ended")
 		if !b.take("2001:db8::/64").Allowed {
 			c.Error("the block hasn't ended")
 		}
 
-		a.want(a.ask("POST", "/limit", form("rule", "api", "limit", "9/hour")), `Set on 3 replicas."`)
+		a.want(a.ask("POST", "/limit", form("rule", "api", "limit", "9/hour", "until", "1h")), `It took effect on 3 replicas."`)
 		c.Net.Partition(sim.Hosts(c.Replicas[:1]), sim.Hosts(c.Replicas[1:]))
-		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "shadow")), "Set on 1 replica. Not ")
+		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "shadow", "until", "1h")), "It took effect on 1 replica. Not ")
 		time.Sleep(time.Minute)
-		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "off")), "Set on 1 replica. Not reached: 2 lost members.")
+		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "off", "until", "1h")), "It took effect on 1 replica. Not reached: 2 lost members.")
 		a.want(a.ask("GET", "/", nil), "The cluster is not whole")
 		c.Net.HealAll()
 		time.Sleep(time.Minute)
@@ -76,6 +77,6 @@ func TestFind(t *testing.T) {
 		return []admin.Bucket{{Rule: tenant, Key: "7"}}, nil
 	}})
 	s.want(s.ask("POST", "/peek", form("field:customer", "ann@example.org")), `"Rule":"tenant 7"`)
-	s.want(s.ask("POST", "/block", form("field:customer", "ann@example.org", "rule", "tenant 7", "time", "1h")), "is blocked")
+	s.want(s.ask("POST", "/block", form("field:customer", "ann@example.org", "rule", "tenant 7", "until", "1h")), "is blocked")
 	s.want(s.ask("POST", "/peek", form("field:address", "203.0.113")), "is not an IP address")
 }

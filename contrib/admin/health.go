@@ -65,10 +65,11 @@ func figures(m *cluster.Metrics, members []cluster.Member, lost []string) []stri
 			degraded += d.Count
 		}
 	}
-	return []string{
-		count(len(members), "member"), count(len(zones), "zone"), count(len(lost), "lost member"),
-		count(degraded, "degraded decision"), count(m.LostPartitions, "partition") + " perhaps lost",
+	all := []string{count(len(members), "member")}
+	if len(zones) > 0 {
+		all = append(all, count(len(zones), "zone"))
 	}
+	return append(all, count(len(lost), "lost member"), count(degraded, "degraded decision"), count(m.LostPartitions, "partition")+" perhaps lost")
 }
 
 // clusterProblems returns the reasons why the cluster isn't whole.

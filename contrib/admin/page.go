@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"context"
 	_ "embed"
 	"html/template"
 	"net/http"
@@ -9,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -25,36 +25,61 @@ var (
 func parsePage() (*template.Template, error) {
 	return template.New("page").Funcs(template.FuncMap{
 		"style":    func() template.CSS { return template.CSS(styleText) },
+		"number":   number,
+		"plural":   count[int],
 		"duration": timeText,
-		"fitsForm": fitsForm,
-		"until":    func(t time.Time) string { return timeText(time.Until(t)) },
+		"date":     dateText,
+		"limit":    limitText,
+		"what":     whatText,
+		"percent":  percent,
+		"tone":     tone,
+		"syntax":   func(l bucket.Limit) string { return bucket.Change{Limits: []bucket.Limit{l}}.String() },
 		"modes":    func() []bucket.Mode { return []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} },
+		"firstDay": func() string { return time.Now().UTC().Format(time.DateOnly) },
+		"lastDay":  func() string { return time.Now().UTC().Add(cluster.MaxOverride - bucket.Day).Format(time.DateOnly) },
 	}).Parse(pageText)
 }
 
 // view is what a request adds to the page.
 type view struct {
 	result
-	Question string // asks to confirm Form
-	Action   string // the path for the confirmed Form
+	Proposal proposal // asks to confirm Form, if it has a Question
+	Action   string   // the path for the confirmed Form
 	Form     url.Values
 }
 
 // pageData has the data for the template.
 type pageData struct {
 	view
-	Name      string
-	Cluster   string
-	Health    health
-	Members   []cluster.Member
-	Lost      []string
-	Fields    []string
-	Customer  url.Values // the fields of the last look-up
-	NeedsHook bool       // a function chooses rules that the page doesn't know
-	Rules     []rule
-	ModeOfAll bucket.Mode
-	Overrides []cluster.Override
-	Denied    []topKey
+	Name           string
+	Cluster        string
+	Health         health
+	Members        []cluster.Member
+	Lost           []string
+	Fields         []field
+	HasFind        bool
+	Customer       url.Values // the fields of the last look-up
+	NeedsHook      bool       // a function chooses rules that the page doesn't know
+	Rules          []rule
+	Top            []topKeys
+	InForce, Ended []override
+	KillSwitch     *override // the one that counts, or nil
+}
+
+// IsUnknown reports whether a look-up has found nothing that is the customer's own.
+func (v view) IsUnknown() bool {
+	isOwn := func(f finding) bool {
+		hasOverride := slices.ContainsFunc(f.Overrides, func(o override) bool { return o.Digest != "" })
+		return f.Standing.IsTrouble() || f.Exists && !f.ForEverybody || hasOverride || len(f.Exceptions) > 0
+	}
+	isLookUp := len(v.Buckets) > 0 && v.Done == ""
+	return isLookUp && !slices.ContainsFunc(v.Buckets, isOwn)
+}
+
+// IsOpen reports whether the page unfolds a finding: a denial, the first one with usage, or that of the last action.
+func (v view) IsOpen(i int) bool {
+	f := v.Buckets[i]
+	return f.Standing.IsTrouble() || i == 0 && f.Exists || f.Rule == v.Form.Get("rule")
 }
 
 // customerOf returns the fields of a form that describe a customer.
@@ -68,33 +93,31 @@ func customerOf(form url.Values) url.Values {
 	return customer
 }
 
-// modeOfAll returns the mode that is set for all rules, or Enforce if each has its own.
-func modeOfAll(overrides []cluster.Override) (mode bucket.Mode) {
-	for _, s := range overrides {
-		if s.Rule == "" && s.Ended.IsZero() {
-			_ = mode.UnmarshalText([]byte(strings.TrimPrefix(s.Change, "mode "))) // the table of changes shows any other text
+// addLists adds all that the page shows unless it asks a question.
+func (a *admin) addLists(ctx context.Context, data *pageData) {
+	data.Fields, data.HasFind, data.Customer = a.fields(), a.options.Find != nil, customerOf(data.Form)
+	hasRuleBy := slices.ContainsFunc(a.routes(), func(e route) bool { return e.Rule == nil })
+	data.NeedsHook = hasRuleBy && !data.HasFind && len(a.options.Rules()) == 0
+	data.Rules, data.Top = a.rules(), a.top(ctx, topKeysOnPage)
+	for _, o := range a.overrides() {
+		if !o.Ended.IsZero() {
+			data.Ended = append(data.Ended, o)
+			continue
+		}
+		data.InForce = append(data.InForce, o)
+		if o.Rule == "" && data.KillSwitch == nil {
+			data.KillSwitch = &o
 		}
 	}
-	return mode
-}
-
-// fitsForm reports whether a form can name the bucket of a denied key. A browser changes line breaks, NUL and
-// bytes that aren't UTF-8.
-func fitsForm(k topKey) bool {
-	return !k.IsCut && utf8.ValidString(k.Key) && !strings.ContainsAny(k.Key, "\r\n\x00")
 }
 
 // page writes the page.
 func (a *admin) page(w http.ResponseWriter, r *http.Request, status int, v view) {
 	s := a.status()
-	data := pageData{
-		view: v, Name: s.Name, Cluster: s.Cluster, Health: healthOf(&s), Members: s.Members, Lost: s.LostMembers,
-		Fields: a.fields(), Customer: customerOf(v.Form),
-		Rules: a.rules(), Overrides: a.node.Overrides(), Denied: a.denied(),
+	data := pageData{view: v, Name: s.Name, Cluster: s.Cluster, Health: healthOf(&s), Members: s.Members, Lost: s.LostMembers}
+	if v.Proposal.Question == "" {
+		a.addLists(r.Context(), &data)
 	}
-	hasRuleBy := slices.ContainsFunc(a.routes(), func(e route) bool { return e.Rule == nil })
-	data.NeedsHook = hasRuleBy && a.options.Find == nil && len(a.options.Rules()) == 0
-	data.ModeOfAll = modeOfAll(data.Overrides)
 	var page bytes.Buffer
 	if err := a.template.Execute(&page, data); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -24,7 +24,7 @@ func TestKeysOfTheHTTPAPI(t *testing.T) {
 		{"/header/Authorization", "Authorization", "Bearer eyJh.ann.QR", "field:header Authorization"},
 		{"/header/X-User", "X-User", "alice", "key"},
 	} {
-		s.want(s.ask("POST", "/block", form("rule", "login", tt.field, tt.value, "time", "1h")), "is blocked")
+		s.want(s.ask("POST", "/block", form("rule", "login", tt.field, tt.value, "until", "1h")), "is blocked")
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost/auth/login"+tt.path, nil)
 		r.Header.Set("X-Forwarded-For", "192.0.2.1")
 		r.Header.Set(tt.header, tt.value)
@@ -34,7 +34,7 @@ func TestKeysOfTheHTTPAPI(t *testing.T) {
 		}
 	}
 	s.want(s.ask("POST", "/peek", form("key", "2001:db8::8")), "the key is blocked")
-	s.want(s.ask("POST", "/block", form("rule", "login", "key", "2001:db9::7", "time", "1h")), "several key functions")
+	s.want(s.ask("POST", "/block", form("rule", "login", "key", "2001:db9::7", "until", "1h")), "several key functions")
 }
 
 // The field key stands for any field, so it needn't fit every rule.
@@ -55,10 +55,11 @@ func TestEmptyKey(t *testing.T) {
 	empty := form("rule", "login", "exact", "")
 	s.want(s.ask("GET", "/", nil), `<button name="exact" value="">`)
 	s.want(s.ask("POST", "/peek", empty), "is used up")
+	s.want(s.ask("POST", "/limit", form("rule", "login", "exact", "", "limit", "9/hour", "until", "1h")), "the empty key")
 	s.want(s.browse("/reset", empty), "ALL clients")
 	s.want(s.ask("POST", "/reset", form("rule", "login")), "login needs key")
-	s.want(s.ask("POST", "/reset", form("rule", "login", "exact", "", "key", "alice")), "no such bucket")
-	s.want(s.ask("POST", "/reset", empty), "are full")
+	s.want(s.ask("POST", "/reset", form("rule", "login", "exact", "", "key", "alice")), "no usage")
+	s.want(s.ask("POST", "/reset", empty), "all its tokens")
 	if !s.take("").Allowed {
 		t.Error("still denied")
 	}
@@ -73,7 +74,7 @@ func TestKeyWithSpaces(t *testing.T) {
 	}
 	s.want(s.ask("POST", "/peek", form("field:key", " alice ", "rule", "login")), "is used up")
 	s.want(s.ask("POST", "/peek", form("field:key", " sp ", "rule", "login")), "is used up")
-	s.want(s.ask("POST", "/reset", form("key", " sp ", "rule", "login")), "are full")
+	s.want(s.ask("POST", "/reset", form("key", " sp ", "rule", "login")), "all its tokens")
 	if !s.take(" sp ").Allowed {
 		t.Error("still denied")
 	}

@@ -1,0 +1,148 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+// This file has the actions that read or change the buckets of a key.
+
+func (a *admin) peek(ctx context.Context, form url.Values, _ string) (proposal, error) {
+	tokens, err := strconv.ParseInt(cmp.Or(form.Get("tokens"), "1"), 10, 64)
+	if err != nil {
+		return proposal{}, fmt.Errorf("tokens: %q is not a whole number", form.Get("tokens"))
+	}
+	return proposal{run: func() (result, error) {
+		buckets, err := a.lookUp(ctx, form, tokens)
+		return result{Buckets: buckets}, err
+	}}, nil
+}
+
+// usedTarget returns the bucket that an action changes, with its usage. It fails if there is nothing to change.
+func (a *admin) usedTarget(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
+	t, err := a.oneTarget(ctx, form)
+	if err != nil {
+		return t, bucket.Usage{}, err
+	}
+	usage, err := a.node.Usage(ctx, t.Rule, t.Key)
+	if err == nil && !exists(usage) {
+		err = notFound(t.Rule.Name() + ": the key has no usage and no block, so nothing has changed")
+	}
+	return t, usage, err
+}
+
+func (a *admin) reset(ctx context.Context, form url.Values, _ string) (proposal, error) {
+	t, before, err := a.usedTarget(ctx, form)
+	if err != nil {
+		return proposal{}, err
+	}
+	effects := usageEffects(slices.Concat(before.Limits, before.Penalties), func(l bucket.LimitUsage) int64 { return l.Used })
+	return proposal{Question: fmt.Sprintf("Reset %v?", t), Effects: effects, record: a.recordOf(t, ""), run: func() (result, error) {
+		if err := a.node.Reset(ctx, t.Rule, t.Key); err != nil {
+			return result{}, err
+		}
+		done := a.doneByOwner(t.Rule.Name()+": the key has all its tokens again", effects)
+		if len(a.blocksOf(t)) > 0 {
+			done = done.but("an override still blocks it.")
+		}
+		return done, nil
+	}}, nil
+}
+
+// giveBack returns used tokens to a key.
+func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (proposal, error) {
+	tokens, err := strconv.ParseInt(form.Get("tokens"), 10, 64)
+	if err != nil || tokens <= 0 {
+		return proposal{}, fmt.Errorf("tokens: %q is not a whole number above 0", form.Get("tokens"))
+	}
+	t, before, err := a.usedTarget(ctx, form)
+	if err != nil {
+		return proposal{}, err
+	}
+	if a.node.InForce(t.Rule, t.Key).Mode() == bucket.Off {
+		return proposal{}, fmt.Errorf("%s is off for this key, and counts nothing; switch it on first, or reset the key", t.Rule.FullName())
+	}
+	return proposal{
+		Question: fmt.Sprintf("Give %s back to %v?", count(tokens, "token"), t),
+		Effects:  usageEffects(before.Limits, func(l bucket.LimitUsage) int64 { return min(l.Used, tokens) }),
+		record:   a.recordOf(t, fmt.Sprint(tokens, " tokens back")),
+		run: func() (result, error) {
+			if _, err := a.node.Adjust(ctx, t.Rule, t.Key, -tokens); err != nil {
+				return result{}, err
+			}
+			after, _ := a.node.Usage(ctx, t.Rule, t.Key) // an error here must not invite a second try
+			var effects []string
+			for i, l := range after.Limits {
+				effects = append(effects, usageEffect(before.Limits[i], l.Used))
+			}
+			return a.doneByOwner(fmt.Sprintf("%s: the key got up to %s back", t.Rule.Name(), count(tokens, "token")), effects), nil
+		},
+	}, nil
+}
+
+// unblock ends all blocks of a key: those by overrides, and that by Node.Block.
+func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (proposal, error) {
+	t, _, err := a.usedTarget(ctx, form)
+	if err != nil {
+		return proposal{}, err
+	}
+	p, blocks := proposal{Question: fmt.Sprintf("Unblock %v?", t), record: a.recordOf(t, "")}, a.blocksOf(t)
+	for _, o := range blocks {
+		p.Effects, p.record.about = append(p.Effects, "This ends: "+summary(o)+"."), o.Note
+	}
+	p.run = func() (result, error) {
+		if err := a.node.Block(ctx, t.Rule, t.Key, 0); err != nil {
+			return result{}, err
+		}
+		replicas := a.reachable()
+		for _, o := range blocks {
+			confirmed, err := a.node.EndOverride(ctx, o.ID, operator)
+			if err != nil {
+				return result{}, err
+			}
+			replicas = min(replicas, confirmed)
+		}
+		return a.done(t.Rule.Name()+": the key is not blocked", replicas), nil
+	}
+	return p, nil
+}
+
+// blocksOf returns the overrides that block a key.
+func (a *admin) blocksOf(t target) []cluster.Override {
+	return slices.DeleteFunc(a.overridesOf(t.Rule, a.digest(t.Bucket)), func(o cluster.Override) bool { return !o.Block })
+}
+
+func (a *admin) recordOf(t target, change string) record {
+	return record{rule: t.Rule.FullName(), digest: a.digest(t.Bucket), change: change}
+}
+
+// usageEffects says what each limit has used after it has got some tokens back.
+func usageEffects(limits []bucket.LimitUsage, returned func(bucket.LimitUsage) int64) (effects []string) {
+	for _, l := range limits {
+		effects = append(effects, usageEffect(l, l.Used-returned(l)))
+	}
+	return effects
+}
+
+func usageEffect(before bucket.LimitUsage, used int64) string {
+	return fmt.Sprintf("%s: from %s used to %s.", limitText(before.Limit), number(before.Used), number(used))
+}
+
+// doneByOwner confirms a change that the owner of a key has made for all who can ask it.
+func (a *admin) doneByOwner(text string, effects []string) result {
+	done := a.done(text, a.reachable())
+	done.Effects = effects
+	return done
+}
+
+// reachable returns the number of members that answer, with this replica.
+func (a *admin) reachable() int {
+	return len(slices.DeleteFunc(a.node.Status().Members, func(m cluster.Member) bool { return !m.Reachable }))
+}

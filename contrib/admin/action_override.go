@@ -1,0 +1,201 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+// This file has the actions that make and end overrides.
+
+// Names in forms, before the text of a limit.
+const (
+	countPrefix = "count:"
+	burstPrefix = "burst:"
+)
+
+// setLimit changes the count and the burst of limits, for a rule or for one key.
+func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) (proposal, error) {
+	s, err := a.scopeOf(ctx, form)
+	if err != nil {
+		return proposal{}, err
+	}
+	change, err := limitsOf(form)
+	if err != nil {
+		return proposal{}, err
+	}
+	if unfit, err := misfits(s.rules, change); len(unfit) == len(s.rules) {
+		return proposal{}, fmt.Errorf("limit: %w", err)
+	}
+	return a.propose(ctx, form, "Change the limits of "+s.text, s, cluster.Override{Change: change.String(), By: operator})
+}
+
+// setMode changes the mode of a rule or of one key, or of all rules if the form has the rule "".
+func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (p proposal, err error) {
+	s := scope{text: "ALL rules", rules: a.allRules()}
+	if isForAll := slices.Equal(form["rule"], []string{""}) && !namesKey(form); !isForAll {
+		if s, err = a.scopeOf(ctx, form); err != nil {
+			return p, err
+		}
+	}
+	change := bucket.Change{HasMode: true}
+	if err := change.Mode.UnmarshalText([]byte(form.Get("mode"))); err != nil {
+		return p, err
+	}
+	if s.name == "" && change.Mode == bucket.Enforce {
+		return p, errors.New("mode: all rules together can only be off or shadow; to give them their own modes again, end that override")
+	}
+	question := fmt.Sprintf("Switch %s to the mode %v", s.text, change.Mode)
+	return a.propose(ctx, form, question, s, cluster.Override{Change: change.String(), By: operator})
+}
+
+// block denies a key under all plans of a rule.
+func (a *admin) block(ctx context.Context, form url.Values, operator string) (proposal, error) {
+	t, err := a.oneTarget(ctx, form)
+	if err != nil {
+		return proposal{}, err
+	}
+	s, err := a.scopeOfKey(t, t.Rule.Name())
+	if err != nil {
+		return proposal{}, err
+	}
+	return a.propose(ctx, form, "Block "+s.text, s, cluster.Override{Block: true, By: operator})
+}
+
+// propose completes an override from a form. The question is a sentence without its end.
+func (a *admin) propose(ctx context.Context, form url.Values, question string, s scope, o cluster.Override) (p proposal, err error) {
+	o.Rule, o.Key, o.Digest, o.Note = s.name, s.key, s.digest, form.Get("note")
+	if o.Until, err = parseUntil(form.Get("until"), time.Now()); err != nil {
+		return p, err
+	}
+	before := a.inForce(s)
+	p.Question = fmt.Sprintf("%s until %s?", question, dateText(o.Until))
+	p.Effects = s.effects(changeOf(o), before, a.predict(s, o))
+	p.record = record{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
+	p.run = func() (result, error) {
+		earlier := a.node.Overrides()
+		id, replicas, err := a.node.Override(ctx, o)
+		if err != nil {
+			return result{}, err
+		}
+		after := a.inForce(s)
+		done := a.done(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "All rules"), whatText(o), dateText(o.Until)), replicas)
+		done.ID, done.Effects = id, s.effects(changeOf(o), before, after)
+		for _, replaced := range a.endedAmong(earlier) {
+			done.Effects = append(done.Effects, "This has ended: "+summary(replaced)+".")
+		}
+		if reason := hindrance(o, after); reason != "" {
+			done = done.but(reason)
+		}
+		return done, nil
+	}
+	return p, nil
+}
+
+// end ends an override early.
+func (a *admin) end(ctx context.Context, form url.Values, operator string) (proposal, error) {
+	all := a.node.Overrides()
+	i := slices.IndexFunc(all, func(o cluster.Override) bool { return o.ID == form.Get("id") })
+	if i < 0 {
+		return proposal{}, notFound(fmt.Sprintf("no override has the id %q", form.Get("id")))
+	}
+	o := all[i]
+	s := scope{rules: a.rulesNamed(o.Rule)}
+	return proposal{
+		Question: fmt.Sprintf("End this override of %s now?", cmp.Or(o.Rule, "all rules")),
+		Effects:  []string{summary(o) + "."},
+		record:   record{rule: o.Rule, digest: o.Digest, change: o.Change, about: o.Note},
+		run: func() (result, error) {
+			before := a.inForce(s)
+			replicas, err := a.node.EndOverride(ctx, o.ID, operator)
+			if err != nil {
+				return result{}, err
+			}
+			done := a.done("The override has ended", replicas)
+			done.ID, done.Effects = o.ID, s.effects(bucket.Change{}, before, a.inForce(s))
+			return done, nil
+		},
+	}, nil
+}
+
+// endedAmong returns those of the overrides that were in force, and no longer are.
+func (a *admin) endedAmong(earlier []cluster.Override) []cluster.Override {
+	wasInForce := map[string]bool{}
+	for _, o := range earlier {
+		wasInForce[o.ID] = o.Ended.IsZero()
+	}
+	return slices.DeleteFunc(a.node.Overrides(), func(o cluster.Override) bool { return o.Ended.IsZero() || !wasInForce[o.ID] })
+}
+
+// limitsOf returns the new limits of a form: a text, or the numbers that were entered for the limits on the page.
+func limitsOf(form url.Values) (change bucket.Change, err error) {
+	if text := form.Get("limit"); text != "" {
+		if change, err = bucket.ParseChange(text); err != nil {
+			return change, fmt.Errorf("limit: %w", err)
+		}
+	}
+	if change.HasMode {
+		return change, errors.New("limit: has a mode; give only limits, and change the mode separately")
+	}
+	for _, name := range slices.Sorted(maps.Keys(form)) {
+		text, isCount := strings.CutPrefix(name, countPrefix)
+		if !isCount || form.Get(name)+form.Get(burstPrefix+text) == "" {
+			continue
+		}
+		l, err := editedLimit(text, form.Get(name), form.Get(burstPrefix+text))
+		if err != nil {
+			return change, fmt.Errorf("%s: %w", text, err)
+		}
+		change.Limits = append(change.Limits, l)
+	}
+	if len(change.Limits) == 0 {
+		return change, errors.New("limit: missing; give a new number for at least one limit of the rule")
+	}
+	return change, nil
+}
+
+// editedLimit returns the limit of a text with other numbers. A number that is "" stays.
+func editedLimit(text, count, burst string) (l bucket.Limit, err error) {
+	change, err := bucket.ParseChange(text)
+	if err != nil || len(change.Limits) != 1 {
+		return l, errors.New("is not one limit")
+	}
+	l = change.Limits[0]
+	for field, value := range map[*int64]string{&l.Count: count, &l.Burst: burst} {
+		if value == "" {
+			continue
+		}
+		if *field, err = strconv.ParseInt(value, 10, 64); err != nil || *field < 0 {
+			return l, fmt.Errorf("%q is not a whole number of at least 0", value)
+		}
+	}
+	if l.Count == 0 { // denies every request, so there is no burst to keep
+		l.Burst = 0
+	}
+	return l, nil
+}
+
+// parseUntil reads the end of an override: its last day in UTC, a moment, or a duration.
+func parseUntil(text string, now time.Time) (until time.Time, err error) {
+	if day, err := time.Parse(time.DateOnly, text); err == nil {
+		until = day.Add(bucket.Day - time.Second)
+	} else if d, err := time.ParseDuration(text); err == nil {
+		until = now.Add(d)
+	} else if until, err = time.Parse(time.RFC3339, text); err != nil {
+		return until, fmt.Errorf("until: %q is no end; give a last day such as %s, a time in RFC 3339, or a duration such as 24h", text, now.UTC().Format(time.DateOnly))
+	}
+	if !until.After(now) || until.Sub(now) > cluster.MaxOverride {
+		return until, fmt.Errorf("until: %s must be in the future, and at most 90 days away; what should last belongs into the code or the rules file", dateText(until))
+	}
+	return until, nil
+}

@@ -1,0 +1,169 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/exception"
+)
+
+// finding is the state of a bucket, in responses.
+type finding struct {
+	Rule, Text, Key string
+	Verdict         string        // a sentence for the operator
+	ForEverybody    bool          `json:",omitempty"`
+	Exists          bool          // the key has used tokens, or is blocked
+	Decision        *decision     `json:",omitempty"`
+	Usage           *bucket.Usage `json:",omitempty"`
+	Overrides       []override    `json:",omitempty"` // in force for the key, the weakest first
+	Exceptions      []string      `json:",omitempty"` // of the rules file, the weakest first
+	IsPlan          bool          `json:",omitempty"` // the customer may have another plan
+	Standing        standing      `json:"-"`
+
+	name string // of the rule, without the plan
+}
+
+// standing orders the findings: what explains a denial comes first.
+type standing int
+
+const (
+	denied  standing = iota
+	unclear          // denied only in shadow mode or on some plans, or the owner doesn't answer
+	allowed
+	unused
+)
+
+// Tone returns the class of a verdict on the page. An unused key isn't green, because it may be mistyped.
+func (s standing) Tone() string { return [...]string{"bad", "warn", "good", "plain"}[s] }
+
+// IsTrouble reports whether a finding may explain a denial.
+func (s standing) IsTrouble() bool { return s < allowed }
+
+// decision is a bucket.Decision in responses.
+type decision struct {
+	Allowed, Degraded, WouldDeny bool
+	Reason                       bucket.Reason
+	Limit                        string
+	Remaining                    int64
+	RetryAfter, ResetAfter       string
+}
+
+// lookUp returns the state of all buckets of a customer, the denials first. Among several buckets, one error hides
+// no other.
+func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (found []finding, err error) {
+	targets, err := a.someTargets(ctx, form)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range targets {
+		f, err := a.inspect(ctx, t, tokens)
+		switch {
+		case err != nil && len(targets) == 1:
+			return nil, err
+		case errors.Is(err, cluster.ErrNotRateLimit):
+			f.Standing, f.Verdict = unused, "This rule limits running requests. It denies only while too many of them run, and keeps no usage."
+		case err != nil:
+			f.Standing, f.Verdict = unclear, "Unknown: "+err.Error()
+		}
+		found = append(found, f)
+	}
+	markPlans(found)
+	slices.SortStableFunc(found, func(a, b finding) int { return cmp.Compare(a.Standing, b.Standing) })
+	return found, nil
+}
+
+// lookUpAgain shows the effect of an action on the customer that the page had looked up. An error would hide the
+// result of the action, so there is none.
+func (a *admin) lookUpAgain(ctx context.Context, form url.Values) (found []finding) {
+	if customer := customerOf(form); len(customer) > 0 {
+		form = customer
+	}
+	if namesKey(form) {
+		found, _ = a.lookUp(ctx, form, 1)
+	}
+	return found
+}
+
+// markPlans marks the findings for one key under several plans. The page doesn't know which of them the customer
+// has, so a denial is certain only if all of them deny.
+func markPlans(found []finding) {
+	for i := range found {
+		f := &found[i]
+		isOtherPlan := func(o finding) bool { return o.name == f.name && o.Key == f.Key && o.Rule+o.Text != f.Rule+f.Text }
+		f.IsPlan = slices.ContainsFunc(found, isOtherPlan)
+		otherAllows := slices.ContainsFunc(found, func(o finding) bool { return isOtherPlan(o) && o.Decision != nil && o.Decision.Allowed })
+		if f.Standing == denied && otherAllows {
+			f.Standing, f.Verdict = unclear, "Only if the customer has this plan. "+f.Verdict
+		}
+	}
+}
+
+// inspect returns the state of a bucket, and the decision about a request for so many tokens.
+func (a *admin) inspect(ctx context.Context, t target, tokens int64) (finding, error) {
+	f := finding{Rule: t.Rule.FullName(), Text: t.Rule.Text(), Key: t.Key, ForEverybody: t.forEverybody, name: t.Rule.Name()}
+	for _, o := range a.overridesOf(t.Rule, a.digest(t.Bucket)) {
+		f.Overrides = append(f.Overrides, override{o, misfitText(o, []*bucket.Rule{t.Rule})})
+	}
+	for _, change := range exception.Find(t.Rule, t.Key).Changes() {
+		f.Exceptions = append(f.Exceptions, changeText(change))
+	}
+	usage, err := a.node.Usage(ctx, t.Rule, t.Key)
+	if err != nil {
+		return f, err
+	}
+	d, err := a.node.Peek(ctx, t.Rule, t.Key, tokens)
+	if err != nil {
+		return f, err
+	}
+	f.Usage, f.Exists = &usage, exists(usage)
+	f.Standing, f.Verdict = verdict(d, f.Exists, a.node.InForce(t.Rule, t.Key).Mode())
+	f.Decision = &decision{
+		Allowed: d.Allowed, Degraded: d.Degraded, WouldDeny: d.WouldDeny, Reason: d.Reason, Limit: d.Limit.String(),
+		Remaining: d.Remaining, RetryAfter: timeText(d.RetryAfter), ResetAfter: timeText(d.ResetAfter),
+	}
+	return f, nil
+}
+
+// exists reports whether a key has used tokens, or is blocked.
+func exists(u bucket.Usage) bool {
+	isUsed := func(l bucket.LimitUsage) bool { return l.Used > 0 }
+	return u.BlockedFor > 0 || slices.ContainsFunc(slices.Concat(u.Limits, u.Penalties), isUsed)
+}
+
+func verdict(d bucket.Decision, exists bool, mode bucket.Mode) (standing, string) {
+	switch {
+	case mode == bucket.Off:
+		return allowed, "Allowed, because the rule is off."
+	case d.WouldDeny:
+		return unclear, "Allowed only because the rule is in shadow mode: " + cause(d)
+	case !d.Allowed:
+		return denied, "Denied: " + cause(d)
+	case !exists:
+		return unused, "No usage: nothing counts against this key."
+	}
+	return allowed, "Allowed."
+}
+
+func cause(d bucket.Decision) string {
+	wait := " The next request can pass in " + timeText(d.RetryAfter) + "."
+	if d.RetryAfter == bucket.Never {
+		wait = " Such a request can never pass."
+	}
+	switch d.Reason {
+	case bucket.ByBlock:
+		return "the key is blocked." + wait
+	case bucket.ByPenalty:
+		return fmt.Sprintf("the key was denied too often, and the penalty of %s applies.", limitText(d.Limit)) + wait
+	case bucket.BySharedBucket:
+		return "the memory is full, so the key shares a bucket that others have used up. Raise MaxMemory."
+	case bucket.ByPolicy:
+		return "no replica that knows the key answers, so the failure policy decides."
+	}
+	return fmt.Sprintf("the limit of %s is used up.", limitText(d.Limit)) + wait
+}

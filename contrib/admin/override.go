@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+// override is a cluster.Override in responses.
+type override struct {
+	cluster.Override
+	// Misfit says where and why an override in force has no effect at this replica.
+	Misfit string `json:",omitempty"`
+}
+
+// overrides returns the overrides in force and those of the last week, the latest first.
+func (a *admin) overrides() []override {
+	all, known := []override{}, a.allRules()
+	for _, o := range slices.Backward(a.node.Overrides()) {
+		all = append(all, override{o, misfitText(o, under(known, o.Rule))})
+	}
+	return all
+}
+
+// misfitText says which of its rules an override in force doesn't fit, or is "".
+func misfitText(o cluster.Override, rules []*bucket.Rule) string {
+	if !o.Ended.IsZero() || o.Rule == "" {
+		return ""
+	}
+	if len(rules) == 0 {
+		return "This page knows no rule with that name. Unless the service has one, the override has no effect at this replica."
+	}
+	change, err := bucket.ParseChange(o.Change)
+	if err != nil && o.Change != "" {
+		return "No effect at this replica, whose release can't read the change."
+	}
+	unfit, _ := misfits(rules, change)
+	if len(unfit) == 0 {
+		return ""
+	}
+	return "No effect at this replica: it doesn't fit the limits of " + strings.Join(unfit, ", ") + "."
+}
+
+// misfits returns the names of the rules that a change doesn't fit, and the reasons.
+func misfits(rules []*bucket.Rule, change bucket.Change) (names []string, reasons error) {
+	for _, rule := range rules {
+		if _, err := rule.Apply(change); err != nil {
+			names, reasons = append(names, rule.FullName()), errors.Join(reasons, err)
+		}
+	}
+	return names, reasons
+}
+
+// digest returns what stands for a key in overrides and in the log.
+func (a *admin) digest(b Bucket) string { return a.node.Locate(b.Rule, b.Key).Digest }
+
+// overridesOf returns the overrides in force for a key under a rule, the weakest first.
+func (a *admin) overridesOf(rule *bucket.Rule, digest string) []cluster.Override {
+	return applying(a.node.Overrides(), rule, digest)
+}
+
+func applying(all []cluster.Override, rule *bucket.Rule, digest string) (found []cluster.Override) {
+	for _, o := range all {
+		isForKey := o.Digest == "" || o.Digest == digest
+		if o.Ended.IsZero() && isForKey && isUnder(rule, o.Rule) {
+			found = append(found, o)
+		}
+	}
+	slices.SortStableFunc(found, func(a, b cluster.Override) int { return strength(a) - strength(b) })
+	return found
+}
+
+// strength orders overrides as cluster.Override describes: name, plan, key, key under its plan, all rules.
+func strength(o cluster.Override) (rank int) {
+	if o.Rule == "" {
+		return 4
+	}
+	if o.Digest != "" {
+		rank += 2
+	}
+	if strings.Contains(o.Rule, "@") {
+		rank++
+	}
+	return rank
+}
+
+// changeOf returns the change of an override. That of a block is empty.
+func changeOf(o cluster.Override) bucket.Change {
+	change, _ := bucket.ParseChange(o.Change)
+	return change
+}
+
+// whatText says what an override sets, such as "one key has 20 per minute".
+func whatText(o cluster.Override) string {
+	change := cmp.Or(changeText(changeOf(o)), o.Change)
+	switch {
+	case o.Block && change != "":
+		return "one key is blocked, and has " + change
+	case o.Block:
+		return "one key is blocked"
+	case o.Digest != "":
+		return "one key has " + change
+	}
+	return "all keys have " + change
+}
+
+// summary describes an override in a sentence without its end.
+func summary(o cluster.Override) string {
+	text := fmt.Sprintf("%s until %s, by %s", whatText(o), dateText(o.Until), o.By)
+	if o.Note != "" {
+		text += " (“" + o.Note + "”)"
+	}
+	return text
+}

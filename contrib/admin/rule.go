@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/exception"
+)
+
+// rule is a rule in responses.
+type rule struct {
+	Name   string // with the plan
+	Limits []bucket.Limit
+	Slack  int64 `json:",omitempty"`
+	Mode   bucket.Mode
+	Policy bucket.FailurePolicy
+	// Text is the text in force, and Program the text without overrides.
+	Text, Program string
+	// Exceptions is the number of its exceptions in a rules file.
+	Exceptions int `json:",omitempty"`
+	// Allowed and Denied count the decisions at this replica.
+	Allowed, Denied int64
+	// Overridden says what overrides have changed.
+	Overridden string `json:",omitempty"`
+}
+
+func (a *admin) rules() []rule {
+	all, decisions := []rule{}, a.node.Metrics().Decisions
+	for _, program := range a.allRules() {
+		r := a.node.InForce(program, "")
+		result := rule{
+			Name: r.FullName(), Limits: r.Limits(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy(),
+			Text: strings.TrimSuffix(r.Text(), "; mode "+r.Mode().String()), Program: program.Text(),
+			Exceptions: len(exception.List(program)), Overridden: differences(program, r),
+		}
+		for _, d := range decisions {
+			switch {
+			case d.Rule != r.FullName():
+			case d.Outcome == cluster.Denied:
+				result.Denied += d.Count
+			default:
+				result.Allowed += d.Count
+			}
+		}
+		all = append(all, result)
+	}
+	return all
+}
+
+// allRules returns the known rules, each once.
+func (a *admin) allRules() (rules []*bucket.Rule) {
+	seen := map[string]bool{}
+	for _, e := range a.entries() {
+		if id := e.Rule.String(); !seen[id] {
+			seen[id] = true
+			rules = append(rules, e.Rule)
+		}
+	}
+	return rules
+}
+
+// rulesNamed returns the known rules that an override for a name would change.
+func (a *admin) rulesNamed(name string) []*bucket.Rule { return under(a.allRules(), name) }
+
+func under(rules []*bucket.Rule, name string) (found []*bucket.Rule) {
+	for _, rule := range rules {
+		if isUnder(rule, name) {
+			found = append(found, rule)
+		}
+	}
+	return found
+}
+
+// isUnder reports whether a name includes a rule. The name of a rule includes its plans, and "" includes all rules.
+func isUnder(rule *bucket.Rule, name string) bool {
+	return slices.Contains([]string{"", rule.Name(), rule.FullName()}, name)
+}
+
+// withoutPriority returns the rule for requests of every priority, which is the one that an operator changes.
+func withoutPriority(rule *bucket.Rule) *bucket.Rule {
+	if rule.IsLowPriority() {
+		return rule.LowPriority(0)
+	}
+	return rule
+}

@@ -1,0 +1,224 @@
+package admin_test
+
+import (
+	"context"
+	"encoding/json"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/internal/exception"
+)
+
+// withPlans runs a test on Saturday, 1 January 2000, with three plans. The first is that of take.
+func withPlans(t *testing.T, test func(s *server)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		s.rules = []*bucket.Rule{
+			bucket.MustRule("api@free", "5000/second; quota = 1000/month calendar"),
+			bucket.MustRule("api@gold", "9000/second burst 20000; quota = 100000/month calendar"),
+			bucket.MustRule("api@trial", "5/hour"),
+		}
+		test(s)
+	})
+}
+
+func (s *server) use(rule *bucket.Rule, key string, tokens int64) {
+	s.Helper()
+	if d, err := s.node.Take(s.Context(), rule, key, tokens); err != nil || !d.Allowed {
+		s.Fatalf("%+v, %v", d, err)
+	}
+}
+
+func (s *server) wantEffects(w *httptest.ResponseRecorder, want ...string) {
+	s.Helper()
+	var got struct{ Effects []string }
+	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || !slices.Equal(got.Effects, want) {
+		s.Errorf("got %s, want the effects %q", w.Body, want)
+	}
+}
+
+func (s *server) wantNot(w *httptest.ResponseRecorder, text string) {
+	s.Helper()
+	if strings.Contains(w.Body.String(), text) {
+		s.Errorf("the response has %q", text)
+	}
+}
+
+func TestNoChangeRefillsAKey(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.use(s.rules[2], "tom", 5)
+		w := s.ask("POST", "/limit", form("rule", "api@trial", "limit", "5/day", "until", "1h"))
+		s.want(w, "is none of its limits; change only the count and the burst of 5 per 1 hour")
+		if w.Code != 400 || len(s.node.Overrides()) > 0 {
+			s.Errorf("status %d, overrides %v", w.Code, s.node.Overrides())
+		}
+
+		s.use(s.rules[0], "acme", 1000)
+		s.ask("POST", "/limit", form("rule", "api@free", "limit", "2000/month calendar", "until", "1h"))
+		if d := s.take("acme"); !d.Allowed || d.Remaining != 999 {
+			s.Errorf("%+v", d)
+		}
+	})
+}
+
+func TestOtherLimitsStay(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.use(s.rules[0], "acme", 1000)
+		s.wantEffects(s.ask("POST", "/limit", form("rule", "api@free", "limit", "10/second", "until", "1h")),
+			"api@free: from 5,000 per second to 10 per second; 1,000 per calendar month (quota) stays.")
+		time.Sleep(time.Minute)
+		if s.take("acme").Allowed {
+			s.Error("the quota is gone")
+		}
+	})
+}
+
+// The question and the confirmation agree on each plan, also where the change has no effect.
+func TestEffectsOnEachPlan(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.wantEffects(s.ask("POST", "/limit", form("rule", "api@gold", "count:9000 per 1 second burst 20000", "8000", "until", "1h")),
+			"api@gold: from 9,000 per second burst 20,000 to 8,000 per second burst 20,000; 100,000 per calendar month (quota) stays.")
+		change := form("rule", "api", "limit", "7/second", "until", "1h")
+		want := []string{
+			"api@free: from 5,000 per second to 7 per second; 1,000 per calendar month (quota) stays.",
+			"api@gold: no effect while a stronger override is in force.",
+			"api@trial: no effect, because it has no such limit.",
+		}
+		s.want(s.browse("/limit", change), strings.Join(want, "</li><li>"))
+		s.wantEffects(s.ask("POST", "/limit", change), want...)
+		s.want(s.ask("POST", "/limit", change), "This has ended: all keys have 7 per second until Sat 1 Jan 2000, 01:00 UTC")
+	})
+}
+
+func TestTwiceTheQuotaUntilMonday(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.use(s.rules[0], "acme", 1000)
+		s.use(s.rules[0], "initech", 1000)
+		const field = "count:quota = 1000 per 1 month calendar"
+		s.want(s.browse("/peek", form("key", "acme")), `name="`+field+`"`)
+		s.want(s.ask("POST", "/limit", form("rule", "api@free", "key", "acme", field, "2000", "count:5000/second", "", "until", "2000-01-03", "note", "Acme")),
+			"api@free: one key has 2,000 per calendar month (quota) until Mon 3 Jan 2000, 23:59 UTC. It took effect on 1 replica.")
+		time.Sleep(3*bucket.Day - time.Minute)
+		if !s.take("acme").Allowed || s.take("initech").Allowed {
+			s.Error("on Monday, not only acme has more")
+		}
+		s.wantNot(s.ask("POST", "/peek", form("key", "initech")), "Acme")
+		time.Sleep(2 * time.Minute)
+		if s.take("acme").Allowed {
+			s.Error("acme has more on Tuesday")
+		}
+		s.want(s.ask("GET", "/", nil), "1 ended in the last week")
+	})
+}
+
+func TestGiveTokensBack(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.use(s.rules[0], "acme", 1000)
+		time.Sleep(time.Minute)
+		give := form("rule", "api@free", "key", "acme", "tokens", "300")
+		want := []string{"5,000 per second: from 0 used to 0.", "1,000 per calendar month (quota): from 1,000 used to 700."}
+		s.want(s.browse("/give", give), strings.Join(want, "</li><li>"))
+		s.wantEffects(s.ask("POST", "/give", give), want...)
+		s.ask("POST", "/mode", form("rule", "api", "mode", "off", "until", "1h"))
+		s.want(s.ask("POST", "/give", give), "is off for this key")
+	})
+}
+
+// A release has dropped the limit or the rule that an override names.
+func TestOverrideThatDoesNotFit(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.ask("POST", "/limit", form("rule", "api@trial", "limit", "9/hour", "until", "1h"))
+		s.wantNot(s.ask("GET", "/overrides", nil), "Misfit")
+		s.rules[2] = bucket.MustRule("api@trial", "5/day")
+		s.want(s.ask("GET", "/", nil), "fit the limits of api@trial")
+		s.want(s.ask("POST", "/peek", form("key", "tom")), "fit the limits of api@trial")
+		s.rules = s.rules[:2]
+		s.want(s.ask("GET", "/overrides", nil), "knows no rule with that name")
+	})
+}
+
+func TestLookUpShowsExceptions(t *testing.T) {
+	withPlans(t, func(s *server) {
+		exception.Attach(s.rules[0], []exception.Exception{{Key: "10.0.0.0/8", Change: bucket.Change{Mode: bucket.Off, HasMode: true}}})
+		s.want(s.browse("/peek", form("key", "10.1.2.3")), "<b>Exception</b>: mode off")
+		s.wantNot(s.browse("/peek", form("key", "11.1.2.3")), "<b>Exception</b>")
+		s.want(s.ask("GET", "/", nil), "1 exception in the rules file")
+	})
+}
+
+func TestDenialsComeFirst(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.rules = append(s.rules[:2], bucket.MustRule("search", "1/day"))
+		s.use(s.rules[1], "acme", 2000)
+		s.use(s.rules[2], "acme", 1)
+		page := s.browse("/peek", form("key", "acme"))
+		var order []string
+		for _, rest := range strings.Split(page.Body.String(), `class="bucket" data-rule=`)[1:] {
+			order = append(order, rest[:strings.Index(rest, ">")])
+		}
+		if want := []string{`"search" open`, `"api@free" open`, `"api@gold"`}; !slices.Equal(order, want) {
+			s.Errorf("got %q, want %q", order, want)
+		}
+		s.want(page, `warn">Only if the customer has this plan. Denied: the limit of 1,000 per calendar month (quota) is used up.`)
+		s.wantNot(page, "Nothing is known")
+
+		mistyped := s.browse("/peek", form("key", "amce"))
+		s.want(mistyped, "Nothing is known")
+		s.wantNot(mistyped, "verdict good")
+	})
+}
+
+func TestFindKnowsThePlan(t *testing.T) {
+	withPlans(t, func(s *server) {
+		page := serverOn(s.T, s.node, admin.Options{
+			Rules: func() []*bucket.Rule { return s.rules },
+			Find: func(context.Context, string) ([]admin.Bucket, error) {
+				return []admin.Bucket{{Rule: s.rules[1], Key: "acme"}}, nil
+			},
+		})
+		w := page.ask("POST", "/peek", form("field:customer", "Acme Inc.", "field:key", "acme"))
+		s.want(w, "api@gold")
+		s.wantNot(w, "api@free")
+	})
+}
+
+func TestPlansHaveTheirOwnCounters(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.take("acme")
+		if w := s.ask("GET", "/rules", nil); strings.Count(w.Body.String(), `"Allowed":1,`) != 1 {
+			s.Errorf("%s", w.Body)
+		}
+	})
+}
+
+// A top key can be looked up and changed, also if a function chose its rule.
+func TestTopKeyUnderAnUnknownRule(t *testing.T) {
+	withPlans(t, func(s *server) {
+		tenant := bucket.MustRule("tenant", "100/second; 10/day calendar")
+		s.use(tenant, "acme", 8)
+		s.want(s.ask("GET", "/", nil), `<span class="tag warn">80 %</span><span class="note">8 of 10 per calendar day`)
+		s.wantEffects(s.ask("POST", "/limit", form("rule", "tenant", "exact", "acme", "limit", "20/day calendar", "until", "1h")),
+			"tenant: from 10 per calendar day to 20 per calendar day; 100 per second stays.")
+		s.want(s.ask("GET", "/", nil), `<span class="tag good">40 %</span>`)
+	})
+}
+
+func TestUnblockEndsBothKindsOfBlocks(t *testing.T) {
+	withPlans(t, func(s *server) {
+		_, _, err := s.node.Override(s.Context(), cluster.Override{Rule: "api", Key: "eve", Block: true, Until: time.Now().Add(time.Hour), By: "ann"})
+		if blockErr := s.node.Block(s.Context(), s.rules[0], "eve", time.Hour); err != nil || blockErr != nil {
+			s.Fatal(err, blockErr)
+		}
+		w := s.ask("POST", "/unblock", form("rule", "api", "key", "eve"))
+		if !s.take("eve").Allowed {
+			s.Errorf("still blocked after %s", w.Body)
+		}
+	})
+}

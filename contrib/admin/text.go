@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// This file writes numbers, times and limits for people.
+
+// number writes a number that isn't negative with separators, such as "69,894".
+func number(n int64) string {
+	if n < 1000 {
+		return strconv.FormatInt(n, 10)
+	}
+	return fmt.Sprintf("%s,%03d", number(n/1000), n%1000)
+}
+
+// count writes a number with its noun.
+func count[N int | int64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return number(int64(n)) + " " + noun + "s"
+}
+
+// limitText writes a limit such as "1,000 per calendar month (quota)" or "5 per 10 seconds".
+func limitText(l bucket.Limit) string {
+	name := l.Name
+	l.Name = ""
+	_, text, _ := strings.Cut(l.String(), " ")
+	if w := strings.Fields(text); len(w) >= 3 && strings.Trim(w[1], "0123456789") == "" { // per, a number, a unit
+		period, rest := w[1]+" "+w[2]+"s", w[3:]
+		switch {
+		case l.Calendar:
+			period, rest = "calendar "+w[2], w[4:]
+		case w[1] == "1":
+			period = w[2]
+		}
+		text = strings.Join(append([]string{"per", period}, rest...), " ")
+	}
+	if rest, _, hasBurst := strings.Cut(text, " burst "); hasBurst {
+		text = rest + " burst " + number(l.Burst)
+	}
+	if name != "" {
+		text += " (" + name + ")"
+	}
+	return number(l.Count) + " " + text
+}
+
+// changeText writes a change, such as "20 per minute, mode shadow".
+func changeText(c bucket.Change) string {
+	var parts []string
+	for _, l := range c.Limits {
+		parts = append(parts, limitText(l))
+	}
+	if c.HasMode {
+		parts = append(parts, "mode "+c.Mode.String())
+	}
+	return strings.Join(parts, ", ")
+}
+
+// dateText writes a moment in UTC, because a page without scripts doesn't know the operator's time zone.
+func dateText(t time.Time) string { return t.UTC().Format("Mon 2 Jan 2006, 15:04 UTC") }
+
+// timeText writes a duration for people, in its two largest units, such as "3 h 20 min".
+func timeText(d time.Duration) string {
+	if d == bucket.Never {
+		return "never"
+	}
+	s := int64((d + time.Second - 1) / time.Second)
+	two := func(large int64, largeUnit string, small int64, smallUnit string) string {
+		if small == 0 {
+			return fmt.Sprint(large, " ", largeUnit)
+		}
+		return fmt.Sprint(large, " ", largeUnit, " ", small, " ", smallUnit)
+	}
+	switch {
+	case s < 60:
+		return fmt.Sprint(s, " s")
+	case s < 3600:
+		return two(s/60, "min", s%60, "s")
+	case s < 48*3600:
+		return two(s/3600, "h", s%3600/60, "min")
+	}
+	return two(s/86400, "days", s%86400/3600, "h")
+}

@@ -1,0 +1,101 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+const (
+	topKeysOnPage = 10          // in each list
+	topKeysTime   = time.Second // for reading the usage of all keys
+	topKeysAtOnce = 16          // whose usage is being read
+	nearPercent   = 80          // of a limit, from which a key is near it
+)
+
+// topKeys is a cluster.TopKeys in responses.
+type topKeys struct {
+	Rule         string
+	Used, Denied []*topKey
+}
+
+// topKey is a cluster.TopKey in responses, with its usage on all replicas.
+type topKey struct {
+	Rule, Text, Key  string
+	IsCut            bool `json:",omitempty"`
+	Count, Uncertain int64
+	// Usage is that of the limit with the longest period. It is missing if it could not be read in time.
+	Usage *bucket.LimitUsage `json:",omitempty"`
+}
+
+// top returns up to n keys in each list.
+func (a *admin) top(ctx context.Context, n int) []topKeys {
+	ctx, cancel := context.WithTimeout(ctx, topKeysTime)
+	defer cancel()
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	slots := make(chan struct{}, topKeysAtOnce)
+	convert := func(keys []cluster.TopKey) []*topKey {
+		converted := []*topKey{}
+		for _, k := range keys[:min(n, len(keys))] {
+			rule := withoutPriority(k.Rule)
+			key := &topKey{Rule: rule.FullName(), Text: rule.Text(), Key: k.Key, IsCut: k.IsCut, Count: k.Count, Uncertain: k.Uncertain}
+			converted = append(converted, key)
+			slots <- struct{}{}
+			reads.Go(func() {
+				defer func() { <-slots }()
+				key.Usage = a.longestUsage(ctx, k)
+			})
+		}
+		return converted
+	}
+	all := []topKeys{}
+	for _, t := range a.node.TopKeys() {
+		all = append(all, topKeys{t.Rule, convert(t.Used), convert(t.Denied)})
+	}
+	return all
+}
+
+// longestUsage returns the usage of a key under the limit with the longest period, which is its quota; or nil.
+func (a *admin) longestUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
+	if k.IsCut {
+		return nil
+	}
+	usage, err := a.node.Usage(ctx, k.Rule, k.Key)
+	if err != nil {
+		return nil
+	}
+	longest := slices.MaxFunc(usage.Limits, func(a, b bucket.LimitUsage) int { return cmp.Compare(a.Limit.Per, b.Limit.Per) })
+	return &longest
+}
+
+// FitsForm reports whether a form can name the key. A browser changes line breaks, NUL and bytes that aren't UTF-8.
+func (k topKey) FitsForm() bool {
+	return !k.IsCut && utf8.ValidString(k.Key) && !strings.ContainsAny(k.Key, "\r\n\x00")
+}
+
+// percent returns how much of a limit is used, rounded down.
+func percent(u bucket.LimitUsage) int64 {
+	if u.Limit.Capacity() == 0 {
+		return 100
+	}
+	return int64(100 * float64(u.Used) / float64(u.Limit.Capacity()))
+}
+
+// tone returns the class of a usage on the page.
+func tone(u bucket.LimitUsage) string {
+	switch {
+	case u.Remaining == 0:
+		return "bad"
+	case percent(u) >= nearPercent:
+		return "warn"
+	}
+	return "good"
+}
