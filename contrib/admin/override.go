@@ -22,7 +22,11 @@ type override struct {
 func (a *admin) overrides() []override {
 	all, known := []override{}, a.allRules()
 	for _, o := range slices.Backward(a.node.Overrides()) {
-		all = append(all, override{o, misfitText(o, under(known, o.Rule))})
+		misfit := misfitText(o, under(known, o.Rule))
+		if misfit != "" && o.Digest != "" {
+			misfit += " The customer may have another rule; look them up."
+		}
+		all = append(all, override{o, misfit})
 	}
 	return all
 }
@@ -43,7 +47,7 @@ func misfitText(o cluster.Override, rules []*bucket.Rule) string {
 	if len(unfit) == 0 {
 		return ""
 	}
-	return "No effect at this replica: it doesn't fit the limits of " + strings.Join(unfit, ", ") + "."
+	return "No effect at this replica under " + strings.Join(unfit, ", ") + ", whose limits it doesn't fit."
 }
 
 // misfits returns the names of the rules that a change doesn't fit, and the reasons.

@@ -46,6 +46,7 @@ func (a *admin) rules() []rule {
 		}
 		all = append(all, result)
 	}
+	slices.SortStableFunc(all, func(a, b rule) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
 

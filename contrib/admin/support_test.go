@@ -137,8 +137,8 @@ func TestOverrideThatDoesNotFit(t *testing.T) {
 		s.ask("POST", "/limit", form("rule", "api@trial", "limit", "9/hour", "until", "1h"))
 		s.wantNot(s.ask("GET", "/overrides", nil), "Misfit")
 		s.rules[2] = bucket.MustRule("api@trial", "5/day")
-		s.want(s.ask("GET", "/", nil), "fit the limits of api@trial")
-		s.want(s.ask("POST", "/peek", form("key", "tom")), "fit the limits of api@trial")
+		s.want(s.ask("GET", "/", nil), "No effect at this replica under api@trial")
+		s.want(s.ask("POST", "/peek", form("key", "tom")), "No effect at this replica under api@trial")
 		s.rules = s.rules[:2]
 		s.want(s.ask("GET", "/overrides", nil), "knows no rule with that name")
 	})

@@ -142,19 +142,22 @@ func TestAdminPage(t *testing.T) {
 		}
 		get()
 		p.submit("#lookup button")
-		p.shows(card+".verdict", "Denied: the limit 1 per 1 hour is used up")
-		p.submit(card + "[action=reset] button")
+		p.shows(card+".verdict", "Denied: the limit of 1 per hour is used up")
+		p.click(card + ".reset summary")
+		p.fill(card+".reset [name=note]", "see ticket")
+		p.submit(card + ".reset button")
 		p.submit("#question button")
-		p.shows(card+".verdict", "No such bucket")
+		p.shows(card+".verdict", "No usage")
 
 		p.click(card + ".block summary")
-		p.fill(card+"[name=label]", "scraper, see ticket")
+		p.fill(card+".block [name=note]", "scraper, see ticket")
 		p.submit(card + ".block button")
 		p.submit("#question button")
 		p.shows(card+".verdict", "the key is blocked")
-		p.shows("#overrides", "under "+x.rule+", by operator")
+		p.shows("#overrides", x.rule+": one key is blocked")
 		blocked := get()
 		p.submit("#overrides button")
+		p.submit("#question button")
 		if after := get(); blocked != 429 || after != 404 {
 			t.Errorf("%s: got %d during the block, and %d after the reset and the block", x.rule, blocked, after)
 		}
@@ -171,7 +174,7 @@ func TestAdminPage(t *testing.T) {
 		t.Error("one click has switched all rules off")
 	}
 	p.submit("#question button")
-	p.shows("#result", "Set on 1 replica.")
+	p.shows("#result", "It took effect on 1 replica.")
 	p.shows("#all .tag", "off")
 	if get() != 404 {
 		t.Error("the rules are not off")

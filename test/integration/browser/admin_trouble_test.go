@@ -62,13 +62,13 @@ func TestAdminPageOfAReplicaThatIsCutOff(t *testing.T) {
 
 	awaitPage("The cluster is whole", "5 members", "2 zones")
 	setMode("shadow")
-	p.shows("#result", "Set on 5 replicas.")
+	p.shows("#result", "It took effect on 5 replicas.")
 	p.pictures("admin-whole")
 
 	network.Partition(hosts[:1], hosts[1:])
 	awaitPage("The cluster is not whole", "4 lost members")
 	setMode("off")
-	p.shows("#result.warn", "Set on 1 replica. Not reached: 4 lost members.")
+	p.shows("#result.warn", "It took effect on 1 replica. Not reached: 4 lost members.")
 	if mode := nodes[1].InForce(rule, "").Mode(); mode != bucket.Shadow {
 		t.Errorf("the other side has the mode %v", mode)
 	}
@@ -108,6 +108,7 @@ func TestAdminPageWorksDuringGuesses(t *testing.T) {
 	p.submit("#question button")
 	p.shows("#all .tag", "off")
 	guess()
-	p.submit("#overrides button")
+	p.submit("#switch button")
+	p.submit("#question button")
 	p.shows("#all", "have their own modes")
 }
