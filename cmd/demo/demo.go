@@ -76,7 +76,9 @@ func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 		}
 	}
 	d.dashboard = dashboard.New(d)
-	page := http.StripPrefix(strings.TrimSuffix(dashboardPath, "/"), d.dashboard)
+	page := http.NewServeMux()
+	page.Handle("/", http.StripPrefix(strings.TrimSuffix(dashboardPath, "/"), d.dashboard))
+	page.Handle(adminPath, d.adminPage())
 	d.balancer = newBalancer(listeners[0], newRoundRobin(nil), d.secret, d.settled, page, c.log)
 	return d, nil
 }
@@ -93,6 +95,7 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 			Bind:           "127.0.0.1:0",
 			Seeds:          d.seeds(name),
 			RequestTimeout: d.config.timeout,
+			TopKeys:        5,
 			Log:            d.config.log.With("replica", number),
 			Network:        host,
 		},
@@ -180,6 +183,7 @@ func (d *demo) printReady(w io.Writer) {
 	replicas := d.living()
 	fmt.Fprintf(w, "Shoal: %s with one set of limits, ready in %.1f s\n\n", count(len(replicas), "replica"), time.Since(d.began).Seconds())
 	fmt.Fprintf(w, "  %-14s http://%s%s   open this page, and kill a replica\n", "dashboard", front, dashboardPath)
+	fmt.Fprintf(w, "  %-14s http://%s%s   look up acme, and give them a higher quota\n", "admin page", front, adminPath)
 	fmt.Fprintf(w, "  %-14s http://%s\n", "load balancer", front)
 	for _, r := range replicas {
 		fmt.Fprintf(w, "  %-14s http://%s  %s  gossip %s\n", r.node.Status().Name, r.server.address(), zoneName(r.number), r.node.Status().Address)

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strconv"
 	"strings"
@@ -23,6 +24,7 @@ func TestDemo(t *testing.T) {
 		{"slow", testSlow},
 		{"status", testStatus},
 		{"index", testIndex},
+		{"admin page", testAdminPage},
 		{"invalid requests", testInvalidRequests},
 		{"changing replicas", testChangingReplicas}, // the last test, because one replica is left
 	} {
@@ -175,6 +177,26 @@ func testIndex(t *testing.T, d *demo) {
 	for _, path := range paths {
 		if a := c.get(d.balancer.url() + path); a.status == 404 {
 			t.Errorf("%s is on the index page, and the status is %d", path, a.status)
+		}
+	}
+}
+
+// An override on the admin page changes what the route answers. Strangers don't get the page.
+func testAdminPage(t *testing.T, d *demo) {
+	c, page, route := newClient(t, ""), d.balancer.url()+adminPath, d.balancer.url()+"/quota?customer=acme"
+	if a := c.get(page); !strings.Contains(a.body, "86,400 of 100,000") {
+		t.Errorf("%d %s", a.status, a.body)
+	}
+	wantStatus(t, c.get(route), 429)
+	form := "rule=api@free&field:customer=acme&limit=2000/month+calendar&until=1h"
+	wantStatus(t, c.do("POST", page+"limit", form, "Content-Type: application/x-www-form-urlencoded"), 200)
+	wantStatus(t, c.get(route), 200)
+
+	for host, client := range map[string]string{"localhost": "192.0.2.1:1234", "evil.example.org": "127.0.0.1:1234"} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://"+host+adminPath, nil)
+		r.RemoteAddr = client
+		if d.adminPage().ServeHTTP(w, r); w.Code != http.StatusForbidden {
+			t.Errorf("%s at %s gets %d", client, host, w.Code)
 		}
 	}
 }

@@ -11,7 +11,7 @@
 // one process. So the dashboard at /_shoal/ of the load balancer can start, stop, kill and
 // split them, or kill one of their two zones. The load balancer sends each request to the next
 // replica. The header X-Served-By names the replica that answered. With -distance 100ms the zones
-// are as far apart as two regions.
+// are as far apart as two regions. The admin page is at /_shoal/admin/, for visitors from this host.
 //
 // # Routes
 //
@@ -20,6 +20,7 @@
 //	GET, POST  /resource/test   1 per 10 second for each client, both methods together
 //	GET        /resource/other  1 per second for each client, the default below /resource
 //	GET        /slow            2 running requests for each user: ?ms=500&user=alice
+//	GET        /quota           the monthly quota of a customer's plan: ?customer=acme
 //	GET, POST  /try             any limit for any key: ?limit=10/minute&key=alice&cost=1
 //	GET        /tutorial/...    the services of four tutorials; see package tutorials
 //	GET        /tour/...

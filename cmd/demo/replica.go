@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +31,8 @@ type replicaConfig struct {
 type replica struct {
 	node       *cluster.Node
 	server     *server
-	closing    atomic.Bool // no longer ready
+	admin      http.Handler // only the load balancer serves it
+	closing    atomic.Bool  // no longer ready
 	linger     time.Duration
 	log        *slog.Logger
 	closeAtlas func() error
@@ -62,7 +64,12 @@ func startReplicaOn(ctx context.Context, l net.Listener, c replicaConfig) (*repl
 		_ = l.Close()
 		return nil, errors.Join(err, closeAtlas())
 	}
-	r := &replica{node: node, linger: c.linger, log: c.log, closeAtlas: closeAtlas}
+	page, err := newAdmin(node, c.log)
+	if err != nil {
+		_ = l.Close()
+		return nil, errors.Join(err, node.Close(), closeAtlas())
+	}
+	r := &replica{node: node, admin: page, linger: c.linger, log: c.log, closeAtlas: closeAtlas}
 	r.server = serve(l, newRoutes(node, c.client, r.ready, continents, c.log), c.log)
 	return r, nil
 }

@@ -28,6 +28,7 @@ func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, contine
 	mux.Handle("POST /resource/test", test.Wrap(http.HandlerFunc(resource)))
 	mux.Handle("GET /resource/other", limits.Rule("/resource/other", "1/second").Wrap(http.HandlerFunc(resource)))
 	mux.Handle("GET /slow", slow(limits.Rule("/slow", "2 concurrent", user(client))))
+	mux.Handle("GET /quota", newCustomers().route(node))
 	mux.Handle("GET /try", try{node})
 	mux.Handle("POST /try", try{node})
 	for _, prefix := range []string{"/tutorial/", "/tour/", "/snippet/", "/continents", "/continents/"} {
@@ -75,10 +76,12 @@ func servedBy(name string, next http.Handler) http.Handler {
 const indexPage = `Shoal's demo: replicas of one service with one set of limits.
 
 /_shoal/          the dashboard, if all replicas run in one process
+/_shoal/admin/    the admin page, likewise
 /test             no limit
 /resource/test    1 per 10 second for each client
 /resource/other   1 per second for each client
 /slow             2 running requests for each user: ?ms=500&user=alice
+/quota            the monthly quota of a customer's plan: ?customer=acme
 /try              any limit for any key: ?limit=10/minute&key=alice&cost=1
 /continents       5 in 60 s for each user: curl -u john_doe:EXAMPLE_PASSWORD
 /cluster          the members, and a hash of the assignment of partitions

@@ -33,12 +33,28 @@ func checkHost(next http.Handler) http.Handler {
 	})
 }
 
+// OnlyLocal protects another page as the commands are protected: it accepts only requests from this host, and for
+// localhost or an IP address.
+func OnlyLocal(next http.Handler) http.Handler {
+	return checkHost(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !isLocal(r) {
+			writeError(w, http.StatusForbidden, "this page is open only to the host of the demo")
+			return
+		}
+		next.ServeHTTP(w, r)
+	}))
+}
+
+func isLocal(r *http.Request) bool {
+	client, err := netip.ParseAddrPort(r.RemoteAddr)
+	return err == nil && client.Addr().Unmap().IsLoopback()
+}
+
 // command returns the handler of a command. The command must come from this host and be JSON.
 // If a web page has sent the command, the page must have the same origin.
 func command(run func(r *http.Request, body []byte) (any, error)) http.Handler {
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		client, err := netip.ParseAddrPort(r.RemoteAddr)
-		if err != nil || !client.Addr().Unmap().IsLoopback() {
+		if !isLocal(r) {
 			writeError(w, http.StatusForbidden, "commands are accepted only from the host of the demo")
 			return
 		}

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+// customers are the paying users of the route /quota.
+type customers struct {
+	free, gold *bucket.Rule
+	all        []customer
+}
+
+type customer struct {
+	name  string
+	plan  *bucket.Rule
+	spent int64 // tokens that the customer asks for in spend
+}
+
+func newCustomers() customers {
+	free := bucket.MustRule("api@free", "2000/minute; quota = 1000/month calendar")
+	gold := bucket.MustRule("api@gold", "200000/minute; quota = 100000/month calendar")
+	return customers{free, gold, []customer{{"acme", free, 1200}, {"globex", gold, 86400}, {"initech", free, 360}, {"umbrella", gold, 12600}}}
+}
+
+// route charges the customer in the query. Everybody else has the free plan.
+func (c customers) route(limiter bucket.Limiter) http.Handler {
+	name := func(r *http.Request) (string, error) { return r.URL.Query().Get("customer"), nil }
+	plan := func(r *http.Request) *bucket.Rule {
+		for _, one := range c.all {
+			if one.name == r.URL.Query().Get("customer") {
+				return one.plan
+			}
+		}
+		return c.free
+	}
+	return httpmw.New(limiter, httpmw.KeyFunc(name)).RuleBy(plan).Wrap(http.HandlerFunc(resource))
+}
+
+// spend sends the requests of some weeks to all replicas, so that the admin page has something to show.
+func (c customers) spend(ctx context.Context, replicas []*replica) error {
+	const requests = 24
+	for _, one := range c.all {
+		for i := range requests {
+			if _, err := replicas[i%len(replicas)].node.Take(ctx, one.plan, one.name, one.spent/requests); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,155 @@
+//go:build programs
+
+package browser
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/credential"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+)
+
+// startReplicas starts a cluster on loopback, and waits until it is whole.
+func startReplicas(t *testing.T, n int) (nodes []*cluster.Node) {
+	t.Helper()
+	var seeds []string
+	for i := range n {
+		node := startNode(t, cluster.Config{
+			Name: fmt.Sprint("api-", i+1), Cluster: "shop", Bind: "127.0.0.1:0", Seeds: seeds, TopKeys: 10,
+			RequestTimeout: 5 * time.Second, Log: slog.New(slog.DiscardHandler),
+		})
+		nodes, seeds = append(nodes, node), append(seeds, node.Status().Address)
+	}
+	program.Await(t, func() error {
+		for _, node := range nodes {
+			if !node.Ready() || len(node.Status().Members) != n {
+				return errors.New("the cluster is not whole")
+			}
+		}
+		return nil
+	})
+	return nodes
+}
+
+// Two operators do a day's work, on the pages of different replicas.
+func TestSupportTeam(t *testing.T) {
+	nodes := startReplicas(t, 3)
+	free := bucket.MustRule("api@free", "2000/minute; quota = 1000/month calendar")
+	gold := bucket.MustRule("api@gold", "200000/minute; quota = 100000/month calendar")
+	search := bucket.MustRule("search", "600/hour")
+	plans := map[string]*bucket.Rule{"acme": free, "initech": free, "globex": gold}
+	take := func(replica int, rule *bucket.Rule, key string, tokens int64) bool {
+		t.Helper()
+		d, err := nodes[replica].Take(t.Context(), rule, key, tokens)
+		if err != nil || d.Degraded {
+			t.Fatalf("%+v, %v", d, err)
+		}
+		return d.Allowed
+	}
+	for customer, tokens := range map[string]int64{"acme": 50, "initech": 15, "globex": 3600} {
+		for i := range 24 {
+			take(i%3, plans[customer], customer, tokens)
+		}
+	}
+	take(2, search, "acme", 200)
+
+	password := rand.Text() + rand.Text()
+	pageOf := func(replica int, operator string) string {
+		url := serveAdmin(t, nodes[replica], admin.Options{
+			Password: credential.New(password),
+			Rules:    func() []*bucket.Rule { return []*bucket.Rule{free, gold, search} },
+			Find: func(_ context.Context, customer string) ([]admin.Bucket, error) {
+				return []admin.Bucket{{Rule: search, Key: customer}, {Rule: plans[customer], Key: customer}}, nil
+			},
+		})
+		return strings.Replace(url, "//", "//"+operator+":"+password+"@", 1)
+	}
+	p := newTab(t)
+	const card = ".bucket[data-rule='api@free'] "
+
+	// Why is this customer denied?
+	p.do(chromedp.Navigate(pageOf(0, "ann")))
+	p.fill("[name='field:customer']", "acme")
+	p.submit("#lookup button")
+	p.shows(".bucket .verdict", "Denied: the limit of 1,000 per calendar month (quota) is used up.")
+	if open := evaluate[[]bool](p, `[...document.querySelectorAll(".bucket")].map(b => b.open)`); fmt.Sprint(open) != "[true false]" {
+		t.Errorf("unfolded: %v", open)
+	}
+
+	// Give them twice the quota until Monday.
+	monday := time.Now().UTC().AddDate(0, 0, 1)
+	for monday.Weekday() != time.Monday {
+		monday = monday.AddDate(0, 0, 1)
+	}
+	p.click(card + ".limit summary")
+	p.fill(card+".limit [name^='count:quota']", "2000")
+	p.fill(card+".limit [name=until]", monday.Format(time.DateOnly))
+	p.fill(card+".limit [name=note]", "Acme, ticket 4711")
+	p.pictures("support-denied")
+	p.submit(card + ".limit button")
+	const effect = "api@free: from 1,000 per calendar month (quota) to 2,000 per calendar month (quota); 2,000 per minute stays."
+	p.shows("#question", "until "+monday.Format("Mon 2 Jan 2006")+", 23:59 UTC?")
+	p.shows("#question", effect)
+	p.pictures("support-question")
+	p.submit("#question button")
+	p.shows("#result.good", "It took effect on 3 replicas.")
+	p.shows("#result", effect)
+	p.shows(card, "1,000 used, 1,000 left")
+	for replica := range nodes {
+		if !take(replica, free, "acme", 1) {
+			t.Errorf("replica %d denies acme", replica)
+		}
+	}
+
+	// Who uses the most, and how near the quota are they? Each replica has seen a third.
+	p.do(chromedp.Navigate(pageOf(1, "bob")))
+	p.shows("#top", "One replica sees a sample")
+	p.shows("#top .used li", "globex")
+	p.shows("#top .used li", "86,400 of 100,000 per calendar month")
+	p.shows("#top .used li .tag.warn", "86 %")
+	p.shows("#top .denied li", "acme")
+	p.submit("#top .used li button")
+	p.click(".bucket .give summary")
+	p.fill(".give [name=tokens]", "400")
+	p.fill(".give [name=note]", "Globex, retries during our outage")
+	p.submit(".give button")
+	p.submit("#question button")
+	p.shows("#result", "from 86,400 used to 86,000.")
+
+	// What was changed, and by whom?
+	p.shows("#overrides li", "api@free: one key has 2,000 per calendar month (quota)")
+	p.shows("#overrides li", "Acme, ticket 4711")
+	p.shows("#overrides li", "by ann on")
+	p.submit("#overrides li button")
+	p.submit("#question button")
+	p.shows("#result.good", "It took effect on 3 replicas.")
+	p.do(chromedp.Navigate(pageOf(2, "ann")))
+	p.click("#ended summary")
+	p.shows("#ended li", "ended by bob")
+	p.pictures("support-ended")
+	if take(0, free, "acme", 1) {
+		t.Error("acme still has the higher quota")
+	}
+}
+
+// The dashboard leads to an admin page that has something to show.
+func TestAdminPageOfTheDemo(t *testing.T) {
+	p := openDashboard(t, startDemo(t), 1100, 800, "light")
+	p.submit("nav [href='admin/']")
+	p.shows("#top [data-rule=api] .used li", "globex")
+	p.fill("[name='field:customer']", "acme")
+	p.submit("#lookup button")
+	p.shows(".bucket .verdict", "Denied")
+}
