@@ -6,7 +6,9 @@ import (
 	"io"
 	"strings"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/exception"
 )
 
 // check validates rules files, and prints their rules as Shoal understands them.
@@ -22,11 +24,31 @@ func check(paths []string, stdout io.Writer) error {
 			continue
 		}
 		for rule := range set.All() {
-			fmt.Fprintln(stdout, rule)
-			if _, concurrent := rule.Concurrent(); concurrent {
-				fmt.Fprintln(stdout, "  warning: only Go services can use a concurrency limit; the sidecar answers with an error")
-			}
+			describe(stdout, rule)
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// describe prints a rule or a plan with its exceptions, and with warnings about likely mistakes.
+func describe(w io.Writer, rule *bucket.Rule) {
+	fmt.Fprintln(w, rule)
+	for _, e := range exception.List(rule) {
+		fmt.Fprintf(w, "  except for %q: %v\n", e.Key, e.Change)
+	}
+	if _, concurrent := rule.Concurrent(); concurrent {
+		fmt.Fprintln(w, "  warning: only Go services can use a concurrency limit; the sidecar answers with an error")
+	}
+	for _, l := range rule.Limits() {
+		if looksLikeQuota(l) {
+			fmt.Fprintf(w, "  warning: %v is a token bucket, which starts full and refills, so it admits %d in its first period; "+
+				"for a quota add \"calendar\", or else give a smaller burst\n", l, 2*uint64(l.Count))
+		}
+	}
+}
+
+// looksLikeQuota reports whether a limit is a plain count for a day or longer, such as 10000/month.
+func looksLikeQuota(l bucket.Limit) bool {
+	isPlain := l.Algorithm == bucket.TokenBucket && l.Capacity() == l.Count
+	return isPlain && l.Count > 0 && l.Per >= bucket.Day
 }
