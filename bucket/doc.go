@@ -34,7 +34,7 @@
 //
 // The text of a rule has limits and settings, separated by semicolons:
 //
-//	5/second; daily = 1000/day; penalty 20/hour fixed; policy deny; mode shadow
+//	5/second; daily = 1000/day calendar; penalty 20/hour fixed; policy deny; mode shadow
 //	1000/minute; slack 100
 //	1000/minute; low priority 20%
 //

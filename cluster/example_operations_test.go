@@ -61,7 +61,7 @@ func ExampleNode_TakeAtMost() {
 		panic(err)
 	}
 	defer node.Close()
-	rows := bucket.MustRule("rows", "1000/day")
+	rows := bucket.MustRule("rows", "1000/day calendar")
 
 	for range 3 {
 		d, err := node.TakeAtMost(ctx, rows, "alice", 600)

@@ -22,7 +22,7 @@ func ExampleDir() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	quota := bucket.MustRule("quota", "10000/month")
+	quota := bucket.MustRule("quota", "10000/month calendar")
 
 	for range 2 {
 		node, err := cluster.Start(ctx, cluster.Config{Snapshots: cluster.Dir(dir)})
@@ -72,7 +72,7 @@ func (s objectStorage) Delete(ctx context.Context, name string) error {
 func ExampleStorage() {
 	ctx := context.Background()
 	storage := objectStorage{newObjectClient(), "production/limits/"}
-	quota := bucket.MustRule("quota", "10000/month")
+	quota := bucket.MustRule("quota", "10000/month calendar")
 
 	for range 2 {
 		node, err := cluster.Start(ctx, cluster.Config{Snapshots: storage})

@@ -27,8 +27,8 @@ func Example_plans() {
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
 	plans := map[string]*bucket.Rule{
-		"free": bucket.MustRule("api", "1/minute; quota = 1000/month calendar"),
-		"gold": bucket.MustRule("api", "1000/minute; quota = 100000/month calendar"),
+		"free": bucket.MustRule("api@free", "1/minute; quota = 1000/month calendar"),
+		"gold": bucket.MustRule("api@gold", "1000/minute; quota = 100000/month calendar"),
 	}
 	sender := func(r *http.Request) customer { // from the authentication, never from a header alone
 		c, _ := r.Context().Value(customerKey{}).(customer)
@@ -84,7 +84,7 @@ func Example_recipes() {
 	// Your authentication must run first, or each invented API key gets its own limit.
 	// All routes with the limit named "api" share the tokens. With chi: router.Use(api.Wrap)
 	byAPIKey := httpmw.Hashed(httpmw.Header("X-API-Key"))
-	api := limits.Rule("api", "10/second; 10000/day fixed", byAPIKey)
+	api := limits.Rule("api", "10/second; 10000/day calendar", byAPIKey)
 	mux.Handle("GET /search", api.Wrap(search))
 
 	// This route has a further limit.

@@ -13,7 +13,7 @@
 //	  api: 100/second burst 200; slack 20
 //	  webhook: 5 per 100ms; penalty 20/hour fixed; policy allow
 //	  login: >                # a text of several lines
-//	    5/second; daily = 100/day fixed;
+//	    5/second; daily = 100/day calendar;
 //	    policy deny; mode shadow
 //
 // The name of a rule identifies its buckets; see [bucket.Rule]. JSON is YAML, so the file may be JSON.
