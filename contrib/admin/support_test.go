@@ -180,10 +180,10 @@ func TestFindKnowsThePlan(t *testing.T) {
 		page := serverOn(s.T, s.node, admin.Options{
 			Rules: func() []*bucket.Rule { return s.rules },
 			Find: func(context.Context, string) ([]admin.Bucket, error) {
-				return []admin.Bucket{{Rule: s.rules[1], Key: "acme"}}, nil
+				return []admin.Bucket{{Rule: s.rules[1], Key: "192.0.2.7"}}, nil
 			},
 		})
-		w := page.ask("POST", "/peek", form("field:customer", "Acme Inc.", "field:key", "acme"))
+		w := page.ask("POST", "/peek", form("field:customer", "Acme Inc.", "field:address", "192.0.2.7"))
 		s.want(w, "api@gold")
 		s.wantNot(w, "api@free")
 	})
