@@ -11,13 +11,16 @@ import (
 // second.
 const delayWindow = 10 * time.Second
 
+// driftRatio is the time in which two clocks drift apart by one unit at most.
+const driftRatio = 5000
+
 // delayMeter estimates how long a frame was delayed on the way: in a queue, in the buffers of a
 // kernel, or in a process that was stopped. The clocks of the two ends have different origins,
 // so only differences count. The fastest frame of the last two windows counts as undelayed.
 //
 // A window is measured on the sender's clock. So the frames after a long delay are compared with
-// the frames before the delay. After two windows without a frame the drift would look like a
-// delay, so the next frame counts as undelayed.
+// the frames before the delay. After two windows without a frame the drift could look like a
+// delay, so the largest possible drift is taken off. Only the first frame always counts as undelayed.
 type delayMeter struct {
 	fastest, before time.Duration // receiver's minus sender's clock, in this window and the last
 	start           clock.Instant // of this window, on the sender's clock
@@ -29,8 +32,10 @@ type delayMeter struct {
 func (d *delayMeter) measure(sent, now clock.Instant) time.Duration {
 	took, age := now.Sub(sent), sent.Sub(d.start)
 	switch {
-	case !d.started || age > 2*delayWindow:
+	case !d.started:
 		*d = delayMeter{fastest: took, before: took, start: sent, started: true}
+	case age > 2*delayWindow:
+		*d = delayMeter{fastest: took, before: d.fastest + age/driftRatio, start: sent, started: true}
 	case age > delayWindow:
 		*d = delayMeter{fastest: took, before: d.fastest, start: sent, started: true}
 	default:

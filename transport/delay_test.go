@@ -42,6 +42,10 @@ func TestDelayOfFrames(t *testing.T) {
 			{11 * time.Second, 11*time.Second + fast + 3*ms, 3 * ms},
 			{22 * time.Second, 22*time.Second + fast + 3*ms, 0},
 		}},
+		{"a delay after a pause", []frame{
+			{0, fast, 0},
+			{50 * time.Second, time.Minute + fast, 10*time.Second - 10*ms},
+		}},
 		{"a long pause", []frame{
 			{0, fast, 0},
 			{time.Hour, time.Hour + fast + ms, 0},
