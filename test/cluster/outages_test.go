@@ -123,6 +123,9 @@ func TestLateChargesOpenNoWindow(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		worker, rule := s.Start(1, asksOnly)[0], bucket.MustRule("api", "60/minute fixed")
 		s.Settle()
+		for _, r := range s.Replicas[:2] { // the age of the first request on a connection is unknown
+			worker.Left(rule, r.KeyOf(rule, 0))
+		}
 		worker.MustTake(rule, "client", 1)
 		time.Sleep(50 * time.Second)
 		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))

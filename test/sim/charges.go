@@ -85,7 +85,7 @@ func (t *trial) chargeOf(c *call) *charge {
 }
 
 // mayBeHeldBack reports whether the request of a degraded call may reach the owner only after a silence. An owner
-// that has had no recent request from the asker can't tell how old it is, and charges it as new.
+// that has had no earlier request from the asker can't tell how old it is, and charges it as new.
 func (t *trial) mayBeHeldBack(c *call) bool {
 	holdsBack := func(x *exposure) bool { return x.isNetwork() && !x.isDelay() }
 	return c.Degraded && c.length() >= t.setup.timeout()/4 && slices.ContainsFunc(t.touching(c, c.span), holdsBack)
