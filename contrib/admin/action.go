@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -106,8 +105,8 @@ func (a *admin) do(act action) http.HandlerFunc {
 }
 
 func prepare(act action, r *http.Request, operator string) (proposal, error) {
-	if err := r.ParseForm(); err != nil {
-		return proposal{}, fmt.Errorf("invalid form: %w", err)
+	if err := parseForm(r); err != nil {
+		return proposal{}, err
 	}
 	return act(r.Context(), r.PostForm, operator)
 }

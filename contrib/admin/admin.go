@@ -33,7 +33,8 @@
 // /block, /limit and /mode make a [cluster.Override]. rule is a name, which includes its plans, or a plan such as
 // api@gold. limit is a text such as "5000/month calendar"; it is refused unless it stands for limits that the rule
 // has, and the other limits stay. until is a last day in UTC (2027-01-31), a time in RFC 3339, or a duration (24h).
-// Each action takes a note of up to 200 bytes, which says whose key it is, and why.
+// Each action takes a note of up to 200 bytes, which says whose key it is, and why. A form with an unknown or
+// repeated field is refused, and so is an address with a query.
 //
 // key is what the customer has. If a key function reads several parts of a request, give each by its name
 // on the page, such as "field:address". Or give the finished key as exact, which a change of a bucket that all

@@ -1,0 +1,44 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// maxNote is the largest size of a note in bytes, as in a cluster.Override.
+const maxNote = 200
+
+// parseForm fills r.PostForm. It refuses what an action would overlook: without its key, a change is for all keys.
+func parseForm(r *http.Request) error {
+	if err := r.ParseForm(); err != nil {
+		return fmt.Errorf("invalid form: %w", err)
+	}
+	if r.URL.RawQuery != "" {
+		return errors.New("the address has a query; give all fields in the body")
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.PostForm)) {
+		if !isFormField(name) {
+			return fmt.Errorf("%q is no field of an action; name a customer by key, by exact, or by %q and the name on the page", name, fieldPrefix)
+		}
+		if n := len(r.PostForm[name]); n > 1 {
+			return fmt.Errorf("%s: has %d values; give one", name, n)
+		}
+	}
+	if n := len(r.PostForm.Get("note")); n > maxNote {
+		return fmt.Errorf("note: has %d bytes; give at most %d", n, maxNote)
+	}
+	return nil
+}
+
+// isFormField reports whether some action reads a field.
+func isFormField(name string) bool {
+	switch name {
+	case "rule", "text", "key", exactField, "tokens", "limit", "mode", "until", "id", "note", "confirmed":
+		return true
+	}
+	return strings.HasPrefix(name, fieldPrefix) || strings.HasPrefix(name, countPrefix) || strings.HasPrefix(name, burstPrefix)
+}
