@@ -81,6 +81,11 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 	before := a.inForce(s)
 	p.Question = fmt.Sprintf("%s until %s?", question, dateText(o.Until))
 	p.Effects = s.effects(changeOf(o), before, a.predict(s, o))
+	for _, earlier := range a.node.Overrides() {
+		if replaces(o, earlier) {
+			p.Effects = append(p.Effects, "This ends: "+summary(earlier)+".")
+		}
+	}
 	p.record = record{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
 	p.run = func() (result, error) {
 		earlier := a.node.Overrides()

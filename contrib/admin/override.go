@@ -93,6 +93,26 @@ func strength(o cluster.Override) (rank int) {
 	return rank
 }
 
+// replaces reports whether Node.Override would end an earlier override. o sets only limits, a mode, or a block.
+func replaces(o, earlier cluster.Override) bool {
+	hasSameScope := o.Rule == earlier.Rule && o.Digest == earlier.Digest
+	setsTheSame := o.Block == earlier.Block && slices.Equal(subjectsOf(changeOf(o)), subjectsOf(changeOf(earlier)))
+	return earlier.Ended.IsZero() && hasSameScope && setsTheSame
+}
+
+// subjectsOf names what a change sets, without the values, sorted.
+func subjectsOf(c bucket.Change) (subjects []string) {
+	for _, l := range c.Limits {
+		l.Count, l.Burst = 1, 0
+		subjects = append(subjects, bucket.Change{Limits: []bucket.Limit{l}}.String())
+	}
+	if c.HasMode {
+		subjects = append(subjects, "mode")
+	}
+	slices.Sort(subjects)
+	return subjects
+}
+
 // changeOf returns the change of an override. That of a block is empty.
 func changeOf(o cluster.Override) bucket.Change {
 	change, _ := bucket.ParseChange(o.Change)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http/httptest"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -220,5 +221,24 @@ func TestUnblockEndsBothKindsOfBlocks(t *testing.T) {
 		if !s.take("eve").Allowed {
 			s.Errorf("still blocked after %s", w.Body)
 		}
+	})
+}
+
+// A grant for an hour ends the one for a month, and the operator learns that in time.
+func TestQuestionNamesWhatWouldEnd(t *testing.T) {
+	withPlans(t, func(s *server) {
+		limit := func(key, text, until string) url.Values {
+			return form("rule", "api@free", "key", key, "limit", text, "until", until)
+		}
+		s.ask("POST", "/limit", limit("acme", "5000/month calendar", "720h"))
+		s.want(s.browse("/limit", limit("acme", "2000/month calendar", "1h")), "This ends: one key has 5,000 per calendar month until Mon 31 Jan")
+		s.wantNot(s.browse("/limit", limit("acme", "9/second", "1h")), "This ends")
+		s.wantNot(s.browse("/limit", limit("initech", "2000/month calendar", "1h")), "This ends")
+
+		block := form("rule", "api", "key", "acme", "until", "1h")
+		s.ask("POST", "/mode", form("rule", "api", "key", "acme", "mode", "shadow", "until", "1h"))
+		s.wantNot(s.browse("/block", block), "This ends")
+		s.ask("POST", "/block", block)
+		s.want(s.browse("/block", block), "This ends: one key is blocked")
 	})
 }
