@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -90,7 +91,7 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 // unblock ends all blocks of a key: those by overrides, and that by Node.Block.
 func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (proposal, error) {
 	t, _, err := a.usedTarget(ctx, form)
-	if err != nil {
+	if unlessConcurrent(err) != nil {
 		return proposal{}, err
 	}
 	p, blocks := proposal{Question: fmt.Sprintf("Unblock %v?", t), record: a.recordOf(t, "")}, a.blocksOf(t)
@@ -98,7 +99,7 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 		p.Effects, p.record.about = append(p.Effects, "This ends: "+summary(o)+"."), o.Note
 	}
 	p.run = func() (result, error) {
-		if err := a.node.Block(ctx, t.Rule, t.Key, 0); err != nil {
+		if err := a.node.Block(ctx, t.Rule, t.Key, 0); unlessConcurrent(err) != nil {
 			return result{}, err
 		}
 		replicas := a.reachable()
@@ -112,6 +113,14 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 		return a.done(t.Rule.Name()+": the key is not blocked", replicas), nil
 	}
 	return p, nil
+}
+
+// unlessConcurrent drops the error about a concurrency rule, under which only an override can block a key.
+func unlessConcurrent(err error) error {
+	if errors.Is(err, cluster.ErrNotRateLimit) {
+		return nil
+	}
+	return err
 }
 
 // blocksOf returns the overrides that block a key.
@@ -139,6 +148,9 @@ func usageEffect(before bucket.LimitUsage, used int64) string {
 func (a *admin) doneByOwner(text string, effects []string) result {
 	done := a.done(text, a.reachable())
 	done.Effects = effects
+	if done.IsPartial {
+		done.Done += " A member that returns with a higher count can undo this, so look the customer up again then."
+	}
 	return done
 }
 

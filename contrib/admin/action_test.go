@@ -93,3 +93,13 @@ func TestResetEndsTheBlockOfAnUnusedKey(t *testing.T) {
 		t.Errorf("still blocked after %s", w.Body)
 	}
 }
+
+func TestBlockUnderAConcurrencyRule(t *testing.T) {
+	s := newServer(t)
+	bob := form("rule", "slots", "key", "bob", "until", "1h")
+	s.ask("POST", "/block", bob)
+	s.want(s.ask("POST", "/unblock", bob), "the key is not blocked")
+	if s.node.Overrides()[0].Ended.IsZero() {
+		t.Error("the block is in force")
+	}
+}

@@ -71,6 +71,20 @@ func TestPagesOfACluster(t *testing.T) {
 	})
 }
 
+// When a split ends, the higher count stays.
+func TestResetDuringASplitMayBeUndone(t *testing.T) {
+	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
+		s := serverOn(c.T, c.Replicas[0].Node, admin.Options{})
+		reset := form("rule", "api", "key", "192.0.2.7")
+		s.take("192.0.2.7")
+		s.want(s.ask("POST", "/reset", reset), `It took effect on 3 replicas."`)
+		c.Net.Partition(sim.Hosts(c.Replicas[:2]), sim.Hosts(c.Replicas[2:]))
+		time.Sleep(time.Minute)
+		s.take("192.0.2.7")
+		s.want(s.ask("POST", "/reset", reset), "can undo this")
+	})
+}
+
 func TestFind(t *testing.T) {
 	tenant := bucket.MustRule("tenant 7", "0/hour")
 	s := serverOn(t, newServer(t).node, admin.Options{Find: func(context.Context, string) ([]admin.Bucket, error) {
