@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -39,8 +40,24 @@ func (a *admin) usedTarget(ctx context.Context, form url.Values) (target, bucket
 	return t, usage, err
 }
 
+// usedPlan is usedTarget for a change of usage, which needs the limits of the customer's own plan.
+func (a *admin) usedPlan(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
+	targets, _ := a.targets(ctx, form) // usedTarget reports the error
+	var plans []string
+	for _, t := range targets {
+		if t.Rule.Name() == form.Get("rule") {
+			plans = append(plans, t.Rule.FullName())
+		}
+	}
+	slices.Sort(plans)
+	if plans = slices.Compact(plans); len(plans) > 1 {
+		return target{}, bucket.Usage{}, fmt.Errorf("rule: has several plans; give the customer's, one of %s", strings.Join(plans, ", "))
+	}
+	return a.usedTarget(ctx, form)
+}
+
 func (a *admin) reset(ctx context.Context, form url.Values, _ string) (proposal, error) {
-	t, before, err := a.usedTarget(ctx, form)
+	t, before, err := a.usedPlan(ctx, form)
 	if err != nil {
 		return proposal{}, err
 	}
@@ -63,7 +80,7 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 	if err != nil || tokens <= 0 {
 		return proposal{}, fmt.Errorf("tokens: %q is not a whole number above 0", form.Get("tokens"))
 	}
-	t, before, err := a.usedTarget(ctx, form)
+	t, before, err := a.usedPlan(ctx, form)
 	if err != nil {
 		return proposal{}, err
 	}

@@ -36,6 +36,8 @@
 // Each action takes a note of up to 200 bytes, which says whose key it is, and why. A form with an unknown or
 // repeated field is refused, and so is an address with a query.
 //
+// /give and /reset need the customer's plan, unless [Options.Find] knows it.
+//
 // key is what the customer has. If a key function reads several parts of a request, give each by its name
 // on the page, such as "field:address". Or give the finished key as exact, which a change of a bucket that all
 // clients share requires; it may be empty. Among rules with one name, text chooses one by its text in the program.

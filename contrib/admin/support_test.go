@@ -242,3 +242,15 @@ func TestQuestionNamesWhatWouldEnd(t *testing.T) {
 		s.want(s.browse("/block", block), "This ends: one key is blocked")
 	})
 }
+
+// Plans have different limits, so the first plan can't stand for the others.
+func TestResetAndGiveNeedThePlan(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.use(s.rules[0], "tom", 5)
+		s.use(s.rules[2], "tom", 5)
+		for _, path := range []string{"/give", "/reset"} {
+			s.want(s.ask("POST", path, form("rule", "api", "key", "tom", "tokens", "1")), "one of api@free, api@gold, api@trial")
+		}
+		s.want(s.ask("POST", "/reset", form("rule", "api@trial", "key", "tom")), "5 per hour: from 5 used to 0.")
+	})
+}
