@@ -68,6 +68,6 @@
 // # Running calls and modes
 //
 // Under a limit on running calls, such as "2 concurrent", a call has a slot until its handler
-// returns or panics. A rule in the mode bucket.Shadow denies nothing, and the metadata is the same
-// as in the mode bucket.Enforce. A rule in the mode bucket.Off sets no metadata.
+// returns or panics. A rule in the mode bucket.Shadow or bucket.Off denies nothing, and sets
+// no metadata.
 package grpcmw

@@ -24,10 +24,8 @@ const (
 // fields returns the metadata about all limits of the call.
 func (q *request) fields() metadata.MD {
 	md := metadata.MD{}
-	for _, p := range q.Parts {
-		if p.IsShown() {
-			q.addFields(md, p)
-		}
+	for p := range q.Shown(nil) {
+		q.addFields(md, p)
 	}
 	return md
 }
@@ -35,11 +33,7 @@ func (q *request) fields() metadata.MD {
 // addFields adds the fields about one limit. The limit that has denied the call comes first, or else the
 // limit with the fewest tokens left.
 func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
-	rule := q.limits.service.InForce(p.Rule, p.Key)
-	if rule.Mode() == bucket.Off {
-		return
-	}
-	md[fieldPolicy] = []string{ratelimitfields.AddPolicies(md[fieldPolicy], ratelimitfields.Policy(rule))}
+	md[fieldPolicy] = []string{ratelimitfields.AddPolicies(md[fieldPolicy], ratelimitfields.Policy(q.InForce(p)))}
 	d := p.State()
 	if d.BySlack { // this replica doesn't know the tokens that are left
 		return

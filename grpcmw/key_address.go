@@ -103,6 +103,6 @@ func (a *Address) In(networks ...netip.Prefix) func(*Call) bool {
 	list := clientaddr.NewPrefixes(networks)
 	return func(c *Call) bool {
 		client, err := a.Of(c)
-		return err == nil && list.Contain(client)
+		return err == nil && list.ContainClient(client)
 	}
 }

@@ -55,11 +55,14 @@ func (q *request) finish(err error, response any) {
 // isUnseen reports whether the result err may not tell how the handler's work has ended. A client can cut
 // a handler short, and an outer interceptor can make any status of a panic or of a plain error.
 func (q *request) isUnseen(err error, code codes.Code) bool {
+	if q.Ended() != nil { // not even a success reaches the client
+		return true
+	}
 	if err == nil {
 		return false
 	}
 	gaveUp := code == codes.Canceled || code == codes.DeadlineExceeded
-	if gaveUp || q.Err() != nil || errors.Is(err, errPanic) {
+	if gaveUp || errors.Is(err, errPanic) {
 		return true
 	}
 	if _, isStatus := status.FromError(err); !isStatus {

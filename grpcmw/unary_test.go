@@ -170,7 +170,7 @@ func TestModes(t *testing.T) {
 	}{
 		{bucket.Enforce, codes.ResourceExhausted, `"0 per 1 minute";r=0`, `"0 per 1 minute";q=0;w=60`},
 		{bucket.Off, codes.OK, "", ""},
-		{bucket.Shadow, codes.OK, `"0 per 1 minute";r=0`, `"0 per 1 minute";q=0;w=60`},
+		{bucket.Shadow, codes.OK, "", ""},
 	} {
 		if err := operator.Change(node, rule, "mode "+x.mode.String()); err != nil {
 			t.Fatal(err)

@@ -160,7 +160,7 @@ func (a *Address) In(networks ...netip.Prefix) func(*http.Request) bool {
 	list := clientaddr.NewPrefixes(networks)
 	return func(r *http.Request) bool {
 		client, err := a.Of(r)
-		return err == nil && list.Contain(client)
+		return err == nil && list.ContainClient(client)
 	}
 }
 

@@ -168,3 +168,18 @@ func prefixes(texts ...string) []netip.Prefix {
 	}
 	return list
 }
+
+// A client behind a translator is in the networks of its IPv4 address, but never becomes a trusted proxy by it.
+func TestNetworksOfTranslatedClients(t *testing.T) {
+	network := netip.MustParsePrefix("192.0.2.0/24")
+	address, err := httpmw.NewAddress(httpmw.AddressConfig{TrustedProxies: []netip.Prefix{network}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, client := range []string{"64:ff9b::192.0.2.33", "64:ff9b:1::192.0.2.33", "64:ff9b:1:0:c0:2:2100:0", "64:ff9b:1:c0:0:221::", "64:ff9b:1:c000:2:2100::"} {
+		r := &http.Request{RemoteAddr: "[" + client + "]:1", Header: http.Header{"X-Forwarded-For": {"203.0.113.7"}}}
+		if key, _ := address.Key(r); key != "192.0.2.33" || !address.In(network)(r) {
+			t.Errorf("%s has the key %s, in the network: %t", client, key, address.In(network)(r))
+		}
+	}
+}

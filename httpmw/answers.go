@@ -33,7 +33,7 @@ type Answers struct {
 	ByAccept bool
 
 	// Message returns the text of a refusal: the detail of the problem document, or the text of the
-	// page. Default: the name of the limit that has denied the request.
+	// page. Default: the name of the limit that has denied the request, unless Draft is NoDraft.
 	Message func(*http.Request, Refusal) string
 
 	// Refused writes the whole refusal. Message and ByAccept must be empty then. The headers are
@@ -49,7 +49,7 @@ func (a Answers) apply(l *Limits, _ *limit) error {
 
 // SetHeaders sets the same headers as [Limits.Wrap], for a handler that calls Take itself:
 // RateLimit, RateLimit-Policy, and Retry-After for a denial. Fields for decisions under other rules
-// stay in the lists. If the rule is in the mode bucket.Off, SetHeaders does nothing.
+// stay in the lists. Unless the rule is in the mode bucket.Enforce, SetHeaders does nothing.
 func SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
 	Answers{}.SetHeaders(h, rule, d)
 }

@@ -237,3 +237,16 @@ func TestRefused(t *testing.T) {
 		}
 	}
 }
+
+// A service that hides its thresholds from the headers doesn't tell them in the body.
+func TestNoDraftTellsNoThreshold(t *testing.T) {
+	limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: httpmw.NoDraft})
+	for status, cost := range map[int]int64{429: 37, 400: 38} {
+		costs := httpmw.CostBy(func(*http.Request) (int64, error) { return cost, nil })
+		h := limits.Rule("api", "37/day", costs).Wrap(http.NotFoundHandler())
+		send(h, "GET", "/")
+		if w := send(h, "GET", "/"); w.Code != status || strings.Contains(w.Body.String(), "37") {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+	}
+}

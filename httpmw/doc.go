@@ -59,9 +59,8 @@
 // RateLimit-Policy doesn't list penalties, because they count denials, and the draft has no unit for
 // denials.
 //
-// A rule in the mode bucket.Shadow denies nothing. RateLimit then shows r=0, and as t the time
-// until the request would pass. A rule in the mode bucket.Off sets no headers.
-// In both modes a request without a key passes, too.
+// A rule in the mode bucket.Shadow or bucket.Off changes nothing for a client. It denies and delays nothing,
+// and sets no headers. A request without a key passes, too.
 //
 // # CORS
 //
@@ -99,7 +98,7 @@
 // A charge is lowered only if the limit has seen how the request has ended. So the charge stays
 //
 //   - after a panic, and after the status 499 or 504
-//   - after any error status, if the client has hung up or the context has ended
+//   - after any status, if the client has hung up or the context has ended, as after http.TimeoutHandler gave up
 //   - if the handler writes nothing, hijacks the connection before it calls WriteHeader, or has the
 //     status of a call in the body; the log has a warning then
 //

@@ -17,7 +17,7 @@ const (
 
 // setFields sets the fields for a decision. List fields keep the elements of other rules.
 func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision) {
-	if rule.Mode() == bucket.Off {
+	if rule.Mode() != bucket.Enforce || d.WouldDeny { // clients slow down by these fields
 		return
 	}
 	if a.Expose {

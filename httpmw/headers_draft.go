@@ -29,7 +29,7 @@ const (
 	//	RateLimit-Remaining: 9
 	//	RateLimit-Reset: 6
 	Draft6
-	// NoDraft sends no such fields.
+	// NoDraft sends no such fields, and the body of a refusal names no limit.
 	NoDraft
 )
 

@@ -26,13 +26,18 @@ var (
 // the value are ignored; upper and lower case are different, unless you add [IgnoreCase]. If a request has several such lines,
 // the first line counts, as for http.Header.Get.
 //
-// For credentials, such as API keys, see [Hashed]. net/http keeps the host outside of the headers,
-// so "Host" never has a value. Header panics if name is not a valid header name.
+// For credentials, such as API keys, see [Hashed]. In Authorization, the case of the scheme and the spaces
+// after it are ignored. "Host" counts by the request's host, in lower case and without a port.
+// Header panics if name is not a valid header name.
 func Header(name string) Key {
 	mustToken("Header", name)
 	name = http.CanonicalHeaderKey(name)
 	missing := middleware.Missing("header " + name + " missing")
-	return builtin(middleware.Header(name, missing, func(r *http.Request) string { return r.Header.Get(name) }))
+	read := func(r *http.Request) string { return r.Header.Get(name) }
+	if name == "Host" { // net/http keeps it outside of the headers
+		read = func(r *http.Request) string { return r.Host }
+	}
+	return builtin(middleware.Header(name, missing, read))
 }
 
 // Cookie counts by a digest of a cookie's value, because the value is often the credential of a

@@ -235,3 +235,17 @@ func TestLongKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestSpellingsOfHostsAndUsers(t *testing.T) {
+	for _, host := range []string{"shop.example", "SHOP.example:8080", "shop.example."} {
+		if key, err := httpmw.Header("host").Key(&http.Request{Host: host}); key != "shop.example" {
+			t.Errorf("%s: %q, %v", host, key, err)
+		}
+	}
+	for _, scheme := range []string{"Basic ", "bASIC   ", "Basic\t"} {
+		r := &http.Request{Header: http.Header{"Authorization": {scheme + "YW5uOnB3"}}}
+		if key, err := httpmw.BasicUser().Key(r); key != "ann" {
+			t.Errorf("%q: %q, %v", scheme, key, err)
+		}
+	}
+}

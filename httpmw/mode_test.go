@@ -2,7 +2,6 @@ package httpmw_test
 
 import (
 	"net/http"
-	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,32 +11,19 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// In the mode Shadow every request passes, and the headers show the limit as in the mode Enforce.
-func TestShadow(t *testing.T) { synctest.Test(t, testShadow) }
-
-func testShadow(t *testing.T) {
-	node, start := newNode(t), time.Now()
-	h := newLimit(node, bucket.MustRule("rule", "1/minute; mode shadow"), everybody)(silent())
-	for i, x := range []struct {
-		at    time.Duration
-		limit string
-	}{
-		{0, `"1 per 1 minute";r=0;t=60`},
-		{0, `"1 per 1 minute";r=0;t=60`}, // Enforce would deny the request
-		{50 * time.Second, `"1 per 1 minute";r=0;t=10`},
-		{60 * time.Second, `"1 per 1 minute";r=0;t=60`},
-	} {
-		time.Sleep(x.at - time.Since(start))
-		w := send(h, "GET", "/")
-		want := http.Header{"Ratelimit-Policy": {`"1 per 1 minute";q=1;w=60`}, "Ratelimit": {x.limit}}
-		if w.Code != http.StatusOK || !reflect.DeepEqual(w.Header(), want) {
-			t.Errorf("request %d: got %d %v, want %v", i, w.Code, w.Header(), want)
+// In the mode Shadow every request passes without headers, so that no client slows down.
+func TestShadow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, start := newNode(t), time.Now()
+		for _, text := range []string{"1/minute", "0/minute", "1/minute leaky burst 2"} {
+			h := newLimit(node, bucket.MustRule(text, text+"; mode shadow"), everybody)(silent())
+			for range 3 {
+				if w := send(h, "GET", "/"); w.Code != http.StatusOK || len(w.Header()) > 0 || time.Since(start) > 0 {
+					t.Errorf("%s: got %d %v after %v", text, w.Code, w.Header(), time.Since(start))
+				}
+			}
 		}
-	}
-	never := newLimit(node, bucket.MustRule("never", "0/minute; mode shadow"), everybody)(silent())
-	if w := send(never, "GET", "/"); w.Code != http.StatusOK || w.Header().Get("RateLimit") != `"0 per 1 minute";r=0` || w.Header().Get("Retry-After") != "" {
-		t.Errorf("got %d %v", w.Code, w.Header())
-	}
+	})
 }
 
 // A change of the mode has an effect on the next request.
@@ -51,7 +37,7 @@ func TestModesChange(t *testing.T) {
 	}{
 		{bucket.Enforce, 429, true},
 		{bucket.Off, 200, false}, // without headers
-		{bucket.Shadow, 200, true},
+		{bucket.Shadow, 200, false},
 		{bucket.Enforce, 429, true},
 	} {
 		if err := operator.Change(node, rule, "mode "+x.mode.String()); err != nil {

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 // Option changes a limit, or all limits if given to [New]. Options are a [Key], an [Answers],
@@ -167,9 +169,7 @@ func SkipIf(skip func(*http.Request) bool) Option {
 // SkipPreflights opens a hole: any client can send such requests, without a limit. So a handler
 // must do nothing for the method OPTIONS. With http.ServeMux, write a method into each pattern.
 func SkipPreflights() Option {
-	return SkipIf(func(r *http.Request) bool {
-		return r.Method == http.MethodOptions && r.Header.Get("Origin") != "" && r.Header.Get("Access-Control-Request-Method") != ""
-	})
+	return SkipIf(func(r *http.Request) bool { return middleware.IsPreflight(r.Method, r.Header) })
 }
 
 // Log sets the log for mistakes that show only at a request, for example a key function that fails.

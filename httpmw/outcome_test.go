@@ -32,7 +32,7 @@ func TestUnseenOutcomesStayCharged(t *testing.T) {
 		"a canceled call":               {handler: answer(499), charged: true},
 		"TimeoutHandler gives up":       {handler: http.TimeoutHandler(afterContext(answer(401)), time.Millisecond, ""), charged: true},
 		"an error after a hang-up":      {handler: afterContext(answer(500)), charged: true},
-		"a success after a hang-up":     {handler: afterContext(answer(200))},
+		"a success after a hang-up":     {handler: afterContext(answer(200)), charged: true},
 		"gRPC without a status":         {rpc("application/grpc", "a message"), true, true},
 		"gRPC-Web":                      {rpc("application/grpc-web", "grpc-status: 0\r\n"), true, true},
 		"gRPC-Web in base64":            {rpc("application/grpc-web-text", "AAAA"), true, true},
@@ -53,6 +53,35 @@ func TestUnseenOutcomesStayCharged(t *testing.T) {
 			charged, warns := remaining(t, node, rule, "everybody") == 4, strings.Contains(log.String(), "stays charged")
 			if charged != x.charged || warns != x.warns {
 				t.Errorf("%s: charged %t, log %q", name, charged, log.String())
+			}
+		})
+	}
+}
+
+// The client of a handler that is too slow gets 503 from an outer http.TimeoutHandler, whatever the handler writes.
+func TestOutcomeIsWhatTheClientGot(t *testing.T) {
+	for name, x := range map[string]struct {
+		before, after time.Duration // of WriteHeader
+		want          string
+	}{
+		"a success in time": {want: "[200 200 200 200 200]"},
+		"a late success":    {before: 2 * time.Second, want: "[503 503 503 429 429]"},
+		"a late body":       {after: 2 * time.Second, want: "[503 503 503 429 429]"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			limited := httpmw.New(newNode(t), everybody).Rule("slow", "3/hour", httpmw.OnlyStatus(503))
+			h := http.TimeoutHandler(limited.Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				time.Sleep(x.before)
+				w.WriteHeader(http.StatusOK)
+				time.Sleep(x.after)
+			})), time.Second, "")
+			var statuses []int
+			for range 5 {
+				statuses = append(statuses, send(h, "GET", "/").Code)
+				time.Sleep(2 * time.Second)
+			}
+			if got := fmt.Sprint(statuses); got != x.want {
+				t.Errorf("%s: got %s, want %s", name, got, x.want)
 			}
 		})
 	}

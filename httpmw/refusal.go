@@ -53,10 +53,7 @@ func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Den
 	case d.Impossible:
 		why.Status = http.StatusBadRequest // clients would repeat a 429 forever, and only a smaller request can pass
 	}
-	q.setFields(w.Header())
-	if len(q.Parts) > 1 {
-		q.limits.answers.setFields(w.Header(), q.limits.service.InForce(p.Rule, p.Key), &p.Decision) // again, so that this limit comes first
-	}
+	q.setFields(w.Header(), d)
 	if d.Impossible {
 		w.Header().Del("Retry-After") // of another limit; no wait helps
 	}
@@ -79,6 +76,9 @@ func (q *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
 		}
 	}
 	p := newProblem(why)
+	if a.Draft == NoDraft {
+		p.hideLimits(why)
+	}
 	if a.Message != nil {
 		p.Detail = a.Message(r, why)
 	}

@@ -52,6 +52,18 @@ func newProblem(why Refusal) problem {
 	return p
 }
 
+// hideLimits removes the names of limits, which tell their numbers.
+func (p *problem) hideLimits(why Refusal) {
+	p.Violated = nil
+	switch {
+	case why.Err != nil: // no limit has decided
+	case why.Status == http.StatusBadRequest:
+		p.Detail = "the request costs more than a limit ever allows; the request can never pass, so ask for less"
+	default:
+		p.Detail = ""
+	}
+}
+
 // write answers the request with the problem. No cache may keep the answer. The answer has no text
 // from the request, so a client can't make the answer long.
 func (p problem) write(w http.ResponseWriter, f form) {

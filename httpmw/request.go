@@ -16,6 +16,7 @@ type request struct {
 	inner  *http.Request // the copy with this context, for key functions and the handler
 
 	isStatusAtEnd bool // the response has begun, in a protocol that has the true status at the end
+	heldStatus    int  // of a response that has begun, but that an outer layer may still replace; or 0
 }
 
 // admit charges the request. If the result is false, admit has refused the request.
@@ -61,14 +62,32 @@ func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	returned = true
 }
 
-// beginResponse is called once, just before the header h is sent. It settles the charges, unless the true
-// status comes at the end of the response, and sets the header fields.
-func (q *request) beginResponse(status int, h http.Header) {
-	q.isStatusAtEnd = status == http.StatusOK && protocolOf(h) != plainHTTP
-	if !q.isStatusAtEnd {
+// beginResponse is called once, just before the header is sent. It settles the charges, unless the true
+// status is known only at the end, and sets the header fields.
+func (q *request) beginResponse(w http.ResponseWriter, status int) {
+	h := w.Header()
+	switch {
+	case status == http.StatusOK && protocolOf(h) != plainHTTP:
+		q.isStatusAtEnd = true
+	case q.mayBeReplaced(w):
+		q.heldStatus = status
+	default:
 		q.Settle(q.outcome(status, h))
 	}
-	q.setFields(h)
+	q.setFields(h, nil)
+}
+
+// mayBeReplaced reports whether w may hold the response back, and send another at the deadline, as
+// http.TimeoutHandler does.
+func (q *request) mayBeReplaced(w http.ResponseWriter) bool {
+	if _, hasDeadline := q.Deadline(); !hasDeadline {
+		return false
+	}
+	for unwrap(w) != nil {
+		w = unwrap(w)
+	}
+	_, canSend := w.(http.Flusher)
+	return !canSend
 }
 
 // hijacked is called in place of beginResponse when the handler takes over the connection.
@@ -81,10 +100,12 @@ func (q *request) hijacked(h http.Header) {
 func (q *request) end(w *response, returned bool) {
 	h := w.Header()
 	switch {
-	case w.committed && !q.isStatusAtEnd: // they are settled
+	case w.committed && !q.isOutcomeOpen():
 		return
 	case !returned:
 		q.Settle(unseen(http.StatusInternalServerError, h))
+	case q.heldStatus != 0:
+		q.Settle(q.outcome(q.heldStatus, h))
 	case q.isStatusAtEnd || h.Get(fieldGRPCStatus) != "":
 		q.Settle(q.rpcOutcome(h))
 	default:
@@ -92,20 +113,22 @@ func (q *request) end(w *response, returned bool) {
 		q.Settle(unseen(http.StatusOK, h))
 	}
 	if !w.committed {
-		q.setFields(h)
+		q.setFields(h, nil)
 	}
 }
+
+// isOutcomeOpen reports whether beginResponse has left the charges for the end.
+func (q *request) isOutcomeOpen() bool { return q.isStatusAtEnd || q.heldStatus != 0 }
 
 // statusClientClosed is the status of nginx and Connect for a request that the client has canceled.
 const statusClientClosed = 499
 
 // outcome returns the outcome for a status that the handler has written. A client can cut a handler short,
-// by hanging up or by a timeout in a header. The resulting error says nothing about the work so far.
+// by hanging up or by a timeout in a header. The resulting error says nothing about the work so far. And once the
+// context has ended, not even a success reaches the client.
 func (q *request) outcome(status int, h http.Header) middleware.Outcome {
-	failed := status >= http.StatusBadRequest
-	wasCanceled := failed && q.Err() != nil
 	gaveUp := status == statusClientClosed || status == http.StatusGatewayTimeout
-	return middleware.Outcome{Status: status, Failed: failed, Response: h, Unseen: wasCanceled || gaveUp}
+	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: gaveUp || q.Ended() != nil}
 }
 
 // rpcOutcome returns the outcome of a call of gRPC or Connect whose handler has returned.
@@ -145,12 +168,10 @@ func (f closer) Close() error {
 	return nil
 }
 
-// setFields sets the header fields for all decisions.
-func (q *request) setFields(h http.Header) {
-	for _, p := range q.Parts {
-		if p.IsShown() {
-			q.limits.answers.setFields(h, q.limits.service.InForce(p.Rule, p.Key), p.State())
-		}
+// setFields sets the header fields for all decisions. denial is nil for an admitted request.
+func (q *request) setFields(h http.Header, denial *middleware.Denial) {
+	for p := range q.Shown(denial) {
+		q.limits.answers.setFields(h, q.InForce(p), p.State())
 	}
 }
 

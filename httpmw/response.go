@@ -37,7 +37,7 @@ func (w *response) writer() http.ResponseWriter {
 func (w *response) WriteHeader(status int) {
 	isFinal := status >= 200 || status == http.StatusSwitchingProtocols // or else informational
 	if isFinal && w.commit() {
-		w.request.beginResponse(status, w.Header())
+		w.request.beginResponse(w.ResponseWriter, status)
 	}
 	w.ResponseWriter.WriteHeader(status)
 }

@@ -73,7 +73,7 @@ func ExampleWithSettle() {
 	transport := &outgoing.Transport{
 		Limiter:    node,
 		Rule:       bucket.MustRule("model tokens", "90000/minute"),
-		Cost:       func(r *http.Request) int64 { return r.ContentLength/4 + 500 }, // the question, and a usual answer
+		Cost:       func(r *http.Request) int64 { return min(r.ContentLength/4, 8000) + 500 }, // the question, and a usual answer
 		Requests:   bucket.MustRule("model requests", "500/minute burst 5"),
 		Concurrent: bucket.MustRule("model calls", "20 concurrent"),
 	}
@@ -99,7 +99,13 @@ func ExampleWithSettle() {
 	}
 	fmt.Println(answer.Usage.TotalTokens, err)
 
-	// Output: 1800 <nil>
+	photo := strings.Repeat("AAAA", 100_000) // 300 KB in base64
+	_, err = ask(ctx, "Which fish is this? "+photo)
+	fmt.Println(err)
+
+	// Output:
+	// 1800 <nil>
+	// <nil>
 }
 
 type completion struct {

@@ -12,7 +12,7 @@ import (
 // decide decides the parts, up to the first denial. First come the questions that need no refund if
 // another limit denies the request. Last come the limits under which the request waits.
 func (q *Request[R]) decide() error {
-	for _, step := range []func() error{q.peekAndAcquire, q.take, q.waitForTokens} {
+	for _, step := range []func() error{q.chargeArisen, q.peekAndAcquire, q.take, q.waitForTokens} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -96,16 +96,43 @@ func (p *Part[R]) record(d bucket.Decision, err error) error {
 
 func (q *Request[R]) isDenied() bool { return slices.ContainsFunc(q.Parts, (*Part[R]).IsDenied) }
 
-// waitForTurn waits for the turn of the request under all leaky buckets. It returns an error if the
-// context ends earlier, and returns at once if the deadline is too early.
-func (q *Request[R]) waitForTurn() error {
-	var delay time.Duration
+// Delay returns the time until the turn of the request under all leaky buckets, counted from the decision.
+func (q *Request[R]) Delay() (delay time.Duration) {
 	for _, p := range q.Parts {
-		if p.Limit.Wait == nil {
-			delay = max(delay, p.Decision.Delay)
+		delay = max(delay, q.delayOf(p))
+	}
+	return delay
+}
+
+// delayOf returns the time until the turn of p. A rule that isn't enforced delays nobody.
+func (q *Request[R]) delayOf(p *Part[R]) time.Duration {
+	if p.Decision.Delay == 0 || p.Limit.Wait != nil {
+		return 0
+	}
+	if q.InForce(p).Mode() != bucket.Enforce {
+		return 0
+	}
+	return p.Decision.Delay
+}
+
+// denyDelayed denies the parts whose turn isn't now.
+func (q *Request[R]) denyDelayed() {
+	for _, p := range q.Parts {
+		if delay := q.delayOf(p); delay > 0 {
+			d := &p.Decision
+			d.Allowed, d.Reason, d.RetryAfter, d.Delay, d.Remaining = false, bucket.ByLimit, delay, 0, 0
 		}
 	}
-	if delay == 0 {
+}
+
+// waitForTurn waits for the turn of the request, if that is the task of this package. It returns an error if the
+// context ends earlier, and returns at once if the deadline is too early.
+func (q *Request[R]) waitForTurn() error {
+	if q.waiter == NobodyWaits {
+		q.denyDelayed()
+	}
+	delay := q.Delay()
+	if delay == 0 || q.waiter == CallerWaits {
 		return nil
 	}
 	if deadline, ok := q.Deadline(); ok && time.Until(deadline) < delay {

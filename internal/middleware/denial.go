@@ -41,7 +41,7 @@ func (q *Request[R]) denial() *Denial {
 
 // failedClosed reports whether the failure policy Deny has denied p.
 func (q *Request[R]) failedClosed(p *Part[R]) bool {
-	return p.Decision.Reason == bucket.ByPolicy && q.service.InForce(p.Rule, p.Key).FailurePolicy() == bucket.Deny
+	return p.Decision.Reason == bucket.ByPolicy && q.InForce(p).FailurePolicy() == bucket.Deny
 }
 
 // markDenied tells the requests around q that q doesn't go on. The request around a denied message was

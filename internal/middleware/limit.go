@@ -25,6 +25,8 @@ type Limit[R any] struct {
 	LookFirst     bool                                 // charges only the true cost
 	IsPenalty     bool                                 // charges only denials
 	Wait          WaitFunc                             // waits instead of a denial, or nil
+
+	hasArisen bool // see Arisen
 }
 
 // WaitFunc charges tokens to key, and returns when it's the turn of the request, as Wait of a

@@ -2,7 +2,6 @@ package middleware
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -145,13 +144,12 @@ func (q *Request[R]) reopenLedger(p *Part[R]) {
 // chargeLedger adds a final cost to the ledger of p. An error is harmless; see closeLedger.
 func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
 	ctx := context.WithoutCancel(q.Context)
-	isLog := func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog }
 	var d bucket.Decision
 	var err error
-	if slices.ContainsFunc(q.service.InForce(p.Rule, p.Key).Limits(), isLog) { // Adjust can't charge a log
-		d, err = q.service.limiter.Take(ctx, p.Rule, ledger.Key(p.Key), cost)
-	} else {
+	if canOwe(q.InForce(p)) {
 		d, err = q.service.limiter.Adjust(ctx, p.Rule, ledger.Key(p.Key), cost)
+	} else {
+		d, err = q.service.limiter.Take(ctx, p.Rule, ledger.Key(p.Key), cost)
 	}
 	q.noteSilence(d, err)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"slices"
 	"sync"
@@ -25,6 +26,7 @@ type Request[R any] struct {
 
 	service      *Service
 	limits       []Limit[R]
+	waiter       Waiter
 	outer        *Request[R]           // of the next middleware around this one, or nil
 	admitted     time.Time             // zero unless a part has a ledger
 	deniedInside atomic.Bool           // a limit inside of the handler has denied the request
@@ -49,12 +51,31 @@ type Part[R any] struct {
 // IsDenied reports whether the limit has denied the request.
 func (p *Part[R]) IsDenied() bool { return p.Decided && !p.Decision.Allowed }
 
-// IsShown reports whether the client is told about the limit. A penalty shows only when it denies.
-func (p *Part[R]) IsShown() bool {
+// InForce returns the rule that decides p.
+func (q *Request[R]) InForce(p *Part[R]) *bucket.Rule { return q.service.InForce(p.Rule, p.Key) }
+
+// Shown returns the parts that the client is told about. After a denial among several parts, the one with the
+// longest RetryAfter comes again at the end, so that its fields come first.
+func (q *Request[R]) Shown(denial *Denial) iter.Seq[*Part[R]] {
+	return func(yield func(*Part[R]) bool) {
+		for _, p := range q.Parts {
+			if q.IsShown(p) && !yield(p) {
+				return
+			}
+		}
+		if denial != nil && len(q.Parts) > 1 {
+			yield(q.Parts[denial.Place])
+		}
+	}
+}
+
+// IsShown reports whether the client is told about the limit of p. A penalty shows only when it denies. A rule
+// that isn't enforced never shows, because clients slow down by what they are told.
+func (q *Request[R]) IsShown(p *Part[R]) bool {
 	if p.Limit.IsPenalty {
 		return p.IsDenied()
 	}
-	return p.Decided
+	return p.Decided && !p.Decision.WouldDeny && q.InForce(p).Mode() == bucket.Enforce
 }
 
 // State returns the decision, or the state of the key after the true cost was charged.
@@ -112,6 +133,11 @@ func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r
 	if err := q.addParts(r); err != nil {
 		return nil, err
 	}
+	return q.admit()
+}
+
+// admit decides the parts, and undoes their charges unless the request goes on.
+func (q *Request[R]) admit() (*Denial, error) {
 	err := q.decideOrQueue()
 	if err == nil && !q.isDenied() {
 		err = q.waitForTurn()
@@ -142,7 +168,7 @@ func (q *Request[R]) addParts(r R) error {
 		p, err := q.newPart(limit, r)
 		// A function that looks up the user or the plan finds nothing once the context has ended. The
 		// client decides when that is, and must not become exempt by it.
-		if ended := q.ended(); ended != nil {
+		if ended := q.Ended(); ended != nil {
 			return ended
 		}
 		if err != nil {
@@ -158,8 +184,8 @@ func (q *Request[R]) addParts(r R) error {
 	return nil
 }
 
-// ended is Err, but doesn't wait for the timer of the deadline: a database may notice the deadline first.
-func (q *Request[R]) ended() error {
+// Ended is Err, but doesn't wait for the timer of the deadline: a database may notice the deadline first.
+func (q *Request[R]) Ended() error {
 	if deadline, ok := q.Deadline(); ok && time.Until(deadline) <= 0 {
 		return context.DeadlineExceeded
 	}
@@ -179,14 +205,21 @@ func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
 	switch {
 	case err == nil:
 		return p, nil
-	case errors.Is(err, ErrExempt), q.ended() != nil:
-		return nil, nil
-	case q.service.InForce(p.Rule, p.Key).Mode() != bucket.Enforce:
-		q.service.Report(q, "a request can't be charged, and would be refused in the mode enforce", p.Rule.Name(), "error", err)
+	case errors.Is(err, ErrExempt), q.Ended() != nil:
 		return nil, nil
 	}
-	q.service.Report(q, "a request can't be charged, and is refused; check the functions for key and cost, or give such requests a key with FirstOf", p.Rule.Name(), "error", err)
-	return nil, err
+	return nil, q.service.Unchargeable(q, q.InForce(p), err)
+}
+
+// Unchargeable logs that a request has no key or no cost. It returns err if the request must be refused, and nil
+// if the rule in force refuses nobody.
+func (s *Service) Unchargeable(ctx context.Context, inForce *bucket.Rule, err error) error {
+	if inForce.Mode() != bucket.Enforce {
+		s.Report(ctx, "a request can't be charged, and would be refused in the mode enforce", inForce.Name(), "error", err)
+		return nil
+	}
+	s.Report(ctx, "a request can't be charged, and is refused; check the functions for key and cost, or give such requests a key with FirstOf", inForce.Name(), "error", err)
+	return err
 }
 
 // fill sets the key and the tokens of p.
@@ -195,11 +228,11 @@ func (p *Part[R]) fill(r R) error {
 	if err != nil {
 		return &RequestError{Err: err}
 	}
-	tokens, err := p.Limit.tokens(r)
+	p.Key = ledger.Escape(key)
+	p.tokens, err = p.Limit.tokens(r)
 	if err != nil {
 		return &RequestError{Err: err, ByCost: true}
 	}
-	p.Key, p.tokens = ledger.Escape(key), tokens
 	return nil
 }
 

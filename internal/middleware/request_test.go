@@ -217,7 +217,7 @@ func TestIsShown(t *testing.T) {
 	s, abuse, api := newService(t), newLimit("abuse", "1/day", penalty), newLimit("api", "0/day")
 	for _, want := range [][2]bool{{false, true}, {true, false}} {
 		q, _, _ := s.admit(call{}, abuse, api)
-		if got := [2]bool{q.Parts[0].IsShown(), q.Parts[1].IsShown()}; got != want {
+		if got := [2]bool{q.IsShown(q.Parts[0]), q.IsShown(q.Parts[1])}; got != want {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	}

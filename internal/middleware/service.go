@@ -1,11 +1,13 @@
-// Package middleware charges requests under the limits of a service, for httpmw and grpcmw. R is the
-// type of a request.
+// Package middleware charges requests under the limits of a service, for every way in: httpmw, grpcmw,
+// contrib/httpapi and contrib/envoyrls. R is the type of a request.
 //
 //	var q middleware.Request[*http.Request]
 //	denial, err := q.Admit(r.Context(), service, limits, r.WithContext(&q))
 //	... // answer the request, or call its handler with the context q
 //	q.Settle(outcome)
 //	q.Release()
+//
+// If another program serves the request, see [Service.Admit].
 package middleware
 
 import (

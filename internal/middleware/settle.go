@@ -13,8 +13,9 @@ type Outcome struct {
 	Status   int  // of HTTP or gRPC
 	Failed   bool // Status is an error
 	Response any  // for Limit.CostAfter
-	// Unseen means that Status may not be the result of the handler's work: the handler has panicked or
-	// was cut short, or its result is written outside of the middleware. Such an outcome lowers no charge.
+	// Unseen means that Status may not be what the client gets: the handler has panicked,
+	// the context has ended, or the result is written outside of the middleware.
+	// Such an outcome lowers no charge.
 	Unseen bool
 }
 
@@ -71,7 +72,7 @@ func (q *Request[R]) canSettle(p *Part[R]) bool {
 		return false
 	}
 	isFree := p.Decision.WouldDeny || p.Decision.Receipt.IsFree()
-	return !isFree && q.service.InForce(p.Rule, p.Key).Mode() != bucket.Off
+	return !isFree && q.InForce(p).Mode() != bucket.Off
 }
 
 // ReportUnseen logs, once for each limit that charges by the status, that the service hides the status.

@@ -42,6 +42,7 @@ func TestReleaseIsCalledOnce(t *testing.T) {
 		"a delay too long": {decision: bucket.Decision{Allowed: true, Delay: time.Hour}},
 	} {
 		simulate(t, name, func(s *service) {
+			l.Limiter = s.node
 			s.use(l)
 			q, denial, err := s.admit(s.within(time.Minute), newLimit("slots", "2 concurrent"))
 			if runs := denial == nil && err == nil; q.HasSlots() != runs {

@@ -60,17 +60,10 @@ func orMissing(key string, missing error) (string, error) {
 	return key, nil
 }
 
-// Header counts by a header of HTTP, or by metadata of gRPC. The key lacks the parts of a credential that
-// have several valid spellings: the scheme Bearer, and the signature of a JWT.
+// Header counts by a header of HTTP, or by metadata of gRPC; see HeaderKey.
 func Header[R any](name string, missing error, read func(R) string) Key[R] {
 	name = http.CanonicalHeaderKey(name)
-	return Field("header "+name, missing, read, func(value string) string {
-		value = trim(value)
-		if token := afterBearer(value); name == "Authorization" && token != "" {
-			value = token
-		}
-		return withoutSignature(value)
-	})
+	return Field("header "+name, missing, read, func(value string) string { return HeaderKey(name, value) })
 }
 
 // Cookie counts by a digest of a cookie. header returns the lines of the header Cookie.
@@ -90,7 +83,7 @@ func Cookie[R any](name string, header func(R) []string) Key[R] {
 // Bearer counts by a digest of a bearer token. authorization returns the header Authorization.
 func Bearer[R any](authorization func(R) string) Key[R] {
 	read := func(r R) string {
-		token := afterBearer(trim(authorization(r)))
+		token := afterBearer(authorization(r))
 		if strings.ContainsAny(token, " \t,") {
 			return ""
 		}
@@ -107,30 +100,10 @@ func Bearer[R any](authorization func(R) string) Key[R] {
 // BasicUser counts by the user name of Basic authentication. authorization returns the header Authorization.
 func BasicUser[R any](authorization func(R) string) Key[R] {
 	return Plain("user name", Missing("user name of Basic authentication missing"), func(r R) string {
-		user, _, _ := (&http.Request{Header: http.Header{"Authorization": {authorization(r)}}}).BasicAuth()
+		user, _, _ := (&http.Request{Header: http.Header{"Authorization": {credentials(authorization(r))}}}).BasicAuth()
 		return user
 	})
 }
-
-// afterBearer returns the text after the scheme Bearer, or "".
-func afterBearer(value string) string {
-	scheme, token, _ := strings.Cut(value, " ")
-	if !strings.EqualFold(scheme, "Bearer") {
-		return ""
-	}
-	return trim(token)
-}
-
-// withoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Other texts stay the same.
-func withoutSignature(text string) string {
-	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
-		return text[:strings.LastIndexByte(text, '.')]
-	}
-	return text
-}
-
-// trim removes the white space that RFC 9110 allows around a value.
-func trim(s string) string { return strings.Trim(s, " \t") }
 
 // ContextValue counts by the value of key in the context. value returns it for a request.
 func ContextValue[R any](key any, value func(R) any) Key[R] {
@@ -181,14 +154,11 @@ func Address[R any](finder *clientaddr.Finder, client func(R) (netip.Addr, error
 		if v[field] == "" {
 			return "", Missing("address missing")
 		}
-		if prefix, err := netip.ParsePrefix(v[field]); err == nil && finder.Key(prefix.Addr()) == prefix.Masked().String() {
-			return prefix.Masked().String(), nil // the key itself
-		}
-		address, ok := clientaddr.Parse(v[field])
+		key, ok := finder.KeyOfText(v[field])
 		if !ok {
 			return "", fmt.Errorf("%s: %q is not an IP address such as 203.0.113.7 or 2001:db8::7", field, v[field])
 		}
-		return finder.Key(address), nil
+		return key, nil
 	}
 	return Key[R]{Source: source, Of: func(r R) (string, error) {
 		address, err := client(r)
@@ -223,4 +193,9 @@ func combined[R any](name string, keys []Key[R]) (source catalog.Source, ofReque
 	}
 	source.Text = name + "(" + strings.Join(texts, ", ") + ")"
 	return source, ofRequest, ofValues
+}
+
+// IsPreflight reports whether a request asks for permission to send another one (CORS).
+func IsPreflight(method string, h http.Header) bool {
+	return method == http.MethodOptions && h.Get("Origin") != "" && h.Get("Access-Control-Request-Method") != ""
 }

@@ -1,4 +1,4 @@
-// Package clientaddr finds the address of a client behind proxies, for httpmw and grpcmw.
+// Package clientaddr finds the address of a client behind proxies, and makes its key.
 //
 //	finder, err := clientaddr.New(clientaddr.Config{TrustedProxies: proxies})
 //	...
@@ -151,7 +151,7 @@ func (f *Finder) trusts(proxy netip.Addr, place int) bool {
 // Key returns the text under which a client is counted: the address, or its prefix if not all bits
 // count.
 func (f *Finder) Key(client netip.Addr) string {
-	client = embedded(client)
+	client = Embedded(client)
 	bits := f.cfg.PrefixV4
 	if client.Is6() {
 		bits = f.cfg.PrefixV6
@@ -162,32 +162,68 @@ func (f *Finder) Key(client netip.Addr) string {
 	return netip.PrefixFrom(client, bits).Masked().String()
 }
 
+// KeyOfText returns the key for an address with or without a port, or for the text of a key itself.
+func (f *Finder) KeyOfText(text string) (key string, ok bool) {
+	if address, ok := Parse(text); ok {
+		return f.Key(address), true
+	}
+	prefix, err := netip.ParsePrefix(text)
+	if err != nil {
+		return "", false
+	}
+	key = prefix.Masked().String()
+	return key, f.Key(prefix.Addr()) == key
+}
+
+// Default returns a Finder that trusts no header, and counts the default numbers of bits.
+func Default() *Finder {
+	f, _ := New(Config{}) // the zero Config is valid
+	return f
+}
+
 // Bits returns the numbers of bits of an address that count.
 func (f *Finder) Bits() (v4, v6 int) { return f.cfg.PrefixV4, f.cfg.PrefixV6 }
 
 // Prefixes of IPv6 addresses that contain the IPv4 address of the client.
 var (
-	nat64  = netip.MustParsePrefix("64:ff9b::/96") // RFC 6052, section 2.1
-	six24  = netip.MustParsePrefix("2002::/16")    // RFC 3056, section 2
-	teredo = netip.MustParsePrefix("2001::/32")    // RFC 4380, section 4
+	nat64   = netip.MustParsePrefix("64:ff9b::/96")   // RFC 6052, section 2.1
+	local64 = netip.MustParsePrefix("64:ff9b:1::/48") // RFC 8215
+	six24   = netip.MustParsePrefix("2002::/16")      // RFC 3056, section 2
+	teredo  = netip.MustParsePrefix("2001::/32")      // RFC 4380, section 4
 )
 
-// embedded returns the IPv4 address that a translator or a tunnel has written into an IPv6 address.
+// Embedded returns the IPv4 address that a translator or a tunnel has written into an IPv6 address.
 // Otherwise all IPv4 clients of a translator would share a bucket, and each client of 6to4 would have
 // 65536 buckets.
-func embedded(a netip.Addr) netip.Addr {
+func Embedded(a netip.Addr) netip.Addr {
 	if !a.Is6() {
 		return a
 	}
 	switch b := a.As16(); {
 	case nat64.Contains(a):
 		return netip.AddrFrom4([4]byte(b[12:]))
+	case local64.Contains(a):
+		return translated(b)
 	case six24.Contains(a):
 		return netip.AddrFrom4([4]byte(b[2:6]))
 	case teredo.Contains(a):
 		return netip.AddrFrom4([4]byte{^b[12], ^b[13], ^b[14], ^b[15]})
 	}
 	return a
+}
+
+// translated returns the IPv4 address behind a translator's prefix of unknown length. The address follows
+// the prefix, leaves byte 8 out, and has only zeros after it (RFC 6052, section 2.2).
+func translated(b [16]byte) netip.Addr {
+	switch {
+	case b[13]|b[14]|b[15] != 0: // a prefix of 96 bits
+		return netip.AddrFrom4([4]byte(b[12:]))
+	case b[12] != 0: // 64 bits
+		return netip.AddrFrom4([4]byte(b[9:13]))
+	case b[11] != 0: // 56 bits
+		return netip.AddrFrom4([4]byte{b[7], b[9], b[10], b[11]})
+	}
+	return netip.AddrFrom4([4]byte{b[6], b[7], b[9], b[10]})
 }
 
 // Prefixes is a set of networks.
@@ -205,6 +241,10 @@ func NewPrefixes(list []netip.Prefix) Prefixes {
 	}
 	return ps
 }
+
+// ContainClient is Contain, but also finds a client by the IPv4 address under which it is counted. Proxies are
+// trusted only by Contain.
+func (ps Prefixes) ContainClient(a netip.Addr) bool { return ps.Contain(a) || ps.Contain(Embedded(a)) }
 
 // Contain reports whether a is in one of the networks.
 func (ps Prefixes) Contain(a netip.Addr) bool {

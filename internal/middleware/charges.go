@@ -1,0 +1,143 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+)
+
+// Charge is a part of a request that another program serves: a proxy, or a caller of the JSON API.
+type Charge struct {
+	Rule   *bucket.Rule // not a concurrency limit, because nobody tells when the request ends
+	Key    string
+	Tokens int64 // at least 0, unless the cost has arisen
+	Timing Timing
+}
+
+// Timing says when the cost of a Charge arises.
+type Timing int
+
+const (
+	// InAdvance is a cost that the request asks for. It is charged only if all limits allow the request.
+	InAdvance Timing = iota
+	// Later is a cost that isn't known yet. The request passes if a token is left, and is charged nothing.
+	Later
+	// Arisen is the cost of work that is done. It is charged in any case, and denied if it leaves a debt. A
+	// negative cost gives tokens back, and is never denied.
+	Arisen
+)
+
+// Waiter says who waits for the turn of a request under a leaky bucket.
+type Waiter int
+
+// The waiters.
+const (
+	WaitHere    Waiter = iota // Admit returns at the turn
+	CallerWaits               // the caller passes Delay on
+	NobodyWaits               // a request is denied unless its turn is now
+)
+
+// Remote is a request that another program serves. Its Parts have the order of its charges.
+type Remote = Request[struct{}]
+
+// Admit is Request.Admit for a request that another program serves. As in TakeAll, each charge counts,
+// also if another one has the same rule and key.
+func (s *Service) Admit(ctx context.Context, charges []Charge, waiter Waiter) (*Remote, *Denial, error) {
+	q := &Remote{Context: ctx, service: s, waiter: waiter}
+	for _, c := range charges {
+		limit := &Limit[struct{}]{LookFirst: c.Timing == Later, hasArisen: c.Timing == Arisen}
+		q.Parts = append(q.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: ledger.Escape(c.Key), tokens: c.Tokens})
+	}
+	denial, err := q.admit()
+	return q, denial, err
+}
+
+// Cancel gives back the charges of an admitted request that was refused after all.
+func (q *Request[R]) Cancel() { q.giveBack() }
+
+// Peek is that of the limiter, for the key of a client.
+func (s *Service) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	return s.limiter.Peek(ctx, rule, ledger.Escape(key), tokens)
+}
+
+// Adjust is that of the limiter, for the key of a client.
+func (s *Service) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	return s.limiter.Adjust(ctx, rule, ledger.Escape(key), tokens)
+}
+
+// Usage is that of the limiter, for the key of a client.
+func (s *Service) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket.Usage, error) {
+	return s.limiter.Usage(ctx, rule, ledger.Escape(key))
+}
+
+// Reset is that of the limiter, for the key of a client.
+func (s *Service) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
+	return s.limiter.Reset(ctx, rule, ledger.Escape(key))
+}
+
+// chargeArisen decides the parts whose costs have arisen. A denial of one doesn't spare the others.
+func (q *Request[R]) chargeArisen() error {
+	var calls []func()
+	var errs []error
+	for _, p := range q.Parts {
+		if p.Limit.hasArisen {
+			i := len(errs)
+			errs = append(errs, nil)
+			calls = append(calls, func() { errs[i] = p.record(q.chargeForGood(p)) })
+		}
+	}
+	inParallel(calls)
+	if q.isDenied() {
+		return nil
+	}
+	return errors.Join(errs...)
+}
+
+// chargeForGood charges the cost of p that has arisen. The decision has no receipt, so nothing gives the cost back.
+func (q *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
+	if p.tokens < 0 {
+		return q.giveTokensBack(p), nil
+	}
+	limiter, rule := q.service.limiter, q.InForce(p)
+	if rule.Mode() == bucket.Shadow { // it doesn't count the requests that it would have denied
+		if d, err := limiter.Peek(q.Context, p.Rule, p.Key, 1); err == nil && d.WouldDeny {
+			return d, nil
+		}
+	}
+	if !canOwe(rule) {
+		return q.fillLog(p)
+	}
+	if _, err := limiter.Adjust(q.Context, p.Rule, p.Key, p.tokens); err != nil {
+		return bucket.Decision{}, err
+	}
+	return limiter.Peek(q.Context, p.Rule, p.Key, 0)
+}
+
+// giveTokensBack has no error, because the node keeps trying, and the other parts still need their decisions.
+func (q *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
+	d, err := q.service.limiter.Adjust(q.Context, p.Rule, p.Key, p.tokens)
+	if err != nil {
+		return bucket.Decision{Allowed: true, Degraded: true, Limit: p.Rule.Limits()[0]}
+	}
+	d.Receipt = bucket.Receipt{}
+	return d
+}
+
+// fillLog charges as much of the cost of p as a rule without debts has room for.
+func (q *Request[R]) fillLog(p *Part[R]) (bucket.Decision, error) {
+	d, err := q.service.limiter.TakeAtMost(context.WithoutCancel(q.Context), p.Rule, p.Key, p.tokens)
+	if err == nil && d.Receipt.Tokens() < p.tokens {
+		q.service.Report(q, "a part of a cost isn't charged, because a log has no debt; choose another algorithm, such as sliding", p.Rule.Name())
+		return q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1)
+	}
+	d.Receipt = bucket.Receipt{}
+	return d, err
+}
+
+// canOwe reports whether all limits of a rule can have a debt.
+func canOwe(rule *bucket.Rule) bool {
+	return !slices.ContainsFunc(rule.Limits(), func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog })
+}

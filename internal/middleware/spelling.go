@@ -1,0 +1,70 @@
+package middleware
+
+import (
+	"net"
+	"strings"
+)
+
+// HeaderKey returns the key for the value of a header. It is the same for all spellings that a server takes
+// for one value. The case of name doesn't matter.
+func HeaderKey(name, value string) string {
+	is := func(other string) bool { return strings.EqualFold(name, other) }
+	value = trim(value)
+	switch {
+	case is("Authorization"), is("Proxy-Authorization"):
+		if token := afterBearer(value); token != "" {
+			return withoutSignature(token)
+		}
+		value = credentials(value)
+	case is("Host"), is("X-Forwarded-Host"), is(":authority"):
+		return hostName(value)
+	}
+	return withoutSignature(value)
+}
+
+// credentials returns a value of Authorization with a scheme such as "Basic", and one space after it. The case
+// of a scheme and the number of spaces mean nothing (RFC 9110, section 11.4).
+func credentials(value string) string {
+	scheme, rest := cutScheme(value)
+	if rest == "" { // an API key without a scheme
+		return scheme
+	}
+	return strings.ToUpper(scheme[:1]) + strings.ToLower(scheme[1:]) + " " + rest
+}
+
+// afterBearer returns the text after the scheme Bearer, or "".
+func afterBearer(value string) string {
+	if scheme, token := cutScheme(value); strings.EqualFold(scheme, "Bearer") {
+		return token
+	}
+	return ""
+}
+
+// cutScheme splits a value of Authorization at the first white space.
+func cutScheme(value string) (scheme, rest string) {
+	value = trim(value)
+	end := strings.IndexAny(value, " \t")
+	if end < 0 {
+		return value, ""
+	}
+	return value[:end], trim(value[end:])
+}
+
+// hostName returns a host in lower case, without its port and a final dot. A client can vary all three.
+func hostName(value string) string {
+	if host, _, err := net.SplitHostPort(value); err == nil {
+		value = host
+	}
+	return strings.ToLower(strings.Trim(value, "[]."))
+}
+
+// withoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Other texts stay the same.
+func withoutSignature(text string) string {
+	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
+		return text[:strings.LastIndexByte(text, '.')]
+	}
+	return text
+}
+
+// trim removes the white space that RFC 9110 allows around a value.
+func trim(s string) string { return strings.Trim(s, " \t") }
