@@ -31,12 +31,12 @@ func TestWebPagesAreRefused(t *testing.T) {
 		method, url, headers string
 		status               int
 	}{
-		"rebinding":                 {"POST", foreign + "/charge", json + origin, 403},
-		"rebinding without Origin":  {"POST", foreign + "/charge", json, 403},
+		"rebinding":                 {"POST", foreign + "/adjust", json + origin, 403},
+		"rebinding without Origin":  {"POST", foreign + "/adjust", json, 403},
 		"rebinding at /auth":        {"GET", foreign + byHeader, forwarded + user, 403},
 		"a name like localhost":     {"POST", "http://localhost.evil.example/take", json, 403},
 		"a name like an address":    {"POST", "http://127.0.0.1.evil.example/take", json, 403},
-		"another origin":            {"POST", own + "/charge", json + origin, 403},
+		"another origin":            {"POST", own + "/adjust", json + origin, 403},
 		"a sandbox":                 {"POST", own + "/take", json + "Origin: null", 403},
 		"only Sec-Fetch-Site":       {"POST", own + "/usage", json + "Sec-Fetch-Site: cross-site", 403},
 		"a form of an old browser":  {"POST", own + "/take", "Content-Type: application/x-www-form-urlencoded", 415},

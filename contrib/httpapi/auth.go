@@ -1,78 +1,103 @@
 package httpapi
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"net/http"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 // maxAuthKeySize is larger than maxKeySize, because a header may be a whole token, such as a JWT.
 const maxAuthKeySize = 8 << 10
 
-// auth answers a proxy's question whether a request may pass. It doesn't use the middleware of package
-// httpmw, which refuses a gRPC client with status 200: a proxy would let that request pass.
+// auth answers a proxy's question whether a request may pass. It doesn't write the refusals of package
+// httpmw, which gives a gRPC client the status 200: a proxy would let that request pass.
 func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 	rule, err := a.rule(r.PathValue("rule"))
 	if err != nil {
 		return err
 	}
-	key, err := a.authKey(r)
-	isTrial := rule.Mode() != bucket.Enforce // and so refuses nobody
-	isExempt := errors.Is(err, httpmw.ErrExempt)
-	if err != nil && (isTrial || isExempt) {
+	header := r.PathValue("name")
+	if !isHeaderName(header) {
+		return &problem{http.StatusNotFound, "name", "not the name of a header; use letters, digits, - and _"}
+	}
+	key, err := a.authKey(r, header)
+	switch {
+	case err == nil:
+		err = a.pass(w, r, rule, key)
+	case errors.Is(err, httpmw.ErrExempt):
+		err = nil
+	default:
+		err = a.service.Unchargeable(r.Context(), a.service.InForce(rule, ""), err)
+	}
+	if err == nil {
 		w.WriteHeader(http.StatusNoContent)
-		return nil
 	}
+	return err
+}
+
+// pass charges a proxy's request, and returns at its turn. The error says why the request must not pass.
+func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, key string) error {
+	q, denial, err := a.service.Admit(r.Context(), []middleware.Charge{{Rule: rule, Key: key, Tokens: 1}}, middleware.WaitHere)
 	if err != nil {
 		return err
 	}
-	d, err := a.node.Take(r.Context(), rule, key, 1)
-	if err != nil {
-		return err
+	setHeaders(w.Header(), q, denial)
+	if denial != nil {
+		return &problem{status: statusOf(denial), detail: "the request is denied; the reason: " + q.Parts[denial.Place].Decision.Reason.String()}
 	}
-	httpmw.SetHeaders(w.Header(), rule, d)
-	if !d.Allowed {
-		return &problem{status: statusOf(d), detail: "the request is denied; the reason: " + d.Reason.String()}
-	}
-	if err := sleep(r.Context(), d.Delay); err != nil { // the queue of a leaky bucket
-		_ = a.node.Refund(r.Context(), d.Receipt) // or the turn stays unused
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
 
-// authKey returns the key that the path asks for. Proxies pass on the client's headers, and Caddy also the
-// client's query, so with any other way to name the source a client could choose its own bucket.
-func (a *api) authKey(r *http.Request) (string, error) {
-	name := r.PathValue("name")
-	var source httpmw.Key
-	switch {
-	case name != "" && !isHeaderName(name):
-		return "", &problem{http.StatusNotFound, "name", "not the name of a header; use letters, digits, - and _"}
-	case name != "":
-		source = httpmw.Header(name)
-	case a.options.Client != nil:
-		name, source = "client", a.options.Client
-	case r.Header.Get("X-Forwarded-For") == "": // all clients would share the bucket of the proxy's address
-		return "", invalid("X-Forwarded-For", "missing; let the proxy set it to the client's address")
-	default:
-		name, source = "X-Forwarded-For", a.forwarded
+// authKey returns the key that the path asks for: that of a header, or without one that of the client. Proxies
+// pass on the client's headers, and Caddy also the client's query, so with any other way to name the source a
+// client could choose its own bucket.
+func (a *api) authKey(r *http.Request, header string) (string, error) {
+	if header == "" {
+		return a.clientKey(r)
 	}
+	sent := header
+	if http.CanonicalHeaderKey(header) == "Host" { // that of r is the sidecar
+		sent = "X-Forwarded-Host"
+	}
+	if r.Header.Get(sent) == "" && isPreflight(r) {
+		return a.clientKey(r)
+	}
+	return keyOf(r, httpmw.Header(sent), sent)
+}
+
+func (a *api) clientKey(r *http.Request) (string, error) {
+	if a.options.Client != nil {
+		return keyOf(r, a.options.Client, "client")
+	}
+	if r.Header.Get("X-Forwarded-For") == "" { // all clients would share the bucket of the proxy's address
+		return "", invalid("X-Forwarded-For", "missing; let the proxy set it to the client's address")
+	}
+	return keyOf(r, a.forwarded, "X-Forwarded-For")
+}
+
+// keyOf calls a key function. field names it in errors.
+func keyOf(r *http.Request, source httpmw.Key, field string) (string, error) {
 	key, err := source.Key(r)
 	switch {
 	case errors.Is(err, httpmw.ErrExempt):
 		return "", err
 	case err != nil, key == "": // the error may quote a credential, and the client sees this answer
-		return "", invalid(name, "missing, but the limit needs it")
+		return "", invalid(field, "missing, but the limit needs it")
 	case len(key) > maxAuthKeySize:
-		return "", invalid(name, "%d bytes; give at most %d", len(key), maxAuthKeySize)
+		return "", invalid(field, "%d bytes; give at most %d", len(key), maxAuthKeySize)
 	}
 	return key, nil
+}
+
+// isPreflight reports whether the proxy asks about a request that a browser sends by itself (CORS). A browser
+// leaves out all headers that could be a key.
+func isPreflight(r *http.Request) bool {
+	method := cmp.Or(r.Header.Get("X-Forwarded-Method"), r.Header.Get("X-Original-Method"), r.Method)
+	return middleware.IsPreflight(method, r.Header)
 }
 
 func isHeaderName(name string) bool {
@@ -84,16 +109,4 @@ func isHeaderName(name string) bool {
 		}
 	}
 	return true
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return nil
-	}
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -8,12 +8,14 @@
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
 //
-// Serve it on a port that isn't public. Whoever can call it can use up the tokens of any key.
+// Serve it on a port that isn't public. Whoever may call it may do everything: use up the tokens of any
+// key, give them back, and end its block. A proxy's client reaches only /auth, which takes one token.
 //
 //	ANY  /auth/{rule}                forward authentication for a proxy, by the client's address
 //	ANY  /auth/{rule}/header/{name}  the same, by the value of a header
-//	POST /take                       charge a key if it has the tokens
-//	POST /charge                     charge for work that is already done
+//	POST /take                       charge one or several keys if all have the tokens
+//	POST /adjust                     charge for work that is already done, or give tokens back
+//	POST /reset                      give a key all its tokens back
 //	POST /usage                      the state of each limit of a key
 //	GET  /openapi.yaml               the description of this API
 //
@@ -25,7 +27,6 @@
 package httpapi
 
 import (
-	"cmp"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -39,6 +40,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/bounded"
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 // TokenHeader is the header for Options.Token. It leaves Authorization to a proxy's client. Other
@@ -68,7 +70,7 @@ type Options struct {
 	// X-Forwarded-For, which the proxy must set.
 	Client httpmw.Key
 	// Log receives up to 10 records a minute for wrong tokens and for requests that a web page could have
-	// sent. Default: slog.Default().
+	// sent, and a warning for each rule whose requests lack their key. Default: slog.Default().
 	Log *slog.Logger
 }
 
@@ -92,6 +94,7 @@ var openAPI string
 
 type api struct {
 	node      *cluster.Node
+	service   *middleware.Service
 	options   Options
 	forwarded httpmw.Key
 	refusals  *slog.Logger
@@ -103,13 +106,16 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 		return nil, fmt.Errorf("httpapi: %w", err)
 	}
 	o.Hosts = slices.Clone(o.Hosts)
-	a := &api{node: node, options: o, forwarded: httpmw.TrustHops(max(1, o.Hops)), refusals: bounded.Log(cmp.Or(o.Log, slog.Default()))}
+	a := &api{node: node, service: middleware.NewService("httpapi", node), options: o, forwarded: httpmw.TrustHops(max(1, o.Hops))}
+	a.service.SetLog(o.Log)
+	a.refusals = bounded.Log(a.service.Log())
 	a.announceKeys()
 	mux := http.NewServeMux()
 	mux.Handle("/auth/{rule}", a.guard(a.auth))
 	mux.Handle("/auth/{rule}/header/{name}", a.guard(a.auth))
 	mux.Handle("POST /take", a.guard(a.take))
-	mux.Handle("POST /charge", a.guard(a.charge))
+	mux.Handle("POST /adjust", a.guard(a.adjust))
+	mux.Handle("POST /reset", a.guard(a.reset))
 	mux.Handle("POST /usage", a.guard(a.usage))
 	mux.HandleFunc("GET /openapi.yaml", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/yaml")
@@ -132,13 +138,13 @@ func (a *api) announceKeys() {
 // noRoute explains a request that matches no route.
 func noRoute(w http.ResponseWriter, r *http.Request) error {
 	switch path := r.URL.Path; {
-	case path == "/take", path == "/charge", path == "/usage":
+	case path == "/take", path == "/adjust", path == "/reset", path == "/usage":
 		w.Header().Set("Allow", http.MethodPost)
 		return &problem{http.StatusMethodNotAllowed, "method", "use POST"}
 	case strings.HasPrefix(path, "/auth/"):
 		return &problem{http.StatusNotFound, "path", "expected /auth/{rule} or /auth/{rule}/header/{name}; write a slash in the name of a rule as %2F"}
 	}
-	return &problem{http.StatusNotFound, "path", "expected /auth/{rule}, /take, /charge or /usage; see GET /openapi.yaml"}
+	return &problem{http.StatusNotFound, "path", "expected /auth/{rule}, /take, /adjust, /reset or /usage; see GET /openapi.yaml"}
 }
 
 func check(node *cluster.Node, o Options) error {
@@ -167,5 +173,5 @@ func (a *api) rule(name string) (*bucket.Rule, error) {
 	if _, concurrent := rule.Concurrent(); concurrent {
 		return nil, &problem{http.StatusUnprocessableEntity, "rule", "it limits concurrency, but this API never learns when a request ends; use a rate"}
 	}
-	return a.node.InForce(rule, ""), nil
+	return rule, nil
 }

@@ -88,14 +88,62 @@ func TestTake(t *testing.T) {
 		s.expect(s.post("/take", `{"rule": "queue", "key": "a"}`), 200, `"delay":1,`)
 		_ = s.node.Close()
 		s.expect(s.post("/take", `{"rule": "api", "key": "c"}`), 503, `"reason":"failure policy"`)
-		s.expect(s.post("/charge", `{"rule": "api", "key": "c", "cost": 1}`), 503, "closed")
+		s.expect(s.post("/adjust", `{"rule": "api", "key": "c", "cost": 1}`), 503, "closed")
 		s.expect(s.post("/auth/api", "", "X-Forwarded-For", "203.0.113.7"), 503, "failure policy")
 	})
 }
 
-func TestChargeAndUsage(t *testing.T) {
+func TestSeveralCharges(t *testing.T) {
 	simulate(t, func(s *server) {
-		s.expect(s.post("/charge", `{"rule": "quota", "key": "a", "cost": 250}`), 200, `"remaining":0`)
+		const body = `{"charges": [{"rule": "queue", "key": "team"}, {"rule": "api", "key": "ann"}]}`
+		s.expect(s.post("/take", body), 200, `"charged":1,"charges":[{"allowed":true,"reason":"none","limit":"1 per 1 second leaky burst 5"`)
+		s.expect(s.post("/take", body), 200, `"limit":"2 per 1 minute fixed","remaining":0,"retry_after":0,"reset_after":60,"delay":1,`)
+		w := s.post("/take", body)
+		s.expect(w, 429, `{"allowed":false,"reason":"limit","limit":"2 per 1 minute fixed"`)
+		if got := w.Header().Get("RateLimit"); !strings.HasPrefix(got, `"2 per 1 minute fixed";r=0`) || strings.Contains(w.Body.String(), `"charged":1`) {
+			t.Errorf("%s %s", got, w.Body)
+		}
+		s.expect(s.post("/take", `{"charges": [{"rule": "api", "key": "b", "cost": 2}, {"rule": "api", "key": "b"}]}`), 429, "")
+		s.expect(s.post("/usage", `{"rule": "api", "key": "b"}`), 200, `"used":0`)
+	})
+}
+
+// A caller gives back only what was charged, and a rule in the mode shadow makes it wait for nothing.
+func TestFreeRequests(t *testing.T) {
+	simulate(t, func(s *server) {
+		s.expect(s.post("/take", `{"rule": "trial", "key": "a"}`), 200, `"charged":1`)
+		s.expect(s.post("/take", `{"rule": "trial", "key": "a"}`), 200, `"retry_after":0,"reset_after":60,"delay":0,"degraded":false,"charged":0`)
+	})
+}
+
+// A preflight has no key. It is counted by its address, and no other request is.
+func TestPreflights(t *testing.T) {
+	simulate(t, func(s *server) {
+		ask := func(method string, more ...string) *httptest.ResponseRecorder {
+			return s.post("/auth/api/header/X-User", "", append(more, "X-Forwarded-For", "203.0.113.7", "X-Forwarded-Method", method,
+				"Origin", "https://other.example", "Access-Control-Request-Method", "PUT")...)
+		}
+		s.expect(ask("PUT"), 400, "X-User: missing")
+		for _, status := range []int{204, 204, 429} {
+			s.expect(ask("OPTIONS"), status, "")
+		}
+		s.expect(s.post("/usage", `{"rule": "api", "address": "203.0.113.7"}`), 200, `"used":2`)
+		s.expect(ask("OPTIONS", "X-User", "ann"), 204, "")
+	})
+}
+
+// The host is that of the proxy's client.
+func TestAuthByHost(t *testing.T) {
+	simulate(t, func(s *server) {
+		s.expect(s.post("/auth/api/header/host", ""), 400, "X-Forwarded-Host: missing")
+		s.expect(s.post("/auth/api/header/host", "", "X-Forwarded-Host", "Shop.example:8080"), 204, "")
+		s.expect(s.post("/usage", `{"rule": "api", "key": "shop.example"}`), 200, `"used":1`)
+	})
+}
+
+func TestAdjustAndUsage(t *testing.T) {
+	simulate(t, func(s *server) {
+		s.expect(s.post("/adjust", `{"rule": "quota", "key": "a", "cost": 250}`), 200, `"remaining":0`)
 		s.expect(s.post("/take", `{"rule": "quota", "key": "a"}`), 429, `"retry_after":120,`)
 		rule, _ := s.rule("quota")
 		if err := s.node.Block(t.Context(), rule, "a", time.Hour); err != nil {
@@ -111,25 +159,22 @@ func TestChargeAndUsage(t *testing.T) {
 	})
 }
 
-// A replica that admits a request by slack doesn't know what remains, and doesn't say 0.
 // The largest cost overflows no limit, and Reset ends its debt.
 func TestLargestCharge(t *testing.T) {
 	simulate(t, func(s *server) {
 		for _, name := range []string{"api", "quota"} {
 			key := `{"rule": "` + name + `", "key": "a"`
 			for range 3 {
-				s.expect(s.post("/charge", key+`, "cost": 9007199254740991}`), 200, `"remaining":0`)
+				s.expect(s.post("/adjust", key+`, "cost": 9007199254740991}`), 200, `"remaining":0`)
 				s.expect(s.post("/take", key+"}"), 429, "")
 			}
-			rule, _ := s.rule(name)
-			if err := s.node.Reset(s.Context(), rule, "a"); err != nil {
-				s.Fatal(err)
-			}
+			s.expect(s.post("/reset", key+"}"), 200, "{}")
 			s.expect(s.post("/take", key+"}"), 200, "")
 		}
 	})
 }
 
+// A replica that admits a request by slack doesn't know what remains, and doesn't say 0.
 func TestDecisionBySlack(t *testing.T) {
 	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
 		rule := bucket.MustRule("api", "10000/second; slack 1000")
@@ -228,7 +273,7 @@ func TestAuthRefundsAnUnusedTurn(t *testing.T) {
 		r.Header = http.Header{httpapi.TokenHeader: {token}, "X-User": {"a"}}
 		s.ServeHTTP(w, r)
 		s.expect(w, 503, "deadline")
-		s.expect(s.post("/take", `{"rule": "queue", "key": "a"}`), 200, `"delay":0.5,`)
+		s.expect(s.post("/take", `{"rule": "queue", "key": "a"}`), 200, `"delay":1,`)
 	})
 }
 
@@ -281,7 +326,7 @@ func TestBadInput(t *testing.T) {
 		}{
 			{"/take", good, []string{"Shoal-Token", ""}, 401, "Shoal-Token"},
 			{"/usage", good, []string{"Shoal-Token", token + "x"}, 401, "Shoal-Token"},
-			{"/charge", with(`"cost": 1`), []string{"Shoal-Token", token[1:]}, 401, "Shoal-Token"},
+			{"/adjust", with(`"cost": 1`), []string{"Shoal-Token", token[1:]}, 401, "Shoal-Token"},
 			{"/auth/api/header/X-User", "", []string{"Shoal-Token", "", "X-User", "a"}, 401, "Shoal-Token"},
 			{"/auth/api", "", []string{"Shoal-Token", "", "Authorization", "Basic " + token}, 401, "Shoal-Token"},
 			{"/take", good, []string{"Content-Type", "text/plain"}, 415, "Content-Type"},
@@ -293,21 +338,34 @@ func TestBadInput(t *testing.T) {
 			{"/take", "null", nil, 400, "rule"},
 			{"/take", `{"rule": "apu", "key": "a"}`, nil, 404, "rule"},
 			{"/take", `{"rule": "exports", "key": "a"}`, nil, 422, "rule"},
-			{"/charge", `{"rule": "log", "key": "a", "cost": 1}`, nil, 422, "rule"},
+			{"/adjust", `{"rule": "log", "key": "a", "cost": 1}`, nil, 422, "rule"},
 			{"/take", `{"rule": "api"}`, nil, 400, "key"},
 			{"/take", `{"rule": "api", "key": null}`, nil, 400, "key"},
 			{"/take", `{"rule": "api", "key": 7}`, nil, 400, "key"},
 			{"/take", `{"rule": "api", "key": "` + strings.Repeat("x", 1025) + `"}`, nil, 400, "key"},
-			{"/take", `{"rule": "api", "address": "10.0.0.1:80"}`, nil, 400, "address"},
+			{"/take", `{"rule": "api", "address": "10.0.0.0/8"}`, nil, 400, "address"},
 			{"/take", with(`"address": "10.0.0.1"`), nil, 400, "address"},
 			{"/take", with(`"limit": "1000/second"`), nil, 400, "limit"},
 			{"/take", with(`"Cost": 0`), nil, 400, "Cost"},
 			{"/take", with(`"cost": null`), nil, 400, "cost"},
 			{"/take", with(`"cost": 0.5`), nil, 400, "cost"},
 			{"/take", with(`"cost": "1"`), nil, 400, "cost"},
-			{"/charge", with(`"cost": -5`), nil, 400, "cost"},
-			{"/charge", with(`"cost": 9223372036854775807`), nil, 400, "cost"},
-			{"/charge", good, nil, 400, "cost"},
+			{"/adjust", with(`"cost": -9007199254740992`), nil, 400, "cost"},
+			{"/take", with(`"cost": -1`), nil, 400, "cost"},
+			{"/take", with(`"plan": "gold"`), nil, 404, "rule"},
+			{"/take", with(`"plan": 1`), nil, 400, "plan"},
+			{"/take", with(`"authorization": "Basic YTpi"`), nil, 400, "authorization"},
+			{"/take", `{"rule": "api", "authorization": " "}`, nil, 400, "authorization"},
+			{"/take", `{"charges": []}`, nil, 400, "charges"},
+			{"/take", `{"charges": [7]}`, nil, 400, "charges"},
+			{"/take", `{"charges": [` + strings.Repeat(good+",", 16) + good + `]}`, nil, 400, "charges"},
+			{"/take", `{"charges": [` + good + `], "cost": 1}`, nil, 400, "cost"},
+			{"/take", `{"charges": [` + good + `, null]}`, nil, 400, "charges[1].rule"},
+			{"/take", `{"charges": [` + good + `, {"rule": "exports", "key": "a"}]}`, nil, 422, "charges[1].rule"},
+			{"/reset", good, []string{"Shoal-Token", ""}, 401, "Shoal-Token"},
+			{"/reset", with(`"cost": 1`), nil, 400, "cost"},
+			{"/adjust", with(`"cost": 9223372036854775807`), nil, 400, "cost"},
+			{"/adjust", good, nil, 400, "cost"},
 			{"/usage", with(`"cost": 1`), nil, 400, "cost"},
 			{"/auth/apu", "", []string{"X-Forwarded-For", "203.0.113.7"}, 404, "rule"},
 			{"/auth/exports", "", []string{"X-Forwarded-For", "203.0.113.7"}, 422, "rule"},
@@ -373,9 +431,10 @@ func FuzzBody(f *testing.F) {
 	f.Add(`{"rule": "quota", "key": "a", "cost": 9007199254740991}`)
 	f.Add(`{"rule": "queue", "address": "fe80::1%eth0"}`)
 	f.Add(`{"rule": "closed", "address": "::", "cost": 1}`)
+	f.Add(`{"charges": [{"rule": "queue", "key": "a"}, {"rule": "closed", "authorization": "basic  YTpi"}]}`)
 	f.Fuzz(func(t *testing.T, body string) {
 		simulate(t, func(s *server) {
-			for _, path := range []string{"/take", "/charge", "/usage", "/take"} {
+			for _, path := range []string{"/take", "/adjust", "/usage", "/take", "/reset"} {
 				if w := s.post(path, body); w.Code >= 500 || !json.Valid(w.Body.Bytes()) {
 					s.Errorf("%s %q: %d %s", path, body, w.Code, w.Body)
 				}

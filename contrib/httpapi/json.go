@@ -2,10 +2,12 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 // The answers of the JSON API. openapi.yaml describes their fields. Times are in seconds.
@@ -19,6 +21,8 @@ type (
 		ResetAfter *float64      `json:"reset_after,omitempty"` // the same
 		Delay      float64       `json:"delay"`
 		Degraded   bool          `json:"degraded"`
+		Charged    int64         `json:"charged"`
+		Charges    []decision    `json:"charges,omitempty"`
 	}
 	usage struct {
 		Limits     []limitUsage `json:"limits"`
@@ -38,31 +42,46 @@ type (
 )
 
 func (a *api) take(w http.ResponseWriter, r *http.Request) error {
-	q, err := a.read(w, r, "rule", "key", "address", "cost")
+	charges, isList, err := a.readCharges(w, r)
 	if err != nil {
 		return err
 	}
-	if !q.hasCost {
-		q.cost = 1
-	}
-	d, err := a.node.Take(r.Context(), q.rule, q.key, q.cost)
+	q, denial, err := a.service.Admit(r.Context(), charges, middleware.CallerWaits)
 	if err != nil {
 		return err
 	}
-	httpmw.SetHeaders(w.Header(), q.rule, d)
-	writeJSON(w, statusOf(d), "application/json", newDecision(d))
+	var decisions []decision
+	for _, p := range q.Parts {
+		decisions = append(decisions, newDecision(p.Decision))
+	}
+	answer := decisions[slices.Index(q.Parts, middleware.Nearest[struct{}](q))]
+	if denial != nil {
+		answer = decisions[denial.Place]
+	} else {
+		answer.Delay = seconds(q.Delay())
+	}
+	if isList {
+		answer.Charges = decisions
+	}
+	setHeaders(w.Header(), q, denial)
+	writeJSON(w, statusOf(denial), "application/json", answer)
 	return nil
 }
 
-func (a *api) charge(w http.ResponseWriter, r *http.Request) error {
-	q, err := a.read(w, r, "rule", "key", "address", "cost")
+func (a *api) adjust(w http.ResponseWriter, r *http.Request) error {
+	fields, err := readObject(w, r)
 	if err != nil {
 		return err
 	}
-	if !q.hasCost {
-		return invalid("cost", "missing; give the tokens to charge")
+	rule, key, err := a.target(fields, "cost")
+	if err != nil {
+		return err
 	}
-	d, err := a.node.Adjust(r.Context(), q.rule, q.key, q.cost)
+	cost, err := fields.integer("cost", -maxCost)
+	if err != nil {
+		return err
+	}
+	d, err := a.service.Adjust(r.Context(), rule, key, cost)
 	if err != nil {
 		return err
 	}
@@ -70,12 +89,24 @@ func (a *api) charge(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (a *api) usage(w http.ResponseWriter, r *http.Request) error {
-	q, err := a.read(w, r, "rule", "key", "address")
+func (a *api) reset(w http.ResponseWriter, r *http.Request) error {
+	rule, key, err := a.readTarget(w, r)
 	if err != nil {
 		return err
 	}
-	u, err := a.node.Usage(r.Context(), q.rule, q.key)
+	if err := a.service.Reset(r.Context(), rule, key); err != nil {
+		return err
+	}
+	writeJSON(w, http.StatusOK, "application/json", struct{}{})
+	return nil
+}
+
+func (a *api) usage(w http.ResponseWriter, r *http.Request) error {
+	rule, key, err := a.readTarget(w, r)
+	if err != nil {
+		return err
+	}
+	u, err := a.service.Usage(r.Context(), rule, key)
 	if err != nil {
 		return err
 	}
@@ -86,19 +117,35 @@ func (a *api) usage(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// statusOf gives no denial a status of 2xx, so that a caller who checks only the status is safe.
-func statusOf(d bucket.Decision) int {
+// statusOf gives no denial a status of 2xx.
+func statusOf(denial *middleware.Denial) int {
 	switch {
-	case d.Allowed:
+	case denial == nil:
 		return http.StatusOK
-	case d.Reason == bucket.ByPolicy:
+	case denial.Undecided:
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusTooManyRequests
 }
 
+// setHeaders sets the headers of package httpmw.
+func setHeaders(h http.Header, q *middleware.Remote, denial *middleware.Denial) {
+	for p := range q.Shown(denial) {
+		httpmw.SetHeaders(h, q.InForce(p), *p.State())
+	}
+	if denial != nil && denial.Impossible {
+		h.Del("Retry-After") // of another limit; no wait helps
+	}
+}
+
 func newDecision(d bucket.Decision) decision {
 	answer := decision{Allowed: d.Allowed, Reason: d.Reason, Limit: d.Limit.String(), Delay: seconds(d.Delay), Degraded: d.Degraded}
+	if !d.Receipt.IsFree() {
+		answer.Charged = d.Receipt.Tokens()
+	}
+	if d.WouldDeny { // nobody is to wait in the mode shadow
+		d.RetryAfter, answer.Delay = 0, 0
+	}
 	if !d.BySlack {
 		answer.Remaining, answer.ResetAfter = &d.Remaining, new(seconds(d.ResetAfter))
 	}

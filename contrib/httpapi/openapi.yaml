@@ -5,6 +5,7 @@ info:
   description: >-
     Rate limits that are shared by all replicas of a Shoal cluster. Rules come only from the server.
     Bodies have at most 8 KiB. Times are in seconds. Answers may gain fields.
+    Whoever may call this API may charge, refund and reset any key.
 security:
   - token: []
   - bearer: []
@@ -12,21 +13,22 @@ paths:
   /take:
     post:
       operationId: take
-      summary: Charge a key if it has the tokens
-      description: Every answer but 200 means that the request must not be served.
+      summary: Charge one or several keys if all have the tokens
+      description: >-
+        Every answer but 200 means that the request must not be served, and that nothing is charged.
+        After 200, wait for delay seconds first.
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              type: object
-              additionalProperties: false
-              required: [rule]
-              properties:
-                rule: {$ref: "#/components/schemas/Rule"}
-                key: {$ref: "#/components/schemas/Key"}
-                address: {$ref: "#/components/schemas/Address"}
-                cost: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, default: 1}
+              oneOf:
+                - $ref: "#/components/schemas/Charge"
+                - type: object
+                  additionalProperties: false
+                  required: [charges]
+                  properties:
+                    charges: {type: array, minItems: 1, maxItems: 16, items: {$ref: "#/components/schemas/Charge"}}
       responses:
         "200": {$ref: "#/components/responses/Decision"}
         "429": {$ref: "#/components/responses/Decision"}
@@ -38,13 +40,14 @@ paths:
             application/problem+json:
               schema: {$ref: "#/components/schemas/Problem"}
         default: {$ref: "#/components/responses/Problem"}
-  /charge:
+  /adjust:
     post:
-      operationId: charge
-      summary: Charge a cost that has already arisen
+      operationId: adjust
+      summary: Charge a cost that has already arisen, or give tokens back
       description: >-
-        The whole cost is charged, so the key may have a debt afterwards. A repeated call charges again.
-        A rule with a log can't have a debt, and gives 422.
+        A positive cost is charged in full, so the key may have a debt afterwards. A rule with a log can't have
+        a debt, and gives 422. A negative cost gives tokens back, at most those that the key has used.
+        A repeated call counts again.
       requestBody:
         required: true
         content:
@@ -55,11 +58,29 @@ paths:
               required: [rule, cost]
               properties:
                 rule: {$ref: "#/components/schemas/Rule"}
+                plan: {$ref: "#/components/schemas/Plan"}
                 key: {$ref: "#/components/schemas/Key"}
                 address: {$ref: "#/components/schemas/Address"}
-                cost: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991}
+                authorization: {$ref: "#/components/schemas/Authorization"}
+                cost: {type: integer, format: int64, minimum: -9007199254740991, maximum: 9007199254740991}
       responses:
         "200": {$ref: "#/components/responses/Decision"}
+        default: {$ref: "#/components/responses/Problem"}
+  /reset:
+    post:
+      operationId: reset
+      summary: Give a key all its tokens back, and end its debt and its block
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Target"}
+      responses:
+        "200":
+          description: The key is reset.
+          content:
+            application/json:
+              schema: {type: object}
         default: {$ref: "#/components/responses/Problem"}
   /usage:
     post:
@@ -70,14 +91,7 @@ paths:
         required: true
         content:
           application/json:
-            schema:
-              type: object
-              additionalProperties: false
-              required: [rule]
-              properties:
-                rule: {$ref: "#/components/schemas/Rule"}
-                key: {$ref: "#/components/schemas/Key"}
-                address: {$ref: "#/components/schemas/Address"}
+            schema: {$ref: "#/components/schemas/Target"}
       responses:
         "200":
           description: The usage.
@@ -100,6 +114,7 @@ paths:
     get:
       operationId: authByHeader
       summary: Forward authentication for a proxy, by the value of a header
+      description: A CORS preflight without the header is counted by its address. The proxy must set X-Forwarded-Method.
       parameters:
         - {name: rule, in: path, required: true, schema: {$ref: "#/components/schemas/Rule"}}
         - {name: name, in: path, required: true, schema: {type: string, pattern: "^[A-Za-z0-9_-]+$"}}
@@ -112,7 +127,7 @@ components:
     bearer: {type: http, scheme: bearer}
   responses:
     Decision:
-      description: The decision. /take also sends RateLimit, RateLimit-Policy, and Retry-After if a wait helps.
+      description: The decision. /take also sends RateLimit, RateLimit-Policy, and Retry-After if a wait helps, but not in the mode shadow.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Decision"}
@@ -126,12 +141,35 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
   schemas:
-    Rule: {type: string, minLength: 1, description: The name of a rule of the server.}
-    Key: {type: string, minLength: 1, maxLength: 1024, description: "Whose requests count together, in at most 1024 bytes. Give either key or address."}
-    Address: {type: string, description: "A client's IP address. The key is the address, or the /64 of an IPv6 address."}
+    Rule: {type: string, minLength: 1, description: "The name of a rule of the server. It may end with a plan, as in api@gold."}
+    Plan: {type: string, minLength: 1, description: "A plan of the rule, such as gold. All plans of a rule share the usage of a key."}
+    Key: {type: string, minLength: 1, maxLength: 1024, description: "Whose requests count together, in at most 1024 bytes. Give one of key, address and authorization."}
+    Address: {type: string, description: "A client's IP address, with or without a port. The key is the address, or the /64 of an IPv6 address."}
+    Authorization: {type: string, minLength: 1, description: "The value of a client's header Authorization. All its spellings have one key."}
+    Target:
+      type: object
+      additionalProperties: false
+      required: [rule]
+      properties:
+        rule: {$ref: "#/components/schemas/Rule"}
+        plan: {$ref: "#/components/schemas/Plan"}
+        key: {$ref: "#/components/schemas/Key"}
+        address: {$ref: "#/components/schemas/Address"}
+        authorization: {$ref: "#/components/schemas/Authorization"}
+    Charge:
+      type: object
+      additionalProperties: false
+      required: [rule]
+      properties:
+        rule: {$ref: "#/components/schemas/Rule"}
+        plan: {$ref: "#/components/schemas/Plan"}
+        key: {$ref: "#/components/schemas/Key"}
+        address: {$ref: "#/components/schemas/Address"}
+        authorization: {$ref: "#/components/schemas/Authorization"}
+        cost: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, default: 1}
     Decision:
       type: object
-      required: [allowed, reason, limit, retry_after, delay, degraded]
+      required: [allowed, reason, limit, retry_after, delay, degraded, charged]
       properties:
         allowed: {type: boolean}
         reason:
@@ -144,6 +182,13 @@ components:
         reset_after: {type: number, description: The time until that limit has all its tokens again. Missing if remaining is.}
         delay: {type: number, description: "Under a leaky bucket, wait for so long before serving the request. Otherwise 0."}
         degraded: {type: boolean, description: Decided without the owner of the key.}
+        charged: {type: integer, format: int64, description: "The tokens that were charged. 0 if the request has passed free of charge, as in the mode off; don't adjust it then."}
+        charges:
+          type: array
+          items: {$ref: "#/components/schemas/Decision"}
+          description: >-
+            For a list of charges, their decisions in the same order. The other fields are then those of the denial with
+            the longest wait, or of the charge that is nearest to a denial, and delay is the longest of all.
     Usage:
       type: object
       required: [limits, penalties, blocked_for, shared, degraded]

@@ -8,54 +8,81 @@ import (
 	"maps"
 	"mime"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/middleware"
+	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
 const (
 	maxBodySize = 8 << 10
 	maxKeySize  = 1024
+	maxCharges  = 16
 	maxCost     = 1<<53 - 1 // the largest exact integer of JavaScript
 )
 
-// request is a checked request of the JSON API.
-type request struct {
-	rule    *bucket.Rule
-	key     string
-	cost    int64
-	hasCost bool
-}
-
-// read reads the body of a request, which may have only the given fields.
-func (a *api) read(w http.ResponseWriter, r *http.Request, allowed ...string) (request, error) {
+// readCharges reads the body of /take: one charge, or a list of them.
+func (a *api) readCharges(w http.ResponseWriter, r *http.Request) (charges []middleware.Charge, isList bool, err error) {
 	fields, err := readObject(w, r)
 	if err != nil {
-		return request{}, err
+		return nil, false, err
 	}
-	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if !slices.Contains(allowed, name) {
-			return request{}, invalid(fmt.Sprintf("%.50s", name), "unknown field; the fields are %s", strings.Join(allowed, ", "))
+	if fields["charges"] == nil {
+		c, err := a.charge(fields)
+		return []middleware.Charge{c}, false, err
+	}
+	list, err := fields.charges()
+	if err != nil {
+		return nil, true, err
+	}
+	for i, fields := range list {
+		c, err := a.charge(fields)
+		if p, ok := errors.AsType[*problem](err); ok {
+			p.field = fmt.Sprintf("charges[%d].%s", i, p.field)
 		}
+		if err != nil {
+			return nil, true, err
+		}
+		charges = append(charges, c)
 	}
-	name, err := fields.text("rule")
+	return charges, true, nil
+}
+
+func (a *api) charge(fields object) (c middleware.Charge, err error) {
+	c.Tokens = 1
+	c.Rule, c.Key, err = a.target(fields, "cost")
+	if err == nil && fields["cost"] != nil {
+		c.Tokens, err = fields.integer("cost", 0)
+	}
+	return c, err
+}
+
+// readTarget reads a body that has only a rule and a key.
+func (a *api) readTarget(w http.ResponseWriter, r *http.Request) (*bucket.Rule, string, error) {
+	fields, err := readObject(w, r)
 	if err != nil {
-		return request{}, err
+		return nil, "", err
 	}
-	key, err := fields.key()
+	return a.target(fields)
+}
+
+// target returns the rule and the key of an object. more has the other fields that the object may have.
+func (a *api) target(fields object, more ...string) (rule *bucket.Rule, key string, err error) {
+	if err := fields.only(append([]string{"rule", "plan", "key", "address", "authorization"}, more...)...); err != nil {
+		return nil, "", err
+	}
+	name, err := fields.ruleName()
 	if err != nil {
-		return request{}, err
+		return nil, "", err
 	}
-	cost, hasCost, err := fields.cost()
-	if err != nil {
-		return request{}, err
+	if key, err = fields.key(); err != nil {
+		return nil, "", err
 	}
-	rule, err := a.rule(name)
-	return request{rule, key, cost, hasCost}, err
+	rule, err = a.rule(name)
+	return rule, key, err
 }
 
 // object has the fields of a JSON object.
@@ -95,34 +122,81 @@ func (o object) text(field string) (string, error) {
 	return s, nil
 }
 
-// key returns the field key, or the key that httpmw.ClientIP gives to the field address.
+// only returns an error if the object has another field than the given ones.
+func (o object) only(allowed ...string) error {
+	for _, name := range slices.Sorted(maps.Keys(o)) {
+		if !slices.Contains(allowed, name) {
+			return invalid(fmt.Sprintf("%.50s", name), "unknown field; the fields are %s", strings.Join(allowed, ", "))
+		}
+	}
+	return nil
+}
+
+// charges returns the field charges, which must be the only one.
+func (o object) charges() (list []object, err error) {
+	if err := o.only("charges"); err != nil {
+		return nil, err
+	}
+	if json.Unmarshal(o["charges"], &list) != nil || len(list) == 0 || len(list) > maxCharges {
+		return nil, invalid("charges", "expected a list of 1 to %d objects", maxCharges)
+	}
+	return list, nil
+}
+
+// ruleName returns the name of the rule with its plan, such as "api@gold".
+func (o object) ruleName() (string, error) {
+	name, err := o.text("rule")
+	if err != nil || o["plan"] == nil {
+		return name, err
+	}
+	plan, err := o.text("plan")
+	return name + "@" + plan, err
+}
+
+// key returns the field key, or the key that package httpmw makes of the field address or authorization.
 func (o object) key() (string, error) {
-	if o["address"] == nil {
-		return o.text("key")
+	given := slices.DeleteFunc([]string{"key", "address", "authorization"}, func(field string) bool { return o[field] == nil })
+	switch {
+	case len(given) > 1:
+		return "", invalid(given[1], "give only one of key, address and authorization")
+	case o["address"] != nil:
+		return o.addressKey()
+	case o["authorization"] != nil:
+		return o.authorizationKey()
 	}
-	if o["key"] != nil {
-		return "", invalid("address", "give either key or address")
-	}
+	return o.text("key")
+}
+
+func (o object) addressKey() (string, error) {
 	text, err := o.text("address")
 	if err != nil {
 		return "", err
 	}
-	address, err := netip.ParseAddr(text)
-	if err != nil {
-		return "", invalid("address", "expected an IP address without a port")
+	key, ok := clientaddr.Default().KeyOfText(text)
+	if !ok {
+		return "", invalid("address", "expected an IP address, with or without a port")
 	}
-	return httpmw.ClientIP().Key(&http.Request{RemoteAddr: netip.AddrPortFrom(address.WithZone(""), 0).String()})
+	return key, nil
 }
 
-func (o object) cost() (cost int64, ok bool, err error) {
-	if o["cost"] == nil {
-		return 0, false, nil
+// authorizationKey has no bound but that of the body, because a JWT may be long.
+func (o object) authorizationKey() (string, error) {
+	var value string
+	_ = json.Unmarshal(o["authorization"], &value) // another type leaves it empty
+	key := middleware.HeaderKey("Authorization", value)
+	if key == "" {
+		return "", invalid("authorization", "expected the value of the header Authorization")
 	}
-	cost = -1 // stays after null
-	if json.Unmarshal(o["cost"], &cost) != nil || cost < 0 || cost > maxCost {
-		return 0, false, invalid("cost", "expected a whole number from 0 to %d", maxCost)
+	return key, nil
+}
+
+// integer returns a required number from least to maxCost.
+func (o object) integer(field string, least int64) (int64, error) {
+	n := least - 1 // stays after null
+	if json.Unmarshal(o[field], &n) != nil || n < least || n > maxCost {
+		return 0, invalid(field, "expected a whole number from %d to %d", least, maxCost)
 	}
-	return cost, true, nil
+	return n, nil
 }
 
 func invalid(field, format string, args ...any) error {
