@@ -110,7 +110,7 @@ func TestSilentEnvoyConnectionsEnd(t *testing.T) {
 // The refunds of a request go on after Envoy has its answer, and count until they end.
 func TestPendingDescriptorsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := ruleSource(t, "rules: {d/a: 1/day, d/b: 100/day}")
+		source := config(t, "{domain: d, descriptors: [{key: a, rate_limit: {unit: day, requests_per_unit: 1}}, {key: b, rate_limit: {unit: day, requests_per_unit: 100}}]}")
 		s := service(t, slowRefunds{newNode(t)}, source, envoyrls.Options{RefundDenied: true})
 		r := request("d", "a=1, b=1"+strings.Repeat(",", 1022))
 		r.Descriptors[0].HitsAddend = wrapperspb.UInt64(2)

@@ -113,7 +113,9 @@ func readFile(path string) ([]byte, error) {
 
 // Find implements Source.
 func (c *Config) Find(domain string, entries []*common.RateLimitDescriptor_Entry) (Match, bool) {
-	return search(c.domains, domain, entries)
+	m, known := search(c.domains, domain, entries)
+	m.isOfConfig = true
+	return m, known
 }
 
 // Warnings returns a *rules.Fault for each of the first 100 parts of the files that have no effect, here

@@ -251,7 +251,6 @@ func TestRules(t *testing.T) {
   edge/a%2Fb=1%3D2: 4/hour; 6/day
   edge/odd%: 5/hour
   my%2Fdomain/a: 2/minute; mode shadow
-  edge/slots: 2 concurrent
 `)
 	synctest.Test(t, func(t *testing.T) {
 		s := service(t, newNode(t), source, envoyrls.Options{})
@@ -265,10 +264,9 @@ func TestRules(t *testing.T) {
 			{"edge", "a/b=1=2", "OK: OK 3"},
 			{"edge", "odd%=1", "OK: OK 4"},
 			{"edge", "tenant=acme", noRule},
-			{"my/domain", "a=1", "OK: OK 1"},
+			{"my/domain", "a=1", "OK: OK"},
 			{"my", "domain=x a=1", noRule},
 			{"login", "a=1", noRule},
-			{"edge", "slots=1", "rpc error: code = FailedPrecondition desc = envoyrls: cluster: the rule limits concurrency; use Acquire"},
 		} {
 			r := request(c.domain, c.descriptors)
 			if c.descriptors == "a/b=1=2" {

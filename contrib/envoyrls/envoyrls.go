@@ -21,22 +21,28 @@
 // A rule matches a descriptor with the same number of entries. At each level, a key with its value
 // takes precedence over the key alone. The key for the limiter consists of the values that the rule leaves
 // open. So a rule for a key alone has a bucket for each value. Descriptors without a rule are not
-// limited.
+// limited. The log warns of them, and [Service.Unmatched] counts them.
 //
 // # Decisions
 //
-// The response is OVER_LIMIT if any descriptor is over its limit. As in envoyproxy/ratelimit, all
-// descriptors are charged even so, and one that costs more than is left uses up the rest; see
-// Options.RefundDenied. hits_addend is the cost of the request, by default 1. A descriptor with its own
-// hits_addend of 0 is decided, but not charged. A descriptor with is_negative_hits gives tokens back, up
-// to the whole limit. A limit in a descriptor (an override) replaces the rule, if the source knows the domain.
+// The response is OVER_LIMIT if any descriptor is over its limit. hits_addend is the cost of the request, by
+// default 1. A descriptor with its own hits_addend of 0 passes if a token is left, and is not charged. A descriptor
+// with is_negative_hits gives tokens back, up to the whole limit. A limit in a descriptor (an override) replaces the
+// rule, if the source knows the domain.
+//
+// With [Rules], the decisions are those of package httpmw. A denied request costs nothing, and gets Retry-After. A
+// rule in the mode shadow adds nothing to the response. A descriptor's own hits_addend above 1 is a cost that has
+// arisen, and is charged in any case, with a debt if necessary; see Options.HitsInAdvance.
+//
+// With a [Config], they are those of envoyproxy/ratelimit. All descriptors of a denied request are charged, and one
+// that costs more than is left uses up the rest; see Options.RefundDenied.
 //
 // # Envoy's deadline
 //
-// Set the filter's timeout above the node's RequestTimeout (250 ms by default), for example to 0.3s. The
+// Set the filter's timeout above four times the node's RequestTimeout (250 ms by default), for example to 1.1s. The
 // rule's failure policy decides only after the owner and the standby of a key have been silent for
-// RequestTimeout. With a shorter timeout, such as Envoy's default of 20 ms, a request can end in
-// DeadlineExceeded before that, and then Envoy's failure_mode_deny decides.
+// RequestTimeout, and several descriptors take up to four steps. With a shorter timeout, such as Envoy's default
+// of 20 ms, a request can end in DeadlineExceeded before that, and then Envoy's failure_mode_deny decides.
 //
 // # Errors
 //
@@ -57,6 +63,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"sync/atomic"
 
@@ -65,6 +72,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 // Source finds the rule for a descriptor. A Source must be safe for concurrent use, must not block,
@@ -87,11 +95,18 @@ type Match struct {
 	// Metadata is added to the dynamic metadata of the response, if Options.Metadata is set and the
 	// descriptor is not over its limit.
 	Metadata *structpb.Struct
+
+	isOfConfig bool // the descriptor is decided as in envoyproxy/ratelimit
+	lacksPlan  bool // the descriptor names a plan that Rule doesn't have
 }
 
 // Options configures a Service. The zero value has useful defaults.
 type Options struct {
-	// RefundDenied doesn't charge a denied request to those of its descriptors that are within their
+	// HitsInAdvance is for [Rules], if Envoy knows all costs before the request. A descriptor's own hits_addend is
+	// then charged only if the request passes. Default: a hits_addend above 1 may come after the response
+	// (apply_on_stream_done), which the protocol doesn't tell, so it is always charged.
+	HitsInAdvance bool
+	// RefundDenied is for a [Config]. It doesn't charge a denied request to those of its descriptors that are within their
 	// limits, like STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT of envoyproxy/ratelimit. Then a client that is
 	// over its own limit can't use up a limit that it shares with others. Leave it off if Envoy reports
 	// costs after the response (apply_on_stream_done). Default: all descriptors are charged.
@@ -99,7 +114,8 @@ type Options struct {
 	// Headers sets header fields for the response to the client. Headers gets the decision with the
 	// longest RetryAfter, or for an allowed request the decision with the fewest tokens left. Use
 	// httpmw.SetHeaders (RateLimit, RateLimit-Policy and Retry-After), [RateLimitHeaders] or your own
-	// function. Default: no fields. Envoy's enable_x_ratelimit_headers works in any case.
+	// function. Default: only Retry-After, with [Rules].
+	// Envoy's enable_x_ratelimit_headers works in any case.
 	Headers func(h http.Header, rule *bucket.Rule, d bucket.Decision)
 	// Metadata adds dynamic metadata to each response: the domain, the descriptors and hitsAddend
 	// of the request, and the metadata of the matches in the field "metadata".
@@ -107,6 +123,9 @@ type Options struct {
 	// Override has the options for the rules of descriptors with their own limit, such as
 	// bucket.WithFailurePolicy.
 	Override []bucket.RuleOption
+	// Log receives one warning for each unknown domain, for each list of keys without a rule, and for each
+	// problem of [Check]; at most 1,000 in all. Default: slog.Default().
+	Log *slog.Logger
 }
 
 // Service implements the protocol. A Service is safe for concurrent use.
@@ -116,9 +135,14 @@ type Service struct {
 	options Options
 	source  atomic.Pointer[Source]
 	pending budget // of descriptors
+	shared  *middleware.Service
+
+	unknownDomain, unknownDescriptor atomic.Int64
+	reported                         atomic.Pointer[ruleIndex] // its problems are in the log
 }
 
-// New returns a Service. The error names everything that is missing or wrong.
+// New returns a Service. The error names everything that is missing or wrong, also the rules that
+// Envoy can't enforce.
 func New(limiter bucket.Limiter, source Source, options Options) (*Service, error) {
 	var errs []error
 	if limiter == nil {
@@ -127,14 +151,19 @@ func New(limiter bucket.Limiter, source Source, options Options) (*Service, erro
 	if source == nil {
 		errs = append(errs, errors.New("the source is nil; give Rules or a Config"))
 	}
+	if file, ok := source.(*ruleSource); ok {
+		errs = append(errs, file.current().refusals())
+	}
 	if _, err := bucket.NewRule("override", []bucket.Limit{window(1, units[0].per)}, options.Override...); err != nil {
 		errs = append(errs, fmt.Errorf("field Override: %w", err))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("envoyrls: %w", err)
 	}
-	s := &Service{limiter: limiter, options: options, pending: budget{limit: maxPending}}
+	s := &Service{limiter: limiter, options: options, pending: budget{limit: maxPending}, shared: middleware.NewService("envoyrls", limiter)}
+	s.shared.SetLog(options.Log)
 	s.Use(source)
+	s.reportRules(context.Background(), source)
 	return s, nil
 }
 
@@ -144,7 +173,7 @@ func (s *Service) Use(source Source) { s.source.Store(&source) }
 
 // ShouldRateLimit implements the protocol.
 func (s *Service) ShouldRateLimit(ctx context.Context, request *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
-	parts, err := s.parts(request)
+	parts, err := s.parts(ctx, request)
 	if err != nil {
 		return nil, err
 	}

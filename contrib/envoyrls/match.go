@@ -16,7 +16,7 @@ type tree struct {
 	wild   []wildcard       // in the order of the file
 	alone  map[string]*tree // by key, for any value
 	leaf   Match            // for descriptors that end at this level, without the Key
-	strict bool             // only the first matching child is searched
+	strict bool             // as in envoyproxy/ratelimit: values count as they are, and only the first matching child is searched
 }
 
 type pair struct{ key, value string }
@@ -64,15 +64,29 @@ func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, []
 		if child := t.exact[pair{e.GetKey(), e.GetValue()}]; child != nil && !yield(child, nil) {
 			return
 		}
+		value := t.keyOf(e.GetValue())
+		if child := t.exact[pair{e.GetKey(), value}]; value != e.GetValue() && child != nil {
+			if !yield(child, nil) {
+				return
+			}
+		}
 		for _, w := range t.wild {
 			if free, ok := w.match(e); ok && !yield(w.child, free) {
 				return
 			}
 		}
 		if child := t.alone[e.GetKey()]; child != nil {
-			yield(child, []string{e.GetValue()})
+			yield(child, []string{value})
 		}
 	}
+}
+
+// keyOf returns what a free value adds to the key.
+func (t *tree) keyOf(value string) string {
+	if t.strict {
+		return value
+	}
+	return keyOfValue(value)
 }
 
 // find returns the match for the entries. values has the free values of the levels above.
@@ -142,8 +156,8 @@ var escapes = strings.NewReplacer("%", "%25", "/", "%2F", "=", "%3D")
 
 func escape(s string) string { return escapes.Replace(s) }
 
-// bounded replaces the end of a name by a digest if the name is too long for package bucket.
-func bounded(name string) string {
+// shorten replaces the end of a name by a digest if the name is too long for package bucket.
+func shorten(name string) string {
 	const maxName = 256
 	name = strings.ReplaceAll(name, "@", "%40") // it would begin a plan
 	if len(name) <= maxName {

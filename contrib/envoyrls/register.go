@@ -19,7 +19,11 @@ import (
 // server.Serve, and instead of the generated RegisterRateLimitServiceServer: Envoy copies the bytes of
 // a client's header into a descriptor, and the generated code refuses a request whose strings aren't
 // UTF-8. Envoy would then let that client pass. The generated code also accepts any number of descriptors.
+//
+// Register also registers gRPC's health service, which says SERVING once the node is ready. To keep your own, register
+// it first.
 func Register(server grpc.ServiceRegistrar, s *Service) {
+	registerHealth(server, s.limiter)
 	desc := rls.RateLimitService_ServiceDesc
 	desc.Methods = []grpc.MethodDesc{{MethodName: "ShouldRateLimit", Handler: handle}}
 	server.RegisterService(&desc, s)

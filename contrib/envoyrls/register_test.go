@@ -53,7 +53,7 @@ func dial(t *testing.T, listener *bufconn.Listener) *grpc.ClientConn {
 
 // Whatever stands beside an address that is over its limit, the request is denied.
 func TestNoDescriptorTurnsADenialIntoAnError(t *testing.T) {
-	source := ruleSource(t, "rules: {d/address: 0/day, d/user: 2/day, d/slots: 1 concurrent}")
+	source := ruleSource(t, "rules: {d/address: 0/day, d/user: 2/day}")
 	ask := serve(t, service(t, newNode(t), source, envoyrls.Options{Metadata: true, Headers: httpmw.SetHeaders}))
 	override := func(d *common.RateLimitDescriptor) { d.Limit = &common.RateLimitDescriptor_RateLimitOverride{Unit: 1} }
 	for name, c := range map[string]struct {
@@ -69,7 +69,6 @@ func TestNoDescriptorTurnsADenialIntoAnError(t *testing.T) {
 		"no entries":                {descriptors: ""},
 		"many entries":              {descriptors: strings.Repeat("user=1 ", 200)},
 		"many descriptors":          {descriptors: strings.Repeat("user=1,", 600) + "user=1"},
-		"a concurrency limit":       {descriptors: "slots=1"},
 		"the largest cost":          {"user=2", func(d *common.RateLimitDescriptor) { d.HitsAddend = wrapperspb.UInt64(math.MaxUint64) }},
 		"the largest refund": {"user=2", func(d *common.RateLimitDescriptor) {
 			d.HitsAddend, d.IsNegativeHits = wrapperspb.UInt64(1<<63), true

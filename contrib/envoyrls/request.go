@@ -1,6 +1,7 @@
 package envoyrls
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
 // maxHits bounds the cost of a descriptor. No limit of envoyproxy/ratelimit is as large.
@@ -19,18 +21,24 @@ const maxHits = 1 << 40
 type part struct {
 	Match
 	tokens   int64 // 0: no charge; negative: tokens to give back
+	timing   middleware.Timing
 	decision bucket.Decision
+	isHidden bool  // the client learns nothing about the limit
 	err      error // instead of the decision
 }
 
 func (p *part) isDecided() bool { return p.Rule != nil && p.err == nil }
+
+// isShown reports whether the response tells the client about the limit. After a decision by slack, the tokens that
+// are left are unknown. Envoy would show a missing number as 0, but it writes no headers for a status without a limit.
+func (p *part) isShown() bool { return p.isDecided() && !p.isHidden && !p.decision.BySlack }
 
 // over reports whether the descriptor is over its limit.
 func (p *part) over() bool { return p.isDecided() && !p.decision.Allowed }
 
 // parts returns the rule, the key and the cost for each descriptor of a request. Nothing in a descriptor
 // is an error, because Envoy may have taken it from a client's headers.
-func (s *Service) parts(request *rls.RateLimitRequest) ([]part, error) {
+func (s *Service) parts(ctx context.Context, request *rls.RateLimitRequest) ([]part, error) {
 	if request.GetDomain() == "" {
 		return nil, status.Error(codes.InvalidArgument, "envoyrls: no domain; set the domain in the configuration of the filter")
 	}
@@ -38,9 +46,11 @@ func (s *Service) parts(request *rls.RateLimitRequest) ([]part, error) {
 		return nil, status.Error(codes.InvalidArgument, "envoyrls: no descriptors; give at least one")
 	}
 	source := *s.source.Load()
+	s.reportRules(ctx, source)
 	parts := make([]part, len(request.Descriptors))
 	for i, d := range request.Descriptors {
-		parts[i] = part{Match: s.match(source, request.Domain, d), tokens: cost(request, d)}
+		tokens := cost(request, d)
+		parts[i] = part{Match: s.match(ctx, source, request.Domain, d), tokens: tokens, timing: s.timing(d, tokens)}
 	}
 	replace(parts)
 	return parts, nil
@@ -58,28 +68,63 @@ func cost(request *rls.RateLimitRequest, d *common.RateLimitDescriptor) int64 {
 	return tokens
 }
 
+// timing says when the cost of a descriptor arises. The protocol doesn't tell whether Envoy asks before a request
+// or reports after it. But only a descriptor's own hits_addend can be taken from the response.
+func (s *Service) timing(d *common.RateLimitDescriptor, tokens int64) middleware.Timing {
+	isReported := d.GetHitsAddend() != nil && !s.options.HitsInAdvance
+	switch {
+	case tokens == 0:
+		return middleware.Later
+	case tokens < 0, tokens > 1 && isReported:
+		return middleware.Arisen
+	}
+	return middleware.InAdvance
+}
+
 // match returns the rule for a valid limit in the descriptor, or else the rule of the source.
-func (s *Service) match(source Source, domain string, d *common.RateLimitDescriptor) Match {
+func (s *Service) match(ctx context.Context, source Source, domain string, d *common.RateLimitDescriptor) Match {
 	m, known := source.Find(domain, d.GetEntries())
-	if d.GetLimit() == nil || !known {
+	if !known {
+		s.reportDomain(ctx, domain)
 		return m
+	}
+	if rule := s.ownRule(domain, d); rule != nil {
+		return Match{Rule: rule, Key: keyOfAll(d, m.isOfConfig), isOfConfig: m.isOfConfig}
+	}
+	if m.Rule == nil && !m.Unlimited {
+		s.reportDescriptor(ctx, domain, d)
+	}
+	if m.lacksPlan {
+		s.shared.Report(ctx, "a descriptor has an unknown plan, so the rule itself applies; add the plan", m.Rule.Name())
+	}
+	return m
+}
+
+// ownRule returns the rule for the limit in a descriptor, or nil if there is no valid one.
+func (s *Service) ownRule(domain string, d *common.RateLimitDescriptor) *bucket.Rule {
+	if d.GetLimit() == nil {
+		return nil
 	}
 	u, ok := unitOf(d.Limit.Unit.String())
 	if !ok {
-		return m
-	}
-	path, values := []string{escape(domain)}, make([]string, len(d.Entries))
-	for i, e := range d.Entries {
-		path = append(path, escape(e.GetKey()))
-		values[i] = e.GetValue()
+		return nil
 	}
 	// The unit is a part of the name, so limits with different units have different buckets.
-	name := bounded(strings.Join(path, "/") + "#" + strings.ToLower(u.name))
-	rule, err := bucket.NewRule(name, []bucket.Limit{window(int64(d.Limit.RequestsPerUnit), u.per)}, s.options.Override...)
-	if err != nil {
-		return m
+	name := shorten(nameOfKeys(domain, d) + "#" + strings.ToLower(u.name))
+	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(d.Limit.RequestsPerUnit), u.per)}, s.options.Override...) // New has checked the options
+	return rule
+}
+
+// keyOfAll returns the key for all values of a descriptor.
+func keyOfAll(d *common.RateLimitDescriptor, asTheyAre bool) string {
+	values := make([]string, len(d.Entries))
+	for i, e := range d.Entries {
+		values[i] = e.GetValue()
+		if !asTheyAre {
+			values[i] = keyOfValue(canonical(e.GetKey(), e.GetValue()))
+		}
 	}
-	return Match{Rule: rule, Key: joinKey(values)}
+	return joinKey(values)
 }
 
 // replace removes the matches that other matches replace.
@@ -90,7 +135,7 @@ func replace(parts []part) {
 	}
 	for i := range parts {
 		if p := &parts[i]; p.Name != "" && p.Rule != nil && slices.Contains(replaced, p.Name) {
-			p.Match = Match{}
+			p.Match = Match{isOfConfig: p.isOfConfig}
 		}
 	}
 }

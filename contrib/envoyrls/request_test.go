@@ -61,7 +61,7 @@ func TestBucketsOfOverrides(t *testing.T) {
 }
 
 func TestRulesFollowTheFile(t *testing.T) {
-	var set *rules.Set
+	set := new(rules.Set)
 	s := service(t, newNode(t), envoyrls.Rules(func() *rules.Set { return set }), envoyrls.Options{})
 	for _, c := range []struct{ file, want string }{
 		{"rules: {edge/other: 0/day}", "OK: OK"},
@@ -93,7 +93,7 @@ func TestDescriptorThatIsCutShort(t *testing.T) {
 
 // Envoy would show the unknown number of tokens as 0.
 func TestSlackShowsNoLimit(t *testing.T) {
-	s := service(t, bySlack{}, ruleSource(t, "rules: {edge/user: 100/day; slack 10}"), envoyrls.Options{})
+	s := service(t, bySlack{newNode(t)}, ruleSource(t, "rules: {edge/user: 100/day; slack 10}"), envoyrls.Options{})
 	expect(t, s, request("edge", "user=ann"), "OK: OK")
 }
 

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
 func (s *Service) response(request *rls.RateLimitRequest, parts []part, over bool) *rls.RateLimitResponse {
@@ -25,9 +27,7 @@ func (s *Service) response(request *rls.RateLimitRequest, parts []part, over boo
 	for i := range parts {
 		response.Statuses = append(response.Statuses, parts[i].status())
 	}
-	if s.options.Headers != nil {
-		response.ResponseHeadersToAdd = s.headers(parts, over)
-	}
+	response.ResponseHeadersToAdd = s.headers(parts, over)
 	if s.options.Metadata {
 		response.DynamicMetadata = metadata(request, parts)
 	}
@@ -47,9 +47,7 @@ func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
 		s.Code = rls.RateLimitResponse_OVER_LIMIT
 	}
 	d := &p.decision
-	if d.BySlack {
-		// The tokens that are left are unknown. Envoy would show a missing number as 0, but it writes no
-		// headers for a status without a limit.
+	if !p.isShown() {
 		return s
 	}
 	s.CurrentLimit = &rls.RateLimitResponse_RateLimit{
@@ -66,14 +64,26 @@ func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
 // full. The result is rounded up, because Envoy ignores a part of a second.
 func untilReset(d *bucket.Decision) int64 {
 	t := d.ResetAfter
-	if d.RetryAfter != 0 && d.RetryAfter != bucket.Never {
+	switch {
+	case d.RetryAfter != 0 && d.RetryAfter != bucket.Never:
 		t = d.RetryAfter
+	case d.Limit.Count == 0: // such a bucket is always full, and 0 would invite a retry at once
+		t = untilWindowEnds(d.Limit)
 	}
-	s := int64(t / time.Second)
-	if t%time.Second > 0 {
-		s++
+	return ratelimitfields.RoundUp(t, time.Second)
+}
+
+// untilWindowEnds returns the time until the end of the window that a request would have now.
+func untilWindowEnds(l bucket.Limit) time.Duration {
+	window, err := limit.New(limit.Spec{
+		Kind: limit.FixedWindow, Count: 1, Burst: 1, Per: int64(l.Per),
+		Aligned: l.Aligned, Calendar: l.Calendar, FirstDay: uint8(l.FirstDay), Zone: l.Zone,
+	})
+	if err != nil { // the period is too long for a window
+		return l.Per
 	}
-	return s
+	now := limit.Time{Wall: time.Now().UnixNano()}
+	return time.Duration(window.Until(window.Charge(limit.State{}, 1, now), 0, now))
 }
 
 // headers returns the fields for one part: the part with the longest RetryAfter, or for an allowed
@@ -82,7 +92,7 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	var best *part
 	for i := range parts {
 		p := &parts[i]
-		if !p.isDecided() || p.decision.BySlack || p.over() != over {
+		if !p.isShown() || p.over() != over {
 			continue
 		}
 		if best == nil || p.isStricterThan(best) {
@@ -93,7 +103,12 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 		return nil
 	}
 	fields := http.Header{}
-	s.options.Headers(fields, best.Rule, best.decision)
+	if over && !followsReference(parts) {
+		setRetryAfter(fields, &best.decision)
+	}
+	if s.options.Headers != nil {
+		s.options.Headers(fields, best.Rule, best.decision)
+	}
 	var values []*core.HeaderValue
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		for _, value := range fields[name] {
@@ -101,6 +116,13 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 		}
 	}
 	return values
+}
+
+// setRetryAfter sets the field for a denial, if a wait helps.
+func setRetryAfter(h http.Header, d *bucket.Decision) {
+	if wait, known := ratelimitfields.UntilMore(d); known {
+		h.Set("Retry-After", strconv.FormatInt(ratelimitfields.RoundUp(wait, time.Second), 10))
+	}
 }
 
 // isStricterThan compares two parts that are both over their limits, or both within them.

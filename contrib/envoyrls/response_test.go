@@ -58,20 +58,20 @@ descriptors:
 			{"code": "OK", "currentLimit": {"requestsPerUnit": 1, "unit": "SECOND"}, "limitRemaining": 0, "durationUntilReset": "1s"},
 			{"code": "OK", "currentLimit": {"requestsPerUnit": 2, "unit": "MINUTE"}, "limitRemaining": 1, "durationUntilReset": "50s"},
 			{"code": "OK", "limitRemaining": 4294967295},
-			{"code": "OK", "currentLimit": {"requestsPerUnit": 0, "unit": "YEAR"}, "durationUntilReset": "0s"},
+			{"code": "OK", "currentLimit": {"requestsPerUnit": 0, "unit": "YEAR"}, "durationUntilReset": "`+untilWindow(365)+`s"},
 			{"code": "OK"}
 		]}`)
 		checkResponse(t, s, `{"domain": "envoy", "hitsAddend": 4, "descriptors": [{"entries": [{"key": "generic_key", "value": "some_value"}]}]}`,
 			`{"overallCode": "OVER_LIMIT", "statuses": [{"code": "OVER_LIMIT", "currentLimit": {"name": "api", "requestsPerUnit": 4, "unit": "HOUR"}, "durationUntilReset": "3590s"}]}`)
 		checkResponse(t, s, `{"domain": "envoy", "descriptors": [{"entries": [{"key": "remote_address", "value": "10.0.0.1"}], "limit": {"requestsPerUnit": 7, "unit": "MONTH"}}]}`,
-			`{"overallCode": "OK", "statuses": [{"code": "OK", "currentLimit": {"requestsPerUnit": 7, "unit": "MONTH"}, "limitRemaining": 6, "durationUntilReset": "`+untilMonth()+`s"}]}`)
+			`{"overallCode": "OK", "statuses": [{"code": "OK", "currentLimit": {"requestsPerUnit": 7, "unit": "MONTH"}, "limitRemaining": 6, "durationUntilReset": "`+untilWindow(30)+`s"}]}`)
 	})
 }
 
-// untilMonth returns the seconds until the next multiple of 30 days since the Unix epoch.
-func untilMonth() string {
-	month := 30 * 24 * time.Hour
-	rest := month - time.Duration(time.Now().UnixNano())%month
+// untilWindow returns the seconds until the next multiple of so many days since the Unix epoch.
+func untilWindow(days time.Duration) string {
+	window := days * 24 * time.Hour
+	rest := window - time.Duration(time.Now().UnixNano())%window
 	return fmt.Sprint(int64((rest + time.Second - 1) / time.Second))
 }
 

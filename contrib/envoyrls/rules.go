@@ -1,7 +1,7 @@
 package envoyrls
 
 import (
-	"net/url"
+	"cmp"
 	"strings"
 	"sync/atomic"
 
@@ -27,9 +27,25 @@ import (
 // itself; several values have a "/" between them. So a program that calls Node.Take with the rule
 // edge/remote_address and an address as the key shares the limit with Envoy.
 //
-// In names, and in keys with several values, write %2F for "/", %3D for "=" and %25 for "%". Rules
+// In names, and in keys with several values, write %2F for "/", %3D for "=" and %25 for "%", and in names
+// %40 for "@". Rules
 // without a "/" in their names are for other uses of the file.
+//
+// Values are compared as the other ways in compare them: an address without its port, and as a key by its /64 for
+// IPv6; a value of Authorization whatever its spaces and the case of its scheme; a host without case and port; a
+// path without its query, escapes, dot segments and extra slashes. A path is a value that begins with "/", and
+// has a query or a key with "path", "uri" or "url" in it.
+//
+// An entry with the key shoal_plan, at any place, chooses a plan of the matching rule, such as edge/tenant@gold.
+// For an unknown plan the rule itself applies.
+//
+// Envoy can't wait in a queue, and doesn't tell when a request ends. So [New] refuses leaky buckets and
+// concurrency limits; see [Check]. If one comes with a later change, the log warns. A request that would have to
+// wait is then over the limit, and one under a concurrency limit gets an error.
 func Rules(set func() *rules.Set) Source { return &ruleSource{set: set} }
+
+// planKey is the key of the entry that chooses a plan.
+const planKey = "shoal_plan"
 
 type ruleSource struct {
 	set   func() *rules.Set
@@ -38,41 +54,92 @@ type ruleSource struct {
 
 // ruleIndex has the trees for one set.
 type ruleIndex struct {
-	set     *rules.Set
-	domains map[string]*tree
+	set      *rules.Set
+	domains  map[string]*tree
+	problems map[string]error // by the name of the rule
 }
 
 func (s *ruleSource) Find(domain string, entries []*common.RateLimitDescriptor_Entry) (Match, bool) {
-	set, index := s.set(), s.index.Load()
-	if index == nil || index.set != set {
-		index = &ruleIndex{set, map[string]*tree{}}
-		for rule := range set.All() {
-			index.add(rule)
-		}
-		s.index.Store(index)
+	index := s.current()
+	entries, plan := canonicalEntries(entries)
+	m, known := search(index.domains, domain, entries)
+	if m.Rule == nil || plan == "" {
+		return m, known
 	}
-	return search(index.domains, domain, entries)
+	rule, ok := index.set.Rule(m.Rule.Name() + "@" + plan)
+	if ok {
+		m.Rule = rule
+	}
+	m.lacksPlan = !ok
+	return m, known
 }
 
-func (x *ruleIndex) add(rule *bucket.Rule) {
-	domain, path, ok := strings.Cut(rule.Name(), "/")
-	if !ok {
-		return
+// canonicalEntries returns the entries with canonical values, and without the one for the plan.
+func canonicalEntries(entries []*common.RateLimitDescriptor_Entry) (rest []*common.RateLimitDescriptor_Entry, plan string) {
+	for _, e := range entries {
+		if e.GetKey() == planKey {
+			plan = e.GetValue()
+		} else {
+			rest = append(rest, &common.RateLimitDescriptor_Entry{Key: e.GetKey(), Value: canonical(e.GetKey(), e.GetValue())})
+		}
+	}
+	return rest, plan
+}
+
+// current returns the index of the current rules.
+func (s *ruleSource) current() *ruleIndex {
+	set, index := s.set(), s.index.Load()
+	if index == nil || index.set != set {
+		index = newRuleIndex(set)
+		s.index.Store(index)
+	}
+	return index
+}
+
+func newRuleIndex(set *rules.Set) *ruleIndex {
+	x := &ruleIndex{set, map[string]*tree{}, map[string]error{}}
+	for _, name := range set.Names() {
+		rule, _ := set.Rule(name)
+		if !strings.Contains(rule.Name(), "/") {
+			continue
+		}
+		if err := cmp.Or(checkLimits(rule), x.add(rule)); err != nil {
+			x.problems[name] = err
+		}
+	}
+	return x
+}
+
+// add adds a rule to its tree. The error says why the rule matches nothing.
+func (x *ruleIndex) add(rule *bucket.Rule) error {
+	domain, path, _ := strings.Cut(rule.Name(), "/")
+	if domain == "" {
+		return neverMatches("the domain is empty; begin the name with the domain of Envoy's filter")
 	}
 	domain = unescape(domain)
 	if x.domains[domain] == nil {
 		x.domains[domain] = &tree{}
 	}
 	t := x.domains[domain]
-	for part := range strings.SplitSeq(path, "/") {
-		key, value, exact := strings.Cut(part, "=")
-		if exact {
-			t = t.child(unescape(key), unescape(value))
-		} else {
-			t = t.childAlone(unescape(key))
+	var problem error
+	for level := range strings.SplitSeq(path, "/") {
+		key, value, hasValue := strings.Cut(level, "=")
+		key, value = unescape(key), unescape(value)
+		problem = cmp.Or(problem, checkLevel(key, value, hasValue))
+		switch {
+		case !hasValue:
+			t = t.childAlone(key)
+		case problem != nil: // the canonical value could match more than was meant
+			t = t.child(key, value)
+		default:
+			t = t.child(key, canonical(key, value))
 		}
 	}
+	if t.leaf.Rule != nil {
+		return neverMatches("%q is for the same descriptors; keep one", t.leaf.Rule.Name())
+	}
 	t.leaf = Match{Rule: rule}
+	return problem
 }
 
 // child returns the child for a key and a value, and makes a missing child.
@@ -96,12 +163,4 @@ func (t *tree) childAlone(key string) *tree {
 		t.alone[key] = &tree{strict: t.strict}
 	}
 	return t.alone[key]
-}
-
-// unescape replaces escapes such as %2F. An invalid escape stays.
-func unescape(s string) string {
-	if u, err := url.PathUnescape(s); err == nil {
-		return u
-	}
-	return s
 }

@@ -309,7 +309,7 @@ var bugs = []bug{
 		"contrib/envoyrls", "TestEnvoyRequestsAreBounded",
 	},
 	{
-		"refunds that outlive their request don't count", "contrib/envoyrls/charge.go",
+		"refunds that outlive their request don't count", "contrib/envoyrls/reference.go",
 		"defer finish()", "finish()",
 		"contrib/envoyrls", "TestPendingDescriptorsAreBounded",
 	},

@@ -4,5 +4,4 @@ rules:
   edge/tenant/path: daily = 3/day fixed aligned
   edge/tenant=acme/path=%2Flogin: 1 per 90s
   edge/tenant=acme/method: 7/second
-  edge/slots: 2 concurrent
   login: 5/second

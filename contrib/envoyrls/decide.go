@@ -1,0 +1,95 @@
+package envoyrls
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+// returnTime is the part of Envoy's deadline that is reserved for the way back.
+const returnTime = 2 * time.Millisecond
+
+// decideAll decides all parts, and reports whether the request is over the limit. An error in one
+// part never hides the denial of another, because Envoy lets a request pass after an error. The error is
+// a status.
+func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err error) {
+	if !s.pending.take(len(parts)) {
+		return false, status.Errorf(codes.ResourceExhausted, "envoyrls: %d descriptors are being decided; add replicas", maxPending)
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-returnTime))
+		defer cancel()
+	}
+	finish := func() { s.pending.giveBack(len(parts)) }
+	if followsReference(parts) {
+		s.decideAsReference(ctx, parts, finish)
+	} else {
+		s.admit(ctx, parts, finish)
+	}
+	if isOver(parts) {
+		return true, nil
+	}
+	for i := range parts {
+		if err := parts[i].err; err != nil {
+			return false, statusOf(err)
+		}
+	}
+	return false, nil
+}
+
+// isOver reports whether a request is over the limit.
+func isOver(parts []part) bool {
+	quotas, quotasOver := 0, 0
+	for i := range parts {
+		p := &parts[i]
+		switch {
+		case p.Quota && p.Rule != nil:
+			quotas++
+			if p.over() {
+				quotasOver++
+			}
+		case p.over():
+			return true
+		}
+	}
+	return quotas > 0 && quotasOver == quotas
+}
+
+// maxParallel bounds the goroutines for one request.
+const maxParallel = 256
+
+// forEach calls f for 0 to n-1 in parallel.
+func forEach(n int, f func(i int)) {
+	var wg sync.WaitGroup
+	work := func(first int) {
+		for i := first; i < n; i += maxParallel {
+			f(i)
+		}
+	}
+	for first := 1; first < min(n, maxParallel); first++ {
+		wg.Go(func() { work(first) })
+	}
+	work(0)
+	wg.Wait()
+}
+
+// statusOf returns the status for an error of the limiter.
+func statusOf(err error) error {
+	code := codes.Internal
+	switch {
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		code = status.FromContextError(err).Code()
+	case errors.Is(err, cluster.ErrClosed):
+		code = codes.Unavailable
+	case errors.Is(err, cluster.ErrNotRateLimit):
+		code = codes.FailedPrecondition
+	}
+	return status.Errorf(code, "envoyrls: %v", err)
+}

@@ -1,0 +1,73 @@
+package envoyrls
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
+)
+
+// Check returns what is wrong with the rules for Envoy, by their names: a rule can never match a descriptor, or
+// [New] refuses it. Each error names the remedy. Check ignores rules without a "/" in their names.
+func Check(set *rules.Set) map[string]error { return newRuleIndex(set).problems }
+
+// errRefused is wrapped by the problems for which New returns an error.
+var errRefused = errors.New("Envoy's service refuses it")
+
+func neverMatches(format string, args ...any) error {
+	return fmt.Errorf("it can never match: "+format, args...)
+}
+
+// checkLimits returns an error for limits that Envoy's protocol can't enforce.
+func checkLimits(rule *bucket.Rule) error {
+	isLeaky := func(l bucket.Limit) bool { return l.Algorithm == bucket.LeakyBucket }
+	switch {
+	case isConcurrent(rule):
+		return fmt.Errorf("%w, because it never learns when a request ends; use a rate", errRefused)
+	case slices.ContainsFunc(rule.Limits(), isLeaky):
+		return fmt.Errorf("%w, because Envoy doesn't wait in a queue; leave out leaky", errRefused)
+	}
+	return nil
+}
+
+// checkLevel returns an error for a part of a rule's name that matches no entry of Envoy.
+func checkLevel(key, value string, hasValue bool) error {
+	switch {
+	case key == "":
+		return neverMatches("a key is empty; write a slash in a value as %%2F")
+	case key == planKey:
+		return neverMatches("the entry %s chooses a plan; write @ and the plan at the end of the name", planKey)
+	case strings.Contains(key, "*") || strings.Contains(value, "*"):
+		return neverMatches("* is no wildcard in a rules file; write the key %q without a value", key)
+	case !hasValue:
+		return nil
+	case value == "":
+		return neverMatches("the value of %q is empty; write a slash in a value as %%2F, as in path=%%2Flogin", key)
+	case isPath(key, value) && strings.ContainsAny(value, "?#"):
+		return neverMatches("paths are compared without their queries; leave the query out")
+	case key == "remote_address" && !isClient(value):
+		return neverMatches("%q is no IP address; for a network, write an exception", value)
+	}
+	return nil
+}
+
+// isClient reports whether a value is an address, or the key of one.
+func isClient(value string) bool {
+	_, ok := clientaddr.Default().KeyOfText(value)
+	return ok
+}
+
+// refusals joins the problems for which New returns an error.
+func (x *ruleIndex) refusals() error {
+	var errs []error
+	for _, name := range x.set.Names() {
+		if err := x.problems[name]; errors.Is(err, errRefused) {
+			errs = append(errs, fmt.Errorf("rule %q: %w", name, err))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,69 @@
+package envoyrls
+
+import (
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/shoal-dev/shoal/internal/middleware"
+	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
+)
+
+// canonical returns one spelling for all values of an entry that mean the same. Envoy copies them from a client's
+// request, and the operator names the keys freely, so the value itself must often show what it is.
+func canonical(key, value string) string {
+	if address, ok := clientaddr.Parse(value); ok {
+		return clientaddr.Embedded(address).String()
+	}
+	switch {
+	case isPath(key, value):
+		return cleanPath(value)
+	case hasScheme(value):
+		return middleware.HeaderKey("Authorization", value)
+	}
+	return middleware.HeaderKey(key, value)
+}
+
+// keyOfValue returns the key for a canonical value: that of httpmw.ClientIP for an address, or else the value.
+func keyOfValue(value string) string {
+	if !strings.Contains(value, ":") { // only IPv6 addresses share a key
+		return value
+	}
+	if key, ok := clientaddr.Default().KeyOfText(value); ok {
+		return key
+	}
+	return value
+}
+
+// isPath reports whether an entry has the target of a request. A slash alone doesn't show that, because an API key
+// in base64 may begin with one.
+func isPath(key, value string) bool {
+	if !strings.HasPrefix(value, "/") {
+		return false
+	}
+	isInKey := func(word string) bool { return strings.Contains(strings.ToLower(key), word) }
+	return strings.Contains(value, "?") || slices.ContainsFunc([]string{"path", "uri", "url"}, isInKey)
+}
+
+// cleanPath removes the query, escapes, dot segments, and repeated and final slashes.
+func cleanPath(target string) string {
+	if end := strings.IndexAny(target, "?#"); end >= 0 {
+		target = target[:end]
+	}
+	return path.Clean(unescape(target))
+}
+
+// hasScheme reports whether a value begins like that of the header Authorization.
+func hasScheme(value string) bool {
+	end := strings.IndexAny(value, " \t")
+	return end > 0 && (strings.EqualFold(value[:end], "Basic") || strings.EqualFold(value[:end], "Bearer"))
+}
+
+// unescape replaces escapes such as %2F. A text with an invalid escape stays.
+func unescape(s string) string {
+	if u, err := url.PathUnescape(s); err == nil {
+		return u
+	}
+	return s
+}

@@ -1,0 +1,59 @@
+package envoyrls
+
+import (
+	"context"
+	"strings"
+
+	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+
+	"github.com/shoal-dev/shoal/internal/bounded"
+)
+
+// Unmatched counts the descriptors that have found no rule, and so have passed without a limit.
+type Unmatched struct {
+	Domain     int64 // no rule has their domain
+	Descriptor int64 // the domain is known
+}
+
+// Unmatched returns the counts since New, for a metric.
+func (s *Service) Unmatched() Unmatched {
+	return Unmatched{Domain: s.unknownDomain.Load(), Descriptor: s.unknownDescriptor.Load()}
+}
+
+// reportDomain counts a descriptor of an unknown domain, and warns once for the domain.
+func (s *Service) reportDomain(ctx context.Context, domain string) {
+	s.unknownDomain.Add(1)
+	s.shared.Report(ctx, "no rule has the domain of a request, so nothing is limited; check the domain in Envoy's filter", bounded.Text(escape(domain)+"/..."))
+}
+
+// reportDescriptor counts a descriptor without a rule, and warns once for its keys. Values may be credentials,
+// and clients choose them.
+func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
+	s.unknownDescriptor.Add(1)
+	s.shared.Report(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with the mode off", bounded.Text(nameOfKeys(domain, d)))
+}
+
+// nameOfKeys returns the name of the rule for all descriptors with the keys of d.
+func nameOfKeys(domain string, d *common.RateLimitDescriptor) string {
+	path := []string{escape(domain)}
+	for _, e := range d.GetEntries() {
+		path = append(path, escape(e.GetKey()))
+	}
+	return strings.Join(path, "/")
+}
+
+// reportRules warns of the problems in a rules file, once after each change.
+func (s *Service) reportRules(ctx context.Context, source Source) {
+	file, ok := source.(*ruleSource)
+	if !ok {
+		return
+	}
+	index := file.current()
+	if s.reported.Load() == index {
+		return
+	}
+	s.reported.Store(index)
+	for name, problem := range index.problems {
+		s.shared.Report(ctx, "a rule doesn't work as it is written", name, "problem", problem)
+	}
+}
