@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
 	"github.com/shoal-dev/shoal/internal/exception"
 )
@@ -23,8 +25,12 @@ func check(paths []string, stdout io.Writer) error {
 			errs = append(errs, err)
 			continue
 		}
+		problems := envoyrls.Check(set)
 		for rule := range set.All() {
 			describe(stdout, rule)
+			if problem := problems[rule.FullName()]; problem != nil {
+				fmt.Fprintln(stdout, "  warning:", problem)
+			}
 		}
 	}
 	return errors.Join(errs...)
@@ -40,6 +46,10 @@ func describe(w io.Writer, rule *bucket.Rule) {
 		fmt.Fprintln(w, "  warning: only Go services can use a concurrency limit; the sidecar answers with an error")
 	}
 	for _, l := range rule.Limits() {
+		if l.Algorithm == bucket.LeakyBucket && l.Count > 0 {
+			longest := math.Ceil(float64(l.Capacity()) * l.Per.Seconds() / float64(l.Count))
+			fmt.Fprintf(w, "  warning: a request to /auth waits in the queue for up to %.0f s; add that to the proxy's timeout\n", longest)
+		}
 		if looksLikeQuota(l) {
 			fmt.Fprintf(w, "  warning: %v is a token bucket, which starts full and refills, so it admits %d in its first period; "+
 				"for a quota add \"calendar\", or else give a smaller burst\n", l, 2*uint64(l.Count))

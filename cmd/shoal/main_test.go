@@ -78,7 +78,19 @@ func (o *output) await(t *testing.T, pattern *regexp.Regexp) string {
 	return ""
 }
 
-// askEnvoy charges 7 tokens to the tenant acme.
+func awaitStatus(t *testing.T, url string, status int) {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+		if w, err := http.Get(url); err == nil {
+			w.Body.Close()
+			if w.StatusCode == status {
+				return
+			}
+		}
+	}
+	t.Fatalf("%s doesn't answer %d", url, status)
+}
+
+// askEnvoy charges 7 tokens to the tenant acme, and sends a descriptor without a rule.
 func askEnvoy(t *testing.T, address string) {
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -86,7 +98,7 @@ func askEnvoy(t *testing.T, address string) {
 	}
 	defer conn.Close()
 	answer, err := rls.NewRateLimitServiceClient(conn).ShouldRateLimit(t.Context(), &rls.RateLimitRequest{Domain: "edge", HitsAddend: 7,
-		Descriptors: []*common.RateLimitDescriptor{{Entries: []*common.RateLimitDescriptor_Entry{{Key: "tenant", Value: "acme"}}}}})
+		Descriptors: []*common.RateLimitDescriptor{{Entries: []*common.RateLimitDescriptor_Entry{{Key: "tenant", Value: "acme"}}}, {}}})
 	if answer.GetOverallCode() != rls.RateLimitResponse_OK {
 		t.Errorf("Envoy got %v, %v", answer, err)
 	}
@@ -103,6 +115,7 @@ func TestSidecar(t *testing.T) {
 	go func() { ended <- run(ctx, args, io.Discard, log) }()
 	api, operations := "http://"+log.address(t, "listen"), "http://"+log.address(t, "ops")
 
+	awaitStatus(t, operations+"/readyz", http.StatusOK)
 	askEnvoy(t, log.address(t, "envoy"))
 
 	for _, tt := range []struct {
@@ -118,6 +131,7 @@ func TestSidecar(t *testing.T) {
 		{"GET", operations + "/healthz", "", 200, "ok"},
 		{"GET", operations + "/readyz", "", 200, "ok"},
 		{"GET", operations + "/metrics", "", 200, `rule="edge/tenant"`},
+		{"GET", operations + "/metrics", "", 200, `shoal_envoy_unmatched_descriptors_total{unknown="descriptor"} 1`},
 		{"GET", operations + "/admin/rules", secret, 200, "edge/tenant"},
 		{"GET", operations + "/admin/rules", "", 401, ""},
 	} {
@@ -207,6 +221,10 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"check", write(t, "rules: {api: 10000/month}")}, "it admits 20000 in its first period", ""},
 		{[]string{"check", write(t, "rules: {api: 9/month calendar; 9/hour; 9/day burst 2, b: 1/second}")}, "burst 2\nb: ", ""},
 		{[]string{"check", write(t, "rules: {api: 1/hour, api@gold: 5/hour}\nexceptions: {api: {acme: 9/hour}}")}, "api@gold: 5 per 1 hour\n  except for \"acme\": 9 per 1 hour\n", ""},
+		{[]string{"check", write(t, "rules: {edge/path=/login: 5/minute}")}, "warning: it can never match", ""},
+		{[]string{"-no-token", "-envoy", "127.0.0.1:0", "-rules", write(t, "rules: {edge/user: 1/second leaky}")}, "", "leave out leaky"},
+		{[]string{"-rules", good, "-envoy-hits-in-advance"}, "", "has no effect without -envoy"},
+		{[]string{"check", write(t, "rules: {api: 2/second leaky burst 9}")}, "for up to 5 s", ""},
 		{[]string{"check", good, bad}, "api: ", "rules.yaml:2:"},
 		{[]string{"check", "missing.yaml"}, "", "missing.yaml"},
 		{[]string{"check"}, "", "write shoal check FILE"},

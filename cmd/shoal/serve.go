@@ -18,13 +18,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"google.golang.org/grpc"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/contrib/credential"
-	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/contrib/prom"
 	"github.com/shoal-dev/shoal/contrib/rules"
@@ -97,27 +95,28 @@ func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logge
 	if err != nil {
 		return nil, err
 	}
-	operations, err := operationsHandler(node, file, o.adminPassword, log)
+	registry := prometheus.NewRegistry()
+	operations, err := operationsHandler(node, file, registry, o.adminPassword, log)
 	if err != nil {
 		return nil, err
 	}
 	// Together the servers take less than half of the files that the process may open. The rest is for the cluster.
 	servers := []server{
-		httpServer("listen", o.listen, bounded.Connections(4096, 4), bounded.HTTPServer(api, log)),
+		httpServer("listen", o.listen, bounded.Connections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
 		httpServer("ops", o.operations, bounded.Connections(64, 16), bounded.HTTPServer(operations, log)),
 	}
 	if o.envoy == "" {
 		return servers, nil
 	}
-	service, err := envoyrls.New(node, envoyrls.Rules(file.Set), envoyrls.Options{})
+	envoy, err := envoyServer(node, file, o, registry, log)
 	if err != nil {
 		return nil, err
 	}
-	return append(servers, envoyServer(o.envoy, bounded.Connections(1024, 8), service)), nil
+	return append(servers, envoy), nil
 }
 
 // operationsHandler serves health checks, metrics and, if there is a password, the admin page.
-func operationsHandler(node *cluster.Node, file *rules.File, password credential.Secret, log *slog.Logger) (http.Handler, error) {
+func operationsHandler(node *cluster.Node, file *rules.File, registry *prometheus.Registry, password credential.Secret, log *slog.Logger) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
@@ -127,7 +126,6 @@ func operationsHandler(node *cluster.Node, file *rules.File, password credential
 		}
 		fmt.Fprintln(w, "ok")
 	})
-	registry := prometheus.NewRegistry()
 	registry.MustRegister(prom.New(node), collectors.NewGoCollector())
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	if password.IsZero() {
@@ -150,15 +148,6 @@ func httpServer(flag, address string, connections int, s *http.Server) server {
 		if s.Shutdown(ctx) != nil {
 			_ = s.Close()
 		}
-	}}
-}
-
-func envoyServer(address string, connections int, service *envoyrls.Service) server {
-	s := grpc.NewServer(envoyrls.ServerOptions()...)
-	envoyrls.Register(s, service)
-	return server{"envoy", address, connections, s.Serve, func(ctx context.Context) {
-		defer context.AfterFunc(ctx, s.Stop)()
-		s.GracefulStop()
 	}}
 }
 

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+// A replica that isn't ready may lack its counts, and would admit keys that are used up. So requests wait for it.
+
+const (
+	// maxReadyWait is longer than a usual join, and shorter than the timeouts in docs/proxies.md.
+	maxReadyWait = 750 * time.Millisecond
+	notReady     = "the sidecar is not in the cluster yet; see /readyz and its log"
+)
+
+// awaitReady reports whether the node is ready, now or in a moment.
+func awaitReady(ctx context.Context, node *cluster.Node) bool {
+	if node.Ready() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxReadyWait)
+	defer cancel()
+	return node.WaitReady(ctx) == nil
+}
+
+// whenReady answers 503 in place of the API until the node is ready.
+func whenReady(node *cluster.Node, api http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if awaitReady(r.Context(), node) {
+			api.ServeHTTP(w, r)
+			return
+		}
+		h := w.Header()
+		h.Set("Content-Type", "application/problem+json")
+		h.Set("Cache-Control", "no-store")
+		h.Set("Retry-After", "1")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		fmt.Fprintf(w, `{"title":"Service Unavailable","status":503,"detail":%q}`+"\n", notReady)
+	})
+}
+
+// whenReadyForEnvoy is whenReady for Envoy's service. Health checks don't wait.
+func whenReadyForEnvoy(node *cluster.Node) grpc.ServerOption {
+	return grpc.UnaryInterceptor(func(ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		isDecision := info.FullMethod == rls.RateLimitService_ShouldRateLimit_FullMethodName
+		if isDecision && !awaitReady(ctx, node) {
+			return nil, status.Error(codes.Unavailable, notReady)
+		}
+		return handler(ctx, r)
+	})
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	health "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+func TestEarlyRequestsWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, err := cluster.Start(t.Context(), cluster.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		wasReady := false
+		api := whenReady(node, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { wasReady = node.Ready() }))
+		api.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/auth/api", nil))
+		if !wasReady {
+			t.Error("the request didn't wait until the node was ready")
+		}
+	})
+}
+
+// This sidecar waits for a second replica, which never comes.
+func TestNothingIsDecidedBeforeReady(t *testing.T) {
+	for name, value := range map[string]string{"CLUSTER": "test", "BIND": "127.0.0.1:0", "SEEDS": "127.0.0.1:1", "MIN_REPLICAS": "2"} {
+		t.Setenv("SHOAL_"+name, value)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	log, ended := new(output), make(chan error, 1)
+	args := []string{"-rules", rulesOfTheDocs(t), "-no-token", "-listen", "127.0.0.1:0", "-ops", "127.0.0.1:0", "-envoy", "127.0.0.1:0"}
+	go func() { ended <- run(ctx, args, io.Discard, log) }()
+	defer func() {
+		stop()
+		<-ended
+	}()
+
+	w, err := http.Post("http://"+log.address(t, "listen")+"/take", "application/json", strings.NewReader(`{"rule": "api", "key": "a"}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Body.Close()
+	if body, _ := io.ReadAll(w.Body); w.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), notReady) {
+		t.Errorf("%d %s", w.StatusCode, body)
+	}
+
+	conn, err := grpc.NewClient(log.address(t, "envoy"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_, err = rls.NewRateLimitServiceClient(conn).ShouldRateLimit(ctx, &rls.RateLimitRequest{Domain: "edge", Descriptors: []*common.RateLimitDescriptor{{}}})
+	if status.Code(err) != codes.Unavailable {
+		t.Errorf("Envoy got %v", err)
+	}
+	if answer, err := health.NewHealthClient(conn).Check(ctx, &health.HealthCheckRequest{}); answer.GetStatus() != health.HealthCheckResponse_NOT_SERVING {
+		t.Errorf("the health is %v, %v", answer, err)
+	}
+}
