@@ -3,18 +3,25 @@
 package sidecar
 
 import (
+	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 const (
@@ -32,16 +39,16 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// snippet returns the block of code in a language from a page of the docs.
-func snippet(t *testing.T, page, language string) string {
+// snippet returns a block of code in a language from a page of the docs. The first has the place 0.
+func snippet(t *testing.T, page, language string, place int) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, "docs", page))
 	must(t, err)
 	blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllSubmatch(text, -1)
-	if len(blocks) != 1 {
-		t.Fatalf("%s has %d blocks of %s, want 1", page, len(blocks), language)
+	if place >= len(blocks) {
+		t.Fatalf("%s has only %d blocks of %s", page, len(blocks), language)
 	}
-	return string(blocks[0][1])
+	return string(blocks[place][1])
 }
 
 func write(t *testing.T, dir, name, text string) (path string) {
@@ -105,4 +112,94 @@ func send(t *testing.T, method, url, forged string) (status int, header http.Hea
 	defer response.Body.Close()
 	io.Copy(io.Discard, response.Body)
 	return response.StatusCode, response.Header
+}
+
+// do sends a request with these headers, which are pairs of a name and a value, and returns the status.
+func do(t *testing.T, method, url, body string, headers ...string) int {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	must(t, err)
+	request.Host = "shop.example"
+	for i := 0; i < len(headers); i += 2 {
+		request.Header.Set(headers[i], headers[i+1])
+	}
+	response, err := (&http.Client{Timeout: 2 * time.Minute}).Do(request)
+	must(t, err)
+	defer response.Body.Close()
+	io.Copy(io.Discard, response.Body)
+	return response.StatusCode
+}
+
+// count returns how often f has returned each status in n calls, such as "map[200:3 429:27]".
+func count(n int, f func(i int) int) string {
+	statuses := map[int]int{}
+	for i := range n {
+		statuses[f(i)]++
+	}
+	return fmt.Sprint(statuses)
+}
+
+// api is the HTTP API on a standalone node.
+type api struct {
+	node        *cluster.Node
+	address     string
+	connections atomic.Int64 // that it has accepted
+	isFrozen    atomic.Bool  // it answers nothing
+}
+
+func startAPI(t *testing.T, rules ...*bucket.Rule) *api {
+	t.Helper()
+	node, err := cluster.Start(t.Context(), cluster.Config{})
+	must(t, err)
+	t.Cleanup(func() { node.Close() })
+	handler, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(rules...), NoToken: true})
+	must(t, err)
+	a := &api{node: node}
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if a.isFrozen.Load() {
+			<-t.Context().Done()
+		}
+		handler.ServeHTTP(w, r)
+	}))
+	server.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			a.connections.Add(1)
+		}
+	}
+	server.Start()
+	t.Cleanup(server.Close)
+	a.address = server.Listener.Addr().String()
+	return a
+}
+
+// checkConnections checks that a caller has kept its connections so far, and that the caller gives up
+// when the API freezes. Without a timeout it would wait for 30 s or longer.
+func (a *api) checkConnections(t *testing.T, url string) {
+	t.Helper()
+	if n := a.connections.Load(); n > 5 {
+		t.Errorf("%d connections", n)
+	}
+	a.isFrozen.Store(true)
+	began := time.Now()
+	status := do(t, "GET", url, "")
+	t.Logf("%d after %v without an answer", status, time.Since(began))
+	if status < 500 || time.Since(began) > 15*time.Second {
+		t.Error("want an error after a second")
+	}
+}
+
+// buildSidecar returns the path of the program.
+func buildSidecar(t *testing.T) string {
+	t.Helper()
+	shoal := filepath.Join(t.TempDir(), "shoal")
+	if output, err := exec.Command("go", "build", "-C", root+"/cmd/shoal", "-o", shoal).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	return shoal
+}
+
+func awaitReady(t *testing.T, operations string) {
+	t.Helper()
+	program.AwaitPort(t, operations)
+	program.AwaitTrue(t, "the sidecar at "+operations, func() bool { return do(t, "GET", "http://"+operations+"/readyz", "") == http.StatusOK })
 }

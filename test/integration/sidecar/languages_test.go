@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -50,7 +51,7 @@ func (s *service) env() []string {
 
 func startFlask(t *testing.T, env []string) (address string) {
 	dir, address := t.TempDir(), program.FreeAddress(t)
-	write(t, dir, "app.py", snippet(t, "other-languages.md", "python"))
+	write(t, dir, "app.py", snippet(t, "other-languages.md", "python", 0))
 	start(t, dir, env, "gunicorn", "--workers", "2", "--bind", address, "app:app")
 	program.AwaitPort(t, address)
 	return address
@@ -66,7 +67,7 @@ func startExpress(t *testing.T, env []string) (address string) {
 	}
 	address = program.FreeAddress(t)
 	_, port, _ := net.SplitHostPort(address)
-	start(t, dir, append(env, "PORT="+port), "node", write(t, dir, "app.mjs", snippet(t, "other-languages.md", "js")))
+	start(t, dir, append(env, "PORT="+port), "node", write(t, dir, "app.mjs", snippet(t, "other-languages.md", "js", 0)))
 	program.AwaitPort(t, address)
 	return address
 }
@@ -114,4 +115,44 @@ func TestLanguagesShareALimit(t *testing.T) {
 		sendRequests(2)
 	}
 	sendRequests(31)
+}
+
+func (a *api) env() []string {
+	return []string{"SHOAL_URL=http://" + a.address, "SHOAL_API_TOKEN=" + token, "PASSWORD=right"}
+}
+
+func TestExamplesWaitInAQueue(t *testing.T) {
+	const turn = 200 * time.Millisecond
+	for name, startApp := range map[string]func(*testing.T, []string) string{"Flask": startFlask, "Express": startExpress} {
+		t.Run(name, func(t *testing.T) {
+			a := startAPI(t, bucket.MustRule("api", "5/second leaky burst 20"))
+			url := "http://" + startApp(t, a.env()) + "/"
+			do(t, "GET", url, "") // the application has started
+			began := time.Now()
+			if got := count(10, func(int) int { return do(t, "GET", url, "") }); got != "map[200:10]" || time.Since(began) < 9*turn {
+				t.Errorf("%s after %v", got, time.Since(began))
+			}
+			a.checkConnections(t, url)
+		})
+	}
+}
+
+func TestLoginAndCostOfFlask(t *testing.T) {
+	rows := bucket.MustRule("rows", "300/day fixed")
+	a := startAPI(t, bucket.MustRule("api", "1000/day"), bucket.MustRule("login", "3/day fixed"), rows)
+	url := "http://" + startFlask(t, a.env())
+	for _, tt := range [][2]string{{"right", "map[200:10]"}, {"wrong", "map[401:3 429:7]"}} {
+		login := func(int) int {
+			return do(t, "POST", url+"/login", "password="+tt[0], "Content-Type", "application/x-www-form-urlencoded")
+		}
+		if got := count(10, login); got != tt[1] {
+			t.Errorf("%s passwords: %s", tt[0], got)
+		}
+	}
+	got := count(5, func(int) int { return do(t, "GET", url+"/report", "") })
+	usage, err := a.node.Usage(t.Context(), rows, "127.0.0.1")
+	must(t, err)
+	if got != "map[200:2 429:3]" || usage.Limits[0].Used != 500 {
+		t.Errorf("reports: %s, %+v", got, usage)
+	}
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -18,39 +16,63 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// proxy says how to run a proxy with its snippet from the docs.
+// proxy says how to run a proxy with its snippets from the docs.
 type proxy struct {
-	name, language string
-	command        func(t *testing.T, dir, snippet, address string) []string
+	name string
+	// command writes the configuration. fill returns a snippet with the addresses of the test.
+	command func(t *testing.T, dir string, hasLogin bool, fill func(language string, place int) string) []string
 }
 
-var proxies = []proxy{
-	{"nginx", "nginx", func(t *testing.T, dir, snippet, _ string) []string {
-		// Only root can choose a user, and nginx then insists on one that exists.
-		config := "user root;\ndaemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\n"
-		for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-			config += kind + "_temp_path " + dir + ";\n"
-		}
-		return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config+snippet+"}\n")}
-	}},
-	{"Caddy", "caddyfile", func(t *testing.T, dir, snippet, _ string) []string {
-		snippet = strings.Replace(snippet, "http://127.0.0.1:", "http://shop.example:", 1)
-		return []string{"caddy", "run", "--config", write(t, dir, "Caddyfile", "{\n\tadmin off\n\tdefault_bind 127.0.0.1\n}\n"+snippet)}
-	}},
-	{"Traefik", "yaml", func(t *testing.T, dir, snippet, address string) []string {
-		return []string{"traefik", "--providers.file.filename=" + write(t, dir, "dynamic.yaml", snippet),
-			"--entrypoints.web.address=" + address, "--global.checknewversion=false"}
-	}},
+var proxies = []proxy{{"nginx", nginx}, {"Caddy", caddy}, {"Traefik", traefik}}
+
+func nginx(t *testing.T, dir string, hasLogin bool, fill func(string, int) string) []string {
+	// Only root can choose a user, and nginx then insists on one that exists.
+	config := "user root;\ndaemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\n"
+	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+		config += kind + "_temp_path " + dir + ";\n"
+	}
+	config += fill("nginx", 0)
+	if hasLogin {
+		config += fill("nginx", 1)
+	}
+	return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config+"}\n")}
 }
 
-// start starts the proxy, and returns its URL. replacements are pairs of old and new text for the snippet.
-func (p proxy) start(t *testing.T, replacements ...string) (url string) {
+func caddy(t *testing.T, dir string, hasLogin bool, fill func(string, int) string) []string {
+	config := fill("caddyfile", 0)
+	if hasLogin {
+		config = config[:strings.Index(config, "http://")] + fill("caddyfile", 1)
+	}
+	config = strings.Replace(config, "http://127.0.0.1:", "http://shop.example:", 1)
+	config = strings.Replace(config, "{\n", "{\n\tadmin off\n\tdefault_bind 127.0.0.1\n", 1)
+	return []string{"caddy", "run", "--config", write(t, dir, "Caddyfile", config)}
+}
+
+func traefik(t *testing.T, dir string, hasLogin bool, fill func(string, int) string) []string {
+	dynamic, routes := t.TempDir(), fill("yaml", 1)
+	if hasLogin {
+		routes = strings.Replace(routes, "[limit]", "[limit, login]", 1)
+		write(t, dynamic, "login.yaml", fill("yaml", 2))
+	}
+	write(t, dynamic, "routes.yaml", routes)
+	static := fill("yaml", 0) + "global: {checkNewVersion: false}\nproviders: {file: {directory: " + dynamic + "}}\n"
+	return []string{"traefik", "--configfile", write(t, dir, "traefik.yaml", static)}
+}
+
+// start starts the proxy, and returns its URL. replacements are pairs of old and new text for the snippets.
+func (p proxy) start(t *testing.T, hasLogin bool, replacements ...string) (url string) {
 	t.Helper()
-	dir, address := t.TempDir(), program.FreeAddress(t)
-	config := strings.NewReplacer(append(replacements, "127.0.0.1:8080", address)...).Replace(snippet(t, "proxies.md", p.language))
-	start(t, dir, []string{"XDG_CONFIG_HOME=" + dir, "XDG_DATA_HOME=" + dir}, p.command(t, dir, config, address)...)
-	program.AwaitPort(t, address)
-	return "http://" + address + "/"
+	dir, addresses := t.TempDir(), program.FreeAddresses(t, 2)
+	users := write(t, dir, "htpasswd", "ann:{SHA}0nofEXcSAJSXFLGvmfBIpBb11vQ=\n") // the password is "right"
+	replacer := strings.NewReplacer(append(replacements, "127.0.0.1:8080", addresses[0], "127.0.0.1:7479", addresses[1],
+		"/etc/nginx/htpasswd", users, "/etc/traefik/htpasswd", users)...)
+	fill := func(language string, place int) string {
+		return replacer.Replace(snippet(t, "proxies.md", language, place))
+	}
+	env := []string{"XDG_CONFIG_HOME=" + dir, "XDG_DATA_HOME=" + dir, "PASSWORD_HASH=$2a$04$kq10UA/5fw0Uzx4xRr6pFeJUUTq9Ew63ESohNpyLMGv61KYNyFd0i"}
+	start(t, dir, env, p.command(t, dir, hasLogin, fill)...)
+	program.AwaitPort(t, addresses[0])
+	return "http://" + addresses[0] + "/"
 }
 
 // ask sends a request. Traefik listens before it has loaded its routes, and answers with a plain 404 until then.
@@ -65,11 +87,7 @@ func ask(t *testing.T, method, url, forged string) (status int, header http.Head
 
 // nginx, Caddy and Traefik, each with its own sidecar, and a Go replica share one limit.
 func TestProxiesShareALimit(t *testing.T) {
-	dir := t.TempDir()
-	shoal := filepath.Join(dir, "shoal")
-	if output, err := exec.Command("go", "build", "-C", root+"/cmd/shoal", "-o", shoal).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, output)
-	}
+	dir, shoal := t.TempDir(), buildSidecar(t)
 	rules := write(t, dir, "rules.yaml", "rules:\n  api: "+limit+"\n  exports: 2 concurrent\n")
 
 	var served atomic.Int64
@@ -86,13 +104,9 @@ func TestProxiesShareALimit(t *testing.T) {
 		api, operations := program.FreeAddress(t), program.FreeAddress(t)
 		env := []string{"SHOAL_CLUSTER=test", "SHOAL_BIND=127.0.0.1:0", "SHOAL_SEEDS=" + seed, "SHOAL_REQUEST_TIMEOUT=" + requestTimeout.String()}
 		stops = append(stops, start(t, dir, env, shoal, "-rules", rules, "-no-token", "-listen", api, "-ops", operations))
-		program.AwaitPort(t, operations)
-		program.AwaitTrue(t, "the sidecar of "+p.name, func() bool {
-			status, _ := send(t, "GET", "http://"+operations+"/readyz", "")
-			return status == http.StatusOK
-		})
+		awaitReady(t, operations)
 		sidecars = append(sidecars, api)
-		urls = append(urls, p.start(t, "127.0.0.1:7480", api, "127.0.0.1:3000", app.Listener.Addr().String()))
+		urls = append(urls, p.start(t, false, "127.0.0.1:7480", api, "127.0.0.1:3000", app.Listener.Addr().String()))
 	}
 	program.AwaitTrue(t, "four members", func() bool { return len(node.Status().Members) == 4 })
 
@@ -111,7 +125,7 @@ func TestProxiesShareALimit(t *testing.T) {
 	// A mistake in the proxy's configuration is no open door.
 	for i, p := range proxies {
 		for _, path := range []string{"/auth/apu", "/auth/exports", "/auth/api/header/X-Missing"} {
-			url := p.start(t, "/auth/api", path, "127.0.0.1:7480", sidecars[i], "127.0.0.1:3000", app.Listener.Addr().String())
+			url := p.start(t, false, "/auth/api", path, "127.0.0.1:7480", sidecars[i], "127.0.0.1:3000", app.Listener.Addr().String())
 			if status, _ := ask(t, "GET", url, "203.0.113.1"); status < 400 || status == http.StatusTooManyRequests {
 				t.Errorf("%s with %s: status %d", p.name, path, status)
 			}

@@ -1,0 +1,104 @@
+//go:build programs
+
+package sidecar
+
+import (
+	"encoding/base64"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+)
+
+// site is a proxy with its API and an application.
+type site struct {
+	*api
+	url  string
+	rule *bucket.Rule
+}
+
+// startSite starts a site that allows 3 requests a day.
+func startSite(t *testing.T, p proxy, hasLogin bool, replacements ...string) site {
+	t.Helper()
+	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(app.Close)
+	s := site{rule: bucket.MustRule("api", "3/day")}
+	s.api = startAPI(t, s.rule)
+	behindLimit := app.Listener.Addr().String()
+	if hasLogin && p.name == "nginx" {
+		behindLimit = program.FreeAddress(t)
+	}
+	s.url = p.start(t, hasLogin, append(replacements, "127.0.0.1:7480", s.address, "127.0.0.1:3000", behindLimit, "127.0.0.1:3001", app.Listener.Addr().String())...)
+	ask(t, "GET", s.url, "203.0.113.1")
+	s.reset(t)
+	return s
+}
+
+func (s site) reset(t *testing.T) { must(t, s.node.Reset(t.Context(), s.rule, "127.0.0.1")) }
+
+// checkLogin checks that only the right password passes, and that guesses are counted.
+func (s site) checkLogin(t *testing.T) {
+	t.Helper()
+	for _, tt := range [][2]string{{"ann:right", "map[200:3 429:27]"}, {"ann:wrong", "map[401:3 429:27]"}, {"", "map[401:3 429:27]"}} {
+		s.reset(t)
+		credentials := "Basic " + base64.StdEncoding.EncodeToString([]byte(tt[0]))
+		if got := count(30, func(int) int { return do(t, "GET", s.url, "", "Authorization", credentials) }); got != tt[1] {
+			t.Errorf("%q: got %s, want %s", tt[0], got, tt[1])
+		}
+	}
+}
+
+func TestSitesWithALogin(t *testing.T) {
+	for _, p := range proxies {
+		t.Run(p.name, func(t *testing.T) {
+			s := startSite(t, p, true)
+			s.checkLogin(t)
+			s.checkConnections(t, s.url)
+		})
+	}
+}
+
+func TestOtherLogins(t *testing.T) {
+	const basic = `auth_basic "Shop";`
+	t.Run("nginx with auth_request", func(t *testing.T) {
+		startSite(t, proxies[0], true, basic, `auth_request /_login;
+			location = /_login { if ($http_authorization = "Basic YW5uOnJpZ2h0") { return 204; } return 401; }`).checkLogin(t)
+	})
+	t.Run("nginx with satisfy any", func(t *testing.T) {
+		// The client of the test has the address of the first server, so that one tells the second another.
+		s := startSite(t, proxies[0], true, basic, basic+"satisfy any; allow 127.0.0.1; deny all;",
+			"X-Forwarded-For $remote_addr;\n", "X-Forwarded-For 203.0.113.7;\n")
+		s.checkLogin(t)
+	})
+	t.Run("Caddy without route", func(t *testing.T) {
+		startSite(t, proxies[1], false, "\timport limit\n", "\tbasic_auth {\n\t\tann {env.PASSWORD_HASH}\n\t}\n\timport limit\n").checkLogin(t)
+	})
+}
+
+func TestLimitsByHeader(t *testing.T) {
+	for _, p := range proxies {
+		t.Run(p.name, func(t *testing.T) {
+			s := startSite(t, p, false, "/auth/api", "/auth/api/header/Authorization")
+			got := count(30, func(i int) int {
+				return do(t, "GET", s.url, "", "Authorization", "Basic"+strings.Repeat(" ", 1+i)+"YW5uOnJpZ2h0")
+			})
+			if got != "map[200:3 429:27]" {
+				t.Errorf("spellings: %s", got)
+			}
+			preflight := []string{"Origin", "https://other.example", "Access-Control-Request-Method", "PUT", "X-Forwarded-Method", "OPTIONS"}
+			if status := do(t, "GET", s.url, "", preflight...); status < 400 {
+				t.Errorf("a forged preflight: %d", status)
+			}
+			if got := count(5, func(int) int { return do(t, "OPTIONS", s.url, "", preflight[:4]...) }); got != "map[200:3 429:2]" {
+				t.Errorf("preflights: %s", got)
+			}
+			s.reset(t)
+			if status := do(t, "OPTIONS", s.url, "", preflight[:4]...); status != http.StatusOK {
+				t.Errorf("a preflight after the reset of its address: %d", status)
+			}
+		})
+	}
+}
