@@ -57,8 +57,25 @@ func TestComposeFile(t *testing.T) {
 	}
 }
 
-func TestKubernetesFile(t *testing.T) {
+func TestKubernetesFiles(t *testing.T) {
+	checkKinds(t, "kubernetes.yaml", "apps/v1 Deployment", "autoscaling/v2 HorizontalPodAutoscaler", "networking.k8s.io/v1 NetworkPolicy", "policy/v1 PodDisruptionBudget", "v1 Service", "v1 Service", "v1 Service")
+	checkKinds(t, "sidecar.yaml", "apps/v1 Deployment", "v1 ConfigMap", "v1 Service", "v1 Service", "v1 Service")
+}
+
+// The nginx of the sidecar's manifest has the configuration that package sidecar tests.
+func TestSidecarManifestHasTheSnippet(t *testing.T) {
+	words := func(text []byte) string { return strings.Join(strings.Fields(string(text)), " ") }
+	snippet := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(read(t, "../docs/proxies.md"))[1]
+	if want := strings.Replace(words(snippet), "127.0.0.1:8080", "8080", 1); !strings.Contains(words(read(t, "sidecar.yaml")), want) {
+		t.Errorf("sidecar.yaml lacks %s", want)
+	}
+}
+
+// checkKinds parses a manifest, and compares the sorted kinds of its objects.
+func checkKinds(t *testing.T, file string, want ...string) {
+	t.Helper()
 	kinds := map[string]any{
+		"ConfigMap":               &core.ConfigMap{},
 		"Service":                 &core.Service{},
 		"Deployment":              &apps.Deployment{},
 		"PodDisruptionBudget":     &policy.PodDisruptionBudget{},
@@ -66,7 +83,7 @@ func TestKubernetesFile(t *testing.T) {
 		"NetworkPolicy":           &networking.NetworkPolicy{},
 	}
 	var found []string
-	for document := range bytes.SplitSeq(read(t, "kubernetes.yaml"), []byte("\n---\n")) {
+	for document := range bytes.SplitSeq(read(t, file), []byte("\n---\n")) {
 		var head struct {
 			Kind       string `json:"kind"`
 			APIVersion string `json:"apiVersion"`
@@ -84,7 +101,6 @@ func TestKubernetesFile(t *testing.T) {
 		found = append(found, head.APIVersion+" "+head.Kind)
 	}
 	slices.Sort(found)
-	want := []string{"apps/v1 Deployment", "autoscaling/v2 HorizontalPodAutoscaler", "networking.k8s.io/v1 NetworkPolicy", "policy/v1 PodDisruptionBudget", "v1 Service", "v1 Service", "v1 Service"}
 	if !slices.Equal(found, want) {
 		t.Errorf("found %q, want %q", found, want)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
-// app is the demo in a namespace of its own.
+// app is a workload in a namespace of its own.
 type app struct {
 	*testing.T
 	namespace string
@@ -28,20 +28,24 @@ type app struct {
 	service   string // the URL for clients
 }
 
-// deploy is the first deploy to a new namespace, so no DNS cache knows its names yet. From then on until
-// the end of the test, no pod may be ready alone.
-func deploy(t *testing.T, workload string, manifest ...string) app {
+// apply applies a manifest in a new namespace, so no DNS cache knows its names yet. It returns as soon as Kubernetes
+// calls three pods ready. prepare runs before there are any.
+func apply(t *testing.T, workload string, prepare func(app), manifest ...string) app {
 	a := app{T: t, namespace: "test-" + strings.ToLower(rand.Text()[:8]), workload: workload}
 	a.kubectl("create", "namespace", a.namespace)
 	t.Cleanup(a.remove)
 	a.kubectl("label", "namespace", a.namespace, "pod-security.kubernetes.io/enforce=restricted")
 	a.createSecret("shoal")
-	a.watchReadiness()
+	prepare(a)
 	a.kubectl(append([]string{"apply", "--validate=strict"}, manifest...)...)
 	a.service = "http://" + a.kubectl("get", "service", "shoal", "-o", "jsonpath={.spec.clusterIP}")
-
-	// The requests go out as soon as Kubernetes calls the pods ready.
 	a.kubectl("wait", "--for=jsonpath={.status.readyReplicas}=3", workload, "--timeout="+program.Patience.String())
+	return a
+}
+
+// deploy is the first deploy of the demo. From then on until the end of the test, no pod may be ready alone.
+func deploy(t *testing.T, workload string, manifest ...string) app {
+	a := apply(t, workload, app.watchReadiness, manifest...)
 	passed, degraded := 0, 0
 	for _, pod := range a.pods() {
 		for range 10 {
@@ -65,7 +69,7 @@ func deploy(t *testing.T, workload string, manifest ...string) app {
 
 func (a app) remove() {
 	if a.Failed() {
-		for _, args := range []string{"get pods -o wide", "get events", "logs -l app=shoal --prefix --tail 15"} {
+		for _, args := range []string{"get pods -o wide", "get events", "logs -l app=shoal --all-containers --prefix --tail 15"} {
 			out, err := program.Output(a.command(strings.Fields(args)...))
 			a.Log(out[max(0, len(out)-8000):], err)
 		}

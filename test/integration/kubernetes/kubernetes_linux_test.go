@@ -4,9 +4,9 @@
 // DNS cache of 30 s. Clients send requests all the time, and the table of promises judges the answers.
 //
 //	bash .ci/run kubernetes       the first deploy, a rolling restart and a killed pod
-//	bash .ci/nightly kubernetes   all events
+//	bash .ci/nightly kubernetes   all events, and nginx with the sidecar
 //
-// The test needs root, etcd, containerd, nft, and conda-forge's Kubernetes, runc, CNI plugins and CoreDNS
+// The test needs root, etcd, containerd, nft, and conda-forge's Kubernetes, runc, CNI plugins, CoreDNS and nginx
 // on the PATH. They run as an ordinary user in a sandbox without an uplink. One node without control
 // groups can't show spreading, zones, memory limits, the autoscaler or the NetworkPolicy.
 package kubernetes
@@ -30,7 +30,9 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
-func TestMain(m *testing.M) { sandbox.Main(m, sandbox.Unprivileged, "Dockerfile") }
+func TestMain(m *testing.M) {
+	sandbox.Main(m, sandbox.Unprivileged, "Dockerfile", "Dockerfile.sidecar")
+}
 
 func TestKubernetes(t *testing.T) {
 	startKubernetes(t)
@@ -57,6 +59,7 @@ func TestKubernetes(t *testing.T) {
 		})
 	}
 	t.Run("volumes", testVolumes)
+	t.Run("sidecar", testSidecar)
 }
 
 func (a app) restart() {

@@ -96,9 +96,9 @@ func startKubernetes(t *testing.T) {
 		--service-cluster-ip-range 10.96.0.0/24 --service-account-issuer https://node
 		--service-account-key-file accounts.key --service-account-signing-key-file accounts.key`)
 	await("ctr version")
-	importImage(t, "shoal-demo:latest", `["/demo"]`)
+	importProgram(t, "shoal-demo:latest", "demo", `["/demo"]`)
 	// The first process of a pod only has to wait. A standalone replica without clients does that.
-	importImage(t, "localhost/pause:1", `["/demo", "replica", "-bind=", "-http", "127.0.0.1:0", "-linger", "0s"]`)
+	importProgram(t, "localhost/pause:1", "demo", `["/demo", "replica", "-bind=", "-http", "127.0.0.1:0", "-linger", "0s"]`)
 	await("kubectl get --raw /readyz")
 	start("kubectl proxy --port 8001")
 	start("kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --service-account-private-key-file accounts.key")
@@ -126,17 +126,22 @@ func writeConfigs(t *testing.T) {
 	t.Setenv("KUBECONFIG", filepath.Join(dir, "kubeconfig"))
 }
 
-// importImage gives containerd an image like that of deploy/Dockerfile.
-func importImage(t *testing.T, name, entrypoint string) {
-	demo, err := os.ReadFile("image/demo")
+// importProgram gives containerd an image like those of the Dockerfiles in deploy.
+func importProgram(t *testing.T, name, file, entrypoint string) {
+	content, err := os.ReadFile("image/" + file)
 	check(t, err)
-	layer := archive(t, map[string][]byte{"demo": demo})
+	importImage(t, name, map[string][]byte{file: content}, `"Entrypoint": `+entrypoint)
+}
+
+// importImage gives containerd an image. config has fields of its configuration in JSON.
+func importImage(t *testing.T, name string, files map[string][]byte, config string) {
+	layer := archive(t, files)
 	cmd := exec.Command("ctr", "-n", "k8s.io", "images", "import", "--snapshotter", "native", "-")
 	cmd.Stdin = bytes.NewReader(archive(t, map[string][]byte{
 		"layer.tar":     layer,
 		"manifest.json": fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": [%q], "Layers": ["layer.tar"]}]`, name),
-		"config.json": fmt.Appendf(nil, `{"architecture": %q, "os": "linux", "config": {"User": "65532:65532", "Entrypoint": %s},
-			"rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`, runtime.GOARCH, entrypoint, sha256.Sum256(layer)),
+		"config.json": fmt.Appendf(nil, `{"architecture": %q, "os": "linux", "config": {"User": "65532:65532", %s},
+			"rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`, runtime.GOARCH, config, sha256.Sum256(layer)),
 	}))
 	program.Must(t, cmd)
 }

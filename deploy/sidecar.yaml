@@ -1,0 +1,209 @@
+# Three nginx on Kubernetes 1.30 or later that share their limits, each through a sidecar; see docs/sidecar.md.
+# Build the image with Dockerfile.sidecar, push it to your registry, and replace the name "shoal" below. Then:
+#
+#   kubectl create secret generic shoal --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
+#   kubectl apply -f deploy/sidecar.yaml
+#
+# Clients use the Service shoal. kubernetes.yaml explains the two seeds, and has a disruption budget and a
+# network policy to copy.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: shoal
+data:
+  rules.yaml: |
+    rules:
+      api: 100/day fixed
+  # The server that limits is that of docs/proxies.md.
+  nginx.conf: |
+    daemon off;
+    pid /tmp/nginx.pid;
+    events {}
+    http {
+        access_log off;
+        client_body_temp_path /tmp/body;
+        proxy_temp_path /tmp/proxy;
+        fastcgi_temp_path /tmp/fastcgi;
+        uwsgi_temp_path /tmp/uwsgi;
+        scgi_temp_path /tmp/scgi;
+
+        # Your site takes the place of this server.
+        server {
+            listen 127.0.0.1:3000;
+            return 200 "Hello\n";
+        }
+
+        upstream shoal {
+            server 127.0.0.1:7480;
+            keepalive 32;
+        }
+
+        server {
+            listen 8080;
+            satisfy all;  # or an inherited "satisfy any" would skip the limit
+
+            location / {
+                auth_request /_shoal;
+                auth_request_set $shoal_status $upstream_status;
+                auth_request_set $shoal_retry_after $upstream_http_retry_after;
+                error_page 500 = @limited;
+                proxy_pass http://127.0.0.1:3000;
+                proxy_set_header Host $host;
+                proxy_set_header X-Forwarded-For $remote_addr;
+                proxy_set_header X-Forwarded-Proto $scheme;
+            }
+            location @limited {
+                add_header Retry-After $shoal_retry_after always;
+                if ($shoal_status = 429) { return 429; }
+                return 503;
+            }
+            location = /_shoal {
+                internal;
+                proxy_pass http://shoal/auth/api;
+                proxy_connect_timeout 1s;
+                proxy_read_timeout 1s;
+                proxy_next_upstream off;                        # or a request could be charged twice
+                proxy_http_version 1.1;
+                proxy_method HEAD;                              # or each denial would close its connection
+                proxy_pass_request_body off;
+                proxy_set_header Connection "";
+                proxy_set_header Content-Length "";             # or a POST would hang
+                proxy_set_header Host localhost;
+                proxy_set_header X-Forwarded-For $remote_addr;  # or the client could choose its address
+                proxy_set_header X-Forwarded-Host $host;
+                proxy_set_header X-Forwarded-Method $request_method;
+            }
+        }
+    }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-peers
+  labels: {app: shoal}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: shoal}
+  ports:
+    - {name: peers, port: 7946, protocol: TCP}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-join
+  labels: {app: shoal}
+spec:
+  publishNotReadyAddresses: true
+  selector: {app: shoal}
+  ports:
+    - {name: peers, port: 7946, protocol: TCP}
+---
+# nginx must see the addresses of the clients. With the type LoadBalancer, set externalTrafficPolicy: Local.
+# Behind an ingress, give nginx set_real_ip_from.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal
+  labels: {app: shoal}
+spec:
+  selector: {app: shoal}
+  ports:
+    - {name: http, port: 80, targetPort: http, protocol: TCP}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: shoal
+  labels: {app: shoal}
+spec:
+  replicas: 3
+  minReadySeconds: 2
+  strategy:
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+  selector:
+    matchLabels: {app: shoal}
+  template:
+    metadata:
+      labels: {app: shoal}
+    spec:
+      automountServiceAccountToken: false
+      # The sum of preStop, the longest request of nginx, and the end of the sidecar (16 s).
+      terminationGracePeriodSeconds: 40
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      initContainers:
+        - name: shoal
+          image: shoal
+          imagePullPolicy: IfNotPresent
+          restartPolicy: Always # a native sidecar: it starts before nginx, and ends after it
+          # The API stays on loopback, so it needs no token.
+          args: [-rules, /etc/shoal/config/rules.yaml, -no-token, -ops, ":7481"]
+          env:
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: SHOAL_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: SHOAL_ZONE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - {name: SHOAL_CLUSTER, value: $(POD_NAMESPACE)/shoal}
+            - {name: SHOAL_BIND, value: ":7946"}
+            - {name: SHOAL_ADVERTISE, value: "[$(POD_IP)]"}
+            - {name: SHOAL_SEEDS, value: "shoal-peers:7946,shoal-join:7946"}
+            - {name: SHOAL_SECRET_FILE, value: /etc/shoal/secret/secret}
+            - {name: SHOAL_MIN_REPLICAS, value: "2"} # no pod is ready while it is alone
+            - {name: SHOAL_MAX_MEMORY, value: 64Mi}
+            - {name: GOMEMLIMIT, value: 230MiB}
+          ports:
+            - {name: ops, containerPort: 7481, protocol: TCP}
+          readinessProbe: # the pod gets no requests before its sidecar decides
+            httpGet: {path: /readyz, port: ops}
+            periodSeconds: 1
+          livenessProbe:
+            httpGet: {path: /healthz, port: ops}
+            initialDelaySeconds: 5
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {memory: 256Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: config, mountPath: /etc/shoal/config, readOnly: true}
+            - {name: secret, mountPath: /etc/shoal/secret, readOnly: true}
+      containers:
+        - name: nginx
+          image: nginx:stable
+          command: [nginx, -e, stderr, -c, /etc/shoal/config/nginx.conf]
+          ports:
+            - {name: http, containerPort: 8080, protocol: TCP}
+          readinessProbe: # a request would take a token
+            tcpSocket: {port: http}
+            periodSeconds: 1
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5} # until load balancers know that the pod ends
+          resources:
+            requests: {cpu: 100m, memory: 32Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: config, mountPath: /etc/shoal/config, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: config
+          configMap: {name: shoal}
+        - name: secret
+          secret: {secretName: shoal, defaultMode: 0440}
+        - name: tmp
+          emptyDir: {}
