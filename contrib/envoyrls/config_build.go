@@ -140,7 +140,7 @@ func (b *builder) rule(d *descriptor, path string) *bucket.Rule {
 	if d.ShadowMode {
 		options = append(slices.Clip(options), bucket.WithMode(bucket.Shadow))
 	}
-	rule, err := bucket.NewRule(shorten(path), []bucket.Limit{window(count, u.per)}, options...)
+	rule, err := bucket.NewRule(ruleName(path), []bucket.Limit{window(count, u.per)}, options...)
 	if err != nil { // an error in the caller's options
 		b.fault(limit.At, "%v", err)
 		return nil

@@ -156,8 +156,8 @@ var escapes = strings.NewReplacer("%", "%25", "/", "%2F", "=", "%3D")
 
 func escape(s string) string { return escapes.Replace(s) }
 
-// shorten replaces the end of a name by a digest if the name is too long for package bucket.
-func shorten(name string) string {
+// ruleName returns a name that package bucket accepts, and that has no plan. A digest replaces the end of a long one.
+func ruleName(name string) string {
 	const maxName = 256
 	name = strings.ReplaceAll(name, "@", "%40") // it would begin a plan
 	if len(name) <= maxName {

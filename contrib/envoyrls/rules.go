@@ -56,7 +56,7 @@ type ruleSource struct {
 type ruleIndex struct {
 	set      *rules.Set
 	domains  map[string]*tree
-	problems map[string]error // by the name of the rule
+	problems map[string]error // by the full name of the rule
 }
 
 func (s *ruleSource) Find(domain string, entries []*common.RateLimitDescriptor_Entry) (Match, bool) {
@@ -98,13 +98,12 @@ func (s *ruleSource) current() *ruleIndex {
 
 func newRuleIndex(set *rules.Set) *ruleIndex {
 	x := &ruleIndex{set, map[string]*tree{}, map[string]error{}}
-	for _, name := range set.Names() {
-		rule, _ := set.Rule(name)
+	for rule := range set.All() {
 		if !strings.Contains(rule.Name(), "/") {
 			continue
 		}
 		if err := cmp.Or(checkLimits(rule), x.add(rule)); err != nil {
-			x.problems[name] = err
+			x.problems[rule.FullName()] = err
 		}
 	}
 	return x
@@ -112,6 +111,9 @@ func newRuleIndex(set *rules.Set) *ruleIndex {
 
 // add adds a rule to its tree. The error says why the rule matches nothing.
 func (x *ruleIndex) add(rule *bucket.Rule) error {
+	if rule.Plan() != "" { // Find looks for it when its rule has matched
+		return checkPlan(x.set, rule)
+	}
 	domain, path, _ := strings.Cut(rule.Name(), "/")
 	if domain == "" {
 		return neverMatches("the domain is empty; begin the name with the domain of Envoy's filter")

@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
-// Check returns what is wrong with the rules for Envoy, by their names: a rule can never match a descriptor, or
+// Check returns what is wrong with the rules for Envoy, by their full names: a rule can never match a descriptor, or
 // [New] refuses it. Each error names the remedy. Check ignores rules without a "/" in their names.
 func Check(set *rules.Set) map[string]error { return newRuleIndex(set).problems }
 
@@ -30,6 +30,14 @@ func checkLimits(rule *bucket.Rule) error {
 		return fmt.Errorf("%w, because it never learns when a request ends; use a rate", errRefused)
 	case slices.ContainsFunc(rule.Limits(), isLeaky):
 		return fmt.Errorf("%w, because Envoy doesn't wait in a queue; leave out leaky", errRefused)
+	}
+	return nil
+}
+
+// checkPlan returns an error for a plan without its rule. A client could escape such plans by naming none.
+func checkPlan(set *rules.Set, plan *bucket.Rule) error {
+	if _, ok := set.Rule(plan.Name()); !ok {
+		return neverMatches("it is the plan %q of a missing rule; add the rule %q, or write an @ in a value as %%40", plan.Plan(), plan.Name())
 	}
 	return nil
 }

@@ -90,6 +90,8 @@ func TestCheck(t *testing.T) {
 		"edge/path=%2Fgood%2F":             "for the same descriptors",
 		"edge/user/shoal_plan=gold":        "chooses a plan",
 		"edge/user/path=%2Flogin":          "<nil>",
+		"edge/user=ann@example.com":        "as %40",
+		"edge/path=%2Fgood@gold":           "<nil>",
 		"login":                            "<nil>",
 	} {
 		problems := envoyrls.Check(parse(t, fmt.Sprintf("rules: {edge/path=%%2Fgood: 1/day, %q: 1/day}", name)))

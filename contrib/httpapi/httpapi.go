@@ -51,7 +51,7 @@ const maxHops = 16
 
 // Options configures the handler. Rule is required, and either Token or NoToken.
 type Options struct {
-	// Rule returns the rule with a name, as the method Rule of a rules.File does. It is called for each
+	// Rule returns the rule with a name such as "api" or "api@gold", as the method Rule of a rules.File does. It is called for each
 	// request, and must be safe for concurrent use.
 	Rule func(name string) (rule *bucket.Rule, ok bool)
 	// Token is the secret that callers must send; see TokenHeader. It must pass
@@ -78,10 +78,10 @@ type Options struct {
 func Rules(rules ...*bucket.Rule) func(name string) (*bucket.Rule, bool) {
 	byName := map[string]*bucket.Rule{}
 	for _, rule := range rules {
-		if byName[rule.Name()] != nil {
-			panic(fmt.Sprintf("httpapi: two rules have the name %q", rule.Name()))
+		if byName[rule.FullName()] != nil {
+			panic(fmt.Sprintf("httpapi: two rules have the name %q", rule.FullName()))
 		}
-		byName[rule.Name()] = rule
+		byName[rule.FullName()] = rule
 	}
 	return func(name string) (*bucket.Rule, bool) {
 		rule, ok := byName[name]

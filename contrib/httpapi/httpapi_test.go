@@ -93,6 +93,13 @@ func TestTake(t *testing.T) {
 	})
 }
 
+func TestRulesWithPlans(t *testing.T) {
+	free, gold := bucket.MustRule("api", "1/day"), bucket.MustRule("api@gold", "9/day")
+	if rule, _ := httpapi.Rules(free, gold)("api@gold"); rule != gold {
+		t.Errorf("got %v", rule)
+	}
+}
+
 func TestSeveralCharges(t *testing.T) {
 	simulate(t, func(s *server) {
 		const body = `{"charges": [{"rule": "queue", "key": "team"}, {"rule": "api", "key": "ann"}]}`

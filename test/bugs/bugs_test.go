@@ -3,6 +3,7 @@ package bugs_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -22,7 +23,9 @@ const ownership, partition = "cluster/internal/ownership/", "cluster/internal/pa
 // search lets random schedules look for a bug.
 const search = "Random -seeds=150 -shrink=false -failfast"
 
-var bugs = []bug{
+var bugs = slices.Concat(singleBugs, bugsOfEveryWay())
+
+var singleBugs = []bug{
 	{
 		"an old table brings an override back", "cluster/internal/overrides/overrides.go",
 		`		return o.Ended != 0`, `		return o.Ended == 0`,

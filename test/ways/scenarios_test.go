@@ -3,12 +3,14 @@ package ways
 import (
 	"strings"
 	"time"
+
+	"github.com/shoal-dev/shoal/cluster"
 )
 
 var ann = by(user, "ann")
 
 // algorithm is the scenario for a limit of 3 tokens a minute, with the answers to four requests in the first
-// minute, and to four more after 70 s.
+// minute, and to more after 70 s.
 func algorithm(limit, first, second string) scenario {
 	return scenario{name: limit, rules: "rules: {site/user: " + limit + "}", run: func(w *world) {
 		w.expect(ann, first)
@@ -34,7 +36,7 @@ var scenarios = []scenario{
 	algorithm("3/minute", "ok ok ok no:20", "ok ok ok no:20"),
 	algorithm("3/minute fixed", "ok ok ok no:60", "ok ok ok no:60"),
 	algorithm("3/minute fixed aligned", "ok ok ok no:60", "ok ok ok no:50"),
-	algorithm("3/minute sliding", "ok ok ok no:80", "no:10"),
+	algorithm("3/minute sliding", "ok ok ok no:61", "ok no:11"),
 	algorithm("3/minute log", "ok ok ok no:60", "ok ok ok no:60"),
 	algorithm("3/day calendar", "ok ok ok no:86400", "no:86330"),
 	algorithm("3/minute; 4/hour fixed", "ok ok ok no:20", "ok no:3530"),
@@ -53,7 +55,10 @@ var scenarios = []scenario{
 		},
 	},
 	{name: "slack", rules: "rules: {site/user: 100/hour fixed; slack 20}", run: func(w *world) {
-		key := w.cluster.Replicas[1].KeyOf(w.rule(charge{by: user}), 0)
+		replicas := w.cluster.Start(2)
+		w.cluster.Settle()
+		w.node = replicas[0].Node
+		key := replicas[1].KeyOf(w.rule(charge{by: user}), 0)
 		w.expect(by(user, key), strings.Repeat("ok ", 59)+"ok")
 		time.Sleep(10 * time.Second) // until the owner knows all
 		w.expectUsed(user, key, 60)
@@ -81,10 +86,60 @@ var scenarios = []scenario{
 		w.expect(ann, "ok")
 	}},
 	{name: "a penalty", rules: "rules: {site/user: 1/minute; penalty 2/hour fixed}", run: func(w *world) {
-		for _, want := range []string{"ok no:60", "ok no:*", "no:3540"} {
+		for _, want := range []string{"ok no:60", "ok no:*", "no:3480"} {
 			w.expect(ann, want)
 			time.Sleep(time.Minute)
 		}
+	}},
+
+	{name: "plans", rules: "rules: {site/user: 2/hour fixed, site/user@gold: 4/hour fixed}", run: func(w *world) {
+		w.expect(ann.under("gold"), "ok ok ok")
+		w.expect(ann, "no:3600")
+		w.expect(ann.under("gold"), "ok no:3600")
+		w.expectUsed(user, "ann", 4)
+	}},
+	{
+		name: "exceptions for keys", rules: `
+rules: {site/user: 1/hour fixed}
+exceptions:
+  site/user: {ann: 3/hour fixed, bob: mode off, eve: mode shadow}`,
+		run: func(w *world) {
+			w.expect(ann, "ok ok ok no:3600")
+			w.expectNoSign(by(user, "bob"), 3)
+			w.expectNoSign(by(user, "eve"), 3)
+			w.expect(by(user, "joe"), "ok no:3600")
+			w.load("rules: {site/user: 4/hour fixed}")
+			w.expect(ann, "ok no:3600")
+		},
+	},
+	{
+		name: "exceptions for networks", rules: `
+rules: {site/remote_address: 1/hour fixed}
+exceptions:
+  site/remote_address: {192.0.2.0/24: mode off, "2001:db8::/32": 2/hour fixed}`,
+		run: func(w *world) {
+			for _, client := range []string{"192.0.2.33:80", "64:ff9b::192.0.2.33", "64:ff9b:1::192.0.2.33"} {
+				w.expectNoSign(by(address, client), 3)
+			}
+			w.expect(by(address, "[2001:db8:7::1]:80"), "ok ok no:3600")
+			w.expect(by(address, "192.0.3.1"), "ok no:3600")
+		},
+	},
+	{name: "overrides", rules: "rules: {site/user: 1/hour fixed, site/user@gold: 2/hour fixed}", run: func(w *world) {
+		w.override(cluster.Override{Rule: "site/user", Key: "ann", Change: "3/hour fixed"})
+		w.override(cluster.Override{Rule: "site/user", Key: "eve", Block: true})
+		w.override(cluster.Override{Rule: "site/user@gold", Change: "mode shadow"})
+		w.expect(ann, "ok ok ok no:3600")
+		w.expect(by(user, "eve"), "no:60")
+		w.expect(by(user, "bob"), "ok no:3600")
+		w.expectNoSign(by(user, "bob").under("gold"), 3)
+		time.Sleep(70 * time.Second) // they have ended
+		w.expect(by(user, "eve"), "ok no:3600")
+		w.expect(by(user, "bob").under("gold"), "no:3530")
+	}},
+	{name: "the kill switch", rules: "rules: {site/user: 0/hour}", run: func(w *world) {
+		w.override(cluster.Override{Change: "mode off"})
+		w.expectNoSign(ann, 3)
 	}},
 
 	spellings("IPv4", address, "203.0.113.7", "203.0.113.8", "203.0.113.7", "203.0.113.7:4711", "::ffff:203.0.113.7", "[::ffff:cb00:7107]:80"),

@@ -120,6 +120,14 @@ func (w *world) load(text string) {
 	w.must(err)
 }
 
+// override puts an override in force for a minute.
+func (w *world) override(o cluster.Override) {
+	w.Helper()
+	o.By, o.Until = "operator", time.Now().Add(time.Minute)
+	_, _, err := w.node.Override(w.Context(), o)
+	w.must(err)
+}
+
 func (w *world) rule(c charge) *bucket.Rule {
 	rule, ok := w.rules.Rule(c.fullName())
 	if !ok {
