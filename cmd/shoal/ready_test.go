@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
@@ -17,16 +16,12 @@ import (
 	health "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 func TestEarlyRequestsWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node, err := cluster.Start(t.Context(), cluster.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
+		node := c.Start(1)[0].Node
 		wasReady := false
 		api := whenReady(node, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { wasReady = node.Ready() }))
 		api.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/auth/api", nil))

@@ -110,7 +110,7 @@ func (s *Service) ownRule(domain string, d *common.RateLimitDescriptor) *bucket.
 		return nil
 	}
 	// The unit is a part of the name, so limits with different units have different buckets.
-	name := ruleName(nameOfKeys(domain, d) + "#" + strings.ToLower(u.name))
+	name := ruleName(nameOfKeys(domain, d.GetEntries()) + "#" + strings.ToLower(u.name))
 	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(d.Limit.RequestsPerUnit), u.per)}, s.options.Override...) // New has checked the options
 	return rule
 }

@@ -67,11 +67,12 @@ func TestUnmatchedDescriptors(t *testing.T) {
 		expect(t, s, request("egde", "user=ann"), noRule)
 		expect(t, s, request("edge", fmt.Sprint("path=/secret", i, ", usr=secret")), "OK: OK, OK")
 	}
-	expect(t, s, request("edge", "user=ann"), "OK: OK 8")
-	if got := s.Unmatched(); got != (envoyrls.Unmatched{Domain: 3, Descriptor: 6}) {
+	expect(t, s, request("edge", "user=ann shoal_plan=secret"), "OK: OK 8")
+	expect(t, s, request("edge", "usr=ann shoal_plan=gold"), noRule)
+	if got := s.Unmatched(); got != (envoyrls.Unmatched{Domain: 3, Descriptor: 7}) {
 		t.Errorf("%+v", got)
 	}
-	for text, want := range map[string]int{"rule=egde/...": 1, "rule=edge/path\n": 1, "rule=edge/usr": 1, "can never match": 1, "secret": 0, "\n": 4} {
+	for text, want := range map[string]int{"rule=egde/...": 1, "rule=edge/path\n": 1, "rule=edge/usr": 1, "can never match": 1, "secret": 0, "unknown plan": 1, "\n": 5} {
 		if got := strings.Count(log.String(), text); got != want {
 			t.Errorf("the log has %q %d times:\n%s", text, got, &log)
 		}

@@ -2,6 +2,7 @@ package envoyrls
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
@@ -30,13 +31,14 @@ func (s *Service) reportDomain(ctx context.Context, domain string) {
 // and clients choose them.
 func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
-	s.shared.Report(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with the mode off", bounded.Text(nameOfKeys(domain, d)))
+	entries := slices.DeleteFunc(slices.Clone(d.GetEntries()), func(e *common.RateLimitDescriptor_Entry) bool { return e.GetKey() == planKey })
+	s.shared.Report(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with the mode off", bounded.Text(nameOfKeys(domain, entries)))
 }
 
-// nameOfKeys returns the name of the rule for all descriptors with the keys of d.
-func nameOfKeys(domain string, d *common.RateLimitDescriptor) string {
+// nameOfKeys returns the name of the rule for all descriptors with the keys of the entries.
+func nameOfKeys(domain string, entries []*common.RateLimitDescriptor_Entry) string {
 	path := []string{escape(domain)}
-	for _, e := range d.GetEntries() {
+	for _, e := range entries {
 		path = append(path, escape(e.GetKey()))
 	}
 	return strings.Join(path, "/")
