@@ -92,7 +92,7 @@ func CostBy(f CostFunc) Option {
 // calls are denied until the debt is paid.
 //
 // If the limit doesn't see how the call has ended, f can only raise the charge. That is so after a panic
-// (the status is INTERNAL), after CANCELLED and DEADLINE_EXCEEDED, after any error once the context has
+// (the status is INTERNAL), after CANCELLED and DEADLINE_EXCEEDED, after any result once the context has
 // ended, and after an error that is no status, because an outer interceptor may still translate it.
 //
 // The first charges of running calls can deny other calls. [LookFirst] is the opposite choice.
