@@ -16,7 +16,7 @@ import (
 func Check(set *rules.Set) map[string]error { return newRuleIndex(set).problems }
 
 // errRefused is wrapped by the problems for which New returns an error.
-var errRefused = errors.New("Envoy's service refuses it")
+var errRefused = errors.New("the service for Envoy refuses it")
 
 func neverMatches(format string, args ...any) error {
 	return fmt.Errorf("it can never match: "+format, args...)
