@@ -110,8 +110,8 @@ func TestZeroRuleHasNoText(t *testing.T) {
 // A rule with any names and settings survives JSON.
 func TestRulesAsJSON(t *testing.T) {
 	names := rapid.OneOf(
-		rapid.SampledFrom([]string{"login", "penalty", "low", "low priority", "Low  priority 5", "slack", "Policy deny", "mode", "penalty x", `"`, `a"b`, "a;b", "a=b", "a: b", "1/second", " x ", `\`, "a, b|c", "api/v1"}),
-		rapid.StringMatching(`[ -~]{1,20}`),
+		rapid.SampledFrom([]string{"login", "penalty", "low", "low priority", "Low  priority 5", "slack", "Policy deny", "mode", "penalty x", `"`, `a"b`, "a;b", "a=b", "a: b", "1/second", " x ", `\`, "a, b|c", "api/v1", "api@gold"}),
+		rapid.StringMatching(`[ -?A-~]{1,20}`),
 	)
 	rapid.Check(t, func(t *rapid.T) {
 		used := map[string]bool{}

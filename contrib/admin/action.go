@@ -78,7 +78,7 @@ func (a *admin) do(act action) http.HandlerFunc {
 		isBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
 		p, err := prepare(act, r, operator)
 		form := r.PostForm
-		mustAsk := isBrowser && p.Question != "" && !form.Has("confirmed")
+		mustAsk := isBrowser && p.Question != "" && form.Get("confirmed") != "yes"
 		if mustAsk {
 			a.page(w, r, http.StatusOK, view{Proposal: p, Action: name, Form: form})
 			return

@@ -54,7 +54,7 @@ func TestExampleFile(t *testing.T) {
 	}
 	want := `api: 100 per 1 second burst 200; slack 20
 webhook: 5 per 100ms; penalty 20 per 1 hour fixed; policy allow
-login: 5 per 1 second; daily = 100 per 1 day fixed; policy deny; mode shadow
+login: 5 per 1 second; daily = 100 per 1 day calendar; policy deny; mode shadow
 `
 	if got := lines(set); got != want {
 		t.Errorf("got:\n%swant:\n%s", got, want)

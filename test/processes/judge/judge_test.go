@@ -99,7 +99,7 @@ func degraded(requests []Request) []Request {
 // Each row of the table permits its bound, and no token more. The key has used its 10 tokens after 1 s.
 func TestBounds(t *testing.T) {
 	fault := func(s promise.Situation) []Fault { return []Fault{{s, Span{2000 * ms, 4000 * ms}}} }
-	stall := []Span{{2990 * ms, 3010 * ms}}
+	stall := []Span{{2950 * ms, 3050 * ms}}
 	const silent = 10 + 1 // b + r·t, rounded up
 	for _, tt := range []struct {
 		name     string
@@ -113,9 +113,9 @@ func TestBounds(t *testing.T) {
 		{"a join", fault(promise.MembersChange), nil, 0, true},
 		{"starved", nil, stall, silent, true},
 		{"a starved owner", nil, stall, 0, false},
-		{"a stall at another time", nil, []Span{{2000 * ms, 2500 * ms}}, 0, true},
-		{"a stall too short to matter", nil, []Span{{2995 * ms, 3005 * ms}}, 0, true},
-		{"short stalls of two processes", nil, []Span{{2995 * ms, 3005 * ms}, {2990 * ms, 2999 * ms}}, silent, true},
+		{"a stall at another time", nil, []Span{{1500 * ms, 2000 * ms}}, 0, true},
+		{"a stall too short to matter", nil, []Span{{2975 * ms, 3025 * ms}}, 0, true},
+		{"short stalls of two processes", nil, []Span{{2975 * ms, 3025 * ms}, {2950 * ms, 2995 * ms}}, silent, true},
 		{"a silent owner", fault(promise.SilentOwner), nil, silent, true},
 		{"a silent owner, and starved", fault(promise.SilentOwner), stall, silent, true},
 		{"a standby after a crash", fault(promise.Crash), nil, silent, true},

@@ -93,17 +93,17 @@ func (s *service) remove(name string) *process {
 	return p
 }
 
-func (s *service) hasSetting(of replica.State) bool {
+func (s *service) hasOverride(of replica.State) bool {
 	return len(of.Overrides) > 0 && of.Overrides[len(of.Overrides)-1].By == fmt.Sprint(s.used)
 }
 
-// check charges each key and changes a setting at each replica, and expects all earlier changes.
+// check charges each key and changes a override at each replica, and expects all earlier changes.
 func (s *service) check(after string) {
 	s.t.Helper()
 	s.await()
 	for _, p := range s.replicas {
 		if s.used > 0 {
-			p.await("the last setting", s.hasSetting)
+			p.await("the last override", s.hasOverride)
 		}
 		s.used++
 		must(s.t, child.Do(p.Process, "Set", fmt.Sprint(s.used)))
@@ -114,7 +114,7 @@ func (s *service) check(after string) {
 		}
 	}
 	for _, p := range s.replicas {
-		p.await("the last setting", s.hasSetting)
+		p.await("the last override", s.hasOverride)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 			s.remove("a").stop()
 		}
 	})
-	for _, message := range []string{"TRANSFER", "COPY_BUCKETS", "Copy", "Snapshot", "SavedPartition", "Metadata", "Setting"} {
+	for _, message := range []string{"TRANSFER", "COPY_BUCKETS", "Copy", "Snapshot", "SavedPartition", "Metadata", "Override"} {
 		if _, err := os.Stat(filepath.Join(written, message)); err != nil {
 			t.Errorf("the next release has never written the new field in %s", message)
 		}
