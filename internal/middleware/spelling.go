@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"encoding/base64"
 	"net"
 	"strings"
 )
@@ -29,7 +30,21 @@ func credentials(value string) string {
 	if rest == "" { // an API key without a scheme
 		return scheme
 	}
+	if strings.EqualFold(scheme, "Basic") {
+		rest = canonicalBase64(rest)
+	}
 	return strings.ToUpper(scheme[:1]) + strings.ToLower(scheme[1:]) + " " + rest
+}
+
+// canonicalBase64 encodes the bytes of a text again. Decoders ignore the spare bits of the last character, and that
+// of nginx also ignores everything from the first "=". A text that isn't base64 stays the same.
+func canonicalBase64(text string) string {
+	unpadded, _, _ := strings.Cut(text, "=")
+	data, err := base64.RawStdEncoding.DecodeString(unpadded)
+	if err != nil || len(data) == 0 {
+		return text
+	}
+	return base64.StdEncoding.EncodeToString(data)
 }
 
 // afterBearer returns the text after the scheme Bearer, or "".
