@@ -1,9 +1,9 @@
 package httpapi
 
 import (
-	"cmp"
 	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
@@ -94,10 +94,14 @@ func keyOf(r *http.Request, source httpmw.Key, field string) (string, error) {
 }
 
 // isPreflight reports whether the proxy asks about a request that a browser sends by itself (CORS). A browser
-// leaves out all headers that could be a key.
+// leaves out all headers that could be a key. A proxy sets one of two headers for the method, and passes on the
+// client's value of the other, so they must agree.
 func isPreflight(r *http.Request) bool {
-	method := cmp.Or(r.Header.Get("X-Forwarded-Method"), r.Header.Get("X-Original-Method"), r.Method)
-	return middleware.IsPreflight(method, r.Header)
+	methods := slices.Concat(r.Header["X-Forwarded-Method"], r.Header["X-Original-Method"])
+	if len(methods) == 0 {
+		methods = []string{r.Method}
+	}
+	return !slices.ContainsFunc(methods, func(method string) bool { return !middleware.IsPreflight(method, r.Header) })
 }
 
 func isHeaderName(name string) bool {

@@ -123,6 +123,16 @@ func TestFreeRequests(t *testing.T) {
 	})
 }
 
+// The summary of several charges is that of a limit that holds, or callers would slow down for a trial.
+func TestSummaryLeavesOutShadowRules(t *testing.T) {
+	simulate(t, func(s *server) {
+		const body = `{"charges": [{"rule": "trial", "key": "a"}, {"rule": "log", "key": "a"}]}`
+		for _, remaining := range []string{"4", "3"} {
+			s.expect(s.post("/take", body), 200, `"remaining":`+remaining+`,"retry_after":0,"reset_after":60,"delay":0,"degraded":false,"charged":1,"charges"`)
+		}
+	})
+}
+
 // A preflight has no key. It is counted by its address, and no other request is.
 func TestPreflights(t *testing.T) {
 	simulate(t, func(s *server) {
@@ -131,6 +141,8 @@ func TestPreflights(t *testing.T) {
 				"Origin", "https://other.example", "Access-Control-Request-Method", "PUT")...)
 		}
 		s.expect(ask("PUT"), 400, "X-User: missing")
+		s.expect(ask("PUT", "X-Original-Method", "OPTIONS"), 400, "X-User: missing")
+		s.expect(ask("OPTIONS", "X-Original-Method", "PUT"), 400, "X-User: missing")
 		for _, status := range []int{204, 204, 429} {
 			s.expect(ask("OPTIONS"), status, "")
 		}

@@ -54,7 +54,7 @@ func (a *api) take(w http.ResponseWriter, r *http.Request) error {
 	for _, p := range q.Parts {
 		decisions = append(decisions, newDecision(p.Decision))
 	}
-	answer := decisions[slices.Index(q.Parts, middleware.Nearest[struct{}](q))]
+	answer := decisions[slices.Index(q.Parts, q.NearestShown())]
 	if denial != nil {
 		answer = decisions[denial.Place]
 	} else {

@@ -188,7 +188,7 @@ components:
           items: {$ref: "#/components/schemas/Decision"}
           description: >-
             For a list of charges, their decisions in the same order. The other fields are then those of the denial with
-            the longest wait, or of the charge that is nearest to a denial, and delay is the longest of all.
+            the longest wait, or of the enforced charge that is nearest to a denial, and delay is the longest of all.
     Usage:
       type: object
       required: [limits, penalties, blocked_for, shared, degraded]

@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -268,6 +269,18 @@ func Nearest[R any](ctx context.Context) (nearest *Part[R]) {
 		}
 	}
 	return nearest
+}
+
+// NearestShown returns the part of q that is nearest to a denial, among those that the client is told about. If there
+// is none, the result is the first part. q must have parts.
+func (q *Request[R]) NearestShown() *Part[R] {
+	var nearest *Part[R]
+	for p := range q.Shown(nil) {
+		if nearest == nil || isNearer(&p.Decision, &nearest.Decision) {
+			nearest = p
+		}
+	}
+	return cmp.Or(nearest, q.Parts[0])
 }
 
 // isNearer reports whether a is nearer to a denial than b. A decision by slack has no Remaining, and
