@@ -88,8 +88,12 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 		s.reportDomain(ctx, domain)
 		return m
 	}
-	if rule := s.ownRule(domain, d); rule != nil {
-		return Match{Rule: rule, Key: keyOfAll(d, m.isOfConfig), isOfConfig: m.isOfConfig}
+	entries := d.GetEntries()
+	if !m.isOfConfig {
+		entries = withoutPlan(entries)
+	}
+	if rule := s.ownRule(domain, entries, d.GetLimit()); rule != nil {
+		return Match{Rule: rule, Key: keyOfAll(entries, m.isOfConfig), isOfConfig: m.isOfConfig}
 	}
 	if m.Rule == nil && !m.Unlimited {
 		s.reportDescriptor(ctx, domain, d)
@@ -101,24 +105,24 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 }
 
 // ownRule returns the rule for the limit in a descriptor, or nil if there is no valid one.
-func (s *Service) ownRule(domain string, d *common.RateLimitDescriptor) *bucket.Rule {
-	if d.GetLimit() == nil {
+func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_Entry, own *common.RateLimitDescriptor_RateLimitOverride) *bucket.Rule {
+	if own == nil {
 		return nil
 	}
-	u, ok := unitOf(d.Limit.Unit.String())
+	u, ok := unitOf(own.Unit.String())
 	if !ok {
 		return nil
 	}
 	// The unit is a part of the name, so limits with different units have different buckets.
-	name := ruleName(nameOfKeys(domain, d.GetEntries()) + "#" + strings.ToLower(u.name))
-	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(d.Limit.RequestsPerUnit), u.per)}, s.options.Override...) // New has checked the options
+	name := ruleName(nameOfKeys(domain, entries) + "#" + strings.ToLower(u.name))
+	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(own.RequestsPerUnit), u.per)}, s.options.Override...) // New has checked the options
 	return rule
 }
 
 // keyOfAll returns the key for all values of a descriptor.
-func keyOfAll(d *common.RateLimitDescriptor, asTheyAre bool) string {
-	values := make([]string, len(d.Entries))
-	for i, e := range d.Entries {
+func keyOfAll(entries []*common.RateLimitDescriptor_Entry, asTheyAre bool) string {
+	values := make([]string, len(entries))
+	for i, e := range entries {
 		values[i] = e.GetValue()
 		if !asTheyAre {
 			values[i] = keyOfValue(canonical(e.GetKey(), e.GetValue()))

@@ -2,6 +2,7 @@ package envoyrls
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -84,6 +85,11 @@ func canonicalEntries(entries []*common.RateLimitDescriptor_Entry) (rest []*comm
 		}
 	}
 	return rest, plan
+}
+
+// withoutPlan returns a copy of the entries without the one for the plan.
+func withoutPlan(entries []*common.RateLimitDescriptor_Entry) []*common.RateLimitDescriptor_Entry {
+	return slices.DeleteFunc(slices.Clone(entries), func(e *common.RateLimitDescriptor_Entry) bool { return e.GetKey() == planKey })
 }
 
 // current returns the index of the current rules.

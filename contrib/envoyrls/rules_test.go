@@ -17,6 +17,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	envoytype "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
@@ -58,6 +61,16 @@ func TestSpellingsOfValues(t *testing.T) {
 	}
 	s.Use(config(t, simple))
 	expect(t, s, request("d", "a=2001:db8::1, a=2001:db8::2"), "OK: OK 2, OK 2")
+}
+
+// The usage stays after a change of the plan, also under a limit that the descriptor brings.
+func TestPlansShareTheLimitOfADescriptor(t *testing.T) {
+	s := service(t, newNode(t), ruleSource(t, "rules: {edge/user: 9/day}"), envoyrls.Options{})
+	for i, descriptor := range []string{"user=ann", "user=ann shoal_plan=gold", "shoal_plan=free user=ann"} {
+		r := request("edge", descriptor)
+		r.Descriptors[0].Limit = &common.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 3, Unit: envoytype.RateLimitUnit_YEAR}
+		expect(t, s, r, fmt.Sprint("OK: OK ", 2-i))
+	}
 }
 
 func TestUnmatchedDescriptors(t *testing.T) {

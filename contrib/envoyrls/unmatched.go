@@ -2,7 +2,6 @@ package envoyrls
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
@@ -31,7 +30,7 @@ func (s *Service) reportDomain(ctx context.Context, domain string) {
 // and clients choose them.
 func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
-	entries := slices.DeleteFunc(slices.Clone(d.GetEntries()), func(e *common.RateLimitDescriptor_Entry) bool { return e.GetKey() == planKey })
+	entries := withoutPlan(d.GetEntries())
 	s.shared.Report(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with the mode off", bounded.Text(nameOfKeys(domain, entries)))
 }
 
