@@ -11,6 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
 	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/internal/middleware"
+	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
 // check validates rules files, and prints their rules as Shoal understands them.
@@ -41,6 +43,9 @@ func describe(w io.Writer, rule *bucket.Rule) {
 	fmt.Fprintln(w, rule)
 	for _, e := range exception.List(rule) {
 		fmt.Fprintf(w, "  except for %q: %v\n", e.Key, e.Change)
+		if key := keyOfClient(e.Key); key != e.Key {
+			fmt.Fprintf(w, "  warning: this exception misses its client, who has the key %q; write that\n", key)
+		}
 	}
 	if _, concurrent := rule.Concurrent(); concurrent {
 		fmt.Fprintln(w, "  warning: only Go services can use a concurrency limit; the sidecar answers with an error")
@@ -55,6 +60,23 @@ func describe(w io.Writer, rule *bucket.Rule) {
 				"for a quota add \"calendar\", or else give a smaller burst\n", l, 2*uint64(l.Count))
 		}
 	}
+}
+
+// keyOfClient returns the key under which the sidecar counts an address, a small IPv6 network or a bearer token.
+// Any other text stays the same.
+func keyOfClient(text string) string {
+	finder := clientaddr.Default()
+	_, bits := finder.Bits()
+	if network := exception.Network(text); network.Bits() > bits {
+		return finder.Key(network.Addr())
+	}
+	if address, ok := clientaddr.Parse(text); ok {
+		return finder.Key(address)
+	}
+	if strings.HasPrefix(strings.ToLower(text), "bearer ") {
+		return middleware.HeaderKey("Authorization", text)
+	}
+	return text
 }
 
 // looksLikeQuota reports whether a limit is a plain count for a day or longer, such as 10000/month.
