@@ -83,7 +83,7 @@ func TestDashboard(t *testing.T) {
 func TestTutorials(t *testing.T) {
 	url := startDemo(t)
 	p := openDashboard(t, url, 1280, 900, "light")
-	p.do(chromedp.Navigate(evaluate[string](p, `document.querySelector("nav a:last-child").href`)))
+	p.do(chromedp.Navigate(evaluate[string](p, `document.querySelector("nav a[href^=tutorials]").href`)))
 	p.waitFor(`document.querySelectorAll(".requests button").length > 8`)
 	const press = `document.querySelectorAll(".requests button").forEach(b => b.click())`
 	const answers = `[...document.querySelectorAll(".answer")].map(a => a.textContent)`
