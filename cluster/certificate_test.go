@@ -59,6 +59,7 @@ func TestCertificateExpires(t *testing.T) {
 			var current atomic.Pointer[tls.Certificate]
 			current.Store(certificate(t, tt.life))
 			n := start(t, Config{Log: slog.New(countWarnings{slog.DiscardHandler, &warned})})
+			synctest.Wait() // until the node has read its configuration
 			n.config.TLS = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current.Load(), nil }}
 			n.background("watching the certificate", n.watchCertificate)
 			time.Sleep(tt.life - tt.warning - time.Second)
@@ -87,6 +88,7 @@ func TestShorterCertificateExpires(t *testing.T) {
 		var current atomic.Pointer[tls.Certificate]
 		current.Store(certificate(t, 365*24*time.Hour))
 		n := start(t, Config{Log: slog.New(countWarnings{slog.DiscardHandler, &warned})})
+		synctest.Wait() // until the node has read its configuration
 		n.config.TLS = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current.Load(), nil }}
 		n.background("watching the certificate", n.watchCertificate)
 		time.Sleep(time.Minute)

@@ -35,6 +35,7 @@ type T interface {
 // receipt, or a receipt that is used twice. At the end of the test it also reports each rule or limit that the test
 // has named and the code under test has not. So a typing error can't make a test pass.
 type Limiter struct {
+	//lint:ignore U1000 package catalog reaches it through a promoted method
 	routes // the limits that httpmw and grpcmw have made on this limiter
 	t      T
 
@@ -51,6 +52,8 @@ type Limiter struct {
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
+//
+//lint:ignore U1000 see the field
 type routes = catalog.Catalog[*bucket.Rule]
 
 var _ bucket.Limiter = (*Limiter)(nil)

@@ -118,8 +118,8 @@ func TestArrivals(t *testing.T) {
 		if p := sum.microseconds(500); p > 2000 {
 			t.Errorf("half of the requests took %v µs, want 1 ms", p)
 		}
-		if sum.Failed < 90 || sum.Failed > 100 || sum.Failure != errLate.Error() {
-			t.Errorf("%d requests failed, the last: %s; want those of almost a second", sum.Failed, sum.Failure)
+		if sum.Failed < 70 || sum.Failed > 80 || sum.Failure != errLate.Error() {
+			t.Errorf("%d requests failed, the last: %s; want those of a second, except for the last 250 ms", sum.Failed, sum.Failure)
 		}
 	})
 }

@@ -1,0 +1,59 @@
+package middleware
+
+import (
+	"testing"
+
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+)
+
+// Each row begins with a key that has 4 of 10 tokens left.
+func TestTimings(t *testing.T) {
+	for name, tt := range map[string]struct {
+		rule     string
+		timing   Timing
+		tokens   int64
+		isDenied bool
+		left     int64
+	}{
+		"in advance":            {"10/h", InAdvance, 3, false, 1},
+		"too much in advance":   {"10/h", InAdvance, 5, true, 4},
+		"later":                 {"10/h", Later, 1, false, 4},
+		"arisen":                {"10/h", Arisen, 3, false, 1},
+		"a debt":                {"10/h", Arisen, 5, true, 0},
+		"given back":            {"10/h", Arisen, -2, false, 6},
+		"arisen under a log":    {"10/h log", Arisen, 3, false, 1},
+		"more than a log holds": {"10/h log", Arisen, 5, true, 0},
+	} {
+		simulate(t, name, func(s *service) {
+			ctx, l := s.t.Context(), newLimit("api", tt.rule)
+			if _, err := s.Adjust(ctx, l.Rule, "ann", 6); err != nil {
+				s.t.Fatal(err)
+			}
+			_, denial, err := s.Admit(ctx, []Charge{{Rule: l.Rule, Key: "ann", Tokens: tt.tokens, Timing: tt.timing}}, NobodyWaits)
+			if isDenied := denial != nil; isDenied != tt.isDenied || err != nil {
+				s.t.Errorf("the denial is %+v; %v", denial, err)
+			}
+			s.wantLeft(l, "ann", tt.left)
+		})
+	}
+}
+
+// No call of a remote program reaches the ledger of another key.
+func TestRemoteKeysAreEscaped(t *testing.T) {
+	simulate(t, "ledger", func(s *service) {
+		ctx, l, key := s.t.Context(), newLimit("api", "10/h"), ledger.Key("ann")
+		if _, err := s.node.Adjust(ctx, l.Rule, key, 6); err != nil {
+			s.t.Fatal(err)
+		}
+		if d, err := s.Peek(ctx, l.Rule, key, 0); d.Remaining != 10 || err != nil {
+			s.t.Errorf("Peek returned %+v, %v", d, err)
+		}
+		if _, err := s.Adjust(ctx, l.Rule, key, 1); err != nil {
+			s.t.Error(err)
+		}
+		if err := s.Reset(ctx, l.Rule, key); err != nil {
+			s.t.Error(err)
+		}
+		s.wantLeft(l, key, 4)
+	})
+}

@@ -1,0 +1,43 @@
+package clientaddr
+
+import (
+	"net/netip"
+	"testing"
+)
+
+// An operator names a client by any address of it, or by the key that a page has shown.
+func TestKeyOfText(t *testing.T) {
+	for text, want := range map[string]string{
+		"192.0.2.7":              "192.0.2.7",
+		"192.0.2.7:443":          "192.0.2.7",
+		"2001:db8::7":            "2001:db8::/64",
+		"2001:db8::/64":          "2001:db8::/64",
+		"64:ff9b:1::192.0.2.7":   "192.0.2.7", // RFC 6052, section 2.2: a prefix of 96 bits
+		"64:ff9b:1:0:c0:2:700:0": "192.0.2.7", // 64 bits
+		"64:ff9b:1:c0:0:207::":   "192.0.2.7", // 56 bits
+		"64:ff9b:1:c000:2:700::": "192.0.2.7", // 48 bits
+		"2001:db8::/48":          "",          // many keys
+		"192.0.2.0/24":           "",
+		"ann":                    "",
+	} {
+		key, ok := Default().KeyOfText(text)
+		if ok != (want != "") || ok && key != want {
+			t.Errorf("%s has the key %q, %v; want %q", text, key, ok, want)
+		}
+	}
+}
+
+// Anybody can make a tunnel's address with the address of a proxy in it.
+func TestOnlyClientsAreFoundByEmbeddedAddresses(t *testing.T) {
+	networks, tunnel := NewPrefixes(prefixes("10.0.0.0/8")), netip.MustParseAddr("2002:a00:1::")
+	if !networks.ContainClient(tunnel) {
+		t.Errorf("the client %v is not in %v", tunnel, networks)
+	}
+	f, err := New(Config{TrustedProxies: networks})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if f.Trusts(tunnel) {
+		t.Errorf("the proxy %v is trusted", tunnel)
+	}
+}

@@ -1,0 +1,29 @@
+package ledger
+
+import (
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// drawKey draws the key of a client that tries to name a ledger.
+func drawKey(t *rapid.T) string {
+	pieces := rapid.SampledFrom([]string{reserved, "of ", "ann", "\x00"})
+	return strings.Join(rapid.SliceOfN(pieces, 0, 4).Draw(t, "key"), "")
+}
+
+func TestNoClientNamesALedger(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		a, b := drawKey(t), drawKey(t)
+		if holder, isLedger := Holder(Escape(a)); isLedger {
+			t.Errorf("the key %q names the ledger of %q", a, holder)
+		}
+		if a != b && Escape(a) == Escape(b) {
+			t.Errorf("the keys %q and %q share a bucket", a, b)
+		}
+		if holder, isLedger := Holder(Key(a)); !isLedger || holder != a {
+			t.Errorf("the ledger of %q has the holder %q, %v", a, holder, isLedger)
+		}
+	})
+}
