@@ -15,18 +15,18 @@ func TestTimings(t *testing.T) {
 		isDenied bool
 		left     int64
 	}{
-		"in advance":            {"10/h", InAdvance, 3, false, 1},
-		"too much in advance":   {"10/h", InAdvance, 5, true, 4},
-		"later":                 {"10/h", Later, 1, false, 4},
-		"arisen":                {"10/h", Arisen, 3, false, 1},
-		"a debt":                {"10/h", Arisen, 5, true, 0},
-		"given back":            {"10/h", Arisen, -2, false, 6},
-		"arisen under a log":    {"10/h log", Arisen, 3, false, 1},
-		"more than a log holds": {"10/h log", Arisen, 5, true, 0},
+		"in advance":            {"10/hour", InAdvance, 3, false, 1},
+		"too much in advance":   {"10/hour", InAdvance, 5, true, 4},
+		"later":                 {"10/hour", Later, 1, false, 4},
+		"arisen":                {"10/hour", Arisen, 3, false, 1},
+		"a debt":                {"10/hour", Arisen, 5, true, 0},
+		"given back":            {"10/hour", Arisen, -2, false, 6},
+		"arisen under a log":    {"10/hour log", Arisen, 3, false, 1},
+		"more than a log holds": {"10/hour log", Arisen, 5, true, 0},
 	} {
 		simulate(t, name, func(s *service) {
 			ctx, l := s.t.Context(), newLimit("api", tt.rule)
-			if _, err := s.Adjust(ctx, l.Rule, "ann", 6); err != nil {
+			if _, err := s.node.Take(ctx, l.Rule, "ann", 6); err != nil {
 				s.t.Fatal(err)
 			}
 			_, denial, err := s.Admit(ctx, []Charge{{Rule: l.Rule, Key: "ann", Tokens: tt.tokens, Timing: tt.timing}}, NobodyWaits)
@@ -41,7 +41,7 @@ func TestTimings(t *testing.T) {
 // No call of a remote program reaches the ledger of another key.
 func TestRemoteKeysAreEscaped(t *testing.T) {
 	simulate(t, "ledger", func(s *service) {
-		ctx, l, key := s.t.Context(), newLimit("api", "10/h"), ledger.Key("ann")
+		ctx, l, key := s.t.Context(), newLimit("api", "10/hour"), ledger.Key("ann")
 		if _, err := s.node.Adjust(ctx, l.Rule, key, 6); err != nil {
 			s.t.Fatal(err)
 		}

@@ -21,7 +21,7 @@ import (
 )
 
 // memberlist notices a crash in time only if most of the nodes that it knows are alive. Replicas with AskOnly may
-// vanish by the dozen, and so may those of a crash loop. memberlist then spends its probes on them, takes their silence for trouble of its own, and
+// vanish by the dozen. memberlist then spends its probes on them, takes their silence for trouble of its own, and
 // waits for confirmations that they will never send. In a small cluster it even waits for nodes that have just ended.
 //
 // So in those states the holders of buckets call the roll among themselves, as in SWIM: each pings all others. One
@@ -49,10 +49,10 @@ func (m *Membership) callRoll() {
 	silent := map[replica.Incarnation]clock.Instant{} // since when
 	for m.ctx.Err() == nil {
 		began := m.config.Now()
-		hasVisitors := slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.isVisitor(began) })
+		hasAskers := slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.AskOnly })
 		holders := m.known.holders(m.Self().ID)
-		isConfused := hasVisitors && m.Health() > 0
-		lacksConfirmers := len(holders) < confirmers && (hasVisitors || m.known.hasEndedSince(began.Add(-countedTime)))
+		isConfused := hasAskers && m.Health() > 0
+		lacksConfirmers := len(holders) < confirmers && (hasAskers || m.known.hasEndedSince(began.Add(-countedTime)))
 		if isConfused || lacksConfirmers && len(holders) > 0 {
 			until = began.Add(rollCallTime)
 		}
@@ -61,7 +61,7 @@ func (m *Membership) callRoll() {
 		case began < until || hasAbsent:
 			silent = m.pingAll(holders, silent)
 			m.judge(holders, silent)
-		case hasVisitors:
+		case hasAskers:
 			clear(silent)
 		default:
 			clear(silent)
@@ -70,11 +70,6 @@ func (m *Membership) callRoll() {
 		}
 		idle.Sleep(m.ctx, began.Add(m.probeInterval()).Sub(m.config.Now()))
 	}
-}
-
-// isVisitor reports whether the member may well vanish.
-func (m *Member) isVisitor(now clock.Instant) bool {
-	return m.AskOnly || m.isSuspect && now.Sub(m.seen) < countedTime
 }
 
 // pingAll returns since when each of the holders has been silent that doesn't answer now.
