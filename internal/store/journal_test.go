@@ -86,6 +86,23 @@ func TestPatchEqualsAWholeCopy(t *testing.T) {
 	})
 }
 
+// A key that is reset, and then used under a limit that isn't saved, must not come back from the whole copy.
+func TestPatchRemovesAResetKey(t *testing.T) {
+	s, saved, short := newSavingStore(), newRule(t, 0, tokenBucket(50, day)), newRule(t, 0, tokenBucket(100, second))
+	ask(t, s, store.Request{Rule: saved, Digest: keyIn0(0), Tokens: 7}, 0)
+	copyUnsaved(s, 0)
+	whole := copySaved(s, 0)
+	ask(t, s, store.Request{Rule: saved, Digest: keyIn0(0), Op: store.Reset}, 0)
+	for key := 20; key >= 0; key-- { // the table grows, and loses the entry
+		ask(t, s, store.Request{Rule: short, Digest: keyIn0(key), Tokens: 7}, 0)
+	}
+	changes, age, _ := copyUnsaved(s, 0)
+	patched, err := new(store.Patcher).Patch(0, whole, changes, age)
+	if want := copySaved(s, 0); !slices.Equal(patched, want) || err != nil {
+		t.Errorf("the patched copy is %x, want %x; %v", patched, want, err)
+	}
+}
+
 func TestJournalIsBounded(t *testing.T) {
 	const keys = 4000
 	s, rule := newSavingStore(), newRule(t, 0, tokenBucket(100, day))

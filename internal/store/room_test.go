@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"runtime"
+	"runtime/metrics"
 	"strconv"
 	"testing"
 	"time"
@@ -316,9 +317,15 @@ func TestMemoryOfManyLimits(t *testing.T) {
 	}
 }
 
+// heap returns the size of the live objects. Package unique frees its table in cleanups, which run after a collection.
 func heap() int64 {
-	var stats runtime.MemStats
 	runtime.GC()
+	cleanups := []metrics.Sample{{Name: "/gc/cleanups/executed:cleanups"}, {Name: "/gc/cleanups/queued:cleanups"}}
+	for metrics.Read(cleanups); cleanups[0].Value.Uint64() < cleanups[1].Value.Uint64(); metrics.Read(cleanups) {
+		runtime.Gosched()
+	}
+	runtime.GC()
+	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return int64(stats.HeapAlloc)
 }

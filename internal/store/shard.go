@@ -64,9 +64,6 @@ func (s *Store) save(sh *shard, e *entry, b limit.Bucket) {
 	state := b.State
 	if b.Part != nil && !s.specOf(e).SameSpec(b.Part) {
 		number := s.specs.acquire(b.Part, s.ruleBytes.of(e.id))
-		if s.specOf(e).isSaved && !isShared(e.id) { // the next Spec may not be, and then Changes notes nothing
-			sh.journal(e.id.Partition()).note(e.id, sh)
-		}
 		s.releaseSpec(sh, e)
 		s.setSpec(sh, e, number)
 	}
@@ -123,6 +120,9 @@ func (s *Store) setSpec(sh *shard, e *entry, number uint32) {
 }
 
 func (s *Store) releaseSpec(sh *shard, e *entry) {
+	if s.specOf(e).isSaved && !isShared(e.id) { // the key's next Spec may not be, and then Changes notes nothing
+		sh.journal(e.id.Partition()).note(e.id, sh)
+	}
 	s.reserve(sh, e, -1)
 	s.specs.release(e.spec & specMask)
 }
