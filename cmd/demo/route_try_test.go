@@ -70,19 +70,18 @@ func TestTry(t *testing.T) {
 	}
 }
 
-// In the modes shadow and off every request is allowed.
+// In the modes shadow and off every request is allowed, and no header tells of the limit.
 func TestTryModes(t *testing.T) {
 	t.Parallel()
 	_, h := newStandalone(t)
 	for i, tt := range []struct {
-		mode    string
-		deny    bool
-		headers bool
-	}{{"shadow", false, true}, {"shadow", true, true}, {"off", false, false}, {"off", false, false}} {
+		mode string
+		deny bool
+	}{{"shadow", false}, {"shadow", true}, {"off", false}, {"off", false}} {
 		a := ask(h, "GET", "/try?limit=1/hour;mode+"+tt.mode)
 		var d decision
 		a.json(t, &d)
-		if a.status != 200 || !d.Allowed || d.WouldDeny != tt.deny || (a.header.Get("RateLimit") != "") != tt.headers || a.header.Get("Retry-After") != "" {
+		if a.status != 200 || !d.Allowed || d.WouldDeny != tt.deny || a.header.Get("RateLimit") != "" || a.header.Get("Retry-After") != "" {
 			t.Errorf("%d, %s: %d %v %s", i, tt.mode, a.status, a.header, a.body)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 //
 //	GET  /rate-limited  for each route and client, with the headers
 //	GET  /silent        the same without the headers
-//	GET  /shadow        the same with the headers, but never denied
+//	GET  /shadow        the same, counted but never denied
 //	GET  /user          for each client and X-User
 //
 // Difference: the snippet allows 3 requests instead of 4, and denies with the status 400. Here

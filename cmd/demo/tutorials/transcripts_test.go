@@ -81,7 +81,7 @@ var exchanges = []exchange{
 	{20, 1, "GET /snippet/rate-limited", "", 429, "You hit the rate limit", "Retry-After: 40"},
 	{20, 4, "GET /snippet/silent", "", 200, "fine", noLimit},
 	{20, 1, "GET /snippet/silent", "", 429, "You hit the rate limit", "X-RateLimit-Limit:"},
-	{20, 9, "GET /snippet/shadow", "", 200, "fine", "X-RateLimit-Limit: 4"},
+	{20, 9, "GET /snippet/shadow", "", 200, "fine", noLimit},
 	{20, 4, "GET /snippet/user", "X-User: ann", 200, "fine", ""},
 	{20, 1, "GET /snippet/user", "X-User: ann", 429, "", ""},
 	{20, 4, "GET /snippet/user", "X-User: bob", 200, "fine", ""},
