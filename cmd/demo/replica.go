@@ -112,7 +112,7 @@ func (r *replica) closeServer(ctx context.Context) error {
 func (r *replica) closeNode(ctx context.Context) { _ = r.node.Close() }
 
 // cutOff ends the replica for the cluster like kill -9: its sockets close at once, and no replica
-// hears a farewell. Call release afterwards.
+// hears a leave message. Call release afterwards.
 func (r *replica) cutOff() {
 	r.closing.Store(true)
 	r.host.Kill()

@@ -27,6 +27,7 @@ func TestDashboard(t *testing.T) {
 	before := evaluate[string](p, `document.getElementById("chart").toDataURL()`)
 	p.waitFor(`document.getElementById("chart").toDataURL() !== ` + fmt.Sprintf("%q", before))
 	p.waitFor(figure("allowed") + ` > 1000`)
+	p.waitFor(chartNumber("denied") + ` > 0`)
 	p.wantNoneOver()
 
 	p.click(`[aria-label="Kill replica-3"]`)
@@ -70,7 +71,7 @@ func TestDashboard(t *testing.T) {
 		t.Error("an invalid limit isn't marked")
 	}
 	p.click("#examples button") // 10/minute
-	p.waitFor(`document.getElementById("chartTitle").textContent === "Allowed requests in the last minute"`)
+	p.waitFor(`document.getElementById("chartTitle").textContent === "Requests in the last minute"`)
 	p.waitFor(chartNumber("allowed") + ` === 55`) // 10 for each of 5 users, and one more after 6 s
 	p.checkGuarantee("with a slow limit")
 	p.picture("slow")
@@ -127,7 +128,7 @@ func (p page) send(limit string) {
 	p.do(chromedp.KeyEvent(kb.Enter))
 }
 
-// waitForReplicas waits until a number of replicas are ready, and together decide for all users.
+// waitForReplicas waits until a number of replicas are ready, and together own all keys.
 func (p page) waitForReplicas(n int) {
 	p.t.Helper()
 	p.waitFor(fmt.Sprintf(`(() => {

@@ -11,7 +11,7 @@
 //   - During a split, packets from one side to another are lost. Bytes of a connection arrive
 //     after the split, as with TCP. A new connection waits for the end of the split.
 //   - A killed host loses all sockets at once. The peers get a reset, as if the process had
-//     received SIGKILL. The node can't send anything more, so no replica hears a farewell.
+//     received SIGKILL. The node can't send anything more, so no replica hears a leave message.
 //   - Packets and bytes between zones take half of the round trip. Opening a connection takes no time.
 //
 // Hosts have names. The Net remembers the host of each address, so both ends of a connection

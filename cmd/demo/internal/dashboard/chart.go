@@ -21,14 +21,21 @@ type point struct {
 	Began   int64         `json:"began"`   // start of the load
 	Allowed map[int]int64 `json:"allowed"` // by number of the replica
 	Denied  int64         `json:"denied"`
-	Most    float64       `json:"most"` // that the limit allows
+	Most    float64       `json:"most"`  // that the limit allows
+	Ended   []int         `json:"ended"` // numbers of the replicas that don't run
 }
 
-func (l *load) point(now time.Duration) point {
+func (l *load) point(now time.Duration, replicas []replicaStatus) point {
 	p := point{Time: now.Milliseconds(), Began: l.began.Milliseconds(), Allowed: map[int]int64{}, Denied: l.denied.Load(), Most: l.most(now)}
 	for number := range l.allowed {
 		if n := l.allowed[number].Load(); n > 0 {
 			p.Allowed[number] = n
+		}
+	}
+	p.Ended = []int{}
+	for _, r := range replicas {
+		if r.State == "stopped" || r.State == "killed" {
+			p.Ended = append(p.Ended, r.Number)
 		}
 	}
 	return p

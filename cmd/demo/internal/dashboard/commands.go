@@ -146,7 +146,7 @@ func (d *Dashboard) heal(*http.Request, []byte) (any, error) {
 	return d.exclusive(func() (string, error) {
 		d.cluster.Heal()
 		d.guarantee().healed()
-		d.effects.expect(d.now(), "all replicas share the limit again", observation.whole)
+		d.effects.expect(d.now(), "all replicas share the limit again", observation.united)
 		return d.event("heal", "split ended"), nil
 	})
 }

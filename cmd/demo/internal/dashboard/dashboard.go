@@ -150,7 +150,7 @@ func (d *Dashboard) look(last observation) observation {
 		d.event("effect", "%s", text)
 	}
 	c := d.load.Load().count.Load()
-	c.guarantee.observe(d.now(), c.allowed.Load(), o.whole())
+	c.guarantee.observe(d.now(), c.allowed.Load(), o.united())
 	if o.forced(last) {
 		c.guarantee.forced(d.now())
 	}

@@ -42,7 +42,7 @@ type guarantee struct {
 	splitCause    string        // of the last split
 	splitSince    time.Duration // 0 if there is no split
 	splitTime     time.Duration // the length of all earlier splits
-	connected     bool          // the network is whole again, and the replicas may not be one cluster yet
+	connected     bool          // the network has healed, and the replicas may not be one cluster yet
 }
 
 // sample is the number of admitted requests at one time.
@@ -84,15 +84,15 @@ func (g *guarantee) goOn(last *guarantee, now time.Duration) {
 	}
 }
 
-// observe is called regularly. whole says whether all replicas are one cluster.
-func (g *guarantee) observe(now time.Duration, admitted int64, whole bool) {
+// observe is called regularly. united says whether all replicas are one cluster.
+func (g *guarantee) observe(now time.Duration, admitted int64, united bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.samples) == maxSamples {
 		g.samples = g.samples[1:]
 	}
 	g.samples = append(g.samples, sample{now, admitted})
-	if g.splitSince != 0 && g.connected && whole {
+	if g.splitSince != 0 && g.connected && united {
 		g.splitTime += now - g.splitSince
 		g.splitsEarlier += g.over(promise.Split, now-g.splitSince)
 		g.splitSince = 0
@@ -168,21 +168,13 @@ func (g *guarantee) degraded(now time.Duration) {
 	g.silence.admitted++
 }
 
-// requests returns "1 request" or "3 requests".
-func requests(n int64) string {
-	if n == 1 {
-		return "1 request"
-	}
-	return fmt.Sprintf("%d requests", n)
-}
-
 // most returns the largest number of requests over the limit, with the reasons.
 func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	add := func(n int64, format string, args ...any) {
+	add := func(n int64, reason string) {
 		most += n
-		reasons = append(reasons, fmt.Sprintf(format, args...))
+		reasons = append(reasons, reason)
 	}
 	inSplits, length := g.splitsEarlier, g.splitTime
 	if g.splitSince != 0 {
@@ -190,16 +182,16 @@ func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
 		length += now - g.splitSince
 	}
 	if inSplits > 0 {
-		add(inSplits, "%s for %s, so two replicas could decide for the same user.", g.splitCause, short(length))
+		add(inSplits, fmt.Sprintf("%s for %s, so two replicas could decide for the same user.", g.splitCause, short(length)))
 	}
 	if lost := promise.Crash.Forgotten(promise.Facts{Uncopied: g.lostCharges}); lost > 0 {
-		add(lost, "A killed replica can lose the counts of its last moment, here %s.", requests(lost))
+		add(lost, "A killed replica can lose the counts of its last moment.")
 	}
 	if silent := g.silentEarlier + g.overInSilence(); silent > 0 {
-		add(silent, "While an owner didn't answer, other replicas could admit %s in its place.", requests(silent))
+		add(silent, "While an owner didn't answer, other replicas decided in its place.")
 	}
 	if g.allowances > 0 {
-		add(g.allowances, "Replicas that started or ended had their own part of the slack, here %s.", requests(g.allowances))
+		add(g.allowances, "Replicas that started or ended had their own part of the slack.")
 	}
 	return most, reasons
 }

@@ -31,11 +31,10 @@ type load struct {
 
 // count has the results since the user pressed "Count again", or since the start of the load.
 type count struct {
-	checker    *loadtest.Checker
-	guarantee  *guarantee
-	latency    loadtest.Latency
-	allowed    atomic.Int64
-	unanswered atomic.Int64 // a replica was killed
+	checker   *loadtest.Checker
+	guarantee *guarantee
+	latency   loadtest.Latency
+	allowed   atomic.Int64
 }
 
 // newLoad returns a load. Each load has its own rule, and so begins with full buckets. last is the
@@ -127,7 +126,6 @@ func (d *Dashboard) ask(l *load, user int, r *Replica, due time.Time) {
 	answered := d.now()
 	switch {
 	case r.Killed() || err != nil:
-		c.unanswered.Add(1)
 		return
 	case decision.Allowed:
 		l.allowed[r.Number].Add(1)

@@ -52,8 +52,8 @@ func (o observation) settled() bool {
 	return true
 }
 
-// whole reports whether all replicas are one cluster and settled.
-func (o observation) whole() bool { return !o.split() && o.settled() }
+// united reports whether all replicas are one cluster and settled.
+func (o observation) united() bool { return !o.split() && o.settled() }
 
 // split reports whether the network is split.
 func (o observation) split() bool {

@@ -23,7 +23,7 @@ func settledCluster() (o observation) {
 }
 
 func TestSettled(t *testing.T) {
-	if o := settledCluster(); !o.settled() || !o.whole() {
+	if o := settledCluster(); !o.settled() || !o.united() {
 		t.Error("not settled")
 	}
 	for name, change := range map[string]func(observation){
@@ -47,8 +47,8 @@ func TestSplitIsNotWhole(t *testing.T) {
 	o[2].Side, o[2].metrics.Members, o[2].status.Ownership.Owned, o[2].assigned = 1, 1, 1024, 1024
 	o[0].metrics.Members, o[1].metrics.Members = 2, 2
 	o[0].status.Ownership.Owned, o[0].assigned = 1024-341, 1024-341
-	if !o.settled() || !o.split() || o.whole() {
-		t.Errorf("settled: %v, split: %v, whole: %v", o.settled(), o.split(), o.whole())
+	if !o.settled() || !o.split() || o.united() {
+		t.Errorf("settled: %v, split: %v, whole: %v", o.settled(), o.split(), o.united())
 	}
 }
 

@@ -30,17 +30,15 @@ type replicaStatus struct {
 
 type loadStatus struct {
 	loadForm
-	Number    int64    `json:"number"`
-	PerSecond float64  `json:"perSecond"` // how many requests the limit allows in the long run
-	Allowed   int64    `json:"allowed"`
-	Over      int64    `json:"over"`    // allowed over the limit
-	Bound     int64    `json:"bound"`   // the largest Over that the guarantees allow
-	Reasons   []string `json:"reasons"` // for Bound
-	// Unanswered requests were sent to a replica that was killed.
-	Unanswered  int64   `json:"unanswered"`
-	Median      float64 `json:"median"`      // time of a decision in milliseconds
-	SlackTokens int64   `json:"slackTokens"` // of each user
-	NoWait      float64 `json:"noWait"`      // the share of decisions that waited for no other replica
+	Number      int64    `json:"number"`
+	PerSecond   float64  `json:"perSecond"` // how many requests the limit allows in the long run
+	Allowed     int64    `json:"allowed"`
+	Over        int64    `json:"over"`        // allowed over the limit
+	Bound       int64    `json:"bound"`       // the largest Over that the guarantees allow
+	Reasons     []string `json:"reasons"`     // for Bound
+	Median      float64  `json:"median"`      // time of a decision in milliseconds
+	SlackTokens int64    `json:"slackTokens"` // of each user
+	NoWait      float64  `json:"noWait"`      // the share of decisions that waited for no other replica
 }
 
 // statuses has the last status of each replica, by number. So the page can show ended replicas,
@@ -52,7 +50,7 @@ func (d *Dashboard) publish(o observation) {
 	l := d.load.Load()
 	s := update{Time: d.now().Milliseconds(), Replicas: d.statuses.refresh(o), Split: o.split(), Load: l.status(o, d.now())}
 	if l.running() {
-		p := l.point(d.now())
+		p := l.point(d.now(), s.Replicas)
 		d.chart.add(p)
 		s.Point = &p
 	}
@@ -99,8 +97,8 @@ func (l *load) status(o observation, now time.Duration) loadStatus {
 	bound, reasons := c.guarantee.most(now)
 	return loadStatus{
 		loadForm: l.form, Number: l.number, PerSecond: l.perSecond(),
-		Allowed: c.allowed.Load(), Unanswered: c.unanswered.Load(),
-		Over: c.checker.Over(), Bound: bound, Reasons: reasons,
+		Allowed: c.allowed.Load(),
+		Over:    c.checker.Over(), Bound: bound, Reasons: reasons,
 		Median:      float64(c.latency.Quantile(500).Microseconds()) / 1000,
 		SlackTokens: l.rule.Slack(), NoWait: o.shareWithoutWait(l.rule.Name()),
 	}

@@ -1,15 +1,21 @@
 // The chart shows the allowed requests of the last minute, stacked by replica, below the line of
-// the limit.
+// the limit. The denied requests are on top of them.
 
 import {color, format, prepare, reducedMotion, variable} from "./palette.js";
 import {sum} from "./series.js";
 
 const left = 54, right = 10, above = 34, below = 24; // pixels around the chart
+const labelWidth = 80; // pixels for a label of the time axis
 
 // roundUp returns a round number that is at least n.
 function roundUp(n) {
   const power = 10 ** Math.floor(Math.log10(n));
   return [1, 1.2, 1.6, 2, 3, 4, 6, 8, 10].map(f => f * power).find(m => m >= n);
+}
+
+// heightNeeded returns how high the chart must be for a point. A flood of denied requests is cut off.
+function heightNeeded({allowed, denied, most}) {
+  return Math.max(most, sum(allowed) + Math.min(denied, most));
 }
 
 export class Chart {
@@ -22,10 +28,10 @@ export class Chart {
 
   draw() {
     const {draw, width, height} = prepare(this.canvas);
-    if (!this.series.points.length) return;
+    if (this.series.points.length < 2) return;
     const now = this.series.now(), span = this.series.span(), points = this.series.points, heights = this.series.heights();
     const visible = heights.filter((_, i) => points[i].t > now - span);
-    const goal = roundUp(1.1 * Math.max(5, ...visible.map(h => Math.max(sum(h.allowed), h.most))));
+    const goal = roundUp(1.1 * Math.max(5, ...visible.map(heightNeeded)));
     this.top = this.top === undefined || reducedMotion() ? goal : this.top + (goal - this.top) * .2;
     if (Math.abs(this.top - goal) < goal * .01) this.top = goal;
     const x = t => width - right - (now - t) / span * (width - left - right);
@@ -60,7 +66,8 @@ export class Chart {
     draw.textBaseline = "bottom";
     draw.fillText("now", width - right, height - 2);
     draw.textAlign = "center";
-    const step = span > 30_000 ? 15 : span > 10_000 ? 5 : 2; // seconds
+    const hasRoom = seconds => x(now) - x(now - seconds * 1000) >= labelWidth;
+    const step = [2, 5, 15].find(hasRoom) ?? 30;
     for (let s = step; s * 1000 <= span; s += step) {
       const at = x(now - s * 1000);
       if (at > left + 25) draw.fillText(`${s} s ago`, at, height - 2);
@@ -68,19 +75,21 @@ export class Chart {
   }
 
   drawAreas(draw, points, heights, x, y) {
-    const base = points.map(() => 0);
-    const numbers = Object.keys(points.at(-1).allowed).map(Number).sort((a, b) => a - b);
-    for (const n of numbers) {
-      const top = heights.map((h, i) => base[i] + (h.allowed[n] ?? 0));
+    let base = points.map(() => 0);
+    const stack = (values, fill, alpha) => {
+      const top = values.map((v, i) => Math.min(base[i] + v, this.top));
       draw.beginPath();
       points.forEach((p, i) => draw.lineTo(x(p.t), y(top[i])));
       for (let i = points.length - 1; i >= 0; i--) draw.lineTo(x(points[i].t), y(base[i]));
-      draw.globalAlpha = .85;
-      draw.fillStyle = color(n);
+      draw.globalAlpha = alpha;
+      draw.fillStyle = fill;
       draw.fill();
       draw.globalAlpha = 1;
-      top.forEach((v, i) => { base[i] = v; });
-    }
+      base = top;
+    };
+    const numbers = Object.keys(points.at(-1).allowed).map(Number).sort((a, b) => a - b);
+    for (const n of numbers) stack(heights.map(h => h.allowed[n] ?? 0), color(n), .85);
+    stack(heights.map(h => h.denied), variable("--muted"), .2);
   }
 
   // drawMarks draws the events. The texts have two rows. A text without room is left out.
@@ -131,6 +140,6 @@ export class Chart {
   describe() {
     const last = this.series.last();
     this.canvas.setAttribute("aria-label",
-      `All replicas together: ${this.series.amount(sum(last.allowed), "allowed")}. The limit is ${this.series.amount(last.most)}.`);
+      `All replicas together: ${this.series.amount(sum(last.allowed), "allowed")}, ${this.series.amount(last.denied, "denied")}. The limit is ${this.series.amount(last.most)}.`);
   }
 }

@@ -42,7 +42,7 @@ export function show({load, replicas}, series) {
   setText($("summary"), `${load.users > 1 ? format(load.users) + " users send" : "A user sends"} ${format(load.rate)} ${load.rate > 1 ? "requests" : "request"} per second. ` +
     `The limit for each user is ${load.limit}${load.slack ? " with a slack of " + format(load.slackTokens) : ""}, whichever replicas answer.`);
   const last = series.last();
-  setText($("chartTitle"), series.slow() ? "Allowed requests in the last minute" : "Allowed requests per second");
+  setText($("chartTitle"), series.slow() ? "Requests in the last minute" : "Requests per second");
   setText($("allowedRate"), series.amount(sum(last.allowed)));
   setText($("deniedRate"), series.amount(last.denied));
   setText($("median"), load.median < 10 ? load.median.toFixed(1) + " ms" : format(Math.round(load.median)) + " ms");
@@ -56,9 +56,9 @@ function showVerdict(load) {
   setText($("allowed"), format(load.allowed));
   $("plusSlack").hidden = !load.slack;
   const reasons = [...load.reasons ?? []];
-  if (load.bound) reasons.push(`So up to ${format(load.bound)} can be over the limit.`);
-  else reasons.push("Each answer is checked again, for every user and all replicas together.");
-  if (load.unanswered) reasons.push(`${format(load.unanswered)} got no answer, because their replica was killed.`);
+  if (!load.bound) reasons.push("Each answer is checked again, for every user and all replicas together.");
+  else if (load.over) reasons.push(`The guarantees allow up to ${format(load.bound)} for that.`);
+  else reasons.push("This time it made no difference.");
   setText($("reason"), reasons.join(" "));
   $("verdict").classList.toggle("over", load.over > 0 && load.over <= load.bound);
   $("verdict").classList.toggle("broken", load.over > load.bound);

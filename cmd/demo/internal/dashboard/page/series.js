@@ -1,5 +1,6 @@
-// The data of the chart. A point {t, began, allowed, denied, most} has counts since the start of
-// the load: allowed requests by replica, denied requests, and the most that the limit allows.
+// The data of the chart. A point {t, began, allowed, denied, most, ended} has counts since the start of
+// the load: allowed requests by replica, denied requests, and the most that the limit allows. ended
+// lists the replicas that don't run.
 
 import {format, reducedMotion} from "./palette.js";
 
@@ -15,12 +16,14 @@ export class Series {
   add(p) {
     if (p.began !== this.points[0]?.began) {
       this.points = [{t: p.began, began: p.began, allowed: {}, denied: 0, most: 0}];
-      this.points[0].rate = this.points[0];
       this.offset = undefined;
     }
     if (p.t <= this.points.at(-1).t) return;
     this.points.push(p);
-    p.rate = difference(p, this.at(p.t - smoothing), 1000 / smoothing);
+    const time = Math.min(smoothing, p.t - p.began);
+    p.rate = difference(p, this.at(p.t - time), 1000 / time);
+    p.rate.allowed = without(p.rate.allowed, p.ended);
+    this.points[0].rate ??= p.rate;
     while (this.points[1].t < p.t - minute - 3000) this.points.splice(1, 1); // the first point stays
     // offset estimates the difference between the clocks of the demo and of the browser.
     const offset = p.t - performance.now();
@@ -68,7 +71,7 @@ export class Series {
   // last returns the newest numbers: per second, or if slow in the last minute.
   last() {
     const p = this.points.at(-1);
-    if (!p) return {allowed: {}, denied: 0, most: 0};
+    if (!p?.rate) return {allowed: {}, denied: 0, most: 0};
     return this.slow() ? difference(p, this.since(p.t - minute)) : p.rate;
   }
 
@@ -83,6 +86,13 @@ export class Series {
 function difference(p, q, factor = 1) {
   const allowed = Object.fromEntries(Object.keys(p.allowed).map(n => [n, (p.allowed[n] - (q.allowed[n] ?? 0)) * factor]));
   return {allowed, denied: (p.denied - q.denied) * factor, most: (p.most - q.most) * factor};
+}
+
+// without gives the rates of ended replicas to the others. A mean would show them at work after their end.
+function without(rates, ended) {
+  const others = Object.entries(rates).filter(([n]) => !ended.includes(Number(n)));
+  const factor = sum(rates) / (sum(Object.fromEntries(others)) || 1);
+  return Object.fromEntries(others.map(([n, rate]) => [n, rate * factor]));
 }
 
 export const sum = numbers => Object.values(numbers).reduce((a, b) => a + b, 0);
