@@ -23,7 +23,7 @@ import (
 func (q *question) askOthers(ctx context.Context) answer {
 	for attempts := 1; ; attempts++ {
 		a := q.attempt(ctx)
-		// If this process stood still, it may have sent the request too late. Then the silence
+		// If this process was paused, it may have sent the request too late. Then the silence
 		// says nothing about the others.
 		mayBeOurDelay := a.result == silent && q.stoodStill
 		if !mayBeOurDelay || attempts == idle.MaxAttempts {

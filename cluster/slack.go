@@ -48,7 +48,7 @@ func (n *Node) admitBySlack(r *request) (a answer, ok bool) {
 }
 
 // batchTime is the time for which a batch of reports waits for the owner. No caller waits with it, so
-// it outlasts an owner that stands still under a CPU limit.
+// it outlasts an owner that is paused under a CPU limit.
 const batchTime = changeTime / 2
 
 // sendReports sends reports to their owner as one batch. Those that it doesn't decide then take the way

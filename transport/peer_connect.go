@@ -123,7 +123,7 @@ func (c *connection) hangUp() {
 	}
 }
 
-// close closes the socket first. gRPC would wait up to 5 s until the peer accepts a farewell.
+// close closes the socket first. gRPC would wait up to 5 s until the peer accepts the shutdown.
 func (c *connection) close() {
 	c.hangUp()
 	_ = c.Close()

@@ -57,7 +57,7 @@ func (p *Peer) look(now clock.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now.Sub(p.due) > p.config.Silence/2 {
-		// This process stood still, not the peer. First receive has to read the answers.
+		// This process was paused, not the peer. First receive has to read the answers.
 		p.heard = now
 		p.setTimer(now.Add(grain), now)
 		return

@@ -1,4 +1,4 @@
-// Package admin is a page and a small API for operators. It says whether the cluster is whole, why a customer is
+// Package admin is a page and a small API for operators. It says whether the cluster is healthy, why a customer is
 // denied, and who uses the most. It gives tokens back, resets and blocks keys, and changes limits and modes for a time.
 //
 //	handler, err := admin.New(node, admin.Options{Password: credential.New(os.Getenv("ADMIN_PASSWORD"))})
@@ -6,7 +6,7 @@
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", handler))
 //
 // The page knows the limits that httpmw and grpcmw have made on the node, and their key functions. An
-// operator enters what the customer has, such as an API key or an address, and the page makes the key as
+// operator enters the customer's API key or address, and the page makes the key as
 // the route does. For a key function of your own the operator must enter its result, unless you set
 // [Options.Find]. The page also knows how httpapi makes keys, but needs its rules in [Options.Rules].
 //
@@ -38,7 +38,7 @@
 //
 // /give and /reset need the customer's plan, unless [Options.Find] knows it.
 //
-// key is what the customer has. If a key function reads several parts of a request, give each by its name
+// key is the customer's API key, address or the like. If a key function reads several parts of a request, give each by its name
 // on the page, such as "field:address". Or give the finished key as exact, which a change of a bucket that all
 // clients share requires; it may be empty. Among rules with one name, text chooses one by its text in the program.
 //

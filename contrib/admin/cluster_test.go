@@ -64,10 +64,10 @@ func TestPagesOfACluster(t *testing.T) {
 		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "shadow", "until", "1h")), "It took effect on 1 replica. Not ")
 		time.Sleep(time.Minute)
 		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "off", "until", "1h")), "It took effect on 1 replica. Not reached: 2 lost members.")
-		a.want(a.ask("GET", "/", nil), "The cluster is not whole")
+		a.want(a.ask("GET", "/", nil), "The cluster is unhealthy")
 		c.Net.HealAll()
 		time.Sleep(time.Minute)
-		a.want(a.ask("GET", "/", nil), "The cluster is whole") // although this replica has counted lost partitions
+		a.want(a.ask("GET", "/", nil), "The cluster is healthy") // although this replica has counted lost partitions
 	})
 }
 

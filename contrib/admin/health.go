@@ -16,7 +16,7 @@ const (
 	certificateTime  = 7 * 24 * time.Hour
 )
 
-// health says whether the cluster is whole. It is good unless this replica sees the condition of an alert in
+// health says whether the cluster is healthy. It is good unless this replica sees the condition of an alert in
 // contrib/prom/alerts.yaml, but doesn't wait as the alerts do. docs/troubleshooting.md explains each text.
 type health struct {
 	Title    string
@@ -34,19 +34,19 @@ func healthOf(s *status) health {
 		h.Title = "This replica has not found its cluster"
 		h.Problems = []string{fmt.Sprintf("The last search has failed: %s.", s.JoinProblem)}
 	case len(ofCluster) > 0:
-		h.Title = "The cluster is not whole"
+		h.Title = "The cluster is unhealthy"
 	case len(ofLimits) > 0:
-		h.Title = "The cluster is whole, but too much may pass"
+		h.Title = "The cluster is healthy, but too much may pass"
 	case len(ofReplica) > 0:
 		h.Title = "This replica needs attention"
 	case len(s.Members) == 1:
 		h.Title = "This replica counts alone"
 		h.Problems = []string{"If the service has other replicas, they don't share its limits; check Bind and Seeds."}
 	case len(s.MissingSeeds) > 0:
-		h.Title, h.IsGood = "The cluster is whole, unless a missing seed still runs", true
+		h.Title, h.IsGood = "The cluster is healthy, unless a missing seed still runs", true
 		h.Problems = []string{"This replica can't join " + count(len(s.MissingSeeds), "seed") + ", such as " + s.MissingSeeds[0] + ". A replica that runs there counts separately."}
 	default:
-		h.Title, h.IsGood = "The cluster is whole", true
+		h.Title, h.IsGood = "The cluster is healthy", true
 	}
 	h.Problems = slices.Concat(h.Problems, ofCluster, ofLimits, ofReplica, pastProblems(s))
 	return h
@@ -72,7 +72,7 @@ func figures(m *cluster.Metrics, members []cluster.Member, lost []string) []stri
 	return append(all, count(len(lost), "lost member"), count(degraded, "degraded decision"), count(m.LostPartitions, "partition")+" perhaps lost")
 }
 
-// clusterProblems returns the reasons why the cluster isn't whole.
+// clusterProblems returns the reasons why the cluster is unhealthy.
 func clusterProblems(s *status) (problems []string) {
 	m, lost := &s.Metrics, s.LostMembers
 	if len(lost) > 0 {
@@ -100,7 +100,7 @@ func clusterProblems(s *status) (problems []string) {
 	return problems
 }
 
-// limitProblems returns the reasons why limits may not hold in a whole cluster.
+// limitProblems returns the reasons why limits may not hold in a healthy cluster.
 func limitProblems(s *status) (problems []string) {
 	r := s.Recent
 	if r.Losses > 0 {
@@ -115,7 +115,7 @@ func limitProblems(s *status) (problems []string) {
 	return problems
 }
 
-// replicaProblems returns the problems that a replica can have in a whole cluster.
+// replicaProblems returns the problems that a replica can have in a healthy cluster.
 func replicaProblems(s *status) (problems []string) {
 	m := &s.Metrics
 	if m.RulesFailing {
@@ -145,7 +145,7 @@ func replicaProblems(s *status) (problems []string) {
 	return problems
 }
 
-// pastProblems returns what has happened since the start. The cluster may be whole again.
+// pastProblems returns what has happened since the start. The cluster may be healthy again.
 func pastProblems(s *status) (problems []string) {
 	m := &s.Metrics
 	if m.LostPartitions > 0 {

@@ -14,7 +14,7 @@ import (
 
 func TestFirstLineNamesTheCause(t *testing.T) {
 	for want, option := range map[string]sim.Option{
-		"The cluster is whole":                   func(*cluster.Config) {},
+		"The cluster is healthy":                 func(*cluster.Config) {},
 		"nothing listens at the address":         func(c *cluster.Config) { c.Seeds = []string{"10.0.0.1:7947"} },
 		"has another Secret or Cluster":          func(c *cluster.Config) { c.Cluster = "other" },
 		"Fewer replicas answer than MinReplicas": func(c *cluster.Config) { c.MinReplicas = 3 },
@@ -51,7 +51,7 @@ func TestClosedPort(t *testing.T) {
 
 		host.RefuseStreams(false)
 		time.Sleep(10 * time.Second)
-		check("The cluster is whole", true, 1)
+		check("The cluster is healthy", true, 1)
 
 		host.RefuseStreams(true)
 		s.Net.Reset(host, s.Replicas[0].Host)

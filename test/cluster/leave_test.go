@@ -199,7 +199,7 @@ func TestLeaverReportsItsLastCharges(t *testing.T) {
 			closed <- err
 		}()
 
-		time.Sleep(400 * time.Millisecond) // after the hand-over, and so early that the Take ends before the farewell
+		time.Sleep(400 * time.Millisecond) // after the hand-over, and so early that the Take ends before the leave message
 		for _, r := range s.Others(leaver) {
 			s.Net.Hush(leaver.Host, r.Host)
 		}
@@ -262,7 +262,7 @@ func TestReplacedLeaverStopsWaiting(t *testing.T) {
 	}
 }
 
-// No report can follow the farewell. So the leaver admits nothing by its copy then.
+// No report can follow the leave message. So the leaver admits nothing by its copy then.
 func TestLeaverClosesItsCopies(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		leaver, owner, third := s.Replicas[0], s.Replicas[1], s.Replicas[2]

@@ -13,7 +13,7 @@ import (
 
 // The tests of this file check one rule: the failure policy decides only if the owner and the
 // standby are unreachable, or have been silent for RequestTimeout. Nothing that a client sends can
-// cause it. No response waits longer than that for another replica, unless its own process stood still.
+// cause it. No response waits longer than that for another replica, unless its own process was paused.
 
 // operations are the ways to ask for a decision.
 var operations = map[string]func(context.Context, *sim.Replica, *bucket.Rule, string) (bucket.Decision, error){
@@ -117,7 +117,7 @@ func TestShortDeadlinesDuringAnOutage(t *testing.T) {
 	})
 }
 
-// pausing is a context whose caller stands still when it begins to wait.
+// pausing is a context whose caller is paused when it begins to wait.
 type pausing struct {
 	context.Context
 	pause func()

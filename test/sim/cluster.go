@@ -236,7 +236,7 @@ func (s *Cluster) Crash(r *Replica) {
 	s.Free(r)
 }
 
-// Free ends the goroutines of a replica whose host is dead. So no replica hears a farewell.
+// Free ends the goroutines of a replica whose host is dead. So no replica hears a leave message.
 func (s *Cluster) Free(r *Replica) {
 	r.Clock.Pause() // or the replica would spend processor time on taking all partitions over
 	r.Host.Resume()

@@ -72,7 +72,7 @@ type call struct {
 	span
 	decided     span // the owner's decision lies in this time; for a request that has waited, its turn
 	hurried     bool // the client has hung up early, or would have
-	interrupted bool // the asker has ended or stood still meanwhile, so nobody saw the result
+	interrupted bool // the asker has ended or been paused meanwhile, so nobody saw the result
 	refused     bool // the request wasn't served, whatever Decision says about this key
 	bucket.Decision
 	err error

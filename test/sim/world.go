@@ -243,7 +243,7 @@ func (w *world) change(f func()) {
 	f()
 }
 
-// end ends a process without a farewell. stop is Host.Kill or Host.Crash.
+// end ends a process without a leave message. stop is Host.Kill or Host.Crash.
 func (w *world) end(p *process, stop func(*simnet.Host)) {
 	w.noteEnd(p)
 	p.mount.dead.Store(true)

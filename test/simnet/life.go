@@ -71,7 +71,7 @@ func (h *Host) Restart() {
 	}
 }
 
-// Pause stops the program of the host, like SIGSTOP. Its streams stand still in both directions, and its
+// Pause stops the program of the host, like SIGSTOP. Its streams stop in both directions, and its
 // calls for packets wait until Resume. Packets to the host wait in its queue.
 func (h *Host) Pause() {
 	h.net.mu.Lock()

@@ -115,7 +115,7 @@ const (
 )
 
 func (e event) String() string {
-	s := nameOf(e.process) + " " + [...]string{"joins", "leaves", "crashes", "suspects", "stood still", "forces the consent of"}[e.kind]
+	s := nameOf(e.process) + " " + [...]string{"joins", "leaves", "crashes", "suspects", "was paused", "forces the consent of"}[e.kind]
 	if e.other != 0 {
 		s += " " + nameOf(e.other)
 	}

@@ -128,7 +128,7 @@ func mutants() []mutant {
 			r.mayLeave = func(*Partition) bool { return true }
 		}},
 		{"a leaving replica waits until all know its members", "join, owner leaves", 4, func(r *rules) { r.leaveUnknown = true }},
-		{"only the assigned owner claims", "join, owner stood still", 8, func(r *rules) {
+		{"only the assigned owner claims", "join, owner was paused", 8, func(r *rules) {
 			r.mayClaim = func(p *Partition, self, assigned replica.Incarnation) bool {
 				return assigned == self || p.State() == Uncertain
 			}

@@ -69,8 +69,8 @@ func scenarios() []*scenario {
 		{name: "join, releases to any member", start: ab, owner: A, events: list(event{joins, C, 0}), anywhere: true, large: true},
 		{name: "dead link", start: ab, owner: A, events: list(event{forces, B, A}), split: true},
 		{name: "dead link among three", start: abc, owner: A, events: list(event{forces, B, A}), split: true, large: true},
-		{name: "owner stood still", start: ab, owner: A, events: list(event{suspends, A, 0})},
-		{name: "join, owner stood still", start: ab, owner: A, events: list(event{joins, C, 0}, event{suspends, A, 0}), large: true},
+		{name: "owner was paused", start: ab, owner: A, events: list(event{suspends, A, 0})},
+		{name: "join, owner was paused", start: ab, owner: A, events: list(event{joins, C, 0}, event{suspends, A, 0}), large: true},
 	}
 }
 

@@ -77,7 +77,7 @@ func (p *Partition) Awaits(member replica.Incarnation) bool {
 }
 
 // Suspend ends an ownership because the partition may have a new owner already, for example after
-// the process stood still. The replica decides nothing until the next ownership.
+// the process was paused. The replica decides nothing until the next ownership.
 func (p *Partition) Suspend() {
 	if p.state == Owned {
 		p.state, p.sent = Uncertain, p.version

@@ -54,7 +54,7 @@ func WaitAtMost(ctx context.Context, c <-chan struct{}, d time.Duration) bool {
 // Sleep waits for d. The result is false if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) bool { return WaitAtMost(ctx, nil, d) }
 
-// MaxAttempts bounds the attempts of a replica that keeps standing still while it waits for an answer.
+// MaxAttempts bounds the attempts of a replica that is paused again and again while it waits for an answer.
 const MaxAttempts = 3
 
 // StoodStill reports whether a wait within a timeout has ended so late that this process didn't run, as under

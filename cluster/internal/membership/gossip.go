@@ -111,11 +111,11 @@ func (m *Membership) replaceFormer() {
 // partition to the local replica, unless all members are leaving.
 func (m *Membership) Announce() { m.tell(func(d *metadata) { d.leaving = true }) }
 
-// farewellTime is enough for three rounds of gossip. Then nearly every member has heard the
-// farewell, and the members tell the rest.
-const farewellTime = 3 * gossipInterval
+// leaveTime is enough for three rounds of gossip. Then nearly every member has heard the
+// leave message, and the members tell the rest.
+const leaveTime = 3 * gossipInterval
 
-// Leave says farewell, so that the members needn't detect a failure. The local replica answers
+// Leave broadcasts a leave message, so that the members needn't detect a failure. The local replica answers
 // requests until Close.
 func (m *Membership) Leave() {
 	defer func() {
@@ -123,11 +123,11 @@ func (m *Membership) Leave() {
 			_ = recover() // memberlist panics if Close comes first
 		}
 	}()
-	_ = m.gossip.Leave(farewellTime) // the error means that the news is still spreading
+	_ = m.gossip.Leave(leaveTime) // the error means that the news is still spreading
 }
 
 // Lost returns the addresses of the members that gossip has given up within the last hour, without a
-// farewell. Such members have crashed, or still run beyond a split.
+// leave message. Such members have crashed, or still run beyond a split.
 func (m *Membership) Lost() []string {
 	_, lost := m.known.addresses()
 	return slices.Sorted(maps.Keys(lost))

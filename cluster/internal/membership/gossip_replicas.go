@@ -107,7 +107,7 @@ func (r *replicas) holders(self replica.Incarnation) map[replica.Incarnation]pee
 	return holders
 }
 
-// hasEndedSince reports whether gossip has given some incarnation up since the time t, or has heard its farewell.
+// hasEndedSince reports whether gossip has given some incarnation up since the time t, or has heard its leave message.
 func (r *replicas) hasEndedSince(t clock.Instant) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

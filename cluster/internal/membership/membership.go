@@ -6,7 +6,7 @@
 //	owner := m.Roster().Assigned(partition) // a lock-free read
 //	...
 //	m.Announce()                          // the replica will leave: no partition is assigned to it
-//	m.Leave()                             // the farewell
+//	m.Leave()                             // the leave message
 //	m.Close()
 //
 // Replicas gossip by hashicorp/memberlist (file gossip.go). The callbacks of memberlist only

@@ -275,7 +275,7 @@ func TestGossipNoticesACrash(t *testing.T) {
 	}
 }
 
-// Both sides of a split give up each other, and unite when the network is whole again.
+// Both sides of a split give up each other, and unite when the network has healed.
 func TestSplitHeals(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		all := startAll(t, net, 5)
@@ -329,10 +329,10 @@ func TestLeave(t *testing.T) {
 			t.Error(err)
 		}
 		began := time.Now()
-		if leaving.Leave(); time.Since(began) > farewellTime {
+		if leaving.Leave(); time.Since(began) > leaveTime {
 			t.Errorf("left after %v", time.Since(began))
 		}
-		within(t, 100*time.Millisecond, "all have heard the farewell", func() bool { return agree(all[:3], 3) })
+		within(t, 100*time.Millisecond, "all have heard the leave message", func() bool { return agree(all[:3], 3) })
 	})
 }
 
@@ -409,5 +409,5 @@ func TestTwoReplicasOnLoopback(t *testing.T) {
 	}
 	b.Leave()
 	b.Close()
-	within(t, 10*time.Second, "the other has heard the farewell", func() bool { return agree([]*Membership{a}, 1) })
+	within(t, 10*time.Second, "the other has heard the leave message", func() bool { return agree([]*Membership{a}, 1) })
 }

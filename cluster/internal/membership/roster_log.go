@@ -12,7 +12,7 @@ func (m *Membership) logChanges(last, next *Roster) {
 			continue
 		}
 		about := log.With("replica", member.Name, "address", member.Address)
-		// The roster may lack the announcement, if the farewell has followed it at once.
+		// The roster may lack the announcement, if the leave message has followed it at once.
 		switch {
 		case member.AskOnly || m.known.hasAnnounced(member.ID):
 			about.Info("a replica has left")

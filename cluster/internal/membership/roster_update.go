@@ -99,7 +99,7 @@ func (m *Membership) rumored(ctx context.Context) (members []*Member) {
 func (m *Membership) update() error {
 	alive := newest(m.known.members())
 	if len(alive) == 0 {
-		return nil // the last replica has said farewell
+		return nil // the last replica has left
 	}
 	last := m.Roster()
 	m.putOnProbation(last, alive)

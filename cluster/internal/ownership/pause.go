@@ -10,7 +10,7 @@ import (
 
 const (
 	pulseInterval = 250 * time.Millisecond
-	// maxPause is how long the process may stand still and keep its partitions. The cluster gives the
+	// maxPause is how long the process may be paused and keep its partitions. The cluster gives the
 	// partitions of a silent replica away no earlier.
 	maxPause = time.Second
 )
@@ -22,7 +22,7 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 	for ; ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
 		now := o.Now()
 		if o.Suspended(now) {
-			o.Log.Warn("this process stood still, and asks who owns its partitions", "time", now.Sub(o.lastPulse()))
+			o.Log.Warn("this process was paused, and asks who owns its partitions", "time", now.Sub(o.lastPulse()))
 			o.suspend()
 		}
 		o.pulse.Store(int64(max(now, 1)))
@@ -33,7 +33,7 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 	}
 }
 
-// Suspended reports whether the process has stood still, so that a pulse is more than maxPause late. Then the replica
+// Suspended reports whether the process has been paused, so that a pulse is more than maxPause late. Then the replica
 // may have lost its partitions, and must not decide until pulseLoop has run.
 func (o *Ownership) Suspended(now clock.Instant) bool {
 	last := o.lastPulse()

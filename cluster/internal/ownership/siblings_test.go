@@ -36,7 +36,7 @@ func (g *group) checkExhausted() {
 }
 
 // A starved newcomer takes the others for dead, and claims everything with a later version and blank
-// buckets. The true owners have stood still, so they are no longer owners that could merge.
+// buckets. The true owners have been paused, so they are no longer owners that could merge.
 func TestBlankBucketsOverwriteNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)

@@ -51,7 +51,7 @@ func (t *Table) Run(ctx context.Context) {
 }
 
 // isDueIn returns the test for the reports of beat i. A report also leaves if it has missed its beat:
-// the process stood still, the clock was set, or the owner is no member.
+// the process was paused, the clock was set, or the owner is no member.
 func (t *Table) isDueIn(i int64) func(*Report) bool {
 	ids := t.members.Load().ids
 	var owner replica.Incarnation

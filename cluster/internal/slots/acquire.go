@@ -136,7 +136,7 @@ func (t *Table) wait(ctx context.Context, c *caller) (answered bool) {
 	for range idle.MaxAttempts {
 		deadline := t.Now().Add(t.Timeout)
 		idle.WaitAtMost(ctx, c.done, t.Timeout)
-		// If this process stood still, the silence says nothing about the owner.
+		// If this process was paused, the silence says nothing about the owner.
 		if !idle.StoodStill(t.Now().Sub(deadline), t.Timeout) {
 			break
 		}

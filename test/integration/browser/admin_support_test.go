@@ -21,7 +21,7 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// startReplicas starts a cluster on loopback, and waits until it is whole.
+// startReplicas starts a cluster on loopback, and waits until it is healthy.
 func startReplicas(t *testing.T, n int) (nodes []*cluster.Node) {
 	t.Helper()
 	var seeds []string
@@ -35,7 +35,7 @@ func startReplicas(t *testing.T, n int) (nodes []*cluster.Node) {
 	program.Await(t, func() error {
 		for _, node := range nodes {
 			if !node.Ready() || len(node.Status().Members) != n {
-				return errors.New("the cluster is not whole")
+				return errors.New("the cluster is unhealthy")
 			}
 		}
 		return nil

@@ -60,13 +60,13 @@ func TestAdminPageOfAReplicaThatIsCutOff(t *testing.T) {
 		})
 	}
 
-	awaitPage("The cluster is whole", "5 members", "2 zones")
+	awaitPage("The cluster is healthy", "5 members", "2 zones")
 	setMode("shadow")
 	p.shows("#result", "It took effect on 5 replicas.")
 	p.pictures("admin-whole")
 
 	network.Partition(hosts[:1], hosts[1:])
-	awaitPage("The cluster is not whole", "4 lost members")
+	awaitPage("The cluster is unhealthy", "4 lost members")
 	setMode("off")
 	p.shows("#result.warn", "It took effect on 1 replica. Not reached: 4 lost members.")
 	if mode := nodes[1].InForce(rule, "").Mode(); mode != bucket.Shadow {

@@ -183,7 +183,7 @@ func get(h http.Handler) string {
 
 func firstLine(page string) int {
 	switch {
-	case strings.Contains(page, ">The cluster is whole<"):
+	case strings.Contains(page, ">The cluster is healthy<"):
 		return lineIsGood
 	case strings.Contains(page, ">This replica counts alone<"), strings.Contains(page, "unless a missing seed still runs<"):
 		return lineIsUnsure

@@ -10,6 +10,6 @@
 // Each replica writes its requests to a journal, a file mapped into memory. So the journal is
 // complete after kill -9, too. All times are CLOCK_MONOTONIC, which all processes of a machine share.
 //
-// The replicas may have to wait for the CPU. Each notes in its journal when it stood still, and the
+// The replicas may have to wait for the CPU. Each notes in its journal when it was paused, and the
 // judge treats that as a fault with its own bound. No scenario is repeated.
 package hosts

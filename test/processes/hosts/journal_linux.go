@@ -83,7 +83,7 @@ func (r *record) end(o judge.Outcome, degraded bool) {
 	r.flags.Store(flags)
 }
 
-// stall notes that the process stood still until now.
+// stall notes that the process was paused until now.
 func (j *journal) stall(from time.Duration) {
 	r := j.begin(stallKey)
 	r.from = from

@@ -28,7 +28,7 @@ func starvation(stalls []Span) []Span {
 	return merge(spans)
 }
 
-// stalled returns the time within s for which processes stood still, summed over all processes.
+// stalled returns the time within s for which processes were paused, summed over all processes.
 func stalled(s Span, stalls []Span) (sum time.Duration) {
 	for _, o := range stalls {
 		sum += max(0, min(s.To, o.To)-max(s.From, o.From))
