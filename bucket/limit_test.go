@@ -88,10 +88,7 @@ func TestLimitText(t *testing.T) {
 	}
 }
 
-func TestLimitWithoutText(t *testing.T) {
-	if text, err := (bucket.Limit{Name: "x", Count: 1, Per: 1}).MarshalText(); err == nil || !strings.Contains(err.Error(), "field Name") {
-		t.Errorf("a limit with a name is %q, %v", text, err)
-	}
+func TestTextThatIsNoSingleLimit(t *testing.T) {
 	for _, text := range []string{"", "1/second; 2/minute", "nonsense"} {
 		l := per(7, time.Hour)
 		if err := l.UnmarshalText([]byte(text)); err == nil || l != per(7, time.Hour) {

@@ -69,21 +69,23 @@ func (l Limit) appendRate(b []byte) []byte {
 	return append(b, strings.ReplaceAll(l.Per.String(), "µ", "u")...) // headers are ASCII
 }
 
-// MarshalText implements encoding.TextMarshaler. The text is for ParseLimits, for example
-// "10 per 1 minute sliding". A limit with a Name has a text only as part of a Rule.
+// MarshalText implements encoding.TextMarshaler. The text is that of the limit in a rule, such as
+// "10 per 1 minute sliding" or "quota = 10 per 1 day".
 func (l Limit) MarshalText() ([]byte, error) {
-	if l.Name != "" {
-		return nil, fmt.Errorf("bucket: limit %q: field Name has no place in the text of a limit; leave the field empty, or write a Rule", l.Name)
-	}
 	if problems := l.problems(); problems != nil {
 		return nil, fmt.Errorf("bucket: limit %q: %s", l.text(), strings.Join(problems, "\n"))
 	}
-	return []byte(l.text()), nil
+	return []byte(l.namedText()), nil
 }
 
-// UnmarshalText implements encoding.TextUnmarshaler. The text is a single limit for ParseLimits.
+// UnmarshalText implements encoding.TextUnmarshaler. The text is a single limit for ParseLimits, with an
+// optional name.
 func (l *Limit) UnmarshalText(text []byte) error {
-	limits, err := ParseLimits(string(text))
+	name, rest, err := cutName(string(text), "=")
+	if err != nil {
+		return fmt.Errorf("bucket: %w", err)
+	}
+	limits, err := ParseLimits(rest)
 	if err != nil {
 		return err
 	}
@@ -91,6 +93,7 @@ func (l *Limit) UnmarshalText(text []byte) error {
 		return fmt.Errorf("bucket: %q has %d limits; give one", shorten(string(text), 100), len(limits))
 	}
 	*l = limits[0]
+	l.Name = name
 	return nil
 }
 

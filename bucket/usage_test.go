@@ -12,7 +12,7 @@ import (
 
 func TestUsageAsJSON(t *testing.T) {
 	var usage bucket.Usage
-	for _, name := range []string{"", "quota"} {
+	for _, name := range []string{"", "quota", `a = "b"; c`} {
 		var l bucket.Limit
 		if err := l.Set("10/minute"); err != nil {
 			t.Fatal(err)
@@ -21,7 +21,7 @@ func TestUsageAsJSON(t *testing.T) {
 		usage.Limits = append(usage.Limits, bucket.LimitUsage{Limit: l, Used: 3, ResetAfter: time.Second})
 	}
 	b, err := json.Marshal(usage)
-	for _, want := range []string{`"Limit":"10 per 1 minute"`, `"Limit":{"Name":"quota","Text":"10 per 1 minute"}`} {
+	for _, want := range []string{`"Limit":"10 per 1 minute"`, `"Limit":"quota = 10 per 1 minute"`} {
 		if !strings.Contains(string(b), want) {
 			t.Errorf("got %s, %v; want %s in it", b, err, want)
 		}
@@ -30,7 +30,7 @@ func TestUsageAsJSON(t *testing.T) {
 	if err := json.Unmarshal(b, &read); err != nil || !reflect.DeepEqual(read, usage) {
 		t.Errorf("read %+v, %v", read, err)
 	}
-	for _, bad := range []string{`10`, `"ten"`, `{}`, `{"Name":"quota"}`, `{"Text":10}`} {
+	for _, bad := range []string{`10`, `"ten"`, `{}`, `"quota ="`} {
 		if err := json.Unmarshal([]byte(bad), new(bucket.Limit)); err == nil {
 			t.Errorf("%s is accepted", bad)
 		}
