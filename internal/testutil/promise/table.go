@@ -43,7 +43,7 @@ var table = [...]row{
 		situation: "a rule with slack, also after a block",
 		over:      cell{"≤ S, and one allowance for each replica that starts or ends; paid back", slackOver},
 		early:     cell{"≤ S", slack},
-		forgotten: cell{"a crashed asker's allowance", vanishedAllowances},
+		forgotten: cell{"a crashed replica's allowance", vanishedAllowances},
 	},
 	SilentOwner: {
 		situation: "the owner is slow or silent, packets are lost, processes are starved; an `AskOnly` replica is cut off",

@@ -1,0 +1,92 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+)
+
+// A request counts for its user and for the user's organization, or for neither.
+func ExampleNode_TakeAll() {
+	ctx := context.Background()
+	node, err := cluster.Start(ctx, cluster.Config{})
+	if err != nil {
+		panic(err)
+	}
+	defer node.Close()
+	perUser, perOrganization := bucket.MustRule("user", "2/hour"), bucket.MustRule("organization", "3/hour")
+
+	for _, user := range []string{"alice", "alice", "alice", "bob", "bob"} {
+		decisions, err := node.TakeAll(ctx, []bucket.Charge{
+			{Rule: perUser, Key: user, Tokens: 1},
+			{Rule: perOrganization, Key: "acme", Tokens: 1},
+		})
+		allowed := err == nil && decisions[0].Allowed && decisions[1].Allowed
+		fmt.Println(user, allowed)
+	}
+	// Output:
+	// alice true
+	// alice true
+	// alice false
+	// bob true
+	// bob false
+}
+
+// Imports have a limit of their own, and count for the same quota as all other requests.
+func Example_sharedQuota() {
+	ctx := context.Background()
+	node, err := cluster.Start(ctx, cluster.Config{})
+	if err != nil {
+		panic(err)
+	}
+	defer node.Close()
+	api := bucket.MustRule("api", "quota = 1000/day fixed")
+	imports := bucket.MustRule("api", "quota = 1000/day fixed; import = 5/hour")
+
+	for range 8 {
+		if _, err := node.Take(ctx, imports, "alice", 1); err != nil {
+			panic(err)
+		}
+	}
+	d, err := node.Take(ctx, api, "alice", 1)
+	fmt.Println(d.Allowed, d.Remaining, err)
+	// Output: true 994 <nil>
+}
+
+// A greedy tenant gets its share and the spare capacity, and leaves enough for the others.
+func Example_fairShares() {
+	ctx := context.Background()
+	node, err := cluster.Start(ctx, cluster.Config{})
+	if err != nil {
+		panic(err)
+	}
+	defer node.Close()
+	share, capacity := bucket.MustRule("share", "20/hour"), bucket.MustRule("capacity", "100/hour")
+	spare := capacity.LowPriority(50)
+	take := func(tenant string) (bucket.Decision, error) {
+		own, err := node.Take(ctx, share, tenant, 1)
+		if err != nil {
+			return own, err
+		}
+		if own.Allowed {
+			return node.Take(ctx, capacity, "all", 1)
+		}
+		return node.Take(ctx, spare, "all", 1)
+	}
+
+	for _, tenant := range []string{"greedy", "second", "third"} {
+		served := 0
+		for range 200 {
+			if d, err := take(tenant); err == nil && d.Allowed {
+				served++
+			}
+		}
+		fmt.Println(tenant, served)
+	}
+	// Output:
+	// greedy 50
+	// second 20
+	// third 20
+}
