@@ -114,15 +114,16 @@ func sharedID(d Digest, part *limit.Part) Digest {
 // has, the more keys share one. Together they take an eighth of Config.MaxBytes on top, and even the smallest store has
 // room for those of four limits.
 func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, place int) Digest {
-	room := max(s.maxBytes/shardCount/16, 4*perShard*roomBytes)
-	if lacksRoomForSpec := !s.hasRoom(d, specBytes, copiedKey) && !s.specs.has(part); lacksRoomForSpec {
-		room = 0
+	hasRoomForSpec := s.hasRoom(d, specBytes, copiedKey) || s.specs.has(part)
+	fits := func(times int) bool {
+		return hasRoomForSpec && (sh.sharedBytes < times*s.maxBytes/shardCount/16 || sh.shared < times*4*perShard)
 	}
-	if ofRule := sharedID(d, part); sh.sharedBytes < room || sh.find(ofRule) != nil {
+	if ofRule := sharedID(d, part); fits(1) || sh.find(ofRule) != nil {
 		return ofRule
 	}
+	// A key that finds room later doesn't start with these buckets, because other rules use them too.
 	withoutTag := Digest{Hi: d.Hi}
-	if ofLimit := sharedID(withoutTag, part); sh.sharedBytes < 2*room || sh.find(ofLimit) != nil {
+	if ofLimit := sharedID(withoutTag, part); fits(2) || sh.find(ofLimit) != nil {
 		return ofLimit
 	}
 	return sharedID(withoutTag, &limit.Part{ID: uint64(place)})

@@ -329,3 +329,26 @@ func heap() int64 {
 	runtime.ReadMemStats(&stats)
 	return int64(stats.HeapAlloc)
 }
+
+// The tokens that a key took from a shared bucket still count when the flood has ended, also if buckets are large.
+func TestUsageOutlastsTheFlood(t *testing.T) {
+	s, rule := newStore(1<<20), newRule(t, 0, limit.Spec{Kind: limit.SlidingLog, Count: 100, Per: hour, Burst: 100})
+	for i := range 3000 {
+		ask(t, s, store.Request{Rule: rule, Digest: digest("flood" + strconv.Itoa(i)), Tokens: 1}, 0)
+	}
+	admitted := map[int]int{}
+	for _, minute := range []int64{58, 62} {
+		now := minute * int64(time.Minute)
+		s.Sweep(clock.Instant(now))
+		for key := range 40 {
+			if ask(t, s, store.Request{Rule: rule, Digest: digest(strconv.Itoa(key)), Tokens: 60}, now).Allowed {
+				admitted[key]++
+			}
+		}
+	}
+	for key, n := range admitted {
+		if n > 1 {
+			t.Errorf("key %d got 120 of 100 tokens", key)
+		}
+	}
+}
