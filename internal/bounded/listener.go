@@ -1,6 +1,7 @@
 package bounded
 
 import (
+	"bytes"
 	"errors"
 	"net"
 	"sync"
@@ -14,6 +15,13 @@ const (
 	writeTimeout = 10 * time.Second
 	// evictionTime is how long a listener waits for an evicted connection to end, before it evicts another.
 	evictionTime = 100 * time.Millisecond
+
+	// maxUnanswered is the memory of all requests that a listener has read, and not answered yet. Beyond it, a
+	// connection may only have smallRequest, so that usual requests still pass.
+	maxUnanswered = 32 << 20
+	smallRequest  = 8 << 10
+	// lineBytes is the memory that net/http needs for a header, beside its text.
+	lineBytes = 100
 )
 
 // Connections returns most, or the n-th part of the files that the process may open if that is less.
@@ -32,10 +40,11 @@ func Listener(l net.Listener, n int) net.Listener {
 
 type listener struct {
 	net.Listener
-	places    chan struct{} // has an element for each connection that the server hasn't closed
-	events    atomic.Uint64 // numbers the reads and writes of all connections
-	closed    chan struct{}
-	closeOnce sync.Once
+	places     chan struct{} // has an element for each connection that the server hasn't closed
+	events     atomic.Uint64 // numbers the reads and writes of all connections
+	closed     chan struct{}
+	closeOnce  sync.Once
+	unanswered atomic.Int64 // of all connections
 
 	mu    sync.Mutex
 	conns map[*conn]bool // without the evicted ones
@@ -106,23 +115,34 @@ func (l *listener) release(c *conn) {
 
 type conn struct {
 	net.Conn
-	listener  *listener
-	lastEvent atomic.Uint64
-	closeOnce sync.Once
+	listener   *listener
+	lastEvent  atomic.Uint64
+	unanswered atomic.Int64 // the memory for what was read since the last write
+	closeOnce  sync.Once
 }
 
 func (c *conn) touch() { c.lastEvent.Store(c.listener.events.Add(1)) }
 
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if n > 0 {
-		c.touch()
+	if n == 0 {
+		return n, err
+	}
+	c.touch()
+	memory := int64(n + lineBytes*bytes.Count(p[:n], []byte("\n")))
+	own, all := c.unanswered.Add(memory), c.listener.unanswered.Add(memory)
+	if own > smallRequest && all > maxUnanswered {
+		return 0, errors.Join(errors.New("too many large requests"), c.Conn.Close())
 	}
 	return n, err
 }
 
+// answered frees the memory that counts for the connection.
+func (c *conn) answered() { c.listener.unanswered.Add(-c.unanswered.Swap(0)) }
+
 func (c *conn) Write(p []byte) (int, error) {
 	c.touch()
+	c.answered()
 	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return 0, err
 	}
@@ -138,6 +158,7 @@ func (c *conn) CloseWrite() error {
 }
 
 func (c *conn) Close() error {
+	defer c.answered()
 	defer c.closeOnce.Do(func() { c.listener.release(c) })
 	return c.Conn.Close()
 }

@@ -166,3 +166,30 @@ func TestHeadersAreBounded(t *testing.T) {
 		}
 	})
 }
+
+// Unfinished requests with many headers can't fill the memory, and keep no usual request out.
+func TestUnansweredRequestsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dial := serve(t, 1000, readBody)
+		const begin = "GET / HTTP/1.1\r\nHost: a\r\n"
+		large := begin + strings.Repeat("a:\n", 10_000) // a megabyte of memory
+		var strangers []net.Conn
+		for range 100 {
+			strangers = append(strangers, dial(large))
+		}
+		if got := status(dial(begin + "\r\n")); got != http.StatusOK {
+			t.Errorf("a usual request gets %d", got)
+		}
+		open := 0
+		for _, c := range strangers {
+			if _, err := c.Write([]byte("a")); err == nil {
+				open++
+			}
+			c.Close()
+		}
+		synctest.Wait()
+		if got := status(dial(large + "\r\n")); open > 33 || got != http.StatusOK {
+			t.Errorf("%d requests were kept; afterwards a large request gets %d", open, got)
+		}
+	})
+}

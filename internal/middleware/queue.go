@@ -29,6 +29,7 @@ const (
 	// maxQueueTime is the longest time for which a request queues.
 	maxQueueTime = 5 * time.Second
 	// maxQueued is the number of requests in all queues of a service. Further ones are denied at once.
+	// A queue grows only while it is shorter than the free room, so one key takes at most half.
 	maxQueued = 4096
 	// pollInterval is the time between two looks at the bucket. On each replica, only the first request
 	// in the queue of a key looks.
@@ -192,18 +193,18 @@ func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok boo
 func (qs *queues) grow(key queueKey, by int) *queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	if qs.total+by > maxQueued {
-		return nil
-	}
-	qs.total += by
-	if qs.byKey == nil {
-		qs.byKey = map[queueKey]*queue{}
-	}
 	q := qs.byKey[key]
 	if q == nil {
 		q = &queue{head: make(chan struct{}, 1)}
-		qs.byKey[key] = q
 	}
+	if by > 0 && q.length >= maxQueued-qs.total {
+		return nil
+	}
+	if qs.byKey == nil {
+		qs.byKey = map[queueKey]*queue{}
+	}
+	qs.byKey[key] = q
+	qs.total += by
 	q.length += by
 	if q.length == 0 {
 		delete(qs.byKey, key)

@@ -284,3 +284,12 @@ func TestQueuesAreBounded(t *testing.T) {
 		t.Error("a free place isn't used")
 	}
 }
+
+func TestOneKeyLeavesRoomInTheQueues(t *testing.T) {
+	var qs queues
+	for qs.grow(queueKey{"login", "eve"}, 1) != nil {
+	}
+	if qs.total != maxQueued/2 || qs.grow(queueKey{"login", "ann"}, 1) == nil {
+		t.Errorf("one key has taken %d places", qs.total)
+	}
+}
