@@ -40,7 +40,8 @@
 //
 // RateLimit-Policy lists the limits of the route. RateLimit has the remaining tokens of each rule, and
 // the seconds until there are more. The limit that has denied the request comes first, or else the
-// limit with the fewest tokens left. Fields of other services behind a reverse proxy are merged.
+// limit with the fewest tokens left. Fields of other services behind a reverse proxy are merged. A request
+// that slack has admitted has only RateLimit-Policy.
 //
 // A request that doesn't reach its handler is refused, with one of these statuses:
 //
@@ -89,7 +90,7 @@
 //
 //	                    beyond the limit pass          a request that costs nothing is denied
 //	charge in advance   no requests                    if others hold all tokens; OnlyStatus waits 5 seconds
-//	[LookFirst]         all requests that run at once  never
+//	[LookFirst]         all requests that run at once  only if no token is left
 //
 // To charge in advance is the default, and right for failed logins: a client that tries a thousand
 // passwords at once gets no guess more than the limit allows. LookFirst is right if nobody gains by

@@ -67,7 +67,8 @@ func (l *Limits) With(rule *bucket.Rule, opts ...Option) *Limits {
 
 // RuleBy adds the limits of a rule that f chooses for each request, for example by the user's plan. A
 // request with the rule nil is not limited. Limits keeps no rules, so they may come and go, and each tenant
-// may have its own. f must be safe for concurrent use.
+// may have its own. f must be safe for concurrent use. If a rule doesn't fit the options, for which Rule would
+// panic, the log has a warning: a log is charged only what it has left, and a penalty in the text miscounts.
 func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
 		mustBeValid("RuleBy", []error{errors.New("no function; call Rule for a rule that is always the same")})
@@ -80,8 +81,8 @@ func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Lim
 // Penalty("abuse", "20/hour fixed") a key with 20 denials in an hour is denied for the rest of the
 // hour. Denials by the penalty itself don't count.
 //
-// A penalty costs one more question to the limiter for each request. If only one rule counts, write
-// the penalty into the text of the rule, which costs nothing: "5/second; penalty 20/hour fixed".
+// A penalty costs one more question to the limiter for each request. If only one rule counts, and its
+// cost doesn't depend on the response, write the penalty into the text of the rule, which costs nothing: "5/second; penalty 20/hour fixed".
 func (l *Limits) Penalty(name, text string, opts ...Option) *Limits {
 	rule, err := bucket.ParseRule(name, text)
 	if err != nil {

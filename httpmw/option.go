@@ -142,7 +142,7 @@ func OnlyStatus(statuses ...int) Option {
 // LookFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a request is only denied if no token is left, and
 // charged when the response is known. So parallel requests that cost nothing never deny each other.
 // But all requests that run at the same time pass, whatever they cost. Don't use LookFirst for
-// logins: a client could try many passwords at once.
+// logins: a client could try many passwords at once. The limiter's metrics don't count a look, and so miss these denials.
 func LookFirst() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.LookFirst = true

@@ -108,7 +108,7 @@ func (q *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
 		}
 	}
 	if !canOwe(rule) {
-		return q.fillLog(p)
+		return q.fillLog(p, p.tokens)
 	}
 	if _, err := limiter.Adjust(q.Context, p.Rule, p.Key, p.tokens); err != nil {
 		return bucket.Decision{}, err
@@ -126,10 +126,10 @@ func (q *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
 	return d
 }
 
-// fillLog charges as much of the cost of p as a rule without debts has room for.
-func (q *Request[R]) fillLog(p *Part[R]) (bucket.Decision, error) {
-	d, err := q.service.limiter.TakeAtMost(context.WithoutCancel(q.Context), p.Rule, p.Key, p.tokens)
-	if err == nil && d.Receipt.Tokens() < p.tokens {
+// fillLog charges as many of the tokens as a rule without debts has room for.
+func (q *Request[R]) fillLog(p *Part[R], tokens int64) (bucket.Decision, error) {
+	d, err := q.service.limiter.TakeAtMost(context.WithoutCancel(q.Context), p.Rule, p.Key, tokens)
+	if err == nil && d.Receipt.Tokens() < tokens {
 		q.service.Report(q, "a part of a cost isn't charged, because a log has no debt; choose another algorithm, such as sliding", p.Rule.Name())
 		return q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1)
 	}

@@ -3,6 +3,7 @@ package middleware
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
@@ -34,7 +35,7 @@ func (q *Request[R]) denial() *Denial {
 	isTooCostly := longest.Decision.RetryAfter == bucket.Never && longest.Decision.Limit.Capacity() > 0
 	d.Impossible = isTooCostly && !d.Undecided
 	if !d.Penalized && !d.Undecided {
-		q.chargePenalties()
+		longest.Decision.RetryAfter = max(longest.Decision.RetryAfter, q.chargePenalties())
 	}
 	return d
 }
@@ -55,20 +56,36 @@ func (q *Request[R]) markDenied() {
 	}
 }
 
-// chargePenalties counts a denial under the penalties of q and of the requests around q.
-func (q *Request[R]) chargePenalties() {
+// chargePenalties counts a denial under the penalties of q and of the requests around q. It returns the time
+// for which they now deny the client.
+func (q *Request[R]) chargePenalties() time.Duration {
 	var calls []func()
+	waits := []time.Duration{0}
 	for o := q; o != nil; o = o.outer {
 		for _, p := range o.Parts {
-			if !p.Limit.IsPenalty {
-				continue
+			if p.Limit.IsPenalty {
+				i := len(waits)
+				waits = append(waits, 0)
+				calls = append(calls, func() { waits[i] = o.chargePenalty(p) })
 			}
-			calls = append(calls, func() {
-				if _, err := o.service.limiter.Take(context.WithoutCancel(o.Context), p.Rule, p.Key, 1); err != nil {
-					o.service.Report(o, "a denial is not counted", p.Rule.Name(), "error", err)
-				}
-			})
 		}
 	}
 	inParallel(calls)
+	return slices.Max(waits)
+}
+
+func (q *Request[R]) chargePenalty(p *Part[R]) (wait time.Duration) {
+	ctx := context.WithoutCancel(q.Context)
+	d, err := q.service.limiter.Take(ctx, p.Rule, p.Key, 1)
+	if err != nil {
+		q.service.Report(q, "a denial is not counted", p.Rule.Name(), "error", err)
+		return 0
+	}
+	if tookLastToken := d.Allowed && d.Remaining == 0 && !d.Degraded; tookLastToken {
+		d, err = q.service.limiter.Peek(ctx, p.Rule, p.Key, 1)
+	}
+	if err != nil || d.Allowed {
+		return 0
+	}
+	return d.RetryAfter
 }

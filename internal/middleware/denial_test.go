@@ -94,3 +94,17 @@ func TestHangingUpAvoidsNoPenalty(t *testing.T) {
 	s.want(s.wrap(respond, abuse, newLimit("none", "0/hour")), call{Context: ctx}, denied)
 	s.wantLeft(abuse, "everybody", 0)
 }
+
+// A client that waits for RetryAfter passes, also if its denial has used a penalty up.
+func TestRetryAfterIncludesPenalties(t *testing.T) {
+	simulate(t, "two denials", func(s *service) {
+		abuse, route := newLimit("abuse", "2/hour fixed", penalty), newLimit("slow", "1/minute")
+		s.want(s.wrap(respond, abuse, route), call{}, ok)
+		for _, want := range []time.Duration{time.Minute, time.Hour} {
+			q, d, _ := s.admit(call{}, abuse, route)
+			if got := q.Parts[d.Place].Decision.RetryAfter; got != want {
+				s.t.Errorf("RetryAfter is %v, want %v", got, want)
+			}
+		}
+	})
+}

@@ -28,6 +28,25 @@ func (missingError) Unwrap() error { return ErrNoKey }
 // Missing returns an ErrNoKey whose text the client may read.
 func Missing(text string) error { return missingError(text) }
 
+// ambiguousError is a missingError for a part that a request has several times.
+type ambiguousError struct{ error }
+
+// Unwrap is for package errors.
+func (e ambiguousError) Unwrap() error { return e.error }
+
+// Once refuses a request that has the part of key several times, because the service may have checked
+// another value. FirstOf doesn't go on after that, or the client could choose its key.
+func Once[R any](key Key[R], part string, values func(R) []string) Key[R] {
+	several, of := ambiguousError{Missing(part + " given more than once")}, key.Of
+	key.Of = func(r R) (string, error) {
+		if len(values(r)) > 1 {
+			return "", several
+		}
+		return of(r)
+	}
+	return key
+}
+
 // WithMissing adds the missing part of the request to a text for the client, if err names a part.
 func WithMissing(text string, err error) string {
 	var missing missingError
@@ -71,7 +90,11 @@ func FirstOf[R any](keys ...Key[R]) Key[R] {
 	source, ofRequest, ofValues := combined("first of", keys)
 	// A typing error must not lead an operator to the bucket of the next function.
 	source.Key = first(ofValues, func(err error) bool { return errors.Is(err, ErrNoKey) })
-	return Key[R]{Of: first(ofRequest, func(err error) bool { return !errors.Is(err, ErrExempt) }), Source: source}
+	mayGoOn := func(err error) bool {
+		_, isAmbiguous := errors.AsType[ambiguousError](err)
+		return !isAmbiguous && !errors.Is(err, ErrExempt)
+	}
+	return Key[R]{Of: first(ofRequest, mayGoOn), Source: source}
 }
 
 // first returns a function for the first key. mayGoOn says whether it tries the next one after an error.

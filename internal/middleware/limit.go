@@ -74,10 +74,19 @@ func (c *Limit[R]) Validate() (errs []error) {
 		check(c.Wait == nil, "rule %q limits running requests, which don't wait; leave Wait out", name)
 		check(!c.IsPenalty, "rule %q limits running requests; give the penalty a limit such as 20/hour", name)
 	}
-	check(ways == 0 || len(c.Rule.Penalties()) == 0, "the penalty in the text of rule %q would count requests that cost nothing in the end; use the method Penalty", name)
-	mayRaise := c.CostAfter != nil || c.CostByHandler || c.LookFirst
-	for _, l := range c.Rule.Limits() {
-		check(!mayRaise || l.Algorithm != bucket.SlidingLog, "limit %v can't charge a cost after the response, because a log has no debt; choose another algorithm, such as sliding", l)
+	return append(errs, c.misfits(c.Rule)...)
+}
+
+// misfits reports the parts of a rule that don't work with a cost by the response.
+func (c *Limit[R]) misfits(rule *bucket.Rule) (errs []error) {
+	if !c.ByResponse() {
+		return nil
+	}
+	if len(rule.Penalties()) > 0 {
+		errs = append(errs, fmt.Errorf("the penalty in the text of rule %q would count requests that cost nothing in the end; use the method Penalty", rule.Name()))
+	}
+	if mayRaise := c.CostAfter != nil || c.CostByHandler || c.LookFirst; mayRaise && !canOwe(rule) {
+		errs = append(errs, fmt.Errorf("rule %q can't charge a whole cost after the response, because a log has no debt; choose another algorithm, such as sliding", rule.Name()))
 	}
 	return errs
 }

@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -54,5 +55,33 @@ func TestWith(t *testing.T) {
 		if l.PerRoute != x.perRoute || l.Cost != x.cost || l.Key.Of == nil || !l.skip(call{}) || l.Validate() != nil {
 			t.Errorf("%+v: got %+v", x, l)
 		}
+	}
+}
+
+// A rule that Validate would refuse can come from RuleBy. It still limits, and the log names the mistake.
+func TestChosenRulesThatDontFit(t *testing.T) {
+	for name, x := range map[string]struct {
+		text    string
+		opts    []option
+		allowed int
+		log     string
+	}{
+		"LookFirst":  {"4/minute log", []option{only(ok), lookFirst}, 4, "a log has no debt"},
+		"CostAfter":  {"4/minute log", []option{costAfter(2)}, 2, "a log has no debt"},
+		"by handler": {"4/minute log", []option{byHandler}, 2, "a log has no debt"},
+		"a penalty":  {"4/minute; penalty 9/hour", []option{only(ok)}, 4, "use the method Penalty"},
+	} {
+		simulate(t, name, func(s *service) {
+			l := chosenBy(func(call) *bucket.Rule { return bucket.MustRule("api", x.text) })
+			for _, o := range x.opts {
+				o(&l)
+			}
+			h := s.wrap(respond, l)
+			if l.CostByHandler {
+				h = s.wrap(settingCost(2), l)
+			}
+			s.want(h, call{}, append(slices.Repeat([]int{ok}, x.allowed), denied)...)
+			s.wantLog(x.log)
+		})
 	}
 }

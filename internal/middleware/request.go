@@ -46,7 +46,7 @@ type Part[R any] struct {
 
 	tokens  int64            // the cost before the response
 	settled *bucket.Decision // the state after the last settlement that was answered, or nil
-	pending *int64           // the cost of a settlement that wasn't answered, or nil
+	pending *int64           // the cost of a settlement that has left no receipt, or nil
 }
 
 // IsDenied reports whether the limit has denied the request.
@@ -200,6 +200,9 @@ func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
 		p.Rule = limit.RuleBy(r)
 		if p.Rule == nil {
 			return nil, nil
+		}
+		if errs := limit.misfits(p.Rule); errs != nil {
+			q.service.Report(q, "a chosen rule doesn't fit the options of its limit", p.Rule.Name(), "error", errors.Join(errs...))
 		}
 	}
 	err := p.fill(r)

@@ -108,13 +108,15 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 	if tokens == receipt.Tokens() {
 		return calls
 	}
+	fillsLog := tokens > receipt.Tokens() && !canOwe(p.Rule)
+	leavesNoReceipt := p.pending != nil || fillsLog
 	return append(calls, func() {
 		d, err := q.settle(p, receipt, tokens)
 		q.noteSilence(d, err)
 		if err != nil {
 			q.service.Report(q, "the true cost of a request may not be charged", p.Rule.Name(), "error", err)
 		}
-		if err != nil || p.pending != nil {
+		if err != nil || leavesNoReceipt {
 			p.pending = &cost
 			return
 		}
@@ -126,6 +128,9 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 // settle replaces a charge of p by tokens. The receipt is zero if there is no charge to replace, as under LookFirst.
 func (q *Request[R]) settle(p *Part[R], receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
 	ctx := context.WithoutCancel(q.Context)
+	if surplus := tokens - receipt.Tokens(); surplus > 0 && !canOwe(p.Rule) {
+		return q.fillLog(p, surplus) // only under RuleBy; Validate refuses such a rule
+	}
 	if receipt == (bucket.Receipt{}) {
 		return q.service.limiter.Adjust(ctx, p.Rule, p.Key, tokens)
 	}
