@@ -19,6 +19,8 @@
 //
 //	grpcmw.New(node, key, grpcmw.Except("/grpc.health.v1.Health/", "/grpc.reflection.v1.ServerReflection/"))
 //
+// New panics if the program doesn't contain such a service.
+//
 // [PerMethod] gives each method a bucket of its own. [Limits.Penalty]
 // denies a key on all methods after too many denials. A denied call charges no limit. To limit a part
 // of a handler, call Take of the node there.
@@ -42,7 +44,7 @@
 // grpc-retry-pushback-ms (gRFC A6). So a client whose service config retries RESOURCE_EXHAUSTED waits
 // as long as necessary, and doesn't retry a call that can't pass before its deadline.
 //
-// The metadata of every limited call says how much is left, as in
+// Unless slack has admitted a call, its metadata says how much is left, as in
 // draft-ietf-httpapi-ratelimit-headers-11, with the same values as in package httpmw:
 //
 //	ratelimit-policy: "10 per 1 minute";q=10;w=60

@@ -1,6 +1,7 @@
 package grpcmw
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -22,26 +23,23 @@ var (
 
 // Metadata counts by a value in the metadata of the call, for example the id of a user. An earlier
 // interceptor must have checked the value: a client that invents values gets a new bucket for each
-// value. A call with several values has no key, because the check may have read another value. For
+// value. A call with several values is refused, because the check may have read another value. For
 // credentials, such as API keys, see [Hashed]. Metadata panics if name is empty.
 func Metadata(name string) Key {
 	if name == "" {
 		panic("grpcmw: Metadata needs a name")
 	}
 	name = strings.ToLower(name)
-	missing := middleware.Missing("metadata " + name + " missing, empty or given more than once")
-	return builtin(middleware.Header(name, missing, func(c *Call) string { return onlyValue(c, name) }))
+	missing := middleware.Missing("metadata " + name + " missing or empty")
+	return byMetadata(name, func(read func(*Call) string) middleware.Key[*Call] { return middleware.Header(name, missing, read) })
 }
 
-// onlyValue returns the value of a name in the metadata, or "" if there are several.
-func onlyValue(c *Call, name string) string {
-	if v := metadata.ValueFromIncomingContext(c, name); len(v) == 1 {
-		return v[0]
-	}
-	return ""
+// byMetadata returns a key function for the only value of a name in the metadata.
+func byMetadata(name string, newKey func(read func(*Call) string) middleware.Key[*Call]) Key {
+	values := func(c *Call) []string { return metadata.ValueFromIncomingContext(c, name) }
+	read := func(c *Call) string { return cmp.Or(values(c)...) }
+	return builtin(middleware.Once(newKey(read), "metadata "+name, values))
 }
-
-func authorization(c *Call) string { return onlyValue(c, "authorization") }
 
 // Cookie counts by a digest of a cookie's value, for calls from browsers through gRPC-Web or a gateway; see
 // [Hashed]. A client can invent a value, so put the limit behind the interceptor that checks the session.
@@ -56,14 +54,14 @@ func Cookie(name string) Key {
 // Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the metadata authorization; see
 // [Hashed]. Bearer doesn't check the token, so put the limit behind the interceptor that does. A client with
 // many valid tokens has a bucket for each token. To count users, use [ContextValue].
-func Bearer() Key { return builtin(middleware.Bearer(authorization)) }
+func Bearer() Key { return byMetadata("authorization", middleware.Bearer[*Call]) }
 
 // BasicUser counts by the user name of Basic authentication (RFC 7617) in the metadata authorization.
 // BasicUser doesn't check the password, so put the limit behind the interceptor that does: otherwise every
 // client can use up the tokens of any user.
 //
 // If your service takes "alice", "Alice" and "ALICE " for one user, write IgnoreCase(BasicUser()).
-func BasicUser() Key { return builtin(middleware.BasicUser(authorization)) }
+func BasicUser() Key { return byMetadata("authorization", middleware.BasicUser[*Call]) }
 
 // ContextValue counts by a value that an earlier interceptor has put into the context under key: a user, a
 // tenant, a plan. The value must be a string, an integer or a fmt.Stringer. A call with an empty or other
@@ -134,8 +132,8 @@ func All(keys ...Key) Key {
 //	FirstOf(Metadata("x-user"), Exempt())   // no limit
 //	Metadata("x-user")                      // refuse the call
 //
-// After an error FirstOf calls the next function, except after [ErrExempt]. If no function has a key,
-// FirstOf returns the last error. Other errors are not logged.
+// After an error FirstOf calls the next function, except after [ErrExempt] and after repeated
+// metadata. If no function has a key, FirstOf returns the last error. Other errors are not logged.
 //
 // The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
 // address into the metadata x-user doesn't reach the bucket of that address. Keys of more than 256

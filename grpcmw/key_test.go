@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	testgrpc "google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/metadata"
@@ -145,7 +146,7 @@ func TestCallsThatCantBeCharged(t *testing.T) {
 		log    string
 	}{
 		"an empty key":    {fails(nil), codes.InvalidArgument, noKey, "no key: empty"},
-		"no metadata":     {grpcmw.Metadata("x-user"), codes.InvalidArgument, noKey + ": metadata x-user missing, empty or given more than once", "x-user"},
+		"no metadata":     {grpcmw.Metadata("x-user"), codes.InvalidArgument, noKey + ": metadata x-user missing or empty", "x-user"},
 		"an error":        {fails(errors.New("secret")), codes.InvalidArgument, noKey, "secret"},
 		"a status":        {fails(status.Error(codes.Unauthenticated, "who are you?")), codes.Unauthenticated, "who are you?", "who are you?"},
 		"a status inside": {fails(fmt.Errorf("user: %w", status.Error(codes.NotFound, "no such user"))), codes.NotFound, "user: rpc error: code = NotFound desc = no such user", "no such user"},
@@ -236,6 +237,25 @@ func TestKeysEqualThoseOfHTTP(t *testing.T) {
 		}
 		if inside := byPrefix.In(netip.MustParsePrefix("203.0.113.0/24"))(c); inside != (x.name == "Forwarded") {
 			t.Errorf("%s: In is %t", x.name, inside)
+		}
+	}
+}
+
+// A client can't repeat its metadata to reach the next function of FirstOf.
+func TestRepeatedMetadataIsRefused(t *testing.T) {
+	for name, x := range map[string]struct {
+		key         grpcmw.Key
+		name, value string
+	}{
+		"Metadata":  {grpcmw.Hashed(grpcmw.Metadata("x-user")), "x-user", "ann"},
+		"Bearer":    {grpcmw.Bearer(), "authorization", "Bearer abc"},
+		"BasicUser": {grpcmw.BasicUser(), "authorization", "Basic YW5uOng="},
+	} {
+		limits := grpcmw.New(buckettest.New(t), grpcmw.FirstOf(x.key, grpcmw.Exempt())).Rule("api", "1/hour")
+		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(x.name, x.value, x.name, x.value))
+		_, err := limits.Unary()(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, nil })
+		if status.Code(err) != codes.InvalidArgument {
+			t.Errorf("%s: got %v", name, err)
 		}
 	}
 }

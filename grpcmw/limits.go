@@ -74,7 +74,8 @@ func (l *Limits) With(rule *bucket.Rule, opts ...Option) *Limits {
 
 // RuleBy adds the limits of a rule that f chooses for each call, for example by the user's plan. A call
 // with the rule nil is not limited. Limits keeps no rules, so they may come and go, and each tenant may
-// have its own. f must be safe for concurrent use.
+// have its own. f must be safe for concurrent use. If a rule doesn't fit the options, for which Rule would
+// panic, the log has a warning: a log is charged only what it has left, and a penalty in the text miscounts.
 func (l *Limits) RuleBy(f func(*Call) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
 		mustBeValid("RuleBy", []error{errors.New("no function; call Rule for a rule that is always the same")})

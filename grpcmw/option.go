@@ -144,7 +144,7 @@ func OnlyStatus(statuses ...codes.Code) Option {
 // LookFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a call is only denied if no token is
 // left, and charged when the result is known. So parallel calls that cost nothing never deny each
 // other. But all calls that run at the same time pass, whatever they cost. Don't use LookFirst for
-// logins: a client could try many passwords at once.
+// logins: a client could try many passwords at once. The limiter's metrics don't count a look, and so miss these denials.
 func LookFirst() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.LookFirst = true
@@ -176,7 +176,7 @@ func PerMessage() Option {
 }
 
 // Wait lets calls or messages over the limit wait for their turn, as cluster.Node.Wait does. A call is
-// denied only if its turn comes after its deadline. All replicas share one queue.
+// denied only if its turn comes after its deadline, or in more than an hour. All replicas share one queue.
 func Wait() Option {
 	return option(func(l *Limits, c *limit) error {
 		c.Wait = l.service.wait
