@@ -12,8 +12,9 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// After a refusal Envoy lets the request pass, by default. So the bounds of one request are far above what a
-// client of Envoy can cause: the configuration decides the number of descriptors, and headers have 60 KiB.
+// After a refusal Envoy lets the request pass, by default. So the bounds of one request are above what a
+// client of Envoy can cause: the configuration decides the number of descriptors, and headers have 60 KiB, which
+// fit eight times.
 const (
 	maxDescriptors = 1024
 	maxEntries     = 4096 // in all descriptors of a request

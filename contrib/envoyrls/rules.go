@@ -34,7 +34,8 @@ import (
 //
 // Values are compared as the other ways in compare them: an address without its port, and as a key by its /64 for
 // IPv6; a value of Authorization whatever its spaces and the case of its scheme; a host without case and port; a
-// path without its query, escapes, dot segments and extra slashes. A path is a value that begins with "/", and
+// path without case, query, parameters, escapes, dot segments and extra slashes. A host has a key with "host",
+// "authority" or "domain" in it. A path is a value that begins with "/", and
 // has a query or a key with "path", "uri" or "url" in it.
 //
 // An entry with the key shoal_plan, at any place, chooses a plan of the matching rule, such as edge/tenant@gold.

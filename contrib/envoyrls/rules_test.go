@@ -48,10 +48,12 @@ func TestSpellingsOfValues(t *testing.T) {
   edge/remote_address=2001:DB8::1: 0/day
   edge/remote_address=2001:db8:7::%2F64: 0/day
   edge/host=shop.example: 0/day
+  edge/authority=shop.example: 0/day
   edge/token=%2Fa%2F%2Fb: 0/day
 `), envoyrls.Options{})
 	for _, descriptor := range []string{
 		"path=/login?x", "path=//login/", "path=/a/../%6cogin#top", "host=SHOP.example:443", "token=/a//b",
+		"path=/LOGIN", "path=/login;a=1", "path=/a/..;x/login", "authority=SHOP.example:443",
 		"remote_address=50.0.0.5:80", "remote_address=64:ff9b::50.0.0.5", "remote_address=2001:db8:0::1", "remote_address=2001:db8:7::9",
 	} {
 		expect(t, s, request("edge", descriptor), denied)

@@ -19,6 +19,8 @@ func canonical(key, value string) string {
 	switch {
 	case isPath(key, value):
 		return cleanPath(value)
+	case hasWord(key, "host", "authority", "domain"):
+		return middleware.HeaderKey("Host", value)
 	case hasScheme(value):
 		return middleware.HeaderKey("Authorization", value)
 	}
@@ -42,22 +44,32 @@ func isPath(key, value string) bool {
 	if !strings.HasPrefix(value, "/") {
 		return false
 	}
-	isInKey := func(word string) bool { return strings.Contains(strings.ToLower(key), word) }
-	return strings.Contains(value, "?") || slices.ContainsFunc([]string{"path", "uri", "url"}, isInKey)
+	return strings.Contains(value, "?") || hasWord(key, "path", "uri", "url")
 }
 
-// cleanPath removes the query, escapes, dot segments, and repeated and final slashes.
+// hasWord reports whether a key contains one of the words, in any case.
+func hasWord(key string, words ...string) bool {
+	key = strings.ToLower(key)
+	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(key, word) })
+}
+
+// cleanPath removes the query, escapes, dot segments, and repeated and final slashes. It also
+// removes case, which Express and ASP.NET ignore, and parameters such as ";v=1", which servlet containers ignore.
 func cleanPath(target string) string {
 	if end := strings.IndexAny(target, "?#"); end >= 0 {
 		target = target[:end]
 	}
-	return path.Clean(unescape(target))
+	segments := strings.Split(unescape(target), "/")
+	for i := range segments {
+		segments[i], _, _ = strings.Cut(segments[i], ";")
+	}
+	return strings.ToLower(path.Clean(strings.Join(segments, "/")))
 }
 
 // hasScheme reports whether a value begins like that of the header Authorization.
 func hasScheme(value string) bool {
 	end := strings.IndexAny(value, " \t")
-	return end > 0 && (strings.EqualFold(value[:end], "Basic") || strings.EqualFold(value[:end], "Bearer"))
+	return end > 0 && slices.Contains([]string{"basic", "bearer", "token"}, strings.ToLower(value[:end]))
 }
 
 // unescape replaces escapes such as %2F. A text with an invalid escape stays.
