@@ -4,8 +4,10 @@ package sidecar
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -138,5 +140,66 @@ func TestProxiesShareALimit(t *testing.T) {
 	}
 	if status, _ := send(t, "GET", urls[0], ""); status != http.StatusTooManyRequests || served.Load() != 10 {
 		t.Errorf("at the end: status %d, and %d requests were served, want 10", status, served.Load())
+	}
+}
+
+// startAlone starts a standalone sidecar with the rule api, and returns its address.
+func startAlone(t *testing.T, shoal, rule string) string {
+	dir, api, operations := t.TempDir(), program.FreeAddress(t), program.FreeAddress(t)
+	start(t, dir, nil, shoal, "-rules", write(t, dir, "rules.yaml", "rules: {api: "+rule+"}"), "-no-token", "-listen", api, "-ops", operations)
+	awaitReady(t, operations)
+	return api
+}
+
+// statusOf sends a request with pairs of header names and values.
+func statusOf(t *testing.T, method, url, body string, header ...string) int {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	must(t, err)
+	r.Host = "shop.example"
+	for pair := range slices.Chunk(header, 2) {
+		r.Header.Set(pair[0], pair[1])
+	}
+	response, err := http.DefaultClient.Do(r)
+	must(t, err)
+	response.Body.Close()
+	return response.StatusCode
+}
+
+func TestProxiesPassUploadsAndWebSockets(t *testing.T) {
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		if r.Header.Get("Upgrade") == "websocket" {
+			w.WriteHeader(http.StatusAccepted)
+		}
+	}))
+	defer app.Close()
+	sidecar := startAlone(t, buildSidecar(t), "100/hour")
+	for _, p := range proxies {
+		url := p.start(t, false, "127.0.0.1:7480", sidecar, "127.0.0.1:3000", app.Listener.Addr().String())
+		ask(t, "GET", url, "")
+		if status := statusOf(t, "POST", url, strings.Repeat("x", 2<<20)); status != http.StatusOK {
+			t.Errorf("%s: status %d for an upload", p.name, status)
+		}
+		if status := statusOf(t, "GET", url, "", "Connection", "Upgrade", "Upgrade", "websocket"); status != http.StatusAccepted {
+			t.Errorf("%s: status %d for an upgrade", p.name, status)
+		}
+	}
+}
+
+// A client that names X-Forwarded-For in Connection doesn't get the bucket of the load balancer, which is this test.
+func TestCaddyBehindALoadBalancer(t *testing.T) {
+	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer app.Close()
+	const order = "order forward_auth before basic_auth"
+	url := proxy{"Caddy", caddy}.start(t, false, "127.0.0.1:7480", startAlone(t, buildSidecar(t), "1/hour"), "127.0.0.1:3000", app.Listener.Addr().String(),
+		order, order+"\nservers {\ntrusted_proxies static 127.0.0.1/32\ntrusted_proxies_strict\n}")
+	got := []int{
+		statusOf(t, "GET", url, "", "X-Forwarded-For", "203.0.113.1"),
+		statusOf(t, "GET", url, "", "X-Forwarded-For", "198.51.100.9, 203.0.113.1", "Connection", "X-Forwarded-For"),
+		statusOf(t, "GET", url, "", "X-Forwarded-For", "203.0.113.2"),
+	}
+	if want := []int{200, 429, 200}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
