@@ -105,7 +105,7 @@ func TestFaultyExceptions(t *testing.T) {
 		"{api: {acme: policy deny}}":                 "only limits and a mode",
 		"{api: {acme: }}":                            "no value",
 		"{api: {10.1.2.3/8: mode off}}":              "write 10.0.0.0/8",
-		"{api: {acme: mode off, acme: mode shadow}}": "a second",
+		"{api: {acme: mode off, acme: mode shadow}}": "the same name",
 	} {
 		if _, err := rules.Parse("rules.yaml", []byte(plans+"exceptions: "+text)); err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "rules.yaml:6:") {
 			t.Errorf("%s: %v", text, err)

@@ -29,7 +29,7 @@ func TestFaults(t *testing.T) {
 		{"rules:", "f:1:7: no rules; write the name and the limits of each rule, such as login: 5/second"},
 		{"rules: {}", "f:1:8: no rules; write the name and the limits of each rule, such as login: 5/second"},
 		{"rules: [a]", "f:1:8: no rules; write the name and the limits of each rule, such as login: 5/second"},
-		{"rules:\n  a: 1/day\nrules:\n  b: 1/day", `f:3:1: a second "rules", after line 1; keep one`},
+		{"rules:\n  a: 1/day\nrules:\n  b: 1/day", `f:3:1: the same name as in line 1; keep one`},
 		{"rules:\n  a: 1/day\n---\nrules:\n  b: 1/day", "f:3:1: a second document; put all rules below one rules:"},
 		{"rules:\n  a: 1/day\n---\n[", "f:5:1: not YAML: while parsing a flow node: did not find expected node content"},
 		{"rules:\n  a: \"1/day\n  b: 1/day\n", "f:2:6: not YAML: while scanning a quoted scalar: found unexpected end of stream"},
@@ -43,7 +43,7 @@ func TestFaults(t *testing.T) {
 		{"rules: !x {a: 1/day}", `f:1:8: a tag, "!x"; leave it out`},
 
 		// A rule.
-		{"rules:\n  a: 1/day\n  b: 1/day\n  a: 2/day", `f:4:3: a second "a", after line 2; keep one`},
+		{"rules:\n  a: 1/day\n  b: 1/day\n  a: 2/day", `f:4:3: the same name as in line 2; keep one`},
 		{"rules:\n  a:\n  b: 1/day", `f:2:5: rule "a": no value; write a name and a text, such as login: 5/second`},
 		{"rules:\n  '': 1/day", "f:2:3: no value; write a name and a text, such as login: 5/second"},
 		{"rules:\n  ? [a]\n  : 1/day", "f:2:5: expected a text, not a list; …"},

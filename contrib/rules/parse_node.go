@@ -65,7 +65,7 @@ func (p *parser) fields(n *yaml.Node) iter.Seq[field] {
 				continue
 			}
 			if first := lines[f.name]; first > 0 {
-				p.fault(f.key, "", "a second %q, after line %d; keep one", shorten(f.name), first)
+				p.fault(f.key, "", "the same name as in line %d; keep one", first) // the name may be a customer's key
 				continue
 			}
 			lines[f.name] = f.key.Line
