@@ -6,13 +6,13 @@ import (
 )
 
 // Never is the RetryAfter of a request that can't pass after any time: the cost exceeds the
-// capacity of a limit, or the Count of a limit is 0.
+// capacity of a limit, less what LowPriority leaves to others, or the Count of a limit is 0.
 const Never = time.Duration(math.MaxInt64)
 
 // Decision is the answer to one request.
 type Decision struct {
 	// Allowed means: go on with the request. All limits of the rule were charged. A denied
-	// request charges no limit, but takes 1 token from each penalty of the rule.
+	// request charges no limit. A denial by a limit takes 1 token from each penalty of the rule.
 	Allowed bool
 	// Degraded means: the owner of the key took no part. The standby decided by its copy, or the
 	// FailurePolicy of the rule decided.
@@ -32,15 +32,15 @@ type Decision struct {
 	// Remaining is the number of whole tokens left in Limit.
 	Remaining int64
 	// RetryAfter is the time until the same request can pass, if no other request takes the
-	// tokens. The time is exact: one nanosecond earlier, the request is denied again. For an
-	// allowed request RetryAfter is 0. See also Never.
+	// tokens. Unless Degraded, the time is exact: one nanosecond earlier, the request is denied again.
+	// For an allowed request RetryAfter is 0, unless WouldDeny. See also Never.
 	RetryAfter time.Duration
 	// ResetAfter is the time until Limit has all its tokens again.
 	ResetAfter time.Duration
 	// Delay is the time that the caller must still wait, for its turn in the queue of a LeakyBucket. With
 	// all other algorithms Delay is 0, and so it is after Limiter.Wait, which has waited already.
 	Delay time.Duration
-	// Receipt is the argument for Limiter.Settle and Limiter.Refund. It is zero unless tokens were granted.
+	// Receipt is the argument for Limiter.Settle and Limiter.Refund. It is zero after a denial and after Peek.
 	Receipt Receipt
 }
 

@@ -8,7 +8,7 @@ const (
 	// LocalShare divides the limit by the number of replicas. Each replica then decides by its own
 	// share, with a capacity of at least 1 token.
 	LocalShare FailurePolicy = iota
-	// Allow allows every request.
+	// Allow allows every request, unless the replica remembers the key as used up or blocked.
 	Allow
 	// Deny denies every request.
 	Deny

@@ -25,7 +25,8 @@ func (e *ParseError) Error() string {
 
 // ParseLimits reads limits, separated by comma, semicolon or bar. The syntax is Flask-Limiter's
 // with more words: see the documentation of the package. Units are second, minute, hour, day,
-// week, month (30 days) and year (12 such months). Upper case and additional spaces have no meaning.
+// week, month (30 days) and year (12 such months). Additional spaces have no meaning, and
+// neither has case, except in time zones and in durations such as 100ms.
 // The error wraps a *ParseError.
 func ParseLimits(s string) ([]Limit, error) {
 	var limits []Limit
@@ -155,7 +156,10 @@ func (p *limitParser) unit() time.Duration {
 		}
 	}
 	if _, err := time.ParseDuration("1" + word); err == nil && len(word) > 1 { // such as ms
-		right = "1" + word
+		right = word
+		if hasNumber := strings.TrimRight(p.text[:start], "0123456789") != p.text[:start]; !hasNumber {
+			right = "1" + word
+		}
 	}
 	hint := ""
 	if right != "" {

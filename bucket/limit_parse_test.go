@@ -94,7 +94,7 @@ func TestParseLimitsErrors(t *testing.T) {
 
 		{"10/s", 3, "; write 10/second"}, {"10/m", 3, "; write 10/minute"}, {"10/min", 3, "; write 10/minute"}, {"10/h", 3, "; write 10/hour"},
 		{"10/d", 3, "; write 10/day"}, {"10/mo", 3, "; write 10/month"}, {"1/day; 10 per 5 sec", 16, "; write 10 per 5 second"},
-		{"10/hr", 3, "; write 10/hour"}, {"10/secs", 3, "; write 10/second"}, {"10/yr", 3, "; write 10/year"}, {"10/ms", 3, "; write 10/1ms"}, {"10/wks", 3, "; write 10/week"},
+		{"10/hr", 3, "; write 10/hour"}, {"10/secs", 3, "; write 10/second"}, {"10/yr", 3, "; write 10/year"}, {"10/ms", 3, "; write 10/1ms"}, {"5 per 100MS", 9, "; write 5 per 100ms"}, {"10/wks", 3, "; write 10/week"},
 
 		{"1/second 2/minute", 9, `write a semicolon before "2/minute"`}, {"5/second penalty 20/hour", 9, `write a semicolon before "penalty"`},
 		{"10/minute;", 10, "remove the separator"}, {"10/minute, burst 20", 11, "; burst belongs behind the unit, without a separator"}, {"10/minute; Fixed", 11, "Fixed belongs behind the unit"},

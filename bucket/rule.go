@@ -61,7 +61,7 @@ func (o ruleOption) apply(r *Rule) error { return o(r) }
 // For example, "5/second; penalty 20/hour fixed" means: after 20 denials in an hour, a key is
 // denied for the rest of the hour.
 //
-// Callers of Limiter.Wait and requests of LowPriority take no tokens from a penalty. A rule can have several
+// Callers that wait in Limiter.Wait, and requests of LowPriority take no tokens from a penalty. A rule can have several
 // penalties. Refunds don't fill a penalty, but Limiter.Reset does.
 func WithPenalty(l Limit) RuleOption {
 	return ruleOption(func(r *Rule) error {
@@ -131,7 +131,7 @@ func (r *Rule) Penalties() []Limit { return slices.Clone(r.limits[r.firstPenalty
 func (r *Rule) FailurePolicy() FailurePolicy { return r.policy }
 
 // Capacity returns the largest number of tokens for one request: the smallest capacity of all
-// limits.
+// limits. A request of LowPriority gets only a part of that.
 func (r *Rule) Capacity() int64 {
 	least := r.limits[0].Capacity()
 	for _, l := range r.limits[:r.firstPenalty()] {

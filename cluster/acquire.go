@@ -19,7 +19,7 @@ var ErrNotConcurrencyLimit = errors.New("cluster: the rule limits no concurrency
 // more than once. release returns when the owner of the key knows that the slot is free, or
 // after Config.RequestTimeout. After Close it returns at once.
 //
-// Acquire doesn't wait for a free slot; see AcquireWait. A decision has no RetryAfter, since the
+// Acquire doesn't wait for a free slot; see AcquireWait. A full limit gives no RetryAfter, since the
 // end of running requests is unknown. If the owner of the key doesn't answer within
 // Config.RequestTimeout, the rule's failure policy decides, with a share of the limit for this
 // replica. If ctx ends earlier, the error is that of ctx, and no slot is taken. The slots of a

@@ -7,7 +7,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// This file lists everything that runs in the background. Each goroutine has a name, which the log
+// This file lists everything that a node runs in the background, apart from its connections. Each goroutine has a name, which the log
 // shows after a panic, and starts through [Node.background] or a variant. So Close waits for all of them.
 // When the node stops, n.ctx ends; see phase.go.
 //

@@ -18,7 +18,7 @@ const (
 
 // Close leaves the cluster and waits for all goroutines of the node. The replica is no longer
 // Ready, but still decides, while its partitions move to other replicas. Afterwards the failure
-// policy of the rule decides each request.
+// policy of the rule decides, as if no replica answered.
 //
 // Close waits until the next owners have standbys and snapshots. That usually takes 1 s, or 4 s with
 // Config.Snapshots, and at most 11 s. If not all partitions have moved by then, the cluster loses as much as

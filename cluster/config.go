@@ -135,7 +135,7 @@ type Config struct {
 	// RulesError reports whether the program's rules have failed to load, for Metrics.RulesFailing, and so for the
 	// alerts and the admin page. For a file of contrib/rules it is File.Err. Each call of Node.Metrics calls it, so it
 	// must return at once and be safe for concurrent use. Default: nil, the rules never fail.
-	RulesError func() error
+	RulesError func() error `json:"-"`
 
 	// Log receives events of the cluster, never keys or secrets. Equal messages are limited to 10
 	// at once and then 1 per second. One goroutine calls the handler, and nothing waits for it but Start and Close, for 1 s. If

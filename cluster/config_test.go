@@ -244,7 +244,10 @@ func TestNothingPrintsSecrets(t *testing.T) {
 			fmt.Fprintf(&out, verb+"\n", v)
 		}
 		text, err := json.Marshal(v)
-		fmt.Fprintln(&out, string(text), err)
+		if err != nil {
+			t.Errorf("%T: %v", v, err)
+		}
+		fmt.Fprintln(&out, string(text))
 		slog.New(slog.NewTextHandler(&out, nil)).Info("text", "value", v)
 		slog.New(slog.NewJSONHandler(&out, nil)).Info("JSON", "value", v)
 	}

@@ -14,7 +14,7 @@ import (
 type Path uint8
 
 const (
-	// PathLocal: this replica, as the owner of the key.
+	// PathLocal: this replica, as the owner of the key, or by an Override that blocks it.
 	PathLocal Path = iota
 	// PathCached: this replica, by a denial that the owner gave recently.
 	PathCached
@@ -22,7 +22,7 @@ const (
 	PathForwarded
 	// PathStandby: the standby by its copy, because the owner was silent.
 	PathStandby
-	// PathPolicy: the rule's failure policy, because neither owner nor standby answered in time.
+	// PathPolicy: the rule's failure policy or a remembered denial, because neither owner nor standby answered in time.
 	PathPolicy
 	// PathOff: the rule is off, so every request passes.
 	PathOff
@@ -72,7 +72,7 @@ func nameOf(names []string, i uint8) string {
 
 // Decisions is the number of decisions with the same rule name, path and outcome.
 type Decisions struct {
-	// Rule is the name of the rule. The first 128 names are counted separately; "" stands for
+	// Rule is the FullName of the rule. The first 128 names are counted separately; "" stands for
 	// all further rules.
 	Rule    string
 	Path    Path

@@ -60,10 +60,11 @@ func (n *Node) Settle(ctx context.Context, receipt bucket.Receipt, tokens int64)
 		return bucket.Decision{}, err
 	}
 	subject := subjectOf(earlier.Account)
-	if !earlier.Free {
+	d, err := n.settle(ctx, settlement{rule: n.resolve(subject).rule, earlier: earlier, cost: tokens, now: n.now()})
+	if err == nil && !earlier.Free {
 		n.topKeys.Correct(subject.rule.Name(), subject.digest, tokens-earlier.Tokens)
 	}
-	return n.settle(ctx, settlement{rule: n.resolve(subject).rule, earlier: earlier, cost: tokens, now: n.now()})
+	return d, err
 }
 
 // Adjust changes the usage of key without a receipt. If there is a receipt, prefer Settle and Refund: they
@@ -92,12 +93,16 @@ func (n *Node) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens
 	default:
 		s.cost = tokens
 	}
+	d, err := n.settle(ctx, s)
+	if err != nil {
+		return d, err
+	}
 	if s.cost > 0 {
 		n.rank(subject, key, stats.Used, s.cost)
 	} else {
 		n.topKeys.Correct(rule.Name(), subject.digest, -s.earlier.Tokens)
 	}
-	return n.settle(ctx, s)
+	return d, nil
 }
 
 func (n *Node) settle(ctx context.Context, s settlement) (d bucket.Decision, err error) {

@@ -14,7 +14,7 @@
 //
 // Each request waits for its turn: first come, first served over all replicas. If the turn would come
 // after the request's deadline, the request fails at once with a [WaitError]. A request without a
-// deadline waits for a minute at most; see [Transport.MaxWait].
+// deadline waits for a minute at most; see [Transport.MaxWait]. With Concurrent, it first waits for a slot.
 //
 // A rule such as "20/second" allows 20 requests at once after a rest, and 40 within the first second.
 // Many providers count strictly. For them add "burst 1".
@@ -27,7 +27,8 @@
 //
 // When a response asks for a pause (see [RetryAfter] and [RetryInfo]), its caller gets it at once, and
 // no replica sends another request until the pause ends. Only requests that are already under way still
-// arrive. A pause is a block of the key, so Node.Usage shows it, and Node.Reset ends it.
+// arrive. A pause is a block of the key, so Node.Usage shows it, and Node.Reset of Rule and
+// Requests ends it. A rule that isn't enforced doesn't pause.
 //
 // After a crash of its owner, a key has no owner for a second or two. A pause that begins in this time
 // may stop only the Transport that got the response. The others pause after their own refusal.

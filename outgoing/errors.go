@@ -15,6 +15,7 @@ type WaitError struct {
 	// Paused reports whether the provider has asked for a pause that is longer than the request can wait.
 	Paused bool
 	// RetryAfter is the time until the pause ends or the turn would have come, or 0 if that is unknown.
+	// It is bucket.Never if the request can never pass.
 	RetryAfter time.Duration
 	// Err is the error of the context or of the Limiter, for example context.DeadlineExceeded.
 	Err error

@@ -14,7 +14,8 @@ type Transport struct {
 	Limiter bucket.Limiter // a *cluster.Node
 	Rule    *bucket.Rule   // such as bucket.MustRule("provider", "20/second burst 1")
 	// Cost returns the tokens that a request takes from Rule, at least 0. A refused request gets them
-	// back. See also WithSettle. Default: each request takes 1 token, refused or not.
+	// back: after a 429, or after a 403, 503 or 529 with a pause.
+	// See also WithSettle. Default: each request takes 1 token, refused or not.
 	Cost func(*http.Request) int64
 	// Requests limits the number of requests, if Rule counts something else.
 	Requests *bucket.Rule
@@ -39,7 +40,7 @@ type Transport struct {
 	// MaxTries is the largest number of times that a request is sent. Default: 1. Leave it so below an
 	// SDK that retries. A request is sent again only if all of this is true:
 	//   - The provider has refused it (status 403, 429, 503 or 529), and has asked for a pause that ends in time.
-	//   - Its method is idempotent (RFC 9110, section 9.2.2), or it has an Idempotency-Key.
+	//   - Its method is idempotent (RFC 9110, section 9.2.2), or it has an Idempotency-Key or X-Idempotency-Key.
 	//   - It has no body, or GetBody is set, as http.NewRequest does for bytes and strings.
 	MaxTries int
 

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// RetryAfter returns the time for which a response asks to pause, or 0. The first line that fits counts:
+// RetryAfter returns the time for which a response asks to pause, or 0. The first two lines come first.
+// Of the others, the longest time counts:
 //
 //	Retry-After-Ms: 250                  with status 403, 429, 503 or 529 (OpenAI, Azure)
 //	Retry-After: 2                       the same; also "2.0" (Shopify) or a date (RFC 9110)
