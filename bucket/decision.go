@@ -32,7 +32,8 @@ type Decision struct {
 	// Remaining is the number of whole tokens left in Limit.
 	Remaining int64
 	// RetryAfter is the time until the same request can pass, if no other request takes the
-	// tokens. Unless Degraded, the time is exact: one nanosecond earlier, the request is denied again.
+	// tokens, and no override begins or ends. Unless Degraded, the time is exact: one nanosecond earlier,
+	// the request is denied again. Under an override that blocks the key, it is the rest of the block.
 	// For an allowed request RetryAfter is 0, unless WouldDeny. See also Never.
 	RetryAfter time.Duration
 	// ResetAfter is the time until Limit has all its tokens again.

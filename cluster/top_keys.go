@@ -16,7 +16,7 @@ type TopKeys struct {
 
 // TopKey is a key in TopKeys.
 type TopKey struct {
-	Rule  *bucket.Rule // of its last request, before overrides and exceptions
+	Rule  *bucket.Rule // of its last request at this replica, before overrides and exceptions
 	Key   string       // the first 256 bytes
 	IsCut bool         // the key is longer
 	// Count is halved every day in Used, and every hour in Denied. Up to Uncertain of it may belong to other keys.

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"net/http"
@@ -10,8 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/bounded"
+	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
 // action checks a form, and returns what it would do.
@@ -78,12 +81,15 @@ func (a *admin) do(act action) http.HandlerFunc {
 		isBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
 		p, err := prepare(act, r, operator)
 		form := r.PostForm
-		mustAsk := isBrowser && p.Question != "" && form.Get("confirmed") != "yes"
+		mustAsk := isBrowser && p.Question != "" && !form.Has("confirmed")
 		if mustAsk {
-			a.page(w, r, http.StatusOK, view{Proposal: p, Action: name, Form: form})
+			a.page(w, r, http.StatusOK, view{Proposal: p, Action: name, Form: form, Confirmation: rand.Text()})
 			return
 		}
 		var outcome result
+		if err == nil && form.Has("confirmed") {
+			err = a.confirmOnce(r.Context(), form.Get("confirmed"))
+		}
 		if err == nil {
 			outcome, err = p.run()
 		}
@@ -102,6 +108,18 @@ func (a *admin) do(act action) http.HandlerFunc {
 		}
 		a.page(w, r, statusOf(err), view{result: outcome, Form: form})
 	}
+}
+
+// confirmOnce refuses a confirmation that was sent before, by a double click or a reload. The two may reach different
+// replicas, so a limit counts them. As a ledger, the key stays out of the top keys.
+func (a *admin) confirmOnce(ctx context.Context, id string) error {
+	rule, key := bucket.MustRule("shoal confirmations", "2/day fixed"), ledger.Key(id)
+	d, err := a.node.Adjust(ctx, rule, key, 1)
+	isCounted := err == nil && !d.Degraded && a.node.InForce(rule, key).Mode() != bucket.Off
+	if isCounted && d.Remaining == 0 {
+		return errors.New("this confirmation was sent twice, and only the first counts; see the result below")
+	}
+	return nil
 }
 
 func prepare(act action, r *http.Request, operator string) (proposal, error) {

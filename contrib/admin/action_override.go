@@ -84,6 +84,8 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 	for _, earlier := range a.node.Overrides() {
 		if replaces(o, earlier) {
 			p.Effects = append(p.Effects, "This ends: "+summary(earlier)+".")
+		} else if hides(o, earlier) {
+			p.Effects = append(p.Effects, "Afterwards this applies again, unless you end it: "+summary(earlier)+".")
 		}
 	}
 	p.record = record{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}

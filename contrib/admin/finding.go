@@ -157,7 +157,7 @@ func cause(d bucket.Decision) string {
 	}
 	switch d.Reason {
 	case bucket.ByBlock:
-		return "the key is blocked." + wait
+		return "the key is blocked for " + timeText(d.RetryAfter) + ". Afterwards its limits decide."
 	case bucket.ByPenalty:
 		return fmt.Sprintf("the key was denied too often, and the penalty of %s applies.", limitText(d.Limit)) + wait
 	case bucket.BySharedBucket:

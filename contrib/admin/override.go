@@ -100,6 +100,19 @@ func replaces(o, earlier cluster.Override) bool {
 	return earlier.Ended.IsZero() && hasSameScope && setsTheSame
 }
 
+// hides reports whether o sets a part of what an earlier override for the same key sets, and ends before it.
+func hides(o, earlier cluster.Override) bool {
+	isSetByEarlier := func(subject string) bool { return slices.Contains(subjectsOf(changeOf(earlier)), subject) }
+	hasSameScope := isPartOf(o.Rule, earlier.Rule) && o.Digest == earlier.Digest
+	outlasts := earlier.Ended.IsZero() && earlier.Until.After(o.Until)
+	return hasSameScope && outlasts && slices.ContainsFunc(subjectsOf(changeOf(o)), isSetByEarlier)
+}
+
+// isPartOf reports whether a rule or plan is the other, or a plan of it.
+func isPartOf(rule, other string) bool {
+	return rule == other || strings.HasPrefix(rule, other+"@")
+}
+
 // subjectsOf names what a change sets, without the values, sorted.
 func subjectsOf(c bucket.Change) (subjects []string) {
 	for _, l := range c.Limits {

@@ -43,9 +43,10 @@ func parsePage() (*template.Template, error) {
 // view is what a request adds to the page.
 type view struct {
 	result
-	Proposal proposal // asks to confirm Form, if it has a Question
-	Action   string   // the path for the confirmed Form
-	Form     url.Values
+	Proposal     proposal // asks to confirm Form, if it has a Question
+	Confirmation string   // a random id for the answer to the Proposal
+	Action       string   // the path for the confirmed Form
+	Form         url.Values
 }
 
 // pageData has the data for the template.

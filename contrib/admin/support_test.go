@@ -254,3 +254,32 @@ func TestResetAndGiveNeedThePlan(t *testing.T) {
 		s.want(s.ask("POST", "/reset", form("rule", "api@trial", "key", "tom")), "5 per hour: from 5 used to 0.")
 	})
 }
+
+// A double click on Confirm gives the tokens back once.
+func TestConfirmationCountsOnce(t *testing.T) {
+	s := newServer(t)
+	s.take("alice")
+	s.take("alice")
+	confirm := func(id string) int {
+		return s.browse("/give", form("rule", "login", "key", "alice", "tokens", "1", "confirmed", id)).Code
+	}
+	if first, again := confirm("one"), confirm("one"); first != 200 || again != 400 || !s.take("alice").Allowed || s.take("alice").Allowed {
+		t.Errorf("the statuses are %d and %d", first, again)
+	}
+	if status := confirm("another"); status != 200 {
+		t.Errorf("another confirmation gets %d", status)
+	}
+	s.wantNot(s.ask("GET", "/", nil), "confirmations")
+}
+
+// A short correction hides a long mistake only for a while.
+func TestQuestionNamesWhatComesBack(t *testing.T) {
+	withPlans(t, func(s *server) {
+		change := func(limit, until string) url.Values {
+			return form("rule", "api@free", "key", "acme", "limit", limit, "until", until)
+		}
+		s.ask("POST", "/limit", change("700/second; quota = 20000/month calendar", "96h"))
+		s.want(s.browse("/limit", change("quota = 1100/month calendar", "48h")), "Afterwards this applies again")
+		s.wantNot(s.browse("/limit", change("quota = 1100/month calendar", "100h")), "Afterwards this applies again")
+	})
+}

@@ -38,7 +38,7 @@ const (
 	Denied
 )
 
-// r.kind.halfLife() returns the time after which a count is half as large. A quota is used over days.
+// halfLife returns the time after which a count is half as large. A quota is used over days.
 func (k Kind) halfLife() time.Duration {
 	if k == Used {
 		return 24 * time.Hour
@@ -70,6 +70,9 @@ func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R
 		t.rules[name] = &[2]ranking[R]{{kind: Used}, {kind: Denied}}
 	}
 	t.rules[name][kind].add(digest, k, placesPerKey*t.Size, now)
+	for i := range t.rules[name] { // the key may have changed its plan
+		t.rules[name][i].setRule(digest, k.Rule)
+	}
 }
 
 // Correct changes the usage of a key, up or down, if it has a place. Like Add, it never waits.
@@ -128,9 +131,14 @@ func (r *ranking[R]) add(digest store.Digest, k TopKey[R], places int, now clock
 		// The text may be part of a long string, so a copy is kept.
 		p.digest, p.Key, p.IsCut, p.Uncertain = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, p.Count
 	}
-	p.Rule = k.Rule
 	p.Count += min(k.Count, math.MaxInt64-p.Count)
 	r.sink(i)
+}
+
+func (r *ranking[R]) setRule(digest store.Digest, rule R) {
+	if i, ok := r.places[digest]; ok {
+		r.heap[i].Rule = rule
+	}
 }
 
 func (r *ranking[R]) correct(digest store.Digest, n int64) {

@@ -58,3 +58,12 @@ func TestTopKeysAreBounded(t *testing.T) {
 		t.Errorf("%d rules, %+v; without places %v", len(all), k, off.List(1))
 	}
 }
+
+func TestBothListsHaveTheLastRule(t *testing.T) {
+	top := TopKeys[string]{Size: 1}
+	top.Add("api", Used, store.Digest{Hi: 1}, TopKey[string]{Rule: "gold", Count: 1}, 0)
+	top.Add("api", Denied, store.Digest{Hi: 1}, TopKey[string]{Rule: "free", Count: 1}, 0)
+	if lists := top.List(0)[0]; lists.Used[0].Rule != "free" || lists.Denied[0].Rule != "free" {
+		t.Errorf("%+v", lists)
+	}
+}
