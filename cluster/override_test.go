@@ -194,7 +194,7 @@ func TestPlansInMetricsAndTopKeys(t *testing.T) {
 	take(t, n, free, "bob", 1, true, 4)
 	_, _ = n.Adjust(t.Context(), gold, "carol", 7)
 	_, _ = n.Adjust(t.Context(), gold, ledger.Key("carol"), 99)
-	want := []TopKeys{{"api", []TopKey{{gold, "acme", false, 50, 0}, {gold, "carol", false, 7, 0}}, []TopKey{{free, "acme", false, 1, 0}}}}
+	want := []TopKeys{{"api", []TopKey{{free, "acme", false, 50, 0}, {gold, "carol", false, 7, 0}}, []TopKey{{free, "acme", false, 1, 0}}}}
 	if got := n.TopKeys(); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%v, want %v", got, want)
 	}
