@@ -6,6 +6,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
 )
 
 // decision translates the answer to a request into the words of its rule.
@@ -28,6 +29,8 @@ func (r *request) decision(a answer) bucket.Decision {
 		receipt.Report = r.report
 	case r.MaxWait > 0 || d.Delay > 0:
 		receipt.Time, receipt.IsTurn = charged.Add(v.Delay), true
+	case v.Degraded && r.id != transport.ID{}:
+		receipt.ID = r.id
 	}
 	return d
 }

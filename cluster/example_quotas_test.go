@@ -100,3 +100,28 @@ func Example_higherQuota() {
 	// 1 <nil>
 	// 10 per 1 minute; quota = 2000 per 1 month calendar
 }
+
+// A customer has a rate of requests, and a quota of tokens that are known only afterwards.
+func Example_requestsAndTokens() {
+	ctx := context.Background()
+	node, err := cluster.Start(ctx, cluster.Config{})
+	if err != nil {
+		panic(err)
+	}
+	defer node.Close()
+	requests, quota := bucket.MustRule("requests", "60/minute"), bucket.MustRule("tokens", "1000/month calendar")
+	answer := func() (tokens int64) { return 600 }
+
+	serve := func(customer string) bool {
+		if d, err := node.Peek(ctx, quota, customer, 1); err != nil || !d.Allowed {
+			return false
+		}
+		if d, err := node.Take(ctx, requests, customer, 1); err != nil || !d.Allowed {
+			return false
+		}
+		_, err := node.Adjust(ctx, quota, customer, answer())
+		return err == nil
+	}
+	fmt.Println(serve("acme"), serve("acme"), serve("acme"))
+	// Output: true true false
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
 )
 
 // Errors of Settle, Refund, Adjust and Reset, besides the errors of Take.
@@ -140,6 +141,7 @@ func (s settlement) decision(v store.Verdict) bucket.Decision {
 	next := opaque.Receipt(&d.Receipt)
 	*next = s.earlier
 	next.Tokens, next.Degraded, next.IsTurn = s.cost, s.earlier.Degraded || v.Degraded, false
+	next.ID = nil // it names only the first charge
 	return d
 }
 
@@ -204,9 +206,11 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 // time in which an empty bucket becomes full. Other replicas may deny the key for up to 0.5 s longer,
 // because denials are cached.
 //
-// A refund still works after the partition has moved to another owner. It is ignored if the decision
-// was Degraded, or if the owner has crashed or was paused since: the current owner may then lack the
-// charge. Metrics.IgnoredRefunds counts such tokens.
+// A refund still works after the partition has moved to another owner. It is ignored if the owner
+// has crashed since, or was paused for a second: the current owner may then lack the charge. The refund of a
+// Degraded decision takes effect a moment later. It is ignored if no other replica could be asked, after Wait or
+// an earlier Settle, and once this replica has sent the owner 2,048 further requests. Ignored refunds are no
+// error; Metrics.IgnoredRefunds counts their tokens.
 //
 // Refund returns within Config.RequestTimeout, and works even if ctx has ended. After ErrNoOwner the
 // node keeps trying for a second, so don't repeat the call. The other errors are those of Settle.
@@ -224,10 +228,7 @@ func (n *Node) refund(ctx context.Context, s settlement) (d bucket.Decision, err
 	var a answer
 	switch {
 	case s.earlier.Degraded:
-		// A degraded charge is final. Its report may not have reached the owner yet, so the
-		// refund would free the tokens of other requests.
-		n.refunds.ignored.Add(s.earlier.Tokens - s.cost)
-		return s.unchanged(), nil
+		return n.refundDegraded(s), nil
 	case s.earlier.Report != nil:
 		a, err = n.refundSlack(ctx, n.questionFor(s), s.earlier.Report.(*slack.Report))
 	default:
@@ -237,6 +238,19 @@ func (n *Node) refund(ctx context.Context, s settlement) (d bucket.Decision, err
 		return d, err
 	}
 	return s.decision(a.verdict), nil
+}
+
+// refundDegraded lowers a charge whose report may not have reached the owner yet. A usual refund would then free
+// the tokens of other requests. So this one goes into a report too, under the id of the request.
+func (n *Node) refundDegraded(s settlement) bucket.Decision {
+	id, hasID := s.earlier.ID.(transport.ID)
+	if !hasID || n.life.phase() >= reporting {
+		n.refunds.ignored.Add(s.earlier.Tokens - s.cost)
+		return s.unchanged()
+	}
+	q := n.questionFor(s)
+	n.ownership.NoteRefund(&q.request, id, s.now)
+	return s.decision(store.Verdict{Allowed: true, Degraded: true})
 }
 
 // sendRefund asks the owner, because only the owner can refund. It ignores a refund that is older than its

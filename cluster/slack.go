@@ -147,7 +147,7 @@ func (q *question) awaitReport(ctx context.Context) (a answer, maySend bool) {
 	switch {
 	case !ok:
 		return answer{result: abandoned}, false
-	case outcome.Degraded: // a degraded charge is final
+	case outcome.Degraded: // the report may not have reached the owner yet
 		return answer{decided, store.Verdict{Allowed: true, Degraded: true}, PathPolicy, q.node.now()}, false
 	}
 	// For the owner, the charge is as old as the report. If the report has opened a window, the time of

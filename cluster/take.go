@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
 )
 
 // Errors of Take, besides the errors of the context.
@@ -60,6 +61,7 @@ type request struct {
 	account  opaque.Account // for the receipt
 	asked    clock.Instant
 	report   *slack.Report // has the tokens, if admitBySlack has admitted them
+	id       transport.ID  // under which other replicas were asked, or zero
 }
 
 // route finds out who decides a request. The first who can, does.
@@ -84,6 +86,7 @@ func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 	if a.result == silent {
 		a = n.decideAlone(r, q.id) // what this replica knows, and then the failure policy
 	}
+	r.id = q.id
 	if q.mayBeCharged(a) {
 		n.ownership.NoteRefusal(&r.Request, q.id, n.now())
 	}

@@ -129,10 +129,10 @@ func (h *recent) place(counter uint64) *remembered {
 	return &(*page)[i%pageSize]
 }
 
-// Cancel notes that the asker has refused a request for some tokens. It returns what was charged for the request, and
-// the caller must refund that. A second call returns nothing. If the request or a report about it comes
-// later, it charges nothing. ok is false if the answer is forgotten.
-func (a *AnswerCache) Cancel(id ID, partition int, tokens int64, now clock.Instant) (charge limit.Receipt, ok bool) {
+// Cancel notes that the asker has refused a request for some tokens, except the kept ones. It returns what was
+// charged for the request, and the caller must refund what is more than kept. A second call returns nothing. If the
+// request comes later, it charges nothing, and a report charges only what is missing of kept. ok is false if the answer is forgotten.
+func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock.Instant) (charge limit.Receipt, ok bool) {
 	h := a.lock(pair{id.Asker, id.First}, now)
 	defer h.mu.Unlock()
 	known := h.place(id.Counter)
@@ -143,7 +143,8 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens int64, now clock.Insta
 		charged, delay := known.answer.charge()
 		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decided.Add(delay)), IsTurn: delay > 0}
 	}
-	*known = remembered{counter: id.Counter, tokens: tokens, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
+	missing := max(0, kept-charge.Tokens)
+	*known = remembered{counter: id.Counter, tokens: tokens - missing, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
 	return charge, true
 }
 

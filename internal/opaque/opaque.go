@@ -41,6 +41,7 @@ type ReceiptData struct {
 	Free     bool // the request passed, and nothing was charged
 	IsTurn   bool // the request waits in a queue, and Time is that of its turn
 	Admitted any  // the *bucket.Rule that was in force for the request, or nil
+	ID       any  // the transport.ID of a degraded request, if another replica was asked
 	Report   any  // the *slack.Report with the charge, if the request was admitted by slack
 }
 

@@ -1234,11 +1234,13 @@ func (x *Charge) GetTokens() int64 {
 	return 0
 }
 
-// Refusal is a request that the reporter hasn't served. Whatever was charged for it goes back.
+// Refusal is a request that the reporter hasn't served, or has served for less than its degraded charge. Whatever was
+// charged for it goes back, except the kept tokens.
 type Refusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Charge        *Charge                `protobuf:"bytes,1,opt,name=charge,proto3" json:"charge,omitempty"`
 	Time          int64                  `protobuf:"zigzag64,2,opt,name=time,proto3" json:"time,omitempty"`
+	Kept          int64                  `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1283,6 +1285,13 @@ func (x *Refusal) GetCharge() *Charge {
 func (x *Refusal) GetTime() int64 {
 	if x != nil {
 		return x.Time
+	}
+	return 0
+}
+
+func (x *Refusal) GetKept() int64 {
+	if x != nil {
+		return x.Kept
 	}
 	return 0
 }
@@ -2319,10 +2328,11 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\arefused\x18\x06 \x03(\v2\x11.shoal.v1.RefusalR\arefused\"E\n" +
 	"\x06Charge\x12#\n" +
 	"\x02id\x18\x01 \x01(\v2\x13.shoal.v1.RequestIDR\x02id\x12\x16\n" +
-	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\"G\n" +
+	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\"[\n" +
 	"\aRefusal\x12(\n" +
 	"\x06charge\x18\x01 \x01(\v2\x10.shoal.v1.ChargeR\x06charge\x12\x12\n" +
-	"\x04time\x18\x02 \x01(\x12R\x04time\"(\n" +
+	"\x04time\x18\x02 \x01(\x12R\x04time\x12\x12\n" +
+	"\x04kept\x18\x03 \x01(\x03R\x04kept\"(\n" +
 	"\x06Digest\x12\x0e\n" +
 	"\x02hi\x18\x01 \x01(\x06R\x02hi\x12\x0e\n" +
 	"\x02lo\x18\x02 \x01(\x06R\x02lo\"Q\n" +

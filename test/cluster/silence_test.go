@@ -221,28 +221,52 @@ func TestRefundEndsInTheBackground(t *testing.T) {
 	}
 }
 
-// A degraded charge is final: it can rise, but not fall. The metric counts what was ignored.
-func TestDegradedChargeIsFinal(t *testing.T) {
+// A degraded charge ends at its true cost, whether the owner hears first of the request, of the charge or of the cost.
+func TestDegradedChargeIsSettled(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-		rule, asker, owner := bucket.MustRule("api", "10/day"), s.Replicas[0], s.Replicas[1]
-		for n, cost := range []int64{0, 2, 5, 8} {
-			key := owner.KeyOf(rule, n)
+		rule, asker, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
+		for n := range 24 {
+			key, cost, wait := owner.KeyOf(rule, n), []int64{0, 2, 5, 8}[n%4], []time.Duration{0, 5 * time.Second}[n/4%2]
 			for _, r := range s.Others(owner) {
 				s.Net.Hush(owner.Host, r.Host)
 			}
 			d := asker.MustTake(rule, key, 5)
 			s.Net.HealAll()
+			time.Sleep(wait)
 			if _, err := asker.Settle(s.Context(), d.Receipt, cost); err != nil || !d.Degraded {
 				t.Errorf("%+v, %v", d, err)
 			}
 			time.Sleep(2 * time.Second)
-			if left := owner.Left(rule, key); left != 10-max(5, cost) {
-				t.Errorf("%d tokens are left after the cost %d", left, cost)
+			if left := owner.Left(rule, key); left != 10-cost {
+				t.Errorf("%d tokens are left after the cost %d, which came after %v", left, cost, wait)
 			}
 		}
-		if got := asker.Metrics().IgnoredRefunds; got != 8 {
-			t.Errorf("%d tokens are counted as ignored, want 5 + 3", got)
+	})
+}
+
+// The rate is used up, and the owner of the quota is paused just when a replica first hears of that.
+func TestRefusalCostsNothingWhileAnOwnerIsPaused(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		rate, quota := bucket.MustRule("rate", "0/hour"), bucket.MustRule("quota", "9000/month calendar")
+		asker, owner := s.Replicas[0], s.Replicas[1]
+		var requests sync.WaitGroup
+		owner.Host.Pause()
+		for n := range 20 {
+			key := owner.KeyOf(quota, n)
+			requests.Go(func() {
+				_, _ = asker.TakeAll(s.Context(), []bucket.Charge{{Rule: rate, Key: key, Tokens: 1}, {Rule: quota, Key: key, Tokens: 4000}})
+			})
+		}
+		time.Sleep(4 * sim.RequestTimeout / 5)
+		owner.Host.Resume()
+		requests.Wait()
+		time.Sleep(2 * time.Second)
+		for n := range 20 {
+			if left := owner.Left(quota, owner.KeyOf(quota, n)); left != 9000 {
+				t.Errorf("key %d has %d tokens left", n, left)
+			}
 		}
 	})
 }

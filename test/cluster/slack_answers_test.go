@@ -153,7 +153,7 @@ func TestUnansweredReportsStayCharged(t *testing.T) {
 		s.Settle()
 		time.Sleep(2 * time.Second)
 		for key, receipt := range receipts {
-			asker.MustRefund(receipt) // a degraded charge is final
+			asker.MustRefund(receipt) // ignored, because the report of the slack was degraded
 			if left := owner.Left(rule, key); left != 92 {
 				s.Errorf("%s: %d tokens are left", key, left)
 			}

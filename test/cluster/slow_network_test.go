@@ -165,7 +165,7 @@ func TestOperationsWhileAnswersAreLate(t *testing.T) {
 		}
 		s.Net.SetLatency(time.Millisecond)
 		time.Sleep(2 * time.Second)
-		asker.MustRefund(d.Receipt) // a degraded charge is final
+		asker.MustRefund(d.Receipt) // ignored after a degraded Settle
 		if left := owner.Left(rule, key); left != 70 {
 			s.Errorf("%d tokens are left, want 70", left)
 		}

@@ -39,7 +39,7 @@ func TestRequestsBeforeTheReplicaIsReady(t *testing.T) {
 					}
 				}
 				d := r.MustTake(rule, "bob", 3)
-				r.MustRefund(d.Receipt) // a degraded charge is final
+				r.MustRefund(d.Receipt) // ignored, because nobody was asked
 				r.MustTake(rule, "carol", 2)
 				if r.Ready() {
 					t.Error("ready before the replica has looked for others")

@@ -131,7 +131,7 @@ func (t *trial) mustCharge(c *call, arrived time.Duration) bool {
 	case !c.passed():
 		return false // nobody saw the result
 	case c.settles != nil && c.tokens < 0:
-		// A refund is ignored if its charge was degraded, or if an owner may lack the charge.
+		// A refund may be ignored if its charge was degraded, or if an owner may lack the charge.
 		return !c.Degraded && !c.settles.Degraded && t.isUntouched(c, span{c.settles.from, arrived})
 	case c.isExact():
 		return true
@@ -194,7 +194,7 @@ func (t *trial) chargedInVain(c *call) span {
 	if !isCharged {
 		return never
 	}
-	if c.Allowed && c.Degraded { // a fault has hit this key, and a degraded charge is final
+	if c.Allowed && c.Degraded { // a fault has hit this key, and the request may have no id for its refund
 		return span{c.from, forever}
 	}
 	refunded := t.after(c, c.to, t.reportTime())

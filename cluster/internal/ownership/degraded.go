@@ -95,7 +95,14 @@ func (o *Ownership) Note(r *store.Request, id transport.ID, tokens int64, now cl
 // owner gets a report, and gives such a charge back.
 func (o *Ownership) NoteRefusal(r *store.Request, id transport.ID, now clock.Instant) {
 	c := newCharge(r, id, r.Tokens, now)
-	c.IsRefused = true
+	c.Refusal = &reports.Refusal{Charge: c.Charge, Time: now}
+	o.note(c)
+}
+
+// NoteRefund notes a Settle that lowers the degraded charge of the request with an id. The owner gets a report.
+func (o *Ownership) NoteRefund(r *store.Request, id transport.ID, now clock.Instant) {
+	c := newCharge(r, id, r.Receipt.Tokens, now)
+	c.Refusal = &reports.Refusal{Charge: c.Charge, Kept: r.Tokens, Time: now.Add(-r.Receipt.Age)}
 	o.note(c)
 }
 

@@ -77,11 +77,11 @@ func (c contents) Remember(i int, r reports.Charge, now clock.Instant) (earlier 
 }
 
 func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clock.Instant) {
-	charge, ok := c.o.Answers.Cancel(r.ID, n.Digest.Partition(), r.Tokens, now)
+	charge, ok := c.o.Answers.Cancel(r.ID, n.Digest.Partition(), r.Tokens, r.Kept, now)
 	if !ok {
-		c.o.ignoredRefunds += r.Tokens
+		c.o.ignoredRefunds += r.Tokens - r.Kept
 	}
-	if charge.Tokens <= 0 {
+	if charge.Tokens <= r.Kept {
 		return
 	}
 	if age := now.Sub(r.Time); age > charge.Age && !charge.IsTurn {
@@ -90,9 +90,9 @@ func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clo
 	}
 	var v store.Verdict
 	if now.Add(-charge.Age) >= refundFrom { // an owner that is just taking over hasn't told the store yet
-		c.o.Store.DecideCopy(&store.Request{Rule: n.Rule, Digest: n.Digest, Op: store.Settle, Receipt: charge}, now, &v)
+		c.o.Store.DecideCopy(&store.Request{Rule: n.Rule, Digest: n.Digest, Op: store.Settle, Tokens: r.Kept, Receipt: charge}, now, &v)
 	}
-	c.o.ignoredRefunds += charge.Tokens + v.Charged
+	c.o.ignoredRefunds += charge.Tokens - r.Kept + v.Charged
 }
 
 func (c contents) CountSlots(i int, at []replica.Incarnation) { c.o.Slots.Count(i, at) }

@@ -101,7 +101,7 @@ func (s state) ask(visit visit, x int) {
 	case s.waits(x):
 	case s.phase[x] != unasked || x > 0 && s.phase[x-1] == unasked || running.kinds[x] != take && s.phase[0] != answeredYes:
 		return
-	case running.kinds[x] == refund && s.noted != 0: // a degraded charge is final
+	case running.kinds[x] == refund && s.noted != 0: // the model has no refunds by report
 		return
 	case s.owner() < 0:
 		s.phase[x] = askedOwner

@@ -19,11 +19,11 @@ const reportTime = 4 * time.Second
 // knowing whether others have charged it.
 type Charge struct {
 	reports.Charge
-	Rule      *limit.Rule
-	Digest    store.Digest
-	Time      clock.Instant
-	InCopy    bool // the local buckets have it already
-	IsRefused bool
+	Rule    *limit.Rule
+	Digest  store.Digest
+	Time    clock.Instant
+	InCopy  bool             // the local buckets have it already
+	Refusal *reports.Refusal // for the same request, if its charge goes back
 }
 
 // NoteCharges moves the results of Config.Charges into the partitions. The other methods do that when they need to.
@@ -42,16 +42,16 @@ func (t *Table) noteCharge(c Charge) {
 	alone := reports.NewNote(c.Rule, c.Digest, c.Charge, time)
 	size := p.notes.Size()
 	switch {
-	case p.isOwner() && c.IsRefused:
-		t.Store.Cancel(alone, reports.Refusal{Charge: c.Charge, Time: c.Time}, p.refundFrom, c.Time)
+	case p.isOwner() && c.Refusal != nil:
+		t.Store.Cancel(alone, *c.Refusal, p.refundFrom, c.Time)
 	case p.isOwner(): // the partition has arrived since
 		t.Store.Charge(alone, alone.Owed(func(r reports.Charge) int64 { return t.Store.Remember(p.number, r, c.Time) }), c.Time)
 	case t.noted+len(t.postponed) >= t.MaxNoted:
 		t.counts.Dropped.Add(c)
 	case p.isSending(): // a repeated transfer would carry the charge, and the report would, too
 		t.postponed = append(t.postponed, c)
-	case c.IsRefused:
-		p.notes.Refuse(c.Rule, c.Digest, c.Charge, time)
+	case c.Refusal != nil:
+		p.notes.Refuse(c.Rule, c.Digest, *c.Refusal, time)
 	default:
 		p.notes.Add(c.Rule, c.Digest, c.Charge, time)
 		if !c.InCopy {
@@ -69,8 +69,8 @@ type Dropped struct {
 
 // Add counts a charge.
 func (d *Dropped) Add(c Charge) {
-	if c.IsRefused {
-		d.Refused += c.Tokens
+	if c.Refusal != nil {
+		d.Refused += c.Tokens - c.Refusal.Kept
 	} else {
 		d.Admitted += c.Tokens
 	}

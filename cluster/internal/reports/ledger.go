@@ -34,8 +34,8 @@ func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) {
 }
 
 // Refuse adds a refused request to the fresh note of a key.
-func (l *Ledger) Refuse(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) {
-	l.change(d, func(n *Note) { n.refuse(rule, c, t) })
+func (l *Ledger) Refuse(rule *limit.Rule, d store.Digest, r Refusal, t limit.Time) {
+	l.change(d, func(n *Note) { n.refuse(rule, r, t) })
 }
 
 func (l *Ledger) change(d store.Digest, change func(*Note)) {

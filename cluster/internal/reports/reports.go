@@ -8,8 +8,8 @@
 //	ledger.Forget(n)         // the standby's copy has the charges, too
 //
 // A report also names the requests that the replica has refused while it was still waiting for an answer. The owner
-// or a standby may have charged them, and the owner gives that back. Any other charge that was made without the
-// owner is final.
+// or a standby may have charged them, and the owner gives that back. The refund of a degraded charge takes the
+// same way. Both go by the id of the request, so their order with the charge doesn't matter.
 package reports
 
 import (
@@ -46,10 +46,11 @@ type Charge struct {
 	Tokens int64
 }
 
-// Refusal is a request that wasn't served. Its Tokens are those that it has asked for.
+// Refusal is a request that wasn't served, or only in part. Its Tokens are those that it has asked for.
 type Refusal struct {
 	Charge
-	Time clock.Instant // of the refusal; a charge for it is no younger
+	Kept int64         // the tokens that stay charged; less than Tokens
+	Time clock.Instant // of the asker's decision; a charge for the request is no younger
 }
 
 // maxCharges is the number of answers that an owner remembers for each asker. Older ids are useless.
@@ -85,9 +86,9 @@ func (n *Note) aloneUnder(part *limit.Part, t limit.Time) limit.State {
 }
 
 // refuse adds a refused request to the note.
-func (n *Note) refuse(rule *limit.Rule, c Charge, t limit.Time) {
+func (n *Note) refuse(rule *limit.Rule, r Refusal, t limit.Time) {
 	n.add(rule, Charge{}, t)
-	n.Refused = appendNewest(n.Refused, Refusal{c, clock.Instant(t.Now)})
+	n.Refused = appendNewest(n.Refused, r)
 }
 
 func appendNewest[C any](charges []C, c C) []C {

@@ -49,7 +49,7 @@ func encodeNote(n *Note, now clock.Instant) *pb.Note {
 		w.Charges = append(w.Charges, encodeCharge(c))
 	}
 	for _, r := range n.Refused {
-		w.Refused = append(w.Refused, &pb.Refusal{Charge: encodeCharge(r.Charge), Time: int64(r.Time.Sub(now))})
+		w.Refused = append(w.Refused, &pb.Refusal{Charge: encodeCharge(r.Charge), Kept: r.Kept, Time: int64(r.Time.Sub(now))})
 	}
 	return w
 }
@@ -75,7 +75,8 @@ func decodeNote(w *pb.Note, now clock.Instant) (*Note, error) {
 		n.Charges = append(n.Charges, decodeCharge(c))
 	}
 	for _, r := range w.Refused {
-		n.Refused = append(n.Refused, Refusal{decodeCharge(r.Charge), now.Add(time.Duration(min(0, r.Time)))})
+		c := decodeCharge(r.Charge)
+		n.Refused = append(n.Refused, Refusal{c, min(max(0, r.Kept), c.Tokens), now.Add(time.Duration(min(0, r.Time)))})
 	}
 	return n, nil
 }
