@@ -208,7 +208,7 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 //
 // A refund still works after the partition has moved to another owner. It is ignored if the owner
 // has crashed since, or was paused for a second: the current owner may then lack the charge. The refund of a
-// Degraded decision takes effect a moment later. It is ignored if no other replica could be asked, after Wait or
+// Degraded decision takes effect when an owner answers again. It is ignored if no other replica could be asked, after Wait or
 // an earlier Settle, and once this replica has sent the owner 2,048 further requests. Ignored refunds are no
 // error; Metrics.IgnoredRefunds counts their tokens.
 //

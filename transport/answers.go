@@ -142,6 +142,8 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 	if known.counter == id.Counter {
 		charged, delay := known.answer.charge()
 		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decided.Add(delay)), IsTurn: delay > 0}
+		// A degraded charge has come by a report, or is in the notes of this replica. Both outlast a crash of the owner.
+		charge.IsCertain = known.answer.isDegraded()
 	}
 	missing := max(0, kept-charge.Tokens)
 	*known = remembered{counter: id.Counter, tokens: tokens - missing, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}

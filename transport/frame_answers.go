@@ -88,6 +88,8 @@ func (e *encodedAnswer) charge() (tokens int64, delay time.Duration) {
 	return int64(binary.BigEndian.Uint64(e[28:])), time.Duration(binary.BigEndian.Uint64(e[12:]))
 }
 
+func (e *encodedAnswer) isDegraded() bool { return e[3]&flagDegraded != 0 }
+
 // appendAnswer appends an answer to a frame. The first answersStart bytes are for sealAnswers.
 func appendAnswer(frame []byte, number uint64, e *encodedAnswer) []byte {
 	return append(binary.BigEndian.AppendUint64(frame, number), e[:]...)

@@ -73,7 +73,7 @@ func (s *Store) decide(sh *shard, r *Request, asked clock.Instant) (v Verdict) {
 // settlement returns the tokens that a Settle adds to its charge. They are negative for a refund.
 func (sh *shard) settlement(r *Request, now clock.Instant) int64 {
 	change := r.Tokens - r.Receipt.Tokens
-	mayBeMissing := now.Add(-r.Receipt.Age) < sh.refundFrom[r.Digest.Partition()/shardCount]
+	mayBeMissing := !r.Receipt.IsCertain && now.Add(-r.Receipt.Age) < sh.refundFrom[r.Digest.Partition()/shardCount]
 	if change < 0 && mayBeMissing {
 		// The charge is older than a crash of the former owner. If no copy had it, the refund would
 		// free the tokens of other requests.

@@ -245,6 +245,34 @@ func TestDegradedChargeIsSettled(t *testing.T) {
 	})
 }
 
+// Requests between a crash and the takeover end at their true costs.
+func TestRefundsBeforeATakeover(t *testing.T) {
+	sim.Long(t)
+	for name, end := range map[string]func(*sim.Cluster, *sim.Replica){"kill": (*sim.Cluster).Kill, "power loss": (*sim.Cluster).Crash} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				rule, asker, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
+				var keys []string
+				for n := range 6 { // the asker is the standby of some
+					keys = append(keys, owner.KeyOf(rule, n))
+				}
+				end(s, owner)
+				for _, key := range keys {
+					if _, err := asker.Settle(s.Context(), asker.MustTake(rule, key, 5).Receipt, 2); err != nil {
+						t.Error(err)
+					}
+				}
+				time.Sleep(10 * time.Second)
+				for _, key := range keys {
+					if left := asker.Left(rule, key); left != 8 {
+						t.Errorf("%s has %d tokens left", key, left)
+					}
+				}
+			})
+		})
+	}
+}
+
 // The rate is used up, and the owner of the quota is paused just when a replica first hears of that.
 func TestRefusalCostsNothingWhileAnOwnerIsPaused(t *testing.T) {
 	sim.Long(t)

@@ -89,10 +89,14 @@ func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clo
 		charge.Age, charge.HasMoved = age, true
 	}
 	var v store.Verdict
-	if now.Add(-charge.Age) >= refundFrom { // an owner that is just taking over hasn't told the store yet
+	if charge.IsCertain || now.Add(-charge.Age) >= refundFrom { // an owner that is just taking over hasn't told the store yet
 		c.o.Store.DecideCopy(&store.Request{Rule: n.Rule, Digest: n.Digest, Op: store.Settle, Tokens: r.Kept, Receipt: charge}, now, &v)
 	}
 	c.o.ignoredRefunds += charge.Tokens - r.Kept + v.Charged
+}
+
+func (c contents) RememberRefusal(i int, r reports.Refusal, now clock.Instant) {
+	c.o.Answers.Cancel(r.ID, i, r.Tokens, r.Kept, now)
 }
 
 func (c contents) CountSlots(i int, at []replica.Incarnation) { c.o.Slots.Count(i, at) }

@@ -333,6 +333,7 @@ func (m *member) Recharge(_ int, _ []byte, _ bool, notes []*reports.Note, charge
 
 func (m *member) Remember(int, reports.Charge, clock.Instant) int64                   { return 0 }
 func (m *member) Cancel(*reports.Note, reports.Refusal, clock.Instant, clock.Instant) {}
+func (m *member) RememberRefusal(int, reports.Refusal, clock.Instant)                 {}
 func (m *member) CountSlots(int, []replica.Incarnation)                               {}
 func (m *member) Answers(int, clock.Instant) []byte                                   { return []byte(m.answers) }
 func (m *member) Slots(int, clock.Instant) []byte                                     { return []byte(m.slots) }

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
@@ -109,7 +110,8 @@ func (p *partition) assigned() replica.Incarnation { return p.view.Assigned[p.nu
 func (p *partition) beginOwnership() {
 	// The buckets contain this replica's notes, and the reports that came with a copy. Another replica may still
 	// report the same requests.
-	contained := p.notes.Notes()
+	own := p.notes.Notes()
+	contained := slices.Clone(own)
 	for _, r := range p.consents {
 		if r.Number <= p.lastReports[r.From] {
 			contained = append(contained, r.Notes...)
@@ -120,7 +122,12 @@ func (p *partition) beginOwnership() {
 			p.remember(c)
 		}
 	}
-	for _, n := range contained {
+	for _, n := range contained[len(own):] { // the former owner has refunded these
+		for _, r := range n.Refused {
+			p.Store.RememberRefusal(p.number, r, p.now)
+		}
+	}
+	for _, n := range own {
 		p.cancelRefused(n)
 	}
 	p.lastReports.Raise(p.Self, p.notes.Written)

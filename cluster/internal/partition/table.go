@@ -61,9 +61,11 @@ type Store interface {
 
 	// Remember remembers a request as allowed, and returns the tokens that were charged for it before.
 	Remember(i int, c reports.Charge, now clock.Instant) (earlier int64)
-	// Cancel refunds what was charged for a request to the key of a note, unless that was before refundFrom. From then
+	// Cancel refunds what was charged for a request to the key of a note, unless an owner did so before refundFrom. From then
 	// on the request counts as charged, so that no report charges it.
 	Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clock.Instant)
+	// RememberRefusal is Cancel without the refund, which the buckets have already.
+	RememberRefusal(i int, r reports.Refusal, now clock.Instant)
 	// CountSlots finds out which requests run at the replicas that only ask. Until then no slot is granted.
 	CountSlots(i int, at []replica.Incarnation)
 	// Answers and Slots return what the next owner needs besides the buckets, for MergeRequests.
