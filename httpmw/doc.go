@@ -39,7 +39,8 @@
 //	RateLimit: "10 per 1 minute";r=9;t=6
 //
 // RateLimit-Policy lists the limits of the route. RateLimit has the remaining tokens of each rule, and
-// the seconds until there are more. The limit that has denied the request comes first, or else the
+// the seconds until there are more. Under a log or a queue, an allowed request has the time until all tokens are
+// back, and under a sliding window none. The limit that has denied the request comes first, or else the
 // limit with the fewest tokens left. Fields of other services behind a reverse proxy are merged. A request
 // that slack has admitted has only RateLimit-Policy.
 //

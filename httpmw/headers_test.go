@@ -6,7 +6,6 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -239,10 +238,6 @@ func checkRefund(t *testing.T, text string, used int64) {
 	after := send(free, "GET", "/").Header().Get("RateLimit")
 	if before != after {
 		t.Errorf("%s, %d used: before %s, after %s", text, used, before, after)
-	}
-	if strings.Contains(text, "sliding") { // the middleware can't compute the time
-		during, _, _ = strings.Cut(during, ";t=")
-		after, _, _ = strings.Cut(after, ";t=")
 	}
 	if during != after {
 		t.Errorf("%s, %d used: during the request %s, after %s", text, used, during, after)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"github.com/shoal-dev/shoal/internal/middleware"
@@ -80,7 +81,17 @@ func PathValue(name string) Key {
 		panic("httpmw: PathValue needs the name of a wildcard")
 	}
 	missing := fmt.Errorf("%w: path value %s missing; limit the handler inside the mux, and name a wildcard of its pattern", ErrNoKey, name)
-	return builtin(middleware.Plain("path value "+name, missing, func(r *http.Request) string { return r.PathValue(name) }))
+	return builtin(middleware.Plain("path value "+name, missing, func(r *http.Request) string { return pathValue(r, name) }))
+}
+
+// pathValue decodes the value if the router hasn't. chi and echo leave the escapes of an unusual spelling.
+func pathValue(r *http.Request, name string) string {
+	value := r.PathValue(name)
+	isRaw := r.URL != nil && strings.Contains(r.URL.RawPath, value)
+	if decoded, err := url.PathUnescape(value); isRaw && err == nil {
+		return decoded
+	}
+	return value
 }
 
 // Route counts by the matched pattern, such as "GET /users/{id}". The path is not part of the key,

@@ -249,3 +249,21 @@ func TestSpellingsOfHostsAndUsers(t *testing.T) {
 		}
 	}
 }
+
+// A value has one key, whether the router has decoded it or not, and isn't decoded twice.
+func TestSpellingsOfAPathValue(t *testing.T) {
+	for _, x := range []struct{ target, value, want string }{
+		{"/u/ann", "ann", "ann"},
+		{"/u/%61nn", "ann", "ann"},
+		{"/u/%61nn", "%61nn", "ann"},
+		{"/u/%2561nn", "%61nn", "%61nn"},
+		{"/%75/%2561nn", "%61nn", "%61nn"},
+		{"/%75/%2561nn", "%2561nn", "%61nn"},
+	} {
+		r := httptest.NewRequest("GET", x.target, nil)
+		r.SetPathValue("id", x.value)
+		if got, err := httpmw.PathValue("id").Key(r); got != x.want || err != nil {
+			t.Errorf("%+v: got %q, %v", x, got, err)
+		}
+	}
+}

@@ -80,7 +80,8 @@ func (i *Interceptor) Unary() grpc.UnaryClientInterceptor {
 }
 
 // Stream returns the interceptor for streams. A stream is one call, whatever the number of its messages,
-// and is never opened again. It holds its slot until RecvMsg has reported its end, or its context ends.
+// and is never opened again. It holds its slot until RecvMsg has reported its end, or the caller's
+// context ends. Closing the connection isn't enough.
 func (i *Interceptor) Stream() grpc.StreamClientInterceptor {
 	return func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 		c, err := i.newCall(ctx, method, nil, conn)

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// RetryAfter returns the time for which a response asks to pause, or 0. The first two lines come first.
-// Of the others, the longest time counts:
+// RetryAfter returns the time for which a response asks to pause, or 0. Retry-After comes first, and then
+// RateLimit. Of the others, the longest time counts:
 //
 //	Retry-After-Ms: 250                  with status 403, 429, 503 or 529 (OpenAI, Azure)
 //	Retry-After: 2                       the same; also "2.0" (Shopify) or a date (RFC 9110)
@@ -27,22 +27,21 @@ import (
 //	status 429                           a second (Stripe), except for Stripe's lock timeouts
 //
 // A time of 0 or in the past counts as a second. A response that isn't a refusal asks for no pause of a
-// second or less, because providers round up, and may have more tokens after a few milliseconds.
+// second or less, because providers round up, and may have more tokens after a few milliseconds. A response from a
+// cache, with Age or X-From-Cache, asks for no pause.
 //
 // Only GitHub's refusals have their reason in the body. RetryAfter reads the start of such a body, and
 // replaces r.Body so that the caller still gets all of it.
 func RetryAfter(r *http.Response) time.Duration {
+	if isFromCache(r) && !mayBeRefusal(r) {
+		return 0
+	}
 	if mayBeRefusal(r) || isFromGitHub(r) { // GitHub's GraphQL API refuses with status 200
 		if d := retryAfterField(r.Header); d > 0 {
 			return d
 		}
 	}
-	reset := max(
-		rateLimitField(r.Header), rateLimitDictionary(r.Header),
-		resetField(r, "X-RateLimit-"), resetField(r, "X-Rate-Limit-"), resetField(r, "RateLimit-"),
-		refillField(r, "Requests"), refillField(r, "Tokens"),
-	)
-	switch {
+	switch reset := untilReset(r); {
 	case reset > time.Second:
 		return reset
 	case !mayBeRefusal(r):
@@ -55,6 +54,22 @@ func RetryAfter(r *http.Response) time.Duration {
 		return time.Second
 	}
 	return 0
+}
+
+// untilReset returns the time until the provider has tokens again, by the fields about its limits, or 0.
+func untilReset(r *http.Response) time.Duration {
+	if r.Header.Get("RateLimit") != "" { // the older fields often have the time until all tokens are back
+		return max(rateLimitField(r.Header), rateLimitDictionary(r.Header))
+	}
+	return max(
+		resetField(r, "X-RateLimit-"), resetField(r, "X-Rate-Limit-"), resetField(r, "RateLimit-"),
+		refillField(r, "Requests"), refillField(r, "Tokens"),
+	)
+}
+
+func isFromCache(r *http.Response) bool {
+	age, _ := parseNumber(r.Header.Get("Age"))
+	return age > 0 || r.Header.Get("X-From-Cache") != ""
 }
 
 // statusOverloaded is Anthropic's status for an overloaded service.
@@ -75,7 +90,7 @@ func retryAfterField(h http.Header) time.Duration {
 	}
 	value := strings.TrimSpace(h.Get("Retry-After"))
 	if s, ok := parseNumber(value); ok {
-		return seconds(s)
+		return until(s, h)
 	}
 	if end, err := http.ParseTime(value); err == nil {
 		return seconds(end.Sub(providerTime(h)).Seconds())
@@ -97,6 +112,11 @@ func resetField(r *http.Response, prefix string) time.Duration {
 	if !ok {
 		return 0
 	}
+	return until(reset, h)
+}
+
+// until reads a number as seconds, or as a Unix time in seconds or milliseconds.
+func until(reset float64, h http.Header) time.Duration {
 	// No provider asks for a pause of 30 years, so the size of the number tells its meaning.
 	now := float64(providerTime(h).UnixMilli()) / 1000
 	switch {

@@ -45,7 +45,8 @@ const maxFileSize = 16 << 20
 //
 // A limit is a fixed window that begins at a multiple of its length since the Unix epoch. The name
 // of its rule is the same as for [Rules], such as "edge/path=%2Fapi%2F*/tenant". So the usage
-// stays after a change of the numbers, and after a change to a rules file. The end of a name with
+// stays after a change of the numbers. In a rules file it stays under "fixed aligned" with the same period,
+// for values that Rules doesn't respell. The end of a name with
 // more than 256 bytes is replaced by a digest.
 type Config struct {
 	domains  map[string]*tree

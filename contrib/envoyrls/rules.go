@@ -26,7 +26,7 @@ import (
 // A key with a value takes precedence over the key alone, at the first entry, then at the second, and so on.
 // The key for the limiter consists of the values of the keys alone. A single value is the key
 // itself; several values have a "/" between them. So a program that calls Node.Take with the rule
-// edge/remote_address and an address as the key shares the limit with Envoy.
+// edge/remote_address and an IPv4 address or an IPv6 /64 as the key shares the limit with Envoy.
 //
 // In names, and in keys with several values, write %2F for "/", %3D for "=" and %25 for "%", and in names
 // %40 for "@". Rules

@@ -41,7 +41,9 @@ func Quota(l bucket.Limit) string {
 // Limit returns the element of RateLimit for a decision.
 func Limit(d *bucket.Decision) string {
 	element := name(d.Limit) + ";r=" + Count(d.Remaining)
-	if more, known := UntilMore(d); known {
+	// UntilMore can be a whole window too long here, and a client that obeyed would lose half of its limit.
+	isVague := d.Allowed && d.Limit.Algorithm == bucket.SlidingWindow
+	if more, known := UntilMore(d); known && !isVague {
 		element += ";t=" + Count(RoundUp(more, time.Second))
 	}
 	return element
