@@ -19,9 +19,9 @@ const (
 	// maxUnanswered is the memory of all requests that a listener has read, and not answered yet. Beyond it, a
 	// connection may only have smallRequest, so that usual requests still pass.
 	maxUnanswered = 32 << 20
-	smallRequest  = 8 << 10
-	// lineBytes is the memory that net/http needs for a header, beside its text.
-	lineBytes = 100
+	smallRequest  = 16 << 10
+	// headerBytes is the memory that net/http needs for a header, beside its text.
+	headerBytes = 100
 )
 
 // Connections returns most, or the n-th part of the files that the process may open if that is less.
@@ -117,7 +117,8 @@ type conn struct {
 	net.Conn
 	listener   *listener
 	lastEvent  atomic.Uint64
-	unanswered atomic.Int64 // the memory for what was read since the last write
+	unanswered atomic.Int64 // the memory for what was read since the last answer
+	lastRead   atomic.Int64 // the memory for the last read
 	closeOnce  sync.Once
 }
 
@@ -129,7 +130,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		return n, err
 	}
 	c.touch()
-	memory := int64(n + lineBytes*bytes.Count(p[:n], []byte("\n")))
+	headers := bytes.Count(p[:n], []byte("\n")) + bytes.Count(p[:n], []byte(",")) // a Trailer lists headers
+	memory := int64(n + headerBytes*headers)
+	c.lastRead.Store(memory)
 	own, all := c.unanswered.Add(memory), c.listener.unanswered.Add(memory)
 	if own > smallRequest && all > maxUnanswered {
 		return 0, errors.Join(errors.New("too many large requests"), c.Conn.Close())
@@ -137,12 +140,16 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// answered frees the memory that counts for the connection.
-func (c *conn) answered() { c.listener.unanswered.Add(-c.unanswered.Swap(0)) }
+// setUnanswered replaces the memory that counts for the connection.
+func (c *conn) setUnanswered(memory int64) {
+	c.listener.unanswered.Add(memory - c.unanswered.Swap(memory))
+}
 
 func (c *conn) Write(p []byte) (int, error) {
 	c.touch()
-	c.answered()
+	if isInterim := bytes.HasPrefix(p, []byte("HTTP/1.1 100 ")); !isInterim {
+		c.setUnanswered(c.lastRead.Load()) // that may have had the beginning of the next request
+	}
 	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return 0, err
 	}
@@ -158,7 +165,8 @@ func (c *conn) CloseWrite() error {
 }
 
 func (c *conn) Close() error {
-	defer c.answered()
+	defer c.setUnanswered(0)
+	c.lastRead.Store(0)
 	defer c.closeOnce.Do(func() { c.listener.release(c) })
 	return c.Conn.Close()
 }

@@ -169,27 +169,42 @@ func TestHeadersAreBounded(t *testing.T) {
 
 // Unfinished requests with many headers can't fill the memory, and keep no usual request out.
 func TestUnansweredRequestsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		dial := serve(t, 1000, readBody)
-		const begin = "GET / HTTP/1.1\r\nHost: a\r\n"
-		large := begin + strings.Repeat("a:\n", 10_000) // a megabyte of memory
-		var strangers []net.Conn
-		for range 100 {
-			strangers = append(strangers, dial(large))
-		}
-		if got := status(dial(begin + "\r\n")); got != http.StatusOK {
-			t.Errorf("a usual request gets %d", got)
-		}
-		open := 0
-		for _, c := range strangers {
-			if _, err := c.Write([]byte("a")); err == nil {
-				open++
+	const begin = "POST / HTTP/1.1\r\nHost: a\r\n"
+	headers := strings.Repeat("a:\n", 10_000) // a megabyte of memory
+	for name, x := range map[string]struct {
+		text string
+		fit  int
+	}{
+		"headers":   {begin + headers, 33},
+		"continue":  {begin + headers + "Expect: 100-continue\r\nContent-Length: 9\r\n\r\n", 33},
+		"trailers":  {begin + "Transfer-Encoding: chunked\r\nTrailer: " + strings.Repeat("a,", 10_000) + "a\r\n\r\n1", 33},
+		"pipelined": {begin + "\r\n" + begin + headers[:3000], 330},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dial := serve(t, 1000, readBody)
+			var strangers []net.Conn
+			for range 2 * x.fit {
+				c := dial(x.text)
+				go io.Copy(io.Discard, c)
+				strangers = append(strangers, c)
+				synctest.Wait()
 			}
-			c.Close()
-		}
-		synctest.Wait()
-		if got := status(dial(large + "\r\n")); open > 33 || got != http.StatusOK {
-			t.Errorf("%d requests were kept; afterwards a large request gets %d", open, got)
-		}
-	})
+			if got := status(dial(begin + "\r\n")); got != http.StatusOK {
+				t.Errorf("%s: a usual request gets %d", name, got)
+			}
+			open := 0
+			for _, c := range strangers {
+				if _, err := c.Write(nil); err == nil {
+					open++
+				}
+			}
+			for _, c := range strangers {
+				c.Close()
+			}
+			synctest.Wait()
+			if got := status(dial(begin + headers + "\r\n")); open > x.fit || got != http.StatusOK {
+				t.Errorf("%s: %d requests were kept; afterwards a large request gets %d", name, open, got)
+			}
+		})
+	}
 }
