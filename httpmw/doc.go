@@ -120,7 +120,8 @@
 // # Queues and running requests
 //
 // Under a leaky bucket, an allowed request waits for its turn before the handler is called. If the
-// client hangs up earlier, the request leaves the queue.
+// client hangs up earlier, the request leaves the queue, but stays charged under its other limits. Over HTTP/1.1,
+// net/http notices that only if the request has no body.
 //
 // Under a limit on running requests, such as "2 concurrent", a request counts until its handler
 // returns or panics. A client that hangs up ends only the context; a handler that ignores the

@@ -78,6 +78,7 @@ func (q *Request[R]) waitForTokens() error {
 		if p.Decided {
 			continue
 		}
+		q.hasQueued = true
 		err := p.record(p.Limit.Wait(q.Context, p.Rule, p.Key, p.tokens))
 		if err != nil || p.IsDenied() {
 			return err
@@ -138,6 +139,7 @@ func (q *Request[R]) waitForTurn() error {
 	if deadline, ok := q.Deadline(); ok && time.Until(deadline) < delay {
 		return context.DeadlineExceeded
 	}
+	q.hasQueued = true
 	return sleep(q, delay)
 }
 

@@ -92,10 +92,10 @@ func TestDelay(t *testing.T) {
 	})
 }
 
-// A call that can't wait for its turn leaves the queue of a leaky bucket at once, and is charged nowhere.
+// A call that can't wait for its turn leaves the queue of a leaky bucket at once. If it never waited, it is charged nowhere.
 func TestCallsThatLeaveAQueue(t *testing.T) {
 	const patience = 100 * time.Millisecond
-	for _, text := range []string{"2/day", "2/day fixed", "1 concurrent"} {
+	for _, text := range []string{"3/day", "3/day fixed", "1 concurrent"} {
 		for _, isNested := range []bool{false, true} {
 			simulate(t, fmt.Sprint(text, ", nested ", isNested), func(s *service) {
 				other, queue := newLimit("other", text), newLimit("queue", "1/second leaky burst 2")
@@ -126,7 +126,27 @@ func TestWait(t *testing.T) {
 		if waited := time.Since(start); waited != 2*time.Second {
 			s.t.Errorf("waited %v", waited)
 		}
-		s.want(h, s.hangingUpAfter(time.Millisecond), undecided)
+		s.want(h, s.within(time.Millisecond), undecided)
 		s.wantLeft(day, "everybody", 7)
 	})
+}
+
+// A client that hangs up in a shared queue still pays under its own limit, so it can't fill the queue.
+func TestHangingUpInAQueue(t *testing.T) {
+	for name, queue := range map[string]func(s *service) limit{
+		"leaky": func(*service) limit { return newLimit("queue", "1/minute leaky burst 60") },
+		"Wait":  func(s *service) limit { return newLimit("queue", "1/minute", func(l *limit) { l.Wait = s.node.Wait }) },
+	} {
+		simulate(t, name, func(s *service) {
+			own, shared := newLimit("own", "5/day"), queue(s)
+			s.want(s.wrap(respond, shared), call{}, ok)
+			for _, h := range []handler{s.wrap(respond, own, shared), s.wrap(s.wrap(respond, shared), own)} {
+				h(s.hangingUpAfter(time.Second))
+			}
+			s.wantLeft(own, "everybody", 3)
+			if d, err := s.node.Peek(s.t.Context(), shared.Rule, "everybody", 0); err != nil || d.ResetAfter > time.Minute {
+				s.t.Errorf("the turns weren't given back: %+v, %v", d, err)
+			}
+		})
+	}
 }

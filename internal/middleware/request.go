@@ -30,6 +30,7 @@ type Request[R any] struct {
 	waiter       Waiter
 	outer        *Request[R]           // of the next middleware around this one, or nil
 	admitted     time.Time             // zero unless a part has a ledger
+	hasQueued    bool                  // the request has begun to wait for its turn
 	deniedInside atomic.Bool           // a limit inside of the handler has denied the request
 	cost         atomic.Pointer[int64] // set by SetCost, or nil
 	stalled      atomic.Bool           // the response has already waited for a silent replica
@@ -144,6 +145,11 @@ func (q *Request[R]) admit() (*Denial, error) {
 		err = q.waitForTurn()
 	}
 	switch {
+	case err != nil && q.hasQueued && q.Err() != nil:
+		// A turn comes back only if nobody waits behind it. If the other charges came back too, a client could
+		// fill a shared queue past its own limit, by hanging up.
+		q.leaveQueues()
+		return nil, err
 	case err != nil:
 		q.giveBack()
 		q.markDenied() // the limits around q give their charges back, too

@@ -86,10 +86,15 @@ func (q *Request[R]) ReportUnseen(cause string) {
 }
 
 // giveBack undoes the charges of a request that doesn't go on, and frees its slots.
-func (q *Request[R]) giveBack() {
+func (q *Request[R]) giveBack() { q.undo(func(*Part[R]) bool { return true }) }
+
+// leaveQueues is giveBack for only the turns and the slots.
+func (q *Request[R]) leaveQueues() { q.undo(func(p *Part[R]) bool { return q.delayOf(p) > 0 }) }
+
+func (q *Request[R]) undo(isUndone func(*Part[R]) bool) {
 	var calls []func()
 	for _, p := range q.Parts {
-		if !p.Decision.Receipt.IsFree() {
+		if isUndone(p) && !p.Decision.Receipt.IsFree() {
 			calls = q.appendSettlement(calls, p, 0)
 		}
 	}
