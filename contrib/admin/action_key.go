@@ -51,7 +51,7 @@ func (a *admin) usedPlan(ctx context.Context, form url.Values) (target, bucket.U
 	}
 	slices.Sort(plans)
 	if plans = slices.Compact(plans); len(plans) > 1 {
-		return target{}, bucket.Usage{}, fmt.Errorf("rule: has several plans; give the customer's, one of %s", strings.Join(plans, ", "))
+		return target{}, bucket.Usage{}, fmt.Errorf("rule: has several plans; give the customer's, one of %s; for the rule without a plan, also give its limits in the field text", strings.Join(plans, ", "))
 	}
 	return a.usedTarget(ctx, form)
 }

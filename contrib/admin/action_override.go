@@ -14,6 +14,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/exception"
 )
 
 // This file has the actions that make and end overrides.
@@ -87,6 +88,10 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 		} else if hides(o, earlier) {
 			p.Effects = append(p.Effects, "Afterwards this applies again, unless you end it: "+summary(earlier)+".")
 		}
+	}
+	hasExceptions := func(r *bucket.Rule) bool { return len(exception.List(r)) > 0 }
+	if o.Rule != "" && o.Digest == "" && slices.ContainsFunc(s.rules, hasExceptions) {
+		p.Effects = append(p.Effects, "Exceptions in the rules file come first, for their keys.")
 	}
 	p.record = record{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
 	p.run = func() (result, error) {

@@ -67,7 +67,10 @@ func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (foun
 		case err != nil && len(targets) == 1:
 			return nil, err
 		case errors.Is(err, cluster.ErrNotRateLimit):
-			f.Standing, f.Verdict = unused, "This rule limits running requests. It denies only while too many of them run, and keeps no usage."
+			f.Standing, f.Verdict = unused, "This rule limits running requests. It denies while too many of them run, which this page can't see."
+			if slices.ContainsFunc(f.Overrides, func(o override) bool { return o.Block }) {
+				f.Standing, f.Verdict = denied, "Denied: the key is blocked by an override."
+			}
 		case err != nil:
 			f.Standing, f.Verdict = unclear, "Unknown: "+err.Error()
 		}

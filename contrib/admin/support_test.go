@@ -283,3 +283,9 @@ func TestQuestionNamesWhatComesBack(t *testing.T) {
 		s.wantNot(s.browse("/limit", change("quota = 1100/month calendar", "100h")), "Afterwards this applies again")
 	})
 }
+
+func TestBlockUnderALimitOnRunningRequests(t *testing.T) {
+	s := newServer(t)
+	s.ask("POST", "/block", form("rule", "slots", "key", "alice", "until", "1h"))
+	s.want(s.ask("POST", "/peek", form("key", "alice")), "Denied: the key is blocked")
+}

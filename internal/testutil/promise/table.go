@@ -47,7 +47,7 @@ var table = [...]row{
 	},
 	SilentOwner: {
 		situation: "the owner is slow or silent, packets are lost, processes are starved; an `AskOnly` replica is cut off",
-		over:      cell{"≤ max(b, N) + r·t while it lasts; charged afterwards", withoutOwner},
+		over:      cell{"≤ max(b, N) + r·t while it lasts; [charged afterwards](#late-charges), unless it has come back", withoutOwner},
 		early:     cell{"while it lasts; afterwards only for keys that were over their limit", unbounded},
 		forgotten: cell{"none", zero},
 	},
@@ -71,7 +71,7 @@ var table = [...]row{
 	},
 	FullMemory: {
 		situation: "memory is full",
-		over:      cell{"0", zero},
+		over:      cell{"0, except for a key that has [shared a bucket](#memory)", zero},
 		early:     cell{"only new keys of the rule that filled it", zero}, // the bound of every other key
 		forgotten: cell{"none while the cluster has room for each bucket twice; otherwise counted and logged", zero},
 	},

@@ -125,6 +125,12 @@ export class Chart {
     draw.setLineDash([]);
     const label = "limit " + (this.series.slow() ? format(Math.round(last)) : this.series.amount(this.series.limit));
     draw.font = "600 " + draw.font;
+    const beginsWithBurst = !this.series.slow() && heights[0].most > 1.1 * this.series.limit;
+    if (beginsWithBurst) {
+      draw.fillStyle = text;
+      draw.textAlign = "left";
+      draw.fillText("first burst", x(points[0].t) + 6, y(heights[0].most) + 8);
+    }
     const width = draw.measureText(label).width + 14;
     draw.fillStyle = text;
     draw.beginPath();

@@ -41,7 +41,7 @@ export function show({replicas, split}, series) {
     li.className = r.state;
     setText(part(".state"), (split && !ended ? `side ${"AB"[r.side]}, ` : "") + r.state);
     setText(part(".allowed"), ended ? "not running" : series.amount(allowed[r.number] ?? 0, "allowed"));
-    setText(part(".share"), ended ? "the others own its keys" : `owns ${Math.round(r.share * 100)} % of all possible keys`);
+    setText(part(".share"), ended ? "the others decide for its keys" : `owns ${Math.round(r.share * 100)} % of all possible keys`);
     part("a").href = `http://${r.address}/metrics`;
     part("a").hidden = part(".stop").hidden = part(".kill").hidden = ended;
     part(".start").hidden = !ended;
