@@ -208,8 +208,8 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 //
 // A refund still works after the partition has moved to another owner. It is ignored if the owner
 // has crashed since, or was paused for a second: the current owner may then lack the charge. The refund of a
-// Degraded decision takes effect when an owner answers again. It is ignored if no other replica could be asked, after Wait or
-// an earlier Settle, and once this replica has sent the owner 2,048 further requests. Ignored refunds are no
+// Degraded decision takes effect when an owner answers again. In the decision's first minute, it is ignored if no other
+// replica could be asked, after Wait or an earlier Settle, and once this replica has sent the owner 2,048 further requests. Ignored refunds are no
 // error; Metrics.IgnoredRefunds counts their tokens.
 //
 // Refund returns within Config.RequestTimeout, and works even if ctx has ended. After ErrNoOwner the
@@ -227,7 +227,7 @@ func (n *Node) refund(ctx context.Context, s settlement) (d bucket.Decision, err
 	s.rule = s.ruleOfCharge()
 	var a answer
 	switch {
-	case s.earlier.Degraded:
+	case s.earlier.Degraded && s.now.Sub(s.earlier.Time) < transport.ReportTime:
 		return n.refundDegraded(s), nil
 	case s.earlier.Report != nil:
 		a, err = n.refundSlack(ctx, n.questionFor(s), s.earlier.Report.(*slack.Report))

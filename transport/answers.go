@@ -32,9 +32,9 @@ const (
 
 	// maxPairs bounds the memory, to 128 MB in the worst case.
 	maxPairs = 1024
-	// reportTime is the time after a decision in which a replica may report a charge
+	// ReportTime is the time after a decision in which a replica may report a charge
 	// for the same request. Append leaves out older answers, and a new pair drops the older pairs.
-	reportTime = time.Minute
+	ReportTime = time.Minute
 	// maxAppend bounds the answers that Append adds. Each takes less than 100 bytes.
 	maxAppend = 10_000
 )
@@ -86,7 +86,7 @@ func (a *AnswerCache) makeRoom(now clock.Instant) {
 	var oldest pair
 	used := clock.Never
 	for p, h := range a.pairs {
-		if now.Sub(h.used) > reportTime {
+		if now.Sub(h.used) > ReportTime {
 			delete(a.pairs, p)
 		} else if h.used < used {
 			oldest, used = p, h.used
@@ -240,7 +240,7 @@ func (h *recent) about(partition int, now clock.Instant) (answers []remembered) 
 			if r.counter == 0 || int(r.partition) != partition {
 				continue
 			}
-			if now <= r.decided.Add(reportTime) {
+			if now <= r.decided.Add(ReportTime) {
 				answers = append(answers, *r)
 			}
 		}

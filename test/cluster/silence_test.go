@@ -245,6 +245,25 @@ func TestDegradedChargeIsSettled(t *testing.T) {
 	})
 }
 
+// A new owner doesn't get the ids of old requests.
+func TestOldDegradedChargeIsSettledAfterAMove(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		rule, asker, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
+		key := owner.KeyOf(rule, 0)
+		owner.Host.Pause()
+		d := asker.MustTake(rule, key, 5)
+		owner.Host.Resume()
+		time.Sleep(65 * time.Second)
+		s.Leave(owner)
+		_, err := asker.Settle(s.Context(), d.Receipt, 2)
+		time.Sleep(2 * time.Second)
+		if left := asker.Left(rule, key); left != 8 || !d.Degraded || err != nil {
+			t.Errorf("%d tokens are left after %+v, %v", left, d, err)
+		}
+	})
+}
+
 // Requests between a crash and the takeover end at their true costs.
 func TestRefundsBeforeATakeover(t *testing.T) {
 	sim.Long(t)
