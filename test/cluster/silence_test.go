@@ -251,11 +251,16 @@ func TestOldDegradedChargeIsSettledAfterAMove(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule, asker, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
+		for n := 1; asker.Locate(rule, key).Standby == asker.Status().Name; n++ { // a standby would remember the id
+			key = owner.KeyOf(rule, n)
+		}
 		owner.Host.Pause()
 		d := asker.MustTake(rule, key, 5)
 		owner.Host.Resume()
 		time.Sleep(65 * time.Second)
-		s.Leave(owner)
+		for _, r := range s.Others(asker) {
+			s.Leave(r)
+		}
 		_, err := asker.Settle(s.Context(), d.Receipt, 2)
 		time.Sleep(2 * time.Second)
 		if left := asker.Left(rule, key); left != 8 || !d.Degraded || err != nil {
