@@ -104,7 +104,8 @@
 //   - if the handler writes nothing, hijacks the connection before it calls WriteHeader, or has the
 //     status of a call in the body; the log has a warning then
 //
-// Handlers write nothing behind the middleware adaptor of Fiber, and when they return an error to echo.
+// The limit looks when the response begins, so a later panic changes nothing. A cost from [SetCost] counts however
+// the request ends. Handlers write nothing behind the middleware adaptor of Fiber, and when they return an error to echo.
 // See "Other routers" in docs/recipes.md.
 //
 // # gRPC and Connect
