@@ -114,7 +114,7 @@ type Config struct {
 	// MaxMemory bounds the memory of buckets and copies in bytes, at least 1 MiB. A bucket that
 	// isn't full takes 40 to 60 bytes at its owner and as many at its standby; a SlidingLog takes
 	// 9 more for each token. One rule gets at most 3/4 of it for new keys. Further new keys of that
-	// rule share buckets, and may be denied early; other keys and rules notice nothing. The garbage
+	// rule share buckets, and may be denied early; other keys and small rules notice nothing. The garbage
 	// collector needs as much again, unless GOMEMLIMIT is set. Default: 128 MiB, for about two million
 	// buckets of one rule.
 	MaxMemory int64

@@ -48,7 +48,8 @@ type Override struct {
 	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". "" stands for all rules:
 	// that is the kill switch, whose Change must be "mode off" or "mode shadow".
 	Rule string
-	// Key is the key that the override is for, or "" for all keys. Only its digest is kept, so Overrides returns "".
+	// Key is the key that the override is for, or "" for all keys. It is the key that the route counts by: with
+	// httpmw.Hashed, the result of the key function. Only its digest is kept, so Overrides returns "".
 	Key string
 	// Change has a mode, new numbers for limits of the rule, or both; see bucket.ParseChange. It has at most 512 bytes,
 	// and is "" for a block alone.

@@ -69,7 +69,7 @@ func (n *Node) Settle(ctx context.Context, receipt bucket.Receipt, tokens int64)
 }
 
 // Adjust changes the usage of key without a receipt. If there is a receipt, prefer Settle and Refund: they
-// know how old the charge is, and so free no tokens of other requests.
+// know how old the charge is, and so free no tokens of other requests, unless a failure intervenes.
 //
 // A positive number is charged like a higher cost in Settle: always, and with a debt if necessary. Use it for
 // a cost that has arisen without a Take, for example after a Peek. A negative number gives so many tokens

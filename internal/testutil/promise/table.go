@@ -72,7 +72,7 @@ var table = [...]row{
 	FullMemory: {
 		situation: "memory is full",
 		over:      cell{"0, except for a key that has [shared a bucket](#memory)", zero},
-		early:     cell{"only new keys of the rule that filled it", zero}, // the bound of every other key
+		early:     cell{"only new keys of the rules that filled it", zero}, // the bound of every other key
 		forgotten: cell{"none while the cluster has room for each bucket twice; otherwise counted and logged", zero},
 	},
 }
