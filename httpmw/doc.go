@@ -122,7 +122,8 @@
 //
 // Under a leaky bucket, an allowed request waits for its turn before the handler is called. If the
 // client hangs up earlier, the request leaves the queue, but stays charged under its other limits. Over HTTP/1.1,
-// net/http notices that only if the request has no body.
+// net/http notices that only if the request has no body. A turn that others wait behind stays unused, so give each
+// client a rate limit before a shared queue; a limit on running requests isn't enough.
 //
 // Under a limit on running requests, such as "2 concurrent", a request counts until its handler
 // returns or panics. A client that hangs up ends only the context; a handler that ignores the

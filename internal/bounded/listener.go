@@ -1,7 +1,6 @@
 package bounded
 
 import (
-	"bytes"
 	"errors"
 	"net"
 	"sync"
@@ -15,13 +14,6 @@ const (
 	writeTimeout = 10 * time.Second
 	// evictionTime is how long a listener waits for an evicted connection to end, before it evicts another.
 	evictionTime = 100 * time.Millisecond
-
-	// maxUnanswered is the memory of all requests that a listener has read, and not answered yet. Beyond it, a
-	// connection may only have smallRequest, so that usual requests still pass.
-	maxUnanswered = 32 << 20
-	smallRequest  = 16 << 10
-	// headerBytes is the memory that net/http needs for a header, beside its text.
-	headerBytes = 100
 )
 
 // Connections returns most, or the n-th part of the files that the process may open if that is less.
@@ -40,11 +32,10 @@ func Listener(l net.Listener, n int) net.Listener {
 
 type listener struct {
 	net.Listener
-	places     chan struct{} // has an element for each connection that the server hasn't closed
-	events     atomic.Uint64 // numbers the reads and writes of all connections
-	closed     chan struct{}
-	closeOnce  sync.Once
-	unanswered atomic.Int64 // of all connections
+	places    chan struct{} // has an element for each connection that the server hasn't closed
+	events    atomic.Uint64 // numbers the reads and writes of all connections
+	closed    chan struct{}
+	closeOnce sync.Once
 
 	mu    sync.Mutex
 	conns map[*conn]bool // without the evicted ones
@@ -115,41 +106,23 @@ func (l *listener) release(c *conn) {
 
 type conn struct {
 	net.Conn
-	listener   *listener
-	lastEvent  atomic.Uint64
-	unanswered atomic.Int64 // the memory for what was read since the last answer
-	lastRead   atomic.Int64 // the memory for the last read
-	closeOnce  sync.Once
+	listener  *listener
+	lastEvent atomic.Uint64
+	closeOnce sync.Once
 }
 
 func (c *conn) touch() { c.lastEvent.Store(c.listener.events.Add(1)) }
 
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if n == 0 {
-		return n, err
-	}
-	c.touch()
-	headers := bytes.Count(p[:n], []byte("\n")) + bytes.Count(p[:n], []byte(",")) // a Trailer lists headers
-	memory := int64(n + headerBytes*headers)
-	c.lastRead.Store(memory)
-	own, all := c.unanswered.Add(memory), c.listener.unanswered.Add(memory)
-	if own > smallRequest && all > maxUnanswered {
-		return 0, errors.Join(errors.New("too many large requests"), c.Conn.Close())
+	if n > 0 {
+		c.touch()
 	}
 	return n, err
 }
 
-// setUnanswered replaces the memory that counts for the connection.
-func (c *conn) setUnanswered(memory int64) {
-	c.listener.unanswered.Add(memory - c.unanswered.Swap(memory))
-}
-
 func (c *conn) Write(p []byte) (int, error) {
 	c.touch()
-	if isInterim := bytes.HasPrefix(p, []byte("HTTP/1.1 100 ")); !isInterim {
-		c.setUnanswered(c.lastRead.Load()) // that may have had the beginning of the next request
-	}
 	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return 0, err
 	}
@@ -165,8 +138,6 @@ func (c *conn) CloseWrite() error {
 }
 
 func (c *conn) Close() error {
-	defer c.setUnanswered(0)
-	c.lastRead.Store(0)
 	defer c.closeOnce.Do(func() { c.listener.release(c) })
 	return c.Conn.Close()
 }

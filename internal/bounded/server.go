@@ -18,11 +18,10 @@ const (
 // between two requests, and its log. Serve it on a Listener. The handler bounds the bodies that it reads.
 func HTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 	return &http.Server{
-		Handler:                      handler,
-		DisableGeneralOptionsHandler: true, // it would read bodies before any check of the caller
-		MaxHeaderBytes:               maxHeaderBytes,
-		ReadTimeout:                  readTimeout,
-		IdleTimeout:                  idleTimeout,
-		ErrorLog:                     slog.NewLogLogger(Log(log).Handler(), slog.LevelWarn),
+		Handler:        handler,
+		MaxHeaderBytes: maxHeaderBytes,
+		ReadTimeout:    readTimeout,
+		IdleTimeout:    idleTimeout,
+		ErrorLog:       slog.NewLogLogger(Log(log).Handler(), slog.LevelWarn),
 	}
 }
