@@ -36,6 +36,7 @@
 // and a key that the middleware has combined of several parts, as with PerRoute or FirstOf, in that form.
 //
 // A network matches the keys that read as an address or a smaller network in it, and the smallest network is strongest.
+// The mode and each limit are resolved separately, so a limit inside a network that is off also needs "mode enforce".
 // So give networks only to rules that count by the address alone: a user who is called "10.0.0.1" would match too. The
 // middleware counts IPv6 clients by their /64, so give at least that.
 //
