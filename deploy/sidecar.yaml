@@ -38,9 +38,15 @@ data:
             keepalive 32;
         }
 
+        map $http_upgrade $connection_upgrade {  # for WebSockets
+            default upgrade;
+            ""      close;
+        }
+
         server {
             listen 8080;
-            satisfy all;  # or an inherited "satisfy any" would skip the limit
+            satisfy all;             # or an inherited "satisfy any" would skip the limit
+            client_max_body_size 0;  # your site decides
 
             location / {
                 auth_request /_shoal;
@@ -48,6 +54,9 @@ data:
                 auth_request_set $shoal_retry_after $upstream_http_retry_after;
                 error_page 500 = @limited;
                 proxy_pass http://127.0.0.1:3000;
+                proxy_http_version 1.1;
+                proxy_set_header Upgrade $http_upgrade;
+                proxy_set_header Connection $connection_upgrade;
                 proxy_set_header Host $host;
                 proxy_set_header X-Forwarded-For $remote_addr;
                 proxy_set_header X-Forwarded-Proto $scheme;
