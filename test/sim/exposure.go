@@ -125,6 +125,9 @@ func (t *trial) mayStartFromZero(c *call) bool {
 		if !x.is(split) || !x.lasted.covers(c.span) { // the asker may reach the other side before the counts have met
 			deciders = append(deciders, t.holders(t.key, func(v *view) bool { return v.seenBy == asker && v.overlaps(c.span) })...)
 		}
+		if isHealed := c.to > x.lasted.to; isHealed && !x.isAlone { // an asker whose owner has crashed follows any other
+			deciders = namesOf(t.servers(c.span))
+		}
 		return slices.ContainsFunc(deciders, func(name string) bool {
 			return t.areAllHolders(x, t.outOfReach(x, name)) && !t.isBelowMinimum(x, name)
 		})
