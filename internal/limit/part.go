@@ -56,6 +56,7 @@ func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
 
 // LeastWait returns a time for which a bucket must still lack the tokens of a request, if it lacks them now and a
 // request for so many more tokens has to wait for wait nanoseconds. The result is 0 if that tells nothing.
+// Calendar windows count as Per here, so for a wait over several of them, the result is off by the difference.
 func (p *Part) LeastWait(more, wait int64) int64 {
 	switch {
 	case p.Spec.Count == 0:
