@@ -158,3 +158,12 @@ func TestRegressions(t *testing.T) {
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})
 }
+
+// A new replica deleted the snapshot of an owner, because a former owner had saved the same buckets for a moment.
+func TestJoinerKeepsTheSnapshotsOfMembers(t *testing.T) {
+	sim.Long(t)
+	sim.Check(t, sim.Schedule{Seed: 26360010, Setup: sim.Setup{Replicas: 3, Zones: 2, Disks: "shared", Distance: 47 * time.Millisecond, Light: true}, Bursts: []sim.Burst{{
+		{Kind: "join", Nodes: []int{5}},
+		{At: 24746 * time.Millisecond, Kind: "kill all"},
+	}}})
+}

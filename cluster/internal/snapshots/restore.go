@@ -26,12 +26,13 @@ const (
 type loading struct {
 	listed map[snapshotName]bool // found in the storage at the last look; nil before it, and after a Reload
 	// The name of a whole snapshot stands for its series from here on.
-	unread   []snapshotName            // listed, and not loaded yet
-	restored map[snapshotName][]string // loaded, and not discarded yet; with the files that have the right seal
-	orphans  map[snapshotName]bool     // see askAboutOrphans
-	retireAt time.Time                 // restoredTime after the last load; zero if nothing is due
-	giveUpAt time.Time                 // reloadTime after the last Reload
-	failing  bool
+	unread     []snapshotName            // listed, and not loaded yet
+	restored   map[snapshotName][]string // loaded, and not discarded yet; with the files that have the right seal
+	superseded map[snapshotName]bool     // at the start; see retireSuperseded
+	orphans    map[snapshotName]bool     // see askAboutOrphans
+	retireAt   time.Time                 // restoredTime after the last load; zero if nothing is due
+	giveUpAt   time.Time                 // reloadTime after the last Reload
+	failing    bool
 }
 
 // Restore loads all snapshots. An error is only logged, because the service must start, and Tidy
@@ -41,7 +42,21 @@ func (s *Saver) Restore(ctx context.Context) {
 	if !s.loading.failing && len(s.loading.listed) == 0 {
 		s.Log.Info("the storage has no snapshots, so this replica restores no limits")
 	}
-	s.retire(everySnapshot) // as far as other snapshots supersede them
+	s.loading.superseded = map[snapshotName]bool{}
+	for n := range s.loading.restored {
+		s.loading.superseded[n] = !s.Buckets.Needs(n.String())
+	}
+	if s.Alone {
+		s.retireSuperseded()
+	}
+}
+
+// retireSuperseded discards the orphans whose buckets were in other snapshots too, so that a crash loop doesn't fill the
+// storage. The members must be known: the other snapshot may be that of a former owner, which soon drops the buckets,
+// and an owner saves them again only after a change.
+func (s *Saver) retireSuperseded() {
+	s.retire(func(n snapshotName) bool { return s.loading.superseded[n] && s.isOrphan(n) })
+	s.loading.superseded = nil
 }
 
 // Reload restores the snapshots of all other replicas, also if they were restored before. A replica that has
@@ -64,6 +79,9 @@ func (s *Saver) Tidy(ctx context.Context) {
 		s.deleteObsolete(ctx)
 		if !s.awaitChores(ctx) {
 			break
+		}
+		if s.knowsMembers.Load() && s.loading.superseded != nil {
+			s.retireSuperseded()
 		}
 		if s.mustAsk.Swap(false) {
 			s.askAboutOrphans()
@@ -102,8 +120,6 @@ func (s *Saver) awaitChores(ctx context.Context) bool {
 	}
 	return idle.Wait(ctx, s.chores)
 }
-
-func everySnapshot(snapshotName) bool { return true }
 
 // isOrphan reports whether the writer of a snapshot is gone. A member deletes its own snapshots.
 func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.self) }

@@ -53,6 +53,9 @@ func (s *Saver) Run(ctx context.Context) {
 		if !idle.WaitAtMost(ctx, s.urgent, saveInterval) {
 			return
 		}
+		if !s.knowsMembers.Swap(true) {
+			s.chores.Send()
+		}
 		if s.Alone && len(s.Buckets.Unsaved()) > 0 { // a second process may be counting, too
 			s.mustList.Store(true)
 			s.chores.Send()

@@ -104,6 +104,7 @@ type Saver struct {
 	mustList       atomic.Bool // the storage may have new snapshots
 	mustReload     atomic.Bool // see Reload
 	mustAsk        atomic.Bool // see Leave
+	knowsMembers   atomic.Bool // the first save is due, so the replica has had saveInterval to find its cluster
 	bases, missing nameList    // see findMissing
 	late           nameList    // snapshots whose save was given up, and may have succeeded
 	obsolete       nameList    // snapshots to delete

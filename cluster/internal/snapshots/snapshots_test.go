@@ -232,6 +232,7 @@ func TestChangesAreSaved(t *testing.T) {
 			if b.texts[1] != fmt.Sprint("last", i) || b.override != "off" || b.age != time.Hour {
 				t.Errorf("restored %v and %q after %v", b.texts, b.override, b.age)
 			}
+			time.Sleep(4 * time.Second) // until it knows the members
 			b.set(1, fmt.Sprint("last", i+1))
 			b.end()
 			b.Finish()
