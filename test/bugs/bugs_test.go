@@ -39,7 +39,7 @@ var singleBugs = []bug{
 	{
 		"a replica that joins gets no overrides", "cluster/handler.go",
 		`n.overrides.Wake()`, ``,
-		"test/sim", "TestMembersChange",
+		"test/cluster", "TestJoinerHasTheOverridesWhenReady",
 	},
 	{
 		"the kill switch yields to a key", "cluster/in_force.go",
@@ -229,7 +229,7 @@ var singleBugs = []bug{
 	{
 		"one undeletable snapshot stops all deletions", "cluster/internal/snapshots/delete.go",
 		"\tif isStopped(ctx) {", "\t<-ctx.Done()\n\tif isStopped(ctx) {",
-		"test/sim", "TestOtherPromises/a_snapshot",
+		"cluster/internal/snapshots", "TestUndeletableSnapshotStopsNoOther",
 	},
 	{
 		"calendars keep the wall clock of the start", "cluster/node.go",
@@ -252,8 +252,8 @@ var singleBugs = []bug{
 		"test/cluster", "TestRefusedClientHoldsNoSharedTokens",
 	},
 	{
-		"TakeAll forgets denials", "cluster/doubts.go",
-		`if !decision.Allowed {`, `if false {`,
+		"TakeAll forgets denials", "cluster/take_all.go",
+		`slices.ContainsFunc(g.charges, g.wasDenied)`, `false`,
 		"test/cluster", "TestRetriesCostNoQuota",
 	},
 	{

@@ -87,3 +87,17 @@ func TestOldSnapshotRevivesNoOverride(t *testing.T) {
 		wantMode(s, "5/minute", bucket.Enforce, s.Replicas...)
 	})
 }
+
+func TestJoinerHasTheOverridesWhenReady(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		switchOff(s, s.Replicas[0], time.Hour)
+		for range 3 {
+			joiner := s.Start(1)[0]
+			if err := joiner.WaitReady(s.Context()); err != nil {
+				t.Fatal(err)
+			}
+			wantMode(s, "5/minute", bucket.Off, joiner)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -117,6 +118,15 @@ func TestRetriesCostNoQuota(t *testing.T) {
 					})
 				}
 				time.Sleep(2 * time.Second)
+				var taken int64
+				for _, d := range slices.Concat(askers[0].Metrics().Decisions, askers[1].Metrics().Decisions) {
+					if d.Rule == "quota" {
+						taken += d.Count
+					}
+				}
+				if taken > customers*(5+2) { // only the first refusal at each asker needs a refund
+					t.Errorf("the quota was charged %d times", taken)
+				}
 				happen(s)
 				retries.Wait()
 				s.Calm()

@@ -30,6 +30,7 @@ type disk struct {
 	member  replica.Incarnation // the process that all others see
 	started replica.Incarnation // the latest process; they count from 1
 	locked  string              // the name of a file that can't be loaded
+	kept    string              // the name of a file that can't be deleted
 }
 
 func (d *disk) Save(_ context.Context, name string, data []byte) error {
@@ -66,6 +67,9 @@ func (d *disk) List(context.Context) ([]string, error) {
 func (d *disk) Delete(_ context.Context, name string) error {
 	d.Lock()
 	defer d.Unlock()
+	if name == d.kept {
+		return fs.ErrPermission
+	}
 	if d.err == nil {
 		delete(d.files, name)
 	}
@@ -587,6 +591,27 @@ func TestSaveThatTheEndInterruptsLeavesNoFile(t *testing.T) {
 		time.Sleep(time.Second)
 		if names, _ := d.List(t.Context()); err != nil || len(names) != 1 {
 			t.Errorf("%v, with the files %q", err, names)
+		}
+	})
+}
+
+func TestUndeletableSnapshotStopsNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{files: map[string][]byte{}}
+		p := start(t, d, "k")
+		for i := range 20 {
+			p.set(1, fmt.Sprint(i))
+			time.Sleep(5 * time.Second)
+			synctest.Wait()
+			if i == 0 {
+				d.kept = slices.Min(slices.Collect(maps.Keys(d.files)))
+			}
+			if len(d.files) > 5 {
+				t.Fatalf("%d files are left after %d saves", len(d.files), i+1)
+			}
+		}
+		if p.logged("can't be deleted") != 1 {
+			t.Errorf("the log has\n%s", &p.log)
 		}
 	})
 }
