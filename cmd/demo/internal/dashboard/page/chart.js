@@ -28,7 +28,7 @@ export class Chart {
 
   draw() {
     const {draw, width, height} = prepare(this.canvas);
-    if (this.series.points.length < 2) return;
+    if (!this.series.points[0]?.rate) return;
     const now = this.series.now(), span = this.series.span(), points = this.series.points, heights = this.series.heights();
     const visible = heights.filter((_, i) => points[i].t > now - span);
     const goal = roundUp(1.1 * Math.max(5, ...visible.map(heightNeeded)));

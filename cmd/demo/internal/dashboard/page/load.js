@@ -57,7 +57,7 @@ function showVerdict(load) {
   $("plusSlack").hidden = !load.slack;
   const reasons = [...load.reasons ?? []];
   if (!load.bound) reasons.push("Each answer is checked again, for every user and all replicas together.");
-  else if (load.over) reasons.push(`The guarantees allow up to ${format(load.bound)} for that.`);
+  else if (load.over) reasons.push(`The bound is ${format(load.bound)}.`);
   else reasons.push("This time it made no difference.");
   setText($("reason"), reasons.join(" "));
   $("verdict").classList.toggle("over", load.over > 0 && load.over <= load.bound);

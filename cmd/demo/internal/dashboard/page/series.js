@@ -6,6 +6,7 @@ import {format, reducedMotion} from "./palette.js";
 
 const minute = 60_000; // milliseconds
 const smoothing = 2000; // a rate is the mean of this time
+const warmUp = 500; // the start of a load, which is in no rate, and the shortest time for one
 const delay = 400; // between the newest point and the right edge, so that the chart moves evenly
 
 export class Series {
@@ -20,10 +21,12 @@ export class Series {
     }
     if (p.t <= this.points.at(-1).t) return;
     this.points.push(p);
-    const time = Math.min(smoothing, p.t - p.began);
-    p.rate = difference(p, this.at(p.t - time), 1000 / time);
-    p.rate.allowed = without(p.rate.allowed, p.ended);
-    this.points[0].rate ??= p.rate;
+    const time = Math.min(smoothing, p.t - p.began - warmUp);
+    if (time >= warmUp) {
+      p.rate = difference(p, this.at(p.t - time), 1000 / time);
+      p.rate.allowed = without(p.rate.allowed, p.ended);
+      for (const earlier of this.points) earlier.rate ??= p.rate;
+    }
     while (this.points[1].t < p.t - minute - 3000) this.points.splice(1, 1); // the first point stays
     // offset estimates the difference between the clocks of the demo and of the browser.
     const offset = p.t - performance.now();
