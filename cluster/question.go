@@ -55,7 +55,7 @@ type question struct {
 	// The present attempt.
 	half, expiry clock.Instant
 	slowOwner    *transport.Exchange // the owner didn't answer in its time, but still may; or nil
-	stoodStill   bool                // this process woke up late
+	wasPaused    bool                // this process woke up late
 }
 
 func (n *Node) newQuestion(r store.Request, now clock.Instant) question {
@@ -69,7 +69,7 @@ const returnTime = 2 * time.Millisecond
 // begin begins an attempt.
 func (q *question) begin() {
 	now, length := q.node.now(), q.node.config.RequestTimeout-returnTime
-	q.half, q.expiry, q.stoodStill = now.Add(length/2), now.Add(length), false
+	q.half, q.expiry, q.wasPaused = now.Add(length/2), now.Add(length), false
 }
 
 // end ends an attempt. A late answer goes to the garbage collector.
@@ -93,8 +93,8 @@ func (q *question) untilNextHalf() time.Duration {
 
 // noteWakeUp notices if this process runs much later than planned, as under a CPU limit.
 func (q *question) noteWakeUp(planned clock.Instant) {
-	if idle.StoodStill(q.node.now().Sub(planned), q.node.config.RequestTimeout) {
-		q.stoodStill = true
+	if idle.WasPaused(q.node.now().Sub(planned), q.node.config.RequestTimeout) {
+		q.wasPaused = true
 	}
 }
 

@@ -25,7 +25,7 @@ func (q *question) askOthers(ctx context.Context) answer {
 		a := q.attempt(ctx)
 		// If this process was paused, it may have sent the request too late. Then the silence
 		// says nothing about the others.
-		mayBeOurDelay := a.result == silent && q.stoodStill
+		mayBeOurDelay := a.result == silent && q.wasPaused
 		if !mayBeOurDelay || attempts == idle.MaxAttempts {
 			return a
 		}

@@ -207,10 +207,12 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 // because denials are cached.
 //
 // A refund still works after the partition has moved to another owner. It is ignored if the owner
-// has crashed since, or was paused for a second: the current owner may then lack the charge. The refund of a
-// Degraded decision takes effect when an owner answers again. In the decision's first minute, it is ignored if no other
-// replica could be asked, after Wait or an earlier Settle, and once this replica has sent the owner 2,048 further requests. Later it is
-// ignored if a takeover has followed the decision. Ignored refunds are no error; Metrics.IgnoredRefunds counts their tokens.
+// has crashed since, or was paused for a second: the current owner may then lack the charge. Ignored
+// refunds are no error; Metrics.IgnoredRefunds counts their tokens.
+//
+// The refund of a Degraded decision takes effect when an owner answers again. In the decision's first minute,
+// it is ignored if no other replica could be asked, after Wait or an earlier Settle, and once this replica has
+// sent the owner 2,048 further requests. Later it is ignored if a takeover has followed the decision.
 //
 // Refund returns within Config.RequestTimeout, and works even if ctx has ended. After ErrNoOwner the
 // node keeps trying for a second, so don't repeat the call. The other errors are those of Settle.

@@ -82,7 +82,8 @@ func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Lim
 // hour. Denials by the penalty itself don't count.
 //
 // A penalty costs one more question to the limiter for each request. If only one rule counts, and its
-// cost doesn't depend on the response, write the penalty into the text of the rule, which costs nothing: "5/second; penalty 20/hour fixed".
+// cost doesn't depend on the response, write the penalty into the text of the rule, which costs nothing:
+// "5/second; penalty 20/hour fixed".
 func (l *Limits) Penalty(name, text string, opts ...Option) *Limits {
 	rule, err := bucket.ParseRule(name, text)
 	if err != nil {

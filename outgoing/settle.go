@@ -17,7 +17,9 @@ import (
 //		err = settle(completion.Usage.TotalTokens)
 //	}
 //
-// Without Cost, settle does nothing. If an SDK sends several requests with the context, settle applies to the last one. It does nothing if
+// Without Cost, settle does nothing.
+//
+// If an SDK sends several requests with the context, settle applies to the last one. It does nothing if
 // the provider has refused that request, if none was sent, or if it was settled before. settle works even
 // if ctx has ended, and is safe for concurrent use. Its errors are those of Node.Settle, which also says
 // how much of an unused estimate comes back.

@@ -110,13 +110,18 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 		// be charged without one.
 		receipt, tokens = bucket.Receipt{}, max(0, cost-*p.pending)
 	}
-	if tokens == receipt.Tokens() {
+	surplus := tokens - receipt.Tokens()
+	if surplus == 0 {
 		return calls
 	}
-	fillsLog := tokens > receipt.Tokens() && !canOwe(p.Rule)
-	leavesNoReceipt := p.pending != nil || fillsLog
+	settle := func() (bucket.Decision, error) { return q.settle(p, receipt, tokens) }
+	leavesNoReceipt := p.pending != nil
+	if surplus > 0 && !canOwe(p.Rule) { // only under RuleBy; Validate refuses such a rule
+		settle = func() (bucket.Decision, error) { return q.fillLog(p, surplus) }
+		leavesNoReceipt = true
+	}
 	return append(calls, func() {
-		d, err := q.settle(p, receipt, tokens)
+		d, err := settle()
 		q.noteSilence(d, err)
 		if err != nil {
 			q.service.Report(q, "the true cost of a request may not be charged", p.Rule.Name(), "error", err)
@@ -133,9 +138,6 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 // settle replaces a charge of p by tokens. The receipt is zero if there is no charge to replace, as under LookFirst.
 func (q *Request[R]) settle(p *Part[R], receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
 	ctx := context.WithoutCancel(q.Context)
-	if surplus := tokens - receipt.Tokens(); surplus > 0 && !canOwe(p.Rule) {
-		return q.fillLog(p, surplus) // only under RuleBy; Validate refuses such a rule
-	}
 	if receipt == (bucket.Receipt{}) {
 		return q.service.limiter.Adjust(ctx, p.Rule, p.Key, tokens)
 	}

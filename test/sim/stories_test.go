@@ -152,18 +152,13 @@ func TestRegressions(t *testing.T) {
 			{At: 151 * ms, Kind: "power loss", Nodes: []int{2, 3}},
 			{At: 338 * ms, Kind: "join", Nodes: []int{6, 7}},
 		}}},
+		"a new replica deleted the snapshot of a live owner": {Seed: 26360010, Setup: sim.Setup{Replicas: 3, Zones: 2, Disks: "shared", Distance: 47 * ms, Light: true}, Bursts: []sim.Burst{{
+			{Kind: "join", Nodes: []int{5}},
+			{At: 24746 * ms, Kind: "kill all"},
+		}}},
 		"calls of a storage that hung piled up": sim.Story(sim.Setup{Replicas: 2, Disks: "shared", Light: true},
 			sim.Event{Kind: "hanging storage", For: 60_000 * ms}),
 		"a clock step voided refunds": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})
-}
-
-// A new replica deleted the snapshot of an owner, because a former owner had saved the same buckets for a moment.
-func TestJoinerKeepsTheSnapshotsOfMembers(t *testing.T) {
-	sim.Long(t)
-	sim.Check(t, sim.Schedule{Seed: 26360010, Setup: sim.Setup{Replicas: 3, Zones: 2, Disks: "shared", Distance: 47 * time.Millisecond, Light: true}, Bursts: []sim.Burst{{
-		{Kind: "join", Nodes: []int{5}},
-		{At: 24746 * time.Millisecond, Kind: "kill all"},
-	}}})
 }

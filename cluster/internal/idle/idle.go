@@ -57,9 +57,9 @@ func Sleep(ctx context.Context, d time.Duration) bool { return WaitAtMost(ctx, n
 // MaxAttempts bounds the attempts of a replica that is paused again and again while it waits for an answer.
 const MaxAttempts = 3
 
-// StoodStill reports whether a wait within a timeout has ended so late that this process didn't run, as under
+// WasPaused reports whether a wait within a timeout has ended so late that this process didn't run, as under
 // a CPU limit.
-func StoodStill(late, timeout time.Duration) bool {
+func WasPaused(late, timeout time.Duration) bool {
 	const timerJitter = 5 * time.Millisecond
 	return late > max(timerJitter, timeout/5)
 }

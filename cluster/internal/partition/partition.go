@@ -111,18 +111,18 @@ func (p *partition) beginOwnership() {
 	// The buckets contain this replica's notes, and the reports that came with a copy. Another replica may still
 	// report the same requests.
 	own := p.notes.Notes()
-	contained := slices.Clone(own)
+	var copied []*reports.Note
 	for _, r := range p.consents {
 		if r.Number <= p.lastReports[r.From] {
-			contained = append(contained, r.Notes...)
+			copied = append(copied, r.Notes...)
 		}
 	}
-	for _, n := range contained {
+	for _, n := range slices.Concat(own, copied) {
 		for _, c := range n.Charges {
 			p.remember(c)
 		}
 	}
-	for _, n := range contained[len(own):] { // the former owner has refunded these
+	for _, n := range copied { // the former owner has refunded these
 		for _, r := range n.Refused {
 			p.Store.RememberRefusal(p.number, r, p.now)
 		}

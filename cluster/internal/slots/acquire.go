@@ -137,7 +137,7 @@ func (t *Table) wait(ctx context.Context, c *caller) (answered bool) {
 		deadline := t.Now().Add(t.Timeout)
 		idle.WaitAtMost(ctx, c.done, t.Timeout)
 		// If this process was paused, the silence says nothing about the owner.
-		if !idle.StoodStill(t.Now().Sub(deadline), t.Timeout) {
+		if !idle.WasPaused(t.Now().Sub(deadline), t.Timeout) {
 			break
 		}
 	}

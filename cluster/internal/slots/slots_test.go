@@ -402,7 +402,7 @@ func TestMalformedMessages(t *testing.T) {
 }
 
 // Only the silence of others is a failure.
-func TestAskerThatStoodStillWaitsAgain(t *testing.T) {
+func TestAskerThatWasPausedWaitsAgain(t *testing.T) {
 	for pause, wantAnswer := range map[time.Duration]bool{0: false, 2 * timeout: true} {
 		simulate(t, 2, func(r *replicas) {
 			r.silent.Store(replica.Incarnation(2), true)
