@@ -3,6 +3,7 @@ package rules_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ func FuzzParse(f *testing.F) {
 	for _, text := range []string{
 		"", "rules:\n  a: 5/second; penalty 20/hour fixed; policy allow; mode off\n",
 		`{"rules": {"a\nb": "5/second", "é": "\"a;b\" = 1/day"}}`,
+		`{"rules": {"a\b": "5/second"}}`,
 		"rules: &r\n  a: *r\n<<: !x {? [a] : b}\n", "--- |\n a\n...\n---\n%", "rules:\n  a: \x00\xff", "rules:\n\ta", "? - ? - [{",
 		"rules:\r\n  a: >-\r\n    1/day\r\n  b: 1 per 9 minutes burst 0\r\n",
 	} {
@@ -36,17 +38,13 @@ func FuzzParse(f *testing.F) {
 			for _, prefix := range []string{strconv.Quote(rule.Name()), rule.Name(), ":"} {
 				text = strings.TrimPrefix(text, prefix)
 			}
-			again += "  " + doubleQuoted(rule.Name()) + ": " + doubleQuoted(text) + "\n"
+			// YAML has all escapes that Go uses for valid UTF-8. Only after "?" may a key be longer than 1,024 characters.
+			again += fmt.Sprintf("  ? %+q\n  : %+q\n", rule.Name(), text)
 		}
 		if set2, err := rules.Parse("f", []byte(again)); err != nil || lines(set2) != lines(set) {
 			t.Errorf("%s\nread again: %v", again, err)
 		}
 	})
-}
-
-// doubleQuoted returns a YAML text in double quotes. strconv.Quote uses escapes that YAML lacks.
-func doubleQuoted(s string) string {
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`, "\u0085", `\N`, "\u2028", `\L`, "\u2029", `\P`, "\ufeff", `\uFEFF`).Replace(s) + `"`
 }
 
 func checkFaults(t *testing.T, text []byte, err error) {
