@@ -246,7 +246,7 @@ func (q *question) readOwner(c *transport.Exchange) answer {
 func (q *question) read(c *transport.Exchange) answer {
 	switch {
 	case c.IsDecided():
-		q.node.denials.Hear(&q.request, &c.Verdict, q.made, c.Answered)
+		q.node.denials.Hear(&q.request, &c.Verdict, q.made, c.Answered, q.node.timeline.Epoch())
 		q.node.slack.Hear(&q.request, c.Verdict, q.made, c.Answered)
 		return decidedByOthers(c.Verdict, c.Answered)
 	case c.NotOwner:

@@ -111,7 +111,7 @@ func (n *Node) decideAsOwner(r *request) (a answer, ok bool) {
 	if !n.decideIfOwner(&r.Request, r.asked, &v) {
 		return a, false
 	}
-	n.denials.Hear(&r.Request, &v, r.asked, r.asked)
+	n.denials.Hear(&r.Request, &v, r.asked, r.asked, n.timeline.Epoch())
 	return answer{decided, v, PathLocal, r.asked}, true
 }
 

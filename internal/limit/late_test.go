@@ -47,10 +47,7 @@ func TestLeastWait(t *testing.T) {
 			return
 		}
 		_, longer := p.Take(s, n+more, at(now))
-		if p.Spec.Calendar && longer > wait { // see LeastWait
-			return
-		}
-		if least := p.LeastWait(more, longer); least > wait {
+		if least := p.LeastWait(more, longer, at(now)); least > wait {
 			t.Errorf("%d tokens are there in %d ns, but the least wait is %d ns", n, wait, least)
 		}
 	})

@@ -54,10 +54,10 @@ func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
 	return p.Charge(s, n, t), 0
 }
 
-// LeastWait returns a time for which a bucket must still lack the tokens of a request, if it lacks them now and a
+// LeastWait returns a time for which a bucket must still lack the tokens of a request, if it lacks them at t and a
 // request for so many more tokens has to wait for wait nanoseconds. The result is 0 if that tells nothing.
-// Calendar windows count as Per here, so for a wait over several of them, the result is off by the difference.
-func (p *Part) LeastWait(more, wait int64) int64 {
+func (p *Part) LeastWait(more, wait int64, t Time) int64 {
+	window, isFixed := p.Algorithm.(*fixedWindow)
 	switch {
 	case p.Spec.Count == 0:
 		return wait
@@ -65,7 +65,9 @@ func (p *Part) LeastWait(more, wait int64) int64 {
 		return 0
 	case p.IsSteady():
 		return max(0, wait-p.Charge(State{}, more, Time{}).FullAt)
-	case p.Spec.Kind == FixedWindow: // no token comes back before the end of the window
+	case isFixed && p.Spec.Calendar: // as below, but these windows differ in length
+		return min(wait, window.left(t))
+	case isFixed: // no token comes back before the end of the window
 		return (wait-1)%p.Spec.Per + 1
 	}
 	return 0

@@ -3,7 +3,7 @@
 //
 //	if !cache.Repeat(&request, asked, &verdict) {
 //		verdict = askOwner(&request)
-//		cache.Hear(&request, &verdict, asked, answered)
+//		cache.Hear(&request, &verdict, asked, answered, epoch)
 //	}
 //
 //	isDenied := cache.Recall(&request, now, &verdict) // if the owner hasn't answered
@@ -55,6 +55,7 @@ type denial struct {
 	// The owner decided at an unknown time between these two. So the denial ends at asked + RetryAfter, and no
 	// request is denied too long. Clients are told to wait until answered + RetryAfter, and are then admitted.
 	asked, answered clock.Instant
+	epoch           int64 // the wall clock at time 0, for the ends of calendar windows
 	isRepeatable    bool
 }
 
@@ -135,7 +136,8 @@ func (d *denial) waitFor(r *store.Request) time.Duration {
 	case tokens <= d.verdict.Remaining:
 		return 0
 	}
-	return time.Duration(r.Rule.Parts[d.verdict.Limit].LeastWait(d.tokens-tokens, int64(wait)))
+	asked := limit.Time{Now: int64(d.asked), Wall: d.epoch + int64(d.asked)}
+	return time.Duration(r.Rule.Parts[d.verdict.Limit].LeastWait(d.tokens-tokens, int64(wait), asked))
 }
 
 func (d *denial) verdictAt(now clock.Instant) store.Verdict {
@@ -146,8 +148,8 @@ func (d *denial) verdictAt(now clock.Instant) store.Verdict {
 }
 
 // Hear notes the owner's verdict about a Take or a Peek, and ignores any other. The request was sent at the time
-// asked, and the answer came at the time answered.
-func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.Instant) {
+// asked, and the answer came at the time answered. epoch is that of clock.Timeline.
+func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
 	isDecision := r.Op == store.Take || r.Op == store.Peek
 	if !isDecision || v.Degraded {
 		return
@@ -166,7 +168,7 @@ func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.I
 	if isTooCostly := v.RetryAfter == math.MaxInt64; isTooCostly && i >= 0 {
 		return // the earlier denial tells more about the key
 	}
-	next := entry{digest: r.Digest, denial: denial{r.Rule, needed(r), *v, asked, answered, isRepeatable(r, v)}}
+	next := entry{digest: r.Digest, denial: denial{r.Rule, needed(r), *v, asked, answered, epoch, isRepeatable(r, v)}}
 	if i < 0 {
 		i = s.freePlace()
 		s.denials[i] = next

@@ -44,7 +44,7 @@ func TestHowLongADenialLasts(t *testing.T) {
 			var c Cache
 			r := request
 			denied := store.Verdict{Limit: 1, RetryAfter: tt.retry, ResetAfter: tt.retry}
-			c.Hear(&r, &denied, 10*ms, 12*ms)
+			c.Hear(&r, &denied, 10*ms, 12*ms, 0)
 			var v, want store.Verdict
 			if tt.ok {
 				want = store.Verdict{Limit: 1, RetryAfter: tt.left, ResetAfter: tt.left}
@@ -59,7 +59,7 @@ func TestHowLongADenialLasts(t *testing.T) {
 // Only a request with the same key, rule and cost gets the same answer.
 func TestWhichRequestsAreDenied(t *testing.T) {
 	var c Cache
-	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms)
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms, 0)
 	for _, tt := range []struct {
 		name   string
 		change func(*store.Request)
@@ -106,7 +106,7 @@ func TestWhichAnswersAreKept(t *testing.T) {
 		var c Cache
 		r := request
 		r.Rule, r.Op, tt.v.RetryAfter = tt.rule, tt.op, time.Second
-		c.Hear(&r, &tt.v, ms, 2*ms)
+		c.Hear(&r, &tt.v, ms, 2*ms, 0)
 		r.Op = store.Take
 		if got := c.Repeat(&r, 3*ms, new(store.Verdict)); got != tt.want {
 			t.Errorf("%s: kept is %t", tt.name, got)
@@ -119,16 +119,16 @@ func TestWhichAnswersAreKept(t *testing.T) {
 func TestForget(t *testing.T) {
 	var c Cache
 	denied := func() bool { return c.Repeat(&request, 5*ms, new(store.Verdict)) }
-	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms)
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms, 0)
 	c.Forget(request.Digest, 3*ms)
 	if denied() {
 		t.Error("denied after the reset")
 	}
-	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, 2*ms, 4*ms)
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, 2*ms, 4*ms, 0)
 	if denied() {
 		t.Error("denied by the answer to an earlier request")
 	}
-	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, 4*ms, 5*ms)
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, 4*ms, 5*ms, 0)
 	if !denied() {
 		t.Error("the denial of a later request is ignored")
 	}
@@ -152,7 +152,7 @@ func TestRecall(t *testing.T) {
 			}
 			for _, tokens := range []int64{used, 5, 11} { // the last can never pass, and tells nothing
 				r, v := ask(store.Take, tokens, 1)
-				c.Hear(&r, &v, 1, 1)
+				c.Hear(&r, &v, 1, 1, 0)
 			}
 			c.Outdate(request.Digest, 1)
 			for now := clock.Instant(2); now < clock.Instant(20*hour); now += clock.Instant(hour / 2) {
@@ -178,7 +178,7 @@ func TestKeysOfOneSet(t *testing.T) {
 		return &r
 	}
 	for i := range setSize + 1 {
-		c.Hear(key(i), &store.Verdict{RetryAfter: time.Hour}, clock.Instant(i+1), clock.Instant(i+1))
+		c.Hear(key(i), &store.Verdict{RetryAfter: time.Hour}, clock.Instant(i+1), clock.Instant(i+1), 0)
 	}
 	c.Forget(key(3).Digest, ms)
 	for i := range setSize + 1 {
@@ -192,7 +192,7 @@ func TestKeysOfOneSet(t *testing.T) {
 func TestConcurrentUse(t *testing.T) {
 	var c Cache
 	add := func(n int64) {
-		c.Hear(&request, &store.Verdict{ResetAfter: time.Duration(n), RetryAfter: time.Second + time.Duration(n)}, 1, 2)
+		c.Hear(&request, &store.Verdict{ResetAfter: time.Duration(n), RetryAfter: time.Second + time.Duration(n)}, 1, 2, 0)
 	}
 	add(1)
 	var writers sync.WaitGroup
@@ -227,7 +227,7 @@ func BenchmarkRepeat(b *testing.B) {
 	for i := range uint64(sets * setSize) {
 		r := request
 		r.Digest.Lo = i
-		full.Hear(&r, &store.Verdict{RetryAfter: time.Second}, 1, 2)
+		full.Hear(&r, &store.Verdict{RetryAfter: time.Second}, 1, 2, 0)
 	}
 	run("other keys are denied", full)
 }
