@@ -257,6 +257,11 @@ var singleBugs = []bug{
 		"test/cluster", "TestRetriesCostNoQuota",
 	},
 	{
+		"an admission ends the doubt about a key", "cluster/take_all.go",
+		`g.node.doubts.wasDenied(key, g.node.now()) || `, ``,
+		"test/cluster", "TestClientAboveItsRateNeedsOneRefund",
+	},
+	{
 		"TakeAll always looks", "cluster/take_all.go",
 		`if g.needsLook() {`, `if true {`,
 		"test/cluster", "TestTwoRulesForOneKeyTakeOneRoundTrip",

@@ -181,3 +181,27 @@ func TestRareRetriesCostNoQuota(t *testing.T) {
 		}
 	})
 }
+
+// A client above its rate is admitted now and then, which ends the denial that the replica remembers. Its next
+// refusals still charge nothing, so they need no refunds, which could fail.
+func TestClientAboveItsRateNeedsOneRefund(t *testing.T) {
+	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+		r := s.Replicas[0]
+		quota, rate := question{bucket.MustRule("quota", "1000/year"), "acme"}, question{bucket.MustRule("rate", "1/second"), "acme"}
+		var admitted, taken int64
+		for range 100 {
+			if takeAll(s.Context(), r, quota, rate) {
+				admitted++
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		for _, d := range r.Metrics().Decisions {
+			if d.Rule == "quota" {
+				taken += d.Count
+			}
+		}
+		if admitted != 10 || taken != admitted+1 {
+			t.Errorf("the quota was charged %d times for %d admitted requests", taken, admitted)
+		}
+	})
+}
