@@ -57,7 +57,7 @@ func (t *trial) findCharges() {
 
 func (t *trial) chargeOf(c *call) *charge {
 	ch := &charge{call: c, most: c.tokens, made: c.decided, possible: span{c.from, forever}, certain: never, copied: forever, reset: forever}
-	if hasHungUp := c.hurried && c.err != nil; hasHungUp {
+	if c.hasHungUp() {
 		ch.made.to += t.setup.timeout() // its request may still be on the way
 	}
 	if c.isRefused() {

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -69,12 +68,11 @@ func (t *trial) checkCall(c *call) {
 	if c.length() > c.patience {
 		t.violate(Slow, c, "it may take %v", c.patience)
 	}
-	hasHungUp := c.hurried && (errors.Is(c.err, context.Canceled) || errors.Is(c.err, context.DeadlineExceeded))
 	mayNeedOwner := c.cost == 0 && errors.Is(c.err, cluster.ErrNoOwner) // the failure policy can't refund or reset
 	// Settle repeats that the charge was degraded.
 	isDegraded := c.Degraded && (c.settles == nil || c.settles.isExact())
 	switch {
-	case hasHungUp:
+	case c.hasHungUp():
 	case c.err != nil && !mayNeedOwner:
 		t.violate(Degraded, c, "an error instead of a decision")
 	case c.err == nil && !isDegraded, t.mayDegrade(c):

@@ -283,3 +283,8 @@ func (c *client) change(name string, tokens int64, method func(ctx context.Conte
 		made.Allowed, made.err = true, method(ctx)
 	})
 }
+
+// hasHungUp reports whether the client's context has ended before the answer.
+func (c *call) hasHungUp() bool {
+	return c.hurried && (errors.Is(c.err, context.Canceled) || errors.Is(c.err, context.DeadlineExceeded))
+}

@@ -171,8 +171,9 @@ func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int6
 		// A token bucket can't tell whether the tokens of a charge in vain have come back before their refund, and a
 		// log whether it had room for them.
 		mayRefundOthers := !isQuota(l) && (isSteady(l) || l.Algorithm == bucket.SlidingLog)
-		wasLate := ch.Degraded || ch.err != nil || ch.length() >= t.setup.timeout()/4
-		if mayRefundOthers && wasLate && ch.isRefused() && ch.from <= c.to {
+		wasLate := ch.Degraded || ch.length() >= t.setup.timeout()/4
+		isRefundedLate := ch.isRefused() && wasLate || ch.hasHungUp()
+		if mayRefundOthers && isRefundedLate && ch.from <= c.to {
 			charges = append(charges, tokensAt{-ch.tokens, min(c.to, t.after(ch.call, ch.to, t.reportTime()))})
 		}
 	}
