@@ -92,7 +92,7 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 	if !m.isOfConfig {
 		entries = withoutPlan(entries)
 	}
-	if rule := s.ownRule(domain, entries, d.GetLimit()); rule != nil {
+	if rule := s.ownRule(domain, entries, d.GetLimit(), m); rule != nil {
 		return Match{Rule: rule, Key: keyOfAll(entries, m.isOfConfig), isOfConfig: m.isOfConfig}
 	}
 	if m.Rule == nil && !m.Unlimited {
@@ -104,8 +104,8 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 	return m
 }
 
-// ownRule returns the rule for the limit in a descriptor, or nil if there is no valid one.
-func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_Entry, own *common.RateLimitDescriptor_RateLimitOverride) *bucket.Rule {
+// ownRule returns the rule for the limit in a descriptor, or nil if there is no valid one. It takes the place of m.
+func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_Entry, own *common.RateLimitDescriptor_RateLimitOverride, m Match) *bucket.Rule {
 	if own == nil {
 		return nil
 	}
@@ -115,8 +115,21 @@ func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_E
 	}
 	// The unit is a part of the name, so limits with different units have different buckets.
 	name := ruleName(nameOfKeys(domain, entries) + "#" + strings.ToLower(u.name))
-	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(own.RequestsPerUnit), u.per)}, s.options.Override...) // New has checked the options
+	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(own.RequestsPerUnit), u.per)}, s.optionsInPlaceOf(m)...) // New has checked the options
 	return rule
+}
+
+// optionsInPlaceOf returns the options for a limit that replaces a match. Under a rules file, the limit keeps
+// the mode shadow or off of the matching rule.
+func (s *Service) optionsInPlaceOf(m Match) []bucket.RuleOption {
+	if m.Rule == nil || m.isOfConfig {
+		return s.options.Override
+	}
+	mode := s.shared.InForce(m.Rule, m.Key).Mode()
+	if mode == bucket.Enforce {
+		return s.options.Override
+	}
+	return append(slices.Clip(s.options.Override), bucket.WithMode(mode))
 }
 
 // keyOfAll returns the key for all values of a descriptor.

@@ -75,6 +75,18 @@ func TestPlansShareTheLimitOfADescriptor(t *testing.T) {
 	}
 }
 
+func TestLimitOfADescriptorKeepsTheModeOfTheRule(t *testing.T) {
+	source := ruleSource(t, "rules: {edge/user: 9/day; mode shadow, edge/team: 9/day}\nexceptions: {edge/team: {ops: mode off}}")
+	s := service(t, newNode(t), source, envoyrls.Options{})
+	for descriptor, want := range map[string]string{"user=ann": "OK: OK", "team=ops": "OK: OK", "team=acme": "OVER_LIMIT: OVER_LIMIT 0"} {
+		r := request("edge", descriptor)
+		r.Descriptors[0].Limit = &common.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 1, Unit: envoytype.RateLimitUnit_YEAR}
+		_, err := s.ShouldRateLimit(t.Context(), r)
+		ok(t, err)
+		expect(t, s, r, want)
+	}
+}
+
 func TestUnmatchedDescriptors(t *testing.T) {
 	var log strings.Builder
 	s := service(t, newNode(t), ruleSource(t, "rules: {edge/path=/login: 1/day, edge/user: 9/day}"), envoyrls.Options{Log: slog.New(slog.NewTextHandler(&log, nil))})

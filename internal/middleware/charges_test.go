@@ -1,8 +1,10 @@
 package middleware
 
 import (
+	"context"
 	"testing"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
@@ -55,5 +57,24 @@ func TestRemoteKeysAreEscaped(t *testing.T) {
 			s.t.Error(err)
 		}
 		s.wantLeft(l, key, 4)
+	})
+}
+
+// staleLook is a limiter whose looks deny, as if a token came back just after each.
+type staleLook struct{ bucket.Limiter }
+
+func (staleLook) Peek(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
+	return bucket.Decision{}, nil
+}
+
+func TestLookUnderAPenaltyChargesNoToken(t *testing.T) {
+	simulate(t, "a stale look", func(s *service) {
+		l := newLimit("api", "10/hour; penalty 5/hour")
+		s.use(staleLook{s.node})
+		_, denial, err := s.Admit(s.t.Context(), []Charge{{Rule: l.Rule, Key: "ann", Timing: Later}}, NobodyWaits)
+		if denial != nil || err != nil {
+			s.t.Errorf("the denial is %+v; %v", denial, err)
+		}
+		s.wantLeft(l, "ann", 10)
 	})
 }

@@ -28,8 +28,10 @@ func (q *Request[R]) peekAndAcquire() error {
 	for _, p := range q.Parts {
 		var err error
 		switch {
-		case p.Limit.IsPenalty || p.Limit.LookFirst:
+		case p.Limit.IsPenalty:
 			err = p.record(q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1))
+		case p.Limit.LookFirst:
+			err = p.record(q.look(p))
 		case isConcurrent(p.Rule):
 			err = p.record(q.acquire(p))
 		}
@@ -38,6 +40,22 @@ func (q *Request[R]) peekAndAcquire() error {
 		}
 	}
 	return nil
+}
+
+// look reports whether a token is left for p, and charges none.
+func (q *Request[R]) look(p *Part[R]) (bucket.Decision, error) {
+	limiter := q.service.limiter
+	d, err := limiter.Peek(q.Context, p.Rule, p.Key, 1)
+	if err != nil || d.Allowed || len(p.Rule.Penalties()) == 0 {
+		return d, err
+	}
+	// Only the denial of a Take counts for the penalties of the rule.
+	d, err = limiter.Take(q.Context, p.Rule, p.Key, 1)
+	if err == nil && d.Allowed { // a token has come back between the two calls
+		_ = limiter.Refund(q.Context, d.Receipt) // the limiter keeps trying, and counts a failure
+		d.Receipt = bucket.Receipt{}
+	}
+	return d, err
 }
 
 // take decides the remaining parts that don't wait, all or nothing.

@@ -173,6 +173,15 @@ exceptions:
 		time.Sleep(time.Hour)
 		w.expectUsed(user, "ann", 4)
 	}},
+	{
+		name: "a penalty with a cost afterwards", needsBody: true, rules: "rules: {site/user: 10/minute fixed; penalty 2/hour fixed}",
+		refusals: map[string]string{"httpmw": "use the method Penalty", "gin": "use the method Penalty", "grpcmw": "use the method Penalty"},
+		run: func(w *world) {
+			w.expect(ann.costingAfterwards(10), "ok no:60 no:*")
+			time.Sleep(time.Minute)
+			w.expect(ann.costingAfterwards(10), "no:3540")
+		},
+	},
 	{name: "costs of parallel requests", needsBody: true, rules: "rules: {site/user: 10/hour fixed}", run: func(w *world) {
 		w.expectAtOnce(ann.taking(time.Second).costingAfterwards(9), "ok ok ok ok")
 		w.expectUsed(user, "ann", 36)

@@ -47,10 +47,25 @@ func (s scenario) runAgainst(t *testing.T, way string) {
 			s.run(w)
 			return
 		}
-		if _, err := w.way(w, by(user, "ann"), func() { w.Error("the request is served") }); !strings.Contains(fmt.Sprint(err), remedy) {
-			w.Errorf("got %v, want a refusal with %q", err, remedy)
+		r := ann
+		if s.needsBody {
+			r = r.costingAfterwards(1)
+		}
+		if refusal := w.refusal(r); !strings.Contains(refusal, remedy) {
+			w.Errorf("got %s, want a refusal with %q", refusal, remedy)
 		}
 	})
+}
+
+// refusal returns the error for a request, or the panic of a Go middleware that is being set up.
+func (w *world) refusal(r request) (text string) {
+	defer func() {
+		if p := recover(); p != nil {
+			text = fmt.Sprint(p)
+		}
+	}()
+	_, err := w.way(w, r, func() { w.Error("the request is served") })
+	return fmt.Sprint(err)
 }
 
 // domain begins the name of each rule, so that Envoy finds it.
