@@ -86,10 +86,10 @@ func (n *Node) handOver(ctx context.Context) error {
 }
 
 // reportLastCharges waits until the owners have what this replica has admitted without them since handOver.
+// It looks even if ctx has ended, so that the error tells of lost charges.
 func (n *Node) reportLastCharges(ctx context.Context) error {
-	isIgnored := n.isReplaced(n.members.Roster()) // a successor has the name
-	if isIgnored || ctx.Err() != nil {
-		return nil
+	if n.isReplaced(n.members.Roster()) {
+		return nil // a successor has the name, so the members ignore this replica
 	}
 	return n.ownership.HandOver(ctx)
 }

@@ -3,10 +3,12 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -74,4 +76,27 @@ func TestCloseAtAnyTimeAfterStart(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A slow storage delays the end of the handover until 9.7 s after the call of Close. Then the owner is killed,
+// and the leaver admits a request, which it can't report before its deadline.
+func TestCloseTellsOfLostCharges(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		patient := func(c *cluster.Config) { c.RequestTimeout = 500 * time.Millisecond } // so a leaver stays for 1 s after the handover
+		owner := s.Start(1, patient, saved(troubled{newDisk(), delayed("save", 6*time.Second)}))[0]
+		s.Settle()
+		leaver := s.Start(1, patient)[0]
+		s.Settle()
+		time.Sleep(30 * time.Second)
+		s.Remove(leaver)
+		closed := make(chan error)
+		go func() { closed <- leaver.Close() }()
+		time.Sleep(9800 * time.Millisecond)
+		owner.Host.Kill()
+		leaver.MustTake(bucket.MustRule("quota", "10/month"), "acme", 1)
+		if err := <-closed; !strings.Contains(fmt.Sprint(err), "not reported") {
+			s.Errorf("Close returns %v", err)
+		}
+	})
 }
