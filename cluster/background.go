@@ -7,8 +7,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// This file lists everything that a node runs in the background, apart from its connections. Each goroutine has a name, which the log
-// shows after a panic, and starts through [Node.background] or a variant. So Close waits for all of them.
+// This file lists everything that a node runs in the background, apart from its connections. Each task has a name,
+// which the log shows after a panic, and starts through [Node.background] or a variant. A task waits for the
+// goroutines that it starts itself. So Close waits for all of them.
 // When the node stops, n.ctx ends; see phase.go.
 //
 // Loops that end with n.ctx:

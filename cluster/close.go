@@ -23,9 +23,11 @@ const (
 // Close waits until the next owners have standbys and snapshots. That usually takes 1 s, or 4 s with
 // Config.Snapshots, and at most 11 s. If not all partitions have moved by then, the cluster loses as much as
 // after a crash; Config.Log and the error say so. Config.Snapshots may take 10 s more, and the error also
-// says if changes remain unsaved. A second call waits for the first, and returns the same error.
+// says if changes remain unsaved. A log handler that hangs adds 1 s.
+// A second call waits for the first, and returns the same error.
 //
-// After a panic in the background the node has already stopped as in a crash, and Close doesn't report that again.
+// After a panic in the background the node has already stopped as in a crash. Close then returns
+// an error only for the snapshots that weren't saved.
 //
 // The last replica of a cluster hands nothing over, and returns no error. But the log warns if the replica
 // has lost members within the last hour, because such members may still run beyond a split.
@@ -46,7 +48,9 @@ func (n *Node) Close() error {
 	return errors.Join(n.leaveErr, n.saveErr)
 }
 
-// leave does the work of the phases leaving and reporting.
+// leave does the work of the phases leaving and reporting. A step that needs an order belongs here: in the phase
+// stopping, the loops of background.go end all at once. The steps share closeTime, and a step that finds ctx ended
+// must still say what is lost.
 func (n *Node) leave() error {
 	if n.config.isStandalone() {
 		return nil // nobody could take anything

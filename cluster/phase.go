@@ -23,6 +23,7 @@ const (
 	leaving
 	// reporting: the replica settles what it has decided meanwhile. No refund may go into the background.
 	// Before the next phase, no refund and no report is left, and the members have heard that the replica is gone.
+	// What the failure policy admits after the last report is never charged.
 	reporting
 	// failed: a ready node has had a panic in the background. It has stopped as in the next phase, but stays
 	// Ready until Close; see panic.go.

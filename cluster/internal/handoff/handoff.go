@@ -4,7 +4,7 @@
 //
 //	p.Release(view, receiver)                       // the ring names another owner
 //	m, due := p.Pending(view, receiver, receiver)   // send m until an answer comes
-//	reply, ok := q.Receive(viewOfReceiver, m)       // the receiver owns the partition now
+//	reply, effect := q.Receive(viewOfReceiver, m)   // the receiver must install the buckets, and owns them
 //	p.Receive(view, reply)                          // the sender may forget the partition
 //
 // The ring only assigns partitions. Replicas may have different views for a while. Different

@@ -60,8 +60,8 @@
 // # Changing the protocol
 //
 // due.go says which message is due, and receive.go passes each kind to its rule. health.go says which members
-// count as silent, and routes.go whom a request asks. check.go lists the invariants, which the tests and the
-// simulator check after each change.
+// may get partitions and copies; when a request gives up on a member is in transport/peer_health.go. routes.go says
+// whom a request asks. check.go lists the invariants, which the tests and the simulator check after each change.
 //
 // Add a script, and run go test -rewrite; the diff of testdata shows what has changed. TestScriptsUnderFaults then
 // plays the script with every call lost, late or unanswered. TestEveryOrder checks that requests are charged once,

@@ -18,7 +18,7 @@ const (
 	ownershipEnded retentionEvent = iota
 	ownerMayLack                  // the view has changed, or the owner lacks a sibling
 	needsSafety                   // this replica leaves, or wants to delete a snapshot
-	ownerHasAll                   // and says that the partition isn't safe yet
+	ownerHasAll                   // whether the partition is safe is up to the caller
 )
 
 // after returns the next retention.

@@ -8,6 +8,14 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
+// A snapshot is discarded, and then deleted by Tidy, only when its buckets are in another one:
+//
+//   - An own snapshot: one save after the save that replaces it, or after the last save. By then the next owners
+//     have saved the partitions that moved (save.go).
+//   - A snapshot of a process that is gone: when no owner needs it, and either the owners have saved its buckets
+//     again, or the start has found them in other snapshots too (restore.go). A member deletes its own.
+//   - A table of overrides: when it has been merged into one that is saved (save.go).
+
 const (
 	deletesAtOnce = 16
 	// deleteAttempts bounds the work for a storage that allows no deletions. The next replica that
