@@ -12,12 +12,15 @@ import (
 const (
 	// maxWaiters bounds the requests that wait for answers of one peer.
 	maxWaiters = 8192
-	// While a frame is unanswered, another one leaves only if minBatch requests wait and fewer
+	// While a frame is unanswered, another one usually leaves only if minBatch requests wait and fewer
 	// than maxUnanswered bytes are unanswered. Larger batches cost less. The bound has two
 	// reasons: gRPC accepts 64 KiB of a stream without blocking, and AnswerCache remembers 2048
 	// requests.
 	minBatch      = 64
 	maxUnanswered = 24 << 10
+	// So few requests gain little by a batch, and don't wait for each other. They may be the rules of one
+	// request, which should take one round trip.
+	fewRequests = 4
 	// With a longer round trip, the wait for the answer to a frame costs more than small batches. So
 	// up to minBatch frames are under way.
 	distantTrip = 5 * time.Millisecond
@@ -88,8 +91,10 @@ func (p *Peer) mayLeave() bool {
 		return false
 	case p.queued >= minBatch:
 		return true
+	case p.distant:
+		return len(p.sent) < minBatch
 	}
-	return p.distant && len(p.sent) < minBatch
+	return max(len(p.waiters.byNumber), len(p.sent)+1) <= fewRequests // the frames of expired requests count too
 }
 
 // send sends frames as long as one may leave. The caller has claimed before.

@@ -212,7 +212,7 @@ func anyOrderOfEvents(s *simulation, seed uint64) {
 	s.wantIdle(peer)
 }
 
-// A frame leaves at once if no other is unanswered. Otherwise enough requests must wait, and not
+// A frame leaves at once if only few requests are unanswered. Otherwise enough requests must wait, and not
 // too many bytes may be unanswered.
 func TestWhenFramesLeave(t *testing.T) {
 	simulate(t, func(s *simulation) {
@@ -247,15 +247,19 @@ func TestWhenFramesLeave(t *testing.T) {
 		}
 		add(1)
 		want("a lone request", 1)
+		add(fewRequests - 1)
+		want("few requests", 1, 1, 1, 1)
 		add(minBatch - 1)
-		want("too few", 1)
+		want("too few for a batch", 1, 1, 1, 1)
 		add(1)
-		want("enough", 1, minBatch)
+		want("enough", 1, 1, 1, 1, minBatch)
 		add(10)
+		for range fewRequests {
+			answer()
+		}
+		want("all but one answered", minBatch)
 		answer()
-		want("one of two answered", minBatch)
-		answer()
-		want("both answered", 10)
+		want("all answered", 10)
 		add(20 * minBatch)
 		full := slices.Repeat([]int{minBatch}, 10)
 		want("too many bytes", append([]int{10}, full...)...)

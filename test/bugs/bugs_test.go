@@ -264,7 +264,7 @@ var singleBugs = []bug{
 	{
 		"TakeAll always looks", "cluster/take_all.go",
 		`if g.needsLook() {`, `if true {`,
-		"test/cluster", "TestTwoRulesForOneKeyTakeOneRoundTrip",
+		"test/cluster", "TestRulesForOneKeyTakeOneRoundTrip",
 	},
 	{
 		"a refused request stays charged", "cluster/take.go",

@@ -39,16 +39,23 @@ func TestNoReceiptsAfterADeniedTakeAll(t *testing.T) {
 	})
 }
 
-func TestTwoRulesForOneKeyTakeOneRoundTrip(t *testing.T) {
+// The buckets of the rules may have one owner, or different ones.
+func TestRulesForOneKeyTakeOneRoundTrip(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		s.Start(1, asksOnly)
 		s.Settle()
-		quota, pace := question{bucket.MustRule("quota", "100/year"), "acme"}, question{bucket.MustRule("pace", "50/hour"), "acme"}
-		for range 20 {
+		rules := []*bucket.Rule{
+			bucket.MustRule("quota", "100/year"), bucket.MustRule("pace", "50/hour"), bucket.MustRule("tokens", "9/day"), bucket.MustRule("route", "9/day"),
+		}
+		for i, key := range keysOf(60) {
+			var questions []question
+			for _, rule := range rules[:2+i%3] {
+				questions = append(questions, question{rule, key})
+			}
 			time.Sleep(10 * time.Millisecond)
 			began := time.Now()
-			if ok := takeAll(s.Context(), s.Replicas[2], quota, pace); !ok || time.Since(began) > sim.RoundTrip {
-				s.Fatalf("allowed is %v after %v", ok, time.Since(began))
+			if ok := takeAll(s.Context(), s.Replicas[2], questions...); !ok || time.Since(began) > sim.RoundTrip {
+				s.Fatalf("%d rules: allowed is %v after %v", len(questions), ok, time.Since(began))
 			}
 		}
 	})
