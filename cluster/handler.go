@@ -22,6 +22,7 @@ func (h handler) Now() clock.Instant { return h.node.now() }
 // the owner that this replica knows.
 func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *transport.Peer) {
 	n := h.node
+	defer n.notePanicInAnswer()
 	if n.decideIfOwner(&c.Request, now, &c.Verdict) {
 		return nil
 	}
@@ -46,6 +47,7 @@ func (h handler) SkipUnreadable(err error) { _ = h.node.ownership.SkipUnreadable
 // Call answers a call. The kind says which package knows the payload.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	n := h.node
+	defer n.notePanicInAnswer()
 	switch kind {
 	case slots.UsageKind, slots.AnswerKind, slots.CensusKind:
 		return n.slots.HandleCall(replica.Incarnation(from), kind, payload, n.now())

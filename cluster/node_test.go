@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/ownership"
 	"github.com/shoal-dev/shoal/test/simnet"
+	"github.com/shoal-dev/shoal/transport"
 )
 
 // simulate runs a test with simulated time on a cluster of some ready replicas.
@@ -274,6 +276,27 @@ func TestPanicWhileACallerWaits(t *testing.T) {
 	if n.Metrics().Panics != 6 {
 		t.Errorf("%d panics in the metrics, want 6", n.Metrics().Panics)
 	}
+}
+
+func TestPanicWhileAReplicaWaitsIsCounted(t *testing.T) {
+	n := start(t, Config{})
+	intact := n.ownership
+	n.ownership = nil
+	for name, answer := range map[string]func(){
+		"a request": func() { handler{n}.Decide(new(transport.Exchange), n.now()) },
+		"a call":    func() { _, _ = handler{n}.Call(t.Context(), 1, ownership.CallKind, nil) },
+	} {
+		before := n.panics.Load()
+		func() {
+			defer func() {
+				if recover() == nil || n.panics.Load() != before+1 {
+					t.Errorf("%s: the panic isn't counted, or doesn't reach the server", name)
+				}
+			}()
+			answer()
+		}()
+	}
+	n.ownership = intact
 }
 
 func TestPanicInTheBackgroundIsACrash(t *testing.T) {

@@ -9,9 +9,11 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// A panic in Shoal must not end the process of the service. There are two cases:
+// A panic in Shoal must not end the process of the service. It is logged and counted, and there are three cases:
 //
-//   - A panic while a caller waits: the failure policy of the rule decides this request.
+//   - A panic while a caller waits: this request is admitted, unless its failure policy is Deny.
+//   - A panic while another replica waits: that replica gets an error. The node goes on, or
+//     one bad message could stop all replicas.
 //   - A panic in a background goroutine: the state of the node is unknown. So the node closes
 //     its connections like after a crash and hands nothing over. From then on the failure
 //     policy decides every request.
@@ -32,8 +34,16 @@ func (n *Node) recoverBackground(name string) {
 	}
 }
 
-// recoverDecision lets the failure policy decide a request during which the node has panicked.
-// It must be deferred.
+// notePanicInAnswer passes a panic on to transport.Server, which ends the stream or the call. It must be deferred.
+func (n *Node) notePanicInAnswer() {
+	if p := recover(); p != nil {
+		n.logPanic("answering a replica", p)
+		panic(p)
+	}
+}
+
+// recoverDecision decides a request during which the node has panicked. It doesn't use the local
+// share, which could panic for the same reason. It must be deferred.
 func (n *Node) recoverDecision(d *bucket.Decision, rule *bucket.Rule) {
 	p := recover()
 	if p == nil {

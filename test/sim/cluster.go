@@ -158,8 +158,8 @@ func (s *Cluster) end() {
 	}
 	closed.Wait()
 	for _, r := range s.past {
-		if r.Log.Has("broken invariant") { // the node has recovered from the panic
-			s.Errorf("%s has a broken invariant", r.Name())
+		if r.Log.Has("panic in the limiter") { // the node has recovered from it
+			s.Errorf("%s has had a panic, perhaps for a broken invariant", r.Name())
 		}
 	}
 	for _, r := range s.past {
