@@ -254,11 +254,11 @@ const stableTime = 500 * time.Millisecond
 
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
 // joined the cluster (or has found no other replica for 3 s), the view is stable, and all
-// partitions that are assigned to the replica have arrived. A replica also needs the same DigestKey as
-// the oldest replica, a port that the others can reach, and Config.MinReplicas replicas that answer. And it
-// waits while most of the seeds that answer reject it, for its Secret or its Cluster. A
-// ready replica stays ready until Close, or until a newer replica takes its name: trouble with other
-// replicas must not take this replica out of service.
+// partitions that are assigned to the replica have arrived, or are declined for lack of memory. A replica
+// also needs the same DigestKey as the oldest replica, a port that the others can reach, and
+// Config.MinReplicas replicas that answer. And it waits while most of the seeds that answer reject it, for
+// its Secret or its Cluster. A ready replica stays ready until Close, or until a newer replica takes its
+// name: trouble with other replicas must not take this replica out of service.
 func (n *Node) Ready() bool {
 	v := n.members.Roster()
 	if n.isReplaced(v) {

@@ -14,7 +14,8 @@ const (
 	// searching: the replica looks for its cluster. It takes calls, but has no view, so it claims no partition.
 	// The phase ends with the first view. A standalone node begins as ready.
 	searching phase = iota
-	// joining: the replica claims and receives partitions. None may be missing before the next phase.
+	// joining: the replica claims and receives partitions. None may be missing before the next phase, except
+	// those that it declines. Node.Ready has the conditions, and begins the next phase when it finds them met.
 	joining
 	// ready: the replica should receive traffic.
 	ready

@@ -23,7 +23,8 @@ func (r *refunds) count(request *store.Request, v store.Verdict) {
 	r.ignored.Add(wanted - refunded)
 }
 
-// refundLater repeats a refund in the background, so that the response doesn't wait for it.
+// refundLater repeats a refund in the background, so that the response doesn't wait for it. It tries
+// for changeTime; see insist.
 func (n *Node) refundLater(q question) {
 	if !n.startRefund(q) {
 		n.refunds.count(&q.request, store.Verdict{})

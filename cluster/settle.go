@@ -215,7 +215,7 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 // sent the owner 2,048 further requests. Later it is ignored if a takeover has followed the decision.
 //
 // Refund returns within Config.RequestTimeout, and works even if ctx has ended. After ErrNoOwner the
-// node keeps trying for a second, so don't repeat the call. The other errors are those of Settle.
+// node keeps trying until a second after the call, so don't repeat the call. The other errors are those of Settle.
 func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
 	if receipt.Tokens() == 0 {
 		return nil

@@ -15,7 +15,8 @@ const (
 	maxPause = time.Second
 )
 
-// pulseLoop notices a pause of the process or of the machine, and members that fall silent.
+// pulseLoop notices a pause of the process or of the machine, and members that fall silent. After a pause
+// the owned partitions become uncertain, and are claimed again or given to their new owners; see Table.Suspend.
 func (o *Ownership) pulseLoop(ctx context.Context) {
 	defer o.pulse.Store(0)
 	var shortage shortageLog

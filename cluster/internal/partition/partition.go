@@ -47,7 +47,7 @@ type partition struct {
 
 	// In the roles Owner and Sending.
 	refundFrom clock.Instant // the time of the last claim. The buckets may lack earlier charges
-	standby    standby
+	standby    standby       // none while Sending
 	displaced  clock.Instant // since when the ring names another owner, or 0
 	retryAt    clock.Instant // the earliest time of the next transfer, after a rejection
 

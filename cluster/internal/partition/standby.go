@@ -60,6 +60,7 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 		p.loseStandby()
 	}
 	isNew := to != 0 && p.standby.replica == 0
+	// This also waits for a call that is under way, whose end would pass for the arrival of the whole copy.
 	if isNew && t.outboxes[to].isCongested(congestedOutbox) {
 		return true
 	}
