@@ -344,7 +344,9 @@ func TestDistantPeer(t *testing.T) {
 				ask()
 				var wg sync.WaitGroup
 				defer wg.Wait()
-				wg.Go(ask)
+				for range fewRequests {
+					wg.Go(ask)
+				}
 				time.Sleep(ms)
 				s.took(tt.took, tt.took, ask)
 			})
