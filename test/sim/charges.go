@@ -28,6 +28,9 @@ func (ch *charge) isEverywhere(during span) bool {
 	return ch.certain.covers(during) && ch.side == side{}
 }
 
+// mayBeForgiven reports whether the owner may have been in doubt whether the tokens had come back.
+func (ch *charge) mayBeForgiven(l bucket.Limit) bool { return ch.isLate && !isQuota(l) }
+
 // never is the empty span.
 var never = span{forever, -forever}
 
@@ -118,6 +121,9 @@ func (t *trial) mayRepeat(c *call, arrived time.Duration) bool {
 	wasAskedTwice := slices.ContainsFunc(t.touching(c, c.span), (*exposure).isNetwork)
 	if c.method == waitMethod && wasAskedTwice {
 		return true // it asks again after a degraded denial, which a slow owner may have charged
+	}
+	if wasAskedTwice && c.length() >= t.setup.timeout()/2 {
+		underWay.to += t.reportTime() // the standby may have admitted it too, though the owner's answer came first
 	}
 	return !isQuick && slices.ContainsFunc(t.touching(c, underWay), func(x *exposure) bool {
 		endsOwner := x.degrades() && !x.isNetwork()

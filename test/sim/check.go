@@ -219,7 +219,10 @@ func (t *trial) checkFailsClosed(c *call, x *exposure) {
 
 // checkKnowledge checks promise.KnowledgeUsed.
 func (t *trial) checkKnowledge(c *call, touching []*exposure) {
-	isUsedUp := func(l bucket.Limit) bool { return t.leastOf(l, c, c.isCopiedBefore)+c.cost > l.Capacity() }
+	isUsedUp := func(l bucket.Limit) bool {
+		isKnown := func(ch *charge) bool { return c.isCopiedBefore(ch) && !ch.mayBeForgiven(l) }
+		return t.leastOf(l, c, isKnown)+c.cost > l.Capacity()
+	}
 	mustDeny := slices.ContainsFunc(t.rule.Limits(), isUsedUp) || t.isPenalized(c, c.isCopiedBefore)
 	if !mustDeny || t.mayStartFromZero(c) || t.isLostDuring(c.span) {
 		return

@@ -113,8 +113,7 @@ func (t *trial) least(l bucket.Limit, c *call) (least int64) {
 		}
 		least = max(least, t.leastOf(l, c, func(ch *charge) bool {
 			isOnSide := ch.side == s || ch.side == side{} && ch.from >= since
-			mayBeForgiven := ch.isLate && !isQuota(l) // in doubt whether its tokens have come back
-			return isOnSide && !mayBeForgiven && !t.mayBeReplaced(l, ch, c) && ch.from <= turnForgotten && t.mustKnow(c, ch)
+			return isOnSide && !ch.mayBeForgiven(l) && !t.mayBeReplaced(l, ch, c) && ch.from <= turnForgotten && t.mustKnow(c, ch)
 		}))
 	}
 	return least
