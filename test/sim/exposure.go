@@ -146,7 +146,7 @@ func (t *trial) findLosses() {
 		switch {
 		case x.situation == promise.CopiesLost:
 			t.addLoss(x, t.savedAtRestart(x))
-		case x.crashes() && t.areAllHolders(x, t.crashedWith(x)):
+		case x.crashes() && (t.areAllHolders(x, t.crashedWith(x)) || t.leavesNoServer(x)):
 			var savedBy time.Duration
 			if t.setup.Disks == "shared" { // a disk of its own is gone with the replica
 				savedBy = t.savedBy(x.episode.from)
@@ -154,6 +154,11 @@ func (t *trial) findLosses() {
 			t.addLoss(x, savedBy)
 		}
 	}
+}
+
+// leavesNoServer reports whether a crash hits all replicas that can own keys, because the others have left.
+func (t *trial) leavesNoServer(x *exposure) bool {
+	return !slices.ContainsFunc(t.servers(span{x.from, x.from}), func(p *process) bool { return !x.hitsProcess(p) })
 }
 
 // crashedWith returns the holders that a crash hits, and those that have crashed so shortly before that the key
