@@ -112,6 +112,7 @@ func (p *partition) claim(to replica.Incarnation) Message {
 
 // receiveClaim answers a claim.
 func (p *partition) receiveClaim(m *Message) (answer Message) {
+	p.room.heard = p.now
 	answer.Message, _ = p.handoff.Receive(p.view, m.Message)
 	if answer.Kind == handoff.Consent {
 		answer.bucketCopy, answer.reports = p.consent(m.ancestry)

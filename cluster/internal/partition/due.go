@@ -59,6 +59,7 @@ func (t *Table) tick(p *partition) {
 			t.update(p, (*partition).mergeSiblings)
 		}
 		p.noteDisplacement()
+		p.doubtRefusal()
 	case !p.isSending() && p.assigned() == t.Self:
 		t.driveClaim(p)
 	}

@@ -14,16 +14,22 @@ import (
 //   - It tells the owner that its copy is incomplete, and the owner chooses another standby.
 //   - As an owner that can't merge a sibling, it passes the partition to the replica that has the sibling. If
 //     it has the only one, as from a snapshot, it passes both to another member.
+//   - Its refusals don't keep two owners apart; see doubtRefusal and meetOtherOwner.
 //
 // Only if every replica has refused does one of them get as many buckets as fit.
 
-// refusalTime is the time after which a replica without room is tried again.
-const refusalTime = time.Minute
+const (
+	// refusalTime is the time after which a replica without room is tried again.
+	refusalTime = time.Minute
+	// claimlessTime is that time for an assigned owner whose claims don't arrive any more.
+	claimlessTime = 3 * transferDelay
+)
 
 // room is what a replica knows about the room for one partition.
 type room struct {
 	refusers  []replica.Incarnation
 	since     clock.Instant       // the time of the first refusal
+	heard     clock.Instant       // the time of the last refusal or claim
 	successor replica.Incarnation // should get the partition, because this owner lacks room; or 0
 	declined  bool                // this replica has declined a transfer
 }
@@ -36,7 +42,24 @@ func (r *room) noteRefusal(m replica.Incarnation, now clock.Instant) {
 	if len(r.refusers) == 0 || now.Sub(r.since) >= refusalTime {
 		r.refusers, r.since = nil, now
 	}
-	r.refusers = append(r.refusers, m)
+	r.refusers, r.heard = append(r.refusers, m), now
+}
+
+// doubtRefusal lets an owner try the assigned owner again. That replica claims the partition every second as long as
+// it has declined it. Without claims, it may have become a second owner behind a cut link, and only a transfer ends that.
+func (p *partition) doubtRefusal() {
+	if p.since(p.room.heard) >= claimlessTime {
+		p.room.refusers = slices.DeleteFunc(p.room.refusers, func(m replica.Incarnation) bool { return m == p.assigned() })
+	}
+}
+
+// meetOtherOwner passes the partition to the owner that a replica without room knows, if that is another one. Two
+// owners usually meet at the assigned one, which can't happen while it declines both.
+func (p *partition) meetOtherOwner(declined *Message) {
+	other := declined.owner
+	if other != declined.From && slices.Contains(p.observe().receivers, other) {
+		p.room.passTo(other, p.now)
+	}
 }
 
 // passOn chooses a next owner that may have room for a sibling. It reports false if that can't help.

@@ -151,6 +151,9 @@ func (p *partition) receiveTransferAnswer(m *Message) {
 			p.room.noteRefusal(m.From, p.now)
 		}
 		p.beginOwnership()
+		if m.hasNoRoom {
+			p.meetOtherOwner(m)
+		}
 	}
 	if m.Kind == handoff.Rejected {
 		p.retryAt = p.now.Add(retryDelay)
