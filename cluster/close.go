@@ -77,11 +77,11 @@ func (n *Node) leave() error {
 // handOver gives all partitions to the members.
 func (n *Node) handOver(ctx context.Context) error {
 	n.slack.Flush(ctx) // while the owners are still where they were
+	n.members.Announce()
+	n.awaitView(ctx) // just after Start, the members may know more of this replica than it knows of them
 	if n.snapshots != nil {
 		n.snapshots.Leave()
 	}
-	n.members.Announce()
-	n.awaitView(ctx) // just after Start, the members may know more of this replica than it knows of them
 	err := n.ownership.HandOver(ctx)
 	if !n.config.AskOnly {
 		n.stayReachable(ctx, err == nil)

@@ -237,3 +237,31 @@ func TestLossIsCountedWithoutStorage(t *testing.T) {
 		}
 	})
 }
+
+// A replica that doesn't know the members yet takes all snapshots for those of former processes.
+func TestShortVisitKeepsTheSnapshotsOfMembers(t *testing.T) {
+	for _, visit := range []time.Duration{0, 20 * time.Millisecond, 200 * time.Millisecond} {
+		t.Run(visit.String(), func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				shared, keys := newDisk(), keysOf(60)
+				mounts := []*mount{{disk: shared}, {disk: shared}}
+				for _, m := range mounts {
+					s.Start(1, saved(m))
+				}
+				s.Settle()
+				takeEach(s, keys, 60)
+				time.Sleep(2 * saveTime)
+
+				visitor := s.Start(1, saved(shared))[0]
+				time.Sleep(visit)
+				s.Leave(visitor)
+				time.Sleep(2 * saveTime)
+				endAll(s, mounts, true)
+
+				s.Start(1, saved(shared))
+				s.Settle()
+				wantEach(s, keys, 40)
+			})
+		})
+	}
+}

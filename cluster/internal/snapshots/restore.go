@@ -55,7 +55,7 @@ func (s *Saver) Restore(ctx context.Context) {
 // storage. The members must be known: the other snapshot may be that of a former owner, which soon drops the buckets,
 // and an owner saves them again only after a change.
 func (s *Saver) retireSuperseded() {
-	s.retire(func(n snapshotName) bool { return s.loading.superseded[n] && s.isOrphan(n) })
+	s.retire(func(n snapshotName) bool { return s.loading.superseded[n] })
 	s.loading.superseded = nil
 }
 
@@ -66,8 +66,8 @@ func (s *Saver) Reload() {
 	s.chores.Send()
 }
 
-// Leave must be called before the replica hands its partitions over. Then it can leave no restored snapshot behind,
-// which could undo later resets. Leave returns at once.
+// Leave must be called when the replica knows the members, and before it waits for the handover of its partitions. Then
+// it can leave no restored snapshot behind, which could undo later resets. Leave returns at once.
 func (s *Saver) Leave() {
 	s.mustAsk.Store(true)
 	s.chores.Send()
@@ -164,10 +164,12 @@ func (s *Saver) askAboutOrphans() (hasNew bool) {
 	return hasNew
 }
 
-// retire discards chosen snapshots of other processes, unless an owner needs them.
+// retire discards chosen orphans, unless an owner needs them.
 func (s *Saver) retire(isChosen func(snapshotName) bool) {
 	for n, files := range s.loading.restored {
-		if isChosen(n) && !s.Buckets.Needs(n.String()) {
+		// The writer may have become a member since it was chosen. Then the snapshot in which it has
+		// saved its buckets may be this one.
+		if isChosen(n) && s.isOrphan(n) && !s.Buckets.Needs(n.String()) {
 			s.discard(files...)
 			delete(s.loading.restored, n)
 		}
