@@ -63,6 +63,7 @@ func (n *Node) viewChanged(*membership.Roster) {
 	n.viewMu.Lock()
 	defer n.viewMu.Unlock()
 	n.overrides.Wake()
+	isFormed := n.members.Formed() // first, so that the roster isn't older than that
 	roster := n.members.Roster()
 	view := roster.View()
 	if n.life.phase() >= reporting {
@@ -73,7 +74,7 @@ func (n *Node) viewChanged(*membership.Roster) {
 		n.placed.Send()
 	}
 	n.view = view
-	if !n.members.Formed() {
+	if !isFormed {
 		return
 	}
 	if !n.ownership.HasView() { // the buckets are still where they were before the join

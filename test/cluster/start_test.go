@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -186,5 +187,24 @@ func (s eofSocket) ReadFrom(b []byte) (int, net.Addr, error) {
 func TestCloseReturnsWithAnyNetwork(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Leave(s.Start(1, func(c *cluster.Config) { c.Network = eofNetwork{c.Network} })[0])
+	})
+}
+
+// A service scales up when its replicas are busy. Then the new ones reach each other first.
+func TestJoinersWaitForASlowCluster(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		time.Sleep(time.Minute)
+		old := slices.Clone(s.Replicas)
+		for _, r := range old {
+			r.Host.SetDelay(50 * time.Millisecond)
+		}
+		s.Seeds = []string{old[0].Address(), old[1].Address(), "10.0.0.3" + sim.GossipPort, "10.0.0.4" + sim.GossipPort}
+		joiners := s.Start(2)
+		s.Settle()
+		for _, r := range joiners {
+			if merged := r.Status().Ownership.Merged; merged > 0 {
+				t.Errorf("%s had started %d partitions from nothing", r.Name(), merged)
+			}
+		}
 	})
 }

@@ -100,6 +100,7 @@ func (d *discovery) search() (complete bool) {
 	chosen, leavesOut := d.widen(choose(missing, lost), missing)
 	joinErrs := d.join(append(chosen, disagreeing...))
 	joinErrs = append(joinErrs, d.join(d.m.seeds.open())...)
+	d.m.searched.Store(true)
 	d.m.triedAll.Store(!leavesOut)
 	reason := explain(seeds, seedsErr, joinErrs)
 	d.m.joinErr.Store(&reason)

@@ -14,7 +14,7 @@ import (
 // memberlist allows 512 bytes, and sends all bytes with every change.
 type metadata struct {
 	version     uint8  // received only: the latest version of frames that both replicas know
-	generation  uint64 // orders the incarnations of one name: the highest is alive
+	generation  uint64 // about the start, in Unix milliseconds. Of the incarnations of one name, the highest is alive
 	fingerprint uint64 // of the digest key
 	leaving     bool
 	askOnly     bool
