@@ -107,16 +107,16 @@ func (r *replicas) holders(self replica.Incarnation) map[replica.Incarnation]pee
 	return holders
 }
 
-// hasEndedSince reports whether gossip has given some incarnation up since the time t, or has heard its leave message.
-func (r *replicas) hasEndedSince(t clock.Instant) bool {
+// countSince returns the number of incarnations that gossip has taken for alive at some time since t, with the local one.
+func (r *replicas) countSince(t clock.Instant) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, known := range r.byID {
-		if known.ended != 0 && known.ended >= t {
-			return true
+		if known.ended == 0 || known.ended >= t {
+			n++
 		}
 	}
-	return false
+	return n
 }
 
 // setAbsent notes the result of a roll call.

@@ -52,8 +52,7 @@ func (m *Membership) callRoll() {
 		hasAskers := slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.AskOnly })
 		holders := m.known.holders(m.Self().ID)
 		isConfused := hasAskers && m.Health() > 0
-		lacksConfirmers := len(holders) < confirmers && (hasAskers || m.known.hasEndedSince(began.Add(-countedTime)))
-		if isConfused || lacksConfirmers && len(holders) > 0 {
+		if isConfused || m.lacksConfirmers(began) && len(holders) > 0 {
 			until = began.Add(rollCallTime)
 		}
 		hasAbsent := slices.ContainsFunc(slices.Collect(maps.Values(holders)), func(n peerNews) bool { return n.isAbsent })
@@ -70,6 +69,18 @@ func (m *Membership) callRoll() {
 		}
 		idle.Sleep(m.ctx, began.Add(m.probeInterval()).Sub(m.config.Now()))
 	}
+}
+
+// lacksConfirmers reports whether too few members would be left to confirm a crash, while memberlist counts on
+// other nodes: replicas with AskOnly or on probation, and incarnations that were replaced or have ended.
+func (m *Membership) lacksConfirmers(now clock.Instant) bool {
+	holders := 0
+	for _, member := range m.Roster().Members {
+		if member.canHold() {
+			holders++
+		}
+	}
+	return holders <= confirmers && m.known.countSince(now.Add(-countedTime)) > holders
 }
 
 // pingAll returns since when each of the holders has been silent that doesn't answer now.
