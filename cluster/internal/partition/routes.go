@@ -19,11 +19,17 @@ type Routes struct {
 type route struct {
 	owner                      atomic.Uint64
 	isOwned, hasCopy, isVacant atomic.Bool
+	detours                    atomic.Int32 // changes of owner since it was the assigned one, or this replica
 }
+
+// maxDetours ends a circle of former owners that name each other, as after a split. The assigned owner knows
+// better, because it claims the partition until it has it.
+const maxDetours = 3
 
 func (r *route) own(self replica.Incarnation) {
 	r.isOwned.Store(true)
 	r.owner.Store(uint64(self))
+	r.detours.Store(0)
 }
 
 func newRoutes(c Config) *Routes {
@@ -62,18 +68,23 @@ func (r *Routes) Owner(partition int) replica.Incarnation {
 
 // Redirect notes the owner that another replica has named, or 0 if it knows none.
 func (r *Routes) Redirect(partition int, owner replica.Incarnation) {
-	v := r.View()
+	v, route := r.View(), &r.routes[partition]
 	switch {
 	case v == nil:
 		return
-	case r.routes[partition].isOwned.Load():
+	case route.isOwned.Load():
 		owner = r.self
 	case owner == r.self: // the other replica hasn't heard of our transfer yet
 		owner = v.Assigned[partition]
 	case !slices.Contains(v.Members, owner) && !slices.Contains(v.AskOnly, owner): // others may have ended its probation
 		owner = v.Assigned[partition]
+	case owner != r.Owner(partition) && route.detours.Add(1) > maxDetours:
+		owner = v.Assigned[partition]
 	}
-	r.routes[partition].owner.Store(uint64(owner))
+	if owner == v.Assigned[partition] {
+		route.detours.Store(0)
+	}
+	route.owner.Store(uint64(owner))
 }
 
 // Standbys returns the replicas that an asker tries if the owner doesn't decide: first the standby,

@@ -163,3 +163,19 @@ func TestSavedSiblingKeepsItsAge(t *testing.T) {
 		t.Errorf("%v", saved)
 	}
 }
+
+// After a split, former owners can name each other. An asker must still find the assigned owner.
+func TestRedirectsInACircleEnd(t *testing.T) {
+	const asker, assigned = 1, 2
+	for length := replica.Incarnation(2); length <= 5; length++ {
+		table := newNetwork().start("a").table
+		table.SetView(replica.View{Members: []replica.Incarnation{asker, assigned, 3, 4, 5, 6, 7}, Assigned: []replica.Incarnation{assigned}}, 1)
+		table.Redirect(0, 3)
+		for asked := 0; table.Owner(0) != assigned; asked++ {
+			if asked == 10 {
+				t.Fatalf("a circle of %d replicas has no end", length)
+			}
+			table.Redirect(0, 3+(table.Owner(0)-2)%length)
+		}
+	}
+}
