@@ -23,7 +23,10 @@ func breakLink(cut func(n *simnet.Net, a, b *simnet.Host)) func(*round, Event) {
 		defer r.repair(r.record(e, promise.Healthy))
 		cut(r.sim.Net, ends[0].Host, ends[1].Host)
 		time.Sleep(e.For)
-		r.sim.Net.Heal(ends[0].Host, ends[1].Host)
+		r.change(func() {
+			r.sim.Net.Heal(ends[0].Host, ends[1].Host)
+			r.renewCuts()
+		})
 	}
 }
 

@@ -305,10 +305,15 @@ func (w *world) isolate(group []*process, breakLink func(a, b *simnet.Host), d t
 	w.change(func() {
 		w.cuts = slices.DeleteFunc(w.cuts, func(other *cut) bool { return other == c })
 		c.eachLink(w.hosts, w.sim.Net.Heal)
-		for _, other := range w.cuts { // they may share links with c
-			other.eachLink(w.hosts, other.breakLink)
-		}
+		w.renewCuts()
 	})
+}
+
+// renewCuts must follow each repair, in the same change. The cuts that last may need the repaired links.
+func (w *world) renewCuts() {
+	for _, c := range w.cuts {
+		c.eachLink(w.hosts, c.breakLink)
+	}
 }
 
 func (c *cut) eachLink(all []placedHost, f func(inside, outside *simnet.Host)) {
