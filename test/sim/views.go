@@ -24,20 +24,35 @@ func (r *round) look() {
 	if r.loadBegan == 0 {
 		return // there are no keys yet
 	}
-	for _, p := range r.living() {
-		var names []string
-		for _, m := range p.Status().Members {
-			if m.Partitions > 0 && !m.Leaving {
-				names = append(names, m.Name)
-			}
+	living := r.living()
+	// A replica that comes or goes changes the holders of about two keys in len(living), so this sample shows it.
+	sample := r.keys[:min(len(r.keys), 8*len(living))]
+	for _, p := range living {
+		last := r.lastView[p]
+		if last == nil || slices.ContainsFunc(sample, func(k *key) bool { return p.locate(k) != last.holders[k.index] }) {
+			members := p.takers()
+			last = &view{span{r.now() - lookInterval, 0}, nameOf(p.number), members, r.place(p, members)}
+			r.lastView[p], r.views = last, append(r.views, last)
 		}
-		members, now := strings.Join(names, " "), r.now()
-		if last := r.lastView[p]; last == nil || last.members != members {
-			r.lastView[p] = &view{span{now - lookInterval, 0}, nameOf(p.number), members, r.place(p, members)}
-			r.views = append(r.views, r.lastView[p])
-		}
-		r.lastView[p].to = now + lookInterval
+		last.to = r.now() + lookInterval
 	}
+}
+
+// takers returns the names of the members that take partitions in the present view of a process.
+func (p *process) takers() string {
+	var names []string
+	for _, m := range p.Status().Members {
+		if m.Partitions > 0 && !m.Leaving {
+			names = append(names, m.Name)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+// locate returns the owner and the standby of a key in the present view of a process.
+func (p *process) locate(k *key) [2]string {
+	l := p.Locate(k.rule, k.name)
+	return [2]string{l.Assigned, l.Standby}
 }
 
 // place returns the holders of all keys in the present view of a process.
@@ -47,7 +62,7 @@ func (r *round) place(p *process, members string) [][2]string {
 	}
 	holders := make([][2]string, len(r.keys))
 	for i, k := range r.keys {
-		holders[i] = [2]string{p.Locate(k.rule, k.name).Assigned, p.Locate(k.rule, k.name).Standby}
+		holders[i] = p.locate(k)
 	}
 	return holders
 }
