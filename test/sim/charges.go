@@ -63,16 +63,16 @@ func (t *trial) chargeOf(c *call) *charge {
 	if c.hasHungUp() {
 		ch.made.to += t.setup.timeout() // its request may still be on the way
 	}
+	arrived := t.arrival(c)
+	if t.mayBeHeldBack(c) {
+		ch.made.to = arrived
+	}
 	if c.isRefused() {
 		ch.possible = t.chargedInVain(c)
 		return ch
 	}
-	arrived := t.arrival(c)
 	if c.BySlack {
 		ch.made.to = arrived // this is why slack may deny early
-	}
-	if t.mayBeHeldBack(c) {
-		ch.made.to = arrived
 	}
 	if t.mayRepeat(c, arrived) {
 		ch.most += c.tokens

@@ -15,6 +15,9 @@ func (r *round) audit() {
 	// By then nothing is excused any more, and all that was admitted has been reported.
 	h := r.history()
 	time.Sleep(max(0, h.end()-r.now()) + r.auditDelay())
+	if h.correctsClocksInOutage() {
+		r.change(func() { r.isSkewed = true })
+	}
 	serving := r.serving()
 	for _, k := range r.keys {
 		c := &client{round: r, key: k, asker: k.ownerAmong(serving)}
@@ -28,6 +31,14 @@ func (r *round) audit() {
 	r.checkResources()
 	r.checkCloses(h)
 	r.checkLossesAreTold(h)
+}
+
+// correctsClocksInOutage reports whether the clocks were stepped while buckets may have been held up on their way.
+// A message has the time until a window ends, and not the date.
+func (h *history) correctsClocksInOutage() bool {
+	return slices.ContainsFunc(h.faults, func(f *fault) bool {
+		return f.is(clocksCorrected) && slices.ContainsFunc(h.outages, func(o *outage) bool { return o.degrades() && o.overlaps(f.lasted) })
+	})
 }
 
 // auditDelay is the time in which reports arrive, cached denials end, and snapshots are read.

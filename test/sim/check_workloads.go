@@ -53,18 +53,21 @@ func (t *trial) checkNoSlot(c *call) {
 		needed = 1
 	}
 	mayHold := func(other *call) bool {
-		isDenied := other.method == acquireMethod && other.isExact() && !other.Allowed
+		isDenied := other.method == acquireMethod && other.isExact() && !other.Allowed && !t.mayBeOvertaken(other)
 		holds := span{other.from, t.after(other, max(other.to, other.held.to), linger)}
 		return other != c && !isDenied && holds.overlaps(c.span) && (!c.Degraded || other.asker == c.asker)
 	}
-	holders := filter(t.calls, mayHold)
-	// Callers that wait come first, even if they began to wait after the owner's answer had left.
-	isOvertaken := slices.ContainsFunc(holders, func(other *call) bool {
-		return other.method != acquireMethod && other.asker == c.asker && other.overlaps(c.span)
-	})
-	if int64(len(holders)) < needed && !isOvertaken {
+	if int64(len(filter(t.calls, mayHold))) < needed && !t.mayBeOvertaken(c) {
 		t.violate(Early, c, "fewer than %d requests may run or wait", needed)
 	}
+}
+
+// mayBeOvertaken reports whether the slot for a call may have gone to a caller that waits at the same replica. Those
+// come first, even if they began to wait after the owner's answer had left.
+func (t *trial) mayBeOvertaken(c *call) bool {
+	return slices.ContainsFunc(t.calls, func(other *call) bool {
+		return other.method != acquireMethod && other.asker == c.asker && other.overlaps(c.span)
+	})
 }
 
 // slotLifetime is the time after which an owner forgets the running requests of a silent replica.

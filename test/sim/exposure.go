@@ -146,7 +146,7 @@ func (t *trial) findLosses() {
 		switch {
 		case x.situation == promise.CopiesLost:
 			t.addLoss(x, t.savedAtRestart(x))
-		case x.crashes() && (t.areAllHolders(x, t.crashedWith(x)) || t.leavesNoServer(x)):
+		case x.crashes() && (t.areAllHolders(x, t.crashedWith(x)) || t.leavesNoServer(x) || t.hitsUnplannedStandby(x)):
 			var savedBy time.Duration
 			if t.setup.Disks == "shared" { // a disk of its own is gone with the replica
 				savedBy = t.savedBy(x.episode.from)
@@ -159,6 +159,17 @@ func (t *trial) findLosses() {
 // leavesNoServer reports whether a crash hits all replicas that can own keys, because the others have left.
 func (t *trial) leavesNoServer(x *exposure) bool {
 	return !slices.ContainsFunc(t.servers(span{x.from, x.from}), func(p *process) bool { return !x.hitsProcess(p) })
+}
+
+// hitsUnplannedStandby reports whether a crash may hit a leaver's successor together with its standby. Until the
+// successor has heard of the leave, its ring plans none, and it chooses any.
+func (t *trial) hitsUnplannedStandby(x *exposure) bool {
+	const gossipTime = 500 * time.Millisecond
+	isNews := func(o *outage) bool {
+		return o.leaver != nil && slices.ContainsFunc(x.holders, o.hits) && span{o.from, o.from + gossipTime}.contains(x.from)
+	}
+	victims := namesOf(filter(t.servers(x.lasted), x.hitsProcess))
+	return slices.ContainsFunc(t.outages, isNews) && slices.ContainsFunc(x.holders, x.hits) && t.spansZones(victims)
 }
 
 // crashedWith returns the holders that a crash hits, and those that have crashed so shortly before that the key
@@ -196,7 +207,8 @@ func (t *trial) addLoss(x *exposure, savedBy time.Duration) {
 // savedAtRestart returns the time up to which the snapshots have the copies, at a restart of all replicas.
 func (t *trial) savedAtRestart(restart *exposure) time.Duration {
 	takesDisk := func(o *outage) bool {
-		isRecent := o.from <= restart.lasted.to && restart.from-o.to < promise.SaveTime
+		delivered := restart.lasted.to + t.setup.stretch(readyTime) // the owners have what was restored
+		isRecent := o.from <= delivered && restart.from-o.to < promise.SaveTime
 		return isRecent && (o.crashes() && t.setup.Disks == "own" || o.is(smallReplica)) // that may be alone for a moment
 	}
 	if t.setup.Disks == "" || slices.ContainsFunc(t.outages, takesDisk) {

@@ -48,6 +48,12 @@ func (r *round) repair(f *fault) {
 	f.lasted.to = r.now()
 }
 
+func (r *round) hasNetworkFault() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.faults, (*fault).isNetwork)
+}
+
 // hits reports whether the fault hits the replica with the name. An event without Nodes hits all.
 func (f *fault) hits(name string) bool {
 	return f.Nodes == nil || slices.ContainsFunc(f.Nodes, func(n int) bool { return nameOf(n) == name })
@@ -78,7 +84,7 @@ func (f *fault) stopsGossip() bool {
 // isLongSilence reports whether the others may go on without the replicas of the fault.
 func (f *fault) isLongSilence() bool {
 	if f.isDelay() {
-		return 3*f.By >= promise.SplitTime // a probe, a suspicion and its refutation
+		return 4*f.By >= promise.SplitTime // a probe and its answer, a suspicion and its refutation
 	}
 	return f.isNetwork() && f.lasted.length() >= promise.SplitTime
 }
