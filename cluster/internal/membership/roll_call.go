@@ -50,7 +50,7 @@ func (m *Membership) callRoll() {
 	for m.ctx.Err() == nil {
 		began := m.config.Now()
 		hasAskers := slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.AskOnly })
-		holders := m.known.holders(m.Self().ID)
+		holders := m.roll()
 		isConfused := hasAskers && m.Health() > 0
 		if isConfused || m.lacksConfirmers(began) && len(holders) > 0 {
 			until = began.Add(rollCallTime)
@@ -69,6 +69,13 @@ func (m *Membership) callRoll() {
 		}
 		idle.Sleep(m.ctx, began.Add(m.probeInterval()).Sub(m.config.Now()))
 	}
+}
+
+// roll returns the other holders that are members, or absent. After a crash loop, gossip may know hundreds more.
+func (m *Membership) roll() map[replica.Incarnation]peerNews {
+	holders, roster := m.known.holders(m.Self().ID), m.Roster()
+	maps.DeleteFunc(holders, func(id replica.Incarnation, n peerNews) bool { return roster.ByID(id) == nil && !n.isAbsent })
+	return holders
 }
 
 // lacksConfirmers reports whether too few members would be left to confirm a crash, while memberlist counts on
