@@ -43,9 +43,14 @@ func (t *trial) mostDenials(l bucket.Limit, c *call) int64 {
 	var denials []tokensAt
 	for _, other := range t.calls {
 		mayBeDenied := !other.isExact() || !other.Allowed
-		if mayBeDenied && other.tokens > 0 && other.from <= c.to {
-			denials = append(denials, tokensAt{1, other.to})
+		if !mayBeDenied || other.tokens == 0 || other.from > c.to {
+			continue
 		}
+		counted := other.to
+		if t.mayBeHeldBack(other) {
+			counted = t.arrival(other)
+		}
+		denials = append(denials, tokensAt{1, counted})
 	}
 	return used(l, denials, c.from-t.transitTime(c.to), t.backAtLeast)
 }
