@@ -116,7 +116,7 @@ func (t *trial) arrival(c *call) time.Duration {
 // next owner can't know the id of a request.
 func (t *trial) mayRepeat(c *call, arrived time.Duration) bool {
 	underWay := span{c.from, arrived}
-	isQuick := c.isExact() && c.length() <= RoundTrip+2*t.setup.Distance
+	isQuick := c.isExact() && c.length() <= t.setup.roundTrip()
 	// A silent replica may have admitted the request too, and the next owner then gets its copy.
 	wasAskedTwice := slices.ContainsFunc(t.touching(c, c.span), (*exposure).isNetwork)
 	if c.method == waitMethod && wasAskedTwice {
@@ -220,17 +220,19 @@ func (t *trial) mayHaveLateAnswer(c *call) bool {
 }
 
 // wasRefusedBefore reports whether the asker of a TakeAll knew that the other key would refuse it.
-func (t *trial) wasRefusedBefore(c *call) bool { return c.other.key.lastDenial(c.other) != nil }
+func (t *trial) wasRefusedBefore(c *call) bool {
+	return c.other.key.lastDenial(c.other, t.setup.roundTrip()) != nil
+}
 
 // lastDenial returns the owner's denial of an equal call at the same asker, if its RetryAfter lasts and the key
-// hasn't been reset since.
-func (k *key) lastDenial(c *call) *call {
+// hasn't been reset since. A repeated denial ends sooner than it says, by the round trip of the first one.
+func (k *key) lastDenial(c *call, roundTrip time.Duration) *call {
 	for _, earlier := range slices.Backward(k.calls[:c.index]) {
 		if earlier.method == resetMethod {
 			return nil
 		}
 		isEqual := earlier.asker == c.asker && earlier.method == c.method && earlier.cost == c.cost
-		if isEqual && earlier.to <= c.from && earlier.isExact() && !earlier.Allowed && c.to-earlier.from < min(earlier.RetryAfter, time.Minute) {
+		if isEqual && earlier.to <= c.from && earlier.isExact() && !earlier.Allowed && c.to-earlier.from < min(earlier.RetryAfter-roundTrip, time.Minute) {
 			return earlier
 		}
 	}

@@ -96,6 +96,9 @@ func literal(of any) string {
 // timeout returns the RequestTimeout. Its second half has room for a request that takes a detour.
 func (s Setup) timeout() time.Duration { return max(RequestTimeout, 10*s.Distance) }
 
+// roundTrip returns the longest round trip without a fault.
+func (s Setup) roundTrip() time.Duration { return RoundTrip + 2*s.Distance }
+
 // stretch makes a time as much longer as the timeout makes a takeover.
 func (s Setup) stretch(d time.Duration) time.Duration {
 	takeover, _ := promise.Takeover(s.timeout(), 0, 0)
