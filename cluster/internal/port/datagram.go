@@ -16,7 +16,7 @@ import (
 //
 //	incarnation of the sender (8) | nonce (12) | sealed: time (8), incarnation of the receiver (8), message | tag (16)
 //
-// The time is the clock of the sender in ms.
+// The time is Port.now of the sender.
 const (
 	incarnationBytes = 8
 	timeBytes        = 8
@@ -44,7 +44,7 @@ var (
 
 // sealFor returns the datagram with a message for an incarnation.
 func (p *Port) sealFor(receiver uint64, message []byte) []byte {
-	plain := binary.BigEndian.AppendUint64(nil, uint64(p.config.Clock.Wall().UnixMilli()))
+	plain := binary.BigEndian.AppendUint64(nil, uint64(p.now()))
 	plain = binary.BigEndian.AppendUint64(plain, receiver)
 	b := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
 	return p.seal.Seal(b, nil, append(plain, message...), nil)
@@ -82,7 +82,7 @@ func (p *Port) isFresh(sender uint64, sent int64) bool {
 	if p.config.TLS != nil && time.Since(r.greeted) > maxConnAge+maxAge {
 		return false
 	}
-	late := p.config.Clock.Wall().UnixMilli() + r.ahead - sent
+	late := p.now() + r.ahead - sent
 	return max(late, -late) <= maxAge.Milliseconds()
 }
 

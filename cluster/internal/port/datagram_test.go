@@ -14,7 +14,10 @@ func newPort(t testing.TB, incarnation uint64, secret []byte) *Port {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Port{config: Config{Incarnation: incarnation}, keys: []keys{k}, seal: k.datagramKey(incarnation), own: own, remotes: map[uint64]*remote{}}
+	return &Port{
+		config: Config{Incarnation: incarnation}, opened: time.Now(), epoch: time.Now(),
+		keys: []keys{k}, seal: k.datagramKey(incarnation), own: own, remotes: map[uint64]*remote{},
+	}
 }
 
 // A datagram opens only as a whole, only at the receiver, and only for some seconds.

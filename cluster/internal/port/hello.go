@@ -53,7 +53,7 @@ func (p *Port) newConn(c *tls.Conn, remote uint64, began time.Time) (*conn, erro
 		return nil, errProtocol
 	}
 	b := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
-	b = binary.BigEndian.AppendUint64(b, uint64(p.config.Clock.Wall().UnixMilli()))
+	b = binary.BigEndian.AppendUint64(b, uint64(p.now()))
 	tag, err := p.keys[0].tag(&state, b)
 	if err == nil {
 		_, err = c.Write(append(b, tag...))
@@ -129,7 +129,7 @@ func (c *conn) check(hello []byte) error {
 		return errIncarnation
 	}
 	c.remote = from
-	ahead := int64(binary.BigEndian.Uint64(said[incarnationBytes:])) - c.port.config.Clock.Wall().Add(-time.Since(c.began)).UnixMilli()
+	ahead := int64(binary.BigEndian.Uint64(said[incarnationBytes:])) - c.port.clockAt(c.began)
 	c.port.update(from, func(r *remote) { r.greeted, r.ahead = time.Now(), ahead })
 	return nil
 }

@@ -52,6 +52,8 @@ type Config struct {
 type Port struct {
 	connLimit
 	config    Config
+	opened    time.Time // by the monotonic clock
+	epoch     time.Time // the wall clock at that time
 	datagrams net.PacketConn
 	keys      []keys      // of Secret, and then of AcceptSecrets
 	seal      cipher.AEAD // for the datagrams of the local replica
@@ -86,6 +88,7 @@ func Open(c Config) (*Port, error) {
 		c.Network = osNetwork{}
 	}
 	p := &Port{config: c, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), remotes: map[uint64]*remote{}}
+	p.opened, p.epoch = time.Now(), c.Clock.Wall()
 	for _, secret := range append([][]byte{c.Secret}, c.AcceptSecrets...) {
 		p.keys = append(p.keys, deriveKeys(secret, c.Cluster))
 	}
@@ -104,6 +107,12 @@ func Open(c Config) (*Port, error) {
 	c.Go("receiving gossip", p.receive)
 	return p, nil
 }
+
+// clockAt returns the clock of hellos and datagrams, in ms. It begins with the wall clock, but ignores its steps:
+// after a step, the members would drop all gossip until the next hello.
+func (p *Port) clockAt(t time.Time) int64 { return p.epoch.Add(t.Sub(p.opened)).UnixMilli() }
+
+func (p *Port) now() int64 { return p.clockAt(time.Now()) }
 
 // Shutdown closes the port for TCP and UDP. Shutdown is a method of memberlist.Transport.
 func (p *Port) Shutdown() error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -248,6 +249,19 @@ func TestWrongClock(t *testing.T) {
 		}
 		if !b.send(a) {
 			t.Error("no datagram arrived after the hello")
+		}
+	})
+}
+
+func TestClockStepDropsNoDatagram(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		wall := new(clock.Clock)
+		a, b := s.open(1, func(c *Config) { c.Clock = wall }), s.open(2, nil)
+		for _, step := range []time.Duration{2 * time.Hour, -4 * time.Hour} {
+			wall.Step(step)
+			if !a.send(b) || !b.send(a) {
+				t.Errorf("a datagram was dropped after a step of %v", step)
+			}
 		}
 	})
 }
