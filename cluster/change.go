@@ -7,29 +7,11 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Reset makes every bucket of key full, under all limits and penalties of the rule, and ends a block by Block.
-//
-// Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges
-// that were made without the owner or by slack, and are reported after the Reset, still count. Reset returns
-// within a second, or Config.RequestTimeout if that is longer. An error that wraps ErrNoOwner says that the reset may be lost; try again.
-// The other errors are ErrClosed and those of Take.
-func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
-	deadline := time.Now().Add(changeTime)
-	if _, err := n.change(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {
-		return err
-	}
-	// A middleware on any replica may keep a ledger for the key. It may have another owner, whose silence
-	// doesn't undo the reset: a stale ledger only keeps parallel logins from queueing.
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	_, _ = n.change(ctx, rule, ledger.Key(key), store.Request{Op: store.Reset})
-	return nil
-}
+// This file takes a refund, a reset or a block to the owner. No failure policy can decide those, so they are repeated.
 
 // change has the owner of a key carry out a reset or a block. It fills in the rule and the digest of r.
 func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r store.Request) (v store.Verdict, err error) {

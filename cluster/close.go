@@ -49,8 +49,8 @@ func (n *Node) Close() error {
 }
 
 // leave does the work of the phases leaving and reporting. A step that needs an order belongs here: in the phase
-// stopping, the loops of background.go end all at once. The steps share closeTime, and a step that finds ctx ended
-// must still say what is lost.
+// stopping, the loops of background.go end all at once. The steps share closeTime. The error tells of partitions
+// and reports that are left then, but not of refunds or slack.
 func (n *Node) leave() error {
 	if n.config.isStandalone() {
 		return nil // nobody could take anything

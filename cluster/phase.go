@@ -7,7 +7,7 @@ import (
 )
 
 // phase is a part of the life of a node. A node goes through the phases in their order. It may skip some,
-// but never goes back. Close ends a phase at its deadline, even if the work of the phase isn't done.
+// but never goes back. The phases of Close share a deadline, at which they end even if their work isn't done.
 type phase int32
 
 const (
@@ -15,7 +15,7 @@ const (
 	// The phase ends with the first view. A standalone node begins as ready.
 	searching phase = iota
 	// joining: the replica claims and receives partitions. None may be missing before the next phase, except
-	// those that it declines. Node.Ready has the conditions, and begins the next phase when it finds them met.
+	// those that it declines. ready.go has the conditions, and Node.Ready begins the next phase when it finds them met.
 	joining
 	// ready: the replica should receive traffic.
 	ready

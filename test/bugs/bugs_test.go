@@ -287,7 +287,7 @@ var singleBugs = []bug{
 		"test/sim", "TestRegressions/below_MinReplicas",
 	},
 	{
-		"rejected replicas get ready", "cluster/node.go",
+		"rejected replicas get ready", "cluster/ready.go",
 		` && !n.members.IsRejected()`, ``,
 		"test/cluster", "TestReplicasThatMostSeedsRejectAreNotReady",
 	},

@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/membership"
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// stableTime is how long the view must be unchanged before the replica is ready.
+const stableTime = 500 * time.Millisecond
+
+// Ready reports whether the replica should receive traffic. A replica becomes ready when it has
+// joined the cluster (or has found no other replica for 3 s), the view is stable, and all
+// partitions that are assigned to the replica have arrived, or are declined for lack of memory. A replica
+// also needs the same DigestKey as the oldest replica, a port that the others can reach, and
+// Config.MinReplicas replicas that answer. And it waits while most of the seeds that answer reject it, for
+// its Secret or its Cluster. A ready replica stays ready until Close, or until a newer replica takes its
+// name: trouble with other replicas must not take this replica out of service.
+func (n *Node) Ready() bool {
+	v := n.members.Roster()
+	if n.isReplaced(v) {
+		return false
+	}
+	if n.life.phase() == joining && n.hasJoined(v) && n.ownership.IsSettled() {
+		n.life.advance(ready)
+	}
+	p := n.life.phase()
+	return p == ready || p == failed
+}
+
+// isReplaced reports whether a newer replica has taken the name of this one.
+func (n *Node) isReplaced(v *membership.Roster) bool {
+	self := v.ByID(n.members.Self().ID)
+	return self == nil || self.Peer != nil
+}
+
+// hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the view is stable.
+func (n *Node) hasJoined(v *membership.Roster) bool {
+	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= stableTime
+	return n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay() && !n.members.IsRejected()
+}
+
+// readyInterval is the time between two checks of WaitReady. No event marks the end of the phase joining,
+// because it depends on the time and on the connections.
+const readyInterval = 10 * time.Millisecond
+
+// WaitReady waits until the replica is Ready: about 0.6 s if the replica joins others or has no
+// Seeds, 3 s if no replica answers. Call WaitReady before the service accepts requests. The
+// error is ErrClosed or the error of ctx.
+func (n *Node) WaitReady(ctx context.Context) error {
+	for !n.Ready() {
+		if n.life.phase() >= leaving {
+			return ErrClosed
+		}
+		if !idle.WaitAtMost(ctx, n.life.before[leaving].Done(), readyInterval) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
