@@ -48,7 +48,8 @@ func (p *Peer) connect() {
 		if p.config.IsDistant {
 			p.openCalls()
 		}
-		connected, err := p.attempt(max(dialTime, 2*delay)) // on a starved machine a handshake needs seconds
+		// Between regions the handshakes take longer than a request, and on a starved machine they need seconds.
+		connected, err := p.attempt(max(dialTime, 2*p.config.Timeout, 2*delay))
 		if p.ctx.Err() != nil {
 			return
 		}

@@ -62,7 +62,7 @@ func TestDiscoverByFunction(t *testing.T) {
 				return []string{"10.0.0.1", "10.0.0.2" + sim.GossipPort, "10.0.0.77"}, errors.New("not all regions have answered")
 			}
 		})
-		if took := s.Settle(); took > 3*time.Second {
+		if took := s.Settle(); took > 5*time.Second { // the silent address takes 2 s of that
 			t.Errorf("settled after %v", took)
 		}
 	})

@@ -1,12 +1,12 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
@@ -192,19 +192,37 @@ func TestCloseReturnsWithAnyNetwork(t *testing.T) {
 
 // A service scales up when its replicas are busy. Then the new ones reach each other first.
 func TestJoinersWaitForASlowCluster(t *testing.T) {
-	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		time.Sleep(time.Minute)
-		old := slices.Clone(s.Replicas)
-		for _, r := range old {
-			r.Host.SetDelay(50 * time.Millisecond)
-		}
-		s.Seeds = []string{old[0].Address(), old[1].Address(), "10.0.0.3" + sim.GossipPort, "10.0.0.4" + sim.GossipPort}
-		joiners := s.Start(2)
-		s.Settle()
-		for _, r := range joiners {
-			if merged := r.Status().Ownership.Merged; merged > 0 {
-				t.Errorf("%s had started %d partitions from nothing", r.Name(), merged)
-			}
-		}
-	})
+	for name, c := range map[string]struct {
+		age, trip, timeout  time.Duration // trip is the round trip to the cluster
+		joiners, staleSeeds int
+	}{
+		"old":         {age: time.Minute, trip: 100 * time.Millisecond, joiners: 2},
+		"young":       {trip: 100 * time.Millisecond, joiners: 2},
+		"stale seeds": {age: time.Minute, trip: 100 * time.Millisecond, joiners: 8, staleSeeds: 30},
+		"distant":     {age: time.Minute, trip: 340 * time.Millisecond, timeout: time.Second, joiners: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				timeout := func(config *cluster.Config) { config.RequestTimeout = cmp.Or(c.timeout, sim.RequestTimeout) }
+				old := s.Start(2, timeout)
+				s.Settle()
+				time.Sleep(c.age)
+				s.Seeds = append(staleSeeds(s)[:c.staleSeeds], old[0].Address(), old[1].Address())
+				for i := range c.joiners {
+					host := s.Host(3 + i)
+					s.Seeds = append(s.Seeds, host.Addr())
+					for _, r := range old {
+						s.Net.SetDistance(r.Host, host, c.trip/2)
+					}
+				}
+				joiners := s.Start(c.joiners, timeout)
+				s.Settle()
+				for _, r := range joiners {
+					if merged := r.Status().Ownership.Merged; merged > 0 {
+						t.Errorf("%s had started %d partitions from nothing", r.Name(), merged)
+					}
+				}
+			})
+		})
+	}
 }

@@ -39,7 +39,7 @@ type discovery struct {
 	m        *Membership
 	joined   bool            // a search has reached another replica
 	unlogged []error         // the reasons that warnIfAlone has not logged yet
-	tried    map[string]bool // the seeds since the replica is alone
+	tried    map[string]bool // the seeds since the replica is without a cluster
 
 	wasRejected bool // at the last search
 
@@ -58,7 +58,9 @@ func (m *Membership) discover() {
 		case <-m.ctx.Done():
 		case <-time.After(jitter(pause)):
 		case <-m.search:
-			pause = searchPause
+			if m.Formed() {
+				pause = searchPause
+			}
 			idle.Sleep(m.ctx, jitter(pause))
 		}
 	}
@@ -69,12 +71,13 @@ func (m *Membership) discover() {
 // answers although no member advertises the address. Such a seed is joined in later searches too, because
 // a load balancer may lead to another replica each time.
 //
-//	no other replica met, first minute   doubles up to 1 s
+//	not Formed                           doubles up to 1 s
+//	no other replica met, first minute   the same
 //	not complete                         5 s
 //	complete                             doubles from 5 s up to 30 s
 func (d *discovery) nextPause(last time.Duration, complete bool) time.Duration {
 	switch {
-	case !d.m.met.Load() && d.m.age() < aloneTime:
+	case !d.m.Formed(), !d.m.met.Load() && d.m.age() < aloneTime:
 		return min(2*last, alonePause)
 	case complete:
 		return min(max(2*last, searchPause), idlePause)
@@ -100,7 +103,6 @@ func (d *discovery) search() (complete bool) {
 	chosen, leavesOut := d.widen(choose(missing, lost), missing)
 	joinErrs := d.join(append(chosen, disagreeing...))
 	joinErrs = append(joinErrs, d.join(d.m.seeds.open())...)
-	d.m.searched.Store(true)
 	d.m.triedAll.Store(!leavesOut)
 	reason := explain(seeds, seedsErr, joinErrs)
 	d.m.joinErr.Store(&reason)
@@ -112,10 +114,10 @@ func (d *discovery) search() (complete bool) {
 	return reachesSeeds && hasCluster && len(disagreeing) == 0 && d.oneWaySince == 0
 }
 
-// widen adds all untried seeds to the chosen addresses, if the replica is still alone after some tries. Most seeds
-// may be stale, and a replica must not count alone beside its cluster. leavesOut means that untried seeds remain.
+// widen adds all untried seeds to the chosen addresses, if the first try has found no cluster. Most seeds
+// may be stale, and new replicas must not count apart from their cluster. leavesOut means that untried seeds remain.
 func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
-	if len(d.m.known.members()) > 1 {
+	if hasCluster := len(d.m.known.members()) > 1 && d.m.Formed(); hasCluster {
 		clear(d.tried)
 		return chosen, false
 	}

@@ -34,7 +34,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -79,7 +78,6 @@ type Membership struct {
 	dialing   *transport.Dialing
 	changed   func(*Roster)
 	met       atomic.Bool           // a view has had another member
-	searched  atomic.Bool           // the first search has ended
 	triedAll  atomic.Bool           // no search is trying a new seed, or has left a seed out
 	joinErr   atomic.Pointer[error] // the result of the last search; see JoinError
 	formed    atomic.Bool           // see Formed
@@ -159,9 +157,7 @@ func (m *Membership) Start(h transport.Handler, changed func(*Roster)) {
 	})
 	m.run("following gossip", m.follow)
 	m.run("discovery", m.discover)
-	if !m.config.AskOnly {
-		m.run("calling the roll", m.callRoll)
-	}
+	m.run("calling the roll", m.callRoll)
 }
 
 // run starts a goroutine that Close waits for.
@@ -194,42 +190,6 @@ func (m *Membership) Self() *Member { return m.self.Load() }
 
 // Roster returns the present members. The cost is one atomic load.
 func (m *Membership) Roster() *Roster { return m.roster.Load() }
-
-// formTime is how long a replica with seeds looks for a cluster. Then the replica is a cluster.
-const formTime = 3 * time.Second
-
-// Formed reports whether the local replica knows enough of the cluster to own partitions: the
-// replica has found a cluster, has no seeds, or has tried all seeds and has either looked for 3 s or is
-// leaving. No call of changed follows when the result becomes true, and the result stays true.
-func (m *Membership) Formed() bool {
-	hasGivenUp := m.triedAll.Load() && (m.age() >= formTime || m.isLeavingAlone())
-	if m.formed.Load() || m.hasFoundCluster() || m.isFirst() || hasGivenUp {
-		m.formed.Store(true)
-	}
-	return m.formed.Load()
-}
-
-// hasFoundCluster reports whether the members are probably all that there are. Replicas that start together meet each
-// other at once, and must not start the partitions from nothing while a busy cluster has yet to answer.
-func (m *Membership) hasFoundCluster() bool {
-	if !m.met.Load() {
-		return false
-	}
-	started := m.known.ownMetadata().generation
-	isEstablished := func(member *Member) bool {
-		return !member.AskOnly && member.generation+uint64(formTime.Milliseconds()) <= started
-	}
-	if m.age() >= formTime || slices.ContainsFunc(m.Roster().Members, isEstablished) {
-		return true
-	}
-	return m.searched.Load() && !slices.ContainsFunc(m.known.members(), isEstablished) // the roster lags behind gossip
-}
-
-// isLeavingAlone reports whether the roster shows the local replica as leaving, and gossip knows no other replica.
-func (m *Membership) isLeavingAlone() bool {
-	self := m.Roster().byID[m.Self().ID]
-	return self != nil && self.Leaving && len(m.known.members()) == 1
-}
 
 func (m *Membership) age() time.Duration { return m.config.Now().Sub(m.opened) }
 

@@ -1,0 +1,56 @@
+package membership
+
+import (
+	"slices"
+	"time"
+)
+
+// This file decides when a new replica may stop looking for its cluster, and begin to own partitions. Too early, and
+// it counts apart from the others.
+
+// formTime is how long a replica with seeds looks for a cluster. Then the replica is a cluster.
+const formTime = 3 * time.Second
+
+// Formed reports whether the local replica knows enough of the cluster to own partitions: it has no seeds, has
+// met an established member, or has searched enough. No call of changed follows when the result becomes true, and the result stays true.
+func (m *Membership) Formed() bool {
+	if m.formed.Load() {
+		return true
+	}
+	isFormed := m.isFirst() || m.hasMetEstablished() || m.hasSearchedEnough()
+	if isFormed {
+		m.formed.Store(true)
+	}
+	return isFormed
+}
+
+// hasMetEstablished reports whether the roster has a member that is old enough to know the whole cluster. A younger
+// one proves nothing: replicas that start together meet each other at once, while a busy cluster has yet to answer.
+func (m *Membership) hasMetEstablished() bool {
+	started := m.known.ownMetadata().generation
+	isEstablished := func(member *Member) bool {
+		return !member.AskOnly && member.generation+uint64(formTime.Milliseconds()) <= started
+	}
+	return m.met.Load() && slices.ContainsFunc(m.Roster().Members, isEstablished)
+}
+
+// hasSearchedEnough reports whether all seeds were tried, and the roster shows the result. A replica that has found
+// nobody waits for formTime, because the others may start a moment later.
+func (m *Membership) hasSearchedEnough() bool {
+	if !m.triedAll.Load() || !m.isRosterCurrent() {
+		return false
+	}
+	return m.met.Load() || m.age() >= formTime || m.isLeaving()
+}
+
+// isRosterCurrent reports whether the roster has all members that gossip knows.
+func (m *Membership) isRosterCurrent() bool {
+	roster := m.Roster()
+	return !slices.ContainsFunc(newest(m.known.members()), func(member *Member) bool { return roster.byID[member.ID] == nil })
+}
+
+// isLeaving reports whether the roster shows the local replica as leaving.
+func (m *Membership) isLeaving() bool {
+	self := m.Roster().byID[m.Self().ID]
+	return self != nil && self.Leaving
+}
