@@ -20,13 +20,14 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// memberlist notices a crash in time only if most of the nodes that it knows are alive. Replicas with AskOnly may
-// vanish by the dozen. memberlist then spends its probes on them, takes their silence for trouble of its own, and
-// waits for confirmations that they will never send. In a small cluster it even waits for nodes that have just ended.
+// memberlist notices a crash in time only if most of the nodes that it knows are alive. Besides the holders of buckets
+// it knows extras, which may vanish by the dozen: replicas with AskOnly or on probation, and the replaced incarnations
+// of a crash loop. memberlist then spends its probes on them, takes their silence for trouble of its own, and waits for
+// confirmations that they will never send. In a small cluster it even waits for nodes that have just ended.
 //
-// So in those states the holders of buckets call the roll among themselves, as in SWIM: each pings all others. One
-// that is silent for a while, takes no call, and that none of the rest can ping either, is absent. It is no member
-// until it answers again. A member that is merely starved still takes a call.
+// So in those states a replica calls the roll, as in SWIM: it pings all holders. One that is silent for a while, takes
+// no call, and that none of the rest can ping either, is absent. It is no member until it answers again. A member that
+// is merely starved still takes a call.
 
 const (
 	// absentProbes is the number of probe intervals for which an absent member has been silent. memberlist takes
@@ -48,11 +49,11 @@ func (m *Membership) callRoll() {
 	var until clock.Instant
 	silent := map[replica.Incarnation]clock.Instant{} // since when
 	for m.ctx.Err() == nil {
-		began := m.config.Now()
-		hasAskers := slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.AskOnly })
-		holders := m.roll()
-		isConfused := hasAskers && m.Health() > 0
-		if isConfused || m.lacksConfirmers(began) && len(holders) > 0 {
+		began, roster := m.config.Now(), m.Roster()
+		holders, holding := m.roll(roster), roster.countHolders()
+		hasExtras := m.known.countSince(began) > holding
+		isConfused := hasExtras && m.Health() > 0
+		if len(holders) > 0 && (isConfused || m.lacksConfirmers(holding, began)) {
 			until = began.Add(rollCallTime)
 		}
 		hasAbsent := slices.ContainsFunc(slices.Collect(maps.Values(holders)), func(n peerNews) bool { return n.isAbsent })
@@ -60,7 +61,7 @@ func (m *Membership) callRoll() {
 		case began < until || hasAbsent:
 			silent = m.pingAll(holders, silent)
 			m.judge(holders, silent)
-		case hasAskers:
+		case hasExtras:
 			clear(silent)
 		default:
 			clear(silent)
@@ -72,20 +73,26 @@ func (m *Membership) callRoll() {
 }
 
 // roll returns the other holders that are members, or absent. After a crash loop, gossip may know hundreds more.
-func (m *Membership) roll() map[replica.Incarnation]peerNews {
-	holders, roster := m.known.holders(m.Self().ID), m.Roster()
-	maps.DeleteFunc(holders, func(id replica.Incarnation, n peerNews) bool { return roster.ByID(id) == nil && !n.isAbsent })
+func (m *Membership) roll(roster *Roster) map[replica.Incarnation]peerNews {
+	holders := m.known.holders(m.Self().ID)
+	maps.DeleteFunc(holders, func(id replica.Incarnation, n peerNews) bool { return roster.byID[id] == nil && !n.isAbsent })
 	return holders
 }
 
-// lacksConfirmers reports whether too few members would be left to confirm a crash, while memberlist counts on
-// other nodes: replicas with AskOnly or on probation, and incarnations that were replaced or have ended.
-func (m *Membership) lacksConfirmers(now clock.Instant) bool {
-	holders := 0
-	for _, member := range m.Roster().Members {
+func (v *Roster) countHolders() (n int) {
+	for _, member := range v.Members {
 		if member.canHold() {
-			holders++
+			n++
 		}
+	}
+	return n
+}
+
+// lacksConfirmers reports whether too few holders would be left to confirm a crash, while memberlist counts on
+// extras, or on incarnations that have just ended.
+func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
+	if m.config.AskOnly {
+		return false // or hundreds of such replicas would ping a small cluster all the time
 	}
 	return holders <= confirmers && m.known.countSince(now.Add(-countedTime)) > holders
 }
