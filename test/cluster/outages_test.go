@@ -156,3 +156,21 @@ func TestJobOfASlowWorkerRunsOnce(t *testing.T) {
 		}
 	})
 }
+
+// A worker has asked nobody since the keys have moved. Then their former owner falls silent.
+func TestFormerOwnerIsNotNeeded(t *testing.T) {
+	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+		former, worker := s.Replicas[0], s.Start(1, asksOnly)[0]
+		s.Settle()
+		owner, rule := s.Start(1)[0], bucket.MustRule("job", "1 concurrent")
+		s.Settle()
+		time.Sleep(5 * time.Second)
+		s.Net.Hush(worker.Host, former.Host)
+		release, d, err := worker.Acquire(s.Context(), rule, owner.KeyOf(rule, 0))
+		defer release()
+		if d.Degraded || err != nil {
+			t.Errorf("%+v, %v", d, err)
+		}
+		s.Net.HealAll()
+	})
+}

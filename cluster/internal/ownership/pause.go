@@ -15,7 +15,7 @@ const (
 	maxPause = time.Second
 )
 
-// pulseLoop notices a pause of the process or of the machine, and members that fall silent. After a pause
+// pulseLoop notices a pause of the process or of the machine, members that fall silent, and old routes. After a pause
 // the owned partitions become uncertain, and are claimed again or given to their new owners; see Table.Suspend.
 func (o *Ownership) pulseLoop(ctx context.Context) {
 	defer o.pulse.Store(0)
@@ -27,6 +27,7 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 			o.suspend()
 		}
 		o.pulse.Store(int64(max(now, 1)))
+		o.ExpireRoutes(now, o.SilentSince)
 		if o.MinReplicas > 0 {
 			o.checkMinimum(now)
 			shortage = o.logShortage(shortage, now)

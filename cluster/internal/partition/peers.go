@@ -43,6 +43,7 @@ func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 		return false
 	}
 	t.AddRecentView(&v)
+	t.expiry.Store(int64(now.Add(routeTime)))
 	t.observed = nil
 	allHadOwners := true
 	for i := range t.partitions {

@@ -3,8 +3,10 @@ package partition
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 // Routes tell requests whom to ask about a partition. They are safe for concurrent use, and never wait.
@@ -13,6 +15,7 @@ type Routes struct {
 	latest atomic.Pointer[replica.View]    // nil before the first SetView
 	recent atomic.Pointer[[]*replica.View] // see recentViews
 	tooFew atomic.Bool
+	expiry atomic.Int64 // the clock.Instant at which ExpireRoutes has work to do, or 0
 	routes []route
 }
 
@@ -85,6 +88,25 @@ func (r *Routes) Redirect(partition int, owner replica.Incarnation) {
 		route.detours.Store(0)
 	}
 	route.owner.Store(uint64(owner))
+}
+
+// routeTime is how long routes outlast a change of the view. By then most partitions have moved.
+const routeTime = 3 * time.Second
+
+// ExpireRoutes turns to the assigned owners that aren't silent, once after each change of the view. Call it often.
+// A replica hears of a move only when it asks. Otherwise it would depend on a former owner, however long ago that was.
+func (r *Routes) ExpireRoutes(now clock.Instant, silentSince func(replica.Incarnation) clock.Instant) {
+	expiry := r.expiry.Load()
+	if isDue := expiry != 0 && now >= clock.Instant(expiry); !isDue {
+		return
+	}
+	r.expiry.CompareAndSwap(expiry, 0) // a new view may have set a later one
+	for i, assigned := range r.View().Assigned {
+		knowsOwner := assigned == r.self || r.HasCopy(i)
+		if !knowsOwner && silentSince(assigned) == 0 {
+			r.Redirect(i, assigned)
+		}
+	}
 }
 
 // Standbys returns the replicas that an asker tries if the owner doesn't decide: first the standby,
