@@ -24,6 +24,14 @@ func (p *partition) wholeCopy() bucketCopy {
 	}
 }
 
+// copyWithNotes is wholeCopy at a replica that isn't the owner. Its buckets contain its notes, and the copy says so.
+func (p *partition) copyWithNotes() bucketCopy {
+	p.notes.Write()
+	c := p.wholeCopy()
+	c.lastReports.Raise(p.Self, p.notes.Written)
+	return c
+}
+
 // install overwrites the buckets with a copy, and charges this replica's notes again. charged returns
 // what the sender of the copy has charged for a request.
 func (p *partition) install(c *bucketCopy, charged func(reports.Charge) int64) (fits bool) {

@@ -128,8 +128,7 @@ func (p *partition) consent(claimant ancestry) (c bucketCopy, _ []reports.Report
 	p.notes.Write()
 	isNews := p.position.after(claimant.position) || !claimant.history().contains(p.position)
 	if isNews && !p.isBlank() {
-		c = p.wholeCopy()
-		c.lastReports.Raise(p.Self, p.notes.Written)
+		c = p.copyWithNotes()
 	}
 	return c, p.notes.Reports
 }
@@ -207,10 +206,10 @@ func (p *partition) takeOver() {
 	case !wasBlank:
 		p.learn(known)
 	case len(p.siblings) > 0:
-		// The buckets have only our own notes, which no snapshot knows. So they count on top.
+		// The buckets have only our own notes, which a snapshot doesn't know. They count on top, unless a sibling has them.
 		p.removeBuckets()
 		p.mergeSiblings()
-		p.recharge(&bucketCopy{whole: true}, nothingCharged)
+		p.Store.Recharge(p.number, nil, true, p.notes.NotesAfter(p.lastReports[p.Self]), nothingCharged, p.now)
 	}
 	if len(p.view.AskOnly) > 0 { // they take no part in claims
 		p.Store.CountSlots(p.number, p.view.AskOnly)

@@ -106,7 +106,7 @@ func (p *partition) isSafeWithout(m *Message) bool {
 		}
 	}
 	standbyLeaves := p.standby.replica == m.From && m.isLeaving
-	hasStandby := p.standby.since == 0 && !standbyLeaves
+	hasStandby := p.standby.hasCopyIn(p.view) && !standbyLeaves
 	return hasStandby || others == 0
 }
 

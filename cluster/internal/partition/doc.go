@@ -14,13 +14,15 @@
 // # Roles
 //
 // Each replica has one [Role] for each partition. The ring assigns an owner, but that is only a goal. Ownership moves
-// by messages, and package handoff makes sure that there is one owner, unless the network splits.
+// by messages, and package handoff makes sure that there is one owner, unless two members can't
+// reach each other.
 //
 //	role        event                                    next role
 //	None        a copy arrives from the owner            Standby
 //	Holding     a copy arrives from the owner            Standby
 //	None        it admits a request, or loads a snapshot Holding
 //	Standby     the owner has another standby            None, or Holding until the owner confirms
+//	Standby     it declines a transfer                   Holding
 //	Holding     the owner confirms that it has all       None
 //	these three the ring assigns the partition to it     Claiming
 //	Claiming    all members consent                      Owner
@@ -31,8 +33,8 @@
 //	Owner       it is replaced                           Uncertain
 //	Sending     the receiver accepts                     Holding
 //	Sending     the receiver rejects                     Owner
-//	Sending     the receiver departs                     Uncertain
-//	Uncertain   it finds the owner                       Holding
+//	Sending     the receiver departs, or has forgotten   Uncertain
+//	Uncertain   it finds the owner                       Holding, or Standby if a copy arrives
 //	Uncertain   it is assigned, and all members consent  Owner
 //
 // # The rules

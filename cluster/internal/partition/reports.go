@@ -12,7 +12,7 @@ import (
 // A replica that admits a request without the owner notes the charge. Its notes go to the owner in numbered
 // reports (confirm.go), and the owner charges each report once.
 
-// reportTime is how long a replica keeps an acknowledged report. By then the standby has a copy with the charges.
+// reportTime is how long a replica keeps an acknowledged report. By then a standby has usually got the charges.
 const reportTime = 4 * time.Second
 
 // Charge is the charge of a request that this replica has admitted without the owner, or has refused without

@@ -19,7 +19,7 @@ type sibling struct {
 	bucketCopy
 	time     clock.Instant       // when the copy was made; negative before the start of the process
 	snapshot string              // its name, if this replica has loaded the sibling from a snapshot
-	holder   replica.Incarnation // the replica that sent the sibling and still has it, or 0
+	holder   replica.Incarnation // the replica that sent the sibling and keeps it until it is safe, or 0
 	isTooBig bool                // this replica has tried to pass the partition on, because the sibling didn't fit
 }
 
@@ -28,7 +28,7 @@ type sibling struct {
 func (p *partition) keepUnlessIn(h history) {
 	isWorthKeeping := !p.isBlank() && !p.incomplete
 	if isWorthKeeping && !h.contains(p.position) {
-		p.keepSiblings(sibling{bucketCopy: p.wholeCopy(), time: p.now})
+		p.keepSiblings(sibling{bucketCopy: p.copyWithNotes(), time: p.now})
 	}
 }
 

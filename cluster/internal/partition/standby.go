@@ -11,7 +11,8 @@ import (
 // This file chooses the standby of an owned partition. copies.go keeps it up to date.
 //
 // The ring plans a standby for each partition, in another zone if there is one (ring/standby.go). The owner departs
-// from that plan only if the planned standby is full, or hasn't answered for a second. Askers follow the plan (routes.go).
+// from that plan only if the planned standby is full or hasn't answered for a second, or if the ring names another
+// owner. Askers follow the plan (routes.go).
 
 // A new standby waits while so many bytes are in the outbox: the first number if the partition still has a standby.
 const busyOutbox, congestedOutbox = 64 << 10, 256 << 10

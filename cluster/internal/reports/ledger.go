@@ -9,6 +9,7 @@ import (
 )
 
 // Ledger has the notes and reports of one replica about one partition. The zero Ledger is empty.
+// The owner's half, which charges each report once, is in partition/reports.go.
 // A Ledger is not safe for concurrent use.
 type Ledger struct {
 	Fresh        map[store.Digest]*Note // in no report yet
@@ -95,17 +96,18 @@ func (l *Ledger) dropBefore(number uint64) {
 }
 
 // Notes returns the notes of all reports, and the fresh notes.
-func (l *Ledger) Notes() []*Note { return l.notesAfter(0) }
+func (l *Ledger) Notes() []*Note { return l.NotesAfter(0) }
 
 // Unreported returns the tokens that the owner hasn't acknowledged.
 func (l *Ledger) Unreported() (tokens int64) {
-	for _, n := range l.notesAfter(l.Acknowledged) {
+	for _, n := range l.NotesAfter(l.Acknowledged) {
 		tokens += n.Tokens
 	}
 	return tokens
 }
 
-func (l *Ledger) notesAfter(number uint64) (notes []*Note) {
+// NotesAfter returns the notes of the reports after a number, and the fresh notes.
+func (l *Ledger) NotesAfter(number uint64) (notes []*Note) {
 	for _, r := range l.Reports {
 		if r.Number > number {
 			notes = append(notes, r.Notes...)
