@@ -615,3 +615,26 @@ func TestUndeletableSnapshotStopsNoOther(t *testing.T) {
 		}
 	})
 }
+
+// A new replica takes all writers for gone until it knows the members.
+func TestSnapshotOfANewMemberStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{files: map[string][]byte{}}
+		writer := start(t, d, "k")
+		writer.set(1, "a")
+		time.Sleep(5 * time.Second)
+		p := start(t, d, "k")
+		p.Lock()
+		clear(p.from) // delivered
+		p.Unlock()
+		p.Leave()
+		synctest.Wait()
+		d.Lock()
+		d.member = writer.Self
+		d.Unlock()
+		p.end()
+		if left, _ := d.List(t.Context()); len(left) != 1 {
+			t.Errorf("%q are left", left)
+		}
+	})
+}
