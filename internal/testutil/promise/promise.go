@@ -42,7 +42,11 @@ const (
 // Replicas with AskOnly don't count. If too few survive, no time is promised.
 func Takeover(timeout time.Duration, survivors, all int) (_ time.Duration, isPromised bool) {
 	const usualTimeout = 250 * time.Millisecond
-	return TakeoverTime / usualTimeout * max(timeout, usualTimeout), 3*survivors >= 2*all
+	took := TakeoverTime
+	if all > 20 {
+		took += time.Second // memberlist suspects a node for longer, with the logarithm of their number
+	}
+	return took / usualTimeout * max(timeout, usualTimeout), 3*survivors >= 2*all
 }
 
 // MaxDebt is the largest debt that a report leaves, in bursts.

@@ -30,8 +30,9 @@ func TestTakeover(t *testing.T) {
 	}{
 		{50 * time.Millisecond, 2, 3, 3 * time.Second, true},
 		{250 * time.Millisecond, 1, 2, 3 * time.Second, false},
-		{500 * time.Millisecond, 20, 30, 6 * time.Second, true},
-		{500 * time.Millisecond, 19, 30, 6 * time.Second, false},
+		{500 * time.Millisecond, 14, 20, 6 * time.Second, true},
+		{500 * time.Millisecond, 13, 20, 6 * time.Second, false},
+		{250 * time.Millisecond, 20, 30, 4 * time.Second, true},
 	} {
 		if got, isPromised := Takeover(c.timeout, c.survivors, c.all); got != c.want || isPromised != c.isPromised {
 			t.Errorf("%+v: got %v, %t", c, got, isPromised)
