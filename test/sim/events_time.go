@@ -34,6 +34,7 @@ func delay(r *round, e Event) {
 	if e.Nodes != nil {
 		slow = r.find(e.Nodes...)
 	}
+	r.change(func() { r.wasLongSlow = r.wasLongSlow || e.For >= time.Minute })
 	concurrently(slow, func(p *process) {
 		p.Host.SetDelay(e.By)
 		time.Sleep(e.For)

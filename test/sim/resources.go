@@ -31,6 +31,10 @@ func (r *round) checkResources() {
 	if r.hasDeadStreams {
 		connected = 2 * recent
 	}
+	answerBytes := peerBytes * recent
+	if r.wasLongSlow { // then a replica remembers the answers between any two, and not only its own
+		answerBytes = max(answerBytes, peerBytes/2*recent*(recent-1))
+	}
 	if r.flooded.Load() {
 		bucketBytes = int(r.setup.MemoryMiB << 20)
 	}
@@ -38,7 +42,7 @@ func (r *round) checkResources() {
 		if n, bound := goroutines[label(p)], ownGoroutines+peerGoroutines*connected; n > bound {
 			r.violate(Growing, "%s has %d goroutines instead of at most %d", p.Name(), n, bound)
 		}
-		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), ownBytes+peerBytes*recent+bucketBytes; n > bound {
+		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), ownBytes+answerBytes+bucketBytes; n > bound {
 			r.violate(Growing, "%s keeps %d bytes instead of at most %d", p.Name(), n, bound)
 		}
 	}

@@ -32,6 +32,7 @@ type world struct {
 	ahead          time.Duration  // the sum of the steps that all clocks have made
 	isSkewed       bool           // some clocks have made steps of their own
 	hasDeadStreams bool           // some streams have ended without a word to their other end
+	wasLongSlow    bool           // for a minute, so replicas have passed on and reported many requests to each other
 	keyBytes       int            // the most memory that the buckets of all keys so far can take
 	cuts           []*cut         // that last
 }
