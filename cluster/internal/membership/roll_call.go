@@ -21,8 +21,8 @@ import (
 )
 
 // memberlist notices a crash in time only if most of the nodes that it knows are alive. Besides the holders of buckets
-// it knows extras, which may vanish by the dozen: replicas with AskOnly or on probation, and the replaced incarnations
-// of a crash loop. memberlist then spends its probes on them, takes their silence for trouble of its own, and waits for
+// it knows extras, which may vanish by the dozen: replicas with AskOnly, and the replaced incarnations of a
+// crash loop. memberlist then spends its probes on them, takes their silence for trouble of its own, and waits for
 // confirmations that they will never send. In a small cluster it even waits for nodes that have just ended.
 //
 // So in those states a replica calls the roll, as in SWIM: it pings all holders. One that is silent for a while, takes
@@ -50,10 +50,9 @@ func (m *Membership) callRoll() {
 	silent := map[replica.Incarnation]clock.Instant{} // since when
 	for m.ctx.Err() == nil {
 		began, roster := m.config.Now(), m.Roster()
-		holders, holding := m.roll(roster), roster.countHolders()
-		hasExtras := m.known.countSince(began) > holding
+		holders, hasExtras := m.roll(roster), m.hasExtras()
 		isConfused := hasExtras && m.Health() > 0
-		if len(holders) > 0 && (isConfused || m.lacksConfirmers(holding, began)) {
+		if len(holders) > 0 && (isConfused || m.lacksConfirmers(roster.countHolders(), began)) {
 			until = began.Add(rollCallTime)
 		}
 		hasAbsent := slices.ContainsFunc(slices.Collect(maps.Values(holders)), func(n peerNews) bool { return n.isAbsent })
@@ -79,6 +78,14 @@ func (m *Membership) roll(roster *Roster) map[replica.Incarnation]peerNews {
 	return holders
 }
 
+// hasExtras reports whether gossip takes extras for alive. Newcomers don't count, even on probation: when many
+// starved replicas start, the pings would starve them further.
+func (m *Membership) hasExtras() bool {
+	alive := m.known.members()
+	hasReplaced := len(newest(alive)) < len(alive)
+	return hasReplaced || slices.ContainsFunc(alive, func(member *Member) bool { return member.AskOnly })
+}
+
 func (v *Roster) countHolders() (n int) {
 	for _, member := range v.Members {
 		if member.canHold() {
@@ -89,7 +96,7 @@ func (v *Roster) countHolders() (n int) {
 }
 
 // lacksConfirmers reports whether too few holders would be left to confirm a crash, while memberlist counts on
-// extras, or on incarnations that have just ended.
+// other nodes: extras, replicas on probation, or incarnations that have just ended.
 func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 	if m.config.AskOnly {
 		return false // or hundreds of such replicas would ping a small cluster all the time
