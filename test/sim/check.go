@@ -234,8 +234,10 @@ func (t *trial) checkKnowledge(c *call, touching []*exposure) {
 	case x.isAlone && slices.Contains(x.holders, asker):
 		t.violate(Ignorant, c, "the asker has the buckets of the key")
 	case t.flooded.Load(): // its denials displace the others
-	case c.method == takeMethod && t.lastDenial(c, t.setup.roundTrip()) != nil:
-		t.violate(Ignorant, c, "the owner has denied it before: %v", t.lastDenial(c, t.setup.roundTrip()))
+	case c.method == takeMethod:
+		if denial := t.lastDenial(c, t.setup.roundTrip()); denial != nil {
+			t.violate(Ignorant, c, "the owner has denied it before: %v", denial)
+		}
 	}
 }
 
