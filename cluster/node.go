@@ -205,7 +205,8 @@ func (n *Node) membershipConfig(self replica.Incarnation) membership.Config {
 			Network: c.Network, Clock: n.clock, Log: c.Log, Go: n.alwaysBackground,
 		},
 		Name: c.Name, Advertise: c.Advertise, Zone: c.Zone, AskOnly: c.AskOnly, Seeds: c.Seeds, Discover: c.Discover,
-		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Meter: &n.meter, Answers: &n.answers, Now: n.now,
+		Fingerprint: n.digestKey.Load().Fingerprint(), Timeout: c.RequestTimeout, Meter: &n.meter, Answers: &n.answers,
+		HasBuckets: n.ownership.HasBuckets, Now: n.now,
 	}
 }
 

@@ -15,12 +15,11 @@
 package pb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -44,6 +43,7 @@ const (
 	CallKind_CALL_GOSSIP       CallKind = 6 // TunneledGossip, with an empty answer
 	CallKind_CALL_SLOT_CENSUS  CallKind = 7 // from a new owner to a replica that only asks: Partitions, answered by SlotUsages
 	CallKind_CALL_PROBE        CallKind = 8 // Probe, answered by ProbeResult
+	CallKind_CALL_HOLDINGS     CallKind = 9 // to a member on probation: empty, answered by Holdings
 )
 
 // Enum value maps for CallKind.
@@ -58,6 +58,7 @@ var (
 		6: "CALL_GOSSIP",
 		7: "CALL_SLOT_CENSUS",
 		8: "CALL_PROBE",
+		9: "CALL_HOLDINGS",
 	}
 	CallKind_value = map[string]int32{
 		"CALL_UNKNOWN":      0,
@@ -69,6 +70,7 @@ var (
 		"CALL_GOSSIP":       6,
 		"CALL_SLOT_CENSUS":  7,
 		"CALL_PROBE":        8,
+		"CALL_HOLDINGS":     9,
 	}
 )
 
@@ -194,7 +196,7 @@ func (x PartitionMessage_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PartitionMessage_Kind.Descriptor instead.
 func (PartitionMessage_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7, 0}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{8, 0}
 }
 
 // Frame has the bytes of one frame. Frames are the hot path, so Shoal packs them by hand. Integers
@@ -413,6 +415,51 @@ func (x *ViewHashes) GetTable() uint64 {
 	return 0
 }
 
+// Holdings says whether a replica owns a partition, or has a copy of one.
+type Holdings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HasBuckets    bool                   `protobuf:"varint,1,opt,name=has_buckets,json=hasBuckets,proto3" json:"has_buckets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Holdings) Reset() {
+	*x = Holdings{}
+	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Holdings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Holdings) ProtoMessage() {}
+
+func (x *Holdings) ProtoReflect() protoreflect.Message {
+	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Holdings.ProtoReflect.Descriptor instead.
+func (*Holdings) Descriptor() ([]byte, []int) {
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Holdings) GetHasBuckets() bool {
+	if x != nil {
+		return x.HasBuckets
+	}
+	return false
+}
+
 // Probe asks a member to ping another one.
 type Probe struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -423,7 +470,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +482,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[3]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +495,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{3}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Probe) GetMember() uint64 {
@@ -468,7 +515,7 @@ type ProbeResult struct {
 
 func (x *ProbeResult) Reset() {
 	*x = ProbeResult{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +527,7 @@ func (x *ProbeResult) String() string {
 func (*ProbeResult) ProtoMessage() {}
 
 func (x *ProbeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[4]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +540,7 @@ func (x *ProbeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeResult.ProtoReflect.Descriptor instead.
 func (*ProbeResult) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{4}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ProbeResult) GetAnswered() bool {
@@ -514,7 +561,7 @@ type TunneledGossip struct {
 
 func (x *TunneledGossip) Reset() {
 	*x = TunneledGossip{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +573,7 @@ func (x *TunneledGossip) String() string {
 func (*TunneledGossip) ProtoMessage() {}
 
 func (x *TunneledGossip) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[5]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +586,7 @@ func (x *TunneledGossip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunneledGossip.ProtoReflect.Descriptor instead.
 func (*TunneledGossip) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{5}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TunneledGossip) GetMessage() []byte {
@@ -567,7 +614,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +626,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[6]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +639,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{6}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Batch) GetTo() uint64 {
@@ -636,7 +683,7 @@ type PartitionMessage struct {
 
 func (x *PartitionMessage) Reset() {
 	*x = PartitionMessage{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +695,7 @@ func (x *PartitionMessage) String() string {
 func (*PartitionMessage) ProtoMessage() {}
 
 func (x *PartitionMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[7]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +708,7 @@ func (x *PartitionMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMessage.ProtoReflect.Descriptor instead.
 func (*PartitionMessage) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{7}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PartitionMessage) GetKind() PartitionMessage_Kind {
@@ -794,7 +841,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +853,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[8]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,7 +866,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{8}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Version) GetCounter() uint64 {
@@ -848,7 +895,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -860,7 +907,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[9]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -873,7 +920,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{9}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Position) GetVersion() *Version {
@@ -913,7 +960,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +972,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[10]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +985,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{10}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Copy) GetPosition() *Position {
@@ -1001,7 +1048,7 @@ type Sibling struct {
 
 func (x *Sibling) Reset() {
 	*x = Sibling{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1060,7 @@ func (x *Sibling) String() string {
 func (*Sibling) ProtoMessage() {}
 
 func (x *Sibling) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[11]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1073,7 @@ func (x *Sibling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sibling.ProtoReflect.Descriptor instead.
 func (*Sibling) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{11}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Sibling) GetCopy() *Copy {
@@ -1054,7 +1101,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1113,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[12]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1126,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{12}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Report) GetNumber() uint64 {
@@ -1111,7 +1158,7 @@ type Note struct {
 
 func (x *Note) Reset() {
 	*x = Note{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1170,7 @@ func (x *Note) String() string {
 func (*Note) ProtoMessage() {}
 
 func (x *Note) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[13]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1183,7 @@ func (x *Note) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Note.ProtoReflect.Descriptor instead.
 func (*Note) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{13}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Note) GetRule() []byte {
@@ -1192,7 +1239,7 @@ type Charge struct {
 
 func (x *Charge) Reset() {
 	*x = Charge{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1204,7 +1251,7 @@ func (x *Charge) String() string {
 func (*Charge) ProtoMessage() {}
 
 func (x *Charge) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[14]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1217,7 +1264,7 @@ func (x *Charge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Charge.ProtoReflect.Descriptor instead.
 func (*Charge) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{14}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Charge) GetId() *RequestID {
@@ -1247,7 +1294,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1306,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[15]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1319,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{15}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Refusal) GetCharge() *Charge {
@@ -1307,7 +1354,7 @@ type Digest struct {
 
 func (x *Digest) Reset() {
 	*x = Digest{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1366,7 @@ func (x *Digest) String() string {
 func (*Digest) ProtoMessage() {}
 
 func (x *Digest) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[16]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1379,7 @@ func (x *Digest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Digest.ProtoReflect.Descriptor instead.
 func (*Digest) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{16}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Digest) GetHi() uint64 {
@@ -1361,7 +1408,7 @@ type RequestID struct {
 
 func (x *RequestID) Reset() {
 	*x = RequestID{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1420,7 @@ func (x *RequestID) String() string {
 func (*RequestID) ProtoMessage() {}
 
 func (x *RequestID) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[17]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1433,7 @@ func (x *RequestID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestID.ProtoReflect.Descriptor instead.
 func (*RequestID) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{17}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RequestID) GetAsker() uint64 {
@@ -1420,7 +1467,7 @@ type RememberedAnswers struct {
 
 func (x *RememberedAnswers) Reset() {
 	*x = RememberedAnswers{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1432,7 +1479,7 @@ func (x *RememberedAnswers) String() string {
 func (*RememberedAnswers) ProtoMessage() {}
 
 func (x *RememberedAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[18]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1445,7 +1492,7 @@ func (x *RememberedAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberedAnswers.ProtoReflect.Descriptor instead.
 func (*RememberedAnswers) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{18}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RememberedAnswers) GetAnswers() []*RememberedAnswer {
@@ -1469,7 +1516,7 @@ type RememberedAnswer struct {
 
 func (x *RememberedAnswer) Reset() {
 	*x = RememberedAnswer{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1528,7 @@ func (x *RememberedAnswer) String() string {
 func (*RememberedAnswer) ProtoMessage() {}
 
 func (x *RememberedAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[19]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1541,7 @@ func (x *RememberedAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberedAnswer.ProtoReflect.Descriptor instead.
 func (*RememberedAnswer) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{19}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RememberedAnswer) GetId() *RequestID {
@@ -1542,7 +1589,7 @@ type SlotUsages struct {
 
 func (x *SlotUsages) Reset() {
 	*x = SlotUsages{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1601,7 @@ func (x *SlotUsages) String() string {
 func (*SlotUsages) ProtoMessage() {}
 
 func (x *SlotUsages) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[20]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1614,7 @@ func (x *SlotUsages) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotUsages.ProtoReflect.Descriptor instead.
 func (*SlotUsages) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{20}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SlotUsages) GetUsages() []*SlotUsage {
@@ -1596,7 +1643,7 @@ type SlotUsage struct {
 
 func (x *SlotUsage) Reset() {
 	*x = SlotUsage{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1608,7 +1655,7 @@ func (x *SlotUsage) String() string {
 func (*SlotUsage) ProtoMessage() {}
 
 func (x *SlotUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[21]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1621,7 +1668,7 @@ func (x *SlotUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotUsage.ProtoReflect.Descriptor instead.
 func (*SlotUsage) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{21}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SlotUsage) GetDigest() *Digest {
@@ -1704,7 +1751,7 @@ type Partitions struct {
 
 func (x *Partitions) Reset() {
 	*x = Partitions{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1716,7 +1763,7 @@ func (x *Partitions) String() string {
 func (*Partitions) ProtoMessage() {}
 
 func (x *Partitions) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[22]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1729,7 +1776,7 @@ func (x *Partitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partitions.ProtoReflect.Descriptor instead.
 func (*Partitions) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{22}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Partitions) GetNumbers() []uint32 {
@@ -1749,7 +1796,7 @@ type SlotAnswers struct {
 
 func (x *SlotAnswers) Reset() {
 	*x = SlotAnswers{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1761,7 +1808,7 @@ func (x *SlotAnswers) String() string {
 func (*SlotAnswers) ProtoMessage() {}
 
 func (x *SlotAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[23]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1774,7 +1821,7 @@ func (x *SlotAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotAnswers.ProtoReflect.Descriptor instead.
 func (*SlotAnswers) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{23}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SlotAnswers) GetAnswers() []*SlotAnswer {
@@ -1800,7 +1847,7 @@ type SlotAnswer struct {
 
 func (x *SlotAnswer) Reset() {
 	*x = SlotAnswer{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1812,7 +1859,7 @@ func (x *SlotAnswer) String() string {
 func (*SlotAnswer) ProtoMessage() {}
 
 func (x *SlotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[24]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1825,7 +1872,7 @@ func (x *SlotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotAnswer.ProtoReflect.Descriptor instead.
 func (*SlotAnswer) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{24}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SlotAnswer) GetDecided() bool {
@@ -1887,7 +1934,7 @@ type Overrides struct {
 
 func (x *Overrides) Reset() {
 	*x = Overrides{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +1946,7 @@ func (x *Overrides) String() string {
 func (*Overrides) ProtoMessage() {}
 
 func (x *Overrides) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[25]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +1959,7 @@ func (x *Overrides) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overrides.ProtoReflect.Descriptor instead.
 func (*Overrides) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{25}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Overrides) GetOverrides() []*Override {
@@ -1943,7 +1990,7 @@ type Override struct {
 
 func (x *Override) Reset() {
 	*x = Override{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2002,7 @@ func (x *Override) String() string {
 func (*Override) ProtoMessage() {}
 
 func (x *Override) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[26]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2015,7 @@ func (x *Override) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Override.ProtoReflect.Descriptor instead.
 func (*Override) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{26}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Override) GetId() uint64 {
@@ -2059,7 +2106,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2118,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[27]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2131,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{27}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Snapshot) GetSaved() int64 {
@@ -2112,7 +2159,7 @@ type SavedPartitions struct {
 
 func (x *SavedPartitions) Reset() {
 	*x = SavedPartitions{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2171,7 @@ func (x *SavedPartitions) String() string {
 func (*SavedPartitions) ProtoMessage() {}
 
 func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[28]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2184,7 @@ func (x *SavedPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartitions.ProtoReflect.Descriptor instead.
 func (*SavedPartitions) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{28}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SavedPartitions) GetPartitions() []*SavedPartition {
@@ -2160,7 +2207,7 @@ type SavedPartition struct {
 
 func (x *SavedPartition) Reset() {
 	*x = SavedPartition{}
-	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2219,7 @@ func (x *SavedPartition) String() string {
 func (*SavedPartition) ProtoMessage() {}
 
 func (x *SavedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_shoal_v1_shoal_proto_msgTypes[29]
+	mi := &file_shoal_v1_shoal_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2232,7 @@ func (x *SavedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPartition.ProtoReflect.Descriptor instead.
 func (*SavedPartition) Descriptor() ([]byte, []int) {
-	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{29}
+	return file_shoal_v1_shoal_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SavedPartition) GetPartition() uint32 {
@@ -2236,7 +2283,10 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\n" +
 	"ViewHashes\x12\x18\n" +
 	"\amembers\x18\x01 \x01(\x06R\amembers\x12\x14\n" +
-	"\x05table\x18\x02 \x01(\x06R\x05table\"\x1f\n" +
+	"\x05table\x18\x02 \x01(\x06R\x05table\"+\n" +
+	"\bHoldings\x12\x1f\n" +
+	"\vhas_buckets\x18\x01 \x01(\bR\n" +
+	"hasBuckets\"\x1f\n" +
 	"\x05Probe\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\x06R\x06member\")\n" +
 	"\vProbeResult\x12\x1a\n" +
@@ -2403,7 +2453,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\"\n" +
 	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x19\n" +
 	"\bbase_age\x18\x03 \x01(\x03R\abaseAge\x12\x10\n" +
-	"\x03age\x18\x04 \x01(\x03R\x03age*\xb8\x01\n" +
+	"\x03age\x18\x04 \x01(\x03R\x03age*\xcb\x01\n" +
 	"\bCallKind\x12\x10\n" +
 	"\fCALL_UNKNOWN\x10\x00\x12\x13\n" +
 	"\x0fCALL_PARTITIONS\x10\x01\x12\x14\n" +
@@ -2414,7 +2464,8 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\vCALL_GOSSIP\x10\x06\x12\x14\n" +
 	"\x10CALL_SLOT_CENSUS\x10\a\x12\x0e\n" +
 	"\n" +
-	"CALL_PROBE\x10\b2d\n" +
+	"CALL_PROBE\x10\b\x12\x11\n" +
+	"\rCALL_HOLDINGS\x10\t2d\n" +
 	"\aReplica\x12+\n" +
 	"\x03Ask\x12\x0f.shoal.v1.Frame\x1a\x0f.shoal.v1.Frame(\x010\x01\x12,\n" +
 	"\x04Call\x12\x0f.shoal.v1.Frame\x1a\x0f.shoal.v1.Frame(\x010\x01B(Z&github.com/shoal-dev/shoal/internal/pbb\x06proto3"
@@ -2432,71 +2483,72 @@ func file_shoal_v1_shoal_proto_rawDescGZIP() []byte {
 }
 
 var file_shoal_v1_shoal_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_shoal_v1_shoal_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_shoal_v1_shoal_proto_goTypes = []any{
 	(CallKind)(0),              // 0: shoal.v1.CallKind
 	(PartitionMessage_Kind)(0), // 1: shoal.v1.PartitionMessage.Kind
 	(*Frame)(nil),              // 2: shoal.v1.Frame
 	(*Metadata)(nil),           // 3: shoal.v1.Metadata
 	(*ViewHashes)(nil),         // 4: shoal.v1.ViewHashes
-	(*Probe)(nil),              // 5: shoal.v1.Probe
-	(*ProbeResult)(nil),        // 6: shoal.v1.ProbeResult
-	(*TunneledGossip)(nil),     // 7: shoal.v1.TunneledGossip
-	(*Batch)(nil),              // 8: shoal.v1.Batch
-	(*PartitionMessage)(nil),   // 9: shoal.v1.PartitionMessage
-	(*Version)(nil),            // 10: shoal.v1.Version
-	(*Position)(nil),           // 11: shoal.v1.Position
-	(*Copy)(nil),               // 12: shoal.v1.Copy
-	(*Sibling)(nil),            // 13: shoal.v1.Sibling
-	(*Report)(nil),             // 14: shoal.v1.Report
-	(*Note)(nil),               // 15: shoal.v1.Note
-	(*Charge)(nil),             // 16: shoal.v1.Charge
-	(*Refusal)(nil),            // 17: shoal.v1.Refusal
-	(*Digest)(nil),             // 18: shoal.v1.Digest
-	(*RequestID)(nil),          // 19: shoal.v1.RequestID
-	(*RememberedAnswers)(nil),  // 20: shoal.v1.RememberedAnswers
-	(*RememberedAnswer)(nil),   // 21: shoal.v1.RememberedAnswer
-	(*SlotUsages)(nil),         // 22: shoal.v1.SlotUsages
-	(*SlotUsage)(nil),          // 23: shoal.v1.SlotUsage
-	(*Partitions)(nil),         // 24: shoal.v1.Partitions
-	(*SlotAnswers)(nil),        // 25: shoal.v1.SlotAnswers
-	(*SlotAnswer)(nil),         // 26: shoal.v1.SlotAnswer
-	(*Overrides)(nil),          // 27: shoal.v1.Overrides
-	(*Override)(nil),           // 28: shoal.v1.Override
-	(*Snapshot)(nil),           // 29: shoal.v1.Snapshot
-	(*SavedPartitions)(nil),    // 30: shoal.v1.SavedPartitions
-	(*SavedPartition)(nil),     // 31: shoal.v1.SavedPartition
-	nil,                        // 32: shoal.v1.Copy.LastReportsEntry
+	(*Holdings)(nil),           // 5: shoal.v1.Holdings
+	(*Probe)(nil),              // 6: shoal.v1.Probe
+	(*ProbeResult)(nil),        // 7: shoal.v1.ProbeResult
+	(*TunneledGossip)(nil),     // 8: shoal.v1.TunneledGossip
+	(*Batch)(nil),              // 9: shoal.v1.Batch
+	(*PartitionMessage)(nil),   // 10: shoal.v1.PartitionMessage
+	(*Version)(nil),            // 11: shoal.v1.Version
+	(*Position)(nil),           // 12: shoal.v1.Position
+	(*Copy)(nil),               // 13: shoal.v1.Copy
+	(*Sibling)(nil),            // 14: shoal.v1.Sibling
+	(*Report)(nil),             // 15: shoal.v1.Report
+	(*Note)(nil),               // 16: shoal.v1.Note
+	(*Charge)(nil),             // 17: shoal.v1.Charge
+	(*Refusal)(nil),            // 18: shoal.v1.Refusal
+	(*Digest)(nil),             // 19: shoal.v1.Digest
+	(*RequestID)(nil),          // 20: shoal.v1.RequestID
+	(*RememberedAnswers)(nil),  // 21: shoal.v1.RememberedAnswers
+	(*RememberedAnswer)(nil),   // 22: shoal.v1.RememberedAnswer
+	(*SlotUsages)(nil),         // 23: shoal.v1.SlotUsages
+	(*SlotUsage)(nil),          // 24: shoal.v1.SlotUsage
+	(*Partitions)(nil),         // 25: shoal.v1.Partitions
+	(*SlotAnswers)(nil),        // 26: shoal.v1.SlotAnswers
+	(*SlotAnswer)(nil),         // 27: shoal.v1.SlotAnswer
+	(*Overrides)(nil),          // 28: shoal.v1.Overrides
+	(*Override)(nil),           // 29: shoal.v1.Override
+	(*Snapshot)(nil),           // 30: shoal.v1.Snapshot
+	(*SavedPartitions)(nil),    // 31: shoal.v1.SavedPartitions
+	(*SavedPartition)(nil),     // 32: shoal.v1.SavedPartition
+	nil,                        // 33: shoal.v1.Copy.LastReportsEntry
 }
 var file_shoal_v1_shoal_proto_depIdxs = []int32{
-	9,  // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
+	10, // 0: shoal.v1.Batch.messages:type_name -> shoal.v1.PartitionMessage
 	1,  // 1: shoal.v1.PartitionMessage.kind:type_name -> shoal.v1.PartitionMessage.Kind
-	10, // 2: shoal.v1.PartitionMessage.version:type_name -> shoal.v1.Version
-	10, // 3: shoal.v1.PartitionMessage.latest:type_name -> shoal.v1.Version
-	12, // 4: shoal.v1.PartitionMessage.copy:type_name -> shoal.v1.Copy
-	14, // 5: shoal.v1.PartitionMessage.reports:type_name -> shoal.v1.Report
-	13, // 6: shoal.v1.PartitionMessage.siblings:type_name -> shoal.v1.Sibling
-	10, // 7: shoal.v1.Position.version:type_name -> shoal.v1.Version
-	10, // 8: shoal.v1.Position.term:type_name -> shoal.v1.Version
-	11, // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
-	11, // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
-	32, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
-	12, // 12: shoal.v1.Sibling.copy:type_name -> shoal.v1.Copy
-	15, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
-	18, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
-	16, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge
-	17, // 16: shoal.v1.Note.refused:type_name -> shoal.v1.Refusal
-	19, // 17: shoal.v1.Charge.id:type_name -> shoal.v1.RequestID
-	16, // 18: shoal.v1.Refusal.charge:type_name -> shoal.v1.Charge
-	21, // 19: shoal.v1.RememberedAnswers.answers:type_name -> shoal.v1.RememberedAnswer
-	19, // 20: shoal.v1.RememberedAnswer.id:type_name -> shoal.v1.RequestID
-	23, // 21: shoal.v1.SlotUsages.usages:type_name -> shoal.v1.SlotUsage
-	18, // 22: shoal.v1.SlotUsage.digest:type_name -> shoal.v1.Digest
-	26, // 23: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
-	18, // 24: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
-	28, // 25: shoal.v1.Overrides.overrides:type_name -> shoal.v1.Override
-	31, // 26: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
-	12, // 27: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
+	11, // 2: shoal.v1.PartitionMessage.version:type_name -> shoal.v1.Version
+	11, // 3: shoal.v1.PartitionMessage.latest:type_name -> shoal.v1.Version
+	13, // 4: shoal.v1.PartitionMessage.copy:type_name -> shoal.v1.Copy
+	15, // 5: shoal.v1.PartitionMessage.reports:type_name -> shoal.v1.Report
+	14, // 6: shoal.v1.PartitionMessage.siblings:type_name -> shoal.v1.Sibling
+	11, // 7: shoal.v1.Position.version:type_name -> shoal.v1.Version
+	11, // 8: shoal.v1.Position.term:type_name -> shoal.v1.Version
+	12, // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
+	12, // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
+	33, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
+	13, // 12: shoal.v1.Sibling.copy:type_name -> shoal.v1.Copy
+	16, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
+	19, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
+	17, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge
+	18, // 16: shoal.v1.Note.refused:type_name -> shoal.v1.Refusal
+	20, // 17: shoal.v1.Charge.id:type_name -> shoal.v1.RequestID
+	17, // 18: shoal.v1.Refusal.charge:type_name -> shoal.v1.Charge
+	22, // 19: shoal.v1.RememberedAnswers.answers:type_name -> shoal.v1.RememberedAnswer
+	20, // 20: shoal.v1.RememberedAnswer.id:type_name -> shoal.v1.RequestID
+	24, // 21: shoal.v1.SlotUsages.usages:type_name -> shoal.v1.SlotUsage
+	19, // 22: shoal.v1.SlotUsage.digest:type_name -> shoal.v1.Digest
+	27, // 23: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
+	19, // 24: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
+	29, // 25: shoal.v1.Overrides.overrides:type_name -> shoal.v1.Override
+	32, // 26: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
+	13, // 27: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
 	2,  // 28: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
 	2,  // 29: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
 	2,  // 30: shoal.v1.Replica.Ask:output_type -> shoal.v1.Frame
@@ -2519,7 +2571,7 @@ func file_shoal_v1_shoal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shoal_v1_shoal_proto_rawDesc), len(file_shoal_v1_shoal_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

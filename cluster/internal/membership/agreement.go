@@ -105,6 +105,8 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 		return nil, err
 	case kind == viewKind:
 		return h.m.Roster().hashes().encode(), nil
+	case kind == holdingsKind:
+		return pb.Append(nil, &pb.Holdings{HasBuckets: h.m.config.HasBuckets()}), nil
 	case kind == probeKind:
 		return h.m.answerProbe(payload)
 	case kind == tunnelKind:

@@ -63,6 +63,7 @@ type Config struct {
 	Timeout     time.Duration          // the longest time of a request
 	Meter       *transport.Meter       // counts the requests to all peers
 	Answers     *transport.AnswerCache // remembers the answers to all peers
+	HasBuckets  func() bool            // whether the local replica owns a partition or has a copy; see probation.go
 	Now         func() clock.Instant
 }
 

@@ -41,7 +41,8 @@ func at(net *simnet.Net, ip, name string) Config {
 		},
 		Name: name, Seeds: []string{"10.0.0.1:7946"}, Timeout: 50 * time.Millisecond,
 		Answers: new(transport.AnswerCache), Meter: new(transport.Meter),
-		Now: func() clock.Instant { return clock.Instant(time.Since(started)) },
+		HasBuckets: func() bool { return false },
+		Now:        func() clock.Instant { return clock.Instant(time.Since(started)) },
 	}
 }
 

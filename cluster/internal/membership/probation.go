@@ -1,15 +1,23 @@
 package membership
 
 import (
+	"context"
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/pb"
 )
 
 // A replica that starts just after a crash may be the same program, about to crash again. If it were assigned
 // partitions at once, each attempt would restart the takeover, and none would finish it. So the others treat it like
 // a replica that only asks, until it has answered for a moment. Meanwhile they take over among themselves.
+//
+// Each replica decides that for itself, and one that has started after the crash knows nothing of it. So it may give a
+// newcomer buckets while the others keep it on probation. As long as that replica is a member, its different view stops
+// their claims. When it is gone, they must ask the newcomer, or they would take over without its buckets.
 
 const (
 	// probationTime is enough for gossip to spread a change, and for the claims that follow.
@@ -52,21 +60,44 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 			hasOtherTaker = true
 		}
 	}
-	for _, member := range newcomers {
-		member.onProbation = hasOtherTaker // or a leaver would find nobody to take its partitions
+	if !hasOtherTaker {
+		return // or a leaver would find nobody to take its partitions
 	}
+	for _, member := range newcomers {
+		member.onProbation = true
+	}
+	isGoneHolder := func(member *Member) bool { return member.canHold() && !has(next, member.ID) }
+	if slices.ContainsFunc(last.Members, isGoneHolder) {
+		forAll(m, "probing", newcomers, func(member *Member) { member.onProbation = !m.hasBuckets(last.byID[member.ID]) })
+	}
+}
+
+// holdingsKind is the kind of a call that asks for Config.HasBuckets.
+const holdingsKind = uint8(pb.CallKind_CALL_HOLDINGS)
+
+// hasBuckets reports whether a member says that it has buckets. The member may be nil.
+func (m *Membership) hasBuckets(member *Member) bool {
+	if !member.Reachable() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
+	defer cancel()
+	var holdings pb.Holdings
+	answer, err := member.Peer.Call(ctx, holdingsKind, nil)
+	return err == nil && proto.Unmarshal(answer, &holdings) == nil && holdings.HasBuckets
+}
+
+func has(members []*Member, id replica.Incarnation) bool {
+	return slices.ContainsFunc(members, func(member *Member) bool { return member.ID == id })
 }
 
 // crashed returns the members that could hold buckets and have vanished without a word, or seem to.
 func (m *Membership) crashed(last *Roster, next []*Member) []*Member {
-	stays := func(id replica.Incarnation) bool {
-		return slices.ContainsFunc(next, func(member *Member) bool { return member.ID == id })
-	}
 	return slices.DeleteFunc(slices.Clone(last.Members), func(member *Member) bool {
 		if member.Peer == nil || member.AskOnly || m.known.hasAnnounced(member.ID) {
 			return true
 		}
 		h := member.Peer.Health()
-		return stays(member.ID) && (!h.WasConnected || h.IsReachable())
+		return has(next, member.ID) && (!h.WasConnected || h.IsReachable())
 	})
 }

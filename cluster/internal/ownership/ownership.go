@@ -143,3 +143,15 @@ func (o *Ownership) IsSettled() bool {
 	defer o.mu.Unlock()
 	return o.table.IsSettled()
 }
+
+// HasBuckets reports whether this replica owns a partition, or has a copy that comes from an owner.
+func (o *Ownership) HasBuckets() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for i := range ring.Partitions {
+		if o.table.Status(i).HasBuckets {
+			return true
+		}
+	}
+	return false
+}
