@@ -15,9 +15,10 @@ import (
 // partitions at once, each attempt would restart the takeover, and none would finish it. So the others treat it like
 // a replica that only asks, until it has answered for a moment. Meanwhile they take over among themselves.
 //
-// Each replica decides that for itself, and one that has started after the crash knows nothing of it. So it may give a
-// newcomer buckets while the others keep it on probation. As long as that replica is a member, its different view stops
-// their claims. When it is gone, they must ask the newcomer, or they would take over without its buckets.
+// Each replica decides that for itself, and may have missed a crash. So one may give a newcomer buckets while the others
+// keep it on probation. Its different view then stops their claims, and once it is gone, they would take over without
+// those buckets. So a probation ends when the newcomer has buckets. It is asked whenever a holder has gone, and
+// during the longer probation of a crash loop.
 
 const (
 	// probationTime is enough for gossip to spread a change, and for the claims that follow.
@@ -63,13 +64,12 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	if !hasOtherTaker {
 		return // or a leaver would find nobody to take its partitions
 	}
-	for _, member := range newcomers {
-		member.onProbation = true
-	}
-	isGoneHolder := func(member *Member) bool { return member.canHold() && !has(next, member.ID) }
-	if slices.ContainsFunc(last.Members, isGoneHolder) {
-		forAll(m, "probing", newcomers, func(member *Member) { member.onProbation = !m.hasBuckets(last.byID[member.ID]) })
-	}
+	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !has(next, member.ID) })
+	forAll(m, "probing", newcomers, func(member *Member) {
+		shouldAsk := hasLostHolder || now.Sub(member.seen) >= probationTime
+		hasBuckets := shouldAsk && m.hasBuckets(last.byID[member.ID])
+		member.onProbation = !hasBuckets
+	})
 }
 
 // holdingsKind is the kind of a call that asks for Config.HasBuckets.
