@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -225,4 +226,32 @@ func TestJoinersWaitForASlowCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The first look at the seeds fails, and a new worker finds the joiner before the distant cluster does.
+func TestJoinerWithoutSeedsWaitsForItsCluster(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		timeout := func(c *cluster.Config) { c.RequestTimeout = time.Second }
+		old := s.Start(1, timeout)[0]
+		s.Settle()
+		seeds := []string{old.Address(), s.Host(2).Addr()}
+		s.Net.SetDistance(old.Host, s.Host(2), 170*time.Millisecond)
+		s.Net.SetDistance(old.Host, s.Host(3), 170*time.Millisecond)
+		var hasFailed atomic.Bool
+		joiner := s.StartOn(s.Host(2), timeout, func(c *cluster.Config) {
+			c.Name, c.Seeds = "joiner", nil
+			c.Discover = func(context.Context) ([]string, error) {
+				if !hasFailed.Swap(true) {
+					return nil, errors.New("no such host")
+				}
+				return seeds, nil
+			}
+		})
+		worker := s.StartOn(s.Host(3), timeout, func(c *cluster.Config) { c.Name, c.Seeds, c.AskOnly = "worker", seeds, true })
+		s.Add(joiner, worker)
+		s.Settle()
+		if merged := joiner.Status().Ownership.Merged; merged > 0 {
+			t.Errorf("the joiner had started %d partitions from nothing", merged)
+		}
+	})
 }

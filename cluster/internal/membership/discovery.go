@@ -95,7 +95,8 @@ func (d *discovery) search() (complete bool) {
 		d.m.move(address.String())
 	}
 	alive, lost := d.m.known.addresses()
-	if seedsErr == nil || len(seeds) > 0 { // a failed look is no news
+	isNews := seedsErr == nil || len(seeds) > 0 // a failed look is none
+	if isNews {
 		d.m.seeds.list(seeds, alive, d.m.Self().Address)
 	}
 	missing := slices.DeleteFunc(slices.Clone(seeds), func(address string) bool { return alive[address] })
@@ -104,6 +105,9 @@ func (d *discovery) search() (complete bool) {
 	joinErrs := d.join(append(chosen, disagreeing...))
 	joinErrs = append(joinErrs, d.join(d.m.seeds.open())...)
 	d.m.triedAll.Store(!leavesOut)
+	if isNews {
+		d.m.hasLooked.Store(true)
+	}
 	reason := explain(seeds, seedsErr, joinErrs)
 	d.m.joinErr.Store(&reason)
 	d.warnIfAlone(seeds)

@@ -35,12 +35,13 @@ func (m *Membership) hasMetEstablished() bool {
 }
 
 // hasSearchedEnough reports whether all seeds were tried, and the roster shows the result. A replica that has found
-// nobody waits for formTime, because the others may start a moment later.
+// nobody, or knows no seeds yet, waits for formTime, because the others may start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
+	hasLooked := m.hasLooked.Load() // first, or triedAll may be that of a failed look
 	if !m.triedAll.Load() || !m.isRosterCurrent() {
 		return false
 	}
-	return m.met.Load() || m.age() >= formTime || m.isLeaving()
+	return hasLooked && m.met.Load() || m.age() >= formTime || m.isLeaving()
 }
 
 // isRosterCurrent reports whether the roster has all members that gossip knows.
