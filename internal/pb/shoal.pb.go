@@ -662,7 +662,7 @@ type PartitionMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          PartitionMessage_Kind  `protobuf:"varint,1,opt,name=kind,proto3,enum=shoal.v1.PartitionMessage_Kind" json:"kind,omitempty"`
 	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`                                     // the last owner that the sender knows
+	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`                                     // the last owner that the sender knows; in CONSENT only if it answers its standby
 	Version       *Version               `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                                   // of the request, also in its answer
 	Latest        *Version               `protobuf:"bytes,5,opt,name=latest,proto3" json:"latest,omitempty"`                                     // in answers: the latest version that the sender has seen
 	View          uint64                 `protobuf:"fixed64,6,opt,name=view,proto3" json:"view,omitempty"`                                       // CLAIM: the hash of the sender's members

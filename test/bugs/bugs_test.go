@@ -293,7 +293,7 @@ var singleBugs = []bug{
 	},
 	{
 		"a crash loop has no probation", "cluster/internal/membership/probation.go",
-		`member.onProbation = hasOtherTaker`, `member.onProbation = hasOtherTaker && false`,
+		`member.onProbation = !hasBuckets`, `member.onProbation = !hasBuckets && false`,
 		"test/sim", "TestRegressions/a_replica_that_crashed",
 	},
 	{

@@ -2,12 +2,14 @@ package cluster_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -88,6 +90,39 @@ func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
 				if time.Sleep(10 * time.Second); count("Failed fallback TCP ping") > failed {
 					s.Error("probes fail although no replica is slow")
 				}
+			})
+		})
+	}
+}
+
+// A new replica reaches all members but one. Each partition keeps one owner, also through a later crash.
+func TestJoinWithACutLink(t *testing.T) {
+	for name, followsCrash := range map[string]bool{"plain": false, "on probation": true} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 5, func(s *sim.Cluster) {
+				old := slices.Clone(s.Replicas)
+				checkOwners := func(when string) {
+					owned := 0
+					for _, r := range s.Replicas {
+						owned += r.Status().Ownership.Owned
+					}
+					if owned != ring.Partitions {
+						s.Errorf("%s: %d partitions have %d owners", when, ring.Partitions, owned)
+					}
+				}
+				if followsCrash {
+					s.Kill(old[4])
+					time.Sleep(3 * time.Second)
+				}
+				s.Net.Cut(s.Host(6), old[1].Host)
+				s.Start(1)
+				time.Sleep(15 * time.Second)
+				checkOwners("after the join")
+				s.Kill(old[2])
+				time.Sleep(5 * time.Second)
+				checkOwners("after a crash")
+				s.Calm()
+				s.Settle()
 			})
 		})
 	}

@@ -49,9 +49,12 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	hasOtherTaker := false
 	for _, member := range next {
 		before := last.byID[member.ID]
-		isYoung := now.Sub(member.seen) < length
+		age := now.Sub(member.seen)
+		isYoung := age < length
+		// Gossip gives a crashed newcomer up in that time. If it doesn't, only our link to the newcomer is cut.
+		mayHaveCrashed := !before.Reachable() && age < crashMemory
 		startsAfterCrash := before == nil && isYoung && isAfterCrash
-		staysOnProbation := before != nil && before.onProbation && (isYoung || !before.Reachable())
+		staysOnProbation := before != nil && before.onProbation && (isYoung || mayHaveCrashed)
 		member.isSuspect = startsAfterCrash || before != nil && before.isSuspect
 		switch {
 		case !member.Takes():

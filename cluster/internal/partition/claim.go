@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -24,7 +25,8 @@ const (
 // ErrNoCopy is the reason for a loss if a claim has found no buckets, although the partition had an owner.
 var ErrNoCopy = errors.New("their owner and their standby are gone, or can't be reached")
 
-// driveClaim claims a partition that is assigned to this replica. Silent members count as consenting.
+// driveClaim claims a partition that is assigned to this replica. Silent members count as consenting, unless a
+// standby knows better.
 func (t *Table) driveClaim(p *partition) {
 	if !p.handoff.Claiming() && t.now >= p.claimAt {
 		t.update(p, (*partition).startClaim)
@@ -41,7 +43,14 @@ func (t *Table) driveClaim(p *partition) {
 	if p.handoff.Awaits(p.Self) {
 		t.update(p, (*partition).consentToOwnClaim)
 	}
+	if slices.ContainsFunc(p.view.Members, p.mayBringCopy) {
+		return // a consent may still name a silent member as the owner
+	}
 	for _, m := range t.observe().silent {
+		if m == p.namedOwner { // only our link to it is cut, and it goes on deciding
+			p.Redirect(p.number, m)
+			continue
+		}
 		t.update(p, func(p *partition) { p.force(m) })
 	}
 }
@@ -118,8 +127,18 @@ func (p *partition) receiveClaim(m *Message) (answer Message) {
 		answer.bucketCopy, answer.reports = p.consent(m.ancestry)
 		answer.siblings, answer.hadOwner = p.siblingsBeyond(m.history()), p.hadOwner
 		answer.slots = p.Store.Slots(p.number, p.now)
+		answer.owner = p.liveOwner()
 	}
 	return answer
+}
+
+// liveOwner returns the member whose standby this replica is, if that member answers, or 0.
+func (p *partition) liveOwner() replica.Incarnation {
+	answers := slices.Contains(p.view.Members, p.sender) && !p.healthOf(p.sender).isSilent()
+	if !p.canDecideByCopy() || !answers {
+		return 0
+	}
+	return p.sender
 }
 
 // consent returns the copy and the reports for the consent to a claim. The copy is empty if it
@@ -140,6 +159,7 @@ func (p *partition) receiveClaimAnswer(m *Message) {
 		p.keepSiblings(m.siblings...)
 		p.receiveConsent(m.From, &m.bucketCopy, m.reports)
 		p.mergeRequests(m)
+		p.namedOwner = cmp.Or(m.owner, p.namedOwner)
 	}
 	p.handoff.Receive(p.view, m.Message)
 

@@ -47,7 +47,8 @@
 //
 // After a crash, the assigned owner claims the partition. Each member's consent brings what the member has, so the
 // claimant starts with the latest copy and all reports (claim.go). A member that is silent for a second counts
-// as consenting. The claim begins a new term. Below MinReplicas it stays open until it has found some buckets.
+// as consenting, unless a standby names it as the owner. The claim begins a new term. Below MinReplicas it stays open
+// until it has found some buckets.
 //
 // Buckets are overwritten only by their descendants. Each copy has a position, and a version vector of the terms
 // that went into it (history.go). A copy that the owner's buckets don't descend from is a sibling. It goes to the

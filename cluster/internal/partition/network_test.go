@@ -277,7 +277,7 @@ func (n *network) describe(m *Message) string {
 	for _, s := range m.siblings {
 		add(true, "sibling=%s", s.buckets)
 	}
-	add(m.Kind == notOwner || m.Kind == handoff.SendingHere, "owner=%s", n.nameOf(m.owner))
+	add(m.Kind == notOwner || m.Kind == handoff.SendingHere || m.Kind == handoff.Consent && m.owner != 0, "owner=%s", n.nameOf(m.owner))
 	add(m.hasNoRoom, "no-room")
 	add(m.isLastResort, "last-resort")
 	add(m.isLeaving, "leaving")

@@ -52,12 +52,13 @@ type partition struct {
 	retryAt    clock.Instant // the earliest time of the next transfer, after a rejection
 
 	// In the other roles.
-	sender    replica.Incarnation // of the last copy or dropCopy; see follow
-	freshness freshness           // of the buckets
-	retention retention           // why they must stay
-	asking    asking              // the owner for a confirmation
-	claimAt   clock.Instant       // the earliest time of the next claim
-	consents  []reports.Report    // that came with the consents to the running claim
+	sender     replica.Incarnation // of the last copy or dropCopy; see follow
+	freshness  freshness           // of the buckets
+	retention  retention           // why they must stay
+	asking     asking              // the owner for a confirmation
+	claimAt    clock.Instant       // the earliest time of the next claim
+	consents   []reports.Report    // that came with the consents to the running claim
+	namedOwner replica.Incarnation // by one of those consents; see liveOwner
 }
 
 // freshness says what a copy is good for.

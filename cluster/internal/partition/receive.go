@@ -20,8 +20,11 @@ func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte
 	p := &t.partitions[m.partition]
 	var answer Message
 	t.update(p, func(p *partition) { answer = p.receive(m) })
+	if answer.Kind != handoff.Consent { // that has the liveOwner, and not a guess
+		answer.owner = t.Owner(p.number)
+	}
 	if answer.Kind != 0 {
-		answer.partition, answer.owner, answer.allHadOwners = p.number, t.Owner(p.number), t.allHadOwners
+		answer.partition, answer.allHadOwners = p.number, t.allHadOwners
 		answers = t.encoder.appendMessage(answers, &answer, now)
 	}
 	return answers, p.isDueAfter(m.Kind), nil

@@ -32,7 +32,7 @@ const (
 type Message struct {
 	handoff.Message
 	partition  int
-	owner      replica.Incarnation // the last owner that the sender knows, or 0
+	owner      replica.Incarnation // the last owner that the sender knows, or 0; in a consent, its liveOwner
 	bucketCopy                     // with buckets in Transfer, Consent and copyBuckets; otherwise the sender's ancestry
 	reports    []reports.Report    // Consent, sendReports
 	siblings   []sibling           // Transfer, Consent, sendReports
