@@ -172,7 +172,10 @@ func (p *partition) receiveClaimAnswer(m *Message) {
 		p.Redirect(p.number, m.From)
 	case handoff.SendingHere:
 		p.hadOwner, pause = true, transferDelay
-		p.Redirect(p.number, m.owner)
+		// A transfer to us may have crossed the claim, and been rejected. Requests would then wait here in vain.
+		if m.owner != p.Self {
+			p.Redirect(p.number, m.owner)
+		}
 	}
 	switch {
 	case !wasClaiming, p.handoff.Claiming():

@@ -179,3 +179,18 @@ func TestRedirectsInACircleEnd(t *testing.T) {
 		}
 	}
 }
+
+// A claim that crosses a transfer makes the claimant reject it. The answer to the claim then names the claimant as the
+// next owner, although the sender keeps the partition.
+func TestCrossedTransferLeavesTheRoute(t *testing.T) {
+	n := newNetwork()
+	n.play("setup a b", "start c", "view c a b", "run 100ms")
+	a, c := n.find("a").table, n.find("c").table
+	late := Message{Message: handoff.Message{Kind: handoff.SendingHere, From: a.Self, To: c.Self}, owner: c.Self}
+	if _, _, err := c.Receive(nil, &late, n.now); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.Owner(0); got != a.Self {
+		t.Errorf("requests go to %s, want a", n.nameOf(got))
+	}
+}
