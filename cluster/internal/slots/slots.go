@@ -104,6 +104,9 @@ type key struct {
 // isAsking reports whether a call about the key is under way.
 func (k *key) isAsking() bool { return k.question.Number != 0 }
 
+// hasCall reports whether a call about the key is under way, or follows soon.
+func (k *key) hasCall() bool { return k.isAsking() || len(k.callers) > 0 }
+
 // concernsOwner reports whether the owner counts requests of this replica, or has to.
 func (k *key) concernsOwner(now clock.Instant) bool {
 	return k.running > 0 || len(k.queue) > 0 || k.expire > now
@@ -143,13 +146,41 @@ func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 	}
 	for to, keys := range calls {
 		for part := range slices.Chunk(keys, maxUsages) {
-			t.Go("slots", func() { t.send(to, part) })
+			t.Go("slots", func() { t.sendRenewal(to, part) })
 		}
 	}
 	if next == clock.Never {
 		return 0
 	}
 	return next.Sub(now)
+}
+
+// sendRenewal sends prepared usages, and follows the keys that have moved. Otherwise each move would cost a renewal,
+// and after two in a row the owner would forget the running requests.
+func (t *Table) sendRenewal(to replica.Incarnation, keys []*key) {
+	t.send(to, keys)
+	moved := map[replica.Incarnation][]*key{}
+	for _, k := range keys {
+		owner := t.Owner(k.digest.Partition())
+		if owner != to && t.prepareAgain(k) {
+			moved[owner] = append(moved[owner], k)
+		}
+	}
+	for owner, keys := range moved {
+		t.Go("slots", func() { t.send(owner, keys) })
+	}
+}
+
+// prepareAgain prepares another call about a key, and reports whether one is needed.
+func (t *Table) prepareAgain(k *key) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.Now()
+	if k.hasCall() || !k.concernsOwner(now) {
+		return false
+	}
+	t.prepare(k, now)
+	return true
 }
 
 // due deletes the unused keys of a partition, and prepares calls about all keys that the owner
@@ -165,7 +196,7 @@ func (t *Table) due(partition int, now clock.Instant) (due []*key, again clock.I
 		}
 		k.usages = slices.DeleteFunc(k.usages, func(u usage) bool { return u.Expire <= now || u.Replica == t.Self })
 		switch {
-		case k.isAsking(), len(k.callers) > 0: // a call is under way, or follows soon
+		case k.hasCall():
 		case !k.concernsOwner(now) && len(k.usages) == 0:
 			delete(t.keys[partition], d)
 			continue

@@ -419,3 +419,24 @@ func TestAskerThatWasPausedWaitsAgain(t *testing.T) {
 		})
 	}
 }
+
+// The key moves between any two renewals, so each reaches a former owner first.
+func TestRenewalsFollowTheKey(t *testing.T) {
+	simulate(t, 4, func(r *replicas) {
+		var route atomic.Uint64
+		route.Store(1)
+		runner := r.tables[4]
+		runner.Owner = func(int) replica.Incarnation { return replica.Incarnation(route.Load()) }
+		runner.Redirect = func(_ int, owner replica.Incarnation) { route.Store(uint64(owner)) }
+		_, release := r.acquire(4, 1)
+		defer release()
+		time.Sleep(renewal / 2)
+		for i := range 6 {
+			r.move(replica.Incarnation((i+1)%3 + 1))
+			time.Sleep(renewal)
+			if granted, _ := r.acquire(1, 1); granted {
+				r.Fatalf("after %d moves, a second request runs", i+1)
+			}
+		}
+	})
+}
