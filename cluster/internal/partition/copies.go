@@ -182,6 +182,11 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	}
 	fits := p.install(c, nothingCharged)
 	p.freshness = current
+	if c.whole && p.view.Leaving {
+		// The owner hasn't heard that we leave, and lets its former standby drop the only other copy.
+		p.retention = p.retention.after(ownerMayLack)
+		p.asking.start(p.now)
+	}
 	if !fits {
 		return noRoom
 	}

@@ -134,6 +134,9 @@ var modelRule = func() *limit.Rule {
 // modelRoutes take the place of the routes, which the model doesn't use.
 var modelRoutes = newRoutes(Config{Partitions: 1})
 
+// modelView says only that no replica leaves.
+var modelView = new(replica.View)
+
 // noTime is the only time of the model.
 var noTime limit.Time
 
@@ -142,7 +145,7 @@ func operationID(x int) transport.ID { return transport.ID{Asker: 3, First: 1, C
 // load makes a partition of r, which is replica i, at time 0.
 func (r *process) load(i int) *partition {
 	b := &modelBuckets{process: r}
-	p := &partition{shared: &shared{Config: Config{Self: incarnation(i), Store: b}, Routes: modelRoutes}}
+	p := &partition{shared: &shared{Config: Config{Self: incarnation(i), Store: b}, Routes: modelRoutes, peers: peers{view: modelView}}}
 	if r.current {
 		p.freshness = current
 	}

@@ -71,7 +71,7 @@ func (p *partition) receive(m *Message) (answer Message) {
 func (p *partition) isDueAfter(received handoff.Kind) bool {
 	switch received {
 	case copyBuckets, dropCopy, sendAgain, noRoom, sendReports:
-		return len(p.siblings) > 0 || p.room.successor != 0
+		return len(p.siblings) > 0 || p.room.successor != 0 || p.view.Leaving
 	case reportsCharged, notOwner: // the next question has its time
 		return p.room.successor != 0
 	}
