@@ -171,7 +171,7 @@ const (
 
 // String describes the configuration without its secrets. All verbs of package fmt and log/slog use
 // the same text. But fmt calls no methods for a Config in an unexported field of another struct, and
-// prints the secrets. Make such a field a *Config, or export the field.
+// prints the secrets. Export the field; a *Config is safe with %v, but not with %s or %q.
 func (c Config) String() string {
 	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t MinReplicas:%d RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v TopKeys:%d}",
 		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.MinReplicas, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.TopKeys)
