@@ -183,8 +183,18 @@ var singleBugs = []bug{
 	},
 	{
 		"askers follow a second owner", partition + "routes.go",
-		"if asksAssigned && known == p.sender {", "if asksAssigned && false {",
+		"case !p.HasView(), sender == p.assigned():", "case true:",
 		"cluster/internal/partition", "TestSecondOwnerIsNotFollowed",
+	},
+	{
+		"the transfer of a second owner comes first", partition + "transfer.go",
+		"if p.awaitsOtherTransfer(m) {", "if false {",
+		"cluster/internal/partition", "TestScripts/09_split_and_a_move",
+	},
+	{
+		"a new view makes a claimant forget the named owner", partition + "partition.go",
+		"if p.assigned() != p.Self { // otherwise", "if true { // otherwise",
+		"cluster/internal/partition", "TestScripts/25_join_with_a_cut_link_and_a_crash",
 	},
 	{
 		"a rumor parts healthy replicas", "cluster/internal/membership/roster_update.go",

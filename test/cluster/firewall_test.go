@@ -119,8 +119,7 @@ func TestJoinWithACutLink(t *testing.T) {
 				}
 				s.Kill(old[2])
 				time.Sleep(5 * time.Second)
-				// Without its standby, nobody names an owner. So there can be more, as docs/guarantees.md says.
-				if n := owners(); n < ring.Partitions {
+				if n := owners(); n != ring.Partitions {
 					s.Errorf("after a crash, %d partitions have %d owners", ring.Partitions, n)
 				}
 				s.Calm()

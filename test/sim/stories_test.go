@@ -176,6 +176,12 @@ func TestRegressions(t *testing.T) {
 			sim.Event{At: 1200 * ms, Kind: "power loss", Nodes: []int{3, 5}}),
 		"calls of a storage that hung piled up": sim.Story(sim.Setup{Replicas: 2, Disks: "shared", Light: true},
 			sim.Event{Kind: "hanging storage", For: 60_000 * ms}),
+		"after a split, askers turned from a displaced owner to a second one": {Seed: 57435, Setup: sim.Setup{Replicas: 6, MemoryMiB: 4, Light: true}, Bursts: []sim.Burst{{
+			{Kind: "leave", Nodes: []int{4}},
+			{At: 89 * ms, Kind: "kill", Nodes: []int{2}},
+			{At: 521 * ms, Kind: "join", Nodes: []int{7, 8}},
+			{At: 20147 * ms, Kind: "split", Nodes: []int{5}, For: 42220 * ms},
+		}}},
 		"a clock step voided refunds": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})

@@ -134,8 +134,7 @@ func (p *partition) receiveClaim(m *Message) (answer Message) {
 
 // liveOwner returns the member whose standby this replica is, if that member answers, or 0.
 func (p *partition) liveOwner() replica.Incarnation {
-	answers := slices.Contains(p.view.Members, p.sender) && !p.healthOf(p.sender).isSilent()
-	if !p.canDecideByCopy() || !answers {
+	if !p.canDecideByCopy() || !p.answers(p.sender) {
 		return 0
 	}
 	return p.sender
@@ -154,6 +153,9 @@ func (p *partition) consent(claimant ancestry) (c bucketCopy, _ []reports.Report
 
 // receiveClaimAnswer handles the answer to a claim, or to the query of an Uncertain replica.
 func (p *partition) receiveClaimAnswer(m *Message) {
+	if m.From == p.namedOwner { // it speaks for itself now
+		p.namedOwner = 0
+	}
 	wasClaiming := p.handoff.Claiming()
 	if wasClaiming && m.Kind == handoff.Consent {
 		p.keepSiblings(m.siblings...)

@@ -53,7 +53,8 @@
 // Buckets are overwritten only by their descendants. Each copy has a position, and a version vector of the terms
 // that went into it (history.go). A copy that the owner's buckets don't descend from is a sibling. It goes to the
 // owner, and the larger count stays (siblings.go). This one rule serves splits, paused replicas and snapshots. Of two
-// owners after a split, the one that the ring doesn't name transfers its buckets, and they arrive as a sibling.
+// owners after a split, the one that the ring doesn't name transfers its buckets, and they arrive as a sibling. If
+// the ring names neither, the receiver first waits for the one that it has been asking.
 //
 // Nobody drops the last copy. A replica keeps its buckets until an owner has confirmed that it has all they contain
 // (retention.go, confirm.go), and a former standby drops its copy when the owner says so (copies.go).

@@ -71,6 +71,11 @@ func (s *shared) observe() *observation {
 
 func (s *shared) healthOf(m replica.Incarnation) health { return s.observe().health[m] }
 
+// answers reports whether a replica is a member, and isn't silent.
+func (s *shared) answers(m replica.Incarnation) bool {
+	return slices.Contains(s.view.Members, m) && !s.healthOf(m).isSilent()
+}
+
 // since returns the time since t, or 0 if t is 0.
 func (s *shared) since(t clock.Instant) time.Duration {
 	if t == 0 {

@@ -52,13 +52,14 @@ type partition struct {
 	retryAt    clock.Instant // the earliest time of the next transfer, after a rejection
 
 	// In the other roles.
-	sender     replica.Incarnation // of the last copy or dropCopy; see follow
+	sender     replica.Incarnation // of the last copy or dropCopy, or this replica as the former owner; see follow
+	senderTerm handoff.Version     // in which it was the owner
 	freshness  freshness           // of the buckets
 	retention  retention           // why they must stay
 	asking     asking              // the owner for a confirmation
 	claimAt    clock.Instant       // the earliest time of the next claim
 	consents   []reports.Report    // that came with the consents to the running claim
-	namedOwner replica.Incarnation // by one of those consents; see liveOwner
+	namedOwner replica.Incarnation // by a consent, until it answers or the partition arrives; see liveOwner
 }
 
 // freshness says what a copy is good for.
@@ -135,6 +136,7 @@ func (p *partition) beginOwnership() {
 	p.notes.Clear()
 	p.hadOwner, p.incomplete = true, false
 	p.displaced, p.retryAt, p.claimAt, p.asking = 0, 0, 0, asking{}
+	p.namedOwner = 0
 	p.release()
 	p.freshness = stale
 	p.nextPosition()
@@ -160,6 +162,7 @@ func (p *partition) endOwnership() {
 	p.Store.Disown(p.number)
 	p.routes[p.number].isOwned.Store(false)
 	p.position.seq++
+	p.sender, p.senderTerm = p.Self, p.position.term
 	p.standby, p.room.successor = standby{}, 0
 	p.retention = p.retention.after(ownershipEnded)
 	p.asking.start(p.now)
@@ -184,6 +187,9 @@ func (p *partition) viewChanged() {
 		if p.view.HasDeparted(s.holder) {
 			s.holder = 0
 		}
+	}
+	if p.assigned() != p.Self { // otherwise the next claim needs it, because the standby that named it may be gone
+		p.namedOwner = 0
 	}
 	p.claimAt = 0
 	p.asking.start(p.now)

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
 )
@@ -153,15 +154,25 @@ func (r *Routes) AddRecentView(v *replica.View) {
 	r.recent.Store(&recent)
 }
 
-// follow notes a replica that acts as the owner. That is no reason to turn away from an assigned owner that
-// has acted so too, and would name its successor itself. After a split both are owners, and the merge would
-// forget the charges that went to the wrong one.
-func (p *partition) follow(sender replica.Incarnation) {
+// follow notes a replica that acts as the owner in a term. After a split there are two, and the merge would forget
+// the charges that went to the wrong one. So requests turn only to the assigned owner, to the successor of the one
+// that they ask, or away from one that can't name its successor.
+func (p *partition) follow(sender replica.Incarnation, term handoff.Version) {
 	known := p.Owner(p.number)
-	asksAssigned := p.HasView() && known == p.assigned()
-	if asksAssigned && known == p.sender {
+	asksLastSender := known == p.sender
+	switch {
+	case !p.HasView(), sender == p.assigned():
+		p.Redirect(p.number, sender)
+	case p.isSecondOwner(sender, term), asksLastSender && known == p.assigned():
 		return
+	case asksLastSender, known == p.Self, !p.answers(known):
+		p.Redirect(p.number, sender)
 	}
-	p.sender = sender
-	p.Redirect(p.number, sender)
+	p.sender, p.senderTerm = sender, term
+}
+
+// isSecondOwner reports whether a replica acts as the owner although the last one that did so answers. A successor
+// of that one would have its term.
+func (p *partition) isSecondOwner(m replica.Incarnation, term handoff.Version) bool {
+	return m != p.sender && term != p.senderTerm && p.answers(p.sender)
 }

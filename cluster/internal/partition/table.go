@@ -118,7 +118,7 @@ func (t *Table) update(p *partition, rule func(*partition)) {
 	size := p.notes.Size()
 	rule(p)
 	if !p.handoff.Claiming() {
-		p.consents, p.namedOwner = nil, 0
+		p.consents = nil
 		t.routes[p.number].isVacant.Store(false)
 	}
 	t.noted += p.notes.Size() - size

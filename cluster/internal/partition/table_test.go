@@ -39,20 +39,36 @@ func TestDepartedReportersAreForgotten(t *testing.T) {
 // After a split, two owners write to the standby. It asks the second one only until it has heard from the
 // assigned owner, because the merge would forget the charges that went to the second.
 func TestSecondOwnerIsNotFollowed(t *testing.T) {
-	const standby, assigned, second = 1, 2, 3
-	for name, kind := range map[string]handoff.Kind{"copy": copyBuckets, "drop": dropCopy} {
-		t.Run(name, func(t *testing.T) {
-			table := newNetwork().start("a").table
-			table.SetView(replica.View{Members: []replica.Incarnation{standby, assigned, second}, Assigned: []replica.Incarnation{assigned}}, 1)
-			for n, step := range []struct{ from, want replica.Incarnation }{{second, second}, {assigned, assigned}, {second, assigned}} {
-				if _, _, err := table.Receive(nil, &Message{Message: handoff.Message{Kind: kind, From: step.from}}, 1); err != nil {
-					t.Fatal(err)
+	const self, assigned, first, second = 1, 2, 3, 4
+	type step struct{ from, termOf, want replica.Incarnation }
+	// In each story the ring names first, and then assigned.
+	for story, steps := range map[string][]step{
+		"the assigned owner":  {{assigned, assigned, assigned}, {second, second, assigned}, {first, assigned, assigned}},
+		"a displaced owner":   {{first, first, first}, {second, second, first}, {assigned, first, assigned}},
+		"no copy or drop yet": {{second, second, first}, {second, second, first}, {assigned, first, assigned}},
+		"a successor":         {{first, first, first}, {second, first, second}},
+		"an owner's new term": {{first, assigned, first}, {first, first, first}, {second, first, second}},
+	} {
+		for name, kind := range map[string]handoff.Kind{"copy": copyBuckets, "drop": dropCopy} {
+			t.Run(story+"/"+name, func(t *testing.T) {
+				network := newNetwork()
+				network.play("start self assigned first second")
+				table := network.find("self").table
+				for _, owner := range []replica.Incarnation{first, assigned} {
+					table.SetView(replica.View{Members: []replica.Incarnation{self, assigned, first, second}, Assigned: []replica.Incarnation{owner}}, 1)
 				}
-				if got := table.Owner(0); got != step.want {
-					t.Errorf("after message %d the standby asks replica %d, want %d", n, got, step.want)
+				for n, step := range steps {
+					m := Message{Message: handoff.Message{Kind: kind, From: step.from}}
+					m.position.term = handoff.Version{Counter: 1, Incarnation: step.termOf}
+					if _, _, err := table.Receive(nil, &m, 1); err != nil {
+						t.Fatal(err)
+					}
+					if got := table.Owner(0); got != step.want {
+						t.Errorf("after message %d the replica asks replica %d, want %d", n, got, step.want)
+					}
 				}
-			}
-		})
+			})
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -82,9 +83,12 @@ func (p *partition) transfer(to replica.Incarnation) Message {
 
 // receiveTransfer answers a transfer.
 func (p *partition) receiveTransfer(m *Message) (answer Message) {
-	// An accepted transfer can't be taken back, and only the Store can tell whether the buckets fit. So they
-	// go in before the handoff answers.
 	if p.handoff.WouldOwn(p.view, m.Message) {
+		if p.awaitsOtherTransfer(m) {
+			return Message{} // the sender repeats it. A rejection would fence the other transfer off too
+		}
+		// An accepted transfer can't be taken back, and only the Store can tell whether the buckets fit. So they
+		// go in before the handoff answers.
 		answer.hasNoRoom = p.installOrDecline(m)
 	}
 	var effect handoff.Effect
@@ -103,6 +107,15 @@ func (p *partition) receiveTransfer(m *Message) (answer Message) {
 		p.mergeRequests(m)
 	}
 	return answer
+}
+
+// awaitsOtherTransfer reports whether a transfer has overtaken that of the known owner, as at the end of a split.
+// Its buckets may lack all counts, so it has to come second, and be merged. The wait ends with routeTime, in case
+// the known owner is none any more.
+func (p *partition) awaitsOtherTransfer(m *Message) bool {
+	isViewNew := p.now < clock.Instant(p.expiry.Load())
+	asksLastSender := p.Owner(p.number) == p.sender && p.sender != p.Self
+	return isViewNew && asksLastSender && p.isSecondOwner(m.From, m.position.term)
 }
 
 // installOrDecline installs the buckets of a transfer. If they don't fit, it makes the handoff reject the transfer,
