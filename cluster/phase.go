@@ -32,7 +32,7 @@ const (
 	// stopping: the failure policy decides every request, and changes fail with ErrClosed. Only the
 	// connections may still start goroutines, and they and all loops end. No goroutine is left before the next phase.
 	stopping
-	// closed: Close has returned, or is about to.
+	// closed: the node has ended, by Close or by a panic.
 	closed
 )
 

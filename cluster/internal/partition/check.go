@@ -21,7 +21,7 @@ func (p *partition) check() error {
 		{"a replica isn't its own standby or successor", p.standby.replica != p.Self && p.room.successor != p.Self},
 		{"a standby with a whole copy has a name", !isOwner || p.standby.since != 0 || p.standby.replica != 0},
 		{"consents belong to a running claim", p.handoff.Claiming() || len(p.consents) == 0},
-		{"an owner knows no other owner", !isOwner || p.namedOwner == 0},
+		{"an owner knows no other owner", !isOwner || p.namedOwner.replica == 0},
 		{"no copy is later than the latest known owner", !p.position.version.After(p.handoff.Version())},
 	} {
 		if !invariant.holds {

@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -25,6 +24,10 @@ const (
 // ErrNoCopy is the reason for a loss if a claim has found no buckets, although the partition had an owner.
 var ErrNoCopy = errors.New("their owner and their standby are gone, or can't be reached")
 
+// namedOwner is the owner that a standby has named in its consent; see liveOwner. It outlasts the claim, until that
+// owner answers, the standby takes it back, or the partition arrives.
+type namedOwner struct{ replica, by replica.Incarnation }
+
 // driveClaim claims a partition that is assigned to this replica. Silent members count as consenting, unless a
 // standby knows better.
 func (t *Table) driveClaim(p *partition) {
@@ -47,7 +50,7 @@ func (t *Table) driveClaim(p *partition) {
 		return // a consent may still name a silent member as the owner
 	}
 	for _, m := range t.observe().silent {
-		if m == p.namedOwner { // only our link to it is cut, and it goes on deciding
+		if m == p.namedOwner.replica { // only our link to it is cut, and it goes on deciding
 			p.Redirect(p.number, m)
 			continue
 		}
@@ -128,6 +131,7 @@ func (p *partition) receiveClaim(m *Message) (answer Message) {
 		answer.siblings, answer.hadOwner = p.siblingsBeyond(m.history()), p.hadOwner
 		answer.slots = p.Store.Slots(p.number, p.now)
 		answer.owner = p.liveOwner()
+		p.senderTerm = handoff.Version{} // the claimant may begin a term, and is no second owner then
 	}
 	return answer
 }
@@ -153,15 +157,17 @@ func (p *partition) consent(claimant ancestry) (c bucketCopy, _ []reports.Report
 
 // receiveClaimAnswer handles the answer to a claim, or to the query of an Uncertain replica.
 func (p *partition) receiveClaimAnswer(m *Message) {
-	if m.From == p.namedOwner { // it speaks for itself now
-		p.namedOwner = 0
+	if m.From == p.namedOwner.replica { // it speaks for itself now
+		p.namedOwner = namedOwner{}
 	}
 	wasClaiming := p.handoff.Claiming()
 	if wasClaiming && m.Kind == handoff.Consent {
 		p.keepSiblings(m.siblings...)
 		p.receiveConsent(m.From, &m.bucketCopy, m.reports)
 		p.mergeRequests(m)
-		p.namedOwner = cmp.Or(m.owner, p.namedOwner)
+		if m.owner != 0 || m.From == p.namedOwner.by {
+			p.namedOwner = namedOwner{replica: m.owner, by: m.From}
+		}
 	}
 	p.handoff.Receive(p.view, m.Message)
 

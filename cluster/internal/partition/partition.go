@@ -53,13 +53,13 @@ type partition struct {
 
 	// In the other roles.
 	sender     replica.Incarnation // of the last copy or dropCopy, or this replica as the former owner; see follow
-	senderTerm handoff.Version     // in which it was the owner
+	senderTerm handoff.Version     // in which it was the owner, or zero after a consent
 	freshness  freshness           // of the buckets
 	retention  retention           // why they must stay
 	asking     asking              // the owner for a confirmation
 	claimAt    clock.Instant       // the earliest time of the next claim
 	consents   []reports.Report    // that came with the consents to the running claim
-	namedOwner replica.Incarnation // by a consent, until it answers or the partition arrives; see liveOwner
+	namedOwner namedOwner
 }
 
 // freshness says what a copy is good for.
@@ -136,7 +136,7 @@ func (p *partition) beginOwnership() {
 	p.notes.Clear()
 	p.hadOwner, p.incomplete = true, false
 	p.displaced, p.retryAt, p.claimAt, p.asking = 0, 0, 0, asking{}
-	p.namedOwner = 0
+	p.namedOwner = namedOwner{}
 	p.release()
 	p.freshness = stale
 	p.nextPosition()
@@ -189,7 +189,7 @@ func (p *partition) viewChanged() {
 		}
 	}
 	if p.assigned() != p.Self { // otherwise the next claim needs it, because the standby that named it may be gone
-		p.namedOwner = 0
+		p.namedOwner = namedOwner{}
 	}
 	p.claimAt = 0
 	p.asking.start(p.now)

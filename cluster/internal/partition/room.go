@@ -16,10 +16,10 @@ import (
 //     it has the only one, as from a snapshot, it passes both to another member.
 //   - Its refusals don't keep two owners apart; see doubtRefusal and meetOtherOwner.
 //
-// Only if every replica has refused does one of them get as many buckets as fit.
+// Only if every replica that answers has refused does one of them get as many buckets as fit.
 
 const (
-	// refusalTime is the time after which a replica without room is tried again.
+	// refusalTime is the time from the first refusal until all refusers are tried again. A new view ends it too.
 	refusalTime = time.Minute
 	// claimlessTime is that time for an assigned owner whose claims don't arrive any more.
 	claimlessTime = 3 * transferDelay

@@ -172,7 +172,8 @@ func (p *partition) follow(sender replica.Incarnation, term handoff.Version) {
 }
 
 // isSecondOwner reports whether a replica acts as the owner although the last one that did so answers. A successor
-// of that one would have its term.
+// of that one would have its term, or this replica's consent.
 func (p *partition) isSecondOwner(m replica.Incarnation, term handoff.Version) bool {
-	return m != p.sender && term != p.senderTerm && p.answers(p.sender)
+	mayBeSuccessor := term == p.senderTerm || p.senderTerm == handoff.Version{}
+	return m != p.sender && !mayBeSuccessor && p.answers(p.sender)
 }

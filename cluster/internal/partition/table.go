@@ -26,7 +26,7 @@ type Config struct {
 	Charges func() []Charge
 	// CopiesDue says that the caller should look at LackStandbys and TakeCopies soon.
 	CopiesDue func()
-	// Checks makes each step of the protocol end with Check, and panic if that fails. It is for tests.
+	// Checks makes each rule that runs in update end with Check, and panic if that fails. It is for tests.
 	Checks bool
 }
 
