@@ -47,9 +47,11 @@ func TestRandomSchedules(t *testing.T) {
 				return
 			}
 			t.Error(result.Summary())
-			if *shrink {
-				showShrunk(t, s, result)
+			if !*shrink { // a rare violation may never show again
+				t.Logf("the log of the replicas:\n%s", result.Log)
+				return
 			}
+			showShrunk(t, s, result)
 		})
 	}
 }
