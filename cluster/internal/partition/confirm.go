@@ -82,12 +82,8 @@ func (p *partition) receiveReports(m *Message) (answer Message) {
 		}
 		return answer
 	}
-	// The sender's siblings may contain its reports. Charged after the merge, these would count twice.
-	for _, r := range m.reports {
-		p.counts.Reported += p.chargeReport(r)
-	}
 	p.keepSiblings(m.siblings...)
-	p.mergeSiblings()
+	p.counts.Reported += p.chargeAndMerge(m.reports)
 	answer.Kind, answer.ancestry, answer.isSafe = reportsCharged, p.ancestry, p.isSafeWithout(m)
 	answer.lastReports.Raise(m.From, p.lastReports[m.From])
 	return answer

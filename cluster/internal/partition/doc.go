@@ -61,6 +61,18 @@
 // A replica without room declines a partition (room.go). What is lost all the same
 // goes to Store.Lose.
 //
+// # Counting once
+//
+// Buckets don't show which requests they contain, so three facts travel with them:
+//
+//	fact         says                                        kept true by
+//	ancestry     which charges of owners they contain        install, merge, takeOver
+//	lastReports  which reports they contain                  install, merge, chargeReport, adoptNotes, copyWithNotes
+//	notes        which charges of this replica count on top  noteCharge; recharge after each overwrite
+//
+// A rule that changes buckets must keep all three true. Reports add up and siblings don't, so their order matters;
+// only chargeAndMerge knows it.
+//
 // # Changing the protocol
 //
 // due.go says which message is due, and receive.go passes each kind to its rule. health.go says which members
@@ -69,5 +81,6 @@
 //
 // Add a script, and run go test -rewrite; the diff of testdata shows what has changed. TestScriptsUnderFaults then
 // plays the script with every call lost, late or unanswered. TestEveryOrder checks that requests are charged once,
-// in every order of a few messages.
+// in every order of a few messages. TestRandomScripts checks that through pauses, leaves, crashes and splits, and
+// prints a script if a charge is lost or counted twice.
 package partition

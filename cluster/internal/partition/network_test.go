@@ -26,6 +26,7 @@ type network struct {
 	cuts        map[[2]*member]clock.Instant
 	snapshots   map[string][]*pb.SavedPartition
 	output      strings.Builder
+	requests    uint64 // so far; it makes their IDs
 
 	calls   int          // so far
 	faults  map[int]fate // by the number of the call

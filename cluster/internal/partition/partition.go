@@ -2,7 +2,6 @@ package partition
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
@@ -110,41 +109,14 @@ func (p *partition) assigned() replica.Incarnation { return p.view.Assigned[p.nu
 
 // beginOwnership must follow when the handoff has made this replica the owner.
 func (p *partition) beginOwnership() {
-	// The buckets contain this replica's notes, and the reports that came with a copy. Another replica may still
-	// report the same requests.
-	own := p.notes.Notes()
-	var copied []*reports.Note
-	for _, r := range p.consents {
-		if r.Number <= p.lastReports[r.From] {
-			copied = append(copied, r.Notes...)
-		}
-	}
-	for _, n := range slices.Concat(own, copied) {
-		for _, c := range n.Charges {
-			p.remember(c)
-		}
-	}
-	for _, n := range copied { // the former owner has refunded these
-		for _, r := range n.Refused {
-			p.Store.RememberRefusal(p.number, r, p.now)
-		}
-	}
-	for _, n := range own {
-		p.cancelRefused(n)
-	}
-	p.lastReports.Raise(p.Self, p.notes.Written)
-	p.notes.Clear()
+	p.adoptNotes()
 	p.hadOwner, p.incomplete = true, false
 	p.displaced, p.retryAt, p.claimAt, p.asking = 0, 0, 0, asking{}
 	p.namedOwner = namedOwner{}
 	p.release()
 	p.freshness = stale
 	p.nextPosition()
-	// Siblings may contain the reports already. Charged after the merge, these would count twice.
-	for _, r := range p.consents {
-		p.chargeReport(r)
-	}
-	p.mergeSiblings()
+	p.chargeAndMerge(p.consents)
 	p.routes[p.number].own(p.Self)
 	p.Store.Own(p.number, p.refundFrom)
 }

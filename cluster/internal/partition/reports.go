@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/reports"
@@ -79,6 +80,45 @@ func (d *Dropped) Add(c Charge) {
 // hasOnlyOldReport reports whether the notes are only an acknowledged report that nobody needs any more.
 func (p *partition) hasOnlyOldReport() bool {
 	return !p.notes.IsEmpty() && !p.notes.IsWaiting() && p.now.Sub(p.asking.answered) > reportTime
+}
+
+// adoptNotes ends the notes of a new owner. Its buckets contain them, and the reports that came with a copy. Another
+// replica may still report the same requests, so the Store must know their IDs.
+func (p *partition) adoptNotes() {
+	own := p.notes.Notes()
+	var copied []*reports.Note
+	for _, r := range p.consents {
+		if r.Number <= p.lastReports[r.From] {
+			copied = append(copied, r.Notes...)
+		}
+	}
+	for _, n := range slices.Concat(own, copied) {
+		for _, c := range n.Charges {
+			p.remember(c)
+		}
+	}
+	for _, n := range copied { // the former owner has refunded these
+		for _, r := range n.Refused {
+			p.Store.RememberRefusal(p.number, r, p.now)
+		}
+	}
+	for _, n := range own {
+		p.cancelRefused(n)
+	}
+	p.lastReports.Raise(p.Self, p.notes.Written)
+	p.notes.Clear()
+}
+
+// chargeAndMerge brings reports and all siblings into the owner's buckets. The result is the tokens of the new reports.
+//
+// The reports come first, because a sibling may contain them. After the merge they would be forgotten if it says so
+// and has the smaller count (script 27), and count twice if it doesn't say so, as a snapshot doesn't.
+func (p *partition) chargeAndMerge(all []reports.Report) (tokens int64) {
+	for _, r := range all {
+		tokens += p.chargeReport(r)
+	}
+	p.mergeSiblings()
+	return tokens
 }
 
 // chargeReport charges a report to the owner's buckets, but only once. The result is its tokens.

@@ -130,6 +130,8 @@ func (n *network) do(command string, args []string) {
 		clear(n.cuts)
 	case "lose-answer": // N: of the Nth call from now, counting the empty one before a transfer
 		n.faults[n.calls+int(number(args[0]))] = losesAnswer
+	case "lose": // N: that call itself
+		n.faults[n.calls+int(number(args[0]))] = isLost
 	case "run": // [TIME]: by default until all are at rest
 		n.run(args)
 	case "state":
@@ -237,7 +239,8 @@ func (m *member) take(tokens int64) {
 		return
 	}
 	rule, _ := limit.NewRule([]limit.Part{{ID: 1, Spec: limit.Spec{Count: 1000, Per: int64(1000 * time.Hour), Burst: 1000}}}, 0)
-	c := Charge{Charge: reports.Charge{ID: transport.ID{Asker: 1, Counter: uint64(m.now)}, Tokens: tokens}, Rule: rule, Time: m.now, InCopy: m.table.HasCopy(0)}
+	m.requests++
+	c := Charge{Charge: reports.Charge{ID: transport.ID{Asker: 1, Counter: m.requests}, Tokens: tokens}, Rule: rule, Time: m.now, InCopy: m.table.HasCopy(0)}
 	if c.InCopy {
 		m.used += tokens
 	}

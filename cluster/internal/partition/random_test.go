@@ -1,0 +1,224 @@
+package partition
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var randomScripts = flag.Uint64("partition.scripts", 1000, "the number of random scripts for each kind of trouble")
+
+// trouble is the worst that happens in a random script. All have joins, leaves, pauses and failed calls.
+type trouble string
+
+const (
+	onlyMoves trouble = "moves"
+	oneCrash  trouble = "a crash"
+	oneSplit  trouble = "a split"
+)
+
+// TestRandomScripts checks the laws of counting, which no single replica can check:
+//
+//   - No buckets ever have a charge twice.
+//   - Without a crash or a split, the owner has all charges in the end.
+//   - With one, it has all charges from before the trouble. After a split it has no less than either side had.
+//
+// Each request costs another power of ten, so a digit of a count says how often one request is in it. A failure
+// prints a script for testdata.
+func TestRandomScripts(t *testing.T) {
+	for _, worst := range []trouble{onlyMoves, oneCrash, oneSplit} {
+		t.Run(string(worst), func(t *testing.T) {
+			t.Parallel()
+			for seed := range *randomScripts {
+				s := &randomScript{network: newNetwork(), Rand: rand.New(rand.NewPCG(seed, 0))}
+				if problem := s.write(worst); problem != "" {
+					t.Fatalf("seed %d: %s, with the faults %v of the calls:\n%s", seed, problem, s.faults, s.text.String())
+				}
+			}
+		})
+	}
+}
+
+// randomScript is a script that is played while it is written.
+type randomScript struct {
+	*network
+	*rand.Rand
+	text  strings.Builder
+	ring  []*member        // the living replicas, in the order in which the ring assigns the partition
+	apart map[*member]bool // one side of a split
+	costs []int64          // of the next requests
+	total int64            // of all requests so far
+}
+
+// firstCost is that of the request before the trouble. It is larger than all others together, so it stays in a merge.
+const firstCost = 1e6
+
+// write plays a random script, and returns the first law that it breaks, or "".
+func (s *randomScript) write(worst trouble) (problem string) {
+	s.afterStep = func() {
+		for _, m := range s.living() {
+			if problem == "" && strings.ContainsAny(fmt.Sprint(m.used), "23456789") {
+				problem = fmt.Sprintf("%s has a charge twice in %d", m.name, m.used)
+			}
+		}
+	}
+	s.begin()
+	s.someSteps()
+	var least int64 = firstCost
+	switch worst {
+	case oneCrash:
+		s.exit(s.anyOf(s.ring))
+		s.someSteps()
+	case oneSplit:
+		least = max(least, s.split())
+	}
+	s.someSteps()
+	s.tell(s.ring...)
+	s.line("run")
+	s.line("state")
+	if worst == onlyMoves {
+		least = s.total
+	}
+	switch owners := s.owners(); {
+	case problem != "":
+		return problem
+	case len(owners) != 1:
+		return fmt.Sprintf("there are %d owners in the end", len(owners))
+	case owners[0].used < least:
+		return fmt.Sprintf("the count is %d instead of at least %d", owners[0].used, least)
+	case s.tick():
+		return "the replicas don't come to rest"
+	}
+	return ""
+}
+
+func (s *randomScript) line(format string, args ...any) {
+	s.text.WriteString(s.playScript([]string{"> " + fmt.Sprintf(format, args...) + "\n"}))
+}
+
+func (s *randomScript) begin() {
+	s.line("setup a b c d")
+	s.ring, s.costs = s.living(), []int64{firstCost, 1, 10, 100, 1e3, 1e4, 1e5}
+	s.take(s.ring[0])
+	s.line("run")
+	s.Shuffle(len(s.costs), func(i, j int) { s.costs[i], s.costs[j] = s.costs[j], s.costs[i] })
+	for range s.IntN(4) {
+		s.faults[s.calls+1+s.IntN(30)] = isLost + fate(s.IntN(int(fates-isLost)))
+	}
+}
+
+// split returns the larger count of the sides at its end.
+func (s *randomScript) split() (count int64) {
+	s.apart = map[*member]bool{s.anyOf(s.ring): true, s.anyOf(s.ring): true}
+	for _, m := range s.ring {
+		s.cutOff(m)
+	}
+	s.someSteps()
+	s.someSteps()
+	for _, m := range s.owners() {
+		count = max(count, m.used)
+	}
+	s.apart = nil
+	s.line("heal")
+	return count
+}
+
+func (s *randomScript) someSteps() {
+	for range s.IntN(8) {
+		switch m := s.anyOf(s.ring); s.IntN(12) {
+		case 0:
+			s.join()
+		case 1:
+			s.leave(m)
+		case 2:
+			s.line("pause %s", m.name)
+		case 3:
+			s.tell(m)
+		case 4, 5:
+			s.tell(s.ring...)
+		case 6, 7, 8:
+			s.take(m)
+		default:
+			s.line("run %dms", []int{50, 50, 100, 300, 1200}[s.IntN(5)])
+		}
+		s.exitLeavers()
+	}
+}
+
+func (s *randomScript) take(m *member) {
+	if len(s.costs) > 0 {
+		s.line("take %s %d", m.name, s.costs[0])
+		s.total, s.costs = s.total+s.costs[0], s.costs[1:]
+	}
+}
+
+func (s *randomScript) join() {
+	name := string(rune('a' + len(s.members)))
+	s.line("start %s", name)
+	m := s.find(name)
+	s.ring = slices.Insert(s.ring, s.IntN(len(s.ring)+1), m)
+	s.cutOff(m)
+	s.tell(m)
+}
+
+// leave keeps two replicas, so that one may crash. Nobody leaves during a split, where it may find no receiver.
+func (s *randomScript) leave(m *member) {
+	staying := slices.DeleteFunc(slices.Clone(s.ring), func(m *member) bool { return m.leaves })
+	if len(staying) > 2 && s.apart == nil {
+		s.line("leave %s", m.name)
+		s.tell(m)
+	}
+}
+
+// exitLeavers ends the leavers that have handed everything over. As in Close, the others hear of the leave first.
+func (s *randomScript) exitLeavers() {
+	isDone := func(m *member) bool {
+		u := m.table.Unfinished(s.now)
+		return m.leaves && u.HasReceiver && u.Needed+u.Unreported+u.Unsafe == 0
+	}
+	for _, m := range s.living() {
+		if !isDone(m) {
+			continue
+		}
+		s.tell(s.ring...)
+		if isDone(m) {
+			s.exit(m)
+		}
+	}
+}
+
+func (s *randomScript) exit(m *member) {
+	s.line("crash %s", m.name)
+	s.ring = slices.DeleteFunc(s.ring, func(other *member) bool { return other == m })
+}
+
+// tell gives replicas the present view of their side.
+func (s *randomScript) tell(replicas ...*member) {
+	for _, isApart := range []bool{false, true} {
+		if at := s.onSide(isApart, replicas); at != "" {
+			s.line("view %s at %s", s.onSide(isApart, s.ring), at)
+		}
+	}
+}
+
+func (s *randomScript) cutOff(m *member) {
+	if apart := s.onSide(true, s.ring); apart != "" && !s.apart[m] {
+		s.line("cut %s from %s", m.name, apart)
+	}
+}
+
+// onSide returns the names of those replicas that are on one side.
+func (s *randomScript) onSide(isApart bool, replicas []*member) string {
+	var names []string
+	for _, m := range replicas {
+		if s.apart[m] == isApart {
+			names = append(names, m.name)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+func (s *randomScript) anyOf(replicas []*member) *member { return replicas[s.IntN(len(replicas))] }
