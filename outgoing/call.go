@@ -76,29 +76,6 @@ func (c *call) waitForTurn(ctx context.Context) error {
 	}
 }
 
-// charge waits for the tokens, and then for the turn as a request, which is the stricter pace.
-func (c *call) charge(ctx context.Context) error {
-	d, err := c.limiter.Wait(ctx, c.rule, c.key, c.cost)
-	if err != nil {
-		return waitError(d, err)
-	}
-	c.receipt = d.Receipt
-	if c.requests == nil {
-		return nil
-	}
-	d, err = c.limiter.Wait(ctx, c.requests, c.key, 1)
-	if err != nil {
-		c.refund(ctx, c.receipt)
-		return waitError(d, err)
-	}
-	c.turn = d.Receipt
-	return nil
-}
-
-func waitError(d bucket.Decision, err error) error {
-	return &WaitError{Paused: d.Reason == bucket.ByBlock, RetryAfter: d.RetryAfter, Err: err}
-}
-
 // pauseLeft returns the rest of the pause that this process knows of without asking the Limiter.
 func (c *call) pauseLeft() time.Duration {
 	return max(time.Until(c.pauseEnd), time.Until(c.pauses.end(c.key)))

@@ -39,6 +39,9 @@
 // set Requests and Concurrent. [WithSettle] replaces the estimate by the true cost. A request that the
 // provider refuses counts as a request, but gets its tokens back.
 //
+// A request looks at Rule and Requests first, and begins with the scarcer. So it usually takes nothing from
+// one if the other has no turn for it. Otherwise it gives its turn back, as far as Node.Wait allows.
+//
 // # Retries and signatures
 //
 // Put the Transport below an SDK's retries, and above whatever signs a request:

@@ -182,6 +182,26 @@ var singleBugs = []bug{
 		"test/sim", "TestRows/split",
 	},
 	{
+		"siblings are merged before the reports", partition + "reports.go",
+		"\tfor _, r := range all {", "\tp.mergeSiblings()\n\tfor _, r := range all {",
+		"cluster/internal/partition", "TestScripts/27_reports_before_siblings",
+	},
+	{
+		"the reports in a sibling are charged again", partition + "siblings.go",
+		"p.lastReports.Raise(reporter, number)", "_, _ = reporter, number",
+		"cluster/internal/partition", "TestRandomScripts",
+	},
+	{
+		"an outgoing call always takes its tokens first", "outgoing/charge.go",
+		"if !c.areRequestsScarcer(ctx) {", "if true {",
+		"test/cluster", "TestRefusedOutgoingCalls",
+	},
+	{
+		"an outgoing call waits for tokens after its turn", "outgoing/charge.go",
+		"if !passesNow(c.look(ctx, c.rule, c.cost)) {", "if false {",
+		"test/cluster", "TestOutgoingPaceWithMixedCosts",
+	},
+	{
 		"askers follow a second owner", partition + "routes.go",
 		"case !p.HasView(), sender == p.assigned():", "case true:",
 		"cluster/internal/partition", "TestSecondOwnerIsNotFollowed",

@@ -1,0 +1,94 @@
+package outgoing
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// A call can wait in only one queue at a time. If the second one refuses it, its turn in the first may stay unused,
+// and keep others waiting. So a call does what Node.TakeAll does: it looks at both rules, and begins with the scarcer.
+
+// charge waits for the tokens, and for the turn as a request. No wait may follow that turn, which is the stricter
+// pace, or requests would go out in a bunch.
+func (c *call) charge(ctx context.Context) error {
+	if c.requests == nil {
+		return c.waitForTokens(ctx)
+	}
+	if !c.areRequestsScarcer(ctx) {
+		return c.chargeTokensFirst(ctx)
+	}
+	if err := c.waitAsRequest(ctx); err != nil {
+		return err
+	}
+	if !passesNow(c.look(ctx, c.rule, c.cost)) { // costlier calls have taken the tokens meanwhile
+		c.refund(ctx, c.turn)
+		return c.chargeTokensFirst(ctx)
+	}
+	err := c.waitForTokens(ctx)
+	if err != nil {
+		c.refund(ctx, c.turn)
+	}
+	return err
+}
+
+func (c *call) chargeTokensFirst(ctx context.Context) error {
+	if err := c.waitForTokens(ctx); err != nil {
+		return err
+	}
+	err := c.waitAsRequest(ctx)
+	if err != nil {
+		c.refund(ctx, c.receipt)
+	}
+	return err
+}
+
+// areRequestsScarcer reports whether the call is more likely to lack its turn as a request than its tokens.
+func (c *call) areRequestsScarcer(ctx context.Context) bool {
+	requests, left := c.look(ctx, c.requests, 1), time.Until(c.deadline)
+	if requests.RetryAfter > left {
+		return true
+	}
+	tokens := c.look(ctx, c.rule, c.cost)
+	return passesNow(tokens) && room(requests, 1, left) < room(tokens, c.cost, left)
+}
+
+// look returns the decision that a charge would get now. After an error that is a denial, and Wait gets the error too.
+func (c *call) look(ctx context.Context, rule *bucket.Rule, tokens int64) bucket.Decision {
+	d, _ := c.limiter.Peek(ctx, rule, c.key, tokens)
+	return d
+}
+
+func passesNow(d bucket.Decision) bool { return d.Allowed && d.Delay == 0 }
+
+// room estimates from a look how many calls with a cost can pass in the time left.
+func room(d bucket.Decision, cost int64, left time.Duration) float64 {
+	if cost == 0 {
+		return math.Inf(1)
+	}
+	refill := float64(d.Limit.Count) * float64(left-d.RetryAfter-d.Delay) / float64(d.Limit.Per)
+	if d.Limit.Algorithm == bucket.LeakyBucket { // what remains there are places in the queue
+		return refill / float64(cost)
+	}
+	return (float64(d.Remaining) + refill) / float64(cost)
+}
+
+func (c *call) waitForTokens(ctx context.Context) (err error) {
+	c.receipt, err = c.wait(ctx, c.rule, c.cost)
+	return err
+}
+
+func (c *call) waitAsRequest(ctx context.Context) (err error) {
+	c.turn, err = c.wait(ctx, c.requests, 1)
+	return err
+}
+
+func (c *call) wait(ctx context.Context, rule *bucket.Rule, tokens int64) (bucket.Receipt, error) {
+	d, err := c.limiter.Wait(ctx, rule, c.key, tokens)
+	if err != nil {
+		return bucket.Receipt{}, &WaitError{Paused: d.Reason == bucket.ByBlock, RetryAfter: d.RetryAfter, Err: err}
+	}
+	return d.Receipt, nil
+}
