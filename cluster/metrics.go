@@ -143,8 +143,8 @@ type Metrics struct {
 	// because they may belong to an earlier window, or the debt or the number of reports would have been too large.
 	ForgivenTokens int64
 	// IgnoredRefunds counts the tokens that callers of this replica refunded without effect: the charge was
-	// degraded, or the owner has crashed, was paused or was not reached. It also counts the tokens of refused
-	// requests that may have stayed charged.
+	// degraded, the owner has crashed, was paused or was not reached, or others wait behind its turn. It also counts
+	// the tokens of refused requests that may have stayed charged.
 	IgnoredRefunds int64
 	// Panics counts panics in the limiter.
 	Panics int64

@@ -259,6 +259,7 @@ func (n *Node) refundDegraded(s settlement) bucket.Decision {
 // unbroken knowledge of the partition; see refundFrom in packages partition and store.
 func (n *Node) sendRefund(ctx context.Context, q question) (answer, error) {
 	if n.life.phase().hasStopped() {
+		n.refunds.count(&q.request, store.Verdict{})
 		return answer{}, ErrClosed
 	}
 	a := q.attemptChange(ctx)

@@ -28,20 +28,25 @@ type cancelledTurns struct {
 	turns []turn      // sorted by time
 }
 
-// cancel gives the turn of a receipt back, under each limit as far as that is safe.
+// cancel gives the turn of a receipt back, under each limit as far as that is safe. The Verdict has no
+// refund if the turn stays unused for certain.
 func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 	cancelled := turn{time: t.Now - int64(r.Age), tokens: r.Tokens}
+	refunded := r.Tokens
 	for i := range k.limits {
 		b := &k.limits[i]
 		if b.before.IsFull(t.Now) {
 			continue
 		}
 		waiting := sh.takeCancelled(b.id, b.before.Part, t.Now)
-		if isLast(b.before, cancelled, t) {
+		switch {
+		case isLast(b.before, cancelled, t):
 			b.set(refundTurn(b.before, cancelled, t))
-		} else if cancelled.time > t.Now && sh.cancelledCount+len(waiting) < maxCancelled {
+		case cancelled.time > t.Now && sh.cancelledCount+len(waiting) < maxCancelled:
 			place, _ := slices.BinarySearchFunc(waiting, cancelled, func(a, b turn) int { return cmp.Compare(a.time, b.time) })
 			waiting = slices.Insert(waiting, place, cancelled)
+		default:
+			refunded = 0
 		}
 		for len(waiting) > 0 && isLast(b.after, waiting[len(waiting)-1], t) {
 			b.set(refundTurn(b.after, waiting[len(waiting)-1], t))
@@ -49,7 +54,7 @@ func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 		}
 		sh.putCancelled(b.id, b.before.Part, waiting)
 	}
-	return Verdict{Allowed: true, Charged: -r.Tokens}
+	return Verdict{Allowed: true, Charged: -refunded}
 }
 
 // isLast reports whether nobody waits for a later turn than u in a bucket.

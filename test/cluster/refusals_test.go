@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -190,6 +191,28 @@ func TestRefusalsThatStayChargedAreCounted(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if charged, ignored := 10000-owner.Left(rule, key), owner.Metrics().IgnoredRefunds; charged == 0 || charged > ignored {
 			t.Errorf("%d tokens stay charged, and %d count as ignored", charged, ignored)
+		}
+	})
+}
+
+// A refund has its effect, or is counted.
+func TestIgnoredRefundsWithoutAFault(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rule, r := bucket.MustRule("queue", "10/second"), s.Any()
+		first, _ := r.Wait(s.Context(), rule, "key", 10)
+		var second bucket.Decision
+		var waiting sync.WaitGroup
+		waiting.Go(func() { second, _ = r.Wait(s.Context(), rule, "key", 7) })
+		time.Sleep(10 * time.Millisecond)
+		r.MustRefund(first.Receipt)
+		if ignored := r.Metrics().IgnoredRefunds; ignored != 10 {
+			s.Errorf("%d tokens of a past turn with a queue behind it are counted, want 10", ignored)
+		}
+		waiting.Wait()
+		s.Leave(r)
+		err := r.Refund(s.Context(), second.Receipt)
+		if ignored := r.Metrics().IgnoredRefunds; ignored != 17 {
+			s.Errorf("after Close and %v, %d tokens are counted, want 17", err, ignored)
 		}
 	})
 }
