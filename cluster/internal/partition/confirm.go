@@ -26,6 +26,7 @@ type asking struct {
 	since, next   clock.Instant // the first question, and the earliest time of the next one
 	answered      clock.Instant // when the owner last answered
 	lacksSiblings bool          // says its last answer
+	given         history       // of the siblings in the last message to a substitute
 }
 
 func (a *asking) start(now clock.Instant) { a.since, a.next = now, now }
@@ -59,6 +60,7 @@ func (p *partition) askForConfirmation(to replica.Incarnation) Message {
 	if isSubstitute := to != p.Owner(p.number); isSubstitute {
 		p.keepUnlessIn(nil)
 		m.siblings, m.isLeaving, m.isLastResort = p.siblings, true, true
+		p.asking.given = p.siblingHistory()
 		return m
 	}
 	if p.notes.Written == p.notes.Acknowledged { // one report is under way at a time
@@ -115,6 +117,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 	p.notes.Acknowledge(m.lastReports[p.Self])
 	p.asking.answered = p.now
 
+	// What the owner lacks becomes a sibling, and goes with the next question.
 	if p.retention != released {
 		p.keepUnlessIn(m.history())
 	}
@@ -125,6 +128,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.asking.lacksSiblings = lacksSiblings
 
+	// The retention ends when the owner has all. A leaver or a former owner also waits until that is safe.
 	switch {
 	case p.retention == released:
 		return
@@ -136,7 +140,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.retention = p.retention.after(ownerHasAll)
 	if p.retention == released || m.isSafe {
-		if p.freshness == obsolete {
+		if p.freshness == obsolete { // receiveDrop had to keep the buckets
 			p.discard()
 		}
 		p.release()
@@ -146,7 +150,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 // receiveNotOwner handles the answer of a replica that isn't the owner. A substitute has kept the siblings.
 func (p *partition) receiveNotOwner(m *Message) {
 	if isKept := m.isSafe; isKept && !p.isOwner() {
-		p.siblings = nil
+		p.siblings = p.siblingsBeyond(p.asking.given) // a snapshot may have been loaded during the call
 		p.release()
 	}
 	p.Redirect(p.number, m.owner)

@@ -210,3 +210,21 @@ func TestCrossedTransferLeavesTheRoute(t *testing.T) {
 		t.Errorf("requests go to %s, want a", n.nameOf(got))
 	}
 }
+
+// A substitute has only the siblings that it was sent, and not one that the leaver has loaded during the call.
+func TestSubstituteConfirmsOnlyWhatItGot(t *testing.T) {
+	n := newNetwork()
+	n.play("setup other", "take other 9", "save other late", "crash other")
+	n.play("setup a b c", "take a 5", "run", "crash a", "leave b", "view a b c at b c")
+	leaver, substitute := n.find("b"), n.find("c")
+	n.afterStep = func() {
+		if hasArrived := len(substitute.table.partitions[0].siblings) > 0; hasArrived {
+			n.afterStep = func() {}
+			leaver.do("restore", []string{"late"})
+		}
+	}
+	n.play("run 5s", "crash b", "view c", "run")
+	if substitute.used != 9 {
+		t.Errorf("the count is %d, want the 9 of the snapshot", substitute.used)
+	}
+}
