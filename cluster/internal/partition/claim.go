@@ -237,7 +237,8 @@ func (p *partition) takeOver() {
 	case !wasBlank:
 		p.learn(known)
 	case len(p.siblings) > 0:
-		// The buckets have only our own notes, which a snapshot doesn't know. They count on top, unless a sibling has them.
+		// The claim has found no copy, so the siblings take its place. The notes and reports that they lack count
+		// on top (scripts 24 and 29).
 		p.removeBuckets()
 		p.mergeSiblings()
 		p.Store.Recharge(p.number, nil, true, p.notes.NotesAfter(p.lastReports[p.Self]), nothingCharged, p.now)

@@ -22,7 +22,7 @@
 //	Holding     a copy arrives from the owner            Standby
 //	None        it admits a request, or loads a snapshot Holding
 //	Standby     the owner has another standby            None, or Holding until the owner confirms
-//	Standby     it declines a transfer                   Holding
+//	Standby     it declines a transfer                   None, or Holding until the owner confirms
 //	Holding     the owner confirms that it has all       None
 //	these three the ring assigns the partition to it     Claiming
 //	Claiming    all members consent                      Owner
@@ -70,8 +70,9 @@
 //	lastReports  which reports they contain                  install, merge, chargeReport, adoptNotes, copyWithNotes
 //	notes        which charges of this replica count on top  noteCharge; recharge after each overwrite
 //
-// A rule that changes buckets must keep all three true. Reports add up and siblings don't, so their order matters;
-// only chargeAndMerge knows it.
+// A rule that changes buckets must keep all three true. Reports add up and siblings don't, so the order is always:
+// first the buckets to start from, then the reports that they lack, then the remaining siblings (chargeAndMerge). A claim
+// that finds no copy starts from its siblings (takeOver).
 //
 // # Changing the protocol
 //
@@ -81,6 +82,6 @@
 //
 // Add a script, and run go test -rewrite; the diff of testdata shows what has changed. TestScriptsUnderFaults then
 // plays the script with every call lost, late or unanswered. TestEveryOrder checks that requests are charged once,
-// in every order of a few messages. TestRandomScripts checks that through pauses, leaves, crashes and splits, and
-// prints a script if a charge is lost or counted twice.
+// in every order of a few messages. TestRandomScripts checks that through pauses, leaves, crashes, splits and
+// restores, and prints a script if a charge is lost or counted twice.
 package partition

@@ -18,18 +18,20 @@ const (
 	onlyMoves trouble = "moves"
 	oneCrash  trouble = "a crash"
 	oneSplit  trouble = "a split"
+	// In a restore the owner saves a snapshot, and crashes together with its standby.
+	oneRestore trouble = "a restore"
 )
 
 // TestRandomScripts checks the laws of counting, which no single replica can check:
 //
 //   - No buckets ever have a charge twice.
 //   - Without a crash or a split, the owner has all charges in the end.
-//   - With one, it has all charges from before the trouble. After a split it has no less than either side had.
+//   - With one, it has all charges from before the trouble. It has no less than a side of a split or a snapshot had.
 //
 // Each request costs another power of ten, so a digit of a count says how often one request is in it. A failure
 // prints a script for testdata.
 func TestRandomScripts(t *testing.T) {
-	for _, worst := range []trouble{onlyMoves, oneCrash, oneSplit} {
+	for _, worst := range []trouble{onlyMoves, oneCrash, oneSplit, oneRestore} {
 		t.Run(string(worst), func(t *testing.T) {
 			t.Parallel()
 			for seed := range *randomScripts {
@@ -74,6 +76,8 @@ func (s *randomScript) write(worst trouble) (problem string) {
 		s.someSteps()
 	case oneSplit:
 		least = max(least, s.split())
+	case oneRestore:
+		least = max(least, s.restore())
 	}
 	s.someSteps()
 	s.tell(s.ring...)
@@ -124,6 +128,25 @@ func (s *randomScript) split() (count int64) {
 	s.apart = nil
 	s.line("heal")
 	return count
+}
+
+// restore returns the count in the snapshot.
+func (s *randomScript) restore() (count int64) {
+	s.join()
+	s.join() // so that some replica stays
+	for len(s.owners()) == 0 {
+		s.tell(s.ring...)
+		s.line("run 50ms")
+	}
+	owner := s.owners()[0]
+	s.line("save %s snapshot", owner.name)
+	s.exit(owner)
+	if standby := owner.table.Status(0).Standby; standby != 0 {
+		s.exit(s.members[standby-1])
+	}
+	s.someSteps()
+	s.line("restore %s snapshot", s.anyOf(s.ring).name)
+	return owner.used
 }
 
 func (s *randomScript) someSteps() {

@@ -111,8 +111,8 @@ func (p *partition) adoptNotes() {
 
 // chargeAndMerge brings reports and all siblings into the owner's buckets. The result is the tokens of the new reports.
 //
-// The reports come first, because a sibling may contain them. After the merge they would be forgotten if it says so
-// and has the smaller count (script 27), and count twice if it doesn't say so, as a snapshot doesn't.
+// The reports come first. The merge marks those that a sibling contains as charged, so they would be forgotten
+// where the sibling has the smaller count (script 27).
 func (p *partition) chargeAndMerge(all []reports.Report) (tokens int64) {
 	for _, r := range all {
 		tokens += p.chargeReport(r)

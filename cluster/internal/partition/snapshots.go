@@ -3,6 +3,7 @@ package partition
 import (
 	"slices"
 
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/pb"
 )
@@ -14,8 +15,8 @@ import (
 // are those of the Store that are worth saving. Save doesn't use the Store.
 func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.SavedPartition) {
 	p := &t.partitions[i]
-	add := func(a ancestry, buckets []byte, made clock.Instant) {
-		c := encodeCopy(new(pb.Copy), &bucketCopy{ancestry: a, buckets: slices.Clone(buckets)})
+	add := func(a ancestry, last reports.Numbers, buckets []byte, made clock.Instant) {
+		c := encodeCopy(new(pb.Copy), &bucketCopy{ancestry: a, lastReports: last, buckets: slices.Clone(buckets)})
 		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c, Age: int64(now.Sub(made))})
 	}
 	if p.isOwner() && p.standby.replica == 0 {
@@ -23,11 +24,11 @@ func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.Save
 	}
 	isResponsible := p.isOwner() || p.retention != released
 	if isResponsible && !p.isBlank() && !p.incomplete {
-		add(p.ancestry, buckets, now)
+		add(p.ancestry, p.lastReports, buckets, now)
 	}
 	for _, s := range p.siblings {
 		if s.snapshot == "" {
-			add(s.ancestry, s.buckets, s.time)
+			add(s.ancestry, s.lastReports, s.buckets, s.time)
 		}
 	}
 	return saved
