@@ -21,7 +21,7 @@ const (
 // policy of the rule decides, as if no replica answered.
 //
 // Close waits until the next owners have standbys and snapshots. That usually takes 1 s, or 4 s with
-// Config.Snapshots, and at most 11 s; it gives up after 1 s if no member answers. If not all partitions have
+// Config.Snapshots, and at most 11 s; it gives up earlier if no member answers. If not all partitions have
 // moved by then, the cluster loses as much as after a crash; Config.Log and the error say so.
 // Config.Snapshots may take 10 s more, and the error also says if changes remain unsaved. A log handler
 // that hangs adds 1 s. A second call waits for the first, and returns the same error.

@@ -7,7 +7,8 @@ import (
 )
 
 // phase is a part of the life of a node. A node goes through the phases in their order. It may skip some,
-// but never goes back. The phases of Close share a deadline, at which they end even if their work isn't done.
+// but never goes back. The phases of Close end with their work undone at a shared deadline, if no member answers, or if
+// the replica is replaced.
 type phase int32
 
 const (
