@@ -216,3 +216,29 @@ func TestIgnoredRefundsWithoutAFault(t *testing.T) {
 		}
 	})
 }
+
+// An owner can't tell the age of the first request on a connection, and charges it as new. The refund must use that
+// time too, and not the earlier one at which the asker gave up.
+func TestHeldBackRequestIsRefunded(t *testing.T) {
+	for _, algorithm := range []string{"", "fixed", "sliding", "log"} {
+		t.Run(algorithm, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				rule := bucket.MustRule("held back", "1000/minute "+algorithm)
+				owner, asker := s.Replicas[0], s.Replicas[1]
+				key := owner.KeyOf(rule, 0)
+				s.Net.Hush(asker.Host, owner.Host)
+				ctx, cancel := context.WithTimeout(s.Context(), time.Millisecond)
+				defer cancel()
+				if _, err := asker.Take(ctx, rule, key, 500); err == nil {
+					s.Fatal("the request was decided")
+				}
+				time.Sleep(600 * time.Millisecond)
+				s.Calm()
+				time.Sleep(time.Second)
+				if left := owner.Left(rule, key); left != 1000 {
+					s.Errorf("%d of 1000 tokens are left", left)
+				}
+			})
+		})
+	}
+}

@@ -84,8 +84,10 @@ func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clo
 	if charge.Tokens <= r.Kept {
 		return
 	}
-	if age := now.Sub(r.Time); age > charge.Age && !charge.IsTurn {
-		// The charge came with a standby's report, which has left out the tokens that had come back by then.
+	// A standby's report has left out the tokens that had come back by then. But what an owner has decided counts from
+	// that moment, even if the asker had given up long before.
+	cameByReport := charge.IsCertain && !charge.IsTurn
+	if age := now.Sub(r.Time); cameByReport && age > charge.Age {
 		charge.Age, charge.HasMoved = age, true
 	}
 	var v store.Verdict

@@ -50,7 +50,7 @@ type Charge struct {
 type Refusal struct {
 	Charge
 	Kept int64         // the tokens that stay charged; less than Tokens
-	Time clock.Instant // of the asker's decision; a charge for the request is no younger
+	Time clock.Instant // of the asker's decision; a reported charge for the request counts as no younger
 }
 
 // maxCharges is the number of answers that an owner remembers for each asker. Older ids are useless.
