@@ -56,7 +56,7 @@ func (t *trial) violate(p Promise, c *call, format string, args ...any) {
 	if format != "" {
 		text += ": " + fmt.Sprintf(format, args...)
 	}
-	v := Violation{Promise: p, Workload: t.workload.name, Text: text + "; " + t.describe(c)}
+	v := Violation{Promise: p, Workload: t.workload.name, Text: text + "; " + t.describe(c), calls: t.calls[:c.index+1]}
 	t.violations = append(t.violations, v)
 }
 

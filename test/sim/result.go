@@ -30,6 +30,7 @@ type Violation struct {
 	Promise  Promise
 	Workload string // the name of the key's workload, if the violation is about a key
 	Text     string
+	calls    []*call // for the key, up to the one that shows the violation
 }
 
 // String returns the promise and the text.
@@ -79,7 +80,7 @@ func (r *Result) Add(other Result) {
 	r.Rigor.add(other.Rigor)
 }
 
-// Summary returns the first violation of each promise and workload.
+// Summary returns the first violation of each promise and workload, and the calls before the very first one.
 func (r Result) Summary() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d violations in %d calls; %v", len(r.Violations), r.Calls, r.Rigor)
@@ -89,6 +90,13 @@ func (r Result) Summary() string {
 		if !seen[class] {
 			seen[class] = true
 			fmt.Fprintf(&b, "\n%v", v)
+		}
+	}
+	if len(r.Violations) > 0 {
+		const shown = 20
+		calls := r.Violations[0].calls
+		for _, c := range calls[max(0, len(calls)-shown):] {
+			fmt.Fprintf(&b, "\n\t%v", c)
 		}
 	}
 	return b.String()
