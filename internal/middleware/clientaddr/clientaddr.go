@@ -205,9 +205,18 @@ func Embedded(a netip.Addr) netip.Addr {
 	case local64.Contains(a):
 		return translated(b)
 	case six24.Contains(a):
-		return netip.AddrFrom4([4]byte(b[2:6]))
+		return tunneled(a, [4]byte(b[2:6]))
 	case teredo.Contains(a):
-		return netip.AddrFrom4([4]byte{^b[12], ^b[13], ^b[14], ^b[15]})
+		return tunneled(a, [4]byte{^b[12], ^b[13], ^b[14], ^b[15]})
+	}
+	return a
+}
+
+// tunneled returns the IPv4 end of a tunnel if that is public, as it must be (RFC 3964, section 5.3.1), or else the
+// IPv6 address. The client writes it itself, and must not get the exemption of a private network.
+func tunneled(a netip.Addr, end [4]byte) netip.Addr {
+	if v4 := netip.AddrFrom4(end); v4.IsGlobalUnicast() && !v4.IsPrivate() {
+		return v4
 	}
 	return a
 }

@@ -78,3 +78,14 @@ func TestSpellingsOfAClient(t *testing.T) {
 		}
 	}
 }
+
+func TestTunnelsDontEndInPrivateNetworks(t *testing.T) {
+	for address, want := range map[string]string{
+		"2002:a00:1::1":                       "2002:a00:1::/64",      // 10.0.0.1
+		"2002:7f00:1::1":                      "2002:7f00:1::/64",     // 127.0.0.1
+		"2001:0:c000:201:8000:63bf:f5ff:fffe": "2001:0:c000:201::/64", // 10.0.0.1
+		"64:ff9b:1::10.0.0.1":                 "10.0.0.1",             // the operator's translator has written it
+	} {
+		wantKey(t, Config{TrustedHops: 1}, "10.0.0.2:80", lines(address), want)
+	}
+}

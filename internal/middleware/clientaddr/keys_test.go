@@ -29,7 +29,7 @@ func TestKeyOfText(t *testing.T) {
 
 // Anybody can make a tunnel's address with the address of a proxy in it.
 func TestOnlyClientsAreFoundByEmbeddedAddresses(t *testing.T) {
-	networks, tunnel := NewPrefixes(prefixes("10.0.0.0/8")), netip.MustParseAddr("2002:a00:1::")
+	networks, tunnel := NewPrefixes(prefixes("203.0.113.0/24")), netip.MustParseAddr("2002:cb00:7107::")
 	if !networks.ContainClient(tunnel) {
 		t.Errorf("the client %v is not in %v", tunnel, networks)
 	}
