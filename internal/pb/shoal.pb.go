@@ -1583,6 +1583,7 @@ func (x *RememberedAnswer) GetFrameVersion() uint32 {
 type SlotUsages struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Usages        []*SlotUsage           `protobuf:"bytes,1,rep,name=usages,proto3" json:"usages,omitempty"`
+	Uncounted     []uint64               `protobuf:"fixed64,2,rep,packed,name=uncounted,proto3" json:"uncounted,omitempty"` // for the next owner: the replicas of a census that hasn't ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1620,6 +1621,13 @@ func (*SlotUsages) Descriptor() ([]byte, []int) {
 func (x *SlotUsages) GetUsages() []*SlotUsage {
 	if x != nil {
 		return x.Usages
+	}
+	return nil
+}
+
+func (x *SlotUsages) GetUncounted() []uint64 {
+	if x != nil {
+		return x.Uncounted
 	}
 	return nil
 }
@@ -2397,10 +2405,11 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\x12\x18\n" +
 	"\adecided\x18\x03 \x01(\x12R\adecided\x12\x16\n" +
 	"\x06answer\x18\x04 \x01(\fR\x06answer\x12#\n" +
-	"\rframe_version\x18\x05 \x01(\rR\fframeVersion\"9\n" +
+	"\rframe_version\x18\x05 \x01(\rR\fframeVersion\"W\n" +
 	"\n" +
 	"SlotUsages\x12+\n" +
-	"\x06usages\x18\x01 \x03(\v2\x13.shoal.v1.SlotUsageR\x06usages\"\x91\x02\n" +
+	"\x06usages\x18\x01 \x03(\v2\x13.shoal.v1.SlotUsageR\x06usages\x12\x1c\n" +
+	"\tuncounted\x18\x02 \x03(\x06R\tuncounted\"\x91\x02\n" +
 	"\tSlotUsage\x12(\n" +
 	"\x06digest\x18\x01 \x01(\v2\x10.shoal.v1.DigestR\x06digest\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x06R\areplica\x12\x16\n" +

@@ -202,6 +202,11 @@ var singleBugs = []bug{
 		"test/cluster", "TestOutgoingPaceWithMixedCosts",
 	},
 	{
+		"a census ends with a transfer", "cluster/internal/slots/answer.go",
+		"if t.census.open[partition] > 0 {", "if false {",
+		"cluster/internal/slots", "TestCensusFollowsThePartition",
+	},
+	{
 		"askers follow a second owner", partition + "routes.go",
 		"case !p.HasView(), sender == p.assigned():", "case true:",
 		"cluster/internal/partition", "TestSecondOwnerIsNotFollowed",

@@ -182,6 +182,10 @@ func TestRegressions(t *testing.T) {
 			{At: 521 * ms, Kind: "join", Nodes: []int{7, 8}},
 			{At: 20147 * ms, Kind: "split", Nodes: []int{5}, For: 42220 * ms},
 		}}},
+		"a partition moved on before the workers were counted": {Seed: 63289, Setup: sim.Setup{Replicas: 3, Workers: 2, MinReplicas: 2, Hurried: true, Undrained: true}, Bursts: []sim.Burst{{
+			{Kind: "small replica", Nodes: []int{6}, For: 1843 * ms},
+			{At: 324 * ms, Kind: "kill", Nodes: []int{1}},
+		}}},
 		"a clock step voided refunds": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})

@@ -190,13 +190,25 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 			b = appendUsages(b, u.sentAt(now))
 		}
 	}
+	if t.census.open[partition] > 0 {
+		b = appendUncounted(b, t.census.at)
+	}
 	return b
 }
 
-// Merge adds a list that Append has made on another replica. The digests name the partition.
+// Merge adds a list that Append has made on another replica. Call it before Config.Owned becomes true.
 // Merge skips unreadable usages, and the error is an unreadable.Items.
-func (t *Table) Merge(_ int, b []byte, now clock.Instant) error {
-	list, err := readableUsages(b)
+func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
+	uncounted, err := t.mergeUsages(b, now)
+	if len(uncounted) > 0 {
+		t.Count(partition, uncounted)
+	}
+	return err
+}
+
+// mergeUsages adds the usages of a list, of any partitions.
+func (t *Table) mergeUsages(b []byte, now clock.Instant) (uncounted []replica.Incarnation, _ error) {
+	list, uncounted, err := readableUsages(b)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, u := range list {
@@ -204,5 +216,5 @@ func (t *Table) Merge(_ int, b []byte, now clock.Instant) error {
 			t.key(u.Digest).note(u.receivedAt(now))
 		}
 	}
-	return err
+	return uncounted, err
 }

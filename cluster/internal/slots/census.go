@@ -14,7 +14,8 @@ import (
 )
 
 // After a crash, the members bring their running requests to the next owner with their consent. The replicas that
-// only ask have no say in a takeover. So the new owner asks them for theirs, and grants no slot meanwhile.
+// only ask have no say in a takeover. So the new owner asks them for theirs, and grants no slot meanwhile. If it
+// passes the partition on in that time, the next owner asks again.
 
 // CensusTimeouts is the time for a call of the census, in multiples of Config.Timeout. It may have to open a
 // connection to a slow replica. A longer silence counts as a network split.
@@ -41,6 +42,9 @@ func (t *Table) Count(partition int, at []replica.Incarnation) {
 	defer t.mu.Unlock()
 	c := &t.census
 	c.open[partition]++
+	if len(c.partitions) > 0 { // the list of a former owner may differ from ours
+		at = slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.at, at))))
+	}
 	c.partitions, c.at = append(c.partitions, uint32(partition)), at
 	if !c.isRunning {
 		c.isRunning = true
@@ -80,7 +84,7 @@ func (t *Table) nextCount(last []uint32) (partitions []uint32, at []replica.Inca
 
 func (t *Table) countAt(id replica.Incarnation, question []byte) {
 	if usages, err := t.Call(id, CensusKind, question); err == nil {
-		_ = t.Merge(0, usages, t.Now()) // the next renewal repeats what is unreadable
+		_, _ = t.mergeUsages(usages, t.Now()) // the next renewal repeats what is unreadable
 	}
 }
 

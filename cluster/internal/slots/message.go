@@ -74,9 +74,18 @@ func appendUsages(b []byte, usages ...usage) []byte {
 	return pb.Append(b, &list)
 }
 
+// appendUncounted appends the replicas whose usages may be missing from b.
+func appendUncounted(b []byte, replicas []replica.Incarnation) []byte {
+	var list pb.SlotUsages
+	for _, id := range replicas {
+		list.Uncounted = append(list.Uncounted, uint64(id))
+	}
+	return pb.Append(b, &list)
+}
+
 // decodeUsages returns the usages of a call. It refuses all or none, because the answers follow in the same order.
 func decodeUsages(b []byte) ([]usage, error) {
-	usages, err := readableUsages(b)
+	usages, _, err := readableUsages(b)
 	if err != nil {
 		return nil, fmt.Errorf("slots: %w", err)
 	}
@@ -84,7 +93,7 @@ func decodeUsages(b []byte) ([]usage, error) {
 }
 
 // readableUsages skips unreadable usages. The error is an unreadable.Items.
-func readableUsages(b []byte) (usages []usage, err error) {
+func readableUsages(b []byte) (usages []usage, uncounted []replica.Incarnation, err error) {
 	var list pb.SlotUsages
 	skipped := pb.ReadList(b, &list)
 	for _, u := range list.Usages {
@@ -94,7 +103,10 @@ func readableUsages(b []byte) (usages []usage, err error) {
 			Since: clock.Instant(u.Since), Granted: u.Granted, Expire: clock.Instant(u.Expire),
 		})
 	}
-	return usages, skipped.Err()
+	for _, id := range list.Uncounted {
+		uncounted = append(uncounted, replica.Incarnation(id))
+	}
+	return usages, uncounted, skipped.Err()
 }
 
 func appendAnswers(b []byte, answers ...answer) []byte {
