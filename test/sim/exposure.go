@@ -156,9 +156,10 @@ func (t *trial) findLosses() {
 	}
 }
 
-// leavesNoServer reports whether a crash hits all replicas that can own keys, because the others have left.
+// leavesNoServer reports whether a crash hits all replicas that must have buckets, because the others have left or
+// have only just started.
 func (t *trial) leavesNoServer(x *exposure) bool {
-	return !slices.ContainsFunc(t.servers(span{x.from, x.from}), func(p *process) bool { return !x.hitsProcess(p) })
+	return !slices.ContainsFunc(t.servers(span{x.from, x.from}), func(p *process) bool { return !x.hitsProcess(p) && t.mustBeReady(p, x.from) })
 }
 
 // hitsUnplannedStandby reports whether a crash may hit a leaver's successor together with its standby. Until the

@@ -123,6 +123,13 @@ func (h *history) recoveryTime(o *outage) time.Duration {
 		if takeover, isPromised := h.takeoverTime(o); isPromised {
 			return takeover
 		}
+		// Too few survive for a roll call, and gossip spends its probes on the incarnations of a loop.
+		isInLoop := slices.ContainsFunc(h.faults, func(f *fault) bool {
+			return f.is(crashLoop) && f.lasted.from < o.lasted.from && o.lasted.from < f.lasted.to
+		})
+		if isInLoop {
+			return 2 * h.settleTime()
+		}
 	}
 	return h.settleTime()
 }
@@ -187,8 +194,11 @@ func (h *history) servers(s span) []*process {
 
 // isUp reports whether a process has had the time to become ready, and stays for some time.
 func (h *history) isUp(p *process, during span) bool {
-	isReady := p.life.from < h.loadBegan || p.life.from+h.setup.stretch(readyTime) <= during.from
-	return isReady && p.staysUntil() > during.to
+	return h.mustBeReady(p, during.from) && p.staysUntil() > during.to
+}
+
+func (h *history) mustBeReady(p *process, at time.Duration) bool {
+	return p.life.from < h.loadBegan || p.life.from+h.setup.stretch(readyTime) <= at
 }
 
 func (h *history) findShortages() {
