@@ -61,13 +61,17 @@ func (q *question) attempt(ctx context.Context) answer {
 
 // round asks the targets in order. The result is undecided if another round may help.
 func (q *question) round(ctx context.Context) answer {
-	outcome := silent
-	for t := range q.node.targets(q.request.Digest.Partition()) {
+	outcome, partition := silent, q.request.Digest.Partition()
+	for t := range q.node.targets(partition) {
 		isFirstHalf := q.isFirstHalf()
 		a := q.ask(ctx, t)
 		switch {
 		case a.result == decided, a.result == abandoned:
 			return a
+		case a.result == silent && t.role == asOwner && t.id != q.node.ownership.Owner(partition):
+			// The view has changed during the wait. The replica with the copy is probably the next owner
+			// now, and none of the remaining targets.
+			return answer{result: undecided}
 		case a.result == silent, t.role == asFormerStandby:
 			continue
 		case t.role == asOwner && isFirstHalf:
