@@ -310,16 +310,18 @@ func TestExpiredFrameIsNotSent(t *testing.T) {
 		peer := s.fakePeer()
 		go stream.use(peer)
 		synctest.Wait()
-		go s.ask(peer, 0, time.Hour)
-		synctest.Wait()
+		for range fewRequests { // these leave at once, and all further ones wait
+			go s.ask(peer, 0, time.Hour)
+			synctest.Wait()
+		}
 		for i := range 10 {
 			go s.ask(peer, i, 20*ms, ErrDeadline)
 		}
-		time.Sleep(30 * ms) // the first answer has come
+		time.Sleep(30 * ms) // the first answers have come
 		synctest.Wait()
 		s.ask(peer, 0, 40*ms)
-		if !slices.Equal(sizes, []uint16{1, 1}) {
-			t.Errorf("frames with %v requests, want 1 and 1", sizes)
+		if want := slices.Repeat([]uint16{1}, fewRequests+1); !slices.Equal(sizes, want) {
+			t.Errorf("frames with %v requests, want %v", sizes, want)
 		}
 		s.wantIdle(peer)
 		stream.hangUp()
