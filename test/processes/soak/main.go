@@ -18,6 +18,9 @@
 // figure. The line may rise by a tenth of the mean, or by the needs of a few connections. No
 // decision may fail.
 //
+// Warming up takes three minutes: the idle keys reach their limit after two, and then their denials
+// are cached. A run of less than six minutes may take that for a leak.
+//
 // The replicas need about one core together: on less, Close can't report all degraded charges in
 // time. The program draws docs/soak.svg, with a grey line for each replacement.
 package main
