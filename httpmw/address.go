@@ -98,8 +98,8 @@ type AddressConfig struct {
 // lines of a header that isn't a list. At most 64 addresses are read.
 //
 // All spellings of an address are equal. IPv4 addresses can be written as IPv6 addresses: mapped
-// (::ffff:203.0.113.7), by a translator (NAT64) or by a tunnel (6to4, Teredo). Zones and ports are
-// ignored.
+// (::ffff:203.0.113.7), by a translator (NAT64) or by a tunnel (6to4, Teredo). Tunnels of one kind
+// that claim to end in a private network share a bucket. Zones and ports are ignored.
 type Address struct {
 	finder *clientaddr.Finder
 	key    middleware.Key[*http.Request]

@@ -205,20 +205,28 @@ func Embedded(a netip.Addr) netip.Addr {
 	case local64.Contains(a):
 		return translated(b)
 	case six24.Contains(a):
-		return tunneled(a, [4]byte(b[2:6]))
+		return tunneled(six24, [4]byte(b[2:6]))
 	case teredo.Contains(a):
-		return tunneled(a, [4]byte{^b[12], ^b[13], ^b[14], ^b[15]})
+		return tunneled(teredo, [4]byte{^b[12], ^b[13], ^b[14], ^b[15]})
 	}
 	return a
 }
 
-// tunneled returns the IPv4 end of a tunnel if that is public, as it must be (RFC 3964, section 5.3.1), or else the
-// IPv6 address. The client writes it itself, and must not get the exemption of a private network.
-func tunneled(a netip.Addr, end [4]byte) netip.Addr {
-	if v4 := netip.AddrFrom4(end); v4.IsGlobalUnicast() && !v4.IsPrivate() {
+// tunneled returns the IPv4 end of a tunnel if that is public, as it must be (RFC 3964, section 5.3.1). The client
+// writes it itself, and must get neither the exemption of a private network nor many buckets. So all other ends count
+// as the first address of tunnels.
+func tunneled(tunnels netip.Prefix, end [4]byte) netip.Addr {
+	if v4 := netip.AddrFrom4(end); isPublic(v4) {
 		return v4
 	}
-	return a
+	return tunnels.Addr()
+}
+
+// sharedSpace is private to a carrier, and often to a VPN or a cluster's pods (RFC 6598).
+var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
+
+func isPublic(a netip.Addr) bool {
+	return a.IsGlobalUnicast() && !a.IsPrivate() && !sharedSpace.Contains(a)
 }
 
 // translated returns the IPv4 address behind a translator's prefix of unknown length. The address follows

@@ -1,6 +1,7 @@
 package clientaddr
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 )
@@ -79,13 +80,26 @@ func TestSpellingsOfAClient(t *testing.T) {
 	}
 }
 
+// A client writes the end of its tunnel itself. A false one gives it neither an exemption nor more buckets.
 func TestTunnelsDontEndInPrivateNetworks(t *testing.T) {
-	for address, want := range map[string]string{
-		"2002:a00:1::1":                       "2002:a00:1::/64",      // 10.0.0.1
-		"2002:7f00:1::1":                      "2002:7f00:1::/64",     // 127.0.0.1
-		"2001:0:c000:201:8000:63bf:f5ff:fffe": "2001:0:c000:201::/64", // 10.0.0.1
-		"64:ff9b:1::10.0.0.1":                 "10.0.0.1",             // the operator's translator has written it
-	} {
-		wantKey(t, Config{TrustedHops: 1}, "10.0.0.2:80", lines(address), want)
+	for _, network := range prefixes("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16") {
+		b := network.Addr().Next().As4()
+		for address, want := range map[[16]byte]string{
+			{0x20, 2, b[0], b[1], b[2], b[3], 0, 9, 15: 1}:                "2002::/64",
+			{0x20, 1, 0, 0, 192, 0, 2, 1, 12: ^b[0], ^b[1], ^b[2], ^b[3]}: "2001::/64",
+		} {
+			client := netip.AddrFrom16(address)
+			if key := Default().Key(client); key != want {
+				t.Errorf("%v has the key %s, want %s", client, key, want)
+			}
+			if (Prefixes{network}).ContainClient(client) {
+				t.Errorf("%v counts as a client in %v", client, network)
+			}
+		}
 	}
+}
+
+// A translator belongs to the operator, so its clients may be private.
+func TestTranslatorsKeepPrivateAddresses(t *testing.T) {
+	wantKey(t, Config{TrustedHops: 1}, "10.0.0.2:80", lines("64:ff9b:1::10.0.0.1"), "10.0.0.1")
 }
