@@ -31,7 +31,8 @@ import (
 // cache, with Age or X-From-Cache, asks for no pause.
 //
 // Only GitHub's refusals have their reason in the body. RetryAfter reads the start of such a body, and
-// replaces r.Body so that the caller still gets all of it.
+// replaces r.Body so that the caller still gets all of it. Like any read of a body, that waits until
+// the bytes come or the request's context ends.
 func RetryAfter(r *http.Response) time.Duration {
 	if isFromCache(r) && !mayBeRefusal(r) {
 		return 0
