@@ -32,8 +32,9 @@ type storageTrouble struct {
 type mount struct {
 	disk    *disk
 	trouble *storageTrouble
-	dead    atomic.Bool  // a killed process saves nothing
-	calls   atomic.Int64 // that haven't returned
+	dead    atomic.Bool // a killed process saves nothing
+
+	saves, reads, deletions atomic.Int64 // that haven't returned
 }
 
 // newPrivateMount returns an empty disk that no event touches.
@@ -41,10 +42,10 @@ func newPrivateMount() *mount { return &mount{disk: newDisk(), trouble: new(stor
 
 var errStorage = errors.New("the storage has failed")
 
-// access calls f with the files, unless the storage fails or takes too long.
-func (m *mount) access(ctx context.Context, f func(files map[string][]byte)) error {
-	m.calls.Add(1)
-	defer m.calls.Add(-1)
+// access calls f with the files, unless the storage fails or takes too long. It counts as one of calls.
+func (m *mount) access(ctx context.Context, calls *atomic.Int64, f func(files map[string][]byte)) error {
+	calls.Add(1)
+	defer calls.Add(-1)
 	if end := m.trouble.hanging.Load(); end != nil {
 		<-*end
 	}
@@ -66,11 +67,11 @@ func (m *mount) access(ctx context.Context, f func(files map[string][]byte)) err
 }
 
 func (m *mount) Save(ctx context.Context, name string, data []byte) error {
-	return m.access(ctx, func(files map[string][]byte) { files[name] = slices.Clone(data) })
+	return m.access(ctx, &m.saves, func(files map[string][]byte) { files[name] = slices.Clone(data) })
 }
 
 func (m *mount) Load(ctx context.Context, name string) (data []byte, err error) {
-	err = m.access(ctx, func(files map[string][]byte) { data = slices.Clone(files[name]) })
+	err = m.access(ctx, &m.reads, func(files map[string][]byte) { data = slices.Clone(files[name]) })
 	if err == nil && data == nil {
 		return nil, fs.ErrNotExist
 	}
@@ -78,13 +79,13 @@ func (m *mount) Load(ctx context.Context, name string) (data []byte, err error) 
 }
 
 func (m *mount) List(ctx context.Context) (names []string, err error) {
-	err = m.access(ctx, func(files map[string][]byte) { names = slices.Collect(maps.Keys(files)) })
+	err = m.access(ctx, &m.reads, func(files map[string][]byte) { names = slices.Collect(maps.Keys(files)) })
 	return names, err
 }
 
 func (m *mount) Delete(ctx context.Context, name string) error {
 	isRefused := false
-	err := m.access(ctx, func(files map[string][]byte) {
+	err := m.access(ctx, &m.deletions, func(files map[string][]byte) {
 		isRefused = name == m.disk.undeletable
 		if !isRefused {
 			delete(files, name)

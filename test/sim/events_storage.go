@@ -30,8 +30,8 @@ func failStorage(r *round, e Event) {
 	r.storage.failing.Store(false)
 }
 
-// mostStorageCalls is the bound of docs/security.md.
-const mostStorageCalls = 52
+// These are the bounds of docs/security.md for calls of a storage.
+const mostSaves, mostReads, mostDeletions = 20, 12, 52
 
 func hangStorage(r *round, e Event) {
 	defer r.repair(r.record(e, promise.Healthy))
@@ -41,8 +41,10 @@ func hangStorage(r *round, e Event) {
 	}
 	time.Sleep(e.For)
 	for _, p := range r.living() {
-		if calls := p.mount.calls.Load(); calls > mostStorageCalls {
-			r.violate(Growing, "%s waits for %d calls of a storage that hangs", p.Name(), calls)
+		saves, reads, deletions := p.mount.saves.Load(), p.mount.reads.Load(), p.mount.deletions.Load()
+		isBounded := saves <= mostSaves && reads <= mostReads && deletions <= mostDeletions
+		if !isBounded {
+			r.violate(Growing, "%s waits for %d saves, %d reads and %d deletions of a storage that hangs", p.Name(), saves, reads, deletions)
 		}
 	}
 	r.storage.hanging.Store(nil)
