@@ -129,9 +129,18 @@ func (t *trial) mayStartFromZero(c *call) bool {
 			deciders = namesOf(t.servers(c.span))
 		}
 		return slices.ContainsFunc(deciders, func(name string) bool {
-			return t.areAllHolders(x, t.outOfReach(x, name)) && !t.isBelowMinimum(x, name)
+			lacksCopies := t.areAllHolders(x, t.outOfReach(x, name)) && !t.isBelowMinimum(x, name)
+			return lacksCopies || t.reachesOnlyNewcomers(x, name)
 		})
 	})
+}
+
+// reachesOnlyNewcomers reports whether a replica's side of a split may have no buckets yet, and is large enough to
+// start without them.
+func (t *trial) reachesOnlyNewcomers(x *exposure, name string) bool {
+	isApart := func(p *process) bool { return x.separates(name, nameOf(p.number)) }
+	onSide := slices.DeleteFunc(t.servers(x.span), isApart)
+	return t.leavesNoServer(x, isApart) && len(onSide) >= max(1, t.setup.MinReplicas)
 }
 
 // isBelowMinimum reports whether a replica's side of a split is too small to start a partition from nothing.
@@ -146,7 +155,7 @@ func (t *trial) findLosses() {
 		switch {
 		case x.situation == promise.CopiesLost:
 			t.addLoss(x, t.savedAtRestart(x))
-		case x.crashes() && (t.areAllHolders(x, t.crashedWith(x)) || t.leavesNoServer(x) || t.hitsUnplannedStandby(x)):
+		case x.crashes() && (t.areAllHolders(x, t.crashedWith(x)) || t.leavesNoServer(x, x.hitsProcess) || t.hitsUnplannedStandby(x)):
 			var savedBy time.Duration
 			if t.setup.Disks == "shared" { // a disk of its own is gone with the replica
 				savedBy = t.savedBy(x.episode.from)
@@ -156,10 +165,10 @@ func (t *trial) findLosses() {
 	}
 }
 
-// leavesNoServer reports whether a crash hits all replicas that must have buckets, because the others have left or
+// leavesNoServer reports whether an outage hits all replicas that must have buckets, because the others have left or
 // have only just started.
-func (t *trial) leavesNoServer(x *exposure) bool {
-	return !slices.ContainsFunc(t.servers(span{x.from, x.from}), func(p *process) bool { return !x.hitsProcess(p) && t.mustBeReady(p, x.from) })
+func (t *trial) leavesNoServer(x *exposure, hits func(*process) bool) bool {
+	return !slices.ContainsFunc(t.servers(span{x.from, x.from}), func(p *process) bool { return !hits(p) && t.mustBeReady(p, x.from) })
 }
 
 // hitsUnplannedStandby reports whether a crash may hit a leaver's successor together with its standby. Until the

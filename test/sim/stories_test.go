@@ -190,3 +190,15 @@ func TestRegressions(t *testing.T) {
 			sim.Event{Kind: "clock step", Nodes: []int{1, 2, 3}, By: 10_000 * ms}),
 	})
 }
+
+// A newcomer that loses the only other replica before it has any buckets is a side of a split without the counts.
+func TestOnlyHolderStarvesDuringJoin(t *testing.T) {
+	story := func(minimum int) sim.Schedule {
+		return sim.Schedule{Seed: 71469, Setup: sim.Setup{Replicas: 3, MinReplicas: minimum, Light: true}, Bursts: []sim.Burst{{
+			{Kind: "leave", Nodes: []int{2}},
+			{At: 545 * ms, Kind: "kill and restart", Nodes: []int{1}, For: 3762 * ms},
+			{At: 4330 * ms, Kind: "starved host", Nodes: []int{3}, For: 25_767 * ms, By: 860 * ms},
+		}}}
+	}
+	checkAll(t, map[string]sim.Schedule{"no minimum": story(0), "a minimum": story(2)})
+}
