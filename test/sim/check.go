@@ -175,8 +175,11 @@ func (t *trial) checkTurn(c *call) {
 		t.violate(Early, c, "its turn was earlier")
 	}
 	// Only Wait waits for its turn. The times of the calls are inexact by less than one turn.
-	isInSameQueue := func(ch *charge) bool { // each side of a split has its own
-		return ch.hasHadTurn() && !slices.ContainsFunc(t.exposures, func(x *exposure) bool { return x.splits() && x.overlaps(span{ch.from, c.to}) })
+	isInSameQueue := func(ch *charge) bool {
+		// Each side of a split has its own queue, and a new one begins after a loss of all copies.
+		wasSplit := slices.ContainsFunc(t.exposures, func(x *exposure) bool { return x.splits() && x.overlaps(span{ch.from, c.to}) })
+		wasLost := slices.ContainsFunc(t.losses, func(l loss) bool { return span{ch.from, c.to}.contains(l.gone) })
+		return ch.hasHadTurn() && !wasSplit && !wasLost
 	}
 	if l.Algorithm == bucket.LeakyBucket && t.leastOf(l, c, isInSameQueue) > 1 {
 		t.violate(Over, c, "it leaves the queue too soon after other requests")
