@@ -334,7 +334,7 @@ var singleBugs = []bug{
 	{
 		"a new owner doesn't ask the workers", partition + "claim.go",
 		`if len(p.view.AskOnly) > 0 {`, `if false {`,
-		"test/sim", "TestRegressions/a_new_owner",
+		"test/cluster", "TestNewOwnerKnowsTheSlotsOfWorkers",
 	},
 	{
 		"a port of the sidecar takes any number of connections", "cmd/shoal/serve.go",

@@ -71,6 +71,40 @@ func TestSlotsOutliveTheirOwner(t *testing.T) {
 	}
 }
 
+// A new owner must not grant a worker's slot before that worker's next renewal. That time is short, so the test
+// asks often, and lets the owner crash at several times between two renewals.
+func TestNewOwnerKnowsTheSlotsOfWorkers(t *testing.T) {
+	sim.Long(t)
+	for wait := time.Duration(0); wait < time.Second; wait += 340 * time.Millisecond {
+		t.Run(wait.String(), func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				owner, rival := s.Replicas[0], s.Replicas[1]
+				worker := s.Start(1, func(c *cluster.Config) { c.AskOnly = true })[0]
+				time.Sleep(3 * time.Second)
+				rule := bucket.MustRule("job", "1 concurrent")
+				key := owner.KeyOf(rule, 0)
+				if _, d, err := worker.Acquire(s.Context(), rule, key); err != nil || !d.Allowed {
+					s.Fatalf("the worker has no slot: %+v, %v", d, err)
+				}
+				time.Sleep(wait)
+				s.Kill(owner)
+				for killed := time.Now(); time.Since(killed) < sim.SettleTime; time.Sleep(2 * time.Millisecond) {
+					release, d, err := rival.Acquire(s.Context(), rule, key)
+					release()
+					if d.Degraded {
+						continue
+					}
+					if err != nil || d.Allowed {
+						s.Errorf("the first decision of the new owner: %+v, %v", d, err)
+					}
+					return
+				}
+				s.Error("no replica has taken over")
+			})
+		})
+	}
+}
+
 // jobs are workers of all replicas that share one slot.
 type jobs struct {
 	*sim.Cluster
