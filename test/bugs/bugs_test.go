@@ -98,7 +98,7 @@ var singleBugs = []bug{
 	},
 	{
 		"the standby denies everything", ownership + "degraded.go",
-		"o.Store.DecideCopy(r, now, v)", "*v = store.Verdict{Reason: store.ByLimit, RetryAfter: 1}",
+		"o.Store.DecideCopy(r, now, v)", "*v = store.Verdict{Reason: store.ByLimit, RetryAfter: 1e9}",
 		"test/sim", search,
 	},
 	{
