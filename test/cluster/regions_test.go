@@ -86,10 +86,21 @@ func TestDistantReplicasAreNotTakenForDead(t *testing.T) {
 		const far = 280 * time.Millisecond
 		startRegions(s, 3*far, [3]time.Duration{far, far, far})
 		s.Net.SetLoss(0.05)
-		time.Sleep(2 * time.Minute)
+		// Lost packets raise a score to 3 for a moment, so only the average says whether the probes fit.
+		var sum, samples float64
+		for range 120 {
+			time.Sleep(time.Second)
+			for _, r := range s.Replicas {
+				sum += float64(r.Status().GossipHealth)
+				samples++
+			}
+		}
+		if average := sum / samples; average > 0.25 {
+			t.Errorf("the average score of gossip is %.2f, want at most 0.25", average)
+		}
 		for _, r := range s.Replicas {
-			if r.Log.Has("lost a replica") || r.Status().GossipHealth > 2 {
-				t.Errorf("%s has lost a replica, or its gossip has the score %d", r.Name(), r.Status().GossipHealth)
+			if r.Log.Has("lost a replica") {
+				t.Errorf("%s has lost a replica", r.Name())
 			}
 		}
 	})
