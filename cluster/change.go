@@ -60,13 +60,8 @@ func (q *question) attemptChange(ctx context.Context) answer {
 		return a
 	}
 	a := q.attempt(ctx)
-	if a.result != decided {
-		return a
-	}
-	if q.request.GivesBack() {
-		q.node.denials.Forget(q.request.Digest, q.node.now())
-	} else {
-		q.node.denials.Outdate(q.request.Digest, q.node.now())
+	if a.result == decided {
+		q.node.denials.HearChange(&q.request, &a.verdict, q.made, q.node.now(), q.node.timeline.Epoch())
 	}
 	return a
 }

@@ -65,10 +65,11 @@ func (q *question) round(ctx context.Context) answer {
 	for t := range q.node.targets(partition) {
 		isFirstHalf := q.isFirstHalf()
 		a := q.ask(ctx, t)
+		isFormerOwner := t.role == asOwner && t.id != q.node.ownership.Owner(partition)
 		switch {
 		case a.result == decided, a.result == abandoned:
 			return a
-		case a.result == silent && t.role == asOwner && t.id != q.node.ownership.Owner(partition):
+		case a.result == silent && isFormerOwner:
 			// The view has changed during the wait. The replica with the copy is probably the next owner
 			// now, and none of the remaining targets.
 			return answer{result: undecided}
@@ -148,6 +149,15 @@ func (n *Node) third(owner replica.Incarnation, partition int) replica.Incarnati
 		}
 	}
 	return 0
+}
+
+// reachesOwner reports whether a partition has an owner that answers, as far as this replica knows.
+func (n *Node) reachesOwner(partition int) bool {
+	if n.store.Owns(partition) {
+		return true
+	}
+	owner := n.ownership.Owner(partition)
+	return owner != n.ownership.Self && n.member(owner).Reachable()
 }
 
 // canAsk reports whether this replica may decide by buckets, its own or those of others.

@@ -20,8 +20,8 @@ import (
 // the rest. If another request takes a last token in between, TakeAll refunds its charges; as in Refund, that
 // can fail if a replica does, and Metrics.IgnoredRefunds counts it.
 //
-// If all charges have the same key, TakeAll skips the look, unless it remembers one of them as denied,
-// or has seen a degraded decision in the last 10 s. So a usual request takes one round trip, and only the first
+// If all charges have the same key, TakeAll skips the look, unless it remembers one of them as denied, can't reach
+// an owner, or has seen a degraded decision in the last 10 s. So a usual request takes one round trip, and only the first
 // denial at a replica is charged and refunded. The same holds for each key under a rule with slack.
 //
 // TakeAll takes at most four times as long as Take. Once it has begun to charge, it ignores the end of ctx. The errors
@@ -74,7 +74,15 @@ func (g group) needsLook() bool {
 		return false
 	}
 	hasOtherKey := func(c bucket.Charge) bool { return c.Key != g.charges[0].Key }
-	return slices.ContainsFunc(g.charges, hasOtherKey) || slices.ContainsFunc(g.charges, g.wasDenied) || g.node.doubts.wasDegraded(g.node.now())
+	return slices.ContainsFunc(g.charges, hasOtherKey) ||
+		slices.ContainsFunc(g.charges, g.wasDenied) ||
+		slices.ContainsFunc(g.charges, g.mayBeDegraded)
+}
+
+// mayBeDegraded reports whether there is a sign that the owner won't decide a charge. Then a refund can fail.
+func (g group) mayBeDegraded(c bucket.Charge) bool {
+	n := g.node
+	return n.doubts.wasDegraded(n.now()) || !n.reachesOwner(n.digest(c.Rule, c.Key).Partition())
 }
 
 func (g group) wasDenied(c bucket.Charge) bool {

@@ -287,6 +287,26 @@ var singleBugs = []bug{
 		"test/cluster", "TestRefusedClientHoldsNoSharedTokens",
 	},
 	{
+		"TakeAll doesn't look although the owner is unreachable", "cluster/take_all.go",
+		`|| !n.reachesOwner(`, `|| false && !n.reachesOwner(`,
+		"test/cluster", "TestRareRefusalsInAnOutageCostNothing",
+	},
+	{
+		"a debt is remembered for too long", "cluster/internal/denials/denials.go",
+		`part.Spec.Burst-1`, `part.Spec.Burst/2`,
+		"cluster/internal/denials", "TestRecallAfterRandomChanges",
+	},
+	{
+		"a late answer undoes a reset", "cluster/internal/denials/denials.go",
+		`mayBeStale := asked <= s.gaveBack`, `mayBeStale := false`,
+		"cluster/internal/denials", "TestLateAnswerToABlockDoesntUndoAReset",
+	},
+	{
+		"a higher cost drops the denials that are under way", "cluster/internal/denials/denials.go",
+		`if asked <= s.gaveBack {`, `if asked <= s.changed {`,
+		"cluster/internal/denials", "TestDenialDuringAHigherCostIsOnlyRecalled",
+	},
+	{
 		"TakeAll forgets denials", "cluster/take_all.go",
 		`slices.ContainsFunc(g.charges, g.wasDenied)`, `false`,
 		"test/cluster", "TestRetriesCostNoQuota",

@@ -34,9 +34,10 @@ const (
 type Cache struct{ sets [sets]set }
 
 type set struct {
-	mu      sync.Mutex
-	denials []entry
-	changed clock.Instant // of the last Forget or Outdate. The answers to earlier requests are ignored
+	mu       sync.Mutex
+	denials  []entry
+	changed  clock.Instant // of the last change. The denials of earlier requests may be too short, and aren't repeated
+	gaveBack clock.Instant // of the last change that can end a denial. The denials of earlier requests are ignored
 }
 
 // entry has what is known about one key.
@@ -63,12 +64,17 @@ type denial struct {
 func (c *Cache) lock(key store.Digest) (_ *set, place int) {
 	s := &c.sets[key.Lo%sets]
 	s.mu.Lock()
+	return s, s.place(key)
+}
+
+// place returns the place of a key's denial, or -1. s.mu is held.
+func (s *set) place(key store.Digest) int {
 	for i := range s.denials {
 		if s.denials[i].digest == key {
-			return s, i
+			return i
 		}
 	}
-	return s, -1
+	return -1
 }
 
 // find returns the denial of a key.
@@ -162,13 +168,18 @@ func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.I
 		}
 		return
 	}
-	if asked <= s.changed {
+	if asked <= s.gaveBack {
 		return
 	}
 	if isTooCostly := v.RetryAfter == math.MaxInt64; isTooCostly && i >= 0 {
 		return // the earlier denial tells more about the key
 	}
-	next := entry{digest: r.Digest, denial: denial{r.Rule, needed(r), *v, asked, answered, epoch, isRepeatable(r, v)}}
+	s.add(r.Digest, denial{r.Rule, needed(r), *v, asked, answered, epoch, isRepeatable(r, v) && asked > s.changed})
+}
+
+// add notes the last denial of a key. s.mu is held.
+func (s *set) add(key store.Digest, last denial) {
+	next, i := entry{digest: key, denial: last}, s.place(key)
 	if i < 0 {
 		i = s.freePlace()
 		s.denials[i] = next
@@ -232,25 +243,48 @@ func isRepeatable(r *store.Request, v *store.Verdict) bool {
 	return isPlain(r) && !isCounted && v.Remaining == 0
 }
 
-// Forget forgets the denial of a key. Call it when the owner has answered a refund or a reset at the time now.
-func (c *Cache) Forget(key store.Digest, now clock.Instant) {
-	s, i := c.lock(key)
+// HearChange notes the verdict about a Settle, a Block or a Reset. The arguments are those of Hear.
+func (c *Cache) HearChange(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
+	s, i := c.lock(r.Digest)
 	defer s.mu.Unlock()
-	s.changed = now
-	if i >= 0 {
+	switch {
+	case i < 0:
+	case r.GivesBack():
 		s.denials = slices.Delete(s.denials, i, i+1)
+	default:
+		s.denials[i].isRepeatable = false // the key is still denied, but for longer
+	}
+	// The answers to two changes can arrive in any order, so this one may show a debt that the other has ended.
+	mayBeStale := asked <= s.gaveBack
+	s.changed = answered
+	if r.GivesBack() {
+		s.gaveBack = answered
+	}
+	if mayBeStale {
+		return
+	}
+	for _, verdict := range impliedDenials(r, v, limit.Time{Now: int64(asked), Wall: epoch + int64(asked)}) {
+		s.add(r.Digest, denial{rule: r.Rule, tokens: 1, verdict: verdict, asked: asked, answered: answered, epoch: epoch})
 	}
 }
 
-// Outdate keeps the denial of a key only for Recall. Call it when the owner has answered a higher cost or a block at
-// the time now: the key is still denied, but for longer.
-func (c *Cache) Outdate(key store.Digest, now clock.Instant) {
-	s, i := c.lock(key)
-	defer s.mu.Unlock()
-	s.changed = now
-	if i >= 0 {
-		s.denials[i].isRepeatable = false
+// impliedDenials returns what the verdict about a change says about a request for one token: that the key is used up,
+// blocked, both or neither. Each RetryAfter is a lower bound.
+func impliedDenials(r *store.Request, v *store.Verdict, asked limit.Time) (implied []store.Verdict) {
+	if !v.Allowed || v.Degraded {
+		return nil
 	}
+	if v.Remaining == 0 {
+		// A request for the whole burst would have to wait for ResetAfter.
+		part := &r.Rule.Parts[v.Limit]
+		if wait := part.LeastWait(part.Spec.Burst-1, int64(v.ResetAfter), asked); wait > 0 {
+			implied = append(implied, store.Verdict{Reason: store.ByLimit, Limit: v.Limit, RetryAfter: time.Duration(wait), ResetAfter: v.ResetAfter})
+		}
+	}
+	if blocked := max(r.BlockFor, v.Delay); blocked > 0 { // the Delay of a Settle is the rest of a block
+		implied = append(implied, store.Verdict{Reason: store.ByBlock, RetryAfter: blocked, ResetAfter: blocked})
+	}
+	return implied
 }
 
 // isPlain reports whether a request is denied as soon as one limit lacks its tokens.

@@ -2,6 +2,7 @@ package denials
 
 import (
 	"math"
+	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
@@ -114,13 +115,93 @@ func TestWhichAnswersAreKept(t *testing.T) {
 	}
 }
 
+// hearChange tells the cache about a change that has left the key some tokens.
+func hearChange(c *Cache, r store.Request, op store.Op, now clock.Instant) {
+	r.Op = op
+	c.HearChange(&r, &store.Verdict{Allowed: true, Remaining: 1}, now, now, 0)
+}
+
+func TestDenialDuringAHigherCostIsOnlyRecalled(t *testing.T) {
+	var c Cache
+	hearChange(&c, request, store.Settle, 2*ms)
+	c.Hear(&request, &store.Verdict{RetryAfter: time.Hour}, ms, 3*ms, 0)
+	var v store.Verdict
+	if repeated, recalled := c.Repeat(&request, 4*ms, &v), c.Recall(&request, 4*ms, &v); repeated || !recalled {
+		t.Errorf("repeated is %t, and recalled is %t", repeated, recalled)
+	}
+}
+
+func TestLateAnswerToABlockDoesntUndoAReset(t *testing.T) {
+	var c Cache
+	hearChange(&c, request, store.Reset, 2*ms)
+	block := store.Request{Rule: plain, Digest: request.Digest, Op: store.Block, BlockFor: time.Hour}
+	c.HearChange(&block, &store.Verdict{Allowed: true, Remaining: 1}, ms, 3*ms, 0)
+	if c.Recall(&request, 4*ms, new(store.Verdict)) {
+		t.Error("denied after the reset")
+	}
+}
+
+// After any changes, Recall denies nothing that the owner would allow. Right after a Settle it knows a block, and
+// a used-up key if the algorithm lets it tell.
+func TestRecallAfterRandomChanges(t *testing.T) {
+	for kind, knowsUsedUp := range map[limit.Kind]bool{limit.TokenBucket: true, limit.FixedWindow: true, limit.SlidingWindow: false} {
+		for seed := range uint64(40) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			part := func(id uint64, per time.Duration) limit.Part {
+				count := 1 + rng.Int64N(10)
+				return limit.Part{ID: id, Spec: limit.Spec{Kind: kind, Count: count, Per: int64(per), Burst: count}}
+			}
+			rule, err := limit.NewRule([]limit.Part{part(1, time.Hour), part(2, 3*time.Hour)}[:1+seed%2], 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var c Cache
+			owner, now := store.New(store.Config{MaxBytes: 1 << 20}), ms
+			check := func(mustKnow bool) {
+				var truth store.Verdict
+				r := store.Request{Rule: rule, Digest: request.Digest, Op: store.Peek, Tokens: 1}
+				owner.DecideCopy(&r, now, &truth)
+				mustKnow = mustKnow && (knowsUsedUp || truth.Reason == store.ByBlock)
+				isDenied := c.Recall(&r, now, new(store.Verdict))
+				if isDenied && truth.Allowed || mustKnow && isDenied == truth.Allowed {
+					t.Fatalf("kind %d, seed %d, after %v: denied is %t, and the owner says %+v", kind, seed, time.Duration(now), isDenied, truth)
+				}
+			}
+			for range 200 {
+				var v store.Verdict
+				r := randomChange(rng, rule)
+				owner.DecideCopy(&r, now, &v)
+				c.HearChange(&r, &v, now, now, 0)
+				check(r.Op == store.Settle)
+				for range 1 + rng.IntN(8) {
+					now += ms + clock.Instant(rng.Int64N(int64(20*time.Minute)))
+					check(false)
+				}
+			}
+		}
+	}
+}
+
+func randomChange(rng *rand.Rand, rule *limit.Rule) store.Request {
+	r := store.Request{Rule: rule, Digest: request.Digest}
+	switch rng.IntN(8) {
+	case 0:
+		r.Op = store.Reset
+	case 1:
+		r.Op, r.BlockFor = store.Block, time.Duration(rng.IntN(3))*time.Hour
+	default:
+		r.Op, r.Tokens, r.Receipt.Tokens = store.Settle, rng.Int64N(20), rng.Int64N(12)
+	}
+	return r
+}
+
 // After a reset, only denials of later requests count, also if the answer to an earlier request
 // comes last.
 func TestForget(t *testing.T) {
 	var c Cache
 	denied := func() bool { return c.Repeat(&request, 5*ms, new(store.Verdict)) }
 	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms, 0)
-	c.Forget(request.Digest, 3*ms)
+	hearChange(&c, request, store.Reset, 3*ms)
 	if denied() {
 		t.Error("denied after the reset")
 	}
@@ -154,7 +235,7 @@ func TestRecall(t *testing.T) {
 				r, v := ask(store.Take, tokens, 1)
 				c.Hear(&r, &v, 1, 1, 0)
 			}
-			c.Outdate(request.Digest, 1)
+			hearChange(&c, request, store.Settle, 1)
 			for now := clock.Instant(2); now < clock.Instant(20*hour); now += clock.Instant(hour / 2) {
 				for tokens := int64(1); tokens <= 10; tokens++ {
 					r, truth := ask(store.Peek, tokens, now)
@@ -180,7 +261,7 @@ func TestKeysOfOneSet(t *testing.T) {
 	for i := range setSize + 1 {
 		c.Hear(key(i), &store.Verdict{RetryAfter: time.Hour}, clock.Instant(i+1), clock.Instant(i+1), 0)
 	}
-	c.Forget(key(3).Digest, ms)
+	hearChange(&c, *key(3), store.Reset, ms)
 	for i := range setSize + 1 {
 		if isKnown := c.Recall(key(i), 2*ms, new(store.Verdict)); isKnown != (i != 0 && i != 3) {
 			t.Errorf("key %d: known is %t", i, isKnown)
