@@ -69,6 +69,7 @@ type Peer struct {
 	distant    bool              // the round trip takes longer than distantTrip, or isn't known yet
 	sending    bool              // a goroutine sends frames, or is about to
 	silent     bool              // requests fail at once
+	answered   clock.Instant     // when the last frame came from the peer, or 0
 	heard      clock.Instant     // the last time at which the peer owed nothing, or sent something
 	wake       clock.Instant     // when the next expiry or silence may be due
 	due        clock.Instant     // when timer should fire

@@ -1,6 +1,10 @@
 package transport
 
-import "github.com/shoal-dev/shoal/internal/clock"
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/clock"
+)
 
 // State says how well a peer answers requests.
 type State uint8
@@ -45,6 +49,14 @@ func (p *Peer) Health() Health {
 		h.SilentSince = max(p.heard, 1)
 	}
 	return h
+}
+
+// HasAnsweredWithin reports whether an answer has come from the peer in the last d, even a late one.
+func (p *Peer) HasAnsweredWithin(d time.Duration) bool {
+	now := p.config.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.answered != 0 && now.Sub(p.answered) <= d
 }
 
 // state returns the State at the time now. p.mu is held.

@@ -46,7 +46,7 @@ func (p *Peer) deliver(b []byte) (isReply bool, err error) {
 		p.distant = now.Sub(sent)-p.trips.measure(sent, now) > distantTrip
 		p.slow.add(sent, now, p.config.Timeout/2)
 	}
-	p.heard, p.silent = now, false
+	p.answered, p.heard, p.silent = now, now, false
 	for _, a := range p.answers {
 		p.waiters.answer(a.number, a.answer, now)
 	}

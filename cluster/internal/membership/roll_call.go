@@ -109,7 +109,7 @@ func (m *Membership) pingAll(holders map[replica.Incarnation]peerNews, before ma
 	var mu sync.Mutex
 	began, silent := m.config.Now(), map[replica.Incarnation]clock.Instant{}
 	forAll(m, "probing", slices.Collect(maps.Keys(holders)), func(id replica.Incarnation) {
-		if m.ping(holders[id]) {
+		if m.ping(holders[id].node, holders[id].address) {
 			m.known.setAbsent(id, false)
 			return
 		}
@@ -120,8 +120,8 @@ func (m *Membership) pingAll(holders map[replica.Incarnation]peerNews, before ma
 	return silent
 }
 
-func (m *Membership) ping(n peerNews) (hasAnswered bool) {
-	_, err := m.gossip.Ping(n.node, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(n.address)))
+func (m *Membership) ping(node, address string) (hasAnswered bool) {
+	_, err := m.gossip.Ping(node, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(address)))
 	return err == nil
 }
 
@@ -184,5 +184,5 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 		return nil, fmt.Errorf("cluster: a probe: %w", err)
 	}
 	news, isAlive := m.known.holders(m.Self().ID)[replica.Incarnation(probe.Member)]
-	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(news)}), nil
+	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(news.node, news.address)}), nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"time"
 
@@ -55,8 +54,8 @@ func debounce(ctx context.Context, changes <-chan struct{}) {
 	}
 }
 
-// refuteTime is enough for a living member to hear that gossip takes it for dead, and to tell the others.
-const refuteTime = 3 * gossipInterval
+// refuteTime is enough for a slow member to hear that gossip takes it for dead, and to tell the others.
+const refuteTime = 3 * time.Second
 
 // awaitRefutations waits a moment if gossip has given up a member that answers. A replica that was cut
 // off has taken all others for dead, and tells them so when it returns. If they believed it, each would
@@ -80,14 +79,17 @@ func (m *Membership) awaitRefutations() {
 	}
 }
 
-// rumored returns the members that gossip has given up, and that answer a ping.
+// rumored returns the members that gossip has given up, and that still answer.
 func (m *Membership) rumored(ctx context.Context) (members []*Member) {
 	for _, member := range m.Roster().Members {
 		node, isLost := m.known.lostNode(member.ID)
 		if !isLost || !member.Reachable() || ctx.Err() != nil {
 			continue
 		}
-		if _, err := m.gossip.Ping(node, net.UDPAddrFromAddrPort(member.address())); err == nil {
+		// A slow member misses every ping, but answers requests. A crashed one has been silent for
+		// longer than this when gossip gives it up, so its takeover doesn't wait.
+		answersRequests := member.Peer != nil && member.Peer.HasAnsweredWithin(3*m.probeInterval())
+		if answersRequests || m.ping(node, member.Address) {
 			members = append(members, member)
 		}
 	}
