@@ -43,7 +43,7 @@ func TestAgreement(t *testing.T) {
 		}
 		lost := a.Roster().Members[3]
 		a.known.NotifyLeave(nodeOf(lost.Name, lost.ID)) // a misses a member
-		time.Sleep(5 * time.Second)
+		time.Sleep(refuteTime + 5*time.Second)
 		if sees(b, a) || !sees(b, c) || sees(a, b) {
 			t.Error("different views agree")
 		}

@@ -66,6 +66,6 @@ func TestRumorPartsNoMembers(t *testing.T) {
 		}
 
 		a.known.NotifyLeave(node)
-		within(t, time.Second, "a gives up b without a refutation", func() bool { return a.Roster().names() == "a" })
+		within(t, refuteTime+2*gossipInterval, "a gives up b without a refutation", func() bool { return a.Roster().names() == "a" })
 	})
 }
