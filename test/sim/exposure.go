@@ -155,7 +155,7 @@ func (t *trial) findLosses() {
 		switch {
 		case x.situation == promise.CopiesLost:
 			t.addLoss(x, t.savedAtRestart(x))
-		case x.crashes() && (t.areAllHolders(x, t.crashedWith(x)) || t.leavesNoServer(x, x.hitsProcess) || t.hitsUnplannedStandby(x)):
+		case x.crashes() && t.mayHitAllCopies(x):
 			var savedBy time.Duration
 			if t.setup.Disks == "shared" { // a disk of its own is gone with the replica
 				savedBy = t.savedBy(x.episode.from)
@@ -163,6 +163,33 @@ func (t *trial) findLosses() {
 			t.addLoss(x, savedBy)
 		}
 	}
+}
+
+func (t *trial) mayHitAllCopies(crash *exposure) bool {
+	return t.areAllHolders(crash, t.crashedWith(crash, crash.holders)) ||
+		t.leavesNoServer(crash, crash.hitsProcess) ||
+		t.hitsUnplannedStandby(crash) ||
+		t.hitsSubstitute(crash)
+}
+
+// hitsSubstitute reports whether crashes may hit an owner and the standby that it has chosen on its own side of a
+// silence, in place of the planned one.
+func (t *trial) hitsSubstitute(x *exposure) bool {
+	crashed := t.crashedWith(x, namesOf(t.servers(span{x.episode.from, x.from})))
+	for _, o := range t.outages {
+		hasLasted := o.isLongSilence() && span{o.from + promise.SplitTime, o.lasted.to + reconnectTime}.contains(x.from)
+		if !hasLasted {
+			continue
+		}
+		for _, owner := range t.crashedWith(x, x.holders) {
+			isNear := func(name string) bool { return o.hits(name) == o.hits(owner) }
+			lacksStandby := len(filter(x.holders, isNear)) < len(x.holders)
+			if lacksStandby && len(filter(crashed, isNear)) > 1 {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // leavesNoServer reports whether an outage hits all replicas that must have buckets, because the others have left or
@@ -182,12 +209,12 @@ func (t *trial) hitsUnplannedStandby(x *exposure) bool {
 	return slices.ContainsFunc(t.outages, isNews) && slices.ContainsFunc(x.holders, x.hits) && t.spansZones(victims)
 }
 
-// crashedWith returns the holders that a crash hits, and those that have crashed so shortly before that the key
+// crashedWith returns those of the replicas that a crash hits, and those that have crashed so shortly before that the key
 // may have no new standby.
-func (t *trial) crashedWith(x *exposure) []string {
-	return filter(x.holders, func(holder string) bool {
+func (t *trial) crashedWith(x *exposure, names []string) []string {
+	return filter(names, func(name string) bool {
 		return slices.ContainsFunc(t.outages, func(o *outage) bool {
-			return o.crashes() && o.hits(holder) && o.from <= x.lasted.to && x.from <= o.to+2*t.copyTime()
+			return o.crashes() && o.hits(name) && o.from <= x.lasted.to && x.from <= o.to+2*t.copyTime()
 		})
 	})
 }

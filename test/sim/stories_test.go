@@ -202,3 +202,15 @@ func TestOnlyHolderStarvesDuringJoin(t *testing.T) {
 	}
 	checkAll(t, map[string]sim.Schedule{"no minimum": story(0), "a minimum": story(2)})
 }
+
+// Node 1 reaches only node 3, and makes it the standby. Counts may be lost only if both crash.
+func TestSubstituteStandby(t *testing.T) {
+	silence := sim.Event{Kind: "silent streams", Nodes: []int{1, 3}, For: 2171 * ms}
+	standby := sim.Event{At: 1400 * ms, Kind: "kill", Nodes: []int{3}}
+	owner := sim.Event{At: 2221 * ms, Kind: "kill", Nodes: []int{1}}
+	setup := sim.Setup{Replicas: 4, Distance: 12 * ms, Light: true}
+	checkAll(t, map[string]sim.Schedule{
+		"the owner crashes": sim.Story(setup, silence, owner),
+		"both crash":        sim.Story(setup, silence, standby, owner),
+	})
+}
