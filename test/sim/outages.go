@@ -147,7 +147,8 @@ func (h *history) takeoverTime(crash *outage) (_ time.Duration, isPromised bool)
 	}
 	survivors := filter(all, func(n int) bool { return !slices.Contains(crashed, n) })
 	crashed = slices.Compact(slices.Sorted(slices.Values(crashed)))
-	return promise.Takeover(h.setup.timeout(), len(survivors), len(survivors)+len(crashed))
+	askers := h.where(func(p *process) bool { return p.role == worker && p.life.contains(crash.from) })
+	return promise.Takeover(h.setup.timeout(), len(survivors), len(survivors)+len(crashed), len(askers))
 }
 
 // recoverTogether makes outages last as long as the trouble of the network that overlaps them, and the other way

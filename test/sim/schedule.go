@@ -101,7 +101,7 @@ func (s Setup) roundTrip() time.Duration { return RoundTrip + 2*s.Distance }
 
 // stretch makes a time as much longer as the timeout makes a takeover.
 func (s Setup) stretch(d time.Duration) time.Duration {
-	takeover, _ := promise.Takeover(s.timeout(), 0, 0)
+	takeover, _ := promise.Takeover(s.timeout(), 0, 0, 0)
 	return time.Duration(float64(d) * float64(takeover) / float64(promise.TakeoverTime))
 }
 

@@ -39,11 +39,11 @@ const (
 )
 
 // Takeover returns the longest time of a takeover with a RequestTimeout, if so many of all replicas survive.
-// Replicas with AskOnly don't count. If too few survive, no time is promised.
-func Takeover(timeout time.Duration, survivors, all int) (_ time.Duration, isPromised bool) {
+// Replicas with AskOnly count only as workers. If too few survive, no time is promised.
+func Takeover(timeout time.Duration, survivors, all, workers int) (_ time.Duration, isPromised bool) {
 	const usualTimeout = 250 * time.Millisecond
 	took := TakeoverTime
-	if all > 20 {
+	if all+workers > 20 {
 		took += time.Second // memberlist suspects a node for longer, with the logarithm of their number
 	}
 	return took / usualTimeout * max(timeout, usualTimeout), 3*survivors >= 2*all

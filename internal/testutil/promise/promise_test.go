@@ -34,7 +34,7 @@ func TestTakeover(t *testing.T) {
 		{500 * time.Millisecond, 13, 20, 6 * time.Second, false},
 		{250 * time.Millisecond, 20, 30, 4 * time.Second, true},
 	} {
-		if got, isPromised := Takeover(c.timeout, c.survivors, c.all); got != c.want || isPromised != c.isPromised {
+		if got, isPromised := Takeover(c.timeout, c.survivors, c.all, 0); got != c.want || isPromised != c.isPromised {
 			t.Errorf("%+v: got %v, %t", c, got, isPromised)
 		}
 	}

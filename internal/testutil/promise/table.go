@@ -13,7 +13,7 @@ const (
 	Bounded       = "**Nothing grows without a bound:** the time of a call, memory, goroutines, the log."
 )
 
-const footnote = "¹ With a `RequestTimeout` of up to 250 ms, and longer in proportion to a higher one; without starvation, packet loss or a cut link; and if two thirds of the replicas survive, not counting `AskOnly` ones. Gossip is slower in large clusters: allow a second more with over 20 replicas."
+const footnote = "¹ With a `RequestTimeout` of up to 250 ms, and longer in proportion to a higher one; without starvation, packet loss or a cut link; and if two thirds of the replicas survive, not counting `AskOnly` ones. Gossip is slower in large clusters: allow a second more with over 20 replicas of any kind."
 
 type row struct {
 	situation              string
