@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -14,7 +13,7 @@ import (
 func runWorker(t *testing.T, test func(s *sim.Cluster, worker *sim.Replica, cutOff func())) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		owners := sim.Hosts(s.Replicas)
-		workers := s.Start(1, func(c *cluster.Config) { c.AskOnly = true })
+		workers := s.Start(1, asksOnly)
 		s.Settle()
 		test(s, workers[0], func() { s.Net.Partition(owners, sim.Hosts(workers)) })
 	})

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -51,7 +50,7 @@ func TestRefusedOutgoingCallsCostNothing(t *testing.T) {
 					sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 						const cost = 10
 						a := newModelAccount(fmt.Sprint(cost*calls.byTokens, "/minute", algorithm), fmt.Sprint(calls.byRequests, "/minute", algorithm))
-						worker := s.Start(1, func(c *cluster.Config) { c.AskOnly = true })[0] // so all calls look before any is charged
+						worker := s.Start(1, asksOnly)[0] // so all calls look before any is charged
 						s.Settle()
 						for range 150 {
 							a.call(worker, cost, maxWait)
@@ -92,7 +91,7 @@ func TestRefusedOutgoingCallsTakeNoTurns(t *testing.T) {
 func TestRefusedOutgoingCallsInAnOutage(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		a := newModelAccount("1000/month fixed", "1/day")
-		worker := s.Start(1, func(c *cluster.Config) { c.AskOnly = true })
+		worker := s.Start(1, asksOnly)
 		s.Settle()
 		worker[0].MustTake(a.requests, modelHost, 1)
 		worker[0].MustTake(a.requests, modelHost, 1)

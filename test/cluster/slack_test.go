@@ -265,7 +265,7 @@ func TestAskOnlyReplicasHaveNoAllowance(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1000/year; slack 100")
 		owner, asker := s.Replicas[0], s.Replicas[1]
-		job := s.Start(1, func(c *cluster.Config) { c.AskOnly = true })[0]
+		job := s.Start(1, asksOnly)[0]
 		time.Sleep(3 * time.Second)
 		key := owner.KeyOf(rule, 0)
 		if atJob, atAsker := job.MustTake(rule, key, 1), asker.MustTake(rule, key, 50); atJob.BySlack || !atAsker.BySlack {

@@ -79,7 +79,7 @@ func TestNewOwnerKnowsTheSlotsOfWorkers(t *testing.T) {
 		t.Run(wait.String(), func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				owner, rival := s.Replicas[0], s.Replicas[1]
-				worker := s.Start(1, func(c *cluster.Config) { c.AskOnly = true })[0]
+				worker := s.Start(1, asksOnly)[0]
 				time.Sleep(3 * time.Second)
 				rule := bucket.MustRule("job", "1 concurrent")
 				key := owner.KeyOf(rule, 0)

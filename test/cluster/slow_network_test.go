@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -147,7 +146,7 @@ func TestDenialOnSlowNetwork(t *testing.T) {
 // The owner gets the requests, but its answers come too late.
 func TestOperationsWhileAnswersAreLate(t *testing.T) {
 	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
-		s.Start(1, func(c *cluster.Config) { c.AskOnly = true }) // so it is no standby
+		s.Start(1, asksOnly) // so it is no standby
 		s.Settle()
 		ctx, owner, asker := s.Context(), s.Replicas[0], s.Replicas[1]
 		rule, paced := bucket.MustRule("api", "100/year"), bucket.MustRule("paced", "1 per 100ms")
