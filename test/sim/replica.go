@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -132,8 +133,10 @@ func (l *Log) Write(b []byte) (int, error) {
 	return l.text.Write(b)
 }
 
-// String returns the log so far.
+// String returns the log so far. It takes a nanosecond of simulated time.
 func (l *Log) String() string {
+	// A node writes its log in the background. The clock moves only when that goroutine has nothing left to do.
+	time.Sleep(time.Nanosecond)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
