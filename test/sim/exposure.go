@@ -25,8 +25,9 @@ type trial struct {
 // exposure is an outage, as one key meets it.
 type exposure struct {
 	*outage
-	holders     []string // the key's owners and standbys from the beginning of the episode to that of the outage
-	hitsAHolder bool     // one of those, or a later one
+	holders       []string // the planned owners and standbys from the beginning of the episode to that of the outage
+	actualHolders []string // see outage.holdersOf
+	hitsAHolder   bool     // one of those, or a later one
 }
 
 // loss is a time in which a key may lose all copies of its buckets.
@@ -45,8 +46,9 @@ func (h *history) newTrial(k *key) *trial {
 			return v.overlaps(span{o.episode.from, o.to}) && (!o.hits(v.seenBy) || v.from < o.from)
 		})
 		holders := h.holders(k, func(v *view) bool { return v.overlaps(span{o.episode.from, o.from}) })
-		hitsAHolder := o.Nodes == nil || k.workload.isAnyKey || slices.ContainsFunc(later, o.hits)
-		t.exposures = append(t.exposures, &exposure{o, holders, hitsAHolder})
+		actual := o.holdersOf(k)
+		hitsAHolder := o.Nodes == nil || k.workload.isAnyKey || slices.ContainsFunc(slices.Concat(later, actual), o.hits)
+		t.exposures = append(t.exposures, &exposure{o, holders, actual, hitsAHolder})
 	}
 	t.findLosses()
 	t.findCharges()
@@ -168,25 +170,22 @@ func (t *trial) findLosses() {
 func (t *trial) mayHitAllCopies(crash *exposure) bool {
 	return t.areAllHolders(crash, t.crashedWith(crash, crash.holders)) ||
 		t.leavesNoServer(crash, crash.hitsProcess) ||
-		t.hitsUnplannedStandby(crash) ||
-		t.hitsSubstitute(crash)
+		t.hitsActualHolders(crash)
 }
 
-// hitsSubstitute reports whether crashes may hit an owner and the standby that it has chosen on its own side of a
-// silence, in place of the planned one.
-func (t *trial) hitsSubstitute(x *exposure) bool {
-	crashed := t.crashedWith(x, namesOf(t.servers(span{x.episode.from, x.from})))
-	for _, o := range t.outages {
-		hasLasted := o.isLongSilence() && span{o.from + promise.SplitTime, o.lasted.to + reconnectTime}.contains(x.from)
-		if !hasLasted {
+// hitsActualHolders reports whether a crash hits the second of two replicas that had the buckets when the first
+// one crashed.
+func (t *trial) hitsActualHolders(crash *exposure) bool {
+	// Only a silence lets an owner choose a standby in its own zone.
+	mayShareZone := slices.ContainsFunc(t.overlapping(crash.outage), (*outage).isLongSilence)
+	for _, first := range t.exposures {
+		if !t.isRecentCrash(first.outage, crash) {
 			continue
 		}
-		for _, owner := range t.crashedWith(x, x.holders) {
-			isNear := func(name string) bool { return o.hits(name) == o.hits(owner) }
-			lacksStandby := len(filter(x.holders, isNear)) < len(x.holders)
-			if lacksStandby && len(filter(crashed, isNear)) > 1 {
-				return true
-			}
+		crashed := t.crashedWith(crash, first.actualHolders)
+		areTwo := t.spansZones(crashed) || mayShareZone && len(crashed) > 1
+		if areTwo && slices.ContainsFunc(crashed, crash.hits) {
+			return true
 		}
 	}
 	return false
@@ -198,25 +197,16 @@ func (t *trial) leavesNoServer(x *exposure, hits func(*process) bool) bool {
 	return !slices.ContainsFunc(t.servers(span{x.from, x.from}), func(p *process) bool { return !hits(p) && t.mustBeReady(p, x.from) })
 }
 
-// hitsUnplannedStandby reports whether a crash may hit a leaver's successor together with its standby. Until the
-// successor has heard of the leave, its ring plans none, and it chooses any.
-func (t *trial) hitsUnplannedStandby(x *exposure) bool {
-	const gossipTime = 500 * time.Millisecond
-	isNews := func(o *outage) bool {
-		return o.leaver != nil && slices.ContainsFunc(x.holders, o.hits) && span{o.from, o.from + gossipTime}.contains(x.from)
-	}
-	victims := namesOf(filter(t.servers(x.lasted), x.hitsProcess))
-	return slices.ContainsFunc(t.outages, isNews) && slices.ContainsFunc(x.holders, x.hits) && t.spansZones(victims)
-}
-
-// crashedWith returns those of the replicas that a crash hits, and those that have crashed so shortly before that the key
-// may have no new standby.
+// crashedWith returns those of the replicas that a crash hits, or a recent one.
 func (t *trial) crashedWith(x *exposure, names []string) []string {
 	return filter(names, func(name string) bool {
-		return slices.ContainsFunc(t.outages, func(o *outage) bool {
-			return o.crashes() && o.hits(name) && o.from <= x.lasted.to && x.from <= o.to+2*t.copyTime()
-		})
+		return slices.ContainsFunc(t.outages, func(o *outage) bool { return t.isRecentCrash(o, x) && o.hits(name) })
 	})
+}
+
+// isRecentCrash reports whether o is the crash x, or one so shortly before that the key may have no new standby.
+func (t *trial) isRecentCrash(o *outage, x *exposure) bool {
+	return o.crashes() && o.from <= x.lasted.to && x.from <= o.to+2*t.copyTime()
 }
 
 func (t *trial) addLoss(x *exposure, savedBy time.Duration) {

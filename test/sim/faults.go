@@ -30,13 +30,15 @@ type fault struct {
 	situation promise.Situation // if the fault comes alone, and is short
 	lasted    span              // until the repair
 	leaver    *process          // if the fault is its Close
+	places    [][]string        // at its beginning; see round.findBuckets
 }
 
 // record notes the beginning of a fault.
 func (r *round) record(e Event, situation promise.Situation) *fault {
+	places := r.findBuckets()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	f := &fault{Event: e, situation: situation, lasted: span{r.now(), r.now()}}
+	f := &fault{Event: e, situation: situation, lasted: span{r.now(), r.now()}, places: places}
 	r.faults = append(r.faults, f)
 	return f
 }

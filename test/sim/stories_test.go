@@ -214,3 +214,32 @@ func TestSubstituteStandby(t *testing.T) {
 		"both crash":        sim.Story(setup, silence, standby, owner),
 	})
 }
+
+// Node 3 gets partitions from the leaver. Their planned standby is paused, so node 5 has the copies.
+func TestSuccessorCrashesWithItsStandby(t *testing.T) {
+	t.Parallel()
+	sim.Check(t, sim.Schedule{Seed: 91252, Setup: sim.Setup{Replicas: 5, Idle: true}, Bursts: []sim.Burst{{
+		{Kind: "pause", Nodes: []int{4}, For: 3647 * ms},
+		{At: 294 * ms, Kind: "leave", Nodes: []int{1}},
+		{At: 914 * ms, Kind: "kill", Nodes: []int{5}},
+		{At: 950 * ms, Kind: "power loss", Nodes: []int{3}},
+	}}})
+}
+
+// Node 6 has no room, so the leaver gives partitions to node 4, for which no ring has planned them.
+func TestSubstituteOwner(t *testing.T) {
+	t.Parallel()
+	sim.Check(t, sim.Schedule{Seed: 91073, Setup: sim.Setup{Replicas: 4, Workers: 1, MinReplicas: 4}, Bursts: []sim.Burst{{
+		{Kind: "small replica", Nodes: []int{6}, For: 2284 * ms},
+		{At: 601 * ms, Kind: "restart", Nodes: []int{2}},
+		{At: 1344 * ms, Kind: "pause", Nodes: []int{4}, For: 3265 * ms},
+	}}})
+}
+
+// The last copy of node 2 waits for its paused standby, and no later one corrects its age.
+func TestOwnerCrashesWhileStandbyIsPaused(t *testing.T) {
+	t.Parallel()
+	sim.Check(t, sim.Story(sim.Setup{Replicas: 2},
+		sim.Event{Kind: "pause", Nodes: []int{1}, For: 3800 * ms},
+		sim.Event{At: 400 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 2800 * ms}))
+}

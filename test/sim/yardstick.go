@@ -92,10 +92,22 @@ func (t *trial) transitTime(now time.Duration) time.Duration { return t.transitT
 func (t *trial) transitTimeIn(s span) (transit time.Duration) {
 	for _, x := range t.exposures {
 		if s.overlaps(span{x.from, x.to + t.setup.pace(4*time.Second)}) {
-			transit += t.setup.timeout() + 2*x.By
+			transit += t.setup.timeout() + 2*x.By + t.lastCopyDelay(x)
 		}
 	}
 	return transit
+}
+
+// lastCopyDelay returns how long the last copy of a crashed owner may have waited for its paused standby.
+func (t *trial) lastCopyDelay(pause *exposure) time.Duration {
+	if !pause.is(paused) || !pause.hitsAHolder {
+		return 0
+	}
+	endsOwner := func(x *exposure) bool { return x.crashes() && x.hitsAHolder && pause.lasted.contains(x.from) }
+	if !slices.ContainsFunc(t.exposures, endsOwner) {
+		return 0
+	}
+	return pause.lasted.length()
 }
 
 // least returns the tokens that a limit must have used when the owner decides a call.
