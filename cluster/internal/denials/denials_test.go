@@ -144,12 +144,21 @@ func TestLateAnswerToABlockDoesntUndoAReset(t *testing.T) {
 // After any changes, Recall denies nothing that the owner would allow. Right after a Settle it knows a block, and
 // a used-up key if the algorithm lets it tell.
 func TestRecallAfterRandomChanges(t *testing.T) {
-	for kind, knowsUsedUp := range map[limit.Kind]bool{limit.TokenBucket: true, limit.FixedWindow: true, limit.SlidingWindow: false} {
+	for kind, knowsUsedUp := range map[limit.Kind]bool{
+		limit.TokenBucket: true, limit.LeakyBucket: true, limit.FixedWindow: true, limit.SlidingWindow: false, limit.SlidingLog: false,
+	} {
 		for seed := range uint64(40) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			part := func(id uint64, per time.Duration) limit.Part {
 				count := 1 + rng.Int64N(10)
-				return limit.Part{ID: id, Spec: limit.Spec{Kind: kind, Count: count, Per: int64(per), Burst: count}}
+				spec := limit.Spec{Kind: kind, Count: count, Per: int64(per), Burst: count}
+				switch kind {
+				case limit.TokenBucket, limit.LeakyBucket:
+					spec.Burst = 1 + rng.Int64N(10)
+				case limit.FixedWindow:
+					spec.Aligned = rng.IntN(2) == 0
+				}
+				return limit.Part{ID: id, Spec: spec}
 			}
 			rule, err := limit.NewRule([]limit.Part{part(1, time.Hour), part(2, 3*time.Hour)}[:1+seed%2], 0)
 			if err != nil {
