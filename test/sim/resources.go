@@ -23,8 +23,7 @@ const (
 )
 
 func (r *round) checkResources() {
-	synctest.Wait()
-	living, goroutines := r.living(), countGoroutines()
+	living, goroutines := r.living(), r.countLastingGoroutines()
 	// The remembered answers of a member that has vanished last for a minute or two, and so do dead streams.
 	recent := len(r.where(func(p *process) bool { return p.life.to >= r.now()-2*time.Minute }))
 	connected, bucketBytes := len(living)-1, r.keyBytes
@@ -69,6 +68,24 @@ func label(p *process) string {
 
 // labelledStacks matches a group of equal goroutines in a profile.
 var labelledStacks = regexp.MustCompile(`(?m)^(\d+) @.*\n# labels: \{"` + processLabel + `":"(\w+)"`)
+
+// countLastingGoroutines returns the fewest goroutines that each label has at some moments. Between regions, pings and
+// other periodic calls are often under way, and each has goroutines at both ends. At the return, all are waiting.
+func (r *round) countLastingGoroutines() map[string]int {
+	synctest.Wait()
+	fewest := countGoroutines()
+	if r.setup.Distance == 0 {
+		return fewest
+	}
+	for range 2 {
+		time.Sleep(3 * r.setup.Distance) // longer than a call
+		synctest.Wait()
+		for label, n := range countGoroutines() {
+			fewest[label] = min(fewest[label], n)
+		}
+	}
+	return fewest
+}
 
 // countGoroutines returns the number of goroutines for each label.
 func countGoroutines() map[string]int {
