@@ -124,6 +124,7 @@ const (
 	PartitionMessage_REPORTS_CHARGED PartitionMessage_Kind = 104 // answers SEND_REPORTS
 	PartitionMessage_NOT_OWNER       PartitionMessage_Kind = 105 // answers SEND_REPORTS
 	PartitionMessage_NO_ROOM         PartitionMessage_Kind = 106 // answers COPY_BUCKETS
+	PartitionMessage_OTHER_OWNER     PartitionMessage_Kind = 107 // answers COPY_BUCKETS: the sender is an owner itself, or has a later copy
 )
 
 // Enum value maps for PartitionMessage_Kind.
@@ -148,6 +149,7 @@ var (
 		104: "REPORTS_CHARGED",
 		105: "NOT_OWNER",
 		106: "NO_ROOM",
+		107: "OTHER_OWNER",
 	}
 	PartitionMessage_Kind_value = map[string]int32{
 		"UNKNOWN":         0,
@@ -169,6 +171,7 @@ var (
 		"REPORTS_CHARGED": 104,
 		"NOT_OWNER":       105,
 		"NO_ROOM":         106,
+		"OTHER_OWNER":     107,
 	}
 )
 
@@ -677,6 +680,7 @@ type PartitionMessage struct {
 	Leaving       bool                   `protobuf:"varint,15,opt,name=leaving,proto3" json:"leaving,omitempty"`                                 // SEND_REPORTS: the sender is leaving
 	Safe          bool                   `protobuf:"varint,16,opt,name=safe,proto3" json:"safe,omitempty"`                                       // REPORTS_CHARGED, NOT_OWNER: the partition no longer depends on the receiver
 	AllHadOwners  bool                   `protobuf:"varint,17,opt,name=all_had_owners,json=allHadOwners,proto3" json:"all_had_owners,omitempty"` // the sender knows that the first start of the cluster is over
+	Standby       bool                   `protobuf:"varint,18,opt,name=standby,proto3" json:"standby,omitempty"`                                 // REPORTS_CHARGED: the sender counts on the receiver's copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -826,6 +830,13 @@ func (x *PartitionMessage) GetSafe() bool {
 func (x *PartitionMessage) GetAllHadOwners() bool {
 	if x != nil {
 		return x.AllHadOwners
+	}
+	return false
+}
+
+func (x *PartitionMessage) GetStandby() bool {
+	if x != nil {
+		return x.Standby
 	}
 	return false
 }
@@ -2304,7 +2315,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\tboth_ways\x18\x02 \x01(\bR\bbothWays\"O\n" +
 	"\x05Batch\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x06R\x02to\x126\n" +
-	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\xe5\x06\n" +
+	"\bmessages\x18\x02 \x03(\v2\x1a.shoal.v1.PartitionMessageR\bmessages\"\x90\a\n" +
 	"\x10PartitionMessage\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.shoal.v1.PartitionMessage.KindR\x04kind\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -2324,7 +2335,8 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\thad_owner\x18\x0e \x01(\bR\bhadOwner\x12\x18\n" +
 	"\aleaving\x18\x0f \x01(\bR\aleaving\x12\x12\n" +
 	"\x04safe\x18\x10 \x01(\bR\x04safe\x12$\n" +
-	"\x0eall_had_owners\x18\x11 \x01(\bR\fallHadOwners\"\xa1\x02\n" +
+	"\x0eall_had_owners\x18\x11 \x01(\bR\fallHadOwners\x12\x18\n" +
+	"\astandby\x18\x12 \x01(\bR\astandby\"\xb2\x02\n" +
 	"\x04Kind\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\f\n" +
 	"\bTRANSFER\x10\x01\x12\t\n" +
@@ -2349,7 +2361,8 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\fSEND_REPORTS\x10g\x12\x13\n" +
 	"\x0fREPORTS_CHARGED\x10h\x12\r\n" +
 	"\tNOT_OWNER\x10i\x12\v\n" +
-	"\aNO_ROOM\x10j\"E\n" +
+	"\aNO_ROOM\x10j\x12\x0f\n" +
+	"\vOTHER_OWNER\x10k\"E\n" +
 	"\aVersion\x12\x18\n" +
 	"\acounter\x18\x01 \x01(\x04R\acounter\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x06R\vincarnation\"p\n" +

@@ -182,6 +182,16 @@ var singleBugs = []bug{
 		"test/sim", "TestRows/split",
 	},
 	{
+		"a second owner acknowledges a copy that it ignores", partition + "copies.go",
+		"return otherOwner", "return 0",
+		"cluster/internal/partition", "TestRandomScripts/a_split",
+	},
+	{
+		"a standby drops the sibling on which its owner counts", partition + "confirm.go",
+		"return m.isStandby && !p.history().contains(s.position)", "return false",
+		"cluster/internal/partition", "TestRandomScripts/a_split",
+	},
+	{
 		"siblings are merged before the reports", partition + "reports.go",
 		"\tfor _, r := range all {", "\tp.mergeSiblings()\n\tfor _, r := range all {",
 		"cluster/internal/partition", "TestScripts/27_reports_before_siblings",

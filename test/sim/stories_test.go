@@ -68,6 +68,18 @@ func TestOtherPromises(t *testing.T) {
 	})
 }
 
+// After a split, a partition has two owners for a moment, and both send copies.
+func TestCrashAfterSplit(t *testing.T) {
+	sim.Long(t)
+	schedules := map[string]sim.Schedule{}
+	for delay := 150 * ms; delay <= 450*ms; delay += 100 * ms {
+		schedules[delay.String()] = sim.Story(sim.Setup{Replicas: 3, Zones: 3},
+			sim.Event{Kind: "split", Nodes: []int{2}, For: 4500 * ms},
+			sim.Event{At: 4500*ms + delay, Kind: "kill", Nodes: []int{1}})
+	}
+	checkAll(t, schedules)
+}
+
 func TestMembersChange(t *testing.T) {
 	sim.Check(t, sim.Story(sim.Setup{Replicas: 3},
 		sim.Event{Kind: "join", Nodes: []int{4}},

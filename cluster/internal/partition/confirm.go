@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -87,6 +88,7 @@ func (p *partition) receiveReports(m *Message) (answer Message) {
 	p.keepSiblings(m.siblings...)
 	p.counts.Reported += p.chargeAndMerge(m.reports)
 	answer.Kind, answer.ancestry, answer.isSafe = reportsCharged, p.ancestry, p.isSafeWithout(m)
+	answer.isStandby = p.standby.replica == m.From
 	answer.lastReports.Raise(m.From, p.lastReports[m.From])
 	return answer
 }
@@ -121,8 +123,8 @@ func (p *partition) receiveConfirmation(m *Message) {
 	if p.retention != released {
 		p.keepUnlessIn(m.history())
 	}
-	p.siblings = p.siblingsBeyond(m.history())
-	lacksSiblings := len(p.siblings) > 0
+	p.confirmSiblings(m)
+	lacksSiblings := p.hasUnconfirmedSibling()
 	if lacksSiblings && !p.asking.lacksSiblings {
 		p.asking.start(p.now)
 	}
@@ -145,6 +147,36 @@ func (p *partition) receiveConfirmation(m *Message) {
 		}
 		p.release()
 	}
+}
+
+// confirmSiblings marks the siblings that the owner has, and drops those that would survive its crash.
+func (p *partition) confirmSiblings(m *Message) {
+	var kept []sibling
+	for _, s := range p.siblings {
+		s.isConfirmed = m.history().contains(s.position)
+		if !s.isConfirmed || p.isLastBackup(s, m) {
+			kept = append(kept, s)
+		}
+	}
+	p.siblings = kept
+}
+
+// isLastBackup reports whether only the owner would have the charges of a sibling that it has confirmed with m.
+func (p *partition) isLastBackup(s sibling, m *Message) bool {
+	switch {
+	case s.snapshot != "":
+		return false // the storage has it
+	case p.incomplete:
+		return false // there is no room for a copy, so the sibling would stay for ever, outside the memory limit
+	case !m.isSafe:
+		return true
+	}
+	// The owner may count on our copy, although a second owner has overwritten or dropped it (script 31).
+	return m.isStandby && !p.history().contains(s.position)
+}
+
+func (p *partition) hasUnconfirmedSibling() bool {
+	return slices.ContainsFunc(p.siblings, func(s sibling) bool { return !s.isConfirmed })
 }
 
 // receiveNotOwner handles the answer of a replica that isn't the owner. A substitute has kept the siblings.
@@ -179,7 +211,7 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 			u.Needed++
 		case p.notes.IsWaiting():
 			u.Unreported++
-		case p.retention == untilSafe:
+		case p.needsConfirmation():
 			u.Unsafe++
 		}
 	}
@@ -189,5 +221,5 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 
 // isNeeded reports whether the replica has buckets of the partition that no owner is known to have.
 func (p *partition) isNeeded() bool {
-	return p.handoff.State() != handoff.None || p.retention.awaitsConfirmation() || len(p.siblings) > 0
+	return p.handoff.State() != handoff.None || p.retention.awaitsConfirmation() || p.hasUnconfirmedSibling()
 }

@@ -172,7 +172,9 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	next.seq++
 	switch {
 	case p.isOwner(), !c.position.after(p.position):
-		return 0 // a late copy from a former owner
+		// A former owner ignores the answer. But after a split the sender may be a second owner. If it took its copy
+		// for delivered, it would tell its real standby to drop the only other one (script 30).
+		return otherOwner
 	case p.isSending():
 		// The copy has overtaken the answer to our transfer. Until that comes, we must be able to
 		// repeat the transfer.

@@ -151,11 +151,11 @@ func (p *partition) suspend() {
 // viewChanged must follow each change of the placement.
 func (p *partition) viewChanged() {
 	p.handoff.ViewChanged(p.view)
-	p.standby.isPlanned = false
+	p.standby.isPlanned, p.standby.retryAt = false, 0
 	p.room = room{declined: p.room.declined}
 	for i := range p.siblings {
 		s := &p.siblings[i]
-		s.isTooBig = false
+		s.isTooBig, s.isConfirmed = false, false
 		if p.view.HasDeparted(s.holder) {
 			s.holder = 0
 		}

@@ -3,12 +3,15 @@
 package partition
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
 var randomScripts = flag.Uint64("partition.scripts", 1000, "the number of random scripts for each kind of trouble")
@@ -27,6 +30,7 @@ const (
 // TestRandomScripts checks the laws of counting, which no single replica can check:
 //
 //   - No buckets ever have a charge twice.
+//   - Until a crash, two replicas have the first charge at every moment. So any one of them could crash.
 //   - Without a crash or a split, the owner has all charges in the end.
 //   - With one, it has all charges from before the trouble. It has no less than a side of a split or a snapshot had.
 //
@@ -55,6 +59,8 @@ type randomScript struct {
 	apart map[*member]bool // one side of a split
 	costs []int64          // of the next requests
 	total int64            // of all requests so far
+
+	mayLackCopy bool // a replica has crashed, or leaves an owner that knows no other member
 }
 
 // firstCost is that of the request before the trouble. It is larger than all others together, so it stays in a merge.
@@ -62,16 +68,11 @@ const firstCost = 1e6
 
 // write plays a random script, and returns the first law that it breaks, or "".
 func (s *randomScript) write(worst trouble) (problem string) {
-	s.afterStep = func() {
-		for _, m := range s.living() {
-			if problem == "" && strings.ContainsAny(fmt.Sprint(m.used), "23456789") {
-				problem = fmt.Sprintf("%s has a charge twice in %d", m.name, m.used)
-			}
-		}
-	}
 	s.begin()
+	s.afterStep = func() { problem = cmp.Or(problem, s.checkStep()) }
 	s.someSteps()
 	var least int64 = firstCost
+	s.mayLackCopy = worst == oneCrash || worst == oneRestore
 	switch worst {
 	case oneCrash:
 		s.exit(s.anyOf(s.ring))
@@ -99,6 +100,32 @@ func (s *randomScript) write(worst trouble) (problem string) {
 		return "the replicas don't come to rest"
 	}
 	return ""
+}
+
+// checkStep returns a law that is broken at this moment, or "".
+func (s *randomScript) checkStep() (problem string) {
+	hasFirstCharge := func(s sibling) bool { return number(string(s.buckets)) >= firstCost }
+	var holders []string
+	for _, m := range s.living() {
+		s.mayLackCopy = s.mayLackCopy || s.isLeftAlone(m)
+		if strings.ContainsAny(fmt.Sprint(m.used), "23456789") {
+			return fmt.Sprintf("%s has a charge twice in %d", m.name, m.used)
+		}
+		if m.used >= firstCost || slices.ContainsFunc(m.table.partitions[0].siblings, hasFirstCharge) {
+			holders = append(holders, m.name)
+		}
+	}
+	if len(holders) < 2 && !s.mayLackCopy {
+		s.printf("only %v has the first charge", holders)
+		return "the first charge was left without a copy"
+	}
+	return ""
+}
+
+// isLeftAlone reports whether m is an owner that knows other members, but only ones that leave.
+func (s *randomScript) isLeftAlone(m *member) bool {
+	stays := func(id replica.Incarnation) bool { return id != m.table.Self && !s.members[id-1].leaves }
+	return m.isOwner && len(m.table.view.Members) > 1 && !slices.ContainsFunc(m.table.view.Members, stays)
 }
 
 func (s *randomScript) line(format string, args ...any) {

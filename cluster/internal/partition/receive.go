@@ -55,6 +55,8 @@ func (p *partition) receive(m *Message) (answer Message) {
 		p.repeatCopy(m.From)
 	case noRoom:
 		p.replaceFullStandby(m.From)
+	case otherOwner:
+		p.postponeCopies(m.From)
 
 	case sendReports:
 		answer = p.receiveReports(m)
@@ -70,7 +72,7 @@ func (p *partition) receive(m *Message) (answer Message) {
 // must not cause a look at all partitions.
 func (p *partition) isDueAfter(received handoff.Kind) bool {
 	switch received {
-	case copyBuckets, dropCopy, sendAgain, noRoom, sendReports:
+	case copyBuckets, dropCopy, sendAgain, noRoom, otherOwner, sendReports:
 		return len(p.siblings) > 0 || p.room.successor != 0 || p.view.Leaving
 	case reportsCharged, notOwner: // the next question has its time
 		return p.room.successor != 0

@@ -12,7 +12,7 @@ import (
 //   - a replica that was taken for dead, or whose copy no claim has found;
 //   - a snapshot.
 //
-// All are treated alike. The replica that has a sibling keeps it until the owner's history contains it,
+// All are treated alike. The replica that has a sibling keeps it until the owner and its standby have it,
 // and sends it along with its reports or its consent. The owner ignores a sibling that it contains already,
 // so an old copy undoes no refund and no reset. Otherwise the larger consumption stays.
 type sibling struct {
@@ -21,6 +21,8 @@ type sibling struct {
 	snapshot string              // its name, if this replica has loaded the sibling from a snapshot
 	holder   replica.Incarnation // the replica that sent the sibling and keeps it until it is safe, or 0
 	isTooBig bool                // this replica has tried to pass the partition on, because the sibling didn't fit
+
+	isConfirmed bool // the owner has it, but may be the only one
 }
 
 // keepUnlessIn makes a sibling of the buckets, unless a history contains them. It must be called before

@@ -22,6 +22,7 @@ type standby struct {
 	replica   replica.Incarnation // 0 until a whole copy is on its way
 	since     clock.Instant       // the time since which no replica has a whole copy, or 0
 	isPlanned bool                // the present view plans this standby, so only its silence can change it
+	retryAt   clock.Instant       // the earliest time of the next whole copy; see postponeCopies
 }
 
 // hasCopyIn reports whether the standby is a member, and has a whole copy.
@@ -49,6 +50,9 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	p := &t.partitions[i]
 	if !p.isOwner() {
 		return false
+	}
+	if now < p.standby.retryAt {
+		return true
 	}
 	defer t.check(p)
 	to, isPlanned := p.bestStandby()
@@ -105,6 +109,17 @@ func (p *partition) loseStandby() {
 		since = cmp.Or(since, box.sending.since, box.since)
 	}
 	p.standby = standby{since: cmp.Or(since, p.now)}
+}
+
+// postponeCopies gives up a standby that has refused a copy, because there are two owners. Their merge ends the
+// wait, and so does a change of the view.
+func (p *partition) postponeCopies(refuser replica.Incarnation) {
+	if p.standby.replica != refuser {
+		return
+	}
+	p.loseStandby()
+	p.standby.retryAt = p.now.Add(transferDelay)
+	p.CopiesDue()
 }
 
 // replaceFullStandby looks for a standby with room. If all members have refused, the last one stays.

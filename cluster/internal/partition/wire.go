@@ -23,6 +23,7 @@ const (
 	dropCopy       = handoff.Kind(pb.PartitionMessage_DROP_COPY)
 	sendAgain      = handoff.Kind(pb.PartitionMessage_SEND_AGAIN)
 	noRoom         = handoff.Kind(pb.PartitionMessage_NO_ROOM)
+	otherOwner     = handoff.Kind(pb.PartitionMessage_OTHER_OWNER)
 	sendReports    = handoff.Kind(pb.PartitionMessage_SEND_REPORTS)
 	reportsCharged = handoff.Kind(pb.PartitionMessage_REPORTS_CHARGED)
 	notOwner       = handoff.Kind(pb.PartitionMessage_NOT_OWNER)
@@ -45,6 +46,7 @@ type Message struct {
 	allHadOwners bool // see shared.allHadOwners
 	isLeaving    bool // sendReports: about the sender
 	isSafe       bool // reportsCharged, notOwner: the partition no longer depends on the receiver
+	isStandby    bool // reportsCharged: the sender counts on the receiver's copy
 }
 
 // NewBatch returns a batch without messages.
@@ -81,6 +83,7 @@ func (e *encoder) appendMessage(batch []byte, m *Message, now clock.Instant) []b
 		AllHadOwners: m.allHadOwners,
 		Leaving:      m.isLeaving,
 		Safe:         m.isSafe,
+		Standby:      m.isStandby,
 	}
 	for _, r := range m.reports {
 		w.Reports = append(w.Reports, r.Encode(now))
@@ -135,6 +138,7 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clo
 		allHadOwners: w.AllHadOwners,
 		isLeaving:    w.Leaving,
 		isSafe:       w.Safe,
+		isStandby:    w.Standby,
 	}
 	for _, encoded := range w.Reports {
 		r, err := reports.Decode(encoded, from, now)
