@@ -171,7 +171,7 @@ func (p *partition) isLastBackup(s sibling, m *Message) bool {
 	case !m.isSafe:
 		return true
 	}
-	// The owner may count on our copy, although a second owner has overwritten or dropped it (script 31).
+	// The owner may count on our copy, although a second owner has overwritten it (script 31).
 	return m.isStandby && !p.history().contains(s.position)
 }
 

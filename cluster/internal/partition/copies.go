@@ -171,7 +171,7 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	next := p.position
 	next.seq++
 	switch {
-	case p.isOwner(), !c.position.after(p.position):
+	case p.isOwner(), !p.givesWayTo(c):
 		// A former owner ignores the answer. But after a split the sender may be a second owner. If it took its copy
 		// for delivered, it would tell its real standby to drop the only other one (script 30).
 		return otherOwner
@@ -195,6 +195,13 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	return 0
 }
 
+// givesWayTo reports whether a copy may overwrite the buckets. Incomplete buckets never become a sibling, so the owner
+// of another term would never get past their position (script 33).
+func (p *partition) givesWayTo(c *bucketCopy) bool {
+	isOtherTerm := c.position.term != p.position.term
+	return c.position.after(p.position) || p.incomplete && isOtherTerm
+}
+
 // receiveDrop gives up a copy, because the owner has another standby. The result is that of receiveCopy.
 func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
 	p.hadOwner = true
@@ -203,11 +210,16 @@ func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
 		return 0 // a late message from a former owner
 	case p.handoff.State() != handoff.None:
 		return sendAgain // we don't know yet that our ownership has ended
+	case p.hasBucketsBeyond(owner.history()):
+		// The sender may be a second owner, while the first one counts on this copy (script 32). The merge of the
+		// sibling brings another dropCopy.
+		p.keepUnlessIn(owner.history())
+		p.freshness = stale
+		return 0
 	case p.retention != released:
 		p.freshness = obsolete
 		return 0
 	}
-	p.keepUnlessIn(owner.history())
 	p.discard()
 	return 0
 }

@@ -156,6 +156,10 @@ func (s *randomScript) split() (count int64) {
 	}
 	s.apart = nil
 	s.line("heal")
+	for _, i := range s.Perm(len(s.ring))[:s.IntN(len(s.ring)+1)] { // the news spreads while the owners send copies
+		s.tell(s.ring[i])
+		s.line("run %dms", 50*s.IntN(2))
+	}
 	return count
 }
 

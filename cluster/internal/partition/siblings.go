@@ -28,10 +28,14 @@ type sibling struct {
 // keepUnlessIn makes a sibling of the buckets, unless a history contains them. It must be called before
 // they are overwritten or discarded.
 func (p *partition) keepUnlessIn(h history) {
-	isWorthKeeping := !p.isBlank() && !p.incomplete
-	if isWorthKeeping && !h.contains(p.position) {
+	if p.hasBucketsBeyond(h) {
 		p.keepSiblings(sibling{bucketCopy: p.copyWithNotes(), time: p.now})
 	}
+}
+
+// hasBucketsBeyond reports whether the buckets are a complete copy that a history lacks.
+func (p *partition) hasBucketsBeyond(h history) bool {
+	return !p.isBlank() && !p.incomplete && !h.contains(p.position)
 }
 
 // keepSiblings keeps siblings for the owner. Of a sibling and its descendant, only the descendant stays.
