@@ -62,6 +62,10 @@ func TestOtherPromises(t *testing.T) {
 		"a day ends during a takeover": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "midnight", For: 1500 * ms},
 			sim.Event{At: 1000 * ms, Kind: "kill", Nodes: []int{2}}),
+		"a full log refunds a charge that it had no room for": {Seed: 120166, Setup: sim.Setup{Replicas: 5, MinReplicas: 2, Hurried: true, Light: true}, Bursts: []sim.Burst{{
+			{Kind: "forgotten streams", Nodes: []int{3}},
+			{At: 284 * ms, Kind: "change limit", Nodes: []int{4}},
+		}}},
 		"calendars follow a corrected clock": sim.Story(sim.Setup{Replicas: 3, Idle: true},
 			sim.Event{Kind: "clocks corrected", By: 6 * time.Hour},
 			sim.Event{At: 1000 * ms, Kind: "kill", Nodes: []int{2}}),

@@ -179,12 +179,9 @@ func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int6
 		if isRefund && ch.possible.overlaps(c.span) || !isRefund && ch.index < c.index && counts(ch) {
 			charges = append(charges, tokensAt{ch.tokens, ch.made.from})
 		}
-		// A token bucket can't tell whether the tokens of a charge in vain have come back before their refund, and a
-		// log whether it had room for them.
-		mayRefundOthers := !isQuota(l) && (isSteady(l) || l.Algorithm == bucket.SlidingLog)
 		wasLate := ch.Degraded || ch.length() >= t.setup.timeout()/4
 		isRefundedLate := ch.isRefused() && wasLate || ch.hasHungUp()
-		if mayRefundOthers && isRefundedLate && ch.from <= c.to {
+		if isRefundedLate && ch.from <= c.to && t.mayRefundOthers(l, ch) {
 			charges = append(charges, tokensAt{-ch.tokens, min(c.to, t.after(ch.call, ch.to, t.reportTime()))})
 		}
 	}
@@ -193,6 +190,17 @@ func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int6
 		return min(least, l.Capacity()) // a log has no debt
 	}
 	return least
+}
+
+// mayRefundOthers reports whether the late refund of a charge in vain may free other tokens. A token bucket can't tell
+// whether its tokens have come back before, and a log whether it had room for them.
+func (t *trial) mayRefundOthers(l bucket.Limit, ch *charge) bool {
+	isLog := l.Algorithm == bucket.SlidingLog
+	if !isQuota(l) {
+		return isSteady(l) || isLog
+	}
+	mayBeReported := slices.ContainsFunc(t.exposures, func(x *exposure) bool { return x.touches(ch.call) && x.overlaps(ch.span) })
+	return isLog && mayBeReported
 }
 
 // most returns the tokens that the charges of a time may have used at the time now, without the call c.
