@@ -25,9 +25,8 @@ type trial struct {
 // exposure is an outage, as one key meets it.
 type exposure struct {
 	*outage
-	holders       []string // the planned owners and standbys from the beginning of the episode to that of the outage
-	actualHolders []string // see outage.holdersOf
-	hitsAHolder   bool     // one of those, or a later one
+	holders     []string // the planned owners and standbys from the beginning of the episode to that of the outage
+	hitsAHolder bool     // one of those, or a later one
 }
 
 // loss is a time in which a key may lose all copies of its buckets.
@@ -48,7 +47,7 @@ func (h *history) newTrial(k *key) *trial {
 		holders := h.holders(k, func(v *view) bool { return v.overlaps(span{o.episode.from, o.from}) })
 		actual := o.holdersOf(k)
 		hitsAHolder := o.Nodes == nil || k.workload.isAnyKey || slices.ContainsFunc(slices.Concat(later, actual), o.hits)
-		t.exposures = append(t.exposures, &exposure{o, holders, actual, hitsAHolder})
+		t.exposures = append(t.exposures, &exposure{o, holders, hitsAHolder})
 	}
 	t.findLosses()
 	t.findCharges()
@@ -182,7 +181,7 @@ func (t *trial) hitsActualHolders(crash *exposure) bool {
 		if !t.isRecentCrash(first.outage, crash) {
 			continue
 		}
-		crashed := t.crashedWith(crash, first.actualHolders)
+		crashed := t.crashedWith(crash, first.holdersOf(t.key))
 		areTwo := t.spansZones(crashed) || mayShareZone && len(crashed) > 1
 		if areTwo && slices.ContainsFunc(crashed, crash.hits) {
 			return true
