@@ -74,19 +74,20 @@ func (g group) needsLook() bool {
 		return false
 	}
 	hasOtherKey := func(c bucket.Charge) bool { return c.Key != g.charges[0].Key }
-	return slices.ContainsFunc(g.charges, hasOtherKey) ||
-		slices.ContainsFunc(g.charges, g.wasDenied) ||
-		slices.ContainsFunc(g.charges, g.mayBeDegraded)
+	isInDoubt := func(c bucket.Charge) bool {
+		key := g.node.digest(c.Rule, c.Key)
+		return g.wasDenied(key) || g.mayBeDegraded(key)
+	}
+	return slices.ContainsFunc(g.charges, hasOtherKey) || slices.ContainsFunc(g.charges, isInDoubt)
 }
 
-// mayBeDegraded reports whether there is a sign that the owner won't decide a charge. Then a refund can fail.
-func (g group) mayBeDegraded(c bucket.Charge) bool {
+// mayBeDegraded reports whether there is a sign that the owner won't decide about a key. Then a refund can fail.
+func (g group) mayBeDegraded(key store.Digest) bool {
 	n := g.node
-	return n.doubts.wasDegraded(n.now()) || !n.reachesOwner(n.digest(c.Rule, c.Key).Partition())
+	return n.doubts.wasDegraded(n.now()) || !n.reachesOwner(key.Partition())
 }
 
-func (g group) wasDenied(c bucket.Charge) bool {
-	key := g.node.digest(c.Rule, c.Key)
+func (g group) wasDenied(key store.Digest) bool {
 	return g.node.doubts.wasDenied(key, g.node.now()) || g.node.denials.Has(key)
 }
 
@@ -109,7 +110,7 @@ func (g group) take(ctx context.Context, c bucket.Charge) (bucket.Decision, erro
 
 // look is Peek, but spares the owner of a key with slack until the key is denied.
 func (g group) look(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
-	if rule := g.node.InForce(c.Rule, c.Key); rule.Slack() > 0 && !g.wasDenied(c) {
+	if rule := g.node.InForce(c.Rule, c.Key); rule.Slack() > 0 && !g.wasDenied(g.node.digest(c.Rule, c.Key)) {
 		return newDecision(rule, store.Verdict{Allowed: true, BySlack: true}), nil
 	}
 	return g.node.Peek(ctx, c.Rule, c.Key, c.Tokens)

@@ -318,7 +318,7 @@ var singleBugs = []bug{
 	},
 	{
 		"TakeAll forgets denials", "cluster/take_all.go",
-		`slices.ContainsFunc(g.charges, g.wasDenied)`, `false`,
+		`g.wasDenied(key) || `, ``,
 		"test/cluster", "TestRetriesCostNoQuota",
 	},
 	{
