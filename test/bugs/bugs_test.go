@@ -362,6 +362,11 @@ var singleBugs = []bug{
 		"test/sim", "TestRegressions/a_replica_that_crashed",
 	},
 	{
+		"new replicas put each other on probation", "cluster/internal/membership/probation.go",
+		`if m.areAllNew(takers) {`, `if false {`,
+		"test/sim", "TestWorkersOutliveRestart",
+	},
+	{
 		"a new owner doesn't ask the workers", partition + "claim.go",
 		`if len(p.view.AskOnly) > 0 {`, `if false {`,
 		"test/cluster", "TestNewOwnerKnowsTheSlotsOfWorkers",

@@ -179,8 +179,6 @@ func (t *trial) forgottenAt(ch *charge) time.Duration {
 		switch {
 		case ch.from <= l.gone && ch.copied > l.savedBy:
 			at = min(at, l.from)
-		case !l.isLogged && t.setup.Workers > 0 && span{l.gone, l.gone + t.setup.pace(time.Second)}.contains(ch.from):
-			at = min(at, ch.from) // new replicas that meet a worker before each other count apart, as in a split
 		case ch.from > l.gone && ch.from <= l.to && t.setup.Disks != "":
 			at = min(at, l.to) // of the new count and the saved one, only the larger stays
 		}

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -80,6 +81,21 @@ func TestCrashAfterSplit(t *testing.T) {
 		schedules[delay.String()] = sim.Story(sim.Setup{Replicas: 3, Zones: 3},
 			sim.Event{Kind: "split", Nodes: []int{2}, For: 4500 * ms},
 			sim.Event{At: 4500*ms + delay, Kind: "kill", Nodes: []int{1}})
+	}
+	checkAll(t, schedules)
+}
+
+// The workers tell the new replicas of the old ones, so each new replica sees crashes before it meets the others.
+func TestWorkersOutliveRestart(t *testing.T) {
+	sim.Long(t)
+	schedules := map[string]sim.Schedule{}
+	for _, distance := range []time.Duration{30 * ms, 65 * ms, 120 * ms} {
+		for _, replicas := range []int{3, 4} {
+			setup := sim.Setup{Replicas: replicas, Workers: 2, Zones: 3, Distance: distance}
+			schedules[fmt.Sprint(replicas, " replicas, ", distance)] = sim.Story(setup,
+				sim.Event{Kind: "kill all"},
+				sim.Event{At: 6600 * ms, Kind: "kill all"})
+		}
 	}
 	checkAll(t, schedules)
 }

@@ -27,11 +27,13 @@ func (m *Membership) Formed() bool {
 // hasMetEstablished reports whether the roster has a member that is old enough to know the whole cluster. A younger
 // one proves nothing: replicas that start together meet each other at once, while a busy cluster has yet to answer.
 func (m *Membership) hasMetEstablished() bool {
+	return m.met.Load() && slices.ContainsFunc(m.Roster().Members, m.isEstablished)
+}
+
+// isEstablished reports whether a member can hold buckets, and has started at least formTime before the local replica.
+func (m *Membership) isEstablished(member *Member) bool {
 	started := m.known.ownMetadata().generation
-	isEstablished := func(member *Member) bool {
-		return !member.AskOnly && member.generation+uint64(formTime.Milliseconds()) <= started
-	}
-	return m.met.Load() && slices.ContainsFunc(m.Roster().Members, isEstablished)
+	return !member.AskOnly && member.generation+uint64(formTime.Milliseconds()) <= started
 }
 
 // hasSearchedEnough reports whether all seeds were tried, and the roster shows the result. A replica that has found

@@ -45,8 +45,7 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	if now < m.inCrashLoop {
 		length = loopProbationTime
 	}
-	var newcomers []*Member
-	hasOtherTaker := false
+	var newcomers, takers []*Member
 	for _, member := range next {
 		before := last.byID[member.ID]
 		age := now.Sub(member.seen)
@@ -61,11 +60,16 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		case startsAfterCrash, staysOnProbation:
 			newcomers = append(newcomers, member)
 		case before.Reachable():
-			hasOtherTaker = true
+			takers = append(takers, member)
 		}
 	}
-	if !hasOtherTaker {
+	if len(takers) == 0 {
 		return // or a leaver would find nobody to take its partitions
+	}
+	if m.areAllNew(takers) {
+		// After a restart of all, a replica with AskOnly still tells of the old ones, which then seem to crash. Each
+		// new replica would put the others on probation, and own every partition.
+		return
 	}
 	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !has(next, member.ID) })
 	forAll(m, "probing", newcomers, func(member *Member) {
@@ -73,6 +77,11 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		hasBuckets := shouldAsk && m.hasBuckets(last.byID[member.ID])
 		member.onProbation = !hasBuckets
 	})
+}
+
+// areAllNew reports whether the local replica and some members have only just started, and have nothing to take over.
+func (m *Membership) areAllNew(members []*Member) bool {
+	return m.age() < formTime && !slices.ContainsFunc(members, m.isEstablished) && !m.config.HasBuckets()
 }
 
 // holdingsKind is the kind of a call that asks for Config.HasBuckets.
