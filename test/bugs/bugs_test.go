@@ -363,7 +363,7 @@ var singleBugs = []bug{
 	},
 	{
 		"new replicas put each other on probation", "cluster/internal/membership/probation.go",
-		`if m.areAllNew(takers) {`, `if false {`,
+		`m.isNewCluster(last, next)`, `false`,
 		"test/sim", "TestWorkersOutliveRestart",
 	},
 	{

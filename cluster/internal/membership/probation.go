@@ -36,6 +36,11 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	}
 	now := m.config.Now()
 	for _, crashed := range m.crashed(last, next) {
+		if m.isPredecessor(crashed) && m.isNewCluster(last, next) {
+			// After a restart of all, a replica with AskOnly still tells of the old ones, which then seem to crash.
+			// Each new replica would put the others on probation, and own every partition.
+			continue
+		}
 		m.afterCrash = now.Add(crashMemory)
 		if crashed.isSuspect && now.Sub(crashed.seen) < crashMemory {
 			m.inCrashLoop = now.Add(crashMemory)
@@ -45,7 +50,8 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	if now < m.inCrashLoop {
 		length = loopProbationTime
 	}
-	var newcomers, takers []*Member
+	var newcomers []*Member
+	hasOtherTaker := false
 	for _, member := range next {
 		before := last.byID[member.ID]
 		age := now.Sub(member.seen)
@@ -60,16 +66,11 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		case startsAfterCrash, staysOnProbation:
 			newcomers = append(newcomers, member)
 		case before.Reachable():
-			takers = append(takers, member)
+			hasOtherTaker = true
 		}
 	}
-	if len(takers) == 0 {
+	if !hasOtherTaker {
 		return // or a leaver would find nobody to take its partitions
-	}
-	if m.areAllNew(takers) {
-		// After a restart of all, a replica with AskOnly still tells of the old ones, which then seem to crash. Each
-		// new replica would put the others on probation, and own every partition.
-		return
 	}
 	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !has(next, member.ID) })
 	forAll(m, "probing", newcomers, func(member *Member) {
@@ -79,9 +80,15 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	})
 }
 
-// areAllNew reports whether the local replica and some members have only just started, and have nothing to take over.
-func (m *Membership) areAllNew(members []*Member) bool {
-	return m.age() < formTime && !slices.ContainsFunc(members, m.isEstablished) && !m.config.HasBuckets()
+// isPredecessor reports whether a crashed member may be from before a restart, and not have started with this replica.
+func (m *Membership) isPredecessor(crashed *Member) bool {
+	return !crashed.Peer.Health().WasConnected || m.isEstablished(crashed)
+}
+
+// isNewCluster reports whether the local replica has just started, has no buckets, and reaches no established member.
+func (m *Membership) isNewCluster(last *Roster, next []*Member) bool {
+	isSurvivor := func(member *Member) bool { return m.isEstablished(member) && last.byID[member.ID].Reachable() }
+	return m.age() < formTime && !slices.ContainsFunc(next, isSurvivor) && !m.config.HasBuckets()
 }
 
 // holdingsKind is the kind of a call that asks for Config.HasBuckets.
