@@ -148,7 +148,7 @@ func testVolumes(t *testing.T) {
 	}
 	a := deploy(t, "statefulset/shoal", "-k", "deploy")
 	tr := traffic.Exhaust(t, a.service)
-	a.kubectl("delete", "pods", "-l", "app=shoal")
+	a.kubectl("delete", "pods", "-l", "app=shoal", "--wait=false") // kubectl can wait for ever if a new pod has the same name
 	a.awaitPods(3)
 	tr.Judge()
 }
