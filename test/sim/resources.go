@@ -35,7 +35,7 @@ func (r *round) checkResources() {
 		answerBytes = max(answerBytes, peerBytes/2*recent*(recent-1))
 	}
 	if r.flooded.Load() {
-		bucketBytes = int(r.setup.MemoryMiB << 20)
+		bucketBytes = int(r.setup.MemoryMiB<<20) * 9 / 8 // with the shared buckets, as in docs/security.md
 	}
 	for _, p := range living {
 		if n, bound := goroutines[label(p)], ownGoroutines+peerGoroutines*connected; n > bound {
