@@ -5,7 +5,7 @@
 //
 // Real processes also share their machine. A process that gets no CPU time is a silent owner to the
 // others, so starvation is a fault like those that a test causes, with its row in the table. That row
-// excuses only degraded decisions: what owners admit is judged as exactly as on an idle machine.
+// excuses only degraded decisions. Beyond the limit, owners may admit only what the refunds of late denials free.
 package judge
 
 import (

@@ -136,6 +136,34 @@ func TestBounds(t *testing.T) {
 	}
 }
 
+// A late denial during a stall permits one token more, but all of them no more than comes back in that time.
+func TestRefundsOfLateDenials(t *testing.T) {
+	late := func(n int) []Request {
+		return slices.Repeat([]Request{{Span: Span{2800 * ms, 3000 * ms}, Outcome: Denied}}, n)
+	}
+	stall := []Span{{2800 * ms, 3000 * ms}}
+	for _, tt := range []struct {
+		name    string
+		per     time.Duration
+		denials []Request
+		stalls  []Span
+		may     int
+	}{
+		{"two late denials", time.Second, late(2), stall, 2},
+		{"many", time.Second, late(50), stall, 7}, // in the stall and the recovery
+		{"a quota", time.Hour, late(50), stall, 1},
+		{"denials in time", time.Second, some(50, 3000, Denied), stall, 0},
+		{"a stall at another time", time.Second, late(50), []Span{{1000 * ms, 1200 * ms}}, 0},
+	} {
+		for extra, want := range []string{"", "too many"} {
+			wantVerdict(t, tt.name, Run{
+				Limits: []bucket.Limit{{Count: 10, Per: tt.per}}, Replicas: 3, Stalls: tt.stalls,
+				Requests: slices.Concat(tt.denials, some(10+tt.may+extra, 3000, Allowed)),
+			}, want)
+		}
+	}
+}
+
 func TestDenialsAndTimes(t *testing.T) {
 	fault := func(s promise.Situation) []Fault { return []Fault{{s, Span{1000 * ms, 2000 * ms}}} }
 	reported := slices.Concat(degraded(some(20, 1500, Allowed)), degraded(some(80, 1500, Denied)))

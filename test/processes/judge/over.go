@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"math"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
@@ -13,7 +14,7 @@ const messageTime = 25 * time.Millisecond
 // judgeOver checks the admissions of the owners alone, and then all admissions.
 func (v *Verdict) judgeOver(k key) {
 	byOwners, when := k.over(k.where(func(r Request) bool { return r.Outcome == Allowed && !r.Degraded }))
-	ownersMay := k.ownersMay()
+	ownersMay := promise.Sum(k.ownersMay(), k.freedByRefunds())
 	if byOwners > ownersMay {
 		v.report(k, when, "owners admitted %d tokens too many, want at most %d", byOwners, ownersMay)
 	}
@@ -61,6 +62,20 @@ func (k key) ownersMay() (tokens int64) {
 		}
 	}
 	return tokens
+}
+
+// freedByRefunds returns the tokens of other requests that refunds may free at a starved owner. The standby can admit
+// a request that the owner denies late. Its report leaves out what has come back since, but the refund can't tell;
+// see "Refused requests and refunds" in docs/guarantees.md.
+func (k key) freedByRefunds() int64 {
+	isLateDenial := func(r Request) bool { return r.Outcome == Denied && r.length() >= minStall }
+	var tokens float64
+	for _, s := range k.starved {
+		refunds := k.where(func(r Request) bool { return isLateDenial(r) && r.touches(s) })
+		cameBack := float64(k.limit.Count) * float64(s.length()) / float64(k.limit.Per)
+		tokens += min(float64(len(refunds)), cameBack)
+	}
+	return int64(math.Ceil(tokens))
 }
 
 // uncopied returns the admissions that the standby may lack after a crash.
