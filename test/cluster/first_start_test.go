@@ -16,7 +16,6 @@ func TestCrashLoopAtFirstStart(t *testing.T) {
 		const replicas = 4
 		s := sim.New(t)
 		s.Net.SetLatency(10 * time.Millisecond)
-		s.Seeds = nil
 		for i := range replicas {
 			s.Seeds = append(s.Seeds, fmt.Sprint("10.0.0.", i+1, sim.GossipPort))
 		}
