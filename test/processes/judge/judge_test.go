@@ -142,6 +142,7 @@ func TestRefundsOfLateDenials(t *testing.T) {
 		return slices.Repeat([]Request{{Span: Span{2800 * ms, 3000 * ms}, Outcome: Denied}}, n)
 	}
 	stall := []Span{{2800 * ms, 3000 * ms}}
+	before, after := Span{0, 200 * ms}, Span{3010 * ms, 3210 * ms}
 	for _, tt := range []struct {
 		name    string
 		per     time.Duration
@@ -152,6 +153,8 @@ func TestRefundsOfLateDenials(t *testing.T) {
 		{"two late denials", time.Second, late(2), stall, 2},
 		{"many", time.Second, late(50), stall, 7}, // in the stall and the recovery
 		{"a quota", time.Hour, late(50), stall, 1},
+		{"long before", time.Second, append(some(10, 0, Allowed), Request{Span: before, Outcome: Denied}), []Span{before}, 0},
+		{"afterwards", time.Second, []Request{{Span: after, Outcome: Denied}}, []Span{after}, 0},
 		{"denials in time", time.Second, some(50, 3000, Denied), stall, 0},
 		{"a stall at another time", time.Second, late(50), []Span{{1000 * ms, 1200 * ms}}, 0},
 	} {

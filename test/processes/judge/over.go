@@ -14,13 +14,13 @@ const messageTime = 25 * time.Millisecond
 // judgeOver checks the admissions of the owners alone, and then all admissions.
 func (v *Verdict) judgeOver(k key) {
 	byOwners, when := k.over(k.where(func(r Request) bool { return r.Outcome == Allowed && !r.Degraded }))
-	ownersMay := promise.Sum(k.ownersMay(), k.freedByRefunds())
+	ownersMay := promise.Sum(k.ownersMay(), k.freedByRefunds(when))
 	if byOwners > ownersMay {
 		v.report(k, when, "owners admitted %d tokens too many, want at most %d", byOwners, ownersMay)
 	}
 
 	over, when := k.over(k.where(func(r Request) bool { return r.Outcome == Allowed }))
-	may := promise.Sum(ownersMay, k.othersMay())
+	may := promise.Sum(k.ownersMay(), k.freedByRefunds(when)+k.othersMay())
 	if over > may && byOwners <= ownersMay {
 		v.report(k, when, "%d tokens too many were admitted, want at most %d", over, may)
 	}
@@ -67,10 +67,14 @@ func (k key) ownersMay() (tokens int64) {
 // freedByRefunds returns the tokens of other requests that refunds may free at a starved owner. The standby can admit
 // a request that the owner denies late. Its report leaves out what has come back since, but the refund can't tell;
 // see "Refused requests and refunds" in docs/guarantees.md.
-func (k key) freedByRefunds() int64 {
+func (k key) freedByRefunds(excess Span) int64 {
+	fillTime := k.limit.Per * time.Duration(k.limit.Capacity()) / time.Duration(k.limit.Count)
 	isLateDenial := func(r Request) bool { return r.Outcome == Denied && r.length() >= minStall }
 	var tokens float64
 	for _, s := range k.starved {
+		if hasEffect := excess.touches(Span{s.From, s.To + reportTime + fillTime}); !hasEffect {
+			continue
+		}
 		refunds := k.where(func(r Request) bool { return isLateDenial(r) && r.touches(s) })
 		cameBack := float64(k.limit.Count) * float64(s.length()) / float64(k.limit.Per)
 		tokens += min(float64(len(refunds)), cameBack)
