@@ -1053,6 +1053,7 @@ type Sibling struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Copy          *Copy                  `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"`
 	Age           int64                  `protobuf:"varint,2,opt,name=age,proto3" json:"age,omitempty"`
+	Tried         []uint64               `protobuf:"fixed64,3,rep,packed,name=tried,proto3" json:"tried,omitempty"` // the owners that had no room for it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1099,6 +1100,13 @@ func (x *Sibling) GetAge() int64 {
 		return x.Age
 	}
 	return 0
+}
+
+func (x *Sibling) GetTried() []uint64 {
+	if x != nil {
+		return x.Tried
+	}
+	return nil
 }
 
 // Report has charges that a replica made without the owner. The owner charges each number once.
@@ -2383,10 +2391,11 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"incomplete\x1a>\n" +
 	"\x10LastReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"?\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"U\n" +
 	"\aSibling\x12\"\n" +
 	"\x04copy\x18\x01 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x10\n" +
-	"\x03age\x18\x02 \x01(\x03R\x03age\"F\n" +
+	"\x03age\x18\x02 \x01(\x03R\x03age\x12\x14\n" +
+	"\x05tried\x18\x03 \x03(\x06R\x05tried\"F\n" +
 	"\x06Report\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12$\n" +
 	"\x05notes\x18\x02 \x03(\v2\x0e.shoal.v1.NoteR\x05notes\"\xcb\x01\n" +

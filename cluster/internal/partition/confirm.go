@@ -162,14 +162,13 @@ func (p *partition) confirmSiblings(m *Message) {
 }
 
 // isLastBackup reports whether only the owner would have the charges of a sibling that it has confirmed with m.
+// A snapshot in the storage is no backup: nobody loads it again if a standby takes over with an older copy.
 func (p *partition) isLastBackup(s sibling, m *Message) bool {
 	switch {
-	case s.snapshot != "":
-		return false // the storage has it
-	case p.incomplete:
-		return false // there is no room for a copy, so the sibling would stay for ever, outside the memory limit
 	case !m.isSafe:
 		return true
+	case p.incomplete:
+		return false // there is no room for a copy, so the sibling would stay for ever, outside the memory limit
 	}
 	// The owner may count on our copy, although a second owner has overwritten it (script 31).
 	return m.isStandby && !p.history().contains(s.position)

@@ -155,7 +155,7 @@ func (p *partition) viewChanged() {
 	p.room = room{declined: p.room.declined}
 	for i := range p.siblings {
 		s := &p.siblings[i]
-		s.isTooBig, s.isConfirmed = false, false
+		s.isConfirmed = false
 		if p.view.HasDeparted(s.holder) {
 			s.holder = 0
 		}

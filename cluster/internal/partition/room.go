@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 //   - It declines a transfer, and the partition stays with its owner. A leaver tries the other members.
 //   - It tells the owner that its copy is incomplete, and the owner chooses another standby.
 //   - As an owner that can't merge a sibling, it passes the partition to the replica that has the sibling. If
-//     it has the only one, as from a snapshot, it passes both around a circle of all members.
+//     it has the only one, as from a snapshot, it passes both on, until every member has tried.
 //   - Its refusals don't keep two owners apart; see doubtRefusal and meetOtherOwner.
 //
 // Only if every replica that answers has refused does one of them get as many buckets as fit.
@@ -58,7 +57,7 @@ func (p *partition) doubtRefusal() {
 // owners usually meet at the assigned one, which can't happen while it declines both.
 func (p *partition) meetOtherOwner(declined *Message) {
 	if p.room.successor != 0 {
-		return // a sibling is on its way around the circle, and the decliner may only know an earlier stop
+		return // a sibling is looking for room, and the decliner may only know an earlier stop
 	}
 	other := declined.owner
 	if other != declined.From && slices.Contains(p.observe().receivers, other) {
@@ -66,44 +65,26 @@ func (p *partition) meetOtherOwner(declined *Message) {
 	}
 }
 
-// passOn chooses a next owner that may have room for a sibling. It reports false if that can't help.
+// passOn keeps a sibling that doesn't fit, and chooses a next owner that may have room for it. It reports false if
+// all members have tried.
 func (p *partition) passOn(s sibling) bool {
-	if p.room.passTo(s.holder, p.now) {
-		return true
-	}
-	hasComeBack := s.isTooBig && p.room.successor == 0
-	if hasComeBack || !p.room.passTo(p.nextInCircle(), p.now) {
+	s.noteTried(p.Self)
+	if !p.room.passTo(p.nextToTry(s), p.now) {
 		return false
 	}
-	s.isTooBig = true
 	p.siblings = append(p.siblings, s)
 	return true
 }
 
-// keepPassedOn keeps the siblings of a transfer. They are on their way around the circle, and must not turn back to
-// a holder, even if this replica has got them from one before.
-func (p *partition) keepPassedOn(siblings []sibling) {
-	if len(siblings) == 0 {
-		return
+// nextToTry returns a member that may have room for a sibling, or 0. Its holder is the most likely one.
+func (p *partition) nextToTry(s sibling) replica.Incarnation {
+	lacksRoom := func(m replica.Incarnation) bool { return slices.Contains(s.tried, m) || p.room.hasRefused(m, p.now) }
+	if s.holder != 0 && !lacksRoom(s.holder) {
+		return s.holder
 	}
-	p.keepSiblings(siblings...)
-	for i := range p.siblings {
-		p.siblings[i].holder = 0
-	}
-}
-
-// nextInCircle returns the member that follows this replica, or 0 without members. All replicas agree on the circle, so
-// a partition that comes back has been everywhere. Each partition has another circle, which spreads the load.
-func (p *partition) nextInCircle() replica.Incarnation {
-	// There is only one lap, so a single failed call is no reason to skip a member.
-	isSkipped := func(m replica.Incarnation) bool { return m == p.Self || !p.canGive(m) || !p.healthOf(m).takesCopies() }
-	members := slices.DeleteFunc(slices.Clone(p.view.Staying), isSkipped)
-	if len(members) == 0 {
-		return 0
-	}
-	stride := uint64(2*p.number + 1) // odd, so the products differ even when they wrap around
-	distance := func(m replica.Incarnation) uint64 { return uint64(m-p.Self) * stride }
-	return slices.MinFunc(members, func(a, b replica.Incarnation) int { return cmp.Compare(distance(a), distance(b)) })
+	// The sibling is lost if no member is left, so a single failed call is no reason to skip one.
+	isSkipped := func(m replica.Incarnation) bool { return lacksRoom(m) || !p.canGive(m) || !p.healthOf(m).takesCopies() }
+	return p.pick(slices.DeleteFunc(slices.Clone(p.view.Staying), isSkipped))
 }
 
 // passTo makes a member the next owner, unless it is 0 or has refused.

@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"slices"
+
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -17,12 +19,18 @@ import (
 // so an old copy undoes no refund and no reset. Otherwise the larger consumption stays.
 type sibling struct {
 	bucketCopy
-	time     clock.Instant       // when the copy was made; negative before the start of the process
-	snapshot string              // its name, if this replica has loaded the sibling from a snapshot
-	holder   replica.Incarnation // the replica that sent the sibling and keeps it until it is safe, or 0
-	isTooBig bool                // this replica has tried to pass the partition on, because the sibling didn't fit
+	time     clock.Instant         // when the copy was made; negative before the start of the process
+	snapshot string                // its name, if this replica has loaded the sibling from a snapshot
+	holder   replica.Incarnation   // the replica that sent the sibling and keeps it until it is safe, or 0
+	tried    []replica.Incarnation // the owners that had no room for it
 
 	isConfirmed bool // the owner has it, but may be the only one
+}
+
+func (s *sibling) noteTried(owners ...replica.Incarnation) {
+	all := slices.Concat(s.tried, owners)
+	slices.Sort(all)
+	s.tried = slices.Compact(all)
 }
 
 // keepUnlessIn makes a sibling of the buckets, unless a history contains them. It must be called before
@@ -41,7 +49,11 @@ func (p *partition) hasBucketsBeyond(h history) bool {
 // keepSiblings keeps siblings for the owner. Of a sibling and its descendant, only the descendant stays.
 func (p *partition) keepSiblings(siblings ...sibling) {
 	for _, s := range siblings {
-		if !p.siblingHistory().contains(s.position) {
+		same := slices.IndexFunc(p.siblings, func(kept sibling) bool { return kept.position == s.position })
+		switch {
+		case same >= 0:
+			p.siblings[same].noteTried(s.tried...)
+		case !p.siblingHistory().contains(s.position):
 			p.siblings = append(p.siblingsBeyond(s.history()), s)
 		}
 	}

@@ -45,7 +45,7 @@ func (t *Table) Restore(i int, c *pb.Copy, name string, made, now clock.Instant)
 	})
 }
 
-// Needs reports whether a snapshot has a copy that the owner may lack, and that no later snapshot contains.
+// Needs reports whether a snapshot has a copy that isn't safe at the owner yet, and that no later snapshot contains.
 func (t *Table) Needs(name string) bool {
 	for i := range t.partitions {
 		if slices.ContainsFunc(t.partitions[i].siblings, func(s sibling) bool { return s.snapshot == name }) {

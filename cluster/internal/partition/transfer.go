@@ -96,13 +96,13 @@ func (p *partition) receiveTransfer(m *Message) (answer Message) {
 	switch effect {
 	case handoff.Replace:
 		p.counts.Received++
-		p.keepPassedOn(m.siblings)
+		p.keepSiblings(m.siblings...)
 		p.mergeRequests(m)
 		p.beginOwnership()
 	case handoff.Merge: // there were two owners
 		p.counts.Merged++
 		p.keepSiblings(sibling{bucketCopy: m.bucketCopy, time: p.now, holder: m.From})
-		p.keepPassedOn(m.siblings)
+		p.keepSiblings(m.siblings...)
 		p.mergeSiblings()
 		p.mergeRequests(m)
 	}
@@ -162,9 +162,6 @@ func (p *partition) receiveTransferAnswer(m *Message) {
 		p.counts.Rejected++
 		if wasSuccessor := p.assigned() == p.Self; m.hasNoRoom || wasSuccessor {
 			p.room.noteRefusal(m.From, p.now)
-		}
-		for i := range p.siblings {
-			p.siblings[i].isTooBig = false // the partition is back without having gone around the circle
 		}
 		p.beginOwnership()
 		if m.hasNoRoom {

@@ -89,7 +89,7 @@ func (e *encoder) appendMessage(batch []byte, m *Message, now clock.Instant) []b
 		w.Reports = append(w.Reports, r.Encode(now))
 	}
 	for _, s := range m.siblings {
-		w.Siblings = append(w.Siblings, &pb.Sibling{Copy: encodeCopy(new(pb.Copy), &s.bucketCopy), Age: int64(now.Sub(s.time))})
+		w.Siblings = append(w.Siblings, encodeSibling(&s, now))
 	}
 	e.batch.Messages = append(e.list[:0], w)
 	return pb.Append(batch, &e.batch)
@@ -146,9 +146,25 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clo
 		m.reports = append(m.reports, r)
 	}
 	for _, s := range w.Siblings {
-		m.siblings = append(m.siblings, sibling{bucketCopy: decodeCopy(s.Copy), time: now.Add(-decodeAge(s.Age)), holder: from})
+		m.siblings = append(m.siblings, decodeSibling(s, from, now))
 	}
 	return m, nil
+}
+
+func encodeSibling(s *sibling, now clock.Instant) *pb.Sibling {
+	w := &pb.Sibling{Copy: encodeCopy(new(pb.Copy), &s.bucketCopy), Age: int64(now.Sub(s.time))}
+	for _, owner := range s.tried {
+		w.Tried = append(w.Tried, uint64(owner))
+	}
+	return w
+}
+
+func decodeSibling(w *pb.Sibling, from replica.Incarnation, now clock.Instant) sibling {
+	s := sibling{bucketCopy: decodeCopy(w.Copy), time: now.Add(-decodeAge(w.Age)), holder: from}
+	for _, owner := range w.Tried {
+		s.tried = append(s.tried, replica.Incarnation(owner))
+	}
+	return s
 }
 
 // encodeCopy overwrites w, and returns it.
