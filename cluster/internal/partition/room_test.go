@@ -60,7 +60,7 @@ func TestRestoreSurvivesOneFault(t *testing.T) {
 	const saved = 6
 	for _, fault := range []string{"pause", "crash", "second snapshot"} {
 		t.Run(fault, func(t *testing.T) {
-			for seed := range *randomScripts {
+			for seed := range uint64(1000) {
 				random := rand.New(rand.NewPCG(seed, 0))
 				names := []string{"b", "c", "d", "e", "f", "g"}[:3+random.IntN(4)]
 				shuffle := func() { random.Shuffle(len(names), reflect.Swapper(names)) }
