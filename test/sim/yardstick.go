@@ -53,7 +53,7 @@ func (t *trial) backAtMost(l bucket.Limit, s span) float64 {
 	periods := float64(s.length()) / float64(l.Per)
 	switch {
 	case l.Calendar:
-		periods = float64(count(s.overlaps(span{t.midnight, t.midnight + t.transitTime(s.to)})))
+		periods = float64(count(s.overlaps(span{t.midnight, t.midnight + t.transitTimeIn(span{0, t.midnight})})))
 	case l.Algorithm == bucket.FixedWindow, l.Algorithm == bucket.SlidingWindow:
 		periods = math.Ceil(periods) // a window may end at once
 	case l.Algorithm == bucket.SlidingLog:
