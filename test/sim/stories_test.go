@@ -63,6 +63,24 @@ func TestOtherPromises(t *testing.T) {
 		"a day ends during a takeover": sim.Story(sim.Setup{Replicas: 3},
 			sim.Event{Kind: "midnight", For: 1500 * ms},
 			sim.Event{At: 1000 * ms, Kind: "kill", Nodes: []int{2}}),
+		"a day ends late for a bucket that has moved": {Seed: 161095, Setup: sim.Setup{Replicas: 3, Workers: 2, MinReplicas: 3, MemoryMiB: 4, Hurried: true, Undrained: true}, Bursts: []sim.Burst{{
+			{Kind: "join", Nodes: []int{6}},
+			{At: 291 * ms, Kind: "all slow", For: 2185 * ms, By: 110 * ms},
+			{At: 662 * ms, Kind: "leave", Nodes: []int{2}},
+			{At: 3769 * ms, Kind: "midnight", For: 1965 * ms},
+			{At: 5869 * ms, Kind: "change limit", Nodes: []int{3}},
+		}}},
+		"a newcomer leaves during a crash loop": {Seed: 161121, Setup: sim.Setup{Replicas: 5, MinReplicas: 5}, Bursts: []sim.Burst{{
+			{Kind: "power loss", Nodes: []int{2, 5}},
+			{At: 3063 * ms, Kind: "kill", Nodes: []int{1}},
+			{At: 3390 * ms, Kind: "wrong seed", Nodes: []int{6}},
+			{At: 6273 * ms, Kind: "join", Nodes: []int{7, 8, 9}},
+		}, {
+			{Kind: "crash loop", Nodes: []int{4}, For: 3451 * ms},
+			{At: 617 * ms, Kind: "short visit", Nodes: []int{10}, For: 3 * ms},
+			{At: 1216 * ms, Kind: "join", Nodes: []int{11, 12}},
+			{At: 1247 * ms, Kind: "workers", Nodes: []int{13}, For: 545 * ms},
+		}}},
 		"a full log refunds a charge that it had no room for": {Seed: 120166, Setup: sim.Setup{Replicas: 5, MinReplicas: 2, Hurried: true, Light: true}, Bursts: []sim.Burst{{
 			{Kind: "forgotten streams", Nodes: []int{3}},
 			{At: 284 * ms, Kind: "change limit", Nodes: []int{4}},

@@ -62,10 +62,10 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		staysOnProbation := before != nil && before.onProbation && (isYoung || mayHaveCrashed)
 		member.isSuspect = startsAfterCrash || before != nil && before.isSuspect
 		switch {
-		case !member.Takes():
-		case startsAfterCrash, staysOnProbation:
+		case member.AskOnly:
+		case startsAfterCrash, staysOnProbation: // also a leaver, whose different view would stop the claims too
 			newcomers = append(newcomers, member)
-		case before.Reachable():
+		case member.Takes() && before.Reachable():
 			hasOtherTaker = true
 		}
 	}
