@@ -35,30 +35,32 @@ type CallKind int32
 
 const (
 	CallKind_CALL_UNKNOWN      CallKind = 0
-	CallKind_CALL_PARTITIONS   CallKind = 1 // Batch, answered by Batch
-	CallKind_CALL_SLOT_USAGES  CallKind = 2 // to the owner: SlotUsages, answered by SlotAnswers
-	CallKind_CALL_SLOT_ANSWERS CallKind = 3 // from the owner, for waiting callers: SlotAnswers, answered by SlotUsages
-	CallKind_CALL_OVERRIDES    CallKind = 4 // Overrides, answered by Overrides
-	CallKind_CALL_VIEW         CallKind = 5 // empty, answered by ViewHashes
-	CallKind_CALL_GOSSIP       CallKind = 6 // TunneledGossip, with an empty answer
-	CallKind_CALL_SLOT_CENSUS  CallKind = 7 // from a new owner to a replica that only asks: Partitions, answered by SlotUsages
-	CallKind_CALL_PROBE        CallKind = 8 // Probe, answered by ProbeResult
-	CallKind_CALL_HOLDINGS     CallKind = 9 // to a member on probation: empty, answered by Holdings
+	CallKind_CALL_PARTITIONS   CallKind = 1  // Batch, answered by Batch
+	CallKind_CALL_SLOT_USAGES  CallKind = 2  // to the owner: SlotUsages, answered by SlotAnswers
+	CallKind_CALL_SLOT_ANSWERS CallKind = 3  // from the owner, for waiting callers: SlotAnswers, answered by SlotUsages
+	CallKind_CALL_OVERRIDES    CallKind = 4  // Overrides, answered by Overrides
+	CallKind_CALL_VIEW         CallKind = 5  // empty, answered by ViewHashes
+	CallKind_CALL_GOSSIP       CallKind = 6  // TunneledGossip, with an empty answer
+	CallKind_CALL_SLOT_CENSUS  CallKind = 7  // from a new owner to a replica that only asks: Partitions, answered by SlotUsages
+	CallKind_CALL_PROBE        CallKind = 8  // Probe, answered by ProbeResult
+	CallKind_CALL_HOLDINGS     CallKind = 9  // to a member on probation: empty, answered by Holdings
+	CallKind_CALL_ABSENT       CallKind = 10 // Probe, for a member that has failed the roll call, with an empty answer
 )
 
 // Enum value maps for CallKind.
 var (
 	CallKind_name = map[int32]string{
-		0: "CALL_UNKNOWN",
-		1: "CALL_PARTITIONS",
-		2: "CALL_SLOT_USAGES",
-		3: "CALL_SLOT_ANSWERS",
-		4: "CALL_OVERRIDES",
-		5: "CALL_VIEW",
-		6: "CALL_GOSSIP",
-		7: "CALL_SLOT_CENSUS",
-		8: "CALL_PROBE",
-		9: "CALL_HOLDINGS",
+		0:  "CALL_UNKNOWN",
+		1:  "CALL_PARTITIONS",
+		2:  "CALL_SLOT_USAGES",
+		3:  "CALL_SLOT_ANSWERS",
+		4:  "CALL_OVERRIDES",
+		5:  "CALL_VIEW",
+		6:  "CALL_GOSSIP",
+		7:  "CALL_SLOT_CENSUS",
+		8:  "CALL_PROBE",
+		9:  "CALL_HOLDINGS",
+		10: "CALL_ABSENT",
 	}
 	CallKind_value = map[string]int32{
 		"CALL_UNKNOWN":      0,
@@ -71,6 +73,7 @@ var (
 		"CALL_SLOT_CENSUS":  7,
 		"CALL_PROBE":        8,
 		"CALL_HOLDINGS":     9,
+		"CALL_ABSENT":       10,
 	}
 )
 
@@ -2484,7 +2487,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\"\n" +
 	"\x04copy\x18\x02 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x19\n" +
 	"\bbase_age\x18\x03 \x01(\x03R\abaseAge\x12\x10\n" +
-	"\x03age\x18\x04 \x01(\x03R\x03age*\xcb\x01\n" +
+	"\x03age\x18\x04 \x01(\x03R\x03age*\xdc\x01\n" +
 	"\bCallKind\x12\x10\n" +
 	"\fCALL_UNKNOWN\x10\x00\x12\x13\n" +
 	"\x0fCALL_PARTITIONS\x10\x01\x12\x14\n" +
@@ -2496,7 +2499,9 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x10CALL_SLOT_CENSUS\x10\a\x12\x0e\n" +
 	"\n" +
 	"CALL_PROBE\x10\b\x12\x11\n" +
-	"\rCALL_HOLDINGS\x10\t2d\n" +
+	"\rCALL_HOLDINGS\x10\t\x12\x0f\n" +
+	"\vCALL_ABSENT\x10\n" +
+	"2d\n" +
 	"\aReplica\x12+\n" +
 	"\x03Ask\x12\x0f.shoal.v1.Frame\x1a\x0f.shoal.v1.Frame(\x010\x01\x12,\n" +
 	"\x04Call\x12\x0f.shoal.v1.Frame\x1a\x0f.shoal.v1.Frame(\x010\x01B(Z&github.com/shoal-dev/shoal/internal/pbb\x06proto3"

@@ -109,6 +109,8 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 		return pb.Append(nil, &pb.Holdings{HasBuckets: h.m.config.HasBuckets()}), nil
 	case kind == probeKind:
 		return h.m.answerProbe(payload)
+	case kind == absentKind:
+		return nil, h.m.receiveAbsent(payload)
 	case kind == tunnelKind:
 		return nil, h.m.receiveTunneled(limited, from, sender.address, payload)
 	}

@@ -28,6 +28,9 @@ import (
 // So in those states a replica calls the roll, as in SWIM: it pings all holders. One that is silent for a while, takes
 // no call, and that none of the rest can ping either, is absent. It is no member until it answers again. A member that
 // is merely starved still takes a call.
+//
+// A takeover needs the same view everywhere, but not every replica sees a reason to call the roll: gossip tells a
+// newcomer nothing of extras that are under suspicion. So a replica that finds a member absent tells the other holders.
 
 const (
 	// absentProbes is the number of probe intervals for which an absent member has been silent. memberlist takes
@@ -41,8 +44,11 @@ const (
 	countedTime = time.Minute
 )
 
-// probeKind is the kind of a call that asks for a ping.
-const probeKind = uint8(pb.CallKind_CALL_PROBE)
+// The kinds of calls about a silent member.
+const (
+	probeKind  = uint8(pb.CallKind_CALL_PROBE)  // asks for a ping
+	absentKind = uint8(pb.CallKind_CALL_ABSENT) // tells that it has failed the roll call
+)
 
 // callRoll calls the roll whenever that is needed, until Close.
 func (m *Membership) callRoll() {
@@ -127,24 +133,27 @@ func (m *Membership) ping(node, address string) (hasAnswered bool) {
 
 // judge marks the holders as absent that have been silent for long, if the witnesses agree.
 func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[replica.Incarnation]clock.Instant) {
-	var witnesses, accused []*Member
+	var present, accused []*Member
 	for _, member := range m.Roster().Members {
 		_, isHolder := holders[member.ID]
 		since, isSilent := silent[member.ID]
 		switch {
-		case !isHolder, member.onProbation:
+		case !isHolder:
 		case !isSilent:
-			witnesses = append(witnesses, member)
+			present = append(present, member)
+		case member.onProbation:
 		case m.config.Now().Sub(since) >= absentProbes*m.probeInterval():
 			accused = append(accused, member)
 		}
 	}
+	witnesses := slices.DeleteFunc(slices.Clone(present), func(member *Member) bool { return member.onProbation })
 	if isMinority := 1+len(witnesses) < len(accused); isMinority {
 		return // this replica may be the one that is cut off
 	}
 	forAll(m, "probing", accused, func(member *Member) {
 		if m.isAbsent(member, witnesses) {
 			m.known.setAbsent(member.ID, true)
+			m.reportAbsent(member, present)
 		}
 	})
 }
@@ -185,4 +194,30 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 	}
 	news, isAlive := m.known.holders(m.Self().ID)[replica.Incarnation(probe.Member)]
 	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(news.node, news.address)}), nil
+}
+
+// reportAbsent tells others that a member has failed the roll call. Whoever misses that waits for gossip.
+func (m *Membership) reportAbsent(absent *Member, others []*Member) {
+	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
+	defer cancel()
+	report := pb.Append(nil, &pb.Probe{Member: uint64(absent.ID)})
+	forAll(m, "probing", others, func(other *Member) { _, _ = other.Peer.Call(ctx, absentKind, report) })
+}
+
+// receiveAbsent takes a call of reportAbsent.
+func (m *Membership) receiveAbsent(payload []byte) error {
+	var report pb.Probe
+	if err := proto.Unmarshal(payload, &report); err != nil {
+		return fmt.Errorf("cluster: a report of an absent member: %w", err)
+	}
+	id := replica.Incarnation(report.Member)
+	member := m.Roster().byID[id]
+	news, isAlive := m.known.holders(m.Self().ID)[id]
+	if member == nil || !isAlive {
+		return nil
+	}
+	if !m.stillAnswers(member, news.node) { // the report may be late, or the member only slow
+		m.known.setAbsent(id, true)
+	}
+	return nil
 }

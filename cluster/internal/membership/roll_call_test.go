@@ -2,6 +2,8 @@ package membership
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,5 +21,63 @@ func TestRollHasNoReplacedIncarnation(t *testing.T) {
 		if known, roll := m.known.holders(m.Self().ID), m.roll(m.Roster()); len(known) != 4 || len(roll) != 1 {
 			t.Errorf("gossip knows %d other holders, and the roll has %d", len(known), len(roll))
 		}
+	})
+}
+
+// Gossip tells a newcomer nothing of nodes that are under suspicion. So it can't know that vanished workers slow
+// the others down, on whose confirmations it depends.
+func TestNewcomerNoticesCrashAfterWorkersVanished(t *testing.T) {
+	const ms, crashesAt = time.Millisecond, 3 * time.Second
+	for name, crash := range map[string]func(*simnet.Host){"kill": (*simnet.Host).Kill, "power loss": (*simnet.Host).Crash} {
+		for _, joinsAfter := range []time.Duration{-500 * ms, 300 * ms, 600 * ms} {
+			t.Run(fmt.Sprintf("%s, join after %v", name, joinsAfter), func(t *testing.T) {
+				simulate(t, func(t *testing.T, net *simnet.Net) {
+					survivors := startAll(t, net, 4)[:3]
+					letWorkersVanish(t, net, 8)
+					time.AfterFunc(crashesAt, func() { crash(net.Host("10.0.0.4")) })
+					time.Sleep(crashesAt + joinsAfter)
+					all := append(survivors, start(t, at(net, "10.0.0.5", "e")))
+					time.Sleep(time.Second - joinsAfter)
+					within(t, 1200*ms, "all have given d up", func() bool {
+						return !slices.ContainsFunc(all, func(m *Membership) bool { return strings.Contains(m.Roster().names(), "d") })
+					})
+				})
+			})
+		}
+	}
+}
+
+// letWorkersVanish starts replicas with AskOnly, and kills them when the cluster is established.
+func letWorkersVanish(t *testing.T, net *simnet.Net, count int) {
+	for i := range count {
+		ip := fmt.Sprint("10.0.1.", i+1)
+		c := at(net, ip, fmt.Sprint("w", i))
+		c.AskOnly = true
+		start(t, c)
+		defer net.Host(ip).Kill()
+	}
+	time.Sleep(formTime)
+}
+
+func TestReportOfAbsence(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		all := startAll(t, net, 4)
+		a, b := all[0], all[1]
+		report := func() {
+			a.reportAbsent(a.Roster().ByID(all[3].Self().ID), []*Member{a.Roster().ByID(b.Self().ID)})
+			time.Sleep(2 * quietTime)
+		}
+		time.Sleep(time.Second)
+		before := b.Roster()
+		if report(); b.Roster() != before {
+			t.Error("b believes a report about a member that answers")
+		}
+
+		net.Cut(net.Host("10.0.0.2"), net.Host("10.0.0.4"))
+		if report(); b.Roster().names() != "a b c" {
+			t.Errorf("after a report about a silent member, b sees %s", b.Roster().names())
+		}
+		net.HealAll()
+		within(t, time.Second, "d is back", func() bool { return agree(all, 4) })
 	})
 }

@@ -86,14 +86,19 @@ func (m *Membership) rumored(ctx context.Context) (members []*Member) {
 		if !isLost || !member.Reachable() || ctx.Err() != nil {
 			continue
 		}
-		// A slow member misses every ping, but answers requests. A crashed one has been silent for
-		// longer than this when gossip gives it up, so its takeover doesn't wait.
-		answersRequests := member.Peer != nil && member.Peer.HasAnsweredWithin(3*m.probeInterval())
-		if answersRequests || m.ping(node, member.Address) {
+		if m.stillAnswers(member, node) {
 			members = append(members, member)
 		}
 	}
 	return members
+}
+
+// stillAnswers checks a rumor that a member has crashed. node is its name in memberlist.
+func (m *Membership) stillAnswers(member *Member, node string) bool {
+	// A slow member misses every ping, but answers requests. A crashed one has been silent for
+	// longer than this when anybody gives it up, so its takeover doesn't wait.
+	answersRequests := member.Peer != nil && member.Peer.HasAnsweredWithin(3*m.probeInterval())
+	return answersRequests || m.ping(node, member.Address)
 }
 
 // update makes a view of all living replicas, and publishes the view after a change. Open calls
