@@ -38,6 +38,8 @@ const (
 	absentProbes = 5
 	// rollCallTime is how long the roll call goes on after gossip has recovered, whose suspicions run until then.
 	rollCallTime = 10 * time.Second
+	// newcomerTime is how long a new member is told who is absent. It is enough for several roll calls.
+	newcomerTime = 3 * time.Second
 	// confirmers is the number of living nodes with which a suspicion takes the shortest time: one has it, and two confirm it.
 	confirmers = 3
 	// countedTime is how long memberlist may still count a node that has ended.
@@ -66,6 +68,7 @@ func (m *Membership) callRoll() {
 		case began < until || hasAbsent:
 			silent = m.pingAll(holders, silent)
 			m.judge(holders, silent)
+			m.tellNewcomers(silent)
 		case hasExtras:
 			clear(silent)
 		default:
@@ -153,7 +156,7 @@ func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[
 	forAll(m, "probing", accused, func(member *Member) {
 		if m.isAbsent(member, witnesses) {
 			m.known.setAbsent(member.ID, true)
-			m.reportAbsent(member, present)
+			m.reportAbsent(member.ID, present)
 		}
 	})
 }
@@ -196,11 +199,28 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(news.node, news.address)}), nil
 }
 
+// tellNewcomers reports the absent members to the holders that may have joined too late for the first report.
+func (m *Membership) tellNewcomers(silent map[replica.Incarnation]clock.Instant) {
+	var absent []replica.Incarnation
+	var newcomers []*Member
+	roster := m.Roster()
+	for id, news := range m.roll(roster) {
+		_, isSilent := silent[id]
+		switch {
+		case news.isAbsent:
+			absent = append(absent, id)
+		case !isSilent && m.config.Now().Sub(news.seen) < newcomerTime:
+			newcomers = append(newcomers, roster.byID[id])
+		}
+	}
+	forAll(m, "probing", absent, func(id replica.Incarnation) { m.reportAbsent(id, newcomers) })
+}
+
 // reportAbsent tells others that a member has failed the roll call. Whoever misses that waits for gossip.
-func (m *Membership) reportAbsent(absent *Member, others []*Member) {
+func (m *Membership) reportAbsent(absent replica.Incarnation, others []*Member) {
 	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
 	defer cancel()
-	report := pb.Append(nil, &pb.Probe{Member: uint64(absent.ID)})
+	report := pb.Append(nil, &pb.Probe{Member: uint64(absent)})
 	forAll(m, "probing", others, func(other *Member) { _, _ = other.Peer.Call(ctx, absentKind, report) })
 }
 

@@ -29,7 +29,7 @@ func TestRollHasNoReplacedIncarnation(t *testing.T) {
 func TestNewcomerNoticesCrashAfterWorkersVanished(t *testing.T) {
 	const ms, crashesAt = time.Millisecond, 3 * time.Second
 	for name, crash := range map[string]func(*simnet.Host){"kill": (*simnet.Host).Kill, "power loss": (*simnet.Host).Crash} {
-		for _, joinsAfter := range []time.Duration{-500 * ms, 300 * ms, 600 * ms} {
+		for _, joinsAfter := range []time.Duration{-500 * ms, 600 * ms, 1200 * ms, 1400 * ms} {
 			t.Run(fmt.Sprintf("%s, join after %v", name, joinsAfter), func(t *testing.T) {
 				simulate(t, func(t *testing.T, net *simnet.Net) {
 					survivors := startAll(t, net, 4)[:3]
@@ -37,8 +37,8 @@ func TestNewcomerNoticesCrashAfterWorkersVanished(t *testing.T) {
 					time.AfterFunc(crashesAt, func() { crash(net.Host("10.0.0.4")) })
 					time.Sleep(crashesAt + joinsAfter)
 					all := append(survivors, start(t, at(net, "10.0.0.5", "e")))
-					time.Sleep(time.Second - joinsAfter)
-					within(t, 1200*ms, "all have given d up", func() bool {
+					time.Sleep(1600*ms - joinsAfter)
+					within(t, 800*ms, "all have given d up", func() bool {
 						return !slices.ContainsFunc(all, func(m *Membership) bool { return strings.Contains(m.Roster().names(), "d") })
 					})
 				})
@@ -64,7 +64,7 @@ func TestReportOfAbsence(t *testing.T) {
 		all := startAll(t, net, 4)
 		a, b := all[0], all[1]
 		report := func() {
-			a.reportAbsent(a.Roster().ByID(all[3].Self().ID), []*Member{a.Roster().ByID(b.Self().ID)})
+			a.reportAbsent(all[3].Self().ID, []*Member{a.Roster().ByID(b.Self().ID)})
 			time.Sleep(2 * quietTime)
 		}
 		time.Sleep(time.Second)
