@@ -18,9 +18,10 @@ import (
 
 const (
 	deletesAtOnce = 16
-	// deleteAttempts bounds the work for a storage that allows no deletions. The next replica that
-	// starts finds the snapshot again.
+	// deleteAttempts and maxLeftovers bound the work and the memory for a storage that allows no deletions. The next
+	// replica that starts finds the snapshots again.
 	deleteAttempts = 3
+	maxLeftovers   = 256
 )
 
 // discard lets Tidy delete snapshots.
@@ -31,25 +32,37 @@ func (s *Saver) discard(names ...string) {
 	}
 }
 
-// deleteObsolete deletes the discarded snapshots.
+// deleteObsolete deletes the discarded snapshots. If that works, it tries the leftovers of earlier failures again.
 func (s *Saver) deleteObsolete(ctx context.Context) {
+	names := s.obsolete.take()
+	if len(names) == 0 {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, 2*deleteAttempts*callTime) // Tidy has more to do
 	defer cancel()
-	left, err := s.delete(ctx, s.obsolete.take())
+	left, err := s.delete(ctx, names)
 	for range deleteAttempts - 1 {
 		if len(left) == 0 || !idle.Sleep(ctx, lastPause) {
 			break
 		}
 		left, err = s.delete(ctx, left)
 	}
-	if len(left) == 0 {
-		return
-	}
-	if isStopped(ctx) {
+	switch {
+	case len(left) == 0:
+		s.retryLeftovers(ctx)
+	case isStopped(ctx):
 		s.obsolete.add(left...) // for deleteLast
-		return
+	default:
+		s.warnOf(left, err)
+		room := maxLeftovers - len(s.leftovers)
+		s.leftovers = append(s.leftovers, left[:min(room, len(left))]...)
 	}
-	s.warnOf(left, err)
+}
+
+// retryLeftovers gives up the names that fail again: the storage works, so they can't be deleted at all.
+func (s *Saver) retryLeftovers(ctx context.Context) {
+	_, _ = s.delete(ctx, s.leftovers) // the log has a warning already
+	s.leftovers = nil
 }
 
 func (s *Saver) warnOf(left []string, err error) {

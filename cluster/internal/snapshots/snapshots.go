@@ -96,8 +96,9 @@ type Saver struct {
 
 	saves, loads, deletes usercode.Calls
 
-	saving  saving  // belongs to Run and Finish
-	loading loading // belongs to Restore and Tidy
+	saving    saving   // belongs to Run and Finish
+	loading   loading  // belongs to Restore and Tidy
+	leftovers []string // snapshots whose deletion has failed; belongs to Tidy
 
 	wake, chores   idle.Signal // wake Run and Tidy
 	urgent         idle.Signal // makes Run save at once

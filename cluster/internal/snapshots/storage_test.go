@@ -3,6 +3,7 @@ package snapshots
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -104,4 +105,28 @@ func TestReplacedSnapshotStaysForOneSave(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Otherwise each outage of the storage would leave files behind for as long as the process runs.
+func TestFailedDeletionsAreRepeatedAfterOutage(t *testing.T) {
+	for _, failed := range []int{1, maxLeftovers, maxLeftovers + 3} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &disk{files: map[string][]byte{}}
+			p := stopped(t, d)
+			replace := func(name string) {
+				d.files[name] = nil
+				p.discard(name)
+				p.deleteObsolete(t.Context())
+			}
+			d.set(errors.New("unreachable"))
+			for i := range failed {
+				replace(fmt.Sprint(i))
+			}
+			d.set(nil)
+			replace("next")
+			if want := max(0, failed-maxLeftovers); len(d.files) != want {
+				t.Errorf("%d of %d files are left, want %d", len(d.files), failed, want)
+			}
+		})
+	}
 }
