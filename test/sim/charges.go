@@ -87,11 +87,12 @@ func (t *trial) chargeOf(c *call) *charge {
 	return ch
 }
 
-// mayBeHeldBack reports whether the request of a degraded call may reach the owner only after a silence. An owner
+// mayBeHeldBack reports whether a request without an answer may reach the owner only after a silence. An owner
 // that has had no earlier request from the asker can't tell how old it is, and charges it as new.
 func (t *trial) mayBeHeldBack(c *call) bool {
 	holdsBack := func(x *exposure) bool { return x.isNetwork() && !x.isDelay() }
-	return c.Degraded && c.length() >= t.setup.timeout()/4 && slices.ContainsFunc(t.touching(c, c.span), holdsBack)
+	isUnanswered := c.hasHungUp() || c.Degraded && c.length() >= t.setup.timeout()/4
+	return isUnanswered && slices.ContainsFunc(t.touching(c, c.span), holdsBack)
 }
 
 // reportTime returns the time in which the owner hears of a charge that it hasn't decided.

@@ -124,7 +124,8 @@ func (t *trial) mayStartFromZero(c *call) bool {
 		}
 		deciders := []string{asker}
 		if !x.is(split) || !x.lasted.covers(c.span) { // the asker may reach the other side before the counts have met
-			deciders = append(deciders, t.holders(t.key, func(v *view) bool { return v.seenBy == asker && v.overlaps(c.span) })...)
+			sinceSplit := span{x.from, c.to} // a former holder may still have the partition
+			deciders = append(deciders, t.holders(t.key, func(v *view) bool { return v.seenBy == asker && v.overlaps(sinceSplit) })...)
 		}
 		if isHealed := c.to > x.lasted.to; isHealed && !x.isAlone { // an asker whose owner has crashed follows any other
 			deciders = namesOf(t.servers(c.span))

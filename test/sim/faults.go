@@ -83,6 +83,15 @@ func (f *fault) stopsGossip() bool {
 	return f.is(split, flapping, paused) || f.isLink() || f.isDelay() && f.isLongSilence()
 }
 
+// silencesSlowReplica reports whether f silences the connections of a replica whose pings come too late because of
+// another fault. Each fault alone leaves a sign of life, but both together leave none.
+func (f *fault) silencesSlowReplica(slow *fault) bool {
+	const pingTimeout = 100 * time.Millisecond
+	missesPings := slow.isDelay() && 2*slow.By >= pingTimeout
+	hitsSame := f.Nodes == nil || slow.Nodes == nil || slices.ContainsFunc(f.Nodes, func(n int) bool { return slices.Contains(slow.Nodes, n) })
+	return !f.isDelay() && missesPings && hitsSame && f.lasted.overlaps(slow.lasted)
+}
+
 // isLongSilence reports whether the others may go on without the replicas of the fault.
 func (f *fault) isLongSilence() bool {
 	if f.isDelay() {

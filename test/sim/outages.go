@@ -90,6 +90,9 @@ func (h *history) situationOf(o *outage) promise.Situation {
 	// A partition gets a second owner only after a change of the members.
 	changesMembers := func(other *outage) bool {
 		startsOrEndsServer := !other.isNetwork() && !other.is(workers)
+		if o.silencesSlowReplica(other.fault) {
+			return true
+		}
 		return (other.stopsGossip() || startsOrEndsServer) && other.overlaps(span{o.from, o.lasted.to + reconnectTime/2})
 	}
 	hitsServer := slices.ContainsFunc(servers, func(p *process) bool { return o.hitsProcess(p) })

@@ -70,6 +70,26 @@ func TestOtherPromises(t *testing.T) {
 			{At: 3769 * ms, Kind: "midnight", For: 1965 * ms},
 			{At: 5869 * ms, Kind: "change limit", Nodes: []int{3}},
 		}}},
+		"a slow replica falls silent": {Seed: 181803, Setup: sim.Setup{Replicas: 3, Workers: 1, Zones: 2, MinReplicas: 3, MemoryMiB: 4, Disks: "shared", Undrained: true}, Bursts: []sim.Burst{{
+			{Kind: "slow host", Nodes: []int{3}, For: 3165 * ms, By: 138 * ms},
+			{At: 88 * ms, Kind: "all silent", For: 1683 * ms},
+			{At: 1200 * ms, Kind: "slow host", Nodes: []int{3}, For: 1250 * ms, By: 111 * ms},
+			{At: 1375 * ms, Kind: "slow storage", For: 2918 * ms},
+			{At: 5765 * ms, Kind: "failing storage", For: 5292 * ms},
+		}}},
+		"a successor reaches no standby, and a newcomer passes requests on": {Seed: 180337, Setup: sim.Setup{Replicas: 5, Zones: 3, Distance: 33 * ms}, Bursts: []sim.Burst{{
+			{Kind: "kill and restart", Nodes: []int{3}, For: 6735 * ms},
+			{At: 147 * ms, Kind: "kill and restart", Nodes: []int{1}, For: 2301 * ms},
+			{At: 1625 * ms, Kind: "change limit", Nodes: []int{3}},
+			{At: 1733 * ms, Kind: "forgotten streams", Nodes: []int{4}},
+			{At: 2346 * ms, Kind: "silent streams", Nodes: []int{1, 4}, For: 601 * ms},
+		}}},
+		"a silence holds back the request of a client that has hung up": {Seed: 180070, Setup: sim.Setup{Replicas: 6, Workers: 2, MinReplicas: 2, Disks: "own", Hurried: true, Light: true}, Bursts: []sim.Burst{{
+			{Kind: "all silent", For: 46658 * ms},
+			{At: 4805 * ms, Kind: "midnight", For: 8950 * ms},
+			{At: 4964 * ms, Kind: "leave", Nodes: []int{2}},
+			{At: 49216 * ms, Kind: "kill and restart", Nodes: []int{3}, For: 505 * ms},
+		}}},
 		"a newcomer leaves during a crash loop": {Seed: 161121, Setup: sim.Setup{Replicas: 5, MinReplicas: 5}, Bursts: []sim.Burst{{
 			{Kind: "power loss", Nodes: []int{2, 5}},
 			{At: 3063 * ms, Kind: "kill", Nodes: []int{1}},
