@@ -273,7 +273,7 @@ var singleBugs = []bug{
 	},
 	{
 		"one undeletable snapshot stops all deletions", "cluster/internal/snapshots/delete.go",
-		"\tif isStopped(ctx) {", "\t<-ctx.Done()\n\tif isStopped(ctx) {",
+		"\tdefault:\n", "\tdefault:\n\t\t<-ctx.Done()\n",
 		"cluster/internal/snapshots", "TestUndeletableSnapshotStopsNoOther",
 	},
 	{
