@@ -18,6 +18,7 @@ func (p *partition) check() error {
 		{"an owner waits for no confirmation", !isOwner || p.retention == released},
 		{"only an owner has a standby", isOwner || p.standby == standby{}},
 		{"only an owner has a successor", isOwner || p.room.successor == 0},
+		{"a successor hasn't refused", !p.room.hasRefused(p.room.successor, p.now)},
 		{"a replica isn't its own standby or successor", p.standby.replica != p.Self && p.room.successor != p.Self},
 		{"a standby with a whole copy has a name", !isOwner || p.standby.since != 0 || p.standby.replica != 0},
 		{"consents belong to a running claim", p.handoff.Claiming() || len(p.consents) == 0},

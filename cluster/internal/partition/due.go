@@ -55,7 +55,7 @@ func (p *partition) waitsSince() clock.Instant {
 func (t *Table) tick(p *partition) {
 	switch {
 	case p.isOwner():
-		if hasLostSuccessor := len(p.siblings) > 0 && p.room.successor == 0; hasLostSuccessor { // by a change of the view
+		if hasLostSuccessor := len(p.siblings) > 0 && p.room.successor == 0; hasLostSuccessor { // by a new view or a refusal
 			t.update(p, (*partition).mergeSiblings)
 		}
 		p.noteDisplacement()

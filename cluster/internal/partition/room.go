@@ -43,6 +43,9 @@ func (r *room) noteRefusal(m replica.Incarnation, now clock.Instant) {
 		r.refusers, r.since = nil, now
 	}
 	r.refusers, r.heard = append(r.refusers, m), now
+	if r.successor == m { // it has refused a copy while its transfer was waiting, which would now be a last resort
+		r.successor = 0
+	}
 }
 
 // doubtRefusal lets an owner try the assigned owner again. That replica claims the partition every second as long as
