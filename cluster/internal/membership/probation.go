@@ -46,16 +46,13 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 			m.inCrashLoop = now.Add(crashMemory)
 		}
 	}
-	isAfterCrash, length := now < m.afterCrash, probationTime
-	if now < m.inCrashLoop {
-		length = loopProbationTime
-	}
+	isAfterCrash, isInLoop := now < m.afterCrash, now < m.inCrashLoop
 	var newcomers []*Member
 	hasOtherTaker := false
 	for _, member := range next {
 		before := last.byID[member.ID]
 		age := now.Sub(member.seen)
-		isYoung := age < length
+		isYoung := age < member.probationLength(isInLoop)
 		// Gossip gives a crashed newcomer up in that time. If it doesn't, only our link to the newcomer is cut.
 		mayHaveCrashed := !before.Reachable() && age < crashMemory
 		startsAfterCrash := before == nil && isYoung && isAfterCrash
@@ -78,6 +75,15 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		hasBuckets := shouldAsk && m.hasBuckets(last.byID[member.ID])
 		member.onProbation = !hasBuckets
 	})
+}
+
+// probationLength returns the time of a newcomer's probation. A leaver takes no buckets, so nothing would end a long
+// one, and a replica that has missed the crash loop would differ about it all that time.
+func (m *Member) probationLength(isInCrashLoop bool) time.Duration {
+	if isInCrashLoop && !m.Leaving {
+		return loopProbationTime
+	}
+	return probationTime
 }
 
 // isPredecessor reports whether a crashed member may be from before a restart, and not have started with this replica.
