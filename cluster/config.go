@@ -344,3 +344,10 @@ func (c Config) validateStandalone(f *fieldErrors) {
 func printable(s string) bool {
 	return strings.IndexFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) < 0
 }
+
+// connectTime estimates how long a new connection takes. A RequestTimeout above the default is a sign of
+// distant replicas, and the handshakes take three round trips.
+func (c Config) connectTime() time.Duration {
+	const longest = time.Second // Close may have to wait so long
+	return min(max(0, 2*(c.RequestTimeout-defaultRequestTimeout)), longest)
+}

@@ -172,7 +172,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		Self: self, Store: n.store, Answers: &n.answers, Slots: n.slots,
 		MinReplicas: n.config.MinReplicas, Saves: n.config.Snapshots != nil, Reload: func() { n.snapshots.Reload() },
 		Checks: n.clock != nil, // in the simulator
-		Call:   n.call, SilentSince: n.silentSince,
+		Call:   n.call, SilentSince: n.silentSince, ConnectTime: n.config.connectTime(),
 		Now: n.now, Go: n.background, Log: n.config.Log,
 	})
 	if n.config.Snapshots != nil {

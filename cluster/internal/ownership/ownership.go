@@ -17,6 +17,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/partition"
@@ -33,10 +34,11 @@ type Config struct {
 	Store       *store.Store // with Config.Track
 	Answers     *transport.AnswerCache
 	Slots       Slots
-	MinReplicas int    // see TooFew; may be 0
-	Saves       bool   // the replica has snapshots, and calls the methods in snapshots.go
-	Reload      func() // with Saves: has Refill called soon; must not wait
-	Checks      bool   // see partition.Config
+	MinReplicas int           // see TooFew; may be 0
+	Saves       bool          // the replica has snapshots, and calls the methods in snapshots.go
+	Reload      func()        // with Saves: has Refill called soon; must not wait
+	Checks      bool          // see partition.Config
+	ConnectTime time.Duration // see partition.Config
 
 	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the payload.
 	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
@@ -91,7 +93,7 @@ func New(c Config) *Ownership {
 	}
 	o.table = partition.NewTable(partition.Config{
 		Self: c.Self, Partitions: ring.Partitions, MinReplicas: c.MinReplicas, MaxNoted: o.charges.max, Checks: c.Checks,
-		Store: contents{o}, SilentSince: c.SilentSince, Charges: o.charges.take, CopiesDue: o.copies.Send,
+		Store: contents{o}, SilentSince: c.SilentSince, Charges: o.charges.take, CopiesDue: o.copies.Send, ConnectTime: c.ConnectTime,
 	})
 	o.Routes = o.table.Routes
 	o.arrival.Store(make(chan struct{}))

@@ -57,6 +57,12 @@ func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 	return true
 }
 
+// hasJoinedWithin reports whether a member has joined less than d ago.
+func (s *shared) hasJoinedWithin(m replica.Incarnation, d time.Duration) bool {
+	joined, hasJoined := s.joined[m]
+	return hasJoined && s.now.Sub(joined) < d
+}
+
 // isReplaced reports whether a later incarnation has the name of this replica.
 func (s *shared) isReplaced() bool {
 	return !slices.Contains(s.view.Members, s.Self) && !slices.Contains(s.view.AskOnly, s.Self)

@@ -59,7 +59,8 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	if to != p.standby.replica {
 		// After a join, many partitions change a standby that works. They keep it until it is their
 		// turn, so the whole copies neither crowd out requests nor leave a gap.
-		if p.isFitStandby(p.standby.replica) && t.outboxes[to].isCongested(busyOutbox) {
+		wouldWait := t.outboxes[to].isCongested(busyOutbox) || t.hasJoinedWithin(to, t.ConnectTime)
+		if wouldWait && p.isFitStandby(p.standby.replica) {
 			return true
 		}
 		p.loseStandby()

@@ -18,6 +18,8 @@ type Config struct {
 	MinReplicas int // see Routes.TooFew; may be 0
 	MaxNoted    int // bounds the memory of unreported charges, in the units of reports.Ledger.Size
 	Store       Store
+	// ConnectTime is the time in which distant replicas connect to a new member. It is 0 within one region.
+	ConnectTime time.Duration
 
 	// SilentSince returns the time of a member's last sign of life if the member can't be reached or owes an
 	// answer to a request, and otherwise 0.

@@ -13,12 +13,15 @@ import (
 // An owner hands its partition to the next one by a transfer: after a join, and when it leaves.
 
 const (
-	// releaseDelay is the time from a change of the view to a transfer. Gossip needs so long to tell the other
-	// members of a new one, and they can't ask an owner that they don't know. A leaver waits only for a new member.
-	releaseDelay = 250 * time.Millisecond
+	// gossipTime is the time in which gossip tells the members of a new one.
+	gossipTime = 250 * time.Millisecond
 	// retryDelay is the pause after a rejected transfer.
 	retryDelay = 50 * time.Millisecond
 )
+
+// releaseDelay is the time from a change of the view to a transfer. The other members can't ask a new one
+// before they know it, and have connected to it. A leaver waits only for a new member.
+func (s *shared) releaseDelay() time.Duration { return gossipTime + s.ConnectTime }
 
 // isDisplaced reports whether the ring assigns the partition to another replica.
 func (p *partition) isDisplaced() bool { return p.assigned() != p.Self && p.assigned() != 0 }
@@ -43,7 +46,7 @@ func (p *partition) nextOwner() replica.Incarnation {
 		return 0
 	case p.view.Leaving:
 		return p.nextOwnerOfLeaver()
-	case p.canGive(p.assigned()) && p.since(p.displaced) >= releaseDelay:
+	case p.canGive(p.assigned()) && p.since(p.displaced) >= p.releaseDelay():
 		return p.assigned()
 	}
 	return 0
@@ -52,9 +55,8 @@ func (p *partition) nextOwner() replica.Incarnation {
 // nextOwnerOfLeaver doesn't wait for an assigned owner that can't take the partition.
 func (p *partition) nextOwnerOfLeaver() replica.Incarnation {
 	assigned := p.assigned()
-	joined, hasJoined := p.joined[assigned]
 	switch {
-	case hasJoined && p.now.Sub(joined) < releaseDelay:
+	case p.hasJoinedWithin(assigned, p.releaseDelay()):
 		return 0
 	case p.canGive(assigned) && !p.healthOf(assigned).callsFailing:
 		return assigned
