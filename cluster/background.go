@@ -44,7 +44,7 @@ import (
 //
 //	package cluster     "repeating a refund", "repeating a report", "leaving the cluster"
 //	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions",
-//	                    "logging unreadable items"
+//	                    "logging unreadable items", "repeating drops"
 //	package overrides   "sending overrides"
 //	package slack       "reporting slack"
 //	package slots       "slots"

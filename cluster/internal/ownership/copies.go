@@ -75,3 +75,9 @@ func (o *Ownership) copy(ctx context.Context, c partition.Call) {
 	defer o.mu.Unlock()
 	o.table.CopiesEnded(c, err != nil, o.Now())
 }
+
+func (o *Ownership) repeatDrops() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.table.RepeatDrops(o.Now())
+}

@@ -27,7 +27,9 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 			o.suspend()
 		}
 		o.pulse.Store(int64(max(now, 1)))
-		o.ExpireRoutes(now, o.SilentSince)
+		if hasSettled := o.ExpireRoutes(now, o.SilentSince); hasSettled {
+			o.Go("repeating drops", o.repeatDrops) // a wait for the lock would pass for a pause
+		}
 		if o.MinReplicas > 0 {
 			o.checkMinimum(now)
 			shortage = o.logShortage(shortage, now)

@@ -74,8 +74,16 @@ func (p *partition) putCopy(c bucketCopy) {
 	}
 }
 
+// putDrop tells a member to drop its copy. The planned standby keeps it while it has a substitute: it may hear the owner
+// without being heard, and then that copy is all it knows.
 func (p *partition) putDrop(to replica.Incarnation) {
-	p.put(p.outboxOf(to), dropCopy, bucketCopy{ancestry: p.ancestry})
+	box := p.outboxOf(to)
+	isPlanned := p.assigned() == p.Self && to == p.view.Standby(p.number)
+	if isPlanned && !p.room.hasRefused(to, p.now) {
+		box.partitions = append(box.partitions, p.number) // an empty call, repeated until it shows that the member is back
+		return
+	}
+	p.put(box, dropCopy, bucketCopy{ancestry: p.ancestry})
 }
 
 func (p *partition) put(box *outbox, kind handoff.Kind, c bucketCopy) {
@@ -147,11 +155,27 @@ func (p *partition) copied(to replica.Incarnation) {
 		return
 	}
 	p.standby.since = 0
+	p.dropOtherCopies()
+}
+
+func (p *partition) dropOtherCopies() {
 	for _, m := range p.view.Members {
-		if m != p.Self && m != to {
+		if m != p.Self && m != p.standby.replica {
 			p.putDrop(m)
 		}
 	}
+}
+
+// RepeatDrops tells the members again to drop their old copies. Call it when a new view has settled. A replica that
+// was no member for a while has missed those messages, and would decide by its old copy in any later outage.
+func (t *Table) RepeatDrops(now clock.Instant) {
+	t.now = now
+	for i := range t.partitions {
+		if p := &t.partitions[i]; p.isOwner() && p.standby.hasCopyIn(t.view) {
+			p.dropOtherCopies()
+		}
+	}
+	t.CopiesDue()
 }
 
 // repeatCopy sends a lost message again: a whole copy to the standby, or dropCopy to another member.

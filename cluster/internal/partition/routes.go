@@ -96,10 +96,11 @@ const routeTime = 3 * time.Second
 
 // ExpireRoutes turns to the assigned owners that aren't silent, once after each change of the view. Call it often.
 // A replica hears of a move only when it asks. Otherwise it would depend on a former owner, however long ago that was.
-func (r *Routes) ExpireRoutes(now clock.Instant, silentSince func(replica.Incarnation) clock.Instant) {
+// The result is true that one time.
+func (r *Routes) ExpireRoutes(now clock.Instant, silentSince func(replica.Incarnation) clock.Instant) (hasSettled bool) {
 	expiry := r.expiry.Load()
 	if isDue := expiry != 0 && now >= clock.Instant(expiry); !isDue {
-		return
+		return false
 	}
 	r.expiry.CompareAndSwap(expiry, 0) // a new view may have set a later one
 	for i, assigned := range r.View().Assigned {
@@ -108,6 +109,7 @@ func (r *Routes) ExpireRoutes(now clock.Instant, silentSince func(replica.Incarn
 			r.Redirect(i, assigned)
 		}
 	}
+	return true
 }
 
 // Standbys returns the replicas that an asker tries if the owner doesn't decide: first the standby,

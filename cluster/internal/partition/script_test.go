@@ -157,6 +157,9 @@ func (m *member) do(command string, args []string) {
 			m.table.Restore(0, saved.Copy, args[0], m.now, m.now)
 		}
 		m.stepped()
+	case "repeat-drops":
+		m.table.RepeatDrops(m.now)
+		m.stepped()
 	case "ask-owners":
 		m.table.AskOwners(m.now)
 		m.stepped()
