@@ -153,7 +153,7 @@ func (t *trial) mustCharge(c *call, arrived time.Duration) bool {
 // endsWithoutReport reports whether the asker of a call has ended in a way that can lose what it has admitted alone.
 func (t *trial) endsWithoutReport(c *call) bool {
 	isKilled := c.asker.closing == forever
-	return isKilled || len(t.touching(c, span{c.asker.closing, c.asker.life.to})) > 0
+	return isKilled || !t.isUntouched(c, span{c.asker.closing, c.asker.life.to})
 }
 
 // sideOf returns the side of a split whose owner has decided a call, if the schedule tells.

@@ -27,10 +27,32 @@ func (r *round) audit() {
 			peek(c)
 		}
 	}
+	r.checkStandbys()
 	r.checkDisks()
 	r.checkResources()
 	r.checkCloses(h)
 	r.checkLossesAreTold(h)
+}
+
+// checkStandbys checks that no partition has a second standby. That one gets no changes, and would decide by its old
+// copy in the next outage, however late that comes.
+func (r *round) checkStandbys() {
+	if r.flooded.Load() {
+		return // full replicas keep passing the copies around
+	}
+	standbys := map[int]string{}
+	for _, p := range r.living() {
+		for i, partition := range p.Status().Partitions() {
+			if partition.State != "copy" {
+				continue
+			}
+			if other, ok := standbys[i]; ok {
+				r.violate(Unsettled, "both %s and %s are the standby of partition %d", other, p.Name(), i)
+				return
+			}
+			standbys[i] = p.Name()
+		}
+	}
 }
 
 // correctsClocksInOutage reports whether the clocks were stepped while buckets may have been held up on their way.

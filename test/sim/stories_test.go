@@ -313,3 +313,69 @@ func TestOwnerCrashesWhileStandbyIsPaused(t *testing.T) {
 		sim.Event{Kind: "pause", Nodes: []int{1}, For: 3800 * ms},
 		sim.Event{At: 400 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 2800 * ms}))
 }
+
+// Node 2 substitutes for a silent standby. It is given up before the owner can tell it to drop its copies.
+func TestSubstituteMissesItsDrop(t *testing.T) {
+	t.Parallel()
+	sim.Check(t, sim.Schedule{Seed: 191708, Setup: sim.Setup{Replicas: 3, Workers: 2}, Bursts: []sim.Burst{{
+		{Kind: "kill and restart", Nodes: []int{3}, For: 4552 * ms},
+		{At: 5143 * ms, Kind: "forgotten streams", Nodes: []int{1}},
+		{At: 5469 * ms, Kind: "lost packets", For: 1718 * ms},
+		{At: 10_237 * ms, Kind: "split", Nodes: []int{2}, For: 4576 * ms},
+	}}})
+}
+
+// One small replica names the other as the owner, which then refuses a copy while its transfer is waiting.
+func TestSuccessorHasNoRoom(t *testing.T) {
+	t.Parallel()
+	sim.Check(t, sim.Schedule{Seed: 191830, Setup: sim.Setup{Replicas: 4, Workers: 2, Zones: 3, MinReplicas: 4, Light: true}, Bursts: []sim.Burst{{
+		{Kind: "small replica", Nodes: []int{7}, For: 2140 * ms},
+		{At: 196 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 6000 * ms},
+		{At: 319 * ms, Kind: "small replica", Nodes: []int{8}, For: 1457 * ms},
+	}}})
+}
+
+// Node 4 hasn't seen its own crash loop, so it gives the visitor a shorter probation than it may get elsewhere.
+func TestVisitAfterCrashLoop(t *testing.T) {
+	stories := map[string]sim.Schedule{}
+	for _, after := range []time.Duration{100 * ms, 300 * ms, 700 * ms} {
+		stories[after.String()] = sim.Story(sim.Setup{Replicas: 6, Disks: "shared", Light: true},
+			sim.Event{Kind: "crash loop", Nodes: []int{4}, For: 2000 * ms},
+			sim.Event{At: 6000 * ms, Kind: "kill", Nodes: []int{1}},
+			sim.Event{At: 6000*ms + after, Kind: "short visit", Nodes: []int{7}, For: 1 * ms})
+	}
+	checkAll(t, stories)
+}
+
+// Connections to a distant newcomer take a while. Neither requests nor copies may depend on them meanwhile.
+func TestJoinInAnotherRegion(t *testing.T) {
+	checkAll(t, map[string]sim.Schedule{
+		"requests": {Seed: 190580, Setup: sim.Setup{Replicas: 4, Zones: 2, Distance: 40 * ms}, Bursts: []sim.Burst{{
+			{Kind: "change limit", Nodes: []int{1}},
+			{At: 2183 * ms, Kind: "join", Nodes: []int{5, 6}},
+			{At: 2268 * ms, Kind: "workers", Nodes: []int{7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36}, For: 2318 * ms},
+		}}},
+		"copies": {Seed: 191155, Setup: sim.Setup{Replicas: 4, Zones: 2, Distance: 73 * ms, Hurried: true}, Bursts: []sim.Burst{{
+			{At: 308 * ms, Kind: "join", Nodes: []int{6, 7}},
+			{At: 885 * ms, Kind: "leave", Nodes: []int{7}},
+			{At: 1102 * ms, Kind: "kill", Nodes: []int{3}},
+		}}},
+	})
+}
+
+func TestLeaverFindsNoOwnerBelowMinimum(t *testing.T) {
+	t.Parallel()
+	sim.Check(t, sim.Story(sim.Setup{Replicas: 6, MinReplicas: 5, Light: true},
+		sim.Event{Kind: "power loss", Nodes: []int{3, 4, 6}},
+		sim.Event{At: 17_000 * ms, Kind: "leave", Nodes: []int{2}},
+		sim.Event{At: 30_000 * ms, Kind: "join", Nodes: []int{8, 9, 10}}))
+}
+
+// Node 1 still hears the owners that have replaced it as their standby. It needs its copies when the substitute crashes.
+func TestSubstituteCrashesBehindOneWayLink(t *testing.T) {
+	t.Parallel()
+	sim.Check(t, sim.Schedule{Seed: 190509, Setup: sim.Setup{Replicas: 3}, Bursts: []sim.Burst{{
+		{Kind: "one-way link", Nodes: []int{1, 3}, For: 3794 * ms},
+		{At: 1378 * ms, Kind: "kill", Nodes: []int{2}},
+	}}})
+}
