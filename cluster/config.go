@@ -348,6 +348,6 @@ func printable(s string) bool {
 // connectTime estimates how long a new connection takes. A RequestTimeout above the default is a sign of
 // distant replicas, and the handshakes take three round trips.
 func (c Config) connectTime() time.Duration {
-	const longest = time.Second // Close may have to wait so long
+	const longest = time.Second // a newcomer gets ready so much later
 	return min(max(0, 2*(c.RequestTimeout-defaultRequestTimeout)), longest)
 }

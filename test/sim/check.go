@@ -231,10 +231,12 @@ func (t *trial) checkKnowledge(c *call, touching []*exposure) {
 		return
 	}
 	x, asker := touching[0], nameOf(c.asker.number)
+	// Unlike a replica that is cut off, a starved one hears that the owner has another standby, and drops its copy.
+	mayHaveDropped := x.isDelay() && x.splits() && x.hits(asker) && c.to > x.from+promise.SplitTime
 	switch {
 	case x.isAlone && !x.hits(asker) && slices.ContainsFunc(x.holders, func(name string) bool { return !x.hits(name) }):
 		t.violate(Over, c, "a replica with the buckets of the key answers")
-	case x.isAlone && slices.Contains(x.holders, asker):
+	case x.isAlone && slices.Contains(x.holders, asker) && !mayHaveDropped:
 		t.violate(Ignorant, c, "the asker has the buckets of the key")
 	case t.flooded.Load(): // its denials displace the others
 	case c.method == takeMethod:

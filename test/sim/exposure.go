@@ -100,7 +100,9 @@ func (t *trial) outOfReach(x *exposure, from string) []string {
 	return filter(x.holders, func(holder string) bool {
 		return slices.ContainsFunc(t.outages, func(o *outage) bool {
 			isGone := o.crashes() && o.hits(holder)
-			return o.overlaps(x.span) && (isGone || o.splits() && o.separates(from, holder))
+			// Behind a one-way link, a standby hears that it has a substitute, and drops its copy.
+			hasLostSubstitute := x.is(oneWayLink) && x.hits(holder) && o.crashes() && o.from >= x.from+promise.SplitTime
+			return o.overlaps(x.span) && (isGone || hasLostSubstitute || o.splits() && o.separates(from, holder))
 		})
 	})
 }

@@ -371,7 +371,7 @@ func TestLeaverFindsNoOwnerBelowMinimum(t *testing.T) {
 		sim.Event{At: 30_000 * ms, Kind: "join", Nodes: []int{8, 9, 10}}))
 }
 
-// Node 1 still hears the owners that have replaced it as their standby. It needs its copies when the substitute crashes.
+// Node 1 still hears the owners that have replaced it as their standby. When the substitute crashes, its side has no copy.
 func TestSubstituteCrashesBehindOneWayLink(t *testing.T) {
 	t.Parallel()
 	sim.Check(t, sim.Schedule{Seed: 190509, Setup: sim.Setup{Replicas: 3}, Bursts: []sim.Burst{{

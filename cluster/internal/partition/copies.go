@@ -74,16 +74,8 @@ func (p *partition) putCopy(c bucketCopy) {
 	}
 }
 
-// putDrop tells a member to drop its copy. The planned standby keeps it while it has a substitute: it may hear the owner
-// without being heard, and then that copy is all it knows.
 func (p *partition) putDrop(to replica.Incarnation) {
-	box := p.outboxOf(to)
-	isPlanned := p.assigned() == p.Self && to == p.view.Standby(p.number)
-	if isPlanned && !p.room.hasRefused(to, p.now) {
-		box.partitions = append(box.partitions, p.number) // an empty call, repeated until it shows that the member is back
-		return
-	}
-	p.put(box, dropCopy, bucketCopy{ancestry: p.ancestry})
+	p.put(p.outboxOf(to), dropCopy, bucketCopy{ancestry: p.ancestry})
 }
 
 func (p *partition) put(box *outbox, kind handoff.Kind, c bucketCopy) {

@@ -20,7 +20,7 @@ const (
 )
 
 // releaseDelay is the time from a change of the view to a transfer. The other members can't ask a new one
-// before they know it, and have connected to it. A leaver waits only for a new member.
+// before they know it, and have connected to it. For a leaver, see nextOwnerOfLeaver.
 func (s *shared) releaseDelay() time.Duration { return gossipTime + s.ConnectTime }
 
 // isDisplaced reports whether the ring assigns the partition to another replica.
@@ -56,7 +56,7 @@ func (p *partition) nextOwner() replica.Incarnation {
 func (p *partition) nextOwnerOfLeaver() replica.Incarnation {
 	assigned := p.assigned()
 	switch {
-	case p.hasJoinedWithin(assigned, p.releaseDelay()):
+	case p.hasJoinedWithin(assigned, gossipTime): // with a longer wait, one join after the other could hold it for good
 		return 0
 	case p.canGive(assigned) && !p.healthOf(assigned).callsFailing:
 		return assigned
