@@ -195,6 +195,9 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 		// The copy has overtaken the answer to our transfer. Until that comes, we must be able to
 		// repeat the transfer.
 		return sendAgain
+	case p.dropped.contains(c.position):
+		// The call has timed out, and a dropCopy has overtaken it. No changes would follow this copy (script 35).
+		return sendAgain
 	case !c.whole && c.position != next:
 		return sendAgain // some changes are missing
 	}
@@ -221,6 +224,9 @@ func (p *partition) givesWayTo(c *bucketCopy) bool {
 // receiveDrop gives up a copy, because the owner has another standby. The result is that of receiveCopy.
 func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
 	p.hadOwner = true
+	if !p.dropped.contains(owner.position) {
+		p.dropped = owner.history()
+	}
 	switch {
 	case p.isOwner(), p.position.after(owner.position):
 		return 0 // a late message from a former owner

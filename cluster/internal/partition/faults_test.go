@@ -65,7 +65,7 @@ func (s *faultSearch) play(faults map[int]fate) (calls int) {
 		names = append(names, m.name)
 	}
 	clear(n.faults)
-	script += n.playScript([]string{"> heal\n", "> view " + strings.Join(names, " ") + "\n", "> run\n", "> state\n"})
+	script += n.playScript([]string{"> heal\n", "> view " + strings.Join(names, " ") + "\n", "> run\n", "> deliver\n", "> run\n", "> state\n"})
 	if s.runs == 1 {
 		s.want = n.owners()[0].used
 	}

@@ -30,6 +30,7 @@ type network struct {
 
 	calls   int          // so far
 	faults  map[int]fate // by the number of the call
+	held    []func()     // calls that wait for the command deliver
 	delayed []func()     // calls that arrive after the next command
 	// afterStep is called whenever a Table has changed.
 	afterStep func()
@@ -42,12 +43,13 @@ const (
 	arrives     fate = iota
 	isLost           // the receiver doesn't get it
 	losesAnswer      // the receiver handles it, but the caller gets an error
-	isLate           // the caller gets an error, and the receiver handles it much later
+	isLate           // the caller gets an error, and the receiver handles it after the next command
+	isHeld           // like isLate, but until the command deliver
 	fates
 )
 
 func (f fate) String() string {
-	return [...]string{"arrives", "is lost", "loses its answer", "is late"}[f]
+	return [...]string{"arrives", "is lost", "loses its answer", "is late", "is held up"}[f]
 }
 
 // member is a replica. It is also the Store of its Table: the buckets are one number, to which no token returns.
@@ -204,6 +206,10 @@ func (m *member) call(id replica.Incarnation, batch []byte) (err error) {
 	case isLost:
 		m.show(to, batch, " (lost)")
 		return errNoAnswer
+	case isHeld:
+		m.show(to, batch, " (held up)")
+		m.held = append(m.held, func() { _, _ = to.receive(m, batch) })
+		return errNoAnswer
 	case isLate:
 		m.show(to, batch, " (late)")
 		m.delayed = append(m.delayed, func() { _, _ = to.receive(m, batch) })
@@ -219,6 +225,13 @@ func (m *member) call(id replica.Incarnation, batch []byte) (err error) {
 		_, err = m.receive(to, answers)
 	}
 	return err
+}
+
+func (n *network) deliverHeld() {
+	for _, deliver := range n.held {
+		deliver()
+	}
+	n.held = nil
 }
 
 func (m *member) receive(from *member, batch []byte) (answers []byte, err error) {

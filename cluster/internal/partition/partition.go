@@ -54,6 +54,7 @@ type partition struct {
 	sender     replica.Incarnation // of the last copy or dropCopy, or this replica as the former owner; see follow
 	senderTerm handoff.Version     // in which it was the owner, or zero after a consent
 	freshness  freshness           // of the buckets
+	dropped    history             // of the owner at the latest dropCopy
 	retention  retention           // why they must stay
 	asking     asking              // the owner for a confirmation
 	claimAt    clock.Instant       // the earliest time of the next claim

@@ -85,6 +85,8 @@ func (s *randomScript) write(worst trouble) (problem string) {
 	s.someSteps()
 	s.tell(s.ring...)
 	s.line("run")
+	s.line("deliver")
+	s.line("run")
 	s.line("state")
 	if worst == onlyMoves {
 		least = s.total

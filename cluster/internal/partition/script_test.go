@@ -132,6 +132,10 @@ func (n *network) do(command string, args []string) {
 		n.faults[n.calls+int(number(args[0]))] = losesAnswer
 	case "lose": // N: that call itself
 		n.faults[n.calls+int(number(args[0]))] = isLost
+	case "hold": // N: that call fails, but arrives with deliver
+		n.faults[n.calls+int(number(args[0]))] = isHeld
+	case "deliver":
+		n.deliverHeld()
 	case "run": // [TIME]: by default until all are at rest
 		n.run(args)
 	case "state":

@@ -18,7 +18,7 @@ type Config struct {
 	MinReplicas int // see Routes.TooFew; may be 0
 	MaxNoted    int // bounds the memory of unreported charges, in the units of reports.Ledger.Size
 	Store       Store
-	// ConnectTime is the time in which distant replicas connect to a new member. It is 0 within one region.
+	// ConnectTime is the time in which distant replicas connect to a new member. It is 0 with the default timeout.
 	ConnectTime time.Duration
 
 	// SilentSince returns the time of a member's last sign of life if the member can't be reached or owes an
