@@ -347,6 +347,23 @@ func TestVisitAfterCrashLoop(t *testing.T) {
 	checkAll(t, stories)
 }
 
+// Gossip is so busy with vanished workers that it still takes the incarnations of a crash loop for alive when the last one ends.
+func TestEndAfterCrashLoop(t *testing.T) {
+	var workers []int
+	for n := range 23 {
+		workers = append(workers, 4+n)
+	}
+	stories := map[string]sim.Schedule{}
+	for _, end := range []sim.Event{{Kind: "kill"}, {Kind: "leave"}} {
+		end.At, end.Nodes = 8400*ms, []int{1}
+		stories[string(end.Kind)] = sim.Story(sim.Setup{Replicas: 3, Light: true},
+			sim.Event{Kind: "workers", Nodes: workers, For: 900 * ms},
+			sim.Event{At: 126 * ms, Kind: "crash loop", Nodes: []int{1}, For: 3930 * ms},
+			end)
+	}
+	checkAll(t, stories)
+}
+
 // Connections to a distant newcomer take a while. Neither requests nor copies may depend on them meanwhile.
 func TestJoinInAnotherRegion(t *testing.T) {
 	checkAll(t, map[string]sim.Schedule{

@@ -41,7 +41,15 @@ type peerNews struct {
 	node     string        // the name in memberlist
 	ended    clock.Instant // when gossip gave the incarnation up; 0 if the incarnation is alive
 	seen     clock.Instant // when gossip first told of it
-	isAbsent bool          // it has failed the roll call, so it is no member although gossip hasn't given it up
+	isAbsent bool          // it is no member until it answers the roll call, although gossip hasn't given it up
+}
+
+// member returns the incarnation as a Member without a Peer.
+func (n peerNews) member(id replica.Incarnation) *Member {
+	return &Member{
+		Name: n.name, ID: id, Address: n.address, Leaving: n.leaving, Zone: n.zone, AskOnly: n.askOnly,
+		generation: n.generation, version: n.version, seen: n.seen,
+	}
 }
 
 func newReplicas(own metadata, log *slog.Logger, now func() clock.Instant) *replicas {
@@ -55,10 +63,7 @@ func (r *replicas) members() (members []*Member) {
 	defer r.mu.Unlock()
 	for id, known := range r.byID {
 		if known.ended == 0 && !known.isAbsent && known.fingerprint == r.own.fingerprint {
-			members = append(members, &Member{
-				Name: known.name, ID: id, Address: known.address, Leaving: known.leaving, Zone: known.zone, AskOnly: known.askOnly,
-				generation: known.generation, version: known.version, seen: known.seen,
-			})
+			members = append(members, known.member(id))
 		}
 	}
 	return members

@@ -63,9 +63,8 @@ func (m *Membership) callRoll() {
 		if len(holders) > 0 && (isConfused || m.lacksConfirmers(roster.countHolders(), began)) {
 			until = began.Add(rollCallTime)
 		}
-		hasAbsent := slices.ContainsFunc(slices.Collect(maps.Values(holders)), func(n peerNews) bool { return n.isAbsent })
 		switch {
-		case began < until || hasAbsent:
+		case began < until || m.hasAbsent():
 			silent = m.pingAll(holders, silent)
 			m.judge(holders, silent)
 			m.tellNewcomers(silent)
@@ -80,10 +79,38 @@ func (m *Membership) callRoll() {
 	}
 }
 
-// roll returns the other holders that are members, or absent. After a crash loop, gossip may know hundreds more.
+func (m *Membership) hasAbsent() bool {
+	holders := slices.Collect(maps.Values(m.known.holders(m.Self().ID)))
+	return slices.ContainsFunc(holders, func(n peerNews) bool { return n.isAbsent })
+}
+
+// withoutReplaced removes the incarnations that would get their name back because its member has ended, and marks them
+// as absent. After a crash loop they would return one by one, and each would delay the takeover. last may be nil.
+func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Member) {
+	if last == nil {
+		return alive
+	}
+	for _, member := range alive {
+		successor := last.successor(member)
+		wouldReturn := successor != nil && !has(alive, successor.ID)
+		isOnRoll := member.ID != m.Self().ID && !member.AskOnly
+		if wouldReturn && isOnRoll {
+			m.known.setAbsent(member.ID, true)
+			continue
+		}
+		rest = append(rest, member)
+	}
+	return rest
+}
+
+// roll returns the other holders that are members, or would be if they weren't absent. After a crash loop, gossip may
+// know hundreds more.
 func (m *Membership) roll(roster *Roster) map[replica.Incarnation]peerNews {
 	holders := m.known.holders(m.Self().ID)
-	maps.DeleteFunc(holders, func(id replica.Incarnation, n peerNews) bool { return roster.byID[id] == nil && !n.isAbsent })
+	maps.DeleteFunc(holders, func(id replica.Incarnation, n peerNews) bool {
+		mayReturn := n.isAbsent && roster.successor(n.member(id)) == nil
+		return roster.byID[id] == nil && !mayReturn
+	})
 	return holders
 }
 

@@ -81,3 +81,17 @@ func TestReportOfAbsence(t *testing.T) {
 		within(t, time.Second, "d is back", func() bool { return agree(all, 4) })
 	})
 }
+
+// A replica has lost its name to another one, but lives.
+func TestReplacedIncarnationReturnsIfItAnswers(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		all := startAll(t, net, 5)
+		start(t, at(net, "10.0.1.1", "b"))
+		time.Sleep(time.Second)
+		if all[0].Roster().byID[all[1].Self().ID] != nil {
+			t.Fatal("b wasn't replaced")
+		}
+		net.Host("10.0.1.1").Kill()
+		within(t, 3*time.Second, "the first b is back", func() bool { return all[0].Roster().byID[all[1].Self().ID] != nil && agree(all, 5) })
+	})
+}

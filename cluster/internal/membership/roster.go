@@ -174,9 +174,7 @@ func (r *Roster) Assigned(partition int) *Member { return r.assigned[r.Table.Own
 // or nil. The first call for each assigned owner takes long: about 1 ms in a cluster of 10, and
 // 10 ms in a cluster of 100.
 func (r *Roster) Standby(partition int) *Member {
-	i, found := slices.BinarySearchFunc(r.assigned, r.Table.Standby(partition), func(m *Member, name string) int {
-		return cmp.Compare(m.Name, name)
-	})
+	i, found := searchName(r.assigned, r.Table.Standby(partition))
 	if !found {
 		return nil
 	}
@@ -193,6 +191,19 @@ func (r *Roster) ByID(id replica.Incarnation) *Member {
 		return m
 	}
 	return nil
+}
+
+// successor returns the member that has taken the name of an incarnation, or nil.
+func (r *Roster) successor(m *Member) *Member {
+	if i, found := searchName(r.Members, m.Name); found && r.Members[i].newerThan(m) {
+		return r.Members[i]
+	}
+	return nil
+}
+
+// searchName finds a name in a sorted list.
+func searchName(members []*Member, name string) (i int, found bool) {
+	return slices.BinarySearchFunc(members, name, func(m *Member, name string) int { return cmp.Compare(m.Name, name) })
 }
 
 // Partitions returns how many partitions are assigned to the member.

@@ -104,11 +104,11 @@ func (m *Membership) stillAnswers(member *Member, node string) bool {
 // update makes a view of all living replicas, and publishes the view after a change. Open calls
 // update first, and then only follow.
 func (m *Membership) update() error {
-	alive := newest(m.known.members())
+	last := m.Roster()
+	alive := newest(m.withoutReplaced(last, m.known.members()))
 	if len(alive) == 0 {
 		return nil // the last replica has left
 	}
-	last := m.Roster()
 	m.putOnProbation(last, alive)
 	if last.hasMembers(alive) {
 		return nil
