@@ -67,6 +67,8 @@ func (q *question) round(ctx context.Context) answer {
 		a := q.ask(ctx, t)
 		isFormerOwner := t.role == asOwner && t.id != q.node.ownership.Owner(partition)
 		switch {
+		case q.needsOwnCopy(t, a):
+			continue
 		case a.result == decided, a.result == abandoned:
 			return a
 		case a.result == silent && isFormerOwner:
@@ -83,6 +85,14 @@ func (q *question) round(ctx context.Context) answer {
 		outcome = undecided
 	}
 	return answer{result: outcome}
+}
+
+// needsOwnCopy reports whether another replica has admitted the request by its copy, although this one is the standby.
+// One of the two hasn't heard that it was replaced, and neither knows which. So both must admit the request.
+func (q *question) needsOwnCopy(t target, a answer) bool {
+	isThird := t.role == asFormerStandby && t.id != q.node.ownership.Self
+	isAdmittedByCopy := a.path == PathStandby && a.verdict.Allowed
+	return isThird && isAdmittedByCopy && q.node.ownership.HasCopy(q.request.Digest.Partition())
 }
 
 // role says why a replica is asked.

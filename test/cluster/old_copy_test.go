@@ -1,0 +1,49 @@
+package cluster_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// A standby that can't hear the owner doesn't know that it was replaced. When the owner crashes, it and its
+// substitute ask each other.
+func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
+	for asker, name := range []string{"the replaced standby asks", "its substitute asks"} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				rule := bucket.MustRule("quota", "100/day")
+				asker, replaced, owner := s.Replicas[asker], s.Replicas[0], s.Replicas[2]
+				var keys []string
+				for i := 0; len(keys) < 3; i++ {
+					if l := owner.Locate(rule, fmt.Sprint(i)); l.Owner == owner.Name() && l.Standby == replaced.Name() {
+						keys = append(keys, fmt.Sprint(i))
+					}
+				}
+				usedUp, blocked, free := keys[0], keys[1], keys[2]
+				s.Net.Hush(owner.Host, replaced.Host)
+				for range 50 {
+					owner.MustTake(rule, usedUp, 2)
+					time.Sleep(100 * time.Millisecond)
+				}
+				if err := owner.Block(s.Context(), rule, blocked, time.Hour); err != nil {
+					s.Fatal(err)
+				}
+				time.Sleep(time.Second)
+				s.Kill(owner)
+				for _, key := range keys {
+					if d := asker.MustTake(rule, key, 1); d.Allowed != (key == free) {
+						s.Errorf("the key %s of %v: allowed is %t", key, keys, d.Allowed)
+					}
+				}
+				time.Sleep(10 * time.Second)
+				if d := asker.MustTake(rule, free, 0); d.Remaining != 99 {
+					s.Errorf("one request has left %d of 100 tokens", d.Remaining)
+				}
+			})
+		})
+	}
+}
