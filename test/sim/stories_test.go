@@ -347,6 +347,18 @@ func TestVisitAfterCrashLoop(t *testing.T) {
 	checkAll(t, stories)
 }
 
+// The visitor has missed the first crash, so it gives node 7 no probation. The others see the loop only later.
+func TestVisitAndJoinAsCrashLoopBegins(t *testing.T) {
+	stories := map[string]sim.Schedule{}
+	for _, after := range []time.Duration{390 * ms, 410 * ms, 430 * ms, 450 * ms, 470 * ms, 490 * ms} {
+		stories[after.String()] = sim.Story(sim.Setup{Replicas: 4, Light: true, Undrained: true},
+			sim.Event{At: 4000 * ms, Kind: "crash loop", Nodes: []int{3}, For: 2500 * ms},
+			sim.Event{At: 4268 * ms, Kind: "short visit", Nodes: []int{6}, For: 878 * ms},
+			sim.Event{At: 4000*ms + after, Kind: "join", Nodes: []int{7}})
+	}
+	checkAll(t, stories)
+}
+
 // Gossip is so busy with vanished workers that it still takes the incarnations of a crash loop for alive when the last one ends.
 func TestEndAfterCrashLoop(t *testing.T) {
 	var workers []int

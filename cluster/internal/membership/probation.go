@@ -52,7 +52,9 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	for _, member := range next {
 		before := last.byID[member.ID]
 		age := now.Sub(member.seen)
-		isYoung := age < member.probationLength(isInLoop)
+		// A loop that shows later extends no probation: replicas that have missed the first crash would differ all that time.
+		member.joinedInLoop = isInLoop && (before == nil || before.joinedInLoop)
+		isYoung := age < member.probationLength()
 		// Gossip gives a crashed newcomer up in that time. If it doesn't, only our link to the newcomer is cut.
 		mayHaveCrashed := !before.Reachable() && age < crashMemory
 		startsAfterCrash := before == nil && isYoung && isAfterCrash
@@ -79,8 +81,8 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 
 // probationLength returns the time of a newcomer's probation. A leaver takes no buckets, so nothing would end a long
 // one, and a replica that has missed the crash loop would differ about it all that time.
-func (m *Member) probationLength(isInCrashLoop bool) time.Duration {
-	if isInCrashLoop && !m.Leaving {
+func (m *Member) probationLength() time.Duration {
+	if m.joinedInLoop && !m.Leaving {
 		return loopProbationTime
 	}
 	return probationTime
