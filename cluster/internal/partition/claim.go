@@ -28,6 +28,19 @@ var ErrNoCopy = errors.New("their owner and their standby are gone, or can't be 
 // owner answers, the standby takes it back, or the partition arrives.
 type namedOwner struct{ replica, by replica.Incarnation }
 
+// consent is what a claimant keeps of a member's consent.
+type consent struct {
+	reports  []reports.Report
+	position position // of the member's copy. Up to there, no owner has charged the reports
+}
+
+func (p *partition) reportsInConsents() (all []reports.Report) {
+	for _, c := range p.consents {
+		all = append(all, c.reports...)
+	}
+	return all
+}
+
 // driveClaim claims a partition that is assigned to this replica. Silent members count as consenting, unless a
 // standby knows better.
 func (t *Table) driveClaim(p *partition) {
@@ -144,10 +157,11 @@ func (p *partition) liveOwner() replica.Incarnation {
 	return p.sender
 }
 
-// consent returns the copy and the reports for the consent to a claim. The copy is empty if it
+// consent returns the copy and the reports for the consent to a claim. The copy has only its position if it
 // would tell the claimant nothing.
 func (p *partition) consent(claimant ancestry) (c bucketCopy, _ []reports.Report) {
 	p.notes.Write()
+	c.position = p.position
 	isNews := p.position.after(claimant.position) || !claimant.history().contains(p.position)
 	if isNews && !p.isBlank() {
 		c = p.copyWithNotes()
@@ -196,13 +210,18 @@ func (p *partition) receiveClaimAnswer(m *Message) {
 
 // receiveConsent installs the latest copy, and keeps everything else for beginOwnership.
 func (p *partition) receiveConsent(from replica.Incarnation, c *bucketCopy, all []reports.Report) {
-	p.consents = append(p.consents, all...)
+	if len(all) > 0 {
+		p.consents = append(p.consents, consent{all, c.position})
+	}
+	if !c.whole {
+		return
+	}
 	if c.position.after(p.position) {
 		if fits := p.install(c, chargedIn(all)); fits {
 			return
 		}
 	}
-	if !c.isBlank() && !c.incomplete {
+	if !c.incomplete {
 		p.keepSiblings(sibling{bucketCopy: *c, time: p.now, holder: from})
 	}
 }

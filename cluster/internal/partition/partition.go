@@ -58,7 +58,7 @@ type partition struct {
 	retention  retention           // why they must stay
 	asking     asking              // the owner for a confirmation
 	claimAt    clock.Instant       // the earliest time of the next claim
-	consents   []reports.Report    // that came with the consents to the running claim
+	consents   []consent           // to the running claim
 	namedOwner namedOwner
 }
 
@@ -117,7 +117,7 @@ func (p *partition) beginOwnership() {
 	p.release()
 	p.freshness = stale
 	p.nextPosition()
-	p.chargeAndMerge(p.consents)
+	p.chargeAndMerge(p.reportsInConsents())
 	p.routes[p.number].own(p.Self)
 	p.Store.Own(p.number, p.refundFrom)
 }

@@ -85,28 +85,40 @@ func (p *partition) hasOnlyOldReport() bool {
 // adoptNotes ends the notes of a new owner. Its buckets contain them, and the reports that came with a copy. Another
 // replica may still report the same requests, so the Store must know their IDs.
 func (p *partition) adoptNotes() {
-	own := p.notes.Notes()
-	var copied []*reports.Note
-	for _, r := range p.consents {
-		if r.Number <= p.lastReports[r.From] {
-			copied = append(copied, r.Notes...)
-		}
-	}
-	for _, n := range slices.Concat(own, copied) {
+	byOwner, byStandbys := p.notesInBuckets()
+	for _, n := range slices.Concat(byStandbys, byOwner) {
 		for _, c := range n.Charges {
 			p.remember(c)
 		}
 	}
-	for _, n := range copied { // the former owner has refunded these
+	for _, n := range byOwner {
 		for _, r := range n.Refused {
 			p.Store.RememberRefusal(p.number, r, p.now)
 		}
 	}
-	for _, n := range own {
+	for _, n := range byStandbys {
 		p.cancelRefused(n)
 	}
 	p.lastReports.Raise(p.Self, p.notes.Written)
 	p.notes.Clear()
+}
+
+// notesInBuckets returns the notes whose charges the buckets have. An owner that has charged a note has made its
+// refunds too. A standby, like this replica so far, has not.
+func (p *partition) notesInBuckets() (byOwner, byStandbys []*reports.Note) {
+	byStandbys = p.notes.Notes()
+	for _, c := range p.consents {
+		for _, r := range c.reports {
+			switch {
+			case r.Number > p.lastReports[r.From]: // chargeAndMerge will charge it
+			case p.position.after(c.position):
+				byOwner = append(byOwner, r.Notes...)
+			default:
+				byStandbys = append(byStandbys, r.Notes...)
+			}
+		}
+	}
+	return byOwner, byStandbys
 }
 
 // chargeAndMerge brings reports and all siblings into the owner's buckets. The result is the tokens of the new reports.

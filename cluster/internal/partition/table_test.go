@@ -158,7 +158,7 @@ func TestCheckFindsBrokenInvariants(t *testing.T) {
 		"has a successor":        func(_, standby *partition) { standby.room.successor = 3 },
 		"its own standby":        func(owner, _ *partition) { owner.standby.replica = owner.Self },
 		"has a name":             func(owner, _ *partition) { owner.standby.replica = 0 },
-		"a running claim":        func(_, standby *partition) { standby.consents = make([]reports.Report, 1) },
+		"a running claim":        func(_, standby *partition) { standby.consents = make([]consent, 1) },
 		"the latest known owner": func(_, standby *partition) { standby.position.version.Counter++ },
 	} {
 		n := newNetwork()

@@ -1,0 +1,50 @@
+package cluster_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// A degraded charge is refunded once, whoever has asked, and whether or not the standby becomes the next owner.
+func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
+	const ms = time.Millisecond
+	for name, meanwhile := range map[string]func(*sim.Cluster){
+		"nothing":   func(*sim.Cluster) {},
+		"a join":    func(s *sim.Cluster) { s.Start(1) },
+		"two joins": func(s *sim.Cluster) { s.Start(1); time.Sleep(600 * ms); s.Start(1) },
+		"a leave":   func(s *sim.Cluster) { s.Leave(s.Replicas[0]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+				rule, owner := bucket.MustRule("quota", "100/year fixed"), s.Replicas[3]
+				var keys []string
+				for i := 0; len(keys) < 90; i++ {
+					if key := fmt.Sprint(i); owner.Locate(rule, key).Owner == owner.Name() {
+						owner.MustTake(rule, key, 20)
+						keys = append(keys, key)
+					}
+				}
+				time.Sleep(time.Second)
+				s.Kill(owner)
+				time.Sleep(10 * ms)
+				for i, key := range keys {
+					asker := s.Replicas[i%3]
+					if _, err := asker.Settle(s.Context(), asker.MustTake(rule, key, 10).Receipt, 3); err != nil {
+						s.Fatal(err)
+					}
+				}
+				meanwhile(s)
+				time.Sleep(10 * time.Second)
+				for _, key := range keys {
+					if d := s.Replicas[1].MustTake(rule, key, 0); d.Remaining != 77 {
+						s.Errorf("the key %s has %d tokens left, want 77", key, d.Remaining)
+					}
+				}
+			})
+		})
+	}
+}
