@@ -92,7 +92,12 @@ func (q *question) round(ctx context.Context) answer {
 func (q *question) needsOwnCopy(t target, a answer) bool {
 	isThird := t.role == asFormerStandby && t.id != q.node.ownership.Self
 	isAdmittedByCopy := a.path == PathStandby && a.verdict.Allowed
-	return isThird && isAdmittedByCopy && q.node.ownership.HasCopy(q.request.Digest.Partition())
+	hasTwoCopies := isThird && isAdmittedByCopy && q.node.ownership.HasCopy(q.request.Digest.Partition())
+	if hasTwoCopies && q.request.AtMost { // they could grant different numbers, and the owner would charge the larger
+		_, wouldDeny := q.node.denyIfKnown(q.request)
+		return wouldDeny
+	}
+	return hasTwoCopies
 }
 
 // role says why a replica is asked.

@@ -18,12 +18,12 @@ func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 				rule := bucket.MustRule("quota", "100/day")
 				asker, replaced, owner := s.Replicas[asker], s.Replicas[0], s.Replicas[2]
 				var keys []string
-				for i := 0; len(keys) < 3; i++ {
+				for i := 0; len(keys) < 4; i++ {
 					if l := owner.Locate(rule, fmt.Sprint(i)); l.Owner == owner.Name() && l.Standby == replaced.Name() {
 						keys = append(keys, fmt.Sprint(i))
 					}
 				}
-				usedUp, blocked, free := keys[0], keys[1], keys[2]
+				usedUp, blocked, free, nearlyUsedUp := keys[0], keys[1], keys[2], keys[3]
 				s.Net.Hush(owner.Host, replaced.Host)
 				for range 50 {
 					owner.MustTake(rule, usedUp, 2)
@@ -32,16 +32,23 @@ func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 				if err := owner.Block(s.Context(), rule, blocked, time.Hour); err != nil {
 					s.Fatal(err)
 				}
+				owner.MustTake(rule, nearlyUsedUp, 95)
 				time.Sleep(time.Second)
 				s.Kill(owner)
-				for _, key := range keys {
+				for _, key := range []string{usedUp, blocked, free} {
 					if d := asker.MustTake(rule, key, 1); d.Allowed != (key == free) {
 						s.Errorf("the key %s of %v: allowed is %t", key, keys, d.Allowed)
 					}
 				}
+				last, err := asker.TakeAtMost(s.Context(), rule, nearlyUsedUp, 10)
+				if err != nil || asker == replaced && last.Receipt.Tokens() != 5 {
+					s.Errorf("got %d of the last 5 tokens: %v", last.Receipt.Tokens(), err)
+				}
 				time.Sleep(10 * time.Second)
-				if d := asker.MustTake(rule, free, 0); d.Remaining != 99 {
-					s.Errorf("one request has left %d of 100 tokens", d.Remaining)
+				for key, served := range map[string]int64{usedUp: 100, blocked: 0, free: 1, nearlyUsedUp: 95 + last.Receipt.Tokens()} {
+					if u, err := asker.Usage(s.Context(), rule, key); err != nil || u.Limits[0].Used != served {
+						s.Errorf("the key %s of %v was served %d tokens, and has the usage %+v: %v", key, keys, served, u, err)
+					}
 				}
 			})
 		})
