@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // This file decides whom to ask about a request, and in which order. question.go asks one replica.
@@ -68,6 +69,7 @@ func (q *question) round(ctx context.Context) answer {
 		isFormerOwner := t.role == asOwner && t.id != q.node.ownership.Owner(partition)
 		switch {
 		case q.needsOwnCopy(t, a):
+			q.fixTokens(a.verdict)
 			continue
 		case a.result == decided, a.result == abandoned:
 			return a
@@ -92,12 +94,15 @@ func (q *question) round(ctx context.Context) answer {
 func (q *question) needsOwnCopy(t target, a answer) bool {
 	isThird := t.role == asFormerStandby && t.id != q.node.ownership.Self
 	isAdmittedByCopy := a.path == PathStandby && a.verdict.Allowed
-	hasTwoCopies := isThird && isAdmittedByCopy && q.node.ownership.HasCopy(q.request.Digest.Partition())
-	if hasTwoCopies && q.request.AtMost { // they could grant different numbers, and the owner would charge the larger
-		_, wouldDeny := q.node.denyIfKnown(q.request)
-		return wouldDeny
+	return isThird && isAdmittedByCopy && q.node.ownership.HasCopy(q.request.Digest.Partition())
+}
+
+// fixTokens asks from now on for exactly the tokens that a verdict has granted. Otherwise the caller could get one
+// number, and the owner charge another.
+func (q *question) fixTokens(v store.Verdict) {
+	if q.request.AtMost {
+		q.request.Tokens, q.request.AtMost = v.Charged, false
 	}
-	return hasTwoCopies
 }
 
 // role says why a replica is asked.

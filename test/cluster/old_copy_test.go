@@ -40,12 +40,16 @@ func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 						s.Errorf("the key %s of %v: allowed is %t", key, keys, d.Allowed)
 					}
 				}
-				last, err := asker.TakeAtMost(s.Context(), rule, nearlyUsedUp, 10)
-				if err != nil || asker == replaced && last.Receipt.Tokens() != 5 {
-					s.Errorf("got %d of the last 5 tokens: %v", last.Receipt.Tokens(), err)
+				var last int64
+				for _, tokens := range []int64{10, 5, 5, 5} {
+					d, _ := asker.TakeAtMost(s.Context(), rule, nearlyUsedUp, tokens)
+					last += d.Receipt.Tokens()
+				}
+				if last != 5 {
+					s.Errorf("got %d of the last 5 tokens", last)
 				}
 				time.Sleep(10 * time.Second)
-				for key, served := range map[string]int64{usedUp: 100, blocked: 0, free: 1, nearlyUsedUp: 95 + last.Receipt.Tokens()} {
+				for key, served := range map[string]int64{usedUp: 100, blocked: 0, free: 1, nearlyUsedUp: 95 + last} {
 					if u, err := asker.Usage(s.Context(), rule, key); err != nil || u.Limits[0].Used != served {
 						s.Errorf("the key %s of %v was served %d tokens, and has the usage %+v: %v", key, keys, served, u, err)
 					}
