@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -39,6 +40,9 @@ func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
 				}
 				meanwhile(s)
 				time.Sleep(10 * time.Second)
+				if ignored := allIgnoredRefunds(s); ignored > 0 {
+					s.Errorf("%d tokens count as ignored", ignored)
+				}
 				for _, key := range keys {
 					if d := s.Replicas[1].MustTake(rule, key, 0); d.Remaining != 77 {
 						s.Errorf("the key %s has %d tokens left, want 77", key, d.Remaining)
@@ -47,4 +51,34 @@ func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
 			})
 		})
 	}
+}
+
+// After a second crash, the owner has a degraded charge, but not the ID by which it could refund it.
+func TestRefundOfAnUnknownChargeIsCounted(t *testing.T) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		rule, asker := bucket.MustRule("quota", "100/year fixed"), s.Start(1, asksOnly)[0]
+		s.Settle()
+		killOwner := func() {
+			name := asker.Locate(rule, "key").Owner
+			s.Kill(s.Replicas[slices.IndexFunc(s.Replicas, func(r *sim.Replica) bool { return r.Name() == name })])
+		}
+		killOwner()
+		d := asker.MustTake(rule, "key", 10)
+		time.Sleep(8 * time.Second)
+		killOwner()
+		if _, err := asker.Settle(s.Context(), d.Receipt, 3); err != nil {
+			s.Fatal(err)
+		}
+		time.Sleep(8 * time.Second)
+		if left, ignored := asker.Left(rule, "key"), allIgnoredRefunds(s); left+ignored != 97 {
+			s.Errorf("%d tokens are left, and %d count as ignored, want 97 together", left, ignored)
+		}
+	})
+}
+
+func allIgnoredRefunds(s *sim.Cluster) (tokens int64) {
+	for _, r := range s.Replicas {
+		tokens += r.Metrics().IgnoredRefunds
+	}
+	return tokens
 }

@@ -77,8 +77,10 @@ func (c contents) Remember(i int, r reports.Charge, now clock.Instant) (earlier 
 }
 
 func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clock.Instant) {
+	_, isKnown := c.o.Answers.Find(r.ID)
+	mayBeInherited := !isKnown && r.Time < refundFrom // a copy has the charges of a crashed owner, but not their IDs
 	charge, ok := c.o.Answers.Cancel(r.ID, n.Digest.Partition(), r.Tokens, r.Kept, now)
-	if !ok {
+	if !ok || mayBeInherited {
 		c.o.ignoredRefunds += r.Tokens - r.Kept
 	}
 	if charge.Tokens <= r.Kept {
