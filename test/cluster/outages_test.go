@@ -117,6 +117,22 @@ func TestReplicasThatMostSeedsRejectAreNotReady(t *testing.T) {
 	})
 }
 
+// A timeout doesn't say that a seed has changed its mind. But one that stays silent is gone.
+func TestRejectionOutlastsAShortSilence(t *testing.T) {
+	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+		seed := s.Replicas[0]
+		stranger := s.Start(1, secret(theirs))[0]
+		time.Sleep(5 * time.Second)
+		s.Crash(seed)
+		if time.Sleep(20 * time.Second); stranger.Ready() {
+			t.Error("a timeout has made a rejected replica ready")
+		}
+		if time.Sleep(time.Minute); !stranger.Ready() {
+			t.Error("a seed that is long gone keeps the replica from getting ready")
+		}
+	})
+}
+
 // The owner's window ends during an outage. Late charges from that window don't count in the next.
 func TestLateChargesOpenNoWindow(t *testing.T) {
 	sim.Long(t)

@@ -197,7 +197,7 @@ func (d *discovery) join(addresses []string) (errs []error) {
 	isStarting := d.m.age() < formTime || !d.m.Formed()
 	forAll(d.m, "joining", addresses, func(address string) {
 		err := d.m.join(address)
-		d.m.seeds.note(address, err)
+		d.m.seeds.note(address, err, d.m.config.Now())
 		switch {
 		case err == nil:
 			reached.Store(true)

@@ -5,6 +5,9 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 // seedAnswer is the result of the last attempt to join a seed.
@@ -17,22 +20,30 @@ const (
 	rejects // it has another Secret or Cluster
 )
 
+// rejectionTime is how long a rejection counts while its seed is silent. A timeout is no news, but the seed may be gone.
+const rejectionTime = time.Minute
+
 // seedAnswers has the answer of each seed, by its address. It is safe for concurrent use.
 type seedAnswers struct {
 	mu        sync.Mutex
-	byAddress map[string]seedAnswer
+	byAddress map[string]seedState
+}
+
+type seedState struct {
+	answer seedAnswer
+	time   clock.Instant // of the join that has brought the answer
 }
 
 // list sets the seeds. members are the addresses of the other living replicas.
 func (s *seedAnswers) list(seeds []string, members map[string]bool, self string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := map[string]seedAnswer{}
+	next := map[string]seedState{}
 	for _, address := range seeds {
 		switch {
 		case address == self:
 		case members[address]:
-			next[address] = accepts
+			next[address] = seedState{answer: accepts}
 		default:
 			next[address] = s.byAddress[address]
 		}
@@ -41,7 +52,7 @@ func (s *seedAnswers) list(seeds []string, members map[string]bool, self string)
 }
 
 // note notes the result of a join.
-func (s *seedAnswers) note(address string, err error) {
+func (s *seedAnswers) note(address string, err error, now clock.Instant) {
 	answer := noAnswer
 	switch {
 	case err == nil:
@@ -51,8 +62,11 @@ func (s *seedAnswers) note(address string, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, isSeed := s.byAddress[address]; isSeed {
-		s.byAddress[address] = answer
+	last, isSeed := s.byAddress[address]
+	isSilent := err != nil && errors.Is(classify(err), errSilentSeed)
+	stillRejects := isSilent && last.answer == rejects && now.Sub(last.time) < rejectionTime
+	if isSeed && !stillRejects {
+		s.byAddress[address] = seedState{answer, now}
 	}
 }
 
@@ -60,7 +74,7 @@ func (s *seedAnswers) note(address string, err error) {
 func (s *seedAnswers) with(answer seedAnswer) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.DeleteFunc(slices.Collect(maps.Keys(s.byAddress)), func(address string) bool { return s.byAddress[address] != answer })
+	return slices.DeleteFunc(slices.Collect(maps.Keys(s.byAddress)), func(address string) bool { return s.byAddress[address].answer != answer })
 }
 
 // open returns the untried seeds if one seed rejects the replica. They may do so too.
