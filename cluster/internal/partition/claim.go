@@ -171,9 +171,6 @@ func (p *partition) consent(claimant ancestry) (c bucketCopy, _ []reports.Report
 
 // receiveClaimAnswer handles the answer to a claim, or to the query of an Uncertain replica.
 func (p *partition) receiveClaimAnswer(m *Message) {
-	if m.From == p.namedOwner.replica { // it speaks for itself now
-		p.namedOwner = namedOwner{}
-	}
 	wasClaiming := p.handoff.Claiming()
 	if wasClaiming && m.Kind == handoff.Consent {
 		p.keepSiblings(m.siblings...)
@@ -184,6 +181,11 @@ func (p *partition) receiveClaimAnswer(m *Message) {
 		}
 	}
 	p.handoff.Receive(p.view, m.Message)
+	// The named owner speaks for itself now. But after its late answer to an earlier claim, the running one would
+	// go on without it.
+	if m.From == p.namedOwner.replica && !p.handoff.Awaits(m.From) {
+		p.namedOwner = namedOwner{}
+	}
 
 	pause := claimDelay
 	switch m.Kind {
