@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"runtime"
 	"runtime/metrics"
 	"testing"
 	"testing/synctest"
@@ -11,9 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// The goroutines of an idle replica sleep. The tests count how often goroutines start to run. This
-// number doesn't depend on the speed of the machine, but no other test may run at the same time.
-// The runtime counts every eighth start.
+// The goroutines of an idle replica sleep. The tests count how often goroutines start to run, so
+// no other test may run at the same time. The runtime counts every eighth start.
 
 // A standalone replica with a full bucket has no timer. A ticker of one second would run 86,400
 // times.
@@ -37,6 +37,8 @@ func TestIdleStandaloneReplica(t *testing.T) {
 
 func TestIdleCluster(t *testing.T) {
 	sim.Long(t)
+	// With several threads, other programs on the machine can raise the count by a third.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		s := sim.New(t)
 		s.Start(3)
