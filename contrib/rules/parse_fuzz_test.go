@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -18,6 +17,8 @@ func FuzzParse(f *testing.F) {
 		"", "rules:\n  a: 5/second; penalty 20/hour fixed; policy allow; mode off\n",
 		`{"rules": {"a\nb": "5/second", "é": "\"a;b\" = 1/day"}}`,
 		`{"rules": {"a\b": "5/second"}}`,
+		`{"rules":{a@": "5/second"}}`,
+		"rules:\n  a: q = 5/day\n  a@gold: q = 9/day\nexceptions:\n  a:\n    acme: q = 7/day\n    10.0.0.0/8: mode off\n",
 		"rules: &r\n  a: *r\n<<: !x {? [a] : b}\n", "--- |\n a\n...\n---\n%", "rules:\n  a: \x00\xff", "rules:\n\ta", "? - ? - [{",
 		"rules:\r\n  a: >-\r\n    1/day\r\n  b: 1 per 9 minutes burst 0\r\n",
 	} {
@@ -34,12 +35,8 @@ func FuzzParse(f *testing.F) {
 		}
 		again := "rules:\n"
 		for rule := range set.All() {
-			text := rule.String()
-			for _, prefix := range []string{strconv.Quote(rule.Name()), rule.Name(), ":"} {
-				text = strings.TrimPrefix(text, prefix)
-			}
 			// YAML has all escapes that Go uses for valid UTF-8. Only after "?" may a key be longer than 1,024 characters.
-			again += fmt.Sprintf("  ? %+q\n  : %+q\n", rule.Name(), text)
+			again += fmt.Sprintf("  ? %+q\n  : %+q\n", rule.FullName(), rule.Text())
 		}
 		if set2, err := rules.Parse("f", []byte(again)); err != nil || lines(set2) != lines(set) {
 			t.Errorf("%s\nread again: %v", again, err)
