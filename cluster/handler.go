@@ -24,6 +24,7 @@ func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *trans
 	n := h.node
 	defer n.notePanicInAnswer()
 	if n.decideIfOwner(&c.Request, now, &c.Verdict) {
+		n.ownership.NoteDecision(c)
 		return nil
 	}
 	owner := n.member(n.ownership.Owner(c.Request.Digest.Partition()))

@@ -968,6 +968,7 @@ type Copy struct {
 	LastReports   map[uint64]uint64      `protobuf:"bytes,5,rep,name=last_reports,json=lastReports,proto3" json:"last_reports,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by reporter: the last report that the buckets contain
 	Buckets       []byte                 `protobuf:"bytes,6,opt,name=buckets,proto3" json:"buckets,omitempty"`                                                                                                         // packed, with a version: internal/store/copy.go
 	Incomplete    bool                   `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                                                                                                  // some buckets are missing, for lack of room
+	Recent        []*Charge              `protobuf:"bytes,8,rep,name=recent,proto3" json:"recent,omitempty"`                                                                                                           // the last requests that owners have charged; unless whole, since the last copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1049,6 +1050,13 @@ func (x *Copy) GetIncomplete() bool {
 		return x.Incomplete
 	}
 	return false
+}
+
+func (x *Copy) GetRecent() []*Charge {
+	if x != nil {
+		return x.Recent
+	}
+	return nil
 }
 
 // Sibling is a copy that the owner may lack, for example from a snapshot.
@@ -1250,7 +1258,7 @@ func (x *Note) GetRefused() []*Refusal {
 	return nil
 }
 
-// Charge is the charge of a request that the owner may have decided, too.
+// Charge is the charge of a request that more than one replica may have decided.
 type Charge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            *RequestID             `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2380,7 +2388,7 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\bPosition\x12+\n" +
 	"\aversion\x18\x01 \x01(\v2\x11.shoal.v1.VersionR\aversion\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12%\n" +
-	"\x04term\x18\x03 \x01(\v2\x11.shoal.v1.VersionR\x04term\"\xd1\x02\n" +
+	"\x04term\x18\x03 \x01(\v2\x11.shoal.v1.VersionR\x04term\"\xfb\x02\n" +
 	"\x04Copy\x12.\n" +
 	"\bposition\x18\x01 \x01(\v2\x12.shoal.v1.PositionR\bposition\x12&\n" +
 	"\x04past\x18\x02 \x03(\v2\x12.shoal.v1.PositionR\x04past\x12\x14\n" +
@@ -2391,7 +2399,8 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\abuckets\x18\x06 \x01(\fR\abuckets\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\a \x01(\bR\n" +
-	"incomplete\x1a>\n" +
+	"incomplete\x12(\n" +
+	"\x06recent\x18\b \x03(\v2\x10.shoal.v1.ChargeR\x06recent\x1a>\n" +
 	"\x10LastReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"U\n" +
@@ -2569,31 +2578,32 @@ var file_shoal_v1_shoal_proto_depIdxs = []int32{
 	12, // 9: shoal.v1.Copy.position:type_name -> shoal.v1.Position
 	12, // 10: shoal.v1.Copy.past:type_name -> shoal.v1.Position
 	33, // 11: shoal.v1.Copy.last_reports:type_name -> shoal.v1.Copy.LastReportsEntry
-	13, // 12: shoal.v1.Sibling.copy:type_name -> shoal.v1.Copy
-	16, // 13: shoal.v1.Report.notes:type_name -> shoal.v1.Note
-	19, // 14: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
-	17, // 15: shoal.v1.Note.charges:type_name -> shoal.v1.Charge
-	18, // 16: shoal.v1.Note.refused:type_name -> shoal.v1.Refusal
-	20, // 17: shoal.v1.Charge.id:type_name -> shoal.v1.RequestID
-	17, // 18: shoal.v1.Refusal.charge:type_name -> shoal.v1.Charge
-	22, // 19: shoal.v1.RememberedAnswers.answers:type_name -> shoal.v1.RememberedAnswer
-	20, // 20: shoal.v1.RememberedAnswer.id:type_name -> shoal.v1.RequestID
-	24, // 21: shoal.v1.SlotUsages.usages:type_name -> shoal.v1.SlotUsage
-	19, // 22: shoal.v1.SlotUsage.digest:type_name -> shoal.v1.Digest
-	27, // 23: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
-	19, // 24: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
-	29, // 25: shoal.v1.Overrides.overrides:type_name -> shoal.v1.Override
-	32, // 26: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
-	13, // 27: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
-	2,  // 28: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
-	2,  // 29: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
-	2,  // 30: shoal.v1.Replica.Ask:output_type -> shoal.v1.Frame
-	2,  // 31: shoal.v1.Replica.Call:output_type -> shoal.v1.Frame
-	30, // [30:32] is the sub-list for method output_type
-	28, // [28:30] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	17, // 12: shoal.v1.Copy.recent:type_name -> shoal.v1.Charge
+	13, // 13: shoal.v1.Sibling.copy:type_name -> shoal.v1.Copy
+	16, // 14: shoal.v1.Report.notes:type_name -> shoal.v1.Note
+	19, // 15: shoal.v1.Note.digest:type_name -> shoal.v1.Digest
+	17, // 16: shoal.v1.Note.charges:type_name -> shoal.v1.Charge
+	18, // 17: shoal.v1.Note.refused:type_name -> shoal.v1.Refusal
+	20, // 18: shoal.v1.Charge.id:type_name -> shoal.v1.RequestID
+	17, // 19: shoal.v1.Refusal.charge:type_name -> shoal.v1.Charge
+	22, // 20: shoal.v1.RememberedAnswers.answers:type_name -> shoal.v1.RememberedAnswer
+	20, // 21: shoal.v1.RememberedAnswer.id:type_name -> shoal.v1.RequestID
+	24, // 22: shoal.v1.SlotUsages.usages:type_name -> shoal.v1.SlotUsage
+	19, // 23: shoal.v1.SlotUsage.digest:type_name -> shoal.v1.Digest
+	27, // 24: shoal.v1.SlotAnswers.answers:type_name -> shoal.v1.SlotAnswer
+	19, // 25: shoal.v1.SlotAnswer.digest:type_name -> shoal.v1.Digest
+	29, // 26: shoal.v1.Overrides.overrides:type_name -> shoal.v1.Override
+	32, // 27: shoal.v1.SavedPartitions.partitions:type_name -> shoal.v1.SavedPartition
+	13, // 28: shoal.v1.SavedPartition.copy:type_name -> shoal.v1.Copy
+	2,  // 29: shoal.v1.Replica.Ask:input_type -> shoal.v1.Frame
+	2,  // 30: shoal.v1.Replica.Call:input_type -> shoal.v1.Frame
+	2,  // 31: shoal.v1.Replica.Ask:output_type -> shoal.v1.Frame
+	2,  // 32: shoal.v1.Replica.Call:output_type -> shoal.v1.Frame
+	31, // [31:33] is the sub-list for method output_type
+	29, // [29:31] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_shoal_v1_shoal_proto_init() }

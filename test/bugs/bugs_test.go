@@ -302,6 +302,21 @@ var singleBugs = []bug{
 		"test/cluster", "TestRareRefusalsInAnOutageCostNothing",
 	},
 	{
+		"a slow owner's copies name no requests", "cluster/handler.go",
+		`n.ownership.NoteDecision(c)`, ``,
+		"test/cluster", "TestSlowOwnerThatEndsChargesOnce",
+	},
+	{
+		"a slow owner's copy and the standby both charge", "cluster/internal/partition/reports.go",
+		`alone.Owed(p.recent.Charged)`, `c.Tokens`,
+		"test/cluster", "TestSlowOwnerThatEndsChargesOnce",
+	},
+	{
+		"a slow owner undoes refunds uncounted", "cluster/internal/ownership/store.go",
+		`mayComeBack := `, `mayComeBack := false && `,
+		"test/cluster", "TestSlowOwnerThatEndsChargesOnce",
+	},
+	{
 		"a debt is remembered for too long", "cluster/internal/denials/denials.go",
 		`part.Spec.Burst-1`, `part.Spec.Burst/2`,
 		"cluster/internal/denials", "TestRecallAfterRandomChanges",

@@ -65,13 +65,15 @@ func TestRefundOfAnUnknownChargeIsCounted(t *testing.T) {
 		killOwner()
 		d := asker.MustTake(rule, "key", 10)
 		time.Sleep(8 * time.Second)
+		asker.MustTake(rule, "key", 1) // pushes the old ID out of the copy
+		time.Sleep(time.Second)
 		killOwner()
 		if _, err := asker.Settle(s.Context(), d.Receipt, 3); err != nil {
 			s.Fatal(err)
 		}
 		time.Sleep(8 * time.Second)
-		if left, ignored := asker.Left(rule, "key"), allIgnoredRefunds(s); left+ignored != 97 {
-			s.Errorf("%d tokens are left, and %d count as ignored, want 97 together", left, ignored)
+		if left, ignored := asker.Left(rule, "key"), allIgnoredRefunds(s); left+ignored != 96 {
+			s.Errorf("%d tokens are left, and %d count as ignored, want 96 together", left, ignored)
 		}
 	})
 }

@@ -60,6 +60,10 @@ func (o *Ownership) chooseStandby(i int) (waits bool) {
 // collectChanges puts all changes into the outboxes, and notes the partitions for the next snapshot. o.mu is held.
 func (o *Ownership) collectChanges() {
 	now := o.Now()
+	// The decisions come first. Otherwise a copy could name a request whose charge it lacks.
+	for _, d := range o.decisions.take() {
+		o.table.NoteDecision(d.partition, d.Charge, now)
+	}
 	wanted := func(i int, isSaved bool) bool {
 		if isSaved {
 			o.markUnsaved(i)

@@ -64,9 +64,10 @@ type Ownership struct {
 
 	// Requests use these fields, so they need no lock.
 	*partition.Routes
-	arrival atomic.Value // see Arrival
-	pulse   atomic.Int64 // see Suspended
-	charges charges
+	arrival   atomic.Value // see Arrival
+	pulse     atomic.Int64 // see Suspended
+	charges   charges
+	decisions decisions
 
 	// Each signal wakes one goroutine of Run, or the saver of snapshots.
 	moves, copies, charged, saves idle.Signal

@@ -2,6 +2,7 @@ package ownership
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/reports"
@@ -58,6 +59,11 @@ func (c contents) Charge(n *reports.Note, tokens int64, now clock.Instant) {
 	c.o.Store.ChargeLate(lateCharge(n, tokens), now)
 }
 
+func (c contents) Lower(n *reports.Note, tokens int64, now clock.Instant) {
+	charge := limit.Receipt{Tokens: n.Tokens, IsCertain: true}
+	c.o.Store.DecideCopy(&store.Request{Rule: n.Rule, Digest: n.Digest, Op: store.Settle, Tokens: tokens, Receipt: charge}, now, new(store.Verdict))
+}
+
 func (c contents) Recharge(i int, copy []byte, whole bool, notes []*reports.Note, charged func(reports.Charge) int64, now clock.Instant) {
 	overwritten := c.o.Store.Overwritten(i, copy, whole, now)
 	for _, n := range notes {
@@ -78,13 +84,28 @@ func (c contents) Remember(i int, r reports.Charge, now clock.Instant) (earlier 
 
 func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clock.Instant) {
 	_, isKnown := c.o.Answers.Find(r.ID)
-	mayBeInherited := !isKnown && r.Time < refundFrom // a copy has the charges of a crashed owner, but not their IDs
 	charge, ok := c.o.Answers.Cancel(r.ID, n.Digest.Partition(), r.Tokens, r.Kept, now)
-	if !ok || mayBeInherited {
-		c.o.ignoredRefunds += r.Tokens - r.Kept
+	ignored := c.refund(n, r, charge, refundFrom, now)
+
+	isBeforeTakeover := r.Time < refundFrom
+	// A copy has all charges of a crashed owner, but only its last IDs.
+	mayBeInherited := isBeforeTakeover && !isKnown
+	// An owner that was only taken for crashed comes back with the charge, and the larger count stays.
+	mayComeBack := isBeforeTakeover && c.o.isGone(replica.Incarnation(r.ID.First))
+	if !ok || mayBeInherited || mayComeBack {
+		ignored = r.Tokens - r.Kept
 	}
+	c.o.ignoredRefunds += ignored
+}
+
+func (o *Ownership) isGone(id replica.Incarnation) bool {
+	return !slices.Contains(o.View().Members, id) || o.SilentSince(id) != 0
+}
+
+// refund lowers the charge for a refused request. It returns the tokens that it couldn't give back.
+func (c contents) refund(n *reports.Note, r reports.Refusal, charge limit.Receipt, refundFrom, now clock.Instant) (ignored int64) {
 	if charge.Tokens <= r.Kept {
-		return
+		return 0
 	}
 	// A standby's report has left out the tokens that had come back by then. But what an owner has decided counts from
 	// that moment, even if the asker had given up long before.
@@ -96,7 +117,7 @@ func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clo
 	if charge.IsCertain || now.Add(-charge.Age) >= refundFrom { // an owner that is just taking over hasn't told the store yet
 		c.o.Store.DecideCopy(&store.Request{Rule: n.Rule, Digest: n.Digest, Op: store.Settle, Tokens: r.Kept, Receipt: charge}, now, &v)
 	}
-	c.o.ignoredRefunds += charge.Tokens - r.Kept + v.Charged
+	return charge.Tokens - r.Kept + v.Charged
 }
 
 func (c contents) RememberRefusal(i int, r reports.Refusal, now clock.Instant) {

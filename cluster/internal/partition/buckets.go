@@ -12,6 +12,7 @@ type bucketCopy struct {
 	ancestry
 	whole       bool // all buckets of the partition, not only the changed ones
 	lastReports reports.Numbers
+	recent      []reports.Charge
 	refundAge   time.Duration // the time since partition.refundFrom
 	buckets     []byte
 }
@@ -19,7 +20,7 @@ type bucketCopy struct {
 // wholeCopy returns a copy of all buckets.
 func (p *partition) wholeCopy() bucketCopy {
 	return bucketCopy{
-		ancestry: p.ancestry, whole: true, lastReports: maps.Clone(p.lastReports),
+		ancestry: p.ancestry, whole: true, lastReports: maps.Clone(p.lastReports), recent: p.recent.All(),
 		refundAge: p.now.Sub(p.refundFrom), buckets: p.Store.Copy(p.number, p.now),
 	}
 }
@@ -33,27 +34,28 @@ func (p *partition) copyWithNotes() bucketCopy {
 }
 
 // install overwrites the buckets with a copy, and charges this replica's notes again. charged returns
-// what the sender of the copy has charged for a request.
+// what the sender of the copy has charged for a request, if the message tells more than the copy.
 func (p *partition) install(c *bucketCopy, charged func(reports.Charge) int64) (fits bool) {
 	if c.whole {
 		p.keepUnlessIn(c.history())
 	}
 	fits = p.Store.Replace(p.number, c.buckets, c.whole, p.now)
 	if c.whole {
-		p.ancestry = c.ancestry
+		p.ancestry, p.recent = c.ancestry, reports.Recent{}
 	}
+	p.recent.Add(p.now, c.recent...)
 	p.position, p.incomplete = c.position, p.incomplete || !fits
 	p.lastReports, p.hadOwner, p.freshness = c.lastReports, true, stale
 	p.handoff.Observe(c.position.version)
 	p.notes.Forget(p.lastReports[p.Self])
-	p.recharge(c, charged)
+	p.recharge(c, func(r reports.Charge) int64 { return max(charged(r), p.recent.Charged(r)) })
 	return fits
 }
 
 // discard removes the buckets. Only this replica's notes remain charged.
 func (p *partition) discard() {
 	p.removeBuckets()
-	p.ancestry, p.lastReports, p.freshness = ancestry{}, nil, stale
+	p.ancestry, p.lastReports, p.recent, p.freshness = ancestry{}, nil, reports.Recent{}, stale
 	p.recharge(&bucketCopy{whole: true}, nothingCharged)
 }
 

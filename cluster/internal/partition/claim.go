@@ -264,6 +264,9 @@ func (p *partition) takeOver() {
 		p.mergeSiblings()
 		p.Store.Recharge(p.number, nil, true, p.notes.NotesAfter(p.lastReports[p.Self]), nothingCharged, p.now)
 	}
+	for _, c := range p.recent.All() { // the answers of the last owner are gone
+		p.Store.Remember(p.number, c, p.now)
+	}
 	if len(p.view.AskOnly) > 0 { // they take no part in claims
 		p.Store.CountSlots(p.number, p.view.AskOnly)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
@@ -51,11 +52,20 @@ func (box *outbox) isCongested(limit int) bool {
 // HasStandby reports whether PutChanges needs the changes of a partition.
 func (t *Table) HasStandby(i int) bool { return t.partitions[i].standby.replica != 0 }
 
+// NoteDecision notes a request of another replica that the owner has charged. The next copy names it, so that copy
+// must be made after the charge.
+func (t *Table) NoteDecision(i int, c reports.Charge, now clock.Instant) {
+	if p := &t.partitions[i]; p.isOwner() {
+		p.recent.Add(now, c)
+	}
+}
+
 // PutChanges puts the buckets of a partition that have changed since its last copy into the outbox of its standby.
 // It doesn't use the Store.
 func (t *Table) PutChanges(i int, changes []byte, now clock.Instant) {
 	t.now = now
-	t.partitions[i].putCopy(bucketCopy{buckets: changes})
+	p := &t.partitions[i]
+	p.putCopy(bucketCopy{buckets: changes, recent: p.recent.TakeUncopied()})
 }
 
 // putCopy puts a copy into the outbox of the standby. A standby with a full outbox will get a

@@ -63,14 +63,15 @@
 //
 // # Counting once
 //
-// Buckets don't show which requests they contain, so three facts travel with them:
+// Buckets don't show which requests they contain, so four facts travel with them:
 //
 //	fact         says                                        kept true by
 //	ancestry     which charges of owners they contain        install, merge, takeOver
 //	lastReports  which reports they contain                  install, merge, chargeReport, adoptNotes, copyWithNotes
+//	recent       which of the last requests they contain     install, NoteDecision, remember
 //	notes        which charges of this replica count on top  noteCharge; recharge after each overwrite
 //
-// A rule that changes buckets must keep all three true. Reports add up and siblings don't, so the order is always:
+// A rule that changes buckets must keep all four true. Reports add up and siblings don't, so the order is always:
 // first the buckets to start from, then the reports that they lack, then the remaining siblings (chargeAndMerge). A claim
 // that finds no copy starts from its siblings (takeOver).
 //

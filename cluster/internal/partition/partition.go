@@ -39,6 +39,7 @@ type partition struct {
 
 	ancestry                    // of the buckets
 	lastReports reports.Numbers // the reports that the buckets contain
+	recent      reports.Recent  // the last requests that the buckets contain
 	notes       reports.Ledger  // this replica's charges that the owner may lack
 	siblings    []sibling       // buckets that the owner may lack
 	hadOwner    bool            // some replica is known to have owned the partition
@@ -135,6 +136,7 @@ func (p *partition) endOwnership() {
 	p.Store.Disown(p.number)
 	p.routes[p.number].isOwned.Store(false)
 	p.position.seq++
+	p.recent.Expire(p.now)
 	p.sender, p.senderTerm = p.Self, p.position.term
 	p.standby, p.room.successor = standby{}, 0
 	p.retention = p.retention.after(ownershipEnded)

@@ -55,8 +55,12 @@ func (t *Table) noteCharge(c Charge) {
 		p.notes.Refuse(c.Rule, c.Digest, *c.Refusal, time)
 	default:
 		p.notes.Add(c.Rule, c.Digest, c.Charge, time)
+		// The owner's copy may have brought the same request before this replica decided it.
+		owed := alone.Owed(p.recent.Charged)
 		if !c.InCopy {
-			t.Store.Charge(alone, c.Tokens, c.Time)
+			t.Store.Charge(alone, owed, c.Time)
+		} else if owed < c.Tokens {
+			t.Store.Lower(alone, owed, c.Time)
 		}
 	}
 	t.noted += p.notes.Size() - size
@@ -157,5 +161,9 @@ func (p *partition) cancelRefused(n *reports.Note) {
 }
 
 func (p *partition) remember(c reports.Charge) (earlier int64) {
-	return p.Store.Remember(p.number, c, p.now)
+	earlier = p.Store.Remember(p.number, c, p.now)
+	if c.Tokens > earlier {
+		p.recent.Add(p.now, c)
+	}
+	return earlier
 }

@@ -72,6 +72,7 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	}
 	p.standby.replica, p.standby.isPlanned = to, isPlanned
 	if isNew {
+		p.recent.Expire(now)
 		p.putCopy(p.wholeCopy())
 	}
 	return to == 0 && t.mayGetStandby()

@@ -57,6 +57,8 @@ type Store interface {
 	Time(now clock.Instant) limit.Time
 	// Charge charges tokens to the key of a note. The next copy for the standby has the key in any case.
 	Charge(n *reports.Note, tokens int64, now clock.Instant)
+	// Lower lowers the charge of a note, which the buckets have got just now, to some tokens.
+	Lower(n *reports.Note, tokens int64, now clock.Instant)
 	// Recharge charges notes again to the buckets that a copy has just overwritten. charged returns what the copy
 	// contains of a charge.
 	Recharge(i int, copy []byte, whole bool, notes []*reports.Note, charged func(reports.Charge) int64, now clock.Instant)

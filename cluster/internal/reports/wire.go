@@ -40,16 +40,22 @@ func Decode(w *pb.Report, from replica.Incarnation, now clock.Instant) (Report, 
 
 func encodeNote(n *Note, now clock.Instant) *pb.Note {
 	w := &pb.Note{
-		Rule:   []byte(n.Rule.Encoded),
-		Digest: &pb.Digest{Hi: n.Digest.Hi, Lo: n.Digest.Lo},
-		Tokens: n.Tokens,
-		Alone:  limit.EncodeStates(n.Alone, int64(now)),
-	}
-	for _, c := range n.Charges {
-		w.Charges = append(w.Charges, encodeCharge(c))
+		Rule:    []byte(n.Rule.Encoded),
+		Digest:  &pb.Digest{Hi: n.Digest.Hi, Lo: n.Digest.Lo},
+		Tokens:  n.Tokens,
+		Alone:   limit.EncodeStates(n.Alone, int64(now)),
+		Charges: EncodeCharges(n.Charges),
 	}
 	for _, r := range n.Refused {
 		w.Refused = append(w.Refused, &pb.Refusal{Charge: encodeCharge(r.Charge), Kept: r.Kept, Time: int64(r.Time.Sub(now))})
+	}
+	return w
+}
+
+// EncodeCharges returns charges as messages.
+func EncodeCharges(charges []Charge) (w []*pb.Charge) {
+	for _, c := range charges {
+		w = append(w, encodeCharge(c))
 	}
 	return w
 }
@@ -71,14 +77,20 @@ func decodeNote(w *pb.Note, now clock.Instant) (*Note, error) {
 		return nil, err
 	}
 	n := &Note{Rule: rule, Digest: store.Digest{Hi: w.Digest.GetHi(), Lo: w.Digest.GetLo()}, Tokens: w.Tokens, Alone: alone}
-	for _, c := range w.Charges {
-		n.Charges = append(n.Charges, decodeCharge(c))
-	}
+	n.Charges = DecodeCharges(w.Charges)
 	for _, r := range w.Refused {
 		c := decodeCharge(r.Charge)
 		n.Refused = append(n.Refused, Refusal{c, min(max(0, r.Kept), c.Tokens), now.Add(time.Duration(min(0, r.Time)))})
 	}
 	return n, nil
+}
+
+// DecodeCharges reads the result of EncodeCharges.
+func DecodeCharges(w []*pb.Charge) (charges []Charge) {
+	for _, c := range w {
+		charges = append(charges, decodeCharge(c))
+	}
+	return charges
 }
 
 func decodeCharge(w *pb.Charge) Charge {

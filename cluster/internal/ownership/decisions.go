@@ -1,0 +1,48 @@
+package ownership
+
+import (
+	"sync"
+
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// maxDecisions is more than an owner decides between two copies.
+const maxDecisions = 1 << 16
+
+// decisions of the owner wait here for the next copy, because requests can't use the Table; see charges.
+type decisions struct {
+	mu      sync.Mutex
+	waiting []decision
+}
+
+type decision struct {
+	reports.Charge
+	partition int
+}
+
+// NoteDecision notes the owner's answer to another replica. It may come too late, and then the standby must know that
+// its copy has the charge; see reports.Recent.
+func (o *Ownership) NoteDecision(c *transport.Exchange) {
+	// The next owner wouldn't know the time of a turn. It could neither repeat the answer, nor refund it.
+	isTurn := c.Request.MaxWait > 0 && c.Verdict.Delay > 0
+	if c.Verdict.Charged <= 0 || isTurn {
+		return
+	}
+	o.decisions.add(decision{reports.Charge{ID: c.ID, Tokens: c.Verdict.Charged}, c.Request.Digest.Partition()})
+}
+
+func (q *decisions) add(d decision) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) < maxDecisions {
+		q.waiting = append(q.waiting, d)
+	}
+}
+
+func (q *decisions) take() (taken []decision) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	taken, q.waiting = q.waiting, nil
+	return taken
+}
