@@ -55,7 +55,7 @@ func Example_sharedQuota() {
 	// Output: true 994 <nil>
 }
 
-// A greedy tenant gets its share and the spare capacity, and leaves enough for the others.
+// A greedy tenant gets its share and the spare capacity, and leaves half of the capacity to the others.
 func Example_fairShares() {
 	ctx := context.Background()
 	node, err := cluster.Start(ctx, cluster.Config{})
@@ -66,17 +66,20 @@ func Example_fairShares() {
 	share, capacity := bucket.MustRule("share", "20/hour"), bucket.MustRule("capacity", "100/hour")
 	spare := capacity.LowPriority(50)
 	take := func(tenant string) (bucket.Decision, error) {
-		own, err := node.Take(ctx, share, tenant, 1)
+		both, err := node.TakeAll(ctx, []bucket.Charge{
+			{Rule: share, Key: tenant, Tokens: 1},
+			{Rule: capacity, Key: "all", Tokens: 1},
+		})
 		if err != nil {
-			return own, err
+			return bucket.Decision{}, err
 		}
-		if own.Allowed {
-			return node.Take(ctx, capacity, "all", 1)
+		if isInShare := both[0].Allowed; isInShare {
+			return both[1], nil
 		}
 		return node.Take(ctx, spare, "all", 1)
 	}
 
-	for _, tenant := range []string{"greedy", "second", "third"} {
+	for _, tenant := range []string{"greedy", "second", "third", "fourth"} {
 		served := 0
 		for range 200 {
 			if d, err := take(tenant); err == nil && d.Allowed {
@@ -85,8 +88,12 @@ func Example_fairShares() {
 		}
 		fmt.Println(tenant, served)
 	}
+	d, err := node.Peek(ctx, share, "fourth", 0)
+	fmt.Println("left of its share:", d.Remaining, err)
 	// Output:
 	// greedy 50
 	// second 20
 	// third 20
+	// fourth 10
+	// left of its share: 10 <nil>
 }
