@@ -9,8 +9,9 @@ import (
 // admit up to so many tokens of a key before its owner knows, and report them afterwards. In the text
 // of a rule: "1000/minute; slack 100".
 //
-// A key gets at most slack tokens more than its limit, pays them back, and is never denied while it
-// has more than slack tokens. Near the limit the owner decides each request. A decision without the
+// While the replicas stay the same, a key gets at most slack tokens more than its limit; each replica that
+// starts or ends can add its part. The key pays them back. A request that would leave more than slack
+// tokens is never denied. Near the limit the owner decides each request. A decision without the
 // owner has Decision.BySlack set.
 //
 // The slack is at most half of the rule's Capacity, and should be at least the number of replicas

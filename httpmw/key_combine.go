@@ -46,7 +46,7 @@ func Exempt() Key {
 // key that can be guessed, such as a name. Hashed panics if key is nil.
 //
 // Each spelling of a credential has its own digest, and so its own bucket. Therefore
-// [Header], [Cookie] and [Bearer] leave out the signature of a JWT, and the scheme Bearer.
+// [Header], [Cookie] and [Bearer] leave out the signature of a JWT, and the scheme Bearer in Authorization.
 // Other credentials have several spellings if the service decodes them before the check, for example
 // from base64 or hexadecimal. Count by the verified user then.
 func Hashed(key Key) Key {

@@ -28,7 +28,7 @@ import (
 //
 // A time of 0 or in the past counts as a second. A response that isn't a refusal asks for no pause of a
 // second or less, because providers round up, and may have more tokens after a few milliseconds. A response from a
-// cache, with Age or X-From-Cache, asks for no pause.
+// cache, with an Age above 0 or X-From-Cache, asks for no pause, unless its status is 403, 429, 503 or 529.
 //
 // Only GitHub's refusals have their reason in the body. RetryAfter reads the start of such a body, and
 // replaces r.Body so that the caller still gets all of it. Like any read of a body, that waits until
