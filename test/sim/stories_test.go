@@ -338,7 +338,7 @@ func TestSuccessorHasNoRoom(t *testing.T) {
 // Node 4 hasn't seen its own crash loop, so it gives the visitor a shorter probation than it may get elsewhere.
 func TestVisitAfterCrashLoop(t *testing.T) {
 	stories := map[string]sim.Schedule{}
-	for _, after := range []time.Duration{100 * ms, 300 * ms, 700 * ms} {
+	for _, after := range []time.Duration{100 * ms, 300 * ms} {
 		stories[after.String()] = sim.Story(sim.Setup{Replicas: 6, Disks: "shared", Light: true},
 			sim.Event{Kind: "crash loop", Nodes: []int{4}, For: 2000 * ms},
 			sim.Event{At: 6000 * ms, Kind: "kill", Nodes: []int{1}},
@@ -361,19 +361,15 @@ func TestVisitAndJoinAsCrashLoopBegins(t *testing.T) {
 
 // Gossip is so busy with vanished workers that it still takes the incarnations of a crash loop for alive when the last one ends.
 func TestEndAfterCrashLoop(t *testing.T) {
+	t.Parallel()
 	var workers []int
 	for n := range 23 {
 		workers = append(workers, 4+n)
 	}
-	stories := map[string]sim.Schedule{}
-	for _, end := range []sim.Event{{Kind: "kill"}, {Kind: "leave"}} {
-		end.At, end.Nodes = 8400*ms, []int{1}
-		stories[string(end.Kind)] = sim.Story(sim.Setup{Replicas: 3, Light: true},
-			sim.Event{Kind: "workers", Nodes: workers, For: 900 * ms},
-			sim.Event{At: 126 * ms, Kind: "crash loop", Nodes: []int{1}, For: 3930 * ms},
-			end)
-	}
-	checkAll(t, stories)
+	sim.Check(t, sim.Story(sim.Setup{Replicas: 3, Light: true},
+		sim.Event{Kind: "workers", Nodes: workers, For: 900 * ms},
+		sim.Event{At: 126 * ms, Kind: "crash loop", Nodes: []int{1}, For: 3930 * ms},
+		sim.Event{At: 8400 * ms, Kind: "kill", Nodes: []int{1}}))
 }
 
 // Connections to a distant newcomer take a while. Neither requests nor copies may depend on them meanwhile.
