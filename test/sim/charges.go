@@ -135,11 +135,10 @@ func (t *trial) mayRepeat(c *call, arrived time.Duration) bool {
 // mustCharge reports whether the owner has to get the charge of a call that wasn't refused.
 func (t *trial) mustCharge(c *call, arrived time.Duration) bool {
 	switch {
+	case c.settles != nil && c.tokens < 0:
+		return t.mustRefund(c, arrived)
 	case !c.passed():
 		return false // nobody saw the result
-	case c.settles != nil && c.tokens < 0:
-		// A refund may be ignored if its charge was degraded, or if an owner may lack the charge.
-		return !c.Degraded && !c.settles.Degraded && t.isUntouched(c, span{c.settles.from, arrived})
 	case c.isExact():
 		return true
 	case c.Degraded && c.isAtLeaver(), c.asker.life.to <= arrived && t.endsWithoutReport(c):

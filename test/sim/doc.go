@@ -27,6 +27,7 @@
 //	outages.go     for how long each fault excuses something; only the schedule decides that
 //	exposure.go    which calls an outage touches
 //	charges.go     from when the owner may have the charge of a call, from when it must, and until when
+//	refunds.go     which refunds must have their effect
 //	yardstick.go   the least and the most that a single replica would have used with these charges
 //	check.go       compares each call with that
 //	check_round.go the time of Close, goroutines and memory, and whether losses are logged
