@@ -1,0 +1,140 @@
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// everyQuota has a limit of each algorithm. No token comes back during a test.
+var everyQuota = []string{"1000/year", "1000/year leaky", "1000/year fixed", "1000/year sliding", "1000/year log", "1000/month calendar from 15"}
+
+// A refund has its effect, or is counted as ignored, whoever has decided the charge. Here only the owner's crash,
+// or a turn in the standby's queue, is a reason to ignore it.
+func TestRefundHasItsEffectOrIsCounted(t *testing.T) {
+	sim.Long(t)
+	for _, path := range []cluster.Path{cluster.PathForwarded, cluster.PathStandby, cluster.PathPolicy, cluster.PathSlack} {
+		for name, tt := range map[string]struct {
+			after   time.Duration // the charge
+			happen  func(s *sim.Cluster, owner *sim.Replica)
+			isCrash bool
+		}{
+			"at once":    {0, func(*sim.Cluster, *sim.Replica) {}, false},
+			"later":      {2 * time.Second, func(*sim.Cluster, *sim.Replica) {}, false},
+			"slow owner": {2 * time.Second, hushBriefly, false},
+			"leave":      {2 * time.Second, (*sim.Cluster).Leave, false},
+			"kill":       {2 * time.Second, (*sim.Cluster).Kill, true},
+			"power loss": {2 * time.Second, (*sim.Cluster).Crash, true},
+			"takeover":   {2 * time.Second, func(s *sim.Cluster, owner *sim.Replica) { s.Kill(owner); s.Settle() }, true},
+		} {
+			t.Run(fmt.Sprint(path, "/", name), func(t *testing.T) {
+				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+					owner, asker := s.Replicas[0], s.Replicas[1]
+					if path == cluster.PathPolicy { // with a copy, the asker would decide as the standby
+						asker = s.Start(1, asksOnly)[0]
+						s.Settle()
+					}
+					estimates := chargeEstimates(s, path, asker, owner)
+					time.Sleep(tt.after)
+					tt.happen(s, owner)
+					forAllAtOnce(estimates, func(e *estimate) { e.lower(s, asker) })
+					time.Sleep(6 * time.Second)
+					var kept int64
+					for _, e := range estimates {
+						used, served := 1000-asker.Left(e.rule, e.key), usedBefore+e.cost
+						mayIgnore := tt.isCrash || path == cluster.PathStandby && e.Delay > 0
+						if used < served || used > served && !mayIgnore {
+							s.Errorf("%v: %d tokens are used, and %d were served", e.rule, used, served)
+						}
+						kept += used - served
+					}
+					if ignored := allIgnoredRefunds(s); kept > ignored {
+						s.Errorf("%d tokens stay charged, and only %d count as ignored", kept, ignored)
+					}
+				})
+			})
+		}
+	}
+}
+
+// estimate is a request that is charged more than it costs.
+type estimate struct {
+	question
+	bucket.Decision
+	cost int64
+}
+
+// usedBefore are the tokens of an earlier request, which no refund may free.
+const usedBefore = 20
+
+// chargeEstimates charges two keys of each algorithm, and sees to it that the decisions take the path.
+func chargeEstimates(s *sim.Cluster, path cluster.Path, asker, owner *sim.Replica) (estimates []*estimate) {
+	for i, text := range everyQuota {
+		if path == cluster.PathSlack {
+			if strings.HasSuffix(text, "leaky") || strings.HasSuffix(text, "log") {
+				continue // these can't have slack
+			}
+			text += "; slack 200"
+		}
+		rule := bucket.MustRule(fmt.Sprint("quota ", i), text)
+		for n, cost := range []int64{0, 3} {
+			estimates = append(estimates, &estimate{question: question{rule, owner.KeyOf(rule, n)}, cost: cost})
+		}
+	}
+	forAllAtOnce(estimates, func(e *estimate) { owner.MustTake(e.rule, e.key, usedBefore) })
+	time.Sleep(time.Second)
+	switch path {
+	case cluster.PathStandby:
+		hushBriefly(s, owner)
+	case cluster.PathPolicy:
+		hushBriefly(s, asker)
+	}
+	forAllAtOnce(estimates, func(e *estimate) { e.Decision = asker.MustTake(e.rule, e.key, 10) })
+	for _, d := range asker.Metrics().Decisions {
+		if d.Count > 0 && (d.Path != path || d.Outcome != cluster.Allowed) {
+			s.Fatalf("got %+v, want only admissions on the path %v", d, path)
+		}
+	}
+	return estimates
+}
+
+// lower changes the charge to the cost.
+func (e *estimate) lower(s *sim.Cluster, asker *sim.Replica) {
+	var err error
+	if e.cost == 0 {
+		err = asker.Refund(s.Context(), e.Receipt)
+	} else {
+		_, err = asker.Settle(s.Context(), e.Receipt, e.cost)
+	}
+	if err != nil && !errors.Is(err, cluster.ErrNoOwner) {
+		s.Errorf("%v: %v", e.rule, err)
+	}
+}
+
+func forAllAtOnce(estimates []*estimate, f func(*estimate)) {
+	var wg sync.WaitGroup
+	for _, e := range estimates {
+		wg.Go(func() { f(e) })
+	}
+	wg.Wait()
+}
+
+// hushBriefly holds up the connections of a replica until they are healed.
+func hush(s *sim.Cluster, r *sim.Replica) {
+	for _, other := range s.Others(r) {
+		s.Net.Hush(r.Host, other.Host)
+	}
+}
+
+// hushBriefly is hush for twice as long as a request waits.
+func hushBriefly(s *sim.Cluster, r *sim.Replica) {
+	hush(s, r)
+	time.AfterFunc(2*sim.RequestTimeout, s.Net.HealAll)
+}
