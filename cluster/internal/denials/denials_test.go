@@ -157,6 +157,9 @@ func TestRecallAfterRandomChanges(t *testing.T) {
 					spec.Burst = 1 + rng.Int64N(10)
 				case limit.FixedWindow:
 					spec.Aligned = rng.IntN(2) == 0
+					if rng.IntN(3) == 0 {
+						spec.Aligned, spec.Calendar, spec.Per = false, true, int64(24*time.Hour)
+					}
 				}
 				return limit.Part{ID: id, Spec: spec}
 			}

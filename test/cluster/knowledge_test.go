@@ -1,0 +1,61 @@
+package cluster_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// While the owner is silent, no failure policy decides about a key that is known as used up or blocked.
+func TestWhatIsKnownIsUsed(t *testing.T) {
+	sim.Long(t)
+	const owner, standby, worker = 0, 1, 2
+	for name, tt := range map[string]struct {
+		asker, silent int
+		wasDenied     bool
+	}{
+		"the asker's copy":   {standby, owner, false},
+		"the standby's copy": {worker, owner, false},
+		"the last denial":    {worker, worker, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+				s.Start(1, asksOnly)
+				s.Settle()
+				asker, reasons := s.Replicas[tt.asker], useUpAndBlock(s, s.Replicas[owner])
+				if tt.wasDenied {
+					for q := range reasons {
+						asker.MustTake(q.rule, q.key, 1)
+					}
+				}
+				time.Sleep(2 * sim.DenialTime)
+				hush(s, s.Replicas[tt.silent])
+				for q, reason := range reasons {
+					if d := asker.MustTake(q.rule, q.key, 1); d.Allowed || !d.Degraded || d.Reason != reason {
+						s.Errorf("%v: got %+v, want a degraded denial with the reason %v", q.rule, d, reason)
+					}
+				}
+			})
+		})
+	}
+}
+
+// useUpAndBlock returns a used-up and a blocked key for each algorithm and failure policy.
+func useUpAndBlock(s *sim.Cluster, owner *sim.Replica) map[question]bucket.Reason {
+	reasons := map[question]bucket.Reason{}
+	for _, quota := range everyQuota {
+		for _, policy := range []string{"", "; policy allow", "; policy deny"} {
+			rule := bucket.MustRule(fmt.Sprint("quota ", len(reasons)), quota+policy)
+			usedUp, blocked := owner.KeyOf(rule, 0), owner.KeyOf(rule, 1)
+			owner.MustTake(rule, usedUp, 1000)
+			if err := owner.Block(s.Context(), rule, blocked, time.Hour); err != nil {
+				s.Fatal(err)
+			}
+			reasons[question{rule, usedUp}], reasons[question{rule, blocked}] = bucket.ByLimit, bucket.ByBlock
+		}
+	}
+	return reasons
+}
