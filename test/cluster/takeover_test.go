@@ -1,0 +1,116 @@
+package cluster_test
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// A takeover ends in time, whatever else joins, crashes in a loop or vanishes. The new owners know the counts, and the
+// requests that run at a worker.
+func TestTakeover(t *testing.T) {
+	sim.Long(t)
+	type event = func(s *sim.Cluster, owner *sim.Replica)
+	nothing := func(*sim.Cluster, *sim.Replica) {}
+	join := func(s *sim.Cluster, _ *sim.Replica) { time.Sleep(1300 * time.Millisecond); s.Start(1) }
+	visit := func(s *sim.Cluster, _ *sim.Replica) { time.Sleep(300 * time.Millisecond); s.Leave(s.Start(1)[0]) }
+	for death, die := range map[string]event{"kill": (*sim.Cluster).Kill, "power loss": (*sim.Cluster).Crash} {
+		loop := func(s *sim.Cluster, owner *sim.Replica) { crashInALoop(s, owner, die) }
+		for name, tt := range map[string]struct {
+			staying, vanishing int // workers
+			meanwhile          event
+		}{
+			"no worker":                  {0, 0, nothing},
+			"a worker":                   {1, 0, nothing},
+			"join":                       {1, 0, join},
+			"visit":                      {1, 0, visit},
+			"crash loop":                 {1, 0, loop},
+			"workers vanish":             {1, 10, nothing},
+			"workers vanish, crash loop": {1, 10, loop},
+		} {
+			t.Run(death+"/"+name, func(t *testing.T) {
+				sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+					s.Start(tt.staying, asksOnly)
+					owner := s.Replicas[3]
+					survivors := s.Others(owner)
+					vanishing := s.Start(tt.vanishing, asksOnly)
+					time.Sleep(time.Second) // this is cheaper than many looks at so many members
+					s.Settle()
+					usedUp := exhaust(owner, bucket.MustRule("api", "20/day"), 24)
+					jobs := startJobs(s, survivors[len(survivors)-1], owner, 12) // at the worker, if there is one
+					for _, worker := range vanishing {
+						die(s, worker)
+					}
+					time.Sleep(time.Second)
+
+					die(s, owner)
+					var wg sync.WaitGroup
+					for _, job := range jobs {
+						wg.Go(func() { checkSlotStaysTaken(s, survivors[0], job) })
+					}
+					wg.Go(func() { checkTakenOver(s, survivors, usedUp) })
+					tt.meanwhile(s, owner)
+					wg.Wait()
+				})
+			})
+		}
+	}
+}
+
+// crashInALoop starts successors of a replica for the time of a takeover. Each dies before it is ready.
+func crashInALoop(s *sim.Cluster, r *sim.Replica, die func(*sim.Cluster, *sim.Replica)) {
+	for i := range 3 {
+		time.Sleep(time.Second)
+		r = s.Replace(r, s.Host(100+i))
+		time.Sleep(100 * time.Millisecond)
+		die(s, r)
+	}
+}
+
+// startJobs takes the only slot of n of the owner's keys, for good.
+func startJobs(s *sim.Cluster, runner, owner *sim.Replica, n int) (jobs []question) {
+	rule := bucket.MustRule("job", "1 concurrent; policy deny")
+	for i := range n {
+		key := owner.KeyOf(rule, i)
+		if _, d, err := runner.Acquire(s.Context(), rule, key); err != nil || !d.Allowed {
+			s.Fatalf("%s has no slot: %+v, %v", runner.Name(), d, err)
+		}
+		jobs = append(jobs, question{rule, key})
+	}
+	return jobs
+}
+
+// checkSlotStaysTaken asks often, because the next renewal of the slot would tell an ignorant owner.
+func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job question) {
+	for crashed := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+		after := time.Since(crashed)
+		_, d, err := rival.Acquire(s.Context(), job.rule, job.key)
+		isOver := after >= promise.TakeoverTime
+		if err != nil || d.Allowed || isOver && d.Degraded {
+			s.Errorf("Acquire, %v after the crash: %+v, %v", after, d, err)
+		}
+		if isOver {
+			return
+		}
+	}
+}
+
+// checkTakenOver waits for the time of a takeover. Then each asker must get an owner's denial for each key.
+func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []question) {
+	time.Sleep(promise.TakeoverTime)
+	var wg sync.WaitGroup
+	for _, asker := range askers {
+		for _, q := range usedUp {
+			wg.Go(func() {
+				if d := asker.MustTake(q.rule, q.key, 1); d.Allowed || d.Degraded {
+					s.Errorf("%s at %s: %+v", q.key, asker.Name(), d)
+				}
+			})
+		}
+	}
+	wg.Wait()
+}
