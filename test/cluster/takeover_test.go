@@ -30,6 +30,7 @@ func TestTakeover(t *testing.T) {
 			"visit":                      {1, 0, visit},
 			"crash loop":                 {1, 0, loop},
 			"workers vanish":             {1, 10, nothing},
+			"workers vanish, join":       {1, 10, join},
 			"workers vanish, crash loop": {1, 10, loop},
 		} {
 			t.Run(death+"/"+name, func(t *testing.T) {
