@@ -17,6 +17,7 @@ func TestTakeover(t *testing.T) {
 	type event = func(s *sim.Cluster, owner *sim.Replica)
 	nothing := func(*sim.Cluster, *sim.Replica) {}
 	join := func(s *sim.Cluster, _ *sim.Replica) { time.Sleep(1300 * time.Millisecond); s.Start(1) }
+	lateJoin := func(s *sim.Cluster, _ *sim.Replica) { time.Sleep(1700 * time.Millisecond); s.Start(1) }
 	visit := func(s *sim.Cluster, _ *sim.Replica) { time.Sleep(300 * time.Millisecond); s.Leave(s.Start(1)[0]) }
 	for death, die := range map[string]event{"kill": (*sim.Cluster).Kill, "power loss": (*sim.Cluster).Crash} {
 		loop := func(s *sim.Cluster, owner *sim.Replica) { crashInALoop(s, owner, die) }
@@ -31,6 +32,7 @@ func TestTakeover(t *testing.T) {
 			"crash loop":                 {1, 0, loop},
 			"workers vanish":             {1, 10, nothing},
 			"workers vanish, join":       {1, 10, join},
+			"workers vanish, late join":  {1, 10, lateJoin},
 			"workers vanish, crash loop": {1, 10, loop},
 		} {
 			t.Run(death+"/"+name, func(t *testing.T) {

@@ -52,6 +52,7 @@ type Config struct {
 // Slots has the running requests under concurrency limits, and moves with the partitions. The
 // methods are called under a lock, and may call only the Routes of the Ownership.
 type Slots interface {
+	IsCounting(partition int) bool
 	Append(b []byte, partition int, now clock.Instant) []byte
 	Merge(partition int, b []byte, now clock.Instant) error
 	Count(partition int, at []replica.Incarnation)

@@ -61,6 +61,7 @@ func (m *member) status(i int) partition.Status {
 type noSlots struct{}
 
 func (noSlots) Append(b []byte, _ int, _ clock.Instant) []byte { return b }
+func (noSlots) IsCounting(int) bool                            { return false }
 func (noSlots) Count(int, []replica.Incarnation)               {}
 func (noSlots) Merge(int, []byte, clock.Instant) error         { return nil }
 

@@ -126,6 +126,8 @@ func (c contents) RememberRefusal(i int, r reports.Refusal, now clock.Instant) {
 
 func (c contents) CountSlots(i int, at []replica.Incarnation) { c.o.Slots.Count(i, at) }
 
+func (c contents) IsCountingSlots(i int) bool { return c.o.Slots.IsCounting(i) }
+
 func (c contents) Answers(i int, now clock.Instant) []byte { return c.o.Answers.Append(nil, i, now) }
 
 func (c contents) Slots(i int, now clock.Instant) []byte { return c.o.Slots.Append(nil, i, now) }

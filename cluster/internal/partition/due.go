@@ -90,7 +90,7 @@ func (p *partition) due(to replica.Incarnation) handoff.Kind {
 	switch {
 	case to == 0:
 		return 0
-	case p.isOwner() && to == p.nextOwner():
+	case p.isOwner() && to == p.nextOwner() && !p.awaitsCensus():
 		return handoff.Transfer
 	case p.isOwner(), isPending && m.Kind == handoff.Claim && !p.isTurnForClaim(to):
 		return 0
@@ -101,6 +101,10 @@ func (p *partition) due(to replica.Incarnation) handoff.Kind {
 	}
 	return 0
 }
+
+// awaitsCensus reports whether a transfer must wait for CountSlots. The next owner would begin again, and wait once more
+// for the replicas that have vanished. A leaver has no time for that.
+func (p *partition) awaitsCensus() bool { return !p.view.Leaving && p.Store.IsCountingSlots(p.number) }
 
 // AppendDue appends the message about a partition to a batch, unless it isn't due any more. If this replica is the
 // owner, the message is a transfer, and nobody decides for the partition until the member answers.

@@ -346,6 +346,7 @@ func (m *member) Recharge(_ int, _ []byte, _ bool, notes []*reports.Note, charge
 // Only one replica hears of each request here. The model in model_test.go has the others.
 
 func (m *member) Lower(*reports.Note, int64, clock.Instant)                           {}
+func (m *member) IsCountingSlots(int) bool                                            { return false }
 func (m *member) Remember(int, reports.Charge, clock.Instant) int64                   { return 0 }
 func (m *member) Cancel(*reports.Note, reports.Refusal, clock.Instant, clock.Instant) {}
 func (m *member) RememberRefusal(int, reports.Refusal, clock.Instant)                 {}

@@ -72,6 +72,8 @@ type Store interface {
 	RememberRefusal(i int, r reports.Refusal, now clock.Instant)
 	// CountSlots finds out which requests run at the replicas that only ask. Until then no slot is granted.
 	CountSlots(i int, at []replica.Incarnation)
+	// IsCountingSlots reports whether that is under way.
+	IsCountingSlots(i int) bool
 	// Answers and Slots return what the next owner needs besides the buckets, for MergeRequests.
 	Answers(i int, now clock.Instant) []byte
 	Slots(i int, now clock.Instant) []byte

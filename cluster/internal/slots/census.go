@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,11 +16,14 @@ import (
 
 // After a crash, the members bring their running requests to the next owner with their consent. The replicas that
 // only ask have no say in a takeover. So the new owner asks them for theirs, and grants no slot meanwhile. If it
-// passes the partition on in that time, the next owner asks again.
+// leaves in that time, the next owner asks again.
 
 // CensusTimeouts is the time for a call of the census, in multiples of Config.Timeout. It may have to open a
 // connection to a slow replica. A longer silence counts as a network split.
 const CensusTimeouts = 4
+
+// gatherTime is how long a count waits for further partitions.
+const gatherTime = 20 * time.Millisecond
 
 // census is the state of those questions. Table.mu guards it.
 type census struct {
@@ -27,12 +31,18 @@ type census struct {
 	// The next count has these partitions and replicas. A takeover has hundreds of partitions, which share the calls.
 	partitions []uint32
 	at         []replica.Incarnation
-	isRunning  bool
 }
 
 // decides reports whether this replica grants the slots of a partition now. t.mu is held.
 func (t *Table) decides(partition int) bool {
 	return t.census.open[partition] == 0 && t.Owned(partition)
+}
+
+// IsCounting reports whether a Count of the partition is under way.
+func (t *Table) IsCounting(partition int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.census.open[partition] > 0
 }
 
 // Count asks some replicas for their running requests in a partition, in the background. Call it before
@@ -46,40 +56,37 @@ func (t *Table) Count(partition int, at []replica.Incarnation) {
 		at = slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.at, at))))
 	}
 	c.partitions, c.at = append(c.partitions, uint32(partition)), at
-	if !c.isRunning {
-		c.isRunning = true
-		t.Go("slots", t.runCensus)
+	if len(c.partitions) == 1 {
+		t.Go("slots", t.runCount)
 	}
 }
 
-func (t *Table) runCensus() {
-	var counted []uint32
-	for {
-		partitions, at := t.nextCount(counted)
-		if len(partitions) == 0 {
-			return
-		}
-		question := pb.Append(nil, &pb.Partitions{Numbers: partitions})
-		var calls sync.WaitGroup
-		for _, id := range at {
-			calls.Go(func() { t.countAt(id, question) })
-		}
-		calls.Wait()
-		counted = partitions
+// runCount doesn't wait for earlier counts, because a replica that has vanished makes each take its whole time.
+func (t *Table) runCount() {
+	time.Sleep(gatherTime)
+	partitions, at := t.beginCount()
+	defer t.endCount(partitions)
+	question := pb.Append(nil, &pb.Partitions{Numbers: partitions})
+	var calls sync.WaitGroup
+	for _, id := range at {
+		calls.Go(func() { t.countAt(id, question) })
 	}
+	calls.Wait()
 }
 
-// nextCount ends the last count, and begins the next one if there is any.
-func (t *Table) nextCount(last []uint32) (partitions []uint32, at []replica.Incarnation) {
+func (t *Table) beginCount() (partitions []uint32, at []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := &t.census
-	for _, p := range last {
-		c.open[p]--
+	partitions, t.census.partitions = t.census.partitions, nil
+	return partitions, t.census.at
+}
+
+func (t *Table) endCount(partitions []uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range partitions {
+		t.census.open[p]--
 	}
-	partitions, c.partitions = c.partitions, nil
-	c.isRunning = len(partitions) > 0
-	return partitions, c.at
 }
 
 func (t *Table) countAt(id replica.Incarnation, question []byte) {
