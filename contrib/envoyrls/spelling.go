@@ -59,17 +59,23 @@ func cleanPath(target string) string {
 	if end := strings.IndexAny(target, "?#"); end >= 0 {
 		target = target[:end]
 	}
-	segments := strings.Split(unescape(target), "/")
+	// A parameter can hide an escaped slash or an invalid escape, and an escape can hide a parameter.
+	target = withoutParameters(unescape(withoutParameters(target)))
+	return strings.ToLower(path.Clean(strings.ReplaceAll(target, `\`, "/")))
+}
+
+func withoutParameters(target string) string {
+	segments := strings.Split(target, "/")
 	for i := range segments {
 		segments[i], _, _ = strings.Cut(segments[i], ";")
 	}
-	return strings.ToLower(path.Clean(strings.Join(segments, "/")))
+	return strings.Join(segments, "/")
 }
 
 // hasScheme reports whether a value begins like that of the header Authorization.
 func hasScheme(value string) bool {
-	end := strings.IndexAny(value, " \t")
-	return end > 0 && slices.Contains([]string{"basic", "bearer", "token"}, strings.ToLower(value[:end]))
+	scheme, rest := middleware.CutScheme(value)
+	return rest != "" && slices.Contains([]string{"basic", "bearer", "token"}, strings.ToLower(scheme))
 }
 
 // unescape replaces escapes such as %2F. A text with an invalid escape stays.

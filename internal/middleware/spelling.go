@@ -4,13 +4,15 @@ import (
 	"encoding/base64"
 	"net"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // HeaderKey returns the key for the value of a header. It is the same for all spellings that a server takes
 // for one value. The case of name doesn't matter.
 func HeaderKey(name, value string) string {
 	is := func(other string) bool { return strings.EqualFold(name, other) }
-	value = trim(value)
+	value = strings.TrimSpace(value)
 	switch {
 	case is("Authorization"), is("Proxy-Authorization"):
 		if token := afterBearer(value); token != "" {
@@ -26,7 +28,7 @@ func HeaderKey(name, value string) string {
 // credentials returns a value of Authorization with a scheme such as "Basic", and one space after it. The case
 // of a scheme and the number of spaces mean nothing (RFC 9110, section 11.4).
 func credentials(value string) string {
-	scheme, rest := cutScheme(value)
+	scheme, rest := CutScheme(value)
 	if rest == "" { // an API key without a scheme
 		return scheme
 	}
@@ -37,28 +39,33 @@ func credentials(value string) string {
 }
 
 // canonicalBase64 encodes the bytes of a text again. Decoders ignore the spare bits of the last character, and that
-// of nginx also ignores everything from the first "=". A text that isn't base64 stays the same.
+// of nginx also ignores everything from the first "=". Those of Python and Node.js skip foreign characters.
 func canonicalBase64(text string) string {
 	unpadded, _, _ := strings.Cut(text, "=")
+	unpadded = strings.Join(strings.FieldsFunc(unpadded, isNotBase64), "")
 	data, err := base64.RawStdEncoding.DecodeString(unpadded)
-	if err != nil || len(data) == 0 {
-		return text
+	if err != nil {
+		return unpadded
 	}
 	return base64.StdEncoding.EncodeToString(data)
 }
 
+func isNotBase64(r rune) bool {
+	return !strings.ContainsRune("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/", r)
+}
+
 // afterBearer returns the text after the scheme Bearer, or "".
 func afterBearer(value string) string {
-	if scheme, token := cutScheme(value); strings.EqualFold(scheme, "Bearer") {
+	if scheme, token := CutScheme(value); strings.EqualFold(scheme, "Bearer") {
 		return token
 	}
 	return ""
 }
 
-// cutScheme splits a value of Authorization at the first white space.
-func cutScheme(value string) (scheme, rest string) {
+// CutScheme splits a value of Authorization at the first white space.
+func CutScheme(value string) (scheme, rest string) {
 	value = trim(value)
-	end := strings.IndexAny(value, " \t")
+	end := strings.IndexFunc(value, isPadding)
 	if end < 0 {
 		return value, ""
 	}
@@ -81,5 +88,8 @@ func withoutSignature(text string) string {
 	return text
 }
 
-// trim removes the white space that RFC 9110 allows around a value.
-func trim(s string) string { return strings.Trim(s, " \t") }
+func trim(s string) string { return strings.TrimFunc(s, isPadding) }
+
+// isPadding reports whether some server ignores a character around credentials. That is more than RFC 9110 allows: the
+// white space of Unicode and of JavaScript, and that of Latin-1, which isn't UTF-8.
+func isPadding(r rune) bool { return unicode.IsSpace(r) || r == '\uFEFF' || r == utf8.RuneError }
