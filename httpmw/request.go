@@ -147,25 +147,14 @@ func unseen(status int, h http.Header) middleware.Outcome {
 }
 
 // release frees the slots at the end of the request.
-//
-// The adaptor of Fiber calls the true handler only after the middleware has returned without a response,
-// and the context of a fasthttp request never ends. But fasthttp closes the user values of a finished request.
 func (q *request) release(w *response) {
-	fastHTTP, isFastHTTP := q.Outermost().(interface{ SetUserValue(key, value any) })
-	isHandlerToCome := isFastHTTP && !w.committed
-	if isHandlerToCome && q.HasSlots() {
-		fastHTTP.SetUserValue(q, closer(q.Release))
-		return
+	// The middleware adaptor of Fiber calls the true handler only after the middleware has returned without a response.
+	// Nothing reliably tells when such a request ends, so a slot that was kept could stay taken for ever.
+	_, isFastHTTP := q.Outermost().(interface{ SetUserValue(key, value any) })
+	if isFastHTTP && !w.committed {
+		q.ReportEarlyRelease("with Fiber, write adaptor.HTTPHandler(limits.Wrap(adaptor.FiberHandler(handler)))")
 	}
 	q.Release()
-}
-
-// closer makes an io.Closer of a function.
-type closer func()
-
-func (f closer) Close() error {
-	f()
-	return nil
 }
 
 // setFields sets the header fields for all decisions. denial is nil for an admitted request.

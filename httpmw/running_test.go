@@ -3,10 +3,10 @@ package httpmw_test
 import (
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -100,25 +100,19 @@ func TestHangUp(t *testing.T) {
 	}
 }
 
-// fastHTTPContext is like the context of a request in fasthttp, which closes the user values at the end.
-type fastHTTPContext struct {
-	context.Context
-	values []any
-}
+// fastHTTPContext is like the context of a request in fasthttp.
+type fastHTTPContext struct{ context.Context }
 
-func (c *fastHTTPContext) SetUserValue(_, value any) { c.values = append(c.values, value) }
+func (fastHTTPContext) SetUserValue(_, _ any) {}
 
-// Fiber's adaptor calls the true handler after the middleware has returned.
-func TestSlotEndsWithTheRequestOfFastHTTP(t *testing.T) {
+// Fiber's middleware adaptor calls the true handler after the middleware has returned.
+func TestSlotBehindFibersMiddlewareAdaptor(t *testing.T) {
+	var log strings.Builder
 	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
-	ctx := &fastHTTPContext{Context: t.Context()}
-	h := httpmw.New(node, everybody).With(slots).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-	if freeSlots(t, node, slots, "everybody") != 0 {
-		t.Fatal("the slot is free before the end of the request")
-	}
-	if err := ctx.values[0].(io.Closer).Close(); err != nil || freeSlots(t, node, slots, "everybody") != 1 {
-		t.Errorf("the slot is taken after the request; %v", err)
+	h := httpmw.New(node, everybody, logTo(&log)).With(slots).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(fastHTTPContext{t.Context()}, "GET", "/", nil))
+	if free := freeSlots(t, node, slots, "everybody"); free != 1 || !strings.Contains(log.String(), "has no effect") {
+		t.Errorf("%d slots are free; log: %s", free, &log)
 	}
 }
 

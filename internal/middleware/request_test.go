@@ -152,8 +152,8 @@ func TestCallsThatCantBeCharged(t *testing.T) {
 				slots, api := newLimit("slots", "1 concurrent"), newLimit("api", "5/hour", by(byUser), costOfCall)
 				s.want(s.wrap(respond, slots, api), x.call, status, status)
 				s.wantLog(`rule=api error="` + x.reason)
-				if q, _, err := s.admit(x.call, slots, api); err != nil && (IsCostError(err) != x.isCost || q.HasSlots()) {
-					s.t.Errorf("got %v; slots %t", err, q.HasSlots())
+				if q, _, err := s.admit(x.call, slots, api); err != nil && (IsCostError(err) != x.isCost || len(q.releases) > 0) {
+					s.t.Errorf("got %v; slots %t", err, len(q.releases) > 0)
 				}
 			})
 		}

@@ -13,8 +13,14 @@ func (q *Request[R]) acquire(p *Part[R]) (bucket.Decision, error) {
 	return d, err
 }
 
-// HasSlots reports whether the request holds a slot of a concurrency limit.
-func (q *Request[R]) HasSlots() bool { return len(q.releases) > 0 }
+// ReportEarlyRelease logs, once for each concurrency limit, that the handler runs after Release.
+func (q *Request[R]) ReportEarlyRelease(remedy string) {
+	for _, p := range q.Parts {
+		if _, ok := p.Rule.Concurrent(); ok {
+			q.service.Report(q, "a concurrency limit has no effect, because the handler runs after the middleware: "+remedy, p.Rule.Name())
+		}
+	}
+}
 
 // Release frees the slots of the request. A second call has no effect.
 func (q *Request[R]) Release() {

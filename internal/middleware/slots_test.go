@@ -45,8 +45,8 @@ func TestReleaseIsCalledOnce(t *testing.T) {
 			l.Limiter = s.node
 			s.use(l)
 			q, denial, err := s.admit(s.within(time.Minute), newLimit("slots", "2 concurrent"))
-			if runs := denial == nil && err == nil; q.HasSlots() != runs {
-				s.t.Errorf("runs %t, slots %t", runs, q.HasSlots())
+			if runs := denial == nil && err == nil; (len(q.releases) > 0) != runs {
+				s.t.Errorf("runs %t, slots %t", runs, len(q.releases) > 0)
 			}
 			q.Release()
 			q.Release()

@@ -11,12 +11,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 	"github.com/gin-gonic/gin"
 	"github.com/go-chi/chi/v5"
 	"github.com/gofiber/fiber/v3"
 	"github.com/gofiber/fiber/v3/middleware/adaptor"
+	"github.com/gofiber/fiber/v3/middleware/timeout"
 	"github.com/labstack/echo/v4"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -141,20 +143,24 @@ func TestLoginsInFrameworks(t *testing.T) {
 	}
 }
 
-// Fiber calls the handler after the middleware has returned. The slot must last until then.
+// A slot lasts as long as its request, also if that times out.
 func TestSlotsInFiber(t *testing.T) {
 	limits := httpmw.New(newNode(t), httpmw.ClientIP()).Rule("slots", "1 concurrent")
 	app := fiber.New()
 	try := postToFiber(t, app)
 	var second int
-	app.Post("/login", adaptor.HTTPMiddleware(limits.Wrap), func(c fiber.Ctx) error {
-		if string(c.Request().URI().QueryString()) == "first" {
+	hang := timeout.New(func(fiber.Ctx) error { <-t.Context().Done(); return nil }, timeout.Config{Timeout: time.Millisecond})
+	app.Post("/login", adaptor.HTTPHandler(limits.Wrap(adaptor.FiberHandler(func(c fiber.Ctx) error {
+		switch string(c.Request().URI().QueryString()) {
+		case "first":
 			second = try("second")
+		case "hang":
+			return hang(c)
 		}
 		return c.SendString("served")
-	})
-	if first, third := try("first"), try("third"); first != 200 || second != 429 || third != 200 {
-		t.Errorf("got %d, meanwhile %d, afterwards %d", first, second, third)
+	}))))
+	if first, hung, third := try("first"), try("hang"), try("third"); first != 200 || second != 429 || hung < 400 || hung == 429 || third != 200 {
+		t.Errorf("got %d, meanwhile %d, afterwards %d and %d", first, second, hung, third)
 	}
 }
 
