@@ -144,7 +144,7 @@ type Metrics struct {
 	ForgivenTokens int64
 	// IgnoredRefunds counts the tokens that callers of this replica refunded without effect: the charge was
 	// degraded, the owner has crashed, was paused or was not reached, or others wait behind its turn. It also counts
-	// the tokens of refused requests that may have stayed charged.
+	// the tokens of refused requests that may have stayed charged. Around a takeover, that includes refunds that have worked.
 	IgnoredRefunds int64
 	// Panics counts panics in the limiter.
 	Panics int64

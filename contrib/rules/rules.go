@@ -50,7 +50,8 @@
 // # Changes
 //
 // [Open] compares the file every 2 seconds. A change counts when two checks have found the same
-// content, so a file is never read while a program writes it. The package needs no notifications of
+// content, so a half-written file counts only if its writer pauses for 2 seconds. To be safe, rename a
+// complete file. The package needs no notifications of
 // the operating system. So the symbolic links of a Kubernetes ConfigMap, network drives and all
 // editors work.
 //
