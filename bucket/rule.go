@@ -61,6 +61,9 @@ func (o ruleOption) apply(r *Rule) error { return o(r) }
 // For example, "5/second; penalty 20/hour fixed" means: after 20 denials in an hour, a key is
 // denied for the rest of the hour.
 //
+// A slow replica makes requests arrive in bunches, and their denials count too. So use a TokenBucket whose burst is
+// at least a second of its rate, or a fault can lock out a client that stayed within its limit.
+//
 // Callers that wait in Limiter.Wait, and requests of LowPriority take no tokens from a penalty. A rule can have several
 // penalties. Refunds don't fill a penalty, but Limiter.Reset does.
 func WithPenalty(l Limit) RuleOption {
