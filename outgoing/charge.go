@@ -52,9 +52,6 @@ func (c *call) areRequestsScarcer(ctx context.Context) bool {
 		return true
 	}
 	tokens := c.look(ctx, c.rule, c.cost)
-	if waitOf(requests) > waitOf(tokens) {
-		return true // tokens that it took now would be missing for the calls before it
-	}
 	return passesNow(tokens) && room(requests, 1, left) < room(tokens, c.cost, left)
 }
 
@@ -66,14 +63,12 @@ func (c *call) look(ctx context.Context, rule *bucket.Rule, tokens int64) bucket
 
 func passesNow(d bucket.Decision) bool { return d.Allowed && d.Delay == 0 }
 
-func waitOf(d bucket.Decision) time.Duration { return d.RetryAfter + d.Delay }
-
 // room estimates from a look how many calls with a cost can pass in the time left.
 func room(d bucket.Decision, cost int64, left time.Duration) float64 {
 	if cost == 0 {
 		return math.Inf(1)
 	}
-	refill := float64(d.Limit.Count) * float64(left-waitOf(d)) / float64(d.Limit.Per)
+	refill := float64(d.Limit.Count) * float64(left-d.RetryAfter-d.Delay) / float64(d.Limit.Per)
 	if d.Limit.Algorithm == bucket.LeakyBucket { // what remains there are places in the queue
 		return refill / float64(cost)
 	}

@@ -18,7 +18,8 @@ type Transport struct {
 	// See also WithSettle. Default: each request takes 1 token, refused or not.
 	Cost func(*http.Request) int64
 	// Requests limits the number of requests, if Rule counts something else. A request waits under one rule after
-	// the other. So while both have a queue, the order can change, and tokens can be used later than they were taken.
+	// the other. So while both have a queue, costly requests can make earlier cheap ones fail, and then go out
+	// in a bunch. Set Concurrent too, which keeps those queues short.
 	Requests *bucket.Rule
 	// Concurrent limits the requests that run at the same time, with a limit such as "10 concurrent".
 	// A request runs until the body of its response is read or closed, or its context ends.

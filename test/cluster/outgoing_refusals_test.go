@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -130,23 +129,4 @@ func TestOutgoingPaceWithMixedCosts(t *testing.T) {
 			}
 		}
 	})
-}
-
-// Costly calls take no tokens while they wait as requests. The cheap calls before them would fail.
-func TestLaterCostlyCallsTakeNoTokensOfEarlierOnes(t *testing.T) {
-	for _, requests := range []string{"500/minute burst 5", "400/minute burst 1"} {
-		t.Run(requests, func(t *testing.T) {
-			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-				const cheap = 370
-				a := newModelAccount("90000/minute", requests)
-				for _, cost := range slices.Concat(slices.Repeat([]int64{20}, cheap), slices.Repeat([]int64{8500}, 30)) {
-					a.call(s.Any(), cost, time.Minute)
-					time.Sleep(2 * time.Millisecond)
-				}
-				if a.calls.Wait(); len(a.sent) < cheap {
-					s.Errorf("%d calls were sent, want at least the %d cheap ones", len(a.sent), cheap)
-				}
-			})
-		})
-	}
 }
