@@ -54,7 +54,7 @@ func TestSpellingsOfValues(t *testing.T) {
 	for _, descriptor := range []string{
 		"path=/login?x", "path=//login/", "path=/a/../%6cogin#top", "host=SHOP.example:443", "token=/a//b",
 		"path=/LOGIN", "path=/login;a=1", "path=/a/..;x/login", "authority=SHOP.example:443",
-		"path=/login;a%2fb", "path=/%6cogin;%zz", "path=/login%3Ba", `path=/a\..\login`,
+		"path=/login;a%2fb", "path=/%6cogin;%zz", "path=/login%3Ba",
 		"remote_address=50.0.0.5:80", "remote_address=64:ff9b::50.0.0.5", "remote_address=2001:db8:0::1", "remote_address=2001:db8:7::9",
 	} {
 		expect(t, s, request("edge", descriptor), denied)

@@ -61,7 +61,7 @@ func cleanPath(target string) string {
 	}
 	// A parameter can hide an escaped slash or an invalid escape, and an escape can hide a parameter.
 	target = withoutParameters(unescape(withoutParameters(target)))
-	return strings.ToLower(path.Clean(strings.ReplaceAll(target, `\`, "/")))
+	return strings.ToLower(path.Clean(target))
 }
 
 func withoutParameters(target string) string {

@@ -21,3 +21,11 @@ func TestPaddingOfCredentials(t *testing.T) {
 		}
 	}
 }
+
+func TestLenientBase64(t *testing.T) {
+	for _, value := range []string{"Basic YTo-Pj4_", "Basic YTo+Pj4/A", "Basic YTo-Pj4/B="} {
+		if got := HeaderKey("Authorization", value); got != "Basic YTo+Pj4/" {
+			t.Errorf("%q has the key %q", value, got)
+		}
+	}
+}

@@ -42,16 +42,25 @@ func credentials(value string) string {
 // of nginx also ignores everything from the first "=". Those of Python and Node.js skip foreign characters.
 func canonicalBase64(text string) string {
 	unpadded, _, _ := strings.Cut(text, "=")
-	unpadded = strings.Join(strings.FieldsFunc(unpadded, isNotBase64), "")
-	data, err := base64.RawStdEncoding.DecodeString(unpadded)
-	if err != nil {
-		return unpadded
+	unpadded = strings.Map(standardBase64, unpadded)
+	if len(unpadded)%4 == 1 { // too few bits for a byte
+		unpadded = unpadded[:len(unpadded)-1]
 	}
+	data, _ := base64.RawStdEncoding.DecodeString(unpadded) // the characters and the length are valid
 	return base64.StdEncoding.EncodeToString(data)
 }
 
-func isNotBase64(r rune) bool {
-	return !strings.ContainsRune("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/", r)
+// standardBase64 returns a character in the standard alphabet (RFC 4648), or -1 for a foreign one.
+func standardBase64(r rune) rune {
+	switch {
+	case r == '-':
+		return '+'
+	case r == '_':
+		return '/'
+	case strings.ContainsRune("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/", r):
+		return r
+	}
+	return -1
 }
 
 // afterBearer returns the text after the scheme Bearer, or "".
