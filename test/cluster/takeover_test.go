@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -53,7 +54,7 @@ func TestTakeover(t *testing.T) {
 					die(s, owner)
 					var wg sync.WaitGroup
 					for _, job := range jobs {
-						wg.Go(func() { checkSlotStaysTaken(s, survivors[0], job) })
+						wg.Go(func() { checkSlotStaysTaken(s, survivors[0], job, promise.TakeoverTime) })
 					}
 					wg.Go(func() { checkTakenOver(s, survivors, usedUp) })
 					tt.meanwhile(s, owner)
@@ -88,11 +89,11 @@ func startJobs(s *sim.Cluster, runner, owner *sim.Replica, n int) (jobs []questi
 }
 
 // checkSlotStaysTaken asks often, because the next renewal of the slot would tell an ignorant owner.
-func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job question) {
+func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job question, takeover time.Duration) {
 	for crashed := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		after := time.Since(crashed)
 		_, d, err := rival.Acquire(s.Context(), job.rule, job.key)
-		isOver := after >= promise.TakeoverTime
+		isOver := after >= takeover
 		if err != nil || d.Allowed || isOver && d.Degraded {
 			s.Errorf("Acquire, %v after the crash: %+v, %v", after, d, err)
 		}
@@ -116,4 +117,30 @@ func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []question) {
 		}
 	}
 	wg.Wait()
+}
+
+// With a long timeout, the wait for a vanished worker outlasts the lifetime of a slot without a renewal.
+func TestSlotsOutlastALongCensus(t *testing.T) {
+	const timeout = time.Second
+	patient := func(c *cluster.Config) { c.RequestTimeout = timeout }
+	for name, runner := range map[string]int{"member": 1, "worker": 4} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				members := s.Start(4, patient)
+				s.Settle()
+				workers := s.Start(2, patient, asksOnly)
+				time.Sleep(3 * time.Second)
+				s.Settle()
+				jobs := startJobs(s, s.Replicas[runner], members[3], 12)
+				s.Crash(members[3])
+				var wg sync.WaitGroup
+				for _, job := range jobs {
+					wg.Go(func() { checkSlotStaysTaken(s, members[0], job, 16*timeout) })
+				}
+				time.Sleep(2 * timeout)
+				s.Crash(workers[1])
+				wg.Wait()
+			})
+		})
+	}
 }

@@ -37,12 +37,23 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 func (t *Table) answer(from replica.Incarnation, u usage, now clock.Instant) answer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.census.open[u.Digest.Partition()] > 0 {
+		// With a long timeout, the usages that a census has found would expire before it ends.
+		t.key(u.Digest).renew(from, now)
+	}
 	if !t.decides(u.Digest.Partition()) {
 		return answer{}
 	}
 	u = u.receivedAt(now)
 	u.Replica, u.Granted, u.Expire = from, 0, now.Add(lifetime)
 	return t.decide(t.key(u.Digest), u, now)
+}
+
+// renew begins the lifetime of a replica's usage again, if it has one.
+func (k *key) renew(id replica.Incarnation, now clock.Instant) {
+	if i := k.place(id); i >= 0 {
+		k.usages[i].Expire = now.Add(lifetime)
+	}
 }
 
 // decide notes a usage and grants the free slots: first to waiting callers of all replicas, then to
