@@ -46,7 +46,7 @@ var table = [...]row{
 		forgotten: cell{"a crashed replica's allowance", vanishedAllowances},
 	},
 	SilentOwner: {
-		situation: "the owner is slow or silent, packets are lost, processes are starved; an `AskOnly` replica is cut off",
+		situation: "the owner is slow or silent, packets are lost, processes are starved for less than a second at a time; an `AskOnly` replica is cut off",
 		over:      cell{"≤ max(b, N) + r·t while it lasts; [charged afterwards](#late-charges), unless it has come back", withoutOwner},
 		early:     cell{"while it lasts; afterwards only for keys that were over their limit", unbounded},
 		forgotten: cell{"none", zero},
