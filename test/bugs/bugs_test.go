@@ -132,8 +132,8 @@ var singleBugs = []bug{
 		"test/sim", "TestRows/silent_owner",
 	},
 	{
-		"reports are charged twice", "cluster/internal/reports/reports.go",
-		"return owed", "return 2 * owed",
+		"reports are charged twice", partition + "reports.go",
+		"p.Store.Charge(n, n.Owed(p.remember), p.now)", "owed := n.Owed(p.remember)\nfor range 2 { p.Store.Charge(n, owed, p.now) }",
 		"test/sim", "TestRows/silent_owner",
 	},
 	{
