@@ -87,6 +87,11 @@ var singleBugs = []bug{
 		"test/sim", "TestRegressions/a_paused_replica",
 	},
 	{
+		"buckets take twice MaxMemory", "internal/store/room.go",
+		"int64(s.maxBytes-bytes)", "int64(2*s.maxBytes-bytes)",
+		"test/sim", "TestRegressions/a_paused_replica_without_room",
+	},
+	{
 		"a claim forgets all running requests", partition + "claim.go",
 		"answer.slots = p.Store.Slots(p.number, p.now)", "",
 		"test/sim", search,

@@ -22,11 +22,14 @@ const (
 	ownBytes, peerBytes           = 1300 << 10, 256 << 10 // besides the buckets; the latter are remembered answers
 )
 
+// denialBytes is the memory of a full cache of denials. Only a flood has enough keys to fill it.
+const denialBytes = 1 << 20
+
 func (r *round) checkResources() {
 	living, goroutines := r.living(), r.countLastingGoroutines()
 	// The remembered answers of a member that has vanished last for a minute or two, and so do dead streams.
 	recent := len(r.where(func(p *process) bool { return p.life.to >= r.now()-2*time.Minute }))
-	connected, bucketBytes := len(living)-1, r.keyBytes
+	connected, keyBytes := len(living)-1, r.keyBytes
 	if r.hasDeadStreams {
 		connected = 2 * recent
 	}
@@ -35,13 +38,13 @@ func (r *round) checkResources() {
 		answerBytes = max(answerBytes, peerBytes/2*recent*(recent-1))
 	}
 	if r.flooded.Load() {
-		bucketBytes = int(r.setup.MemoryMiB<<20) * 9 / 8 // with the shared buckets, as in docs/security.md
+		keyBytes = int(r.setup.MemoryMiB<<20)*9/8 + denialBytes // with the shared buckets, as in docs/security.md
 	}
 	for _, p := range living {
 		if n, bound := goroutines[label(p)], ownGoroutines+peerGoroutines*connected; n > bound {
 			r.violate(Growing, "%s has %d goroutines instead of at most %d", p.Name(), n, bound)
 		}
-		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), ownBytes+answerBytes+bucketBytes; n > bound {
+		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), ownBytes+answerBytes+keyBytes; n > bound {
 			r.violate(Growing, "%s keeps %d bytes instead of at most %d", p.Name(), n, bound)
 		}
 	}
