@@ -92,6 +92,9 @@ func (b *bill) add(d bucket.Decision, served int64) {
 }
 
 // billsAt returns keys of an owner with 100 tokens, for each algorithm and each way in which a request can end.
+//
+// Each key has a partition of its own. A replica keeps only its last acknowledged report about a partition, so the
+// crash could undo the refunds of an earlier one, as docs/guarantees.md says.
 func billsAt(s *sim.Cluster, owner *sim.Replica) (bills []*bill) {
 	tooSmall := bucket.MustRule("small", "1/year")
 	ways := map[string]func(*sim.Replica, *bill){
@@ -115,11 +118,21 @@ func billsAt(s *sim.Cluster, owner *sim.Replica) (bills []*bill) {
 			b.add(d, 10)
 		},
 	}
-	for i := range 10 {
+	isUsed := map[int]bool{}
+	nextKey := func(rule *bucket.Rule) string {
+		for i := 0; ; i++ {
+			key := fmt.Sprint(i)
+			if at := owner.Locate(rule, key); at.Assigned == owner.Name() && !isUsed[at.Partition] {
+				isUsed[at.Partition] = true
+				return key
+			}
+		}
+	}
+	for range 10 {
 		for _, algorithm := range []string{"", "fixed", "sliding", "log", "calendar"} {
 			for name, ask := range ways {
 				rule := bucket.MustRule(fmt.Sprint(name, algorithm), "101/year "+algorithm)
-				key := owner.KeyOf(rule, i)
+				key := nextKey(rule)
 				owner.MustTake(rule, key, 1) // the first charge of a window can't be refunded after a move
 				bills = append(bills, &bill{rule: rule, key: key, ask: ask})
 			}
