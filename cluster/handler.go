@@ -23,8 +23,7 @@ func (h handler) Now() clock.Instant { return h.node.now() }
 func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *transport.Peer) {
 	n := h.node
 	defer n.notePanicInAnswer()
-	if n.decideIfOwner(&c.Request, now, &c.Verdict) {
-		n.ownership.NoteDecision(c)
+	if n.trustsOwnership(now) && n.ownership.DecideForPeer(c, now) {
 		return nil
 	}
 	owner := n.member(n.ownership.Owner(c.Request.Digest.Partition()))

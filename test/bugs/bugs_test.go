@@ -307,9 +307,14 @@ var singleBugs = []bug{
 		"test/cluster", "TestRareRefusalsInAnOutageCostNothing",
 	},
 	{
-		"a slow owner's copies name no requests", "cluster/handler.go",
-		`n.ownership.NoteDecision(c)`, ``,
+		"a slow owner's copies name no requests", ownership + "decisions.go",
+		`o.noteDecision(c)`, ``,
 		"test/cluster", "TestSlowOwnerThatEndsChargesOnce",
+	},
+	{
+		"a copy doesn't name the requests that come while it is made", ownership + "copies.go",
+		"o.collectDecisions(now)\n", "",
+		"cluster/internal/ownership", "TestCopyDuringRequestsNamesItsCharges -count=20 -failfast",
 	},
 	{
 		"a slow owner's copy and the standby both charge", "cluster/internal/partition/reports.go",

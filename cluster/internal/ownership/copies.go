@@ -60,11 +60,11 @@ func (o *Ownership) chooseStandby(i int) (waits bool) {
 // collectChanges puts all changes into the outboxes, and notes the partitions for the next snapshot. o.mu is held.
 func (o *Ownership) collectChanges() {
 	now := o.Now()
-	// The decisions come first. Otherwise a copy could name a request whose charge it lacks.
-	for _, d := range o.decisions.take() {
-		o.table.NoteDecision(d.partition, d.Charge, now)
-	}
+	o.collectDecisions(now) // most of them, while no shard is locked
 	wanted := func(i int, isSaved bool) bool {
+		// Requests go on meanwhile. Only here, under the shard's lock, are the decisions exactly those that the copy
+		// has. After a crash, a charge without its ID would count twice, and an ID without its charge not at all.
+		o.collectDecisions(now)
 		if isSaved {
 			o.markUnsaved(i)
 		}

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -21,15 +22,26 @@ type decision struct {
 	partition int
 }
 
-// NoteDecision notes the owner's answer to another replica. It may come too late, and then the standby must know that
-// its copy has the charge; see reports.Recent.
-func (o *Ownership) NoteDecision(c *transport.Exchange) {
+// DecideForPeer is store.Store.Decide for the request of another replica. The answer may come too late, and then the
+// standby must know that its copy has the charge; see reports.Recent.
+func (o *Ownership) DecideForPeer(c *transport.Exchange, now clock.Instant) (isOwner bool) {
+	return o.Store.DecideAndNote(&c.Request, now, &c.Verdict, func() { o.noteDecision(c) })
+}
+
+func (o *Ownership) noteDecision(c *transport.Exchange) {
 	// The next owner wouldn't know the time of a turn. It could neither repeat the answer, nor refund it.
 	isTurn := c.Request.MaxWait > 0 && c.Verdict.Delay > 0
 	if c.Verdict.Charged <= 0 || isTurn {
 		return
 	}
 	o.decisions.add(decision{reports.Charge{ID: c.ID, Tokens: c.Verdict.Charged}, c.Request.Digest.Partition()})
+}
+
+// collectDecisions moves the waiting decisions into the Table. o.mu is held.
+func (o *Ownership) collectDecisions(now clock.Instant) {
+	for _, d := range o.decisions.take() {
+		o.table.NoteDecision(d.partition, d.Charge, now)
+	}
 }
 
 func (q *decisions) add(d decision) {
