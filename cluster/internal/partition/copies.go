@@ -53,7 +53,7 @@ func (box *outbox) isCongested(limit int) bool {
 func (t *Table) HasStandby(i int) bool { return t.partitions[i].standby.replica != 0 }
 
 // NoteDecision notes a request of another replica that the owner has charged. The next copy names it, so that copy
-// must be made after the charge.
+// must be made after the charge. It doesn't use the Store, whose shard may be locked.
 func (t *Table) NoteDecision(i int, c reports.Charge, now clock.Instant) {
 	if p := &t.partitions[i]; p.isOwner() {
 		p.recent.Add(now, c)
