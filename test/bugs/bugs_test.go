@@ -317,6 +317,11 @@ var singleBugs = []bug{
 		"cluster/internal/ownership", "TestCopyDuringRequestsNamesItsCharges -count=20 -failfast",
 	},
 	{
+		"a replica that gets its name back puts itself on probation", "cluster/internal/membership/probation.go",
+		` && member.ID != m.Self().ID`, ``,
+		"cluster/internal/membership", "TestReplicaNeverPutsItselfOnProbation",
+	},
+	{
 		"a slow owner's copy and the standby both charge", "cluster/internal/partition/reports.go",
 		`alone.Owed(p.recent.Charged)`, `c.Tokens`,
 		"test/cluster", "TestSlowOwnerThatEndsChargesOnce",

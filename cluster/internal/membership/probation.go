@@ -57,7 +57,9 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		isYoung := age < member.probationLength()
 		// Gossip gives a crashed newcomer up in that time. If it doesn't, only our link to the newcomer is cut.
 		mayHaveCrashed := !before.Reachable() && age < crashMemory
-		startsAfterCrash := before == nil && isYoung && isAfterCrash
+		// The local replica is missing from the last roster if another one had its name.
+		isNewPeer := before == nil && member.ID != m.Self().ID
+		startsAfterCrash := isNewPeer && isYoung && isAfterCrash
 		staysOnProbation := before != nil && before.onProbation && (isYoung || mayHaveCrashed)
 		member.isSuspect = startsAfterCrash || before != nil && before.isSuspect
 		switch {
