@@ -322,6 +322,11 @@ var singleBugs = []bug{
 		"cluster/internal/membership", "TestReplicaNeverPutsItselfOnProbation",
 	},
 	{
+		"a whole copy doesn't name the last requests", ownership + "copies.go",
+		`o.collectDecisions(o.Now())`, ``,
+		"cluster/internal/ownership", "TestWholeCopyNamesItsCharges",
+	},
+	{
 		"a slow owner's copy and the standby both charge", "cluster/internal/partition/reports.go",
 		`alone.Owed(p.recent.Charged)`, `c.Tokens`,
 		"test/cluster", "TestSlowOwnerThatEndsChargesOnce",

@@ -54,6 +54,8 @@ func (o *Ownership) lackStandbys() []int {
 func (o *Ownership) chooseStandby(i int) (waits bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	// A whole copy has the waiting charges. Their IDs can't follow with the changes, which a full outbox drops.
+	o.collectDecisions(o.Now())
 	return o.table.ChooseStandby(i, o.Now())
 }
 
