@@ -92,7 +92,7 @@ func (m *Membership) tell(change func(*metadata)) {
 	<-m.telling
 }
 
-// replaceFormer gives the local incarnation the highest generation of all incarnations with the
+// replaceFormer gives the local incarnation the highest generation of all known incarnations with the
 // same name, even if the clock of another host is ahead. Only a replica that has just started
 // calls replaceFormer, so two replicas with the same name never compete for the name.
 func (m *Membership) replaceFormer() {
