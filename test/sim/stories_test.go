@@ -404,3 +404,16 @@ func TestSubstituteCrashesBehindOneWayLink(t *testing.T) {
 		{At: 1378 * ms, Kind: "kill", Nodes: []int{2}},
 	}}})
 }
+
+// Node 2 charges a request as the standby, after its client has hung up. Then the buckets are lost, and node 2 is the
+// next owner. It gets the refund, and still knows its answer.
+func TestRefundOutlastsLostBuckets(t *testing.T) {
+	t.Parallel()
+	sim.Check(t, sim.Schedule{Seed: 270746, Setup: sim.Setup{Replicas: 3, Distance: 54 * ms, Hurried: true}, Bursts: []sim.Burst{{
+		{Kind: "close all"},
+		{At: 2976 * ms, Kind: "workers", Nodes: []int{4, 5, 6, 7, 8}, For: 2651 * ms},
+		{At: 6058 * ms, Kind: "all slow", For: 2764 * ms, By: 162 * ms},
+		{At: 8398 * ms, Kind: "join", Nodes: []int{9}},
+		{At: 10123 * ms, Kind: "power loss", Nodes: []int{3, 9}},
+	}}})
+}

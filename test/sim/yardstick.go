@@ -181,7 +181,7 @@ func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int6
 		}
 		wasLate := ch.Degraded || ch.length() >= t.setup.timeout()/4
 		isRefundedLate := ch.isRefused() && wasLate || ch.hasHungUp()
-		if isRefundedLate && ch.from <= c.to && t.mayRefundOthers(l, ch) {
+		if isRefundedLate && ch.from <= c.to && (t.mayRefundOthers(l, ch) || t.mayRefundLostCharge(ch, c)) {
 			charges = append(charges, tokensAt{-ch.tokens, min(c.to, t.after(ch.call, ch.to, t.reportTime()))})
 		}
 	}
@@ -201,6 +201,16 @@ func (t *trial) mayRefundOthers(l bucket.Limit, ch *charge) bool {
 	}
 	mayBeReported := slices.ContainsFunc(t.exposures, func(x *exposure) bool { return x.touches(ch.call) && x.overlaps(ch.span) })
 	return isLog && mayBeReported
+}
+
+// mayRefundLostCharge reports whether a standby may have charged a refused request, and refunded it before the call c
+// as the owner of buckets that have lost that charge.
+func (t *trial) mayRefundLostCharge(ch *charge, c *call) bool {
+	asksStandby := slices.ContainsFunc(t.touching(ch.call, ch.span), (*exposure).isNetwork)
+	return asksStandby && slices.ContainsFunc(t.losses, func(l loss) bool {
+		untilRefund := span{ch.from, min(c.to, t.arrival(ch.call))}
+		return untilRefund.contains(l.from) && ch.asker.life.to > l.gone
+	})
 }
 
 // most returns the tokens that the charges of a time may have used at the time now, without the call c.
