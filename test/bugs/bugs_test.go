@@ -228,8 +228,18 @@ var singleBugs = []bug{
 	},
 	{
 		"the transfer of a second owner comes first", partition + "transfer.go",
-		"if p.awaitsOtherTransfer(m) {", "if false {",
+		"case p.awaitsOtherTransfer(m):", "case false:",
 		"cluster/internal/partition", "TestScripts/09_split_and_a_move",
+	},
+	{
+		"a second owner crosses to the side of the first", partition + "transfer.go",
+		"case p.mayOverlookOwner(m.From):", "case false:",
+		"cluster/internal/partition", "TestScripts/36",
+	},
+	{
+		"a whole copy's requests are named again", partition + "standby.go",
+		"p.recent.TakeUncopied()", "",
+		"cluster/internal/ownership", "TestWholeCopyNamesItsCharges",
 	},
 	{
 		"a new view makes a claimant forget the named owner", partition + "partition.go",

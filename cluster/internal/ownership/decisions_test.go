@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/partition"
+	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -47,38 +48,57 @@ func TestCopyDuringRequestsNamesItsCharges(t *testing.T) {
 	}
 }
 
-// A whole copy is the last thing that a standby gets, as when a flood of changes overflows the outbox behind it.
+// An owner crashes after a whole copy, and none of its answers has arrived. The next changes may be missing, as when a
+// flood overflows the outbox.
 func TestWholeCopyNamesItsCharges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 2)
-		owner, asker := g.all[0], g.all[1]
-		if g.owner("key") != owner {
-			owner, asker = asker, owner
-		}
-		c := &transport.Exchange{Request: store.Request{Rule: twentyPerDay, Digest: digestOf("key"), Tokens: 1}, ID: g.nextID(asker)}
-		i := c.Request.Digest.Partition()
-		time.Sleep(time.Second)
-		owner.copies.Send()
-		synctest.Wait() // the loop sleeps for CopyInterval, and the test does its work
+	rule := ruleOf(limit.Spec{Count: 10000, Per: int64(10000 * time.Hour), Burst: 10000})
+	for name, untilCrash := range map[string]time.Duration{"alone": 0, "with the next changes": time.Second} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newGroup(t, 2)
+				owner, asker := g.owner("key"), g.standby("key")
+				r := store.Request{Rule: rule, Digest: digestOf("key"), Tokens: 1}
+				var ids []transport.ID
+				ask := func(requests int) {
+					for range requests {
+						id := g.nextID(asker)
+						ids = append(ids, id)
+						owner.DecideForPeer(&transport.Exchange{Request: r, ID: id}, g.now())
+					}
+				}
+				ask(400)
+				time.Sleep(time.Second)
+				owner.copies.Send()
+				synctest.Wait() // the loop sleeps for CopyInterval
 
-		owner.DecideForPeer(c, g.now())
-		owner.mu.Lock()
-		owner.table.PutChanges(i, nil, g.now())
-		failed, _ := owner.table.TakeCopies()
-		owner.table.CopiesEnded(failed[0], true, g.now()) // so the standby needs a whole copy
-		owner.mu.Unlock()
-		owner.chooseStandby(i)
-		owner.mu.Lock()
-		whole, _ := owner.table.TakeCopies()
-		owner.mu.Unlock()
-		owner.copy(t.Context(), whole[0])
-		g.crash(owner)
-		asker.Note(&c.Request, c.ID, 1, g.now())
-		g.spread()
-		g.settle()
+				ask(600) // a partition remembers just that many
+				sendWholeCopy(t, owner.Ownership, r.Digest.Partition())
+				time.Sleep(untilCrash)
+				g.crash(owner)
+				for _, id := range ids {
+					asker.Note(&r, id, 1, g.now())
+				}
+				g.spread()
+				g.settle()
 
-		if used := usedOf(asker, "key"); used != 1 {
-			t.Errorf("%d tokens are charged, want 1", used)
-		}
-	})
+				if used := 10000 - g.left(r.Rule, "key"); used != int64(len(ids)) {
+					t.Errorf("%d tokens are charged, want %d", used, len(ids))
+				}
+			})
+		})
+	}
+}
+
+// sendWholeCopy lets a call to the standby of a partition fail, and sends the whole copy that follows.
+func sendWholeCopy(t *testing.T, o *Ownership, i int) {
+	o.mu.Lock()
+	o.table.PutChanges(i, nil, o.Now())
+	failed, _ := o.table.TakeCopies()
+	o.table.CopiesEnded(failed[0], true, o.Now())
+	o.mu.Unlock()
+	o.chooseStandby(i)
+	o.mu.Lock()
+	whole, _ := o.table.TakeCopies()
+	o.mu.Unlock()
+	o.copy(t.Context(), whole[0])
 }

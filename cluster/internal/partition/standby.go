@@ -73,6 +73,7 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	p.standby.replica, p.standby.isPlanned = to, isPlanned
 	if isNew {
 		p.recent.Expire(now)
+		p.recent.TakeUncopied() // the whole copy names them; named again, they would push out older ones
 		p.putCopy(p.wholeCopy())
 	}
 	return to == 0 && t.mayGetStandby()

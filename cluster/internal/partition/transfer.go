@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -15,6 +16,8 @@ import (
 const (
 	// gossipTime is the time in which gossip tells the members of a new one.
 	gossipTime = 250 * time.Millisecond
+	// rejoinTime is the time in which a replica meets all members again after a split.
+	rejoinTime = 10 * time.Second
 	// retryDelay is the pause after a rejected transfer.
 	retryDelay = 50 * time.Millisecond
 )
@@ -85,10 +88,13 @@ func (p *partition) transfer(to replica.Incarnation) Message {
 
 // receiveTransfer answers a transfer.
 func (p *partition) receiveTransfer(m *Message) (answer Message) {
-	if p.handoff.WouldOwn(p.view, m.Message) {
-		if p.awaitsOtherTransfer(m) {
-			return Message{} // the sender repeats it. A rejection would fence the other transfer off too
-		}
+	switch {
+	case !p.handoff.WouldOwn(p.view, m.Message):
+	case p.mayOverlookOwner(m.From):
+		p.handoff.Decline(m.Version) // the sender tries again, and soon knows the assigned owner
+	case p.awaitsOtherTransfer(m):
+		return Message{} // the sender repeats it. A rejection would fence the other transfer off too
+	default:
 		// An accepted transfer can't be taken back, and only the Store can tell whether the buckets fit. So they
 		// go in before the handoff answers.
 		answer.hasNoRoom = p.installOrDecline(m)
@@ -109,6 +115,13 @@ func (p *partition) receiveTransfer(m *Message) (answer Message) {
 		p.mergeRequests(m)
 	}
 	return answer
+}
+
+// mayOverlookOwner reports whether the sender of a transfer may be back from a split, and not know the assigned owner
+// yet. Its transfer would bring a second owner to this side of the split (script 36). A leaver can't wait.
+func (p *partition) mayOverlookOwner(sender replica.Incarnation) bool {
+	isNewer := p.hasJoinedWithin(sender, rejoinTime) && p.joined[sender] > p.joined[p.assigned()]
+	return isNewer && slices.Contains(p.view.Staying, sender) && p.isDisplaced() && p.answers(p.assigned())
 }
 
 // awaitsOtherTransfer reports whether a transfer has overtaken that of the known owner, as at the end of a split.
