@@ -233,8 +233,13 @@ var singleBugs = []bug{
 	},
 	{
 		"a second owner crosses to the side of the first", partition + "transfer.go",
-		"case p.mayOverlookOwner(m.From):", "case false:",
+		"case p.mayOverlookOwner(m):", "case false:",
 		"cluster/internal/partition", "TestScripts/36",
+	},
+	{
+		"a full newcomer can't pass a snapshot on", partition + "transfer.go",
+		"isLeaver || looksForRoom", "isLeaver || looksForRoom && false",
+		"cluster/internal/partition", "TestScripts/37",
 	},
 	{
 		"a whole copy's requests are named again", partition + "standby.go",

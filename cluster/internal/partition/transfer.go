@@ -90,7 +90,7 @@ func (p *partition) transfer(to replica.Incarnation) Message {
 func (p *partition) receiveTransfer(m *Message) (answer Message) {
 	switch {
 	case !p.handoff.WouldOwn(p.view, m.Message):
-	case p.mayOverlookOwner(m.From):
+	case p.mayOverlookOwner(m):
 		p.handoff.Decline(m.Version) // the sender tries again, and soon knows the assigned owner
 	case p.awaitsOtherTransfer(m):
 		return Message{} // the sender repeats it. A rejection would fence the other transfer off too
@@ -118,10 +118,14 @@ func (p *partition) receiveTransfer(m *Message) (answer Message) {
 }
 
 // mayOverlookOwner reports whether the sender of a transfer may be back from a split, and not know the assigned owner
-// yet. Its transfer would bring a second owner to this side of the split (script 36). A leaver can't wait.
-func (p *partition) mayOverlookOwner(sender replica.Incarnation) bool {
-	isNewer := p.hasJoinedWithin(sender, rejoinTime) && p.joined[sender] > p.joined[p.assigned()]
-	return isNewer && slices.Contains(p.view.Staying, sender) && p.isDisplaced() && p.answers(p.assigned())
+// yet. Its transfer would bring a second owner to this side of the split (script 36).
+func (p *partition) mayOverlookOwner(m *Message) bool {
+	isLeaver, looksForRoom := !slices.Contains(p.view.Staying, m.From), len(m.siblings) > 0
+	if isLeaver || looksForRoom { // these pass the assigned owner over on purpose
+		return false
+	}
+	isNewer := p.hasJoinedWithin(m.From, rejoinTime) && p.joined[m.From] > p.joined[p.assigned()]
+	return isNewer && p.isDisplaced() && p.answers(p.assigned())
 }
 
 // awaitsOtherTransfer reports whether a transfer has overtaken that of the known owner, as at the end of a split.
