@@ -142,6 +142,16 @@ var singleBugs = []bug{
 		"test/sim", "TestRows/silent_owner",
 	},
 	{
+		"charges without room aren't counted", partition + "reports.go",
+		"t.counts.Dropped.Add(c)", "",
+		"test/sim", "TestOutageFillsTheReports",
+	},
+	{
+		"charges have half their room", partition + "reports.go",
+		">= t.MaxNoted:", ">= t.MaxNoted/2:",
+		"test/sim", "TestOutageFillsTheReports",
+	},
+	{
 		"a local share is the whole limit", "cluster/policy.go",
 		"r.Rule.Share(n.replicas())", "r.Rule.Share(1)",
 		"test/sim", "TestRows/all_are_silent",
@@ -235,6 +245,11 @@ var singleBugs = []bug{
 		"a second owner crosses to the side of the first", partition + "transfer.go",
 		"case p.mayOverlookOwner(m):", "case false:",
 		"cluster/internal/partition", "TestScripts/36",
+	},
+	{
+		"a leaver can't pass the assigned owner over", partition + "transfer.go",
+		"isLeaver || looksForRoom", "isLeaver && false || looksForRoom",
+		"cluster/internal/partition", "TestScripts/38",
 	},
 	{
 		"a full newcomer can't pass a snapshot on", partition + "transfer.go",

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // This file says what each call has done to the buckets of its key: from when the owner may have its charge, from
@@ -146,7 +147,28 @@ func (t *trial) mustCharge(c *call, arrived time.Duration) bool {
 	case c.Degraded && (t.rule.FailurePolicy() == bucket.Allow || !t.mayDegrade(c)):
 		return false
 	}
-	return true
+	return !t.mayLackRoom(c)
+}
+
+// mayLackRoom reports whether the asker of a call may have had too many unreported charges to keep another one. It
+// has to count that. The same metric also counts what an owner forgives, so a rise alone proves nothing.
+func (t *trial) mayLackRoom(c *call) bool {
+	if !t.counters.forgivenTokens.at(c.asker, span{c.from, c.to + t.reportTime()}) {
+		return false
+	}
+	return t.mostUnreported(c.asker, c.to+t.reportTime()) >= promise.MaxUnreported(t.maxMemory(c.asker))
+}
+
+// mostUnreported returns how much a replica may have to report at some time: its calls that no owner has decided,
+// and their keys.
+func (h *history) mostUnreported(p *process, at time.Duration) (n int64) {
+	for _, k := range h.keys {
+		calls := filter(k.calls, func(c *call) bool { return c.asker == p && c.from <= at && !c.isExact() })
+		if len(calls) > 0 {
+			n += 1 + int64(len(calls))
+		}
+	}
+	return n
 }
 
 // endsWithoutReport reports whether the asker of a call has ended in a way that can lose what it has admitted alone.

@@ -15,7 +15,7 @@ func (r *round) audit() {
 	// By then nothing is excused any more, and all that was admitted has been reported.
 	h := r.history()
 	time.Sleep(max(0, h.end()-r.now()) + r.auditDelay())
-	r.readIgnoredRefunds()
+	r.readCounters()
 	if h.correctsClocksInOutage() {
 		r.change(func() { r.isSkewed = true })
 	}

@@ -90,7 +90,7 @@ type round struct {
 
 	views    []*view
 	lastView map[*process]*view
-	ignored  ignoredRefunds
+	counters counters
 
 	mu         sync.Mutex
 	faults     []*fault    // in the order of their beginnings
@@ -133,12 +133,12 @@ func (r *round) run(burst Burst) {
 	}
 }
 
-// watch follows the views and the ignored refunds of the replicas for some time.
+// watch follows the views and the counters of the replicas for some time.
 func (r *round) watch(d time.Duration) {
 	for end := r.now() + d; r.now() < end; time.Sleep(lookInterval) {
 		synctest.Wait() // so no view changes during the look
 		r.look()
-		r.readIgnoredRefunds()
+		r.readCounters()
 	}
 }
 

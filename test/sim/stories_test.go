@@ -417,3 +417,24 @@ func TestRefundOutlastsLostBuckets(t *testing.T) {
 		{At: 10123 * ms, Kind: "power loss", Nodes: []int{3, 9}},
 	}}})
 }
+
+// No key has an owner for a minute. The worker admits more requests than it has room to report, and counts the rest.
+func TestOutageFillsTheReports(t *testing.T) {
+	sim.Long(t)
+	t.Parallel()
+	sim.Check(t, sim.Schedule{Seed: 291393, Setup: sim.Setup{Replicas: 4, Workers: 1, Zones: 2, MinReplicas: 4, MemoryMiB: 4, Hurried: true, Light: true}, Bursts: []sim.Burst{{
+		{Kind: "kill and restart", Nodes: []int{1}, For: 57_479 * ms},
+		{At: 392 * ms, Kind: "close all"},
+	}}})
+}
+
+// After the split, node 1 meets the others one by one, and must not make the first of them a second owner.
+func TestSplitEndsMemberByMember(t *testing.T) {
+	sim.Long(t)
+	t.Parallel()
+	sim.Check(t, sim.Schedule{Seed: 270825, Setup: sim.Setup{Replicas: 3, MinReplicas: 1, Light: true}, Bursts: []sim.Burst{{
+		{Kind: "workers", Nodes: []int{4, 5}, For: 2852 * ms},
+		{At: 1485 * ms, Kind: "split", Nodes: []int{1}, For: 47_442 * ms},
+		{At: 1693 * ms, Kind: "split", Nodes: []int{1}, For: 5199 * ms},
+	}}})
+}

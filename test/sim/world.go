@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -178,13 +179,19 @@ func (w *world) configure(c *cluster.Config, p *process) {
 	if w.setup.Distance > 0 {
 		c.RequestTimeout = w.setup.timeout()
 	}
-	c.MaxMemory = w.setup.MemoryMiB << 20
-	if p.role == smallServer {
-		c.MaxMemory = 1 << 20
-	}
+	c.MaxMemory = w.maxMemory(p)
 	if w.setup.Disks != "" && p.role != worker {
 		c.Snapshots = p.mount
 	}
+}
+
+// maxMemory returns the Config.MaxMemory of a process.
+func (w *world) maxMemory(p *process) int64 {
+	const smallMiB, defaultMiB = 1, 128
+	if p.role == smallServer {
+		return smallMiB << 20
+	}
+	return cmp.Or(w.setup.MemoryMiB, defaultMiB) << 20
 }
 
 // discover returns the addresses of the living processes, like the DNS name of a headless service.
