@@ -45,7 +45,7 @@ func (o *outage) String() string { return fmt.Sprintf("%s %v %v", o.Kind, o.Node
 type history struct {
 	*round
 	outages   []*outage
-	shortages []span // fewer than MinReplicas may have answered; each lasts until the cluster has recovered
+	shortages []span // no replica, or fewer than MinReplicas, may have answered; each lasts until the cluster has recovered
 }
 
 func (r *round) history() *history {
@@ -206,9 +206,7 @@ func (h *history) mustBeReady(p *process, at time.Duration) bool {
 }
 
 func (h *history) findShortages() {
-	if h.setup.MinReplicas == 0 {
-		return
-	}
+	minimum := max(1, h.setup.MinReplicas) // workers own nothing
 	var spans []span
 	const step = 100 * time.Millisecond
 	for t, end := h.loadBegan, h.end(); t <= end; t += step {
@@ -216,9 +214,10 @@ func (h *history) findShortages() {
 			isHit := func(o *outage) bool {
 				return o.isNetwork() && o.overlaps(span{t, t + step}) && o.hitsProcess(p)
 			}
-			return h.isUp(p, span{t, t + step}) && !slices.ContainsFunc(h.outages, isHit)
+			lacksOthers := minimum > 1 && slices.ContainsFunc(h.outages, isHit)
+			return h.isUp(p, span{t, t + step}) && !lacksOthers
 		}
-		if len(filter(h.servers(span{t, t}), answers)) >= h.setup.MinReplicas {
+		if len(filter(h.servers(span{t, t}), answers)) >= minimum {
 			continue
 		}
 		if len(spans) == 0 || spans[len(spans)-1].to < t {

@@ -438,3 +438,17 @@ func TestSplitEndsMemberByMember(t *testing.T) {
 		{At: 1693 * ms, Kind: "split", Nodes: []int{1}, For: 5199 * ms},
 	}}})
 }
+
+// Without a replica that stays up, workers find no owner, however long that lasts. Afterwards they must find one.
+func TestOnlyWorkersRemain(t *testing.T) {
+	sim.Long(t)
+	setup := sim.Setup{Replicas: 2, Workers: 1, Light: true}
+	checkAll(t, map[string]sim.Schedule{
+		"beside a crash loop": sim.Story(setup,
+			sim.Event{Kind: "crash loop", Nodes: []int{1}, For: 40_000 * ms},
+			sim.Event{At: 4000 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 40_000 * ms}),
+		"alone": sim.Story(setup,
+			sim.Event{Kind: "kill and restart", Nodes: []int{1}, For: 25_000 * ms},
+			sim.Event{At: 4000 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 25_000 * ms}),
+	})
+}
