@@ -282,6 +282,11 @@ var singleBugs = []bug{
 		"test/sim", "TestRows/a_zone",
 	},
 	{
+		"the standby is in the zone of the owner, also after a leave", "ring/standby.go",
+		`!isKnown || name == ""`, "!isKnown || true",
+		"test/sim", "TestZoneCrashesWhileAnotherShrinks/the_other_keeps",
+	},
+	{
 		"a replica below MinReplicas starts from nothing", partition + "peers.go",
 		"answering < t.MinReplicas", "answering < 0",
 		"test/sim", "TestRows/below",

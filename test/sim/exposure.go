@@ -178,19 +178,26 @@ func (t *trial) mayHitAllCopies(crash *exposure) bool {
 // hitsActualHolders reports whether a crash hits the second of two replicas that had the buckets when the first
 // one crashed.
 func (t *trial) hitsActualHolders(crash *exposure) bool {
-	// Only a silence lets an owner choose a standby in its own zone.
-	mayShareZone := slices.ContainsFunc(t.overlapping(crash.outage), (*outage).isLongSilence)
+	// An owner chooses a standby in its own zone only if the other zones are silent or have no replica.
+	isSilent := slices.ContainsFunc(t.overlapping(crash.outage), (*outage).isLongSilence)
 	for _, first := range t.exposures {
 		if !t.isRecentCrash(first.outage, crash) {
 			continue
 		}
 		crashed := t.crashedWith(crash, first.holdersOf(t.key))
+		mayShareZone := isSilent || !t.spansZones(t.settledServers(first.from))
 		areTwo := t.spansZones(crashed) || mayShareZone && len(crashed) > 1
 		if areTwo && slices.ContainsFunc(crashed, crash.hits) {
 			return true
 		}
 	}
 	return false
+}
+
+// settledServers returns the replicas that must have their partitions and copies just before some time.
+func (h *history) settledServers(at time.Duration) []string {
+	before := span{at - h.setup.stretch(moveTime), at - 1}
+	return namesOf(filter(h.servers(before), func(p *process) bool { return h.isUp(p, before) }))
 }
 
 // leavesNoServer reports whether an outage hits all replicas that must have buckets, because the others have left or

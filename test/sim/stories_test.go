@@ -452,3 +452,22 @@ func TestOnlyWorkersRemain(t *testing.T) {
 			sim.Event{At: 4000 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 25_000 * ms}),
 	})
 }
+
+// While only one zone has replicas, owner and standby share it. Only then may its crash lose their keys.
+func TestZoneCrashesWhileAnotherShrinks(t *testing.T) {
+	sim.Long(t)
+	setup := sim.Setup{Replicas: 5, Zones: 2, Light: true}
+	checkAll(t, map[string]sim.Schedule{
+		"the other keeps a replica": sim.Story(setup,
+			sim.Event{Kind: "leave", Nodes: []int{4}},
+			sim.Event{At: 2500 * ms, Kind: "kill", Nodes: []int{3, 5}}),
+		"the other has left": sim.Story(setup,
+			sim.Event{Kind: "leave", Nodes: []int{2, 4}},
+			sim.Event{At: 2500 * ms, Kind: "kill", Nodes: []int{3, 5}}),
+		"the other is just coming back": sim.Story(setup,
+			sim.Event{Kind: "leave", Nodes: []int{4}},
+			sim.Event{At: 900 * ms, Kind: "crash loop", Nodes: []int{2}, For: 7700 * ms},
+			sim.Event{At: 8800 * ms, Kind: "kill", Nodes: []int{3}},
+			sim.Event{At: 9400 * ms, Kind: "kill", Nodes: []int{5}}),
+	})
+}
