@@ -29,8 +29,9 @@ const (
 // After a panic in the background the node has already stopped as in a crash. Close then returns
 // an error only for the snapshots that weren't saved.
 //
-// The last replica of a cluster hands nothing over, and returns no error. But the log warns if the replica
-// has lost members within the last hour, because such members may still run beyond a split.
+// A replica that knows no member to take its partitions or its unreported charges hands nothing over, and returns
+// no error. That is usually the last one of a cluster. Unless it has AskOnly, the log warns if it has lost members
+// within the last hour, because such members may still run beyond a split.
 func (n *Node) Close() error {
 	switch {
 	case n.life.advance(leaving):
