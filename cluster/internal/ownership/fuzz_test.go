@@ -19,14 +19,32 @@ import (
 // fuzzTime is the time of all messages.
 const fuzzTime = clock.Instant(time.Second)
 
-// inAllRoles returns a replica that owns partition 0, has charges for partition 1, sends
-// partition 2 to another replica, and claims partition 3.
-func inAllRoles(t *testing.T) *Ownership {
-	o := New(Config{
+func newFuzzed() *Ownership {
+	return New(Config{
 		Self: 1, Store: store.New(store.Config{Track: true}), Answers: new(transport.AnswerCache), Slots: noSlots{},
 		Now: func() clock.Instant { return fuzzTime }, Log: slog.New(slog.DiscardHandler), Go: func(string, func()) {},
 		SilentSince: func(replica.Incarnation) clock.Instant { return 0 },
 	})
+}
+
+// beforeFirstView returns a replica that has no view yet, but has accepted a transfer of partition 0.
+func beforeFirstView(t *testing.T) *Ownership {
+	o, version := newFuzzed(), &pb.Version{Counter: 1, Incarnation: 1}
+	transfer := &pb.PartitionMessage{
+		Kind: pb.PartitionMessage_TRANSFER, Version: version,
+		Copy: &pb.Copy{Position: &pb.Position{Version: version, Seq: 1}, Whole: true},
+	}
+	_, err := o.receiveBatch(2, pb.Append(nil, &pb.Batch{To: 1, Messages: []*pb.PartitionMessage{transfer}}))
+	if got := o.table.Status(0).Role; err != nil || got != partition.Owner {
+		t.Fatalf("after a transfer, the role is %v, and the error %v", got, err)
+	}
+	return o
+}
+
+// inAllRoles returns a replica that owns partition 0, has charges for partition 1, sends
+// partition 2 to another replica, and claims partition 3.
+func inAllRoles(t *testing.T) *Ownership {
+	o := newFuzzed()
 	setView := func(members []replica.Incarnation, first ...replica.Incarnation) {
 		assigned := make([]replica.Incarnation, ring.Partitions)
 		copy(assigned, first)
@@ -59,6 +77,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 		other.DecideCopy(&store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: 3}, 1, new(store.Verdict))
 		position, buckets := &pb.Position{Version: &pb.Version{Counter: 9, Incarnation: 2}, Seq: 1}, other.AppendCopy(nil, int(i), 1)
 		note := &reports.Note{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Alone: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.Charge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
+		note.Refused = []reports.Refusal{{Charge: reports.Charge{ID: transport.ID{Asker: 2, First: 3, Counter: 1}, Tokens: 1}}}
 		full := &pb.PartitionMessage{
 			Partition: i, Owner: 2, Version: position.Version,
 			Copy:     &pb.Copy{Position: position, Whole: true, LastReports: map[uint64]uint64{1: 1}, Buckets: buckets},
@@ -72,22 +91,27 @@ func FuzzOwnershipMessages(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, batch []byte) {
-		o := inAllRoles(t)
-		_ = o.Restore("snapshot", batch, nil, 1)
-		_ = o.Restore("snapshot", batch, batch, 1)
-		answers, _ := o.receiveBatch(2, batch)
-		if _, err := partition.DecodeBatch(answers, 1, 2, fuzzTime); err != nil && len(answers) > 0 {
-			t.Errorf("answers %x: %v", answers, err)
-		}
-		for i := range uint64(4) {
-			var v store.Verdict
-			r := requestIn(i)
-			if !o.Store.Decide(r, fuzzTime, &v) {
-				o.Store.DecideCopy(r, fuzzTime, &v)
-			}
-			if v.Remaining < 0 || v.Remaining > 100 || v.Allowed != (v.RetryAfter == 0) {
-				t.Errorf("partition %d: %+v", i, v)
-			}
-		}
+		checkAfter(t, inAllRoles(t), batch)
+		checkAfter(t, beforeFirstView(t), batch)
 	})
+}
+
+// checkAfter gives a replica some bytes as a snapshot and as messages, and then lets it decide.
+func checkAfter(t *testing.T, o *Ownership, batch []byte) {
+	_ = o.Restore("snapshot", batch, nil, 1)
+	_ = o.Restore("snapshot", batch, batch, 1)
+	answers, _ := o.receiveBatch(2, batch)
+	if _, err := partition.DecodeBatch(answers, 1, 2, fuzzTime); err != nil && len(answers) > 0 {
+		t.Errorf("answers %x: %v", answers, err)
+	}
+	for i := range uint64(4) {
+		var v store.Verdict
+		r := requestIn(i)
+		if !o.Store.Decide(r, fuzzTime, &v) {
+			o.Store.DecideCopy(r, fuzzTime, &v)
+		}
+		if v.Remaining < 0 || v.Remaining > 100 || v.Allowed != (v.RetryAfter == 0) {
+			t.Errorf("partition %d: %+v", i, v)
+		}
+	}
 }

@@ -98,7 +98,11 @@ func (c contents) Cancel(n *reports.Note, r reports.Refusal, refundFrom, now clo
 	c.o.ignoredRefunds += ignored
 }
 
+// isGone reports whether a replica may have crashed.
 func (o *Ownership) isGone(id replica.Incarnation) bool {
+	if !o.HasView() { // a transfer and a report can both overtake a newcomer's first view
+		return true
+	}
 	return !slices.Contains(o.View().Members, id) || o.SilentSince(id) != 0
 }
 
