@@ -79,9 +79,18 @@ func (t *trial) ownerKnows(running, c *call) bool {
 	const forgetTime = time.Second
 	during := span{running.from, c.to}
 	hides := func(x *exposure) bool {
-		return x.splits() || x.isNetwork() && x.lasted.length() >= forgetTime && !x.isDelay() || x.situation == promise.CopiesLost
+		isSilence := x.isNetwork() && x.lasted.length() >= forgetTime && !x.isDelay()
+		return x.splits() || isSilence || t.hidesNewOwner(x.outage) || x.situation == promise.CopiesLost
 	}
 	return running.isExact() && !slices.ContainsFunc(slices.Concat(t.touching(running, during), t.touching(c, during)), hides)
+}
+
+// hidesNewOwner reports whether an outage makes all answers too late for more than 2 s, while keys move. Renewals
+// still arrive then, but perhaps only at the former owner.
+func (h *history) hidesNewOwner(o *outage) bool {
+	isTooSlow := o.isDelay() && 2*o.By >= h.setup.timeout() && o.lasted.length() > 2*time.Second
+	movesKeys := func(other *outage) bool { return !other.isNetwork() && !other.is(workers) && other.overlaps(o.lasted) }
+	return isTooSlow && slices.ContainsFunc(h.outages, movesKeys)
 }
 
 // auditSlots checks that all slots are free when no request runs.
