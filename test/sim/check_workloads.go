@@ -85,10 +85,10 @@ func (t *trial) ownerKnows(running, c *call) bool {
 	return running.isExact() && !slices.ContainsFunc(slices.Concat(t.touching(running, during), t.touching(c, during)), hides)
 }
 
-// hidesNewOwner reports whether an outage makes all answers too late for more than 2 s, while keys move. Renewals
+// hidesNewOwner reports whether an outage makes answers too late for more than 2 s, while keys move. Renewals
 // still arrive then, but perhaps only at the former owner.
 func (h *history) hidesNewOwner(o *outage) bool {
-	isTooSlow := o.isDelay() && 2*o.By >= h.setup.timeout() && o.lasted.length() > 2*time.Second
+	isTooSlow := o.isDelay() && o.addedRoundTrip() >= h.setup.timeout() && o.lasted.length() > 2*time.Second
 	movesKeys := func(other *outage) bool { return !other.isNetwork() && !other.is(workers) && other.overlaps(o.lasted) }
 	return isTooSlow && slices.ContainsFunc(h.outages, movesKeys)
 }

@@ -73,6 +73,14 @@ func (f *fault) isNetwork() bool { return f.isLink() || f.situation == promise.S
 // isDelay reports whether all messages arrive, only later.
 func (f *fault) isDelay() bool { return f.situation == promise.SilentOwner && f.By > 0 }
 
+// addedRoundTrip returns the most that a delay adds to a round trip. A slow replica delays only what it sends.
+func (f *fault) addedRoundTrip() time.Duration {
+	if len(f.Nodes) == 1 {
+		return f.By
+	}
+	return 2 * f.By
+}
+
 // isHarmless reports whether the fault changes neither the members nor the network.
 func (f *fault) isHarmless() bool {
 	return f.situation == promise.FullMemory || f.situation == promise.Healthy && !f.isLink()
