@@ -13,7 +13,7 @@ import (
 )
 
 // A renewal counts even if its answer comes too late. But a new owner needs a connection first, and only an answer may
-// tell of it. So requests can lose their slots if keys move, and answers are too late, for more than 2 s. Each row
+// tell of it. So requests can lose their slots if keys move, and answers are slow, for 1 s or more. Each row
 // lacks one of these three.
 func TestSlotsOnASlowNetwork(t *testing.T) {
 	sim.Long(t)
@@ -25,7 +25,7 @@ func TestSlotsOnASlowNetwork(t *testing.T) {
 	}{
 		"answers in time":   {inTime, 6 * time.Second, true},
 		"no key moves":      {tooLate, 6 * time.Second, false},
-		"for less than 2 s": {tooLate, 1500 * time.Millisecond, true},
+		"for less than 1 s": {tooLate, 950 * time.Millisecond, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 6, func(s *sim.Cluster) {
