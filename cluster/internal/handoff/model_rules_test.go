@@ -183,7 +183,11 @@ func (m *model) pendingPacket(c *cluster, i, to replica.Incarnation) (packet, bo
 	if i == to || !has(r.members, to) {
 		return packet{}, false
 	}
-	msg, due := m.pending(m.load(r), m.view(i, r), to, m.assigned(r))
+	mayOwn := m.assigned(r)
+	if isDisplaced := mayOwn != i && mayOwn != 0; isDisplaced { // as in package partition
+		mayOwn = to
+	}
+	msg, due := m.pending(m.load(r), m.view(i, r), to, mayOwn)
 	if !due {
 		return packet{}, false
 	}

@@ -100,8 +100,8 @@ func (p *Partition) ViewChanged(v *replica.View) {
 }
 
 // Pending returns the message to a replica that is due now, if any. The message stays due until
-// Receive gets an answer. assigned is the owner in the ring.
-func (p *Partition) Pending(v *replica.View, to, assigned replica.Incarnation) (Message, bool) {
+// Receive gets an answer. An uncertain replica sends its query to mayOwn.
+func (p *Partition) Pending(v *replica.View, to, mayOwn replica.Incarnation) (Message, bool) {
 	m := Message{From: v.Self, To: to, Version: p.sent}
 	switch {
 	case to == v.Self:
@@ -110,7 +110,7 @@ func (p *Partition) Pending(v *replica.View, to, assigned replica.Incarnation) (
 		m.Kind = Transfer
 	case p.Awaits(to) && slices.Contains(v.Members, to):
 		m.Kind, m.Version, m.View = Claim, p.claim.version, v.Hash
-	case p.state == Uncertain && assigned == to:
+	case p.state == Uncertain && mayOwn == to:
 		m.Kind = Query
 	default:
 		return Message{}, false

@@ -98,6 +98,9 @@ func (p *partition) due(to replica.Incarnation) handoff.Kind {
 		return m.Kind
 	case to == p.confirmer() && p.shouldAsk():
 		return sendReports
+	case p.role() == Uncertain && p.isDisplaced():
+		// If the assigned owner has no room, another member stays the owner (14_no_room_and_a_pause.txt).
+		return handoff.Query
 	}
 	return 0
 }
@@ -131,8 +134,8 @@ func (t *Table) AppendDue(batch []byte, i int, to replica.Incarnation, now clock
 	return t.encoder.appendMessage(batch, &m, now)
 }
 
-// pending returns the handoff's part of a message that is due.
+// pending returns the handoff's part of a message that is due. The receiver of a query may be any member.
 func (p *partition) pending(to replica.Incarnation) Message {
-	m, _ := p.handoff.Pending(p.view, to, p.assigned())
+	m, _ := p.handoff.Pending(p.view, to, to)
 	return Message{Message: m}
 }
