@@ -257,6 +257,11 @@ var singleBugs = []bug{
 		"cluster/internal/partition", "TestScripts/37",
 	},
 	{
+		"an uncertain replica asks only the assigned owner", partition + "due.go",
+		"p.role() == Uncertain && p.isDisplaced():", "p.role() == Uncertain && to == p.assigned():",
+		"cluster/internal/partition", "TestScripts/14_no_room_and_a_pause",
+	},
+	{
 		"a whole copy's requests are named again", partition + "standby.go",
 		"p.recent.TakeUncopied()", "",
 		"cluster/internal/ownership", "TestWholeCopyNamesItsCharges",
@@ -475,6 +480,11 @@ var singleBugs = []bug{
 		"calls of a hung storage pile up", "cluster/internal/usercode/usercode.go",
 		"c.running == c.Max || c.bySubject[subject] == perSubject", "false",
 		"test/cluster", "TestUsersCodeHangs/Storage",
+	},
+	{
+		"a failed restore isn't repeated", "cluster/internal/snapshots/restore.go",
+		"return s.loadLate(ctx) }", "return true }",
+		"test/sim", "TestCrashAfterFailedRestore/after_it",
 	},
 	{
 		"a restore ignores the snapshots of changes", "cluster/internal/snapshots/restore.go",

@@ -242,16 +242,19 @@ func (t *trial) addLoss(x *exposure, savedBy time.Duration) {
 
 // savedAtRestart returns the time up to which the snapshots have the copies, at a restart of all replicas.
 func (t *trial) savedAtRestart(restart *exposure) time.Duration {
+	storageFaults := filter(t.faults, func(f *fault) bool { return f.isStorage() && f.lasted.overlaps(restart.lasted) })
+	delivered := restart.lasted.to + t.setup.stretch(readyTime) // the owners have what was restored
+	for _, f := range storageFaults {
+		delivered = max(delivered, f.lasted.to+promise.SaveTime) // a replica tries again as often as it saves
+	}
 	takesDisk := func(o *outage) bool {
-		delivered := restart.lasted.to + t.setup.stretch(readyTime) // the owners have what was restored
 		isRecent := o.from <= delivered && restart.from-o.to < promise.SaveTime
 		return isRecent && (o.crashes() && t.setup.Disks == "own" || o.is(smallReplica)) // that may be alone for a moment
 	}
 	if t.setup.Disks == "" || slices.ContainsFunc(t.outages, takesDisk) {
 		return 0
 	}
-	isStorageDown := slices.ContainsFunc(t.faults, func(f *fault) bool { return f.isStorage() && f.lasted.overlaps(restart.lasted) })
-	if restart.is(closeAll) && restart.isAlone && !isStorageDown {
+	if restart.is(closeAll) && restart.isAlone && len(storageFaults) == 0 {
 		return restart.from + t.copyTime()
 	}
 	return t.savedBy(restart.episode.from)

@@ -273,6 +273,17 @@ func TestOnlyHolderStarvesDuringJoin(t *testing.T) {
 	checkAll(t, map[string]sim.Schedule{"no minimum": story(0), "a minimum": story(2)})
 }
 
+// Node 1 crashes before it has tried its disk again, so nobody has read those snapshots. Later the crash costs nothing.
+func TestCrashAfterFailedRestore(t *testing.T) {
+	story := func(crash time.Duration) sim.Schedule {
+		return sim.Story(sim.Setup{Replicas: 4, Disks: "own", Light: true},
+			sim.Event{Kind: "failing storage", For: 1800 * ms},
+			sim.Event{At: 500 * ms, Kind: "kill all"},
+			sim.Event{At: crash, Kind: "kill", Nodes: []int{1}})
+	}
+	checkAll(t, map[string]sim.Schedule{"before the second try": story(3000 * ms), "after it": story(7000 * ms)})
+}
+
 // Node 1 reaches only node 3, and makes it the standby. Counts may be lost only if both crash.
 func TestSubstituteStandby(t *testing.T) {
 	silence := sim.Event{Kind: "silent streams", Nodes: []int{1, 3}, For: 2171 * ms}
