@@ -262,6 +262,11 @@ var singleBugs = []bug{
 		"cluster/internal/partition", "TestScripts/14_no_room_and_a_pause",
 	},
 	{
+		"a full owner passes a sibling to a leaver", partition + "room.go",
+		"slices.Contains(p.view.Staying, s.holder)", "s.holder != 0",
+		"cluster/internal/partition", "TestScripts/39",
+	},
+	{
 		"a whole copy's requests are named again", partition + "standby.go",
 		"p.recent.TakeUncopied()", "",
 		"cluster/internal/ownership", "TestWholeCopyNamesItsCharges",

@@ -79,10 +79,11 @@ func (p *partition) passOn(s sibling) bool {
 	return true
 }
 
-// nextToTry returns a member that may have room for a sibling, or 0. Its holder is the most likely one.
+// nextToTry returns a member that may have room for a sibling, or 0. Its holder is the most likely one, unless
+// that leaves, and so rejects every transfer (script 39).
 func (p *partition) nextToTry(s sibling) replica.Incarnation {
 	lacksRoom := func(m replica.Incarnation) bool { return slices.Contains(s.tried, m) || p.room.hasRefused(m, p.now) }
-	if s.holder != 0 && !lacksRoom(s.holder) {
+	if slices.Contains(p.view.Staying, s.holder) && !lacksRoom(s.holder) {
 		return s.holder
 	}
 	// The sibling is lost if no member is left, so a single failed call is no reason to skip one.
