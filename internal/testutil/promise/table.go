@@ -73,7 +73,7 @@ var table = [...]row{
 		situation: "memory is full",
 		over:      cell{"0, except for a key that has [shared a bucket](#memory)", zero},
 		early:     cell{"only new keys of the rules that filled it", zero}, // the bound of every other key
-		forgotten: cell{"none while the cluster has room for each bucket twice; otherwise counted and logged", zero},
+		forgotten: cell{"none while the cluster has room for each bucket twice, [except at a takeover](#memory); otherwise counted and logged", zero},
 	},
 }
 
