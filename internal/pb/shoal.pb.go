@@ -125,7 +125,7 @@ const (
 	PartitionMessage_SEND_AGAIN      PartitionMessage_Kind = 102 // answers COPY_BUCKETS and DROP_COPY
 	PartitionMessage_SEND_REPORTS    PartitionMessage_Kind = 103 // to the owner: charges made without it, and siblings
 	PartitionMessage_REPORTS_CHARGED PartitionMessage_Kind = 104 // answers SEND_REPORTS
-	PartitionMessage_NOT_OWNER       PartitionMessage_Kind = 105 // answers SEND_REPORTS
+	PartitionMessage_NOT_OWNER       PartitionMessage_Kind = 105 // answers SEND_REPORTS and QUERY
 	PartitionMessage_NO_ROOM         PartitionMessage_Kind = 106 // answers COPY_BUCKETS
 	PartitionMessage_OTHER_OWNER     PartitionMessage_Kind = 107 // answers COPY_BUCKETS: the sender is an owner itself, or has a later copy
 )

@@ -149,6 +149,16 @@ func (p *partition) receiveClaim(m *Message) (answer Message) {
 	return answer
 }
 
+// receiveQuery answers an Uncertain replica.
+func (p *partition) receiveQuery(m *Message) (answer Message) {
+	if !p.isOwner() {
+		answer.Kind = notOwner
+		return answer
+	}
+	answer.Message, _ = p.handoff.Receive(p.view, m.Message)
+	return answer
+}
+
 // liveOwner returns the member whose standby this replica is, if that member answers, or 0.
 func (p *partition) liveOwner() replica.Incarnation {
 	if !p.canDecideByCopy() || !p.answers(p.sender) {

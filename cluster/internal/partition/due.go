@@ -98,8 +98,8 @@ func (p *partition) due(to replica.Incarnation) handoff.Kind {
 		return m.Kind
 	case to == p.confirmer() && p.shouldAsk():
 		return sendReports
-	case p.role() == Uncertain && p.isDisplaced():
-		// If the assigned owner has no room, another member stays the owner (14_no_room_and_a_pause.txt).
+	case to == p.Owner(p.number) && p.role() == Uncertain && p.isDisplaced():
+		// The assigned owner may have no room. Then it names the member that stays the owner (script 14).
 		return handoff.Query
 	}
 	return 0
@@ -134,7 +134,7 @@ func (t *Table) AppendDue(batch []byte, i int, to replica.Incarnation, now clock
 	return t.encoder.appendMessage(batch, &m, now)
 }
 
-// pending returns the handoff's part of a message that is due. The receiver of a query may be any member.
+// pending returns the handoff's part of a message that is due. A query may go to another than the assigned owner.
 func (p *partition) pending(to replica.Incarnation) Message {
 	m, _ := p.handoff.Pending(p.view, to, to)
 	return Message{Message: m}

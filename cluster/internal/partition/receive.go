@@ -41,7 +41,7 @@ func (p *partition) receive(m *Message) (answer Message) {
 	case handoff.Claim:
 		answer = p.receiveClaim(m)
 	case handoff.Query:
-		answer.Message, _ = p.handoff.Receive(p.view, m.Message)
+		answer = p.receiveQuery(m)
 	case handoff.Consent, handoff.OwnedHere, handoff.SendingHere, handoff.Outbid, handoff.OtherView:
 		p.receiveClaimAnswer(m)
 
@@ -74,6 +74,8 @@ func (p *partition) isDueAfter(received handoff.Kind) bool {
 	switch received {
 	case copyBuckets, dropCopy, sendAgain, noRoom, otherOwner, sendReports:
 		return len(p.siblings) > 0 || p.room.successor != 0 || p.view.Leaving
+	case handoff.Query: // it changes nothing, and uncertain replicas must not keep waking each other
+		return false
 	case reportsCharged, notOwner: // the next question has its time
 		return p.room.successor != 0
 	}
