@@ -14,7 +14,7 @@ import (
 
 // A renewal counts even if its answer comes too late. But a new owner needs a connection first, and only an answer may
 // tell of it. So requests can lose their slots if keys move, and answers are slow, for 1 s or more. Each row
-// lacks one of these three.
+// lacks one of these three, except the last: that holds too, although it isn't promised.
 func TestSlotsOnASlowNetwork(t *testing.T) {
 	sim.Long(t)
 	const jobs = 100
@@ -26,6 +26,7 @@ func TestSlotsOnASlowNetwork(t *testing.T) {
 		"answers in time":   {inTime, 6 * time.Second, true},
 		"no key moves":      {tooLate, 6 * time.Second, false},
 		"for less than 1 s": {tooLate, 950 * time.Millisecond, true},
+		"for 1.5 s":         {tooLate, 1500 * time.Millisecond, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 6, func(s *sim.Cluster) {

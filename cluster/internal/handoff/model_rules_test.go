@@ -184,7 +184,7 @@ func (m *model) pendingPacket(c *cluster, i, to replica.Incarnation) (packet, bo
 		return packet{}, false
 	}
 	mayOwn := m.assigned(r)
-	if isDisplaced := mayOwn != i && mayOwn != 0; isDisplaced { // as in package partition
+	if isDisplaced := mayOwn != i && mayOwn != 0; isDisplaced { // package partition also asks the last known owner, which may be anyone
 		mayOwn = to
 	}
 	msg, due := m.pending(m.load(r), m.view(i, r), to, mayOwn)
