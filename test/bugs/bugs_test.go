@@ -263,8 +263,33 @@ var singleBugs = []bug{
 	},
 	{
 		"a full owner passes a sibling to a leaver", partition + "room.go",
-		"slices.Contains(p.view.Staying, s.holder)", "s.holder != 0",
+		"p.view.IsLeaving(holder) || ", "",
 		"cluster/internal/partition", "TestScripts/39",
+	},
+	{
+		"a full owner skips a holder that it doesn't know yet", partition + "room.go",
+		"p.view.IsLeaving(holder)", "!slices.Contains(p.view.Staying, holder)",
+		"cluster/internal/partition", "TestScripts/40",
+	},
+	{
+		"a short silence makes a full owner give up a sibling", partition + "room.go",
+		"!p.healthOf(m).takesCopies()", "!p.healthOf(m).takesPartitions()",
+		"cluster/internal/partition", "TestScripts/41",
+	},
+	{
+		"a failed call makes a leaver choose a full member", partition + "health.go",
+		"len(others) > 0", "false && len(others) > 0",
+		"cluster/internal/partition", "TestScripts/42",
+	},
+	{
+		"a full owner waits for a holder that it never gets to know", partition + "room.go",
+		"slices.Contains(p.view.Members, holder)", "holder != 0",
+		"cluster/internal/partition", "TestScripts/43",
+	},
+	{
+		"uncertain replicas wake each other", partition + "receive.go",
+		"waking each other\n\t\treturn false", "waking each other\n\t\treturn true",
+		"cluster/internal/ownership", "TestUncertainReplicasDontWakeEachOther",
 	},
 	{
 		"a whole copy's requests are named again", partition + "standby.go",

@@ -513,6 +513,32 @@ func TestSuspension(t *testing.T) {
 	})
 }
 
+// All replicas wake up from a pause and leave. Each believes that the others stay, and keeps asking them for the
+// owners. If a query started a pass, and so the next queries, they would make thousands of calls a second.
+func TestUncertainReplicasDontWakeEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size, passes = 5, 5
+		g := newGroup(t, size)
+		for _, m := range g.all {
+			m.leaving = true
+			v := viewOf(g.all...)
+			v.Leaving, m.leaving = true, false // the others don't hear of it
+			m.suspend()
+			m.SetView(v)
+		}
+		for _, m := range g.all {
+			time.Sleep(moveInterval / 7) // in step, each would be woken while its own calls are under way
+			m.moves.Send()
+		}
+		before := g.calls.Load()
+		time.Sleep(passes * moveInterval)
+		const most = 2 * passes * size * (size - 1) // twice as many as one from each to each in a pass
+		if calls := g.calls.Load() - before; calls == 0 || calls > most {
+			t.Errorf("%d calls in %v, want 1 to %d", calls, passes*moveInterval, most)
+		}
+	})
+}
+
 // Charges from before the first view are charged by the owner, once there is one.
 func TestChargesBeforeTheFirstView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

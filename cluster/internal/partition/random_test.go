@@ -25,6 +25,8 @@ const (
 	oneSplit  trouble = "a split"
 	// In a restore the owner saves a snapshot, and crashes together with its standby.
 	oneRestore trouble = "a restore"
+	// Full newcomers have no room for the first charge. Two of the first replicas stay.
+	fullNewcomers trouble = "full newcomers"
 )
 
 // TestRandomScripts checks the laws of counting, which no single replica can check:
@@ -33,11 +35,12 @@ const (
 //   - Until a crash, two replicas have the first charge at every moment. So any one of them could crash.
 //   - Without a crash or a split, the owner has all charges in the end.
 //   - With one, it has all charges from before the trouble. It has no less than a side of a split or a snapshot had.
+//   - Beside full newcomers, it has the first charge. Later ones can be lost at a takeover; see docs/guarantees.md.
 //
 // Each request costs another power of ten, so a digit of a count says how often one request is in it. A failure
 // prints a script for testdata.
 func TestRandomScripts(t *testing.T) {
-	for _, worst := range []trouble{onlyMoves, oneCrash, oneSplit, oneRestore} {
+	for _, worst := range []trouble{onlyMoves, oneCrash, oneSplit, oneRestore, fullNewcomers} {
 		t.Run(string(worst), func(t *testing.T) {
 			t.Parallel()
 			for seed := range *randomScripts {
@@ -59,6 +62,7 @@ type randomScript struct {
 	apart map[*member]bool // one side of a split
 	costs []int64          // of the next requests
 	total int64            // of all requests so far
+	worst trouble
 
 	mayLackCopy bool // a replica has crashed, or leaves an owner that knows no other member
 }
@@ -68,6 +72,7 @@ const firstCost = 1e6
 
 // write plays a random script, and returns the first law that it breaks, or "".
 func (s *randomScript) write(worst trouble) (problem string) {
+	s.worst = worst
 	s.begin()
 	s.afterStep = func() { problem = cmp.Or(problem, s.checkStep()) }
 	s.someSteps()
@@ -81,6 +86,9 @@ func (s *randomScript) write(worst trouble) (problem string) {
 		least = max(least, s.split())
 	case oneRestore:
 		least = max(least, s.restore())
+	case fullNewcomers:
+		s.join()
+		s.someSteps()
 	}
 	s.someSteps()
 	s.tell(s.ring...)
@@ -98,7 +106,7 @@ func (s *randomScript) write(worst trouble) (problem string) {
 		return fmt.Sprintf("there are %d owners in the end", len(owners))
 	case owners[0].used < least:
 		return fmt.Sprintf("the count is %d instead of at least %d", owners[0].used, least)
-	case s.tick():
+	case worst != fullNewcomers && s.tick(): // a replica without room goes on trying
 		return "the replicas don't come to rest"
 	}
 	return ""
@@ -110,7 +118,8 @@ func (s *randomScript) checkStep() (problem string) {
 	var holders []string
 	for _, m := range s.living() {
 		s.mayLackCopy = s.mayLackCopy || s.isLeftAlone(m)
-		if strings.ContainsAny(fmt.Sprint(m.used), "23456789") {
+		mayBeTruncated := s.worst == fullNewcomers && m.used < firstCost // then its digits mean nothing
+		if strings.ContainsAny(fmt.Sprint(m.used), "23456789") && !mayBeTruncated {
 			return fmt.Sprintf("%s has a charge twice in %d", m.name, m.used)
 		}
 		if m.used >= firstCost || slices.ContainsFunc(m.table.partitions[0].siblings, hasFirstCharge) {
@@ -216,15 +225,18 @@ func (s *randomScript) take(m *member) {
 func (s *randomScript) join() {
 	name := string(rune('a' + len(s.members)))
 	s.line("start %s", name)
+	if s.worst == fullNewcomers {
+		s.line("room %s %d", name, int64(firstCost/2))
+	}
 	m := s.find(name)
 	s.ring = slices.Insert(s.ring, s.IntN(len(s.ring)+1), m)
 	s.cutOff(m)
 	s.tell(m)
 }
 
-// leave keeps two replicas, so that one may crash. Nobody leaves during a split, where it may find no receiver.
+// leave keeps two replicas with room, so that one may crash. Nobody leaves during a split, where it may find no receiver.
 func (s *randomScript) leave(m *member) {
-	staying := slices.DeleteFunc(slices.Clone(s.ring), func(m *member) bool { return m.leaves })
+	staying := slices.DeleteFunc(slices.Clone(s.ring), func(m *member) bool { return m.leaves || m.room != 0 })
 	if len(staying) > 2 && s.apart == nil {
 		s.line("leave %s", m.name)
 		s.tell(m)

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 //     it has the only one, as from a snapshot, it passes both on, until every member has tried.
 //   - Its refusals don't keep two owners apart; see doubtRefusal and meetOtherOwner.
 //
-// Only if every replica that answers has refused does one of them get as many buckets as fit.
+// Only if every replica that has answered within a second has refused does one of them get as many buckets as fit.
 
 const (
 	// refusalTime is the time from the first refusal until all refusers are tried again. A new view ends it too.
@@ -79,16 +80,31 @@ func (p *partition) passOn(s sibling) bool {
 	return true
 }
 
-// nextToTry returns a member that may have room for a sibling, or 0. Its holder is the most likely one, unless
-// that leaves, and so rejects every transfer (script 39).
+// nextToTry returns a member that may have room for a sibling, or 0. Its holder is the most likely one, unless that
+// leaves, and so rejects every transfer (script 39).
 func (p *partition) nextToTry(s sibling) replica.Incarnation {
-	lacksRoom := func(m replica.Incarnation) bool { return slices.Contains(s.tried, m) || p.room.hasRefused(m, p.now) }
-	if slices.Contains(p.view.Staying, s.holder) && !lacksRoom(s.holder) {
-		return s.holder
+	holder := s.holder
+	if p.view.IsLeaving(holder) || p.lacksRoom(holder, s.tried) {
+		holder = 0
 	}
-	// The sibling is lost if no member is left, so a single failed call is no reason to skip one.
-	isSkipped := func(m replica.Incarnation) bool { return lacksRoom(m) || !p.canGive(m) || !p.healthOf(m).takesCopies() }
-	return p.pick(slices.DeleteFunc(slices.Clone(p.view.Staying), isSkipped))
+	if slices.Contains(p.view.Members, holder) {
+		return holder
+	}
+	// An unknown holder may never appear in the view (script 43). But waiting for it beats a loss (script 40).
+	return cmp.Or(p.pick(p.mayHaveRoom(s.tried)), holder)
+}
+
+// mayHaveRoom returns other members that may have room. Buckets are lost if none is left, so a failed call or a short
+// silence is no reason to skip the last one (scripts 41 and 42).
+func (p *partition) mayHaveRoom(tried []replica.Incarnation) []replica.Incarnation {
+	isSkipped := func(m replica.Incarnation) bool {
+		return m == p.Self || p.lacksRoom(m, tried) || !p.healthOf(m).takesCopies()
+	}
+	return prefer(slices.DeleteFunc(slices.Clone(p.view.Staying), isSkipped), p.canGive)
+}
+
+func (p *partition) lacksRoom(m replica.Incarnation, tried []replica.Incarnation) bool {
+	return slices.Contains(tried, m) || p.room.hasRefused(m, p.now)
 }
 
 // passTo makes a member the next owner, unless it is 0 or has refused.
