@@ -68,6 +68,7 @@ func (t *trial) chargeOf(c *call) *charge {
 	if t.mayBeHeldBack(c) {
 		ch.made.to = arrived
 	}
+	ch.most += t.unrefundedTries(c) * c.tokens
 	if c.isRefused() {
 		ch.possible = t.chargedInVain(c)
 		return ch
@@ -86,6 +87,15 @@ func (t *trial) chargeOf(c *call) *charge {
 	ch.isLate = c.Degraded || arrived > c.to+t.reportTime()
 	ch.certain = span{arrived, t.forgottenAt(ch)}
 	return ch
+}
+
+// unrefundedTries returns how many earlier tries of a Wait may stay charged. Each is a request that was refused after
+// a timeout. An owner that has lost the asker from its view still decides its requests, but gets none of its refunds.
+func (t *trial) unrefundedTries(c *call) int64 {
+	if c.method != waitMethod || !slices.ContainsFunc(t.touching(c, c.span), (*exposure).splits) {
+		return 0
+	}
+	return int64(c.length() / t.setup.timeout())
 }
 
 // mayBeHeldBack reports whether a request without an answer may reach the owner only after a silence. An owner
