@@ -251,22 +251,34 @@ func (t *trial) mayHaveLateAnswer(c *call) bool {
 
 // wasRefusedBefore reports whether the asker of a TakeAll knew that the other key would refuse it.
 func (t *trial) wasRefusedBefore(c *call) bool {
-	return c.other.key.lastDenial(c.other, t.setup.roundTrip()) != nil
+	return t.lastDenial(c.other) != nil
 }
 
 // lastDenial returns the owner's denial of an equal call at the same asker, if its RetryAfter lasts and the key
 // hasn't been reset since. A repeated denial ends sooner than it says, by the round trip of the first one.
-func (k *key) lastDenial(c *call, roundTrip time.Duration) *call {
-	for _, earlier := range slices.Backward(k.calls[:c.index]) {
+func (h *history) lastDenial(c *call) *call {
+	for _, earlier := range slices.Backward(c.key.calls[:c.index]) {
 		if earlier.method == resetMethod {
 			return nil
 		}
 		isEqual := earlier.asker == c.asker && earlier.method == c.method && earlier.cost == c.cost
-		if isEqual && earlier.to <= c.from && earlier.isExact() && !earlier.Allowed && c.to-earlier.from < min(earlier.RetryAfter-roundTrip, time.Minute) {
+		isDenial := earlier.to <= c.from && earlier.isExact() && !earlier.Allowed
+		lasts := c.to-earlier.from < min(earlier.RetryAfter-h.setup.roundTrip(), time.Minute)
+		if isEqual && isDenial && lasts && !h.isOvertakenByRefund(earlier) {
 			return earlier
 		}
 	}
 	return nil
+}
+
+// isOvertakenByRefund reports whether a Refund or a Reset of the same asker has ended while a denial was under way. The
+// asker keeps one time of the last refund for many keys, so it may ignore that denial.
+func (h *history) isOvertakenByRefund(denial *call) bool {
+	overtakes := func(c *call) bool {
+		givesBack := c.tokens < 0 || c.method == resetMethod
+		return givesBack && c.asker == denial.asker && denial.contains(c.to)
+	}
+	return slices.ContainsFunc(h.keys, func(k *key) bool { return slices.ContainsFunc(k.calls, overtakes) })
 }
 
 // reset ends the charges before a call of Reset.

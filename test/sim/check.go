@@ -240,7 +240,7 @@ func (t *trial) checkKnowledge(c *call, touching []*exposure) {
 		t.violate(Ignorant, c, "the asker has the buckets of the key")
 	case t.flooded.Load(): // its denials displace the others
 	case c.method == takeMethod:
-		if denial := t.lastDenial(c, t.setup.roundTrip()); denial != nil {
+		if denial := t.lastDenial(c); denial != nil {
 			t.violate(Ignorant, c, "the owner has denied it before: %v", denial)
 		}
 	}
