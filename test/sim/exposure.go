@@ -161,12 +161,21 @@ func (t *trial) findLosses() {
 			t.addLoss(x, t.savedAtRestart(x))
 		case x.crashes() && t.mayHitAllCopies(x):
 			var savedBy time.Duration
-			if t.setup.Disks == "shared" { // a disk of its own is gone with the replica
+			if t.setup.Disks == "shared" && !t.leavesOnlySmallReplica(x) { // a disk of its own is gone with the replica
 				savedBy = t.savedBy(x.episode.from)
 			}
 			t.addLoss(x, savedBy)
 		}
 	}
+}
+
+// leavesOnlySmallReplica reports whether a replica without room runs during a crash, and no other one outlasts it.
+// Then the snapshots that don't fit are lost too.
+func (t *trial) leavesOnlySmallReplica(crash *exposure) bool {
+	isSmall := func(p *process) bool { return p.role == smallServer }
+	keepsBuckets := func(p *process) bool { return !isSmall(p) && t.isUp(p, crash.span) }
+	servers := t.servers(crash.span)
+	return slices.ContainsFunc(servers, isSmall) && !slices.ContainsFunc(servers, keepsBuckets)
 }
 
 func (t *trial) mayHitAllCopies(crash *exposure) bool {

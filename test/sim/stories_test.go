@@ -284,6 +284,15 @@ func TestCrashAfterFailedRestore(t *testing.T) {
 	checkAll(t, map[string]sim.Schedule{"before the second try": story(3000 * ms), "after it": story(7000 * ms)})
 }
 
+// For some seconds only a replica without room stays. It gives up the snapshots that don't fit.
+func TestOnlySmallReplicaStays(t *testing.T) {
+	sim.Long(t)
+	sim.Check(t, sim.Story(sim.Setup{Replicas: 2, Disks: "shared", Light: true},
+		sim.Event{At: 3000 * ms, Kind: "crash loop", Nodes: []int{2}, For: 4600 * ms},
+		sim.Event{At: 3200 * ms, Kind: "restart", Nodes: []int{1}, For: 400 * ms},
+		sim.Event{At: 3800 * ms, Kind: "small replica", Nodes: []int{3}, For: 2600 * ms}))
+}
+
 // Node 1 reaches only node 3, and makes it the standby. Counts may be lost only if both crash.
 func TestSubstituteStandby(t *testing.T) {
 	silence := sim.Event{Kind: "silent streams", Nodes: []int{1, 3}, For: 2171 * ms}
