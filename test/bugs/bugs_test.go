@@ -413,13 +413,23 @@ var singleBugs = []bug{
 	},
 	{
 		"a late answer undoes a reset", "cluster/internal/denials/denials.go",
-		`mayBeStale := asked <= s.gaveBack`, `mayBeStale := false`,
+		`mayBeStale := s.refunds.mayFollow(r.Digest, asked)`, `mayBeStale := false`,
 		"cluster/internal/denials", "TestLateAnswerToABlockDoesntUndoAReset",
 	},
 	{
 		"a higher cost drops the denials that are under way", "cluster/internal/denials/denials.go",
-		`if asked <= s.gaveBack {`, `if asked <= s.changed {`,
+		`if s.refunds.mayFollow(r.Digest, asked) {`, `if asked <= s.changed {`,
 		"cluster/internal/denials", "TestDenialDuringAHigherCostIsOnlyRecalled",
+	},
+	{
+		"a refund drops the denials of other keys", "cluster/internal/denials/refunds.go",
+		`return x.key == key`, `return true`,
+		"cluster/internal/denials", "TestRefundsWhileADenialIsUnderWay",
+	},
+	{
+		"many refunds let an answer undo a reset", "cluster/internal/denials/refunds.go",
+		`return asked <= r.dropped || i >= 0`, `return i >= 0`,
+		"cluster/internal/denials", "TestRefundsWhileADenialIsUnderWay",
 	},
 	{
 		"TakeAll forgets denials", "cluster/take_all.go",

@@ -264,21 +264,11 @@ func (h *history) lastDenial(c *call) *call {
 		isEqual := earlier.asker == c.asker && earlier.method == c.method && earlier.cost == c.cost
 		isDenial := earlier.to <= c.from && earlier.isExact() && !earlier.Allowed
 		lasts := c.to-earlier.from < min(earlier.RetryAfter-h.setup.roundTrip(), time.Minute)
-		if isEqual && isDenial && lasts && !h.isOvertakenByRefund(earlier) {
+		if isEqual && isDenial && lasts {
 			return earlier
 		}
 	}
 	return nil
-}
-
-// isOvertakenByRefund reports whether a Refund or a Reset of the same asker has ended while a denial was under way. The
-// asker keeps one time of the last refund for many keys, so it may ignore that denial.
-func (h *history) isOvertakenByRefund(denial *call) bool {
-	overtakes := func(c *call) bool {
-		givesBack := c.tokens < 0 || c.method == resetMethod
-		return givesBack && c.asker == denial.asker && denial.contains(c.to)
-	}
-	return slices.ContainsFunc(h.keys, func(k *key) bool { return slices.ContainsFunc(k.calls, overtakes) })
 }
 
 // reset ends the charges before a call of Reset.

@@ -34,10 +34,10 @@ const (
 type Cache struct{ sets [sets]set }
 
 type set struct {
-	mu       sync.Mutex
-	denials  []entry
-	changed  clock.Instant // of the last change. The denials of earlier requests may be too short, and aren't repeated
-	gaveBack clock.Instant // of the last change that can end a denial. The denials of earlier requests are ignored
+	mu      sync.Mutex
+	denials []entry
+	changed clock.Instant // of the last change. The denials of earlier requests may be too short, and aren't repeated
+	refunds refunds
 }
 
 // entry has what is known about one key.
@@ -168,7 +168,7 @@ func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.I
 		}
 		return
 	}
-	if asked <= s.gaveBack {
+	if s.refunds.mayFollow(r.Digest, asked) {
 		return
 	}
 	if isTooCostly := v.RetryAfter == math.MaxInt64; isTooCostly && i >= 0 {
@@ -255,10 +255,10 @@ func (c *Cache) HearChange(r *store.Request, v *store.Verdict, asked, answered c
 		s.denials[i].isRepeatable = false // the key is still denied, but for longer
 	}
 	// The answers to two changes can arrive in any order, so this one may show a debt that the other has ended.
-	mayBeStale := asked <= s.gaveBack
+	mayBeStale := s.refunds.mayFollow(r.Digest, asked)
 	s.changed = answered
 	if r.GivesBack() {
-		s.gaveBack = answered
+		s.refunds.add(r.Digest, answered)
 	}
 	if mayBeStale {
 		return

@@ -281,6 +281,45 @@ func TestKeysOfOneSet(t *testing.T) {
 	}
 }
 
+// Random keys of one set are reset, before and after a request is sent. Its denial never counts if its own key was
+// reset meanwhile. Otherwise it does, unless more keys were reset meanwhile than a set has room for.
+func TestRefundsWhileADenialIsUnderWay(t *testing.T) {
+	block := store.Request{Rule: plain, Digest: request.Digest, Op: store.Block, BlockFor: time.Hour}
+	for name, hear := range map[string]func(c *Cache, asked, answered clock.Instant){
+		"a denial": func(c *Cache, asked, answered clock.Instant) {
+			c.Hear(&request, &store.Verdict{RetryAfter: time.Hour}, asked, answered, 0)
+		},
+		"a block": func(c *Cache, asked, answered clock.Instant) {
+			c.HearChange(&block, &store.Verdict{Allowed: true, Remaining: 1}, asked, answered, 0)
+		},
+	} {
+		for seed := range uint64(500) {
+			var c Cache
+			rng, now := rand.New(rand.NewPCG(seed, 0)), ms
+			resetSome := func() (keys map[store.Digest]bool) {
+				keys = map[store.Digest]bool{}
+				for range rng.IntN(3 * setSize) {
+					r := request
+					r.Digest.Lo += rng.Uint64N(2*setSize) * sets
+					keys[r.Digest] = true
+					hearChange(&c, r, store.Reset, now)
+					now++
+				}
+				return keys
+			}
+			resetSome()
+			asked := now
+			meanwhile := resetSome()
+			hear(&c, asked, now)
+			isKnown, isOver := c.Recall(&request, now, new(store.Verdict)), meanwhile[request.Digest]
+			mustKnow := !isOver && len(meanwhile) <= setSize
+			if isKnown && isOver || mustKnow && !isKnown {
+				t.Fatalf("%s, seed %d: known is %t after the resets of %v", name, seed, isKnown, meanwhile)
+			}
+		}
+	}
+}
+
 // A reader sees one verdict, and never parts of two.
 func TestConcurrentUse(t *testing.T) {
 	var c Cache
