@@ -203,8 +203,8 @@ func (n *Node) chargeMore(ctx context.Context, s settlement) (bucket.Decision, e
 // To give back a part, use Settle. To give tokens back without a receipt, use Adjust.
 //
 // Windows and logs are exact. A token bucket gives back the share 1 - age/T of the charge. T is the
-// time in which an empty bucket becomes full. Other replicas may deny the key for up to 0.5 s longer,
-// because denials are cached.
+// time in which an empty bucket becomes full. Replicas may deny the key for up to 0.5 s longer,
+// because denials are cached; this one only after a Degraded decision or ErrNoOwner.
 //
 // A refund still works after the partition has moved to another owner. It is ignored if the owner
 // has crashed since, or was paused for a second: the current owner may then lack the charge. Ignored

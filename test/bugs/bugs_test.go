@@ -407,12 +407,12 @@ var singleBugs = []bug{
 		"test/cluster", "TestSlowOwnerThatEndsChargesOnce",
 	},
 	{
-		"a debt is remembered for too long", "cluster/internal/denials/denials.go",
-		`part.Spec.Burst-1`, `part.Spec.Burst/2`,
+		"a debt is remembered for too long", "cluster/internal/denials/changes.go",
+		`part.Spec.Burst-tokens`, `part.Spec.Burst/2`,
 		"cluster/internal/denials", "TestRecallAfterRandomChanges",
 	},
 	{
-		"a late answer undoes a reset", "cluster/internal/denials/denials.go",
+		"a late answer undoes a reset", "cluster/internal/denials/changes.go",
 		`mayBeStale := s.refunds.mayFollow(r.Digest, asked)`, `mayBeStale := false`,
 		"cluster/internal/denials", "TestLateAnswerToABlockDoesntUndoAReset",
 	},
@@ -420,6 +420,21 @@ var singleBugs = []bug{
 		"a higher cost drops the denials that are under way", "cluster/internal/denials/denials.go",
 		`if s.refunds.mayFollow(r.Digest, asked) {`, `if asked <= s.changed {`,
 		"cluster/internal/denials", "TestDenialDuringAHigherCostIsOnlyRecalled",
+	},
+	{
+		"parallel refunds erase a block", "cluster/internal/denials/changes.go",
+		`min(verdict.RetryAfter, replaced.confirms(&d))`, `0`,
+		"test/cluster", "TestRefundsEraseOnlyWhatTheyEnd",
+	},
+	{
+		"a late answer prolongs a debt", "cluster/internal/denials/changes.go",
+		`min(verdict.RetryAfter, replaced.confirms(&d))`, `verdict.RetryAfter * min(1, replaced.confirms(&d))`,
+		"cluster/internal/denials", "TestRecallAfterParallelChanges",
+	},
+	{
+		"a small refund erases the denial of a high cost", "cluster/internal/denials/changes.go",
+		`max(1, replaced.tokens)`, `1`,
+		"cluster/internal/denials", "TestRecallAfterParallelChanges",
 	},
 	{
 		"a refund drops the denials of other keys", "cluster/internal/denials/refunds.go",

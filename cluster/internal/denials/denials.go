@@ -243,50 +243,6 @@ func isRepeatable(r *store.Request, v *store.Verdict) bool {
 	return isPlain(r) && !isCounted && v.Remaining == 0
 }
 
-// HearChange notes the verdict about a Settle, a Block or a Reset. The arguments are those of Hear.
-func (c *Cache) HearChange(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
-	s, i := c.lock(r.Digest)
-	defer s.mu.Unlock()
-	switch {
-	case i < 0:
-	case r.GivesBack():
-		s.denials = slices.Delete(s.denials, i, i+1)
-	default:
-		s.denials[i].isRepeatable = false // the key is still denied, but for longer
-	}
-	// The answers to two changes can arrive in any order, so this one may show a debt that the other has ended.
-	mayBeStale := s.refunds.mayFollow(r.Digest, asked)
-	s.changed = answered
-	if r.GivesBack() {
-		s.refunds.add(r.Digest, answered)
-	}
-	if mayBeStale {
-		return
-	}
-	for _, verdict := range impliedDenials(r, v, limit.Time{Now: int64(asked), Wall: epoch + int64(asked)}) {
-		s.add(r.Digest, denial{rule: r.Rule, tokens: 1, verdict: verdict, asked: asked, answered: answered, epoch: epoch})
-	}
-}
-
-// impliedDenials returns what the verdict about a change says about a request for one token: that the key is used up,
-// blocked, both or neither. Each RetryAfter is a lower bound.
-func impliedDenials(r *store.Request, v *store.Verdict, asked limit.Time) (implied []store.Verdict) {
-	if !v.Allowed || v.Degraded {
-		return nil
-	}
-	if v.Remaining == 0 {
-		// A request for the whole burst would have to wait for ResetAfter.
-		part := &r.Rule.Parts[v.Limit]
-		if wait := part.LeastWait(part.Spec.Burst-1, int64(v.ResetAfter), asked); wait > 0 {
-			implied = append(implied, store.Verdict{Reason: store.ByLimit, Limit: v.Limit, RetryAfter: time.Duration(wait), ResetAfter: v.ResetAfter})
-		}
-	}
-	if blocked := max(r.BlockFor, v.Delay); blocked > 0 { // the Delay of a Settle is the rest of a block
-		implied = append(implied, store.Verdict{Reason: store.ByBlock, RetryAfter: blocked, ResetAfter: blocked})
-	}
-	return implied
-}
-
 // isPlain reports whether a request is denied as soon as one limit lacks its tokens.
 func isPlain(r *store.Request) bool {
 	return (r.Op == store.Take || r.Op == store.Peek) && !r.AtMost && r.MaxWait == 0

@@ -149,24 +149,7 @@ func TestRecallAfterRandomChanges(t *testing.T) {
 	} {
 		for seed := range uint64(40) {
 			rng := rand.New(rand.NewPCG(seed, 0))
-			part := func(id uint64, per time.Duration) limit.Part {
-				count := 1 + rng.Int64N(10)
-				spec := limit.Spec{Kind: kind, Count: count, Per: int64(per), Burst: count}
-				switch kind {
-				case limit.TokenBucket, limit.LeakyBucket:
-					spec.Burst = 1 + rng.Int64N(10)
-				case limit.FixedWindow:
-					spec.Aligned = rng.IntN(2) == 0
-					if rng.IntN(3) == 0 {
-						spec.Aligned, spec.Calendar, spec.Per = false, true, int64(24*time.Hour)
-					}
-				}
-				return limit.Part{ID: id, Spec: spec}
-			}
-			rule, err := limit.NewRule([]limit.Part{part(1, time.Hour), part(2, 3*time.Hour)}[:1+seed%2], 0)
-			if err != nil {
-				t.Fatal(err)
-			}
+			rule := randomRule(t, rng, kind, 1+int(seed%2))
 			var c Cache
 			owner, now := store.New(store.Config{MaxBytes: 1 << 20}), ms
 			check := func(mustKnow bool) {
@@ -192,6 +175,79 @@ func TestRecallAfterRandomChanges(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The owner gets some changes at once, and its answers arrive in any order. Then Recall denies nothing that the owner
+// would allow. It still knows a block, a used-up key and a denied cost, if no refund has ended them.
+func TestRecallAfterParallelChanges(t *testing.T) {
+	for _, kind := range []limit.Kind{limit.TokenBucket, limit.LeakyBucket, limit.FixedWindow, limit.SlidingWindow, limit.SlidingLog} {
+		for seed := range uint64(200) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			rule := randomRule(t, rng, kind, 1+int(seed%2))
+			knowsLimit := len(rule.Parts) == 1 && kind != limit.SlidingWindow && kind != limit.SlidingLog
+			var c Cache
+			owner, now := store.New(store.Config{MaxBytes: 1 << 20}), ms
+			peek := func(tokens int64) (r store.Request, truth store.Verdict, isDenied bool) {
+				r = store.Request{Rule: rule, Digest: request.Digest, Op: store.Peek, Tokens: tokens}
+				owner.DecideCopy(&r, now, &truth)
+				return r, truth, c.Recall(&r, now, new(store.Verdict))
+			}
+			for range 50 {
+				cost := 1 + rng.Int64N(rule.Parts[0].Spec.Burst)
+				r, before, _ := peek(cost)
+				c.Hear(&r, &before, now, now, 0)
+				now++
+				changes := make([]store.Request, 1+rng.IntN(3))
+				verdicts, areRefunds := make([]store.Verdict, len(changes)), true
+				for i := range changes {
+					changes[i] = randomChange(rng, rule)
+					owner.DecideCopy(&changes[i], now, &verdicts[i])
+					areRefunds = areRefunds && changes[i].Op == store.Settle && changes[i].GivesBack()
+				}
+				for _, i := range rng.Perm(len(changes)) {
+					c.HearChange(&changes[i], &verdicts[i], now, now, 0)
+				}
+				_, after, isDenied := peek(cost)
+				lasts := areRefunds && !before.Allowed && !after.Allowed && after.Reason == before.Reason
+				isOverlooked := verdicts[0].Remaining == 0 && after.Remaining > 0 // a debt tells only about one token
+				mustKnow := lasts && (after.Reason == store.ByBlock || knowsLimit && !isOverlooked)
+				if mustKnow && !isDenied {
+					t.Fatalf("kind %d, seed %d: %d tokens aren't denied after %+v, and the owner says %+v", kind, seed, cost, verdicts, after)
+				}
+				for range 1 + rng.IntN(4) {
+					for tokens := range int64(12) {
+						if _, truth, isDenied := peek(tokens); isDenied && truth.Allowed {
+							t.Fatalf("kind %d, seed %d: %d tokens are denied, and the owner says %+v", kind, seed, tokens, truth)
+						}
+					}
+					now += ms + clock.Instant(rng.Int64N(int64(20*time.Minute)))
+				}
+			}
+		}
+	}
+}
+
+// randomRule returns a rule with one or two limits of a kind.
+func randomRule(t *testing.T, rng *rand.Rand, kind limit.Kind, limits int) *limit.Rule {
+	part := func(id uint64, per time.Duration) limit.Part {
+		count := 1 + rng.Int64N(10)
+		spec := limit.Spec{Kind: kind, Count: count, Per: int64(per), Burst: count}
+		switch kind {
+		case limit.TokenBucket, limit.LeakyBucket:
+			spec.Burst = 1 + rng.Int64N(10)
+		case limit.FixedWindow:
+			spec.Aligned = rng.IntN(2) == 0
+			if rng.IntN(3) == 0 {
+				spec.Aligned, spec.Calendar, spec.Per = false, true, int64(24*time.Hour)
+			}
+		}
+		return limit.Part{ID: id, Spec: spec}
+	}
+	rule, err := limit.NewRule([]limit.Part{part(1, time.Hour), part(2, 3*time.Hour)}[:limits], 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rule
 }
 
 func randomChange(rng *rand.Rand, rule *limit.Rule) store.Request {
