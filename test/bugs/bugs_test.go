@@ -263,13 +263,23 @@ var singleBugs = []bug{
 	},
 	{
 		"a full owner passes a sibling to a leaver", partition + "room.go",
-		"p.view.IsLeaving(holder) || ", "",
+		"!p.view.IsLeaving(s.holder) && ", "",
 		"cluster/internal/partition", "TestScripts/39",
 	},
 	{
 		"a full owner skips a holder that it doesn't know yet", partition + "room.go",
-		"p.view.IsLeaving(holder)", "!slices.Contains(p.view.Staying, holder)",
+		"!p.view.IsLeaving(s.holder)", "slices.Contains(p.view.Staying, s.holder)",
 		"cluster/internal/partition", "TestScripts/40",
+	},
+	{
+		"a full owner waits for an unknown holder although members answer again", partition + "room.go",
+		"return !p.awaitsHolder(s) })", "return !p.holderMayTake(s) || slices.Contains(p.view.Members, s.holder) })",
+		"cluster/internal/partition", "TestScripts$/44",
+	},
+	{
+		"an old version counts as a lack of room", partition + "transfer.go",
+		"m.Latest.After(m.Version)", "false",
+		"cluster/internal/partition", "TestScripts$/46",
 	},
 	{
 		"a short silence makes a full owner give up a sibling", partition + "room.go",
@@ -283,7 +293,7 @@ var singleBugs = []bug{
 	},
 	{
 		"a full owner waits for a holder that it never gets to know", partition + "room.go",
-		"slices.Contains(p.view.Members, holder)", "holder != 0",
+		" && slices.Contains(p.view.Members, s.holder)", "",
 		"cluster/internal/partition", "TestScripts/43",
 	},
 	{

@@ -1,6 +1,9 @@
 package partition
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // check returns an error if an invariant is broken. They hold between any two steps.
 func (p *partition) check() error {
@@ -18,6 +21,7 @@ func (p *partition) check() error {
 		{"an owner waits for no confirmation", !isOwner || p.retention == released},
 		{"only an owner has a standby", isOwner || p.standby == standby{}},
 		{"only an owner has a successor", isOwner || p.room.successor == 0},
+		{"a successor is a member", p.room.successor == 0 || slices.Contains(p.view.Members, p.room.successor)},
 		{"a successor hasn't refused", !p.room.hasRefused(p.room.successor, p.now)},
 		{"a replica isn't its own standby or successor", p.standby.replica != p.Self && p.room.successor != p.Self},
 		{"a standby with a whole copy has a name", !isOwner || p.standby.since != 0 || p.standby.replica != 0},

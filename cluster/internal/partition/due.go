@@ -55,7 +55,7 @@ func (p *partition) waitsSince() clock.Instant {
 func (t *Table) tick(p *partition) {
 	switch {
 	case p.isOwner():
-		if hasLostSuccessor := len(p.siblings) > 0 && p.room.successor == 0; hasLostSuccessor { // by a new view or a refusal
+		if p.needsSuccessor() {
 			t.update(p, (*partition).mergeSiblings)
 		}
 		p.noteDisplacement()
@@ -75,7 +75,7 @@ func (p *partition) recipients() []replica.Incarnation {
 	case p.isMoving():
 		return p.view.Members
 	case p.isOwner():
-		if p.isDisplaced() || p.room.successor != 0 {
+		if p.isDisplaced() || p.room.successor != 0 || len(p.siblings) > 0 {
 			return []replica.Incarnation{p.nextOwner()}
 		}
 	case p.needsConfirmation(), !p.notes.IsEmpty(), p.assigned() == p.Self: // the last hasn't arrived yet

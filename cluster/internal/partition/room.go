@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -73,25 +72,33 @@ func (p *partition) meetOtherOwner(declined *Message) {
 // all members have tried.
 func (p *partition) passOn(s sibling) bool {
 	s.noteTried(p.Self)
-	if !p.room.passTo(p.nextToTry(s), p.now) {
+	if !p.awaitsHolder(s) && !p.room.passTo(p.nextToTry(s), p.now) {
 		return false
 	}
 	p.siblings = append(p.siblings, s)
 	return true
 }
 
-// nextToTry returns a member that may have room for a sibling, or 0. Its holder is the most likely one, unless that
-// leaves, and so rejects every transfer (script 39).
+// nextToTry returns a member that may have room for a sibling, or 0. Its holder is the most likely one.
 func (p *partition) nextToTry(s sibling) replica.Incarnation {
-	holder := s.holder
-	if p.view.IsLeaving(holder) || p.lacksRoom(holder, s.tried) {
-		holder = 0
+	if p.holderMayTake(s) && slices.Contains(p.view.Members, s.holder) {
+		return s.holder
 	}
-	if slices.Contains(p.view.Members, holder) {
-		return holder
-	}
-	// An unknown holder may never appear in the view (script 43). But waiting for it beats a loss (script 40).
-	return cmp.Or(p.pick(p.mayHaveRoom(s.tried)), holder)
+	return p.pick(p.mayHaveRoom(s.tried))
+}
+
+// holderMayTake is false for a leaver too, because that rejects every transfer (script 39).
+func (p *partition) holderMayTake(s sibling) bool {
+	return s.holder != 0 && !p.view.IsLeaving(s.holder) && !p.lacksRoom(s.holder, s.tried)
+}
+
+// awaitsHolder reports whether only the holder of a sibling may have room, and isn't in the view yet. Waiting for it
+// beats a loss (script 40). But it may never appear, so any other member ends the wait (scripts 43 to 45).
+func (p *partition) awaitsHolder(s sibling) bool { return p.holderMayTake(s) && p.nextToTry(s) == 0 }
+
+// needsSuccessor reports whether an owner must choose again for a sibling: after a new view, a refusal or a wait.
+func (p *partition) needsSuccessor() bool {
+	return p.room.successor == 0 && slices.ContainsFunc(p.siblings, func(s sibling) bool { return !p.awaitsHolder(s) })
 }
 
 // mayHaveRoom returns other members that may have room. Buckets are lost if none is left, so a failed call or a short

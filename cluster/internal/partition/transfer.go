@@ -179,7 +179,8 @@ func (p *partition) receiveTransferAnswer(m *Message) {
 		p.counts.Sent++
 	case p.isOwner():
 		p.counts.Rejected++
-		if wasSuccessor := p.assigned() == p.Self; m.hasNoRoom || wasSuccessor {
+		wasSuccessor, wasOutdated := p.assigned() == p.Self, m.Latest.After(m.Version)
+		if m.hasNoRoom || wasSuccessor && !wasOutdated { // the next transfer has a later version (script 46)
 			p.room.noteRefusal(m.From, p.now)
 		}
 		p.beginOwnership()
