@@ -443,8 +443,13 @@ var singleBugs = []bug{
 	},
 	{
 		"a small refund erases the denial of a high cost", "cluster/internal/denials/changes.go",
-		`max(1, replaced.tokens)`, `1`,
+		`replaced.highestCost(r.Rule)`, `int64(1)`,
 		"cluster/internal/denials", "TestRecallAfterParallelChanges",
+	},
+	{
+		"refunds renew the denial of an impossible cost", "cluster/internal/denials/changes.go",
+		` && d.verdict.RetryAfter != math.MaxInt64`, ` && math.MaxInt64 > 0`,
+		"cluster/internal/denials", "TestWhichCostOutlastsARefund",
 	},
 	{
 		"a refund drops the denials of other keys", "cluster/internal/denials/refunds.go",

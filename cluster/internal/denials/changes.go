@@ -1,6 +1,7 @@
 package denials
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -27,9 +28,9 @@ func (c *Cache) HearChange(r *store.Request, v *store.Verdict, asked, answered c
 	if r.GivesBack() {
 		s.refunds.add(r.Digest, answered)
 	}
-	tokens := int64(1)
-	if v.Remaining > 0 { // the key isn't used up, but may still lack the tokens that it was denied
-		tokens = max(1, replaced.tokens)
+	tokens := replaced.highestCost(r.Rule)
+	if mayBeStale && v.Remaining == 0 {
+		tokens = 1 // only one cost is confirmed below, and this one covers all requests
 	}
 	for _, verdict := range impliedDenials(r, v, tokens, limit.Time{Now: int64(asked), Wall: epoch + int64(asked)}) {
 		d := denial{rule: r.Rule, tokens: tokens, verdict: verdict, asked: asked, answered: answered, epoch: epoch}
@@ -37,11 +38,25 @@ func (c *Cache) HearChange(r *store.Request, v *store.Verdict, asked, answered c
 			// The answers to two changes can arrive in any order, so this one may show a debt that the other has
 			// ended. One of them is the owner's last word, so what both show is true.
 			d.verdict.RetryAfter = min(verdict.RetryAfter, replaced.confirms(&d))
+			d.verdict.Remaining = tokens - 1 // cheaper requests may pass
 		}
 		if d.verdict.RetryAfter > 0 {
 			s.add(r.Digest, d)
 		}
 	}
+}
+
+// highestCost returns the most tokens that the limits of a rule have denied and would allow later, and at least 1.
+// e may be zero.
+func (e *entry) highestCost(rule *limit.Rule) int64 {
+	tokens := int64(1)
+	for _, d := range []denial{e.denial, e.earlier} {
+		isByLimit := d.rule != nil && d.rule.Encoded == rule.Encoded && d.verdict.Reason == store.ByLimit
+		if isByLimit && d.verdict.RetryAfter != math.MaxInt64 {
+			tokens = max(tokens, d.tokens)
+		}
+	}
+	return tokens
 }
 
 // confirms returns the RetryAfter that an entry gives in place of a denial, for the same reason. e may be zero.
@@ -55,7 +70,7 @@ func (e *entry) confirms(d *denial) (wait time.Duration) {
 	return wait
 }
 
-// impliedDenials returns what the verdict about a change says about a request for at least so many tokens: that the
+// impliedDenials returns what the verdict about a change says about a request for so many tokens: that the
 // key lacks them, is blocked, both or neither. Each RetryAfter is a lower bound.
 func impliedDenials(r *store.Request, v *store.Verdict, tokens int64, asked limit.Time) (implied []store.Verdict) {
 	if !v.Allowed || v.Degraded {
@@ -66,8 +81,7 @@ func impliedDenials(r *store.Request, v *store.Verdict, tokens int64, asked limi
 		part := &r.Rule.Parts[v.Limit]
 		wait := part.LeastWait(max(0, part.Spec.Burst-tokens), int64(v.ResetAfter), asked)
 		implied = append(implied, store.Verdict{
-			Reason: store.ByLimit, Limit: v.Limit, RetryAfter: time.Duration(wait), ResetAfter: v.ResetAfter,
-			Remaining: tokens - 1, // so the denial tells nothing about cheaper requests
+			Reason: store.ByLimit, Limit: v.Limit, Remaining: v.Remaining, RetryAfter: time.Duration(wait), ResetAfter: v.ResetAfter,
 		})
 	}
 	if blocked := max(r.BlockFor, v.Delay); blocked > 0 { // the Delay of a Settle is the rest of a block

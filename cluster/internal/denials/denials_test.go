@@ -209,7 +209,8 @@ func TestRecallAfterParallelChanges(t *testing.T) {
 				}
 				_, after, isDenied := peek(cost)
 				lasts := areRefunds && !before.Allowed && !after.Allowed && after.Reason == before.Reason
-				isOverlooked := verdicts[0].Remaining == 0 && after.Remaining > 0 // a debt tells only about one token
+				// Of parallel refunds, one that leaves no token tells only about a cost of 1.
+				isOverlooked := len(changes) > 1 && verdicts[0].Remaining == 0 && after.Remaining > 0
 				mustKnow := lasts && (after.Reason == store.ByBlock || knowsLimit && !isOverlooked)
 				if mustKnow && !isDenied {
 					t.Fatalf("kind %d, seed %d: %d tokens aren't denied after %+v, and the owner says %+v", kind, seed, cost, verdicts, after)
@@ -222,6 +223,49 @@ func TestRecallAfterParallelChanges(t *testing.T) {
 					}
 					now += ms + clock.Instant(rng.Int64N(int64(20*time.Minute)))
 				}
+			}
+		}
+	}
+}
+
+// A key of 10 tokens is charged, denied some costs, and refunded 2 tokens.
+func TestWhichCostOutlastsARefund(t *testing.T) {
+	rule, err := limit.NewRule([]limit.Part{{ID: 1, Spec: limit.Spec{Kind: limit.TokenBucket, Count: 10, Per: int64(10 * time.Hour), Burst: 10}}}, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		name         string
+		used         int64
+		denied       []int64
+		lowestDenied int64 // after two hours, or 0 if the cache has no entry
+	}{
+		{"one cost", 10, []int64{8}, 5},
+		{"a lower cost later", 10, []int64{8, 1}, 5},
+		{"no token is left", 12, []int64{8}, 3},
+		{"the refund is enough", 10, []int64{2}, 0},
+		{"more than the burst, which no admission would end", 10, []int64{11}, 0},
+	} {
+		var c Cache
+		var v store.Verdict
+		owner := store.New(store.Config{MaxBytes: 1 << 20})
+		ask := func(op store.Op, tokens, earlier int64) *store.Request {
+			r := &store.Request{Rule: rule, Digest: request.Digest, Op: op, Tokens: tokens, Receipt: limit.Receipt{Tokens: earlier}}
+			owner.DecideCopy(r, ms, &v)
+			return r
+		}
+		ask(store.Settle, tt.used, 0)
+		for _, cost := range tt.denied {
+			c.Hear(ask(store.Take, cost, 0), &v, ms, ms, 0)
+		}
+		c.HearChange(ask(store.Settle, 0, 2), &v, ms, ms, 0)
+		if c.Has(request.Digest) != (tt.lowestDenied > 0) {
+			t.Errorf("%s: known is %t", tt.name, c.Has(request.Digest))
+		}
+		for cost := int64(1); cost <= 10 && tt.lowestDenied > 0; cost++ {
+			r := store.Request{Rule: rule, Digest: request.Digest, Tokens: cost}
+			if isDenied := c.Recall(&r, ms+clock.Instant(2*time.Hour), &v); isDenied != (cost >= tt.lowestDenied) {
+				t.Errorf("%s: for a cost of %d, denied is %t", tt.name, cost, isDenied)
 			}
 		}
 	}
