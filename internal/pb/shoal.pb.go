@@ -1065,6 +1065,7 @@ type Sibling struct {
 	Copy          *Copy                  `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"`
 	Age           int64                  `protobuf:"varint,2,opt,name=age,proto3" json:"age,omitempty"`
 	Tried         []uint64               `protobuf:"fixed64,3,rep,packed,name=tried,proto3" json:"tried,omitempty"` // the owners that had no room for it
+	Holder        uint64                 `protobuf:"fixed64,4,opt,name=holder,proto3" json:"holder,omitempty"`      // the replica from which the sender has it, and which keeps it until it is safe
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1118,6 +1119,13 @@ func (x *Sibling) GetTried() []uint64 {
 		return x.Tried
 	}
 	return nil
+}
+
+func (x *Sibling) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
 }
 
 // Report has charges that a replica made without the owner. The owner charges each number once.
@@ -2403,11 +2411,12 @@ const file_shoal_v1_shoal_proto_rawDesc = "" +
 	"\x06recent\x18\b \x03(\v2\x10.shoal.v1.ChargeR\x06recent\x1a>\n" +
 	"\x10LastReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"U\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"m\n" +
 	"\aSibling\x12\"\n" +
 	"\x04copy\x18\x01 \x01(\v2\x0e.shoal.v1.CopyR\x04copy\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\x12\x14\n" +
-	"\x05tried\x18\x03 \x03(\x06R\x05tried\"F\n" +
+	"\x05tried\x18\x03 \x03(\x06R\x05tried\x12\x16\n" +
+	"\x06holder\x18\x04 \x01(\x06R\x06holder\"F\n" +
 	"\x06Report\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12$\n" +
 	"\x05notes\x18\x02 \x03(\v2\x0e.shoal.v1.NoteR\x05notes\"\xcb\x01\n" +

@@ -277,6 +277,11 @@ var singleBugs = []bug{
 		"cluster/internal/partition", "TestScripts$/44",
 	},
 	{
+		"a sibling forgets its holder when it is passed on", partition + "wire.go",
+		"replica.Incarnation(w.Holder)", "0",
+		"cluster/internal/partition", "TestScripts$/47",
+	},
+	{
 		"an old version counts as a lack of room", partition + "transfer.go",
 		"m.Latest.After(m.Version)", "false",
 		"cluster/internal/partition", "TestScripts$/46",

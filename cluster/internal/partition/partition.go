@@ -157,11 +157,7 @@ func (p *partition) viewChanged() {
 	p.standby.isPlanned, p.standby.retryAt = false, 0
 	p.room = room{declined: p.room.declined}
 	for i := range p.siblings {
-		s := &p.siblings[i]
-		s.isConfirmed = false
-		if p.view.HasDeparted(s.holder) {
-			s.holder = 0
-		}
+		p.siblings[i].isConfirmed = false
 	}
 	if p.assigned() != p.Self { // otherwise the next claim needs it, because the standby that named it may be gone
 		p.namedOwner = namedOwner{}

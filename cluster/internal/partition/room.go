@@ -89,7 +89,8 @@ func (p *partition) nextToTry(s sibling) replica.Incarnation {
 
 // holderMayTake is false for a leaver too, because that rejects every transfer (script 39).
 func (p *partition) holderMayTake(s sibling) bool {
-	return s.holder != 0 && !p.view.IsLeaving(s.holder) && !p.lacksRoom(s.holder, s.tried)
+	isGone := s.holder == 0 || p.view.HasDeparted(s.holder)
+	return !isGone && !p.view.IsLeaving(s.holder) && !p.lacksRoom(s.holder, s.tried)
 }
 
 // awaitsHolder reports whether only the holder of a sibling may have room, and isn't in the view yet. Waiting for it

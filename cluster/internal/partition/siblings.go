@@ -21,7 +21,7 @@ type sibling struct {
 	bucketCopy
 	time     clock.Instant         // when the copy was made; negative before the start of the process
 	snapshot string                // its name, if this replica has loaded the sibling from a snapshot
-	holder   replica.Incarnation   // the replica that sent the sibling and keeps it until it is safe, or 0
+	holder   replica.Incarnation   // the last sender that may have room, and keeps it until it is safe; or 0
 	tried    []replica.Incarnation // the owners that had no room for it
 
 	isConfirmed bool // the owner has it, but may be the only one

@@ -3,6 +3,7 @@ package partition
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
@@ -152,7 +153,7 @@ func decodeMessage(w *pb.PartitionMessage, from, to replica.Incarnation, now clo
 }
 
 func encodeSibling(s *sibling, now clock.Instant) *pb.Sibling {
-	w := &pb.Sibling{Copy: encodeCopy(new(pb.Copy), &s.bucketCopy), Age: int64(now.Sub(s.time))}
+	w := &pb.Sibling{Copy: encodeCopy(new(pb.Copy), &s.bucketCopy), Age: int64(now.Sub(s.time)), Holder: uint64(s.holder)}
 	for _, owner := range s.tried {
 		w.Tried = append(w.Tried, uint64(owner))
 	}
@@ -163,6 +164,9 @@ func decodeSibling(w *pb.Sibling, from replica.Incarnation, now clock.Instant) s
 	s := sibling{bucketCopy: decodeCopy(w.Copy), time: now.Add(-decodeAge(w.Age)), holder: from}
 	for _, owner := range w.Tried {
 		s.tried = append(s.tried, replica.Incarnation(owner))
+	}
+	if isPassedOn := slices.Contains(s.tried, from); isPassedOn { // the sender has no room, but its holder may (script 47)
+		s.holder = replica.Incarnation(w.Holder)
 	}
 	return s
 }
