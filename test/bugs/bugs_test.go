@@ -282,8 +282,13 @@ var singleBugs = []bug{
 		"cluster/internal/partition", "TestScripts$/47",
 	},
 	{
+		"an equal version counts as a lack of room", partition + "transfer.go",
+		"!m.Version.After(m.Latest)", "m.Latest.After(m.Version)",
+		"cluster/internal/partition", "TestScripts$/48",
+	},
+	{
 		"an old version counts as a lack of room", partition + "transfer.go",
-		"m.Latest.After(m.Version)", "false",
+		"!m.Version.After(m.Latest)", "false",
 		"cluster/internal/partition", "TestScripts$/46",
 	},
 	{

@@ -179,8 +179,8 @@ func (p *partition) receiveTransferAnswer(m *Message) {
 		p.counts.Sent++
 	case p.isOwner():
 		p.counts.Rejected++
-		wasSuccessor, wasOutdated := p.assigned() == p.Self, m.Latest.After(m.Version)
-		if m.hasNoRoom || wasSuccessor && !wasOutdated { // the next transfer has a later version (script 46)
+		wasSuccessor, wasOutdated := p.assigned() == p.Self, !m.Version.After(m.Latest)
+		if m.hasNoRoom || wasSuccessor && !wasOutdated { // the next transfer has a later version (scripts 46 and 48)
 			p.room.noteRefusal(m.From, p.now)
 		}
 		p.beginOwnership()
