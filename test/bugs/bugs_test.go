@@ -428,7 +428,7 @@ var singleBugs = []bug{
 	},
 	{
 		"a debt is remembered for too long", "cluster/internal/denials/changes.go",
-		`part.Spec.Burst-tokens`, `part.Spec.Burst/2`,
+		`part.Spec.Burst-part.Kept-tokens`, `part.Spec.Burst/2`,
 		"cluster/internal/denials", "TestRecallAfterRandomChanges",
 	},
 	{
@@ -443,23 +443,48 @@ var singleBugs = []bug{
 	},
 	{
 		"parallel refunds erase a block", "cluster/internal/denials/changes.go",
-		`min(verdict.RetryAfter, replaced.confirms(&d))`, `0`,
+		`min(verdict.RetryAfter, confirmedWait(replaced, &d))`, `0`,
 		"test/cluster", "TestRefundsEraseOnlyWhatTheyEnd",
 	},
 	{
 		"a late answer prolongs a debt", "cluster/internal/denials/changes.go",
-		`min(verdict.RetryAfter, replaced.confirms(&d))`, `verdict.RetryAfter * min(1, replaced.confirms(&d))`,
+		`min(verdict.RetryAfter, confirmedWait(replaced, &d))`, `verdict.RetryAfter * min(1, confirmedWait(replaced, &d))`,
 		"cluster/internal/denials", "TestRecallAfterParallelChanges",
 	},
 	{
 		"a small refund erases the denial of a high cost", "cluster/internal/denials/changes.go",
-		`replaced.highestCost(r.Rule)`, `int64(1)`,
+		`highestCost(replaced, r.Rule)`, `int64(1)`,
 		"cluster/internal/denials", "TestRecallAfterParallelChanges",
 	},
 	{
 		"refunds renew the denial of an impossible cost", "cluster/internal/denials/changes.go",
-		` && d.verdict.RetryAfter != math.MaxInt64`, ` && math.MaxInt64 > 0`,
+		` && !d.isTooCostly()`, ``,
 		"cluster/internal/denials", "TestWhichCostOutlastsARefund",
+	},
+	{
+		"a look spares a penalty", "cluster/internal/denials/denials.go",
+		`hasBegun := r.Op == store.Take && `, `hasBegun := `,
+		"test/cluster", "TestLookSparesNoPenalty",
+	},
+	{
+		"TakeAtMost erases a denial", "cluster/internal/denials/denial.go",
+		`max(v.Charged, needed(r))`, `r.Tokens`,
+		"cluster/internal/denials", "TestDenialsOutlastOtherAnswers",
+	},
+	{
+		"reserved tokens erase the denial of a low priority", "cluster/internal/denials/denial.go",
+		`remaining-d.rule.Parts[d.verdict.Limit].Kept`, `remaining`,
+		"cluster/internal/denials", "TestDenialsOutlastOtherAnswers",
+	},
+	{
+		"a refund erases a penalty", "cluster/internal/denials/changes.go",
+		`reason != store.ByPenalty`, `true`,
+		"cluster/internal/denials", "TestDenialsOutlastOtherAnswers",
+	},
+	{
+		"denied costs push a block out", "cluster/internal/denials/entry.go",
+		`maxEarlier-1, maxEarlier`, `0, 1`,
+		"cluster/internal/denials", "TestManyCosts",
 	},
 	{
 		"a refund drops the denials of other keys", "cluster/internal/denials/refunds.go",

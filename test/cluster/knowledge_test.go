@@ -87,6 +87,25 @@ func TestRefundsEraseOnlyWhatTheyEnd(t *testing.T) {
 	}
 }
 
+// The look of TakeAll shows a penalty before it begins. The owner must still get the request that begins it.
+func TestLookSparesNoPenalty(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rule, other := bucket.MustRule("login", "1/second; penalty 2/hour fixed"), bucket.MustRule("all", "100/second")
+		for i, asker := range s.Replicas {
+			key := s.Replicas[0].KeyOf(rule, i)
+			for range 3 {
+				if _, err := asker.TakeAll(s.Context(), []bucket.Charge{{Rule: rule, Key: key, Tokens: 1}, {Rule: other, Key: "all", Tokens: 1}}); err != nil {
+					s.Fatal(err)
+				}
+			}
+			time.Sleep(2 * time.Second)
+			if d := asker.MustTake(rule, key, 1); d.Reason != bucket.ByPenalty {
+				s.Errorf("replica %d: got %+v, want a penalty", i, d)
+			}
+		}
+	})
+}
+
 // useUpAndBlock returns a used-up and a blocked key for each algorithm and failure policy.
 func useUpAndBlock(s *sim.Cluster, owner *sim.Replica) map[question]bucket.Reason {
 	reasons := map[question]bucket.Reason{}

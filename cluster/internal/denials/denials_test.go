@@ -103,6 +103,7 @@ func TestWhichAnswersAreKept(t *testing.T) {
 		{"a refund", plain, store.Settle, store.Verdict{}, false},
 		{"a denial that a penalty counts", penalty, store.Take, store.Verdict{Limit: 0}, false},
 		{"a denial by a penalty", penalty, store.Take, store.Verdict{Limit: 1}, true},
+		{"a penalty that only a Take would begin", penalty, store.Peek, store.Verdict{Limit: 1}, false},
 	} {
 		var c Cache
 		r := request
@@ -193,7 +194,7 @@ func TestRecallAfterParallelChanges(t *testing.T) {
 				return r, truth, c.Recall(&r, now, new(store.Verdict))
 			}
 			for range 50 {
-				cost := 1 + rng.Int64N(rule.Parts[0].Spec.Burst)
+				cost := 1 + rng.Int64N(rule.Parts[0].Spec.Burst-rule.Parts[0].Kept)
 				r, before, _ := peek(cost)
 				c.Hear(&r, &before, now, now, 0)
 				now++
@@ -210,7 +211,7 @@ func TestRecallAfterParallelChanges(t *testing.T) {
 				_, after, isDenied := peek(cost)
 				lasts := areRefunds && !before.Allowed && !after.Allowed && after.Reason == before.Reason
 				// Of parallel refunds, one that leaves no token tells only about a cost of 1.
-				isOverlooked := len(changes) > 1 && verdicts[0].Remaining == 0 && after.Remaining > 0
+				isOverlooked := len(changes) > 1 && verdicts[0].Remaining <= rule.Parts[0].Kept && after.Remaining > rule.Parts[0].Kept
 				mustKnow := lasts && (after.Reason == store.ByBlock || knowsLimit && !isOverlooked)
 				if mustKnow && !isDenied {
 					t.Fatalf("kind %d, seed %d: %d tokens aren't denied after %+v, and the owner says %+v", kind, seed, cost, verdicts, after)
@@ -271,8 +272,9 @@ func TestWhichCostOutlastsARefund(t *testing.T) {
 	}
 }
 
-// randomRule returns a rule with one or two limits of a kind.
+// randomRule returns a rule with one or two limits of a kind. Some have a low priority.
 func randomRule(t *testing.T, rng *rand.Rand, kind limit.Kind, limits int) *limit.Rule {
+	keptPercent := []int64{0, 0, 40}[rng.IntN(3)]
 	part := func(id uint64, per time.Duration) limit.Part {
 		count := 1 + rng.Int64N(10)
 		spec := limit.Spec{Kind: kind, Count: count, Per: int64(per), Burst: count}
@@ -285,7 +287,7 @@ func randomRule(t *testing.T, rng *rand.Rand, kind limit.Kind, limits int) *limi
 				spec.Aligned, spec.Calendar, spec.Per = false, true, int64(24*time.Hour)
 			}
 		}
-		return limit.Part{ID: id, Spec: spec}
+		return limit.Part{ID: id, Spec: spec, Kept: spec.Burst * keptPercent / 100}
 	}
 	rule, err := limit.NewRule([]limit.Part{part(1, time.Hour), part(2, 3*time.Hour)}[:limits], 0)
 	if err != nil {
