@@ -483,7 +483,7 @@ var singleBugs = []bug{
 	},
 	{
 		"denied costs push a block out", "cluster/internal/denials/entry.go",
-		`maxEarlier-1, maxEarlier`, `0, 1`,
+		`leastNeeded(kept)`, `0`,
 		"cluster/internal/denials", "TestManyCosts",
 	},
 	{

@@ -77,27 +77,44 @@ func (d *denial) leastCost() int64 {
 	return d.tokens
 }
 
-// covers reports whether d makes another denial needless. They must have one cause, or the end of d would erase both.
-func (d *denial) covers(other denial) bool {
-	isSameLimit := d.rule.Encoded == other.rule.Encoded && d.verdict.Limit == other.verdict.Limit
-	isSameCause := d.verdict.Reason == other.verdict.Reason && (isSameLimit || d.verdict.Reason == store.ByBlock)
-	return isSameCause && d.leastCost() <= other.leastCost() && d.left(other.asked) >= other.left(d.asked)
+// hasCause reports whether a verdict under a rule denies by the same block, penalty or limit as d.
+func (d *denial) hasCause(rule *limit.Rule, v *store.Verdict) bool {
+	isSameLimit := d.rule.Encoded == rule.Encoded && d.verdict.Limit == v.Limit
+	return d.verdict.Reason == v.Reason && (isSameLimit || v.Reason == store.ByBlock)
 }
 
-// isEndedBy reports whether an admission shows that the tokens have come back, or that a block is over.
-func (d *denial) isEndedBy(r *store.Request, v *store.Verdict, asked clock.Instant) bool {
-	admitted := max(v.Charged, needed(r)) // a Peek charges nothing
+// covers reports whether d denies the request of another denial for at least as long. They must have one cause, or the
+// end of d would erase both.
+func (d *denial) covers(other denial) bool {
+	lastsAsLong := d.left(other.asked) >= other.left(d.asked)
+	return d.hasCause(other.rule, &other.verdict) && d.leastCost() <= other.leastCost() && lastsAsLong
+}
+
+// isEndedBy reports whether the verdict about a Take or a Peek shows that the denial is over.
+func (d *denial) isEndedBy(r *store.Request, v *store.Verdict, asked, answered clock.Instant) bool {
 	switch {
-	case asked < d.answered: // the owner may have decided the admission first, and it took the last token
+	case asked < d.answered: // the owner may have decided that request first, and it took the last token
 		return false
-	case d.verdict.Reason != store.ByLimit, d.left(asked) == 0:
+	case d.verdict.Reason == store.ByBlock: // which goes before all other reasons
+		return v.Reason != store.ByBlock
+	case !v.Allowed:
+		return d.hasCause(r.Rule, v) && d.isRefutedBy(d.usable(v.Remaining), answered)
+	case d.verdict.Reason != store.ByLimit, d.left(asked) == 0, d.isTooCostly():
 		return true
 	case v.Delay > 0: // a turn in a queue needs no tokens
 		return false
-	case d.rule.Encoded == r.Rule.Encoded && d.tokens <= admitted:
-		return true
 	}
-	return d.tokens <= d.usable(v.Remaining+admitted)
+	admitted := max(v.Charged, needed(r)) // a Peek charges nothing
+	usable := d.usable(v.Remaining + admitted)
+	if d.rule.Encoded == r.Rule.Encoded { // Remaining may be that of another limit
+		usable = max(usable, admitted)
+	}
+	return d.tokens <= usable || d.isRefutedBy(usable, answered)
+}
+
+// isRefutedBy reports whether the limit can have so many usable tokens only after a refund or a reset.
+func (d *denial) isRefutedBy(usable int64, now clock.Instant) bool {
+	return usable > 0 && d.waitFor(&store.Request{Rule: d.rule, Tokens: usable}) > now.Sub(d.asked)
 }
 
 // rest returns what is left of a duration after some time. The longest duration means never.

@@ -112,17 +112,17 @@ func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.I
 	}
 	s, i := c.lock(r.Digest)
 	defer s.mu.Unlock()
+	if i >= 0 {
+		s.end(i, func(d denial) bool { return d.isEndedBy(r, v, asked, answered) })
+	}
 	if v.Allowed {
-		if i >= 0 {
-			s.end(i, func(d denial) bool { return d.isEndedBy(r, v, asked) })
-		}
 		return
 	}
 	if s.refunds.mayFollow(r.Digest, asked) {
 		return
 	}
 	d := denial{r.Rule, needed(r), *v, asked, answered, epoch, isRepeatable(r, v) && asked > s.changed}
-	if d.isTooCostly() && i >= 0 {
+	if d.isTooCostly() && s.place(r.Digest) >= 0 {
 		return // the earlier denial tells more about the key
 	}
 	s.add(r.Digest, d)

@@ -39,17 +39,34 @@ func (e *entry) add(last denial) {
 
 // keep adds a denial to the earlier ones.
 func (e *entry) keep(d denial) {
-	if slices.ContainsFunc(e.earlier, func(other denial) bool { return other.covers(d) }) {
+	tellsAsMuch := func(other denial) bool {
+		knowsLowerCosts := d.leastCost() <= 1 || other.verdict.Remaining <= d.verdict.Remaining
+		return other.covers(d) && knowsLowerCosts
+	}
+	if slices.ContainsFunc(e.earlier, tellsAsMuch) {
 		return
 	}
 	var room [maxEarlier + 1]denial
 	kept := append(append(room[:0], slices.DeleteFunc(e.earlier, d.covers)...), d)
 	slices.SortFunc(kept, func(a, b denial) int { return cmp.Compare(a.leastCost(), b.leastCost()) })
 	if len(kept) > maxEarlier {
-		// Low costs tell about the most requests, and the highest about the longest time.
-		kept = slices.Delete(kept, maxEarlier-1, maxEarlier)
+		i := leastNeeded(kept)
+		kept = slices.Delete(kept, i, i+1)
 	}
 	e.earlier = append(e.earlier[:0], kept...)
+}
+
+// leastNeeded returns the place of a denial in the middle. The lowest cost of each rule and priority tells about the
+// most requests, and the highest cost about the longest time.
+func leastNeeded(sorted []denial) int {
+	secondHighest := len(sorted) - 2
+	for i := secondHighest; i > 0; i-- {
+		isLowerCost := func(d denial) bool { return d.leastCost() > 0 && d.rule.Encoded == sorted[i].rule.Encoded }
+		if slices.ContainsFunc(sorted[:i], isLowerCost) {
+			return i
+		}
+	}
+	return secondHighest
 }
 
 func (e *entry) remove(hasEnded func(denial) bool) {

@@ -3,7 +3,9 @@ package denials
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -125,7 +127,7 @@ func TestManyCosts(t *testing.T) {
 		for _, i := range rand.New(rand.NewPCG(seed, 0)).Perm(len(facts)) {
 			f, r := facts[i], request
 			r.Tokens = f.tokens
-			c.Hear(&r, &store.Verdict{Reason: f.reason, Remaining: f.tokens - 1, RetryAfter: f.until.Sub(ms)}, ms, ms, 0)
+			c.Hear(&r, &store.Verdict{Reason: f.reason, Remaining: f.tokens - 1, RetryAfter: f.until.Sub(ms)}, ms, 2*ms, 0)
 		}
 		for _, want := range []struct {
 			rule   *limit.Rule
@@ -141,4 +143,67 @@ func TestManyCosts(t *testing.T) {
 			t.Fatalf("seed %d: room for %d earlier denials", seed, n)
 		}
 	}
+}
+
+// Each story ends with a request about which the cache must agree with the owner. A number is a Take, "low" gives the
+// next one a low priority, and the cache hears nothing of a step after "elsewhere".
+func TestStories(t *testing.T) {
+	quota := limit.Spec{Kind: limit.FixedWindow, Count: 100, Per: int64(time.Hour), Burst: 100}
+	steady := limit.Spec{Kind: limit.TokenBucket, Count: 100, Per: int64(time.Hour), Burst: 100}
+	rate := limit.Spec{Kind: limit.TokenBucket, Count: 10, Per: int64(time.Millisecond), Burst: 10}
+	for _, tt := range []struct {
+		name    string
+		limits  []limit.Spec
+		steps   string
+		isKnown bool // in the end
+	}{
+		{"a cheaper admission shows a reset", []limit.Spec{quota, rate}, "10 10 10 10 10 10 10 10 low 5 elsewhere reset low 1 low 1", false},
+		{"a denial shows a reset", []limit.Spec{quota}, "100 1 elsewhere reset elsewhere 60 50 1", true},
+		{"a denial shows the end of a block", []limit.Spec{quota}, "block elsewhere reset elsewhere 60 50 1", true},
+		{"an admission follows an impossible cost", []limit.Spec{quota}, "low 90 1 1", false},
+		{"only the higher cost shows that nothing is left", []limit.Spec{quota}, "90 20 10 50 low 1 1", true},
+		{"another priority has many denials", []limit.Spec{steady}, "100 10 low 1 low 2 low 3 low 20 low 4 10", true},
+	} {
+		var c Cache
+		var truth store.Verdict
+		owner, now, isDenied := store.New(store.Config{MaxBytes: 1 << 20}), ms, false
+		for _, step := range regexp.MustCompile(`(elsewhere )?(low )?(\w+)`).FindAllStringSubmatch(tt.steps, -1) {
+			isHeard, isLow, word := step[1] == "", step[2] != "", step[3]
+			r, hear := store.Request{Rule: ruleOf(t, tt.limits, isLow), Digest: request.Digest}, c.HearChange
+			switch word {
+			case "reset":
+				r.Op = store.Reset
+			case "block":
+				r.Op, r.BlockFor = store.Block, time.Hour
+			default:
+				r.Tokens, _ = strconv.ParseInt(word, 10, 64)
+				hear = c.Hear
+			}
+			now += ms
+			isDenied = c.Recall(&r, now, new(store.Verdict))
+			owner.DecideCopy(&r, now, &truth)
+			if isHeard {
+				hear(&r, &truth, now, now, 0)
+			}
+		}
+		if isDenied == truth.Allowed || c.Has(request.Digest) != tt.isKnown {
+			t.Errorf("%s: denied is %t, known is %t, and the owner says %+v", tt.name, isDenied, c.Has(request.Digest), truth)
+		}
+	}
+}
+
+// ruleOf returns a rule with some limits. At a low priority, it leaves a fifth of each.
+func ruleOf(t *testing.T, limits []limit.Spec, isLow bool) *limit.Rule {
+	parts := make([]limit.Part, len(limits))
+	for i, spec := range limits {
+		parts[i] = limit.Part{ID: uint64(i + 1), Spec: spec}
+		if isLow {
+			parts[i].Kept = spec.Burst / 5
+		}
+	}
+	rule, err := limit.NewRule(parts, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rule
 }
