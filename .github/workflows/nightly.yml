@@ -28,4 +28,4 @@ jobs:
           go-version: stable
           check-latest: true
           cache-dependency-path: "**/go.sum"
-      - run: go vet work && go test work
+      - run: go vet work && go test -tags long -timeout 30m work

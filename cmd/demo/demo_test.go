@@ -10,10 +10,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // TestDemo runs all tests with one demo, because a cluster takes a while to start.
 func TestDemo(t *testing.T) {
+	size.Long(t)
 	d := newDemo(t)
 	for _, tt := range []struct {
 		name string

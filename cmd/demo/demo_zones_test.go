@@ -7,10 +7,12 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // Without zones, some keys would have both owner and standby among the killed replicas.
 func TestExhaustedKeysOutliveTheirZone(t *testing.T) {
+	size.Long(t)
 	const keys = 100
 	d := newDemo(t)
 	rule := bucket.MustRule("quota", "1/day")

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // shapes are all ways of counting. The laws of Bucket are checked for each pair of them.
@@ -22,10 +24,7 @@ func shapes() map[string]Spec {
 
 // forAllPairs calls check with random numbers for each pair of shapes. The seeds are fixed.
 func forAllPairs(t *testing.T, check func(t *testing.T, random *rand.Rand, a, b *Part)) {
-	rounds := uint64(60)
-	if testing.Short() {
-		rounds = 10
-	}
+	rounds := size.Of[uint64](10, 60, 60)
 	for nameA, a := range shapes() {
 		for nameB, b := range shapes() {
 			t.Run(nameA+" to "+nameB, func(t *testing.T) {

@@ -10,13 +10,16 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 func TestBugsAreCaught(t *testing.T) {
+	size.Nightly(t)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()
-			args := []string{"test", "./" + b.pkg, "-count=1", "-vet=off", "-timeout=20m", "-overlay=" + b.overlay(t), "-run"}
+			args := []string{"test", "./" + b.pkg, "-count=1", "-vet=off", "-tags=long", "-timeout=20m", "-overlay=" + b.overlay(t), "-run"}
 			test := exec.CommandContext(t.Context(), "go", append(args, strings.Fields(b.test)...)...)
 			test.Dir = root
 			out, err := test.CombinedOutput()

@@ -1,6 +1,6 @@
-// Package bugs puts deliberate bugs into Shoal, one at a time, and shows that go test work catches each:
+// Package bugs puts deliberate bugs into Shoal, one at a time, and shows that the tests catch each:
 //
-//	go test ./test/bugs -tags long -v                                all bugs
+//	go test ./test/bugs -tags long -v -run Caught                    all bugs
 //	go test ./test/bugs -tags long -v -run 'Caught/a_transfer_has'   one bug, by its name
 //
 // The files stay unchanged, because the bug goes into an overlay of the go command. The normal run only

@@ -12,6 +12,7 @@ import (
 
 // New replicas ignore the crashes of their predecessors, but not those of a replica that has started with them.
 func TestCrashLoopAtFirstStart(t *testing.T) {
+	sim.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		const replicas = 4
 		s := sim.New(t)

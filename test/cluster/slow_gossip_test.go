@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -19,7 +20,7 @@ func TestSlowReplicasThatAnswerStayMembers(t *testing.T) {
 			keys = append(keys, r.KeyOf(rule, 0))
 			r.Host.SetDelay(119 * time.Millisecond)
 		}
-		for end := time.Now().Add(10 * time.Minute); time.Now().Before(end); {
+		for end := time.Now().Add(size.Of(time.Minute, time.Minute, 10*time.Minute)); time.Now().Before(end); {
 			var calls sync.WaitGroup
 			for _, r := range s.Replicas {
 				for _, key := range keys {

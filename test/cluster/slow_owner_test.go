@@ -16,6 +16,7 @@ import (
 // A slow owner decides requests that others decide too, or that nobody waits for. However it ends, the next
 // owner charges what was served, and nothing else.
 func TestSlowOwnerThatEndsChargesOnce(t *testing.T) {
+	sim.Long(t)
 	const ms = time.Millisecond
 	ends := map[string]func(*sim.Cluster, *sim.Replica){
 		"kill":           (*sim.Cluster).Kill,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -27,7 +28,7 @@ func changesOn(d *disk) (changes, whole []string) {
 
 // With many quotas and ten requests a second, few bytes are written. A crash loses only the last seconds.
 func TestWritesFollowTheChanges(t *testing.T) {
-	sim.Long(t)
+	size.Nightly(t)
 	const keys, minutes = 1_000_000, 30
 	sim.Run(t, func(s *sim.Cluster) {
 		m, rule := &mount{disk: newDisk()}, bucket.MustRule("quota", "100/day fixed")

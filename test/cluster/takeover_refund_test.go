@@ -12,6 +12,7 @@ import (
 
 // A degraded charge is refunded once, whoever has asked, and whether or not the standby becomes the next owner.
 func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
+	sim.Long(t)
 	const ms = time.Millisecond
 	for name, meanwhile := range map[string]func(*sim.Cluster){
 		"nothing":   func(*sim.Cluster) {},

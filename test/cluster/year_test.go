@@ -1,4 +1,4 @@
-//go:build long
+//go:build nightly
 
 package cluster_test
 

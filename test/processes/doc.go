@@ -6,7 +6,7 @@
 //
 //	go test ./test/processes/upgrade               a rolling deploy to the next version of the protocol
 //	go test ./test/processes/timezone              a standby lacks the time zone of a key
-//	go test -tags long ./test/processes/losses     a zone is killed; thirty replicas start at once
+//	go test -tags nightly ./test/processes/losses  a zone is killed; thirty replicas start at once
 //	go test -tags root ./test/processes/hosts      network namespaces: kills, pauses, splits, packet loss
 //	go run ./test/processes/scale                  a million buckets move under load
 //	go run ./test/processes/soak                   nothing grows in half an hour

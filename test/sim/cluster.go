@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
@@ -54,12 +55,10 @@ func Run(t *testing.T, f func(s *Cluster)) {
 	synctest.Test(t, func(t *testing.T) { f(New(t)) })
 }
 
-// Long skips a test under go test -short.
+// Long is [size.Long], which most stories need.
 func Long(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("too long for -short")
-	}
+	size.Long(t)
 }
 
 // New returns an empty cluster. Call it inside synctest.Test.

@@ -263,6 +263,7 @@ func TestRegressions(t *testing.T) {
 
 // A newcomer that loses the only other replica before it has any buckets is a side of a split without the counts.
 func TestOnlyHolderStarvesDuringJoin(t *testing.T) {
+	sim.Long(t)
 	story := func(minimum int) sim.Schedule {
 		return sim.Schedule{Seed: 71469, Setup: sim.Setup{Replicas: 3, MinReplicas: minimum, Light: true}, Bursts: []sim.Burst{{
 			{Kind: "leave", Nodes: []int{2}},
@@ -275,6 +276,7 @@ func TestOnlyHolderStarvesDuringJoin(t *testing.T) {
 
 // Node 1 crashes before it has tried its disk again, so nobody has read those snapshots. Later the crash costs nothing.
 func TestCrashAfterFailedRestore(t *testing.T) {
+	sim.Long(t)
 	story := func(crash time.Duration) sim.Schedule {
 		return sim.Story(sim.Setup{Replicas: 4, Disks: "own", Light: true},
 			sim.Event{Kind: "failing storage", For: 1800 * ms},
@@ -295,6 +297,7 @@ func TestOnlySmallReplicaStays(t *testing.T) {
 
 // Node 1 reaches only node 3, and makes it the standby. Counts may be lost only if both crash.
 func TestSubstituteStandby(t *testing.T) {
+	sim.Long(t)
 	silence := sim.Event{Kind: "silent streams", Nodes: []int{1, 3}, For: 2171 * ms}
 	standby := sim.Event{At: 1400 * ms, Kind: "kill", Nodes: []int{3}}
 	owner := sim.Event{At: 2221 * ms, Kind: "kill", Nodes: []int{1}}
@@ -307,6 +310,7 @@ func TestSubstituteStandby(t *testing.T) {
 
 // Node 3 gets partitions from the leaver. Their planned standby is paused, so node 5 has the copies.
 func TestSuccessorCrashesWithItsStandby(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	sim.Check(t, sim.Schedule{Seed: 91252, Setup: sim.Setup{Replicas: 5, Idle: true}, Bursts: []sim.Burst{{
 		{Kind: "pause", Nodes: []int{4}, For: 3647 * ms},
@@ -318,6 +322,7 @@ func TestSuccessorCrashesWithItsStandby(t *testing.T) {
 
 // Node 6 has no room, so the leaver gives partitions to node 4, for which no ring has planned them.
 func TestSubstituteOwner(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	sim.Check(t, sim.Schedule{Seed: 91073, Setup: sim.Setup{Replicas: 4, Workers: 1, MinReplicas: 4}, Bursts: []sim.Burst{{
 		{Kind: "small replica", Nodes: []int{6}, For: 2284 * ms},
@@ -328,6 +333,7 @@ func TestSubstituteOwner(t *testing.T) {
 
 // The last copy of node 2 waits for its paused standby, and no later one corrects its age.
 func TestOwnerCrashesWhileStandbyIsPaused(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	sim.Check(t, sim.Story(sim.Setup{Replicas: 2},
 		sim.Event{Kind: "pause", Nodes: []int{1}, For: 3800 * ms},
@@ -336,6 +342,7 @@ func TestOwnerCrashesWhileStandbyIsPaused(t *testing.T) {
 
 // Node 2 substitutes for a silent standby. It is given up before the owner can tell it to drop its copies.
 func TestSubstituteMissesItsDrop(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	sim.Check(t, sim.Schedule{Seed: 191708, Setup: sim.Setup{Replicas: 3, Workers: 2}, Bursts: []sim.Burst{{
 		{Kind: "kill and restart", Nodes: []int{3}, For: 4552 * ms},
@@ -347,6 +354,7 @@ func TestSubstituteMissesItsDrop(t *testing.T) {
 
 // One small replica names the other as the owner, which then refuses a copy while its transfer is waiting.
 func TestSuccessorHasNoRoom(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	sim.Check(t, sim.Schedule{Seed: 191830, Setup: sim.Setup{Replicas: 4, Workers: 2, Zones: 3, MinReplicas: 4, Light: true}, Bursts: []sim.Burst{{
 		{Kind: "small replica", Nodes: []int{7}, For: 2140 * ms},
@@ -357,6 +365,7 @@ func TestSuccessorHasNoRoom(t *testing.T) {
 
 // Node 4 hasn't seen its own crash loop, so it gives the visitor a shorter probation than it may get elsewhere.
 func TestVisitAfterCrashLoop(t *testing.T) {
+	sim.Long(t)
 	stories := map[string]sim.Schedule{}
 	for _, after := range []time.Duration{100 * ms, 300 * ms} {
 		stories[after.String()] = sim.Story(sim.Setup{Replicas: 6, Disks: "shared", Light: true},
@@ -369,6 +378,7 @@ func TestVisitAfterCrashLoop(t *testing.T) {
 
 // The visitor has missed the first crash, so it gives node 7 no probation. The others see the loop only later.
 func TestVisitAndJoinAsCrashLoopBegins(t *testing.T) {
+	sim.Long(t)
 	stories := map[string]sim.Schedule{}
 	for _, after := range []time.Duration{390 * ms, 410 * ms, 430 * ms, 450 * ms, 470 * ms, 490 * ms} {
 		stories[after.String()] = sim.Story(sim.Setup{Replicas: 4, Light: true, Undrained: true},
@@ -381,6 +391,7 @@ func TestVisitAndJoinAsCrashLoopBegins(t *testing.T) {
 
 // Gossip is so busy with vanished workers that it still takes the incarnations of a crash loop for alive when the last one ends.
 func TestEndAfterCrashLoop(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	var workers []int
 	for n := range 23 {
@@ -394,6 +405,7 @@ func TestEndAfterCrashLoop(t *testing.T) {
 
 // Connections to a distant newcomer take a while. Neither requests nor copies may depend on them meanwhile.
 func TestJoinInAnotherRegion(t *testing.T) {
+	sim.Long(t)
 	checkAll(t, map[string]sim.Schedule{
 		"requests": {Seed: 190580, Setup: sim.Setup{Replicas: 4, Zones: 2, Distance: 40 * ms}, Bursts: []sim.Burst{{
 			{Kind: "change limit", Nodes: []int{1}},
@@ -409,6 +421,7 @@ func TestJoinInAnotherRegion(t *testing.T) {
 }
 
 func TestLeaverFindsNoOwnerBelowMinimum(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	sim.Check(t, sim.Story(sim.Setup{Replicas: 6, MinReplicas: 5, Light: true},
 		sim.Event{Kind: "power loss", Nodes: []int{3, 4, 6}},
@@ -418,6 +431,7 @@ func TestLeaverFindsNoOwnerBelowMinimum(t *testing.T) {
 
 // Node 1 still hears the owners that have replaced it as their standby. When the substitute crashes, its side has no copy.
 func TestSubstituteCrashesBehindOneWayLink(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	sim.Check(t, sim.Schedule{Seed: 190509, Setup: sim.Setup{Replicas: 3}, Bursts: []sim.Burst{{
 		{Kind: "one-way link", Nodes: []int{1, 3}, For: 3794 * ms},
@@ -428,6 +442,7 @@ func TestSubstituteCrashesBehindOneWayLink(t *testing.T) {
 // Node 2 charges a request as the standby, after its client has hung up. Then the buckets are lost, and node 2 is the
 // next owner. It gets the refund, and still knows its answer.
 func TestRefundOutlastsLostBuckets(t *testing.T) {
+	sim.Long(t)
 	t.Parallel()
 	sim.Check(t, sim.Schedule{Seed: 270746, Setup: sim.Setup{Replicas: 3, Distance: 54 * ms, Hurried: true}, Bursts: []sim.Burst{{
 		{Kind: "close all"},

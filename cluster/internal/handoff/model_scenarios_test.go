@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 var (
@@ -117,9 +118,7 @@ func (s *scenario) assignments() []assignment {
 
 // TestScenarios searches all that can happen in each scenario, under all assignments.
 func TestScenarios(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too long for -short")
-	}
+	size.Long(t)
 	for _, s := range scenarios() {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

@@ -18,6 +18,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/simnet"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -278,6 +279,7 @@ func TestGossipNoticesACrash(t *testing.T) {
 
 // Both sides of a split give up each other, and unite when the network has healed.
 func TestSplitHeals(t *testing.T) {
+	size.Long(t)
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		all := startAll(t, net, 5)
 		var sides [2][]*simnet.Host

@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 // A host gets another address. The replica notices the change at once, or after gossip has given the
 // replica up.
 func TestAnotherAddressReachesAllViews(t *testing.T) {
+	size.Long(t)
 	for _, name := range []string{"c", ""} {
 		for _, loss := range []float64{0, 1} {
 			for _, ms := range []time.Duration{0, 3500} {

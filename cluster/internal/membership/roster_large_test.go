@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/ring"
 )
 
@@ -14,6 +15,7 @@ import (
 // the race detector would find nothing.
 
 func TestMembersBeyondTheTableOwnNothing(t *testing.T) {
+	size.Nightly(t)
 	var alive []*Member
 	for i := range ring.MaxMembers + 2 {
 		alive = append(alive, incarnation(fmt.Sprintf("replica-%03d", i), 1, replica.Incarnation(i+1)))

@@ -9,12 +9,14 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/partition"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/transport"
 )
 
 // An owner makes its last copy in the midst of requests, and none of its answers arrives. Whichever charges that
 // copy has, each request counts once.
 func TestCopyDuringRequestsNamesItsCharges(t *testing.T) {
+	size.Long(t)
 	for range 20 { // the scheduler decides where the copy falls
 		synctest.Test(t, func(t *testing.T) {
 			g := newGroup(t, 2)

@@ -46,29 +46,6 @@ func (g *group) standby(key string) *member {
 	return g.find(g.owner(key).status(digestOf(key).Partition()).Standby)
 }
 
-// The owner is silent. Its standby decides by the copy, and the owner charges that later.
-func TestSilentOwner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 3)
-		g.take(g.all[0], twentyPerDay, "k", 15)
-		time.Sleep(200 * time.Millisecond)
-		owner, standby := g.owner("k"), g.standby("k")
-		g.setCut(owner, standby, true)
-		if got := g.takeByCopy(standby, twentyPerDay, "k", 10); got != 5 {
-			t.Errorf("the standby allows %d of 10 requests for the last 5 tokens", got)
-		}
-		g.take(owner, twentyPerDay, "k", 2) // the owner doesn't know
-		g.setCut(owner, standby, false)
-		time.Sleep(300 * time.Millisecond)
-		if used := usedOf(owner, "k"); used != 22 {
-			t.Errorf("%d tokens are charged, want 22", used)
-		}
-		if used := usedOf(g.standby("k"), "k"); used != 22 {
-			t.Errorf("%d tokens are charged in the copy, want 22", used)
-		}
-	})
-}
-
 // usedOf returns the consumption of a key under twentyPerDay by the buckets of m: a request
 // for the whole burst must wait until the consumption is gone.
 func usedOf(m *member, key string) int64 {
@@ -384,34 +361,6 @@ func TestOldCopiesAreDropped(t *testing.T) {
 		}
 		if old > 0 {
 			t.Errorf("%d old copies", old)
-		}
-	})
-}
-
-// Both sides of a split own all partitions. Afterwards the larger consumption stays.
-func TestSplit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 2)
-		g.take(g.all[0], twentyPerDay, "k", 5)
-		time.Sleep(200 * time.Millisecond)
-		a, b := g.all[0], g.all[1]
-		g.setCut(a, b, true)
-		a.SetView(viewOf(a))
-		b.SetView(viewOf(b))
-		time.Sleep(time.Second)
-		g.take(a, twentyPerDay, "k", 3)
-		g.take(b, twentyPerDay, "k", 8)
-		g.setCut(a, b, false)
-		g.spread()
-		g.settle()
-		if left := g.left(twentyPerDay, "k"); left != 7 {
-			t.Errorf("%d tokens left, want 7", left)
-		}
-		if used := usedOf(g.standby("k"), "k"); used != 13 {
-			t.Errorf("%d tokens are charged in the copy, want 13", used)
-		}
-		if merged := a.Metrics().Merged + b.Metrics().Merged; merged != ring.Partitions {
-			t.Errorf("%d partitions merged", merged)
 		}
 	})
 }

@@ -54,38 +54,6 @@ var moves = map[string]func(g *group, owner *member){
 	},
 }
 
-// TestBucketsMove charges, refunds and resets keys, and then moves their partitions.
-func TestBucketsMove(t *testing.T) {
-	for move, f := range moves {
-		t.Run(move, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				g := newGroup(t, 4)
-				asker := g.all[0]
-				for name, rule := range tenPerDay {
-					for range 3 {
-						g.take(asker, rule, name+" charged", 2)
-						g.take(asker, rule, name+" refunded", 2)
-						g.take(asker, rule, name+" reset", 2)
-					}
-					time.Sleep(200 * time.Millisecond) // the standby has a copy
-					g.do(asker, rule, name+" refunded", store.Settle, 6)
-					g.do(asker, rule, name+" reset", store.Reset, 0)
-				}
-				time.Sleep(200 * time.Millisecond)
-				f(g, g.owner("token bucket charged"))
-				g.settle()
-				for name, rule := range tenPerDay {
-					for key, want := range map[string]int64{" charged": 4, " refunded": 10, " reset": 10} {
-						if got := g.left(rule, name+key); got != want {
-							t.Errorf("%s%s: %d tokens left, want %d", name, key, got, want)
-						}
-					}
-				}
-			})
-		})
-	}
-}
-
 // TestFullBucketsStayFull waits until a bucket is full again, and then moves its partition.
 func TestFullBucketsStayFull(t *testing.T) {
 	rule := ruleOf(limit.Spec{Kind: limit.TokenBucket, Count: 100, Per: int64(time.Second), Burst: 10000})

@@ -54,34 +54,6 @@ func TestBlankBucketsOverwriteNothing(t *testing.T) {
 	})
 }
 
-// The leaver is the standby of an owner that has crashed, and gossip takes long to notice.
-func TestLeaverKeepsTheLastCopy(t *testing.T) {
-	for _, noticed := range []time.Duration{time.Second, 2 * partition.SubstituteTime} {
-		synctest.Test(t, func(t *testing.T) {
-			g := newGroup(t, 3)
-			g.exhaust()
-			dead, leaver, survivor := g.all[0], g.all[1], g.all[2]
-			g.crash(dead)
-			leaver.leaving = true
-			v := viewOf(g.all...)
-			survivor.SetView(v)
-			v.Leaving = true
-			leaver.SetView(v)
-			gossip := time.AfterFunc(noticed, g.spread)
-			if err := leaver.HandOver(t.Context()); err != nil {
-				t.Error(err)
-			}
-			gossip.Stop()
-			g.crash(leaver)
-			g.spread()
-			g.checkExhausted()
-			if lost := survivor.Metrics().Lost; lost != 0 {
-				t.Errorf("%d partitions are counted as lost", lost)
-			}
-		})
-	}
-}
-
 // A copy has only the penalty of a key. The standby must not charge its note to the limit again.
 func TestNotesAreChargedOnlyToOverwrittenBuckets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

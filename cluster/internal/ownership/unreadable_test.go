@@ -20,6 +20,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -308,6 +309,7 @@ func (x *trial) restoreAll(m *member, age time.Duration) {
 }
 
 func TestUnreadableItemCostsOnlyItself(t *testing.T) {
+	size.Long(t)
 	for wayName, w := range ways {
 		for damageName, d := range damages {
 			lacksItem := d.inReports && !w.hasReports || d.inAnswers && !w.hasAnswers || d.inSlots && !w.hasSlots

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 var modelStates = flag.Int("partition.states", 5_000, "the number of states in the sample of each large scenario")
@@ -86,9 +88,7 @@ func TestEveryOrder(t *testing.T) {
 // TestSampleOfOrders searches only the first states of each large scenario, breadth first. The nightly
 // run takes a larger sample.
 func TestSampleOfOrders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too long for -short")
-	}
+	size.Long(t)
 	for i := range scenarios {
 		t.Run(scenarios[i].name, func(t *testing.T) {
 			r := scenarios[i].search(*modelStates)
@@ -102,9 +102,7 @@ func TestSampleOfOrders(t *testing.T) {
 
 // TestEveryRuleIsNecessary leaves out each rule. The search must find a fault.
 func TestEveryRuleIsNecessary(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too long for -short")
-	}
+	size.Long(t)
 	for _, m := range []struct {
 		rule     string
 		required *bool

@@ -12,9 +12,10 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
-var randomScripts = flag.Uint64("partition.scripts", 1000, "the number of random scripts for each kind of trouble")
+var randomScripts = flag.Uint64("partition.scripts", size.Of[uint64](100, 1000, 1000), "the number of random scripts for each kind of trouble")
 
 // trouble is the worst that happens in a random script. All have joins, leaves, pauses and failed calls.
 type trouble string

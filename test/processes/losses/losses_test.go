@@ -1,4 +1,4 @@
-//go:build long
+//go:build nightly
 
 // Package losses checks on real processes that no count is lost when many replicas end or start at once.
 package losses

@@ -14,12 +14,11 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 func TestFloodFitsAPod(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too long for -short")
-	}
+	size.Long(t)
 	const mebibyte = 1 << 20
 	debug.SetGCPercent(100) // the default, whatever the environment says
 	service := make([]byte, 40*mebibyte)

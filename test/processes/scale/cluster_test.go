@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
@@ -177,9 +178,7 @@ func processMemory() uint64 {
 // A tenth of the nodes joins at the same time, and a twentieth crashes at the same time. The time is
 // simulated, so the results don't depend on the speed of the machine.
 func TestManyNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too long for -short")
-	}
+	size.Long(t)
 	inTestCluster(t, func(c *testCluster) {
 		joins, crashes := max(*maxNodes/10, 1), max(*maxNodes/20, 1)
 		c.start(*maxNodes - joins)

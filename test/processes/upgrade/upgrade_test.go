@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
@@ -120,9 +121,7 @@ func (s *service) check(after string) {
 
 // Nothing is forgotten when buckets pass from one release to the other, in either direction.
 func TestUpgradeAndRollback(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too long for -short")
-	}
+	size.Long(t)
 	this, next, written := os.Args[0], buildNext(t), t.TempDir()
 	t.Run("transfers", func(t *testing.T) {
 		s := newService(t, written)

@@ -1,0 +1,5 @@
+//go:build nightly
+
+package size
+
+const hasLongTag, hasNightlyTag = true, true

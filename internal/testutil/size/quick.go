@@ -1,0 +1,5 @@
+//go:build !long && !nightly
+
+package size
+
+const hasLongTag, hasNightlyTag = false, false
