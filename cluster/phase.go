@@ -23,8 +23,8 @@ const (
 	// leaving: Close was called. The replica still decides, but no caller may wait, and slack admits nothing.
 	// Before the next phase, no token of slack is unconfirmed, no partition is left, and the members know that.
 	leaving
-	// reporting: the replica settles what it has decided meanwhile. No refund may go into the background.
-	// Before the next phase, no refund and no report is left, and the members have heard that the replica is gone.
+	// reporting: the replica settles what it has decided meanwhile.
+	// Before the next phase, no report is left, and the members have heard that the replica is gone.
 	// What the failure policy admits after the last report is never charged.
 	reporting
 	// failed: a ready node has had a panic in the background. It has stopped as in the next phase, but stays

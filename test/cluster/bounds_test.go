@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -122,31 +121,5 @@ func TestFloodStaysInItsPartAfterAMove(t *testing.T) {
 		if denials > 0 {
 			t.Errorf("%d new keys of another rule are denied", denials)
 		}
-	})
-}
-
-// Refunds that find no place in the background are given up at once.
-func TestLateRefundsAreBounded(t *testing.T) {
-	sim.Long(t)
-	const refunds, places = 1100, 1024
-	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "2000/day fixed")
-		key := owner.KeyOf(rule, 0)
-		var receipts []bucket.Receipt
-		for range refunds {
-			receipts = append(receipts, asker.MustTake(rule, key, 1).Receipt)
-		}
-		s.Net.Hush(asker.Host, owner.Host)
-		ended, cancel := context.WithCancel(s.Context())
-		cancel()
-		var callers sync.WaitGroup
-		for _, receipt := range receipts {
-			callers.Go(func() { _ = asker.Refund(ended, receipt) })
-		}
-		callers.Wait()
-		if ignored := asker.Metrics().IgnoredRefunds; ignored != refunds-places {
-			t.Errorf("%d refunds are given up, want %d", ignored, refunds-places)
-		}
-		s.Net.HealAll()
 	})
 }

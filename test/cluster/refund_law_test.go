@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -16,23 +15,22 @@ import (
 // everyQuota has a limit of each algorithm. No token comes back during a test.
 var everyQuota = []string{"1000/year", "1000/year leaky", "1000/year fixed", "1000/year sliding", "1000/year log", "1000/month calendar from 15"}
 
-// A refund has its effect, or is counted as ignored, whoever has decided the charge. Here only the owner's crash,
-// or a turn in the standby's queue, is a reason to ignore it.
+// A refund has its effect, or is counted as ignored, whoever has decided the charge. Here only
+// a turn in the standby's queue is a reason to ignore it.
 func TestRefundHasItsEffectOrIsCounted(t *testing.T) {
 	sim.Long(t)
 	for _, path := range []cluster.Path{cluster.PathForwarded, cluster.PathStandby, cluster.PathPolicy, cluster.PathSlack} {
 		for name, tt := range map[string]struct {
-			after   time.Duration // the charge
-			happen  func(s *sim.Cluster, owner *sim.Replica)
-			isCrash bool
+			after  time.Duration // the charge
+			happen func(s *sim.Cluster, owner *sim.Replica)
 		}{
-			"at once":    {0, func(*sim.Cluster, *sim.Replica) {}, false},
-			"later":      {2 * time.Second, func(*sim.Cluster, *sim.Replica) {}, false},
-			"slow owner": {2 * time.Second, hushBriefly, false},
-			"leave":      {2 * time.Second, (*sim.Cluster).Leave, false},
-			"kill":       {2 * time.Second, (*sim.Cluster).Kill, true},
-			"power loss": {2 * time.Second, (*sim.Cluster).Crash, true},
-			"takeover":   {2 * time.Second, func(s *sim.Cluster, owner *sim.Replica) { s.Kill(owner); s.Settle() }, true},
+			"at once":    {0, func(*sim.Cluster, *sim.Replica) {}},
+			"later":      {2 * time.Second, func(*sim.Cluster, *sim.Replica) {}},
+			"slow owner": {2 * time.Second, hushBriefly},
+			"leave":      {2 * time.Second, (*sim.Cluster).Leave},
+			"kill":       {2 * time.Second, (*sim.Cluster).Kill},
+			"power loss": {2 * time.Second, (*sim.Cluster).Crash},
+			"takeover":   {2 * time.Second, func(s *sim.Cluster, owner *sim.Replica) { s.Kill(owner); s.Settle() }},
 		} {
 			t.Run(fmt.Sprint(path, "/", name), func(t *testing.T) {
 				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -49,7 +47,7 @@ func TestRefundHasItsEffectOrIsCounted(t *testing.T) {
 					var kept int64
 					for _, e := range estimates {
 						used, served := 1000-asker.Left(e.rule, e.key), usedBefore+e.cost
-						mayIgnore := tt.isCrash || path == cluster.PathStandby && e.Delay > 0
+						mayIgnore := path == cluster.PathStandby && e.Delay > 0
 						if used < served || used > served && !mayIgnore {
 							s.Errorf("%v: %d tokens are used, and %d were served", e.rule, used, served)
 						}
@@ -113,7 +111,7 @@ func (e *estimate) lower(s *sim.Cluster, asker *sim.Replica) {
 	} else {
 		_, err = asker.Settle(s.Context(), e.Receipt, e.cost)
 	}
-	if err != nil && !errors.Is(err, cluster.ErrNoOwner) {
+	if err != nil {
 		s.Errorf("%v: %v", e.rule, err)
 	}
 }

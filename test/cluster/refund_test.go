@@ -85,7 +85,7 @@ func TestRefundOfALateCharge(t *testing.T) {
 	})
 }
 
-// A refund is repeated until the next window has begun. The charge belongs to the window before.
+// A refund waits until the next window has begun. The charge belongs to the window before.
 func TestChargeAgesWhileTheRefundWaits(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
@@ -97,12 +97,73 @@ func TestChargeAgesWhileTheRefundWaits(t *testing.T) {
 		s.Net.Hush(asker.Host, owner.Host)
 		time.AfterFunc(150*time.Millisecond, func() { owner.MustTake(rule, key, 10) })
 		time.AfterFunc(300*time.Millisecond, s.Net.HealAll)
-		if err := asker.Refund(s.Context(), d.Receipt); !errors.Is(err, cluster.ErrNoOwner) {
-			t.Errorf("the refund didn't wait: %v", err)
+		if d, err := asker.Settle(s.Context(), d.Receipt, 0); err != nil || !d.Degraded {
+			t.Errorf("the refund didn't wait: %+v, %v", d, err)
 		}
 		time.Sleep(500 * time.Millisecond)
 		if left, ignored := owner.Left(rule, key), asker.Metrics().IgnoredRefunds; left != 0 || ignored != 0 {
 			t.Errorf("%d tokens are left, want 0; %d tokens were ignored", left, ignored)
+		}
+	})
+}
+
+// The owner makes a refund, but its answer comes too late, so a report brings the refund again.
+func TestRefundWithALateAnswerIsMadeOnce(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rule, asker, owner := bucket.MustRule("api", "100/day fixed"), s.Replicas[0], s.Replicas[1]
+		key := owner.KeyOf(rule, 0)
+		asker.MustTake(rule, key, 50)
+		d := asker.MustTake(rule, key, 10)
+		s.Net.CutOneWay(owner.Host, asker.Host)
+		d, err := asker.Settle(s.Context(), d.Receipt, 3)
+		before := owner.Left(rule, key)
+		s.Net.HealAll()
+		time.Sleep(3 * time.Second)
+		if after := owner.Left(rule, key); before != 47 || after != 47 || !d.Degraded {
+			t.Errorf("%d and then %d tokens are left, want 47: %+v, %v", before, after, d, err)
+		}
+	})
+}
+
+func TestNegativeAdjustIsTriedOnce(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rule, asker, owner := bucket.MustRule("api", "100/day fixed"), s.Replicas[0], s.Replicas[1]
+		key := owner.KeyOf(rule, 0)
+		asker.MustTake(rule, key, 50)
+		hushBriefly(s, owner)
+		_, err := asker.Adjust(s.Context(), rule, key, -10)
+		time.Sleep(3 * time.Second)
+		if left := owner.Left(rule, key); left != 50 || !errors.Is(err, cluster.ErrNoOwner) {
+			t.Errorf("%d tokens are left after %v, want 50", left, err)
+		}
+	})
+}
+
+// The standby has the charges, and the asker their refunds. The owner hears from the asker first,
+// and there are more requests than it can remember.
+func TestRefundsDontOvertakeTheirCharges(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		rule := bucket.MustRule("api", "100000/month calendar")
+		owner, standby, asker := s.Replicas[0], s.Replicas[1], s.Replicas[2]
+		key := owner.KeyOf(rule, 0)
+		if asker.Locate(rule, key).Standby == asker.Name() {
+			standby, asker = asker, standby
+		}
+		time.Sleep(time.Second)
+		hush(s, owner)
+		asker.MustTake(rule, key, 0)
+		time.Sleep(time.Second)
+		const requests = 3000
+		for range requests {
+			if _, err := asker.Settle(s.Context(), asker.MustTake(rule, key, 10).Receipt, 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		standby.Host.SetDelay(50 * time.Millisecond)
+		s.Net.HealAll()
+		time.Sleep(5 * time.Second)
+		if used := 100000 - owner.Left(rule, key); used != requests {
+			t.Errorf("%d tokens are used, want %d", used, requests)
 		}
 	})
 }

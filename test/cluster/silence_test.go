@@ -176,7 +176,7 @@ func TestSettlementsDontHoldTheResponse(t *testing.T) {
 					for _, cost := range []int64{0, 5, 9} {
 						began := time.Now()
 						_, err := asker.Settle(s.Context(), receipt, cost)
-						if took := time.Since(began); took > sim.RequestTimeout || cost > 0 && err != nil {
+						if took := time.Since(began); took > sim.RequestTimeout || err != nil {
 							t.Errorf("%d tokens for %+v: %v after %v", cost, receipt, err, took)
 						}
 					}
@@ -190,31 +190,24 @@ func TestSettlementsDontHoldTheResponse(t *testing.T) {
 	}
 }
 
-// A refund that has missed the owner goes on in the background, and Close waits for it.
-func TestRefundEndsInTheBackground(t *testing.T) {
-	sim.Long(t)
-	for _, outage := range []time.Duration{700 * time.Millisecond, 1500 * time.Millisecond} {
+// A refund that has missed the owner arrives later, and Close waits for it.
+func TestRefundOutlastsASilence(t *testing.T) {
+	for _, outage := range []time.Duration{700 * time.Millisecond, 2500 * time.Millisecond} {
 		t.Run(outage.String(), func(t *testing.T) {
 			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 				asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("login", "10/day fixed")
 				key := owner.KeyOf(rule, 0)
 				owner.MustTake(rule, key, 1)
 				time.Sleep(time.Second)
-				receipt := asker.MustTake(rule, key, 4).Receipt
+				first, second := asker.MustTake(rule, key, 4), asker.MustTake(rule, key, 2)
 				s.Net.Hush(asker.Host, owner.Host)
-				time.AfterFunc(outage, s.Net.HealAll)
-				ended, cancel := context.WithCancel(s.Context())
-				cancel()
-				_ = asker.Refund(ended, receipt)
-				want := int64(0)
-				if outage > time.Second {
-					want = 4
-					time.Sleep(outage + time.Second)
-				}
+				asker.MustRefund(first.Receipt)
+				time.Sleep(outage - sim.RequestTimeout)
+				asker.MustRefund(second.Receipt)
+				s.Net.HealAll()
 				s.Leave(asker)
-				ignored := asker.Metrics().IgnoredRefunds
-				if left := owner.Left(rule, key); ignored != want || left != 9-want {
-					t.Errorf("%d tokens are left and %d are counted as ignored, want %d ignored", left, ignored, want)
+				if left, ignored := owner.Left(rule, key), asker.Metrics().IgnoredRefunds; left != 9 || ignored != 0 {
+					t.Errorf("%d tokens are left, want 9; %d count as ignored", left, ignored)
 				}
 			})
 		})

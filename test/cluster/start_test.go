@@ -41,7 +41,7 @@ func TestRequestsBeforeTheReplicaIsReady(t *testing.T) {
 					}
 				}
 				d := r.MustTake(rule, "bob", 3)
-				r.MustRefund(d.Receipt) // ignored, because nobody was asked
+				r.MustRefund(d.Receipt)
 				r.MustTake(rule, "carol", 2)
 				if r.Ready() {
 					t.Error("ready before the replica has looked for others")
@@ -50,7 +50,7 @@ func TestRequestsBeforeTheReplicaIsReady(t *testing.T) {
 				s.Calm()
 				s.Settle()
 				time.Sleep(time.Second)
-				for key, left := range map[string]int64{"alice": 0, "bob": 2, "carol": 3} {
+				for key, left := range map[string]int64{"alice": 0, "bob": 5, "carol": 3} {
 					if got := s.Any().Left(rule, key); got != left {
 						t.Errorf("%s has %d tokens left, want %d", key, got, left)
 					}

@@ -54,8 +54,8 @@ func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
 	}
 }
 
-// After a second crash, the owner has a degraded charge, but not the ID by which it could refund it.
-func TestRefundOfAnUnknownChargeIsCounted(t *testing.T) {
+// After a second crash, the owner has a degraded charge, but not the ID. The receipt is enough.
+func TestRefundAfterTwoTakeovers(t *testing.T) {
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule, asker := bucket.MustRule("quota", "100/year fixed"), s.Start(1, asksOnly)[0]
 		s.Settle()
@@ -73,8 +73,8 @@ func TestRefundOfAnUnknownChargeIsCounted(t *testing.T) {
 			s.Fatal(err)
 		}
 		time.Sleep(8 * time.Second)
-		if left, ignored := asker.Left(rule, "key"), allIgnoredRefunds(s); left+ignored != 96 {
-			s.Errorf("%d tokens are left, and %d count as ignored, want 96 together", left, ignored)
+		if left, ignored := asker.Left(rule, "key"), allIgnoredRefunds(s); left != 96 || ignored != 0 {
+			s.Errorf("%d tokens are left, and %d count as ignored, want 96 and 0", left, ignored)
 		}
 	})
 }

@@ -268,8 +268,8 @@ func TestChargesShareALookAtAllPartitions(t *testing.T) {
 	})
 }
 
-// The owner and its standby crash. The next owner has no copy, and ignores refunds of charges
-// that its buckets never had.
+// The owner and its standby crash. The next owner has no copy, so the key gains by the refund of a
+// lost charge, but no more than it has used.
 func TestRefundsAfterTwoCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 4)
@@ -284,8 +284,9 @@ func TestRefundsAfterTwoCrashes(t *testing.T) {
 		g.take(owner, twentyPerDay, "k", 3)
 		r := store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Op: store.Settle, Receipt: limit.Receipt{Tokens: 5, Age: time.Duration(g.now())}}
 		g.ask(owner, &r, new(store.Verdict))
-		if used := usedOf(owner, "k"); used != 3 {
-			t.Errorf("%d tokens are charged, want 3", used)
+		g.take(owner, twentyPerDay, "k", 1)
+		if used := usedOf(owner, "k"); used != 1 {
+			t.Errorf("%d tokens are charged, want 1", used)
 		}
 	})
 }

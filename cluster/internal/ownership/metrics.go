@@ -35,7 +35,7 @@ func (o *Ownership) Metrics() Metrics {
 		Declined: c.Declined, Lost: o.losses.count, Suspensions: o.suspensions, Unreadable: o.losses.unreadable, TooFew: o.TooFew(),
 		CopyLag: s.CopyLag, CopiedBytes: c.CopiedBytes, CopyErrors: c.CopyErrors,
 		Unreported: s.Unreported, Reported: c.Reported,
-		Forgiven: c.Dropped.Admitted + dropped.Admitted, IgnoredRefunds: o.ignoredRefunds + c.Dropped.Refused + dropped.Refused,
+		Forgiven: c.Dropped.Admitted + dropped.Admitted, IgnoredRefunds: o.ignoredRefunds + c.Dropped.Refunded + dropped.Refunded,
 	}
 }
 

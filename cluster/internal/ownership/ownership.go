@@ -79,7 +79,7 @@ type Ownership struct {
 	groups         [Groups]savedGroup
 	losses         losses
 	suspensions    int64
-	ignoredRefunds int64 // tokens of refused requests that the owner couldn't give back
+	ignoredRefunds int64 // tokens in reports that the owner couldn't give back
 }
 
 // New returns an Ownership that owns nothing.

@@ -214,6 +214,7 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 			u.Unsafe++
 		}
 	}
+	u.Unreported = max(u.Unreported, len(t.held)) // at least one partition of each owner
 	u.HasReceiver, u.IsReplaced = len(t.observe().receivers) > 0, t.isReplaced()
 	return u
 }

@@ -34,9 +34,12 @@ func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) {
 	l.change(d, func(n *Note) { n.add(rule, c, t) })
 }
 
-// Refuse adds a refused request to the fresh note of a key.
-func (l *Ledger) Refuse(rule *limit.Rule, d store.Digest, r Refusal, t limit.Time) {
-	l.change(d, func(n *Note) { n.refuse(rule, r, t) })
+// AddRefund adds a refund to the fresh note of a key.
+func (l *Ledger) AddRefund(rule *limit.Rule, d store.Digest, r Refund, t limit.Time) {
+	l.change(d, func(n *Note) {
+		n.add(rule, Charge{}, t)
+		n.addRefund(r)
+	})
 }
 
 func (l *Ledger) change(d store.Digest, change func(*Note)) {

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// recentTime is enough for the report about a request to reach a slow owner, and the next copy its standby.
-	recentTime = 4 * time.Second
+	// RecentTime is enough for the report about a request to reach a slow owner, and the next copy its standby.
+	RecentTime = 4 * time.Second
 	// maxRecent bounds the charges of one partition. Each takes 40 bytes.
 	maxRecent = 1024
 )
@@ -43,7 +43,7 @@ func (r *Recent) Add(now clock.Instant, charges ...Charge) {
 
 // Expire drops the charges for which an owner expects no report any more.
 func (r *Recent) Expire(now clock.Instant) {
-	first := slices.IndexFunc(r.charges, func(c timedCharge) bool { return now.Sub(c.added) <= recentTime })
+	first := slices.IndexFunc(r.charges, func(c timedCharge) bool { return now.Sub(c.added) <= RecentTime })
 	if first < 0 {
 		*r = Recent{} // returns the memory after a flood
 		return

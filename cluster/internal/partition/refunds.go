@@ -1,0 +1,72 @@
+package partition
+
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// Owner A freezes. Standby B admits requests for C, and C refunds them. When A wakes up, C's report
+// may arrive before B's, with more IDs than A can remember, and the refunds would be lost in full
+// buckets. So C holds its refunds back until A, or the next owner, has had time for all charges.
+
+// holdTime is the time after an owner's silence in which all replicas report their charges.
+const holdTime = time.Second
+
+// heldRefunds are the refunds that wait for one owner.
+type heldRefunds struct {
+	refunds []Charge
+	until   clock.Instant
+}
+
+// mustHold reports whether c is a refund for an owner that is silent, or was so just now.
+func (t *Table) mustHold(c Charge) bool {
+	if c.Refund == nil || !c.Refund.HasReceipt {
+		return false
+	}
+	owner := t.Owner(c.Digest.Partition())
+	return t.held[owner] != nil || t.healthOf(owner).silence >= shortSilence
+}
+
+func (t *Table) hold(c Charge) {
+	owner := t.Owner(c.Digest.Partition())
+	if t.held[owner] == nil {
+		t.held[owner] = &heldRefunds{until: c.Time.Add(holdTime)}
+	}
+	t.held[owner].refunds = append(t.held[owner].refunds, c)
+	t.noted++
+}
+
+// releaseRefunds moves the refunds that have waited long enough into the notes.
+func (t *Table) releaseRefunds() {
+	for owner, held := range t.held {
+		if t.healthOf(owner).isSilent() {
+			held.until = t.now.Add(holdTime)
+		}
+		if t.now < held.until {
+			continue
+		}
+		delete(t.held, owner)
+		t.noted -= len(held.refunds)
+		for _, c := range held.refunds {
+			c.Time = t.now
+			t.noteCharge(c)
+		}
+	}
+}
+
+// makeRoomFor reports whether the notes have room for c. Held refunds give way to a charge.
+func (t *Table) makeRoomFor(c Charge) bool {
+	isFull := func() bool { return t.noted+len(t.postponed) >= t.MaxNoted }
+	if c.Refund != nil {
+		return !isFull()
+	}
+	for _, held := range t.held {
+		for isFull() && len(held.refunds) > 0 {
+			t.counts.Dropped.Add(held.refunds[0])
+			held.refunds = held.refunds[1:]
+			t.noted--
+		}
+	}
+	return !isFull()
+}

@@ -1,0 +1,103 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/reports"
+	"github.com/shoal-dev/shoal/cluster/internal/slack"
+	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+// This file sends a refund on its way: as a request if possible, and otherwise in a report.
+// The rules of refunds are in internal/reports/refund.go.
+
+// Refund gives the tokens of a decision back, except those that have come back by themselves: a
+// window that has ended returns nothing, and a token bucket the share 1 - age/T of the charge,
+// where T is its time from empty to full. Use a Receipt once; that of a denial refunds nothing.
+//
+// If the owner of the key doesn't answer, it or the next owner gets the refund later. Cached
+// denials can outlast a refund by 0.5 s. Otherwise the documentation of Settle applies.
+func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
+	if receipt.Tokens() == 0 {
+		return nil
+	}
+	_, err := n.Settle(ctx, receipt, 0)
+	return err
+}
+
+// refund lowers a charge.
+func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error) {
+	s.rule = s.ruleOfCharge()
+	q := n.questionFor(s)
+	mayBeUnreported := s.earlier.Degraded && q.request.Receipt.Age < transport.ReportTime
+	switch {
+	case n.life.phase().hasStopped():
+		n.ignoredRefunds.Add(q.tokensToRefund())
+		return bucket.Decision{}, ErrClosed
+	case s.lacksReceipt: // in a report, it could free the tokens of requests that came after it
+		a := q.attemptChange(ctx)
+		if a.result != decided {
+			return bucket.Decision{}, ErrNoOwner
+		}
+		return s.decision(a.verdict), nil
+	case mayBeUnreported:
+		return s.decision(q.noteRefund(s.recentID())), nil
+	case s.earlier.Report != nil:
+		return s.decision(q.refundSlack(ctx, s.earlier.Report.(*slack.Report))), nil
+	}
+	return s.decision(q.sendRefund(ctx)), nil
+}
+
+// recentID returns the ID of a degraded charge, or zero if the next owner might not know it.
+func (s settlement) recentID() (id transport.ID) {
+	if s.now.Sub(s.earlier.Time) < reports.RecentTime {
+		id, _ = s.earlier.ID.(transport.ID)
+	}
+	return id
+}
+
+func (q *question) tokensToRefund() int64 { return q.request.Receipt.Tokens - q.request.Tokens }
+
+// sendRefund asks the owner once, and notes the refund if there is no answer.
+func (q *question) sendRefund(ctx context.Context) store.Verdict {
+	a := q.attemptChange(ctx)
+	if a.result != decided {
+		return q.noteRefund(transport.ID{})
+	}
+	refunded := -a.verdict.Charged
+	q.node.ignoredRefunds.Add(q.tokensToRefund() - refunded)
+	return a.verdict
+}
+
+// noteRefund puts the refund into a report. The ID of its charge may be zero.
+func (q *question) noteRefund(charge transport.ID) store.Verdict {
+	now := q.node.now()
+	q.node.ownership.NoteRefund(new(q.requestAt(now)), charge, q.id, now)
+	return store.Verdict{Allowed: true, Degraded: true}
+}
+
+// refundSlack lowers a charge that was admitted by slack. If its report hasn't left yet, the owner
+// needn't hear of either. Otherwise the refund follows the report.
+func (q question) refundSlack(ctx context.Context, report *slack.Report) store.Verdict {
+	n := q.node
+	if n.slack.Withdraw(report, q.tokensToRefund()) {
+		return store.Verdict{Allowed: true, BySlack: true, Charged: -q.tokensToRefund()}
+	}
+	// For the owner, the charge is as old as the report. If that has opened a window, the time of
+	// the decision would lie before the window, and nothing would be refunded.
+	dateCharge := func(o slack.Outcome) { q.request.Receipt.Age = q.made.Sub(o.Time) }
+
+	ctx, cancel := context.WithTimeout(ctx, n.config.RequestTimeout-returnTime) // for both steps
+	defer cancel()
+	if outcome, ok := n.slack.Await(ctx, report); ok && !outcome.Degraded {
+		dateCharge(outcome)
+		return q.sendRefund(ctx)
+	}
+	n.slack.After(report, func(outcome slack.Outcome) {
+		dateCharge(outcome)
+		q.noteRefund(transport.ID{})
+	})
+	return store.Verdict{Allowed: true, Degraded: true}
+}
