@@ -30,6 +30,9 @@ data:
         # Your site takes the place of this server.
         server {
             listen 127.0.0.1:3000;
+            set_real_ip_from 127.0.0.1;
+            real_ip_header X-Forwarded-For;
+            absolute_redirect off;
             return 200 "Hello\n";
         }
 
@@ -38,15 +41,28 @@ data:
             keepalive 32;
         }
 
-        map $http_upgrade $connection_upgrade {  # for WebSockets
-            default upgrade;
-            ""      close;
-        }
+        map $http_upgrade           $shoal_connection { "" close; default upgrade; }
+        map $http_host              $shoal_port       { ~(:\d+)$ $1; }
+        map $http_x_forwarded_proto $shoal_proto      { "" $scheme; default $http_x_forwarded_proto; }
 
         server {
             listen 8080;
-            satisfy all;             # or an inherited "satisfy any" would skip the limit
-            client_max_body_size 0;  # your site decides
+            satisfy all;  # or an inherited "satisfy any" would skip the limit
+            add_header Retry-After $shoal_retry_after always;
+
+            # Your site decides about sizes, times and errors. Nothing is stored here.
+            client_max_body_size 0;
+            large_client_header_buffers 4 32k;
+            underscores_in_headers on;
+            proxy_request_buffering off;
+            proxy_buffering off;
+            proxy_buffer_size 32k;
+            proxy_buffers 4 32k;
+            proxy_busy_buffers_size 64k;
+            proxy_read_timeout 1d;
+            proxy_send_timeout 1d;
+            proxy_intercept_errors off;
+            proxy_http_version 1.1;
 
             location / {
                 auth_request /_shoal;
@@ -54,25 +70,23 @@ data:
                 auth_request_set $shoal_retry_after $upstream_http_retry_after;
                 error_page 500 = @limited;
                 proxy_pass http://127.0.0.1:3000;
-                proxy_http_version 1.1;
+                proxy_pass_header Server;
                 proxy_set_header Upgrade $http_upgrade;
-                proxy_set_header Connection $connection_upgrade;
-                proxy_set_header Host $host;
-                proxy_set_header X-Forwarded-For $remote_addr;
-                proxy_set_header X-Forwarded-Proto $scheme;
+                proxy_set_header Connection $shoal_connection;
+                proxy_set_header Host $host$shoal_port;
+                proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+                proxy_set_header X-Forwarded-Proto $shoal_proto;
             }
             location @limited {
-                add_header Retry-After $shoal_retry_after always;
                 if ($shoal_status = 429) { return 429; }
                 return 503;
             }
             location = /_shoal {
                 internal;
                 proxy_pass http://shoal/auth/api;
-                proxy_connect_timeout 1s;
-                proxy_read_timeout 1s;
+                proxy_connect_timeout 15s;
+                proxy_read_timeout 15s;
                 proxy_next_upstream off;                        # or a request could be charged twice
-                proxy_http_version 1.1;
                 proxy_method HEAD;                              # or each denial would close its connection
                 proxy_pass_request_body off;
                 proxy_set_header Connection "";
@@ -174,10 +188,11 @@ spec:
           readinessProbe: # the pod gets no requests before its sidecar decides
             httpGet: {path: /readyz, port: ops}
             periodSeconds: 1
+            timeoutSeconds: 15 # an overloaded sidecar is slow, but still decides
           livenessProbe:
             httpGet: {path: /healthz, port: ops}
             initialDelaySeconds: 5
-            timeoutSeconds: 5
+            timeoutSeconds: 15
           resources:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {memory: 256Mi}

@@ -144,7 +144,8 @@ type api struct {
 	node        *cluster.Node
 	address     string
 	connections atomic.Int64 // that it has accepted
-	isFrozen    atomic.Bool  // it answers nothing
+	server      *httptest.Server
+	trouble     atomic.Value // a func() that runs before each answer
 }
 
 func startAPI(t *testing.T, rules ...*bucket.Rule) *api {
@@ -156,8 +157,8 @@ func startAPI(t *testing.T, rules ...*bucket.Rule) *api {
 	must(t, err)
 	a := &api{node: node}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if a.isFrozen.Load() {
-			<-t.Context().Done()
+		if trouble, ok := a.trouble.Load().(func()); ok {
+			trouble()
 		}
 		handler.ServeHTTP(w, r)
 	}))
@@ -168,23 +169,15 @@ func startAPI(t *testing.T, rules ...*bucket.Rule) *api {
 	}
 	server.Start()
 	t.Cleanup(server.Close)
-	a.address = server.Listener.Addr().String()
+	a.server, a.address = server, server.Listener.Addr().String()
 	return a
 }
 
-// checkConnections checks that a caller has kept its connections so far, and that the caller gives up
-// when the API freezes. Without a timeout it would wait for 30 s or longer.
-func (a *api) checkConnections(t *testing.T, url string) {
+// checkConnections checks that a caller has kept its connections so far.
+func (a *api) checkConnections(t *testing.T) {
 	t.Helper()
 	if n := a.connections.Load(); n > 5 {
 		t.Errorf("%d connections", n)
-	}
-	a.isFrozen.Store(true)
-	began := time.Now()
-	status := do(t, "GET", url, "")
-	t.Logf("%d after %v without an answer", status, time.Since(began))
-	if status < 500 || time.Since(began) > 15*time.Second {
-		t.Error("want an error after a second")
 	}
 }
 

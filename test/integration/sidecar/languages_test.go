@@ -132,7 +132,7 @@ func TestExamplesWaitInAQueue(t *testing.T) {
 			if got := count(10, func(int) int { return do(t, "GET", url, "") }); got != "map[200:10]" || time.Since(began) < 9*turn {
 				t.Errorf("%s after %v", got, time.Since(began))
 			}
-			a.checkConnections(t, url)
+			a.checkConnections(t)
 		})
 	}
 }

@@ -4,7 +4,6 @@ package sidecar
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -28,16 +27,21 @@ type proxy struct {
 var proxies = []proxy{{"nginx", nginx}, {"Caddy", caddy}, {"Traefik", traefik}}
 
 func nginx(t *testing.T, dir string, hasLogin bool, fill func(string, int) string) []string {
+	config := fill("nginx", 0)
+	if hasLogin {
+		config += fill("nginx", 1)
+	}
+	return nginxCommand(t, dir, config)
+}
+
+// nginxCommand takes the content of the block http.
+func nginxCommand(t *testing.T, dir, servers string) []string {
 	// Only root can choose a user, and nginx then insists on one that exists.
 	config := "user root;\ndaemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += kind + "_temp_path " + dir + ";\n"
 	}
-	config += fill("nginx", 0)
-	if hasLogin {
-		config += fill("nginx", 1)
-	}
-	return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config+"}\n")}
+	return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config+servers+"}\n")}
 }
 
 func caddy(t *testing.T, dir string, hasLogin bool, fill func(string, int) string) []string {
@@ -45,36 +49,58 @@ func caddy(t *testing.T, dir string, hasLogin bool, fill func(string, int) strin
 	if hasLogin {
 		config = config[:strings.Index(config, "http://")] + fill("caddyfile", 1)
 	}
+	return caddyCommand(t, dir, config)
+}
+
+// caddyCommand takes a Caddyfile that begins with global options.
+func caddyCommand(t *testing.T, dir, config string) []string {
 	config = strings.Replace(config, "http://127.0.0.1:", "http://shop.example:", 1)
 	config = strings.Replace(config, "{\n", "{\n\tadmin off\n\tdefault_bind 127.0.0.1\n", 1)
 	return []string{"caddy", "run", "--config", write(t, dir, "Caddyfile", config)}
 }
 
 func traefik(t *testing.T, dir string, hasLogin bool, fill func(string, int) string) []string {
-	dynamic, routes := t.TempDir(), fill("yaml", 1)
 	if hasLogin {
-		routes = strings.Replace(routes, "[limit]", "[limit, login]", 1)
-		write(t, dynamic, "login.yaml", fill("yaml", 2))
+		return traefikCommand(t, dir, strings.Replace(fill("yaml", 0), "[limit]", "[limit, login]", 1), fill("yaml", 1))
 	}
-	write(t, dynamic, "routes.yaml", routes)
-	static := fill("yaml", 0) + "global: {checkNewVersion: false}\nproviders: {file: {directory: " + dynamic + "}}\n"
-	return []string{"traefik", "--configfile", write(t, dir, "traefik.yaml", static)}
+	return traefikCommand(t, dir, fill("yaml", 0))
+}
+
+// traefikCommand takes the files of the dynamic configuration.
+func traefikCommand(t *testing.T, dir string, files ...string) []string {
+	for i, text := range files {
+		write(t, dir, fmt.Sprint(i, ".yaml"), text)
+	}
+	return []string{
+		"traefik", "--entrypoints.web.address=127.0.0.1:8080", "--global.checknewversion=false",
+		"--providers.file.directory=" + dir, "--providers.file.watch=false",
+	}
 }
 
 // start starts the proxy, and returns its URL. replacements are pairs of old and new text for the snippets.
 func (p proxy) start(t *testing.T, hasLogin bool, replacements ...string) (url string) {
 	t.Helper()
-	dir, addresses := t.TempDir(), program.FreeAddresses(t, 2)
+	return startProxy(t, replacements, func(dir string, replace func(string) string) []string {
+		return p.command(t, dir, hasLogin, func(language string, place int) string {
+			return replace(snippet(t, "proxies.md", language, place))
+		})
+	})
+}
+
+// startProxy runs a command. replace turns the addresses and files of the docs into those of the test.
+func startProxy(t *testing.T, replacements []string, command func(dir string, replace func(string) string) []string) (url string) {
+	t.Helper()
+	dir, address := t.TempDir(), program.FreeAddress(t)
 	users := write(t, dir, "htpasswd", "ann:{SHA}0nofEXcSAJSXFLGvmfBIpBb11vQ=\n") // the password is "right"
-	replacer := strings.NewReplacer(append(replacements, "127.0.0.1:8080", addresses[0], "127.0.0.1:7479", addresses[1],
-		"/etc/nginx/htpasswd", users, "/etc/traefik/htpasswd", users)...)
-	fill := func(language string, place int) string {
-		return replacer.Replace(snippet(t, "proxies.md", language, place))
+	replacer := strings.NewReplacer(append(replacements, "127.0.0.1:8080", address, "/etc/nginx/htpasswd", users, "/etc/traefik/htpasswd", users)...)
+	args := command(dir, replacer.Replace)
+	for i, arg := range args {
+		args[i] = replacer.Replace(arg)
 	}
 	env := []string{"XDG_CONFIG_HOME=" + dir, "XDG_DATA_HOME=" + dir, "PASSWORD_HASH=$2a$04$kq10UA/5fw0Uzx4xRr6pFeJUUTq9Ew63ESohNpyLMGv61KYNyFd0i"}
-	start(t, dir, env, p.command(t, dir, hasLogin, fill)...)
-	program.AwaitPort(t, addresses[0])
-	return "http://" + addresses[0] + "/"
+	start(t, dir, env, args...)
+	program.AwaitPort(t, address)
+	return "http://" + address + "/"
 }
 
 // ask sends a request. Traefik listens before it has loaded its routes, and answers with a plain 404 until then.
@@ -151,42 +177,6 @@ func startAlone(t *testing.T, shoal, rule string) string {
 	return api
 }
 
-// statusOf sends a request with pairs of header names and values.
-func statusOf(t *testing.T, method, url, body string, header ...string) int {
-	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
-	must(t, err)
-	r.Host = "shop.example"
-	for pair := range slices.Chunk(header, 2) {
-		r.Header.Set(pair[0], pair[1])
-	}
-	response, err := http.DefaultClient.Do(r)
-	must(t, err)
-	response.Body.Close()
-	return response.StatusCode
-}
-
-func TestProxiesPassUploadsAndWebSockets(t *testing.T) {
-	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		io.Copy(io.Discard, r.Body)
-		if r.Header.Get("Upgrade") == "websocket" {
-			w.WriteHeader(http.StatusAccepted)
-		}
-	}))
-	defer app.Close()
-	sidecar := startAlone(t, buildSidecar(t), "100/hour")
-	for _, p := range proxies {
-		url := p.start(t, false, "127.0.0.1:7480", sidecar, "127.0.0.1:3000", app.Listener.Addr().String())
-		ask(t, "GET", url, "")
-		if status := statusOf(t, "POST", url, strings.Repeat("x", 2<<20)); status != http.StatusOK {
-			t.Errorf("%s: status %d for an upload", p.name, status)
-		}
-		if status := statusOf(t, "GET", url, "", "Connection", "Upgrade", "Upgrade", "websocket"); status != http.StatusAccepted {
-			t.Errorf("%s: status %d for an upgrade", p.name, status)
-		}
-	}
-}
-
 // A client that names X-Forwarded-For in Connection doesn't get the bucket of the load balancer, which is this test.
 func TestCaddyBehindALoadBalancer(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -195,9 +185,9 @@ func TestCaddyBehindALoadBalancer(t *testing.T) {
 	url := proxy{"Caddy", caddy}.start(t, false, "127.0.0.1:7480", startAlone(t, buildSidecar(t), "1/hour"), "127.0.0.1:3000", app.Listener.Addr().String(),
 		order, order+"\nservers {\ntrusted_proxies static 127.0.0.1/32\ntrusted_proxies_strict\n}")
 	got := []int{
-		statusOf(t, "GET", url, "", "X-Forwarded-For", "203.0.113.1"),
-		statusOf(t, "GET", url, "", "X-Forwarded-For", "198.51.100.9, 203.0.113.1", "Connection", "X-Forwarded-For"),
-		statusOf(t, "GET", url, "", "X-Forwarded-For", "203.0.113.2"),
+		do(t, "GET", url, "", "X-Forwarded-For", "203.0.113.1"),
+		do(t, "GET", url, "", "X-Forwarded-For", "198.51.100.9, 203.0.113.1", "Connection", "X-Forwarded-For"),
+		do(t, "GET", url, "", "X-Forwarded-For", "203.0.113.2"),
 	}
 	if want := []int{200, 429, 200}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

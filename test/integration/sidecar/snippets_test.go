@@ -56,7 +56,7 @@ func TestSitesWithALogin(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			s := startSite(t, p, true)
 			s.checkLogin(t)
-			s.checkConnections(t, s.url)
+			s.checkConnections(t)
 		})
 	}
 }
@@ -70,7 +70,7 @@ func TestOtherLogins(t *testing.T) {
 	t.Run("nginx with satisfy any", func(t *testing.T) {
 		// The client of the test has the address of the first server, so that one tells the second another.
 		s := startSite(t, proxies[0], true, basic, basic+"satisfy any; allow 127.0.0.1; deny all;",
-			"X-Forwarded-For $remote_addr;\n", "X-Forwarded-For 203.0.113.7;\n")
+			"$proxy_add_x_forwarded_for", "203.0.113.7")
 		s.checkLogin(t)
 	})
 	t.Run("Caddy without route", func(t *testing.T) {
