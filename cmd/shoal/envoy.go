@@ -15,7 +15,7 @@ import (
 
 // envoyServer returns the server for Envoy's protocol, and adds its metrics to registry.
 func envoyServer(node *cluster.Node, file *rules.File, o options, registry *prometheus.Registry, log *slog.Logger) (server, error) {
-	service, err := envoyrls.New(node, envoyrls.Rules(file.Set), envoyrls.Options{HitsInAdvance: o.hitsInAdvance, Log: log})
+	service, err := envoyrls.New(node, envoyrls.Rules(file.Set), envoyrls.Options{Log: log})
 	if err != nil {
 		return server{}, err
 	}

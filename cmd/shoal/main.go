@@ -69,7 +69,7 @@ type options struct {
 	rules                     string
 	listen, operations, envoy string
 	token, adminPassword      credential.Secret
-	noToken, hitsInAdvance    bool
+	noToken                   bool
 	hosts                     []string
 	hops                      int
 }
@@ -86,7 +86,6 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	flags.StringVar(&o.listen, "listen", "127.0.0.1:7480", "the `address` of the HTTP API")
 	flags.StringVar(&o.operations, "ops", "127.0.0.1:7481", "the `address` of /healthz, /readyz, /metrics and /admin/")
 	flags.StringVar(&o.envoy, "envoy", "", "the `address` of Envoy's rate limit service, which has no token; off by default")
-	flags.BoolVar(&o.hitsInAdvance, "envoy-hits-in-advance", false, "Envoy reports no costs after the response, so never charge the hits_addend of a denied descriptor")
 	flags.BoolVar(&o.noToken, "no-token", false, "let every program that can reach the HTTP API call it, but no web page")
 	flags.Func("host", "with -no-token, a `name` by which callers reach the HTTP API, besides localhost and IP addresses; may be repeated", func(name string) error {
 		o.hosts = append(o.hosts, name)
@@ -130,9 +129,6 @@ func (o options) check() error {
 	}
 	if !o.noToken && len(o.hosts) > 0 {
 		errs = append(errs, errors.New("-host has no effect without -no-token; leave it out"))
-	}
-	if o.hitsInAdvance && o.envoy == "" {
-		errs = append(errs, errors.New("-envoy-hits-in-advance has no effect without -envoy; leave it out"))
 	}
 	if o.listen == "" || o.operations == "" { // the empty address would mean all interfaces
 		errs = append(errs, errors.New("-listen or -ops is empty; give an address such as 127.0.0.1:7480"))

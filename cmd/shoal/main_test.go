@@ -104,6 +104,24 @@ func askEnvoy(t *testing.T, address string) {
 	}
 }
 
+// A file that is shared with Go services may have rules that the sidecar can't enforce.
+func TestWhatCheckAcceptsStarts(t *testing.T) {
+	path := write(t, "rules: {exports/csv: 2 concurrent, edge/user: 1/second leaky, edge/path=/login: 5/minute}")
+	if err := run(t.Context(), []string{"check", path}, io.Discard, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	log, ended := new(output), make(chan error, 1)
+	args := []string{"-no-token", "-rules", path, "-listen", "127.0.0.1:0", "-ops", "127.0.0.1:0", "-envoy", "127.0.0.1:0"}
+	go func() { ended <- run(ctx, args, io.Discard, log) }()
+	log.address(t, "envoy")
+	stop()
+	if err := <-ended; err != nil || strings.Count(log.String(), "doesn't work as it is written") != 3 {
+		t.Errorf("%v; want a warning for each rule in:\n%s", err, log)
+	}
+}
+
 // One process serves everything, and Envoy shares its buckets with the JSON API.
 func TestSidecar(t *testing.T) {
 	t.Setenv("SHOAL_API_TOKEN", secret+"\n")
@@ -226,8 +244,6 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {"192.0.2.1:80": mode off}}}`)}, `has the key "192.0.2.1"`, ""},
 		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {Bearer abc: mode off}}}`)}, `has the key "abc"`, ""},
 		{[]string{"check", write(t, "rules: {edge/path=/login: 5/minute}")}, "warning: it can never match", ""},
-		{[]string{"-no-token", "-envoy", "127.0.0.1:0", "-rules", write(t, "rules: {edge/user: 1/second leaky}")}, "", "leave out leaky"},
-		{[]string{"-rules", good, "-envoy-hits-in-advance"}, "", "has no effect without -envoy"},
 		{[]string{"check", write(t, "rules: {api: 2/second leaky burst 9}")}, "for up to 5 s", ""},
 		{[]string{"check", good, bad}, "api: ", "rules.yaml:2:"},
 		{[]string{"check", "missing.yaml"}, "", "missing.yaml"},

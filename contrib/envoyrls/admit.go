@@ -72,7 +72,7 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 		p := &parts[i]
 		switch {
 		case p.Rule == nil:
-		case isConcurrent(p.Rule): // it has come with a change of the rules
+		case isConcurrent(p.Rule):
 			p.err = cluster.ErrNotRateLimit
 		default:
 			limited = append(limited, p)

@@ -32,17 +32,17 @@
 //
 // With [Rules], the decisions are those of package httpmw. A denied request costs nothing, and gets Retry-After. A
 // rule in the mode shadow adds nothing to the response. A descriptor's own hits_addend above 1 is a cost that has
-// arisen, and is charged in any case, with a debt if necessary; see Options.HitsInAdvance.
+// arisen, and is charged in any case, with a debt if necessary, unless the descriptor has the
+// entry ("shoal_cost", "in_advance").
 //
 // With a [Config], they are those of envoyproxy/ratelimit. All descriptors of a denied request are charged, and one
 // that costs more than is left uses up the rest; see Options.RefundDenied.
 //
 // # Envoy's deadline
 //
-// Set the filter's timeout above four times the node's RequestTimeout (250 ms by default), for example to 1.1s. The
-// rule's failure policy decides only after the owner and the standby of a key have been silent for
-// RequestTimeout, and several descriptors take up to four steps. With a shorter timeout, such as Envoy's default
-// of 20 ms, a request can end in DeadlineExceeded before that, and then Envoy's failure_mode_deny decides.
+// Set the filter's timeout to 15s. A decision usually takes a millisecond, but up to 10 s on a
+// replica that lacks CPU. If Envoy gives up earlier, as with its default of 20 ms, its
+// failure_mode_deny decides, and by default an overload then switches the limit off.
 //
 // # Errors
 //
@@ -102,10 +102,6 @@ type Match struct {
 
 // Options configures a Service. The zero value has useful defaults.
 type Options struct {
-	// HitsInAdvance is for [Rules], if Envoy knows all costs before the request. A descriptor's own hits_addend is
-	// then charged only if the request passes. Default: a hits_addend above 1 may come after the response
-	// (apply_on_stream_done), which the protocol doesn't tell, so it is always charged.
-	HitsInAdvance bool
 	// RefundDenied is for a [Config]. It doesn't charge a denied request to those of its descriptors that are within their
 	// limits, like STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT of envoyproxy/ratelimit. Then a client that is
 	// over its own limit can't use up a limit that it shares with others. Leave it off if Envoy reports
@@ -141,8 +137,8 @@ type Service struct {
 	reported                         atomic.Pointer[ruleIndex] // its problems are in the log
 }
 
-// New returns a Service. The error names everything that is missing or wrong, also the rules that
-// Envoy can't enforce.
+// New returns a Service. The error names everything that is missing or wrong. Rules that
+// Envoy can't enforce are a warning in the log, as after a change of the file; see [Check].
 func New(limiter bucket.Limiter, source Source, options Options) (*Service, error) {
 	var errs []error
 	if limiter == nil {
@@ -150,9 +146,6 @@ func New(limiter bucket.Limiter, source Source, options Options) (*Service, erro
 	}
 	if source == nil {
 		errs = append(errs, errors.New("the source is nil; give Rules or a Config"))
-	}
-	if file, ok := source.(*ruleSource); ok {
-		errs = append(errs, file.current().refusals())
 	}
 	if _, err := bucket.NewRule("override", []bucket.Limit{window(1, units[0].per)}, options.Override...); err != nil {
 		errs = append(errs, fmt.Errorf("field Override: %w", err))

@@ -50,7 +50,7 @@ func (s *Service) parts(ctx context.Context, request *rls.RateLimitRequest) ([]p
 	parts := make([]part, len(request.Descriptors))
 	for i, d := range request.Descriptors {
 		tokens := cost(request, d)
-		parts[i] = part{Match: s.match(ctx, source, request.Domain, d), tokens: tokens, timing: s.timing(d, tokens)}
+		parts[i] = part{Match: s.match(ctx, source, request.Domain, d), tokens: tokens, timing: s.timing(ctx, d, tokens)}
 	}
 	replace(parts)
 	return parts, nil
@@ -70,8 +70,8 @@ func cost(request *rls.RateLimitRequest, d *common.RateLimitDescriptor) int64 {
 
 // timing says when the cost of a descriptor arises. The protocol doesn't tell whether Envoy asks before a request
 // or reports after it. But only a descriptor's own hits_addend can be taken from the response.
-func (s *Service) timing(d *common.RateLimitDescriptor, tokens int64) middleware.Timing {
-	isReported := d.GetHitsAddend() != nil && !s.options.HitsInAdvance
+func (s *Service) timing(ctx context.Context, d *common.RateLimitDescriptor, tokens int64) middleware.Timing {
+	isReported := d.GetHitsAddend() != nil && !s.isKnownInAdvance(ctx, d)
 	switch {
 	case tokens == 0:
 		return middleware.Later
@@ -79,6 +79,20 @@ func (s *Service) timing(d *common.RateLimitDescriptor, tokens int64) middleware
 		return middleware.Arisen
 	}
 	return middleware.InAdvance
+}
+
+// isKnownInAdvance reports whether a descriptor marks its cost as known before the request.
+func (s *Service) isKnownInAdvance(ctx context.Context, d *common.RateLimitDescriptor) bool {
+	for _, e := range d.GetEntries() {
+		if e.GetKey() != costKey {
+			continue
+		}
+		if e.GetValue() == inAdvance {
+			return true
+		}
+		s.shared.Report(ctx, "the entry "+costKey+" has an unknown value, and no effect; write "+inAdvance, "")
+	}
+	return false
 }
 
 // match returns the rule for a valid limit in the descriptor, or else the rule of the source.
@@ -90,7 +104,7 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 	}
 	entries := d.GetEntries()
 	if !m.isOfConfig {
-		entries = withoutPlan(entries)
+		entries = withoutMarkers(entries)
 	}
 	if rule := s.ownRule(domain, entries, d.GetLimit(), m); rule != nil {
 		return Match{Rule: rule, Key: keyOfAll(entries, m.isOfConfig), isOfConfig: m.isOfConfig}

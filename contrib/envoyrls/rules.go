@@ -41,13 +41,24 @@ import (
 // An entry with the key shoal_plan, at any place, chooses a plan of the matching rule, such as edge/tenant@gold.
 // For an unknown plan the rule itself applies.
 //
-// Envoy can't wait in a queue, and doesn't tell when a request ends. So [New] refuses leaky buckets and
-// concurrency limits; see [Check]. If one comes with a later change, the log warns. A request that would have to
-// wait is then over the limit, and one under a concurrency limit gets an error.
+// The entry ("shoal_cost", "in_advance"), at any place, says that the descriptor's hits_addend is
+// known before the request. It is then charged only if the request passes.
+//
+// Envoy can't wait in a queue, and doesn't tell when a request ends. So a request that would have to
+// wait is over the limit, and one under a concurrency limit gets an error. The log warns of such
+// rules; see [Check].
 func Rules(set func() *rules.Set) Source { return &ruleSource{set: set} }
 
-// planKey is the key of the entry that chooses a plan.
-const planKey = "shoal_plan"
+// Markers are entries that take no part in the search for a rule.
+const (
+	planKey   = "shoal_plan" // its value is the plan
+	costKey   = "shoal_cost" // its value is inAdvance
+	inAdvance = "in_advance"
+)
+
+func isMarker(e *common.RateLimitDescriptor_Entry) bool {
+	return e.GetKey() == planKey || e.GetKey() == costKey
+}
 
 type ruleSource struct {
 	set   func() *rules.Set
@@ -76,21 +87,22 @@ func (s *ruleSource) Find(domain string, entries []*common.RateLimitDescriptor_E
 	return m, known
 }
 
-// canonicalEntries returns the entries with canonical values, and without the one for the plan.
+// canonicalEntries returns the entries with canonical values, and without the markers.
 func canonicalEntries(entries []*common.RateLimitDescriptor_Entry) (rest []*common.RateLimitDescriptor_Entry, plan string) {
 	for _, e := range entries {
 		if e.GetKey() == planKey {
 			plan = e.GetValue()
-		} else {
+		}
+		if !isMarker(e) {
 			rest = append(rest, &common.RateLimitDescriptor_Entry{Key: e.GetKey(), Value: canonical(e.GetKey(), e.GetValue())})
 		}
 	}
 	return rest, plan
 }
 
-// withoutPlan returns a copy of the entries without the one for the plan.
-func withoutPlan(entries []*common.RateLimitDescriptor_Entry) []*common.RateLimitDescriptor_Entry {
-	return slices.DeleteFunc(slices.Clone(entries), func(e *common.RateLimitDescriptor_Entry) bool { return e.GetKey() == planKey })
+// withoutMarkers returns a copy of the entries without the markers.
+func withoutMarkers(entries []*common.RateLimitDescriptor_Entry) []*common.RateLimitDescriptor_Entry {
+	return slices.DeleteFunc(slices.Clone(entries), isMarker)
 }
 
 // current returns the index of the current rules.

@@ -12,11 +12,8 @@ import (
 )
 
 // Check returns what is wrong with the rules for Envoy, by their full names: a rule can never match a descriptor, or
-// [New] refuses it. Each error names the remedy. Check ignores rules without a "/" in their names.
+// Envoy can't enforce it. Each error names the remedy. Check ignores rules without a "/" in their names.
 func Check(set *rules.Set) map[string]error { return newRuleIndex(set).problems }
-
-// errRefused is wrapped by the problems for which New returns an error.
-var errRefused = errors.New("the service for Envoy refuses it")
 
 func neverMatches(format string, args ...any) error {
 	return fmt.Errorf("it can never match: "+format, args...)
@@ -27,9 +24,9 @@ func checkLimits(rule *bucket.Rule) error {
 	isLeaky := func(l bucket.Limit) bool { return l.Algorithm == bucket.LeakyBucket }
 	switch {
 	case isConcurrent(rule):
-		return fmt.Errorf("%w, because it never learns when a request ends; use a rate", errRefused)
+		return errors.New("its descriptors get an error, because Envoy doesn't tell when a request ends; use a rate")
 	case slices.ContainsFunc(rule.Limits(), isLeaky):
-		return fmt.Errorf("%w, because Envoy doesn't wait in a queue; leave out leaky", errRefused)
+		return errors.New("a request that would have to wait is denied, because Envoy has no queue; leave out leaky")
 	}
 	return nil
 }
@@ -49,6 +46,8 @@ func checkLevel(key, value string, hasValue bool) error {
 		return neverMatches("a key is empty; write a slash in a value as %%2F")
 	case key == planKey:
 		return neverMatches("the entry %s chooses a plan; write @ and the plan at the end of the name", planKey)
+	case key == costKey:
+		return neverMatches("the entry %s only marks a cost; leave it out of the name", costKey)
 	case strings.Contains(key, "*") || strings.Contains(value, "*"):
 		return neverMatches("* is no wildcard in a rules file; write the key %q without a value", key)
 	case !hasValue:
@@ -67,15 +66,4 @@ func checkLevel(key, value string, hasValue bool) error {
 func isClient(value string) bool {
 	_, ok := clientaddr.Default().KeyOfText(value)
 	return ok
-}
-
-// refusals joins the problems for which New returns an error.
-func (x *ruleIndex) refusals() error {
-	var errs []error
-	for _, name := range x.set.Names() {
-		if err := x.problems[name]; errors.Is(err, errRefused) {
-			errs = append(errs, fmt.Errorf("rule %q: %w", name, err))
-		}
-	}
-	return errors.Join(errs...)
 }

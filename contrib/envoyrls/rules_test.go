@@ -130,12 +130,10 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// A change of the file can bring rules that New refuses. They let no request pass early, and hide no denial.
-func TestRefusedRulesAfterAChange(t *testing.T) {
+// Rules that Envoy can't enforce let no request pass early, and hide no denial.
+func TestQueuesAndConcurrencyLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		set := parse(t, "rules: {d/none: 0/day}")
-		s := service(t, newNode(t), envoyrls.Rules(func() *rules.Set { return set }), envoyrls.Options{})
-		set = parse(t, "rules: {d/none: 0/day, d/queue: 1/minute leaky burst 20, d/slots: 1 concurrent}")
+		s := service(t, newNode(t), ruleSource(t, "rules: {d/none: 0/day, d/queue: 1/minute leaky burst 20, d/slots: 1 concurrent}"), envoyrls.Options{})
 		for range 2 {
 			expect(t, s, request("d", "queue=a"), "OK: OK 19")
 			for range 5 {
@@ -167,9 +165,9 @@ func TestWhenHitsArise(t *testing.T) {
 		expect(t, s, withHits(6, request("d", "log=1")), denied) // uses up the rest
 		expect(t, s, withHits(0, request("d", "log=1")), denied)
 
-		s = service(t, newNode(t), source, envoyrls.Options{HitsInAdvance: true})
-		expect(t, s, withHits(11, request("d", "a=1")), "OVER_LIMIT: OVER_LIMIT 10")
-		expect(t, s, withHits(10, request("d", "a=1")), "OK: OK 0")
+		expect(t, s, withHits(11, request("d", "a=2 shoal_cost=in_advance")), "OVER_LIMIT: OVER_LIMIT 10")
+		expect(t, s, withHits(4, request("d", "shoal_cost=in_advance a=2")), "OK: OK 6")
+		expect(t, s, withHits(7, request("d", "a=2 shoal_cost=mistyped")), denied) // is charged
 	})
 }
 

@@ -30,7 +30,7 @@ func (s *Service) reportDomain(ctx context.Context, domain string) {
 // and clients choose them.
 func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
-	entries := withoutPlan(d.GetEntries())
+	entries := withoutMarkers(d.GetEntries())
 	s.shared.Report(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with the mode off", bounded.Text(nameOfKeys(domain, entries)))
 }
 

@@ -226,11 +226,14 @@ func viaJSON(w *world, r request, serve func()) (answer, error) {
 
 // envoy returns the request with its descriptors. hits is their own hits_addend, or nil.
 func (r request) envoy(hits *wrapperspb.UInt64Value) *rls.RateLimitRequest {
-	e := &rls.RateLimitRequest{Domain: domain, HitsAddend: uint32(r.cost)}
+	e := &rls.RateLimitRequest{Domain: domain}
 	for _, c := range r.charges {
 		entries := []*common.RateLimitDescriptor_Entry{{Key: c.by, Value: c.value}}
 		if c.plan != "" {
 			entries = append(entries, &common.RateLimitDescriptor_Entry{Key: "shoal_plan", Value: c.plan})
+		}
+		if r.cost > 0 {
+			entries = append(entries, &common.RateLimitDescriptor_Entry{Key: "shoal_cost", Value: "in_advance"})
 		}
 		e.Descriptors = append(e.Descriptors, &common.RateLimitDescriptor{Entries: entries, HitsAddend: hits})
 	}
@@ -238,13 +241,16 @@ func (r request) envoy(hits *wrapperspb.UInt64Value) *rls.RateLimitRequest {
 }
 
 func viaEnvoy(w *world, r request, serve func()) (answer, error) {
+	for _, problem := range envoyrls.Check(w.rules) {
+		return answer{}, problem
+	}
 	service, err := envoyrls.New(w.node, envoyrls.Rules(func() *rules.Set { return w.rules }), envoyrls.Options{})
 	if err != nil {
 		return answer{}, err
 	}
 	var hits *wrapperspb.UInt64Value
-	if r.costAfterwards > 0 {
-		hits = wrapperspb.UInt64(0)
+	if r.cost > 0 || r.costAfterwards > 0 {
+		hits = wrapperspb.UInt64(uint64(r.cost))
 	}
 	response, err := service.ShouldRateLimit(w.Context(), r.envoy(hits))
 	if err != nil {
