@@ -6,7 +6,8 @@
 //
 // An override never changes, except that it can be ended early. So two tables merge by their union, in any order and
 // any number of times, as in a two-phase set (Shapiro and others, Conflict-free Replicated Data Types, 2011). An
-// override that was ended early stays in the table until its original end, so that no old table brings it back.
+// override that was ended early stays in the table until its original end, so that no old table brings it back,
+// or until 1,000 others were ended after it.
 package overrides
 
 import (
@@ -31,16 +32,15 @@ import (
 
 // The bounds of a table.
 const (
-	Room        = 1000 // overrides before their original end
-	switchRoom  = 1000 // further ones for all rules
-	historyRoom = 1000 // overrides after their original end
+	Room        = 1000 // overrides in force, of each scope
+	historyRoom = 1000 // overrides that have ended
 	historyTime = 7 * 24 * time.Hour
 	maxBytes    = 2048 // of one override
 )
 
 // Errors of a Table.
 var (
-	ErrFull    = errors.New("cluster: there are 1,000 overrides, counting those that were ended early; wait until some reach their end, and put lasting exceptions into the rules file")
+	ErrFull    = errors.New("cluster: 1,000 such overrides are in force; end some, and put lasting exceptions into the rules file")
 	ErrUnknown = errors.New("cluster: no override has this ID")
 )
 
@@ -65,7 +65,28 @@ type Entry struct {
 // IsInForce reports whether the override has not ended.
 func (e Entry) IsInForce() bool { return !e.HasExpired && e.Ended == 0 }
 
-func (e Entry) isForAllRules() bool { return len(e.Rule) == 0 }
+// scope says what an override is for. Each scope has its own room, so that the overrides of
+// customers can't keep an operator from switching a rule.
+type scope int
+
+const (
+	oneKey scope = iota
+	oneRule
+	allRules // each replaces the last, so there is always room
+)
+
+func (e Entry) scope() scope {
+	switch {
+	case len(e.Key) > 0:
+		return oneKey
+	case len(e.Rule) > 0:
+		return oneRule
+	}
+	return allRules
+}
+
+// holds reports whether an entry takes room in the scope.
+func (s scope) holds(e Entry) bool { return e.IsInForce() && e.scope() == s }
 
 // Table is the table of one replica. All methods are safe for concurrent use.
 type Table struct {
@@ -89,7 +110,7 @@ func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (i
 	defer t.mu.Unlock()
 	t.tidy()
 	added := Entry{Override: o}
-	if takesRoom(added) && t.count(takesRoom) >= Room {
+	if t.count(added.scope().holds) >= Room {
 		return 0, ErrFull
 	}
 	o.Id, o.Made = rand.Uint64(), t.config.Wall().UnixNano()
@@ -216,8 +237,6 @@ func (t *Table) publish() {
 	t.config.Changed(inForce)
 }
 
-func takesRoom(e Entry) bool { return !e.HasExpired && !e.isForAllRules() }
-
 // tidy notes which overrides have expired, and keeps the table within its bounds. All replicas drop the same ones.
 // t.mu is held.
 func (t *Table) tidy() {
@@ -236,29 +255,32 @@ func (t *Table) tidy() {
 			delete(t.entries, id)
 		}
 	}
-	t.keepLast(historyRoom, func(e Entry) bool { return e.HasExpired })
-	dropped := t.keepLast(switchRoom, func(e Entry) bool { return !e.HasExpired && e.isForAllRules() })
-	if dropped += t.keepLast(Room, takesRoom); dropped > 0 {
-		t.config.Log.Warn("the replicas together have more than 1,000 overrides, so those that end first are dropped", "dropped", dropped)
+	t.keepLast(historyRoom, func(e Entry) bool { return !e.IsInForce() })
+	for _, s := range []scope{oneKey, oneRule, allRules} {
+		if dropped := t.keepLast(Room, s.holds); dropped > 0 {
+			t.config.Log.Warn("the replicas together have more than 1,000 overrides, so those that end first are dropped", "dropped", dropped)
+		}
 	}
 	if hasExpired {
 		t.publish()
 	}
 }
 
-// keepLast drops those of some entries that end first, so that n remain. A kill switch in force is dropped last.
+// keepLast drops those of some entries that end first, so that n remain. Expired ones go
+// before all others, because no old table can bring them back.
 func (t *Table) keepLast(n int, isChosen func(Entry) bool) (dropped int) {
 	if t.count(isChosen) <= n {
 		return 0
 	}
 	rank := func(e Entry) int {
-		if e.isForAllRules() && e.IsInForce() {
-			return 1
+		if e.HasExpired {
+			return 0
 		}
-		return 0
+		return 1
 	}
+	end := func(e Entry) int64 { return cmp.Or(e.Ended, e.Until) }
 	some := t.sorted(isChosen)
-	slices.SortStableFunc(some, func(a, b Entry) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Until, b.Until)) })
+	slices.SortStableFunc(some, func(a, b Entry) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(end(a), end(b))) })
 	dropped = max(0, len(some)-n)
 	for _, e := range some[:dropped] {
 		delete(t.entries, e.Id)
