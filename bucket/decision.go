@@ -26,6 +26,9 @@ type Decision struct {
 	WouldDeny bool
 	// Reason says why the request was denied, or would be denied in the mode Enforce.
 	Reason Reason
+	// Path says who decided, for logs and traces. It is the name of a cluster.Path, such as "local"
+	// or "standby", or "" after Limiter.Settle and Limiter.Adjust.
+	Path string
 	// Limit is the limit or penalty with the longest RetryAfter, if the request was denied.
 	// Otherwise Limit is the limit nearest to a denial.
 	Limit Limit
@@ -34,6 +37,7 @@ type Decision struct {
 	// RetryAfter is the time until the same request can pass, if no other request takes the
 	// tokens, and no override begins or ends. Unless Degraded, the time is exact: one nanosecond earlier,
 	// the request is denied again. Under an override that blocks the key, it is the rest of the block.
+	// Under one that lowers a limit, it is at most the rest of the override.
 	// For an allowed request RetryAfter is 0, unless WouldDeny. See also Never.
 	RetryAfter time.Duration
 	// ResetAfter is the time until Limit has all its tokens again.

@@ -49,6 +49,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	}
 	a.time = n.now()
 	d = newDecision(r.rule, a.verdict)
+	d.Path = a.path.String()
 	n.count(&r, s, key, a, &d)
 	return release, d, nil
 }
@@ -153,6 +154,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 
 	d = newDecision(n.resolve(s).rule, store.Verdict{Allowed: err == nil, Remaining: remaining})
 	path, outcome := n.pathOfSlots(s.digest), Allowed
+	d.Path = path.String()
 	if err != nil {
 		outcome, d.Allowed = Denied, false // also if the mode has changed at the last moment
 	}

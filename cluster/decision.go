@@ -13,6 +13,7 @@ import (
 func (r *request) decision(a answer) bucket.Decision {
 	v := a.verdict
 	d := newDecision(r.rule, v)
+	d.Path = a.path.String()
 	if r.Op != store.Take || !d.Allowed {
 		return d
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/sdk/trace"
@@ -14,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/otel"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 // The span of the request has the decision of the middleware. No further span is made.
@@ -86,4 +88,27 @@ func TestSpansOfOtherMethods(t *testing.T) {
 	if want := "[all none denied shadow some would_deny slot slots allowed]"; fmt.Sprint(got) != want {
 		t.Errorf("got %v, want %s", got, want)
 	}
+}
+
+func TestSpanShowsTheWaitAndWhoDecided(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "9/hour")
+		key := owner.KeyOf(rule, 0)
+		check := func(path string, least time.Duration) {
+			ctx, span := trace.NewTracerProvider().Tracer("test").Start(s.Context(), "GET /")
+			began := time.Now()
+			_, _ = otel.Trace(asker.Node).Take(ctx, rule, key, 1)
+			took := time.Since(began)
+			got := map[attribute.Key]any{}
+			for _, a := range span.(trace.ReadOnlySpan).Attributes() {
+				got[a.Key] = a.Value.AsInterface()
+			}
+			if took < least || got["shoal.wait"] != took.Seconds() || got["shoal.path"] != path || got["shoal.owner"] != owner.Name() {
+				s.Errorf("after %v: %v, want the path %s", took, got, path)
+			}
+		}
+		check("forwarded", 0)
+		s.Crash(owner)
+		check("standby", 100*time.Millisecond)
+	})
 }

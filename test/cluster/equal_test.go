@@ -236,6 +236,7 @@ func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens in
 		p.receipts = append(p.receipts, receipts{asker, rule, key, many.Receipt, one.Receipt})
 	}
 	many.Receipt, one.Receipt = bucket.Receipt{}, bucket.Receipt{}
+	many.Path = one.Path
 	if p.crashed {
 		many.Degraded = false
 	} else if took := time.Since(began); took > sim.SlowTime {
