@@ -16,7 +16,7 @@ import (
 func (r *Rule) compile() (errs []error) {
 	sum := sha256.Sum256([]byte(r.name))
 	data := opaque.Rule(r)
-	*data = opaque.RuleData[Limit]{Limits: r.limits, Memo: new(opaque.Memo), Exceptions: data.Exceptions}
+	data.Compiled, data.Limits, data.Memo = nil, r.limits, new(opaque.Memo)
 	data.NameHash = [2]uint64{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}
 	if r.firstPenalty() == 0 {
 		return []error{fmt.Errorf("0 limits; a rule has 1 to %d", MaxLimits)}

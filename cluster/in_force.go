@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/internal/killswitch"
 	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/pb"
@@ -57,6 +59,7 @@ func subjectOf(a opaque.Account) subject {
 type resolved struct {
 	rule         *bucket.Rule
 	blockedUntil int64 // Unix time in nanoseconds; 0 without a block by an override
+	tightUntil   int64 // likewise, the first end of an override that makes the rule stricter
 	isExempt     bool  // the rule is off for this key, and not for all
 }
 
@@ -75,6 +78,19 @@ func (n *Node) blockedFor(r resolved) time.Duration {
 	return max(0, time.Unix(0, r.blockedUntil).Sub(n.clock.Wall()))
 }
 
+// retryAfter shortens the wait of a denied request to the end of an override that may be its cause.
+// A customer whose monthly quota is lowered for ten minutes must not be sent away for a month.
+func (n *Node) retryAfter(r *request, s subject, wait time.Duration) time.Duration {
+	if r.tightUntil == 0 {
+		return wait
+	}
+	if isTooCostlyAnyway := r.Tokens > s.rule.Capacity(); isTooCostlyAnyway {
+		return wait
+	}
+	rest := time.Unix(0, r.tightUntil).Sub(n.clock.Wall())
+	return max(n.blockedFor(r.resolved), min(wait, max(time.Millisecond, rest)))
+}
+
 // resolve returns what holds for a subject now.
 func (n *Node) resolve(s subject) resolved {
 	all := n.inForce.Load()
@@ -86,7 +102,7 @@ func (n *Node) resolve(s subject) resolved {
 		s.holder = store.Digest{} // so that all other keys share one result
 	}
 	if s.holder == (store.Digest{}) && s.exception == nil {
-		return resolved{rule: r.usual}
+		return r.usual
 	}
 	return r.special(variant{s.holder, s.exception})
 }
@@ -112,8 +128,8 @@ func (n *Node) overridesChanged(all []*pb.Override) {
 
 // resolver applies one value of inForce to one rule. It lives in the rule's memo.
 type resolver struct {
-	forAllKeys  *bucket.Rule                    // with the overrides for the name and the plan
-	usual       *bucket.Rule                    // and with the kill switch
+	forAllKeys  resolved                        // with the overrides for the name and the plan
+	usual       resolved                        // and with the kill switch
 	byKey       map[store.Digest][]*pb.Override // the weakest first
 	forAllRules []*pb.Override
 	variants    sync.Map // the resolved for each variant that was asked for
@@ -127,7 +143,7 @@ type variant struct {
 
 // newResolver takes nil for no overrides.
 func newResolver(rule *bucket.Rule, all *inForce) *resolver {
-	r := &resolver{forAllKeys: rule, usual: rule}
+	r := &resolver{forAllKeys: resolved{rule: rule}, usual: resolved{rule: rule}}
 	if all == nil {
 		return r
 	}
@@ -137,7 +153,7 @@ func newResolver(rule *bucket.Rule, all *inForce) *resolver {
 	}
 	for _, o := range own {
 		if len(o.Key) == 0 {
-			r.forAllKeys, _ = apply(r.forAllKeys, changeOf(o))
+			r.forAllKeys = r.forAllKeys.with(o)
 			continue
 		}
 		if r.byKey == nil {
@@ -146,8 +162,11 @@ func newResolver(rule *bucket.Rule, all *inForce) *resolver {
 		key := decodeDigest(o.Key)
 		r.byKey[key] = append(r.byKey[key], o)
 	}
-	r.forAllRules = (*all)[""]
-	r.usual = r.switched(r.forAllKeys)
+	if !killswitch.Spares(rule) {
+		r.forAllRules = (*all)[""]
+	}
+	r.usual = r.forAllKeys
+	r.usual.rule = r.switched(r.usual.rule)
 	return r
 }
 
@@ -163,20 +182,44 @@ func (r *resolver) special(v variant) resolved {
 	if known, ok := r.variants.Load(v); ok {
 		return known.(resolved)
 	}
-	result := resolved{rule: r.forAllKeys}
+	result := r.forAllKeys
 	for _, change := range v.exception.Changes() {
 		result.rule, _ = apply(result.rule, change)
 	}
 	for _, o := range r.byKey[v.key] {
-		var fits bool
-		if result.rule, fits = apply(result.rule, changeOf(o)); fits && o.Block {
-			result.blockedUntil = max(result.blockedUntil, o.Until)
-		}
+		result = result.with(o)
 	}
 	result.rule = r.switched(result.rule)
-	result.isExempt = result.rule.Mode() == bucket.Off && r.usual.Mode() != bucket.Off
+	result.isExempt = result.rule.Mode() == bucket.Off && r.usual.rule.Mode() != bucket.Off
 	r.variants.Store(v, result)
 	return result
+}
+
+// with returns what holds under one more override. One that doesn't fit the rule changes nothing.
+func (r resolved) with(o *pb.Override) resolved {
+	changed, fits := apply(r.rule, changeOf(o))
+	if !fits {
+		return r
+	}
+	if o.Block {
+		r.blockedUntil = max(r.blockedUntil, o.Until)
+	}
+	if isStricter(changed, r.rule) {
+		r.tightUntil = min(cmp.Or(r.tightUntil, o.Until), o.Until)
+	}
+	r.rule = changed
+	return r
+}
+
+// isStricter reports whether a changed rule can deny a request that the former one allows.
+func isStricter(changed, former *bucket.Rule) bool {
+	before := former.Limits()
+	for i, l := range changed.Limits() {
+		if l.Count < before[i].Count || l.Capacity() < before[i].Capacity() {
+			return true
+		}
+	}
+	return changed.Mode() == bucket.Enforce && former.Mode() != bucket.Enforce
 }
 
 // apply returns the rule with a change, or the same rule if the change doesn't fit.

@@ -31,7 +31,7 @@ const (
 
 // Errors of Override and EndOverride.
 var (
-	// ErrTooManyOverrides: 1,000 overrides haven't reached their Until. Those that were ended early count too.
+	// ErrTooManyOverrides: 1,000 overrides for single keys are in force, or 1,000 for whole rules.
 	ErrTooManyOverrides = overrides.ErrFull
 	// ErrUnknownOverride: this replica knows no override with the ID.
 	ErrUnknownOverride = overrides.ErrUnknown
@@ -46,7 +46,8 @@ var (
 // out, try bucket.Rule.Apply.
 type Override struct {
 	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". "" stands for all rules:
-	// that is the kill switch, whose Change must be "mode off" or "mode shadow".
+	// that is the kill switch, whose Change must be "mode off" or "mode shadow". It spares the
+	// calls of package outgoing, concurrency limits, and rules with the failure policy Deny.
 	Rule string
 	// Key is the key that the override is for, or "" for all keys. It is the key that the route counts by: with
 	// httpmw.Hashed, the result of the key function. Only its digest is kept, so Overrides returns "".

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/internal/killswitch"
 	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
@@ -229,5 +230,52 @@ func TestExemptKeyHasItsOwnPath(t *testing.T) {
 	take(t, n, rule, "monitor", 1, true, 5)
 	if m := n.Metrics().Decisions; len(m) != 2 || m[0].Path != PathOff || m[1].Path != PathExempt {
 		t.Errorf("%+v", m)
+	}
+}
+
+func TestKillSwitchOnlyLetsClientsIn(t *testing.T) {
+	for _, mode := range []string{"mode off", "mode shadow"} {
+		n, api := start(t, Config{}), bucket.MustRule("api", "1/hour")
+		mustOverride(t, n, Override{Change: mode})
+		wantInForce(t, n, api, "ann", "1/hour; "+mode)
+		for _, spared := range []*bucket.Rule{
+			bucket.MustRule("jobs", "1 concurrent"), bucket.MustRule("login", "1/hour; policy deny"), killswitch.Outgoing(api),
+		} {
+			wantInForce(t, n, spared, "ann", spared.Text())
+			mustOverride(t, n, Override{Rule: spared.Name(), Change: mode})
+			wantInForce(t, n, spared, "ann", spared.Text()+"; "+mode)
+		}
+	}
+}
+
+func TestRetryAfterEndsWithAStricterOverride(t *testing.T) {
+	const quota, lasts, january = "100/month calendar", 10 * time.Minute, 31 * bucket.Day
+	for _, tt := range []struct {
+		rule, key, change string
+		tokens            int64
+		want              time.Duration
+	}{
+		{quota, "", "50/month calendar", 1, lasts},
+		{quota, "acme", "50/month calendar", 1, lasts},
+		{quota, "acme", "0/month calendar", 1, lasts},
+		{quota, "acme", "10/month calendar", 20, lasts},
+		{quota + "; mode shadow", "", "mode enforce", 50, lasts},
+		{quota, "acme", "50/month calendar", 101, bucket.Never},
+		{quota, "acme", "105/month calendar", 50, january},
+		{quota, "other", "50/month calendar", 50, january},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n, rule := start(t, Config{}), bucket.MustRule("api", tt.rule)
+			take(t, n, rule, "acme", 60, true, 40)
+			mustOverride(t, n, Override{Rule: "api", Key: tt.key, Change: tt.change, Until: time.Now().Add(lasts)})
+			if d, _ := n.Take(t.Context(), rule, "acme", tt.tokens); d.RetryAfter != tt.want {
+				t.Errorf("%+v: RetryAfter is %v", tt, d.RetryAfter)
+			}
+			time.Sleep(lasts)
+			synctest.Wait()
+			if d, _ := n.Take(t.Context(), rule, "acme", tt.tokens); d.Allowed != (tt.want == lasts) {
+				t.Errorf("%+v: afterwards %+v", tt, d)
+			}
+		})
 	}
 }

@@ -151,6 +151,9 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 		return d, err
 	}
 	d = r.decision(a)
+	if d.RetryAfter > 0 {
+		d.RetryAfter = n.retryAfter(&r, s, d.RetryAfter)
+	}
 	asksAgain := op.MaxWait > 0 && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil
 	if !asksAgain { // a call of Wait counts as one request
 		n.count(&r, s, key, a, &d)

@@ -26,6 +26,7 @@ func newCall(ctx context.Context, l limits, key string, cost int64) (*call, erro
 	if err := l.check(); err != nil {
 		return nil, fmt.Errorf("outgoing: %w", err)
 	}
+	l = l.registered()
 	if cost < 0 {
 		return nil, fmt.Errorf("outgoing: Cost returned %d; give at least 0", cost)
 	}

@@ -22,6 +22,7 @@ type RuleData[L any] struct {
 	Limits     []L   // the limits, then the penalties, in the order of Compiled.Parts
 	Memo       *Memo // nil for the zero Rule
 	Exceptions any   // belongs to package exception; usually nil
+	IsOutgoing bool  // belongs to package killswitch
 }
 
 // InRule is embedded in bucket.Rule.

@@ -32,6 +32,7 @@ var allowedImports = map[string][]string{
 	"bucket":                              {"internal/middleware/catalog", "internal/opaque", "internal/limit"},
 	"transport":                           {"internal/clock", "internal/pb", "internal/limit", "internal/store", "internal/unreadable", "ring"},
 	"internal/exception":                  {"bucket", "internal/opaque"},
+	"internal/killswitch":                 {"bucket", "internal/opaque"},
 	"cluster/internal/usercode":           {},
 	"cluster/internal/overrides":          {"internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/replica":            {},
@@ -47,14 +48,14 @@ var allowedImports = map[string][]string{
 	"cluster/internal/partition":          {"internal/clock", "internal/pb", "internal/limit", "internal/store", "internal/unreadable", "ring", "cluster/internal/handoff", "cluster/internal/reports", "cluster/internal/replica"},
 	"cluster/internal/ownership":          {"internal/clock", "internal/pb", "internal/limit", "internal/store", "internal/unreadable", "ring", "transport", "cluster/internal/partition", "cluster/internal/reports", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/snapshots":          {"cluster/internal/usercode", "internal/clock", "internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
-	"cluster":                             {"internal/exception", "internal/clock", "internal/pb", "bucket", "internal/middleware/catalog", "internal/middleware/ledger", "internal/opaque", "internal/store", "ring", "transport", "cluster/internal"},
+	"cluster":                             {"internal/exception", "internal/killswitch", "internal/clock", "internal/pb", "bucket", "internal/middleware/catalog", "internal/middleware/ledger", "internal/opaque", "internal/store", "ring", "transport", "cluster/internal"},
 	"internal/middleware/clientaddr":      {},
 	"internal/middleware/ratelimitfields": {"bucket"},
 	"internal/middleware/catalog":         {},
 	"internal/middleware":                 {"bucket", "internal/bounded", "internal/middleware/catalog", "internal/middleware/clientaddr", "internal/middleware/ledger"},
 	"httpmw":                              {"bucket", "internal/bounded", "internal/middleware"},
 	"grpcmw":                              {"bucket", "httpmw", "internal/bounded", "internal/middleware"},
-	"outgoing":                            {"bucket"},
+	"outgoing":                            {"bucket", "internal/killswitch", "internal/middleware/catalog"},
 }
 
 // allowedModules are the modules that a service needs if it imports any package in

@@ -137,6 +137,14 @@ exceptions:
 		w.expect(by(user, "eve"), "ok no:3600")
 		w.expect(by(user, "bob").under("gold"), "no:3530")
 	}},
+	{name: "a quota that is lowered for a minute", rules: "rules: {site/user: 9/month calendar}", run: func(w *world) {
+		w.override(cluster.Override{Rule: "site/user", Change: "1/month calendar"})
+		w.expect(ann, "ok no:60")
+	}},
+	{name: "the kill switch and a rule that fails closed", rules: "rules: {site/user: 1/hour; policy deny}", run: func(w *world) {
+		w.override(cluster.Override{Change: "mode off"})
+		w.expect(ann, "ok no:3600")
+	}},
 	{name: "the kill switch", rules: "rules: {site/user: 0/hour}", run: func(w *world) {
 		w.override(cluster.Override{Change: "mode off"})
 		w.expectNoSign(ann, 3)
@@ -165,6 +173,18 @@ exceptions:
 		w.expect(ann.costing(4), "ok ok no:3600 no:3600")
 		w.expectUsed(user, "ann", 8)
 		w.expect(ann.costing(2), "ok no:3600")
+	}},
+	{name: "refusals of a cost in advance are free", needsBody: true, rules: "rules: {site/user: 100/minute}", run: func(w *world) {
+		served := 0
+		for range 600 {
+			if result, _ := w.send(ann.costing(5)); result == "ok" {
+				served++
+			}
+			time.Sleep(time.Second)
+		}
+		if served != 219 {
+			w.Errorf("%d requests were served", served)
+		}
 	}},
 	{name: "a cost afterwards", needsBody: true, rules: "rules: {site/user: 10/hour fixed, site/team: 100/hour fixed}", run: func(w *world) {
 		w.expect(ann.and(team, "acme").costingAfterwards(7), "ok ok no:3600")
