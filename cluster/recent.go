@@ -2,9 +2,11 @@ package cluster
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 // RecentStatus counts what has happened in the last minutes, so that a status page can judge as the alerts in
@@ -15,9 +17,35 @@ type RecentStatus struct {
 	Decisions, Degraded, Off int64
 	// SnapshotErrors counts the failed calls of the Storage in the last 5 minutes.
 	SnapshotErrors int64
-	// Losses counts the signs of lost counts in the last 10 minutes: lost, forced and merged partitions, unreadable
-	// items, unusable snapshots, and forgiven tokens.
+	// QueueFull counts the requests that found the queue to a peer full in the last 5 minutes.
+	QueueFull int64
+	// Losses counts the lost partitions, unreadable items and unusable snapshots of the last 10 minutes.
 	Losses int64
+	// DegradedEpisode and OffEpisode say when such decisions were last made.
+	DegradedEpisode, OffEpisode Episode
+}
+
+// Episode is a series of events that are at most 5 minutes apart. It is zero before the first event.
+type Episode struct {
+	SinceFirst, SinceLast time.Duration
+}
+
+// episode has the clock.Instants of an Episode. It is safe for concurrent use.
+type episode struct{ first, last atomic.Int64 }
+
+func (e *episode) note(now clock.Instant) {
+	last := clock.Instant(e.last.Swap(int64(now)))
+	if last == 0 || now.Sub(last) > shortPeriod*time.Minute {
+		e.first.Store(int64(now))
+	}
+}
+
+func (e *episode) at(now clock.Instant) Episode {
+	first, last := clock.Instant(e.first.Load()), clock.Instant(e.last.Load())
+	if first == 0 {
+		return Episode{}
+	}
+	return Episode{SinceFirst: now.Sub(first), SinceLast: now.Sub(last)}
 }
 
 // The periods of RecentStatus, in minutes.
@@ -25,10 +53,22 @@ const shortPeriod, lossPeriod = 5, 10
 
 // history has the totals since Start at each of the last minutes. It is safe for concurrent use.
 type history struct {
-	wake idle.Signal // receives after a decision with PathOff
+	wake          idle.Signal // receives after a decision with PathOff
+	degraded, off episode
 
 	mu     sync.Mutex
 	totals [lossPeriod + 1]RecentStatus // the newest first
+}
+
+// note notes the time of a decision that is degraded or off.
+func (h *history) note(path Path, now clock.Instant) {
+	switch path {
+	case PathStandby, PathPolicy:
+		h.degraded.note(now)
+	case PathOff:
+		h.off.note(now)
+		h.wake.Send()
+	}
 }
 
 func (h *history) add(now RecentStatus) {
@@ -46,8 +86,15 @@ func (h *history) recent(now RecentStatus) RecentStatus {
 	return RecentStatus{
 		Decisions: now.Decisions - before.Decisions, Degraded: now.Degraded - before.Degraded, Off: now.Off - before.Off,
 		SnapshotErrors: now.SnapshotErrors - before.SnapshotErrors,
+		QueueFull:      now.QueueFull - before.QueueFull,
 		Losses:         now.Losses - h.totals[lossPeriod].Losses,
 	}
+}
+
+func (n *Node) recentStatus() RecentStatus {
+	s, now := n.history.recent(n.totals()), n.now()
+	s.DegradedEpisode, s.OffEpisode = n.history.degraded.at(now), n.history.off.at(now)
+	return s
 }
 
 // totals returns the counts since Start.
@@ -62,7 +109,7 @@ func (n *Node) totals() (t RecentStatus) {
 		}
 	}
 	o := n.ownership.Metrics()
-	t.Losses = o.Lost + o.Forced + o.Merged + o.Unreadable + o.Forgiven + n.store.Stats().Forgiven
+	t.Losses, t.QueueFull = o.Lost+o.Unreadable, n.meter.Traffic().Full
 	if n.snapshots != nil {
 		s := n.snapshots.Metrics()
 		t.SnapshotErrors = s.Errors

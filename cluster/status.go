@@ -24,6 +24,9 @@ type Status struct {
 	LostMembers []string
 	// MissingSeeds has the addresses of the seeds that aren't members, and didn't accept the last attempt to join them.
 	MissingSeeds []string
+	// MaybeCutOff has those of LostMembers and MissingSeeds that may be beyond a network split. It
+	// lacks addresses at which nothing listens, and members after whose loss another one has joined.
+	MaybeCutOff []string
 	// JoinProblem says why this replica has not found its cluster, such as a seed that doesn't answer or has
 	// another Secret. It is "" once the replica has met another one, and if there is nobody to look for.
 	JoinProblem string
@@ -138,9 +141,9 @@ type SlackStatus struct {
 func (n *Node) Status() Status {
 	self, roster := n.members.Self(), n.members.Roster()
 	s := Status{
-		Name: self.Name, Cluster: n.config.Cluster, Address: self.Address,
+		Name: self.Name, Cluster: n.config.Cluster, Address: self.Address, MaybeCutOff: n.members.MaybeCutOff(),
 		LostMembers: n.members.Lost(), MissingSeeds: n.members.MissingSeeds(), OneWay: n.members.OneWay(), GossipHealth: n.members.Health(),
-		Recent: n.history.recent(n.totals()), Ownership: n.ownershipStatus(), Slack: SlackStatus(n.slack.Metrics()), node: n,
+		Recent: n.recentStatus(), Ownership: n.ownershipStatus(), Slack: SlackStatus(n.slack.Metrics()), node: n,
 	}
 	for _, m := range roster.Members {
 		s.Members = append(s.Members, describeMember(roster, m))

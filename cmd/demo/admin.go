@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/internal/dashboard"
 	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
 // adminPath is the path of the admin page at the load balancer.
@@ -34,6 +35,16 @@ func newAdmin(node *cluster.Node, log *slog.Logger) (http.Handler, error) {
 		Operator:  func(*http.Request) string { return "a visitor of the demo" },
 		Log:       log,
 	})
+}
+
+// unlisted returns a limiter whose rules stay off the admin page, because it has a catalog of its
+// own. The tutorials have twenty rules, which would bury those that a visitor looks for.
+func unlisted(node *cluster.Node) bucket.Limiter {
+	type limiter struct{ bucket.Limiter } // one level deeper, so that the outer catalog hides the node's
+	return &struct {
+		limiter
+		catalog.Catalog[*bucket.Rule]
+	}{limiter: limiter{node}}
 }
 
 // adminPage serves the admin page of the first living replica. Before the first visit, the customers use their quotas.

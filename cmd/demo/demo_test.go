@@ -190,6 +190,9 @@ func testAdminPage(t *testing.T, d *demo) {
 	if a := c.get(page); !strings.Contains(a.body, "86,400 of 100,000") {
 		t.Errorf("%d %s", a.status, a.body)
 	}
+	if a := c.get(page + "rules"); strings.Contains(a.body, "tour") || !strings.Contains(a.body, "/slow") {
+		t.Errorf("want only the demo's own rules: %s", a.body)
+	}
 	wantStatus(t, c.get(route), 429)
 	form := "rule=api@free&field:customer=acme&limit=2000/month+calendar&until=1h"
 	wantStatus(t, c.do("POST", page+"limit", form, "Content-Type: application/x-www-form-urlencoded"), 200)

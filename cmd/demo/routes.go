@@ -20,7 +20,7 @@ import (
 func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, continents tutorials.List, log *slog.Logger) http.Handler {
 	limits := httpmw.New(node, client)
 	test := limits.Rule("/resource/test", "1 per 10 second")
-	services := tutorials.New(node, client, continents, bounded.Log(log))
+	services := tutorials.New(unlisted(node), client, continents, bounded.Log(log))
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", index)
 	mux.HandleFunc("GET /test", hello)

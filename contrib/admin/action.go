@@ -23,6 +23,7 @@ type action func(ctx context.Context, form url.Values, operator string) (proposa
 // proposal is a checked action.
 type proposal struct {
 	Question string   // for a browser, before a change; or ""
+	Warning  string   // what the operator may not expect; or ""
 	Effects  []string // what would change
 	run      func() (result, error)
 	record   record
@@ -111,11 +112,12 @@ func (a *admin) do(act action) http.HandlerFunc {
 }
 
 // confirmOnce refuses a confirmation that was sent before, by a double click or a reload. The two may reach different
-// replicas, so a limit counts them. As a ledger, the key stays out of the top keys.
+// replicas, so a limit counts them. As a ledger, the key stays out of the top keys. The policy
+// makes the kill switch spare the limit.
 func (a *admin) confirmOnce(ctx context.Context, id string) error {
-	rule, key := bucket.MustRule("shoal confirmations", "2/day fixed"), ledger.Key(id)
+	rule, key := bucket.MustRule("shoal confirmations", "2/day fixed; policy deny"), ledger.Key(id)
 	d, err := a.node.Adjust(ctx, rule, key, 1)
-	isCounted := err == nil && !d.Degraded && a.node.InForce(rule, key).Mode() != bucket.Off
+	isCounted := err == nil && !d.Degraded
 	if isCounted && d.Remaining == 0 {
 		return errors.New("this confirmation was sent twice, and only the first counts; see the result below")
 	}

@@ -43,7 +43,7 @@ func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) 
 
 // setMode changes the mode of a rule or of one key, or of all rules if the form has the rule "".
 func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (p proposal, err error) {
-	s := scope{text: "ALL rules", rules: a.allRules()}
+	s := scope{rules: a.allRules()}
 	if isForAll := slices.Equal(form["rule"], []string{""}) && !namesKey(form); !isForAll {
 		if s, err = a.scopeOf(ctx, form); err != nil {
 			return p, err
@@ -57,6 +57,9 @@ func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (
 		return p, errors.New("mode: all rules together can only be off or shadow; to give them their own modes again, end that override")
 	}
 	question := fmt.Sprintf("Switch %s to the mode %v", s.text, change.Mode)
+	if s.name == "" {
+		question = fmt.Sprintf("Use the kill switch, and let ALL clients in, also blocked ones, with the mode %v", change.Mode)
+	}
 	return a.propose(ctx, form, question, s, cluster.Override{Change: change.String(), By: operator})
 }
 
@@ -75,7 +78,7 @@ func (a *admin) block(ctx context.Context, form url.Values, operator string) (pr
 
 // propose completes an override from a form. The question is a sentence without its end.
 func (a *admin) propose(ctx context.Context, form url.Values, question string, s scope, o cluster.Override) (p proposal, err error) {
-	o.Rule, o.Key, o.Digest, o.Note = s.name, s.key, s.digest, form.Get("note")
+	o.Rule, o.Key, o.Digest, o.Note = s.name, s.key, s.digest, noteOf(form)
 	if o.Until, err = parseUntil(form.Get("until"), time.Now()); err != nil {
 		return p, err
 	}
@@ -93,6 +96,13 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 	if o.Rule != "" && o.Digest == "" && slices.ContainsFunc(s.rules, hasExceptions) {
 		p.Effects = append(p.Effects, "Exceptions in the rules file come first, for their keys.")
 	}
+	doubt := a.doubtAboutKey(ctx, s)
+	if doubt != "" {
+		p.Warning = "Note that " + doubt
+	}
+	if o.Rule == "" {
+		p.Warning = sparedText
+	}
 	p.record = record{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
 	p.run = func() (result, error) {
 		earlier := a.node.Overrides()
@@ -101,12 +111,15 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 			return result{}, err
 		}
 		after := a.inForce(s)
-		done := a.done(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "All rules"), whatText(o), dateText(o.Until)), replicas)
+		done := a.done(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "Kill switch"), whatText(o), dateText(o.Until)), replicas)
 		done.ID, done.Effects = id, s.effects(changeOf(o), before, after)
 		for _, replaced := range a.endedAmong(earlier) {
 			done.Effects = append(done.Effects, "This has ended: "+summary(replaced)+".")
 		}
-		if reason := hindrance(o, after); reason != "" {
+		if o.Rule == "" {
+			done.Done += " " + sparedText
+		}
+		if reason := cmp.Or(hindrance(o, after), doubt); reason != "" {
 			done = done.but(reason)
 		}
 		return done, nil

@@ -36,6 +36,7 @@ func TestBucketOfEverybody(t *testing.T) {
 // A confirmation says so if a mode keeps the change from having an effect.
 func TestChangeWithoutEffect(t *testing.T) {
 	s := newServer(t)
+	s.take("alice")
 	block, enforce := form("rule", "login", "key", "alice", "until", "1h"), form("rule", "login", "mode", "enforce", "until", "1h")
 	s.ask("POST", "/mode", form("rule", "login", "mode", "shadow", "until", "1h"))
 	s.want(s.ask("POST", "/block", block), "But login is in the mode shadow, and denies no request.")

@@ -5,7 +5,7 @@
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", handler))
 //
-// The page knows the limits that httpmw and grpcmw have made on the node, and their key functions. An
+// The page knows the limits that httpmw, grpcmw and outgoing have made on the node, and their key functions. An
 // operator enters the customer's API key or address, and the page makes the key as
 // the route does. For a key function of your own the operator must enter its result, unless you set
 // [Options.Find]. The page also knows how httpapi makes keys, but needs its rules in [Options.Rules].
@@ -27,7 +27,7 @@
 //	POST /block       rule, key, until: denies the key under all plans of the rule
 //	POST /unblock     rule, key: ends the blocks of the key, also that by Node.Block
 //	POST /limit       rule, limit, until, and optionally key: changes the count and the burst of limits
-//	POST /mode        rule, mode, until, and optionally key: sets enforce, shadow or off; an empty rule is all rules
+//	POST /mode        rule, mode, until, and optionally key: sets enforce, shadow or off; an empty rule is the kill switch
 //	POST /end         id: ends an override
 //
 // /block, /limit and /mode make a [cluster.Override]. rule is a name, which includes its plans, or a plan such as
@@ -74,7 +74,8 @@ type Options struct {
 	Rules func() []*bucket.Rule
 	// Find returns the buckets of a customer, for key functions of the service and for rules of single
 	// tenants. The page then has a field "customer", for an e-mail address or whatever Find accepts. The
-	// operator sees the error. Default: no such field.
+	// operator sees the error. What was entered begins the note of an override, which is listed and
+	// logged, so accept no credentials. Default: no such field.
 	Find func(ctx context.Context, customer string) ([]Bucket, error)
 	// Password is the password of all operators. A browser asks for it, and for a name for the log
 	// (RFC 7617). It must pass [credential.Secret.Check]; generate it with openssl rand -hex 32.

@@ -324,7 +324,7 @@ func TestActions(t *testing.T) {
 		{"/limit", form("rule", "login", "limit", "many", "until", "1h"), 400, `limit: `},
 		{"/limit", form("rule", "login", "limit", "9/hour", "until", "1h"), 200, `It took effect on 1 replica.`},
 		{"/peek", form("rule", "login", "key", "bob", "tokens", "9"), 200, `"Allowed":true`},
-		{"/mode", form("rule", "", "mode", "off", "until", "1h"), 200, `All rules: all keys have mode off`},
+		{"/mode", form("rule", "", "mode", "off", "until", "1h"), 200, `Kill switch: all keys have mode off`},
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "1000"), 200, `"Allowed":true`},
 		{"/mode", form("mode", "off", "until", "1h"), 404, `no rule has the name`},
 		{"/mode", form("rule", "login", "mode", "shadow", "until", "1h"), 200, `login: all keys have mode shadow`},

@@ -35,7 +35,8 @@ func serverOn(t *testing.T, node *cluster.Node, o admin.Options) *server {
 func (s *server) want(w *httptest.ResponseRecorder, text string) {
 	s.Helper()
 	if !strings.Contains(w.Body.String(), text) {
-		s.Errorf("want %q in %d %.2000s", text, w.Code, w.Body)
+		body := w.Body.String()
+		s.Errorf("want %q in %d %.2000s", text, w.Code, body[max(0, strings.Index(body, "<main>")):])
 	}
 }
 
@@ -53,7 +54,7 @@ func TestPagesOfACluster(t *testing.T) {
 		if b.take("2001:db8::/64").Allowed {
 			c.Error("the network of the address isn't blocked")
 		}
-		b.want(b.browse("/peek", form("key", "2001:db8::7")), "<q>scraper</q>")
+		b.want(b.browse("/peek", form("key", "2001:db8::7")), "<b>scraper</b>")
 		b.want(b.ask("POST", "/end", form("id", blocks[0].ID)), "has ended")
 		if !b.take("2001:db8::/64").Allowed {
 			c.Error("the block hasn't ended")
@@ -64,10 +65,10 @@ func TestPagesOfACluster(t *testing.T) {
 		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "shadow", "until", "1h")), "It took effect on 1 replica. Not ")
 		time.Sleep(time.Minute)
 		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "off", "until", "1h")), "It took effect on 1 replica. Not reached: 2 lost members.")
-		a.want(a.ask("GET", "/", nil), "The cluster is unhealthy")
+		a.want(a.ask("GET", "/", nil), degraded)
 		c.Net.HealAll()
-		time.Sleep(time.Minute)
-		a.want(a.ask("GET", "/", nil), "The cluster is healthy") // although this replica has counted lost partitions
+		time.Sleep(11 * time.Minute)            // the alert about lost partitions pages for 10
+		a.want(a.ask("GET", "/", nil), healthy) // although this replica has counted lost partitions
 	})
 }
 
@@ -92,5 +93,6 @@ func TestFind(t *testing.T) {
 	}})
 	s.want(s.ask("POST", "/peek", form("field:customer", "ann@example.org")), `"Rule":"tenant 7"`)
 	s.want(s.ask("POST", "/block", form("field:customer", "ann@example.org", "rule", "tenant 7", "until", "1h")), "is blocked")
+	s.want(s.ask("GET", "/", nil), "<b>ann@example.org</b></p>tenant 7: one key is blocked")
 	s.want(s.ask("POST", "/peek", form("field:address", "203.0.113")), "is not an IP address")
 }

@@ -134,9 +134,11 @@ func (a *admin) inspect(ctx context.Context, t target, tokens int64) (finding, e
 }
 
 // exists reports whether a key has used tokens, or is blocked.
-func exists(u bucket.Usage) bool {
+func exists(u bucket.Usage) bool { return u.BlockedFor > 0 || hasUsedTokens(u) }
+
+func hasUsedTokens(u bucket.Usage) bool {
 	isUsed := func(l bucket.LimitUsage) bool { return l.Used > 0 }
-	return u.BlockedFor > 0 || slices.ContainsFunc(slices.Concat(u.Limits, u.Penalties), isUsed)
+	return slices.ContainsFunc(slices.Concat(u.Limits, u.Penalties), isUsed)
 }
 
 func verdict(d bucket.Decision, exists bool, mode bucket.Mode) (standing, string) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 )
@@ -32,6 +33,17 @@ func parseForm(r *http.Request) error {
 		return fmt.Errorf("note: has %d bytes; give at most %d", n, maxNote)
 	}
 	return nil
+}
+
+// noteOf returns the note for an override. An override has only the digest of its key, so the note
+// begins with the customer's name, if the form has one.
+func noteOf(form url.Values) string {
+	note, customer := form.Get("note"), strings.TrimSpace(form.Get(fieldPrefix+customerField))
+	if isNamed := strings.HasPrefix(strings.ToLower(note), strings.ToLower(customer)); isNamed {
+		return note
+	}
+	note = strings.TrimSuffix(customer+": "+note, ": ")
+	return strings.ToValidUTF8(note[:min(len(note), maxNote)], "")
 }
 
 // isFormField reports whether some action reads a field.

@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
@@ -10,150 +11,182 @@ import (
 
 // The thresholds of contrib/prom/alerts.yaml.
 const (
-	maxDegradedShare = 0.01
-	maxCopyLag       = 2 * time.Second
-	maxGossipHealth  = 2
-	certificateTime  = 7 * 24 * time.Hour
+	maxDegradedShare  = 0.01
+	degradedAlertTime = 6 * time.Minute
+	offAlertTime      = 15 * time.Minute
+	maxCopyLag        = 2 * time.Second
+	maxGossipHealth   = 2
+	certificateTime   = 7 * 24 * time.Hour
 )
 
-// health says whether the cluster is healthy. It is good unless this replica sees the condition of an alert in
-// contrib/prom/alerts.yaml, but doesn't wait as the alerts do. docs/troubleshooting.md explains each text.
+// presentTime is how long a decision counts as the present.
+const presentTime = 10 * time.Second
+
+// health says what happens to decisions now. It isn't healthy while this replica sees the condition
+// of an alert that pages. docs/troubleshooting.md explains the texts.
 type health struct {
-	Title    string
-	IsGood   bool
-	Figures  []string
-	Problems []string
+	Title, Tone string
+	Size        string   // of the cluster
+	Problems    []string // the reasons for the title
+	Notices     []string // can wait for working hours
+	Past        string
 }
 
-func healthOf(s *status) health {
-	m := &s.Metrics
-	ofCluster, ofLimits, ofReplica := clusterProblems(s), limitProblems(s), replicaProblems(s)
-	h := health{Figures: figures(m, s.Members, s.LostMembers)}
-	switch {
-	case s.JoinProblem != "":
-		h.Title = "This replica has not found its cluster"
-		h.Problems = []string{fmt.Sprintf("The last search has failed: %s.", s.JoinProblem)}
-	case len(ofCluster) > 0:
-		h.Title = "The cluster is unhealthy"
-	case len(ofLimits) > 0:
-		h.Title = "The cluster is healthy, but too much may pass"
-	case len(ofReplica) > 0:
-		h.Title = "This replica needs attention"
-	case len(s.Members) == 1:
-		h.Title = "This replica counts alone"
-		h.Problems = []string{"If the service has other replicas, they don't share its limits; check Bind and Seeds."}
-	case len(s.MissingSeeds) > 0:
-		h.Title, h.IsGood = "The cluster is healthy, unless a missing seed still runs", true
-		h.Problems = []string{"This replica can't join " + count(len(s.MissingSeeds), "seed") + ", such as " + s.MissingSeeds[0] + ". A replica that runs there counts separately."}
-	default:
-		h.Title, h.IsGood = "The cluster is healthy", true
+func healthOf(s *status, hasKillSwitch bool) health {
+	failing := failures(s)
+	h := health{
+		Size: sizeText(s.Members), Notices: notices(s), Past: pastText(s),
+		Problems: slices.Concat(failing, decisionProblems(s), memberProblems(s), dataProblems(s)),
 	}
-	h.Problems = slices.Concat(h.Problems, ofCluster, ofLimits, ofReplica, pastProblems(s))
+	if hasKillSwitch {
+		h.Problems = append(h.Problems, "Limits aren't enforced, because of the kill switch.")
+	}
+	switch {
+	case len(failing) > 0:
+		h.Title, h.Tone = "Failing", "bad"
+	case len(h.Problems) > 0:
+		h.Title, h.Tone = "Degraded", "warn"
+	case len(s.Members) == 1:
+		h.Title, h.Tone = "Healthy, if this is the only replica", "plain"
+		h.Problems = []string{"This replica counts alone. If the service has other replicas, they don't share its limits; check Bind and Seeds."}
+	default:
+		h.Title, h.Tone = "Healthy", "good"
+	}
 	return h
 }
 
-func figures(m *cluster.Metrics, members []cluster.Member, lost []string) []string {
+func sizeText(members []cluster.Member) string {
 	zones := map[string]bool{}
 	for _, member := range members {
 		if member.Zone != "" {
 			zones[member.Zone] = true
 		}
 	}
-	var degraded int64
-	for _, d := range m.Decisions {
-		if d.Path == cluster.PathStandby || d.Path == cluster.PathPolicy {
-			degraded += d.Count
-		}
+	if len(zones) == 0 {
+		return count(len(members), "member")
 	}
-	all := []string{count(len(members), "member")}
-	if len(zones) > 0 {
-		all = append(all, count(len(zones), "zone"))
-	}
-	return append(all, count(len(lost), "lost member"), count(degraded, "degraded decision"), count(m.LostPartitions, "partition")+" perhaps lost")
+	return count(len(members), "member") + " in " + count(len(zones), "zone")
 }
 
-// clusterProblems returns the reasons why the cluster is unhealthy.
-func clusterProblems(s *status) (problems []string) {
-	m, lost := &s.Metrics, s.LostMembers
-	if len(lost) > 0 {
-		problems = append(problems, count(len(lost), "lost member")+": crashed or cut off within the last hour. Those that still run count separately, and don't get changes made here.")
+// failures returns the reasons why this replica can't share its limits with a cluster.
+func failures(s *status) (problems []string) {
+	if s.JoinProblem != "" {
+		problems = append(problems, "This replica has not found its cluster: "+s.JoinProblem+".")
 	}
-	if m.TooFew {
+	if s.Metrics.TooFew {
 		problems = append(problems, "Fewer replicas answer than MinReplicas, so the failure policies decide for keys whose counts are elsewhere.")
+	}
+	if !s.Metrics.Ready {
+		problems = append(problems, "This replica is not ready.")
+	}
+	return problems
+}
+
+// isPresent reports whether an episode goes on, or has been so long that its alert may still fire.
+func isPresent(e cluster.Episode, alertTime time.Duration) bool {
+	const alertRange = 5 * time.Minute
+	mayAlert := e.SinceFirst >= alertTime && e.SinceLast <= alertRange
+	return e.SinceLast < presentTime || mayAlert
+}
+
+// decisionProblems returns the reasons why decisions are inexact or slow.
+func decisionProblems(s *status) (problems []string) {
+	r := s.Recent
+	areManyDegraded := float64(r.Degraded) > maxDegradedShare*float64(r.Decisions)
+	if areManyDegraded && isPresent(r.DegradedEpisode, degradedAlertTime) {
+		problems = append(problems, fmt.Sprintf("Limits are inexact: %s of %s in the last 5 minutes were made without the owner of the key.",
+			number(r.Degraded), count(r.Decisions, "decision")))
+	}
+	if r.Off > 0 && isPresent(r.OffEpisode, offAlertTime) {
+		problems = append(problems, "A rule that is off has let "+count(r.Off, "request")+" pass in the last 5 minutes.")
+	}
+	if r.QueueFull > 0 {
+		problems = append(problems, "Another replica is too slow: "+count(r.QueueFull, "request")+" found its queue full in the last 5 minutes.")
+	}
+	if s.Metrics.Buckets.Shared > 0 {
+		problems = append(problems, "The memory for buckets is full, so new keys share buckets and may be denied early. Raise MaxMemory, or find the client that invents keys.")
+	}
+	return problems
+}
+
+// memberProblems returns what keeps the replicas from asking each other.
+func memberProblems(s *status) (problems []string) {
+	if n := s.Metrics.Unreachable; n > 0 {
+		problems = append(problems, "No answer from "+count(n, "member")+". It has just crashed, lacks CPU, or is behind a firewall.")
+	}
+	if len(s.MaybeCutOff) > 0 {
+		problems = append(problems, "No contact with "+someOf(s.MaybeCutOff)+". A replica that still runs there counts separately. If it is gone, replace it, and remove it from Seeds.")
 	}
 	if s.OneWay {
 		problems = append(problems, "This replica reaches others, but none of them is connected to it. If this lasts, a firewall blocks its port, or its Advertise is wrong.")
 	}
-	if !m.Ready {
-		problems = append(problems, "This replica is not ready.")
-	}
-	if m.Unreachable > 0 {
-		problems = append(problems, "No answer from "+count(m.Unreachable, "member")+". If this lasts, a firewall blocks the port, or the member lacks CPU.")
-	}
-	disagreeing := slices.DeleteFunc(slices.Clone(s.Members), func(m cluster.Member) bool { return m.Agrees || !m.Reachable })
-	if len(disagreeing) > 0 {
-		problems = append(problems, "Another view of the cluster at "+count(len(disagreeing), "member")+".")
-	}
-	if moving := s.Ownership.Sending + s.Ownership.Uncertain; moving > 0 {
-		problems = append(problems, count(moving, "partition")+" on the way to another replica. That usually takes milliseconds.")
-	}
 	return problems
 }
 
-// limitProblems returns the reasons why limits may not hold in a healthy cluster.
-func limitProblems(s *status) (problems []string) {
-	r := s.Recent
-	if r.Losses > 0 {
-		problems = append(problems, "Counts were perhaps lost within the last 10 minutes, so some keys may have started with full buckets. The log and the metrics say why.")
+// dataProblems returns what is wrong with the counts and the rules by which this replica decides.
+func dataProblems(s *status) (problems []string) {
+	if s.Recent.Losses > 0 {
+		problems = append(problems, "Counts were perhaps lost in the last 10 minutes, so some keys may have started with full buckets. The log says why.")
 	}
-	if r.Off > 0 {
-		problems = append(problems, "A rule that is off has let "+count(r.Off, "request")+" pass within the last 5 minutes.")
-	}
-	if float64(r.Degraded) > maxDegradedShare*float64(r.Decisions) {
-		problems = append(problems, fmt.Sprintf("%d of %d decisions within the last 5 minutes were made without the owner of the key.", r.Degraded, r.Decisions))
-	}
-	return problems
-}
-
-// replicaProblems returns the problems that a replica can have in a healthy cluster.
-func replicaProblems(s *status) (problems []string) {
-	m := &s.Metrics
-	if m.RulesFailing {
+	if s.Metrics.RulesFailing {
 		problems = append(problems, "The latest rules don't load, so the previous ones stay in force. The log has the mistake.")
 	}
-	if m.Buckets.Shared > 0 {
-		problems = append(problems, "The memory for buckets is full, so new keys share buckets and may be denied early. Raise MaxMemory, or find the client that invents keys.")
+	if unsaved := s.Metrics.Snapshots.Unsaved; unsaved > 0 {
+		problems = append(problems, "Snapshots have not been saved for "+timeText(unsaved)+". The log has the error.")
 	}
-	if m.Snapshots.Unsaved > 0 {
-		problems = append(problems, "Snapshots have not been saved for "+timeText(m.Snapshots.Unsaved)+". The log has the error.")
-	} else if s.Recent.SnapshotErrors > 0 {
-		problems = append(problems, "The storage of the snapshots has failed within the last 5 minutes. The log has the error.")
+	return problems
+}
+
+// notices returns what needs attention, but changes no decision now.
+func notices(s *status) (texts []string) {
+	m := &s.Metrics
+	disagreeing := slices.DeleteFunc(slices.Clone(s.Members), func(m cluster.Member) bool { return m.Agrees || !m.Reachable })
+	if len(disagreeing) > 0 {
+		texts = append(texts, "Another view of the cluster at "+count(len(disagreeing), "member")+".")
+	}
+	if moving := s.Ownership.Sending + s.Ownership.Uncertain; moving > 0 {
+		texts = append(texts, count(moving, "partition")+" on the way to another replica. That usually takes milliseconds.")
+	}
+	if s.Recent.SnapshotErrors > 0 {
+		texts = append(texts, "The storage of the snapshots has failed in the last 5 minutes. The log has the error.")
 	}
 	if m.CopyLag > maxCopyLag {
-		problems = append(problems, "The standbys are "+timeText(m.CopyLag)+" behind. A crash of this replica would lose the changes of that time.")
+		texts = append(texts, "The standbys are "+timeText(m.CopyLag)+" behind. A crash of this replica would lose the changes of that time.")
 	}
 	if s.GossipHealth > maxGossipHealth {
-		problems = append(problems, "This replica answers gossip too late. It lacks CPU, or the network loses UDP packets.")
+		texts = append(texts, "This replica answers gossip too late. It lacks CPU, or the network loses UDP packets.")
 	}
 	hasCertificate := !m.CertificateExpires.IsZero()
 	if hasCertificate && time.Until(m.CertificateExpires) < certificateTime {
-		problems = append(problems, "The certificate of this replica is valid only until "+m.CertificateExpires.UTC().Format(time.RFC3339)+".")
+		texts = append(texts, "The certificate of this replica is valid only until "+dateText(m.CertificateExpires)+".")
 	}
 	if m.Panics > 0 {
-		problems = append(problems, count(m.Panics, "panic")+" in the limiter since this replica started. This is a bug; the log has the stack.")
+		texts = append(texts, count(m.Panics, "panic")+" in the limiter since this replica started. This is a bug; the log has the stack.")
 	}
-	return problems
+	return texts
 }
 
-// pastProblems returns what has happened since the start. The cluster may be healthy again.
-func pastProblems(s *status) (problems []string) {
-	m := &s.Metrics
-	if m.LostPartitions > 0 {
-		problems = append(problems, count(m.LostPartitions, "partition")+" perhaps lost since this replica started: it took them over without their counts and blocks, which return only if a replica with a copy comes back.")
+// pastText says what has happened since the start, or is "".
+func pastText(s *status) string {
+	var degraded int64
+	for _, d := range s.Metrics.Decisions {
+		if d.Path == cluster.PathStandby || d.Path == cluster.PathPolicy {
+			degraded += d.Count
+		}
 	}
-	if s.Traffic.ConnectionsRejected > 0 {
-		problems = append(problems, count(s.Traffic.ConnectionsRejected, "rejected connection")+
-			" since this replica started: from a replica with another Secret or Cluster, or from another program. The log has the addresses.")
+	var events []string
+	add := func(n int64, noun, rest string) {
+		if n > 0 {
+			events = append(events, count(n, noun)+rest)
+		}
 	}
-	return problems
+	add(int64(len(s.LostMembers)), "member", " crashed or cut off in the last hour")
+	add(degraded, "degraded decision", ", the last one "+timeText(s.Recent.DegradedEpisode.SinceLast)+" ago")
+	add(s.Metrics.ForgivenTokens, "token", " not charged")
+	add(s.Metrics.LostPartitions, "partition", " perhaps lost")
+	add(s.Traffic.ConnectionsRejected, "rejected connection", "")
+	if len(events) == 0 {
+		return ""
+	}
+	return "Since this replica started " + timeText(s.Metrics.Uptime) + " ago: " + strings.Join(events, "; ") + "."
 }

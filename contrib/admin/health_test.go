@@ -12,9 +12,70 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
+// The first lines.
+const healthy, degraded, failing = "<h2>Healthy</h2>", "<h2>Degraded</h2>", "<h2>Failing</h2>"
+
+func TestSurvivedCrashIsHistory(t *testing.T) {
+	for name, end := range map[string]func(*sim.Cluster, *sim.Replica){"kill": (*sim.Cluster).Kill, "power loss": (*sim.Cluster).Crash} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				victim, page := s.Replicas[0], serverOn(s.T, s.Replicas[1].Node, admin.Options{})
+				key := victim.KeyOf(page.rules[0], 0)
+				end(s, victim)
+				page.take(key)
+				page.want(page.ask("GET", "/", nil), degraded)
+				time.Sleep(20 * time.Second)
+				if name == "kill" { // a closed port proves that no replica counts separately
+					page.want(page.ask("GET", "/", nil), healthy)
+				} else {
+					page.want(page.ask("GET", "/", nil), "No contact with 10.0.0.1")
+				}
+				s.Join()
+				s.Settle()
+				w := page.ask("GET", "/", nil)
+				page.want(w, healthy)
+				page.want(w, "1 member crashed or cut off in the last hour; 1 degraded decision")
+				page.wantNot(w, "perhaps lost")
+			})
+		})
+	}
+}
+
+// The larger side has lost nothing and decides exactly, but the alert for a split pages.
+func TestNoSideOfASplitIsHealthy(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
+		time.Sleep(2 * time.Minute)
+		for _, r := range s.Replicas {
+			page := serverOn(s.T, r.Node, admin.Options{})
+			page.want(page.ask("GET", "/", nil), degraded)
+		}
+	})
+}
+
+func TestFirstLineFollowsDegradedDecisions(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		page, slow := serverOn(s.T, s.Replicas[0].Node, admin.Options{}), s.Replicas[1]
+		for i := range 2 {
+			key := slow.KeyOf(page.rules[0], i)
+			slow.Pause()
+			page.take(key)
+			slow.Resume()
+			time.Sleep(5 * time.Second)
+			page.want(page.ask("GET", "/", nil), degraded)
+			time.Sleep(10 * time.Second)
+			page.want(page.ask("GET", "/", nil), healthy)
+			time.Sleep(3 * time.Minute)
+		}
+		page.want(page.ask("GET", "/", nil), degraded) // ShoalDegraded has begun to page
+		time.Sleep(2 * time.Minute)
+		page.want(page.ask("GET", "/", nil), healthy)
+	})
+}
+
 func TestFirstLineNamesTheCause(t *testing.T) {
 	for want, option := range map[string]sim.Option{
-		"The cluster is healthy":                 func(*cluster.Config) {},
+		healthy:                                  func(*cluster.Config) {},
 		"nothing listens at the address":         func(c *cluster.Config) { c.Seeds = []string{"10.0.0.1:7947"} },
 		"has another Secret or Cluster":          func(c *cluster.Config) { c.Cluster = "other" },
 		"Fewer replicas answer than MinReplicas": func(c *cluster.Config) { c.MinReplicas = 3 },
@@ -24,6 +85,9 @@ func TestFirstLineNamesTheCause(t *testing.T) {
 				page := serverOn(s.T, s.Start(1, option)[0].Node, admin.Options{})
 				time.Sleep(5 * time.Second)
 				page.want(page.ask("GET", "/", nil), want)
+				if want != healthy {
+					page.want(page.ask("GET", "/", nil), failing)
+				}
 			})
 		})
 	}
@@ -51,7 +115,7 @@ func TestClosedPort(t *testing.T) {
 
 		host.RefuseStreams(false)
 		time.Sleep(10 * time.Second)
-		check("The cluster is healthy", true, 1)
+		check(healthy, true, 1)
 
 		host.RefuseStreams(true)
 		s.Net.Reset(host, s.Replicas[0].Host)
@@ -84,9 +148,13 @@ func TestFirstLineNamesRuleThatIsOff(t *testing.T) {
 		page := serverOn(s.T, r.Node, admin.Options{})
 		time.Sleep(time.Hour)
 		r.MustTake(bucket.MustRule("api", "1/day; mode off"), "alice", 1)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(5 * time.Second)
 		page.want(page.ask("GET", "/", nil), "A rule that is off has let 1 request pass")
 		time.Sleep(2 * time.Minute)
 		page.want(page.ask("GET", "/", nil), "This replica counts alone")
+		time.Sleep(5 * time.Minute)
+		if off := r.Status().Recent.Off; off != 0 {
+			s.Errorf("%d recent decisions are off", off)
+		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/killswitch"
 )
 
 // override is a cluster.Override in responses.
@@ -71,12 +72,33 @@ func (a *admin) overridesOf(rule *bucket.Rule, digest string) []cluster.Override
 func applying(all []cluster.Override, rule *bucket.Rule, digest string) (found []cluster.Override) {
 	for _, o := range all {
 		isForKey := o.Digest == "" || o.Digest == digest
-		if o.Ended.IsZero() && isForKey && isUnder(rule, o.Rule) {
+		if o.Ended.IsZero() && isForKey && reaches(o.Rule, rule) {
 			found = append(found, o)
 		}
 	}
 	slices.SortStableFunc(found, func(a, b cluster.Override) int { return strength(a) - strength(b) })
 	return found
+}
+
+// reaches reports whether an override for a name applies to a rule. "" is the kill switch.
+func reaches(name string, rule *bucket.Rule) bool {
+	if name == "" {
+		return !killswitch.Spares(rule)
+	}
+	return isUnder(rule, name)
+}
+
+// sparedText says what the kill switch leaves alone.
+const sparedText = "It spares outgoing calls, concurrency limits and rules with policy deny. Switch those by name."
+
+// killSwitch returns the kill switch that is in force, or nil.
+func (a *admin) killSwitch() *cluster.Override {
+	for _, o := range slices.Backward(a.node.Overrides()) {
+		if o.Rule == "" && o.Ended.IsZero() {
+			return &o
+		}
+	}
+	return nil
 }
 
 // strength orders overrides as cluster.Override describes: name, plan, key, key under its plan, all rules.

@@ -30,6 +30,7 @@ func parsePage() (*template.Template, error) {
 		"duration": timeText,
 		"date":     dateText,
 		"limit":    limitText,
+		"spared":   func() string { return sparedText },
 		"what":     whatText,
 		"percent":  percent,
 		"tone":     tone,
@@ -56,7 +57,7 @@ type pageData struct {
 	Cluster        string
 	Health         health
 	Members        []cluster.Member
-	Lost           []string
+	CutOff         []string
 	Fields         []field
 	HasFind        bool
 	Customer       url.Values // the fields of the last look-up
@@ -64,7 +65,7 @@ type pageData struct {
 	Rules          []rule
 	Top            []topKeys
 	InForce, Ended []override
-	KillSwitch     *override // the one that counts, or nil
+	KillSwitch     *cluster.Override // the one that counts, or nil
 }
 
 // IsUnknown reports whether a look-up has found nothing that is the customer's own.
@@ -106,16 +107,14 @@ func (a *admin) addLists(ctx context.Context, data *pageData) {
 			continue
 		}
 		data.InForce = append(data.InForce, o)
-		if o.Rule == "" && data.KillSwitch == nil {
-			data.KillSwitch = &o
-		}
 	}
 }
 
 // page writes the page.
 func (a *admin) page(w http.ResponseWriter, r *http.Request, status int, v view) {
 	s := a.status()
-	data := pageData{view: v, Name: s.Name, Cluster: s.Cluster, Health: healthOf(&s), Members: s.Members, Lost: s.LostMembers}
+	data := pageData{view: v, Name: s.Name, Cluster: s.Cluster, Members: s.Members, CutOff: s.MaybeCutOff, KillSwitch: a.killSwitch()}
+	data.Health = healthOf(&s, data.KillSwitch != nil)
 	if v.Proposal.Question == "" {
 		a.addLists(r.Context(), &data)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -45,6 +46,22 @@ func (a *admin) scopeOfKey(t target, name string) (scope, error) {
 	return scope{name, t.Key, a.digest(t.Bucket), t.under(name), append([]*bucket.Rule{t.Rule}, others...)}, nil
 }
 
+// doubtAboutKey says why the key of a scope may be nobody's, or is "".
+func (a *admin) doubtAboutKey(ctx context.Context, s scope) string {
+	if s.key == "" {
+		return ""
+	}
+	for _, rule := range s.rules {
+		if usage, err := a.node.Usage(ctx, rule, s.key); err != nil || hasUsedTokens(usage) {
+			return ""
+		}
+	}
+	if _, err := netip.ParsePrefix(s.key); err == nil {
+		return "this key has no usage. An override is for exactly one key; for all addresses of a network, write an exception in the rules file."
+	}
+	return "this key has no usage, so check it for a typo."
+}
+
 // inForce returns the rules of a scope as they decide now.
 func (a *admin) inForce(s scope) (rules []*bucket.Rule) {
 	for _, rule := range s.rules {
@@ -57,6 +74,9 @@ func (a *admin) inForce(s scope) (rules []*bucket.Rule) {
 func (a *admin) predict(s scope, o cluster.Override) []*bucket.Rule {
 	rules, all := a.inForce(s), a.node.Overrides()
 	for i, rule := range rules {
+		if !reaches(o.Rule, rule) {
+			continue
+		}
 		stronger := slices.DeleteFunc(applying(all, rule, s.digest), func(other cluster.Override) bool { return strength(other) <= strength(o) })
 		for _, next := range append([]cluster.Override{o}, stronger...) {
 			if changed, err := rules[i].Apply(changeOf(next)); err == nil {
@@ -76,6 +96,8 @@ func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effe
 		case text != "":
 		case change.String() == "": // a block, or the end of an override
 			continue
+		case !reaches(s.name, rule):
+			text = fmt.Sprintf("spared, and stays in the mode %v", after[i].Mode())
 		case err != nil:
 			text = "no effect, because it has no such limit"
 		case differences(before[i], wanted) != "":
@@ -114,6 +136,9 @@ func differences(before, after *bucket.Rule) string {
 // hindrance says why an override doesn't do yet what the operator expects, or is "". rules are in force with it.
 func hindrance(o cluster.Override, rules []*bucket.Rule) string {
 	for _, rule := range rules {
+		if !reaches(o.Rule, rule) {
+			continue
+		}
 		if o.Block && rule.Mode() != bucket.Enforce {
 			return fmt.Sprintf("%s is in the mode %v, and denies no request.", rule.FullName(), rule.Mode())
 		}

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"context"
 	"encoding/json"
+	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/outgoing"
 )
 
 // withPlans runs a test on Saturday, 1 January 2000, with three plans. The first is that of take.
@@ -288,4 +290,39 @@ func TestBlockUnderALimitOnRunningRequests(t *testing.T) {
 	s := newServer(t)
 	s.ask("POST", "/block", form("rule", "slots", "key", "alice", "until", "1h"))
 	s.want(s.ask("POST", "/peek", form("key", "alice")), "Denied: the key is blocked")
+}
+
+func TestKillSwitchSaysWhatItSpares(t *testing.T) {
+	s := newServer(t)
+	s.rules = append(s.rules, bucket.MustRule("sms", "1/hour; policy deny"))
+	client := http.Client{Transport: &outgoing.Transport{Limiter: s.node, Rule: bucket.MustRule("provider", "0/hour")}}
+	_, _ = client.Get("http://provider.example/")
+	off := form("rule", "", "mode", "off", "until", "1h")
+	for _, w := range []*httptest.ResponseRecorder{s.browse("/mode", off), s.ask("POST", "/mode", off)} {
+		s.want(w, "It spares outgoing calls")
+		s.want(w, "login: from the mode enforce to off")
+		s.wantNot(w, "stronger override")
+		for _, name := range []string{"slots", "sms", "provider"} {
+			s.want(w, name+": spared, and stays in the mode enforce.")
+		}
+	}
+	s.want(s.ask("GET", "/", nil), degraded)
+	for _, name := range []string{"slots", "sms", "provider"} {
+		shadow := form("rule", name, "mode", "shadow", "until", "1h")
+		s.want(s.browse("/mode", shadow), name+": from the mode enforce to shadow")
+		s.want(s.ask("POST", "/mode", shadow), name+": from the mode enforce to shadow")
+	}
+}
+
+func TestOverrideForAnUnusedKeySaysSo(t *testing.T) {
+	s := newServer(t)
+	s.take("203.0.113.7")
+	for _, path := range []string{"/block", "/limit", "/mode"} {
+		change := func(key string) url.Values {
+			return form("rule", "login", "key", key, "limit", "1/hour", "mode", "shadow", "until", "1h")
+		}
+		s.want(s.browse(path, change("203.0.113.0/24")), "write an exception")
+		s.want(s.ask("POST", path, change("203.0.113.0/24")), "But this key has no usage")
+		s.wantNot(s.ask("POST", path, change("203.0.113.7")), "no usage")
+	}
 }

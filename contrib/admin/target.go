@@ -84,13 +84,7 @@ type field struct {
 }
 
 // Hint says what the field is good for.
-func (f field) Hint() string {
-	const most = 3
-	if len(f.Rules) > most {
-		return "for " + strings.Join(f.Rules[:most], ", ") + fmt.Sprintf(" and %d more", len(f.Rules)-most)
-	}
-	return "for " + strings.Join(f.Rules, ", ")
-}
+func (f field) Hint() string { return "for " + someOf(f.Rules) }
 
 // fields returns the fields that the key functions read, sorted by name.
 func (a *admin) fields() (all []field) {

@@ -27,6 +27,15 @@ func count[N int | int64](n N, noun string) string {
 	return number(int64(n)) + " " + noun + "s"
 }
 
+// someOf writes the beginning of a list, such as "a, b, c and 2 more".
+func someOf(names []string) string {
+	const most = 3
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
 // limitText writes a limit such as "1,000 per calendar month (quota)" or "5 per 10 seconds".
 func limitText(l bucket.Limit) string {
 	name := l.Name

@@ -100,6 +100,7 @@ func (d *discovery) search() (complete bool) {
 		d.m.seeds.list(seeds, alive, d.m.Self().Address)
 	}
 	missing := slices.DeleteFunc(slices.Clone(seeds), func(address string) bool { return alive[address] })
+	d.m.closedPorts.keep(missing, lost)
 	disagreeing := d.disagreeing()
 	chosen, leavesOut := d.widen(choose(missing, lost), missing)
 	joinErrs := d.join(append(chosen, disagreeing...))
@@ -197,6 +198,7 @@ func (d *discovery) join(addresses []string) (errs []error) {
 	isStarting := d.m.age() < formTime || !d.m.Formed()
 	forAll(d.m, "joining", addresses, func(address string) {
 		err := d.m.join(address)
+		d.m.closedPorts.note(address, err)
 		d.m.seeds.note(address, err, d.m.config.Now())
 		switch {
 		case err == nil:

@@ -87,6 +87,7 @@ type Membership struct {
 	published idle.Signal           // there is a new roster
 
 	seeds                   seedAnswers
+	closedPorts             closedPorts
 	discovers               usercode.Calls             // of Config.Discover
 	interfaceAddrs          func() ([]net.Addr, error) // net.InterfaceAddrs
 	afterCrash, inCrashLoop clock.Instant              // until when; see probation.go. They belong to update

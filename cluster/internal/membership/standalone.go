@@ -16,6 +16,7 @@ type Cluster interface {
 	Formed() bool
 	JoinError() error
 	MissingSeeds() []string
+	MaybeCutOff() []string
 	HasClusterKey() bool
 	OneWay() bool
 	IsRejected() bool
@@ -43,6 +44,7 @@ func (alone) Lost() []string    { return nil }
 func (alone) Formed() bool            { return true }
 func (alone) JoinError() error        { return nil }
 func (alone) MissingSeeds() []string  { return nil }
+func (alone) MaybeCutOff() []string   { return nil }
 func (alone) HasClusterKey() bool     { return true }
 func (alone) OneWay() bool            { return false }
 func (alone) IsRejected() bool        { return false }

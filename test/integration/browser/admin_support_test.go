@@ -96,7 +96,7 @@ func TestSupportTeam(t *testing.T) {
 	p.click(card + ".limit summary")
 	p.fill(card+".limit [name^='count:quota']", "2000")
 	p.fill(card+".limit [name=until]", monday.Format(time.DateOnly))
-	p.fill(card+".limit [name=note]", "Acme, ticket 4711")
+	p.fill(card+".limit [name=note]", "ticket 4711")
 	p.pictures("support-denied")
 	p.submit(card + ".limit button")
 	const effect = "api@free: from 1,000 per calendar month (quota) to 2,000 per calendar month (quota); 2,000 per minute stays."
@@ -130,7 +130,7 @@ func TestSupportTeam(t *testing.T) {
 
 	// What was changed, and by whom?
 	p.shows("#overrides li", "api@free: one key has 2,000 per calendar month (quota)")
-	p.shows("#overrides li", "Acme, ticket 4711")
+	p.shows("#overrides li", "acme: ticket 4711")
 	p.shows("#overrides li", "by ann on")
 	p.submit("#overrides li button")
 	p.submit("#question button")
@@ -152,4 +152,5 @@ func TestAdminPageOfTheDemo(t *testing.T) {
 	p.fill("[name='field:customer']", "acme")
 	p.submit("#lookup button")
 	p.shows(".bucket .verdict", "Denied")
+	p.pictures("admin-demo")
 }

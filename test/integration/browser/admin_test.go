@@ -168,7 +168,7 @@ func TestAdminPage(t *testing.T) {
 	p.click(".bucket[data-rule=header] .block summary")
 	p.pictures("admin")
 
-	p.shows("#all", "have their own modes")
+	p.shows("#all", "not in use")
 	p.submit("#all [value=off]")
 	if get() != 429 {
 		t.Error("one click has switched all rules off")

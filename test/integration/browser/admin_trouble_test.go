@@ -25,18 +25,58 @@ import (
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
+// startOn starts the n-th replica of a cluster on a network in memory.
+func startOn(t *testing.T, network *simnet.Net, n int) (*simnet.Host, *cluster.Node) {
+	host := network.Host(fmt.Sprint("10.0.0.", n))
+	return host, startNode(t, cluster.Config{
+		Name: fmt.Sprint("api-", n), Cluster: "shop", Zone: fmt.Sprint("rack-", n%2+1), Insecure: true,
+		Bind: host.Addr() + ":7946", Seeds: []string{"10.0.0.1"}, Network: host, Log: slog.New(slog.DiscardHandler),
+	})
+}
+
+// awaitHealth loads the page until its first section has all texts.
+func (p page) awaitHealth(url string, texts ...string) {
+	p.t.Helper()
+	program.Await(p.t, func() error {
+		p.do(chromedp.Navigate(url))
+		got := p.text("#health")
+		for _, text := range texts {
+			if !strings.Contains(got, text) {
+				time.Sleep(time.Second)
+				return fmt.Errorf("the page says %q, want %q", got, text)
+			}
+		}
+		return nil
+	})
+}
+
+func TestAdminPageDuringAndAfterACrash(t *testing.T) {
+	network := simnet.New(simnet.Options{})
+	_, node := startOn(t, network, 1)
+	startOn(t, network, 2)
+	victim, _ := startOn(t, network, 3)
+	url, p := serveAdmin(t, node, admin.Options{}), newTab(t)
+	p.awaitHealth(url, "Healthy", "3 members")
+
+	victim.Crash()
+	for i := range 100 {
+		_, _ = node.Take(t.Context(), bucket.MustRule("api", "10/minute"), fmt.Sprint(i), 1)
+	}
+	p.awaitHealth(url, "Degraded", "No contact with 10.0.0.3")
+	p.pictures("admin-crash")
+
+	startOn(t, network, 4)
+	p.awaitHealth(url, "Healthy", "3 members")
+	p.shows("#past", "1 member crashed")
+	p.pictures("admin-after-crash")
+}
+
 // The page of a replica that is cut off says so, and confirms a change only for the replicas that have it.
 func TestAdminPageOfAReplicaThatIsCutOff(t *testing.T) {
 	network := simnet.New(simnet.Options{})
-	var hosts []*simnet.Host
-	var nodes []*cluster.Node
-	for i := range 5 {
-		host := network.Host(fmt.Sprint("10.0.0.", i+1))
-		hosts = append(hosts, host)
-		nodes = append(nodes, startNode(t, cluster.Config{
-			Name: fmt.Sprint("api-", i+1), Cluster: "shop", Zone: fmt.Sprint("rack-", i%2+1), Insecure: true,
-			Bind: host.Addr() + ":7946", Seeds: []string{"10.0.0.1"}, Network: host, Log: slog.New(slog.DiscardHandler),
-		}))
+	hosts, nodes := make([]*simnet.Host, 5), make([]*cluster.Node, 5)
+	for i := range nodes {
+		hosts[i], nodes[i] = startOn(t, network, i+1)
 	}
 	rule := bucket.MustRule("api", "10/minute")
 	url := serveAdmin(t, nodes[0], admin.Options{Rules: func() []*bucket.Rule { return []*bucket.Rule{rule} }})
@@ -46,27 +86,14 @@ func TestAdminPageOfAReplicaThatIsCutOff(t *testing.T) {
 		p.submit("#rules [data-rule=api] [value=" + mode + "]")
 		p.submit("#question button")
 	}
-	awaitPage := func(texts ...string) {
-		program.Await(t, func() error {
-			p.do(chromedp.Navigate(url))
-			got := p.text("#health")
-			for _, text := range texts {
-				if !strings.Contains(got, text) {
-					time.Sleep(time.Second)
-					return fmt.Errorf("the page says %q, want %q", got, text)
-				}
-			}
-			return nil
-		})
-	}
 
-	awaitPage("The cluster is healthy", "5 members", "2 zones")
+	p.awaitHealth(url, "Healthy", "5 members", "2 zones")
 	setMode("shadow")
 	p.shows("#result", "It took effect on 5 replicas.")
 	p.pictures("admin-whole")
 
 	network.Partition(hosts[:1], hosts[1:])
-	awaitPage("The cluster is unhealthy", "4 lost members")
+	p.awaitHealth(url, "Degraded", "4 members crashed or cut off")
 	setMode("off")
 	p.shows("#result.warn", "It took effect on 1 replica. Not reached: 4 lost members.")
 	if mode := nodes[1].InForce(rule, "").Mode(); mode != bucket.Shadow {
@@ -107,8 +134,9 @@ func TestAdminPageWorksDuringGuesses(t *testing.T) {
 	p.pictures("admin-question")
 	p.submit("#question button")
 	p.shows("#all .tag", "off")
+	p.pictures("admin-kill-switch")
 	guess()
 	p.submit("#switch button")
 	p.submit("#question button")
-	p.shows("#all", "have their own modes")
+	p.shows("#all", "not in use")
 }

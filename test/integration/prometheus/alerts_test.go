@@ -43,7 +43,7 @@ type expectation struct {
 
 // expectations says which alerts fire in a story of some length, and that the admin page agrees with them.
 func (s story) expectations(length time.Duration) []expectation {
-	const firing = `ALERTS{alertstate="firing"}`
+	const firing, paging = `ALERTS{alertstate="firing"}`, `ALERTS{alertstate="firing", severity="page"}`
 	end := fmt.Sprintf("%.0fs", length.Seconds())
 	fired := expectation{Time: end, Expr: fmt.Sprintf(
 		`group by (alertname) (max_over_time(ALERTS{alertstate="firing", alertname!~%q}[%s]))`, strings.Join(s.mayFire, "|"), end)}
@@ -51,7 +51,7 @@ func (s story) expectations(length time.Duration) []expectation {
 		fired.Samples = append(fired.Samples, map[string]any{"labels": fmt.Sprintf("{alertname=%q}", name), "value": 1})
 	}
 	// A replica's page is read as seldom as its metrics, so the two may be some scrapes apart.
-	alertsWithoutWarning := fmt.Sprintf(`max_over_time((%s unless on () max_over_time(first_line[1m]) > %d)[%s:15s])`, firing, lineIsGood, end)
+	alertsWithoutWarning := fmt.Sprintf(`max_over_time((%s unless on () max_over_time(first_line[1m]) > %d)[%s:15s])`, paging, lineIsGood, end)
 	warningsWithoutAlertAtTheEnd := fmt.Sprintf(`first_line == %d unless on () %s`, lineWarns, firing)
 	return []expectation{fired, {Time: end, Expr: alertsWithoutWarning}, {Time: end, Expr: warningsWithoutAlertAtTheEnd}}
 }

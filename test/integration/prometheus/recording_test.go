@@ -183,9 +183,9 @@ func get(h http.Handler) string {
 
 func firstLine(page string) int {
 	switch {
-	case strings.Contains(page, ">The cluster is healthy<"):
+	case strings.Contains(page, ">Healthy<"):
 		return lineIsGood
-	case strings.Contains(page, ">This replica counts alone<"), strings.Contains(page, "unless a missing seed still runs<"):
+	case strings.Contains(page, ">Healthy, if this is the only replica<"):
 		return lineIsUnsure
 	}
 	return lineWarns

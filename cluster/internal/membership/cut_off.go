@@ -1,0 +1,70 @@
+package membership
+
+import (
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// This file tells a survived crash from a network split, for status pages. It decides nothing.
+
+// MaybeCutOff returns the sorted addresses at which a replica may run and count separately: those
+// of lost members and missing seeds, unless nothing listens there or the member was replaced.
+func (m *Membership) MaybeCutOff() []string {
+	replaced := m.known.replaced()
+	addresses := slices.DeleteFunc(slices.Concat(m.Lost(), m.MissingSeeds()), func(address string) bool {
+		return replaced[address] || m.closedPorts.has(address)
+	})
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
+}
+
+// replaced returns the addresses of former members after whose end another one has joined.
+func (r *replicas) replaced() map[string]bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var lastJoin clock.Instant
+	lastEnd := map[string]clock.Instant{}
+	for _, known := range r.byID {
+		switch {
+		case known.askOnly:
+		case known.ended == 0:
+			lastJoin = max(lastJoin, known.seen)
+		default:
+			lastEnd[known.address] = max(lastEnd[known.address], known.ended)
+		}
+	}
+	replaced := map[string]bool{}
+	for address, end := range lastEnd {
+		replaced[address] = lastJoin > end
+	}
+	return replaced
+}
+
+// closedPorts has the addresses whose hosts have refused the last join. It is safe for concurrent use.
+type closedPorts struct{ addresses sync.Map }
+
+// note notes the result of a join.
+func (c *closedPorts) note(address string, err error) {
+	if err != nil && errors.Is(classify(err), errRefused) {
+		c.addresses.Store(address, true)
+	} else {
+		c.addresses.Delete(address)
+	}
+}
+
+func (c *closedPorts) has(address string) bool {
+	_, ok := c.addresses.Load(address)
+	return ok
+}
+
+// keep forgets all but the missing seeds and the lost members.
+func (c *closedPorts) keep(missing []string, lost map[string]bool) {
+	for key := range c.addresses.Range {
+		if address := key.(string); !lost[address] && !slices.Contains(missing, address) {
+			c.addresses.Delete(address)
+		}
+	}
+}
