@@ -19,51 +19,6 @@ func runWorker(t *testing.T, test func(s *sim.Cluster, worker *sim.Replica, cutO
 	})
 }
 
-func TestWorkerRemembersItsOwnChanges(t *testing.T) {
-	runWorker(t, func(s *sim.Cluster, worker *sim.Replica, cutOff func()) {
-		ctx, rule := s.T.Context(), bucket.MustRule("api", "30/day; policy allow")
-		type change func(key string) error
-		block := func(d time.Duration) change {
-			return func(key string) error { return worker.Block(ctx, rule, key, d) }
-		}
-		adjust := func(tokens int64) change {
-			return func(key string) error {
-				_, err := worker.Adjust(ctx, rule, key, tokens)
-				return err
-			}
-		}
-		reset := func(key string) error { return worker.Reset(ctx, rule, key) }
-		keys := map[string]struct {
-			changes []change
-			allowed bool
-		}{
-			"blocked":                 {[]change{block(time.Hour)}, false},
-			"blocked, refunded":       {[]change{adjust(5), block(time.Hour), adjust(-1)}, false},
-			"blocked, unblocked":      {[]change{block(time.Hour), block(0)}, true},
-			"blocked, reset":          {[]change{block(time.Hour), reset}, true},
-			"in debt":                 {[]change{adjust(90)}, false},
-			"in debt, a small refund": {[]change{adjust(90), adjust(-1)}, false},
-			"in debt, a large refund": {[]change{adjust(90), adjust(-70)}, true},
-			"in debt, unblocked":      {[]change{adjust(90), block(time.Hour), block(0)}, false},
-			"in debt, reset":          {[]change{adjust(90), reset}, true},
-		}
-		for key, tt := range keys {
-			for _, change := range tt.changes {
-				time.Sleep(time.Millisecond)
-				if err := change(key); err != nil {
-					s.T.Fatal(err)
-				}
-			}
-		}
-		cutOff()
-		for key, tt := range keys {
-			if d := worker.MustTake(rule, key, 1); d.Allowed != tt.allowed {
-				s.T.Errorf("%s: allowed is %t", key, d.Allowed)
-			}
-		}
-	})
-}
-
 // Requests are so rare that no earlier decision warns TakeAll of the outage.
 func TestRareRefusalsInAnOutageCostNothing(t *testing.T) {
 	runWorker(t, func(s *sim.Cluster, worker *sim.Replica, cutOff func()) {

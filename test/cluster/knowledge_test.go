@@ -1,9 +1,7 @@
 package cluster_test
 
 import (
-	"errors"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -38,48 +36,6 @@ func TestWhatIsKnownIsUsed(t *testing.T) {
 				for q, reason := range reasons {
 					if d := asker.MustTake(q.rule, q.key, 1); d.Allowed || !d.Degraded || d.Reason != reason {
 						s.Errorf("%v: got %+v, want a degraded denial with the reason %v", q.rule, d, reason)
-					}
-				}
-			})
-		})
-	}
-}
-
-// A worker is denied, refunds too little to end that, and is then cut off.
-func TestRefundsEraseOnlyWhatTheyEnd(t *testing.T) {
-	for _, tt := range []struct {
-		name       string
-		used, cost int64
-		block      time.Duration
-	}{
-		{"a block", 0, 1, time.Hour},
-		{"a debt", 200, 1, 0},
-		{"a high cost", 90, 20, 0},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-				worker := s.Start(1, asksOnly)[0]
-				s.Settle()
-				rules := []*bucket.Rule{bucket.MustRule("bucket", "100/month"), bucket.MustRule("window", "100/month fixed")}
-				for _, rule := range rules {
-					earlier := []bucket.Decision{worker.MustTake(rule, "k", 1), worker.MustTake(rule, "k", 1), worker.MustTake(rule, "k", 1)}
-					_, err := s.Replicas[0].Adjust(s.Context(), rule, "k", tt.used)
-					if err := errors.Join(err, s.Replicas[0].Block(s.Context(), rule, "k", tt.block)); err != nil {
-						s.Fatal(err)
-					}
-					if worker.MustTake(rule, "k", tt.cost).Allowed {
-						s.Fatalf("%v: allowed before the refunds", rule)
-					}
-					var refunds sync.WaitGroup
-					for _, d := range earlier {
-						refunds.Go(func() { worker.MustRefund(d.Receipt) })
-					}
-					refunds.Wait()
-				}
-				hush(s, worker)
-				for _, rule := range rules {
-					if d := worker.MustTake(rule, "k", tt.cost); d.Allowed || !d.Degraded {
-						s.Errorf("%v: got %+v, want a degraded denial", rule, d)
 					}
 				}
 			})

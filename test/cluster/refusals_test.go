@@ -124,40 +124,6 @@ func TestRefundsAfterMoves(t *testing.T) {
 	}
 }
 
-// A worker sees that a quota is used up, then gets another denial, and is cut off. It still knows the first.
-func TestLaterDenialErasesNoKnowledge(t *testing.T) {
-	sim.Long(t)
-	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		worker := s.Start(1, asksOnly)[0]
-		s.Settle()
-		var rules []*bucket.Rule
-		for name, next := range map[string]func(*bucket.Rule){
-			"cost":     func(r *bucket.Rule) { worker.MustTake(r, "key", 2) },
-			"priority": func(r *bucket.Rule) { worker.MustTake(r.LowPriority(20), "key", 1) },
-			"block": func(r *bucket.Rule) {
-				_ = s.Replicas[0].Block(s.Context(), r, "key", 2*time.Second)
-				time.Sleep(sim.DenialTime)
-				worker.MustTake(r, "key", 1)
-			},
-		} {
-			for _, algorithm := range algorithms {
-				rule := bucket.MustRule(name+algorithm, "100/month"+algorithm)
-				s.Replicas[0].MustTake(rule, "key", 100)
-				worker.MustTake(rule, "key", 1)
-				next(rule)
-				rules = append(rules, rule)
-			}
-		}
-		time.Sleep(3 * time.Second)
-		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
-		for _, rule := range rules {
-			if worker.MustTake(rule, "key", 1).Allowed {
-				t.Errorf("a request passes under %s", rule.Name())
-			}
-		}
-	})
-}
-
 // After a move, a refund from just before the present window frees none of its tokens, and counts as ignored.
 func TestRefundOfTheWindowBeforeAfterAMove(t *testing.T) {
 	sim.Long(t)

@@ -1,5 +1,5 @@
-// Package denials remembers what the owners of keys have denied. So an asker can deny the same request again
-// without a message, and it knows a used-up key while the owner is silent.
+// Package denials remembers the owner's last denial of a key. So an asker can deny the same request
+// again without a message, and it knows a used-up key while the owner is silent.
 //
 //	if !cache.Repeat(&request, asked, &verdict) {
 //		verdict = askOwner(&request)
@@ -27,133 +27,125 @@ const (
 	sets, setSize = 512, 8
 )
 
-// Cache holds the last denials of each key, for at most 4096 keys. The zero Cache is empty and ready for use. All
-// methods are safe for concurrent use. All times must be greater than 0.
+// Cache holds the last denial of each key, for at most 4096 keys. It may forget a denial at any
+// time. The zero Cache is empty and ready for use. All methods are safe for concurrent use. All
+// times must be greater than 0.
 type Cache struct{ sets [sets]set }
 
 type set struct {
 	mu      sync.Mutex
-	entries []entry
-	changed clock.Instant // of the last change. The denials of earlier requests may be too short, and aren't repeated
-	refunds refunds
+	entries []*entry
+	changed clock.Instant // the time of the last HearChange
 }
 
-// lock returns the locked set of a key, and the place of the key's entry or -1.
-func (c *Cache) lock(key store.Digest) (_ *set, place int) {
+type entry struct {
+	key store.Digest
+	denial
+}
+
+// lock returns the locked set of a key, and the key's entry or nil.
+func (c *Cache) lock(key store.Digest) (*set, *entry) {
 	s := &c.sets[key.Lo%sets]
 	s.mu.Lock()
-	return s, s.place(key)
-}
-
-// place returns the place of a key's entry, or -1. s.mu is held.
-func (s *set) place(key store.Digest) int {
-	for i := range s.entries {
-		if s.entries[i].digest == key {
-			return i
+	for _, e := range s.entries {
+		if e.key == key {
+			return s, e
 		}
 	}
-	return -1
+	return s, nil
 }
 
-// last returns the last denial of a key, or zero.
-func (c *Cache) last(key store.Digest) denial {
-	s, i := c.lock(key)
-	defer s.mu.Unlock()
-	if i < 0 {
-		return denial{}
+// add returns an empty entry for another key. s.mu is held.
+func (s *set) add(key store.Digest) *entry {
+	if len(s.entries) < setSize {
+		e := &entry{key: key}
+		s.entries = append(s.entries, e)
+		return e
 	}
-	return s.entries[i].last
+	oldest := slices.MinFunc(s.entries, func(a, b *entry) int { return cmp.Compare(a.answered, b.answered) })
+	*oldest = entry{key: key}
+	return oldest
 }
 
-// Repeat returns true if the owner has denied an equal request a moment ago, and would still deny it at the time
-// now. Then v is the verdict. For any other cost the owner would compute another RetryAfter.
+// last returns the last denial of a key, or one that has ended.
+func (c *Cache) last(key store.Digest) denial {
+	s, e := c.lock(key)
+	defer s.mu.Unlock()
+	if e == nil {
+		return denial{use: ended}
+	}
+	return e.denial
+}
+
+// Has reports whether the owner has denied a key, and no later answer has ended that.
+func (c *Cache) Has(key store.Digest) bool { return c.last(key).use != ended }
+
+// Repeat returns true if the owner has denied an equal request a moment ago, and would still deny
+// it at the time now. Then v is the verdict.
 func (c *Cache) Repeat(r *store.Request, now clock.Instant, v *store.Verdict) bool {
 	d := c.last(r.Digest)
-	if !d.isRepeatable {
-		return false
-	}
-	isEqual := isPlain(r) && d.tokens == r.Tokens && d.rule.Encoded == r.Rule.Encoded
-	if !isEqual || now.Sub(d.asked) >= min(d.verdict.RetryAfter, maxAge) {
+	if !d.repeats(r, now) {
 		return false
 	}
 	*v = d.verdictAt(now)
 	return true
 }
 
-// Recall returns true if a denial of the key by its owner, however old, shows that a Take or a Peek must still be
-// denied. Then v is the verdict. It is out of date if the key has been reset or refunded elsewhere.
+// Recall returns true if the last denial of the key, however old, shows that a Take or a Peek must
+// still be denied. Then v is the verdict. It is out of date after a reset or a refund elsewhere.
 func (c *Cache) Recall(r *store.Request, now clock.Instant, v *store.Verdict) bool {
-	s, i := c.lock(r.Digest)
-	defer s.mu.Unlock()
-	if i < 0 {
+	d := c.last(r.Digest)
+	if d.use == ended {
 		return false
 	}
-	for d := range s.entries[i].all {
-		if d.denies(r, now, v) {
-			return true
-		}
+	d.verdict.RetryAfter = d.waitFor(r)
+	if rest(d.verdict.RetryAfter, now.Sub(d.asked)) == 0 {
+		return false
 	}
-	return false
+	*v = d.verdictAt(now)
+	v.Remaining = 0 // others may have taken the rest
+	return true
 }
 
-// Has reports whether the owner has denied a key, and no later answer has ended that.
-func (c *Cache) Has(key store.Digest) bool {
-	s, i := c.lock(key)
-	defer s.mu.Unlock()
-	return i >= 0
-}
-
-// Hear notes the owner's verdict about a Take or a Peek, and ignores any other. The request was sent at the time
-// asked, and the answer came at the time answered. epoch is that of clock.Timeline.
+// Hear notes the owner's verdict about a Take or a Peek, and ignores any other. The request was
+// sent at the time asked, and the answer came at the time answered. epoch is that of clock.Timeline.
 func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
 	isDecision := r.Op == store.Take || r.Op == store.Peek
 	if !isDecision || v.Degraded {
 		return
 	}
-	s, i := c.lock(r.Digest)
+	s, e := c.lock(r.Digest)
 	defer s.mu.Unlock()
-	if i >= 0 {
-		s.end(i, func(d denial) bool { return d.isEndedBy(r, v, asked, answered) })
-	}
 	if v.Allowed {
+		if e != nil && e.isEndedBy(r, v, asked) {
+			e.use = ended
+		}
 		return
 	}
-	if s.refunds.mayFollow(r.Digest, asked) {
-		return
+	if asked <= s.changed {
+		return // A asks B and then resets the key, but reads B's two answers in the other order
 	}
-	d := denial{r.Rule, needed(r), *v, asked, answered, epoch, isRepeatable(r, v) && asked > s.changed}
-	if d.isTooCostly() && s.place(r.Digest) >= 0 {
-		return // the earlier denial tells more about the key
+	if e == nil {
+		e = s.add(r.Digest)
 	}
-	s.add(r.Digest, d)
-}
-
-// add notes the last denial of a key. s.mu is held.
-func (s *set) add(key store.Digest, last denial) {
-	i := s.place(key)
-	if i < 0 {
-		i = s.freePlace()
-		s.entries[i] = entry{digest: key}
-	}
-	s.entries[i].add(last)
-}
-
-// end removes the denials of an entry that have ended. s.mu is held.
-func (s *set) end(i int, hasEnded func(denial) bool) {
-	s.entries[i].remove(hasEnded)
-	if s.entries[i].isEmpty() {
-		s.entries = slices.Delete(s.entries, i, i+1)
+	e.denial = denial{r.Rule, needed(r), *v, asked, answered, epoch, recallable}
+	if isRepeatable(r, v) {
+		e.use = repeatable
 	}
 }
 
-// freePlace returns the place for another entry. s.mu is held.
-func (s *set) freePlace() int {
-	if len(s.entries) < setSize {
-		s.entries = append(s.entries, entry{})
-		return len(s.entries) - 1
+// HearChange notes that this replica's Settle, Block or Reset was answered at the time now.
+func (c *Cache) HearChange(r *store.Request, now clock.Instant) {
+	s, e := c.lock(r.Digest)
+	defer s.mu.Unlock()
+	s.changed = max(s.changed, now)
+	switch {
+	case e == nil:
+	case r.GivesBack():
+		e.use = ended
+	case e.use == repeatable:
+		e.use = recallable // its RetryAfter is too short now
 	}
-	oldest := slices.MinFunc(s.entries, func(a, b entry) int { return cmp.Compare(a.heard, b.heard) })
-	return s.place(oldest.digest)
 }
 
 // isRepeatable reports whether a denial may be given again without the owner.
