@@ -21,6 +21,9 @@ type Decision struct {
 	// the owner. It doesn't know the state of the key, so Remaining and ResetAfter are 0 and mean
 	// nothing, and Limit is the limit with the smallest capacity. See WithSlack.
 	BySlack bool
+	// Skipped means: TakeAll didn't ask about this key, because another one has denied the request.
+	// Allowed is true, nothing was charged, and the other fields mean nothing.
+	Skipped bool
 	// WouldDeny means: the rule is in the mode Shadow, and in the mode Enforce the request would
 	// be denied. Limit, Remaining and RetryAfter describe the denial.
 	WouldDeny bool

@@ -29,7 +29,7 @@
 // buckets, and a standby, which keeps a copy. The first of these that applies decides a request:
 //
 //  1. This replica owns the partition.
-//  2. The owner denied the same request a moment ago, no token was left, and no penalty counts the denial.
+//  2. The owner denied the same request a moment ago, and no penalty counts the denial.
 //  3. The rule has slack, and the request fits this replica's part of it.
 //  4. The owner answers. After half of [Config.RequestTimeout], the standby is asked too.
 //  5. Nobody has answered, and this replica remembers the key as used up or blocked.

@@ -28,6 +28,8 @@ var (
 // A request usually costs 1 token. A request for 0 tokens is decided and charges nothing.
 //
 // Under a rule with slack, most requests are admitted at once; see bucket.WithSlack.
+// A replica repeats a denial for up to 0.5 s without asking the owner. In a flood on a denied key,
+// a few requests ask, and the others first wait for their answer.
 //
 // Take returns within Config.RequestTimeout, unless this process is paused meanwhile. If no replica
 // that knows the key answers in that time, this replica denies a key that it remembers as used up or
@@ -38,34 +40,54 @@ var (
 // don't serve the request. If its tokens were charged, they come back in a moment. The other errors are ErrNilRule,
 // ErrBadCost and ErrNotRateLimit. Take is safe for concurrent use.
 func (n *Node) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens})
+	return n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens}, wholeCall)
 }
 
 // TakeAtMost charges as many tokens to key as every limit of the rule has, but at most the given
 // number. Receipt.Tokens of the Decision says how many tokens the caller can use. Without a single token
 // the request is denied. Otherwise the documentation of Take applies.
 func (n *Node) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, AtMost: true})
+	return n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, AtMost: true}, wholeCall)
 }
 
 // Peek returns the decision that Take would return now, without a Receipt. Peek charges
 // nothing, neither limits nor penalties. Otherwise the documentation of Take applies.
 func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return n.decide(ctx, rule, key, store.Request{Op: store.Peek, Tokens: tokens})
+	return n.decide(ctx, rule, key, store.Request{Op: store.Peek, Tokens: tokens}, wholeCall)
 }
 
 // request is a request of a caller of this replica.
 type request struct {
 	store.Request
-	resolved                // the rule in force
+	resolved // the rule in force
+	subject  subject
 	account  opaque.Account // for the receipt
 	asked    clock.Instant
 	report   *slack.Report // has the tokens, if admitBySlack has admitted them
 	id       transport.ID  // under which other replicas were asked, or zero
 }
 
+// newRequest fills in the rule and the digest of op.
+func (n *Node) newRequest(rule *bucket.Rule, key string, op store.Request) request {
+	s := n.subject(rule, key)
+	r := request{Request: op, resolved: n.resolve(s), subject: s, account: n.account(s), asked: n.now()}
+	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, s.digest
+	if r.rule.Mode() != bucket.Enforce || r.rule.IsLowPriority() {
+		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
+	}
+	return r
+}
+
+// scope says whether a request is a whole call.
+type scope uint8
+
+const (
+	wholeCall   scope = iota
+	partOfGroup       // TakeAll has waited for equal requests already
+)
+
 // route finds out who decides a request. The first who can, does.
-func (n *Node) route(ctx context.Context, r *request) (answer, error) {
+func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, error) {
 	if r.rule.Mode() == bucket.Off {
 		return answer{result: decided, path: r.pathIfOff(), time: r.asked}, nil
 	}
@@ -81,7 +103,16 @@ func (n *Node) route(ctx context.Context, r *request) (answer, error) {
 	if a, ok := n.admitBySlack(r); ok {
 		return a, nil
 	}
-	q := n.newQuestion(r.Request, r.asked)
+	if scope == wholeCall && r.rule.Mode() == bucket.Enforce {
+		defer n.denials.Leave(n.denials.Join(ctx, &r.Request, r.asked, n.now)) // waits during a flood
+		if a, ok := n.repeatDenial(r); ok {
+			return a, nil
+		}
+		if err := ctx.Err(); err != nil {
+			return answer{}, err
+		}
+	}
+	q := n.newQuestion(r.Request, n.now())
 	a := q.askOthers(ctx) // the owner, the standby, former standbys
 	if a.result == silent {
 		a = n.decideAlone(r, q.id) // what this replica knows, and then the failure policy
@@ -134,29 +165,24 @@ func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	return answer{decided, v, PathCached, r.asked}, true
 }
 
-// decide checks a Take or a Peek, routes it, and counts it. It fills in the rule and the digest of op.
-func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op store.Request) (d bucket.Decision, err error) {
+// decide checks a Take or a Peek, routes it, and counts it.
+func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op store.Request, scope scope) (d bucket.Decision, err error) {
 	if err := n.checkRate(ctx, rule, op.Tokens); err != nil {
 		return d, err
 	}
 	defer n.recoverDecision(&d, rule)
-	s := n.subject(rule, key)
-	r := request{Request: op, resolved: n.resolve(s), account: n.account(s), asked: n.now()}
-	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, s.digest
-	if r.rule.Mode() != bucket.Enforce || r.rule.IsLowPriority() {
-		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
-	}
-	a, err := n.route(ctx, &r)
+	r := n.newRequest(rule, key, op)
+	a, err := n.route(ctx, &r, scope)
 	if err != nil {
 		return d, err
 	}
 	d = r.decision(a)
 	if d.RetryAfter > 0 {
-		d.RetryAfter = n.retryAfter(&r, s, d.RetryAfter)
+		d.RetryAfter = n.retryAfter(&r, r.subject, d.RetryAfter)
 	}
 	asksAgain := op.MaxWait > 0 && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil
 	if !asksAgain { // a call of Wait counts as one request
-		n.count(&r, s, key, a, &d)
+		n.count(&r, r.subject, key, a, &d)
 	}
 	return d, nil
 }

@@ -8,12 +8,13 @@ import (
 	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // TakeAll charges several keys under their rules, for example a user and an address, all or nothing. The decisions
 // have the order of the charges. The request can go on if every decision is Allowed. Otherwise all Receipts are
-// zero, and the allowed decisions show their keys without the charge.
+// zero, and the allowed decisions show their keys without the charge, or are Skipped.
 //
 // TakeAll looks at all keys first, and charges nothing if one would deny. So a client that keeps asking costs no
 // tokens, neither its own nor those of a key that it shares with others. Then it takes the scarcest key, and then
@@ -24,7 +25,10 @@ import (
 // an owner, or has seen a degraded decision in the last 10 s. So a usual request takes one round trip, and only the first
 // denial at a replica is charged and refunded. The same holds for each key under a rule with slack.
 //
-// TakeAll takes at most four times as long as Take. Once it has begun to charge, it ignores the end of ctx. The errors
+// While an earlier denial of one key lasts, TakeAll begins with that key. If it is denied again,
+// the other owners are asked only about rules with penalties. So a flood costs almost no messages.
+//
+// TakeAll takes at most five times as long as Take. Once it has begun to charge, it ignores the end of ctx. The errors
 // are those of Take, and nothing is charged then.
 func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
 	g := group{n, charges, make([]bucket.Decision, len(charges))}
@@ -36,17 +40,25 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 	if err := errors.Join(errs...); err != nil {
 		return g.decisions, err
 	}
+	for i, c := range charges {
+		g.decisions[i] = bucket.Decision{Allowed: true, Skipped: true, Limit: opaque.Rule(c.Rule).Limits[0]}
+	}
 	// An abandoned Take has no receipt. If a client could hang up between two of them, it could hold tokens for free.
 	lasting := context.WithoutCancel(ctx)
 	if g.needsLook() {
-		if err := g.ask(ctx, rest, g.look); err != nil {
-			return g.decisions, err
+		suspects := g.suspects()
+		defer n.denials.Leave(g.joinProbe(ctx, suspects))
+		repeated, unconfirmed := g.repeatDenials(suspects)
+		rest = without(rest, repeated)
+		skipped, err := g.lookAtAll(ctx, unconfirmed, without(rest, unconfirmed))
+		if err != nil {
+			return make([]bucket.Decision, len(charges)), err
 		}
-		first := g.withSameBuckets(g.scarcest())
-		rest = slices.DeleteFunc(rest, func(i int) bool { return slices.Contains(first, i) })
+		first := without(g.withSameBuckets(g.scarcest()), repeated)
+		rest = without(rest, first)
 		_ = g.ask(lasting, first, g.take) // with checked charges and this context, there is no error
 		if g.isDenied() {
-			_ = g.ask(lasting, rest, g.show)
+			_ = g.ask(lasting, without(rest, skipped), g.show)
 			rest = nil
 		}
 	}
@@ -91,8 +103,23 @@ func (g group) wasDenied(key store.Digest) bool {
 	return g.node.doubts.wasDenied(key, g.node.now()) || g.node.denials.Has(key)
 }
 
+// lookAtAll looks at the charges that are likely to be denied, and then at the others. It returns
+// those that it has skipped, because the request is refused anyway.
+func (g group) lookAtAll(ctx context.Context, likelyDenied, others []int) (skipped []int, err error) {
+	if err := g.ask(ctx, likelyDenied, g.look); err != nil {
+		return nil, err
+	}
+	if g.isDenied() {
+		skipped = g.skippable(others)
+	}
+	return skipped, g.ask(ctx, without(others, skipped), g.look)
+}
+
 // ask gets the decisions about some charges at the same time.
 func (g group) ask(ctx context.Context, places []int, call func(context.Context, bucket.Charge) (bucket.Decision, error)) error {
+	if len(places) == 0 {
+		return nil
+	}
 	errs := make([]error, len(g.charges))
 	inParallel(places, func(i int) {
 		c := g.charges[i]
@@ -105,7 +132,10 @@ func (g group) ask(ctx context.Context, places []int, call func(context.Context,
 }
 
 func (g group) take(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
-	return g.node.Take(ctx, c.Rule, c.Key, c.Tokens)
+	if len(g.charges) == 1 { // no look has come first
+		return g.node.Take(ctx, c.Rule, c.Key, c.Tokens)
+	}
+	return g.node.decide(ctx, c.Rule, c.Key, store.Request{Op: store.Take, Tokens: c.Tokens}, partOfGroup)
 }
 
 // look is Peek, but spares the owner of a key with slack until the key is denied.
@@ -113,7 +143,7 @@ func (g group) look(ctx context.Context, c bucket.Charge) (bucket.Decision, erro
 	if rule := g.node.InForce(c.Rule, c.Key); rule.Slack() > 0 && !g.wasDenied(g.node.digest(c.Rule, c.Key)) {
 		return newDecision(rule, store.Verdict{Allowed: true, BySlack: true}), nil
 	}
-	return g.node.Peek(ctx, c.Rule, c.Key, c.Tokens)
+	return g.node.decide(ctx, c.Rule, c.Key, store.Request{Op: store.Peek, Tokens: c.Tokens}, partOfGroup)
 }
 
 // show returns the state of a key that isn't charged after all. The look has shown it after the charge.
@@ -175,6 +205,14 @@ func (g group) refund(ctx context.Context) {
 	for i := range g.decisions {
 		g.decisions[i].Receipt = bucket.Receipt{}
 	}
+}
+
+// without returns the places that aren't among the others.
+func without(places, others []int) []int {
+	if len(others) == 0 {
+		return places
+	}
+	return slices.DeleteFunc(slices.Clone(places), func(i int) bool { return slices.Contains(others, i) })
 }
 
 // inParallel calls f for all places at the same time.

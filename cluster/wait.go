@@ -56,7 +56,7 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 		if version.mode == bucket.Enforce && n.life.phase() >= leaving {
 			return bucket.Decision{}, ErrClosed
 		}
-		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: patience(ctx)})
+		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: patience(ctx)}, wholeCall)
 		if err != nil {
 			return d, err
 		}

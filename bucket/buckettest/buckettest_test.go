@@ -58,8 +58,9 @@ func TestDeny(t *testing.T) {
 		limit, retryAfter string
 	}{
 		{"", 200, `"2 concurrent";r=1, "5 per 1 minute";r=4;t=12, "10 per 1 hour";r=9;t=360`, ""},
-		{"search", 429, `"5 per 1 minute";r=0;t=60, "2 concurrent";r=1, "10 per 1 hour";r=9;t=360`, "60"},
 		{"slots", 429, `"2 concurrent";r=0`, ""},
+		{"search", 429, `"5 per 1 minute";r=0;t=60, "2 concurrent";r=1, "10 per 1 hour";r=9;t=360`, "60"},
+		{"search", 429, `"5 per 1 minute";r=0;t=60, "10 per 1 hour";r=9;t=360`, "60"}, // takes no slot
 		{"", 200, `"2 concurrent";r=1, "5 per 1 minute";r=3;t=12, "10 per 1 hour";r=8;t=360`, ""},
 	} {
 		if x.denied != "" {

@@ -16,7 +16,7 @@ type (
 		Allowed    bool          `json:"allowed"`
 		Reason     bucket.Reason `json:"reason"`
 		Limit      string        `json:"limit"`
-		Remaining  *int64        `json:"remaining,omitempty"`   // unknown after a decision by slack
+		Remaining  *int64        `json:"remaining,omitempty"`   // unknown if the owner wasn't asked
 		RetryAfter *float64      `json:"retry_after"`           // null if no wait helps
 		ResetAfter *float64      `json:"reset_after,omitempty"` // the same
 		Delay      float64       `json:"delay"`
@@ -146,7 +146,7 @@ func newDecision(d bucket.Decision) decision {
 	if d.WouldDeny { // nobody is to wait in the mode shadow
 		d.RetryAfter, answer.Delay = 0, 0
 	}
-	if !d.BySlack {
+	if !d.BySlack && !d.Skipped {
 		answer.Remaining, answer.ResetAfter = &d.Remaining, new(seconds(d.ResetAfter))
 	}
 	if d.RetryAfter != bucket.Never {

@@ -177,7 +177,7 @@ components:
           enum: [none, limit, penalty, block, shared bucket, failure policy]
           description: Why the request is denied. In the mode shadow, why it would be.
         limit: {type: string, description: "The limit that has denied the request, or is nearest to a denial."}
-        remaining: {type: integer, format: int64, description: "The tokens left under that limit. Missing if the replica admitted the request by the rule's slack, without asking."}
+        remaining: {type: integer, format: int64, description: "The tokens left under that limit. Missing if the replica admitted the request by the rule's slack, without asking, or skipped this charge because another one is denied."}
         retry_after: {type: number, nullable: true, description: "The time until the same request can pass: 0 if allowed, null if no wait helps."}
         reset_after: {type: number, description: The time until that limit has all its tokens again. Missing if remaining is.}
         delay: {type: number, description: "Under a leaky bucket, wait for so long before serving the request. Otherwise 0."}

@@ -12,7 +12,7 @@ import (
 // decide decides the parts, up to the first denial. First come the questions that need no refund if
 // another limit denies the request. Last come the limits under which the request waits.
 func (q *Request[R]) decide() error {
-	for _, step := range []func() error{q.chargeArisen, q.peekAndAcquire, q.take, q.waitForTokens} {
+	for _, step := range []func() error{q.chargeArisen, q.decideLastDenied, q.peekAndAcquire, q.take, q.waitForTokens} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -20,6 +20,7 @@ func (q *Request[R]) decide() error {
 			break
 		}
 	}
+	q.noteDenials()
 	return nil
 }
 
@@ -28,6 +29,7 @@ func (q *Request[R]) peekAndAcquire() error {
 	for _, p := range q.Parts {
 		var err error
 		switch {
+		case p.Decided:
 		case p.Limit.IsPenalty:
 			err = p.record(q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1))
 		case p.Limit.LookFirst:
@@ -40,6 +42,11 @@ func (q *Request[R]) peekAndAcquire() error {
 		}
 	}
 	return nil
+}
+
+// precedesTake reports whether peekAndAcquire decides p.
+func (p *Part[R]) precedesTake() bool {
+	return p.Limit.IsPenalty || p.Limit.LookFirst || isConcurrent(p.Rule)
 }
 
 // look reports whether a token is left for p, and charges none.
@@ -62,7 +69,7 @@ func (q *Request[R]) look(p *Part[R]) (bucket.Decision, error) {
 func (q *Request[R]) take() error {
 	var parts []*Part[R]
 	for _, p := range q.Parts {
-		if !p.Decided && p.Limit.Wait == nil {
+		if !p.Decided && !p.precedesTake() && p.Limit.Wait == nil {
 			parts = append(parts, p)
 		}
 	}
@@ -85,7 +92,7 @@ func (q *Request[R]) take() error {
 		return fmt.Errorf("TakeAll returned %d decisions for %d charges", len(decisions), len(parts))
 	}
 	for i, p := range parts {
-		p.Decision, p.Decided = decisions[i], true
+		p.Decision, p.Decided = decisions[i], !decisions[i].Skipped
 	}
 	return nil
 }

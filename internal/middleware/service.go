@@ -28,6 +28,7 @@ type Service struct {
 	name    string       // of the package that reports mistakes
 	log     *slog.Logger // nil for slog.Default
 	queues  queues
+	denials recentDenials
 
 	mu       sync.Mutex // guards the fields below
 	rules    map[string]*bucket.Rule

@@ -32,7 +32,34 @@ func spellings(name, what, key, other string, values ...string) scenario {
 	}}
 }
 
+// flood is the scenario for waves of parallel requests of a used-up key, whose owner is another replica.
+func flood(name string, r request) scenario {
+	rules := "rules: {site/user: 3/hour fixed, site/team: 100/hour}"
+	needsBody := len(r.charges) > 1
+	return scenario{name: "a flood " + name, rules: rules, needsBody: needsBody, run: func(w *world) {
+		w.cluster.Start(1)
+		w.cluster.Settle()
+		w.node = w.cluster.Start(1, func(c *cluster.Config) { c.AskOnly = true })[0].Node
+		w.cluster.Settle()
+		for range 4 {
+			w.send(r)
+		}
+		before := w.node.Status().Traffic.Frames.Sum
+		for _, want := range []string{" no:3599", " no:3598"} {
+			time.Sleep(time.Second)
+			w.expectAtOnce(r, strings.Repeat(want, 100)[1:])
+		}
+		if sent := w.node.Status().Traffic.Frames.Sum - before; sent > 10 {
+			w.Errorf("200 refusals have sent %d requests to the owner", sent)
+		}
+	}}
+}
+
 var scenarios = []scenario{
+	flood("under one rule", ann),
+	flood("under two rules", by(team, "red").and(user, "ann")),
+	flood("that leaves a token", by(team, "red").and(user, "ann").costing(2)),
+	flood("with costs afterwards", by(team, "red").and(user, "ann").costingAfterwards(1)),
 	algorithm("3/minute", "ok ok ok no:20", "ok ok ok no:20"),
 	algorithm("3/minute fixed", "ok ok ok no:60", "ok ok ok no:60"),
 	algorithm("3/minute fixed aligned", "ok ok ok no:60", "ok ok ok no:50"),

@@ -240,11 +240,15 @@ func (r request) envoy(hits *wrapperspb.UInt64Value) *rls.RateLimitRequest {
 	return e
 }
 
+func (w *world) newEnvoy() (*envoyrls.Service, error) {
+	return envoyrls.New(w.node, envoyrls.Rules(func() *rules.Set { return w.rules }), envoyrls.Options{})
+}
+
 func viaEnvoy(w *world, r request, serve func()) (answer, error) {
 	for _, problem := range envoyrls.Check(w.rules) {
 		return answer{}, problem
 	}
-	service, err := envoyrls.New(w.node, envoyrls.Rules(func() *rules.Set { return w.rules }), envoyrls.Options{})
+	service, err := w.envoy()
 	if err != nil {
 		return answer{}, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -41,6 +42,7 @@ type scenario struct {
 func (s scenario) runAgainst(t *testing.T, way string) {
 	sim.Run(t, func(c *sim.Cluster) {
 		w := &world{T: c.T, cluster: c, node: c.StartAlone().Node, way: ways[way]}
+		w.envoy = sync.OnceValues(w.newEnvoy)
 		w.load(s.rules)
 		remedy, isRefused := s.refusals[way]
 		if !isRefused {
@@ -119,6 +121,7 @@ type world struct {
 	node    *cluster.Node
 	rules   *rules.Set
 	way     way
+	envoy   func() (*envoyrls.Service, error) // the same for all requests
 }
 
 func (w *world) must(err error) {

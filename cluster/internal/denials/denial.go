@@ -33,12 +33,13 @@ const (
 // isAbout reports whether the owner would treat r like the request that it has denied. For another
 // cost it would compute another RetryAfter.
 func (d *denial) isAbout(r *store.Request) bool {
-	return isPlain(r) && d.tokens == r.Tokens && d.rule.Encoded == r.Rule.Encoded
+	return isDecision(r) && d.tokens == needed(r) && d.rule.Encoded == r.Rule.Encoded
 }
 
 // repeats reports whether d answers a request that has arrived at the time now.
 func (d *denial) repeats(r *store.Request, now clock.Instant) bool {
-	return d.use == repeatable && d.isAbout(r) && now.Sub(d.asked) < min(d.verdict.RetryAfter, maxAge)
+	lasts := max(0, now.Sub(d.asked)) < min(d.verdict.RetryAfter-r.MaxWait, maxAge)
+	return d.use == repeatable && d.isAbout(r) && lasts
 }
 
 // isEndedBy reports whether an admission shows that the key has had tokens since the denial.

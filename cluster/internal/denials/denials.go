@@ -1,6 +1,7 @@
 // Package denials remembers the owner's last denial of a key. So an asker can deny the same request
 // again without a message, and it knows a used-up key while the owner is silent.
 //
+//	defer cache.Leave(cache.Join(ctx, &request, asked, clock)) // waits during a flood
 //	if !cache.Repeat(&request, asked, &verdict) {
 //		verdict = askOwner(&request)
 //		cache.Hear(&request, &verdict, asked, answered, epoch)
@@ -41,6 +42,8 @@ type set struct {
 type entry struct {
 	key store.Digest
 	denial
+	expectsDenials bool   // equal requests can share a denial, and none has waited for one in vain
+	probe          *Probe // or nil
 }
 
 // lock returns the locked set of a key, and the key's entry or nil.
@@ -110,8 +113,7 @@ func (c *Cache) Recall(r *store.Request, now clock.Instant, v *store.Verdict) bo
 // Hear notes the owner's verdict about a Take or a Peek, and ignores any other. The request was
 // sent at the time asked, and the answer came at the time answered. epoch is that of clock.Timeline.
 func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
-	isDecision := r.Op == store.Take || r.Op == store.Peek
-	if !isDecision || v.Degraded {
+	if !isDecision(r) || v.Degraded {
 		return
 	}
 	s, e := c.lock(r.Digest)
@@ -129,8 +131,12 @@ func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.I
 		e = s.add(r.Digest)
 	}
 	e.denial = denial{r.Rule, needed(r), *v, asked, answered, epoch, recallable}
-	if isRepeatable(r, v) {
+	e.expectsDenials = isRepeatable(r, v)
+	if e.expectsDenials {
 		e.use = repeatable
+	}
+	if e.probe != nil {
+		e.probe.wasDenied = true
 	}
 }
 
@@ -154,14 +160,12 @@ func isRepeatable(r *store.Request, v *store.Verdict) bool {
 	// has begun. A Peek also shows a penalty that only the next Take would begin.
 	hasBegun := r.Op == store.Take && int(v.Limit) >= len(r.Rule.Parts)-r.Rule.Penalties
 	isCounted := r.Rule.Penalties > 0 && !hasBegun
-	// Other requests can take remaining tokens at any time, and then the figures would be out of date.
-	return isPlain(r) && !isCounted && v.Remaining == 0
+	// A request that can wait isn't told about the limits that would give it a turn.
+	isLongestWait := v.RetryAfter > r.MaxWait
+	return isLongestWait && !isCounted
 }
 
-// isPlain reports whether a request is denied as soon as one limit lacks its tokens.
-func isPlain(r *store.Request) bool {
-	return (r.Op == store.Take || r.Op == store.Peek) && !r.AtMost && r.MaxWait == 0
-}
+func isDecision(r *store.Request) bool { return r.Op == store.Take || r.Op == store.Peek }
 
 // needed returns the tokens without which a request is denied.
 func needed(r *store.Request) int64 {

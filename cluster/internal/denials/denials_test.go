@@ -74,7 +74,8 @@ func TestWhichRequestsAreDenied(t *testing.T) {
 		{"Settle", func(r *store.Request) { r.Op = store.Settle }, false},
 		{"Reset", func(r *store.Request) { r.Op = store.Reset }, false},
 		{"at most", func(r *store.Request) { r.AtMost = true }, false},
-		{"a request that can wait", func(r *store.Request) { r.MaxWait = 1 }, false},
+		{"a request that can wait long enough", func(r *store.Request) { r.MaxWait = time.Second }, false},
+		{"a request that can't", func(r *store.Request) { r.MaxWait = time.Second / 2 }, true},
 		{"another key", func(r *store.Request) { r.Digest.Lo = 7 }, false},
 		{"another key in the same place", func(r *store.Request) { r.Digest.Lo += sets }, false},
 	} {
@@ -98,7 +99,7 @@ func TestWhichAnswersAreKept(t *testing.T) {
 		{"a denied Peek", plain, store.Peek, store.Verdict{}, true},
 		{"allowed", plain, store.Take, store.Verdict{Allowed: true}, false},
 		{"without the owner", plain, store.Take, store.Verdict{Degraded: true}, false},
-		{"tokens are left, which others may take", plain, store.Take, store.Verdict{Remaining: 2}, false},
+		{"too few tokens are left", plain, store.Take, store.Verdict{Remaining: 2}, true},
 		{"a refund", plain, store.Settle, store.Verdict{}, false},
 		{"a denial that a penalty counts", penalty, store.Take, store.Verdict{Limit: 0}, false},
 		{"a denial by a penalty", penalty, store.Take, store.Verdict{Limit: 1}, true},

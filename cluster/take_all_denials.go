@@ -1,0 +1,79 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster/internal/denials"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// This file makes a repeated refusal of TakeAll cheap: the keys that were denied come first, and
+// if one is denied again, the owners of the others aren't asked.
+
+// suspect is a charge whose key was denied recently.
+type suspect struct {
+	place int
+	request
+}
+
+// suspects leaves out the rules that refuse nothing, such as those in the mode Shadow.
+func (g group) suspects() (list []suspect) {
+	for i, c := range g.charges {
+		if !g.wasDenied(g.node.digest(c.Rule, c.Key)) {
+			continue
+		}
+		r := g.node.newRequest(c.Rule, c.Key, store.Request{Op: store.Take, Tokens: c.Tokens})
+		if r.rule.Mode() == bucket.Enforce {
+			list = append(list, suspect{i, r})
+		}
+	}
+	return list
+}
+
+// joinProbe is denials.Cache.Join for the whole call, under the key that was denied last. If only
+// its Take joined, a single token would let a whole flood look at all keys.
+func (g group) joinProbe(ctx context.Context, suspects []suspect) *denials.Probe {
+	if len(suspects) == 0 {
+		return nil
+	}
+	cache := &g.node.denials
+	last := slices.MaxFunc(suspects, func(a, b suspect) int {
+		return cmp.Compare(cache.LastDenied(a.Digest), cache.LastDenied(b.Digest))
+	})
+	return cache.Join(ctx, &last.Request, last.asked, g.node.now)
+}
+
+// repeatDenials decides the suspects that this replica can deny by itself, and returns their
+// places. It also returns those whose denials last, but must be confirmed by their owners.
+func (g group) repeatDenials(suspects []suspect) (repeated, unconfirmed []int) {
+	n := g.node
+	for _, s := range suspects {
+		a, ok := n.denyByOverride(&s.request)
+		if !ok {
+			a, ok = n.repeatDenial(&s.request)
+		}
+		switch {
+		case ok:
+			d := &g.decisions[s.place]
+			*d = s.decision(a)
+			n.count(&s.request, s.subject, g.charges[s.place].Key, a, d)
+			repeated = append(repeated, s.place)
+		case n.denials.Recall(&s.Request, s.asked, new(store.Verdict)):
+			unconfirmed = append(unconfirmed, s.place)
+		}
+	}
+	return repeated, unconfirmed
+}
+
+// skippable returns the places that a refused request needn't look at: the look would cost a
+// message, and no penalty counts its result.
+func (g group) skippable(places []int) []int {
+	return slices.DeleteFunc(slices.Clone(places), func(i int) bool {
+		c := g.charges[i]
+		isLocal := g.node.store.Owns(g.node.digest(c.Rule, c.Key).Partition())
+		return isLocal || len(g.node.InForce(c.Rule, c.Key).Penalties()) > 0
+	})
+}

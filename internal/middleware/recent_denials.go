@@ -1,0 +1,60 @@
+package middleware
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// recentDenials has the hashes of keys whose last request was denied. It only chooses the order of
+// a request's questions, so a collision does no harm.
+type recentDenials [1024]atomic.Uint64
+
+// place returns where a key is noted, and its hash.
+func (r *recentDenials) place(rule, key string) (*atomic.Uint64, uint64) {
+	hash := 31*xxhash.Sum64String(rule) + xxhash.Sum64String(key)
+	return &r[hash%uint64(len(r))], hash
+}
+
+// mayReorder reports whether q asks several questions in a row, and none must come first.
+func (q *Request[R]) mayReorder() bool {
+	isPenalty := func(p *Part[R]) bool { return p.Limit.IsPenalty }
+	hasSeveral := len(q.Parts) > 1 && slices.ContainsFunc(q.Parts, (*Part[R]).precedesTake)
+	return hasSeveral && !slices.ContainsFunc(q.Parts, isPenalty)
+}
+
+// noteDenials remembers which parts have lacked tokens, for decideLastDenied.
+func (q *Request[R]) noteDenials() {
+	if !q.mayReorder() {
+		return
+	}
+	for _, p := range q.Parts {
+		place, hash := q.service.denials.place(p.Rule.Name(), p.Key)
+		canComeFirst := p.Limit.Wait == nil && !isConcurrent(p.Rule)
+		if p.IsDenied() && canComeFirst {
+			place.Store(hash)
+		} else if place.Load() == hash {
+			place.Store(0)
+		}
+	}
+}
+
+// decideLastDenied begins with the question that has denied the client's last request. The limiter
+// repeats that denial without a message, whereas a slot or a look before it would cost some.
+func (q *Request[R]) decideLastDenied() error {
+	if !q.mayReorder() {
+		return nil
+	}
+	for _, p := range q.Parts {
+		place, hash := q.service.denials.place(p.Rule.Name(), p.Key)
+		switch {
+		case p.Decided, place.Load() != hash:
+		case p.Limit.LookFirst:
+			return p.record(q.look(p))
+		default:
+			return q.take()
+		}
+	}
+	return nil
+}
