@@ -60,10 +60,14 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 // viewChanged tells package ownership about the latest view. A replica that still looks for its
 // cluster keeps the view back, since ownership begins with the first view.
 func (n *Node) viewChanged(*membership.Roster) {
+	isFormed := n.members.Formed()    // first, so that the roster isn't older than that
+	var beforeJoin *membership.Roster // has a table of its own, which takes too long for the lock
+	if isFormed && !n.ownership.HasView() {
+		beforeJoin, _ = n.members.Roster().WithoutSelf() // nil for the first replica
+	}
 	n.viewMu.Lock()
 	defer n.viewMu.Unlock()
 	n.overrides.Wake()
-	isFormed := n.members.Formed() // first, so that the roster isn't older than that
 	roster := n.members.Roster()
 	view := roster.View()
 	if n.life.phase() >= reporting {
@@ -77,10 +81,8 @@ func (n *Node) viewChanged(*membership.Roster) {
 	if !isFormed {
 		return
 	}
-	if !n.ownership.HasView() { // the buckets are still where they were before the join
-		if before, err := roster.WithoutSelf(); err == nil {
-			n.ownership.AddRecentView(new(before.View()))
-		}
+	if beforeJoin != nil && !n.ownership.HasView() { // the buckets are still where they were then
+		n.ownership.AddRecentView(new(beforeJoin.View()))
 	}
 	n.ownership.SetView(view)
 	n.shareSlack(roster)

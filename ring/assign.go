@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/buraksezer/consistent"
 	"github.com/cespare/xxhash/v2"
@@ -28,38 +29,65 @@ type hasher struct{}
 
 func (hasher) Sum64(b []byte) uint64 { return xxhash.Sum64(b) }
 
-// assign returns the index of the owner of each partition.
+// Builder builds one table after another. It keeps the library's circle, because a new one takes
+// quadratic time. The zero Builder is ready for use. It isn't safe for concurrent use.
+type Builder struct {
+	circle *consistent.Consistent // or nil
+	placed []member               // on the circle
+}
+
+// assign returns the index of the owner of each partition. The members are sorted.
 //
 // The library panics if no member has room for a partition. That can't happen as long as all
 // members together have room for all partitions. Still, assign returns an error instead, because a
 // panic would end the user's process.
-//
-// The only floating-point expression is a quotient times a constant, with equal bits on all
-// architectures.
-func assign(members []member, load float64) (owners [Partitions]uint16, err error) {
+func (b *Builder) assign(members []member, load float64) (owners [Partitions]uint16, err error) {
 	defer func() {
 		if r := recover(); r != nil {
+			*b = Builder{}
 			err = fmt.Errorf("%w: placing %d: %v", ErrMembers, len(members), r)
 		}
 	}()
+	b.place(members, load)
+	for p := range owners {
+		owner, _ := b.circle.GetPartitionOwner(p).(member)
+		i, found := slices.BinarySearch(members, owner)
+		if !found {
+			return owners, fmt.Errorf("%w: partition %d has no owner", ErrMembers, p)
+		}
+		owners[p] = uint16(i)
+	}
+	return owners, nil
+}
+
+// place makes the circle have exactly these members.
+func (b *Builder) place(members []member, load float64) {
+	joined, left := without(members, b.placed), without(b.placed, members)
+	b.placed = members
+	// Each Add and Remove assigns all partitions again.
+	if isNewCheaper := len(joined)+len(left) > len(members)/3; isNewCheaper {
+		b.circle = newCircle(members, load)
+		return
+	}
+	for _, m := range left {
+		b.circle.Remove(m.String())
+	}
+	for _, m := range joined {
+		b.circle.Add(m)
+	}
+}
+
+func newCircle(members []member, load float64) *consistent.Consistent {
 	placed := make([]consistent.Member, len(members))
 	for i, m := range members {
 		placed[i] = m
 	}
-	c := consistent.New(placed, consistent.Config{
+	return consistent.New(placed, consistent.Config{
 		Hasher:            hasher{},
 		PartitionCount:    Partitions,
 		ReplicationFactor: pointsPerMember,
 		Load:              load,
 	})
-	for p := range owners {
-		owner, ok := c.GetPartitionOwner(p).(member)
-		if !ok {
-			return owners, fmt.Errorf("%w: partition %d has no owner", ErrMembers, p)
-		}
-		owners[p] = owner.index
-	}
-	return owners, nil
 }
 
 // hash returns the hash of parameters, names and owners. The length precedes each name, so different
@@ -72,8 +100,8 @@ func hash(members []member, owners *[Partitions]uint16) uint64 {
 	b = le.AppendUint64(b, math.Float64bits(maxLoad))
 	b = le.AppendUint64(b, uint64(len(members)))
 	for _, m := range members {
-		b = le.AppendUint64(b, uint64(len(m.name)))
-		b = append(b, m.name...)
+		b = le.AppendUint64(b, uint64(len(m)))
+		b = append(b, m...)
 	}
 	for _, i := range owners {
 		b = le.AppendUint16(b, i)

@@ -22,11 +22,29 @@ func BenchmarkOwnerIndex(b *testing.B) {
 }
 
 func BenchmarkNew(b *testing.B) {
-	for _, n := range []int{3, 10, 100} {
+	for _, n := range []int{3, 10, 100, 300} {
 		names := series("api-%d", n)
 		b.Run(fmt.Sprintf("members=%d", n), func(b *testing.B) {
 			for b.Loop() {
 				mustNew(b, names...)
+			}
+		})
+	}
+}
+
+// BenchmarkChange lets one member join and leave in turn. Each table has all its standbys.
+func BenchmarkChange(b *testing.B) {
+	for _, n := range []int{3, 10, 100, 300} {
+		b.Run(fmt.Sprintf("members=%d", n), func(b *testing.B) {
+			names, builder := series("api-%d", n+1), new(Builder)
+			build := func(size int) {
+				if _, err := builder.Build(names[:size], nil); err != nil {
+					b.Fatal(err)
+				}
+			}
+			build(n + 1)
+			for i := 0; b.Loop(); i++ {
+				build(n + i%2)
 			}
 		})
 	}

@@ -14,15 +14,19 @@ const MaxMembers = 500
 // result.
 var ErrMembers = errors.New("ring: no table for these members")
 
-// member is a name with its index in the table. The library returns the index together with the
-// name, also for a table without one member.
-type member struct {
-	name  string
-	index uint16
-}
+// member is the name of a member.
+type member string
 
 // String returns the identity of the member for the library.
-func (m member) String() string { return m.name }
+func (m member) String() string { return string(m) }
+
+// without returns the members that aren't among the others, which are sorted.
+func without(members, others []member) []member {
+	return slices.DeleteFunc(slices.Clone(members), func(m member) bool {
+		_, found := slices.BinarySearch(others, m)
+		return found
+	})
+}
 
 // sorted checks the names, and returns the members in order.
 func sorted(names []string) ([]member, error) {
@@ -38,7 +42,7 @@ func sorted(names []string) ([]member, error) {
 		if i > 0 && name == names[i-1] {
 			return nil, fmt.Errorf("%w: %q twice", ErrMembers, name)
 		}
-		members[i] = member{name: name, index: uint16(i)}
+		members[i] = member(name)
 	}
 	return members, nil
 }

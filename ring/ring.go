@@ -13,8 +13,7 @@
 // room. A member has room for ceil(1.25 × 1024/N) partitions.
 //
 // A table is a pure function of the set of names. Replicas that know the same members have the same
-// table, without a message and in whatever order the members joined. The library's Add and Remove
-// are not used, because look-ups would then need a lock.
+// table, without a message and in whatever order the members joined.
 //
 // The standby of a partition is the owner in the table without the current owner. So the copy of a
 // partition is already at the next owner if the owner fails. The library's GetClosestN returns
@@ -24,8 +23,6 @@
 // There is no lower bound on the share of a member. The smallest measured share was 0.39 of the mean
 // with 50 members, and 0.2 with 100. With 200 members some had no partition.
 package ring
-
-import "sync"
 
 // Partitions is the number of partitions. All replicas of a cluster need the same number. Each change of
 // the members costs a few messages for each partition, so the number is as small as an even load allows.
@@ -42,16 +39,11 @@ func Partition(hi uint64) int {
 // Table is an immutable assignment of partitions to members. All methods are safe for concurrent
 // use. A partition or an index that is out of range causes a panic, as in a slice.
 type Table struct {
-	members []member // sorted by name
-	owners  [Partitions]uint16
-	owned   []int // per member
-	hash    uint64
-	zones   []zone // per member
-
-	// standbys[p] equals owners[p] if partition p has no standby. found[zones[owners[p]]] guards the
-	// element: Standby writes within the Once and reads afterwards.
-	standbys [Partitions]uint16
-	found    []sync.Once // per zone
+	members  []member // sorted by name
+	owners   [Partitions]uint16
+	owned    []int // per member
+	hash     uint64
+	standbys [Partitions]uint16 // the owner, if a partition has no standby
 }
 
 // New builds the table of the members with the given names, in any order. The error wraps
@@ -59,15 +51,16 @@ type Table struct {
 //
 // New takes about 1 ms with up to 10 members, 10 ms with 100, and 0.2 s with 500. So don't hold a
 // lock during the call.
-func New(names []string) (*Table, error) { return NewWithZones(names, nil) }
+func New(names []string) (*Table, error) { return new(Builder).Build(names, nil) }
 
-// NewWithZones is [New] for members with zones, by name. Zones change only the standbys, and not the Hash.
-func NewWithZones(names []string, zones map[string]string) (*Table, error) {
+// Build is [New] for members with zones, by name. Zones change only the standbys, and not the Hash.
+// If few members have changed since the last call, the time is about linear in their total number.
+func (b *Builder) Build(names []string, zones map[string]string) (*Table, error) {
 	members, err := sorted(names)
 	if err != nil {
 		return nil, err
 	}
-	owners, err := assign(members, maxLoad)
+	owners, err := b.assign(members, maxLoad)
 	if err != nil {
 		return nil, err
 	}
@@ -76,9 +69,7 @@ func NewWithZones(names []string, zones map[string]string) (*Table, error) {
 		owners:   owners,
 		owned:    make([]int, len(members)),
 		hash:     hash(members, &owners),
-		zones:    zonesOf(members, zones),
-		standbys: owners,
-		found:    make([]sync.Once, len(members)),
+		standbys: findStandbys(members, zonesOf(members, zones), &owners),
 	}
 	for _, i := range owners {
 		t.owned[i]++
@@ -90,14 +81,14 @@ func NewWithZones(names []string, zones map[string]string) (*Table, error) {
 func (t *Table) Members() []string {
 	names := make([]string, len(t.members))
 	for i, m := range t.members {
-		names[i] = m.name
+		names[i] = m.String()
 	}
 	return names
 }
 
 // Owner returns the name of the member to which partition p is assigned.
 func (t *Table) Owner(p int) string {
-	return t.members[t.owners[p]].name
+	return t.members[t.owners[p]].String()
 }
 
 // OwnerIndex returns the owner of partition p as an index into [Table.Members]. The cost is one

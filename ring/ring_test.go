@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
@@ -72,7 +71,7 @@ func TestAssignTurnsPanicIntoError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = assign(members, 0.5)
+	_, err = new(Builder).assign(members, 0.5)
 	if !errors.Is(err, ErrMembers) || !strings.Contains(err.Error(), "not enough room") {
 		t.Errorf("assign with load 0.5: %v, want ErrMembers with the library's text", err)
 	}
@@ -168,17 +167,26 @@ func TestAwkwardNamesHavePointsOfTheirOwn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		forwards, err := assign(members, maxLoad)
-		if err != nil {
-			t.Fatal(err)
-		}
+		forwards := newCircle(members, maxLoad)
 		slices.Reverse(members)
-		backwards, err := assign(members, maxLoad)
-		if err != nil {
-			t.Fatal(err)
+		backwards := newCircle(members, maxLoad)
+		for p := range Partitions {
+			if forwards.GetPartitionOwner(p) != backwards.GetPartitionOwner(p) {
+				t.Fatalf("%q: owners depend on the order in which the library is told", names)
+			}
 		}
-		if forwards != backwards {
-			t.Errorf("%q: owners depend on the order in which the library is told", names)
+	}
+}
+
+// Replicas see the changes of a deploy in different steps, and must still get the same table.
+func TestBuilderForgetsEarlierMembers(t *testing.T) {
+	var b Builder
+	names := series("api-%d", 60)
+	for _, span := range [][2]int{{0, 1}, {0, 30}, {0, 31}, {1, 31}, {1, 31}, {4, 35}, {0, 33}, {30, 60}, {31, 60}} {
+		present := names[span[0]:span[1]]
+		got, err := b.Build(present, nil)
+		if err != nil || got.Hash() != mustNew(t, present...).Hash() {
+			t.Fatalf("members %v: another table than that of New, or the error %v", span, err)
 		}
 	}
 }
@@ -265,7 +273,7 @@ func TestJoinMovesLittle(t *testing.T) {
 
 func TestStandbyIsOwnerWithoutTheOwner(t *testing.T) {
 	t.Parallel()
-	for _, n := range []int{1, 2, 3, 5, 10} {
+	for _, n := range []int{1, 2, 3, 5, 10, 41} {
 		names := series("api-%d", n)
 		table := mustNew(t, names...)
 		without := map[string]*Table{}
@@ -283,28 +291,6 @@ func TestStandbyIsOwnerWithoutTheOwner(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestStandbyConcurrently(t *testing.T) {
-	t.Parallel()
-	names := series("api-%d", 4)
-	want, got := mustNew(t, names...), mustNew(t, names...)
-	for p := range Partitions {
-		want.Standby(p)
-	}
-	var wg sync.WaitGroup
-	for g := range 8 {
-		wg.Go(func() {
-			for i := range Partitions {
-				p := (i + g*Partitions/8) % Partitions
-				if s := got.Standby(p); s != want.Standby(p) || s == got.Owner(p) {
-					t.Errorf("Standby(%d) = %q", p, s)
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
 }
 
 func TestLookUpsDoNotAllocate(t *testing.T) {

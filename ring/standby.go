@@ -1,35 +1,85 @@
 package ring
 
-import "slices"
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+	"strconv"
+)
 
-// Standby returns the name of the standby of partition p: its owner in the table without the whole zone
-// of its present owner. The result is "" in a table with one member.
-//
-// The first call for each zone builds the table without that zone, which takes as long as [New].
-// Concurrent calls for the same zone wait. Later calls are look-ups. Most replicas need only the
-// standbys of their own partitions, so New builds none of these tables.
+// Standby returns the name of the standby of partition p: its owner in the table without the whole
+// zone of its present owner. The result is "" in a table with one member.
 func (t *Table) Standby(p int) string {
-	owner := t.owners[p]
-	zone := t.zones[owner]
-	t.found[zone].Do(func() { t.findStandbys(zone) })
-	if t.standbys[p] == owner {
+	if t.standbys[p] == t.owners[p] {
 		return ""
 	}
-	return t.members[t.standbys[p]].name
+	return t.members[t.standbys[p]].String()
 }
 
-// findStandbys finds the standbys of all partitions of a zone. The remaining members keep their indexes.
-func (t *Table) findStandbys(gone zone) {
-	others := slices.DeleteFunc(slices.Clone(t.members), func(m member) bool { return t.zones[m.index] == gone })
-	heirs, err := assign(others, maxLoad)
-	if err != nil {
-		return
+// findStandbys predicts to whom the library would give each partition if its owner's zone failed.
+// Asking the library would take a table for each zone, and often each member is a zone. A test
+// compares the two.
+func findStandbys(members []member, zones []zone, owners *[Partitions]uint16) [Partitions]uint16 {
+	standbys := *owners
+	if len(members) == 1 {
+		return standbys
 	}
-	for p, owner := range t.owners {
-		if t.zones[owner] == gone {
-			t.standbys[p] = heirs[p]
+	sizes := map[zone]int{}
+	for _, z := range zones {
+		sizes[z]++
+	}
+	points := pointsOf(members)
+	starts, loads := startsOf(points), make([]int, len(members))
+	for failed, size := range sizes {
+		// A quotient times a constant has equal bits on all architectures.
+		room := int(math.Ceil(Partitions / float64(len(members)-size) * maxLoad))
+		clear(loads)
+		for p, i := range starts {
+			for zones[points[i].member] == failed || loads[points[i].member] == room {
+				i = (i + 1) % len(points)
+			}
+			heir := points[i].member
+			loads[heir]++
+			if zones[owners[p]] == failed {
+				standbys[p] = heir
+			}
 		}
 	}
+	return standbys
+}
+
+// point is a place on the circle, and the index of the member that has it.
+type point struct {
+	hash   uint64
+	member uint16
+}
+
+func byHash(a, b point) int { return cmp.Compare(a.hash, b.hash) }
+
+// pointsOf returns the points that the library gives to the members, clockwise.
+func pointsOf(members []member) []point {
+	points := make([]point, 0, len(members)*pointsPerMember)
+	for i, m := range members {
+		for n := range pointsPerMember {
+			name := strconv.Itoa(n) + ":" + m.String()
+			points = append(points, point{hasher{}.Sum64([]byte(name)), uint16(i)})
+		}
+	}
+	slices.SortFunc(points, byHash)
+	return points
+}
+
+// startsOf returns the index of the first point that each partition meets.
+func startsOf(points []point) []int {
+	starts := make([]int, Partitions)
+	var number [8]byte
+	for p := range starts {
+		binary.LittleEndian.PutUint64(number[:], uint64(p))
+		i, _ := slices.BinarySearchFunc(points, point{hash: hasher{}.Sum64(number[:])}, byHash)
+		starts[p] = i % len(points)
+	}
+	return starts
 }
 
 // zone is a set of members that may fail together. It is the index of its first member.
@@ -40,7 +90,7 @@ type zone uint16
 func zonesOf(members []member, names map[string]string) []zone {
 	zones, byName := make([]zone, len(members)), map[string]zone{}
 	for i, m := range members {
-		name := names[m.name]
+		name := names[m.String()]
 		if _, isKnown := byName[name]; !isKnown || name == "" {
 			byName[name] = zone(i)
 		}

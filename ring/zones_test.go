@@ -17,7 +17,7 @@ func TestStandbysAreInOtherZones(t *testing.T) {
 				zones[names[i]] = string(zone)
 			}
 		}
-		table, err := ring.NewWithZones(names, zones)
+		table, err := new(ring.Builder).Build(names, zones)
 		if err != nil {
 			t.Fatal(err)
 		}

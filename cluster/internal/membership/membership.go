@@ -45,6 +45,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/usercode"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -104,6 +105,8 @@ type Membership struct {
 	mu     sync.Mutex // held while the view changes
 	// connected has each member with an open Peer, also members that gossip has given up.
 	connected map[replica.Incarnation]*Member
+
+	tables ring.Builder // only update uses it
 }
 
 // Open opens the port. The first view has the local replica alone. The local replica takes

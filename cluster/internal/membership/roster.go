@@ -101,7 +101,7 @@ func newest(alive []*Member) (members []*Member) {
 }
 
 // newRoster makes a roster of the newest of all living incarnations.
-func newRoster(alive []*Member) (*Roster, error) {
+func newRoster(tables *ring.Builder, alive []*Member) (*Roster, error) {
 	r := &Roster{byID: map[replica.Incarnation]*Member{}}
 	for _, m := range newest(alive) {
 		r.Members = append(r.Members, m)
@@ -120,8 +120,11 @@ func newRoster(alive []*Member) (*Roster, error) {
 		names[i], zones[m.Name] = m.Name, m.Zone
 	}
 	var err error
-	r.Table, err = ring.NewWithZones(names, zones)
-	return r, err
+	r.Table, err = tables.Build(names, zones)
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
 }
 
 // hashOf returns a hash of a set of incarnations.
@@ -133,7 +136,7 @@ func hashOf(ids []replica.Incarnation) uint64 {
 // WithoutSelf returns the roster without the local replica: the cluster before the join. WithoutSelf fails if the
 // local replica is the only member.
 func (r *Roster) WithoutSelf() (*Roster, error) {
-	return newRoster(slices.DeleteFunc(slices.Clone(r.Members), func(m *Member) bool { return m.Peer == nil }))
+	return newRoster(new(ring.Builder), slices.DeleteFunc(slices.Clone(r.Members), func(m *Member) bool { return m.Peer == nil }))
 }
 
 // View returns what the roster means for the ownership of partitions.
@@ -172,8 +175,7 @@ func takerID(m *Member) replica.Incarnation {
 func (r *Roster) Assigned(partition int) *Member { return r.assigned[r.Table.OwnerIndex(partition)] }
 
 // Standby returns the assigned owner of the partition in a cluster without the zone of Assigned(partition),
-// or nil. The first call for each assigned owner takes long: about 1 ms in a cluster of 10, and
-// 10 ms in a cluster of 100.
+// or nil.
 func (r *Roster) Standby(partition int) *Member {
 	i, found := searchName(r.assigned, r.Table.Standby(partition))
 	if !found {

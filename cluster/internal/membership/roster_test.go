@@ -15,7 +15,7 @@ func incarnation(name string, generation uint64, id replica.Incarnation) *Member
 
 func mustRoster(t *testing.T, alive ...*Member) *Roster {
 	t.Helper()
-	v, err := newRoster(alive)
+	v, err := newRoster(new(ring.Builder), alive)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -113,7 +113,7 @@ func (m *Membership) update() error {
 	if last.hasMembers(alive) {
 		return nil
 	}
-	next, err := newRoster(alive)
+	next, err := newRoster(&m.tables, alive)
 	if err != nil {
 		return fmt.Errorf("cluster: %d members: %w", len(alive), err)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/ring"
 )
 
 // Cluster is the local replica's cluster: a [Membership], which documents the methods, or the result of [Alone].
@@ -31,7 +32,7 @@ type Cluster interface {
 
 // Alone returns a cluster of one replica. It has no port and no goroutine, and never changes.
 func Alone(name, zone string, id replica.Incarnation) (Cluster, error) {
-	roster, err := newRoster([]*Member{{Name: name, Zone: zone, ID: id}})
+	roster, err := newRoster(new(ring.Builder), []*Member{{Name: name, Zone: zone, ID: id}})
 	return alone{roster}, err
 }
 

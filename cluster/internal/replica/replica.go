@@ -27,8 +27,8 @@ type View struct {
 
 	// Assigned has the owner that the ring assigns to each partition, or 0 if all replicas leave.
 	Assigned []Incarnation
-	// Standby returns the next owner of a partition if the assigned owner fails, or 0. The first
-	// call for each assigned owner may take 10 ms. Standby is safe for concurrent use.
+	// Standby returns the next owner of a partition if the assigned owner fails, or 0.
+	// Standby is safe for concurrent use.
 	Standby func(partition int) Incarnation
 	// Departed has the replicas that were members in earlier views only. Their messages are ignored.
 	Departed map[Incarnation]bool
