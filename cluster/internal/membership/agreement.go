@@ -3,7 +3,8 @@ package membership
 import (
 	"context"
 	"errors"
-	"sync/atomic"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -120,42 +121,56 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 // answerTime is how long Understood waits for an answer.
 const answerTime = time.Second
 
-// Understood waits until each member that answers has the same view as the local replica, for 2 s
-// at most. Otherwise a member that only the local replica has met would be forgotten when the local
-// replica leaves. The error is that of ctx.
+// Understood waits until each member that answers has had the same view as the local replica, for
+// 2 s at most. Otherwise a member that only the local replica has met would be forgotten when the
+// local replica leaves. The error is that of ctx.
+//
+// A member that has agreed isn't asked again, or the many views of a deploy would each cost a call
+// to every member. A newcomer is asked, and if it agrees, it knows the others.
 func (m *Membership) Understood(ctx context.Context) error {
-	const pause = 20 * time.Millisecond
+	const firstPause, maxPause = 20 * time.Millisecond, 160 * time.Millisecond
 	limited, cancel := context.WithTimeout(ctx, spreadTime)
 	defer cancel()
-	for ; limited.Err() == nil; idle.Sleep(limited, pause) {
-		v := m.Roster()
-		if !v.Tried() {
-			continue // until its first connection, a member would pass for silent
+	agreed := map[replica.Incarnation]bool{}
+	unconfirmed := func(v *Roster) []*Member {
+		return slices.DeleteFunc(slices.Clone(v.Members), func(member *Member) bool { return agreed[member.ID] })
+	}
+	for pause := firstPause; limited.Err() == nil; pause = min(2*pause, maxPause) {
+		if v := m.Roster(); v.Tried() { // until its first connection, a member would pass for silent
+			for _, member := range m.agreeing(limited, v, unconfirmed(v)) {
+				agreed[member.ID] = true
+			}
 		}
-		if m.allAgree(limited, v) && m.Roster() == v {
+		if len(unconfirmed(m.Roster())) == 0 {
 			return nil
 		}
+		idle.Sleep(limited, pause)
 	}
 	return ctx.Err()
 }
 
-// allAgree asks all reachable members at once whether they have the view v. A silent member agrees.
-func (m *Membership) allAgree(ctx context.Context, v *Roster) bool {
+// agreeing asks some members at once, and returns those that have the view v.
+func (m *Membership) agreeing(ctx context.Context, v *Roster, asked []*Member) (members []*Member) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	var differs atomic.Bool
-	forAll(m, "asking for a view", v.Members, func(member *Member) {
-		if member.Peer == nil || member.AskOnly || !member.Reachable() {
-			return
-		}
-		answer, err := member.Peer.Call(ctx, viewKind, nil)
-		isSilent := errors.Is(err, transport.ErrDeadline) || errors.Is(err, transport.ErrUnavailable)
-		if isSilent {
-			return
-		}
-		if h, _ := decodeHashes(answer); h != v.hashes() {
-			differs.Store(true)
+	var mu sync.Mutex
+	forAll(m, "asking for a view", asked, func(member *Member) {
+		if member.hasView(ctx, v) {
+			mu.Lock()
+			defer mu.Unlock()
+			members = append(members, member)
 		}
 	})
-	return !differs.Load()
+	return members
+}
+
+// hasView asks the member whether it has the view v. A silent member agrees.
+func (m *Member) hasView(ctx context.Context, v *Roster) bool {
+	if m.Peer == nil || m.AskOnly || !m.Reachable() {
+		return true
+	}
+	answer, err := m.Peer.Call(ctx, viewKind, nil)
+	isSilent := errors.Is(err, transport.ErrDeadline) || errors.Is(err, transport.ErrUnavailable)
+	h, _ := decodeHashes(answer)
+	return isSilent || h == v.hashes()
 }
