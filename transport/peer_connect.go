@@ -35,6 +35,10 @@ const (
 	// windowBytes is gRPC's flow control window. A static window switches off the pings by
 	// which gRPC estimates the bandwidth.
 	windowBytes = 4 << 20
+
+	// readBufferBytes replaces gRPC's 32 KiB, which each of a peer's four sockets would hold all the
+	// time. It has room for a usual frame, and larger reads bypass the buffer.
+	readBufferBytes = 4 << 10
 )
 
 // connect keeps a stream to the peer open until Close. After a failure the next attempt follows
@@ -152,6 +156,7 @@ func (p *Peer) newConn(limit, idle time.Duration, size int) *connection {
 			Backoff:           backoff.Config{BaseDelay: firstBackoff, Multiplier: 2, Jitter: 0.5, MaxDelay: lastBackoff},
 			MinConnectTimeout: limit,
 		}),
+		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithStaticStreamWindowSize(windowBytes),
 		grpc.WithStaticConnWindowSize(windowBytes),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),

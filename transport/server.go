@@ -54,6 +54,7 @@ func NewServer(h Handler, answers *AnswerCache, self uint64, admit credentials.T
 	s.grpc = grpc.NewServer(
 		grpc.Creds(admit),
 		grpc.ForceServerCodecV2(frameCodec{}),
+		grpc.ReadBufferSize(readBufferBytes),
 		grpc.StaticStreamWindowSize(windowBytes),
 		grpc.StaticConnWindowSize(windowBytes),
 		grpc.MaxRecvMsgSize(maxCallFrame),
