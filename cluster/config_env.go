@@ -196,7 +196,7 @@ func parseText(text string) (string, error) { return text, nil }
 
 func parseDir(text string) (Storage, error) {
 	if strings.Contains(text, "://") {
-		return nil, errors.New("is a URL; give a directory, or set Config.Snapshots to a Storage of your own")
+		return nil, errors.New("is a URL; give a directory, or set Config.Snapshots to a Storage, such as that of package contrib/sqlstorage")
 	}
 	return Dir(text), nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
 )
 
@@ -23,6 +24,10 @@ func (h handler) Now() clock.Instant { return h.node.now() }
 func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *transport.Peer) {
 	n := h.node
 	defer n.notePanicInAnswer()
+	if c.Request.Op == store.Inspect && n.lacksSnapshots() {
+		c.Verdict = store.UnknownUsage()
+		return nil
+	}
 	if n.trustsOwnership(now) && n.ownership.DecideForPeer(c, now) {
 		return nil
 	}

@@ -12,14 +12,15 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/snapshots"
 )
 
-// Storage keeps the snapshots of Config.Snapshots as named blobs: files in a [Dir], or objects of an
-// object storage. Any number of replicas may share a Storage. The names have up to 64 letters, digits and
-// dashes. All methods must return when ctx ends, and be safe for concurrent use.
+// Storage keeps the snapshots of Config.Snapshots as named blobs: files in a [Dir], rows in a
+// database (package contrib/sqlstorage), or objects of an object storage. All replicas of one
+// cluster may share a Storage. The names have up to 64 letters, digits and dashes.
+// All methods must return when ctx ends, and be safe for concurrent use.
 //
-// An error has no effect on requests. Shoal tries again later, and reports the error in Config.Log and
+// An error fails no decision. Shoal tries again later, and reports the error in Config.Log and
 // Metrics. Close returns an error if changes remain unsaved.
 type Storage interface {
-	// Save stores a blob: whole, or not at all.
+	// Save stores or replaces a blob: whole, or not at all.
 	Save(ctx context.Context, name string, data []byte) error
 	// Load returns a blob. The error of a missing blob is fs.ErrNotExist, or wraps fs.ErrNotExist.
 	// An error that wraps fs.ErrInvalid says that the blob is no snapshot, for example because it is too large.
@@ -60,6 +61,9 @@ func (n *Node) findSnapshotKeys(storage Storage) func(context.Context) ([][]byte
 // a retired secret can neither read nor forge a snapshot. The keys also depend on the digest key,
 // because buckets are useless under another.
 func (c Config) snapshotKeys() (keys [][]byte) {
+	if c.isStandalone() {
+		c.Secret = c.DigestKey // so a cluster with this Secret can take the snapshots over
+	}
 	purpose := fmt.Sprintf("snapshots %x", c.digestKey())
 	for _, secret := range append([][]byte{c.Secret}, c.AcceptSecrets...) {
 		keys = append(keys, port.DeriveKey(secret, c.Cluster, purpose))
@@ -69,10 +73,9 @@ func (c Config) snapshotKeys() (keys [][]byte) {
 
 // restore restores the snapshots. The replica must not own a partition yet, and belongs to no cluster, so
 // nobody waits for the replica.
-func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
+func (n *Node) restore(ctx context.Context, self replica.Incarnation) error {
 	storage := n.config.Snapshots
 	if dir, ok := storage.(Dir); ok {
-		// A snapshot has a sixteenth of the buckets of a replica.
 		storage = boundedDir{dir, max(n.config.MaxMemory/8, minSnapshotBound)}
 	}
 	c := snapshots.Config{
@@ -84,7 +87,17 @@ func (n *Node) restore(ctx context.Context, self replica.Incarnation) {
 		c.Alone, c.Changed = true, n.store.Changed()
 	}
 	n.snapshots = snapshots.New(c)
-	n.snapshots.Restore(ctx)
+	if err := n.snapshots.Restore(ctx); err != nil {
+		return fmt.Errorf("cluster: Config.Snapshots: %w, so all quotas would be reset; restore those settings, "+
+			"or use an empty storage to start from zero; if a standalone replica has saved the snapshots, "+
+			"keep its Cluster (by default %q), and set Secret to its DigestKey, or else to the content of shoal-secret in the storage", err, defaultCluster)
+	}
+	return nil
+}
+
+// lacksSnapshots reports whether the storage may have usage that this replica hasn't restored.
+func (n *Node) lacksSnapshots() bool {
+	return n.snapshots != nil && !n.snapshots.IsRestored()
 }
 
 // savedOverrides implements snapshots.Overrides.

@@ -1,49 +1,18 @@
 package cluster
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/ownership"
 )
 
-// watchedDir knows whether a save is under way.
-type watchedDir struct {
-	Dir
-	begun, ended atomic.Int64 // files
-	since        time.Time    // the start of the present save
-	took         atomic.Int64 // the last save, in nanoseconds
-}
-
-func (f *watchedDir) Save(ctx context.Context, name string, data []byte) error {
-	if name == "shoal-secret" {
-		return f.Dir.Save(ctx, name, data)
-	}
-	if f.begun.Add(1)%ownership.Groups == 1 {
-		f.since = time.Now()
-	}
-	defer func() {
-		f.took.Store(int64(time.Since(f.since)))
-		f.ended.Add(1)
-	}()
-	return f.Dir.Save(ctx, name, data)
-}
-
-// isSaving reports whether a save is under way. Each save has all groups, because all keys change.
-func (f *watchedDir) isSaving() bool {
-	begun := f.begun.Load()
-	return begun%ownership.Groups > 0 || begun != f.ended.Load()
-}
-
-// BenchmarkSnapshots saves and restores the quotas of a million keys. The two p99 are the times of
-// decisions without and during a save.
+// BenchmarkSnapshots saves and restores the quotas of a million keys. It also times the decisions
+// during three saves.
 func BenchmarkSnapshots(b *testing.B) {
 	for b.Loop() {
 		saveAndRestore(b, 1_000_000)
@@ -52,43 +21,40 @@ func BenchmarkSnapshots(b *testing.B) {
 
 func saveAndRestore(b *testing.B, keys int) {
 	rule := bucket.MustRule("quota", "10000/month")
-	dir := &watchedDir{Dir: Dir(b.TempDir())}
+	dir := Dir(b.TempDir())
 	node, err := Start(b.Context(), Config{Snapshots: dir})
 	if err != nil {
 		b.Fatal(err)
 	}
-	var quiet, saving []int64
-	var early int64 // files that were saved before all keys had a bucket
-	for i := 0; dir.ended.Load() < early+3*ownership.Groups || dir.isSaving(); i++ {
+	take := func(i int) time.Duration {
 		key := strconv.Itoa(i * 7919 % keys)
 		began := time.Now()
 		if d, err := node.Take(b.Context(), rule, key, 1); err != nil || !d.Allowed {
 			b.Fatal(d, err)
 		}
-		switch took := int64(time.Since(began)); {
-		case i < keys:
-			early = dir.ended.Load()
-		case dir.isSaving():
-			saving = append(saving, took)
-		default:
-			quiet = append(quiet, took)
-		}
+		return time.Since(began)
 	}
-	b.ReportMetric(float64(dir.took.Load())/1e6, "ms/save")
-	b.ReportMetric(percentile99(quiet), "ns-p99")
-	b.ReportMetric(percentile99(saving), "ns-p99-saving")
-	b.ReportMetric(percentile99(saving)/percentile99(quiet), "p99-ratio")
-	b.ReportMetric(float64(slices.Max(saving))/1e6, "ms-max-saving")
+	for i := range keys {
+		take(i)
+	}
+	var times []int64
+	for began := time.Now(); time.Since(began) < 10*time.Second; {
+		times = append(times, int64(take(len(times))))
+	}
+	b.ReportMetric(percentile99(times), "ns-p99")
+	b.ReportMetric(float64(slices.Max(times))/1e6, "ms-max")
+	began := time.Now()
 	if err := node.Close(); err != nil {
 		b.Fatal(err)
 	}
-	began := time.Now()
-	node, err = Start(b.Context(), Config{Snapshots: dir.Dir})
+	b.ReportMetric(float64(time.Since(began))/1e6, "ms/save")
+	began = time.Now()
+	node, err = Start(b.Context(), Config{Snapshots: dir})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.ReportMetric(float64(time.Since(began))/1e6, "ms/load")
-	b.ReportMetric(float64(size(b, string(dir.Dir)))/1e6, "MB")
+	b.ReportMetric(float64(size(b, string(dir)))/1e6, "MB")
 	if n := node.Metrics().Buckets.Buckets; n != keys {
 		b.Errorf("%d buckets restored", n)
 	}

@@ -32,7 +32,7 @@ func TestPlantedFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "outside")
-			const snapshot = "shoal-0000000000000007-01-1"
+			const snapshot = "shoal-0000000000000007-001-1"
 			err := errors.Join(os.WriteFile(outside, []byte(precious), 0o600),
 				plant(filepath.Join(dir, snapshot), outside), plant(filepath.Join(dir, "next"+partSuffix), outside))
 			if err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,20 +47,40 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 			t.Errorf("%s has the mode %v", file, info.Mode())
 		}
 	}
+}
 
-	// Another DigestKey makes the snapshots useless, but harmless.
-	for _, tt := range []struct {
-		config            Config
-		allowed, unusable bool
-	}{{Config{}, false, false}, {Config{DigestKey: []byte("another secret of 32 random byte")}, true, true}, {Config{}, false, true}} {
-		n := startSaving(t, tt.config, dir)
-		if d, err := n.Take(t.Context(), rule, key, 1); d.Allowed != tt.allowed || err != nil {
-			t.Errorf("%v: %+v, %v", tt.config, d, err)
+// Under these settings the snapshots are useless. Start fails, and harms nothing.
+func TestChangedSettingsResetNoQuota(t *testing.T) {
+	const bind = "127.0.0.1:0"
+	dir, rule, other := t.TempDir(), bucket.MustRule("quota", "10/720h fixed"), []byte("4be1c07a92d35f68")
+	n := startSaving(t, Config{}, dir)
+	if _, err := n.Take(t.Context(), rule, "alice", 7); err != nil {
+		t.Fatal(err)
+	}
+	_ = n.Close()
+	secret, err := os.ReadFile(filepath.Join(dir, "shoal-secret"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, c := range []Config{{Bind: bind}, {Bind: bind, Secret: other}, {DigestKey: other}, {Cluster: "other"}, {Bind: bind, Secret: other, DigestKey: secret}} {
+		c.Snapshots = Dir(dir)
+		n, err := Start(t.Context(), c)
+		if err == nil {
+			_ = n.Close()
+			t.Fatalf("%v starts", c)
 		}
-		if unusable := n.Metrics().Snapshots.Unusable > 0; unusable != tt.unusable {
-			t.Errorf("%v: unusable snapshots: %t", tt.config, unusable)
+		if !strings.Contains(err.Error(), "the content of shoal-secret") {
+			t.Errorf("%v: %v", c, err)
 		}
-		_ = n.Close()
+	}
+
+	n = startSaving(t, Config{Bind: bind, Cluster: "shoal", Secret: secret}, dir)
+	if err := n.WaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if usage, err := n.Usage(t.Context(), rule, "alice"); err != nil || usage.Limits[0].Used != 7 {
+		t.Errorf("after the remedy: %+v, %v", usage, err)
 	}
 }
 

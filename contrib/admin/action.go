@@ -66,7 +66,7 @@ func statusOf(err error) int {
 	if _, ok := errors.AsType[notFound](err); ok {
 		return http.StatusNotFound
 	}
-	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrNoMemory, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
+	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrNotRestored, cluster.ErrNoMemory, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(err, trouble) {
 			return http.StatusBadGateway
 		}

@@ -14,6 +14,7 @@ type Usage struct {
 	Blocked    time.Duration // until the block of the key ends
 	IsShared   bool          // the numbers are those of a shared bucket
 	Degraded   bool          // the numbers are those of a copy
+	IsUnknown  bool          // there are no numbers
 }
 
 // Inspection returns the request for the Usage of rule.Parts[part]. An Inspect borrows the fields of other
@@ -42,7 +43,13 @@ func (u Usage) verdict() Verdict {
 	return v
 }
 
+// UnknownUsage is the answer to an Inspect from a replica that can't tell the usage.
+func UnknownUsage() Verdict { return Verdict{Allowed: true, Reason: ByPolicy} }
+
 // Usage unpacks the answer to an Inspect.
 func (v *Verdict) Usage() Usage {
+	if v.Reason == ByPolicy {
+		return Usage{IsUnknown: true}
+	}
 	return Usage{Used: v.Remaining, Debt: -v.Charged, ResetAfter: v.ResetAfter, Blocked: v.Delay, IsShared: v.Reason == BySharedBucket, Degraded: v.Degraded}
 }

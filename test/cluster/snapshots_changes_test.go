@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -85,10 +86,10 @@ func TestChangesOutliveACrashOfAll(t *testing.T) {
 				}
 				for i := range 40 {
 					changes[i%len(changes)](i)
-					time.Sleep(time.Second)
+					time.Sleep(time.Second / 8) // all within one series
 				}
 				time.Sleep(saveTime)
-				if changes, _ := changesOn(shared); len(changes) < 10 {
+				if changes, _ := changesOn(shared); len(changes) < len(mounts) {
 					s.Fatalf("only %d snapshots have changes", len(changes))
 				}
 				var want []bucket.Decision
@@ -173,4 +174,40 @@ func TestLeaverLeavesNoSnapshots(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Three replicas get 50 requests a second. Each makes about one write in 3 s, and later deletes it.
+func TestFewCallsOfTheStorage(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		var mu sync.Mutex
+		calls, keys := map[string]int{}, keysOf(10_000)
+		counted := troubled{newDisk(), func(_ context.Context, method, _ string) error {
+			mu.Lock()
+			defer mu.Unlock()
+			calls[method]++
+			return nil
+		}}
+		s.Start(1, saved(counted))
+		s.Settle()
+		takeEach(s, keys, 1)
+		s.Start(2, saved(counted))
+		s.Settle()
+		time.Sleep(saveTime)
+
+		mu.Lock()
+		clear(calls)
+		mu.Unlock()
+		for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(time.Second / 50) {
+			s.Any().MustTake(monthly, keys[s.Random.IntN(len(keys))], 1)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		t.Log("calls in a minute:", calls)
+		for method, most := range map[string]int{"save": 63, "delete": 66, "list": 9, "load": 0} {
+			if calls[method] > most {
+				t.Errorf("%s: %d calls, want at most %d", method, calls[method], most)
+			}
+		}
+	})
 }

@@ -125,8 +125,8 @@ func TestSnapshotsThatWereSavedTooLateAreDeleted(t *testing.T) {
 			}
 		}
 		s.Leave(r)
-		if _, whole := changesOn(m.disk); len(whole) != 16 {
-			t.Errorf("%d whole snapshots for 16 groups", len(whole))
+		if _, whole := changesOn(m.disk); len(whole) != 1 {
+			t.Errorf("%d whole snapshots are left", len(whole))
 		}
 	})
 }
@@ -144,9 +144,7 @@ func TestBucketOfAFormerLimitIsNotRestored(t *testing.T) {
 		r.MustTake(short, "alice", 1)
 		r.MustReset(short, "alice")
 		time.Sleep(saveTime)
-		for _, key := range keysOf(100) { // so that every group is saved
-			r.MustTake(long, key, 1)
-		}
+		r.MustTake(long, "bob", 1) // so that a save is due
 		time.Sleep(saveTime)
 		m.gone.Store(true)
 		wantLeft(s, startSaved(s, m.disk), long, "alice", 100)
@@ -361,24 +359,31 @@ func TestSplitWithOneStorageLosesNoChanges(t *testing.T) {
 	}
 }
 
-// Damaged changes cost only the changes, and a damaged whole snapshot only its group.
+// Damaged changes cost only the changes, and a damaged part of a whole snapshot only its keys.
 func TestDamagedSnapshotOfASeries(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		d := newDisk()
 		r := startSaved(s, d)
-		chargeManyKeys(r, monthly)
-		r.MustTake(monthly, "key 0", 10)
-		time.Sleep(saveTime)
+		keys := keysOf(100_000) // enough for several parts
+		for _, some := range [][]string{keys, keys[:100]} {
+			for _, key := range some {
+				r.MustTake(monthly, key, 1)
+			}
+			time.Sleep(2 * saveTime)
+		}
 		changes, _ := changesOn(d)
-		whole := changes[0][:strings.LastIndex(changes[0], "-")]
-		for name, want := range map[string]int64{changes[0]: 99, whole: 100} {
+		firstPart := changes[0][:strings.LastIndex(changes[0], "-")]
+		for name, want := range map[string][]int64{changes[0]: {99}, firstPart: {98, 100}} {
 			damaged := d.clone()
 			damaged.files[name] = damaged.files[name][:100]
 			restored := startSaved(s, damaged)
-			wantLeft(s, restored, monthly, "key 0", want)
-			if m := restored.Metrics(); m.Snapshots.Unusable != 1 || m.Buckets.Buckets < manyKeys*9/10 {
-				t.Errorf("%s: %+v, %d buckets", name, m.Snapshots, m.Buckets.Buckets)
+			left := map[int64]int{}
+			for _, key := range keys[:100] {
+				left[restored.Left(monthly, key)]++
+			}
+			if m := restored.Metrics().Snapshots; m.Unusable != 1 || !slices.Equal(slices.Sorted(maps.Keys(left)), want) {
+				t.Errorf("%s: %+v; keys by the tokens left: %v", name, m, left)
 			}
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -213,9 +214,10 @@ func TestStorageIsAwayAtATakeover(t *testing.T) {
 		}
 		s.Settle()
 		time.Sleep(saveTime)
+		wantUsageEverywhere(s, keys, 0, cluster.ErrNotRestored)
 		shared.gone.Store(false)
 		time.Sleep(saveTime)
-		wantEach(s, keys, 40)
+		wantUsageEverywhere(s, keys, 60, nil)
 		if lost := survivor.Metrics().LostPartitions; lost > 0 || survivor.Log.Has("lost their counts") {
 			s.Errorf("%d partitions are counted as lost", lost)
 		}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -112,10 +111,10 @@ func TestCloseSavesOrFails(t *testing.T) {
 		"each save takes 4 s":     {delayed("save", 4*time.Second), true},
 		"deletions hang":          {delayed("delete", time.Hour), true},
 		"lists hang":              {delayed("list", time.Hour), true},
-		"some saves fail by luck": {failing(`save .*-\d*[27]0$`), true},
+		"some saves fail by luck": {failing(`save .*-\d*[02468]$`), true},
 		"each save takes 11 s":    {delayed("save", 11*time.Second), false},
-		"one group fails":         {failing("save .*-07-"), false},
-		"one group hangs":         {delayed("save .*-07-", time.Hour), false},
+		"saves fail":              {failing("save"), false},
+		"saves hang":              {delayed("save", time.Hour), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "each call takes 400 ms" {
@@ -139,9 +138,6 @@ func TestCloseSavesOrFails(t *testing.T) {
 				if tt.saves && len(lost) > 0 {
 					s.Errorf("%d keys have lost charges", len(lost))
 				}
-				if strings.HasPrefix(name, "one group") && len(lost) > len(keys)/6 { // a group has a sixteenth
-					s.Errorf("%d of %d keys have lost charges", len(lost), len(keys))
-				}
 			})
 		})
 	}
@@ -150,18 +146,18 @@ func TestCloseSavesOrFails(t *testing.T) {
 // A name that can't be deleted or loaded holds up no other name, no save, and no start.
 func TestTroubleWithOneName(t *testing.T) {
 	sim.Long(t)
-	const first = ` shoal-\w+-00-1$` // of each process
+	const first = ` shoal-\w+-000-1$` // of each process
 	for name, tt := range map[string]struct {
 		trouble  trouble
 		maxFiles int
 		maxStart time.Duration
 	}{
-		"its deletion fails":        {failing("delete" + first), 50, time.Second},
-		"its deletion hangs":        {delayed("delete"+first, time.Hour), 50, time.Second},
-		"it can't be read any more": {failing("(load|delete)" + first), 50, time.Second},
-		"all its calls hang":        {delayed("(load|delete)"+first, time.Hour), 50, 11 * time.Second},
+		"its deletion fails":        {failing("delete" + first), 10, time.Second},
+		"its deletion hangs":        {delayed("delete"+first, time.Hour), 10, time.Second},
+		"it can't be read any more": {failing("(load|delete)" + first), 10, time.Second},
+		"all its calls hang":        {delayed("(load|delete)"+first, time.Hour), 10, 11 * time.Second},
 		"all deletions fail":        {failing("delete"), 1000, time.Second},
-		"all deletions are slow":    {delayed("delete", 2*time.Second), 50, time.Second},
+		"all deletions are slow":    {delayed("delete", 2*time.Second), 10, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {

@@ -106,7 +106,7 @@ func (m *mount) mostVersions() (snapshot string, count int) {
 		if m.disk.foreign[name] {
 			continue
 		}
-		prefix := name[:min(len(name), len("shoal-0123456789abcdef-00"))]
+		prefix := name[:min(len(name), len("shoal-0123456789abcdef-000"))]
 		counts[prefix]++
 		if counts[prefix] > count {
 			snapshot, count = prefix, counts[prefix]

@@ -85,6 +85,9 @@ func forgeSnapshots(r *round, e Event) {
 func (d *disk) plant(files map[string][]byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if len(d.files) == 0 {
+		return // with only foreign snapshots, Start would rightly fail
+	}
 	planted := maps.Clone(files)
 	for name, data := range d.files {
 		damaged := slices.Clone(data)

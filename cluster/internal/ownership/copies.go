@@ -59,7 +59,7 @@ func (o *Ownership) chooseStandby(i int) (waits bool) {
 	return o.table.ChooseStandby(i, o.Now())
 }
 
-// collectChanges puts all changes into the outboxes, and notes the partitions for the next snapshot. o.mu is held.
+// collectChanges puts all changes into the outboxes, and notes whether a snapshot is due. o.mu is held.
 func (o *Ownership) collectChanges() {
 	now := o.Now()
 	o.collectDecisions(now) // most of them, while no shard is locked
@@ -68,7 +68,7 @@ func (o *Ownership) collectChanges() {
 		// has. After a crash, a charge without its ID would count twice, and an ID without its charge not at all.
 		o.collectDecisions(now)
 		if isSaved {
-			o.markUnsaved(i)
+			o.markUnsaved()
 		}
 		return o.table.HasStandby(i)
 	}

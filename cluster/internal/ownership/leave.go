@@ -30,7 +30,7 @@ var (
 // the copy of an owner that has just crashed. Then HandOver waits until those owners have standbys and
 // snapshots, and logs a warning if ctx ends first. A successor with the same name ends the wait like ctx.
 func (o *Ownership) HandOver(ctx context.Context) error {
-	defer o.saveAllAgain() // without the partitions that are safe elsewhere, which could undo later resets
+	defer o.SaveAgain() // without the partitions that are safe elsewhere, which could undo later resets
 	left := partition.Unfinished{Needed: ring.Partitions}
 	for heard := o.Now(); ; idle.Sleep(ctx, leaveInterval) {
 		now := o.Now()

@@ -76,7 +76,7 @@ type Ownership struct {
 	mu             sync.Mutex // never held during a call
 	table          *partition.Table
 	calling        map[replica.Incarnation]bool // members with a running call about moves
-	groups         [Groups]savedGroup
+	progress       saveProgress
 	losses         losses
 	suspensions    int64
 	ignoredRefunds int64 // tokens in reports that the owner couldn't give back
@@ -110,7 +110,7 @@ func (o *Ownership) SetView(v replica.View) {
 		return
 	}
 	if v.Leaving {
-		o.markAllUnsaved() // the last snapshots need the copies that no owner confirms
+		o.markUnsaved() // the last snapshots need the copies that no owner confirms
 	}
 	o.moves.Send()
 	o.copies.Send()

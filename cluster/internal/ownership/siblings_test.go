@@ -176,8 +176,7 @@ func TestSnapshotFromTheFuture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, after := newGroup(t, 1), newGroup(t, 1)
 		before.take(before.owner("k"), twentyPerDay, "k", 12)
-		for group := range Groups {
-			snapshot := before.owner("k").AppendSnapshot(nil, group)
+		for snapshot := range before.owner("k").CopyAll(1000) {
 			if err := after.owner("k").Restore("a snapshot", snapshot, nil, -6*time.Hour); err != nil {
 				t.Fatal(err)
 			}
@@ -204,7 +203,7 @@ func TestSnapshotsFromBothSidesOfASplit(t *testing.T) {
 		for _, order := range [][]*member{{owner, standby}, {standby, owner}} {
 			next := g.start("c")
 			for _, m := range order {
-				if err := next.Restore(m.name, m.AppendSnapshot(nil, digestOf("k").Partition()%Groups), nil, 0); err != nil {
+				if err := next.Restore(m.name, m.snapshot(), nil, 0); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -216,12 +215,19 @@ func TestSnapshotsFromBothSidesOfASplit(t *testing.T) {
 	})
 }
 
+func (m *member) snapshot() (whole []byte) {
+	for part := range m.CopyAll(1000) {
+		whole = append(whole, part...)
+	}
+	return whole
+}
+
 func TestRestoredSiblingKeepsItsAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, after := newGroup(t, 1), newGroup(t, 1)
 		before.take(before.owner("k"), twentyPerDay, "k", 12)
 		var saved pb.SavedPartitions
-		pb.ReadList(before.owner("k").AppendSnapshot(nil, digestOf("k").Partition()%Groups), &saved)
+		pb.ReadList(before.owner("k").snapshot(), &saved)
 		for _, p := range saved.Partitions {
 			p.Age = int64(6 * time.Hour)
 		}

@@ -2,6 +2,7 @@ package ownership
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -14,97 +15,63 @@ import (
 
 // This file has what package snapshots needs.
 
-// Groups is the number of groups of partitions. A snapshot has one group. store.Shards is a multiple of
-// Groups.
-const Groups = 16
-
 // maxSiblingAge keeps sums of times within an int64.
 const maxSiblingAge = 366 * 24 * time.Hour
 
-// savedGroup says what the snapshots of a group lack.
-type savedGroup struct {
-	isUnsaved bool // there are changes since the last AppendSnapshot
-	// arrived counts how often buckets have come from elsewhere. So many of these arrivals were
-	// written by the last AppendSnapshot, and so many are in the storage.
-	arrived, written, saved int
+// saveProgress says what the storage lacks. Snapshots are numbered from 1.
+type saveProgress struct {
+	hasUnsaved   bool // there are changes since the last snapshot began
+	begun, saved int  // the last snapshot that has begun, and the last one in the storage
+	// arrival is the first snapshot with all buckets that a partition has got from elsewhere.
+	arrival [ring.Partitions]int
 }
 
-func (g savedGroup) hasSavedArrivals() bool { return g.saved == g.arrived }
+func (s *saveProgress) noteArrival(i int) { s.arrival[i] = s.begun + 1 }
 
-func (o *Ownership) markUnsaved(partition int) {
-	o.groups[partition%Groups].isUnsaved = true
+func (s *saveProgress) hasSavedArrivals(i int) bool { return s.saved >= s.arrival[i] }
+
+func (o *Ownership) markUnsaved() {
+	o.progress.hasUnsaved = true
 	o.saves.Send()
 }
 
-func (o *Ownership) markAllUnsaved() {
-	for group := range Groups {
-		o.markUnsaved(group)
-	}
-}
-
-func (o *Ownership) saveAllAgain() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.markAllUnsaved()
-}
-
-// Changed returns a channel that receives when Unsaved has a group again. Only a replica that calls Run has
-// the channel; a standalone replica has store.Store.Changed.
+// Changed returns a channel that receives when HasUnsaved becomes true. Only a replica that calls
+// Run has the channel; a standalone replica has store.Store.Changed.
 func (o *Ownership) Changed() <-chan struct{} { return o.saves }
 
-// Unsaved returns the groups with changes since their last AppendSnapshot.
-func (o *Ownership) Unsaved() (groups []int) {
+// HasUnsaved reports whether there are changes since the last call of CopyAll or CopyChanges.
+func (o *Ownership) HasUnsaved() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.table.NoteCharges()
 	o.collectChanges()
 	o.copies.Send()
-	for i, g := range o.groups {
-		if g.isUnsaved {
-			groups = append(groups, i)
+	return o.progress.hasUnsaved
+}
+
+// CopyAll yields a whole snapshot, for Restore: the buckets of all long limits for which this
+// replica may be the last holder. There are at most store.Shards parts, and each but the last has
+// at least partBytes. Saved or SaveAgain must follow.
+func (o *Ownership) CopyAll(partBytes int) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		o.beginSnapshot()
+		for shard := 0; shard < store.Shards; {
+			var part []byte
+			for ; shard < store.Shards && len(part) < partBytes; shard++ {
+				part = o.appendShard(part, shard)
+			}
+			if len(part) == 0 || !yield(part) {
+				return
+			}
 		}
 	}
-	return groups
 }
 
-// AppendSnapshot appends the copies of a group to b, for Restore. They have the buckets of all long
-// limits for which this replica may be the last holder. Saved or SaveAgain must follow.
-func (o *Ownership) AppendSnapshot(b []byte, group int) []byte {
-	o.beginSnapshot(group)
-	for shard := group; shard < store.Shards; shard += Groups {
-		b = o.appendShard(b, shard)
-	}
-	return b
-}
-
-func (o *Ownership) beginSnapshot(group int) {
+func (o *Ownership) beginSnapshot() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	g := &o.groups[group]
-	g.isUnsaved, g.written = false, g.arrived
-}
-
-// AppendChanges is AppendSnapshot for the buckets that have changed since the last call of that. ok is false if more
-// has happened, such as a move of a partition. Then AppendSnapshot must follow.
-func (o *Ownership) AppendChanges(b []byte, group int) (_ []byte, ok bool) {
-	o.beginSnapshot(group)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.collectChanges() // a copy must have all changes up to its position
-	var saved pb.SavedPartitions
-	for i := group; i < ring.Partitions; i += Groups {
-		changes, age, isKnown := o.Store.CopyUnsaved(i, o.Now())
-		copies := o.table.Save(i, changes, o.Now())
-		if len(copies) == 0 {
-			continue
-		}
-		if hasSiblings := len(copies) > 1; hasSiblings || !isKnown {
-			return b, false
-		}
-		copies[0].BaseAge = int64(age)
-		saved.Partitions = append(saved.Partitions, copies[0])
-	}
-	return pb.Append(b, &saved), len(saved.Partitions) > 0
+	o.progress.hasUnsaved = false
+	o.progress.begun++
 }
 
 // appendShard locks o.mu for few partitions, because a transfer or a copy may wait for the lock.
@@ -119,24 +86,62 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 	return pb.Append(b, &saved)
 }
 
-// Saved notes that the last AppendSnapshot of a group is in the storage.
-func (o *Ownership) Saved(group int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.groups[group].saved = o.groups[group].written
+// CopyChanges is like CopyAll for the buckets that have changed since the last call of that. It
+// returns nil if they exceed maxBytes, or if more has happened, such as the arrival of a partition.
+// Then CopyAll must follow.
+func (o *Ownership) CopyChanges(maxBytes int) (changes []byte) {
+	const partitionsPerLock = 64
+	o.beginSnapshot()
+	for first := 0; first < ring.Partitions; first += partitionsPerLock {
+		var ok bool
+		changes, ok = o.appendChanges(changes, first, first+partitionsPerLock)
+		if !ok || len(changes) > maxBytes {
+			return nil
+		}
+	}
+	return changes
 }
 
-// SaveAgain notes that the last AppendSnapshot of a group was not saved.
-func (o *Ownership) SaveAgain(group int) {
+// appendChanges appends the changes of the partitions from first to end-1.
+func (o *Ownership) appendChanges(b []byte, first, end int) (_ []byte, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.markUnsaved(group)
+	o.collectChanges() // a copy must have all changes up to its position
+	var saved pb.SavedPartitions
+	for i := first; i < end; i++ {
+		changes, age, isKnown := o.Store.CopyUnsaved(i, o.Now())
+		copies := o.table.Save(i, changes, o.Now())
+		if len(copies) == 0 {
+			continue
+		}
+		if hasSiblings := len(copies) > 1; hasSiblings || !isKnown {
+			return b, false
+		}
+		copies[0].BaseAge = int64(age)
+		saved.Partitions = append(saved.Partitions, copies[0])
+	}
+	return pb.Append(b, &saved), true
 }
 
-// Restore brings the buckets of a snapshot to their owners. changes is nil, or a later result of AppendChanges, and
-// then age is that of the changes. Of two snapshots of one replica, restore the later first. A negative age says that the wall clock has gone backwards. Then no token comes back, and
-// calendar windows end when the present clock says. Unreadable items are skipped; the error says that
-// no partition is left.
+// Saved notes that the last snapshot is in the storage.
+func (o *Ownership) Saved() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.progress.saved = o.progress.begun
+}
+
+// SaveAgain makes a snapshot due, although no bucket may have changed.
+func (o *Ownership) SaveAgain() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.markUnsaved()
+}
+
+// Restore brings the buckets in one part of a whole snapshot to their owners. changes is nil, or a
+// later result of CopyChanges, and then age is that of the changes. Of two snapshots of one
+// replica, restore the later first. A negative age says that the wall clock has gone backwards.
+// Then no token comes back, and calendar windows end when the present clock says. Unreadable items
+// are skipped; the error says that no partition is left.
 func (o *Ownership) Restore(name string, whole, changes []byte, age time.Duration) error {
 	defer o.moves.Send()
 	saved := new(pb.SavedPartitions)
@@ -163,15 +168,20 @@ func (o *Ownership) Restore(name string, whole, changes []byte, age time.Duratio
 	return o.SkipUnreadable(skipped.Err())
 }
 
-// patch returns the partitions of a snapshot of changes, each with the other buckets of the whole snapshot.
+// patch applies changes to one part of their whole snapshot. It leaves out the partitions that the
+// changes lack, since these have moved away.
 func patch(whole *pb.SavedPartitions, changes []byte, skipped *unreadable.Items) *pb.SavedPartitions {
-	patched := new(pb.SavedPartitions)
-	skipped.Add(pb.ReadList(changes, patched).Err())
+	changed, patched := new(pb.SavedPartitions), new(pb.SavedPartitions)
+	skipped.Add(pb.ReadList(changes, changed).Err())
 	var patcher store.Patcher
-	for _, p := range patched.Partitions {
+	for _, p := range changed.Partitions {
 		i := slices.IndexFunc(whole.Partitions, func(w *pb.SavedPartition) bool { return w.Partition == p.Partition })
-		if i < 0 || p.Copy == nil || p.Partition >= ring.Partitions {
-			continue // it was unreadable, or Restore finds it so
+		if i < 0 {
+			continue // it is in another part
+		}
+		patched.Partitions = append(patched.Partitions, p)
+		if p.Copy == nil || p.Partition >= ring.Partitions {
+			continue // Restore finds it unreadable
 		}
 		var err error
 		p.Copy.Buckets, err = patcher.Patch(int(p.Partition), whole.Partitions[i].Copy.GetBuckets(), p.Copy.Buckets, time.Duration(p.BaseAge))

@@ -12,7 +12,7 @@ import (
 // callTime bounds each call of a Storage.
 const callTime = 10 * time.Second
 
-// These bound the calls of a Storage that hangs, as a network drive does. Each is a few more than the usual calls at
+// These bound the calls of a Storage that hangs, as a network drive does. Each is more than the usual calls at
 // the same time. Only saves hold much memory. At the end, Tidy and Finish delete while Tidy's last calls still run.
 const maxSaves, maxLoads, maxDeletes = 20, 12, 3*deletesAtOnce + 4
 

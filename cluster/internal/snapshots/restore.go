@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,32 +13,33 @@ import (
 )
 
 const (
-	// loadsAtOnce is the number of snapshots that are loaded at the same time. An object storage may
-	// need 100 ms for each.
-	loadsAtOnce = 8
 	// reloadTime is how long a failing storage may keep a loss from being counted.
 	reloadTime = time.Minute
-	// maxAge keeps sums of times within an int64.
-	maxAge = 100 * 365 * 24 * time.Hour
 )
 
 // loading is what a replica knows of the snapshots of other processes.
 type loading struct {
-	listed map[snapshotName]bool // found in the storage at the last look; nil before it, and after a Reload
-	// The name of a whole snapshot stands for its series from here on.
+	listed   map[snapshotName]bool  // found in the storage at the last look; nil before it, and after a Reload
+	unusable map[snapshotName]error // still in the storage, and no retry would restore them
+	// From here on, a name stands for its series.
 	unread     []snapshotName            // listed, and not loaded yet
 	restored   map[snapshotName][]string // loaded, and not discarded yet; with the files that have the right seal
 	superseded map[snapshotName]bool     // at the start; see retireSuperseded
 	orphans    map[snapshotName]bool     // see askAboutOrphans
 	retireAt   time.Time                 // restoredTime after the last load; zero if nothing is due
 	giveUpAt   time.Time                 // reloadTime after the last Reload
+	listedAt   time.Time
 	failing    bool
 }
 
-// Restore loads all snapshots. An error is only logged, because the service must start, and Tidy
-// tries again. Call Restore before the replica owns a partition.
-func (s *Saver) Restore(ctx context.Context) {
+// Restore loads all snapshots. Call it before the replica owns a partition. An error of the storage
+// is only logged, because the service must start, and Tidy tries again. Restore fails only if the
+// configuration doesn't fit the snapshots.
+func (s *Saver) Restore(ctx context.Context) error {
 	s.load(ctx)
+	if err := s.loading.mismatch(); err != nil {
+		return err
+	}
 	if !s.loading.failing && len(s.loading.listed) == 0 {
 		s.Log.Info("the storage has no snapshots, so this replica restores no limits")
 	}
@@ -49,7 +50,29 @@ func (s *Saver) Restore(ctx context.Context) {
 	if s.Alone {
 		s.retireSuperseded()
 	}
+	return nil
 }
+
+// mismatch returns an error if the storage has buckets of another configuration, and none of this.
+func (l *loading) mismatch() (found error) {
+	if l.failing || len(l.restored) > 0 {
+		return nil
+	}
+	for n, err := range l.unusable {
+		switch {
+		case errors.Is(err, errDamaged): // it has the right key
+			return nil
+		case n.part == overridesPart: // a leaver's volume keeps these, also while the secret changes
+		case errors.Is(err, errOtherKey):
+			found = fmt.Errorf("%s: %w", n, err)
+		}
+	}
+	return found
+}
+
+// IsRestored reports whether the replica has read the storage, and could use all snapshots in it.
+// Otherwise its buckets may lack any amount of usage.
+func (s *Saver) IsRestored() bool { return !s.mustReload.Load() && s.isRestored.Load() }
 
 // retireSuperseded discards the orphans whose buckets were in other snapshots too, so that a crash loop doesn't fill the
 // storage. The members must be known: the other snapshot may be that of a former owner, which soon drops the buckets,
@@ -102,7 +125,12 @@ func (s *Saver) Tidy(ctx context.Context) {
 // snapshot may fail for ever, so a Reload also ends after reloadTime.
 func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
 	l := &s.loading
-	if s.mustReload.Swap(false) {
+	if len(l.unusable) > 0 && time.Since(l.listedAt) >= restoredTime {
+		s.mustList.Store(true) // an operator may have deleted them
+	}
+	if s.mustReload.Load() {
+		s.isRestored.Store(false) // first, so that IsRestored is never true in between
+		s.mustReload.Store(false)
 		l.listed, l.giveUpAt = nil, time.Now().Add(reloadTime)
 		s.mustList.Store(true)
 	}
@@ -117,6 +145,8 @@ func (s *Saver) awaitChores(ctx context.Context) bool {
 		return idle.WaitAtMost(ctx, s.chores, saveInterval)
 	case !s.loading.retireAt.IsZero():
 		return idle.WaitAtMost(ctx, s.chores, time.Until(s.loading.retireAt))
+	case len(s.loading.unusable) > 0:
+		return idle.WaitAtMost(ctx, s.chores, restoredTime)
 	}
 	return idle.Wait(ctx, s.chores)
 }
@@ -186,8 +216,11 @@ func (s *Saver) load(ctx context.Context) {
 	if err == nil {
 		err = s.loadUnread(ctx, keys)
 	}
-	wasFailing := s.loading.failing
-	s.loading.failing = err != nil
+	l := &s.loading
+	hasReadAll := l.listed != nil && len(l.unread) == 0
+	s.isRestored.Store(hasReadAll && len(l.unusable) == 0)
+	wasFailing := l.failing
+	l.failing = err != nil
 	if err != nil && !wasFailing && !isStopped(ctx) {
 		s.Log.Error("snapshots can't be loaded, so some limits have full buckets for now; requests go on, and the replica tries again", "error", err)
 	}
@@ -214,141 +247,14 @@ func (s *Saver) list(ctx context.Context) error {
 			listed[n] = true
 		} else if l.listed == nil || s.isOrphan(n) {
 			listed[n] = true
-			l.unread = append(l.unread, n.whole())
+			l.unread = append(l.unread, n.series())
 		}
 	}
-	l.listed = listed
+	l.listed, l.listedAt = listed, time.Now()
+	maps.DeleteFunc(l.unusable, func(n snapshotName, _ error) bool { return !listed[n] })
 	slices.SortFunc(l.unread, func(a, b snapshotName) int {
-		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.self, b.self), cmp.Compare(a.group, b.group))
+		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.self, b.self))
 	})
 	l.unread = slices.Compact(l.unread)
-	return nil
-}
-
-// loadUnread returns the first error of the Storage.
-func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
-	names := s.loading.unread
-	if len(names) == 0 {
-		return nil
-	}
-	s.loading.unread = nil
-	files := map[snapshotName][]snapshotName{} // of each series
-	for n := range s.loading.listed {
-		files[n.whole()] = append(files[n.whole()], n)
-	}
-	var restored int
-	var unusable []error
-	for some := range slices.Chunk(names, loadsAtOnce) {
-		if ctx.Err() != nil {
-			s.loading.unread, first = append(s.loading.unread, some...), cmp.Or(first, ctx.Err())
-			continue
-		}
-		for i, r := range each(some, func(n snapshotName) ([]blob, error) { return s.loadSeries(ctx, files[n]) }) {
-			n := some[i]
-			if r.Err != nil {
-				s.loading.unread, first = append(s.loading.unread, n), cmp.Or(first, fmt.Errorf("loading %s: %w", n, r.Err))
-				continue
-			}
-			opened, errs := open(keys, r.Value)
-			if err := s.restore(n, opened); err != nil {
-				errs = append(errs, fmt.Errorf("%s: %w", n, err))
-			} else if len(opened) > 0 {
-				restored++
-			}
-			unusable = append(unusable, errs...)
-		}
-	}
-	if len(unusable) > 0 {
-		s.unusable.Add(int64(len(unusable)))
-		s.Log.Warn("snapshots can't be restored, so some limits may start with full buckets; delete the files, or give the replica their secret and cluster name", "snapshots", len(unusable), "first", unusable[0])
-	}
-	if restored > 0 {
-		s.loading.retireAt = time.Now().Add(restoredTime)
-		s.Log.Info("restored limits from snapshots", "snapshots", restored)
-		s.Wake()
-	}
-	return first
-}
-
-// blob is the final answer of the Storage for a name: data, or an error that no retry would change.
-type blob struct {
-	name snapshotName
-	data []byte
-	err  error
-}
-
-// loadSeries loads the snapshots of a series, the oldest first.
-func (s *Saver) loadSeries(ctx context.Context, files []snapshotName) (blobs []blob, _ error) {
-	for _, n := range files {
-		data, err := call(ctx, s, &s.loads, n.String(), func(ctx context.Context) (blob, error) {
-			data, err := s.Storage.Load(ctx, n.String())
-			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
-				return blob{n, nil, err}, nil
-			}
-			return blob{n, data, nil}, err
-		})
-		if err != nil {
-			return nil, err
-		}
-		blobs = append(blobs, data)
-	}
-	slices.SortFunc(blobs, func(a, b blob) int { return cmp.Compare(a.name.number, b.name.number) })
-	return blobs, nil
-}
-
-// opened is a snapshot with the right seal.
-type opened struct {
-	name    snapshotName
-	content []byte
-	saved   time.Time
-}
-
-// open returns the snapshots with the right seal, and an error for each other one.
-func open(keys keyring, blobs []blob) (all []opened, errs []error) {
-	for _, b := range blobs {
-		one, err := opened{name: b.name}, b.err
-		if err == nil {
-			one.content, one.saved, err = keys.open(b.name, b.data)
-		}
-		switch {
-		case err == nil:
-			all = append(all, one)
-		case !errors.Is(err, fs.ErrNotExist): // a missing snapshot has a successor
-			errs = append(errs, fmt.Errorf("%s: %w", b.name, err))
-		}
-	}
-	return all, errs
-}
-
-// restore restores the whole snapshot n with its latest changes. Changes alone are of no use, and are only deleted.
-func (s *Saver) restore(n snapshotName, series []opened) error {
-	if len(series) == 0 {
-		return nil
-	}
-	whole, latest := series[0], series[len(series)-1]
-	if n.group == overridesGroup {
-		_, err := s.Overrides.Merge(whole.content)
-		if err == nil {
-			s.merged.add(n.String())
-		}
-		return err
-	}
-	if whole.name == n {
-		var changes []byte
-		if latest.name != n {
-			changes = latest.content
-		}
-		// Only the wall clock knows how long all replicas were away.
-		age := min(max(-maxAge, s.Clock.Wall().Sub(latest.saved)), maxAge)
-		if err := s.Buckets.Restore(n.String(), whole.content, changes, age); err != nil {
-			return err
-		}
-	}
-	var files []string
-	for _, one := range series {
-		files = append(files, one.name.String())
-	}
-	s.loading.restored[n] = files
-	delete(s.loading.orphans, n) // after a Reload, the owners must be asked again
 	return nil
 }

@@ -13,10 +13,6 @@ import (
 )
 
 const (
-	// batchBytes bounds the memory of the snapshots that are saved at the same time. Usually all
-	// groups fit.
-	batchBytes = 8 << 20
-
 	// Finish waits for Run's last saves for awaitTime, makes lastAttempts to save, and then has lastDeleteTime for
 	// deletions.
 	awaitTime      = time.Second
@@ -27,17 +23,21 @@ const (
 
 // saving is what a replica knows of its own snapshots.
 type saving struct {
-	number    int            // of the last snapshot
-	present   map[int]series // by group
-	replaced  []string       // the snapshots that got a successor in the last save
-	overrides []byte         // as last saved
+	number   int      // of the last snapshot
+	present  series   // of the buckets
+	replaced []string // the blobs that got a successor in the last save
+
+	overrides      []byte   // as last saved
+	overridesBlobs []string // at most one
 }
 
-// sealed is a snapshot that is ready to be saved.
+// replace lets the next save discard blobs.
+func (v *saving) replace(names ...string) { v.replaced = append(v.replaced, names...) }
+
+// sealed is a blob that is ready to be saved.
 type sealed struct {
 	name snapshotName
 	data []byte
-	done func(isSaved bool)
 }
 
 // Run saves all changes until ctx ends. Run sleeps while there is nothing to save.
@@ -56,7 +56,7 @@ func (s *Saver) Run(ctx context.Context) {
 		if !s.knowsMembers.Swap(true) {
 			s.chores.Send()
 		}
-		if s.Alone && len(s.Buckets.Unsaved()) > 0 { // a second process may be counting, too
+		if s.Alone && s.Buckets.HasUnsaved() { // a second process may be counting, too
 			s.mustList.Store(true)
 			s.chores.Send()
 		}
@@ -110,68 +110,52 @@ func (s *Saver) save(ctx context.Context) error {
 		s.errors.Add(1)
 		return usercode.ErrBusy
 	}
-	s.distrustMissing()
 	// A replaced snapshot stays for one more save. By then, the next owners of partitions that have
 	// moved have saved them, too.
 	replaced := s.saving.replaced
 	s.saving.replaced = nil
 
-	batch, size := s.sealOverrides(keys), 0
-	for _, group := range s.Buckets.Unsaved() {
-		content, base := s.copyGroup(group)
-		if len(content) == 0 { // all partitions are safe at other replicas
-			s.saving.forget(group)
-			continue
-		}
-		batch = append(batch, s.seal(keys, group, base, content, func(isSaved bool) {
-			if isSaved {
-				s.Buckets.Saved(group)
-			} else {
-				s.Buckets.SaveAgain(group)
-			}
-		}))
-		size += len(content)
-		if size >= batchBytes {
-			err = cmp.Or(err, s.write(ctx, batch))
-			batch, size = nil, 0
-		}
-	}
-	err = cmp.Or(err, s.write(ctx, batch))
+	err = cmp.Or(s.saveBuckets(ctx, keys), s.saveOverrides(ctx, keys))
 	s.discard(replaced...)
 	if err == nil { // until then, the late snapshots may be the latest
-		s.saving.replaced = append(s.saving.replaced, s.late.take()...)
+		s.saving.replace(s.late.take()...)
 	}
 	return err
 }
 
-// sealOverrides returns the snapshot of the overrides, if one is due.
-func (s *Saver) sealOverrides(keys keyring) []sealed {
+// saveOverrides saves the overrides, if that is due.
+func (s *Saver) saveOverrides(ctx context.Context, keys keyring) error {
 	merged := s.merged.take() // before Encode, so that the new snapshot contains all of these
 	overrides := s.Overrides.Encode()
 	if len(merged) == 0 && bytes.Equal(overrides, s.saving.overrides) {
 		return nil
 	}
-	return []sealed{s.seal(keys, overridesGroup, 0, overrides, func(isSaved bool) {
-		if !isSaved {
-			s.merged.add(merged...)
-			return
-		}
-		s.saving.overrides = overrides
-		s.discard(merged...)
-	})}
+	name := s.nextName()
+	name.part = overridesPart
+	saved, err := s.write(ctx, s.seal(keys, name, overrides))
+	if err != nil {
+		s.merged.add(merged...)
+		return err
+	}
+	s.saving.replace(s.saving.overridesBlobs...)
+	s.saving.overrides, s.saving.overridesBlobs = overrides, saved
+	s.discard(merged...)
+	return nil
 }
 
-// seal makes the next snapshot of a group. done will learn whether the snapshot was saved.
-func (s *Saver) seal(keys keyring, group, base int, content []byte, done func(isSaved bool)) sealed {
+func (s *Saver) nextName() snapshotName {
 	s.saving.number++
-	name := snapshotName{s.Self, group, s.saving.number, base}
-	return sealed{name, keys.seal(name, content, s.Clock.Wall()), done}
+	return snapshotName{self: s.Self, number: s.saving.number}
 }
 
-// write saves some snapshots at the same time, and returns the first error.
-func (s *Saver) write(ctx context.Context, batch []sealed) (first error) {
+func (s *Saver) seal(keys keyring, name snapshotName, content []byte) sealed {
+	return sealed{name, keys.seal(name, content, s.Clock.Wall())}
+}
+
+// write saves blobs at the same time. It returns the names of the saved ones, and the first error.
+func (s *Saver) write(ctx context.Context, batch ...sealed) (saved []string, first error) {
 	results := each(batch, func(one sealed) (any, error) {
-		return call(ctx, s, &s.saves, strconv.Itoa(one.name.group), func(ctx context.Context) (any, error) {
+		return call(ctx, s, &s.saves, strconv.Itoa(one.name.part), func(ctx context.Context) (any, error) {
 			err := s.Storage.Save(ctx, one.name.String(), one.data)
 			if ctx.Err() != nil {
 				s.late.add(one.name.String())
@@ -181,20 +165,14 @@ func (s *Saver) write(ctx context.Context, batch []sealed) (first error) {
 		})
 	})
 	for i, one := range batch {
-		err := results[i].Err
-		one.done(err == nil)
-		if err != nil {
+		if err := results[i].Err; err != nil {
 			first = cmp.Or(first, fmt.Errorf("saving %s: %w", one.name, err))
 			continue
 		}
 		s.saved.Add(int64(len(one.data)))
-		s.saving.replace(one.name, len(one.data))
-		if one.name.base != 0 {
-			s.bases.add(one.name.whole().String())
-			s.chores.Send()
-		}
+		saved = append(saved, one.name.String())
 	}
-	return first
+	return saved, first
 }
 
 func (s *Saver) isFailing() bool { return s.unsavedSince.Load() != nil }

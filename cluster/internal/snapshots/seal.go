@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/sha256"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -12,26 +14,32 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// A snapshot is the header, and then the message Snapshot of transport/shoal.proto, sealed by
-// AES-256-GCM. The seal also covers the name, so a snapshot can't pose as another. The key derives
-// from the secret. So the seal is also the checksum, and tells the snapshots of other clusters apart.
-// Without a secret, everybody can make the key, and the seal is only a checksum.
+// A blob is the header, the ID of its key, and then the message Snapshot of
+// transport/shoal.proto, sealed by AES-256-GCM. The seal also covers the name, so a blob can't pose
+// as another. The key derives from the secret. Without a secret, everybody can make the key, and the
+// seal is only a checksum. The ID tells a changed configuration from damage.
 //
 // The version changes only with the seal. New contents are new fields.
 const (
 	magic   = "shoal snapshot "
-	version = "4"
+	version = "5"
 	header  = magic + version
 )
 
 var (
-	errForeign = errors.New("the file is no snapshot")
-	errVersion = errors.New("another version of Shoal saved the snapshot")
-	errDamaged = errors.New("the snapshot is damaged or renamed, or comes from a replica with another secret or cluster name")
+	errForeign  = errors.New("the file is no snapshot")
+	errVersion  = errors.New("another version of Shoal saved the snapshot")
+	errDamaged  = errors.New("the snapshot is damaged or renamed")
+	errOtherKey = errors.New("the snapshot was saved with another Cluster, Secret or DigestKey")
 )
 
 // keyring has the key that seals, and then further keys that only open.
-type keyring []cipher.AEAD
+type keyring []sealKey
+
+type sealKey struct {
+	cipher.AEAD
+	prefix string // of each blob: the header and the key's ID
+}
 
 func newKeyring(keys ...[]byte) (ring keyring) {
 	for _, key := range keys {
@@ -43,7 +51,8 @@ func newKeyring(keys ...[]byte) (ring keyring) {
 		if err != nil {
 			panic(err) // impossible with AES
 		}
-		ring = append(ring, aead)
+		id := sha256.Sum256(key)
+		ring = append(ring, sealKey{aead, header + string(id[:8])})
 	}
 	return ring
 }
@@ -51,7 +60,7 @@ func newKeyring(keys ...[]byte) (ring keyring) {
 // seal returns a snapshot.
 func (k keyring) seal(name snapshotName, content []byte, saved time.Time) []byte {
 	plain := pb.Append(nil, &pb.Snapshot{Saved: saved.UnixNano(), Content: content})
-	return k[0].Seal([]byte(header), nil, plain, associatedData(name))
+	return k[0].Seal([]byte(k[0].prefix), nil, plain, associatedData(name))
 }
 
 // open returns the content of a snapshot.
@@ -59,22 +68,22 @@ func (k keyring) open(name snapshotName, b []byte) (content []byte, saved time.T
 	if !bytes.HasPrefix(b, []byte(magic)) {
 		return nil, time.Time{}, errForeign
 	}
-	encrypted, ok := bytes.CutPrefix(b, []byte(header))
-	if !ok {
+	if !bytes.HasPrefix(b, []byte(header)) {
 		return nil, time.Time{}, errVersion
 	}
-	for _, key := range k {
-		plain, err := key.Open(nil, nil, encrypted, associatedData(name))
-		if err != nil {
-			continue
-		}
-		var snapshot pb.Snapshot
-		if err := proto.Unmarshal(plain, &snapshot); err != nil {
-			return nil, time.Time{}, err
-		}
-		return snapshot.Content, time.Unix(0, snapshot.Saved), nil
+	i := slices.IndexFunc(k, func(key sealKey) bool { return bytes.HasPrefix(b, []byte(key.prefix)) })
+	if i < 0 {
+		return nil, time.Time{}, errOtherKey
 	}
-	return nil, time.Time{}, errDamaged
+	plain, err := k[i].Open(nil, nil, b[len(k[i].prefix):], associatedData(name))
+	if err != nil {
+		return nil, time.Time{}, errDamaged
+	}
+	var snapshot pb.Snapshot
+	if err := proto.Unmarshal(plain, &snapshot); err != nil {
+		return nil, time.Time{}, err
+	}
+	return snapshot.Content, time.Unix(0, snapshot.Saved), nil
 }
 
 func associatedData(name snapshotName) []byte { return []byte(header + name.String()) }

@@ -21,10 +21,10 @@ func FuzzSnapshot(f *testing.F) {
 		if err == nil && (string(content) != "copies" || saved.UnixNano() != 1e9) {
 			t.Errorf("a changed snapshot has %q from %v", content, saved)
 		}
-		if _, _, err := keys.open(snapshotName{1, overridesGroup, 3, 0}, b); err == nil {
+		if _, _, err := keys.open(snapshotName{1, overridesPart, 3, 0}, b); err == nil {
 			t.Error("a renamed snapshot was opened")
 		}
-		content, _, _ = keys.open(name, keys[0].Seal([]byte(header), nil, b, associatedData(name)))
+		content, _, _ = keys.open(name, keys[0].Seal([]byte(keys[0].prefix), nil, b, associatedData(name)))
 		if !bytes.Contains(b, content) {
 			t.Errorf("the text %x became %x", b, content)
 		}

@@ -1,25 +1,25 @@
 // Package snapshots saves buckets to a [Storage], and restores them after a restart of all replicas.
 //
 //	s := snapshots.New(snapshots.Config{Storage: storage, Keys: keys, Buckets: ownership, ...})
-//	s.Restore(ctx)    // before the first request
-//	go s.Tidy(ctx)    // loads and deletes snapshots until ctx ends
-//	s.Run(ctx)        // saves changes until ctx ends
-//	err := s.Finish() // saves the last changes
+//	err := s.Restore(ctx) // before the first request
+//	go s.Tidy(ctx)        // loads and deletes snapshots until ctx ends
+//	s.Run(ctx)            // saves changes until ctx ends
+//	err = s.Finish()      // saves the last changes
 //
-// Each replica saves the partitions that it owns, in snapshots of some partitions each; see changes.go. The name of a
-// snapshot is new each time, and has the incarnation. So replicas with a common storage need no lock, and
-// neither do the old and the new process of a deploy. A replica that starts loads all snapshots. Package
-// ownership brings their copies to the owners. Snapshots that nobody needs any more are deleted.
+// Each replica saves the partitions that it owns, usually in one blob for each interval; see
+// changes.go. The name of a blob is new each time, and has the incarnation. So replicas with a
+// common storage need no lock, and neither do the old and the new process of a deploy. A replica
+// that starts loads all snapshots. Package ownership brings their copies to the owners. Snapshots
+// that nobody needs any more are deleted.
 //
 // A storage may be slow, fail for a single name, or contain anything. So saving (save.go) never
-// waits for loading or deleting (restore.go, delete.go), one name never holds up the others, and
+// waits for loading or deleting (restore.go, delete.go), one series never holds up the others, and
 // only a snapshot with the right seal is read or deleted (seal.go).
 package snapshots
 
 import (
-	"cmp"
 	"context"
-	"fmt"
+	"iter"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -49,7 +49,7 @@ type Config struct {
 	Self      replica.Incarnation
 	Buckets   Buckets
 	Overrides Overrides
-	Changed   <-chan struct{} // receives when Buckets.Unsaved has a group again
+	Changed   <-chan struct{} // receives when Buckets.HasUnsaved becomes true
 	// Alone: the replica belongs to no cluster. So a second process with the same storage is a split, and
 	// the Saver unites the buckets of both.
 	Alone bool
@@ -67,11 +67,11 @@ type Storage interface {
 
 // Buckets has the buckets of a replica. The methods are those of ownership.Ownership.
 type Buckets interface {
-	Unsaved() (groups []int)
-	AppendSnapshot(b []byte, group int) []byte
-	AppendChanges(b []byte, group int) (_ []byte, ok bool)
-	Saved(group int)
-	SaveAgain(group int)
+	HasUnsaved() bool
+	CopyAll(partBytes int) iter.Seq[[]byte]
+	CopyChanges(maxBytes int) []byte
+	Saved()
+	SaveAgain()
 	Refill(load func() (hasEnded bool))
 	Restore(name string, whole, changes []byte, age time.Duration) error
 	Needs(name string) bool
@@ -85,9 +85,6 @@ type Overrides interface {
 	Encode() []byte
 	Merge(encoded []byte) ([]byte, error)
 }
-
-// overridesGroup is the group of the snapshot with the overrides. Lower numbers are groups of buckets.
-const overridesGroup = 99
 
 // Saver saves and restores the buckets of one replica, and the overrides.
 type Saver struct {
@@ -104,6 +101,7 @@ type Saver struct {
 	urgent         idle.Signal // makes Run save at once
 	mustList       atomic.Bool // the storage may have new snapshots
 	mustReload     atomic.Bool // see Reload
+	isRestored     atomic.Bool // see IsRestored
 	mustAsk        atomic.Bool // see Leave
 	knowsMembers   atomic.Bool // the first save is due, so the replica has had saveInterval to find its cluster
 	bases, missing nameList    // see findMissing
@@ -122,13 +120,13 @@ type Metrics struct {
 	Unsaved                      time.Duration
 }
 
-// New returns a Saver. Wake, Reload and Metrics are safe for concurrent use, and Tidy runs beside
-// Run and Finish.
+// New returns a Saver. Wake, Reload, IsRestored and Metrics are safe for concurrent use, and Tidy
+// runs beside Run and Finish.
 func New(c Config) *Saver {
 	s := &Saver{
 		Config:  c,
-		saving:  saving{present: map[int]series{}, overrides: c.Overrides.Encode()},
-		loading: loading{restored: map[snapshotName][]string{}},
+		saving:  saving{overrides: c.Overrides.Encode()},
+		loading: loading{restored: map[snapshotName][]string{}, unusable: map[snapshotName]error{}},
 		saves:   usercode.Calls{Max: maxSaves}, loads: usercode.Calls{Max: maxLoads}, deletes: usercode.Calls{Max: maxDeletes},
 		wake:   idle.NewSignal(),
 		chores: idle.NewSignal(),
@@ -186,32 +184,4 @@ func (l *nameList) take() []string {
 	names := l.names
 	l.names = nil
 	return names
-}
-
-// snapshotName is the name of a snapshot.
-type snapshotName struct {
-	self          replica.Incarnation
-	group, number int
-	base          int // the number of the whole snapshot, if this one has only changes; otherwise 0
-}
-
-const wholeFormat, changesFormat = "shoal-%016x-%02d-%d", "shoal-%016x-%02d-%d-%d"
-
-func (n snapshotName) String() string {
-	if n.base == 0 {
-		return fmt.Sprintf(wholeFormat, uint64(n.self), n.group, n.number)
-	}
-	return fmt.Sprintf(changesFormat, uint64(n.self), n.group, n.base, n.number)
-}
-
-// whole returns the name of the whole snapshot in the same series.
-func (n snapshotName) whole() snapshotName {
-	return snapshotName{self: n.self, group: n.group, number: cmp.Or(n.base, n.number)}
-}
-
-func parseName(text string) (n snapshotName, ok bool) {
-	if _, err := fmt.Sscanf(text, changesFormat, &n.self, &n.group, &n.base, &n.number); err != nil {
-		n.base, n.number = 0, n.base
-	}
-	return n, n.String() == text
 }

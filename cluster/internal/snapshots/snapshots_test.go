@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"log/slog"
 	"maps"
 	"slices"
@@ -26,7 +27,7 @@ type disk struct {
 	files   map[string][]byte
 	err     error
 	calls   int
-	cramped bool                // only the groups 0 and 1 have room
+	cramped bool                // only the first part of a snapshot has room
 	member  replica.Incarnation // the process that all others see
 	started replica.Incarnation // the latest process; they count from 1
 	locked  string              // the name of a file that can't be loaded
@@ -37,7 +38,7 @@ func (d *disk) Save(_ context.Context, name string, data []byte) error {
 	d.Lock()
 	defer d.Unlock()
 	d.calls++
-	if n, _ := parseName(name); d.cramped && n.group > 1 {
+	if n, _ := parseName(name); d.cramped && n.part > 0 {
 		return errors.New("disk full")
 	}
 	if d.err == nil {
@@ -83,43 +84,48 @@ func (d *disk) set(err error) {
 	d.err = err
 }
 
-// counter stands for buckets and overrides: a text for each group.
+// counter stands for buckets and overrides: a text for each partition.
 type counter struct {
 	sync.Mutex
 	texts    map[int]string
-	unsaved  map[int]bool
+	unsaved  bool
 	from     map[int]string // the snapshot that a text comes from
 	age      time.Duration
 	changed  chan struct{}
 	override string
 }
 
-func (c *counter) set(group int, text string) {
+func (c *counter) set(partition int, text string) {
 	c.Lock()
 	defer c.Unlock()
-	c.texts[group], c.unsaved[group] = text, true
+	c.texts[partition], c.unsaved = text, true
 	select {
 	case c.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (c *counter) Unsaved() []int {
+func (c *counter) HasUnsaved() bool {
 	c.Lock()
 	defer c.Unlock()
-	return slices.Sorted(maps.Keys(c.unsaved))
+	return c.unsaved
 }
 
-func (c *counter) AppendSnapshot(b []byte, group int) []byte {
+// CopyAll yields a part for each text.
+func (c *counter) CopyAll(int) iter.Seq[[]byte] {
 	c.Lock()
 	defer c.Unlock()
-	delete(c.unsaved, group)
-	return fmt.Appendf(b, "%d %s", group, c.texts[group])
+	c.unsaved = false
+	var parts [][]byte
+	for _, partition := range slices.Sorted(maps.Keys(c.texts)) {
+		parts = append(parts, fmt.Appendf(nil, "%d %s", partition, c.texts[partition]))
+	}
+	return slices.Values(parts)
 }
 
-func (c *counter) AppendChanges(b []byte, _ int) ([]byte, bool) { return b, false }
+func (c *counter) CopyChanges(int) []byte { return nil }
 
-func (c *counter) Saved(int) {}
+func (c *counter) Saved() {}
 
 func (c *counter) AskOwners() {}
 
@@ -127,21 +133,21 @@ func (c *counter) OwnersHaveSaved() bool { return true }
 
 func (c *counter) Refill(load func() bool) { load() }
 
-func (c *counter) SaveAgain(group int) {
+func (c *counter) SaveAgain() {
 	c.Lock()
 	defer c.Unlock()
-	c.unsaved[group] = true
+	c.unsaved = true
 }
 
 func (c *counter) Restore(name string, copies, _ []byte, age time.Duration) error {
 	c.Lock()
 	defer c.Unlock()
-	var group int
+	var partition int
 	var text string
-	_, err := fmt.Sscan(string(copies), &group, &text)
-	if text > c.texts[group] {
-		c.texts[group], c.from[group] = text, name
-		if group == 1 {
+	_, err := fmt.Sscan(string(copies), &partition, &text)
+	if text > c.texts[partition] {
+		c.texts[partition], c.from[partition] = text, name
+		if partition == 1 {
 			c.age = age
 		}
 	}
@@ -171,14 +177,15 @@ func (c *counter) Merge(b []byte) ([]byte, error) {
 type process struct {
 	*Saver
 	*counter
-	log bytes.Buffer
-	end func()
+	log      bytes.Buffer
+	end      func()
+	startErr error
 }
 
 // start starts a process that saves to the disk.
 func start(t *testing.T, d *disk, key string) *process {
 	d.started++
-	p := &process{counter: &counter{texts: map[int]string{}, unsaved: map[int]bool{}, from: map[int]string{}, changed: make(chan struct{}, 1)}}
+	p := &process{counter: &counter{texts: map[int]string{}, from: map[int]string{}, changed: make(chan struct{}, 1)}}
 	p.Saver = New(Config{
 		Storage: d, Self: d.started, Buckets: p.counter, Overrides: p.counter,
 		Keys:  func(context.Context) ([][]byte, error) { return [][]byte{bytes.Repeat([]byte(key), 32)}, nil },
@@ -190,7 +197,7 @@ func start(t *testing.T, d *disk, key string) *process {
 		},
 		Changed: p.changed, Log: slog.New(slog.NewTextHandler(&p.log, nil)),
 	})
-	p.Saver.Restore(t.Context())
+	p.startErr = p.Saver.Restore(t.Context())
 	ctx, cancel := context.WithCancel(t.Context())
 	var loops sync.WaitGroup
 	loops.Go(func() { p.Run(ctx) })
@@ -242,7 +249,7 @@ func TestChangesAreSaved(t *testing.T) {
 			b.Finish()
 			time.Sleep(time.Hour)
 			synctest.Wait()
-			if len(d.files) > 6 {
+			if len(d.files) > 7 { // three snapshots of two parts, and the overrides
 				t.Errorf("%d files are left", len(d.files))
 			}
 		}
@@ -303,16 +310,17 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 		const delivered, ofMember, needed = 0, 1, 2
 		d := &disk{files: map[string][]byte{}}
 		var names []string
-		for group := range 3 {
+		for partition := range 3 {
 			p := start(t, d, "k")
-			if found := p.logged("has no snapshots") == 0; found != (group > 0) {
-				t.Errorf("the log of process %d:\n%s", group, &p.log)
+			if found := p.logged("has no snapshots") == 0; found != (partition > 0) {
+				t.Errorf("the log of process %d:\n%s", partition, &p.log)
 			}
 			p.end()
-			p.set(group, "a")
+			clear(p.texts)
+			p.set(partition, "a")
 			p.Finish()
-			names = append(names, p.saving.present[group].whole.String())
-			if group == ofMember {
+			names = append(names, p.saving.present.parts...)
+			if partition == ofMember {
 				d.member = p.Self
 			}
 		}
@@ -360,6 +368,9 @@ func TestUnusableSnapshots(t *testing.T) {
 			t.Helper()
 			d.files[name] = data
 			p := start(t, d, key)
+			if p.IsRestored() || (p.startErr != nil) != (p.logged("another Cluster") > 0) {
+				t.Errorf("restored: %t, %v", p.IsRestored(), p.startErr)
+			}
 			if p.end(); len(p.texts) > 0 || p.Saver.Metrics().Unusable != 1 || p.logged("can't be restored") != 1 || p.logged(want) == 0 || d.files[name] == nil {
 				t.Errorf("restored %v, want %q in the log:\n%s", p.texts, want, &p.log)
 			}
@@ -372,7 +383,7 @@ func TestUnusableSnapshots(t *testing.T) {
 		for length := range good {
 			check("k", good[:length], "snapshot")
 		}
-		check("x", good, "another secret")
+		check("x", good, "another Cluster, Secret")
 		check("k", []byte("photo of a cat"), "no snapshot")
 		check("k", []byte(magic+"9 and so on"), "another version")
 
@@ -432,7 +443,7 @@ func (hanging) Save(ctx context.Context, _ string, _ []byte) error {
 func TestClockWentBackwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}
-		keys, name := newKeyring(bytes.Repeat([]byte("k"), 32)), snapshotName{self: 1 << 60, group: 1, number: 1}
+		keys, name := newKeyring(bytes.Repeat([]byte("k"), 32)), snapshotName{self: 1 << 60, number: 1}
 		d.files[name.String()] = keys.seal(name, []byte("1 a"), time.Now().Add(time.Hour))
 		if p := start(t, d, "k"); p.texts[1] != "a" || p.age != -time.Hour {
 			t.Errorf("restored %v after %v", p.texts, p.age)
@@ -495,7 +506,7 @@ func TestRestoredSnapshotsStayUntilSavedAgain(t *testing.T) {
 			clear(p.from) // delivered
 			p.Unlock()
 			happen(p, d)
-			if left, _ := d.List(t.Context()); len(left) != 1 {
+			if left, _ := d.List(t.Context()); !slices.Contains(left, snapshotName{self: writer.Self, number: 1}.String()) {
 				t.Errorf("%s: %q are left", name, left)
 			}
 		})

@@ -54,9 +54,11 @@ func TestErrorOfAnEarlyBatchCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}
 		p := stopped(t, d)
-		p.Storage = refusing{d, func(data []byte) bool { return len(data) > batchBytes }}
-		p.set(1, strings.Repeat("a", batchBytes))
-		p.set(2, "b")
+		p.Storage = refusing{d, func(data []byte) bool { return len(data) > 1000 }}
+		p.set(1, strings.Repeat("a", 1000))
+		for i := range partsAtOnce {
+			p.set(2+i, "b")
+		}
 		if err := p.save(t.Context()); err == nil {
 			t.Error("no error")
 		}
@@ -129,4 +131,25 @@ func TestFailedDeletionsAreRepeatedAfterOutage(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A nearly full disk takes only some parts of each snapshot.
+func TestIncompleteSnapshotsReplaceNothingAndDontPileUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{files: map[string][]byte{}}
+		p := stopped(t, d)
+		for i := range 10 {
+			d.cramped = i > 0
+			p.set(1, fmt.Sprint(i))
+			p.set(2, fmt.Sprint(i))
+			err := p.save(t.Context())
+			p.deleteLast(t.Context())
+			if (err != nil) != d.cramped || len(d.files) > 3 {
+				t.Fatalf("save %d: %v, %d files", i, err, len(d.files))
+			}
+		}
+		if next := stopped(t, d); next.texts[1] != "9" || next.texts[2] != "0" {
+			t.Errorf("restored %v", next.texts)
+		}
+	})
 }

@@ -1,0 +1,182 @@
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// loadsAtOnce is the number of blobs that are loaded at the same time. An object storage may
+	// need 100 ms for each.
+	loadsAtOnce = 8
+	// maxAge keeps sums of times within an int64.
+	maxAge = 100 * 365 * 24 * time.Hour
+)
+
+// blob is the final answer of the Storage for a name.
+type blob struct {
+	name    snapshotName
+	content []byte
+	saved   time.Time
+	err     error // the blob is missing or unusable, and no retry would change that
+}
+
+// loadUnread restores the unread series, and returns the first error of the Storage.
+func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
+	l := &s.loading
+	if len(l.unread) == 0 {
+		return nil
+	}
+	batches := l.batches()
+	l.unread = nil
+	restored, unusable := 0, map[snapshotName]error{}
+	for _, batch := range batches {
+		blobs, errs := s.loadBlobs(ctx, keys, batch.blobs)
+		for _, n := range batch.series {
+			if errs[n] != nil {
+				l.unread, first = append(l.unread, n), cmp.Or(first, errs[n])
+				continue
+			}
+			used, failed := s.restore(n, blobs[n])
+			restored += used
+			maps.Copy(unusable, failed)
+		}
+	}
+	s.noteUnusable(unusable)
+	if restored > 0 {
+		l.retireAt = time.Now().Add(restoredTime)
+		s.Log.Info("restored limits from snapshots", "snapshots", restored)
+		s.Wake()
+	}
+	return first
+}
+
+// batch has series that are in memory at the same time: several small ones, but only one large one.
+type batch struct{ series, blobs []snapshotName }
+
+// batches divides the unread series.
+func (l *loading) batches() (all []batch) {
+	blobs := map[snapshotName][]snapshotName{}
+	for n := range l.listed {
+		blobs[n.series()] = append(blobs[n.series()], n)
+	}
+	var next batch
+	for _, n := range l.unread {
+		next.series = append(next.series, n)
+		next.blobs = append(next.blobs, blobs[n]...)
+		if len(next.blobs) >= loadsAtOnce {
+			all, next = append(all, next), batch{}
+		}
+	}
+	return append(all, next)
+}
+
+// loadBlobs returns the blobs and the errors of the Storage, both by series.
+func (s *Saver) loadBlobs(ctx context.Context, keys keyring, names []snapshotName) (map[snapshotName][]blob, map[snapshotName]error) {
+	blobs, errs := map[snapshotName][]blob{}, map[snapshotName]error{}
+	for some := range slices.Chunk(names, loadsAtOnce) {
+		results := each(some, func(n snapshotName) (blob, error) { return s.loadBlob(ctx, keys, n) })
+		for i, n := range some {
+			if err := results[i].Err; err != nil {
+				errs[n.series()] = fmt.Errorf("loading %s: %w", n, err)
+				continue
+			}
+			blobs[n.series()] = append(blobs[n.series()], results[i].Value)
+		}
+	}
+	return blobs, errs
+}
+
+func (s *Saver) loadBlob(ctx context.Context, keys keyring, n snapshotName) (blob, error) {
+	if err := ctx.Err(); err != nil {
+		return blob{}, err
+	}
+	return call(ctx, s, &s.loads, n.String(), func(ctx context.Context) (blob, error) {
+		data, err := s.Storage.Load(ctx, n.String())
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
+			return blob{name: n, err: err}, nil
+		}
+		if err != nil {
+			return blob{}, err
+		}
+		content, saved, err := keys.open(n, data)
+		return blob{n, content, saved, err}, nil
+	})
+}
+
+// restore restores the series n. It returns the number of usable blobs, and why the others aren't.
+func (s *Saver) restore(n snapshotName, blobs []blob) (usable int, unusable map[snapshotName]error) {
+	changes := latestChanges(blobs)
+	unusable = map[snapshotName]error{}
+	var files []string
+	for _, b := range blobs {
+		err := s.restoreBlob(b, changes)
+		switch {
+		case errors.Is(b.err, fs.ErrNotExist): // it has a successor
+		case err != nil:
+			unusable[b.name] = err
+		case b.name.part == overridesPart:
+			usable++
+			s.merged.add(b.name.String())
+		default:
+			usable++
+			files = append(files, b.name.String())
+		}
+	}
+	if len(files) > 0 {
+		s.loading.restored[n] = files
+		delete(s.loading.orphans, n) // after a Reload, the owners must be asked again
+	}
+	return usable, unusable
+}
+
+// latestChanges returns the latest usable changes of a series, or the zero blob.
+func latestChanges(series []blob) (latest blob) {
+	for _, b := range series {
+		hasChanges := b.err == nil && b.name.base != 0
+		if hasChanges && b.name.number > latest.name.number {
+			latest = b
+		}
+	}
+	return latest
+}
+
+// restoreBlob restores the overrides, or a part of a whole snapshot together with its changes.
+func (s *Saver) restoreBlob(b, changes blob) error {
+	switch {
+	case b.err != nil:
+		return b.err
+	case b.name.base != 0:
+		return nil // changes alone are of no use
+	case b.name.part == overridesPart:
+		_, err := s.Overrides.Merge(b.content)
+		return err
+	}
+	// Only the wall clock knows how long all replicas were away.
+	age := s.Clock.Wall().Sub(cmp.Or(changes.saved, b.saved))
+	age = min(max(-maxAge, age), maxAge)
+	return s.Buckets.Restore(b.name.series().String(), b.content, changes.content, age)
+}
+
+// noteUnusable counts and logs unusable blobs, and remembers them until they are deleted.
+func (s *Saver) noteUnusable(found map[snapshotName]error) {
+	const maxLogged = 10
+	if len(found) == 0 {
+		return
+	}
+	maps.Copy(s.loading.unusable, found)
+	s.unusable.Add(int64(len(found)))
+	var causes []string
+	for n, err := range found {
+		causes = append(causes, fmt.Sprintf("%s: %v", n, err))
+	}
+	slices.Sort(causes)
+	s.Log.Warn("snapshots can't be restored, so some limits may start with full buckets, and Usage fails; delete them, or give the replica their secret and cluster name",
+		"snapshots", len(found), "first", causes[:min(len(causes), maxLogged)])
+}

@@ -1,0 +1,40 @@
+package snapshots
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+)
+
+// snapshotName is the name of a blob.
+type snapshotName struct {
+	self   replica.Incarnation
+	part   int // from 0; only a large whole snapshot has several
+	number int // of the snapshot, from 1
+	base   int // the number of the whole snapshot, if this one has only changes; otherwise 0
+}
+
+// overridesPart marks a snapshot of the overrides. No snapshot of buckets has so many parts.
+const overridesPart = 999
+
+const wholeFormat, changesFormat = "shoal-%016x-%03d-%d", "shoal-%016x-%03d-%d-%d"
+
+func (n snapshotName) String() string {
+	if n.base == 0 {
+		return fmt.Sprintf(wholeFormat, uint64(n.self), n.part, n.number)
+	}
+	return fmt.Sprintf(changesFormat, uint64(n.self), n.part, n.base, n.number)
+}
+
+// series returns the name that stands for all blobs of the same series: that of its first part.
+func (n snapshotName) series() snapshotName {
+	return snapshotName{self: n.self, number: cmp.Or(n.base, n.number)}
+}
+
+func parseName(text string) (n snapshotName, ok bool) {
+	if _, err := fmt.Sscanf(text, changesFormat, &n.self, &n.part, &n.base, &n.number); err != nil {
+		n.base, n.number = 0, n.base
+	}
+	return n, n.String() == text
+}
