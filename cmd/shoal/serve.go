@@ -35,10 +35,11 @@ const drainTime = 5 * time.Second
 // serve runs the sidecar until ctx ends or a server fails.
 func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 	log := slog.New(slog.NewTextHandler(stderr, nil))
-	config, err := cluster.ConfigFromEnv()
+	config, release, err := clusterConfig(ctx)
 	if err != nil {
 		return err
 	}
+	defer release()
 	config.Log = log
 	file, err := rules.Open(o.rules, rules.Options{Log: log})
 	if err != nil {

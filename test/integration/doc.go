@@ -4,7 +4,7 @@
 //	cd test/integration
 //	GOWORK=off go test ./...
 //
-// That command needs only Go. The build tag "programs" adds the tests that need Chromium, curl, MariaDB
+// That command needs only Go. The build tag "programs" adds the tests that need Chromium, curl, databases
 // or Prometheus, and "root" those that start Docker or Kubernetes. A test that can't run fails.
 // .ci/run installs the programs and sets the tags.
 package integration

@@ -1,0 +1,62 @@
+package sqlstorage
+
+// Dialect is a kind of database.
+type Dialect int
+
+const (
+	// PostgreSQL is for the drivers pgx and lib/pq.
+	PostgreSQL Dialect = iota + 1
+	// MySQL is also for MariaDB. A row can have 4 MiB, so leave max_allowed_packet at 16 MiB or more.
+	MySQL
+	// SQLite suits the replicas of one machine. Set a busy timeout if others write to the file, too.
+	SQLite
+)
+
+// Schema returns the statement that creates the table, for a migration tool. It is empty for an
+// unknown Dialect.
+func (d Dialect) Schema() string { return d.statements().create }
+
+// statements take the arguments namespace, name and data, as far as they need them.
+type statements struct{ create, save, load, list, delete string }
+
+func (d Dialect) statements() statements {
+	switch d {
+	case PostgreSQL:
+		return statements{
+			create: createTable("namespace TEXT NOT NULL, name TEXT NOT NULL, data BYTEA NOT NULL"),
+			save:   insert + "($1, $2, $3) ON CONFLICT (namespace, name) DO UPDATE SET data = excluded.data",
+			load:   "SELECT data FROM shoal_snapshots WHERE namespace = $1 AND name = $2",
+			list:   "SELECT name FROM shoal_snapshots WHERE namespace = $1",
+			delete: "DELETE FROM shoal_snapshots WHERE namespace = $1 AND name = $2",
+		}
+	case MySQL:
+		return statements{
+			// VARCHAR would ignore case and trailing spaces.
+			create: createTable("namespace VARBINARY(128) NOT NULL, name VARBINARY(64) NOT NULL, data LONGBLOB NOT NULL"),
+			save:   insert + "(?, ?, ?) ON DUPLICATE KEY UPDATE data = VALUES(data)",
+			load:   "SELECT data FROM shoal_snapshots WHERE namespace = ? AND name = ?",
+			list:   "SELECT name FROM shoal_snapshots WHERE namespace = ?",
+			delete: "DELETE FROM shoal_snapshots WHERE namespace = ? AND name = ?",
+		}
+	case SQLite:
+		s := MySQL.statements()
+		s.create = createTable("namespace TEXT NOT NULL, name TEXT NOT NULL, data BLOB NOT NULL")
+		s.save = insert + "(?, ?, ?) ON CONFLICT (namespace, name) DO UPDATE SET data = excluded.data"
+		return s
+	}
+	return statements{}
+}
+
+const insert = "INSERT INTO shoal_snapshots (namespace, name, data) VALUES "
+
+func createTable(columns string) string {
+	return "CREATE TABLE IF NOT EXISTS shoal_snapshots (" + columns + ", PRIMARY KEY (namespace, name))"
+}
+
+// connections returns how many statements may run at the same time.
+func (d Dialect) connections() int {
+	if d == SQLite {
+		return 1 // a second one would find the database locked
+	}
+	return 4
+}

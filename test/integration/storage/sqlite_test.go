@@ -1,0 +1,5 @@
+//go:build programs && libsqlite3
+
+package storage
+
+import _ "github.com/mattn/go-sqlite3"
