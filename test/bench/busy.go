@@ -2,11 +2,7 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
-	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"strconv"
 )
 
@@ -32,21 +28,4 @@ func handle(document map[string]any, times int) {
 		b, _ := json.Marshal(document) // can't fail for these types
 		_ = json.Unmarshal(b, new(any))
 	}
-}
-
-// limitCPU gives a process a CPU limit with a period of 100 ms, as Kubernetes does. It needs root. Remove
-// the directory of the cgroup after the process has ended.
-func limitCPU(pid, millicores int) (dir string, err error) {
-	root, file, quota := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", strconv.Itoa(millicores*100)
-	if _, err := os.Stat(filepath.Join(root, file)); err != nil { // cgroup v2
-		root, file, quota = "/sys/fs/cgroup", "cpu.max", quota+" 100000"
-	}
-	dir = filepath.Join(root, fmt.Sprint("shoal-bench-", pid))
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		return "", fmt.Errorf("-millicores needs root and cgroups: %w", err)
-	}
-	return dir, errors.Join(
-		os.WriteFile(filepath.Join(dir, file), []byte(quota), 0),
-		os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0),
-	)
 }

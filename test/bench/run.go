@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shoal-dev/shoal/test/bench/internal/testbed"
 	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
@@ -114,7 +115,7 @@ type running struct {
 func (s *running) start(ctx context.Context, e entry, replicas, keys int) (err error) {
 	var addresses []string
 	if _, ok := e.system.(joiner); ok && replicas > 0 {
-		addresses, err = freeAddresses(replicas)
+		addresses, err = testbed.FreeAddresses(replicas)
 	} else {
 		addresses, err = s.startOwner(ctx, e)
 	}
@@ -161,7 +162,7 @@ func (s *running) limitCPU(millicores int) error {
 		return nil
 	}
 	for _, p := range s.askers {
-		dir, err := limitCPU(p.Command.Process.Pid, millicores)
+		dir, err := testbed.LimitCPU(p.Command.Process.Pid, millicores)
 		s.cgroups = append(s.cgroups, dir)
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/bench/internal/testbed"
 )
 
 // shoal is the whole product: nodes that find each other by gossip. With a secret all connections
@@ -43,7 +44,7 @@ func (shoalAlone) join(ctx context.Context, _ []string, _, keys int) (asker, err
 
 // settled waits until the node knows all members, and all transfers and first copies have ended.
 func settled(ctx context.Context, n *cluster.Node, members int) error {
-	return retry(ctx, func() error {
+	return testbed.Retry(ctx, func() error {
 		m, s := n.Metrics(), n.Status()
 		isAtOdds := slices.ContainsFunc(s.Members, func(m cluster.Member) bool { return !m.Reachable || !m.Agrees })
 		isMoving := s.Ownership.Sending+s.Ownership.Uncertain > 0 || m.CopyLag > 0

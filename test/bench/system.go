@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
+	"github.com/shoal-dev/shoal/test/bench/internal/testbed"
 	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
@@ -97,22 +97,7 @@ func findSystem(name string) (entry, error) {
 
 // answering returns the asker after the first decision.
 func answering(ctx context.Context, a asker) (asker, error) {
-	return a, retry(ctx, func() error { return a.ask(0) })
-}
-
-// retry calls do until do succeeds or ctx is done.
-func retry(ctx context.Context, do func() error) error {
-	for {
-		err := do()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
+	return a, testbed.Retry(ctx, func() error { return a.ask(0) })
 }
 
 func keyNames(n int) []string {
