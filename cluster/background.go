@@ -48,7 +48,8 @@ import (
 //	package overrides   "sending overrides"
 //	package slack       "reporting slack"
 //	package slots       "slots"
-//	package membership  "joining", "probing", "asking for a view", "tunneling gossip", "retiring a peer", "closing a peer"
+//	package membership  "joining", "probing", "watching a suspected member", "asking for a view",
+//	                    "tunneling gossip", "retiring a peer", "closing a peer"
 //
 // memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only the user's
 // code can outlive Close, if it hangs: see package usercode and log_queue.go.

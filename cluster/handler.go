@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
@@ -105,12 +106,14 @@ func (n *Node) awaitView(ctx context.Context) {
 	n.viewChanged(nil)
 }
 
-// call sends a call of package ownership to another replica.
-func (n *Node) call(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
+// call sends a call to another replica. The timeout grows if either of the two is overloaded.
+func (n *Node) call(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error) {
 	m := n.member(to)
 	if m == nil || m.Peer == nil {
 		return nil, fmt.Errorf("cluster: incarnation %x is no member", to)
 	}
+	ctx, cancel := n.lag.WithTimeout(ctx, max(timeout, m.Peer.Grace()))
+	defer cancel()
 	answer, err := m.Peer.Call(ctx, kind, payload)
 	if err != nil {
 		err = fmt.Errorf("calling %s: %w", m.Name, err)
@@ -124,17 +127,20 @@ func (n *Node) callSlots(to replica.Incarnation, kind uint8, payload []byte) ([]
 	if kind == slots.CensusKind {
 		timeout *= slots.CensusTimeouts
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, timeout)
-	defer cancel()
-	return n.call(ctx, to, kind, payload)
+	return n.call(n.ctx, to, kind, payload, timeout)
 }
 
 // silentSince returns the time since which a member is silent, or 0. A member whose first
 // connection is still being made isn't silent.
-func (n *Node) silentSince(id replica.Incarnation) clock.Instant {
+func (n *Node) silentSince(id replica.Incarnation) clock.Instant { return n.health(id).SilentSince }
+
+func (n *Node) isCutOff(id replica.Incarnation) bool { return n.health(id).IsCutOff }
+
+// health returns the zero Health for this replica, and for an unknown one.
+func (n *Node) health(id replica.Incarnation) transport.Health {
 	m := n.member(id)
 	if m == nil || m.Peer == nil {
-		return 0
+		return transport.Health{}
 	}
-	return m.Peer.Health().SilentSince
+	return m.Peer.Health()
 }

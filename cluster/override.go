@@ -208,7 +208,7 @@ func encodeDigest(d store.Digest) []byte {
 
 // awaitOverrides waits until all members have the overrides of this replica, and returns how many replicas have them.
 func (n *Node) awaitOverrides(ctx context.Context) (replicas int) {
-	ctx, cancel := context.WithTimeout(ctx, confirmTime)
+	ctx, cancel := n.lag.WithTimeout(ctx, confirmTime)
 	defer cancel()
 	for version := n.overrides.Version(); ; {
 		others := n.otherMembers()
@@ -226,9 +226,7 @@ func (n *Node) newOverrides() *overrides.Table {
 	return overrides.New(overrides.Config{
 		Members: n.otherMembers,
 		Call: func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
-			ctx, cancel := context.WithTimeout(ctx, confirmTime)
-			defer cancel()
-			return n.call(ctx, to, overridesKind, payload)
+			return n.call(ctx, to, overridesKind, payload, confirmTime)
 		},
 		Changed: n.overridesChanged, Wall: n.clock.Wall, Go: n.background, Log: n.config.Log,
 	})

@@ -89,7 +89,7 @@ func (q question) refundSlack(ctx context.Context, report *slack.Report) store.V
 	// the decision would lie before the window, and nothing would be refunded.
 	dateCharge := func(o slack.Outcome) { q.request.Receipt.Age = q.made.Sub(o.Time) }
 
-	ctx, cancel := context.WithTimeout(ctx, n.config.RequestTimeout-returnTime) // for both steps
+	ctx, cancel := n.lag.WithTimeout(ctx, n.config.RequestTimeout-returnTime) // for both steps
 	defer cancel()
 	if outcome, ok := n.slack.Await(ctx, report); ok && !outcome.Degraded {
 		dateCharge(outcome)

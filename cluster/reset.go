@@ -16,7 +16,7 @@ import (
 // within a second, or Config.RequestTimeout if that is longer. An error that wraps ErrNoOwner says that the reset may be lost; try again.
 // The other errors are ErrClosed and those of Take.
 func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
-	deadline := time.Now().Add(changeTime)
+	deadline := time.Now().Add(n.lag.Stretch(changeTime))
 	if _, err := n.change(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {
 		return err
 	}

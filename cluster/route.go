@@ -13,7 +13,8 @@ import (
 
 // This file decides whom to ask about a request, and in which order. question.go asks one replica.
 //
-// An attempt takes RequestTimeout at most. The owner has the first half of that time to itself,
+// An attempt takes RequestTimeout at most, unless this process is starved; see package lag.
+// The owner has the first half of that time to itself,
 // because only its answer is exact. Then the replicas that may have a copy are asked too, and the
 // first decision wins. An owner that can't be reached is skipped at once.
 //
@@ -22,12 +23,18 @@ import (
 
 // askOthers asks the owner and the standbys. The result is decided, abandoned or silent.
 func (q *question) askOthers(ctx context.Context) answer {
-	for attempts := 1; ; attempts++ {
-		a := q.attempt(ctx)
-		// If this process was paused, it may have sent the request too late. Then the silence
-		// says nothing about the others.
-		mayBeOurDelay := a.result == silent && q.wasPaused
-		if !mayBeOurDelay || attempts == idle.MaxAttempts {
+	if !q.node.canAsk() {
+		return answer{result: silent}
+	}
+	timeout := q.node.lag.NewTimeout(q.node.config.RequestTimeout)
+	for {
+		a := q.attempt(ctx, timeout.Length)
+		if a.result != silent {
+			return a
+		}
+		// An overload or a pause of this process may have begun during the attempt. Then the
+		// silence says nothing about the others.
+		if !timeout.Extend(q.node.now().Sub(q.expiry)) {
 			return a
 		}
 	}
@@ -36,15 +43,18 @@ func (q *question) askOthers(ctx context.Context) answer {
 // A transfer takes about firstPause. Each further pause is twice as long, up to maxPause.
 const firstPause, maxPause = 2 * time.Millisecond, 16 * time.Millisecond
 
-// attempt asks in rounds, until a replica decides, nobody answers, or RequestTimeout has passed.
-func (q *question) attempt(ctx context.Context) answer {
-	if !q.node.canAsk() {
-		return answer{result: silent}
-	}
-	q.begin()
+// nextPause returns the pause before the next round. In a starved process a transfer takes longer,
+// and hundreds of requests that ask again and again would delay it further.
+func (n *Node) nextPause(last time.Duration) time.Duration {
+	return max(min(max(firstPause, 2*last), maxPause), n.lag.Delay())
+}
+
+// attempt asks in rounds, until a replica decides, nobody answers, or the timeout has passed.
+func (q *question) attempt(ctx context.Context, timeout time.Duration) answer {
+	q.begin(timeout)
 	defer q.end()
 	// The second round follows at once, because the first has usually named the right owner.
-	for pause := time.Duration(0); ; pause = min(max(firstPause, 2*pause), maxPause) {
+	for pause := time.Duration(0); ; pause = q.node.nextPause(pause) {
 		arrival := q.node.ownership.Arrival()
 		a := q.round(ctx)
 		if a.result != undecided {

@@ -31,8 +31,8 @@ var (
 // A replica repeats a denial for up to 0.5 s without asking the owner. In a flood on a denied key,
 // a few requests ask, and the others first wait for their answer.
 //
-// Take returns within Config.RequestTimeout, unless this process is paused meanwhile. If no replica
-// that knows the key answers in that time, this replica denies a key that it remembers as used up or
+// Take returns within Config.RequestTimeout, or up to 10 s while this process is short of CPU.
+// If no replica that knows the key answers in that time, this replica denies a key that it remembers as used up or
 // blocked, and otherwise the failure policy of the rule decides. Such a decision is Degraded, and not an error.
 // A denied request costs nothing: if a slow replica has charged it all the same, the owner gives that back.
 //
@@ -40,20 +40,20 @@ var (
 // don't serve the request. If its tokens were charged, they come back in a moment. The other errors are ErrNilRule,
 // ErrBadCost and ErrNotRateLimit. Take is safe for concurrent use.
 func (n *Node) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens}, wholeCall)
+	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens})
 }
 
 // TakeAtMost charges as many tokens to key as every limit of the rule has, but at most the given
 // number. Receipt.Tokens of the Decision says how many tokens the caller can use. Without a single token
 // the request is denied. Otherwise the documentation of Take applies.
 func (n *Node) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, AtMost: true}, wholeCall)
+	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, AtMost: true})
 }
 
 // Peek returns the decision that Take would return now, without a Receipt. Peek charges
 // nothing, neither limits nor penalties. Otherwise the documentation of Take applies.
 func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return n.decide(ctx, rule, key, store.Request{Op: store.Peek, Tokens: tokens}, wholeCall)
+	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Peek, Tokens: tokens})
 }
 
 // request is a request of a caller of this replica.
@@ -153,6 +153,7 @@ func (n *Node) decideIfOwner(r *store.Request, now clock.Instant, v *store.Verdi
 
 // trustsOwnership is false if other replicas may have taken over the partitions of this one.
 func (n *Node) trustsOwnership(now clock.Instant) bool {
+	n.ownership.NoteRunning(now)
 	return n.canAsk() && !n.ownership.Suspended(now)
 }
 

@@ -28,9 +28,20 @@ import (
 // While an earlier denial of one key lasts, TakeAll begins with that key. If it is denied again,
 // the other owners are asked only about rules with penalties. So a flood costs almost no messages.
 //
-// TakeAll takes at most five times as long as Take. Once it has begun to charge, it ignores the end of ctx. The errors
+// TakeAll takes at most five times as long as Take. Once it has begun to charge, it finishes or refunds. The errors
 // are those of Take, and nothing is charged then.
 func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
+	decisions, err := n.decideAll(ctx, charges)
+	if err != nil || isAnyDenied(decisions) {
+		return decisions, err
+	}
+	if err := n.pace(ctx, decisions...); err != nil {
+		return make([]bucket.Decision, len(charges)), err
+	}
+	return decisions, nil
+}
+
+func (n *Node) decideAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
 	g := group{n, charges, make([]bucket.Decision, len(charges))}
 	var errs []error
 	rest := make([]int, len(charges))
@@ -76,8 +87,10 @@ type group struct {
 	decisions []bucket.Decision
 }
 
-func (g group) isDenied() bool {
-	return slices.ContainsFunc(g.decisions, func(d bucket.Decision) bool { return !d.Allowed })
+func (g group) isDenied() bool { return isAnyDenied(g.decisions) }
+
+func isAnyDenied(decisions []bucket.Decision) bool {
+	return slices.ContainsFunc(decisions, func(d bucket.Decision) bool { return !d.Allowed })
 }
 
 // needsLook is false if charging at once is unlikely to need a refund, and can't hold the tokens of another client.
@@ -133,7 +146,7 @@ func (g group) ask(ctx context.Context, places []int, call func(context.Context,
 
 func (g group) take(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
 	if len(g.charges) == 1 { // no look has come first
-		return g.node.Take(ctx, c.Rule, c.Key, c.Tokens)
+		return g.node.decide(ctx, c.Rule, c.Key, store.Request{Op: store.Take, Tokens: c.Tokens}, wholeCall)
 	}
 	return g.node.decide(ctx, c.Rule, c.Key, store.Request{Op: store.Take, Tokens: c.Tokens}, partOfGroup)
 }

@@ -76,7 +76,7 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 	isOpen := stop()
 	wasSent := s.ClientStream != nil
 	if wasSent && !isOpen {
-		conn.noteSilence(began, p.config.Now())
+		conn.noteSilence(began, p.config.Now(), callsSilence+2*p.Grace())
 	} else {
 		conn.silentSince.Store(0)
 	}
@@ -89,6 +89,7 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 		return nil, p.callError(ctx, err)
 	}
 	defer answer.Free()
+	p.noteAnswer()
 	_, _, payload, err = readCall(answer.ReadOnlyData(), kindCallAnswer)
 	return bytes.Clone(payload), err
 }
@@ -96,9 +97,9 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 // noteSilence notes a call that has ended without an answer, and hangs up if that goes on. A NAT or a
 // firewall may have forgotten the connection, and gRPC would find out only with its next ping, a minute
 // later. Until then no partition could move, although the peer answers requests.
-func (c *connection) noteSilence(began, now clock.Instant) {
+func (c *connection) noteSilence(began, now clock.Instant, limit time.Duration) {
 	since := cmp.Or(clock.Instant(c.silentSince.Load()), began)
-	if now.Sub(since) < callsSilence {
+	if now.Sub(since) < limit {
 		c.silentSince.Store(int64(since))
 		return
 	}
@@ -189,7 +190,7 @@ func (p *Peer) openCalls() {
 func (p *Peer) callError(ctx context.Context, err error) error {
 	why := reason(err)
 	switch code := status.Code(err); {
-	case code == codes.DeadlineExceeded || errors.Is(ctx.Err(), context.DeadlineExceeded):
+	case code == codes.DeadlineExceeded || errors.Is(context.Cause(ctx), context.DeadlineExceeded):
 		return fmt.Errorf("%w: %s", ErrDeadline, why)
 	case ctx.Err() != nil:
 		return fmt.Errorf("transport: call: %w", ctx.Err())

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"math"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,9 +14,10 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/lag"
 )
 
-// PeerConfig says how to reach a peer. All fields but Version, Timeout and IsDistant are required.
+// PeerConfig says how to reach a peer. All fields but Version, Timeout, IsDistant and Lag are required.
 type PeerConfig struct {
 	Name        string // for the log
 	Address     string // of the peer's Server, host:port
@@ -36,8 +36,9 @@ type PeerConfig struct {
 	// once, and stays open.
 	IsDistant bool
 	Log       *slog.Logger
-	Meter     *Meter   // counts for metrics; peers may share a Meter
-	Dialing   *Dialing // all peers of a replica share a Dialing
+	Meter     *Meter       // counts for metrics; peers may share a Meter
+	Dialing   *Dialing     // all peers of a replica share a Dialing
+	Lag       *lag.Monitor // of this process
 	// Go starts a goroutine for the peer, and may handle a panic in f.
 	Go func(name string, f func())
 }
@@ -52,12 +53,14 @@ type Peer struct {
 	message message                    // being sent; belongs to the goroutine that has claimed
 	answers []numberedAnswer           // of the frame being read; belongs to receive
 	slow    slowTrips                  // belongs to receive
+	delay   lag.Peak                   // of the answers, beyond the fastest round trip
 	spare   atomic.Pointer[callStream] // for the next call, or nil
 
 	mu         sync.Mutex
 	refusal    error             // of all requests: ErrUnavailable after a failed attempt, ErrClosed, or nil
 	tried      bool              // the first attempt to connect has ended
 	reached    bool              // an attempt to connect has succeeded
+	isCutOff   bool              // the last attempt to connect has found no open port
 	stream     grpc.ClientStream // nil unless connected; without a refusal, requests wait for the next stream
 	hangUp     func()            // ends the stream
 	waiters    waiters           // callers whose requests are queued or sent
@@ -69,7 +72,7 @@ type Peer struct {
 	distant    bool              // the round trip takes longer than distantTrip, or isn't known yet
 	sending    bool              // a goroutine sends frames, or is about to
 	silent     bool              // requests fail at once
-	answered   clock.Instant     // when the last frame came from the peer, or 0
+	answered   clock.Instant     // when the peer last answered a request, a call or a handshake, or 0
 	heard      clock.Instant     // the last time at which the peer owed nothing, or sent something
 	wake       clock.Instant     // when the next expiry or silence may be due
 	due        clock.Instant     // when timer should fire
@@ -129,8 +132,13 @@ func (p *Peer) Send(c *Exchange, expire clock.Instant) error {
 		c.Answer = Answer{}
 		return err
 	}
-	if mustSend {
-		runtime.Gosched() // callers that are about to ask share the frame
+	switch {
+	case !mustSend:
+	case p.config.Lag.IsStarved():
+		p.send()
+		p.config.Lag.Yield() // only to measure; the caller would wait for the answer anyway
+	default:
+		p.config.Lag.Yield() // callers that are about to ask share the frame
 		p.send()
 	}
 	return nil

@@ -14,10 +14,12 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/lag"
 )
 
 // errSilent ends a stream because the peer is silent.
@@ -27,6 +29,8 @@ const (
 	firstBackoff = 50 * time.Millisecond
 	lastBackoff  = time.Second
 	dialTime     = time.Second
+	// handshakeTime is the further time for a peer whose kernel has accepted the connection.
+	handshakeTime = 2 * lag.MaxTimeout
 
 	// gRPC closes a connection if a ping is unanswered for keepaliveTimeout.
 	keepaliveTime    = time.Minute // between two pings
@@ -52,7 +56,7 @@ func (p *Peer) connect() {
 		if p.config.IsDistant {
 			p.openCalls()
 		}
-		// Between regions the handshakes take longer than a request, and on a starved machine they need seconds.
+		// Between regions the handshakes take longer than a request.
 		connected, err := p.attempt(max(dialTime, 2*p.config.Timeout, 2*delay))
 		if p.ctx.Err() != nil {
 			return
@@ -85,21 +89,14 @@ func level(delay time.Duration) slog.Level {
 // reason returns the text of an error without gRPC's prefix.
 func reason(err error) string { return status.Convert(err).Message() }
 
-// attempt opens a connection with one stream within the time limit, and reads the answers until the
-// stream breaks.
+// attempt opens a connection with one stream, and reads the answers until the stream breaks.
 func (p *Peer) attempt(limit time.Duration) (connected bool, err error) {
 	conn := p.newConn(limit, 0, answersStart+maxRequests*answerBytes)
 	defer conn.close()
 
 	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
-	opened := p.config.Dialing.begin(ctx)
-	dialing := time.AfterFunc(limit, func() { cancel(context.DeadlineExceeded) })
-	stream, err := conn.newStream(ctx, methodAsk)
-	opened()
-	if !dialing.Stop() {
-		err = context.DeadlineExceeded
-	}
+	stream, err := p.open(ctx, conn, limit)
 	if err != nil {
 		return false, err
 	}
@@ -112,6 +109,39 @@ func (p *Peer) attempt(limit time.Duration) (connected bool, err error) {
 		err = errSilent
 	}
 	return true, err
+}
+
+// open opens the stream for requests. After the time limit, it goes on waiting only if the peer's
+// kernel has accepted the connection: an overloaded peer would be just as slow with the next one.
+func (p *Peer) open(ctx context.Context, conn *connection, limit time.Duration) (grpc.ClientStream, error) {
+	opened := p.config.Dialing.begin(ctx)
+	began := p.config.Now()
+	limited, cancel := p.config.Lag.WithTimeout(ctx, limit)
+	hasEnded := conn.awaitHandshake(limited)
+	cancel()
+	opened()
+	if hasEnded {
+		stream, err := conn.newStream(ctx, methodAsk)
+		p.setCutOff(err != nil)
+		return stream, err
+	}
+	isAccepted := conn.socket.Load() != nil
+	p.setCutOff(!isAccepted)
+	if !isAccepted {
+		return nil, context.DeadlineExceeded
+	}
+	p.fail(ErrUnavailable) // requests turn to the standby meanwhile
+	stream, err := conn.newStream(ctx, methodAsk)
+	if err == nil {
+		p.delay.Add(p.config.Now().Sub(began))
+	}
+	return stream, err
+}
+
+func (p *Peer) setCutOff(isCutOff bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isCutOff = isCutOff
 }
 
 // connection is a connection of gRPC with its last socket.
@@ -134,11 +164,13 @@ func (c *connection) close() {
 	_ = c.Close()
 }
 
-// newConn returns a connection that connects at the first use, within the time limit. The connection
+// newConn returns a connection that connects at the first use. limit bounds the dial. The connection
 // closes after the time idle without a use, unless idle is 0. size bounds the received messages.
 func (p *Peer) newConn(limit, idle time.Duration, size int) *connection {
 	c := new(connection)
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		ctx, cancel := p.config.Lag.WithTimeout(ctx, limit)
+		defer cancel()
 		socket, err := p.config.Dial(ctx, address)
 		if err == nil {
 			c.socket.Store(&socket)
@@ -154,7 +186,7 @@ func (p *Peer) newConn(limit, idle time.Duration, size int) *connection {
 		grpc.WithIdleTimeout(idle),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: firstBackoff, Multiplier: 2, Jitter: 0.5, MaxDelay: lastBackoff},
-			MinConnectTimeout: limit,
+			MinConnectTimeout: limit + handshakeTime,
 		}),
 		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithStaticStreamWindowSize(windowBytes),
@@ -167,6 +199,20 @@ func (p *Peer) newConn(limit, idle time.Duration, size int) *connection {
 	}
 	c.ClientConn = client
 	return c
+}
+
+// awaitHandshake connects, and reports whether that has succeeded or failed before the end of ctx.
+func (c *connection) awaitHandshake(ctx context.Context) (hasEnded bool) {
+	for {
+		c.Connect()
+		state := c.GetState()
+		if state != connectivity.Idle && state != connectivity.Connecting {
+			return true
+		}
+		if !c.WaitForStateChange(ctx, state) {
+			return false
+		}
+	}
 }
 
 // newStream waits until the handshake of the connection has ended, and opens a stream.
@@ -182,7 +228,7 @@ func (p *Peer) begin(stream grpc.ClientStream, hangUp func()) (mustSend bool) {
 	defer p.mu.Unlock()
 	p.setStream(stream, nil)
 	p.hangUp, p.heard, p.silent = hangUp, now, false
-	p.reached = true
+	p.reached, p.answered = true, now
 	for _, number := range slices.Sorted(maps.Keys(p.waiters.byNumber)) {
 		p.write(p.waiters.byNumber[number])
 	}

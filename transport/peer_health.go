@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/lag"
 )
 
 // State says how well a peer answers requests.
@@ -26,8 +27,12 @@ const (
 type Health struct {
 	State State
 	// SilentSince is the time since which the peer owes an answer or can't be reached, on the clock
-	// PeerConfig.Now. It is 0 if the peer owes nothing, and while it is Connecting.
-	SilentSince  clock.Instant
+	// PeerConfig.Now. It is 0 if the peer owes nothing, and while it is Connecting. A silence
+	// begins only after Peer.Grace, unless the peer is cut off.
+	SilentSince clock.Instant
+	// IsCutOff says that the peer is more than slow: its port is closed or out of reach, or it has
+	// been silent for lag.MaxSilence.
+	IsCutOff     bool
 	WasConnected bool // now or at any time before
 	Queued       int  // requests that wait to be sent
 	Unanswered   int  // frames without an answer
@@ -45,18 +50,41 @@ func (p *Peer) Health() Health {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := Health{State: p.state(now), WasConnected: p.reached, Queued: p.queued, Unanswered: len(p.sent)}
-	if h.State == Disconnected || len(p.sent) > 0 {
-		h.SilentSince = max(p.heard, 1)
+	owesAnswer := h.State == Disconnected || len(p.sent) > 0
+	if !owesAnswer {
+		return h
+	}
+	h.IsCutOff = p.isCutOff || now.Sub(p.heard) >= lag.MaxSilence
+	since := p.heard
+	if !h.IsCutOff {
+		since = since.Add(p.Grace())
+	}
+	if since <= now {
+		h.SilentSince = max(since, 1)
 	}
 	return h
 }
 
-// HasAnsweredWithin reports whether an answer has come from the peer in the last d, even a late one.
-func (p *Peer) HasAnsweredWithin(d time.Duration) bool {
+// Grace returns the length of a silence that is no surprise, because this process or the peer has
+// been slow lately. It is usually 0, and at most lag.MaxTimeout. Work in the background should wait
+// at least that long: repeating it would only add to the overload.
+func (p *Peer) Grace() time.Duration {
+	const margin = 4
+	return max(p.config.Lag.Grace(), min(margin*p.delay.Get(), lag.MaxTimeout))
+}
+
+// LastAnswer returns when the peer last answered anything, however late, or 0.
+func (p *Peer) LastAnswer() clock.Instant {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.answered
+}
+
+func (p *Peer) noteAnswer() {
 	now := p.config.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.answered != 0 && now.Sub(p.answered) <= d
+	p.answered = now
 }
 
 // state returns the State at the time now. p.mu is held.
@@ -66,7 +94,7 @@ func (p *Peer) state(now clock.Instant) State {
 		return Connecting
 	case p.stream == nil:
 		return Disconnected
-	case len(p.sent) > 0 && now.Sub(p.heard) > 3*p.config.Silence:
+	case len(p.sent) > 0 && now.Sub(p.heard) > p.config.Lag.Stretch(3*p.config.Silence):
 		return Unresponsive
 	case p.silent:
 		return Silent

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"runtime"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -20,7 +19,9 @@ func (p *Peer) receive(stream grpc.ClientStream) error {
 			return err
 		}
 		p.warnIfSlow()
-		runtime.Gosched() // the callers ask again, and their requests share the next frame
+		if !p.config.Lag.IsStarved() {
+			p.config.Lag.Yield() // the callers ask again, and their requests share the next frame
+		}
 		if p.received(isReply) {
 			p.send()
 		}
@@ -43,8 +44,10 @@ func (p *Peer) deliver(b []byte) (isReply bool, err error) {
 		}
 		// The fastest round trip counts, because a busy peer needs large batches.
 		sent := p.sent[0].time
-		p.distant = now.Sub(sent)-p.trips.measure(sent, now) > distantTrip
-		p.slow.add(sent, now, p.config.Timeout/2)
+		delay := p.trips.measure(sent, now)
+		p.distant = now.Sub(sent)-delay > distantTrip
+		p.delay.Add(delay)
+		p.slow.add(sent, now, p.config.Lag.Stretch(p.config.Timeout)/2)
 	}
 	p.answered, p.heard, p.silent = now, now, false
 	for _, a := range p.answers {

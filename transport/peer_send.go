@@ -91,6 +91,8 @@ func (p *Peer) mayLeave() bool {
 		return false
 	case p.queued >= minBatch:
 		return true
+	case p.config.Lag.IsStarved(): // the answer to the last frame may take seconds
+		return true
 	case p.distant:
 		return len(p.sent) < minBatch
 	}

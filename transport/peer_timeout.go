@@ -47,21 +47,27 @@ func (p *Peer) watch() {
 		case <-p.ctx.Done():
 			return
 		case <-p.timer.C:
+			p.catchUp()
 			p.look(p.config.Now())
 		}
 	}
+}
+
+// catchUp lets receive read the answers that have arrived while this process didn't run. That time
+// is no silence of the peer.
+func (p *Peer) catchUp() {
+	now := p.config.Now()
+	p.mu.Lock()
+	late := max(0, now.Sub(p.due))
+	p.heard = min(p.heard.Add(late), max(p.heard, now))
+	p.mu.Unlock()
+	p.config.Lag.CatchUp(late)
 }
 
 // look does the work that is due, and sets the timer for the next look.
 func (p *Peer) look(now clock.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now.Sub(p.due) > p.config.Silence/2 {
-		// This process was paused, not the peer. First receive has to read the answers.
-		p.heard = now
-		p.setTimer(now.Add(grain), now)
-		return
-	}
 	if p.wake <= now.Add(grain) {
 		p.wake = p.waiters.end(now.Add(grain), statusLate)
 		p.checkSilence(now)
@@ -77,8 +83,8 @@ func (p *Peer) checkSilence(now clock.Instant) {
 	if len(p.sent) == 0 {
 		return
 	}
-	silentAt := p.heard.Add(p.config.Silence)
-	hangUpAt := p.heard.Add(max(hangUpTime, p.config.Silence))
+	silentAt := p.heard.Add(p.config.Lag.Stretch(p.config.Silence))
+	hangUpAt := p.heard.Add(max(hangUpTime, p.config.Silence, 2*p.Grace()))
 	switch {
 	case now < silentAt:
 		p.wake = min(p.wake, silentAt.Add(grain))

@@ -32,7 +32,7 @@
 //
 // A peer is silent if a frame is unanswered for PeerConfig.Silence. Then requests fail at once,
 // until the peer sends something. Nothing is sent while no caller asks, apart from gRPC's ping
-// once a minute.
+// once a minute. While this process is starved, these times grow; see package lag.
 //
 // # Calls
 //

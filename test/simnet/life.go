@@ -72,7 +72,7 @@ func (h *Host) Restart() {
 }
 
 // Pause stops the program of the host, like SIGSTOP. Its streams stop in both directions, and its
-// calls for packets wait until Resume. Packets to the host wait in its queue.
+// calls for packets wait until Resume. Packets to the host wait in its queue, and dials succeed.
 func (h *Host) Pause() {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()

@@ -95,7 +95,10 @@ func (c *conn) deliver() {
 // blockedLocked reports whether the link to the peer is broken for this stream.
 func (c *conn) blockedLocked() bool {
 	n, l := c.host.net, link{c.host, c.peer.host}
-	if l.from.resumed != nil || l.to.resumed != nil {
+	isPaused := l.from.resumed != nil || l.to.resumed != nil
+	// The kernel of a stopped program still accepts connections.
+	isByKernel := c.wire[0].kind == synAck || c.wire[0].kind == syn && l.from.resumed == nil
+	if isPaused && !isByKernel {
 		return true
 	}
 	return n.blockedLocked(l) || n.hushes[l] || n.mutes[l] && c.wire[0].kind == syn

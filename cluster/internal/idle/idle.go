@@ -54,16 +54,6 @@ func WaitAtMost(ctx context.Context, c <-chan struct{}, d time.Duration) bool {
 // Sleep waits for d. The result is false if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) bool { return WaitAtMost(ctx, nil, d) }
 
-// MaxAttempts bounds the attempts of a replica that is paused again and again while it waits for an answer.
-const MaxAttempts = 3
-
-// WasPaused reports whether a wait within a timeout has ended so late that this process didn't run, as under
-// a CPU limit.
-func WasPaused(late, timeout time.Duration) bool {
-	const timerJitter = 5 * time.Millisecond
-	return late > max(timerJitter, timeout/5)
-}
-
 // Repeat calls work after c receives, and again after each pause that work returns. After a pause of 0, Repeat
 // waits for c again. Repeat returns when ctx ends.
 func Repeat(ctx context.Context, c <-chan struct{}, work func() (pause time.Duration)) {

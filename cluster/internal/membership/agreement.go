@@ -108,6 +108,8 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 		return h.m.Roster().hashes().encode(), nil
 	case kind == holdingsKind:
 		return pb.Append(nil, &pb.Holdings{HasBuckets: h.m.config.HasBuckets()}), nil
+	case kind == resumeKind:
+		return nil, answerResume(sender)
 	case kind == probeKind:
 		return h.m.answerProbe(payload)
 	case kind == absentKind:
@@ -129,7 +131,7 @@ const answerTime = time.Second
 // to every member. A newcomer is asked, and if it agrees, it knows the others.
 func (m *Membership) Understood(ctx context.Context) error {
 	const firstPause, maxPause = 20 * time.Millisecond, 160 * time.Millisecond
-	limited, cancel := context.WithTimeout(ctx, spreadTime)
+	limited, cancel := m.config.Lag.WithTimeout(ctx, spreadTime)
 	defer cancel()
 	agreed := map[replica.Incarnation]bool{}
 	unconfirmed := func(v *Roster) []*Member {
@@ -151,7 +153,7 @@ func (m *Membership) Understood(ctx context.Context) error {
 
 // agreeing asks some members at once, and returns those that have the view v.
 func (m *Membership) agreeing(ctx context.Context, v *Roster, asked []*Member) (members []*Member) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := m.config.Lag.WithTimeout(ctx, answerTime)
 	defer cancel()
 	var mu sync.Mutex
 	forAll(m, "asking for a view", asked, func(member *Member) {

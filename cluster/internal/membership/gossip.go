@@ -116,20 +116,26 @@ func (m *Membership) Announce() { m.tell(func(d *metadata) { d.leaving = true })
 const leaveTime = 3 * gossipInterval
 
 // Leave broadcasts a leave message, so that the members needn't detect a failure. The local replica answers
-// requests until Close.
+// requests on the open connections until Close.
 func (m *Membership) Leave() {
 	defer func() {
 		if m.ctx.Err() != nil {
 			_ = recover() // memberlist panics if Close comes first
 		}
 	}()
+	_ = m.port.Close()            // the members believe the message only if the port is closed; see liveness.go
 	_ = m.gossip.Leave(leaveTime) // the error means that the news is still spreading
 }
 
-// Lost returns the addresses of the members that gossip has given up within the last hour, without a
+// Lost returns the addresses of the members that have gone within the last hour, without a
 // leave message. Such members have crashed, or still run beyond a split.
-func (m *Membership) Lost() []string {
+func (m *Membership) Lost() []string { return m.lost(m.Roster()) }
+
+func (m *Membership) lost(roster *Roster) []string {
 	_, lost := m.known.addresses()
+	for _, member := range roster.Members { // some may only be slow
+		delete(lost, member.Address)
+	}
 	return slices.Sorted(maps.Keys(lost))
 }
 

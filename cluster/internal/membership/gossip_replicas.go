@@ -37,11 +37,12 @@ type replicas struct {
 // peerNews is the latest news of an incarnation.
 type peerNews struct {
 	metadata
-	name     string
-	node     string        // the name in memberlist
-	ended    clock.Instant // when gossip gave the incarnation up; 0 if the incarnation is alive
-	seen     clock.Instant // when gossip first told of it
-	isAbsent bool          // it is no member until it answers the roll call, although gossip hasn't given it up
+	name       string
+	node       string        // the name in memberlist
+	ended      clock.Instant // when gossip gave the incarnation up; 0 if the incarnation is alive
+	seen       clock.Instant // when gossip first told of it
+	isAbsent   bool          // it has failed the roll call, although gossip hasn't given it up
+	wasRemoved bool          // from a roster, at any time
 }
 
 // member returns the incarnation as a Member without a Peer.
@@ -135,6 +136,16 @@ func (r *replicas) setAbsent(id replica.Incarnation, isAbsent bool) {
 	}
 }
 
+// noteRemoval notes that the next roster lacks a member.
+func (r *replicas) noteRemoval(id replica.Incarnation) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if known, ok := r.byID[id]; ok {
+		known.wasRemoved = true
+		r.byID[id] = known
+	}
+}
+
 // hasAnnounced reports whether an incarnation has said that it will leave.
 func (r *replicas) hasAnnounced(id replica.Incarnation) bool {
 	r.mu.Lock()
@@ -142,13 +153,12 @@ func (r *replicas) hasAnnounced(id replica.Incarnation) bool {
 	return r.byID[id].leaving
 }
 
-// lostNode reports whether gossip has given an incarnation up, although it didn't say that it would leave.
-// node is its name in memberlist.
-func (r *replicas) lostNode(id replica.Incarnation) (node string, isLost bool) {
+// member returns an incarnation without a Peer, also if gossip has given it up.
+func (r *replicas) member(id replica.Incarnation) (_ *Member, isKnown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	known := r.byID[id]
-	return known.node, known.ended != 0 && !known.leaving
+	news, isKnown := r.byID[id]
+	return news.member(id), isKnown
 }
 
 // locate returns the latest address of a node. A seed and an unknown node keep their address.
@@ -212,8 +222,8 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 	}
 	now := r.now()
 	r.mu.Lock()
-	seen := cmp.Or(r.byID[replica.Incarnation(id)].seen, now)
-	r.byID[replica.Incarnation(id)] = peerNews{metadata: data, name: name, node: n.Name, seen: seen}
+	before := r.byID[replica.Incarnation(id)]
+	r.byID[replica.Incarnation(id)] = peerNews{metadata: data, name: name, node: n.Name, seen: cmp.Or(before.seen, now), wasRemoved: before.wasRemoved}
 	close(r.added)
 	r.added = make(chan struct{})
 	r.mu.Unlock()

@@ -54,7 +54,7 @@ func (m *Membership) tunnel(message []byte, node string) {
 	}
 	payload := pb.Append(nil, &pb.TunneledGossip{Message: message, BothWays: state == port.TunnelBothWays})
 	m.config.Go("tunneling gossip", func() {
-		ctx, cancel := context.WithTimeout(m.ctx, tunnelTime)
+		ctx, cancel := m.config.Lag.WithTimeout(m.ctx, tunnelTime)
 		defer cancel()
 		_, _ = member.Peer.Call(ctx, tunnelKind, payload)
 	})

@@ -23,6 +23,8 @@
 // address other replicas reach the local replica (advertise.go). If no seed answers, the replica becomes a cluster of its own
 // after a while; see [Membership.Formed].
 //
+// Slow is not dead: a member that gossip has given up stays while its port is open (liveness.go).
+//
 // Two rules keep a takeover short when gossip is slow or the members keep changing: a roll call (roll_call.go),
 // and a probation for replicas that start just after a crash (probation.go).
 //
@@ -85,13 +87,15 @@ type Membership struct {
 	joinErr   atomic.Pointer[error] // the result of the last search; see JoinError
 	formed    atomic.Bool           // see Formed
 	search    idle.Signal           // discovery has a reason to look soon
-	published idle.Signal           // there is a new roster
+	published idle.Signal           // there is a new roster, or a member is reported absent
 
 	seeds                   seedAnswers
 	closedPorts             closedPorts
 	discovers               usercode.Calls             // of Config.Discover
 	interfaceAddrs          func() ([]net.Addr, error) // net.InterfaceAddrs
 	afterCrash, inCrashLoop clock.Instant              // until when; see probation.go. They belong to update
+
+	suspicions map[replica.Incarnation]suspicion // see liveness.go. They belong to update
 
 	wasOneWay atomic.Bool // for oneWayTime, and discovery has seen no peer since; see OneWay
 
@@ -127,6 +131,7 @@ func Open(c Config) (*Membership, error) {
 		published:      idle.NewSignal(),
 		dialing:        transport.NewDialing(),
 		changed:        func(*Roster) {},
+		suspicions:     map[replica.Incarnation]suspicion{},
 		connected:      map[replica.Incarnation]*Member{},
 	}
 	m.ctx, m.cancel = context.WithCancel(clock.With(context.Background(), c.Clock))
@@ -157,7 +162,7 @@ func (m *Membership) Start(h transport.Handler, changed func(*Roster)) {
 	changed(m.Roster())
 	m.server = transport.NewServer(handler{h, m}, m.config.Answers, m.config.Incarnation, m.port.Credentials(0), port.Identify)
 	m.run("taking requests of peers", func() {
-		if err := m.server.Serve(m.port); err != nil {
+		if err := m.server.Serve(m.port); err != nil && !m.port.IsClosed() {
 			m.config.Log.Error("no longer taking requests of peers", "error", err)
 		}
 	})

@@ -41,6 +41,7 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 		IsDistant:   m.config.Timeout > localTimeout,
 		Meter:       m.config.Meter,
 		Dialing:     m.dialing,
+		Lag:         m.config.Lag,
 		Go:          m.config.Go,
 	})
 }

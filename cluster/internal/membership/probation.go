@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -42,7 +41,7 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 			continue
 		}
 		m.afterCrash = now.Add(crashMemory)
-		if crashed.isSuspect && now.Sub(crashed.seen) < crashMemory {
+		if crashed.joinedAfterCrash && now.Sub(crashed.seen) < crashMemory {
 			m.inCrashLoop = now.Add(crashMemory)
 		}
 	}
@@ -61,7 +60,7 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		isNewPeer := before == nil && member.ID != m.Self().ID
 		startsAfterCrash := isNewPeer && isYoung && isAfterCrash
 		staysOnProbation := before != nil && before.onProbation && (isYoung || mayHaveCrashed)
-		member.isSuspect = startsAfterCrash || before != nil && before.isSuspect
+		member.joinedAfterCrash = startsAfterCrash || before != nil && before.joinedAfterCrash
 		switch {
 		case member.AskOnly:
 		case startsAfterCrash, staysOnProbation: // also a leaver, whose different view would stop the claims too
@@ -109,7 +108,7 @@ func (m *Membership) hasBuckets(member *Member) bool {
 	if !member.Reachable() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
+	ctx, cancel := m.config.Lag.WithTimeout(m.ctx, 2*m.probeInterval())
 	defer cancel()
 	var holdings pb.Holdings
 	answer, err := member.Peer.Call(ctx, holdingsKind, nil)

@@ -25,9 +25,9 @@ import (
 // crash loop. memberlist then spends its probes on them, takes their silence for trouble of its own, and waits for
 // confirmations that they will never send. In a small cluster it even waits for nodes that have just ended.
 //
-// So in those states a replica calls the roll, as in SWIM: it pings all holders. One that is silent for a while, takes
-// no call, and that none of the rest can ping either, is absent. It is no member until it answers again. A member that
-// is merely starved still takes a call.
+// So in those states a replica calls the roll, as in SWIM: it pings all holders. One that is silent
+// for a while, and that none of the rest can ping either, is absent until it answers again. Like
+// the verdict of gossip, that is only a suspicion; see liveness.go.
 //
 // A takeover needs the same view everywhere, but not every replica sees a reason to call the roll: gossip tells a
 // newcomer nothing of extras that are under suspicion. So a replica that finds a member absent tells the other holders.
@@ -165,13 +165,13 @@ func (m *Membership) ping(node, address string) (hasAnswered bool) {
 func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[replica.Incarnation]clock.Instant) {
 	var present, accused []*Member
 	for _, member := range m.Roster().Members {
-		_, isHolder := holders[member.ID]
+		news, isHolder := holders[member.ID]
 		since, isSilent := silent[member.ID]
 		switch {
 		case !isHolder:
 		case !isSilent:
 			present = append(present, member)
-		case member.onProbation:
+		case member.onProbation, news.isAbsent:
 		case m.config.Now().Sub(since) >= absentProbes*m.probeInterval():
 			accused = append(accused, member)
 		}
@@ -188,23 +188,15 @@ func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[
 	})
 }
 
-// isAbsent calls a member, and asks the witnesses to ping it. It reports whether all say that they have got no answer.
+// isAbsent asks the witnesses to ping a member. It reports whether all say that they have got no answer.
 func (m *Membership) isAbsent(accused *Member, witnesses []*Member) bool {
 	var isInDoubt atomic.Bool
-	forAll(m, "probing", append([]*Member{accused}, witnesses...), func(member *Member) {
-		switch {
-		case member == accused && m.takesCall(accused), member != accused && !m.misses(member, accused):
+	forAll(m, "probing", witnesses, func(witness *Member) {
+		if !m.misses(witness, accused) {
 			isInDoubt.Store(true)
 		}
 	})
 	return !isInDoubt.Load()
-}
-
-func (m *Membership) takesCall(member *Member) bool {
-	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
-	defer cancel()
-	_, err := member.Peer.Call(ctx, viewKind, nil)
-	return err == nil
 }
 
 // misses reports whether a witness says that it has got no answer from a member.
@@ -258,13 +250,9 @@ func (m *Membership) receiveAbsent(payload []byte) error {
 		return fmt.Errorf("cluster: a report of an absent member: %w", err)
 	}
 	id := replica.Incarnation(report.Member)
-	member := m.Roster().byID[id]
-	news, isAlive := m.known.holders(m.Self().ID)[id]
-	if member == nil || !isAlive {
-		return nil
-	}
-	if !m.stillAnswers(member, news.node) { // the report may be late, or the member only slow
+	if _, isOnRoll := m.roll(m.Roster())[id]; isOnRoll {
 		m.known.setAbsent(id, true)
+		m.published.Send() // callRoll pings the member until it answers
 	}
 	return nil
 }

@@ -27,12 +27,12 @@ type Member struct {
 	AskOnly bool            // the member holds no buckets
 	Peer    *transport.Peer // nil for the local replica
 
-	onProbation  bool          // the member holds no buckets yet; see probation.go
-	isSuspect    bool          // it has started just after a crash
-	joinedInLoop bool          // it has started during a crash loop that still lasts
-	seen         clock.Instant // when gossip first told of the incarnation
-	generation   uint64        // orders the incarnations of one name
-	version      uint8         // the latest version of the protocol that the member knows
+	onProbation      bool          // the member holds no buckets yet; see probation.go
+	joinedAfterCrash bool          // it has started just after a crash
+	joinedInLoop     bool          // it has started during a crash loop that still lasts
+	seen             clock.Instant // when gossip first told of the incarnation
+	generation       uint64        // orders the incarnations of one name
+	version          uint8         // the latest version of the protocol that the member knows
 	// reported identifies the member's view, as far as the member has told; nil before.
 	reported atomic.Pointer[hashes]
 }
@@ -235,6 +235,16 @@ func (r *Roster) Tried() bool {
 	return !slices.ContainsFunc(r.Members, func(m *Member) bool {
 		return m.Peer != nil && !m.AskOnly && m.Peer.Health().State == transport.Connecting
 	})
+}
+
+// Grace returns the longest transport.Peer.Grace of the members.
+func (r *Roster) Grace() (grace time.Duration) {
+	for _, m := range r.Members {
+		if m.Peer != nil {
+			grace = max(grace, m.Peer.Grace())
+		}
+	}
+	return grace
 }
 
 // hasMembers reports whether the roster has exactly these members, with the same news. r may be nil.

@@ -21,7 +21,6 @@ const (
 func (m *Membership) follow() {
 	for m.awaitChange() {
 		debounce(m.ctx, m.known.changes)
-		m.awaitRefutations()
 		if m.ctx.Err() != nil {
 			return
 		}
@@ -54,58 +53,11 @@ func debounce(ctx context.Context, changes <-chan struct{}) {
 	}
 }
 
-// refuteTime is enough for a slow member to hear that gossip takes it for dead, and to tell the others.
-const refuteTime = 3 * time.Second
-
-// awaitRefutations waits a moment if gossip has given up a member that answers. A replica that was cut
-// off has taken all others for dead, and tells them so when it returns. If they believed it, each would
-// take over the keys of the others.
-func (m *Membership) awaitRefutations() {
-	ctx, cancel := context.WithTimeout(m.ctx, refuteTime)
-	defer cancel()
-	joined := map[*Member]bool{}
-	for ; ctx.Err() == nil; idle.Sleep(ctx, quietTime) {
-		rumored := m.rumored(ctx)
-		if len(rumored) == 0 {
-			return
-		}
-		for _, member := range rumored {
-			// The member may have refuted long ago, while the link was down. It won't gossip that again.
-			if !joined[member] {
-				joined[member] = true
-				m.run("joining", func() { _ = m.join(member.Address) })
-			}
-		}
-	}
-}
-
-// rumored returns the members that gossip has given up, and that still answer.
-func (m *Membership) rumored(ctx context.Context) (members []*Member) {
-	for _, member := range m.Roster().Members {
-		node, isLost := m.known.lostNode(member.ID)
-		if !isLost || !member.Reachable() || ctx.Err() != nil {
-			continue
-		}
-		if m.stillAnswers(member, node) {
-			members = append(members, member)
-		}
-	}
-	return members
-}
-
-// stillAnswers checks a rumor that a member has crashed. node is its name in memberlist.
-func (m *Membership) stillAnswers(member *Member, node string) bool {
-	// A slow member misses every ping, but answers requests. A crashed one has been silent for
-	// longer than this when anybody gives it up, so its takeover doesn't wait.
-	answersRequests := member.Peer != nil && member.Peer.HasAnsweredWithin(3*m.probeInterval())
-	return answersRequests || m.ping(node, member.Address)
-}
-
 // update makes a view of all living replicas, and publishes the view after a change. Open calls
 // update first, and then only follow.
 func (m *Membership) update() error {
 	last := m.Roster()
-	alive := newest(m.withoutReplaced(last, m.known.members()))
+	alive := newest(m.withoutReplaced(last, m.withSuspected(last, m.known.members())))
 	if len(alive) == 0 {
 		return nil // the last replica has left
 	}
@@ -118,7 +70,7 @@ func (m *Membership) update() error {
 		return fmt.Errorf("cluster: %d members: %w", len(alive), err)
 	}
 	if last != nil {
-		next.largest, next.hasLost = last.Size(m.config.Now()), len(m.Lost()) > 0
+		next.largest, next.hasLost = last.Size(m.config.Now()), len(m.lost(next)) > 0
 	}
 	m.publish(next)
 	m.published.Send()
@@ -150,6 +102,7 @@ func (m *Membership) publish(next *Roster) {
 	last := m.roster.Swap(next)
 	for id, member := range m.connected {
 		if next.byID[id] == nil && last.byID[id] != nil {
+			m.known.noteRemoval(id)
 			m.run("retiring a peer", func() { m.retire(member) })
 		}
 	}

@@ -15,6 +15,7 @@ type Cluster interface {
 	Lost() []string
 
 	Formed() bool
+	HasStayedMember() bool
 	JoinError() error
 	MissingSeeds() []string
 	MaybeCutOff() []string
@@ -43,6 +44,7 @@ func (a alone) Roster() *Roster { return a.roster }
 func (alone) Lost() []string    { return nil }
 
 func (alone) Formed() bool            { return true }
+func (alone) HasStayedMember() bool   { return true }
 func (alone) JoinError() error        { return nil }
 func (alone) MissingSeeds() []string  { return nil }
 func (alone) MaybeCutOff() []string   { return nil }

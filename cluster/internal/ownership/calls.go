@@ -25,10 +25,8 @@ const (
 
 // send sends a batch and handles the answers.
 func (o *Ownership) send(ctx context.Context, to replica.Incarnation, batch []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, callTime+time.Duration(len(batch))*byteTime)
-	defer cancel()
 	began := o.Now()
-	answers, err := o.Call(ctx, to, CallKind, batch)
+	answers, err := o.Call(ctx, to, CallKind, batch, callTime+time.Duration(len(batch))*byteTime)
 	if err == nil {
 		_, err = o.receiveBatch(to, answers)
 	}

@@ -41,12 +41,17 @@ type Config struct {
 	ConnectTime time.Duration // see partition.Config
 
 	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the payload.
-	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
+	// The timeout grows if either replica is overloaded.
+	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error)
 	// SilentSince returns transport.Health.SilentSince of a member.
 	SilentSince func(replica.Incarnation) clock.Instant
-	Now         func() clock.Instant
-	Go          func(name string, f func())
-	Log         *slog.Logger
+	// HasStayedMember asks the members whether they have kept this replica all the time.
+	HasStayedMember func() bool
+	// IsCutOff returns transport.Health.IsCutOff of a member.
+	IsCutOff func(replica.Incarnation) bool
+	Now      func() clock.Instant
+	Go       func(name string, f func())
+	Log      *slog.Logger
 }
 
 // Slots has the running requests under concurrency limits, and moves with the partitions. The
@@ -95,7 +100,8 @@ func New(c Config) *Ownership {
 	}
 	o.table = partition.NewTable(partition.Config{
 		Self: c.Self, Partitions: ring.Partitions, MinReplicas: c.MinReplicas, MaxNoted: o.charges.max, Checks: c.Checks,
-		Store: contents{o}, SilentSince: c.SilentSince, Charges: o.charges.take, CopiesDue: o.copies.Send, ConnectTime: c.ConnectTime,
+		Store: contents{o}, SilentSince: c.SilentSince, IsCutOff: c.IsCutOff,
+		Charges: o.charges.take, CopiesDue: o.copies.Send, ConnectTime: c.ConnectTime,
 	})
 	o.Routes = o.table.Routes
 	o.arrival.Store(make(chan struct{}))
@@ -139,6 +145,8 @@ func (o *Ownership) Run(ctx context.Context) {
 // Arrival returns a channel that is closed when the next ownership begins. Get the channel before
 // the last look at Store.
 func (o *Ownership) Arrival() <-chan struct{} { return o.arrival.Load().(chan struct{}) }
+
+func (o *Ownership) announceArrival() { close(o.arrival.Swap(make(chan struct{})).(chan struct{})) }
 
 // IsSettled reports whether the cluster can decide requests, and all partitions that are assigned
 // to this replica have arrived, as far as it has room for them.

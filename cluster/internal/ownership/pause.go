@@ -15,8 +15,7 @@ const (
 	maxPause = time.Second
 )
 
-// pulseLoop notices a pause of the process or of the machine, members that fall silent, and old routes. After a pause
-// the owned partitions become uncertain, and are claimed again or given to their new owners; see Table.Suspend.
+// pulseLoop notices a pause of the process or of the machine, members that fall silent, and old routes.
 func (o *Ownership) pulseLoop(ctx context.Context) {
 	defer o.pulse.Store(0)
 	var shortage shortageLog
@@ -24,7 +23,8 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 		now := o.Now()
 		if o.Suspended(now) {
 			o.Log.Warn("this process was paused, and asks who owns its partitions", "time", now.Sub(o.lastPulse()))
-			o.suspend()
+			o.resume()
+			continue
 		}
 		o.pulse.Store(int64(max(now, 1)))
 		if hasSettled := o.ExpireRoutes(now, o.SilentSince); hasSettled {
@@ -44,13 +44,32 @@ func (o *Ownership) Suspended(now clock.Instant) bool {
 	return last != 0 && now.Sub(last) > pulseInterval+maxPause
 }
 
-// lastPulse returns when pulseLoop last ran, or 0 if it isn't running.
+// NoteRunning stands in for a late pulse. In an overloaded process, pulseLoop can wait for seconds
+// while requests keep running. Each of them proves that the machine is up and the port is open, so
+// that no member has taken over, and the replica needn't claim its partitions again.
+func (o *Ownership) NoteRunning(now clock.Instant) {
+	last := o.lastPulse()
+	isLate := last != 0 && now.Sub(last) > pulseInterval
+	if isLate && !o.Suspended(now) {
+		o.pulse.CompareAndSwap(int64(last), int64(now))
+	}
+}
+
+// lastPulse returns when the process was last seen running, or 0 if pulseLoop isn't running.
 func (o *Ownership) lastPulse() clock.Instant { return clock.Instant(o.pulse.Load()) }
 
-func (o *Ownership) suspend() {
+// resume ends a suspension. If only the process was paused, its port has stayed open, the members
+// have kept it, and it simply goes on. If the machine was, they may have taken over. Then its
+// partitions become uncertain, and are claimed again or given to their new owners.
+func (o *Ownership) resume() {
+	hasStayed := o.HasStayedMember()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.suspensions++
-	o.table.Suspend(o.Now())
-	o.moves.Send()
+	if !hasStayed {
+		o.table.Suspend(o.Now())
+		o.moves.Send()
+	}
+	o.pulse.Store(int64(o.Now()))
+	o.announceArrival()
 }

@@ -94,11 +94,15 @@ func (g *group) start(name string) *member {
 	m := &member{name: name}
 	m.Ownership = New(Config{
 		Self: replica.Incarnation(len(g.all) + 1), Store: store.New(store.Config{Track: true}), Answers: &m.answers, Slots: noSlots{}, Checks: true,
-		Call: func(ctx context.Context, to replica.Incarnation, kind uint8, b []byte) ([]byte, error) {
+		Call: func(ctx context.Context, to replica.Incarnation, kind uint8, b []byte, timeout time.Duration) ([]byte, error) {
+			ctx, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
 			return g.call(ctx, m, to, kind, b)
 		},
-		SilentSince: func(to replica.Incarnation) clock.Instant { return g.silentSince(m.Self, to) },
-		Now:         g.now, Go: func(_ string, f func()) { g.running.Go(f) }, Log: slog.New(slog.DiscardHandler),
+		HasStayedMember: func() bool { return false },
+		IsCutOff:        func(replica.Incarnation) bool { return true },
+		SilentSince:     func(to replica.Incarnation) clock.Instant { return g.silentSince(m.Self, to) },
+		Now:             g.now, Go: func(_ string, f func()) { g.running.Go(f) }, Log: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stop = cancel

@@ -46,7 +46,10 @@ func (p *partition) shouldAsk() bool {
 func (p *partition) confirmer() replica.Incarnation {
 	owner := p.Owner(p.number)
 	hasWaited := p.view.Leaving && p.now.Sub(p.asking.since) >= SubstituteTime
-	if !hasWaited || p.notes.IsWaiting() { // only the owner can charge reports
+	// Only the owner can charge reports. But if the leaver L waits for the frozen owner A because of
+	// them, and A never returns, the last copy ends with L. So the copy goes to a substitute first.
+	hasOnlyReports := p.notes.IsWaiting() && !p.needsConfirmation()
+	if !hasWaited || hasOnlyReports {
 		return owner
 	}
 	if h := p.healthOf(owner); h.callsFailing || h.isSilent() {
@@ -193,7 +196,7 @@ type Unfinished struct {
 	Unreported int // it has only charges
 	Unsafe     int // the owner has everything, but is the only one
 
-	HasReceiver bool // some member stays and answers
+	HasReceiver bool // some member stays, and isn't cut off
 	IsReplaced  bool // a later incarnation has the name of this replica, so the members ignore it
 }
 
@@ -215,7 +218,8 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 		}
 	}
 	u.Unreported = max(u.Unreported, len(t.held)) // at least one partition of each owner
-	u.HasReceiver, u.IsReplaced = len(t.observe().receivers) > 0, t.isReplaced()
+	mayReceive := func(m replica.Incarnation) bool { return m != t.Self && !t.healthOf(m).isCutOff }
+	u.HasReceiver, u.IsReplaced = slices.ContainsFunc(t.view.Staying, mayReceive), t.isReplaced()
 	return u
 }
 

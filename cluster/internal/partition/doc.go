@@ -46,7 +46,7 @@
 // the owner charges each number once (reports.go).
 //
 // After a crash, the assigned owner claims the partition. Each member's consent brings what the member has, so the
-// claimant starts with the latest copy and all reports (claim.go). A member that is silent for a second counts
+// claimant starts with the latest copy and all reports (claim.go). A member that is cut off counts
 // as consenting, unless a standby names it as the owner. The claim begins a new term. Below MinReplicas it stays open
 // until it has found some buckets.
 //

@@ -67,6 +67,9 @@ func (l *connLimit) Close() error {
 	return err
 }
 
+// IsClosed reports whether Close was called.
+func (l *connLimit) IsClosed() bool { return l.closed.Load() }
+
 // add counts a connection, and returns the connection to close in exchange, or nil.
 func (l *connLimit) add(c *limitedConn) (evicted *limitedConn) {
 	l.mu.Lock()

@@ -63,7 +63,7 @@ func (p *Port) noteRejection(from net.Addr, err error) {
 	if errors.Is(err, ErrSelf) { // a seed may lead to the local replica
 		return
 	}
-	if p.closed.Load() {
+	if p.IsClosed() {
 		return
 	}
 	// A health check hangs up, and so does a member that wants the previous replica at this address.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/shoal-dev/shoal/internal/lag"
 )
 
 // This file and datagram.go have the methods of memberlist.NodeAwareTransport.
@@ -28,7 +30,24 @@ var errGossip = errors.New("cluster: a gossip stream is too long or compressed")
 // gossipConn is a connection for memberlist.
 type gossipConn struct {
 	*conn
-	read int // bytes
+	read    int           // bytes
+	timeout time.Duration // the shortest deadline
+	stop    func() bool   // ends the wait for Shutdown
+}
+
+func (p *Port) newGossipConn(c *conn, timeout time.Duration) *gossipConn {
+	return &gossipConn{conn: c, timeout: timeout, stop: context.AfterFunc(p.ctx, func() { _ = c.Close() })}
+}
+
+// SetDeadline implements net.Conn, but leaves at least c.timeout.
+func (c *gossipConn) SetDeadline(t time.Time) error {
+	return c.conn.SetDeadline(time.Now().Add(max(time.Until(t), c.timeout)))
+}
+
+// Close implements net.Conn.
+func (c *gossipConn) Close() error {
+	c.stop()
+	return c.conn.Close()
 }
 
 // Read implements net.Conn.
@@ -47,32 +66,37 @@ func (c *gossipConn) Read(b []byte) (int, error) {
 func (p *Port) acceptGossip(c *conn) {
 	p.openTunnel(c.remote)
 	select {
-	case p.streams <- &gossipConn{conn: c}:
+	case p.streams <- p.newGossipConn(c, lag.MaxTimeout):
 	case <-p.ctx.Done():
-		_ = c.Close()
 	}
 }
 
 // DialAddressTimeout connects to a member, or to whatever replica has the address if to.Name is
 // empty.
 func (p *Port) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(p.ctx, timeout)
-	defer cancel()
 	_, remote, err := ParseNodeName(to.Name)
 	if err != nil && to.Name != "" {
 		return nil, err
 	}
 	p.openTunnel(remote)
-	raw, err := p.config.Network.Dial(ctx, to.Addr)
+	raw, err := p.dialWithin(p.ctx, to.Addr, timeout)
 	if err != nil {
 		return nil, err
 	}
+	// An autoscaler starts N because A and B are overloaded. Their kernels accept N's connections,
+	// but their answers take seconds. If N gave up, it would form a second cluster.
+	var grace time.Duration
+	if isJoin := to.Name == ""; isJoin {
+		grace = lag.MaxSilence
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, max(timeout, grace))
+	defer cancel()
 	c, err := p.connect(ctx, raw, protocolGossip, remote)
 	if err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("cluster: gossip with %s: %w", to.Addr, err)
 	}
-	return &gossipConn{conn: c}, nil
+	return p.newGossipConn(c, grace), nil
 }
 
 // PacketCh returns the received messages.

@@ -28,6 +28,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/lag"
 )
 
 // Config configures a Port.
@@ -43,6 +44,7 @@ type Config struct {
 
 	Network Network // nil means the operating system
 	Clock   *clock.Clock
+	Lag     *lag.Monitor
 	Log     *slog.Logger
 	Go      func(name string, f func()) // starts a goroutine
 }

@@ -133,13 +133,12 @@ func (t *Table) releaseOnce(k *key) func() {
 
 // wait returns false if the owner has not answered before ctx ended or within Config.Timeout.
 func (t *Table) wait(ctx context.Context, c *caller) (answered bool) {
-	for range idle.MaxAttempts {
-		deadline := t.Now().Add(t.Timeout)
-		idle.WaitAtMost(ctx, c.done, t.Timeout)
-		// If this process was paused, the silence says nothing about the owner.
-		if !idle.WasPaused(t.Now().Sub(deadline), t.Timeout) {
-			break
-		}
+	select {
+	case <-c.done: // this replica is the owner
+	default:
+		ctx, cancel := t.Lag.WithTimeout(ctx, t.Timeout)
+		idle.Wait(ctx, c.done)
+		cancel()
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

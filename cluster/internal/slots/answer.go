@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/lag"
 )
 
 // HandleCall answers a payload from Config.Call of another replica.
@@ -45,7 +46,9 @@ func (t *Table) answer(from replica.Incarnation, u usage, now clock.Instant) ans
 		return answer{}
 	}
 	u = u.receivedAt(now)
-	u.Replica, u.Granted, u.Expire = from, 0, now.Add(lifetime)
+	// If either replica is starved, the next renewal comes late. Its requests still run meanwhile.
+	asked := min(u.Expire.Sub(now), lifetime+lag.MaxTimeout)
+	u.Replica, u.Granted, u.Expire = from, 0, now.Add(max(asked, lifetime)+t.Lag.Grace())
 	return t.decide(t.key(u.Digest), u, now)
 }
 

@@ -57,7 +57,7 @@ func (t *Table) prepare(k *key, now clock.Instant) {
 func (t *Table) usage(k *key, now clock.Instant) usage {
 	t.number++
 	k.number, k.granted = t.number, 0
-	u := usage{Digest: k.digest, Replica: t.Self, Number: t.number, Running: k.running, Expire: now.Add(lifetime)}
+	u := usage{Digest: k.digest, Replica: t.Self, Number: t.number, Running: k.running, Expire: now.Add(lifetime + t.Lag.Grace())}
 	if len(k.queue) > 0 {
 		first := k.queue[0]
 		k.limit, u.Waiting, u.Since = first.limit(), int64(len(k.queue)), first.asked

@@ -37,6 +37,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/lag"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -48,7 +49,7 @@ const (
 	maxUsages = 1024
 )
 
-// Config connects a Table with its replica. All fields but Stopped are required.
+// Config connects a Table with its replica. All fields but Stopped and Lag are required.
 type Config struct {
 	Self replica.Incarnation
 	// Owned reports whether this replica owns the partition now. The Table calls Owned under
@@ -71,6 +72,8 @@ type Config struct {
 	Stopped <-chan struct{}
 	// Timeout is the longest time that Acquire or a release waits for the owner.
 	Timeout time.Duration
+	// Lag stretches Timeout, and the lifetime of usages.
+	Lag *lag.Monitor
 }
 
 // Table has the running and waiting requests of this replica, and as owner the numbers of all

@@ -46,6 +46,7 @@ func decisions() []Metric {
 			Help:      "Time that callers waited for other replicas.",
 			Histogram: func(m *Sample) cluster.Histogram { return m.Forwarding },
 		},
+		gauge("shoal.scheduling.delay", "s", "How long goroutines have recently waited for a processor. Timeouts grow to ten times that.", func(m *Sample) float64 { return m.SchedulingDelay.Seconds() }),
 		gauge("shoal.rules.failing", "", "1 if the latest rules have failed to load, by Config.RulesError.", func(m *Sample) float64 { return flag(m.RulesFailing) }),
 		gauge("shoal.tokens.unreported", "{token}", "Tokens that this replica admitted without the owner, and has not reported yet.", func(m *Sample) float64 { return float64(m.Status.Ownership.Unreported) }),
 		counter("shoal.tokens.reported", "{token}", "Tokens that other replicas admitted without this owner, and reported.", func(m *Sample) int64 { return m.Status.Ownership.Reported }),

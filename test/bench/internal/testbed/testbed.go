@@ -63,8 +63,10 @@ func FreeAddresses(n int) (addresses []string, err error) {
 // the directory of the cgroup after the process has ended.
 func LimitCPU(pid, millicores int) (dir string, err error) {
 	root, file, quota := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", strconv.Itoa(millicores*100)
+	weightFile := "cpu.shares"
 	if _, err := os.Stat(filepath.Join(root, file)); err != nil { // cgroup v2
 		root, file, quota = "/sys/fs/cgroup", "cpu.max", quota+" 100000"
+		weightFile = "cpu.weight"
 	}
 	dir = filepath.Join(root, fmt.Sprint("shoal-bench-", pid))
 	if err := os.Mkdir(dir, 0o755); err != nil {
@@ -72,6 +74,7 @@ func LimitCPU(pid, millicores int) (dir string, err error) {
 	}
 	return dir, errors.Join(
 		os.WriteFile(filepath.Join(dir, file), []byte(quota), 0),
+		os.WriteFile(filepath.Join(dir, weightFile), []byte("10000"), 0), // so that it gets its quota on a busy machine
 		os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0),
 	)
 }

@@ -1,0 +1,140 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/cluster/internal/port"
+	"github.com/shoal-dev/shoal/internal/lag"
+	"github.com/shoal-dev/shoal/internal/pb"
+)
+
+// This file decides that a member is gone. Gossip and the roll call only raise the suspicion.
+//
+// B is overloaded or frozen, and misses its pings. If A took B's partitions over, both would count
+// the same keys, and their merge would keep only the larger count. But B's kernel still accepts
+// connections, which it wouldn't after a crash. So A probes B's port, and keeps B as a member while
+// the port is open. Meanwhile B's standbys decide, and their reports add up.
+//
+// The same check stops false rumors. C was cut off, has taken all others for dead, and tells them
+// so when it returns. They find each other's ports open, and nothing moves.
+
+// recheckInterval is the shortest time between two probes, or two joins, of a suspected member.
+const recheckInterval = 500 * time.Millisecond
+
+// suspicion is the watch over a member that gossip or the roll call has given up.
+type suspicion struct {
+	watch context.Context // ends when the member is gone, or no longer suspected
+	end   context.CancelFunc
+}
+
+// withSuspected adds the members of the last roster that are missing from alive, unless they have
+// been found gone. last may be nil.
+func (m *Membership) withSuspected(last *Roster, alive []*Member) []*Member {
+	if last == nil {
+		return alive
+	}
+	for _, member := range last.Members {
+		latest, isKnown := m.known.member(member.ID)
+		isSuspected := isKnown && member.Peer != nil && !isAccountedFor(member, alive)
+		if isSuspected && m.suspect(member).watch.Err() == nil {
+			alive = append(alive, latest)
+			continue
+		}
+		if s, ok := m.suspicions[member.ID]; ok {
+			s.end()
+			delete(m.suspicions, member.ID)
+		}
+	}
+	return alive
+}
+
+// isAccountedFor reports whether a member is alive, or a later incarnation has taken its name.
+func isAccountedFor(member *Member, alive []*Member) bool {
+	return slices.ContainsFunc(alive, func(other *Member) bool {
+		isSuccessor := other.Name == member.Name && other.newerThan(member)
+		return other.ID == member.ID || isSuccessor
+	})
+}
+
+// suspect returns the suspicion of a member, and begins it if there is none.
+func (m *Membership) suspect(member *Member) suspicion {
+	s, ok := m.suspicions[member.ID]
+	if ok {
+		return s
+	}
+	s.watch, s.end = context.WithCancel(m.ctx)
+	m.suspicions[member.ID] = s
+	m.run("watching a suspected member", func() {
+		m.awaitDeath(s.watch, member)
+		s.end()
+		m.known.changes.Send()
+	})
+	m.run("joining", func() { m.rejoin(s.watch, member) })
+	return s
+}
+
+// awaitDeath returns when a member is gone, or ctx ends.
+func (m *Membership) awaitDeath(ctx context.Context, member *Member) {
+	answered := m.config.Now()
+	for ctx.Err() == nil {
+		began := m.config.Now()
+		probed := m.port.Probe(ctx, member.Address, uint64(member.ID), 3*m.probeInterval()/2)
+		if probed == port.Answered {
+			answered = began
+		}
+		silence := began.Sub(max(answered, member.Peer.LastAnswer()))
+		switch probed {
+		case port.Closed:
+			return
+		case port.Unreachable:
+			// On a slow or lossy network, requests can get through while a new connection doesn't.
+			// A crashed member has been silent for longer than this when it is first suspected.
+			if began.Sub(member.Peer.LastAnswer()) > 3*m.probeInterval() {
+				return
+			}
+		case port.Accepted:
+			if silence >= lag.MaxSilence {
+				return
+			}
+		}
+		idle.Sleep(ctx, began.Add(recheckInterval).Sub(m.config.Now()))
+	}
+}
+
+// rejoin tells a member that it is suspected, so that it can refute that. memberlist no longer
+// talks to a node that it has given up.
+func (m *Membership) rejoin(ctx context.Context, member *Member) {
+	for idle.Sleep(ctx, m.config.Lag.Stretch(recheckInterval)) {
+		_ = m.join(member.Address)
+	}
+}
+
+// resumeKind is the kind of the calls of HasStayedMember.
+const resumeKind = uint8(pb.CallKind_CALL_RESUME)
+
+// HasStayedMember reports whether all holders of buckets confirm that they have never taken the
+// local replica for dead. It takes one round trip. One holder wouldn't do: it may run on the same
+// machine, and have slept through the same pause.
+func (m *Membership) HasStayedMember() bool {
+	ctx, giveUp := m.config.Lag.WithTimeout(m.ctx, max(answerTime, m.Roster().Grace()))
+	defer giveUp()
+	forAll(m, "probing", m.Roster().Members, func(member *Member) {
+		if member.Peer == nil || member.AskOnly {
+			return
+		}
+		if _, err := member.Peer.Call(ctx, resumeKind, nil); err != nil {
+			giveUp()
+		}
+	})
+	return ctx.Err() == nil
+}
+
+func answerResume(sender peerNews) error {
+	if sender.wasRemoved {
+		return errNotMember
+	}
+	return nil
+}

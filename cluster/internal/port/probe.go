@@ -1,0 +1,72 @@
+package port
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"syscall"
+	"time"
+)
+
+// Probed is what a probe has found at the port of another replica.
+type Probed uint8
+
+const (
+	// Unreachable: not even a kernel has answered. The machine is off, or the network is split.
+	Unreachable Probed = iota
+	// Closed: the connection was refused or closed, or another process has the port.
+	Closed
+	// Accepted: the kernel has accepted the connection, but the process hasn't answered yet.
+	Accepted
+	// Answered: the replica has completed the handshake.
+	Answered
+)
+
+// probeTime is how long a probe waits for the handshake.
+const probeTime = 2 * time.Second
+
+// Probe finds out whether an incarnation still exists at an address. It waits up to dialTime for
+// the kernel, and then up to 2 s for the process.
+//
+// An accepted connection alone proves nothing: the proxy of a service mesh accepts every
+// connection, and closes it if the replica behind it has crashed.
+func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, dialTime time.Duration) Probed {
+	raw, err := p.dialWithin(ctx, address, dialTime)
+	switch {
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return Closed
+	case err != nil:
+		return Unreachable
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	defer raw.Close()
+	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+
+	began := time.Now()
+	c, err := p.connect(ctx, raw, protocolGossip, incarnation)
+	if err == nil {
+		defer c.Close()
+		err = c.greet()
+	}
+	switch {
+	case err == nil:
+		return Answered
+	case time.Since(began) >= probeTime || ctx.Err() != nil:
+		return Accepted // also if this process was so slow that the other end has hung up
+	}
+	return Closed
+}
+
+// dialWithin waits for the kernel at an address, which answers quickly however slow its process is.
+func (p *Port) dialWithin(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := p.config.Lag.WithTimeout(ctx, timeout)
+	defer cancel()
+	raw, err := p.Dial(ctx, address)
+	if err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("dial tcp %s: %w", address, os.ErrDeadlineExceeded)
+	}
+	return raw, err
+}

@@ -1,0 +1,108 @@
+package lag
+
+import (
+	"container/list"
+	"context"
+	"sync"
+	"time"
+)
+
+// groupTime is how long the handlers of one group may keep the processors for themselves. It is
+// longer than the pause under a CPU limit, which is up to 100 ms.
+const groupTime = 150 * time.Millisecond
+
+// A Gate keeps the backlog of a starved process out of Go's run queue, which has no priorities.
+//
+// Replica A has admitted 300 requests, and their handlers need 10 s of its CPU. If all of them were
+// runnable, each answer to a peer and each copy for a standby would wait behind them, several times.
+// So they wait at the gate, in the order of their arrival, and become runnable in small groups. They
+// finish no later, because the gate waits only while other goroutines keep the processors busy.
+//
+// Other work may be what starves the process. So the groups grow until they take as long as that
+// work, and requests with cheap handlers pass all at once.
+//
+// A Gate is safe for concurrent use.
+type Gate struct {
+	Monitor *Monitor
+
+	waited Peak // by callers
+	size   int  // of the next group, or 0 for 1; belongs to release
+
+	mu          sync.Mutex
+	waiting     list.List // of chan *sync.WaitGroup, on which a caller gets its group
+	isReleasing bool
+}
+
+// Wait returns nil at once, unless the process is starved. Then it waits for the caller's turn, and
+// the error is that of ctx.
+func (g *Gate) Wait(ctx context.Context) error {
+	// The run queue is short while the gate holds the backlog, and would be long again without it.
+	hasBacklog := g.waited.Get() >= starvedDelay
+	if !hasBacklog && !g.Monitor.IsStarved() {
+		return nil
+	}
+	began, turn := time.Now(), make(chan *sync.WaitGroup, 1)
+	place, isFirst := g.enqueue(turn)
+	if isFirst {
+		go g.release() // it ends with the last caller
+	}
+	select {
+	case group := <-turn:
+		group.Done()
+	case <-ctx.Done():
+		g.leave(place, turn)
+	}
+	g.waited.Add(time.Since(began))
+	return ctx.Err()
+}
+
+func (g *Gate) enqueue(turn chan *sync.WaitGroup) (place *list.Element, isFirst bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	isFirst, g.isReleasing = !g.isReleasing, true
+	return g.waiting.PushBack(turn), isFirst
+}
+
+func (g *Gate) leave(place *list.Element, turn chan *sync.WaitGroup) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	select {
+	case group := <-turn: // it was released at the same moment
+		group.Done()
+	default:
+		g.waiting.Remove(place)
+	}
+}
+
+// release runs until nobody waits.
+func (g *Gate) release() {
+	for {
+		var group sync.WaitGroup
+		began := time.Now()
+		n := g.releaseGroup(&group)
+		if n == 0 {
+			return
+		}
+		group.Wait() // until the last caller runs, and so most handlers have ended
+		took := time.Since(began)
+		otherWork := g.Monitor.Yield()
+		switch {
+		case took > groupTime+otherWork:
+			g.size = n / 2
+		case n >= g.size:
+			g.size = n + 1 + n/2
+		}
+	}
+}
+
+func (g *Gate) releaseGroup(group *sync.WaitGroup) (n int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	n = min(g.waiting.Len(), max(g.size, 1))
+	group.Add(n)
+	for range n {
+		g.waiting.Remove(g.waiting.Front()).(chan *sync.WaitGroup) <- group
+	}
+	g.isReleasing = n > 0
+	return n
+}

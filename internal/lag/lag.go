@@ -1,0 +1,121 @@
+// Package lag measures the scheduling delay of this process, and lets timeouts grow with it.
+//
+// Replica A is overloaded, and asks B. B answers at once. But the goroutine that reads the answer
+// waits in Go's run queue behind hundreds of handlers, while A's timer fires on time. With a fixed
+// timeout, A would blame B, and decide without it. So a timeout leaves room for several waits in
+// the run queue, and doesn't expire before it has been through that queue itself.
+//
+// Nothing runs in the background. The measurements come from goroutines that yield anyway, and from
+// timeouts that are about to expire.
+package lag
+
+import (
+	"context"
+	"runtime"
+	"time"
+)
+
+const (
+	// MaxTimeout is the longest that a timeout grows.
+	MaxTimeout = 10 * time.Second
+	// MaxSilence is how long a replica whose kernel accepts connections counts as slow, and not as
+	// dead. It needs an end, because a process can hang for good.
+	MaxSilence = 30 * time.Second
+
+	// turns is how often a request and its answer may wait in a run queue, in both processes.
+	turns = 10
+	// starvedDelay is more than the pause under a CPU limit, which is up to 100 ms.
+	starvedDelay = 200 * time.Millisecond
+)
+
+// Monitor knows the scheduling delay. It is safe for concurrent use. The zero value is ready for
+// use, and a nil Monitor never sees a delay.
+type Monitor struct{ delay Peak }
+
+// Delay returns how long goroutines have recently waited for a processor; see [Peak].
+func (m *Monitor) Delay() time.Duration {
+	if m == nil {
+		return 0
+	}
+	return m.delay.Get()
+}
+
+// Grace returns the length of a silence that the delay of this process can explain.
+func (m *Monitor) Grace() time.Duration { return min(turns*m.Delay(), MaxTimeout) }
+
+// Stretch returns a timeout of at least d that this process can meet.
+func (m *Monitor) Stretch(d time.Duration) time.Duration { return max(d, m.Grace()) }
+
+// IsStarved reports whether the run queue is long.
+func (m *Monitor) IsStarved() bool { return m.Delay() >= starvedDelay }
+
+// Yield is runtime.Gosched. It notes and returns how long that has taken.
+func (m *Monitor) Yield() time.Duration {
+	began := time.Now()
+	runtime.Gosched()
+	waited := time.Since(began)
+	m.Note(waited)
+	return waited
+}
+
+// CatchUp is Yield after a timer has fired late by some time, which counts as delay too. It lets
+// the goroutines run that the network has woken meanwhile.
+func (m *Monitor) CatchUp(late time.Duration) { m.Note(max(0, late) + m.Yield()) }
+
+// Note notes that a goroutine runs later than it should.
+func (m *Monitor) Note(late time.Duration) {
+	if m != nil {
+		m.delay.Add(late)
+	}
+}
+
+// Timeout is a timeout that can be extended, because an overload or a pause may begin while it
+// runs. Only one goroutine at a time may use it.
+type Timeout struct {
+	// Length is the time to wait: at first the whole timeout, and later its last extension.
+	Length time.Duration
+
+	monitor       *Monitor
+	base, granted time.Duration
+}
+
+// NewTimeout returns a timeout whose Length is Stretch(d).
+func (m *Monitor) NewTimeout(d time.Duration) Timeout {
+	length := m.Stretch(d)
+	return Timeout{Length: length, monitor: m, base: d, granted: length}
+}
+
+// Extend reports whether the delay has grown so much that the caller should wait again, for the
+// new Length. late is the time since the last Length has ended. All Lengths together are at most
+// MaxTimeout, unless the first was longer.
+func (t *Timeout) Extend(late time.Duration) bool {
+	t.monitor.CatchUp(late)
+	more := t.monitor.Grace() - t.granted
+	if more < t.base {
+		return false
+	}
+	t.Length, t.granted = more, t.granted+more
+	return true
+}
+
+// WithTimeout is context.WithTimeout with a [Timeout]. The context has no deadline. When the time
+// is over, context.Cause returns context.DeadlineExceeded.
+func (m *Monitor) WithTimeout(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	timeout := m.NewTimeout(d)
+	due := time.Now().Add(timeout.Length)
+	timer := time.AfterFunc(timeout.Length, func() {
+		for ctx.Err() == nil && timeout.Extend(time.Since(due)) {
+			due = time.Now().Add(timeout.Length)
+			select {
+			case <-ctx.Done():
+			case <-time.After(timeout.Length):
+			}
+		}
+		cancel(context.DeadlineExceeded)
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}
