@@ -47,7 +47,7 @@ func (p *Peer) deliver(b []byte) (isReply bool, err error) {
 		delay := p.trips.measure(sent, now)
 		p.distant = now.Sub(sent)-delay > distantTrip
 		p.delay.Add(delay)
-		p.slow.add(sent, now, p.config.Lag.Stretch(p.config.Timeout)/2)
+		p.slow.add(sent, now, p.config.Timeout/2+p.config.Lag.Grace())
 	}
 	p.answered, p.heard, p.silent = now, now, false
 	for _, a := range p.answers {

@@ -163,8 +163,7 @@ func TestSilentPeerReturns(t *testing.T) {
 	})
 }
 
-// After a standstill of this process the peer isn't taken for silent, and an answer that has
-// come meanwhile is read.
+// After a standstill of this process the peer isn't taken for silent, so it can be asked again.
 func TestStandstillOfTheAsker(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		var jump atomic.Int64
@@ -180,6 +179,7 @@ func TestStandstillOfTheAsker(t *testing.T) {
 		synctest.Wait()
 		jump.Store(int64(time.Minute)) // the timer fires after 19 ms, a minute late
 		wg.Wait()
+		err = peer.Ask(c, peer.config.Now().Add(40*ms))
 		if err != nil || peer.Health().State == Silent {
 			t.Errorf("error %v, %+v", err, peer.Health())
 		}

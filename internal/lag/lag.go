@@ -91,7 +91,7 @@ func (m *Monitor) NewTimeout(d time.Duration) Timeout {
 func (t *Timeout) Extend(late time.Duration) bool {
 	t.monitor.CatchUp(late)
 	more := t.monitor.Grace() - t.granted
-	if more < t.base {
+	if more < max(t.base, minDelay) {
 		return false
 	}
 	t.Length, t.granted = more, t.granted+more

@@ -42,8 +42,11 @@ func TestAgreement(t *testing.T) {
 			t.Error("equal views disagree")
 		}
 		lost := a.Roster().Members[3]
-		a.known.NotifyLeave(nodeOf(lost.Name, lost.ID)) // a misses a member
-		time.Sleep(refuteTime + 5*time.Second)
+		a.known.mu.Lock()
+		delete(a.known.byID, lost.ID) // a misses a member
+		a.known.mu.Unlock()
+		a.known.changes.Send()
+		time.Sleep(5 * time.Second)
 		if sees(b, a) || !sees(b, c) || sees(a, b) {
 			t.Error("different views agree")
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
+	"github.com/shoal-dev/shoal/internal/lag"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -48,7 +49,7 @@ func TestBurstOfChangesMakesOneView(t *testing.T) {
 }
 
 // A replica that returns from a split tells that all others are dead. A member that answers stays in the
-// view until it has had the time to refute that.
+// view.
 func TestRumorPartsNoMembers(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		all := startAll(t, net, 2)
@@ -66,6 +67,9 @@ func TestRumorPartsNoMembers(t *testing.T) {
 		}
 
 		a.known.NotifyLeave(node)
-		within(t, refuteTime+2*gossipInterval, "a gives up b without a refutation", func() bool { return a.Roster().names() == "a" })
+		time.Sleep(2 * lag.MaxSilence)
+		if a.Roster() != before || len(a.Lost()) > 0 {
+			t.Error("a has given up a member that answers")
+		}
 	})
 }

@@ -451,7 +451,7 @@ func TestSuspension(t *testing.T) {
 		next.SetView(viewOf(next)) // the others believe that the owner has crashed
 		time.Sleep(time.Second)
 		g.take(next, twentyPerDay, "k", 5)
-		owner.suspend()
+		owner.resume()
 		if owner.Store.Owns(digestOf("k").Partition()) {
 			t.Error("the suspended replica still decides")
 		}
@@ -473,7 +473,7 @@ func TestUncertainReplicasDontWakeEachOther(t *testing.T) {
 			m.leaving = true
 			v := viewOf(g.all...)
 			v.Leaving, m.leaving = true, false // the others don't hear of it
-			m.suspend()
+			m.resume()
 			m.SetView(v)
 		}
 		for _, m := range g.all {

@@ -43,13 +43,13 @@ func TestBlankBucketsOverwriteNothing(t *testing.T) {
 		g.exhaust()
 		starved := g.start("c")
 		for range 8 { // each claim raises the version
-			starved.suspend()
+			starved.resume()
 			starved.SetView(viewOf(starved))
 			time.Sleep(2 * moveInterval)
 		}
 		g.spread()
-		g.all[0].suspend()
-		g.all[1].suspend()
+		g.all[0].resume()
+		g.all[1].resume()
 		g.checkExhausted()
 	})
 }

@@ -205,8 +205,8 @@ func newTrial(t *testing.T, w way, d damage) *trial {
 func (x *trial) start(name string) *member {
 	m := x.group.start(name)
 	call := m.Call
-	m.Call = func(ctx context.Context, to replica.Incarnation, kind uint8, batch []byte) ([]byte, error) {
-		answers, err := call(ctx, to, kind, x.damageBatch(batch))
+	m.Call = func(ctx context.Context, to replica.Incarnation, kind uint8, batch []byte, timeout time.Duration) ([]byte, error) {
+		answers, err := call(ctx, to, kind, x.damageBatch(batch), timeout)
 		return x.damageBatch(answers), err
 	}
 	m.Slots = slots.New(slots.Config{Self: m.Self})

@@ -38,10 +38,11 @@ const closeAfter = 3
 type tunnel struct {
 	lacksDatagram bool // since the last gossip stream
 	wanted        int  // datagrams until the member's wish for the tunnel ends
-	received      int  // messages since the last datagram
+	received      int  // messages since datagrams have been missing for maxAge
+	lastDatagram  time.Time
 }
 
-func (t *tunnel) noteDatagram() { *t = tunnel{wanted: max(t.wanted-1, 0)} }
+func (t *tunnel) noteDatagram() { *t = tunnel{wanted: max(t.wanted-1, 0), lastDatagram: time.Now()} }
 
 // warnAfter is the number of tunneled messages without a datagram in between that proves a firewall.
 const warnAfter = 10
@@ -67,7 +68,9 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 		if t == TunnelBothWays {
 			r.tunnel.wanted = closeAfter
 		}
-		r.tunnel.received++
+		if time.Since(r.tunnel.lastDatagram) > maxAge { // in an overload, messages come in bunches
+			r.tunnel.received++
+		}
 		tunneled = r.tunnel.received
 	})
 	if tunneled == warnAfter {

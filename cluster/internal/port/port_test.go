@@ -297,6 +297,7 @@ func TestTunnel(t *testing.T) {
 		}
 		for _, loss := range []float64{0, 1} {
 			s.net.SetLoss(loss)
+			time.Sleep(maxAge)
 			for range 2 * warnAfter {
 				b.send(a)
 				tunnel(TunnelBothWays)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/lag"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -36,7 +37,7 @@ type replicas struct {
 	loss           int      // percent of all calls that fail; the message may arrive later
 	calls          atomic.Int64
 	start          time.Time
-	paused         atomic.Int64 // time that has passed without any timer firing
+	lag            lag.Monitor
 }
 
 // simulate runs a test with n replicas on simulated time. The first replica is the owner.
@@ -55,9 +56,9 @@ func simulate(t *testing.T, n int, test func(*replicas)) {
 				Call: func(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
 					return r.call(self, to, kind, payload)
 				},
-				Now:     r.now,
-				Go:      func(_ string, f func()) { r.Go(f) },
-				Timeout: timeout,
+				Now: r.now,
+				Go:  func(_ string, f func()) { r.Go(f) },
+				Lag: &r.lag, Timeout: timeout,
 			})
 		}
 		for _, table := range r.tables {
@@ -68,7 +69,7 @@ func simulate(t *testing.T, n int, test func(*replicas)) {
 }
 
 func (r *replicas) now() clock.Instant {
-	return clock.Instant(time.Since(r.start)).Add(time.Duration(r.paused.Load()))
+	return clock.Instant(time.Since(r.start))
 }
 
 func (r *replicas) call(from, to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
@@ -408,7 +409,7 @@ func TestAskerThatWasPausedWaitsAgain(t *testing.T) {
 			r.silent.Store(replica.Incarnation(2), true)
 			r.Go(func() {
 				time.Sleep(timeout / 2)
-				r.paused.Store(int64(pause))
+				r.lag.Note(pause)
 				r.silent.Clear()
 			})
 			_, _, release, answered := r.tables[2].Acquire(r.Context(), key1, 1)
