@@ -109,6 +109,7 @@ type Config struct {
 	// is asked too. Give at least three times the longest round trip between two replicas; the log warns if
 	// round trips take more than half of it. With a longer time, gossip waits longer for its probes, and a takeover
 	// takes longer in proportion. Default: 250 ms, which outlasts the pauses of a process with a CPU limit.
+	// While this process is short of CPU, the time grows up to 10 s; see Metrics.SchedulingDelay.
 	RequestTimeout time.Duration
 
 	// MaxMemory bounds the memory of buckets and copies in bytes, at least 1 MiB. A bucket that

@@ -38,7 +38,7 @@ func TestNewcomerNoticesCrashAfterWorkersVanished(t *testing.T) {
 					time.Sleep(crashesAt + joinsAfter)
 					all := append(survivors, start(t, at(net, "10.0.0.5", "e")))
 					time.Sleep(1600*ms - joinsAfter)
-					within(t, 800*ms, "all have given d up", func() bool {
+					within(t, 1100*ms, "all have given d up", func() bool {
 						return !slices.ContainsFunc(all, func(m *Membership) bool { return strings.Contains(m.Roster().names(), "d") })
 					})
 				})
@@ -65,7 +65,7 @@ func TestReportOfAbsence(t *testing.T) {
 		a, b := all[0], all[1]
 		report := func() {
 			a.reportAbsent(all[3].Self().ID, []*Member{a.Roster().ByID(b.Self().ID)})
-			time.Sleep(2 * quietTime)
+			time.Sleep(2*quietTime + 2*b.probeInterval()) // b probes the port
 		}
 		time.Sleep(time.Second)
 		before := b.Roster()
