@@ -69,8 +69,9 @@ func BenchmarkGate(b *testing.B) {
 				if bb.hasGate {
 					_ = g.Wait(b.Context())
 				}
-				spin(bb.handler)
-				done.Add(1)
+				if done.Add(1) <= int64(b.N) {
+					spin(bb.handler)
+				}
 			})
 			all.Wait()
 			b.ReportMetric(float64(b.Elapsed().Milliseconds())/float64(max(turns, 1)), "ms/turn")
