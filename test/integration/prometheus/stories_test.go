@@ -27,6 +27,7 @@ func TestHealthyStoriesFireNothing(t *testing.T) {
 		{name: "rolling restart with snapshots", play: rollingRestart},
 		{name: "autoscaling", play: autoscale},
 		{name: "workers come and go", play: churnWorkers},
+		{name: "two replicas pause", play: pauseTwo},
 		{name: "second cluster", play: secondCluster(2)},
 		{name: "second cluster of one replica", play: secondCluster(1)},
 		{name: "rule is off for five minutes", play: switchOff(5*time.Minute, 12*time.Minute)},
@@ -39,7 +40,6 @@ func TestHarmfulStoriesFire(t *testing.T) {
 		{name: "one replica crashes", play: crash(1), fires: []string{"ShoalMemberLost"}, mayFire: []string{"ShoalTokensForgiven"}},
 		{name: "two replicas crash", play: crash(2), fires: []string{"ShoalMemberLost", "ShoalPartitionsLost"}, mayFire: afterTwoOwners},
 		{name: "loss before the first scrape", play: loseBeforeFirstScrape, fires: []string{"ShoalMemberLost", "ShoalPartitionsLost"}, mayFire: afterTwoOwners},
-		{name: "two replicas pause", play: pauseTwo, fires: []string{"ShoalPartitionsLost"}, mayFire: afterTwoOwners},
 		{name: "split", play: split, fires: []string{"ShoalSplit", "ShoalMemberLost", "ShoalPartitionsLost"}, mayFire: afterTwoOwners},
 		{name: "split from the start", play: startSplit, fires: []string{"ShoalSplit"}},
 		{name: "cut link", play: cutLink, fires: []string{"ShoalMemberUnreachable"}, mayFire: []string{"ShoalCopyLag", "ShoalDegraded"}},
@@ -179,7 +179,7 @@ func loseBeforeFirstScrape(r *recording) {
 	time.Sleep(3 * time.Minute)
 }
 
-// pauseTwo forgets nothing in the end, but the others can't know that while they take over.
+// pauseTwo loses nothing, because the others wait.
 func pauseTwo(r *recording) {
 	paused := r.start(4)[:2]
 	time.Sleep(time.Minute)
@@ -192,7 +192,7 @@ func pauseTwo(r *recording) {
 		replica.Resume()
 	}
 	r.watch(paused...)
-	time.Sleep(13 * time.Minute)
+	time.Sleep(3 * time.Minute)
 }
 
 func split(r *recording) {

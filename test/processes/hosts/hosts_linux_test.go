@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/lag"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/judge"
@@ -52,9 +53,9 @@ func (l *testbed) test(t *testing.T, name string, f func()) {
 const (
 	// calm is the time of load before and after a fault.
 	calm = 1500 * time.Millisecond
-	// deadline is the default of cluster.Config.RequestTimeout, and 100 ms for waits that are too short
-	// for the journal.
-	deadline = 350 * time.Millisecond
+	// deadline finds only hangs, because each stall of the machine lengthens the timeouts for a while.
+	// The simulator checks RequestTimeout itself.
+	deadline = lag.MaxTimeout + 100*time.Millisecond
 )
 
 // play runs a scenario under load, and judges all requests.

@@ -35,7 +35,7 @@ var scenarios = []scenario{
 		}
 	}},
 	{"kill -9 of one", promise.Crash, func(l *testbed) { l.hosts[1].kill() }},
-	// The other replicas take over the partitions. After its return the replica must not decide for them.
+	// The replica stays a member, and its standbys decide meanwhile.
 	{"one stopped for 6 s", promise.SilentOwner, func(l *testbed) {
 		l.hosts[1].signal(syscall.SIGSTOP)
 		time.Sleep(6 * time.Second)
