@@ -179,12 +179,14 @@ func (r *release) printCommands() error {
 	}
 	fmt.Print("dist has the checksums and the SBOMs. To publish:\n\n")
 	fmt.Printf("\tgit tag %s %s^\n", r.version, commit) // the root module is unchanged, so its tag is on the branch
-	tags := []string{r.version}
+	var tags []string
 	for _, dir := range r.modules()[1:] {
 		fmt.Printf("\tgit tag %s %s\n", r.tag(dir), commit)
 		tags = append(tags, r.tag(dir))
 	}
-	fmt.Printf("\tgit push --atomic origin main %s\n", strings.Join(tags, " "))
+	// GitHub starts no workflow for a push of more than three tags.
+	fmt.Printf("\tgit push --atomic origin main %s\n", r.version)
+	fmt.Printf("\tgit push --atomic origin %s\n", strings.Join(tags, " "))
 	return nil
 }
 

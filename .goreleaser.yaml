@@ -1,0 +1,39 @@
+# Builds the sidecar's binaries and image for a tag; see docs/releasing.md.
+version: 2
+project_name: shoal
+dist: dist/sidecar
+
+builds:
+  - dir: cmd/shoal
+    env: [CGO_ENABLED=0]
+    flags: [-trimpath]
+    ldflags: [-s -w]
+    goos: [linux]
+    goarch: [amd64, arm64]
+    mod_timestamp: "{{ .CommitTimestamp }}"
+
+archives:
+  - files: [LICENSE]
+
+dockers:
+  - goarch: amd64
+    dockerfile: deploy/Dockerfile.release
+    image_templates: ["ghcr.io/shoal-dev/shoal:{{ .Version }}-amd64"]
+    build_flag_templates: [--platform=linux/amd64]
+  - goarch: arm64
+    dockerfile: deploy/Dockerfile.release
+    image_templates: ["ghcr.io/shoal-dev/shoal:{{ .Version }}-arm64"]
+    build_flag_templates: [--platform=linux/arm64]
+
+docker_manifests:
+  - name_template: "ghcr.io/shoal-dev/shoal:{{ .Version }}"
+    image_templates:
+      - "ghcr.io/shoal-dev/shoal:{{ .Version }}-amd64"
+      - "ghcr.io/shoal-dev/shoal:{{ .Version }}-arm64"
+
+changelog:
+  disable: true # CHANGELOG.md is written by hand
+
+release:
+  github: {owner: shoal-dev, name: shoal}
+  header: "See the [changelog](https://github.com/shoal-dev/shoal/blob/{{ .Tag }}/CHANGELOG.md)."
