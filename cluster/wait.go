@@ -25,6 +25,9 @@ var (
 // maxWait bounds the time that the waiting requests of a key need together.
 const maxWait = time.Hour
 
+// maxHeadroom bounds the time by which a turn must precede the caller's deadline.
+const maxHeadroom = 250 * time.Millisecond
+
 // pollInterval is the time in which waiting callers notice a change of the rule, and the early end of a block.
 const pollInterval = time.Second
 
@@ -40,7 +43,8 @@ const pollInterval = time.Second
 // Wait returns an error at once if the request can never pass (ErrNever), if the deadline of ctx is too
 // early (context.DeadlineExceeded), or if the turn is more than an hour away (ErrQueueFull). The Decision
 // then says why and for how long the request is denied, except for a turn in the queue of a LeakyBucket. Close ends all waits with ErrClosed. The other
-// errors are those of Take.
+// errors are those of Take. A turn must leave a tenth of the time to the deadline, or 250 ms if that
+// is less.
 //
 // Wait asks again when tokens are back, and promises no order, in three cases: under a SlidingLog, which
 // can't have a debt; for a rule of LowPriority, so that others have their turns first; and until the next
@@ -79,17 +83,24 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 }
 
 // patience returns the longest wait for a turn. It is above 0, which marks a request that can wait.
+//
+// Under overload the queue grows until every new turn is the last that its caller accepts. Without
+// headroom for the messages to the owner, all callers would miss their turns.
 func patience(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return maxWait
 	}
-	return min(maxWait, max(1, time.Until(deadline)))
+	left := time.Until(deadline)
+	return min(maxWait, max(1, left-min(left/10, maxHeadroom)))
 }
 
 func (n *Node) waitToAskAgain(ctx context.Context, retryAfter time.Duration) error {
 	if err := checkWait(ctx, retryAfter); err != nil {
 		return err
+	}
+	if retryAfter > patience(ctx) {
+		return tooLate(retryAfter)
 	}
 	return n.sleep(ctx, min(retryAfter, pollInterval))
 }
@@ -170,9 +181,13 @@ func checkWait(ctx context.Context, wait time.Duration) error {
 	case wait == bucket.Never:
 		return ErrNever
 	case ok && time.Until(deadline) < wait:
-		return fmt.Errorf("cluster: %v to wait: %w", wait, context.DeadlineExceeded)
+		return tooLate(wait)
 	case wait > maxWait:
 		return fmt.Errorf("%w: %v to wait, of at most %v", ErrQueueFull, wait, maxWait)
 	}
 	return ctx.Err()
+}
+
+func tooLate(wait time.Duration) error {
+	return fmt.Errorf("cluster: %v to wait: %w", wait, context.DeadlineExceeded)
 }
