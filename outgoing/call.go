@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -19,6 +20,7 @@ type call struct {
 	tries    int
 	receipt  bucket.Receipt // of the current try, under rule
 	turn     bucket.Receipt // the same under requests
+	probe    *probe         // nil unless the current try is one
 	pauseEnd time.Time      // of the pause that the last try has caused
 }
 
@@ -30,28 +32,19 @@ func newCall(ctx context.Context, l limits, key string, cost int64) (*call, erro
 	if cost < 0 {
 		return nil, fmt.Errorf("outgoing: Cost returned %d; give at least 0", cost)
 	}
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		deadline = time.Now().Add(cmp.Or(l.maxWait, defaultMaxWait))
-	}
+	deadline := time.Now().Add(l.longestWait(ctx))
 	return &call{limits: l, key: key, cost: cost, deadline: deadline}, nil
 }
 
 // start waits until the next try may be sent. The error is a *WaitError. Without an error, the caller
 // must call release when the provider's work has ended; it may do so more than once.
 func (c *call) start(ctx context.Context) (release func(), err error) {
-	waiting, cancel := context.WithDeadline(ctx, c.deadline)
-	defer cancel()
-
 	// The slot comes first. Requests that had their turns before it would go out in a bunch.
-	release = func() {}
-	if c.concurrent != nil {
-		release, _, err = c.limiter.AcquireWait(waiting, c.concurrent, c.key)
-		if err != nil {
-			return nil, &WaitError{Err: err}
-		}
+	release, err = c.waitForSlot(ctx)
+	if err != nil {
+		return nil, &WaitError{Err: err}
 	}
-	if err := c.waitForTurn(waiting); err != nil {
+	if err := c.waitForTurn(ctx); err != nil {
 		release()
 		return nil, err
 	}
@@ -60,21 +53,50 @@ func (c *call) start(ctx context.Context) (release func(), err error) {
 	return release, nil
 }
 
+// waitForSlot leaves a tenth of the time for the turn. Under overload, each slot goes to the call
+// that is about to give up, which would otherwise have no time left to ask for its tokens.
+func (c *call) waitForSlot(ctx context.Context) (release func(), err error) {
+	if c.concurrent == nil {
+		return func() {}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Until(c.deadline)/10*9)
+	defer cancel()
+	release, _, err = c.limiter.AcquireWait(ctx, c.concurrent, c.key)
+	return release, err
+}
+
 // waitForTurn returns when the call has its turn under all rules, outside of any pause.
 func (c *call) waitForTurn(ctx context.Context) error {
-	for {
-		if err := c.sleepThroughPause(ctx); err != nil {
+	waiting, cancel := context.WithDeadline(ctx, c.deadline)
+	defer cancel()
+	for pause := c.pauseLeft(); ; pause = max(c.pauseLeft(), probePoll) {
+		if err := c.sleepThroughPause(waiting, pause); err != nil {
 			return err
 		}
-		if err := c.charge(ctx); err != nil {
+		if err := c.charge(waiting); err != nil {
 			return err
 		}
-		if c.pauseLeft() <= 0 {
+		var ok bool
+		if c.probe, ok = c.clearToSend(ctx); ok {
 			return nil
 		}
-		// Another call was refused during the wait, and its block hasn't reached the owner of the key.
 		c.refund(ctx, c.receipt, c.turn)
 	}
+}
+
+// clearToSend reports whether the call may use its turn. After a pause it must become the probe.
+func (c *call) clearToSend(ctx context.Context) (_ *probe, ok bool) {
+	streak := c.streak(ctx)
+	switch {
+	case ctx.Err() != nil:
+		return nil, false
+	case c.pauseLeft() > 0: // another call was refused, and its block hasn't reached the owner
+		return nil, false
+	case streak == 0:
+		return nil, true
+	}
+	p := c.startProbe(ctx, streak)
+	return p, p != nil
 }
 
 // pauseLeft returns the rest of the pause that this process knows of without asking the Limiter.
@@ -82,8 +104,10 @@ func (c *call) pauseLeft() time.Duration {
 	return max(time.Until(c.pauseEnd), time.Until(c.pauses.end(c.key)))
 }
 
-func (c *call) sleepThroughPause(ctx context.Context) error {
-	left := c.pauseLeft()
+func (c *call) sleepThroughPause(ctx context.Context, left time.Duration) error {
+	if err := ctx.Err(); err != nil {
+		return &WaitError{Err: err}
+	}
 	if left <= 0 {
 		return nil
 	}
@@ -98,20 +122,23 @@ func (c *call) sleepThroughPause(ctx context.Context) error {
 	}
 }
 
-// answer is what a provider has said about a try.
-type answer struct {
-	pause   time.Duration // asked of all requests; or 0
-	refused bool          // the provider hasn't done the work
-}
-
 // finish applies the provider's answer, even if ctx has ended.
 func (c *call) finish(ctx context.Context, a answer) {
-	if a.pause > 0 {
-		c.pause(ctx, min(a.pause, cmp.Or(c.maxPause, defaultMaxPause)))
+	switch {
+	case c.probe != nil:
+		c.finishProbe(ctx, c.probe, a)
+	case a.pause > 0:
+		var counting sync.WaitGroup // another replica may own the streak, and must not delay the block
+		counting.Go(func() { c.extendStreak(ctx, streakStart, 1) })
+		c.pause(ctx, a.pause)
+		counting.Wait()
 	}
-	// Providers count a refused request, but not its tokens. The refund comes after the pause has begun, or the next
-	// caller would spend these tokens at once.
-	if a.refused && c.hasCost {
+	// Refunds come after the pause has begun, or the next caller would spend these tokens at once.
+	switch {
+	case a.outcome == unsent:
+		settlementOf(ctx).forget(c)
+		c.refund(ctx, c.receipt, c.turn)
+	case a.outcome == turnedAway && c.hasCost: // providers count the request, but not its tokens
 		settlementOf(ctx).forget(c)
 		c.refund(ctx, c.receipt)
 	}
@@ -119,7 +146,7 @@ func (c *call) finish(ctx context.Context, a answer) {
 
 // canRetry reports whether another try is allowed and worthwhile after an answer.
 func (c *call) canRetry(ctx context.Context, a answer) bool {
-	if !a.refused || a.pause <= 0 {
+	if a.outcome != turnedAway || a.pause <= 0 {
 		return false
 	}
 	return c.tries < c.maxTries && ctx.Err() == nil && c.pauseEnd.Before(c.deadline)
@@ -127,6 +154,7 @@ func (c *call) canRetry(ctx context.Context, a answer) bool {
 
 // pause stops the requests of all replicas.
 func (c *call) pause(ctx context.Context, d time.Duration) {
+	d = min(d, cmp.Or(c.maxPause, defaultMaxPause))
 	c.pauseEnd = time.Now().Add(d)
 	remove := c.pauses.add(c.key, c.pauseEnd)
 	ctx, cancel := detach(ctx)

@@ -72,17 +72,39 @@ func (a account) want(name string, charged int64) {
 // However a request ends, its slot is free again, and it stays charged if the provider may have worked.
 func TestEndsOfARequest(t *testing.T) {
 	broken := func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF }
+	unreachable := func(*http.Request) (*http.Response, error) {
+		return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+	}
+	hangsUp := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		go func() {
+			_, _ = server.Read(make([]byte, 4096))
+			_ = server.Close()
+		}()
+		return client, nil
+	}}
+	handshakeFails := func(r *http.Request) (*http.Response, error) {
+		r.URL.Scheme = "https"
+		return hangsUp.RoundTrip(r)
+	}
 	for name, tt := range map[string]struct {
 		base    sender
 		change  func(*outgoing.Transport)
 		charged int64
 	}{
-		"a broken connection":   {base: broken, charged: 10},
-		"no body":               {base: answering(fine, http.NoBody), charged: 10},
-		"a refusal":             {base: answering(busy, http.NoBody)},
-		"a refusal and no Cost": {answering(busy, http.NoBody), func(t *outgoing.Transport) { t.Cost = nil }, 1},
-		"no turn":               {change: func(t *outgoing.Transport) { t.Requests = bucket.MustRule("requests", "0/day") }},
-		"no slot":               {change: func(t *outgoing.Transport) { t.Concurrent = bucket.MustRule("none", "0 concurrent") }},
+		"a broken connection":            {base: broken, charged: 10},
+		"connection refused":             {base: unreachable},
+		"connection refused and no Cost": {unreachable, func(t *outgoing.Transport) { t.Cost = nil }, 0},
+		"a failed handshake":             {base: handshakeFails},
+		"a wrong API key":                {base: answering(answer(401), http.NoBody)},
+		"unavailable":                    {base: answering(answer(503), http.NoBody)},
+		"a gateway's timeout":            {base: answering(answer(504), http.NoBody), charged: 10},
+		"a hang-up after the request":    {base: hangsUp.RoundTrip, charged: 10},
+		"no body":                        {base: answering(fine, http.NoBody), charged: 10},
+		"a refusal":                      {base: answering(busy, http.NoBody)},
+		"a refusal and no Cost":          {answering(busy, http.NoBody), func(t *outgoing.Transport) { t.Cost = nil }, 1},
+		"no turn":                        {change: func(t *outgoing.Transport) { t.Requests = bucket.MustRule("requests", "0/day") }},
+		"no slot":                        {change: func(t *outgoing.Transport) { t.Concurrent = bucket.MustRule("none", "0 concurrent") }},
 	} {
 		withAccount(t, func(a account) {
 			transport := a.transport(tt.base)
@@ -152,7 +174,7 @@ func TestPausesWithoutBlocks(t *testing.T) {
 			time.Sleep(time.Duration(3-len(answers)) * time.Second) // so the refusals come in this order
 			return answering(w, http.NoBody)(r)
 		})
-		transport.Limiter, transport.Concurrent = forgetful{a.node}, nil
+		transport.Limiter, transport.Concurrent = forgetful{a.node}, bucket.MustRule("calls", "3 concurrent")
 		transport.Requests = bucket.MustRule("requests", "1 per 5s burst 2")
 		for range 2 {
 			go get(a.Context(), transport)

@@ -12,23 +12,29 @@
 //
 // # Pacing
 //
-// Each request waits for its turn: first come, first served over all replicas. If the turn would come
-// after the request's deadline, the request fails at once with a [WaitError]. A request without a
-// deadline waits for a minute at most; see [Transport.MaxWait]. With Concurrent, it first waits for a slot.
+// Each request waits for its turn: first come, first served over all replicas. It waits for at
+// most half of its time, so that the provider's answer still comes in time under any overload; see
+// [Transport.MaxWait]. If the turn would come later, the request fails at once with a [WaitError].
+// With Concurrent, it first waits for a slot. A request that gets no connection costs nothing.
 //
 // A rule such as "20/second" allows 20 requests at once after a rest, and 40 within the first second.
 // Many providers count strictly. For them add "burst 1".
 //
 // The key is the provider's host, so a rule can serve several providers. Requests that can wait, such
 // as exports, get a Transport of their own, with rule.LowPriority(20) as the Rule: they leave 20 % of
-// the burst to the others, and never stand before them in the queue.
+// the burst to the others. Slots have no priority, and a request holds its slot while it waits for
+// tokens. So give that Transport its own Concurrent, with another name.
 //
 // # Pauses
 //
-// When a response asks for a pause (see [RetryAfter] and [RetryInfo]), its caller gets it at once, and
-// no replica sends another request until the pause ends. Only requests that are already under way still
-// arrive. A pause is a block of the key, so Node.Usage shows it, and Node.Reset of Rule and
-// Requests ends it. A rule that isn't enforced doesn't pause.
+// When a refusal asks for a pause (see [RetryAfter] and [RetryInfo]), its caller gets it at once, and
+// no replica sends another request until the pause ends, by default after a minute at most. Only
+// requests that are already under way still arrive. A pause is a block of the key, so Node.Usage shows
+// it, and Node.Reset of Rule and Requests ends it. A rule that isn't enforced doesn't pause.
+//
+// After a pause, one request goes first. The others follow when the provider has answered it, or has
+// worked on it for 2 seconds. If it is refused too, a short pause doubles each time, up to a minute.
+// The replicas coordinate this under the rules "outgoing pauses" and "outgoing probes".
 //
 // After a crash of its owner, a key has no owner for a second or two. A pause that begins in this time
 // may stop only the Transport that got the response. The others pause after their own refusal.

@@ -3,7 +3,6 @@ package outgoing_test
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"log"
@@ -36,7 +35,7 @@ func ExampleTransport() {
 
 	client := &http.Client{
 		Transport: &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "20/second burst 1")},
-		Timeout:   10 * time.Second, // with the wait for the turn
+		Timeout:   10 * time.Second, // up to half of it is for the queue
 	}
 	began := time.Now()
 	for range 3 {
@@ -54,64 +53,6 @@ func ExampleTransport() {
 	// 200 OK
 	// 200 OK
 	// at least 100 ms: true
-}
-
-// A provider of language models limits tokens, requests and parallel calls. A call is charged an
-// estimate, and then its true cost.
-func ExampleWithSettle() {
-	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprint(w, `{"usage": {"total_tokens": 1800}}`)
-	}))
-	defer provider.Close()
-	ctx := context.Background()
-	node, err := cluster.Start(ctx, cluster.Config{}) // a standalone replica
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close()
-
-	transport := &outgoing.Transport{
-		Limiter:    node,
-		Rule:       bucket.MustRule("model tokens", "90000/minute"),
-		Cost:       func(r *http.Request) int64 { return min(r.ContentLength/4, 8000) + 500 }, // the question, and a usual answer
-		Requests:   bucket.MustRule("model requests", "500/minute burst 5"),
-		Concurrent: bucket.MustRule("model calls", "20 concurrent"),
-	}
-	// An SDK takes the place of this function. Give it &http.Client{Transport: transport}.
-	ask := func(ctx context.Context, question string) (answer completion, err error) {
-		r, err := http.NewRequestWithContext(ctx, "POST", provider.URL, strings.NewReader(question))
-		if err != nil {
-			return answer, err
-		}
-		response, err := (&http.Client{Transport: transport}).Do(r)
-		if err != nil {
-			return answer, err
-		}
-		defer response.Body.Close()
-		err = json.NewDecoder(response.Body).Decode(&answer)
-		return answer, err
-	}
-
-	ctx, settle := outgoing.WithSettle(ctx)
-	answer, err := ask(ctx, "Why do fish swim in shoals?")
-	if err == nil {
-		err = settle(answer.Usage.TotalTokens)
-	}
-	fmt.Println(answer.Usage.TotalTokens, err)
-
-	photo := strings.Repeat("AAAA", 100_000) // 300 KB in base64
-	_, err = ask(ctx, "Which fish is this? "+photo)
-	fmt.Println(err)
-
-	// Output:
-	// 1800 <nil>
-	// <nil>
-}
-
-type completion struct {
-	Usage struct {
-		TotalTokens int64 `json:"total_tokens"`
-	}
 }
 
 // Shopify's GraphQL API refuses with status 200 and an error in the body. A short function adds such

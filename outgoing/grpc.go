@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"regexp"
 	"strconv"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -34,7 +36,9 @@ type Interceptor struct {
 	Limiter bucket.Limiter
 	Rule    *bucket.Rule
 	// Cost returns the tokens that a call takes from Rule. method is the full method,
-	// "/package.Service/Method". request is nil for a stream.
+	// "/package.Service/Method". request is nil for a stream. The tokens come back if the provider
+	// refuses the call, or answers only with UNAUTHENTICATED, PERMISSION_DENIED, UNIMPLEMENTED or
+	// UNAVAILABLE.
 	Cost       func(ctx context.Context, method string, request any) int64
 	Requests   *bucket.Rule
 	Concurrent *bucket.Rule
@@ -68,8 +72,10 @@ func (i *Interceptor) Unary() grpc.UnaryClientInterceptor {
 				return err
 			}
 			var trailer metadata.MD
-			err = invoke(ctx, method, request, reply, conn, append([]grpc.CallOption{grpc.Trailer(&trailer)}, opts...)...)
-			a := i.answer(err, trailer)
+			var provider peer.Peer
+			observed := append([]grpc.CallOption{grpc.Trailer(&trailer), grpc.Peer(&provider)}, opts...)
+			err = invoke(ctx, method, request, reply, conn, observed...)
+			a := i.answer(err, trailer, provider.Addr != nil)
 			c.finish(ctx, a)
 			release()
 			if !c.canRetry(ctx, a) || !i.Idempotent(method) {
@@ -94,7 +100,7 @@ func (i *Interceptor) Stream() grpc.StreamClientInterceptor {
 		}
 		inner, err := open(ctx, desc, conn, method, opts...)
 		if err != nil {
-			c.finish(ctx, i.answer(err, nil))
+			c.finish(ctx, i.answer(err, nil, false))
 			release()
 			return nil, err
 		}
@@ -119,7 +125,7 @@ type stream struct {
 func (s *stream) SendMsg(message any) error {
 	err := s.ClientStream.SendMsg(message)
 	if err != nil && err != io.EOF { // after io.EOF, RecvMsg has the status
-		s.end(answer{})
+		s.end(answer{outcome: lost})
 	}
 	return err
 }
@@ -130,10 +136,12 @@ func (s *stream) RecvMsg(message any) error {
 	case err == nil && !s.hasOneReply:
 		s.hasReplied = true
 	case err == nil, err == io.EOF:
-		s.end(answer{})
+		s.end(answer{outcome: served})
 	default:
-		a := s.interceptor.answer(err, s.Trailer())
-		a.refused = a.refused && !s.hasReplied // work that was done keeps its charge
+		a := s.interceptor.answer(err, s.Trailer(), true)
+		if s.hasReplied { // work that was done keeps its charge
+			a.outcome = served
+		}
 		s.end(a)
 	}
 	return err
@@ -164,22 +172,43 @@ func (i *Interceptor) newCall(ctx context.Context, method string, request any, c
 	}, key, cost)
 }
 
-func (i *Interceptor) answer(err error, trailer metadata.MD) answer {
+func (i *Interceptor) answer(err error, trailer metadata.MD, wasConnected bool) answer {
 	if err == nil {
-		return answer{}
+		return answer{outcome: served}
 	}
 	pauseOf := i.Pause
 	if pauseOf == nil {
 		pauseOf = RetryInfo
 	}
-	pause := pauseOf(err, trailer)
-	return answer{pause: pause, refused: pause > 0}
+	if pause := pauseOf(err, trailer); pause > 0 {
+		return answer{outcome: turnedAway, pause: pause}
+	}
+	return answer{outcome: outcomeOf(status.Code(err), trailer, wasConnected)}
+}
+
+// outcomeOf returns the outcome of a call that has failed without asking for a pause.
+func outcomeOf(code codes.Code, trailer metadata.MD, wasConnected bool) outcome {
+	switch code {
+	case codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented:
+		return turnedAway
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
+		// A broken connection is UNAVAILABLE too. But only the provider sends a response of the form
+		// "Trailers-Only", which has its content type in the trailer.
+		if code == codes.Unavailable && len(trailer.Get("content-type")) > 0 {
+			return turnedAway
+		}
+		if !wasConnected {
+			return unsent
+		}
+		return lost
+	}
+	return served
 }
 
 // RetryInfo returns the time for which a failed call asks to pause, or 0. The status must be
 // RESOURCE_EXHAUSTED or UNAVAILABLE, and the time is in a google.rpc.RetryInfo among its details, or in
-// the trailer grpc-retry-pushback-ms (gRFC A6). The status alone asks for no pause: gRPC also uses
-// RESOURCE_EXHAUSTED for a message that is too large.
+// the trailer grpc-retry-pushback-ms (gRFC A6). RESOURCE_EXHAUSTED without a time counts as a second,
+// unless it is gRPC's own error for a message that is too large.
 func RetryInfo(err error, trailer metadata.MD) time.Duration {
 	s := status.Convert(err)
 	if s.Code() != codes.ResourceExhausted && s.Code() != codes.Unavailable {
@@ -187,13 +216,19 @@ func RetryInfo(err error, trailer metadata.MD) time.Duration {
 	}
 	for _, detail := range s.Details() {
 		if info, ok := detail.(*errdetails.RetryInfo); ok {
-			return max(0, info.GetRetryDelay().AsDuration())
+			return seconds(info.GetRetryDelay().AsDuration().Seconds())
 		}
 	}
 	for _, value := range trailer.Get("grpc-retry-pushback-ms") {
 		if ms, err := strconv.ParseUint(value, 10, 32); err == nil {
-			return time.Duration(ms) * time.Millisecond
+			return seconds(float64(ms) / 1000)
 		}
+	}
+	if s.Code() == codes.ResourceExhausted && !tooLarge.MatchString(s.Message()) {
+		return time.Second
 	}
 	return 0
 }
+
+// tooLarge matches what the gRPC libraries say about an oversized message.
+var tooLarge = regexp.MustCompile(`(?i)message.* (larger than max|too large|exceeds (the )?maximum)`)

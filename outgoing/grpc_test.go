@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -134,11 +135,11 @@ func TestInterceptor(t *testing.T) {
 		times    times // at which the provider gets calls
 	}{
 		"unary":                      {call: unary, received: 1, times: times{0, 0}},
-		"unary, refused twice":       {call: unary, refusals: []error{exhausted, unavailable}, received: 1, times: times{0, 2 * s, 2*s + s/2, 2*s + s/2}},
-		"unary, refused often":       {call: unary, refusals: slices.Repeat([]error{exhausted}, 3), code: codes.ResourceExhausted, times: times{0, 2 * s, 4 * s, 6 * s}},
+		"unary, refused twice":       {call: unary, refusals: []error{exhausted, unavailable}, received: 1, times: times{0, 2 * s, 3 * s, 3 * s}},
+		"unary, refused often":       {call: unary, refusals: slices.Repeat([]error{exhausted}, 3), code: codes.ResourceExhausted, times: times{0, 2 * s, 4 * s, 8 * s}},
 		"unary, not idempotent":      {call: unary, refusals: []error{unavailable}, unsafe: true, code: codes.Unavailable, times: times{0, s / 2}},
 		"unary, pushback":            {call: unary, refusals: []error{errPushback}, received: 1, times: times{0, 3 * s, 3 * s}},
-		"unary, no RetryInfo":        {call: unary, refusals: []error{status.Error(codes.ResourceExhausted, "")}, code: codes.ResourceExhausted, times: times{0, 0}},
+		"unary, no RetryInfo":        {call: unary, refusals: []error{status.Error(codes.ResourceExhausted, "")}, received: 1, times: times{0, s, s}},
 		"unary, another code":        {call: unary, refusals: []error{refusal(codes.Aborted, s)}, code: codes.Aborted, times: times{0, 0}},
 		"unary, deadline":            {call: unary, refusals: []error{exhausted}, timeout: s, code: codes.ResourceExhausted, times: times{0, 2 * s}},
 		"output stream":              {call: output, received: 2, times: times{0, 0}},
@@ -154,8 +155,7 @@ func TestInterceptor(t *testing.T) {
 					Limiter: node, Rule: bucket.MustRule("provider", "10/second"), Concurrent: bucket.MustRule("calls", "1 concurrent"),
 					MaxTries: 3, Idempotent: func(string) bool { return !tt.unsafe },
 				}
-				client, stop := connect(t, provider, limit)
-				defer stop()
+				client, _ := connect(t, provider, limit)
 				ctx := t.Context()
 				if tt.timeout > 0 {
 					within, cancel := context.WithTimeout(ctx, tt.timeout)
@@ -186,8 +186,7 @@ func TestInterceptorErrors(t *testing.T) {
 			Key:  func(_ context.Context, method string) string { return method },
 			Cost: func(context.Context, string, any) int64 { return cost },
 		}
-		client, stop := connect(t, provider, limit)
-		defer stop()
+		client, _ := connect(t, provider, limit)
 		within, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		for _, call := range []func(context.Context, testgrpc.TestServiceClient) (int, error){unary, output, duplex} {
@@ -208,8 +207,61 @@ func TestInterceptorErrors(t *testing.T) {
 	})
 }
 
+// handler is a provider that answers unary calls by a function.
+type handler struct {
+	testgrpc.UnimplementedTestServiceServer
+	serve func(context.Context) error
+}
+
+func (h handler) UnaryCall(ctx context.Context, _ *testgrpc.SimpleRequest) (*testgrpc.SimpleResponse, error) {
+	return &testgrpc.SimpleResponse{Username: "answer"}, h.serve(ctx)
+}
+
+// A failed call stays charged if the provider may have worked, and only a refusal pauses.
+func TestEndsOfACall(t *testing.T) {
+	for name, tt := range map[string]struct {
+		code    codes.Code
+		work    time.Duration
+		isDown  bool
+		opts    []grpc.CallOption
+		charged int64
+	}{
+		"no connection":       {isDown: true},
+		"unavailable":         {code: codes.Unavailable},
+		"a wrong API key":     {code: codes.Unauthenticated},
+		"an internal error":   {code: codes.Internal, charged: 10},
+		"a timeout":           {work: 7 * time.Second, charged: 10},
+		"a crash":             {work: time.Minute, charged: 10},
+		"an oversized answer": {opts: []grpc.CallOption{grpc.MaxCallRecvMsgSize(1)}, charged: 10},
+	} {
+		withAccount(t, func(a account) {
+			client, server := connect(a.T, handler{serve: func(context.Context) error {
+				time.Sleep(tt.work)
+				return status.Error(tt.code, "")
+			}}, &outgoing.Interceptor{
+				Limiter: a.node, Rule: a.tokens, Concurrent: a.slots,
+				Key:  func(context.Context, string) string { return accountKey },
+				Cost: func(context.Context, string, any) int64 { return 10 },
+			})
+			if tt.isDown {
+				server.Stop()
+				synctest.Wait()
+			}
+			time.AfterFunc(10*time.Second, server.Stop)
+			ctx, cancel := context.WithTimeout(a.Context(), time.Second+tt.work/2)
+			defer cancel()
+			_, err := client.UnaryCall(ctx, &testgrpc.SimpleRequest{}, tt.opts...)
+			if err == nil || outgoing.RetryInfo(err, nil) > 0 {
+				a.Errorf("%s: %v; want an error without a pause", name, err)
+			}
+			a.want(name, tt.charged)
+			time.Sleep(tt.work)
+		})
+	}
+}
+
 // connect returns a client of the provider that has the interceptors.
-func connect(t *testing.T, provider *server, limit *outgoing.Interceptor) (client testgrpc.TestServiceClient, stop func()) {
+func connect(t *testing.T, provider testgrpc.TestServiceServer, limit *outgoing.Interceptor) (testgrpc.TestServiceClient, *grpc.Server) {
 	t.Helper()
 	listener, s := bufconn.Listen(1<<16), grpc.NewServer()
 	testgrpc.RegisterTestServiceServer(s, provider)
@@ -222,8 +274,9 @@ func connect(t *testing.T, provider *server, limit *outgoing.Interceptor) (clien
 	if err != nil {
 		t.Fatal(err)
 	}
-	return testgrpc.NewTestServiceClient(conn), func() {
+	t.Cleanup(func() {
 		_ = conn.Close()
 		s.Stop()
-	}
+	})
+	return testgrpc.NewTestServiceClient(conn), s
 }

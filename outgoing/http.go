@@ -13,13 +13,12 @@ import (
 type Transport struct {
 	Limiter bucket.Limiter // a *cluster.Node
 	Rule    *bucket.Rule   // such as bucket.MustRule("provider", "20/second burst 1")
-	// Cost returns the tokens that a request takes from Rule, at least 0. A refused request gets them
-	// back: after a 429, or after a 403, 503 or 529 with a pause.
-	// See also WithSettle. Default: each request takes 1 token, refused or not.
+	// Cost returns the tokens that a request takes from Rule, at least 0. They come back if the
+	// provider refuses the request, or answers with status 401, 402, 403, 413, 503 or 529. See also
+	// WithSettle. Default: each request that reaches the provider takes 1 token, refused or not.
 	Cost func(*http.Request) int64
-	// Requests limits the number of requests, if Rule counts something else. A request waits under one rule after
-	// the other. So while both have a queue, costly requests can make earlier cheap ones fail, and then go out
-	// in a bunch. Set Concurrent too, which keeps those queues short.
+	// Requests limits the number of requests, if Rule counts something else. It requires Concurrent,
+	// which bounds the requests that have their tokens and still wait for their turn.
 	Requests *bucket.Rule
 	// Concurrent limits the requests that run at the same time, with a limit such as "10 concurrent".
 	// A request runs until the body of its response is read or closed, or its context ends.
@@ -30,18 +29,20 @@ type Transport struct {
 	// Key returns the key under which a request is counted and paused, for example the account at
 	// the provider. Default: the host of the URL in lower case, without the port.
 	Key func(*http.Request) string
-	// Pause returns the time for which a response asks all requests to pause, or 0. A function that
+	// Pause returns the time for which a refusal asks all requests to pause, or 0. A function that
 	// reads the body must replace it for the caller. Default: RetryAfter.
 	Pause func(*http.Response) time.Duration
 
-	// MaxWait is the longest wait of a request whose context has no deadline. Default: a minute.
-	// No request waits for a turn that is more than an hour away.
+	// MaxWait is the longest time that a request waits, in all queues together. It also never waits
+	// for more than half of the time to its deadline, or for a turn that is over an hour away.
+	// Default: 3 seconds if its context comes from a handler of net/http or gRPC, whose client may
+	// hang up; otherwise 2 minutes if it has no deadline.
 	MaxWait time.Duration
-	// MaxPause shortens longer pauses. Default: 24 hours.
+	// MaxPause is the time after which one request tests a longer pause. Default: a minute.
 	MaxPause time.Duration
 	// MaxTries is the largest number of times that a request is sent. Default: 1. Leave it so below an
 	// SDK that retries. A request is sent again only if all of this is true:
-	//   - The provider has refused it (status 403, 429, 503 or 529), and has asked for a pause that ends in time.
+	//   - The provider has refused it, and has asked for a pause that ends in time.
 	//   - Its method is idempotent (RFC 9110, section 9.2.2), or it has an Idempotency-Key or X-Idempotency-Key.
 	//   - It has no body, or GetBody is set, as http.NewRequest does for bytes and strings.
 	MaxTries int
@@ -83,10 +84,13 @@ func (t *Transport) try(c *call, r *http.Request) (*http.Response, answer, error
 		closeBody(r)
 		return nil, answer{}, err
 	}
-	response, err := t.base().RoundTrip(r)
+	var trace connectionTrace
+	response, err := t.base().RoundTrip(trace.attach(r))
 	if err != nil {
+		a := answer{outcome: trace.outcome(err)}
+		c.finish(ctx, a)
 		release()
-		return nil, answer{}, err // the provider may have done the work, so the charge stays
+		return nil, a, err
 	}
 	a := t.answer(response)
 	c.finish(ctx, a)
@@ -123,9 +127,20 @@ func (t *Transport) answer(r *http.Response) answer {
 		pauseOf = RetryAfter
 	}
 	pause := pauseOf(r)
-	// Other errors may report an empty quota, too, but the provider may have done their work.
-	refusedWithPause := mayBeRefusal(r) && pause > 0
-	return answer{pause: pause, refused: refusedWithPause || r.StatusCode == http.StatusTooManyRequests}
+	if mayBeRefusal(r) || isRejection(r) {
+		return answer{outcome: turnedAway, pause: pause}
+	}
+	return answer{outcome: served, pause: pause}
+}
+
+// isRejection reports whether a request has failed a check that comes before any work. Status 400
+// isn't sure to mean that: some providers bill a prompt that their content filter rejects.
+func isRejection(r *http.Response) bool {
+	switch r.StatusCode {
+	case http.StatusUnauthorized, http.StatusPaymentRequired, http.StatusRequestEntityTooLarge:
+		return true
+	}
+	return false
 }
 
 // closeBody closes the body of a request that isn't sent, as every RoundTripper must.

@@ -103,10 +103,8 @@ func TestTransport(t *testing.T) {
 		"refused twice":          {answers: []http.Response{busy, busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 4 * s, 4 * s}},
 		"unavailable":            {answers: []http.Response{answer(503, "Retry-After", "1"), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
 		"refused without a time": {answers: []http.Response{answer(429), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
-		"no tokens left":         {answers: []http.Response{answer(200, "RateLimit", `"a";r=0;t=3`), fine}, statuses: []int{200, 200}, times: times{0, 3 * s}},
-		"not found with a pause": {answers: []http.Response{answer(404, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30"), fine},
-			statuses: []int{404, 200}, times: times{0, 30 * s}},
-		"a shorter pause later": {answers: []http.Response{answer(429, "Retry-After", "9"), answer(429, "Retry-After", "1"), fine}, statuses: []int{429, 200}, times: times{0, 9 * s, 10 * s},
+		"no tokens left":         {answers: []http.Response{answer(200, "RateLimit", `"a";r=0;t=3`), fine}, statuses: []int{200, 200}, times: times{0, 0}},
+		"a shorter pause later": {answers: []http.Response{answer(429, "Retry-After", "9"), answer(429, "Retry-After", "1"), fine}, statuses: []int{429, 200}, times: times{0, 9 * s, 11 * s},
 			timeout: 5 * s},
 		"body": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 2 * s},
 			body: func() io.Reader { return bytes.NewReader([]byte("question")) }},
@@ -117,7 +115,7 @@ func TestTransport(t *testing.T) {
 			change: func(t *outgoing.Transport) { t.Rule = bucket.MustRule("provider", "10/second; mode shadow") }},
 		"a lost block": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 2 * s},
 			change: func(t *outgoing.Transport) { t.Limiter = forgetful{t.Limiter} }},
-		"MaxTries": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s, 4 * s, 6 * s},
+		"MaxTries": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s, 4 * s, 8 * s},
 			change: func(t *outgoing.Transport) { t.MaxTries = 2 }},
 		"one try by default": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s},
 			change: func(t *outgoing.Transport) { t.MaxTries = 0 }},
@@ -189,6 +187,7 @@ func TestTransportErrors(t *testing.T) {
 			{&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("running", "2 concurrent")}, nil, "give that rule as Concurrent"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Concurrent: once}, nil, "the field Concurrent is a rate"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Requests: once}, nil, "Rule and Requests have the same name"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Requests: bucket.MustRule("requests", "9/day")}, nil, "Requests needs Concurrent"},
 			{&outgoing.Transport{Limiter: node, Rule: once}, nil, ""},
 			{&outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: not sent: cluster: 1m0s to wait"},
 		} {
@@ -282,12 +281,12 @@ func TestOnlySafeRequestsAreResent(t *testing.T) {
 
 // No caller hangs in a long pause: the first gets the refusal, and the others hear of the pause.
 func TestLongPause(t *testing.T) {
-	for _, pause := range []time.Duration{2 * time.Minute, 50 * time.Minute, 24 * time.Hour} {
+	for _, pause := range []time.Duration{3 * time.Minute, 50 * time.Minute, 24 * time.Hour} {
 		for _, losesBlocks := range []bool{false, true} {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				p := &provider{answers: []http.Response{answer(429, "Retry-After", fmt.Sprint(pause.Seconds())), fine}, began: time.Now()}
 				newClient := func(l bucket.Limiter) *http.Client {
-					return &http.Client{Transport: &outgoing.Transport{Limiter: l, Rule: bucket.MustRule("provider", "10/second"), Base: p, MaxTries: 5}}
+					return &http.Client{Transport: &outgoing.Transport{Limiter: l, Rule: bucket.MustRule("provider", "10/second"), Base: p, MaxTries: 5, MaxPause: bucket.Day}}
 				}
 				first, other := newClient(node), newClient(node)
 				if losesBlocks {
@@ -311,8 +310,8 @@ func TestLongPause(t *testing.T) {
 	}
 }
 
-// modelTransport has a limit of each kind. Its requests have an estimate of 4,000 tokens.
-func modelTransport(node *cluster.Node, base http.RoundTripper) *outgoing.Transport {
+// quotaTransport has a limit of each kind. Its requests have an estimate of 4,000 tokens.
+func quotaTransport(node *cluster.Node, base http.RoundTripper) *outgoing.Transport {
 	return &outgoing.Transport{
 		Limiter: node, Base: base,
 		Rule:       bucket.MustRule("tokens", "100000/day fixed"),
@@ -341,15 +340,15 @@ func TestTokensAndRequests(t *testing.T) {
 		"accepted":              {[]http.Response{fine}, 1500, 1},
 		"refused four times":    {[]http.Response{busy, busy, answer(429), answer(503, "Retry-After", "1"), fine}, 1500, 5},
 		"never accepted":        {[]http.Response{busy, busy}, 0, 2},
-		"accepted with a pause": {[]http.Response{answer(200, "RateLimit", `"a";r=0;t=3`)}, 1500, 1},
+		"accepted, none left":   {[]http.Response{answer(200, "RateLimit", `"a";r=0;t=3`)}, 1500, 1},
 		"failed, then accepted": {[]http.Response{answer(500), fine}, 5500, 2},
-		"failed with a pause":   {[]http.Response{answer(500, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30")}, 1500, 1},
+		"failed, none left":     {[]http.Response{answer(500, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30")}, 1500, 1},
 		"overloaded":            {[]http.Response{answer(529, "Retry-After", "1")}, 0, 1},
 		"no turn as a request":  {slices.Repeat([]http.Response{busy}, 12), 0, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
-				transport := modelTransport(node, &provider{answers: tt.answers})
+				transport := quotaTransport(node, &provider{answers: tt.answers})
 				ctx, cancel := context.WithCancel(t.Context())
 				ctx, settle := outgoing.WithSettle(ctx)
 				for range tt.answers {
@@ -381,7 +380,7 @@ func TestSlotOfARequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				p := &provider{answers: []http.Response{fine}, began: time.Now()}
-				client := &http.Client{Transport: modelTransport(node, p)}
+				client := &http.Client{Transport: quotaTransport(node, p)}
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				r, _ := http.NewRequestWithContext(ctx, "GET", "https://api.example.com", nil)

@@ -11,42 +11,38 @@ import (
 	"time"
 )
 
-// RetryAfter returns the time for which a response asks to pause, or 0. Retry-After comes first, and then
-// RateLimit. Of the others, the longest time counts:
+// RetryAfter returns the time for which a refusal asks to pause, or 0. A refusal has the status 403,
+// 418, 429, 503 or 529. Retry-After comes first, and then RateLimit. Of the others, the longest counts:
 //
-//	Retry-After-Ms: 250                  with status 403, 429, 503 or 529 (OpenAI, Azure)
-//	Retry-After: 2                       the same; also "2.0" (Shopify) or a date (RFC 9110)
-//	RateLimit: "name";r=0;t=2            with any status (draft-ietf-httpapi-ratelimit-headers-11)
-//	RateLimit: remaining=0, reset=2      with any status (version 07 of that draft)
-//	X-RateLimit-Remaining: 0             with any status, and X-RateLimit-Reset in seconds or as
-//	                                     a Unix time (GitHub); also as RateLimit-* or X-Rate-Limit-*;
-//	                                     with status 429, the reset alone is enough
+//	Retry-After-Ms: 250                  OpenAI, Azure
+//	Retry-After: 2                       also "2.0" (Shopify) or a date (RFC 9110); from GitHub with
+//	                                     any status, because its GraphQL API refuses with 200
+//	RateLimit: "name";r=0;t=2            draft-ietf-httpapi-ratelimit-headers-11
+//	RateLimit: remaining=0, reset=2      version 07 of that draft
+//	X-RateLimit-Remaining: 0             with X-RateLimit-Reset in seconds or as a Unix time (GitHub);
+//	                                     also as RateLimit-* or X-Rate-Limit-*; with status 429, the
+//	                                     reset alone is enough
 //	X-RateLimit-Remaining-Requests: 0    with status 429, and X-RateLimit-Reset-Requests such as
 //	                                     "6m0s" (OpenAI); also with "-Tokens"
 //	GitHub's secondary rate limit        a minute
 //	status 429                           a second (Stripe), except for Stripe's lock timeouts
 //
-// A time of 0 or in the past counts as a second. A response that isn't a refusal asks for no pause of a
-// second or less, because providers round up, and may have more tokens after a few milliseconds. A response from a
-// cache, with an Age above 0 or X-From-Cache, asks for no pause, unless its status is 403, 429, 503 or 529.
+// A time of 0 or in the past counts as a second. A success with no tokens remaining asks for no
+// pause: its reset often tells when all tokens are back, and the next one comes much earlier.
 //
 // Only GitHub's refusals have their reason in the body. RetryAfter reads the start of such a body, and
 // replaces r.Body so that the caller still gets all of it. Like any read of a body, that waits until
 // the bytes come or the request's context ends.
 func RetryAfter(r *http.Response) time.Duration {
-	if isFromCache(r) && !mayBeRefusal(r) {
-		return 0
-	}
-	if mayBeRefusal(r) || isFromGitHub(r) { // GitHub's GraphQL API refuses with status 200
+	if mayBeRefusal(r) || isFromGitHub(r) {
 		if d := retryAfterField(r.Header); d > 0 {
 			return d
 		}
 	}
-	switch reset := untilReset(r); {
-	case reset > time.Second:
-		return reset
-	case !mayBeRefusal(r):
+	if !mayBeRefusal(r) {
 		return 0
+	}
+	switch reset := untilReset(r); {
 	case reset > 0:
 		return reset
 	case isSecondaryLimit(r):
@@ -68,17 +64,12 @@ func untilReset(r *http.Response) time.Duration {
 	)
 }
 
-func isFromCache(r *http.Response) bool {
-	age, _ := parseNumber(r.Header.Get("Age"))
-	return age > 0 || r.Header.Get("X-From-Cache") != ""
-}
-
 // statusOverloaded is Anthropic's status for an overloaded service.
 const statusOverloaded = 529
 
 func mayBeRefusal(r *http.Response) bool {
 	switch r.StatusCode {
-	case http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable, statusOverloaded:
+	case http.StatusForbidden, http.StatusTeapot, http.StatusTooManyRequests, http.StatusServiceUnavailable, statusOverloaded:
 		return true
 	}
 	return false
@@ -129,8 +120,7 @@ func until(reset float64, h http.Header) time.Duration {
 	return seconds(reset)
 }
 
-// refillField returns the time until OpenAI's limit on a unit is full, if it is used up, or else 0. The
-// first tokens come back much earlier, so only a refusal justifies this pause.
+// refillField returns the time until OpenAI's limit on a unit is full, if it is used up, or else 0.
 func refillField(r *http.Response, unit string) time.Duration {
 	if r.StatusCode != http.StatusTooManyRequests || r.Header.Get("X-RateLimit-Remaining-"+unit) != "0" {
 		return 0

@@ -38,6 +38,7 @@ func (a *modelAccount) RoundTrip(*http.Request) (*http.Response, error) {
 // call begins a call, which may be refused.
 func (a *modelAccount) call(r *sim.Replica, cost int64, maxWait time.Duration) {
 	t := &outgoing.Transport{Limiter: r, Rule: a.tokens, Requests: a.requests, Base: a, MaxWait: maxWait, Cost: func(*http.Request) int64 { return cost }}
+	t.Concurrent = bucket.MustRule("calls", "1000 concurrent; mode off") // so that all calls compete
 	a.calls.Go(func() { _, _ = t.RoundTrip(httptest.NewRequest("GET", "http://"+modelHost, nil)) })
 }
 

@@ -74,7 +74,7 @@ func TestOutgoingRequests(t *testing.T) {
 		refused bool // by the provider, at least once
 		groups  int  // of replicas that pause together
 	}{
-		{"20/second burst 1", (*sim.Cluster).Leave, 290, false, 1},
+		{"20/second burst 1", (*sim.Cluster).Leave, 240, false, 1},
 		{"100/second", (*sim.Cluster).Leave, 120, true, 1},
 		{"100/second", (*sim.Cluster).Kill, 120, true, 3},
 	} {

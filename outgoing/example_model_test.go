@@ -1,0 +1,87 @@
+package outgoing_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/outgoing"
+)
+
+// modelTransport has the limits of one model. Each model is counted and paused by itself.
+func modelTransport(node *cluster.Node, model string) *outgoing.Transport {
+	return &outgoing.Transport{
+		Limiter:    node,
+		Key:        func(*http.Request) string { return model },
+		Rule:       bucket.MustRule("model tokens", "90000/minute"),
+		Cost:       func(r *http.Request) int64 { return min(r.ContentLength/4, 8000) + 500 }, // the question, and a usual answer
+		Requests:   bucket.MustRule("model requests", "500/minute burst 5"),
+		Concurrent: bucket.MustRule("model calls", "20 concurrent"),
+	}
+}
+
+// backgroundTransport is for jobs, which leave tokens and slots to the users.
+func backgroundTransport(node *cluster.Node, model string) *outgoing.Transport {
+	background := modelTransport(node, model)
+	background.Rule = background.Rule.LowPriority(20)
+	background.Concurrent = bucket.MustRule("background model calls", "5 concurrent")
+	return background
+}
+
+// A provider of language models limits tokens, requests and parallel calls. A call is charged an
+// estimate, and then its true cost.
+func ExampleWithSettle() {
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"usage": {"total_tokens": 1800}}`)
+	}))
+	defer provider.Close()
+	ctx := context.Background()
+	node, err := cluster.Start(ctx, cluster.Config{}) // a standalone replica
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+
+	transport := modelTransport(node, "large")
+	// An SDK takes the place of this function. Give it &http.Client{Transport: transport}.
+	ask := func(ctx context.Context, question string) (answer completion, err error) {
+		r, err := http.NewRequestWithContext(ctx, "POST", provider.URL, strings.NewReader(question))
+		if err != nil {
+			return answer, err
+		}
+		response, err := (&http.Client{Transport: transport}).Do(r)
+		if err != nil {
+			return answer, err
+		}
+		defer response.Body.Close()
+		err = json.NewDecoder(response.Body).Decode(&answer)
+		return answer, err
+	}
+
+	ctx, settle := outgoing.WithSettle(ctx)
+	answer, err := ask(ctx, "Why do fish swim in shoals?")
+	if err == nil {
+		err = settle(answer.Usage.TotalTokens)
+	}
+	fmt.Println(answer.Usage.TotalTokens, err)
+
+	photo := strings.Repeat("AAAA", 100_000) // 300 KB in base64
+	_, err = ask(ctx, "Which fish is this? "+photo)
+	fmt.Println(err)
+
+	// Output:
+	// 1800 <nil>
+	// <nil>
+}
+
+type completion struct {
+	Usage struct {
+		TotalTokens int64 `json:"total_tokens"`
+	}
+}

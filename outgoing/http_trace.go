@@ -1,0 +1,37 @@
+package outgoing
+
+import (
+	"errors"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"sync/atomic"
+)
+
+// connectionTrace notes whether a request has got a connection. Its error doesn't always tell: a
+// timeout looks the same while connecting and while the provider works.
+type connectionTrace struct{ sought, got atomic.Bool }
+
+// attach returns a copy of r that reports to t.
+func (t *connectionTrace) attach(r *http.Request) *http.Request {
+	return r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
+		GetConn: func(string) { t.sought.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { t.got.Store(true) },
+	}))
+}
+
+// outcome returns the outcome of a request that has failed with err.
+func (t *connectionTrace) outcome(err error) outcome {
+	switch {
+	case t.got.Load():
+		return lost
+	case t.sought.Load(), isDialError(err): // not every RoundTripper reports to a trace
+		return unsent
+	}
+	return lost
+}
+
+func isDialError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
+}
