@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/grpclog"
+
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
 // GRPCLogger returns a logger for gRPC that writes to l. Install the logger in main, before any
@@ -31,6 +33,6 @@ func (g grpcLog) Write(line []byte) (int, error) {
 	levels := map[string]slog.Level{"INFO": slog.LevelDebug, "WARNING": slog.LevelInfo, "ERROR": slog.LevelWarn, "FATAL": slog.LevelError}
 	head, text, _ := strings.Cut(string(line), ": ")
 	severity := head[strings.LastIndex(head, " ")+1:]
-	g.log.Log(context.Background(), levels[severity], "grpc: "+strings.TrimSpace(text))
+	g.log.Log(context.Background(), levels[severity], "grpc: "+bounded.Text(strings.TrimSpace(text)))
 	return len(line), nil
 }

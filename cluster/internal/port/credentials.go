@@ -13,6 +13,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
+
+	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
 // The protocols of a connection, as TLS negotiates them (ALPN, RFC 7301).
@@ -77,7 +79,7 @@ func (p *Port) noteRejection(from net.Addr, err error) {
 		return
 	}
 	p.rejected.Add(1)
-	p.config.Log.Warn("rejected a connection; it comes from a replica with another Secret or Cluster, or from another program", "from", from.String(), "error", err)
+	p.config.Log.Warn("rejected a connection; it comes from a replica with another Secret or Cluster, or from another program", "from", from.String(), "error", bounded.Text(err.Error()))
 }
 
 // accept makes the handshake of a server, and checks the hello of the client. gRPC has set a

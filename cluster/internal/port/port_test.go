@@ -2,6 +2,7 @@ package port
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/shoal-dev/shoal/internal/bounded"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
@@ -408,6 +410,23 @@ func TestTimeoutIsNoRejection(t *testing.T) {
 		synctest.Wait()
 		if log := s.log.String(); !strings.Contains(log, "timed out") || strings.Contains(log, "Secret") {
 			s.Errorf("the log is %q", log)
+		}
+	})
+}
+
+// The error of a handshake quotes the protocols that a stranger has offered.
+func TestRejectionsAreShort(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		raw, err := s.open(1, nil).Dial(s.Context(), s.open(2, nil).address.Addr)
+		if err != nil {
+			s.Fatal(err)
+		}
+		defer raw.Close()
+		protocols := slices.Repeat([]string{strings.Repeat("\x01", 250)}, 4)
+		_ = tls.Client(raw, &tls.Config{ServerName: "replica", NextProtos: protocols}).Handshake()
+		synctest.Wait()
+		if n := s.log.Len(); n < bounded.MaxText || n > 2*bounded.MaxText {
+			s.Errorf("%d bytes of log: %.300s", n, &s.log)
 		}
 	})
 }
