@@ -1,6 +1,7 @@
 package envoyrls
 
 import (
+	"cmp"
 	"net/url"
 	"path"
 	"slices"
@@ -22,7 +23,8 @@ func canonical(key, value string) string {
 	case hasWord(key, "host", "authority", "domain"):
 		return middleware.HeaderKey("Host", value)
 	case hasScheme(value):
-		return middleware.HeaderKey("Authorization", value)
+		// The protocol has no answer for a bad request, so all invalid credentials share a bucket.
+		return cmp.Or(middleware.HeaderKey("Authorization", value), "Basic")
 	}
 	return middleware.HeaderKey(key, value)
 }

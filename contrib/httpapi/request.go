@@ -185,7 +185,7 @@ func (o object) authorizationKey() (string, error) {
 	_ = json.Unmarshal(o["authorization"], &value) // another type leaves it empty
 	key := middleware.HeaderKey("Authorization", value)
 	if key == "" {
-		return "", invalid("authorization", "expected the value of the header Authorization")
+		return "", invalid("authorization", "expected the value of the header Authorization, with valid base64 after Basic")
 	}
 	return key, nil
 }

@@ -5,15 +5,12 @@ import (
 	"testing"
 )
 
-// What a lenient server skips makes no new key, wherever it stands.
+// What a lenient server skips makes no new key.
 func TestPaddingOfCredentials(t *testing.T) {
 	spaces := []string{" ", "\t", "\u0085", "\u00a0", "\u2003", "\u3000", "\ufeff", "\x85", "\xa0"}
-	for pattern, paddings := range map[string][]string{
-		"~Bearer~ ~abc~": spaces, "~Token~ ~abc~": spaces, "~abc~": spaces, "~Basic~ ~YT~piYw~==~": spaces,
-		"Basic ~YT~piYw~==~": {"!", ".", "é"},
-	} {
+	for _, pattern := range []string{"~Bearer~ ~abc~", "~Token~ ~abc~", "~abc~", "~Basic~ ~YTpiYw==~"} {
 		want := HeaderKey("Authorization", strings.ReplaceAll(pattern, "~", ""))
-		for _, padding := range paddings {
+		for _, padding := range spaces {
 			value := strings.ReplaceAll(pattern, "~", padding+padding)
 			if got := HeaderKey("Authorization", value); got != want {
 				t.Errorf("%q has the key %q, want %q", value, got, want)
@@ -22,9 +19,9 @@ func TestPaddingOfCredentials(t *testing.T) {
 	}
 }
 
-func TestLenientBase64(t *testing.T) {
-	for _, value := range []string{"Basic YTo-Pj4_", "Basic YTo+Pj4/A", "Basic YTo-Pj4/B="} {
-		if got := HeaderKey("Authorization", value); got != "Basic YTo+Pj4/" {
+func TestInvalidBase64HasNoKey(t *testing.T) {
+	for _, value := range []string{"Basic YTo-Pj4_", "Basic YTo+Pj4/A", "Basic YT=piYw==", "Basic YTpiYw==more", "Basic YT piYw==", "Basic YT!piYw=="} {
+		if got := HeaderKey("Authorization", value); got != "" {
 			t.Errorf("%q has the key %q", value, got)
 		}
 	}

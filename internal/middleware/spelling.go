@@ -9,7 +9,7 @@ import (
 )
 
 // HeaderKey returns the key for the value of a header. It is the same for all spellings that a server takes
-// for one value. The case of name doesn't matter.
+// for one value. The case of name doesn't matter. Basic credentials with invalid base64 have no key.
 func HeaderKey(name, value string) string {
 	is := func(other string) bool { return strings.EqualFold(name, other) }
 	value = strings.TrimSpace(value)
@@ -33,34 +33,19 @@ func credentials(value string) string {
 		return scheme
 	}
 	if strings.EqualFold(scheme, "Basic") {
-		rest = canonicalBase64(rest)
+		return basicCredentials(rest)
 	}
 	return strings.ToUpper(scheme[:1]) + strings.ToLower(scheme[1:]) + " " + rest
 }
 
-// canonicalBase64 encodes the bytes of a text again. Decoders ignore the spare bits of the last character, and that
-// of nginx also ignores everything from the first "=". Those of Python and Node.js skip foreign characters.
-func canonicalBase64(text string) string {
-	unpadded, _, _ := strings.Cut(text, "=")
-	unpadded = strings.Map(standardBase64, unpadded)
-	if len(unpadded)%4 == 1 { // too few bits for a byte
-		unpadded = unpadded[:len(unpadded)-1]
+// basicCredentials encodes a login again, because decoders ignore the spare bits of the last
+// character. It returns "" for invalid base64, which each lenient server reads in its own way.
+func basicCredentials(encoded string) string {
+	login, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
+	if err != nil {
+		return ""
 	}
-	data, _ := base64.RawStdEncoding.DecodeString(unpadded) // the characters and the length are valid
-	return base64.StdEncoding.EncodeToString(data)
-}
-
-// standardBase64 returns a character in the standard alphabet (RFC 4648), or -1 for a foreign one.
-func standardBase64(r rune) rune {
-	switch {
-	case r == '-':
-		return '+'
-	case r == '_':
-		return '/'
-	case strings.ContainsRune("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/", r):
-		return r
-	}
-	return -1
+	return "Basic " + base64.StdEncoding.EncodeToString(login)
 }
 
 // afterBearer returns the text after the scheme Bearer, or "".

@@ -181,7 +181,7 @@ exceptions:
 	spellings("IPv6", address, "2001:db8::/64", "2001:db8:0:1::1", "2001:db8::1", "2001:DB8:0::2", "[2001:db8::3]:443", "2001:db8::4%eth0"),
 	spellings("NAT64", address, "203.0.113.7", "64:ff9b:1::203.0.113.8", "64:ff9b::203.0.113.7", "64:ff9b:1::cb00:7107", "203.0.113.7"),
 	spellings("Basic", authorization, "Basic YTpi", "Basic ytpi", "Basic YTpi", "basic     YTpi", "BASIC\tYTpi "),
-	spellings("base64", authorization, "Basic YTpiYw==", "Basic YTpiZA==", "Basic YTpiYw==", "Basic YTpiYx==", "Basic YTpiYw", "Basic YTpiYw==more"),
+	spellings("base64", authorization, "Basic YTpiYw==", "Basic YTpiZA==", "Basic YTpiYw==", "Basic YTpiYx==", "Basic YTpiYw"),
 	spellings("Bearer", authorization, "eyJh.eyJz", "Bearer eyJh.eyJ0.c2ln", "Bearer eyJh.eyJz.c2ln", "bEARER   eyJh.eyJz.c2ln", "Bearer eyJh.eyJz.b3RoZXI"),
 	spellings("another scheme", authorization, "Token abc", "Token abd", "Token abc", "token   abc", "TOKEN abc"),
 	spellings("the key of a ledger", user, "\x00ledger\x00\x00ledger\x00of a", "a", "\x00ledger\x00of a", "\x00ledger\x00of a"),
