@@ -43,5 +43,5 @@ func Example() {
 	fmt.Print(response.Code, " ", response.Body)
 
 	// Output:
-	// 200 {"allowed":true,"reason":"none","limit":"10 per 1 minute","remaining":9,"retry_after":0,"reset_after":6,"delay":0,"degraded":false,"charged":1}
+	// 200 {"allowed":true,"reason":"none","limit":"10 per 1 minute","remaining":9,"retry_after":0,"reset_after":6,"delay":0,"degraded":false,"free":false,"charged":1}
 }

@@ -119,7 +119,7 @@ func TestSeveralCharges(t *testing.T) {
 func TestFreeRequests(t *testing.T) {
 	simulate(t, func(s *server) {
 		s.expect(s.post("/take", `{"rule": "trial", "key": "a"}`), 200, `"charged":1`)
-		s.expect(s.post("/take", `{"rule": "trial", "key": "a"}`), 200, `"retry_after":0,"reset_after":60,"delay":0,"degraded":false,"charged":0`)
+		s.expect(s.post("/take", `{"rule": "trial", "key": "a"}`), 200, `"retry_after":0,"reset_after":60,"delay":0,"degraded":false,"free":true,"charged":0`)
 	})
 }
 
@@ -128,7 +128,7 @@ func TestSummaryLeavesOutShadowRules(t *testing.T) {
 	simulate(t, func(s *server) {
 		const body = `{"charges": [{"rule": "trial", "key": "a"}, {"rule": "log", "key": "a"}]}`
 		for _, remaining := range []string{"4", "3"} {
-			s.expect(s.post("/take", body), 200, `"remaining":`+remaining+`,"retry_after":0,"reset_after":60,"delay":0,"degraded":false,"charged":1,"charges"`)
+			s.expect(s.post("/take", body), 200, `"remaining":`+remaining+`,"retry_after":0,"reset_after":60,"delay":0,"degraded":false,"free":false,"charged":1,"charges"`)
 		}
 	})
 }

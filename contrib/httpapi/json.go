@@ -21,6 +21,7 @@ type (
 		ResetAfter *float64      `json:"reset_after,omitempty"` // the same
 		Delay      float64       `json:"delay"`
 		Degraded   bool          `json:"degraded"`
+		Free       bool          `json:"free"`
 		Charged    int64         `json:"charged"`
 		Charges    []decision    `json:"charges,omitempty"`
 	}
@@ -140,7 +141,8 @@ func setHeaders(h http.Header, q *middleware.Remote, denial *middleware.Denial) 
 
 func newDecision(d bucket.Decision) decision {
 	answer := decision{Allowed: d.Allowed, Reason: d.Reason, Limit: d.Limit.String(), Delay: seconds(d.Delay), Degraded: d.Degraded}
-	if !d.Receipt.IsFree() {
+	answer.Free = d.Receipt.IsFree()
+	if !answer.Free {
 		answer.Charged = d.Receipt.Tokens()
 	}
 	if d.WouldDeny { // nobody is to wait in the mode shadow

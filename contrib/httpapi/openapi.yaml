@@ -169,7 +169,7 @@ components:
         cost: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, default: 1}
     Decision:
       type: object
-      required: [allowed, reason, limit, retry_after, delay, degraded, charged]
+      required: [allowed, reason, limit, retry_after, delay, degraded, free, charged]
       properties:
         allowed: {type: boolean}
         reason:
@@ -182,7 +182,8 @@ components:
         reset_after: {type: number, description: The time until that limit has all its tokens again. Missing if remaining is.}
         delay: {type: number, description: "Under a leaky bucket, wait for so long before serving the request. Otherwise 0."}
         degraded: {type: boolean, description: Decided without the owner of the key.}
-        charged: {type: integer, format: int64, description: "The tokens that were charged. 0 if the request has passed free of charge, as in the mode off; don't adjust it then."}
+        free: {type: boolean, description: "The request has passed free of charge, as in the mode off. Don't adjust its cost."}
+        charged: {type: integer, format: int64, description: The tokens that were charged.}
         charges:
           type: array
           items: {$ref: "#/components/schemas/Decision"}

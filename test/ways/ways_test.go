@@ -208,13 +208,16 @@ func viaJSON(w *world, r request, serve func()) (answer, error) {
 	}
 	var decision struct {
 		Delay   float64
-		Charges []struct{ Charged int64 }
+		Charges []struct {
+			Free    bool
+			Charged int64
+		}
 	}
 	w.must(json.Unmarshal(response.Body.Bytes(), &decision))
 	time.Sleep(time.Duration(decision.Delay * float64(time.Second)))
 	serve()
 	for i, c := range decision.Charges {
-		if r.costAfterwards > 0 && c.Charged > 0 {
+		if r.costAfterwards > 0 && !c.Free {
 			adjustment := maps.Clone(charges[i])
 			adjustment["cost"] = r.costAfterwards - c.Charged
 			_, adjustErr := answerOf(w.post("/adjust", adjustment))

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,8 +51,12 @@ func (s *service) env() []string {
 }
 
 func startFlask(t *testing.T, env []string) (address string) {
+	return startPython(t, env, snippet(t, "other-languages.md", "python", 0))
+}
+
+func startPython(t *testing.T, env []string, app string) (address string) {
 	dir, address := t.TempDir(), program.FreeAddress(t)
-	write(t, dir, "app.py", snippet(t, "other-languages.md", "python", 0))
+	write(t, dir, "app.py", app)
 	start(t, dir, env, "gunicorn", "--workers", "2", "--bind", address, "app:app")
 	program.AwaitPort(t, address)
 	return address
@@ -154,5 +159,14 @@ func TestLoginAndCostOfFlask(t *testing.T) {
 	must(t, err)
 	if got != "map[200:2 429:3]" || usage.Limits[0].Used != 500 {
 		t.Errorf("reports: %s, %+v", got, usage)
+	}
+}
+
+func TestFlaskSettlesAnEstimateOfZero(t *testing.T) {
+	a := startAPI(t, bucket.MustRule("api", "1000/day"), bucket.MustRule("rows", "300/day fixed"))
+	app := strings.Replace(snippet(t, "other-languages.md", "python", 0), "cost=10", "cost=0", 1)
+	url := "http://" + startPython(t, a.env(), app) + "/report"
+	if got := count(5, func(int) int { return do(t, "GET", url, "") }); got != "map[200:2 429:3]" {
+		t.Errorf("reports: %s", got)
 	}
 }
