@@ -1,6 +1,7 @@
 package httpmw
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +12,9 @@ import (
 // Answers says how responses tell clients about limits. The zero value gives the responses that
 // the package comment describes; each field changes one detail. An Answers may be copied, and is
 // safe for concurrent use.
+//
+// The Answers of a rule inherits its zero fields from those given earlier, for example to [New]. So
+// to switch an inherited field off, call New again. Message or ByAccept replaces an inherited Refused.
 type Answers struct {
 	// Draft is the version of draft-ietf-httpapi-ratelimit-headers. Default: Draft11.
 	Draft Draft
@@ -43,9 +47,30 @@ type Answers struct {
 }
 
 func (a Answers) apply(l *Limits, _ *limit) error {
-	l.answers = a
+	l.answers = a.inherit(l.answers)
 	return a.validate()
 }
+
+// inherit returns a with its zero fields taken from base.
+func (a Answers) inherit(base Answers) Answers {
+	a.Draft = cmp.Or(a.Draft, base.Draft)
+	a.X = cmp.Or(a.X, base.X)
+	a.Expose = a.Expose || base.Expose
+	a.RetryDate = a.RetryDate || base.RetryDate
+	if a.Refused != nil {
+		return a
+	}
+	if !a.shapesBody() {
+		a.Refused = base.Refused
+	}
+	if a.Message == nil {
+		a.Message = base.Message
+	}
+	a.ByAccept = a.ByAccept || base.ByAccept
+	return a
+}
+
+func (a Answers) shapesBody() bool { return a.Message != nil || a.ByAccept }
 
 // SetHeaders sets the same headers as [Limits.Wrap], for a handler that calls Take itself:
 // RateLimit, RateLimit-Policy, and Retry-After for a denial. Fields for decisions under other rules
@@ -64,8 +89,7 @@ func (a *Answers) validate() error {
 	if a.Draft > NoDraft {
 		errs = append(errs, fmt.Errorf("Answers.Draft is %d; choose Draft11, Draft6 or NoDraft", a.Draft))
 	}
-	shapesBody := a.Message != nil || a.ByAccept
-	if a.Refused != nil && shapesBody {
+	if a.Refused != nil && a.shapesBody() {
 		errs = append(errs, errors.New("Answers.Refused would never use Message or ByAccept; leave one or the other out"))
 	}
 	return errors.Join(append(errs, a.X.validate())...)

@@ -250,3 +250,29 @@ func TestNoDraftTellsNoThreshold(t *testing.T) {
 		}
 	}
 }
+
+// The Answers of a rule changes only the fields that it sets.
+func TestAnswersAreInherited(t *testing.T) {
+	message := httpmw.Answers{Message: func(*http.Request, httpmw.Refusal) string { return "by Message" }}
+	refused := httpmw.Answers{Refused: func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
+		http.Error(w, "by Refused", why.Status)
+	}}
+	for i, tt := range []struct {
+		service, rule httpmw.Answers
+		body          string
+	}{
+		{refused, message, "by Message"},
+		{message, refused, "by Refused"},
+		{message, httpmw.Answers{ByAccept: true}, "by Message"},
+		{refused, httpmw.Answers{Expose: true}, "by Refused"},
+	} {
+		tt.service.X, tt.service.Draft = httpmw.XRateLimit(), httpmw.Draft6
+		h := httpmw.New(newNode(t), everybody, tt.service).Rule("api", "1/day", tt.rule).Wrap(silent())
+		send(h, "GET", "/")
+		w := send(h, "GET", "/")
+		hasHeaders := w.Header().Get("X-RateLimit-Limit") == "1" && w.Header().Get("RateLimit-Limit") == "1"
+		if !hasHeaders || !strings.Contains(w.Body.String(), tt.body) {
+			t.Errorf("case %d: %v %s", i, w.Header(), w.Body)
+		}
+	}
+}
