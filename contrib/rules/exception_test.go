@@ -32,6 +32,7 @@ func TestExceptions(t *testing.T) {
 exceptions:
   api:
     acme: quota = 5000/month calendar
+  site:
     10.1.2.3: 7/minute
     10.1.0.0/16: 9/minute; mode shadow
     10.0.0.0/8: mode off
@@ -39,7 +40,10 @@ exceptions:
     ::ffff:12.0.0.0/104: 3/minute
   api@gold:
     acme: 2000/minute
-`+plans))
+`+plans+`
+  site: 100/minute; quota = 1000/month calendar
+  site@trial: 5/minute
+`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,14 +54,14 @@ exceptions:
 		{"api@gold", "acme", "2000/minute; quota = 5000/month calendar"},
 		{"api@trial", "acme", "5/minute"},
 		{"api", "bob", "100/minute" + quota},
-		{"api", "10.9.9.9", "100/minute; mode off" + quota},
-		{"api", "10.1.9.0/24", "9/minute; mode shadow" + quota},
-		{"api", "10.1.2.3", "7/minute; mode shadow" + quota},
-		{"api", "::ffff:10.1.2.3", "7/minute; mode shadow" + quota},
-		{"api", "10.0.0.0/7", "100/minute" + quota},
-		{"api", "12.0.0.1", "3/minute" + quota},
-		{"api", "11.0.0.1", "100/minute" + quota},
-		{"api@trial", "2001:db8:1:2::/64", "5/minute; mode off"},
+		{"site", "10.9.9.9", "100/minute; mode off" + quota},
+		{"site", "10.1.9.0/24", "9/minute; mode shadow" + quota},
+		{"site", "10.1.2.3", "7/minute; mode shadow" + quota},
+		{"site", "::ffff:10.1.2.3", "7/minute; mode shadow" + quota},
+		{"site", "10.0.0.0/7", "100/minute" + quota},
+		{"site", "12.0.0.1", "3/minute" + quota},
+		{"site", "11.0.0.1", "100/minute" + quota},
+		{"site@trial", "2001:db8:1:2::/64", "5/minute; mode off"},
 	} {
 		rule, _ := set.Rule(x.rule)
 		if got := node.InForce(rule, x.key); got.String() != bucket.MustRule(x.rule, x.want).String() {
@@ -97,15 +101,17 @@ func TestUsageStaysWhenAnExceptionComesAndGoes(t *testing.T) {
 
 func TestFaultyExceptions(t *testing.T) {
 	for text, says := range map[string]string{
-		"[api]":                                      "expected exceptions, not a list",
-		"{web: {acme: mode off}}":                    "the file lacks",
-		"{api: mode off}":                            "a key and its change",
-		"{api: {acme: 5/day}}":                       "none of its limits",
-		"{api@trial: {acme: 5/month calendar}}":      "none of its limits",
-		"{api: {acme: policy deny}}":                 "only limits and a mode",
-		"{api: {acme: }}":                            "no value",
-		"{api: {10.1.2.3/8: mode off}}":              "write 10.0.0.0/8",
-		"{api: {acme: mode off, acme: mode shadow}}": "the same name",
+		"[api]":                                                   "expected exceptions, not a list",
+		"{web: {acme: mode off}}":                                 "the file lacks",
+		"{api: mode off}":                                         "a key and its change",
+		"{api: {acme: 5/day}}":                                    "none of its limits",
+		"{api@trial: {acme: 5/month calendar}}":                   "none of its limits",
+		"{api: {acme: policy deny}}":                              "only limits and a mode",
+		"{api: {acme: mode off, 10.0.0.0/8: mode off}}":           "both names and addresses",
+		"{api: {10.0.0.1: mode off}, api@gold: {acme: mode off}}": "both names and addresses",
+		"{api: {acme: }}":                                         "no value",
+		"{api: {10.1.2.3/8: mode off}}":                           "write 10.0.0.0/8",
+		"{api: {acme: mode off, acme: mode shadow}}":              "the same name",
 	} {
 		if _, err := rules.Parse("rules.yaml", []byte(plans+"exceptions: "+text)); err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "rules.yaml:6:") {
 			t.Errorf("%s: %v", text, err)

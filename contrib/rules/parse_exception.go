@@ -17,6 +17,7 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 		return
 	}
 	byName := map[string][]exception.Exception{}
+	byAddress := map[string]bool{} // whether the first exception of a rule or its plans is a network
 	for f := range p.fields(n) {
 		rules := slices.DeleteFunc(slices.Collect(set.All()), func(r *bucket.Rule) bool { return r.Name() != f.name && r.FullName() != f.name })
 		if len(rules) == 0 {
@@ -27,6 +28,12 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 			continue
 		}
 		for key := range p.fields(f.value) {
+			isNetwork := exception.Network(key.name).IsValid()
+			if first, ok := byAddress[rules[0].Name()]; !ok {
+				byAddress[rules[0].Name()] = isNetwork
+			} else if first != isNetwork {
+				p.fault(key.key, f.name, "exceptions for both names and addresses, so a user who is named like an address would get its exception; count addresses under a rule with another name")
+			}
 			if change, ok := p.change(key, f.name, rules); ok {
 				byName[f.name] = append(byName[f.name], exception.Exception{Key: key.name, Change: change})
 			}

@@ -23,9 +23,11 @@
 //	rules:
 //	  api: 100/minute; quota = 1000/month calendar
 //	  api@gold: 1000/minute; quota = 100000/month calendar   # a plan: it shares the usage of api
+//	  signup: 5/hour
 //	exceptions:
 //	  api:
 //	    acme: quota = 5000/month calendar
+//	  signup:
 //	    10.0.0.0/8: mode off
 //
 // An exception changes a rule for one key, as [bucket.ParseChange] describes. The node applies it, so the program needs
@@ -34,11 +36,13 @@
 //
 // The key is the whole key of the limiter, as the admin page shows it. So a hashed credential must be given as its hash,
 // and a key that the middleware has combined of several parts, as with PerRoute or FirstOf, in that form.
+// The middleware logs a warning about an exception that its key function can never match.
 //
 // A network matches the keys that read as an address or a smaller network in it, and the smallest network is strongest.
 // The mode and each limit are resolved separately, so a limit inside a network that is off also needs "mode enforce".
-// So give networks only to rules that count by the address alone: a user who is called "10.0.0.1" would match too. The
-// middleware counts IPv6 clients by their /64, so give at least that.
+// So give networks only to rules that count by the address alone: a user who is called "10.0.0.1" would match too. A
+// rule with exceptions for both names and addresses is a mistake. The middleware counts IPv6 clients
+// by their /64, so give at least that.
 //
 // # Mistakes
 //
