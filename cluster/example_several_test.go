@@ -43,7 +43,7 @@ func Example_sharedQuota() {
 	}
 	defer node.Close()
 	api := bucket.MustRule("api", "quota = 1000/day fixed")
-	imports := bucket.MustRule("api", "quota = 1000/day fixed; import = 5/hour")
+	imports := bucket.MustRule("api@import", "quota = 1000/day fixed; import = 5/hour")
 
 	for range 8 {
 		if _, err := node.Take(ctx, imports, "alice", 1); err != nil {

@@ -108,8 +108,10 @@ func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
 
 // CostByHandler charges the true cost that the handler sets with [SetCost], for example the tokens of a
 // language model, or the rows of a query. As with [CostAfter], the call is charged in advance, and the
-// true cost replaces this charge when the handler has returned. Without a call of SetCost the first
-// charge stays.
+// true cost replaces this charge when the handler has returned.
+//
+// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [LookFirst]. Give
+// one, because a client may hang up before the cost is known. A cost of 0 after that is ignored.
 func CostByHandler() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.CostByHandler = true

@@ -102,7 +102,10 @@ func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 
 // CostByHandler charges the true cost that the handler sets with [SetCost], for example the tokens of a
 // language model, or the rows of a query. As with [CostAfter], the request is charged in advance, and
-// the true cost replaces this charge. Without a call of SetCost the first charge stays.
+// the true cost replaces this charge.
+//
+// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [LookFirst]. Give
+// one, because a client may hang up before the cost is known. A cost of 0 after that is ignored.
 //
 // If the handler sets the cost before the response begins, the header fields show the final state. A
 // cost that is set later, for example at the end of a stream, is charged when the handler returns.

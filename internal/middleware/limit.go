@@ -96,6 +96,9 @@ func (c *Limit[R]) ByResponse() bool {
 	return c.byStatus() || c.CostByHandler
 }
 
+// hasEstimate reports whether the service has chosen a cost for requests whose true cost stays unknown.
+func (c *Limit[R]) hasEstimate() bool { return c.CostBy != nil || c.HasCost && c.Cost > 0 }
+
 // byStatus reports whether the true cost depends on the status of the response.
 func (c *Limit[R]) byStatus() bool { return c.CostAfter != nil || c.Statuses != nil }
 

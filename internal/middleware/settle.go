@@ -158,6 +158,11 @@ func SetCost[R any](ctx context.Context, tokens int64) {
 	if q == nil { // without limits, for example in the test of a handler
 		return
 	}
+	if tokens == 0 && q.Ended() != nil {
+		// A client reads a stream, and hangs up before its last message, which has the usage. The
+		// handler passes on the zero that it has.
+		return
+	}
 	isUsed := false
 	for o := q; o != nil; o = o.outer {
 		o.cost.Store(&tokens)
@@ -181,7 +186,15 @@ func (q *Request[R]) SettleCost() {
 		}
 		if cost != nil {
 			calls = q.appendSettlement(calls, p, *cost)
-		} else if p.Limit.LookFirst && !q.deniedInside.Load() {
+			continue
+		}
+		if q.deniedInside.Load() {
+			continue
+		}
+		if !p.Limit.hasEstimate() {
+			q.service.Report(q, "a handler has set no cost, and its limit has no estimate, so a client can avoid the cost by hanging up; add Cost or CostBy", p.Rule.Name())
+		}
+		if p.Limit.LookFirst {
 			calls = q.appendSettlement(calls, p, p.tokens)
 		}
 	}
