@@ -62,6 +62,7 @@ type AddressConfig = httpmw.AddressConfig
 type Address struct {
 	finder *clientaddr.Finder
 	key    middleware.Key[*Call]
+	check  middleware.ProxyCheck
 }
 
 // NewAddress returns an Address. The error names every invalid field of cfg.
@@ -74,8 +75,22 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 		return nil, fmt.Errorf("grpcmw: AddressConfig: %w", err)
 	}
 	a := &Address{finder: finder}
-	a.key = middleware.Address(finder, a.Of)
+	a.key = middleware.Address(finder, a.client)
 	return a, nil
+}
+
+// client is Of for the key function. It warns if the clients of a proxy seem to share its bucket.
+func (a *Address) client(c *Call) (netip.Addr, error) {
+	client, err := a.Of(c)
+	if err != nil {
+		return client, err
+	}
+	p, _ := peer.FromContext(c)
+	header := a.finder.Header()
+	if warning := a.check.Warning(a.finder, p.Addr.String(), metadata.ValueFromIncomingContext(c, header)); warning != "" {
+		middleware.LogOf[*Call](c).Warn("grpcmw: "+warning, "proxy", p.Addr, "header", header)
+	}
+	return client, nil
 }
 
 // Key returns the client's address, or its prefix if not all bits count.

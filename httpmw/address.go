@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"sync/atomic"
 
 	"github.com/shoal-dev/shoal/internal/middleware"
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
@@ -104,8 +103,7 @@ type Address struct {
 	finder *clientaddr.Finder
 	key    middleware.Key[*http.Request]
 	header string // in canonical form
-
-	isProxyReported atomic.Bool
+	check  middleware.ProxyCheck
 }
 
 // NewAddress returns an Address. The error names every invalid field of cfg.
@@ -122,20 +120,13 @@ func NewAddress(cfg AddressConfig) (*Address, error) {
 	return a, nil
 }
 
-// client is Of for the key function. It warns once if the client looks like a proxy that isn't trusted.
-// Only private addresses count, so a client on the internet can't cause the warning by a forged header.
+// client is Of for the key function. It warns if the clients of a proxy seem to share its bucket.
 func (a *Address) client(r *http.Request) (netip.Addr, error) {
-	client, err := a.Of(r)
-	mayBeProxy := client.IsPrivate() || client.IsLoopback()
-	if !mayBeProxy || len(r.Header[a.header]) == 0 || a.isProxyReported.Load() {
-		return client, err
+	if warning := a.check.Warning(a.finder, r.RemoteAddr, r.Header[a.header]); warning != "" {
+		proxy, _ := clientaddr.Parse(r.RemoteAddr)
+		middleware.LogOf[*http.Request](r.Context()).Warn("httpmw: "+warning, "proxy", proxy, "header", a.header)
 	}
-	peer, _ := clientaddr.Parse(r.RemoteAddr)
-	if !a.finder.Trusts(peer) && a.isProxyReported.CompareAndSwap(false, true) {
-		middleware.LogOf[*http.Request](r.Context()).Warn("httpmw: a request comes through a proxy that isn't trusted, so all its clients share one bucket; give its network to ClientIP, or use TrustHops",
-			"proxy", peer, "header", a.header)
-	}
-	return client, err
+	return a.Of(r)
 }
 
 // Key returns the client's address, or its prefix if not all bits count. A request without an address, for

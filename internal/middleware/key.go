@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -67,7 +68,8 @@ func All[R any](keys ...Key[R]) Key[R] {
 	}
 	source, ofRequest, ofValues := combined("all", keys)
 	source.Key = joined(ofValues)
-	return Key[R]{Of: joined(ofRequest), Source: source}
+	canMake := func(key string) bool { return strings.Contains(key, "|") || isDigest(key) }
+	return Key[R]{Of: joined(ofRequest), Source: source, canMake: canMake}
 }
 
 func joined[R any](keys []func(R) (string, error)) func(R) (string, error) {
@@ -94,7 +96,7 @@ func FirstOf[R any](keys ...Key[R]) Key[R] {
 		_, isAmbiguous := errors.AsType[ambiguousError](err)
 		return !isAmbiguous && !errors.Is(err, ErrExempt)
 	}
-	return Key[R]{Of: first(ofRequest, mayGoOn), Source: source}
+	return Key[R]{Of: first(ofRequest, mayGoOn), Source: source, canMake: placed.MatchString}
 }
 
 // first returns a function for the first key. mayGoOn says whether it tries the next one after an error.
@@ -115,14 +117,19 @@ func first[R any](keys []func(R) (string, error), mayGoOn func(error) bool) func
 
 // Hashed replaces keys by their digests.
 func Hashed[R any](key Key[R]) Key[R] {
-	return Map("hashed", key, func(text string) string { return digest(text) })
+	hashed := Map("hashed", key, func(text string) string { return digest(text) })
+	hashed.canMake = isDigest
+	return hashed
 }
 
 // IgnoreCase makes one key of all spellings that differ only in case, or in white space at the ends.
 func IgnoreCase[R any](key Key[R]) Key[R] {
-	return Map("ignore case", key, func(text string) string {
+	fold := func(text string) string {
 		return strings.ToLower(strings.ToUpper(strings.TrimSpace(text))) // upper case first, for letters such as ſ and ı
-	})
+	}
+	folded := Map("ignore case", key, fold)
+	folded.canMake = func(key string) bool { return fold(key) == key }
+	return folded
 }
 
 // Map applies f to the keys of a function. name describes f.
@@ -178,6 +185,9 @@ func joinKeys(parts []string) string {
 	return string(b)
 }
 
+// placed matches the results of placedKey, and no usual IPv6 address.
+var placed = regexp.MustCompile(`^\d\d?[:#]`)
+
 // placedKey returns the key of FirstOf for a key of the function at place i.
 func placedKey(i int, text string) string {
 	n := strconv.Itoa(i)
@@ -202,7 +212,13 @@ func digest(texts ...string) string {
 			s = s[n:]
 		}
 	}
-	return hex.EncodeToString(h.Sum(block[:0])[:16])
+	return hex.EncodeToString(h.Sum(block[:0])[:digestSize])
+}
+
+const digestSize = 16 // in bytes
+
+func isDigest(key string) bool {
+	return len(key) == hex.EncodedLen(digestSize) && strings.Trim(key, "0123456789abcdef") == ""
 }
 
 // MustKeys describes keys, and panics if there is none, or if the description of one is zero. function is

@@ -211,6 +211,7 @@ func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
 			q.service.Report(q, "a chosen rule doesn't fit the options of its limit", p.Rule.Name(), "error", errors.Join(errs...))
 		}
 	}
+	q.checkExceptions(p.Rule, &limit.Key)
 	err := p.fill(r)
 	switch {
 	case err == nil:

@@ -30,6 +30,8 @@ type Service struct {
 	queues  queues
 	denials recentDenials
 
+	checkedExceptions sync.Map // by ruleUse; only rules from files have exceptions
+
 	mu       sync.Mutex // guards the fields below
 	rules    map[string]*bucket.Rule
 	reported map[mistake]bool

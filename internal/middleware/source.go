@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
@@ -18,6 +19,9 @@ import (
 type Key[R any] struct {
 	Of     func(R) (string, error)
 	Source catalog.Source
+
+	// canMake reports whether the key of an exception can match a result of Of. nil means any key can.
+	canMake func(key string) bool
 }
 
 // Func returns the Key for a function of the service, or the zero Key for nil. The function is described
@@ -160,7 +164,14 @@ func Address[R any](finder *clientaddr.Finder, client func(R) (netip.Addr, error
 		}
 		return key, nil
 	}
-	return Key[R]{Source: source, Of: func(r R) (string, error) {
+	canMake := func(key string) bool {
+		network := exception.Network(key)
+		if network.Addr().Is4() {
+			return network.Bits() <= v4
+		}
+		return network.IsValid() && network.Bits() <= v6
+	}
+	return Key[R]{Source: source, canMake: canMake, Of: func(r R) (string, error) {
 		address, err := client(r)
 		if err != nil {
 			return "", err

@@ -82,8 +82,7 @@ func (f *Finder) validate() error {
 	if f.cfg.TrustedHops > 0 && len(f.cfg.TrustedProxies) > 0 {
 		errs = append(errs, errors.New("TrustedHops and TrustedProxies; leave one out, since the hops are trusted whatever their addresses are"))
 	}
-	trustsProxies := len(f.cfg.TrustedProxies) > 0 || f.cfg.TrustedHops != 0 || f.cfg.TrustUnix
-	if f.cfg.Header != "" && !trustsProxies {
+	if f.cfg.Header != "" && !f.TrustsAny() {
 		errs = append(errs, fmt.Errorf("Header %q is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or leave Header out", f.cfg.Header))
 	}
 	if f.cfg.PrefixV4 < 1 || f.cfg.PrefixV4 > 32 {
@@ -137,6 +136,14 @@ func (f *Finder) behind(peer netip.Addr, lines []string) netip.Addr {
 		}
 	}
 	return peer
+}
+
+// HasAddress reports whether the nearest proxy has written an address into the lines of the header.
+func (f *Finder) HasAddress(lines []string) bool { return f.behind(netip.Addr{}, lines).IsValid() }
+
+// TrustsAny reports whether Client reads the header on any connection.
+func (f *Finder) TrustsAny() bool {
+	return len(f.cfg.TrustedProxies) > 0 || f.cfg.TrustedHops != 0 || f.cfg.TrustUnix
 }
 
 // Trusts reports whether Client reads the header on a connection from peer.

@@ -1,0 +1,46 @@
+package middleware
+
+import (
+	"net/netip"
+	"sync/atomic"
+
+	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
+)
+
+// Warnings about clients that are counted under the address of their proxy.
+const (
+	untrustedProxy = "a request comes through a proxy that isn't trusted, so all its clients share one bucket; give its network to ClientIP, or use TrustHops"
+	missingHeader  = "no request has had an address in the trusted header yet, so all clients of the proxy share one bucket; check the header's name, and that the proxy sets it"
+)
+
+// ProxyCheck notices settings for proxies that don't fit the requests. The zero value is ready, and
+// safe for concurrent use.
+type ProxyCheck struct {
+	isTrustReported atomic.Bool
+	isHeaderChecked atomic.Bool
+}
+
+// Warning returns a warning about a request from peer, or "". It returns each warning once.
+func (c *ProxyCheck) Warning(finder *clientaddr.Finder, peer string, header []string) string {
+	if len(header) == 0 && !finder.TrustsAny() {
+		return ""
+	}
+	proxy, _ := clientaddr.Parse(peer)
+	if !finder.Trusts(proxy) {
+		if len(header) > 0 && isInternal(proxy) && isFirst(&c.isTrustReported) {
+			return untrustedProxy
+		}
+		return ""
+	}
+	// Once the header has come, a request without it is probably a health check.
+	if isFirst(&c.isHeaderChecked) && !finder.HasAddress(header) {
+		return missingHeader
+	}
+	return ""
+}
+
+// isInternal keeps a client on the internet from causing a warning by a forged header.
+func isInternal(a netip.Addr) bool { return a.IsPrivate() || a.IsLoopback() }
+
+// isFirst sets done, and reports whether it was unset. Later calls only read, which is cheaper.
+func isFirst(done *atomic.Bool) bool { return !done.Load() && !done.Swap(true) }
