@@ -13,8 +13,8 @@ import (
 // the package comment describes; each field changes one detail. An Answers may be copied, and is
 // safe for concurrent use.
 //
-// The Answers of a rule inherits its zero fields from those given earlier, for example to [New]. So
-// to switch an inherited field off, call New again. Message or ByAccept replaces an inherited Refused.
+// The Answers of a rule inherits its zero fields from those given earlier, for example to [New]. But
+// NoDraft inherits no X, so that a rule can hide its limit, and Message or ByAccept replaces Refused.
 type Answers struct {
 	// Draft is the version of draft-ietf-httpapi-ratelimit-headers. Default: Draft11.
 	Draft Draft
@@ -53,8 +53,10 @@ func (a Answers) apply(l *Limits, _ *limit) error {
 
 // inherit returns a with its zero fields taken from base.
 func (a Answers) inherit(base Answers) Answers {
+	if a.Draft != NoDraft {
+		a.X = cmp.Or(a.X, base.X)
+	}
 	a.Draft = cmp.Or(a.Draft, base.Draft)
-	a.X = cmp.Or(a.X, base.X)
 	a.Expose = a.Expose || base.Expose
 	a.RetryDate = a.RetryDate || base.RetryDate
 	if a.Refused != nil {
