@@ -221,7 +221,7 @@ func TestLoginsInConnect(t *testing.T) {
 				isUnaryConnect := strings.HasPrefix(protocol, "Connect") && method == "Unary"
 				limits, _ := loginLimit(t)
 				checkLogins(t, protocol == "gRPC" || isUnaryConnect, logIn(t, limits))
-				checkLogins(t, true, logIn(t, httpmw.New(newNode(t), httpmw.ClientIP()).Rule("login", "5/hour", httpmw.CostByHandler())))
+				checkLogins(t, true, logIn(t, httpmw.New(newNode(t), httpmw.ClientIP()).Rule("login", "5/hour", httpmw.CostByHandler(), httpmw.Cost(1))))
 			})
 		}
 	}
