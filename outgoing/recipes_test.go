@@ -151,6 +151,7 @@ func (c *callers) offer(perSecond float64, d time.Duration) (answers float64) {
 
 // Under any overload, the answers that come in time reach 90 % of what the limit permits.
 func TestRecipesUnderOverload(t *testing.T) {
+	sim.Long(t)
 	const quick = 300 * time.Millisecond
 	for name, tt := range map[string]struct {
 		recipe    recipe
@@ -239,6 +240,7 @@ func TestOverloadWithMixedCosts(t *testing.T) {
 
 // A provider that refuses for 5 minutes gets few requests, and calls go on a minute later at most.
 func TestRecipesBackOff(t *testing.T) {
+	sim.Long(t)
 	for name, tt := range map[string]struct {
 		recipe  recipe
 		refusal http.Response
