@@ -112,7 +112,7 @@ func billsAt(s *sim.Cluster, owner *sim.Replica) (bills []*bill) {
 				s.Error(err)
 			}
 			b.add(all[0], 0)
-			if all[0].Degraded { // the owner may have made the charge, and a standby only the last look
+			if all[0].Degraded { // that describes the refund, so the charge may be a lost one
 				b.least.Add(-10)
 			}
 		},

@@ -18,6 +18,7 @@ func (p *partition) check() error {
 		{"a former owner doesn't decide by its buckets", p.freshness != current || !isOwner && !p.isSending()},
 		{"an owner has a position, and all its buckets", !isOwner || !p.isBlank() && !p.incomplete},
 		{"an owner has charged its own notes", !isOwner || p.notes.IsEmpty()},
+		{"an owner has merged its siblings", !isOwner || len(p.siblings) == 0},
 		{"an owner waits for no confirmation", !isOwner || p.retention == released},
 		{"only an owner has a standby", isOwner || p.standby == standby{}},
 		{"only an owner has a successor", isOwner || p.room.successor == 0},

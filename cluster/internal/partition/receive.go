@@ -73,11 +73,11 @@ func (p *partition) receive(m *Message) (answer Message) {
 func (p *partition) isDueAfter(received handoff.Kind) bool {
 	switch received {
 	case copyBuckets, dropCopy, sendAgain, noRoom, otherOwner, sendReports:
-		return len(p.siblings) > 0 || p.room.successor != 0 || p.view.Leaving
+		return len(p.siblings) > 0 || p.view.Leaving
 	case handoff.Query: // it changes nothing, and uncertain replicas must not keep waking each other
 		return false
 	case reportsCharged, notOwner: // the next question has its time
-		return p.room.successor != 0
+		return false
 	}
 	return true // the partition moves
 }

@@ -37,11 +37,6 @@ type View struct {
 // HasDeparted reports whether a replica was a member in an earlier view only.
 func (v *View) HasDeparted(i Incarnation) bool { return v.Departed[i] }
 
-// IsLeaving reports whether a replica is a member that is known to leave.
-func (v *View) IsLeaving(i Incarnation) bool {
-	return slices.Contains(v.Members, i) && !slices.Contains(v.Staying, i)
-}
-
 // InSameZone reports whether a member may fail together with Self.
 func (v *View) InSameZone(m Incarnation) bool {
 	zone := v.Zones[v.Self]
