@@ -108,7 +108,7 @@ func TestMerge(t *testing.T) {
 				ask(t, sides[i], store.Request{Rule: rule, Digest: digest("alice"), Op: store.Settle, Tokens: n}, 0)
 			}
 			partition := digest("alice").Partition()
-			if err := sides[0].Merge(partition, sides[1].AppendCopy(nil, partition, 0), false, 0, 0); err != nil {
+			if err := sides[0].Merge(partition, sides[1].AppendCopy(nil, partition, 0), store.NoneOutdated, 0, 0); err != nil {
 				t.Fatal(err)
 			}
 			want := max(0, 10-max(charged[0], charged[1]))
@@ -175,7 +175,7 @@ func TestMalformedCopiesChangeNothing(t *testing.T) {
 			if err := s.Replace(0, bad, whole, 3); err == nil {
 				t.Errorf("%s: no error", name)
 			}
-			if err := s.Merge(0, bad, false, 3, 3); err == nil {
+			if err := s.Merge(0, bad, store.NoneOutdated, 3, 3); err == nil {
 				t.Errorf("%s: no error of Merge", name)
 			}
 			if !bytes.Equal(s.AppendCopy(nil, 0, 3), good) && s.Stats().Buckets != len(rule.Parts) {
@@ -206,7 +206,7 @@ func TestUnreadableBucketsAreSkipped(t *testing.T) {
 		"an empty log":          {slices.Concat(log[:len(log)-9], []byte{0}), 0},
 	} {
 		replaced, merged := newStore(0), newStore(0)
-		for s, err := range map[*store.Store]error{replaced: replaced.Replace(0, tt.copy, true, 3), merged: merged.Merge(0, tt.copy, false, 3, 3)} {
+		for s, err := range map[*store.Store]error{replaced: replaced.Replace(0, tt.copy, true, 3), merged: merged.Merge(0, tt.copy, store.NoneOutdated, 3, 3)} {
 			if skipped, others := unreadable.Split(err); skipped.Count != 1 || others != nil || s.Stats().Buckets != tt.readable {
 				t.Errorf("%s: %d buckets, want %d; error %v", name, s.Stats().Buckets, tt.readable, err)
 			}
@@ -234,7 +234,7 @@ func FuzzReplace(f *testing.F) {
 		ask(t, s, store.Request{Rule: rule, Digest: d, Tokens: 1}, now)
 		receive := func() error { return s.Replace(0, b, false, clock.Instant(now)) }
 		if merge {
-			receive = func() error { return s.Merge(0, b, false, clock.Instant(now), clock.Instant(now)) }
+			receive = func() error { return s.Merge(0, b, store.NoneOutdated, clock.Instant(now), clock.Instant(now)) }
 		}
 		_ = receive() // the readable buckets arrive in any case
 		for range 3 {

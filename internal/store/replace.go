@@ -31,18 +31,31 @@ func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instan
 	})
 }
 
+// Outdated names the side of a merge whose restored buckets don't count, because the other side has
+// their descendants. A bucket is restored if an earlier merge has brought it, and no owner has
+// changed it since.
+type Outdated uint8
+
+// The sides of a merge.
+const (
+	NoneOutdated Outdated = iota
+	OursOutdated
+	TheirsOutdated
+)
+
 // Merge unites the buckets of a partition with a copy from which they don't descend, such as that of a
 // second owner or of a snapshot. The larger consumption stays. The copy was made at the time made.
 //
-// supersedes says that the copy descends from all copies merged so far. Then their buckets are removed
-// first, unless an owner has changed them. Changes doesn't report merged buckets. The errors are those
-// of Replace.
-func (s *Store) Merge(partition int, copy []byte, supersedes bool, made, now clock.Instant) error {
+// Changes doesn't report merged buckets. The errors are those of Replace.
+func (s *Store) Merge(partition int, copy []byte, outdated Outdated, made, now clock.Instant) error {
 	return s.receive(partition, copy, made, func(sh *shard, records []record) {
-		if supersedes {
+		if outdated == OursOutdated {
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.spec&restoredFlag != 0 && e.id.Partition() == partition })
 		}
 		for i := range records {
+			if outdated == TheirsOutdated && records[i].flag&restoredFlag != 0 {
+				continue
+			}
 			records[i].flag |= restoredFlag
 			s.merge(sh, &records[i], s.Time(now))
 		}

@@ -94,7 +94,7 @@ func TestFloodStaysInItsRule(t *testing.T) {
 			large := newStore(0)
 			send(large, store.Request{Rule: daily, Tokens: 10}, 50_000)
 			for partition := range partitions {
-				_ = s.Merge(partition, large.AppendCopy(nil, partition, 0), false, 0, 0) // most lack room
+				_ = s.Merge(partition, large.AppendCopy(nil, partition, 0), store.NoneOutdated, 0, 0) // most lack room
 			}
 		},
 	} {
@@ -165,7 +165,7 @@ func TestNoRoomIsReported(t *testing.T) {
 	all := large.AppendCopy(nil, 0, 0)
 	for name, receive := range map[string]func(*store.Store) error{
 		"Replace": func(s *store.Store) error { return s.Replace(0, all, true, 0) },
-		"Merge":   func(s *store.Store) error { return s.Merge(0, all, false, 0, 0) },
+		"Merge":   func(s *store.Store) error { return s.Merge(0, all, store.NoneOutdated, 0, 0) },
 	} {
 		small := newStore(4 << 10)
 		err := receive(small)

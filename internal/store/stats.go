@@ -19,7 +19,7 @@ func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 type Stats struct {
 	Buckets  int   // buckets that are not full, or not swept yet
 	Shared   int   // buckets among them that keys without room share
-	Bytes    int   // memory of the buckets and their limits
+	Bytes    int   // memory of the buckets, their limits and the retired copies
 	MaxBytes int   // see Config
 	Overflow int64 // requests that were decided by shared buckets
 	Owed     int64 // tokens that were charged although the bucket lacked them
@@ -29,13 +29,12 @@ type Stats struct {
 
 // Stats returns the present numbers. It locks each of 256 shards for some nanoseconds.
 func (s *Store) Stats() Stats {
-	stats := Stats{MaxBytes: s.maxBytes, Bytes: int(s.specs.bytes.Load())}
+	stats := Stats{MaxBytes: s.maxBytes, Bytes: s.bytes()}
 	for i := range s.shards {
 		sh := &s.shards[i]
 		sh.mu.Lock()
 		stats.Buckets += int(sh.used)
 		stats.Shared += sh.shared
-		stats.Bytes += len(sh.slots)*entryBytes + sh.logBytes()
 		stats.Overflow += sh.counts.overflow
 		stats.Owed += sh.counts.owed
 		stats.Forgiven += sh.counts.forgiven
@@ -43,4 +42,8 @@ func (s *Store) Stats() Stats {
 		sh.mu.Unlock()
 	}
 	return stats
+}
+
+func (s *Store) bytes() int {
+	return int(s.allocated.Load() + s.specs.bytes.Load() + s.retired.bytes.Load())
 }

@@ -19,8 +19,8 @@ const (
 	lockedSlots = 1024
 )
 
-// Sweep removes all full buckets, and returns the time until the next call is due. If the store
-// is empty, the time is 0, and the next call is due when Filled receives.
+// Sweep removes all full buckets and expired copies, and returns the time until the next call is
+// due. If the store is empty, the time is 0, and the next call is due when Filled receives.
 func (s *Store) Sweep(at clock.Instant) (again time.Duration) {
 	now := int64(at)
 	slots, first := 0, int64(math.MaxInt64) // the first of the other buckets is full at this time
@@ -33,7 +33,8 @@ func (s *Store) Sweep(at clock.Instant) (again time.Duration) {
 	for i := range s.shards {
 		slots += s.sweepShard(&s.shards[i], now, isFull)
 	}
-	if first == math.MaxInt64 {
+	s.retired.dropIf(func(c retiredCopy) bool { return c.expiry <= at })
+	if first == math.MaxInt64 && s.retired.bytes.Load() == 0 {
 		return 0
 	}
 	soonest := sweepInterval * time.Duration(1+slots/sweepSlots)

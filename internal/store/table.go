@@ -21,7 +21,7 @@ const (
 
 	changedFlag  = 1 << 31 // shard.changed has the entry
 	logFlag      = 1 << 30 // shard.logs has limit.State.Log
-	restoredFlag = 1 << 29 // the bucket comes from a snapshot, and no owner has changed the bucket since
+	restoredFlag = 1 << 29 // the bucket comes from Merge, and no owner has changed the bucket since
 	specMask     = restoredFlag - 1
 
 	copiedFlags = restoredFlag

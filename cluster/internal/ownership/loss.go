@@ -8,14 +8,15 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/partition"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
 // losses has the partitions whose loss isn't logged yet.
 type losses struct {
-	count    int64            // with the logged ones
-	blank    map[int]bool     // taken over without a copy, but a snapshot may still fill them
-	unlogged map[string][]int // by reason
+	count    int64           // with the logged ones
+	blank    map[int]error   // taken over without a current copy, but a snapshot may still fill them
+	unlogged map[error][]int // by reason
 
 	nextWarning clock.Instant // the earliest time of the next warning about unreadable items
 	unreadable  int64         // items
@@ -23,14 +24,14 @@ type losses struct {
 
 // loseUnlessSaved counts a loss, or first looks into the snapshots if they may have the partition. o.mu is held.
 func (o *Ownership) loseUnlessSaved(i int, reason error) {
-	if !o.Saves || !errors.Is(reason, partition.ErrNoCopy) {
+	if !o.Saves || errors.Is(reason, store.ErrNoRoom) {
 		o.lose(i, reason)
 		return
 	}
 	if o.losses.blank == nil {
-		o.losses.blank = map[int]bool{}
+		o.losses.blank = map[int]error{}
 	}
-	o.losses.blank[i] = true
+	o.losses.blank[i] = reason
 	o.Reload()
 }
 
@@ -47,9 +48,9 @@ func (o *Ownership) Refill(load func() (hasEnded bool)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, i := range blank {
-		if o.losses.blank[i] {
+		if reason := o.losses.blank[i]; reason != nil {
 			delete(o.losses.blank, i)
-			o.lose(i, partition.ErrNoCopy)
+			o.lose(i, reason)
 		}
 	}
 }
@@ -59,10 +60,10 @@ func (o *Ownership) Refill(load func() (hasEnded bool)) {
 func (o *Ownership) lose(i int, reason error) {
 	o.losses.count++
 	if o.losses.unlogged == nil {
-		o.losses.unlogged = map[string][]int{}
+		o.losses.unlogged = map[error][]int{}
 		o.Go("logging lost partitions", o.logLosses)
 	}
-	o.losses.unlogged[reason.Error()] = append(o.losses.unlogged[reason.Error()], i)
+	o.losses.unlogged[reason] = append(o.losses.unlogged[reason], i)
 }
 
 func (o *Ownership) logLosses() {
@@ -72,8 +73,12 @@ func (o *Ownership) logLosses() {
 	o.mu.Unlock()
 	for reason, partitions := range unlogged {
 		slices.Sort(partitions)
-		o.Log.Warn("partitions have lost their counts, so some keys start with full buckets and without their blocks",
-			"reason", reason, "partitions", len(partitions), "first", partitions[:min(len(partitions), 10)])
+		log := o.Log.With("reason", reason.Error(), "partitions", len(partitions), "first", partitions[:min(len(partitions), 10)])
+		if errors.Is(reason, partition.ErrRetiredCopy) {
+			log.Warn("partitions have lost their counts since their last move, and go on with those from before")
+			continue
+		}
+		log.Warn("partitions have lost their counts, so some keys start with full buckets and without their blocks")
 	}
 }
 

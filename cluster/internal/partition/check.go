@@ -19,6 +19,7 @@ func (p *partition) check() error {
 		{"an owner has a position, and all its buckets", !isOwner || !p.isBlank() && !p.incomplete},
 		{"an owner has charged its own notes", !isOwner || p.notes.IsEmpty()},
 		{"an owner has merged its siblings", !isOwner || len(p.siblings) == 0},
+		{"an owner has no retired copy", !isOwner || p.retired == nil},
 		{"an owner waits for no confirmation", !isOwner || p.retention == released},
 		{"only an owner has a standby", isOwner || p.standby == standby{}},
 		{"only an owner has a successor", isOwner || p.room.successor == 0},

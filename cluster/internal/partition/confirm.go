@@ -146,7 +146,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 	p.retention = p.retention.after(ownerHasAll)
 	if p.retention == released || m.isSafe {
 		if p.freshness == obsolete { // receiveDrop had to keep the buckets
-			p.discard()
+			p.retire()
 		}
 		p.release()
 	}

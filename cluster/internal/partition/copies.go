@@ -252,6 +252,6 @@ func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
 		p.freshness = obsolete
 		return 0
 	}
-	p.discard()
+	p.retire()
 	return 0
 }

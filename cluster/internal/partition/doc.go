@@ -57,7 +57,8 @@
 // the ring names neither, the receiver first waits for the one that it has been asking.
 //
 // Nobody drops the last copy. A replica keeps its buckets until an owner has confirmed that it has all they contain
-// (retention.go, confirm.go), and a former standby drops its copy when the owner says so (copies.go).
+// (retention.go, confirm.go), and a former standby retires its copy when the owner says so
+// (copies.go). For some minutes, that serves a claim that finds nothing else (retired.go).
 // A replica without room declines a partition (room.go). What is lost all the same
 // goes to Store.Lose.
 //

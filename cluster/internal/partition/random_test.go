@@ -36,7 +36,7 @@ const (
 //   - Until a crash, two replicas have the first charge at every moment. So any one of them could crash.
 //   - Without a crash or a split, the owner has all charges in the end.
 //   - With one, it has all charges from before the trouble. It has no less than a side of a split or a snapshot had.
-//   - Beside full newcomers, it has the first charge. Later ones can be lost at a takeover; see docs/guarantees.md.
+//   - Beside full newcomers, it has the first charge. If one of them takes over, the loss is reported.
 //
 // Each request costs another power of ten, so a digit of a count says how often one request is in it. A failure
 // prints a script for testdata.
@@ -105,7 +105,7 @@ func (s *randomScript) write(worst trouble) (problem string) {
 		return problem
 	case len(owners) != 1:
 		return fmt.Sprintf("there are %d owners in the end", len(owners))
-	case owners[0].used < least:
+	case owners[0].used < least && !s.hasLostForRoom:
 		return fmt.Sprintf("the count is %d instead of at least %d", owners[0].used, least)
 	case worst != fullNewcomers && s.tick(): // a replica without room goes on trying
 		return "the replicas don't come to rest"
@@ -127,7 +127,7 @@ func (s *randomScript) checkStep() (problem string) {
 			holders = append(holders, m.name)
 		}
 	}
-	if len(holders) < 2 && !s.mayLackCopy {
+	if len(holders) < 2 && !s.mayLackCopy && !s.hasLostForRoom {
 		s.printf("only %v has the first charge", holders)
 		return "the first charge was left without a copy"
 	}

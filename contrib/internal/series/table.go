@@ -171,7 +171,7 @@ func partitions() []Metric {
 			},
 		},
 		gauge("shoal.partitions.without.standby", "{partition}", "Owned partitions of which no other replica has a whole copy. A crash of this replica would lose them.", func(m *Sample) float64 { return float64(m.WithoutStandby) }),
-		counter("shoal.partitions.lost", "{partition}", "Partitions that perhaps lost counts, because no copy was within reach or the memory was full. They stay counted if a paused or cut-off replica brings the counts back.", func(m *Sample) int64 { return m.LostPartitions }),
+		counter("shoal.partitions.lost", "{partition}", "Partitions that perhaps lost counts, because no current copy was within reach or the memory was full. They stay counted if a paused or cut-off replica brings the counts back.", func(m *Sample) int64 { return m.LostPartitions }),
 		counter("shoal.items.unreadable", "{item}", "Items from other replicas or snapshots that this replica could not read and skipped, such as buckets with an unknown time zone.", func(m *Sample) int64 { return m.UnreadableItems }),
 		counter("shoal.partitions.forced", "{partition}", "Partitions that were taken over without the consent of a silent member.", func(m *Sample) int64 { return m.Status.Ownership.Forced }),
 		counter("shoal.partitions.merged", "{partition}", "Partitions that had two owners after a network split.", func(m *Sample) int64 { return m.Status.Ownership.Merged }),

@@ -1,0 +1,91 @@
+package store
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// retiredTime is how long the store keeps a retired copy.
+const retiredTime = 5 * time.Minute
+
+// retiredCopies are the copies of partitions that have moved elsewhere. They stay encoded, so no
+// request sees them, and they take only memory that no bucket needs.
+type retiredCopies struct {
+	bytes atomic.Int64
+
+	mu     sync.Mutex
+	copies map[int]retiredCopy // by partition
+}
+
+type retiredCopy struct {
+	buckets []byte
+	expiry  clock.Instant
+}
+
+// Retire keeps a copy of a partition whose buckets were just removed, for 5 minutes, or until
+// buckets need its memory. It replaces an earlier one.
+func (s *Store) Retire(partition int, copy []byte, now clock.Instant) {
+	sh := s.shard(partition)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if len(copy) > 0 {
+		s.resize(sh, int64(now)) // frees the slots of those buckets
+	}
+	s.retired.put(partition, retiredCopy{slices.Clone(copy), now.Add(retiredTime)})
+	s.evictRetired()
+	signal(s.filled)
+}
+
+// Retired returns the copy that Retire has got, if it is still there. The caller must not change it.
+func (s *Store) Retired(partition int, now clock.Instant) (copy []byte, ok bool) {
+	s.retired.mu.Lock()
+	defer s.retired.mu.Unlock()
+	c, ok := s.retired.copies[partition]
+	return c.buckets, ok && now < c.expiry
+}
+
+// DropRetired frees the retired copy of a partition, if there is one.
+func (s *Store) DropRetired(partition int) {
+	s.retired.mu.Lock()
+	defer s.retired.mu.Unlock()
+	s.retired.drop(partition)
+}
+
+// evictRetired drops retired copies until the store is within Config.MaxBytes.
+func (s *Store) evictRetired() {
+	isInTheWay := func(retiredCopy) bool { return s.bytes() > s.maxBytes }
+	if s.retired.bytes.Load() > 0 && s.maxBytes > 0 && s.bytes() > s.maxBytes {
+		s.retired.dropIf(isInTheWay)
+	}
+}
+
+func (r *retiredCopies) put(partition int, c retiredCopy) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.copies == nil {
+		r.copies = map[int]retiredCopy{}
+	}
+	r.drop(partition)
+	r.copies[partition] = c
+	r.bytes.Add(int64(cap(c.buckets)))
+}
+
+func (r *retiredCopies) dropIf(condition func(retiredCopy) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for partition, c := range r.copies {
+		if condition(c) {
+			r.drop(partition)
+		}
+	}
+}
+
+// drop needs r.mu.
+func (r *retiredCopies) drop(partition int) {
+	r.bytes.Add(-int64(cap(r.copies[partition].buckets)))
+	delete(r.copies, partition)
+}

@@ -1,0 +1,107 @@
+package cluster_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+var barredQuota = bucket.MustRule("barred", "100/month calendar")
+
+// bar uses up the quota of every other key, and blocks the rest.
+func bar(s *sim.Cluster, keys []string) {
+	for i, key := range keys {
+		if i%2 == 0 {
+			s.Any().MustTake(barredQuota, key, 100)
+		} else if err := s.Any().Block(s.Context(), barredQuota, key, time.Hour); err != nil {
+			s.Fatal(err)
+		}
+	}
+	time.Sleep(time.Second)
+}
+
+func countBarred(s *sim.Cluster, keys []string) (n int) {
+	for _, key := range keys {
+		if !s.Any().MustTake(barredQuota, key, 1).Allowed {
+			n++
+		}
+	}
+	return n
+}
+
+// The replicas of a new release hold both copies of some keys, and exit together without Close.
+func TestBrokenReleaseResetsNoQuota(t *testing.T) {
+	for _, tt := range []struct {
+		old, broken, starts int
+		life                time.Duration
+	}{{3, 2, 1, time.Second}, {4, 4, 1, 2 * time.Second}, {1, 2, 3, 5 * time.Second}} {
+		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
+			sim.RunReplicas(t, tt.old, func(s *sim.Cluster) {
+				keys := keysOf(1000)
+				bar(s, keys)
+				for range tt.starts {
+					release := s.Start(tt.broken)
+					time.Sleep(tt.life)
+					for _, r := range release {
+						s.Kill(r)
+					}
+					s.Settle()
+				}
+				if reset := len(keys) - countBarred(s, keys); reset > 0 {
+					s.Errorf("%d of %d keys are reset", reset, len(keys))
+				}
+				tellsOfTheLoss := func(r *sim.Replica) bool {
+					return r.Metrics().LostPartitions > 0 && r.Log.Has("only a former holder had a copy")
+				}
+				if !slices.ContainsFunc(s.Replicas, tellsOfTheLoss) {
+					s.Error("no loss is counted and logged")
+				}
+			})
+		})
+	}
+}
+
+// Keys are reset after a move. As long as something newer exists, the retired copies don't count.
+func TestRetiredCopyUndoesNoReset(t *testing.T) {
+	for name, tt := range map[string]struct {
+		options []sim.Option
+		happen  func(s *sim.Cluster, release []*sim.Replica)
+	}{
+		"a standby": {nil, func(s *sim.Cluster, release []*sim.Replica) { s.Kill(release[0]) }},
+		"a snapshot": {[]sim.Option{saved(newDisk())}, func(s *sim.Cluster, release []*sim.Replica) {
+			s.Kill(release[0])
+			s.Kill(release[1])
+		}},
+		"the other side of a split": {nil, func(s *sim.Cluster, release []*sim.Replica) {
+			s.Net.Partition(sim.Hosts(release), sim.Hosts(s.Others(release...)))
+			s.SettleWithin(time.Minute, s.Others(release...)...)
+			s.Net.HealAll()
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				keys := keysOf(200)
+				s.Start(2, tt.options...)
+				s.Settle()
+				bar(s, keys)
+				release := s.Start(2, tt.options...)
+				s.Settle()
+				time.Sleep(saveTime)
+				for _, key := range keys {
+					s.Any().MustReset(barredQuota, key)
+				}
+				time.Sleep(saveTime)
+				tt.happen(s, release)
+				s.Settle()
+				time.Sleep(saveTime)
+				if barred := countBarred(s, keys); barred > 0 {
+					s.Errorf("%d of %d resets are undone", barred, len(keys))
+				}
+			})
+		})
+	}
+}
