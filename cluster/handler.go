@@ -88,7 +88,7 @@ func (n *Node) viewChanged(*membership.Roster) {
 		return
 	}
 	if beforeJoin != nil && !n.ownership.HasView() { // the buckets are still where they were then
-		n.ownership.AddRecentView(new(beforeJoin.View()))
+		n.ownership.RememberView(new(beforeJoin.View()))
 	}
 	n.ownership.SetView(view)
 	n.shareSlack(roster)

@@ -2,7 +2,9 @@ package cluster_test
 
 import (
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,5 +41,35 @@ func TestRequestFollowsANewView(t *testing.T) {
 		// A successor with the same name changes the view at once.
 		s.Replace(owner, s.Host(7))
 		requests.Wait()
+	})
+}
+
+// Each join plans other standbys and delays the takeover, but the copies stay where they were.
+func TestStandbyIsFoundAfterManyJoins(t *testing.T) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		s.Start(1, asksOnly)
+		s.Settle()
+		keys := keysOf(2400)
+		bar(s, keys)
+		s.Crash(s.Replicas[3])
+		var passed atomic.Int64
+		var requests sync.WaitGroup
+		for fresh := range slices.Chunk(keys, 200) { // no asker has seen a denial of these
+			s.Start(1)
+			time.Sleep(200 * time.Millisecond)
+			askers := s.Ready()
+			for _, key := range fresh {
+				asker := askers[s.Random.IntN(len(askers))]
+				requests.Go(func() {
+					if asker.MustTake(barredQuota, key, 1).Allowed {
+						passed.Add(1)
+					}
+				})
+			}
+		}
+		requests.Wait()
+		if passed.Load() > 0 {
+			s.Errorf("%d requests of used-up or blocked keys have passed", passed.Load())
+		}
 	})
 }

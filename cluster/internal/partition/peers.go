@@ -42,7 +42,7 @@ func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 	if last != nil && v.SamePlacement(last) {
 		return false
 	}
-	t.AddRecentView(&v)
+	t.RememberView(&v)
 	t.expiry.Store(int64(now.Add(routeTime)))
 	t.observed = nil
 	allHadOwners := true

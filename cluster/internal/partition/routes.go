@@ -13,8 +13,7 @@ import (
 // Routes tell requests whom to ask about a partition. They are safe for concurrent use, and never wait.
 type Routes struct {
 	self   replica.Incarnation
-	latest atomic.Pointer[replica.View]    // nil before the first SetView
-	recent atomic.Pointer[[]*replica.View] // see recentViews
+	latest atomic.Pointer[replica.View] // nil before the first SetView
 	tooFew atomic.Bool
 	expiry atomic.Int64 // the clock.Instant at which ExpireRoutes has work to do, or 0
 	routes []route
@@ -24,6 +23,10 @@ type route struct {
 	owner                      atomic.Uint64
 	isOwned, hasCopy, isVacant atomic.Bool
 	detours                    atomic.Int32 // changes of owner since it was the assigned one, or this replica
+
+	// From all views so far; see RememberView.
+	otherOwner atomic.Uint64                         // the last assigned owner other than this replica
+	standbys   atomic.Pointer[[]replica.Incarnation] // the latest first
 }
 
 // maxDetours ends a circle of former owners that name each other, as after a split. The assigned owner knows
@@ -38,7 +41,6 @@ func (r *route) own(self replica.Incarnation) {
 
 func newRoutes(c Config) *Routes {
 	r := &Routes{self: c.Self, routes: make([]route, c.Partitions)}
-	r.recent.Store(new([]*replica.View))
 	r.tooFew.Store(c.MinReplicas > 0)
 	return r
 }
@@ -121,8 +123,7 @@ func (r *Routes) Standbys(partition int) []replica.Incarnation {
 		return []replica.Incarnation{r.self}
 	}
 	owner, standbys := r.Owner(partition), []replica.Incarnation{r.Standby(partition)}
-	for _, v := range r.recentViews() {
-		former := v.Standby(partition)
+	for _, former := range r.routes[partition].plannedStandbys() {
 		if former != owner && !slices.Contains(standbys, former) {
 			standbys = append(standbys, former)
 		}
@@ -142,18 +143,36 @@ func (r *Routes) Standby(partition int) replica.Incarnation {
 	return v.Standby(partition)
 }
 
-// maxRecentViews is enough for a crash, a join and a leave at the same time. A leave makes two views.
-const maxRecentViews = 5
+// RememberView notes the owners and standbys that a view plans. Table.SetView calls it. Before
+// that, a new replica calls it with the view of the cluster before its join.
+//
+// Owner A crashes, and then one replica after the other joins. Each view may plan another standby,
+// while the copy stays at B. So a former standby is forgotten only when the replica itself is.
+func (r *Routes) RememberView(v *replica.View) {
+	for i := range r.routes {
+		route, standby := &r.routes[i], v.Standby(i)
+		if v.Assigned[i] != r.self {
+			route.otherOwner.Store(uint64(v.Assigned[i]))
+		}
+		former := route.plannedStandbys()
+		if isSame := len(former) > 0 && former[0] == standby; isSame {
+			continue
+		}
+		next := []replica.Incarnation{standby}
+		for _, m := range former {
+			if isKnown := v.HasDeparted(m) || slices.Contains(v.Members, m); isKnown && m != standby {
+				next = append(next, m)
+			}
+		}
+		route.standbys.Store(&next)
+	}
+}
 
-// recentViews returns the latest views, the present view first. They name the former owners and standbys.
-func (r *Routes) recentViews() []*replica.View { return *r.recent.Load() }
-
-// AddRecentView tells a new replica the view of the cluster before it joined. It must be called
-// before Table.SetView.
-func (r *Routes) AddRecentView(v *replica.View) {
-	recent := append([]*replica.View{v}, r.recentViews()...)
-	recent = recent[:min(len(recent), maxRecentViews)]
-	r.recent.Store(&recent)
+func (r *route) plannedStandbys() []replica.Incarnation {
+	if list := r.standbys.Load(); list != nil {
+		return *list
+	}
+	return nil
 }
 
 // follow notes a replica that acts as the owner in a term. After a split there are two, and the merge would forget
