@@ -35,6 +35,7 @@ func countBarred(s *sim.Cluster, keys []string) (n int) {
 
 // The replicas of a new release hold both copies of some keys, and exit together without Close.
 func TestBrokenReleaseResetsNoQuota(t *testing.T) {
+	sim.Long(t)
 	for _, tt := range []struct {
 		old, broken, starts int
 		life                time.Duration
@@ -67,6 +68,7 @@ func TestBrokenReleaseResetsNoQuota(t *testing.T) {
 
 // Keys are reset after a move. As long as something newer exists, the retired copies don't count.
 func TestRetiredCopyUndoesNoReset(t *testing.T) {
+	sim.Long(t)
 	for name, tt := range map[string]struct {
 		options []sim.Option
 		happen  func(s *sim.Cluster, release []*sim.Replica)

@@ -142,6 +142,7 @@ func TestNegativeAdjustIsTriedOnce(t *testing.T) {
 // The standby has the charges, and the asker their refunds. The owner hears from the asker first,
 // and there are more requests than it can remember.
 func TestRefundsDontOvertakeTheirCharges(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "100000/month calendar")
 		owner, standby, asker := s.Replicas[0], s.Replicas[1], s.Replicas[2]

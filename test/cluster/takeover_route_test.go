@@ -46,6 +46,7 @@ func TestRequestFollowsANewView(t *testing.T) {
 
 // Each join plans other standbys and delays the takeover, but the copies stay where they were.
 func TestStandbyIsFoundAfterManyJoins(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		s.Start(1, asksOnly)
 		s.Settle()

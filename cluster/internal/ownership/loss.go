@@ -73,12 +73,11 @@ func (o *Ownership) logLosses() {
 	o.mu.Unlock()
 	for reason, partitions := range unlogged {
 		slices.Sort(partitions)
-		log := o.Log.With("reason", reason.Error(), "partitions", len(partitions), "first", partitions[:min(len(partitions), 10)])
+		message := "partitions have lost their counts, so some keys start with full buckets and without their blocks"
 		if errors.Is(reason, partition.ErrRetiredCopy) {
-			log.Warn("partitions have lost their counts since their last move, and go on with those from before")
-			continue
+			message = "partitions have lost their counts since their last move, and go on with those from before"
 		}
-		log.Warn("partitions have lost their counts, so some keys start with full buckets and without their blocks")
+		o.Log.Warn(message, "reason", reason.Error(), "partitions", len(partitions), "first", partitions[:min(len(partitions), 10)])
 	}
 }
 
