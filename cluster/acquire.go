@@ -21,9 +21,10 @@ var ErrNotConcurrencyLimit = errors.New("cluster: the rule limits no concurrency
 //
 // Acquire doesn't wait for a free slot; see AcquireWait. A full limit gives no RetryAfter, since the
 // end of running requests is unknown. If the owner of the key doesn't answer within
-// Config.RequestTimeout, the rule's failure policy decides, with a share of the limit for this
-// replica. If ctx ends earlier, the error is that of ctx, and no slot is taken. The slots of a
-// crashed replica are free after 3 s. The other errors are those of Take, and ErrNotConcurrencyLimit.
+// Config.RequestTimeout, as after its crash, the failure policy decides: each replica may then
+// run its share of the limit, at least one request, unless the rule has "policy deny". If ctx ends
+// earlier, the error is that of ctx, and no slot is taken. The slots of a crashed replica are free
+// after 3 s. The other errors are those of Take, and ErrNotConcurrencyLimit.
 func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	release = func() {}
 	if err := n.check(ctx, rule, 1); err != nil {

@@ -3,7 +3,9 @@ package cluster_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -239,6 +241,32 @@ func TestNoSlotsMeansNone(t *testing.T) {
 				s.Errorf("%s: %+v, %v", when, d, err)
 			}
 			_ = n.Close()
+		}
+	})
+}
+
+// Between the owner's crash and the takeover, only the policy deny keeps a concurrency limit.
+func TestSlotsFollowThePolicyAfterACrash(t *testing.T) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		want := map[question]int{}
+		for policy, running := range map[string]int{"local share": 3, "deny": 0} {
+			rule := bucket.MustRule(policy, "2 concurrent; policy "+policy)
+			want[question{rule, s.Replicas[3].KeyOf(rule, 0)}] = running
+		}
+		s.Kill(s.Replicas[3])
+		for q := range want {
+			var running atomic.Int32
+			var callers sync.WaitGroup
+			for _, r := range slices.Repeat(s.Replicas, 2) {
+				callers.Go(func() {
+					if _, d, _ := r.Acquire(s.Context(), q.rule, q.key); d.Allowed {
+						running.Add(1)
+					}
+				})
+			}
+			if callers.Wait(); int(running.Load()) != want[q] {
+				s.Errorf("%v: %d requests run, want %d", q.rule, running.Load(), want[q])
+			}
 		}
 	})
 }
