@@ -94,9 +94,13 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 	return bytes.Clone(payload), err
 }
 
-// noteSilence notes a call that has ended without an answer, and hangs up if that goes on. A NAT or a
-// firewall may have forgotten the connection, and gRPC would find out only with its next ping, a minute
-// later. Until then no partition could move, although the peer answers requests.
+// noteSilence records a call that got no answer, and hangs up once calls have gone unanswered for
+// the time limit.
+//
+// A NAT between A and B forgets their idle connection for calls, and drops its packets. B still
+// answers requests on the other connection, so it looks healthy, but no partition can move between
+// the two. gRPC would notice only at its next ping, a minute later. Hanging up makes the next call
+// dial again.
 func (c *connection) noteSilence(began, now clock.Instant, limit time.Duration) {
 	since := cmp.Or(clock.Instant(c.silentSince.Load()), began)
 	if now.Sub(since) < limit {

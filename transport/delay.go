@@ -15,12 +15,15 @@ const delayWindow = 10 * time.Second
 const driftRatio = 5000
 
 // delayMeter estimates how long a frame was delayed on the way: in a queue, in the buffers of a
-// kernel, or in a process that was stopped. The clocks of the two ends have different origins,
-// so only differences count. The fastest frame of the last two windows counts as undelayed.
+// kernel, or in a process that was stopped.
 //
-// A window is measured on the sender's clock. So the frames after a long delay are compared with
-// the frames before the delay. After two windows without a frame the drift could look like a
-// delay, so the largest possible drift is taken off. Only the first frame always counts as undelayed.
+// A sends a request with 250 ms left, and B is frozen for a second before it reads the frame. A has
+// long given up, so B must not charge the request. But B can't compare A's clock with its own.
+// Instead it tracks "arrival on B's clock minus departure on A's". The smallest such difference of
+// the last two windows counts as no delay, and any excess is the delay of a frame.
+//
+// Windows are measured on the sender's clock, so frames that were held up for long are still
+// compared with those before them. The first frame of a stream always counts as undelayed.
 type delayMeter struct {
 	fastest, before time.Duration // receiver's minus sender's clock, in this window and the last
 	start           clock.Instant // of this window, on the sender's clock
@@ -35,6 +38,8 @@ func (d *delayMeter) measure(sent, now clock.Instant) time.Duration {
 	case !d.started:
 		*d = delayMeter{fastest: took, before: took, start: sent, started: true}
 	case age > 2*delayWindow:
+		// The stream was idle, and the clocks may have drifted apart. Allow for the largest
+		// possible drift, or it would look like a delay and make requests expire.
 		*d = delayMeter{fastest: took, before: d.fastest + age/driftRatio, start: sent, started: true}
 	case age > delayWindow:
 		*d = delayMeter{fastest: took, before: d.fastest, start: sent, started: true}

@@ -33,8 +33,8 @@ type Answer struct {
 type Exchange struct {
 	Request store.Request
 	ID      ID // Ask replaces a zero ID, and keeps any other
-	// Standby tells the receiver to pass the request on to the owner if the receiver can reach the
-	// owner, and otherwise to decide by its copy.
+	// Standby marks a hedged request. The receiver relays it to the owner if it can reach the
+	// owner, and otherwise decides from its copy.
 	Standby bool
 	Final   bool // for Handler.Decide only: the owner was asked, so Decide must answer
 	Answer

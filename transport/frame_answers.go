@@ -9,9 +9,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// A frame of answers has a header and a record for each answer. The server answers each frame
-// of requests with one frame of answers. Requests that the server passes on are missing there.
-// Their answers follow, each in a frame of its own.
+// A frame of answers has a header and a record for each answer. The server answers each frame of
+// requests with one frame of answers. That frame doesn't wait for requests that the server relays
+// to an owner: their answers follow, each in a frame of its own.
 const (
 	answersHeader = 5  // version, kind, count u16, 1 if the oldest unanswered frame is answered
 	answerBytes   = 44 // number of the request u64, encodedAnswer

@@ -93,8 +93,11 @@ func Dial(c PeerConfig) *Peer {
 	return p
 }
 
-// newPeer returns a Peer without goroutines. The numbers of requests begin with the time, and so
-// above the numbers of an earlier Peer for the same incarnation.
+// newPeer returns a Peer without goroutines.
+//
+// Request numbers start at the current time. A may close its Peer for B during a split, and dial B
+// again afterwards. If the numbers restarted at 1, B would take new requests for repeats, and
+// answer them from its AnswerCache.
 func newPeer(c PeerConfig) *Peer {
 	c.Version = min(cmp.Or(c.Version, Latest), Latest)
 	now := c.Now()
@@ -135,6 +138,7 @@ func (p *Peer) Send(c *Exchange, expire clock.Instant) error {
 	switch {
 	case !mustSend:
 	case p.config.Lag.IsStarved():
+		// In a long run queue, yielding first would hold up the frame and all requests behind it.
 		p.send()
 		p.config.Lag.Yield() // only to measure; the caller would wait for the answer anyway
 	default:

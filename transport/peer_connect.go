@@ -111,8 +111,11 @@ func (p *Peer) attempt(limit time.Duration) (connected bool, err error) {
 	return true, err
 }
 
-// open opens the stream for requests. After the time limit, it goes on waiting only if the peer's
-// kernel has accepted the connection: an overloaded peer would be just as slow with the next one.
+// open opens the stream for requests.
+//
+// If the handshake with B exceeds the time limit, there are two cases. Either B's kernel hasn't
+// accepted the connection: then B is cut off, and the attempt fails. Or it has, and B is only slow.
+// A new handshake would be just as slow and add to B's load, so open keeps waiting for this one.
 func (p *Peer) open(ctx context.Context, conn *connection, limit time.Duration) (grpc.ClientStream, error) {
 	opened := p.config.Dialing.begin(ctx)
 	began := p.config.Now()

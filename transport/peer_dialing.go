@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// On a starved machine many handshakes at once all take too long, and begin again. So a replica bounds
-// the connections that open at the same time, and the attempts in a second. Then the attempts of all n
+// When many replicas start on a starved machine, their handshakes compete for the CPU, all time
+// out, and all begin again. So a replica opens at most maxDialing connections at a time, and its
+// longest backoff grows by pausePerPeer with each peer. Then the attempts per second of all n
 // replicas together grow with n, and not with n².
 const (
 	maxDialing   = 8

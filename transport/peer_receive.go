@@ -42,7 +42,9 @@ func (p *Peer) deliver(b []byte) (isReply bool, err error) {
 		if len(p.sent) == 0 {
 			return false, malformed("an answer without a question")
 		}
-		// The fastest round trip counts, because a busy peer needs large batches.
+		// Judge the distance by the fastest round trip. A nearby peer that is busy answers late
+		// too, but treating it as distant would send it many small frames, and make it busier
+		// still.
 		sent := p.sent[0].time
 		delay := p.trips.measure(sent, now)
 		p.distant = now.Sub(sent)-delay > distantTrip
@@ -64,7 +66,10 @@ func (p *Peer) received(isReply bool) (mustSend bool) {
 	if isReply {
 		p.unanswered -= p.sent[0].bytes
 		p.sent = slices.Delete(p.sent, 0, 1)
-		p.silent = false // this goroutine may have paused for longer than the silence
+		// deliver has cleared this already. But if this goroutine was descheduled since then, watch
+		// has seen the frame as unanswered and set it again. No request would be sent any more, so
+		// no answer would ever clear it.
+		p.silent = false
 	}
 	p.rest()
 	return p.claim()

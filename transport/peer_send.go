@@ -18,8 +18,8 @@ const (
 	// requests.
 	minBatch      = 64
 	maxUnanswered = 24 << 10
-	// So few requests gain little by a batch, and don't wait for each other. They may be the rules of one
-	// request, which should take one round trip.
+	// Up to fewRequests requests are sent without waiting for each other. They gain little from a
+	// batch, and may be the rules of one TakeAll, which should take a single round trip.
 	fewRequests = 4
 	// With a longer round trip, the wait for the answer to a frame costs more than small batches. So
 	// up to minBatch frames are under way.
@@ -70,8 +70,8 @@ func (p *Peer) write(w waiter) {
 // claim reports whether a frame should leave now. Then nobody else sends until the caller has
 // called send. p.mu is held.
 //
-// A queue never waits in vain: either a goroutine is sending and looks again, or a frame is
-// unanswered and its answer leads to the next claim.
+// No queued request is stranded when the result is false: either another goroutine is sending and
+// will check again, or a frame is unanswered and receive checks when its answer arrives.
 func (p *Peer) claim() bool {
 	if p.sending || !p.mayLeave() {
 		return false

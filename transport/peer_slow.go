@@ -6,8 +6,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// The round trips of a peer don't fit the timeout if so many in a row were slow, over so long a time. A pause of the
-// peer delays only the frames of a moment.
+// A warning needs slowCount slow round trips in a row, whose frames were sent over at least
+// slowTime. A single pause of the peer doesn't qualify, because it delays only the frames of one
+// moment.
 const slowCount, slowTime = 5, 2 * time.Second
 
 // slowTrips describes the latest round trips, if they were all slow.

@@ -53,8 +53,11 @@ func (p *Peer) watch() {
 	}
 }
 
-// catchUp lets receive read the answers that have arrived while this process didn't run. That time
-// is no silence of the peer.
+// catchUp keeps a pause of this process from counting as a silence of the peer.
+//
+// A sends a frame, and is frozen for a second. B answers at once. When A resumes, its timer and B's
+// answer are both ready, and if the timer won, A would fail over from a healthy owner. So catchUp
+// deducts the timer's lateness from the silence, and yields to let receive read the answer.
 func (p *Peer) catchUp() {
 	now := p.config.Now()
 	p.mu.Lock()

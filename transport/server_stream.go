@@ -79,8 +79,12 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 	return frame, nil
 }
 
-// lock returns the locked answers for a request. They stay locked until a request with
-// another pair comes, or unlock. So AnswerCache.Append sees every charge that was made before.
+// lock returns the locked answers of a request's pair. They stay locked until a request of another
+// pair comes, or until unlock.
+//
+// The lock spans both the charge and the storing of its answer. Otherwise B could charge a request
+// and hand the partition to C before the answer is stored. C would get the charge without its ID,
+// and charge a retry again.
 func (s *serverStream) lock(id ID, now clock.Instant) *recent {
 	p := pair{id.Asker, id.First}
 	if s.recent == nil || s.pair != p {
@@ -138,8 +142,12 @@ func (s *serverStream) passOn(owner *Peer, number uint64, expire clock.Instant) 
 	})
 }
 
-// askOwner returns the owner's answer to the request of c. If the owner doesn't decide, this
-// replica does.
+// askOwner relays a hedged request, and returns the answer for the asker.
+//
+// A gets no answer from the owner B, and asks the standby C, which is this replica. Perhaps only
+// the link between A and B is down. If C decided from its copy while B serves everybody else, both
+// would spend the same tokens. So C gives B half of the remaining time, and decides only if B
+// doesn't.
 func (s *Server) askOwner(owner *Peer, c *Exchange, expire clock.Instant) (e encodedAnswer) {
 	defer func() {
 		if recover() != nil {

@@ -19,10 +19,10 @@
 //
 // # Repeated requests
 //
-// Each request has an [ID]. If the stream breaks, the peer sends the unanswered requests again on
-// the next stream. If the owner is slow, the asker sends the same request to the standby, and
-// [Await] waits for both. The server has its last answers in an [AnswerCache], so a request is
-// charged once.
+// Each request has an [ID]. If the stream breaks, the Peer sends the unanswered requests again on
+// the next stream. If the owner is slow, the asker sends a hedged request with the same ID to the
+// standby, and [Await] waits for both. The server keeps its last answers in an [AnswerCache], so a
+// request is charged once.
 //
 // # Time
 //

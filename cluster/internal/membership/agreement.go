@@ -95,8 +95,11 @@ var errNotMember = errors.New("cluster: the sender is no member")
 // awaitTime is less than the time for which callers wait.
 const awaitTime = 900 * time.Millisecond
 
-// Call answers a call of a member. A call about partitions is useless before this replica knows the
-// caller, and the caller would repeat the call at once.
+// Call answers a call of a member.
+//
+// A newcomer B may call A before gossip has told A about B. A can do nothing with a message about
+// partitions from a stranger, and if A refused it, B would retry at once. So the call waits a
+// moment for gossip to catch up.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	limited, cancel := context.WithTimeout(ctx, awaitTime)
 	defer cancel()
@@ -123,12 +126,15 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 // answerTime is how long Understood waits for an answer.
 const answerTime = time.Second
 
-// Understood waits until each member that answers has had the same view as the local replica, for
-// 2 s at most. Otherwise a member that only the local replica has met would be forgotten when the
-// local replica leaves. The error is that of ctx.
+// Understood waits until each member that answers has had the same view as the local replica, for 2
+// s at most. The error is that of ctx.
 //
-// A member that has agreed isn't asked again, or the many views of a deploy would each cost a call
-// to every member. A newcomer is asked, and if it agrees, it knows the others.
+// The newcomer C has joined through A, and A leaves before B has heard of C. B and C might then
+// never meet, and count separately. So A calls Understood before it leaves.
+//
+// A member that has agreed once isn't asked again, or each of the many views of a deploy would cost
+// a call to every member. That is enough: a later newcomer is asked, and if it agrees, it knows the
+// others.
 func (m *Membership) Understood(ctx context.Context) error {
 	const firstPause, maxPause = 20 * time.Millisecond, 160 * time.Millisecond
 	limited, cancel := m.config.Lag.WithTimeout(ctx, spreadTime)

@@ -33,8 +33,8 @@ const (
 	idlePause   = 30 * time.Second
 )
 
-// discovery joins replicas without news in gossip. memberlist alone never heals a split: after
-// each side has given up the other side, neither side tries again.
+// discovery joins the replicas that gossip doesn't know to be alive. memberlist alone never heals a
+// split: once A and B have declared each other dead, neither contacts the other again.
 type discovery struct {
 	m        *Membership
 	joined   bool            // a search has reached another replica
@@ -95,7 +95,7 @@ func (d *discovery) search() (complete bool) {
 		d.m.move(address.String())
 	}
 	alive, lost := d.m.known.addresses()
-	isNews := seedsErr == nil || len(seeds) > 0 // a failed look is none
+	isNews := seedsErr == nil || len(seeds) > 0 // a failed lookup doesn't mean that the seeds are gone
 	if isNews {
 		d.m.seeds.list(seeds, alive, d.m.Self().Address)
 	}
@@ -119,8 +119,12 @@ func (d *discovery) search() (complete bool) {
 	return reachesSeeds && hasCluster && len(disagreeing) == 0 && d.oneWaySince == 0
 }
 
-// widen adds all untried seeds to the chosen addresses, if the first try has found no cluster. Most seeds
-// may be stale, and new replicas must not count apart from their cluster. leavesOut means that untried seeds remain.
+// widen adds all untried seeds to the chosen addresses, if the first search has found no cluster.
+// leavesOut means that untried seeds remain.
+//
+// A search usually tries only a few seeds. Suppose that DNS lists 50 addresses, most of them stale,
+// and the new replica A picks only stale ones. A would conclude that it is alone, and count apart
+// from the running cluster. So its second search tries all the rest.
 func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
 	if hasCluster := len(d.m.known.members()) > 1 && d.m.Formed(); hasCluster {
 		clear(d.tried)

@@ -24,8 +24,12 @@ func (m *Membership) Formed() bool {
 	return isFormed
 }
 
-// hasMetEstablished reports whether the roster has a member that is old enough to know the whole cluster. A younger
-// one proves nothing: replicas that start together meet each other at once, while a busy cluster has yet to answer.
+// hasMetEstablished reports whether the roster has a member that is old enough to know the whole
+// cluster.
+//
+// A younger member proves nothing. A and B start together and meet at once, while the busy cluster
+// has yet to answer either of them. If that were enough, they would divide all partitions between
+// them, and start every key with a full bucket.
 func (m *Membership) hasMetEstablished() bool {
 	return m.met.Load() && slices.ContainsFunc(m.Roster().Members, m.isEstablished)
 }
@@ -39,7 +43,9 @@ func (m *Membership) isEstablished(member *Member) bool {
 // hasSearchedEnough reports whether all seeds were tried, and the roster shows the result. A replica that has found
 // nobody, or knows no seeds yet, waits for formTime, because the others may start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
-	hasLooked := m.hasLooked.Load() // first, or triedAll may be that of a failed look
+	// Load hasLooked before triedAll. In the other order, triedAll could stem from a search whose
+	// lookup failed and so had no seeds to try, and hasLooked from the next, which left seeds out.
+	hasLooked := m.hasLooked.Load()
 	if !m.triedAll.Load() || !m.isRosterCurrent() {
 		return false
 	}

@@ -92,9 +92,12 @@ func (m *Membership) tell(change func(*metadata)) {
 	<-m.telling
 }
 
-// replaceFormer gives the local incarnation the highest generation of all known incarnations with the
-// same name, even if the clock of another host is ahead. Only a replica that has just started
-// calls replaceFormer, so two replicas with the same name never compete for the name.
+// replaceFormer gives the local incarnation the highest generation of all known incarnations with
+// the same name.
+//
+// A crashes, and restarts on a host whose clock is behind. Generations come from the clock, so the
+// dead incarnation would look newer, and keep the name. Only a replica that has just started calls
+// replaceFormer. Otherwise two running replicas with one name would outbid each other forever.
 func (m *Membership) replaceFormer() {
 	var highest uint64
 	for _, member := range m.known.members() {
@@ -123,7 +126,9 @@ func (m *Membership) Leave() {
 			_ = recover() // memberlist panics if Close comes first
 		}
 	}()
-	_ = m.port.Close()            // the members believe the message only if the port is closed; see liveness.go
+	// Close the port first. To the members a leave message is only a suspicion, and they would keep
+	// this replica for as long as its port is open; see liveness.go.
+	_ = m.port.Close()
 	_ = m.gossip.Leave(leaveTime) // the error means that the news is still spreading
 }
 

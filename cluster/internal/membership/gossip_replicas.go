@@ -170,8 +170,8 @@ func (r *replicas) locate(node memberlist.Address) memberlist.Address {
 	return node
 }
 
-// await waits until gossip has told of an incarnation. The news of a new member is usually less than
-// 0.1 s later than the first call of the member.
+// await waits until gossip has told of an incarnation. That usually happens within 0.1 s of a new
+// member's first call.
 func (r *replicas) await(ctx context.Context, id replica.Incarnation) (peerNews, error) {
 	for {
 		r.mu.Lock()

@@ -116,8 +116,11 @@ func (m *Membership) rejoin(ctx context.Context, member *Member) {
 const resumeKind = uint8(pb.CallKind_CALL_RESUME)
 
 // HasStayedMember reports whether all holders of buckets confirm that they have never taken the
-// local replica for dead. It takes one round trip. One holder wouldn't do: it may run on the same
-// machine, and have slept through the same pause.
+// local replica for dead. It takes one round trip.
+//
+// A wakes from a pause, and must know whether its partitions were taken over meanwhile. Asking only
+// B wouldn't do: B may run on the same machine and have slept through the same pause, while C has
+// removed them both.
 func (m *Membership) HasStayedMember() bool {
 	ctx, giveUp := m.config.Lag.WithTimeout(m.ctx, max(answerTime, m.Roster().Grace()))
 	defer giveUp()

@@ -2,9 +2,12 @@ package membership
 
 import "time"
 
-// Each member keeps a stream to each other member. So a replica that has streams to others, but none from
-// them, is behind a closed port or advertises a wrong address. Gossip doesn't show that: the probes of
-// such a replica succeed, and it refutes each rumor of its death.
+// This file detects a replica that can connect to others, but can't be reached by them.
+//
+// A is behind a firewall, or advertises a wrong address. Gossip doesn't show that: A's own probes
+// succeed, and A refutes each rumor of its death. Yet no request for A's keys can reach it. Every
+// member keeps a stream to every other member, so A can tell: it has outgoing streams, and no
+// incoming one.
 
 const (
 	// oneWayTime is far more than a member needs to hear of a replica and to connect.

@@ -10,14 +10,19 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// A replica that starts just after a crash may be the same program, about to crash again. If it were assigned
-// partitions at once, each attempt would restart the takeover, and none would finish it. So the others treat it like
-// a replica that only asks, until it has answered for a moment. Meanwhile they take over among themselves.
+// This file keeps a crash loop from stalling a takeover.
 //
-// Each replica decides that for itself, and may have missed a crash. So one may give a newcomer buckets while the others
-// keep it on probation. Its different view then stops their claims, and once it is gone, they would take over without
-// those buckets. So a probation ends when the newcomer has buckets. It is asked whenever a holder has gone, and
-// during the longer probation of a crash loop.
+// C crashes, and A and B begin to claim its partitions. C restarts, is assigned the partitions
+// again, and crashes before it has claimed them. Each restart would begin the takeover anew, and
+// none would finish. So A and B put a replica that starts just after a crash on probation: they
+// treat it like one with AskOnly until it has answered for a moment, and meanwhile take over among
+// themselves.
+//
+// Each replica decides this for itself, so they can disagree. A has missed the crash and hands
+// partitions to the new C, while B keeps C on probation. As long as A lives, its different view
+// blocks B's claims. But once A is gone, B would claim those partitions without asking C, and lose
+// their counts. So a probation ends as soon as the newcomer has buckets. B asks C about that
+// whenever a holder has gone, and throughout the longer probation of a crash loop.
 
 const (
 	// probationTime is enough for gossip to spread a change, and for the claims that follow.
@@ -36,8 +41,10 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	now := m.config.Now()
 	for _, crashed := range m.crashed(last, next) {
 		if m.isPredecessor(crashed) && m.isNewCluster(last, next) {
-			// After a restart of all, a replica with AskOnly still tells of the old ones, which then seem to crash.
-			// Each new replica would put the others on probation, and own every partition.
+			// All holders have restarted, but a replica with AskOnly has survived, and still
+			// gossips about the old ones. To the new A and B, those seem to crash now. If that
+			// counted, A and B would put each other on probation, and each would own every
+			// partition.
 			continue
 		}
 		m.afterCrash = now.Add(crashMemory)
@@ -51,10 +58,13 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	for _, member := range next {
 		before := last.byID[member.ID]
 		age := now.Sub(member.seen)
-		// A loop that shows later extends no probation: replicas that have missed the first crash would differ all that time.
+		// Only a loop that was known when the member joined counts. If A extended a running
+		// probation, while B has missed the first crash and sees no loop, their views would differ
+		// and block all claims for that time.
 		member.joinedInLoop = isInLoop && (before == nil || before.joinedInLoop)
 		isYoung := age < member.probationLength()
-		// Gossip gives a crashed newcomer up in that time. If it doesn't, only our link to the newcomer is cut.
+		// A newcomer that doesn't answer stays on probation, but not forever. If it had crashed,
+		// gossip would give it up within crashMemory. After that, only our link to it can be cut.
 		mayHaveCrashed := !before.Reachable() && age < crashMemory
 		// The local replica is missing from the last roster if another one had its name.
 		isNewPeer := before == nil && member.ID != m.Self().ID
@@ -63,14 +73,18 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		member.joinedAfterCrash = startsAfterCrash || before != nil && before.joinedAfterCrash
 		switch {
 		case member.AskOnly:
-		case startsAfterCrash, staysOnProbation: // also a leaver, whose different view would stop the claims too
+		case startsAfterCrash, staysOnProbation:
+			// This includes a newcomer that is already leaving. As a holder it would have to
+			// consent to each claim, and its different view would block them.
 			newcomers = append(newcomers, member)
 		case member.Takes() && before.Reachable():
 			hasOtherTaker = true
 		}
 	}
 	if !hasOtherTaker {
-		return // or a leaver would find nobody to take its partitions
+		// Only newcomers could take partitions. With them on probation, a leaving replica would
+		// find nobody to hand its buckets to.
+		return
 	}
 	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !has(next, member.ID) })
 	forAll(m, "probing", newcomers, func(member *Member) {
@@ -80,8 +94,12 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	})
 }
 
-// probationLength returns the time of a newcomer's probation. A leaver takes no buckets, so nothing would end a long
-// one, and a replica that has missed the crash loop would differ about it all that time.
+// probationLength returns the duration of a newcomer's probation.
+//
+// If A has seen a crash loop and B hasn't, they disagree about the newcomer C after the short
+// probation. That usually ends when B gives C buckets. But a leaving C takes none, so the
+// disagreement would block claims for the whole long probation. A leaver therefore gets the short
+// one.
 func (m *Member) probationLength() time.Duration {
 	if m.joinedInLoop && !m.Leaving {
 		return loopProbationTime

@@ -20,17 +20,22 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// memberlist notices a crash in time only if most of the nodes that it knows are alive. Besides the holders of buckets
-// it knows extras, which may vanish by the dozen: replicas with AskOnly, and the replaced incarnations of a
-// crash loop. memberlist then spends its probes on them, takes their silence for trouble of its own, and waits for
-// confirmations that they will never send. In a small cluster it even waits for nodes that have just ended.
+// This file is a second failure detector, for the states in which memberlist's is slow.
 //
-// So in those states a replica calls the roll, as in SWIM: it pings all holders. One that is silent
-// for a while, and that none of the rest can ping either, is absent until it answers again. Like
-// the verdict of gossip, that is only a suspicion; see liveness.go.
+// Besides the holders of buckets, memberlist knows extras, which may vanish by the dozen: replicas
+// with AskOnly, and the replaced incarnations of a crash loop. Suppose that 30 workers vanish
+// together with the holder C. A's memberlist spends its probes on the workers, takes their silence
+// for trouble of its own and slows down, and then waits for them to confirm C's crash. In a small
+// cluster it even waits for nodes that have just ended. All that time C's partitions have no owner.
 //
-// A takeover needs the same view everywhere, but not every replica sees a reason to call the roll: gossip tells a
-// newcomer nothing of extras that are under suspicion. So a replica that finds a member absent tells the other holders.
+// So in those states A calls the roll: it probes all holders directly. If C is silent for a while,
+// A asks the other holders to probe C too, like SWIM's indirect probe. If none gets an answer, C is
+// absent until it answers again. Like the verdict of gossip, that is only a suspicion; see
+// liveness.go.
+//
+// A takeover needs the same view everywhere. But B may have just joined, and see no reason to call
+// the roll, because gossip tells a newcomer nothing of suspected extras. So A tells the other
+// holders that C is absent.
 
 const (
 	// absentProbes is the number of probe intervals for which an absent member has been silent. memberlist takes
@@ -84,8 +89,12 @@ func (m *Membership) hasAbsent() bool {
 	return slices.ContainsFunc(holders, func(n peerNews) bool { return n.isAbsent })
 }
 
-// withoutReplaced removes the incarnations that would get their name back because its member has ended, and marks them
-// as absent. After a crash loop they would return one by one, and each would delay the takeover. last may be nil.
+// withoutReplaced removes the replaced incarnations that would get their name back, and marks them
+// as absent. last may be nil.
+//
+// A crash loop has left the incarnations C1, C2 and C3, and gossip happens to give up C3 first. C2
+// would now be the newest of that name and become a member, and after it C1. Each is long dead, and
+// would delay the takeover until gossip gives it up too.
 func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Member) {
 	if last == nil {
 		return alive
@@ -140,7 +149,8 @@ func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 	return holders <= confirmers && m.known.countSince(now.Add(-countedTime)) > holders
 }
 
-// pingAll returns since when each of the holders has been silent that doesn't answer now.
+// pingAll probes all holders. For each one that doesn't answer, it returns when the silence began.
+// before is the previous result.
 func (m *Membership) pingAll(holders map[replica.Incarnation]peerNews, before map[replica.Incarnation]clock.Instant) map[replica.Incarnation]clock.Instant {
 	var mu sync.Mutex
 	began, silent := m.config.Now(), map[replica.Incarnation]clock.Instant{}
@@ -178,7 +188,9 @@ func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[
 	}
 	witnesses := slices.DeleteFunc(slices.Clone(present), func(member *Member) bool { return member.onProbation })
 	if isMinority := 1+len(witnesses) < len(accused); isMinority {
-		return // this replica may be the one that is cut off
+		// If A misses most of the holders, A itself is probably cut off. It leaves the verdict to
+		// gossip, instead of hurrying to take over partitions whose owners are alive.
+		return
 	}
 	forAll(m, "probing", accused, func(member *Member) {
 		if m.isAbsent(member, witnesses) {

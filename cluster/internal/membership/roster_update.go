@@ -75,8 +75,9 @@ func (m *Membership) update() error {
 	m.publish(next)
 	m.published.Send()
 	m.changed(next)
-	// The call of changed comes first. A replica that is Formed in a view of one member owns all
-	// partitions at once.
+	// Set met only after changed has delivered the new view, because met can make the replica
+	// Formed. If it were Formed while ownership still has the view with one member, it would take
+	// all partitions for itself.
 	if len(next.Members) > 1 {
 		m.met.Store(true)
 	}
