@@ -3,117 +3,90 @@ package sim
 import (
 	"slices"
 	"time"
-
-	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
-// This file says what each call has done to the buckets of its key: from when the owner may have its charge, from
-// when it must, and from when the charge may be forgotten.
+// This file says what each call has done to the buckets of its key: when the owner may have its
+// charge, and when it must.
 
 // charge is the effect of a call on the limits of its key.
 type charge struct {
 	*call
-	most     int64         // tokens, if the charge can count twice
-	made     span          // the tokens begin to come back at some time in it
-	possible span          // the owner may have the charge
-	certain  span          // the owner must have it
-	copied   time.Duration // from then on the standby has it too
-	reset    time.Duration // from then on a Reset may have undone it
-	isLate   bool          // the owner has heard of it only after an outage
-	side     side          // if only one side of a split has the charge
+	isInDoubt bool // see trial.isInDoubt
+	made      span // the tokens begin to come back at some time in it
+	possible  span // the owner may have the charge
+	certain   span // the owner must have it
 }
-
-// isEverywhere reports whether every owner must have the charge in some time, on whichever side of a split.
-func (ch *charge) isEverywhere(during span) bool {
-	return ch.certain.covers(during) && ch.side == side{}
-}
-
-// mayBeForgiven reports whether the owner may have been in doubt whether the tokens had come back.
-func (ch *charge) mayBeForgiven(l bucket.Limit) bool { return ch.isLate && !isQuota(l) }
 
 // never is the empty span.
 var never = span{forever, -forever}
 
-// side is one side of a split. Its zero value is the whole cluster.
-type side struct {
-	split    *exposure
-	isInside bool
-}
-
 func (t *trial) findCharges() {
-	var resets []*charge
 	for _, c := range t.calls {
-		if c.tokens == 0 && c.method != resetMethod {
-			continue
-		}
-		ch := t.chargeOf(c)
-		if c.method == resetMethod {
-			resets = append(resets, ch)
-		} else if ch.possible != never {
+		if ch := t.chargeOf(c); c.tokens != 0 && ch.possible != never {
 			t.charges = append(t.charges, ch)
 		}
 	}
-	for _, r := range resets {
-		t.reset(r)
+	for _, c := range t.calls {
+		if c.method == resetMethod {
+			t.reset(t.chargeOf(c))
+		}
 	}
 }
 
 func (t *trial) chargeOf(c *call) *charge {
-	ch := &charge{call: c, most: c.tokens, made: c.decided, possible: span{c.from, forever}, certain: never, copied: forever, reset: forever}
-	if c.hasHungUp() {
+	ch := &charge{call: c, isInDoubt: t.isInDoubt(c), made: c.decided, possible: span{c.from, forever}, certain: never}
+	arrived := t.arrival(c)
+	mayBeHeldBack := ch.isInDoubt && (c.hasHungUp() || c.length() > t.setup.roundTrip())
+	switch {
+	case c.BySlack, mayBeHeldBack:
+		ch.made.to = arrived
+	case c.hasHungUp():
 		ch.made.to += t.setup.timeout() // its request may still be on the way
 	}
-	arrived := t.arrival(c)
-	if t.mayBeHeldBack(c) {
-		ch.made.to = arrived
+	switch {
+	case c.isRefused():
+		ch.possible = t.chargedInVain(ch)
+	case c.passed() && !ch.isInDoubt:
+		ch.certain = span{arrived, t.forgottenAt(c, arrived)}
 	}
-	ch.most += t.unrefundedTries(c) * c.tokens
-	if c.isRefused() {
-		ch.possible = t.chargedInVain(c)
-		return ch
-	}
-	if c.BySlack {
-		ch.made.to = arrived // this is why slack may deny early
-	}
-	if t.mayRepeat(c, arrived) {
-		ch.most += c.tokens
-	}
-	if !t.mustCharge(c, arrived) {
-		return ch
-	}
-	ch.copied = t.after(c, arrived, t.copyTime())
-	ch.side = t.sideOf(c)
-	ch.isLate = c.Degraded || arrived > c.to+t.reportTime()
-	ch.certain = span{arrived, t.forgottenAt(ch)}
 	return ch
 }
 
-// unrefundedTries returns how many earlier tries of a Wait may stay charged. Each is a request that was refused after
-// a timeout. An owner that has lost the asker from its view still decides its requests, but gets none of its refunds.
-func (t *trial) unrefundedTries(c *call) int64 {
-	if c.method != waitMethod || !slices.ContainsFunc(t.touching(c, c.span), (*exposure).splits) {
-		return 0
+// isInDoubt reports whether a call was under way during a fault, so that it may end up free, charged
+// twice, or without its refund. The budgets bound how many do.
+func (t *trial) isInDoubt(c *call) bool {
+	underWay := span{c.from, c.to + t.reportTime()}
+	switch {
+	case c.Degraded, c.settles != nil && t.isInDoubt(c.settles):
+		return true
+	case c.refused && c.Allowed: // the refund of TakeAll follows
+	case c.isExact() && c.length() <= t.setup.roundTrip():
+		return false // the owner has answered at once
+	case c.isExact():
+		underWay = c.span
 	}
-	return int64(c.length() / t.setup.timeout())
+	return t.isTouched(c, underWay)
 }
 
-// mayBeHeldBack reports whether a request without an answer may reach the owner only after a silence. An owner
-// that has had no earlier request from the asker can't tell how old it is, and charges it as new.
-func (t *trial) mayBeHeldBack(c *call) bool {
-	holdsBack := func(x *exposure) bool { return x.isNetwork() && !x.isDelay() }
-	isUnanswered := c.hasHungUp() || c.Degraded && c.length() >= t.setup.timeout()/4
-	return isUnanswered && slices.ContainsFunc(t.touching(c, c.span), holdsBack)
+// mostTokens returns the largest effect that a charge may have. That of a refund is negative.
+func (t *trial) mostTokens(ch *charge) int64 {
+	switch {
+	case !ch.isInDoubt:
+		return ch.tokens
+	case ch.method == waitMethod: // it makes a new request after each timeout
+		return ch.tokens * (2 + int64(ch.length()/t.setup.timeout()))
+	}
+	return 2 * ch.tokens
 }
 
-// reportTime returns the time in which the owner hears of a charge that it hasn't decided.
+// reportTime returns the time in which the owner hears of a charge that it hasn't decided. With
+// slack, it grows with the cluster.
 func (t *trial) reportTime() time.Duration {
 	usual := changeTime + t.setup.timeout()
 	if t.rule.Slack() == 0 {
 		return usual
 	}
-	const beat = 100 * time.Millisecond // for each replica
-	return usual + beat*time.Duration(len(t.servers(span{0, forever})))
+	return usual + changeTime*time.Duration(len(t.servers(span{0, forever})))/10
 }
 
 // arrival returns the time by which the owner has the charge of a call, if it gets it at all.
@@ -124,162 +97,62 @@ func (t *trial) arrival(c *call) time.Duration {
 	return t.after(c, c.to, t.reportTime())
 }
 
-// mayRepeat reports whether two owners can charge a call. After a change of the owner without a transfer, the
-// next owner can't know the id of a request.
-func (t *trial) mayRepeat(c *call, arrived time.Duration) bool {
-	underWay := span{c.from, arrived}
-	isQuick := c.isExact() && c.length() <= t.setup.roundTrip()
-	// A silent replica may have admitted the request too, and the next owner then gets its copy.
-	wasAskedTwice := slices.ContainsFunc(t.touching(c, c.span), (*exposure).isNetwork)
-	if c.method == waitMethod && wasAskedTwice {
-		return true // it asks again after a degraded denial, which a slow owner may have charged
-	}
-	if wasAskedTwice && c.length() >= t.setup.timeout()/2 {
-		underWay.to += t.reportTime() // the standby may have admitted it too, though the owner's answer came first
-	}
-	return !isQuick && slices.ContainsFunc(t.touching(c, underWay), func(x *exposure) bool {
-		endsOwner := x.degrades() && !x.isNetwork()
-		return x.splits() || endsOwner && (wasAskedTwice || underWay.overlaps(x.lasted))
-	})
-}
-
-// mustCharge reports whether the owner has to get the charge of a call that wasn't refused.
-func (t *trial) mustCharge(c *call, arrived time.Duration) bool {
-	switch {
-	case c.settles != nil && c.tokens < 0:
-		return t.mustRefund(c, arrived)
-	case !c.passed():
-		return false // nobody saw the result
-	case c.isExact():
-		return true
-	case c.Degraded && c.isAtLeaver(), c.asker.life.to <= arrived && t.endsWithoutReport(c):
-		return false
-	case c.Degraded && (t.rule.FailurePolicy() == bucket.Allow || !t.mayDegrade(c)):
-		return false
-	}
-	return !t.mayLackRoom(c)
-}
-
-// mayLackRoom reports whether the asker of a call may have had too many unreported charges to keep another one. It
-// has to count that. The same metric also counts what an owner forgives, so a rise alone proves nothing.
-func (t *trial) mayLackRoom(c *call) bool {
-	if !t.counters.forgivenTokens.at(c.asker, span{c.from, c.to + t.reportTime()}) {
-		return false
-	}
-	return t.mostUnreported(c.asker, c.to+t.reportTime()) >= promise.MaxUnreported(t.maxMemory(c.asker))
-}
-
-// mostUnreported returns how much a replica may have to report at some time: its calls that no owner has decided,
-// and their keys.
-func (h *history) mostUnreported(p *process, at time.Duration) (n int64) {
-	for _, k := range h.keys {
-		calls := filter(k.calls, func(c *call) bool { return c.asker == p && c.from <= at && !c.isExact() })
-		if len(calls) > 0 {
-			n += 1 + int64(len(calls))
-		}
-	}
-	return n
-}
-
-// endsWithoutReport reports whether the asker of a call has ended in a way that can lose what it has admitted alone.
-func (t *trial) endsWithoutReport(c *call) bool {
-	isKilled := c.asker.closing == forever
-	return isKilled || !t.isUntouched(c, span{c.asker.closing, c.asker.life.to})
-}
-
-// sideOf returns the side of a split whose owner has decided a call, if the schedule tells.
-func (t *trial) sideOf(c *call) side {
-	for _, x := range t.touching(c, c.span) {
-		if x.splits() && x.isAlone && x.is(split, paused) && x.lasted.covers(c.span) && c.isExact() {
-			return side{x, x.hitsProcess(c.asker)}
-		}
-	}
-	return side{}
-}
-
-// forgottenAt returns the time from which the table lets a charge be forgotten.
-func (t *trial) forgottenAt(ch *charge) time.Duration {
-	at, uncopied := forever, span{ch.from, ch.copied}
-	for _, x := range t.exposures {
-		isInCrash := (x.crashes() || x.is(crashLoop)) && x.hitsAHolder && uncopied.overlaps(x.lasted)
-		isInSplit := x.splits() && x.touches(ch.call) && uncopied.overlaps(x.span) && x != ch.side.split
-		if isInCrash || isInSplit {
-			at = min(at, x.from)
-		}
-	}
-	for _, l := range t.losses {
+// forgottenAt returns the time from which the price of a fault includes the charge of a call.
+func (t *trial) forgottenAt(c *call, arrived time.Duration) time.Duration {
+	uncopied := span{c.from, arrived + t.copyTime()}
+	for _, x := range t.touching(c, span{c.from, forever}) {
 		switch {
-		case ch.from <= l.gone && ch.copied > l.savedBy:
-			at = min(at, l.from)
-		case ch.from > l.gone && ch.from <= l.to && t.setup.Disks != "":
-			at = min(at, l.to) // of the new count and the saved one, only the larger stays
+		case x.losesCopies:
+			if arrived > t.savedBy(x) {
+				return x.from
+			}
+		case x.crashes() && x.hitsAHolder && uncopied.overlaps(x.lasted):
+			return x.from
+		case x.splits() && uncopied.overlaps(x.span): // only the larger count stays
+			return x.from
 		}
 	}
-	return at
+	return forever
 }
 
-// chargedInVain returns the time in which a refused call may be charged: promise.FreeRefusals, with its fine print.
-func (t *trial) chargedInVain(c *call) span {
-	isCharged := t.mayHaveLateAnswer(c)
+// chargedInVain returns the time in which a refused call may be charged.
+func (t *trial) chargedInVain(ch *charge) span {
+	hasAsked := ch.length() > 0 || ch.Allowed
+	// The other key refuses it for the first time at this replica, or in a race for the last token.
+	needsRefund := ch.other != nil && (ch.Allowed || ch.err != nil) && !t.wasDeniedBefore(ch.other)
+	refunded := ch.to + t.reportTime()
 	switch {
-	case c.method == waitMethod && c.RetryAfter == 0:
-		return span{c.from, forever} // it has given up its turn, which comes back only if nobody waits behind it
-	case c.other != nil && t.wasRefusedBefore(c):
-		isCharged = false
-	case c.other != nil && (c.Allowed || c.err != nil):
-		isCharged = true // the first refusal at a replica, or a race for the last token
-	}
-	if !isCharged {
+	case ch.isInDoubt && hasAsked:
+		return span{ch.from, forever}
+	case ch.method == waitMethod && ch.RetryAfter == 0:
+		return span{ch.from, forever} // its turn comes back only if nobody waits behind it
+	case !needsRefund:
 		return never
+	case ch.asker.life.to <= refunded:
+		return span{ch.from, forever}
 	}
-	if c.Allowed && c.Degraded { // a fault has hit this key, and the request may have no id for its refund
-		return span{c.from, forever}
-	}
-	refunded := t.after(c, c.to, t.reportTime())
-	hitsTheRefund := func(x *exposure) bool { return !x.isDelay() || x.splits() }
-	if c.isAtLeaver() || c.asker.life.to <= refunded || slices.ContainsFunc(t.touching(c, span{c.from, refunded}), hitsTheRefund) {
-		return span{c.from, forever}
-	}
-	return span{c.from, refunded}
+	return span{ch.from, refunded}
 }
 
-// mayHaveLateAnswer reports whether some replica may have decided a call, besides the one whose decision it has. A call
-// that took no time has asked nobody.
-func (t *trial) mayHaveLateAnswer(c *call) bool {
-	return c.length() > 0 && (t.mayDegrade(c) || len(t.touching(c, c.span)) > 0)
-}
-
-// wasRefusedBefore reports whether the asker of a TakeAll knew that the other key would refuse it.
-func (t *trial) wasRefusedBefore(c *call) bool {
-	return t.lastDenial(c.other) != nil
-}
-
-// lastDenial returns the owner's denial of an equal call at the same asker, if its RetryAfter lasts and the key
-// hasn't been reset since. A repeated denial ends sooner than it says, by the round trip of the first one.
-func (h *history) lastDenial(c *call) *call {
+// wasDeniedBefore reports whether the asker's last answer of the owner was a denial that still
+// lasts. A repeated denial ends sooner than it says, by the round trip of the first one.
+func (h *history) wasDeniedBefore(c *call) bool {
 	for _, earlier := range slices.Backward(c.key.calls[:c.index]) {
-		if earlier.method == resetMethod {
-			return nil
-		}
-		isEqual := earlier.asker == c.asker && earlier.method == c.method && earlier.cost == c.cost
-		isDenial := earlier.to <= c.from && earlier.isExact() && !earlier.Allowed
-		lasts := c.to-earlier.from < min(earlier.RetryAfter-h.setup.roundTrip(), time.Minute)
-		if isEqual && isDenial && lasts {
-			return earlier
+		if earlier.asker == c.asker && earlier.to <= c.from && earlier.isExact() {
+			return c.to-earlier.from < min(earlier.RetryAfter-h.setup.roundTrip(), time.Minute)
 		}
 	}
-	return nil
+	return false
 }
 
 // reset ends the charges before a call of Reset.
 func (t *trial) reset(r *charge) {
-	isFinal := r.certain.to == forever && r.side == side{}
 	arrived := t.arrival(r.call)
 	for _, ch := range t.charges {
 		if ch.from <= arrived {
-			ch.certain.to, ch.reset = min(ch.certain.to, r.from), min(ch.reset, r.from)
+			ch.certain.to = min(ch.certain.to, r.from)
 		}
-		if isFinal && t.arrival(ch.call) <= r.from {
+		if r.certain.to == forever && t.arrival(ch.call) <= r.from {
 			ch.possible.to = min(ch.possible.to, r.to)
 		}
 	}

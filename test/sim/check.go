@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -13,42 +12,45 @@ import (
 
 // This file judges each call for a key. It is the specification:
 //
-//   - Every call returns in time, and is degraded or fails only while an outage touches it.
+//   - Every call gets an answer in time: checkAnswer. Only this holds while faults overlap.
+//   - A call is degraded only while a fault touches it: checkOwnerAnswers.
 //   - A decision of the owner fits the charges that have reached it: checkExact.
-//   - A degraded decision uses what is known, and stays within the table's bound: checkDegraded.
-//   - Slack adds no more than its row allows: checkSlack.
+//   - Slack adds no more than its bound: checkSlack.
+//   - A fault adds no more than its bound: checkExcess.
 
 // check judges all calls for the key.
-func (t *trial) check() (rigor Rigor) {
+func (t *trial) check(tier Tier) {
+	recovered := t.end()
 	for _, c := range t.calls {
-		t.checkCall(c)
-	}
-	if t.workload.check != nil {
-		t.workload.check(t)
-	}
-	excess := map[span]int64{}
-	for _, c := range t.calls {
-		if c.cost == 0 {
+		if c.interrupted {
 			continue
 		}
-		hasOneAnswer := false
+		t.checkAnswer(c)
+		if tier != OverlappingFaults || c.from > recovered {
+			t.checkOwnerAnswers(c)
+		}
+	}
+	if tier == OverlappingFaults {
+		return
+	}
+	t.findCharges()
+	if t.workload.check != nil {
+		t.workload.check(t)
+		return
+	}
+	for _, c := range t.calls {
 		switch {
-		case t.workload.check != nil, !c.hasAnswer():
+		case c.cost == 0, !c.hasAnswer():
 		case c.refused && c.Allowed: // TakeAll shows the state after the refund
 		case c.Degraded:
-			t.checkDegraded(c, excess)
+			t.checkFailsClosed(c)
 		case c.BySlack && c.Allowed:
 			t.checkSlack(c)
 		default:
-			hasOneAnswer = t.checkExact(c)
-		}
-		isInFault := func(o *outage) bool { return o.situation != promise.MembersChange && o.overlaps(c.span) }
-		if slices.ContainsFunc(t.outages, isInFault) {
-			isExact := c.isExact() && len(t.sidesFor(c)) > 0
-			rigor.add(Rigor{All: 1, Exact: count(isExact), OneAnswer: count(isExact && hasOneAnswer)})
+			t.checkExact(c)
 		}
 	}
-	return rigor
+	t.checkExcess()
 }
 
 func (t *trial) violate(p Promise, c *call, format string, args ...any) {
@@ -60,38 +62,32 @@ func (t *trial) violate(p Promise, c *call, format string, args ...any) {
 	t.violations = append(t.violations, v)
 }
 
-// checkCall checks the time of a call, and that only an outage keeps the owner from answering.
-func (t *trial) checkCall(c *call) {
-	if c.interrupted {
-		return
-	}
+// checkAnswer checks that a call neither hangs nor fails.
+func (t *trial) checkAnswer(c *call) {
 	if c.length() > c.patience {
 		t.violate(Slow, c, "it may take %v", c.patience)
 	}
-	mayNeedOwner := c.cost == 0 && errors.Is(c.err, cluster.ErrNoOwner) // the failure policy can't refund or reset
+	needsOwner := c.cost == 0 && errors.Is(c.err, cluster.ErrNoOwner) // the failure policy only decides
+	if c.err != nil && !needsOwner && !c.hasHungUp() {
+		t.violate(Degraded, c, "an error instead of a decision")
+	}
+}
+
+// checkOwnerAnswers checks that only a fault keeps the owner from answering.
+func (t *trial) checkOwnerAnswers(c *call) {
 	// Settle repeats that the charge was degraded.
 	isDegraded := c.Degraded && (c.settles == nil || c.settles.isExact())
-	switch {
-	case c.hasHungUp():
-	case c.err != nil && !mayNeedOwner:
-		t.violate(Degraded, c, "an error instead of a decision")
-	case c.err == nil && !isDegraded, t.mayDegrade(c):
-	case slices.ContainsFunc(t.touching(c, span{c.from - t.settleTime(), c.from}), (*exposure).crashes):
-		t.violate(Takeover, c, "")
-	default:
+	missesOwner := isDegraded || errors.Is(c.err, cluster.ErrNoOwner)
+	if missesOwner && !c.hasHungUp() && !t.mayDegrade(c) {
 		t.violate(Degraded, c, "")
 	}
 }
 
-// checkExact compares a decision of the owner with the yardstick, under every limit and penalty. It reports
-// whether the opposite decision would have been wrong.
-func (t *trial) checkExact(c *call) (hasOneAnswer bool) {
-	mustDeny, mustAllow := false, true
+// checkExact compares a decision of the owner with the yardstick, under every limit and penalty.
+func (t *trial) checkExact(c *call) {
 	for _, l := range t.rule.Limits() {
-		least, most := t.least(l, c), t.most(l, c, t.remembered(c), c.from)
-		mustDeny, mustAllow = mustDeny || least+c.cost > l.Capacity(), mustAllow && most+c.cost <= l.Capacity()
 		if c.Allowed {
-			t.checkAdmission(c, l, least, most)
+			t.checkAdmission(c, l)
 		}
 	}
 	switch {
@@ -101,12 +97,12 @@ func (t *trial) checkExact(c *call) (hasOneAnswer bool) {
 		t.checkTurn(c)
 	}
 	t.checkPenalties(c)
-	return mustDeny || mustAllow
 }
 
 // checkAdmission checks an admission under one limit. Decision.Remaining shows the count of the owner, so a
 // charge that is lost or counted twice shows at the next request.
-func (t *trial) checkAdmission(c *call, l bucket.Limit, least, most int64) {
+func (t *trial) checkAdmission(c *call, l bucket.Limit) {
+	least, most := t.least(l, c), t.most(l, c, c.span, c.from)
 	shown := l.Capacity() - c.cost - c.Remaining
 	switch {
 	case least+c.cost > l.Capacity():
@@ -119,22 +115,12 @@ func (t *trial) checkAdmission(c *call, l bucket.Limit, least, most int64) {
 	}
 }
 
-// remembered returns the time whose charges a decision may rest on.
-func (t *trial) remembered(c *call) span {
-	during := c.span
-	if !c.Allowed {
-		during.from -= promise.DenialTime + t.setup.timeout()
-	}
-	for _, x := range t.touching(c, c.span) {
-		if c.Degraded { // a copy may be as old as the outage
-			during.from = min(during.from, x.episode.from-t.copyTime())
-		}
-	}
-	return during
+// remembered returns the time whose charges a denial may rest on.
+func (t *trial) remembered(denial *call) span {
+	return span{denial.from - promise.DenialTime - t.setup.timeout(), denial.to}
 }
 
-// checkDenial checks a denial by the owner or the standby: the key must lack the tokens until its RetryAfter.
-// This is also the check of promise.NoDebt and promise.FreeRefusals, which charges.go puts into the yardstick.
+// checkDenial checks a denial by the owner: the key must lack the tokens until its RetryAfter.
 func (t *trial) checkDenial(c *call) {
 	if c.Reason == bucket.ByPenalty && len(t.rule.Penalties()) > 0 {
 		return // see checkPenalties
@@ -176,155 +162,67 @@ func (t *trial) checkTurn(c *call) {
 	}
 	// Only Wait waits for its turn. The times of the calls are inexact by less than one turn.
 	isInSameQueue := func(ch *charge) bool {
-		// Each side of a split has its own queue, and a new one begins after a loss of all copies.
-		wasSplit := slices.ContainsFunc(t.exposures, func(x *exposure) bool { return x.splits() && x.overlaps(span{ch.from, c.to}) })
-		wasLost := slices.ContainsFunc(t.losses, func(l loss) bool { return span{ch.from, c.to}.contains(l.gone) })
-		return ch.hasHadTurn() && !wasSplit && !wasLost
+		return ch.hasHadTurn() && !slices.ContainsFunc(t.exposures, func(x *exposure) bool {
+			return x.hidesCounts() && x.overlaps(span{ch.from, c.to})
+		})
 	}
 	if l.Algorithm == bucket.LeakyBucket && t.leastOf(l, c, isInSameQueue) > 1 {
 		t.violate(Over, c, "it leaves the queue too soon after other requests")
 	}
 }
 
-// checkDegraded checks a decision of the standby or of the failure policy. excess has the tokens beyond the limit,
-// for each episode.
-func (t *trial) checkDegraded(c *call, excess map[span]int64) {
-	touching := t.touching(c, c.span)
-	switch {
-	case len(touching) == 0, c.isAtLeaver(): // checkCall has judged it
-	case c.Allowed:
-		t.checkKnowledge(c, touching)
-		t.checkFailsClosed(c, touching[0])
-		t.checkExcess(c, touching[0].episode, excess)
-	case c.Reason == bucket.ByPolicy:
-		t.checkPolicyDenial(c)
-	default:
-		t.checkDenial(c)
+// checkFailsClosed checks that the policy Deny admits nothing. A worker has no buckets, so its
+// answers that take no time are those of the policy.
+func (t *trial) checkFailsClosed(c *call) {
+	isByPolicy := c.asker.role == worker && c.length() == 0
+	if c.Allowed && isByPolicy && t.rule.FailurePolicy() == bucket.Deny {
+		t.violate(Over, c, "the failure policy is deny")
 	}
 }
 
-// isCopiedBefore reports whether the standby must have had a charge when the call was made.
-func (c *call) isCopiedBefore(ch *charge) bool {
-	return ch.copied <= c.from && ch.isEverywhere(c.span)
-}
-
-// checkFailsClosed checks that only a standby admits a request under the policy Deny. An answer that takes no time
-// comes from the asker itself.
-func (t *trial) checkFailsClosed(c *call, x *exposure) {
-	asker := nameOf(c.asker.number)
-	// An owner departs from the ring's plan only for a standby that is silent or full, and never chooses a silent one instead.
-	keepsPlan := x.isAlone && x.hits(asker) && !x.splits() && !t.flooded.Load()
-	hasNoCopy := c.asker.role == worker || keepsPlan && !slices.Contains(x.holders, asker)
-	if t.rule.FailurePolicy() == bucket.Deny && c.length() == 0 && hasNoCopy {
-		t.violate(Over, c, "the asker has no copy, and the failure policy is deny")
-	}
-}
-
-// checkKnowledge checks promise.KnowledgeUsed.
-func (t *trial) checkKnowledge(c *call, touching []*exposure) {
-	isUsedUp := func(l bucket.Limit) bool {
-		isKnown := func(ch *charge) bool { return c.isCopiedBefore(ch) && !ch.mayBeForgiven(l) }
-		return t.leastOf(l, c, isKnown)+c.cost > l.Capacity()
-	}
-	mustDeny := slices.ContainsFunc(t.rule.Limits(), isUsedUp) || t.isPenalized(c, c.isCopiedBefore)
-	if !mustDeny || t.mayStartFromZero(c) || t.isLostDuring(c.span) {
+// checkExcess adds up the tokens beyond the limit that each fault has let pass.
+func (t *trial) checkExcess() {
+	if t.rule.FailurePolicy() == bucket.Allow || !t.isCountable() {
 		return
 	}
-	x, asker := touching[0], nameOf(c.asker.number)
-	// Unlike a replica that is cut off, a starved one hears that the owner has another standby, and drops its copy.
-	mayHaveDropped := x.isDelay() && x.splits() && x.hits(asker) && c.to > x.from+promise.SplitTime
-	switch {
-	case x.isAlone && !x.hits(asker) && slices.ContainsFunc(x.holders, func(name string) bool { return !x.hits(name) }):
-		t.violate(Over, c, "a replica with the buckets of the key answers")
-	case x.isAlone && slices.Contains(x.holders, asker) && !mayHaveDropped:
-		t.violate(Ignorant, c, "the asker has the buckets of the key")
-	case t.flooded.Load(): // its denials displace the others
-	case c.method == takeMethod:
-		if denial := t.lastDenial(c); denial != nil {
-			t.violate(Ignorant, c, "the owner has denied it before: %v", denial)
-		}
-	}
-}
-
-// checkExcess adds up the degraded admissions of an episode that a single replica would have denied.
-func (t *trial) checkExcess(c *call, episode span, excess map[span]int64) {
-	if t.rule.FailurePolicy() == bucket.Allow || c.tokens == 0 {
-		return
-	}
-	counts := func(ch *charge) bool {
-		isAdmitted := ch.Degraded && ch.passed() && !ch.isAtLeaver() && episode.contains(ch.from) && ch.to <= c.from && c.to < ch.reset
-		return !t.isExcess[ch.call] && (isAdmitted || c.isCopiedBefore(ch))
-	}
-	for _, l := range t.rule.Limits() {
-		if t.leastOf(l, c, counts)+c.cost <= l.Capacity() {
-			continue
-		}
-		t.isExcess[c] = true
-		excess[episode] += c.cost
-		if bound := t.excessBound(c, episode); excess[episode] > bound {
-			t.violate(Over, c, "%d degraded tokens beyond the limit instead of at most %d", excess[episode], bound)
-		}
-		return
-	}
-}
-
-// excessBound returns the table's bound for the degraded admissions of an episode. Those of overlapping outages add up.
-func (t *trial) excessBound(c *call, episode span) (bound int64) {
-	sofar := span{episode.from, c.to}
-	replicas := t.where(func(p *process) bool { return p.life.overlaps(sofar) })
-	starts := len(filter(replicas, func(p *process) bool { return p.life.from >= episode.from }))
-	for _, l := range t.rule.Limits() {
-		shares := int64(starts) * max(1, l.Capacity()/int64(max(1, len(replicas)-starts)))
-		for _, x := range t.exposures {
-			if x.degrades() && x.overlaps(sofar) {
-				shares += promise.SilentOwner.Over(promise.Facts{Limit: l, Lasted: c.to - x.from, Replicas: len(replicas)})
+	excess := map[*exposure]int64{}
+	for _, c := range t.admittedOver() {
+		for _, x := range t.touching(c, c.span) {
+			isByFault := c.Degraded || x.hidesCounts() // checkExact has judged the others
+			if !isByFault || c.isAtLeaver() {
+				continue
+			}
+			excess[x] += c.tokens
+			if bound := t.excessBound(x, c); excess[x] > bound {
+				t.violate(Over, c, "%d tokens beyond the limit instead of at most %d", excess[x], bound)
 			}
 		}
-		bound = max(bound, shares)
+	}
+}
+
+// excessBound returns the table's bound for a fault, up to a call.
+func (t *trial) excessBound(x *exposure, c *call) (bound int64) {
+	sofar := span{x.from, c.to}
+	replicas := t.where(func(p *process) bool { return p.life.overlaps(sofar) })
+	starts := len(filter(replicas, func(p *process) bool { return p.life.from >= x.from }))
+	for _, l := range t.rule.Limits() {
+		facts := promise.Facts{Limit: l, Lasted: sofar.length(), Replicas: len(replicas)}
+		newShares := int64(starts) * max(1, l.Capacity()/int64(max(1, len(replicas)-starts)))
+		over := promise.SilentOwner.Over(facts) + newShares
+		if x.hidesCounts() {
+			over += promise.Split.Over(facts) + t.rule.Slack()
+		}
+		bound = max(bound, over)
 	}
 	return bound
 }
 
-// checkPolicyDenial checks that the failure policy denies only what the rule asks it to, or what the key lacks.
-func (t *trial) checkPolicyDenial(c *call) {
-	if t.rule.FailurePolicy() == bucket.Deny || len(t.rule.Penalties()) > 0 {
-		return
-	}
-	var admitted []tokensAt // by this replica's share
-	for _, ch := range t.charges {
-		if ch.asker == c.asker && !ch.isExact() && ch.tokens > 0 && ch.from <= c.to {
-			admitted = append(admitted, tokensAt{ch.tokens, ch.to})
-		}
-	}
-	replicas := max(t.setup.MinReplicas, len(t.where(func(p *process) bool { return p.life.from <= c.to })))
-	for _, l := range t.rule.Limits() {
-		share := shareOf(l, int64(replicas))
-		isShareUsedUp := t.rule.FailurePolicy() == bucket.LocalShare && used(share, admitted, c.from, t.backAtLeast)+c.cost > share.Capacity()
-		if isShareUsedUp || t.most(l, c, t.remembered(c), c.from)+c.cost > l.Capacity() {
-			return
-		}
-	}
-	t.violate(Early, c, "neither the key nor a share of one in %d lacks the tokens", replicas)
-}
-
-// shareOf returns the local share of a limit: its part of the rate and of the burst, but at least one token.
-func shareOf(l bucket.Limit, replicas int64) bucket.Limit {
-	if isSteady(l) {
-		l.Burst, l.Per = max(1, l.Capacity()/replicas), l.Per*time.Duration(replicas)
-		return l
-	}
-	l.Count = max(1, l.Count/replicas)
-	return l
-}
-
 // checkSlack checks an admission by slack against all tokens that the owner and the allowances have admitted.
 func (t *trial) checkSlack(c *call) {
-	if t.mayStartFromZero(c) || t.isLostDuring(c.span) {
+	if t.mayStartFromZero(c) {
 		return
 	}
-	isAdmitted := func(ch *charge) bool {
-		return !ch.Degraded && ch.to <= c.from && ch.certain.to >= c.to && ch.side == side{}
-	}
+	isAdmitted := func(ch *charge) bool { return ch.to <= c.from && ch.certain.to >= c.to }
 	for _, l := range t.rule.Limits() {
 		if least, bound := t.leastOf(l, c, isAdmitted), t.slackBound(c); least+c.cost > l.Capacity()+bound {
 			t.violate(Over, c, "at least %d of %v are used, and the slack allows %d more", least, l, bound)

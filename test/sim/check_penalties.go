@@ -8,8 +8,7 @@ import (
 
 // checkPenalties checks that the owner penalizes a key once it was denied too often, and not before.
 func (t *trial) checkPenalties(c *call) {
-	isKnown := func(ch *charge) bool { return t.mustKnow(c, ch) && ch.side == side{} && !t.mayStartFromZero(c) }
-	if c.Allowed && t.isPenalized(c, isKnown) {
+	if c.Allowed && t.isPenalized(c) && !t.mayStartFromZero(c) {
 		t.violate(Over, c, "a penalty lasts")
 	}
 	mayBePenalized := false
@@ -24,9 +23,8 @@ func (t *trial) checkPenalties(c *call) {
 	}
 }
 
-// isPenalized reports whether the owner has announced a penalty that outlasts a call. known says whether the
-// replica that decides the call must have what an earlier call has changed.
-func (t *trial) isPenalized(c *call, known func(*charge) bool) bool {
+// isPenalized reports whether the owner has announced a penalty that outlasts a call.
+func (t *trial) isPenalized(c *call) bool {
 	return slices.ContainsFunc(t.calls[:c.index], func(denial *call) bool {
 		lasts := denial.isExact() && denial.Reason == bucket.ByPenalty && c.to+t.setup.timeout() < denial.from+denial.RetryAfter
 		if !lasts || denial.tokens == 0 {
@@ -34,7 +32,7 @@ func (t *trial) isPenalized(c *call, known func(*charge) bool) bool {
 		}
 		asCharge := *denial
 		asCharge.Allowed, asCharge.from = true, t.remembered(denial).from
-		return known(t.chargeOf(&asCharge))
+		return t.chargeOf(&asCharge).certain.covers(c.decided)
 	})
 }
 
@@ -46,11 +44,8 @@ func (t *trial) mostDenials(l bucket.Limit, c *call) int64 {
 		if !mayBeDenied || other.tokens == 0 || other.from > c.to {
 			continue
 		}
-		counted := other.to
-		if t.mayBeHeldBack(other) {
-			counted = t.arrival(other)
-		}
-		denials = append(denials, tokensAt{1, counted})
+		ch := t.chargeOf(other)
+		denials = append(denials, tokensAt{t.mostTokens(ch), ch.made.to})
 	}
 	return used(l, denials, c.from-t.transitTime(c.to), t.backAtLeast)
 }
@@ -63,7 +58,7 @@ func (t *trial) leastDenials(l bucket.Limit, c *call) int64 {
 	denials := filter(t.calls[:c.index], func(other *call) bool {
 		isDenial := other.isExact() && !other.Allowed && other.method == takeMethod && other.to <= c.from
 		between := span{other.from, c.to}
-		return isDenial && t.isUntouched(other, between) && t.isUntouched(c, between)
+		return isDenial && !t.isTouched(other, between) && !t.isTouched(c, between)
 	})
 	return int64(len(denials))
 }

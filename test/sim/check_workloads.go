@@ -3,8 +3,6 @@ package sim
 import (
 	"slices"
 	"time"
-
-	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // This file has the checks and audits of the workloads that the yardstick doesn't fit.
@@ -22,16 +20,20 @@ func checkSlots(t *trial) {
 	}
 }
 
+// runningAt returns the other requests that hold a slot when a call returns.
+func (t *trial) runningAt(c *call) []*call {
+	return filter(t.calls, func(other *call) bool {
+		return other != c && other.held.from <= c.to && c.to < min(other.held.to, other.asker.staysUntil())
+	})
+}
+
 func (t *trial) checkGrant(c *call) {
 	limit, _ := t.rule.Concurrent()
-	running := filter(t.calls, func(other *call) bool {
-		isRunning := other != c && other.held.from <= c.to && c.to < other.held.to
-		return isRunning && c.to < other.asker.staysUntil()
-	})
+	running := t.runningAt(c)
 	if c.Degraded {
 		running = filter(running, func(other *call) bool { return other.asker == c.asker })
-		if keepsView := !slices.ContainsFunc(t.outages, func(o *outage) bool { return o.from <= c.to && o.stopsGossip() }); keepsView {
-			replicas := filter(t.servers(c.span), func(p *process) bool { return t.isUp(p, c.span) })
+		if !slices.ContainsFunc(t.outages, (*outage).maySplit) {
+			replicas := t.upDuring(c.span)
 			limit = max(1, limit/int64(max(1, len(replicas))))
 		}
 	} else {
@@ -75,22 +77,9 @@ const slotLifetime = 3 * time.Second
 
 // ownerKnows reports whether the owner that decides c must know of a running request.
 func (t *trial) ownerKnows(running, c *call) bool {
-	// An owner forgets a replica 3 s after its last message, which may be a second old. A reconnection takes time too.
-	const forgetTime = time.Second
 	during := span{running.from, c.to}
-	hides := func(x *exposure) bool {
-		isSilence := x.isNetwork() && x.lasted.length() >= forgetTime && !x.isDelay()
-		return x.splits() || isSilence || t.hidesNewOwner(x.outage) || x.situation == promise.CopiesLost
-	}
+	hides := func(x *exposure) bool { return !x.crashes() }
 	return running.isExact() && !slices.ContainsFunc(slices.Concat(t.touching(running, during), t.touching(c, during)), hides)
-}
-
-// hidesNewOwner reports whether an outage makes answers too late for more than 2 s, while keys move. Renewals
-// still arrive then, but perhaps only at the former owner.
-func (h *history) hidesNewOwner(o *outage) bool {
-	isTooSlow := o.isDelay() && o.addedRoundTrip() >= h.setup.timeout() && o.lasted.length() > 2*time.Second
-	movesKeys := func(other *outage) bool { return !other.isNetwork() && !other.is(workers) && other.overlaps(o.lasted) }
-	return isTooSlow && slices.ContainsFunc(h.outages, movesKeys)
 }
 
 // auditSlots checks that all slots are free when no request runs.

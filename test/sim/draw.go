@@ -15,7 +15,7 @@ const (
 	longFactor = 45
 )
 
-// Draw returns the random schedule of a seed: one or two bursts of two to five events.
+// Draw returns the random schedule of a seed: one or two bursts of up to six events.
 func Draw(seed uint64) Schedule {
 	d := &drawing{Rand: rand.New(rand.NewPCG(seed, 38))}
 	d.setup = d.drawSetup()
@@ -80,10 +80,25 @@ func (d *drawing) drawKinds() []kind {
 	return slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.name != killAndRestartKind && !d.oneIn(4) })
 }
 
-func (d *drawing) burst() (b Burst) {
+// burst favors the lower tiers, which have the strictest checks and would be rare by chance.
+func (d *drawing) burst() Burst {
+	size := 2 + d.IntN(4)
+	switch d.IntN(4) {
+	case 0:
+		return d.events([][]kind{kinds})
+	case 1: // a deploy, perhaps with a crash
+		choices := slices.Repeat([][]kind{normalKinds}, size)
+		choices[d.IntN(size)] = memberKinds
+		return d.events(choices)
+	}
+	return d.events(slices.Repeat([][]kind{d.kinds}, size))
+}
+
+// events draws one event from each list of kinds.
+func (d *drawing) events(choices [][]kind) (b Burst) {
 	var at time.Duration
-	for size := 2 + d.IntN(4); len(b) < size; {
-		k := d.kind()
+	for len(b) < len(choices) {
+		k := d.kind(choices[len(b)])
 		e, possible := k.draw(d)
 		if !possible {
 			continue
@@ -120,16 +135,16 @@ func (d *drawing) lengthen(t time.Duration) time.Duration {
 }
 
 // kind returns a random kind of event, by the weights.
-func (d *drawing) kind() kind {
+func (d *drawing) kind(among []kind) kind {
 	total := 0
-	for _, k := range d.kinds {
+	for _, k := range among {
 		total += k.weight
 	}
 	i := 0
-	for left := d.IntN(total); left >= d.kinds[i].weight; i++ {
-		left -= d.kinds[i].weight
+	for left := d.IntN(total); left >= among[i].weight; i++ {
+		left -= among[i].weight
 	}
-	return d.kinds[i]
+	return among[i]
 }
 
 func (d *drawing) oneIn(n int) bool { return d.IntN(n) == 0 }

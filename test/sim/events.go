@@ -21,7 +21,6 @@ type kind struct {
 // Kinds of events that the checker or the load must know by name.
 const (
 	killAndRestartKind = "kill and restart"
-	crashLoop          = "crash loop"
 	shortVisit         = "short visit"
 	workers            = "workers"
 	closeAll           = "close all"
@@ -43,22 +42,26 @@ const (
 
 var kinds = slices.Concat(memberKinds, otherKinds)
 
-// memberKinds start and end replicas.
-var memberKinds = []kind{
+// normalKinds are no faults.
+var normalKinds = []kind{
 	{"join", 8, func(d *drawing) (Event, bool) { return d.add(1 + d.IntN(2)) }, join},
 	{"leave", 8, func(d *drawing) (Event, bool) { return d.remove(d.some(1)) }, leave},
 	{"restart", 5, drawRestart, restart},
 	{shortVisit, 4, drawShortVisit, visit(server)},
+	{workers, 6, drawWorkers, visitAsWorkers},
+}
+
+// memberKinds start and end replicas.
+var memberKinds = slices.Concat(normalKinds, []kind{
 	{"kill", 8, func(d *drawing) (Event, bool) { return d.remove(d.some(1)) }, kill},
 	{killAndRestartKind, 6, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 8*time.Second) }, killAndRestart},
-	{crashLoop, 3, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 10*time.Second) }, crashInALoop},
+	{"crash loop", 3, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 10*time.Second) }, crashInALoop},
 	{"power loss", 6, func(d *drawing) (Event, bool) { return d.remove(d.group()) }, powerLoss},
-	{workers, 6, drawWorkers, visitAsWorkers},
 	{"wrong seed", 2, drawOutsider, visitAsOutsider(withWrongSeed)},
 	{"wrong secret", 2, drawOutsider, visitAsOutsider(withWrongSecret)},
 	{closeAll, 2, always, closeAndRestartAll},
 	{"kill all", 2, always, killAndRestartAll},
-}
+})
 
 var otherKinds = []kind{
 	{paused, 6, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 4*time.Second) }, pause},

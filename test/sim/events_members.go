@@ -78,13 +78,12 @@ func crash(r *round, e Event, stop func(*simnet.Host)) {
 	}
 }
 
-// crashInALoop kills a replica, and then each of its successors before it is ready. Only the first crash starts
-// the time of a takeover.
+// crashInALoop kills a replica, and then each of its successors before it is ready.
 func crashInALoop(r *round, e Event) {
 	const lifetime, restartTime = 100 * time.Millisecond, time.Second
-	stopAndRestart(r, Event{Kind: e.Kind, Nodes: e.Nodes}, func(r *round, first Event) {
-		kill(r, first)
-		defer r.repair(r.record(e, promise.MembersChange))
+	stopAndRestart(r, e, func(r *round, e Event) {
+		defer r.repair(r.record(e, promise.Crash))
+		r.killAll(r.find(e.Nodes...))
 		for began := r.now(); r.now()-began < e.For; {
 			time.Sleep(restartTime)
 			r.start(server, e.Nodes...)

@@ -30,15 +30,13 @@ type fault struct {
 	situation promise.Situation // if the fault comes alone, and is short
 	lasted    span              // until the repair
 	leaver    *process          // if the fault is its Close
-	places    [][]string        // at its beginning; see round.findBuckets
 }
 
 // record notes the beginning of a fault.
 func (r *round) record(e Event, situation promise.Situation) *fault {
-	places := r.findBuckets()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	f := &fault{Event: e, situation: situation, lasted: span{r.now(), r.now()}, places: places}
+	f := &fault{Event: e, situation: situation, lasted: span{r.now(), r.now()}}
 	r.faults = append(r.faults, f)
 	return f
 }
@@ -70,57 +68,22 @@ func (f *fault) isStorage() bool { return f.is(slowDisks, failingDisks, hangingD
 // isNetwork reports whether the fault delays or drops messages between living processes.
 func (f *fault) isNetwork() bool { return f.isLink() || f.situation == promise.SilentOwner }
 
-// isDelay reports whether all messages arrive, only later.
-func (f *fault) isDelay() bool { return f.situation == promise.SilentOwner && f.By > 0 }
-
-// addedRoundTrip returns the most that a delay adds to a round trip. A slow replica delays only what it sends.
-func (f *fault) addedRoundTrip() time.Duration {
-	if len(f.Nodes) == 1 {
-		return f.By
-	}
-	return 2 * f.By
-}
-
-// isHarmless reports whether the fault changes neither the members nor the network.
-func (f *fault) isHarmless() bool {
-	return f.situation == promise.FullMemory || f.situation == promise.Healthy && !f.isLink()
-}
-
-// stopsGossip reports whether the others may take the replicas of the fault for dead.
-func (f *fault) stopsGossip() bool {
-	return f.is(split, flapping, paused) || f.isLink() || f.isDelay() && f.isLongSilence()
-}
-
-// silencesSlowReplica reports whether f silences the connections of a replica whose pings come too late because of
-// another fault. Each fault alone leaves a sign of life, but both together leave none.
-func (f *fault) silencesSlowReplica(slow *fault) bool {
-	const pingTimeout = 100 * time.Millisecond
-	missesPings := slow.isDelay() && 2*slow.By >= pingTimeout
-	hitsSame := f.Nodes == nil || slow.Nodes == nil || slices.ContainsFunc(f.Nodes, func(n int) bool { return slices.Contains(slow.Nodes, n) })
-	return !f.isDelay() && missesPings && hitsSame && f.lasted.overlaps(slow.lasted)
-}
-
-// isLongSilence reports whether the others may go on without the replicas of the fault.
-func (f *fault) isLongSilence() bool {
-	if f.isDelay() {
-		return 4*f.By >= promise.SplitTime // a probe and its answer, a suspicion and its refutation
-	}
-	return f.isNetwork() && f.lasted.length() >= promise.SplitTime
-}
-
-// separates reports whether the fault may make the replica a go on without the replica b.
-func (f *fault) separates(a, b string) bool {
-	switch {
-	case a == b:
-		return false
-	case f.is(split):
-		return f.hits(a) != f.hits(b)
-	case f.is(paused), f.isLink():
-		return f.hits(b)
-	}
-	return f.hits(a) || f.hits(b)
-}
-
 func (f *fault) hitsProcess(p *process) bool {
 	return f.Nodes == nil || slices.Contains(f.Nodes, p.number)
+}
+
+// isHarmless reports whether the fault changes neither the members, the network nor the storage.
+func (f *fault) isHarmless() bool {
+	return f.situation == promise.FullMemory || f.situation == promise.Healthy && !f.isLink() && !f.isStorage()
+}
+
+// isNormal reports whether the event belongs to normal operation, such as a deploy.
+func (f *fault) isNormal() bool { return f.situation == promise.MembersChange && !f.is(smallReplica) }
+
+// maySplit reports whether the others may go on without the replicas that the fault hits.
+func (f *fault) maySplit() bool {
+	if f.is(split, flapping, paused) || f.isLink() {
+		return f.lasted.length() >= promise.SplitTime
+	}
+	return 4*f.By >= promise.SplitTime // two round trips
 }

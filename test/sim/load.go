@@ -160,9 +160,6 @@ func (r *round) startLoad() (stop func()) {
 	var stopped atomic.Bool
 	var clients sync.WaitGroup
 	for _, k := range r.keys {
-		if r.setup.Idle {
-			break
-		}
 		for range k.workload.clients {
 			c := &client{round: r, key: k, Rand: rand.New(rand.NewPCG(r.random.Uint64(), 0))}
 			clients.Go(func() { c.run(&stopped) })

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 func TestRandomSchedules(t *testing.T) {
 	sim.Long(t)
 	search := &search{}
-	t.Cleanup(search.print)
+	t.Cleanup(func() { search.checkBudget(t) })
 	for seed := *first; seed < *first+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
@@ -41,9 +41,7 @@ func TestRandomSchedules(t *testing.T) {
 			result := sim.Simulate(t, s)
 			search.add(result)
 			if len(result.Violations) == 0 {
-				if *seeds == 1 {
-					t.Log(result.Summary())
-				}
+				t.Log(result.Summary())
 				return
 			}
 			t.Error(result.Summary())
@@ -65,7 +63,7 @@ type search struct {
 func (s *search) add(r sim.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.total.Add(sim.Result{Violations: r.Violations[:min(1, len(r.Violations))], Calls: r.Calls, Rigor: r.Rigor})
+	s.total.Add(sim.Result{Violations: r.Violations[:min(1, len(r.Violations))], Costs: r.Costs})
 }
 
 func (s *search) hasFailed() bool {
@@ -74,9 +72,34 @@ func (s *search) hasFailed() bool {
 	return len(s.total.Violations) > 0
 }
 
-// print prints the totals, also if the test passes.
-func (s *search) print() {
-	fmt.Printf("%d calls; %v\n", s.total.Calls, s.total.Rigor)
+// checkBudget judges the cost of all seeds together. One burst can lose all of its counts, so a small
+// search gets a larger share.
+func (s *search) checkBudget(t *testing.T) {
+	for tier, cost := range s.total.Costs {
+		t.Logf("%v: %+v", sim.Tier(tier), cost)
+	}
+	cost := s.total.Costs[sim.OneFault]
+	cost.Add(s.total.Costs[sim.OverlappingFaults])
+	if cost.Bursts == 0 {
+		return
+	}
+	for _, b := range []struct {
+		name        string
+		part, whole int64
+		percent     float64
+	}{
+		{"tokens served but not charged", cost.Lost, cost.Served, 3},
+		{"tokens charged but not served", cost.Extra, cost.Served, 1},
+		{"calls admitted over the limit", cost.Over + cost.Slots, cost.Calls, 0.5},
+		{"calls denied early", cost.Early, cost.Calls, 0.5},
+		{"resting keys forgotten", cost.Forgotten, cost.Resting, 3},
+	} {
+		got, budget := 100*float64(b.part)/float64(max(1, b.whole)), b.percent+100/float64(cost.Bursts)
+		t.Logf("%s: %.2f %%, with a budget of %.2f %%", b.name, got, budget)
+		if got > budget {
+			t.Errorf("too many %s; with -v, each seed shows its cost", b.name)
+		}
+	}
 }
 
 // showShrunk logs a short test with the first violation of a result.

@@ -13,7 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// This file checks promise.Bounded for the calm cluster at the end of a round. Simulations run side by side, so the
+// This file bounds the resources of the calm cluster at the end of a round. Simulations run side by side, so the
 // runtime's totals say nothing about one replica.
 
 // A calm replica needs so much for itself, and so much more for each other replica.

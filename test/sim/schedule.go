@@ -99,10 +99,9 @@ func (s Setup) timeout() time.Duration { return max(RequestTimeout, 10*s.Distanc
 // roundTrip returns the longest round trip without a fault.
 func (s Setup) roundTrip() time.Duration { return RoundTrip + 2*s.Distance }
 
-// stretch makes a time as much longer as the timeout makes a takeover.
+// stretch makes a time longer in proportion to the timeout.
 func (s Setup) stretch(d time.Duration) time.Duration {
-	takeover, _ := promise.Takeover(s.timeout(), 0, 0, 0)
-	return time.Duration(float64(d) * float64(takeover) / float64(promise.TakeoverTime))
+	return time.Duration(float64(d) * float64(s.timeout()) / float64(RequestTimeout))
 }
 
 // closeTime returns the longest time of Close.

@@ -24,7 +24,7 @@ func TestDrawUsesEveryKind(t *testing.T) {
 	drawn := map[string]bool{}
 	for seed := range uint64(500) {
 		for _, burst := range Draw(seed).Bursts {
-			if len(burst) < 2 || len(burst) > 6 {
+			if len(burst) < 1 || len(burst) > 6 {
 				t.Errorf("seed %d: a burst of %d events", seed, len(burst))
 			}
 			for _, e := range burst {

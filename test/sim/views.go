@@ -81,30 +81,3 @@ func (r *round) holders(k *key, matches func(*view) bool) (names []string) {
 	}
 	return names
 }
-
-// findBuckets returns for each key the replicas that own it or have a copy now, whatever the ring plans.
-func (r *round) findBuckets() [][]string {
-	places := make([][]string, len(r.keys))
-	for _, p := range r.living() {
-		if p.role == worker {
-			continue
-		}
-		partitions := p.Status().Partitions()
-		for i, k := range r.keys {
-			if partitions[p.Locate(k.rule, k.name).Partition].State != "none" {
-				places[i] = append(places[i], nameOf(p.number))
-			}
-		}
-	}
-	return places
-}
-
-// holdersOf returns the replicas that had the buckets of a key when the outage began. Earlier faults can have put
-// substitutes in place of the planned ones. Without such faults the result is nil: a departure from the plan
-// would be a bug, and must excuse nothing.
-func (o *outage) holdersOf(k *key) []string {
-	if o.from == o.episode.from {
-		return nil
-	}
-	return o.places[k.index]
-}

@@ -19,6 +19,7 @@ type workload struct {
 	together string   // each key has a second one under this rule, for TakeAll
 	keys     int      // for each rule
 	isAnyKey bool     // each call has a new key, so every fault may touch it
+	isCostly bool     // one request would outweigh all others in a sum of tokens
 	needs    string   // the workload runs only in bursts with this kind of event
 
 	prepare func(c *client) // before the load
@@ -33,6 +34,9 @@ type workload struct {
 	// audit looks at a key in the calm cluster at the end. By default, that is a Peek like any other.
 	audit func(c *client)
 }
+
+// isResting reports whether the keys get calls only before and after a burst.
+func (w *workload) isResting() bool { return w.clients == 0 && w.prepare != nil }
 
 // everyAlgorithm returns a rule for each algorithm.
 func everyAlgorithm(rate string) []string {
@@ -63,7 +67,7 @@ var workloads = []workload{
 		clients: 2, every: time.Second / 6, ask: takeOne,
 	},
 	{ // one request can cost more than a local share
-		name: "costly", limits: []string{"1000/second", "20000/year fixed; policy deny", "4000/year"}, keys: 1,
+		name: "costly", limits: []string{"1000/second", "20000/year fixed; policy deny", "4000/year"}, keys: 1, isCostly: true,
 		clients: 2, every: time.Second / 4, ask: takeMany,
 	},
 	{
@@ -104,7 +108,11 @@ var workloads = []workload{
 	},
 	{
 		name: "settled", limits: yearly, keys: 1, prepare: use(20),
-		clients: 2, every: time.Second / 3, ask: takeAndSettle,
+		clients: 2, every: time.Second / 3, ask: reserve(2, 300*time.Millisecond),
+	},
+	{ // the reservations outlast a takeover
+		name: "reserved", limits: []string{"10000/month calendar from 15"}, keys: 12, prepare: use(20),
+		clients: 2, every: time.Second / 8, ask: reserve(4, 3*time.Second),
 	},
 	{
 		name: "operated", limits: []string{"5/year"}, keys: 3,
@@ -152,7 +160,7 @@ var workloads = []workload{
 	},
 	{
 		name: "settled with slack", limits: []string{"1000/year fixed; slack 24"}, keys: 2, prepare: use(20),
-		clients: 2, every: time.Second / 3, ask: takeAndSettle,
+		clients: 2, every: time.Second / 3, ask: reserve(2, 300*time.Millisecond),
 	},
 }
 
@@ -220,14 +228,17 @@ func takeAll(c *client) {
 	k.other.add(other)
 }
 
-// takeAndSettle charges two tokens, and then changes the charge.
-func takeAndSettle(c *client) {
-	const estimate = 2
+// reserve returns a client that charges an estimate, and settles it after up to some time.
+func reserve(estimate int64, longest time.Duration) func(*client) {
+	return func(c *client) { takeAndSettle(c, estimate, c.upTo(longest)) }
+}
+
+func takeAndSettle(c *client, estimate int64, after time.Duration) {
 	taken := c.take(estimate)
 	if !taken.passed() {
 		return
 	}
-	time.Sleep(c.upTo(300 * time.Millisecond))
+	time.Sleep(after)
 	cost := c.Int64N(estimate + 2)
 	if c.key.limit().Algorithm == bucket.SlidingLog {
 		cost = min(cost, estimate) // a log can't have a debt

@@ -8,6 +8,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
@@ -22,6 +23,7 @@ type world struct {
 	setup   Setup
 	began   time.Time
 	storage storageTrouble
+	flooded atomic.Bool     // a flood has filled the memory
 	ended   map[string]bool // the IDs of the overrides whose end all replicas have known; belongs to checkOverrides
 
 	mu             sync.Mutex
@@ -374,13 +376,6 @@ func numbersOf(processes []*process) []int {
 		numbers[p.number] = true
 	}
 	return slices.Sorted(maps.Keys(numbers))
-}
-
-func namesOf(processes []*process) (names []string) {
-	for _, n := range numbersOf(processes) {
-		names = append(names, nameOf(n))
-	}
-	return names
 }
 
 // staysUntil returns when the process began to close, or ended.
