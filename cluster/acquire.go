@@ -66,7 +66,9 @@ func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, 
 	switch {
 	case isAnswered:
 		return a, release
-	case ctx.Err() != nil: // the owner had no fair time, and a client must not be able to choose the policy
+	case ctx.Err() != nil:
+		// The caller gave up before the owner's time was over. If the failure policy decided now, a
+		// client could bypass the owner by choosing a short deadline.
 		return answer{result: abandoned}, release
 	}
 	return n.acquireByPolicy(r, limit)

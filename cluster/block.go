@@ -21,7 +21,8 @@ const maxBlock = 366 * 24 * time.Hour
 // charged nor refunded. Requests that wait for their turn wait for the end of the block. Under a rule
 // with slack, the other replicas may still admit up to the slack.
 //
-// Block is for programs, and suits many keys. No list has such a block. An operator blocks by an Override.
+// Block is meant for programs, and scales to many keys, but its blocks can't be listed. Operators
+// block a key with an Override.
 //
 // The errors are those of Reset, ErrNoMemory, and an error for a duration out of range.
 func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {

@@ -23,7 +23,10 @@ func (r *request) decision(a answer) bucket.Decision {
 		*receipt = opaque.ReceiptData{Account: r.account, Tokens: r.Tokens, Free: true}
 		return d
 	}
-	charged := a.time.Add(v.Late) // with an earlier time, the charge could seem older than its window
+	// Date the receipt no earlier than the charge. A request reads the clock just before a window
+	// ends, and is charged in the next one. With the earlier time, its refund would seem to belong
+	// to the window that has ended, and return nothing.
+	charged := a.time.Add(v.Late)
 	*receipt = opaque.ReceiptData{Account: r.account, Time: charged, Tokens: v.Charged, Degraded: v.Degraded, Admitted: r.rule}
 	switch {
 	case v.BySlack:

@@ -9,11 +9,16 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// TakeAll looks first for so long after a denial of a key, and after a degraded decision about any key.
+// TakeAll peeks before it charges for deniedDoubt after a denial of the key, and for degradedDoubt
+// after a degraded decision about any key.
 const deniedDoubt, degradedDoubt = time.Minute, 10 * time.Second
 
-// doubts says until when TakeAll must look before it charges. Each element is a clock.Instant. Keys share places,
-// and nothing is evicted: a collision only costs round trips, and no flood can remove a doubt.
+// doubts says until when TakeAll must peek before it charges. Each element is a clock.Instant.
+//
+// A client is over its limit under one rule, and keeps asking. If TakeAll charged at once, each
+// attempt would hold tokens of the other rules until its refund. The cache of denials can't prevent
+// that, because a flood of other keys evicts its entries. Here keys share places and nothing is
+// evicted, so a collision only costs a round trip.
 type doubts struct {
 	degraded atomic.Int64
 	denied   [4096]atomic.Int64

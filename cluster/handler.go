@@ -19,9 +19,9 @@ type handler struct{ node *Node }
 
 func (h handler) Now() clock.Instant { return h.node.now() }
 
-// Decide answers a request if this replica owns the partition. As a standby, it first passes the
-// request on to the owner, and decides by its copy if the owner doesn't. Otherwise the asker learns
-// the owner that this replica knows.
+// Decide answers a request if this replica owns the partition. A hedged request is first relayed to
+// the owner, and decided from this replica's copy only if the owner doesn't answer. In all other
+// cases the asker is redirected to the owner that this replica knows.
 func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *transport.Peer) {
 	n := h.node
 	defer n.notePanicInAnswer()
@@ -66,7 +66,9 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 // viewChanged tells package ownership about the latest view. A replica that still looks for its
 // cluster keeps the view back, since ownership begins with the first view.
 func (n *Node) viewChanged(*membership.Roster) {
-	isFormed := n.members.Formed()    // first, so that the roster isn't older than that
+	// Read Formed before the roster. In the other order, the replica could meet its cluster in
+	// between, pass on the old roster in which it is alone, and claim every partition.
+	isFormed := n.members.Formed()
 	var beforeJoin *membership.Roster // has a table of its own, which takes too long for the lock
 	if isFormed && !n.ownership.HasView() {
 		beforeJoin, _ = n.members.Roster().WithoutSelf() // nil for the first replica
@@ -77,7 +79,10 @@ func (n *Node) viewChanged(*membership.Roster) {
 	roster := n.members.Roster()
 	view := roster.View()
 	if n.life.phase() >= reporting {
-		view.Leaving = true // the roster loses this replica in the end, but a late transfer must still be rejected
+		// After its leave message this replica drops out of its own roster, so the view no longer
+		// shows it as leaving. It would accept a late transfer, and take those buckets down with
+		// it.
+		view.Leaving = true
 	}
 	if !view.SamePlacement(&n.view) {
 		n.changed.Store(int64(n.now()))
@@ -87,7 +92,10 @@ func (n *Node) viewChanged(*membership.Roster) {
 	if !isFormed {
 		return
 	}
-	if beforeJoin != nil && !n.ownership.HasView() { // the buckets are still where they were then
+	if beforeJoin != nil && !n.ownership.HasView() {
+		// The newcomer C has never seen the cluster without itself, but the buckets and their
+		// copies are still placed that way. With that view, C knows whom to ask until they have
+		// moved.
 		n.ownership.RememberView(new(beforeJoin.View()))
 	}
 	n.ownership.SetView(view)

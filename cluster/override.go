@@ -57,8 +57,7 @@ type Override struct {
 	Change string
 	// Block denies every request for the key while the rule is enforced. Reset doesn't end such a block.
 	Block bool
-	// Until is the end, at most MaxOverride away. Each replica goes by its own wall clock. If one steps beyond the end and
-	// back, the override ends everywhere.
+	// Until is the end, at most MaxOverride away. Each replica goes by its own wall clock.
 	Until time.Time
 	// By names the author, and is required. Note says whose key it is, and why. Each has at most 200 bytes.
 	By, Note string
@@ -73,9 +72,12 @@ type Override struct {
 	EndedBy string
 }
 
-// Override puts an override in force, here at once. It ends the earlier ones for the same rule and key that name the same
-// limits and set nothing else than it does. Then it waits until all members have it, until ctx ends, or for 2 s. replicas is the number of those
-// that have it, with this one. The others get it as soon as they can be reached, and so do replicas that join later.
+// Override puts an override in force. It replaces earlier overrides of the same rule and key if it
+// names the same limits, and sets everything that they set.
+//
+// The override applies to this replica at once. Override then waits until all members have it,
+// until ctx ends, or for 2 s. replicas is the number of replicas that have it, including this one.
+// The others get it as soon as they can be reached, and so do replicas that join later.
 //
 // The errors are ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The kill switch always has room.
 func (n *Node) Override(ctx context.Context, o Override) (id string, replicas int, err error) {
@@ -180,8 +182,11 @@ func namedRule(name string) *bucket.Rule {
 	return rule
 }
 
-// replaces reports whether an override sets all that an earlier one sets. It must have no further limit, since it might
-// then not fit a rule that the earlier one fits.
+// replaces reports whether a later override makes an earlier one obsolete.
+//
+// The two must name the same limits. Suppose that the earlier one changes the hourly limit, and the
+// later one the hourly and the daily. The later one doesn't fit a plan without a daily limit, so
+// that plan still needs the earlier one.
 func replaces(later, earlier *pb.Override) bool {
 	next, last := changeOf(later), changeOf(earlier)
 	isLeft := func(l bucket.Limit) bool {

@@ -14,7 +14,8 @@ import (
 // partition by then.
 const denyRetry = time.Second
 
-// decideAlone decides a request that no other replica has decided. id is the id under which they were asked, or zero.
+// decideAlone is the fallback for a request that no other replica has decided. id is the ID under
+// which they were asked, or zero.
 func (n *Node) decideAlone(r *request, id transport.ID) answer {
 	if a, ok := n.denyIfKnown(r.Request); ok {
 		return a
@@ -22,8 +23,9 @@ func (n *Node) decideAlone(r *request, id transport.ID) answer {
 	return n.applyPolicy(r.rule.FailurePolicy(), r.Request, id)
 }
 
-// denyIfKnown denies a request if this replica remembers its key as used up or blocked: by its own buckets,
-// however old, or by the owner's last denial.
+// denyIfKnown denies a request if this replica remembers its key as used up or blocked: by its own
+// buckets, however old, or by the owner's last denial. Otherwise a client that has used up its
+// monthly quota would get a fresh local share as soon as the owner is silent.
 func (n *Node) denyIfKnown(r store.Request) (a answer, ok bool) {
 	now := n.now()
 	r.Op, r.MaxWait = store.Peek, 0

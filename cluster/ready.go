@@ -13,12 +13,14 @@ import (
 const stableTime = 500 * time.Millisecond
 
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
-// joined the cluster (or has found no other replica for 3 s), the view is stable, and all
-// partitions that are assigned to the replica have arrived, or are declined for lack of memory. A replica
-// also needs the same DigestKey as the oldest replica, a port that the others can reach, and
-// Config.MinReplicas replicas that answer. And it waits while most of the seeds that answer reject it, for
-// its Secret or its Cluster. A ready replica stays ready until Close, or until a newer replica takes its
-// name: trouble with other replicas must not take this replica out of service.
+// joined the cluster and received its share of the counts, or has found no other replica for 3 s.
+//
+// A misconfigured replica doesn't become ready: if its DigestKey differs from the cluster's, if
+// most seeds reject its Secret or its Cluster, or if the others can't reach its port. It also waits
+// until Config.MinReplicas replicas answer.
+//
+// A ready replica stays ready until Close, or until a newer replica takes its name: trouble with
+// other replicas must not take this replica out of service.
 func (n *Node) Ready() bool {
 	v := n.members.Roster()
 	if n.isReplaced(v) {

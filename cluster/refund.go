@@ -36,13 +36,17 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 	case n.life.phase().hasStopped():
 		n.ignoredRefunds.Add(q.tokensToRefund())
 		return bucket.Decision{}, ErrClosed
-	case s.lacksReceipt: // in a report, it could free the tokens of requests that came after it
+	case s.lacksReceipt:
+		// A negative Adjust has no charge whose time would bound it. Delivered late in a report, it
+		// could free the tokens of requests that came after it. So it gets one attempt.
 		a := q.attemptChange(ctx)
 		if a.result != decided {
 			return bucket.Decision{}, ErrNoOwner
 		}
 		return s.decision(a.verdict), nil
 	case mayBeUnreported:
+		// The standby C has admitted the request, and its report may not have reached the owner B.
+		// A refund sent straight to B could overtake the charge, and be lost in a full bucket.
 		return s.decision(q.noteRefund(s.recentID())), nil
 	case s.earlier.Report != nil:
 		return s.decision(q.refundSlack(ctx, s.earlier.Report.(*slack.Report))), nil
@@ -85,8 +89,9 @@ func (q question) refundSlack(ctx context.Context, report *slack.Report) store.V
 	if n.slack.Withdraw(report, q.tokensToRefund()) {
 		return store.Verdict{Allowed: true, BySlack: true, Charged: -q.tokensToRefund()}
 	}
-	// For the owner, the charge is as old as the report. If that has opened a window, the time of
-	// the decision would lie before the window, and nothing would be refunded.
+	// A admits a request by slack, and the owner B charges it only when A's report arrives. If that
+	// charge opens a window, A's decision lies before the window, and a refund with that date would
+	// return nothing. So date the charge by its report.
 	dateCharge := func(o slack.Outcome) { q.request.Receipt.Age = q.made.Sub(o.Time) }
 
 	ctx, cancel := n.lag.WithTimeout(ctx, n.config.RequestTimeout-returnTime) // for both steps

@@ -11,12 +11,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// This file decides whom to ask about a request, and in which order. question.go asks one replica.
+// This file decides whom to ask about a request, and in which order: hedging and failover.
+// question.go asks one replica.
 //
-// An attempt takes RequestTimeout at most, unless this process is starved; see package lag.
-// The owner has the first half of that time to itself,
-// because only its answer is exact. Then the replicas that may have a copy are asked too, and the
-// first decision wins. An owner that can't be reached is skipped at once.
+// An attempt takes RequestTimeout at most, unless this process is starved; see package lag. The
+// owner has the first half of that time to itself, because only its answer is exact. Then hedged
+// requests go to the replicas that may have a copy, and the first decision wins. If the owner is
+// known to be unreachable, the request fails over to them at once.
 //
 // The caller's deadline has no effect on this schedule: the caller only stops waiting. Otherwise a
 // client could choose a deadline that no owner can meet, and get the failure policy instead.
@@ -32,8 +33,9 @@ func (q *question) askOthers(ctx context.Context) answer {
 		if a.result != silent {
 			return a
 		}
-		// An overload or a pause of this process may have begun during the attempt. Then the
-		// silence says nothing about the others.
+		// A asks B, and is then frozen or starved until the attempt has expired. B may have
+		// answered at once, so falling back to the failure policy would be wrong. If A's own
+		// scheduling delay explains the silence, A tries again.
 		if !timeout.Extend(q.node.now().Sub(q.expiry)) {
 			return a
 		}
@@ -84,14 +86,16 @@ func (q *question) round(ctx context.Context) answer {
 		case a.result == decided, a.result == abandoned:
 			return a
 		case a.result == silent && isFormerOwner:
-			// The view has changed during the wait. The replica with the copy is probably the next owner
-			// now, and none of the remaining targets.
+			// While we waited for the owner B, the view has changed, and B's standby C has probably
+			// become the owner. The remaining targets would be C's standbys, which may have no copy
+			// yet. Start another round, which asks C.
 			return answer{result: undecided}
 		case a.result == silent, t.role == asFormerStandby:
 			continue
 		case t.role == asOwner && isFirstHalf:
-			// The partition is on its way to the next owner. A copy would miss the last
-			// charges of the former owner, so wait for the transfer.
+			// B answers, but isn't the owner: the partition is on its way from B to C, or from C to
+			// B. The standby's copy lacks the former owner's last charges, so hedging now would
+			// admit too much in every deploy. Wait for the transfer, which takes milliseconds.
 			return a
 		}
 		outcome = undecided
@@ -99,16 +103,21 @@ func (q *question) round(ctx context.Context) answer {
 	return answer{result: outcome}
 }
 
-// needsOwnCopy reports whether another replica has admitted the request by its copy, although this one is the standby.
-// One of the two hasn't heard that it was replaced, and neither knows which. So both must admit the request.
+// needsOwnCopy reports whether a request that another replica has admitted from its copy must also
+// pass this replica's copy.
+//
+// The owner B replaces its standby, and goes silent before the former one has heard of that. Now
+// both A, which is this replica, and C have a copy, and neither knows which is current. A asks C,
+// as a relay or as a former standby, and C admits the request from its copy. If that were enough, a
+// client could spend its tokens once at C and again at A. So both must admit the request.
 func (q *question) needsOwnCopy(t target, a answer) bool {
 	isThird := t.role == asFormerStandby && t.id != q.node.ownership.Self
 	isAdmittedByCopy := a.path == PathStandby && a.verdict.Allowed
 	return isThird && isAdmittedByCopy && q.node.ownership.HasCopy(q.request.Digest.Partition())
 }
 
-// fixTokens asks from now on for exactly the tokens that a verdict has granted. Otherwise the caller could get one
-// number, and the owner charge another.
+// fixTokens turns a TakeAtMost into a Take of the tokens that a verdict has granted. Otherwise C's
+// copy could grant 10 tokens and A's copy 4: the caller would get 4, and the owner charge 10.
 func (q *question) fixTokens(v store.Verdict) {
 	if q.request.AtMost {
 		q.request.Tokens, q.request.AtMost = v.Charged, false
@@ -121,7 +130,9 @@ type role uint8
 const (
 	asOwner role = iota
 	asStandby
-	// asFormerStandby: the replica probably has no copy, so its answer is no reason for another round.
+	// asFormerStandby: the replica probably has no copy, so if it can't decide, that is no reason
+	// for another round. It is a former standby, a relay, or this replica when it isn't the
+	// standby.
 	asFormerStandby
 	asSlowOwner // the owner again, if it still owes an answer
 )
@@ -157,8 +168,9 @@ func (n *Node) substitutes(owner replica.Incarnation, partition int) (list []tar
 			t.role = asStandby
 		}
 		if id == self.id {
-			// Our own copy answers at once, so it can wait until the end. Meanwhile a third
-			// replica passes the request on, in case only our link to the owner is cut.
+			// This replica A is a standby of the owner B. Perhaps only the link from A to B is cut,
+			// and B still decides for everybody else. So A first asks a third replica to relay the
+			// request. A's own copy answers at once, so it can wait until the end.
 			self.role = t.role
 			t = target{n.third(owner, partition), asFormerStandby}
 		}

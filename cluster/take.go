@@ -27,18 +27,18 @@ var (
 // Take charges tokens to key if every limit of the rule has them, counted over all replicas.
 // A request usually costs 1 token. A request for 0 tokens is decided and charges nothing.
 //
-// Under a rule with slack, most requests are admitted at once; see bucket.WithSlack.
-// A replica repeats a denial for up to 0.5 s without asking the owner. In a flood on a denied key,
-// a few requests ask, and the others first wait for their answer.
+// Under a rule with slack, most requests are admitted at once; see bucket.WithSlack. A denied
+// request costs no tokens, and its denial may be cached for up to 0.5 s.
 //
-// Take returns within Config.RequestTimeout, or up to 10 s while this process is short of CPU.
-// If no replica that knows the key answers in that time, this replica denies a key that it remembers as used up or
-// blocked, and otherwise the failure policy of the rule decides. Such a decision is Degraded, and not an error.
-// A denied request costs nothing: if a slow replica has charged it all the same, the owner gives that back.
+// Take waits for the owner of the key for up to Config.RequestTimeout. If no replica that knows the
+// key answers in that time, the failure policy of the rule decides, unless this replica remembers
+// the key as used up or blocked. Such a decision is Degraded, and not an error. While this process
+// is short of CPU, the timeout grows up to 10 s, and admitted requests also wait their turn for the
+// CPU.
 //
-// If ctx ends before there is a decision, the error is that of ctx, and the failure policy isn't used:
-// don't serve the request. If its tokens were charged, they come back in a moment. The other errors are ErrNilRule,
-// ErrBadCost and ErrNotRateLimit. Take is safe for concurrent use.
+// If ctx ends first, the error is that of ctx: don't serve the request. Any tokens that it was
+// charged come back in a moment. The other errors are ErrNilRule, ErrBadCost and ErrNotRateLimit.
+// Take is safe for concurrent use.
 func (n *Node) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens})
 }
@@ -151,7 +151,9 @@ func (n *Node) decideIfOwner(r *store.Request, now clock.Instant, v *store.Verdi
 	return n.trustsOwnership(now) && n.store.Decide(r, now, v)
 }
 
-// trustsOwnership is false if other replicas may have taken over the partitions of this one.
+// trustsOwnership is false if other replicas may have taken over the partitions of this one. A's
+// machine is paused, and B takes over. When A resumes, its store still says that it is the owner,
+// and it would admit from stale buckets; see ownership/pause.go.
 func (n *Node) trustsOwnership(now clock.Instant) bool {
 	n.ownership.NoteRunning(now)
 	return n.canAsk() && !n.ownership.Suspended(now)

@@ -16,17 +16,12 @@ import (
 // have the order of the charges. The request can go on if every decision is Allowed. Otherwise all Receipts are
 // zero, and the allowed decisions show their keys without the charge, or are Skipped.
 //
-// TakeAll looks at all keys first, and charges nothing if one would deny. So a client that keeps asking costs no
-// tokens, neither its own nor those of a key that it shares with others. Then it takes the scarcest key, and then
-// the rest. If another request takes a last token in between, TakeAll refunds its charges; as in Refund, that
-// can fail if a replica does, and Metrics.IgnoredRefunds counts it.
+// A client that keeps asking while one key is denied uses no tokens of the other keys, neither its
+// own nor those that it shares with other clients. TakeAll isn't a transaction, though: a denied
+// request can hold tokens for a moment, until TakeAll has refunded them.
 //
-// If all charges have the same key, TakeAll skips the look, unless it remembers one of them as denied, can't reach
-// an owner, or has seen a degraded decision in the last 10 s. So a usual request takes one round trip, and only the first
-// denial at a replica is charged and refunded. The same holds for each key under a rule with slack.
-//
-// While an earlier denial of one key lasts, TakeAll begins with that key. If it is denied again,
-// the other owners are asked only about rules with penalties. So a flood costs almost no messages.
+// If all charges have the same key, a request usually takes one round trip. With different keys it
+// takes up to three. A repeated denial usually takes none.
 //
 // TakeAll takes at most five times as long as Take. Once it has begun to charge, it finishes or refunds. The errors
 // are those of Take, and nothing is charged then.
@@ -41,6 +36,9 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 	return decisions, nil
 }
 
+// decideAll peeks at all keys, and charges nothing if one would deny. Then it takes the scarcest
+// key, and then the rest. If another request takes a last token in between, it refunds its charges.
+// needsLook says when the peek is left out.
 func (n *Node) decideAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
 	g := group{n, charges, make([]bucket.Decision, len(charges))}
 	var errs []error
@@ -54,7 +52,9 @@ func (n *Node) decideAll(ctx context.Context, charges []bucket.Charge) ([]bucket
 	for i, c := range charges {
 		g.decisions[i] = bucket.Decision{Allowed: true, Skipped: true, Limit: opaque.Rule(c.Rule).Limits[0]}
 	}
-	// An abandoned Take has no receipt. If a client could hang up between two of them, it could hold tokens for free.
+	// A client hangs up while its charges are under way. The abandoned Takes return no receipts, so
+	// they couldn't be refunded here, and by repeating that the client could hold a shared key's
+	// tokens for free. So charging, once begun, ignores the caller's context.
 	lasting := context.WithoutCancel(ctx)
 	if g.needsLook() {
 		suspects := g.suspects()
@@ -93,7 +93,11 @@ func isAnyDenied(decisions []bucket.Decision) bool {
 	return slices.ContainsFunc(decisions, func(d bucket.Decision) bool { return !d.Allowed })
 }
 
-// needsLook is false if charging at once is unlikely to need a refund, and can't hold the tokens of another client.
+// needsLook reports whether to peek at the keys before charging them.
+//
+// Alice is over her own limit, and shares an address with Bob. If each of her attempts charged the
+// address and refunded it a moment later, her flood would hold the tokens that Bob needs. So
+// charging at once is only for charges with one key, and only while no refund is to be expected.
 func (g group) needsLook() bool {
 	if len(g.charges) < 2 {
 		return false
@@ -159,15 +163,19 @@ func (g group) look(ctx context.Context, c bucket.Charge) (bucket.Decision, erro
 	return g.node.decide(ctx, c.Rule, c.Key, store.Request{Op: store.Peek, Tokens: c.Tokens}, partOfGroup)
 }
 
-// show returns the state of a key that isn't charged after all. The look has shown it after the charge.
+// show returns the state of a key that isn't charged after all. The result of look won't do,
+// because its Remaining has the tokens of the request deducted.
 func (g group) show(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
 	c.Tokens = 0
 	return g.look(ctx, c)
 }
 
-// scarcest returns the charges to take first, after the look. Those that would be denied get their Take all the same,
-// for their penalties and the metrics. Without any, it is the one with room for the fewest such requests: of many
-// equal requests at once, those that pass there fit everywhere.
+// scarcest returns the charges to take first, after the look. If some would be denied, it returns
+// those: they still need their Take, for their penalties and the metrics.
+//
+// Otherwise it returns the charge whose key has tokens for the fewest such requests. Suppose that
+// 100 parallel requests have all passed the look, while the user has 5 tokens and the address 50.
+// Taking the user's first stops 95 of them before they touch the address, and none needs a refund.
 func (g group) scarcest() (denied []int) {
 	place, least := 0, int64(math.MaxInt64)
 	for i, c := range g.charges {
@@ -187,8 +195,9 @@ func (g group) scarcest() (denied []int) {
 	return denied
 }
 
-// withSameBuckets adds the charges that repeat the rule and key of one of the places. The look has missed that they may
-// not fit together.
+// withSameBuckets adds the charges that repeat the rule and key of one of the places. Two charges
+// of 3 tokens each pass the look at a bucket with 5, but don't fit together, and that should show
+// before other keys are charged.
 func (g group) withSameBuckets(places []int) (all []int) {
 	for i, c := range g.charges {
 		isSame := func(place int) bool {

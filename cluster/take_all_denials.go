@@ -33,8 +33,11 @@ func (g group) suspects() (list []suspect) {
 	return list
 }
 
-// joinProbe is denials.Cache.Join for the whole call, under the key that was denied last. If only
-// its Take joined, a single token would let a whole flood look at all keys.
+// joinProbe is denials.Cache.Join for the whole call, under the key that was denied last.
+//
+// A flooded key gets one token back. Until a request has taken it, every look at the key succeeds.
+// If only the Takes joined the probe, the whole flood would meanwhile ask the owners of all its
+// keys.
 func (g group) joinProbe(ctx context.Context, suspects []suspect) *denials.Probe {
 	if len(suspects) == 0 {
 		return nil

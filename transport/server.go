@@ -43,7 +43,7 @@ type Server struct {
 	self     uint64 // the incarnation of this replica
 	identify func(*peer.Peer) uint64
 	grpc     *grpc.Server
-	calls    Exchanges // of relayed requests
+	calls    Exchanges    // of relayed requests
 	streams  atomic.Int64 // open streams of requests
 }
 

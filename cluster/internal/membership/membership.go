@@ -83,7 +83,7 @@ type Membership struct {
 	changed   func(*Roster)
 	met       atomic.Bool           // a view has had another member
 	triedAll  atomic.Bool           // no search is trying a new seed, or has left a seed out
-	hasLooked atomic.Bool // a search has ended whose lookup of the seeds didn't fail
+	hasLooked atomic.Bool           // a search has ended whose lookup of the seeds didn't fail
 	joinErr   atomic.Pointer[error] // the result of the last search; see JoinError
 	formed    atomic.Bool           // see Formed
 	search    idle.Signal           // discovery has a reason to look soon
