@@ -133,7 +133,9 @@ func (p *Partition) receiveClaimAnswer(v *replica.View, m Message) {
 		return
 	}
 	p.claim = nil
-	// The owner may keep the partition, if this replica has no room. So its transfer can't end the uncertainty.
+	// The uncertain A has claimed the partition, and B answers that it is the owner. That settles
+	// the question. A can't wait for B's transfer to do so: if A has no room, B keeps the
+	// partition.
 	if p.state == Uncertain && m.Kind == OwnedHere {
 		p.state = None
 	}

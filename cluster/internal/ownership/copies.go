@@ -54,7 +54,9 @@ func (o *Ownership) lackStandbys() []int {
 func (o *Ownership) chooseStandby(i int) (waits bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// A whole copy has the waiting charges. Their IDs can't follow with the changes, which a full outbox drops.
+	// The whole copy will contain the latest charges, so it must name their IDs too. They can't be
+	// left for the next changes: a full outbox drops those, and after a crash the standby would
+	// charge the reports about these requests again.
 	o.collectDecisions(o.Now())
 	return o.table.ChooseStandby(i, o.Now())
 }
@@ -64,8 +66,10 @@ func (o *Ownership) collectChanges() {
 	now := o.Now()
 	o.collectDecisions(now) // most of them, while no shard is locked
 	wanted := func(i int, isSaved bool) bool {
-		// Requests go on meanwhile. Only here, under the shard's lock, are the decisions exactly those that the copy
-		// has. After a crash, a charge without its ID would count twice, and an ID without its charge not at all.
+		// Requests go on meanwhile. Only here, under the shard's lock, do the collected IDs match
+		// the charges in the copy. That matters if this replica crashes and the standby B gets a
+		// report about one of the requests: with the charge but not its ID, B would count it twice,
+		// and with the ID but not its charge, not at all.
 		o.collectDecisions(now)
 		if isSaved {
 			o.markUnsaved()

@@ -22,14 +22,20 @@ type decision struct {
 	partition int
 }
 
-// DecideForPeer is store.Store.Decide for the request of another replica. The answer may come too late, and then the
-// standby must know that its copy has the charge; see reports.Recent.
+// DecideForPeer is store.Store.Decide for the request of another replica. It also notes the
+// request's ID for the next copy.
+//
+// The owner A charges a request of C, but answers too late, so C admits it by other means and
+// reports it. A copies the charge to the standby B, and crashes. B takes over and gets C's report.
+// Only the ID tells B that its buckets have that charge already; see reports.Recent.
 func (o *Ownership) DecideForPeer(c *transport.Exchange, now clock.Instant) (isOwner bool) {
 	return o.Store.DecideAndNote(&c.Request, now, &c.Verdict, func() { o.noteDecision(c) })
 }
 
 func (o *Ownership) noteDecision(c *transport.Exchange) {
-	// The next owner wouldn't know the time of a turn. It could neither repeat the answer, nor refund it.
+	// A copy carries a request's ID and tokens, but not the time of its turn in a queue. Without
+	// that, the next owner could neither repeat the answer nor refund the turn, so turns are left
+	// out.
 	isTurn := c.Request.MaxWait > 0 && c.Verdict.Delay > 0
 	if c.Verdict.Charged <= 0 || isTurn {
 		return

@@ -30,7 +30,9 @@ var (
 // the copy of an owner that has just crashed. Then HandOver waits until those owners have standbys and
 // snapshots, and logs a warning if ctx ends first. A successor with the same name ends the wait like ctx.
 func (o *Ownership) HandOver(ctx context.Context) error {
-	defer o.SaveAgain() // without the partitions that are safe elsewhere, which could undo later resets
+	// Save once more, without the partitions that are safe elsewhere. Their old counts in our last
+	// snapshot could otherwise undo a later reset.
+	defer o.SaveAgain()
 	left := partition.Unfinished{Needed: ring.Partitions}
 	for heard := o.Now(); ; idle.Sleep(ctx, leaveInterval) {
 		now := o.Now()

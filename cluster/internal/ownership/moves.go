@@ -69,8 +69,12 @@ func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int)
 		delete(o.calling, to)
 	}()
 	batch := partition.NewBatch(to)
-	// An empty batch first makes sure that the member answers. A transfer stops all decisions for its partition
-	// until then. And a report that waited on its way would charge tokens that have come back meanwhile.
+	// In two cases, probe the member B with an empty batch first:
+	//
+	//   - A transfer is due. Writing it stops all decisions for the partition until B answers,
+	//     which would be long if B has just crashed.
+	//   - B is silent. A report would wait in B's socket, and when B reads it at last, it would
+	//     charge tokens that have come back meanwhile.
 	if isSilent := o.SilentSince(to) != 0; isSilent || slices.ContainsFunc(due, o.Store.Owns) {
 		if err := o.send(ctx, to, batch); err != nil {
 			return

@@ -28,7 +28,9 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 		}
 		o.pulse.Store(int64(max(now, 1)))
 		if hasSettled := o.ExpireRoutes(now, o.SilentSince); hasSettled {
-			o.Go("repeating drops", o.repeatDrops) // a wait for the lock would pass for a pause
+			// In another goroutine, because a long wait for the lock would delay the pulse, and
+			// look like a pause of the process.
+			o.Go("repeating drops", o.repeatDrops)
 		}
 		if o.MinReplicas > 0 {
 			o.checkMinimum(now)
@@ -37,8 +39,12 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 	}
 }
 
-// Suspended reports whether the process has been paused, so that a pulse is more than maxPause late. Then the replica
-// may have lost its partitions, and must not decide until pulseLoop has run.
+// Suspended reports whether the process has been paused, so that a pulse is more than maxPause
+// late.
+//
+// A's machine is paused for a minute, and B takes over. When A wakes up, its waiting requests may
+// run before pulseLoop does, and would be decided from stale buckets. So each request checks the
+// pulse itself, and A decides nothing as an owner until resume has run.
 func (o *Ownership) Suspended(now clock.Instant) bool {
 	last := o.lastPulse()
 	return last != 0 && now.Sub(last) > pulseInterval+maxPause

@@ -71,7 +71,9 @@ func (p *partition) askForConfirmation(to replica.Incarnation) Message {
 		p.notes.Write()
 	}
 	m.reports = p.notes.Reports
-	if p.asking.lacksSiblings { // usually it doesn't, for example with a common storage
+	if p.asking.lacksSiblings {
+		// Siblings are large, and the owner usually has their charges, for example from a shared
+		// storage. So they are sent only after its answer has shown that it lacks them.
 		m.siblings = p.siblings
 	}
 	p.asking.backOff(p.now)
@@ -96,7 +98,12 @@ func (p *partition) receiveReports(m *Message) (answer Message) {
 	return answer
 }
 
-// isSafeWithout reports whether an owned partition no longer depends on the sender of m.
+// isSafeWithout reports whether an owned partition would survive this replica's crash without the
+// sender of m.
+//
+// The standby B is leaving, and asks the owner A before gossip has told A so. A does have a
+// standby, but that is B, and if B exited now, A would hold the only copy. So B's message says that
+// it is leaving, and B doesn't count (script 22).
 func (p *partition) isSafeWithout(m *Message) bool {
 	if !p.Store.IsSaved(p.number) {
 		return false
@@ -164,8 +171,10 @@ func (p *partition) confirmSiblings(m *Message) {
 	p.siblings = kept
 }
 
-// isLastBackup reports whether only the owner would have the charges of a sibling that it has confirmed with m.
-// A snapshot in the storage is no backup: nobody loads it again if a standby takes over with an older copy.
+// isLastBackup reports whether this replica must keep a sibling that the owner has confirmed with
+// m, because only the owner would have its charges otherwise. A snapshot in the storage is no
+// backup: if the owner crashes and its standby takes over with an older copy, nobody loads that
+// snapshot again.
 func (p *partition) isLastBackup(s sibling, m *Message) bool {
 	switch {
 	case !m.isSafe:
@@ -173,7 +182,10 @@ func (p *partition) isLastBackup(s sibling, m *Message) bool {
 	case p.incomplete:
 		return false // there is no room for a copy, so the sibling would stay for ever, outside the memory limit
 	}
-	// The owner may count on our copy, although a second owner has overwritten it (script 31).
+	// B is the standby of A. After a split, the second owner C overwrites B's copy, and B keeps A's
+	// buckets as a sibling. A confirms the sibling and calls it safe, because A believes that B
+	// still has its copy. If B dropped the sibling and A crashed, A's counts would be gone (script
+	// 31).
 	return m.isStandby && !p.history().contains(s.position)
 }
 

@@ -168,8 +168,12 @@ func (p *partition) dropOtherCopies() {
 	}
 }
 
-// RepeatDrops tells the members again to drop their old copies. Call it when a new view has settled. A replica that
-// was no member for a while has missed those messages, and would decide by its old copy in any later outage.
+// RepeatDrops tells the members again to drop their old copies. Call it when a new view has
+// settled.
+//
+// The standby B is cut off, and the owner A replaces it by C. A sends no dropCopy to B, which is no
+// member then. When B returns, it still takes itself for the standby, and would decide from its old
+// copy in any later outage (script 34).
 func (t *Table) RepeatDrops(now clock.Instant) {
 	t.now = now
 	for i := range t.partitions {
@@ -198,15 +202,18 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	next.seq++
 	switch {
 	case p.isOwner(), !p.givesWayTo(c):
-		// A former owner ignores the answer. But after a split the sender may be a second owner. If it took its copy
-		// for delivered, it would tell its real standby to drop the only other one (script 30).
+		// The sender A is a former owner, which ignores the answer, or one of two owners after a
+		// split. In that case A must learn that we haven't taken its copy. Otherwise it would tell
+		// its previous standby C to drop the only backup of A's counts (script 30).
 		return otherOwner
 	case p.isSending():
-		// The copy has overtaken the answer to our transfer. Until that comes, we must be able to
-		// repeat the transfer.
+		// We have sent the partition to B, and B's first copy has overtaken its answer. Until that
+		// answer comes, we must keep our buckets to be able to repeat the transfer (script 20).
 		return sendAgain
 	case p.dropped.contains(c.position):
-		// The call has timed out, and a dropCopy has overtaken it. No changes would follow this copy (script 35).
+		// A's copy was held up on its way. Meanwhile A has chosen another standby, and its dropCopy
+		// has reached us first. If we took the copy, we would be a standby that never gets changes,
+		// and decide from old counts in any later outage (script 35).
 		return sendAgain
 	case !c.whole && c.position != next:
 		return sendAgain // some changes are missing
@@ -214,7 +221,9 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	fits := p.install(c, nothingCharged)
 	p.freshness = current
 	if c.whole && p.view.Leaving {
-		// The owner hasn't heard that we leave, and lets its former standby drop the only other copy.
+		// The owner A hasn't heard that we are leaving. It has made us its standby, and now tells
+		// the former one to drop its copy. If we exited and A crashed, no current copy would be
+		// left. So we stay until A confirms that it has another standby (script 26).
 		p.retention = p.retention.after(ownerMayLack)
 		p.asking.start(p.now)
 	}
@@ -224,8 +233,13 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	return 0
 }
 
-// givesWayTo reports whether a copy may overwrite the buckets. Incomplete buckets never become a sibling, so the owner
-// of another term would never get past their position (script 33).
+// givesWayTo reports whether a copy may overwrite the buckets. Usually it must be later than they
+// are.
+//
+// After a split, the second owner C sends A's standby B a copy that doesn't fit, and crashes. C's
+// version is higher than A's. A would normally catch up by merging C's buckets as a sibling, but
+// incomplete buckets never become one, so B would refuse A's copies forever. That is why incomplete
+// buckets give way to any other term (script 33).
 func (p *partition) givesWayTo(c *bucketCopy) bool {
 	isOtherTerm := c.position.term != p.position.term
 	return c.position.after(p.position) || p.incomplete && isOtherTerm
@@ -243,8 +257,10 @@ func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
 	case p.handoff.State() != handoff.None:
 		return sendAgain // we don't know yet that our ownership has ended
 	case p.hasBucketsBeyond(owner.history()):
-		// The sender may be a second owner, while the first one counts on this copy (script 32). The merge of the
-		// sibling brings another dropCopy.
+		// We are the standby of A, and C tells us to drop a copy whose counts C lacks. C may be a
+		// second owner after a split, while A still relies on us (script 32), or C may have claimed
+		// the partition without reaching us (script 21). So we keep the buckets, and offer them as
+		// a sibling. Their merge brings another dropCopy.
 		p.keepUnlessIn(owner.history())
 		p.freshness = stale
 		return 0

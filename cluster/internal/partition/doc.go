@@ -8,8 +8,10 @@
 //	batch = t.AppendDue(batch, i, to, now)     // the message; it stays due until it is answered
 //	answers, _, _ = t.Receive(answers, m, now) // at the receiver, and then at the sender for each answer
 //
-// The scripts in testdata show every message of a start, a join, a leave, a crash, a split and a restore. Read
-// them first. transport/shoal.proto has the fields of the messages.
+// The scripts in testdata show every message of a start, a join, a leave, a crash, a split and a
+// restore. Read them first. In the comments, A, B, C and D are replicas, and "script 31" is the
+// file testdata/31_*.txt that plays the story. transport/shoal.proto has the fields of the
+// messages.
 //
 // # Roles
 //
@@ -50,16 +52,17 @@
 // as consenting, unless a standby names it as the owner. The claim begins a new term. Below MinReplicas it stays open
 // until it has found some buckets.
 //
-// Buckets are overwritten only by their descendants. Each copy has a position, and a version vector of the terms
-// that went into it (history.go). A copy that the owner's buckets don't descend from is a sibling. It goes to the
-// owner, and the larger count stays (siblings.go). This one rule serves splits, paused replicas and snapshots. Of two
-// owners after a split, the one that the ring doesn't name transfers its buckets, and they arrive as a sibling. If
-// the ring names neither, the receiver first waits for the one that it has been asking.
+// Buckets are overwritten only by their descendants. Each copy has a position, and a history: the
+// version vector of the terms that went into it (history.go). A copy that the owner's buckets don't
+// descend from is a sibling. It goes to the owner, and the larger count stays (siblings.go). This
+// one rule serves splits, paused replicas and snapshots. For example, a split leaves the owners A
+// and B, and afterwards the ring names A. Then B transfers its buckets to A, which merges them as a
+// sibling.
 //
-// Nobody drops the last copy. A replica keeps its buckets until an owner has confirmed that it has all they contain
-// (retention.go, confirm.go), and a former standby retires its copy when the owner says so
-// (copies.go). For some minutes, that serves a claim that finds nothing else (retired.go).
-// A replica without room declines a partition (room.go). What is lost all the same
+// Nobody drops the last copy. A replica keeps its buckets until an owner has confirmed that it has
+// all they contain (retention.go, confirm.go). A former standby then retires its copy, and keeps it
+// for some minutes as the last resort of a claim (retired.go). A replica without room, that is,
+// without free memory for the buckets, declines a partition (room.go). What is lost all the same
 // goes to Store.Lose.
 //
 // # Counting once

@@ -26,8 +26,8 @@ func newPeers(self replica.Incarnation) peers {
 // claims partitions without an owner. So a joining replica must not call SetView before the end of its search
 // for a cluster.
 //
-// The result is false if only replicas with AskOnly have changed. They may come and go so often that no claim
-// would ever end, so they change nothing.
+// The result is false if only replicas with AskOnly have changed. Such a view doesn't restart the
+// running claims, because workers may come and go so often that no claim would ever finish.
 func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 	t.now = now
 	last := t.View()
@@ -114,8 +114,11 @@ func (t *Table) forgetReplica(m replica.Incarnation) {
 	}
 }
 
-// CheckMinimum counts the members that answer, for Routes.TooFew. Gossip gives members up one by one, so the view
-// alone would be too late.
+// CheckMinimum counts the members that answer, for Routes.TooFew.
+//
+// The size of the view won't do. When A is cut off, gossip gives up the others one by one. A would
+// claim the partitions of the first while its view still has enough members, and start them from
+// nothing.
 func (t *Table) CheckMinimum(now clock.Instant) {
 	if t.MinReplicas == 0 {
 		return

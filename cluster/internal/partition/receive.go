@@ -13,14 +13,15 @@ var errDeparted = errors.New("the sender is no member any more")
 // caller should call Due soon. The only error is that the sender has departed.
 func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte, isDue bool, err error) {
 	if t.view.HasDeparted(m.From) {
-		// The sender may live, and still count on us. It must not take its copy for delivered.
+		// We have given the owner A up, but A may be alive, and still send us copies. If we ignored
+		// them silently, A would believe that it has a standby. The error makes its call fail.
 		return answers, false, errDeparted
 	}
 	t.now, t.allHadOwners = now, t.allHadOwners || m.allHadOwners
 	p := &t.partitions[m.partition]
 	var answer Message
 	t.update(p, func(p *partition) { answer = p.receive(m) })
-	if answer.Kind != handoff.Consent { // that has the liveOwner, and not a guess
+	if answer.Kind != handoff.Consent { // a consent names only a liveOwner, and never a guess
 		answer.owner = t.Owner(p.number)
 	}
 	if answer.Kind != 0 {

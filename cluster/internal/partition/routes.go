@@ -29,8 +29,9 @@ type route struct {
 	standbys   atomic.Pointer[[]replica.Incarnation] // the latest first
 }
 
-// maxDetours ends a circle of former owners that name each other, as after a split. The assigned owner knows
-// better, because it claims the partition until it has it.
+// maxDetours ends a redirect loop. After a split, the former owners A and B may each name the
+// other, and requests would bounce between them. After so many redirects they go to the assigned
+// owner, which finds the real one, because it keeps claiming the partition.
 const maxDetours = 3
 
 func (r *route) own(self replica.Incarnation) {
@@ -82,7 +83,9 @@ func (r *Routes) Redirect(partition int, owner replica.Incarnation) {
 		owner = r.self
 	case owner == r.self: // the other replica hasn't heard of our transfer yet
 		owner = v.Assigned[partition]
-	case !slices.Contains(v.Members, owner) && !slices.Contains(v.AskOnly, owner): // others may have ended its probation
+	case !slices.Contains(v.Members, owner) && !slices.Contains(v.AskOnly, owner):
+		// We don't know that replica. A newcomer that we keep on probation is in AskOnly, and does
+		// count: others may have ended its probation, and given it the partition.
 		owner = v.Assigned[partition]
 	case owner != r.Owner(partition) && route.detours.Add(1) > maxDetours:
 		owner = v.Assigned[partition]
@@ -96,9 +99,11 @@ func (r *Routes) Redirect(partition int, owner replica.Incarnation) {
 // routeTime is how long routes outlast a change of the view. By then most partitions have moved.
 const routeTime = 3 * time.Second
 
-// ExpireRoutes turns to the assigned owners that aren't silent, once after each change of the view. Call it often.
-// A replica hears of a move only when it asks. Otherwise it would depend on a former owner, however long ago that was.
-// The result is true that one time.
+// ExpireRoutes points the routes at the assigned owners that aren't silent, once after each change
+// of the view. The result is true that one time. Call it often.
+//
+// A hands a partition to B, but C would hear of that only from A's redirect. If C's next request
+// comes an hour later, while A is silent, it would be degraded although the owner B is healthy.
 func (r *Routes) ExpireRoutes(now clock.Instant, silentSince func(replica.Incarnation) clock.Instant) (hasSettled bool) {
 	expiry := r.expiry.Load()
 	if isDue := expiry != 0 && now >= clock.Instant(expiry); !isDue {
@@ -175,9 +180,15 @@ func (r *route) plannedStandbys() []replica.Incarnation {
 	return nil
 }
 
-// follow notes a replica that acts as the owner in a term. After a split there are two, and the merge would forget
-// the charges that went to the wrong one. So requests turn only to the assigned owner, to the successor of the one
-// that they ask, or away from one that can't name its successor.
+// follow updates the route when a copy or a dropCopy shows that sender acts as the owner in a term.
+//
+// After a split, A and B may both do so. Their merge keeps only the larger count, so charges are
+// lost if our requests alternate between them. We therefore switch from A to B only in these cases:
+//
+//   - The ring assigns the partition to B.
+//   - B may have got the partition from A, and the ring doesn't assign it to A.
+//   - A no longer answers, and so can't redirect us. If A is both our last sender and the assigned
+//     owner, we still wait for the next view.
 func (p *partition) follow(sender replica.Incarnation, term handoff.Version) {
 	known := p.Owner(p.number)
 	asksLastSender := known == p.sender
@@ -192,8 +203,9 @@ func (p *partition) follow(sender replica.Incarnation, term handoff.Version) {
 	p.sender, p.senderTerm = sender, term
 }
 
-// isSecondOwner reports whether a replica acts as the owner although the last one that did so answers. A successor
-// of that one would have its term, or this replica's consent.
+// isSecondOwner reports whether m acts as the owner beside A, the last replica that did so, while A
+// still answers. There are only two regular ways for m to succeed A. After a transfer, m has A's
+// term. After a claim, m has our consent, which has cleared senderTerm.
 func (p *partition) isSecondOwner(m replica.Incarnation, term handoff.Version) bool {
 	mayBeSuccessor := term == p.senderTerm || p.senderTerm == handoff.Version{}
 	return m != p.sender && !mayBeSuccessor && p.answers(p.sender)

@@ -20,6 +20,8 @@ func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.Save
 		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c, Age: int64(now.Sub(made))})
 	}
 	if p.isOwner() && p.standby.replica == 0 {
+		// Copies for a standby usually advance the position. Without one, two snapshots would have
+		// the same position, and a restore could skip the newer as already contained.
 		p.position.seq++ // a snapshot is a copy, and no copies for a standby count the changes
 	}
 	isResponsible := p.isOwner() || p.retention != released

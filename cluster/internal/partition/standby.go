@@ -14,7 +14,8 @@ import (
 // from that plan only if the planned standby is full or hasn't answered for a second, or if the ring names another
 // owner. Askers follow the plan (routes.go).
 
-// A new standby waits while so many bytes are in the outbox: the first number if the partition still has a standby.
+// The whole copy for a new standby waits while its outbox has more than busyOutbox bytes, if the
+// partition still has a working standby, and otherwise more than congestedOutbox.
 const busyOutbox, congestedOutbox = 64 << 10, 256 << 10
 
 // standby is the receiver of the copies of an owned partition.
@@ -57,8 +58,9 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	defer t.check(p)
 	to, isPlanned := p.bestStandby()
 	if to != p.standby.replica {
-		// After a join, many partitions change a standby that works. They keep it until it is their
-		// turn, so the whole copies neither crowd out requests nor leave a gap.
+		// C has joined, and the ring moves hundreds of standbys from B to C. All those whole copies
+		// at once would crowd out requests, and giving up B early would leave the partition without
+		// a backup. So B keeps getting the changes until it is this partition's turn.
 		wouldWait := t.outboxes[to].isCongested(busyOutbox) || t.hasJoinedWithin(to, t.ConnectTime)
 		if wouldWait && p.isFitStandby(p.standby.replica) {
 			return true
@@ -66,14 +68,17 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 		p.loseStandby()
 	}
 	isNew := to != 0 && p.standby.replica == 0
-	// This also waits for a call that is under way, whose end would pass for the arrival of the whole copy.
+	// This also waits for a running call to the new standby. That call may carry an older message
+	// about this partition, and copied would take its end for the arrival of the whole copy.
 	if isNew && t.outboxes[to].isCongested(congestedOutbox) {
 		return true
 	}
 	p.standby.replica, p.standby.isPlanned = to, isPlanned
 	if isNew {
 		p.recent.Expire(now)
-		p.recent.TakeUncopied() // the whole copy names them; named again, they would push out older ones
+		// The whole copy has all these IDs. If the next changes repeated them, the duplicates would
+		// push older IDs out of the standby's bounded list.
+		p.recent.TakeUncopied()
 		p.putCopy(p.wholeCopy())
 	}
 	return to == 0 && t.mayGetStandby()
