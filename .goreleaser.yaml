@@ -1,4 +1,4 @@
-# Builds the sidecar's binaries and image for a tag; see docs/releasing.md.
+# Builds the sidecar's binaries and image for a tag; see docs/internals/releasing.md.
 version: 2
 project_name: shoal
 dist: dist/sidecar

@@ -43,6 +43,6 @@
 // so no count is lost. When one crashes, its standbys take over, and usually lack only the last
 // 100 ms. To survive a restart of all replicas at once, set [Config.Snapshots].
 //
-// docs/guarantees.md in the repository has the bounds for each kind of failure, and docs/design.md
-// explains the design.
+// docs/guarantees.md in the repository says what each kind of fault costs, and
+// docs/internals/design.md explains the design.
 package cluster

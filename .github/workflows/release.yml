@@ -1,4 +1,4 @@
-# Publishes the sidecar's binaries and image for a tag of the root module; see docs/releasing.md.
+# Publishes the sidecar's binaries and image for a tag of the root module; see docs/internals/releasing.md.
 name: release
 on:
   push:

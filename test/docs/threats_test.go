@@ -6,13 +6,13 @@ import (
 	"testing"
 )
 
-// Each row in the tables of docs/security.md names existing tests. A row begins with a sentence.
+// Each row in the tables of docs/internals/threats.md names existing tests. A row begins with a sentence.
 func TestThreatsHaveTests(t *testing.T) {
 	tests := ""
 	for _, text := range readFiles(t, `_test\.go$`) {
 		tests += text
 	}
-	const doc = "docs/security.md"
+	const doc = "docs/internals/threats.md"
 	rows := regexp.MustCompile(`(?m)^\| (.*?\.) \|.*\| *(.*?) *\|$`).FindAllStringSubmatch(readFiles(t, doc)[doc], -1)
 	if len(rows) < 20 {
 		t.Errorf("only %d rows", len(rows))

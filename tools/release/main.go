@@ -9,7 +9,7 @@
 // of dependencies (SBOM).
 //
 // The command creates no tag and pushes nothing; it prints the git commands for that. See
-// docs/releasing.md.
+// docs/internals/releasing.md.
 package main
 
 import (

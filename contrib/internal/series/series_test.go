@@ -55,7 +55,7 @@ func TestLabels(t *testing.T) {
 	}
 }
 
-// The documentation has the same table.
+// The documentation lists the same metrics.
 func TestTableInTheDocumentation(t *testing.T) {
 	doc, err := os.ReadFile("../../../docs/observability.md")
 	if err != nil {
@@ -63,11 +63,11 @@ func TestTableInTheDocumentation(t *testing.T) {
 	}
 	var rows strings.Builder
 	for _, m := range series.Table() {
-		labels := "–"
+		labels := ""
 		if len(m.Labels) > 0 {
-			labels = "`" + strings.Join(m.Labels, "`, `") + "`"
+			labels = "{" + strings.Join(m.Labels, ",") + "}"
 		}
-		fmt.Fprintf(&rows, "| `%s` | `%s` | %v | %s | %s |\n", m.Prometheus(), m.Name, m.Kind, labels, m.Help)
+		fmt.Fprintf(&rows, "- `%s%s` (%v): %s\n", m.Prometheus(), labels, m.Kind, m.Help)
 	}
 	if !strings.Contains(string(doc), rows.String()) {
 		t.Errorf("docs/observability.md must have these rows:\n%s", &rows)

@@ -1,6 +1,6 @@
-// Package promise has what Shoal promises: four sentences, and a table of bounds for each situation. The
-// simulator, the tests of real processes and the demo's dashboard take their bounds from here, and a test
-// compares docs/guarantees.md with [Sentences] and [Markdown].
+// Package promise has the bounds that Shoal promises in each situation. The simulator, the tests of
+// real processes and the demo's dashboard take their bounds from here, and a test compares
+// docs/internals/bounds.md with [Markdown].
 //
 // The yardstick is a single replica with the same rule. All bounds are tokens of one key:
 //
@@ -22,7 +22,7 @@ import (
 // Unbounded is the bound of a cell that promises no number. Use [Sum] to add bounds.
 const Unbounded = math.MaxInt64
 
-// The times in the table and its footnotes.
+// The times that the checks allow.
 const (
 	// CopyTime is the usual time until the standby has a change.
 	CopyTime = 100 * time.Millisecond

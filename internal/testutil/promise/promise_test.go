@@ -10,14 +10,12 @@ import (
 )
 
 func TestDocsHaveThePromises(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/guarantees.md")
+	page, err := os.ReadFile("../../../docs/internals/bounds.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{Sentences(), Markdown()} {
-		if !strings.Contains(string(page), "\n\n"+text+"\n") {
-			t.Errorf("docs/guarantees.md must have this text:\n\n%s", text)
-		}
+	if want := Markdown(); !strings.Contains(string(page), want) {
+		t.Errorf("docs/internals/bounds.md must have this table:\n\n%s", want)
 	}
 }
 

@@ -5,16 +5,6 @@ import (
 	"strings"
 )
 
-// The four promises that a user can remember. The table has the numbers.
-const (
-	FreeRefusals  = "**A refused request costs nothing** but its penalties."
-	KnowledgeUsed = "**What is known is used.** The failure policy never admits a key that the replica, or a standby that answers, still remembers as used up or blocked."
-	NoDebt        = "**An outage leaves no debt** for a client that stayed within its limit."
-	Bounded       = "**Nothing grows without a bound:** the time of a call, memory, goroutines, the log."
-)
-
-const footnote = "¹ With a `RequestTimeout` of up to 250 ms, and longer in proportion to a higher one; without starvation, packet loss or a cut link; and if two thirds of the replicas survive, not counting `AskOnly` ones. Gossip is slower in large clusters: allow a second more with over 20 replicas of any kind."
-
 type row struct {
 	situation              string
 	over, early, forgotten cell
@@ -28,13 +18,13 @@ type cell struct {
 
 var table = [...]row{
 	Healthy: {
-		situation: "the owner answers in time, directly or through the standby: with late or repeated messages, one cut link, any deadline of a client, a clock step, replicas in several regions",
+		situation: "the owner answers in time, directly or through the standby",
 		over:      cell{"0", zero},
 		early:     cell{"0", zero},
 		forgotten: cell{"none", zero},
 	},
 	MembersChange: {
-		situation: "joins, leaves, rolling deploys, autoscaling, also if ready replicas fall below `MinReplicas`; `AskOnly` replicas that come and vanish",
+		situation: "replicas join or leave",
 		over:      cell{"0", zero},
 		early:     cell{"0", zero},
 		forgotten: cell{"none", zero},
@@ -46,34 +36,34 @@ var table = [...]row{
 		forgotten: cell{"a crashed replica's allowance", vanishedAllowances},
 	},
 	SilentOwner: {
-		situation: "the owner is slow or silent, packets are lost, processes are starved for less than a second at a time; an `AskOnly` replica is cut off",
-		over:      cell{"≤ max(b, N) + r·t while it lasts; [charged afterwards](#late-charges), unless it has come back", withoutOwner},
+		situation: "the owner is slow, frozen or out of reach",
+		over:      cell{"≤ max(b, N) + r·t, charged afterwards", withoutOwner},
 		early:     cell{"while it lasts; afterwards only for keys that were over their limit", unbounded},
 		forgotten: cell{"none", zero},
 	},
 	Crash: {
-		situation: "a replica or a zone crashes, and the standby survives or leaves in good order. The takeover takes 3 s at most¹",
-		over:      cell{"the row above, until the takeover", withoutOwner},
-		early:     cell{"requests under way; refunds of earlier charges", unbounded},
+		situation: "a replica or a zone crashes",
+		over:      cell{"the same, until the failover", withoutOwner},
+		early:     cell{"until the failover; open reservations of the dead replica", unbounded},
 		forgotten: cell{"what wasn't yet copied or reported: usually 100 ms", uncopied},
 	},
 	CopiesLost: {
-		situation: "owner and standby both crash before a takeover; or all replicas restart",
+		situation: "all copies of a bucket are lost",
 		over:      cell{"≤ b", Facts.burst},
 		early:     cell{"0", zero},
-		forgotten: cell{"those buckets; survivors count and log it. With snapshots: the last 5 s, and none after `Close`", unsaved},
+		forgotten: cell{"that bucket; with snapshots, its last 5 s", unsaved},
 	},
 	Split: {
-		situation: "a network split",
-		over:      cell{"a side with the key's count admits what remains. A side without it starts from zero, or uses the failure policy if it is below `MinReplicas`. All local shares together: ≤ max(b, N) + r·t, and one share for each replica that starts meanwhile", otherSides},
+		situation: "a network split into k sides",
+		over:      cell{"≤ (k − 1) · (b + r·t)", otherSides},
 		early:     cell{"only by the failure policy", zero}, // the bound of the owners
 		forgotten: cell{"the smaller of the counts", smallerCount},
 	},
 	FullMemory: {
 		situation: "memory is full",
-		over:      cell{"0, except for a key that has [shared a bucket](#memory)", zero},
+		over:      cell{"0 for a key with a bucket of its own", zero},
 		early:     cell{"only new keys of the rules that filled it", zero}, // the bound of every other key
-		forgotten: cell{"none while the cluster has room for each bucket twice, [except at a takeover](#memory); otherwise counted and logged", zero},
+		forgotten: cell{"none while owner and standby have room", zero},
 	},
 }
 
@@ -99,22 +89,12 @@ func withoutOwner(f Facts) int64 { return max(f.burst(), int64(f.Replicas)) + f.
 // otherSides is what all sides of a split but one admit.
 func otherSides(f Facts) int64 { return int64(max(f.Sides, 2)-1) * (f.burst() + f.refill()) }
 
-// Sentences returns the four promises as docs/guarantees.md shows them.
-func Sentences() string {
-	var b strings.Builder
-	for i, sentence := range []string{FreeRefusals, KnowledgeUsed, NoDebt, Bounded} {
-		fmt.Fprintf(&b, "%d. %s\n", i+1, sentence)
-	}
-	return b.String()
-}
-
-// Markdown returns the table as docs/guarantees.md shows it.
+// Markdown returns the table as docs/internals/bounds.md shows it.
 func Markdown() string {
 	var b strings.Builder
 	b.WriteString("| situation | over | early | forgotten |\n|---|---|---|---|\n")
 	for _, r := range table {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", r.situation, r.over.text, r.early.text, r.forgotten.text)
 	}
-	fmt.Fprintf(&b, "\n%s\n", footnote)
 	return b.String()
 }

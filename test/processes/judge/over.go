@@ -65,8 +65,7 @@ func (k key) ownersMay() (tokens int64) {
 }
 
 // freedByRefunds returns the tokens of other requests that refunds may free at a starved owner. The standby can admit
-// a request that the owner denies late. Its report leaves out what has come back since, but the refund can't tell;
-// see "Refused requests and refunds" in docs/guarantees.md.
+// a request that the owner denies late. Its report leaves out what has come back since, but the refund can't tell.
 func (k key) freedByRefunds(excess Span) int64 {
 	fillTime := k.limit.Per * time.Duration(k.limit.Capacity()) / time.Duration(k.limit.Count)
 	isLateDenial := func(r Request) bool { return r.Outcome == Denied && r.length() >= minStall }
