@@ -84,8 +84,9 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 
 // patience returns the longest wait for a turn. It is above 0, which marks a request that can wait.
 //
-// Under overload the queue grows until every new turn is the last that its caller accepts. Without
-// headroom for the messages to the owner, all callers would miss their turns.
+// Suppose that all callers wait for up to 1 s, and more come than the limit admits. The queue grows
+// until every new turn is almost 1 s away. A caller also needs time for its messages to the owner,
+// so without headroom each would reserve a turn and then miss it, and nothing would pass.
 func patience(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -20,7 +20,9 @@ const (
 	rejects // it has another Secret or Cluster
 )
 
-// rejectionTime is how long a rejection counts while its seed is silent. A timeout is no news, but the seed may be gone.
+// rejectionTime is how long a seed's rejection still counts while that seed is silent. One timeout
+// must not let a replica with a wrong Secret become ready, but a seed that is gone must not keep it
+// waiting forever.
 const rejectionTime = time.Minute
 
 // seedAnswers has the answer of each seed, by its address. It is safe for concurrent use.
@@ -85,8 +87,11 @@ func (s *seedAnswers) open() []string {
 	return s.with(untried)
 }
 
-// IsRejected reports whether most of the seeds that answer reject this replica, or may turn out to. Then it probably
-// belongs to a deploy with a wrong Secret or Cluster, even if it has met others of that deploy.
+// IsRejected reports whether most of the seeds that answer reject this replica, or may turn out to.
+//
+// A deploy starts C and D with a wrong Secret. The running replicas reject them, but C and D meet
+// each other, and look like a healthy cluster. If they became ready, the deploy would go on and
+// replace the replicas that have the counts.
 func (m *Membership) IsRejected() bool {
 	return len(m.seeds.with(rejects))+len(m.seeds.open()) > len(m.seeds.with(accepts))
 }
