@@ -2,6 +2,7 @@
 package install
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,6 +23,13 @@ func TestREADME(t *testing.T) {
 		t.Fatal(`the section "Start" needs commands, a program, and then "go mod tidy"`)
 	}
 	commands, source, tidy := start[1], start[2], start[3]
+
+	modules, _ := filepath.Glob(filepath.Join(program.Root(t), "contrib", "*", "go.mod"))
+	for _, file := range modules {
+		if name := "contrib/" + filepath.Base(filepath.Dir(file)); !bytes.Contains(commands, []byte(name)) {
+			t.Errorf("the commands don't replace the module %s", name)
+		}
+	}
 
 	dir := t.TempDir()
 	if err := os.Symlink(program.Root(t), filepath.Join(dir, "shoal")); err != nil {
