@@ -25,7 +25,7 @@ func ClientIP(trusted ...netip.Prefix) Key {
 }
 
 // TrustHops counts by the address of the client, as [ClientIP] does, behind n proxies whose addresses
-// are unknown. Each of them must append to X-Forwarded-For, as the routers of Heroku and Cloud Run do
+// are unknown. Each of them must append to X-Forwarded-For, as most load balancers do
 // (n is 1) and the external load balancers of Google Cloud (n is 2, because the balancer appends its
 // own address, too).
 //
