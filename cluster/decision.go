@@ -10,8 +10,11 @@ import (
 )
 
 // decision translates the answer to a request into the words of its rule.
-func (r *request) decision(a answer) bucket.Decision {
+func (n *Node) decision(r *request, a answer) bucket.Decision {
 	v := a.verdict
+	if !v.Allowed {
+		v.RetryAfter = n.retryAfter(r, v.RetryAfter)
+	}
 	d := newDecision(r.rule, v)
 	d.Path = a.path.String()
 	if r.Op != store.Take || !d.Allowed {

@@ -80,11 +80,11 @@ func (n *Node) blockedFor(r resolved) time.Duration {
 
 // retryAfter shortens the wait of a denied request to the end of an override that may be its cause.
 // A customer whose monthly quota is lowered for ten minutes must not be sent away for a month.
-func (n *Node) retryAfter(r *request, s subject, wait time.Duration) time.Duration {
+func (n *Node) retryAfter(r *request, wait time.Duration) time.Duration {
 	if r.tightUntil == 0 {
 		return wait
 	}
-	if isTooCostlyAnyway := r.Tokens > s.rule.Capacity(); isTooCostlyAnyway {
+	if isTooCostlyAnyway := r.Tokens > r.subject.rule.Capacity(); isTooCostlyAnyway {
 		return wait
 	}
 	rest := time.Unix(0, r.tightUntil).Sub(n.clock.Wall())

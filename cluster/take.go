@@ -179,10 +179,7 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 	if err != nil {
 		return d, err
 	}
-	d = r.decision(a)
-	if d.RetryAfter > 0 {
-		d.RetryAfter = n.retryAfter(&r, r.subject, d.RetryAfter)
-	}
+	d = n.decision(&r, a)
 	asksAgain := op.MaxWait > 0 && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil
 	if !asksAgain { // a call of Wait counts as one request
 		n.count(&r, r.subject, key, a, &d)

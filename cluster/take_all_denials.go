@@ -61,7 +61,7 @@ func (g group) repeatDenials(suspects []suspect) (repeated, unconfirmed []int) {
 		switch {
 		case ok:
 			d := &g.decisions[s.place]
-			*d = s.decision(a)
+			*d = n.decision(&s.request, a)
 			n.count(&s.request, s.subject, g.charges[s.place].Key, a, d)
 			repeated = append(repeated, s.place)
 		case n.denials.Recall(&s.Request, s.asked, new(store.Verdict)):

@@ -101,3 +101,22 @@ func TestJoinerHasTheOverridesWhenReady(t *testing.T) {
 		}
 	})
 }
+
+// Also a repeated refusal under several rules sends a client away only until the override ends.
+func TestRetryAfterUnderALoweredQuota(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		rate, quota := bucket.MustRule("rate", "99/second"), bucket.MustRule("quota", "9/month calendar")
+		asker, key := s.Replicas[0], s.Replicas[1].KeyOf(quota, 0)
+		asker.MustTake(quota, key, 1)
+		lower := cluster.Override{Rule: "quota", Change: "1/month calendar", Until: time.Now().Add(time.Minute), By: "ann"}
+		if _, _, err := asker.Override(s.Context(), lower); err != nil {
+			s.Fatal(err)
+		}
+		for range 5 {
+			all, err := asker.TakeAll(s.Context(), []bucket.Charge{{Rule: rate, Key: key, Tokens: 1}, {Rule: quota, Key: key, Tokens: 1}})
+			if d := all[1]; err != nil || d.Allowed || d.RetryAfter > time.Minute {
+				s.Errorf("%+v, %v", d, err)
+			}
+		}
+	})
+}
