@@ -22,6 +22,9 @@ const (
 // presentTime is how long a decision counts as the present.
 const presentTime = 10 * time.Second
 
+// maxSchedulingDelay is more than the usual pause under a CPU limit, which is up to 100 ms.
+const maxSchedulingDelay = 200 * time.Millisecond
+
 // health says what happens to decisions now. It isn't healthy while this replica sees the condition
 // of an alert that pages. docs/troubleshooting.md explains the texts.
 type health struct {
@@ -91,6 +94,9 @@ func isPresent(e cluster.Episode, alertTime time.Duration) bool {
 
 // decisionProblems returns the reasons why decisions are inexact or slow.
 func decisionProblems(s *status) (problems []string) {
+	if delay := s.Metrics.SchedulingDelay; delay > maxSchedulingDelay {
+		problems = append(problems, fmt.Sprintf("This replica is overloaded, so decisions are slow: its goroutines wait %.1f s for a CPU.", delay.Seconds()))
+	}
 	r := s.Recent
 	areManyDegraded := float64(r.Degraded) > maxDegradedShare*float64(r.Decisions)
 	if areManyDegraded && isPresent(r.DegradedEpisode, degradedAlertTime) {
@@ -112,10 +118,10 @@ func decisionProblems(s *status) (problems []string) {
 // memberProblems returns what keeps the replicas from asking each other.
 func memberProblems(s *status) (problems []string) {
 	if n := s.Metrics.Unreachable; n > 0 {
-		problems = append(problems, "No answer from "+count(n, "member")+". It has just crashed, lacks CPU, or is behind a firewall.")
+		problems = append(problems, "No answer from "+count(n, "member")+", because of a crash, a lack of CPU, or a firewall.")
 	}
 	if len(s.MaybeCutOff) > 0 {
-		problems = append(problems, "No contact with "+someOf(s.MaybeCutOff)+". A replica that still runs there counts separately. If it is gone, replace it, and remove it from Seeds.")
+		problems = append(problems, "No contact with "+someOf(s.MaybeCutOff)+". A replica that still runs there counts separately. If it is gone, replace it, or remove it from Seeds.")
 	}
 	if s.OneWay {
 		problems = append(problems, "This replica reaches others, but none of them is connected to it. If this lasts, a firewall blocks its port, or its Advertise is wrong.")

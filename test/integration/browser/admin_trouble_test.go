@@ -54,10 +54,11 @@ func TestAdminPageDuringAndAfterACrash(t *testing.T) {
 	network := simnet.New(simnet.Options{})
 	_, node := startOn(t, network, 1)
 	startOn(t, network, 2)
-	victim, _ := startOn(t, network, 3)
+	victim, doomed := startOn(t, network, 3)
 	url, p := serveAdmin(t, node, admin.Options{}), newTab(t)
 	p.awaitHealth(url, "Healthy", "3 members")
 
+	program.AwaitTrue(t, "copies of all partitions", func() bool { return doomed.Ready() && doomed.Metrics().WithoutStandby == 0 })
 	victim.Crash()
 	for i := range 100 {
 		_, _ = node.Take(t.Context(), bucket.MustRule("api", "10/minute"), fmt.Sprint(i), 1)
