@@ -51,7 +51,7 @@ func unlisted(node *cluster.Node) bucket.Limiter {
 func (d *demo) adminPage() http.Handler {
 	var firstVisit sync.Once
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		replicas := d.living()
+		replicas := d.running()
 		if len(replicas) == 0 {
 			writeProblem(w, http.StatusServiceUnavailable, "no replica is running")
 			return

@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/cmd/demo/internal/dashboard"
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 // demoConfig has the flags of the command without a name.
@@ -87,7 +88,8 @@ func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica, error) {
 	name := replicaName(number)
 	host := d.net.Host(name, zoneName(number))
-	r, err := startReplicaOn(ctx, l, replicaConfig{
+	pausable := new(clock.Clock)
+	r, err := startReplicaOn(clock.With(ctx, pausable), l, replicaConfig{
 		Cluster: cluster.Config{
 			Name:           name,
 			Cluster:        "demo",
@@ -106,7 +108,7 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 	if err != nil {
 		return nil, err
 	}
-	r.host, r.number = host, number
+	r.host, r.clock, r.number = host, pausable, number
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.replicas = append(d.replicas, r)
@@ -169,7 +171,7 @@ func (d *demo) updateBalancer() {
 	defer d.mu.Unlock()
 	var addresses []string
 	for _, r := range d.replicas {
-		if r.ready() {
+		if r.ready() && !r.host.IsFrozen() {
 			addresses = append(addresses, r.server.address())
 		}
 	}

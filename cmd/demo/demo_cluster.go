@@ -27,7 +27,7 @@ func (d *demo) Replicas() []dashboard.Replica {
 	for i, r := range slices.Concat(d.replicas, d.leaving) {
 		replicas = append(replicas, dashboard.Replica{
 			Node: r.node, Number: r.number, Zone: zoneName(r.number), Address: r.server.address(), Side: d.net.Side(r.node.Status().Name),
-			Leaving: i >= len(d.replicas), Killed: r.killed.Load,
+			Leaving: i >= len(d.replicas), Killed: r.killed.Load, Frozen: r.host.IsFrozen(),
 		})
 	}
 	return replicas

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/cmd/demo/internal/cutnet"
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/clock"
 )
 
 // replicaConfig has the flags of "demo replica".
@@ -39,6 +40,7 @@ type replica struct {
 
 	// Only replicas of the command without a name have these fields.
 	host   *cutnet.Host
+	clock  *clock.Clock
 	number int
 	killed atomic.Bool
 }
@@ -70,7 +72,8 @@ func startReplicaOn(ctx context.Context, l net.Listener, c replicaConfig) (*repl
 		return nil, errors.Join(err, node.Close(), closeAtlas())
 	}
 	r := &replica{node: node, admin: page, linger: c.linger, log: c.log, closeAtlas: closeAtlas}
-	r.server = serve(l, newRoutes(node, c.client, r.ready, continents, c.log), c.log)
+	routes := newRoutes(node, c.client, r.ready, continents, c.log)
+	r.server = serve(l, freezable(clock.From(ctx), routes), c.log)
 	return r, nil
 }
 

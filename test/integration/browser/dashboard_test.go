@@ -52,6 +52,13 @@ func TestDashboard(t *testing.T) {
 	p.waitForReplicas(3)
 	p.checkGuarantee("after a start and a stop")
 
+	p.click(`[aria-label="Freeze replica-3"]`)
+	p.waitFor(`document.querySelector("#replicas .frozen h3")?.textContent === "replica-3"`)
+	p.waitFor(`/While an owner didn't answer/.test(document.getElementById("reason").textContent)`)
+	p.waitForEvent("replica-3 runs again")
+	p.waitForReplicas(3)
+	p.checkGuarantee("after a freeze")
+
 	p.click("#split")
 	p.waitForEvent("replica-1, replica-3 | replica-4: each side decides alone")
 	p.waitFor(`/side A/.test(document.getElementById("replicas").textContent) && /side B/.test(document.getElementById("replicas").textContent)`)

@@ -41,6 +41,7 @@ func (h *Host) newConn(c net.Conn) (net.Conn, error) {
 // Read implements net.Conn. During a split, Read keeps received bytes, and also the end of the
 // connection, until the split is over.
 func (c *conn) Read(b []byte) (int, error) {
+	defer c.host.hold()
 	c.readMu.Lock()
 	defer c.readMu.Unlock()
 	if len(c.unread) == 0 {
@@ -108,6 +109,7 @@ func (c *conn) moveDeadline(t time.Time) {
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
+	c.host.hold() // the timers of a frozen node still fire
 	c.once.Do(func() {
 		close(c.closed)
 		c.host.remove(c.Conn)

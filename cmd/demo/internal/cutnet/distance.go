@@ -28,6 +28,7 @@ const window = 1024
 
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (int, error) {
+	c.host.hold()
 	if c.underWay == nil {
 		return c.Conn.Write(b)
 	}

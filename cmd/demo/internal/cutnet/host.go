@@ -5,13 +5,15 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // Host is the network of one replica. Host implements cluster.Network, and is safe for
 // concurrent use.
 type Host struct {
-	net  *Net
-	name string
+	net    *Net
+	name   string
+	thawed atomic.Pointer[chan struct{}] // closed by Thaw; nil unless the host is frozen
 
 	mu      sync.Mutex
 	sockets map[io.Closer]bool // nil after Kill
@@ -77,6 +79,7 @@ func (h *Host) listen(bind string) (net.Listener, error) {
 // Dial implements cluster.Network. Dial to the other side of a split waits until the split or
 // ctx ends.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
+	h.hold()
 	for separated, changed := h.net.separated(h.name, address); separated; separated, changed = h.net.separated(h.name, address) {
 		select {
 		case <-changed:
@@ -108,6 +111,7 @@ type listener struct {
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		accepted, err := l.Listener.Accept()
+		l.host.hold()
 		if err != nil {
 			select {
 			case <-l.host.killed:

@@ -210,3 +210,24 @@ func TestBytesBetweenZonesAreLate(t *testing.T) {
 		t.Errorf("%q, %v after %v", got, err, time.Since(sent))
 	}
 }
+
+func TestFrozenHostKeepsConnectionsOpen(t *testing.T) {
+	_, a, b, dialed, accepted := connect(t)
+	b.Freeze()
+	go func() {
+		_, _ = accepted.Write([]byte("late"))
+		_ = accepted.Close()
+	}()
+	another, err := a.Dial(t.Context(), dialed.RemoteAddr().String())
+	check(t, err)
+	defer another.Close()
+	for _, c := range []net.Conn{dialed, another} {
+		check(t, c.SetReadDeadline(time.Now().Add(shortly)))
+		if n, err := c.Read(make([]byte, 9)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("during the freeze: %d, %v", n, err)
+		}
+	}
+	b.Thaw()
+	check(t, dialed.SetReadDeadline(time.Time{}))
+	wantRead(t, dialed, "late")
+}

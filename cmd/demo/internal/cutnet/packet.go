@@ -43,6 +43,7 @@ type packetConn struct {
 // must not notice the crash.
 func (p *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	n, from, err := p.PacketConn.ReadFrom(b)
+	p.host.hold()
 	if errors.Is(err, net.ErrClosed) {
 		<-p.closed
 	}
@@ -51,6 +52,7 @@ func (p *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 
 // WriteTo implements net.PacketConn. A packet that can't arrive is lost without an error.
 func (p *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
+	p.host.hold()
 	select {
 	case <-p.host.killed:
 		return len(b), nil

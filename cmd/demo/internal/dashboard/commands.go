@@ -80,6 +80,37 @@ func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
 	})
 }
 
+// freezeTime is long enough for gossip to give up a replica that has crashed.
+const freezeTime = 8 * time.Second
+
+func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
+	var t target
+	if err := decode(body, &t); err != nil {
+		return nil, err
+	}
+	return d.exclusive(func() (string, error) {
+		thaw, err := d.cluster.Freeze(t.Name)
+		if err != nil {
+			return "", err
+		}
+		d.replicas.Store(new(d.cluster.Replicas())) // the load avoids it from now on
+		d.running.Go(func() {
+			select {
+			case <-time.After(freezeTime):
+			case <-d.ctx.Done():
+			}
+			isStillFrozen := slices.ContainsFunc(d.cluster.Replicas(), func(r Replica) bool {
+				return r.Frozen && r.Node.Status().Name == t.Name
+			})
+			thaw()
+			if isStillFrozen { // and not killed
+				d.event("thaw", "%s runs again", t.Name)
+			}
+		})
+		return d.event("freeze", "%s frozen", t.Name), nil
+	})
+}
+
 func (d *Dashboard) kill(_ *http.Request, body []byte) (any, error) {
 	var t target
 	if err := decode(body, &t); err != nil {

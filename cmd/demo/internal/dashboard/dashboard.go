@@ -1,5 +1,5 @@
 // Package dashboard serves a web page that shows the replicas of the demo at work, and lets a user
-// start, stop, kill and split them, or kill a whole zone.
+// start, stop, freeze, kill and split them, or kill a whole zone.
 //
 //	d := dashboard.New(cluster)
 //	defer d.Close()
@@ -46,6 +46,7 @@ type Replica struct {
 	Address string      // for HTTP clients
 	Side    int         // 0, or 1 for the second side of a split
 	Leaving bool        // is being stopped
+	Frozen  bool        // gets no requests
 	Killed  func() bool // reports whether the replica was killed, so that its answers are lost
 }
 
@@ -60,6 +61,8 @@ type Cluster interface {
 	Stop(name string) error
 	// Kill crashes the named replicas at the same time. After an error all of them still run.
 	Kill(names ...string) error
+	// Freeze stops a replica like SIGSTOP, until thaw is called.
+	Freeze(name string) (thaw func(), err error)
 	// Split cuts the network in two, and returns the names on each side. Heal ends the split.
 	Split() (sides [2][]string, err error)
 	Heal()

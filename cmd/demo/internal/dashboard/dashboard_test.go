@@ -352,3 +352,7 @@ func TestTooManyBrowsers(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+func (c *fakeCluster) Freeze(name string) (func(), error) {
+	return func() { _ = c.note("thaw " + name) }, c.note("freeze " + name)
+}

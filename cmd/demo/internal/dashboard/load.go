@@ -111,7 +111,8 @@ func (d *Dashboard) request(l *load, i int64, due time.Time) {
 	first := int(place * float64(len(replicas)))
 	for next := range replicas {
 		r := &replicas[(first+next)%len(replicas)]
-		if !r.Leaving && !r.Killed() && r.Node.Ready() {
+		isRunning := !r.Leaving && !r.Frozen && !r.Killed()
+		if isRunning && r.Node.Ready() {
 			d.ask(l, int(i%int64(len(l.users))), r, due)
 			return
 		}

@@ -22,6 +22,7 @@ func (d *Dashboard) routes() http.Handler {
 	mux.HandleFunc("GET /api/stream", d.stream)
 	mux.Handle("POST /api/start", command(d.start))
 	mux.Handle("POST /api/stop", command(d.stop))
+	mux.Handle("POST /api/freeze", command(d.freeze))
 	mux.Handle("POST /api/kill", command(d.kill))
 	mux.Handle("POST /api/kill-zone", command(d.killZone))
 	mux.Handle("POST /api/split", command(d.split))

@@ -23,7 +23,7 @@ type replicaStatus struct {
 	Zone    string  `json:"zone"`
 	Address string  `json:"address"`
 	Side    int     `json:"side"`
-	State   string  `json:"state"` // "joining", "ready", "leaving", "stopped" or "killed"
+	State   string  `json:"state"` // "joining", "ready", "frozen", "leaving", "stopped" or "killed"
 	Share   float64 `json:"share"` // of all keys, for which the replica decides
 	killed  func() bool
 }
@@ -83,6 +83,8 @@ func (r *observed) describe() replicaStatus {
 	switch {
 	case r.Leaving:
 		state = "leaving"
+	case r.Frozen:
+		state = "frozen"
 	case r.metrics.Ready:
 		state = "ready"
 	}

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/shoal-dev/shoal/internal/clock"
+)
+
+// The replicas share a process, so no signal can stop one of them. A freeze stops its sockets, the
+// loops of its node, and its handlers instead.
+
+// Freeze implements dashboard.Cluster.
+func (d *demo) Freeze(name string) (thaw func(), err error) {
+	running := d.running()
+	i := slices.IndexFunc(running, func(r *replica) bool { return replicaName(r.number) == name })
+	switch {
+	case i < 0:
+		return nil, fmt.Errorf("no running replica has the name %q", name)
+	case len(running) == 1:
+		return nil, errLast
+	}
+	r := running[i]
+	r.clock.Pause()
+	r.host.Freeze()
+	d.updateBalancer()
+	return func() {
+		r.clock.Resume()
+		r.host.Thaw()
+		d.updateBalancer()
+	}, nil
+}
+
+// running returns the living replicas that aren't frozen.
+func (d *demo) running() []*replica {
+	return slices.DeleteFunc(d.living(), func(r *replica) bool { return r.host.IsFrozen() })
+}
+
+// freezable lets the requests of a handler wait while the clock is paused. c may be nil.
+func freezable(c *clock.Clock, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		clock.Hold(clock.With(r.Context(), c))
+		next.ServeHTTP(w, r)
+	})
+}

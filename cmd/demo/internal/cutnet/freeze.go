@@ -1,0 +1,25 @@
+package cutnet
+
+// Freeze makes the host's calls on its sockets wait until Thaw or Kill. As for a stopped process,
+// the operating system still accepts connections, keeps them open, and queues what arrives.
+func (h *Host) Freeze() { h.thawed.CompareAndSwap(nil, new(make(chan struct{}))) }
+
+// Thaw ends a freeze, if there is one.
+func (h *Host) Thaw() {
+	if thawed := h.thawed.Swap(nil); thawed != nil {
+		close(*thawed)
+	}
+}
+
+// IsFrozen reports whether the host is between Freeze and Thaw.
+func (h *Host) IsFrozen() bool { return h.thawed.Load() != nil }
+
+// hold waits while the host is frozen.
+func (h *Host) hold() {
+	if thawed := h.thawed.Load(); thawed != nil {
+		select {
+		case <-*thawed:
+		case <-h.killed:
+		}
+	}
+}
