@@ -16,6 +16,9 @@ func (n *Node) decision(r *request, a answer) bucket.Decision {
 		v.RetryAfter = n.retryAfter(r, v.RetryAfter)
 	}
 	d := newDecision(r.rule, v)
+	if d.RetryAfter > 0 {
+		d.RetryAfter = n.retryAfter(r, d.RetryAfter)
+	}
 	d.Path = a.path.String()
 	if r.Op != store.Take || !d.Allowed {
 		return d
