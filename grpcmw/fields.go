@@ -33,12 +33,12 @@ func (q *request) fields() metadata.MD {
 // addFields adds the fields about one limit. The limit that has denied the call comes first, or else the
 // limit with the fewest tokens left.
 func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
-	md[fieldPolicy] = []string{ratelimitfields.AddPolicies(md[fieldPolicy], ratelimitfields.Policy(q.InForce(p)))}
+	md[fieldPolicy] = []string{ratelimitfields.Parse(md[fieldPolicy]...).AddPolicies(q.InForce(p)).String()}
 	d := p.State()
 	if d.BySlack { // this replica doesn't know the tokens that are left
 		return
 	}
-	md[fieldLimit] = []string{ratelimitfields.AddLimit(md[fieldLimit], ratelimitfields.Limit(d), !d.Allowed)}
+	md[fieldLimit] = []string{ratelimitfields.Parse(md[fieldLimit]...).AddLimit(d).String()}
 }
 
 // addDenial adds the fields of a denied call, and puts the limit with the longest RetryAfter first.

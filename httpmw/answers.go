@@ -83,7 +83,9 @@ func SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
 
 // SetHeaders does the same as the function SetHeaders, in the form of a.
 func (a Answers) SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
-	a.setFields(h, rule, &d)
+	f := fields{answers: &a, header: h}
+	f.add(rule, &d)
+	f.flush()
 }
 
 func (a *Answers) validate() error {

@@ -2,6 +2,7 @@ package httpmw_test
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -56,6 +57,7 @@ func BenchmarkMiddleware(b *testing.B) {
 		{"two limits", limits(httpmw.ClientIP()).With(newRule(b, plenty)).Rule("other", "1000000000/second").Wrap(silent())},
 		{"a limit in a limit", limits(httpmw.ClientIP()).Rule("other", "1000000000/second").Wrap(api.Wrap(silent()))},
 		{"denied", limits(everybody).Rule("none", "0/second").Wrap(silent())},
+		{"denied under two limits", limits(httpmw.ClientIP()).Rule("rate", "1/hour").Rule("quota", "1000/month").Wrap(silent())},
 		{"without a key", limits(httpmw.Header("X-Absent")).With(newRule(b, plenty)).Wrap(silent())},
 	} {
 		b.Run(c.name, func(b *testing.B) {
@@ -101,6 +103,28 @@ func BenchmarkRuleBy(b *testing.B) {
 			for b.Loop() {
 				clear(w.header)
 				h.ServeHTTP(w, r)
+			}
+		})
+	}
+}
+
+// BenchmarkRefusalOverTCP compares a 429 under two limits with the cheapest one that net/http can send.
+func BenchmarkRefusalOverTCP(b *testing.B) {
+	for name, handler := range map[string]http.Handler{
+		"bare":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "", http.StatusTooManyRequests) }),
+		"limited": httpmw.New(newNode(b), httpmw.ClientIP()).Rule("rate", "1/hour").Rule("quota", "1000/month").Wrap(silent()),
+	} {
+		b.Run(name, func(b *testing.B) {
+			server := httptest.NewServer(handler)
+			defer server.Close()
+			b.ReportAllocs()
+			for b.Loop() {
+				response, err := server.Client().Get(server.URL)
+				if err != nil {
+					b.Fatal(err)
+				}
+				_, _ = io.Copy(io.Discard, response.Body)
+				_ = response.Body.Close()
 			}
 		})
 	}

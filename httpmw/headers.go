@@ -15,21 +15,30 @@ const (
 	fieldRetryAfter = "Retry-After"
 )
 
-// setFields sets the fields for a decision. List fields keep the elements of other rules.
-func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision) {
+// fields sets the header fields for several decisions. It writes the lists once, in flush, because
+// parsing them again for each rule would take longer than the decisions.
+type fields struct {
+	answers          *Answers
+	header           http.Header
+	policies, limits ratelimitfields.List // nil until a decision is added
+}
+
+// add sets the fields for a decision. List fields keep the elements of other rules.
+func (f *fields) add(rule *bucket.Rule, d *bucket.Decision) {
+	a, h := f.answers, f.header
 	if rule.Mode() != bucket.Enforce || d.WouldDeny { // clients slow down by these fields
 		return
 	}
 	if a.Expose {
 		expose(h, a.names())
 	}
-	a.setPolicy(h, rule)
+	f.addPolicy(rule)
 	if d.BySlack { // this replica doesn't know the tokens that are left
 		return
 	}
 	switch a.Draft {
 	case Draft11:
-		h.Set(fieldLimit, ratelimitfields.AddLimit(h[fieldLimit], ratelimitfields.Limit(d), !d.Allowed))
+		f.limits = f.orPresent(f.limits, fieldLimit).AddLimit(d)
 	case Draft6:
 		draft6Fields().set(h, d)
 	}
@@ -44,13 +53,30 @@ func (a *Answers) setFields(h http.Header, rule *bucket.Rule, d *bucket.Decision
 	}
 }
 
-// setPolicy adds the limits of a rule to RateLimit-Policy.
-func (a *Answers) setPolicy(h http.Header, rule *bucket.Rule) {
-	switch a.Draft {
+// addPolicy adds the limits of a rule to RateLimit-Policy.
+func (f *fields) addPolicy(rule *bucket.Rule) {
+	switch f.answers.Draft {
 	case Draft11:
-		h.Set(fieldPolicy, ratelimitfields.AddPolicies(h[fieldPolicy], ratelimitfields.Policy(rule)))
+		f.policies = f.orPresent(f.policies, fieldPolicy).AddPolicies(rule)
 	case Draft6:
-		addQuotas(h, rule)
+		addQuotas(f.header, rule)
+	}
+}
+
+// orPresent returns the list, or at first what other layers have put into the field.
+func (f *fields) orPresent(list ratelimitfields.List, name string) ratelimitfields.List {
+	if list != nil {
+		return list
+	}
+	return ratelimitfields.Parse(f.header[name]...)
+}
+
+func (f *fields) flush() {
+	if f.policies != nil {
+		f.header.Set(fieldPolicy, f.policies.String())
+	}
+	if f.limits != nil {
+		f.header.Set(fieldLimit, f.limits.String())
 	}
 }
 

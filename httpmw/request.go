@@ -159,9 +159,11 @@ func (q *request) release(w *response) {
 
 // setFields sets the header fields for all decisions. denial is nil for an admitted request.
 func (q *request) setFields(h http.Header, denial *middleware.Denial) {
+	f := fields{answers: &q.limits.answers, header: h}
 	for p := range q.Shown(denial) {
-		q.limits.answers.setFields(h, q.InForce(p), p.State())
+		f.add(q.InForce(p), p.State())
 	}
+	f.flush()
 }
 
 // passBack copies what a handler finds out about a request, as if there were only one copy of the

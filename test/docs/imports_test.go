@@ -51,7 +51,7 @@ var allowedImports = map[string][]string{
 	"cluster/internal/snapshots":          {"cluster/internal/usercode", "internal/clock", "internal/pb", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster":                             {"internal/bounded", "internal/lag", "internal/exception", "internal/killswitch", "internal/clock", "internal/pb", "bucket", "internal/middleware/catalog", "internal/middleware/ledger", "internal/opaque", "internal/store", "ring", "transport", "cluster/internal"},
 	"internal/middleware/clientaddr":      {},
-	"internal/middleware/ratelimitfields": {"bucket"},
+	"internal/middleware/ratelimitfields": {"bucket", "internal/opaque"},
 	"internal/middleware/catalog":         {},
 	"internal/middleware":                 {"internal/exception", "bucket", "internal/bounded", "internal/middleware/catalog", "internal/middleware/clientaddr", "internal/middleware/ledger"},
 	"httpmw":                              {"bucket", "internal/bounded", "internal/middleware"},

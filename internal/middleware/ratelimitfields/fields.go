@@ -17,13 +17,13 @@ import (
 // maxInteger is the largest integer of a structured field (RFC 9651, section 3.3.1).
 const maxInteger = 999_999_999_999_999
 
-// Policy returns the value of RateLimit-Policy: the limits of the rule without the penalties.
-func Policy(rule *bucket.Rule) string {
-	var policies []string
+// policies returns the elements of RateLimit-Policy for a rule.
+func policies(rule *bucket.Rule) (list List) {
 	for _, l := range rule.Limits() {
-		policies = append(policies, name(l)+";q="+Quota(l))
+		name := l.String()
+		list = append(list, element{name: name, text: quote(name) + ";q=" + Quota(l)})
 	}
-	return strings.Join(policies, ", ")
+	return list
 }
 
 // Quota returns the count of a limit with the parameter for the unit or the window.
@@ -38,15 +38,16 @@ func Quota(l bucket.Limit) string {
 	return quota
 }
 
-// Limit returns the element of RateLimit for a decision.
-func Limit(d *bucket.Decision) string {
-	element := name(d.Limit) + ";r=" + Count(d.Remaining)
+// limit returns the element of RateLimit for a decision.
+func limit(d *bucket.Decision) element {
+	name := d.Limit.String()
+	text := quote(name) + ";r=" + Count(d.Remaining)
 	// UntilMore can be a whole window too long here, and a client that obeyed would lose half of its limit.
 	isVague := d.Allowed && d.Limit.Algorithm == bucket.SlidingWindow
 	if more, known := UntilMore(d); known && !isVague {
-		element += ";t=" + Count(RoundUp(more, time.Second))
+		text += ";t=" + Count(RoundUp(more, time.Second))
 	}
-	return element
+	return element{name, text, min(d.Remaining, maxInteger)}
 }
 
 // Count formats a number, at most maxInteger.
@@ -94,8 +95,8 @@ func RoundUp(d, unit time.Duration) int64 {
 	return n
 }
 
-// name returns the name of a limit, which is printable ASCII, as a string (RFC 9651, section 3.3.3).
-func name(l bucket.Limit) string {
-	s := strings.ReplaceAll(l.String(), `\`, `\\`)
+// quote returns the name of a limit, which is printable ASCII, as a string (RFC 9651, section 3.3.3).
+func quote(name string) string {
+	s := strings.ReplaceAll(name, `\`, `\\`)
 	return `"` + strings.ReplaceAll(s, `"`, `\"`) + `"`
 }

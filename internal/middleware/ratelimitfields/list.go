@@ -3,55 +3,64 @@ package ratelimitfields
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/dunglas/httpsfv"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
-// AddPolicies adds the policies of a rule to the list of another layer. A policy replaces a policy
-// with the same name.
-func AddPolicies(others []string, policies string) string {
-	list := parse(others...)
-	if list == nil {
-		return policies
+// List is the value of RateLimit or of RateLimit-Policy. Its methods may change it, as append does.
+type List []element
+
+type element struct {
+	name, text string
+	remaining  int64 // the parameter r
+}
+
+// policiesKey is the owner of a rule's policies in its memo.
+type policiesKey struct{}
+
+// AddPolicies adds the limits of a rule, without its penalties. A policy replaces a policy with
+// the same name.
+func (list List) AddPolicies(rule *bucket.Rule) List {
+	memo := opaque.Rule(rule).Memo
+	if memo == nil { // the zero Rule
+		return list
 	}
-	for _, own := range parse(policies) {
-		if i := indexOf(list, own); i >= 0 {
+	for _, own := range opaque.Remember(memo, policiesKey{}, func() List { return policies(rule) }) {
+		if i := list.index(own.name); i >= 0 {
 			list[i] = own
 		} else {
 			list = append(list, own)
 		}
 	}
-	return format(list, policies)
+	return list
 }
 
-// AddLimit adds an element of RateLimit to the list of another layer. The list is sorted by remaining tokens,
-// but a limit that has denied the request comes first. Of two elements with one name, only the element with
-// fewer remaining tokens stays.
-func AddLimit(others []string, element string, denied bool) string {
-	list := parse(others...)
-	if list == nil {
-		return element
-	}
-	own, err := httpsfv.UnmarshalItem([]string{element})
-	if err != nil {
-		return element
-	}
-	if i := indexOf(list, own); i >= 0 {
-		if !denied && remaining(list[i]) < remaining(own) {
+// AddLimit adds the element of RateLimit for a decision. The list is sorted by remaining tokens,
+// but a limit that has denied the request comes first. Of two elements with one name, only the
+// element with fewer remaining tokens stays.
+func (list List) AddLimit(d *bucket.Decision) List {
+	own := limit(d)
+	if i := list.index(own.name); i >= 0 {
+		if d.Allowed && list[i].remaining < own.remaining {
 			own = list[i]
 		}
 		list = slices.Delete(list, i, i+1)
 	}
 	place := 0
-	for !denied && place < len(list) && remaining(list[place]) <= remaining(own) {
+	for d.Allowed && place < len(list) && list[place].remaining <= own.remaining {
 		place++
 	}
-	return format(slices.Insert(list, place, own), element)
+	return slices.Insert(list, place, own)
 }
 
-// parse reads a list of strings with parameters (RFC 9651, section 3.1). For anything else it returns nil,
-// so that such a field is replaced. Of two elements with one name, the one with fewer remaining tokens stays.
-func parse(lines ...string) (list []httpsfv.Item) {
+// Parse reads the list of another layer: strings with parameters (RFC 9651, section 3.1). For
+// anything else it returns nil, so that such a field is replaced. Of two elements with one name,
+// the one with fewer remaining tokens stays.
+func Parse(lines ...string) (list List) {
 	if len(lines) == 0 { // the usual case
 		return nil
 	}
@@ -61,29 +70,31 @@ func parse(lines ...string) (list []httpsfv.Item) {
 	}
 	for _, member := range members {
 		item, _ := member.(httpsfv.Item)
-		if _, isString := item.Value.(string); !isString {
+		name, isString := item.Value.(string)
+		if !isString {
 			return nil
 		}
-		if i := indexOf(list, item); i < 0 {
-			list = append(list, item)
-		} else if remaining(item) < remaining(list[i]) {
-			list[i] = item
+		text, err := httpsfv.Marshal(item)
+		if err != nil {
+			return nil
+		}
+		e := element{name, text, remaining(item)}
+		if i := list.index(name); i < 0 {
+			list = append(list, e)
+		} else if e.remaining < list[i].remaining {
+			list[i] = e
 		}
 	}
 	return list
 }
 
-// format returns the text of a list, or own if an element of another layer can't be written.
-func format(list []httpsfv.Item, own string) string {
-	members := make(httpsfv.List, len(list))
-	for i, item := range list {
-		members[i] = item
+// String returns the text of the field.
+func (list List) String() string {
+	texts := make([]string, 0, 4)
+	for _, e := range list {
+		texts = append(texts, e.text)
 	}
-	text, err := httpsfv.Marshal(members)
-	if err != nil {
-		return own
-	}
-	return text
+	return strings.Join(texts, ", ")
 }
 
 // remaining returns the parameter r. An element without a valid one is far from a denial.
@@ -95,7 +106,7 @@ func remaining(item httpsfv.Item) int64 {
 	return math.MaxInt64
 }
 
-// indexOf returns the place of the element with the name of item, or -1.
-func indexOf(list []httpsfv.Item, item httpsfv.Item) int {
-	return slices.IndexFunc(list, func(other httpsfv.Item) bool { return other.Value == item.Value })
+// index returns the place of the element with a name, or -1.
+func (list List) index(name string) int {
+	return slices.IndexFunc(list, func(e element) bool { return e.name == name })
 }

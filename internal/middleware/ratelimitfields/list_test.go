@@ -15,6 +15,7 @@ import (
 // A valid list of another layer stays. Other values are replaced.
 func TestForeignLists(t *testing.T) {
 	const ours = `"5 per 1 minute";r=2;t=12`
+	d := bucket.Decision{Allowed: true, Limit: bucket.Limit{Count: 5, Per: time.Minute}, Remaining: 2, ResetAfter: 36 * time.Second}
 	for had, want := range map[string]string{
 		`"gateway";r=1;t=1`:                     `"gateway";r=1;t=1, ` + ours,
 		`"gateway";r=7;pk=:YQ==:`:               ours + `, "gateway";r=7;pk=:YQ==:`,
@@ -34,7 +35,7 @@ func TestForeignLists(t *testing.T) {
 		`"5 per 1 minute";r=1;t=1`:              `"5 per 1 minute";r=1;t=1`,
 		`"a \"quoted\" name";r=0, "back\\";r=3`: `"a \"quoted\" name";r=0, ` + ours + `, "back\\";r=3`,
 	} {
-		if got := AddLimit([]string{had}, ours, false); got != want {
+		if got := Parse(had).AddLimit(&d).String(); got != want {
 			t.Errorf("%s: got  %s\nwant %s", had, got, want)
 		}
 	}
@@ -49,7 +50,7 @@ func TestAddPolicies(t *testing.T) {
 		`"gateway";q=9`:    `"gateway";q=9, ` + ours,
 		`"b";q=7, "c";q=3`: `"b";q=2;w=60, "c";q=3, "a";q=1;w=60`,
 	} {
-		if got := AddPolicies([]string{had}, ours); got != want {
+		if got := Parse(had).AddPolicies(bucket.MustRule("rule", "a = 1/minute; b = 2/minute fixed")).String(); got != want {
 			t.Errorf("%s: got  %s\nwant %s", had, got, want)
 		}
 	}
@@ -69,14 +70,14 @@ func TestListsGrow(t *testing.T) {
 			if left, known := want[d.Limit.Name]; !known || d.Remaining < left || !d.Allowed {
 				want[d.Limit.Name] = d.Remaining
 			}
-			text := AddLimit(lines, Limit(&d), !d.Allowed)
-			list, got := parse(text), map[any]int64{}
+			text := Parse(lines...).AddLimit(&d).String()
+			list, got := Parse(text), map[any]int64{}
 			lines = nil
 			for _, item := range list {
-				got[item.Value] = remaining(item)
-				lines = append(lines, format([]httpsfv.Item{item}, "")) // proxies may split lists
+				got[item.name] = item.remaining
+				lines = append(lines, item.text) // proxies may split lists
 			}
-			if !maps.Equal(got, want) || !d.Allowed && list[0].Value != d.Limit.Name {
+			if !maps.Equal(got, want) || !d.Allowed && list[0].name != d.Limit.Name {
 				t.Fatalf("after %+v: got %s, want %v", d, text, want)
 			}
 		}
@@ -93,8 +94,8 @@ func FuzzForeignLists(f *testing.F) {
 	f.Fuzz(func(t *testing.T, had string, left int64) {
 		d := bucket.Decision{Allowed: true, Limit: rule.Limits()[0], Remaining: max(left, 0), ResetAfter: time.Second}
 		for ours, got := range map[string]string{
-			`"ours";`:          AddLimit([]string{had}, Limit(&d), false),
-			`"ours";q=10;w=60`: AddPolicies([]string{had}, Policy(rule)),
+			`"ours";`:          Parse(had).AddLimit(&d).String(),
+			`"ours";q=10;w=60`: Parse(had).AddPolicies(rule).String(),
 		} {
 			if _, err := httpsfv.UnmarshalList([]string{got}); err != nil || !strings.Contains(got, ours) {
 				t.Errorf("got %q, which had %q; %v", got, had, err)
