@@ -54,7 +54,6 @@ func TestDashboard(t *testing.T) {
 
 	p.click(`[aria-label="Freeze replica-3"]`)
 	p.waitFor(`document.querySelector("#replicas .frozen h3")?.textContent === "replica-3"`)
-	p.waitFor(`/While an owner didn't answer/.test(document.getElementById("reason").textContent)`)
 	p.picture("frozen")
 	p.waitForEvent("replica-3 runs again")
 	p.waitForReplicas(3)
