@@ -60,8 +60,7 @@ func TestSlowOwnerThatEndsChargesOnce(t *testing.T) {
 						}
 						excess += max(0, charged-b.most.Load())
 					}
-					isBack := slices.Contains(s.Replicas, owner) // after a takeover, its larger counts undo refunds
-					if excess > 0 && !isBack {
+					if excess > 0 {
 						s.Errorf("%d tokens too many are charged", excess)
 					}
 				})

@@ -21,6 +21,7 @@ var budgets string
 func faultStories(n int) map[string]sim.Schedule {
 	plain, saved := sim.Setup{Replicas: n}, sim.Setup{Replicas: n, Disks: "shared"}
 	one, two, newcomer := []int{2}, []int{1, 2}, []int{n + 1}
+	release := []int{n + 1, n + 2}
 	var zone []int
 	for i := 1; i <= n; i += 2 {
 		zone = append(zone, i)
@@ -52,6 +53,7 @@ func faultStories(n int) map[string]sim.Schedule {
 		"power-loss":      story(plain, sim.Event{Kind: "power loss", Nodes: one}),
 		"zone-crash":      story(sim.Setup{Replicas: n, Zones: 2}, sim.Event{Kind: "power loss", Nodes: zone}),
 		"crash-in-deploy": story(plain, join, leave, sim.Event{At: 150 * ms, Kind: "kill", Nodes: one}),
+		"broken-release":  story(plain, sim.Event{Kind: "join", Nodes: release}, sim.Event{At: 1000 * ms, Kind: "kill", Nodes: release}),
 		"crash-loop":      story(plain, sim.Event{Kind: "crash loop", Nodes: one, For: 10_000 * ms}),
 
 		"cut-link":      story(plain, sim.Event{Kind: "cut link", Nodes: two, For: 3000 * ms}),

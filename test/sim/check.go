@@ -67,7 +67,8 @@ func (t *trial) checkAnswer(c *call) {
 	if c.length() > c.patience {
 		t.violate(Slow, c, "it may take %v", c.patience)
 	}
-	needsOwner := c.cost == 0 && errors.Is(c.err, cluster.ErrNoOwner) // the failure policy only decides
+	// The failure policy only decides, and reports carry only charges and refunds.
+	needsOwner := c.cost == 0 && c.settles == nil && errors.Is(c.err, cluster.ErrNoOwner)
 	if c.err != nil && !needsOwner && !c.hasHungUp() {
 		t.violate(Degraded, c, "an error instead of a decision")
 	}

@@ -82,7 +82,10 @@ func (f *fault) isNormal() bool { return f.situation == promise.MembersChange &&
 
 // maySplit reports whether the others may go on without the replicas that the fault hits.
 func (f *fault) maySplit() bool {
-	if f.is(split, flapping, paused) || f.isLink() {
+	if f.is(paused) {
+		return f.lasted.length() >= 30*time.Second // until then a frozen member stays
+	}
+	if f.is(split, flapping) || f.isLink() {
 		return f.lasted.length() >= promise.SplitTime
 	}
 	return 4*f.By >= promise.SplitTime // two round trips
