@@ -18,6 +18,7 @@ type call struct {
 	deadline time.Time // of all waits
 
 	tries    int
+	waited   time.Duration  // before the current try
 	receipt  bucket.Receipt // of the current try, under rule
 	turn     bucket.Receipt // the same under requests
 	probe    *probe         // nil unless the current try is one
@@ -39,6 +40,26 @@ func newCall(ctx context.Context, l limits, key string, cost int64) (*call, erro
 // start waits until the next try may be sent. The error is a *WaitError. Without an error, the caller
 // must call release when the provider's work has ended; it may do so more than once.
 func (c *call) start(ctx context.Context) (release func(), err error) {
+	began := time.Now()
+	freeSlot, err := c.waitInQueues(ctx)
+	sent := time.Now()
+	c.waited = sent.Sub(began)
+	if err != nil {
+		if ctx.Err() != nil { // otherwise nobody knows whether the client would have stayed
+			c.patience.noteClient(ctx, c.waited)
+		}
+		return nil, err
+	}
+	return sync.OnceFunc(func() {
+		if deadline, ok := ctx.Deadline(); ok {
+			c.patience.noteWork(time.Since(sent), deadline.Sub(began))
+		}
+		freeSlot()
+	}), nil
+}
+
+// waitInQueues waits for a slot and a turn.
+func (c *call) waitInQueues(ctx context.Context) (release func(), err error) {
 	// The slot comes first. Requests that had their turns before it would go out in a bunch.
 	release, err = c.waitForSlot(ctx)
 	if err != nil {
@@ -124,6 +145,7 @@ func (c *call) sleepThroughPause(ctx context.Context, left time.Duration) error 
 
 // finish applies the provider's answer, even if ctx has ended.
 func (c *call) finish(ctx context.Context, a answer) {
+	c.patience.noteClient(ctx, c.waited)
 	switch {
 	case c.probe != nil:
 		c.finishProbe(ctx, c.probe, a)

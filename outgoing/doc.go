@@ -13,7 +13,7 @@
 // # Pacing
 //
 // Each request waits for its turn: first come, first served over all replicas. It waits for at
-// most half of its time, so that the provider's answer still comes in time under any overload; see
+// most half of its time, and less if the provider is slow, so that answers still come in time; see
 // [Transport.MaxWait]. If the turn would come later, the request fails at once with a [WaitError].
 // With Concurrent, it first waits for a slot. A request that gets no connection costs nothing.
 //

@@ -56,7 +56,8 @@ type Interceptor struct {
 	// Idempotent reports whether it is safe to call a method twice. MaxTries above 1 requires it.
 	Idempotent func(method string) bool
 
-	pauses pauses
+	pauses   pauses
+	patience patience
 }
 
 // Unary returns the interceptor for unary calls.
@@ -168,7 +169,7 @@ func (i *Interceptor) newCall(ctx context.Context, method string, request any, c
 	}
 	return newCall(ctx, limits{
 		limiter: i.Limiter, rule: i.Rule, requests: i.Requests, concurrent: i.Concurrent, hasCost: i.Cost != nil,
-		maxWait: i.MaxWait, maxPause: i.MaxPause, maxTries: i.MaxTries, pauses: &i.pauses,
+		maxWait: i.MaxWait, maxPause: i.MaxPause, maxTries: i.MaxTries, pauses: &i.pauses, patience: &i.patience,
 	}, key, cost)
 }
 

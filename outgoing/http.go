@@ -36,7 +36,7 @@ type Transport struct {
 	// MaxWait is the longest time that a request waits, in all queues together. It also never waits
 	// for more than half of the time to its deadline, or for a turn that is over an hour away.
 	// Default: 3 seconds if its context comes from a handler of net/http or gRPC, whose client may
-	// hang up; otherwise 2 minutes if it has no deadline.
+	// hang up, or half a second while most of them do; otherwise 2 minutes if it has no deadline.
 	MaxWait time.Duration
 	// MaxPause is the time after which one request tests a longer pause. Default: a minute.
 	MaxPause time.Duration
@@ -47,7 +47,8 @@ type Transport struct {
 	//   - It has no body, or GetBody is set, as http.NewRequest does for bytes and strings.
 	MaxTries int
 
-	pauses pauses
+	pauses   pauses
+	patience patience
 }
 
 // RoundTrip implements http.RoundTripper. If the request got no turn, the error is a *WaitError.
@@ -96,6 +97,8 @@ func (t *Transport) try(c *call, r *http.Request) (*http.Response, answer, error
 	c.finish(ctx, a)
 	if t.Concurrent != nil {
 		response.Body = releaseAtEnd(ctx, response.Body, release)
+	} else {
+		release()
 	}
 	return response, a, nil
 }
@@ -110,7 +113,7 @@ func (t *Transport) newCall(r *http.Request) (*call, error) {
 	}
 	return newCall(r.Context(), limits{
 		limiter: t.Limiter, rule: t.Rule, requests: t.Requests, concurrent: t.Concurrent, hasCost: t.Cost != nil,
-		maxWait: t.MaxWait, maxPause: t.MaxPause, maxTries: t.MaxTries, pauses: &t.pauses,
+		maxWait: t.MaxWait, maxPause: t.MaxPause, maxTries: t.MaxTries, pauses: &t.pauses, patience: &t.patience,
 	}, key, cost)
 }
 

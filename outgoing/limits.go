@@ -15,7 +15,6 @@ import (
 
 const (
 	defaultMaxPause = time.Minute
-	serverMaxWait   = 3 * time.Second
 	jobMaxWait      = 2 * defaultMaxPause // so that a job outlasts a pause
 )
 
@@ -27,6 +26,7 @@ type limits struct {
 	maxWait, maxPause          time.Duration
 	maxTries                   int
 	pauses                     *pauses
+	patience                   *patience
 }
 
 // check reports all invalid fields.
@@ -63,10 +63,10 @@ func (l *limits) longestWait(ctx context.Context) time.Duration {
 	if wait == 0 && hasClient(ctx) {
 		// This holds with a deadline too. It may be the timeout of an http.Client or an SDK, which
 		// doesn't tell when the server's own client hangs up.
-		wait = serverMaxWait
+		wait = l.patience.ofClients()
 	}
 	if deadline, ok := ctx.Deadline(); ok {
-		return min(cmp.Or(wait, bucket.Never), time.Until(deadline)/2)
+		return min(cmp.Or(wait, bucket.Never), l.patience.beforeDeadline(time.Until(deadline)))
 	}
 	return cmp.Or(wait, jobMaxWait)
 }

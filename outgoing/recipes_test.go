@@ -105,13 +105,15 @@ func toModel(size int, cost int64) recipe {
 }
 
 // inGateway makes the calls for the clients of an HTTP server, which hang up after 5 s.
-func inGateway(r recipe) recipe {
+func inGateway(r recipe) recipe { return hangingUp(5*time.Second, r) }
+
+func hangingUp(after time.Duration, r recipe) recipe {
 	return func(t *testing.T, node *cluster.Node, provider action) action {
 		call := r(t, node, provider)
 		return func(ctx context.Context) error {
 			ctx, hangUp := context.WithCancel(context.WithValue(ctx, http.ServerContextKey, &http.Server{}))
 			defer hangUp()
-			defer time.AfterFunc(5*time.Second, hangUp).Stop()
+			defer time.AfterFunc(after, hangUp).Stop()
 			return call(ctx)
 		}
 	}
@@ -184,6 +186,34 @@ func TestRecipesUnderOverload(t *testing.T) {
 				measure("1.25 times the limit", 1.25)
 				c.offer(50*tt.perSecond, time.Second)
 				measure("after a spike", 1)
+			})
+		})
+	}
+}
+
+// Answers come in time even if the usual wait would leave too little for the provider.
+func TestOverloadWithLittleTime(t *testing.T) {
+	const s = time.Second
+	paced := overHTTP("4/second burst 1")
+	for name, tt := range map[string]struct {
+		recipe    recipe
+		work      time.Duration
+		perSecond float64
+	}{
+		"a slow provider":          {paced, 7 * s, 4},
+		"a slow model":             {toModel(0, 500), 20 * s, 1},
+		"hang-ups in the queue":    {hangingUp(s, paced), s / 4, 4},
+		"hang-ups during the work": {hangingUp(4*s, paced), 2 * s, 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				c := newCallers(s, tt.recipe, working(tt.work))
+				defer c.running.Wait()
+				period := time.Duration(100/tt.perSecond) * time.Second
+				c.offer(2*tt.perSecond, period)
+				if answers := c.offer(2*tt.perSecond, period); answers < 90 {
+					s.Errorf("%v answers, want about 100", answers)
+				}
 			})
 		})
 	}
