@@ -146,6 +146,9 @@ func (c *call) sleepThroughPause(ctx context.Context, left time.Duration) error 
 // finish applies the provider's answer, even if ctx has ended.
 func (c *call) finish(ctx context.Context, a answer) {
 	c.patience.noteClient(ctx, c.waited)
+	if c.mayBeOversized(a) {
+		a.pause = time.Second // refused probes make it longer
+	}
 	switch {
 	case c.probe != nil:
 		c.finishProbe(ctx, c.probe, a)
@@ -164,6 +167,12 @@ func (c *call) finish(ctx context.Context, a answer) {
 		settlementOf(ctx).forget(c)
 		c.refund(ctx, c.receipt)
 	}
+}
+
+// mayBeOversized reports whether a refusal may concern only this call. Some providers ask for a
+// day's pause after a prompt that can never pass, and a user who repeats it would stop all calls.
+func (c *call) mayBeOversized(a answer) bool {
+	return c.hasCost && c.maxPause == 0 && a.pause > time.Hour
 }
 
 // canRetry reports whether another try is allowed and worthwhile after an answer.

@@ -38,7 +38,8 @@ type Transport struct {
 	// Default: 3 seconds if its context comes from a handler of net/http or gRPC, whose client may
 	// hang up, or half a second while most of them do; otherwise 2 minutes if it has no deadline.
 	MaxWait time.Duration
-	// MaxPause is the time after which one request tests a longer pause. Default: a minute.
+	// MaxPause is the time after which one request tests a longer pause. Default: a minute; but
+	// with Cost, a pause of over an hour is first tested after a second, as it may concern one prompt.
 	MaxPause time.Duration
 	// MaxTries is the largest number of times that a request is sent. Default: 1. Leave it so below an
 	// SDK that retries. A request is sent again only if all of this is true:

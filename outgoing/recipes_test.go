@@ -193,6 +193,7 @@ func TestRecipesUnderOverload(t *testing.T) {
 
 // Answers come in time even if the usual wait would leave too little for the provider.
 func TestOverloadWithLittleTime(t *testing.T) {
+	sim.Long(t)
 	const s = time.Second
 	paced := overHTTP("4/second burst 1")
 	for name, tt := range map[string]struct {
@@ -332,6 +333,38 @@ func TestSlowProbe(t *testing.T) {
 		jobs.Wait()
 		if got, want := fmt.Sprint(sent), "map[0:20 1:1 3:1 5:19]"; got != want {
 			t.Errorf("requests by the second: %s, want %s", got, want)
+		}
+	})
+}
+
+// A user who repeats an oversized prompt doesn't stop the calls of the others.
+func TestRepeatedOversizedPrompt(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		refuse := func(context.Context) error { return refusedWith(answer(429, "Retry-After", "86400")) }
+		oversized := post(modelTransport(node, "large"), 10*time.Second, 500_000, refuse)
+		usual := post(modelTransport(node, "large"), 10*time.Second, 0, working(time.Second))
+		for range 10 {
+			if first, second := oversized(t.Context()), usual(t.Context()); first == nil || second != nil {
+				t.Fatalf("the oversized prompt: %v; the usual one: %v", first, second)
+			}
+		}
+	})
+}
+
+// A call takes no slot that comes too late to ask for its tokens.
+func TestLateSlot(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		transport := modelTransport(node, "large")
+		transport.MaxWait, transport.Concurrent = time.Second, bucket.MustRule("calls", "1 concurrent")
+		release, _, err := node.Acquire(t.Context(), transport.Concurrent, "large")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer release()
+		began := time.Now()
+		err = post(transport, 0, 0, working(0))(t.Context())
+		if waited := time.Since(began); err == nil || waited > 950*time.Millisecond {
+			t.Errorf("%v after %v; want an error well before MaxWait", err, waited)
 		}
 	})
 }
