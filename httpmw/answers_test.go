@@ -276,3 +276,11 @@ func TestAnswersAreInherited(t *testing.T) {
 		}
 	}
 }
+
+func TestNoDraftInheritsNoXFields(t *testing.T) {
+	limits := httpmw.New(newNode(t), everybody, httpmw.Answers{X: httpmw.XRateLimit()})
+	h := limits.Rule("login", "5/day", httpmw.Answers{Draft: httpmw.NoDraft}).Wrap(silent())
+	if w := send(h, "GET", "/"); w.Header().Get("X-RateLimit-Limit") != "" {
+		t.Errorf("the response tells the limit: %v", w.Header())
+	}
+}
