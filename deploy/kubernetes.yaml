@@ -112,12 +112,12 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 1
-            timeoutSeconds: 1
+            timeoutSeconds: 15 # an overloaded replica is slow, and the others would get its load
           livenessProbe: # doesn't depend on other replicas
             httpGet: {path: /healthz, port: http}
             initialDelaySeconds: 5
             periodSeconds: 10
-            timeoutSeconds: 5
+            timeoutSeconds: 15
           lifecycle:
             preStop:
               sleep: {seconds: 5} # until load balancers know that the pod ends

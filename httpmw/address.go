@@ -25,9 +25,8 @@ func ClientIP(trusted ...netip.Prefix) Key {
 }
 
 // TrustHops counts by the address of the client, as [ClientIP] does, behind n proxies whose addresses
-// are unknown. Each of them must append to X-Forwarded-For, as most load balancers do
-// (n is 1) and the external load balancers of Google Cloud (n is 2, because the balancer appends its
-// own address, too).
+// are unknown. Each of them must append to X-Forwarded-For. Behind most load balancers n is 1.
+// Behind the external ones of Google Cloud it is 2, because they append their own address, too.
 //
 // Requests must not reach the service around the proxies. If n is too large, a client can choose its
 // address. If n is too small, all clients share the bucket of a proxy.
