@@ -270,3 +270,16 @@ func TestSlotsFollowThePolicyAfterACrash(t *testing.T) {
 		}
 	})
 }
+
+func TestReplicaWithoutTheOwnerHasAShareOfTheSlots(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		rule, owner, asker := bucket.MustRule("export", "6 concurrent"), s.Replicas[0], s.Replicas[1]
+		key := owner.KeyOf(rule, 0)
+		s.Net.Cut(asker.Host, owner.Host)
+		for i, want := range []bool{true, true, false} {
+			if _, d, err := asker.Acquire(s.Context(), rule, key); err != nil || d.Allowed != want {
+				t.Errorf("request %d: %+v, %v", i+1, d, err)
+			}
+		}
+	})
+}

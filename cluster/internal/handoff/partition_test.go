@@ -122,6 +122,7 @@ func TestReceive(t *testing.T) {
 		{"last consent", pair(), claiming(Uncertain), Message{Kind: Consent, Version: at(6, 2)}, Owned, 0, Nothing},
 		{"consent to an older claim", pair(), claiming(None), Message{Kind: Consent, Version: at(4, 2)}, None, 0, Nothing},
 		{"another owner", pair(), before(Uncertain), Message{Kind: OwnedHere, Version: at(5, 1)}, None, 0, Nothing},
+		{"claim that finds the owner", pair(), claiming(Uncertain), Message{Kind: OwnedHere, Version: at(6, 2)}, None, 0, Nothing},
 		{"unknown kind", pair(), before(Owned), Message{Kind: 99, Version: at(5, 1)}, Owned, 0, Nothing},
 	} {
 		if c.m.From = 1; c.m.To == 0 {
