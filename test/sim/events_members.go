@@ -120,8 +120,10 @@ func killAndRestartAll(r *round, e Event) { restartAll(r, e, r.killAll) }
 
 // restartAll leaves the workers running.
 func restartAll(r *round, e Event, stop func([]*process)) {
-	defer r.repair(r.record(e, promise.CopiesLost))
+	f := r.record(e, promise.CopiesLost)
 	staying := r.where(func(p *process) bool { return p.state == running && p.role == server })
 	stop(r.where(func(p *process) bool { return p.state != ended && p.role != worker }))
 	r.start(server, numbersOf(staying)...)
+	r.repair(f)
+	r.checkStartsAsOne()
 }

@@ -26,7 +26,7 @@ func visitAsOutsider(mistake Option) func(*round, Event) {
 		r.record(e, promise.Healthy)
 		outsider := r.sim.StartOn(r.newHost(p.number), func(c *cluster.Config) { r.configure(c, p) }, mistake)
 		time.Sleep(outsiderTime)
-		if !outsider.Log.Has("level=WARN") && r.hasNetworkFault() {
+		if !outsider.Log.Has("level=WARN") && r.hasFault((*fault).isNetwork) {
 			time.Sleep(outsiderTime) // each search waits for the seeds that are silent
 		}
 		if !outsider.Log.Has("level=WARN") {

@@ -48,10 +48,10 @@ func (r *round) repair(f *fault) {
 	f.lasted.to = r.now()
 }
 
-func (r *round) hasNetworkFault() bool {
+func (r *round) hasFault(matches func(*fault) bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.faults, (*fault).isNetwork)
+	return slices.ContainsFunc(r.faults, matches)
 }
 
 // hits reports whether the fault hits the replica with the name. An event without Nodes hits all.

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
@@ -45,6 +47,9 @@ func (k *key) add(c *call) {
 	c.key, c.index = k, len(k.calls)
 	k.calls = append(k.calls, c)
 }
+
+// checksum tells whether two runs had the same calls.
+func (k *key) checksum() uint64 { return xxhash.Sum64String(fmt.Sprint(k.name, k.calls)) }
 
 // The methods that the checker must know by name.
 const (

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -69,11 +70,11 @@ func TestCrashAfterSplit(t *testing.T) {
 
 // The workers tell the new replicas of the old ones, so each new replica sees crashes before it meets the others.
 func TestWorkersOutliveRestart(t *testing.T) {
-	sim.Long(t)
+	size.Nightly(t)
 	schedules := map[string]sim.Schedule{}
 	for _, distance := range []time.Duration{30 * ms, 65 * ms, 120 * ms} {
 		for _, replicas := range []int{3, 4} {
-			setup := sim.Setup{Replicas: replicas, Workers: 2, Zones: 3, Distance: distance}
+			setup := sim.Setup{Replicas: replicas, Workers: 2, Zones: 3, Distance: distance, Light: true}
 			schedules[fmt.Sprint(replicas, " replicas, ", distance)] = sim.Story(setup,
 				sim.Event{Kind: "kill all"},
 				sim.Event{At: 6600 * ms, Kind: "kill all"})
@@ -261,7 +262,7 @@ func TestVisitAfterCrashLoop(t *testing.T) {
 
 // The visitor has missed the first crash, so it gives node 7 no probation. The others see the loop only later.
 func TestVisitAndJoinAsCrashLoopBegins(t *testing.T) {
-	sim.Long(t)
+	size.Nightly(t)
 	stories := map[string]sim.Schedule{}
 	for _, after := range []time.Duration{390 * ms, 410 * ms, 430 * ms, 450 * ms, 470 * ms, 490 * ms} {
 		stories[after.String()] = sim.Story(sim.Setup{Replicas: 4, Light: true, Undrained: true},
@@ -274,7 +275,7 @@ func TestVisitAndJoinAsCrashLoopBegins(t *testing.T) {
 
 // Gossip is so busy with vanished workers that it still takes the incarnations of a crash loop for alive when the last one ends.
 func TestEndAfterCrashLoop(t *testing.T) {
-	sim.Long(t)
+	size.Nightly(t)
 	t.Parallel()
 	var workers []int
 	for n := range 23 {
@@ -288,7 +289,7 @@ func TestEndAfterCrashLoop(t *testing.T) {
 
 // Connections to a distant newcomer take a while. Neither requests nor copies may depend on them meanwhile.
 func TestJoinInAnotherRegion(t *testing.T) {
-	sim.Long(t)
+	size.Nightly(t)
 	checkAll(t, map[string]sim.Schedule{
 		"requests": {Seed: 190580, Setup: sim.Setup{Replicas: 4, Zones: 2, Distance: 40 * ms}, Bursts: []sim.Burst{{
 			{Kind: "change limit", Nodes: []int{1}},
@@ -305,7 +306,7 @@ func TestJoinInAnotherRegion(t *testing.T) {
 
 // After the split, node 1 meets the others one by one, and must not make the first of them a second owner.
 func TestSplitEndsMemberByMember(t *testing.T) {
-	sim.Long(t)
+	size.Nightly(t)
 	t.Parallel()
 	checkKeepsKeys(t, sim.Schedule{Seed: 270825, Setup: sim.Setup{Replicas: 3, MinReplicas: 1, Light: true}, Bursts: []sim.Burst{{
 		{Kind: "workers", Nodes: []int{4, 5}, For: 2852 * ms},
@@ -316,7 +317,7 @@ func TestSplitEndsMemberByMember(t *testing.T) {
 
 // Without a replica that stays up, workers find no owner, however long that lasts. Afterwards they must find one.
 func TestOnlyWorkersRemain(t *testing.T) {
-	sim.Long(t)
+	size.Nightly(t)
 	setup := sim.Setup{Replicas: 2, Workers: 1, Light: true}
 	forEach(t, map[string]sim.Schedule{
 		"beside a crash loop": sim.Story(setup,
