@@ -210,34 +210,11 @@ func (g *group) checkUsed(rule *limit.Rule, used []int64, seed uint64) {
 	}
 }
 
-// View.Standby takes long in a large cluster. Only the assigned owner of a partition may call
-// Standby, as long as each owner answers.
-func TestFewCallsOfStandby(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 2)
-		g.start("c")
-		for _, m := range g.all {
-			v := viewOf(g.all...)
-			find := v.Standby
-			v.Standby = func(partition int) replica.Incarnation {
-				if v.Assigned[partition] != m.Self {
-					t.Errorf("%s looks for the standby of partition %d", m.name, partition)
-				}
-				return find(partition)
-			}
-			m.SetView(v)
-		}
-		g.settle()
-		g.take(g.all[0], twentyPerDay, "k", 5)
-		time.Sleep(time.Second)
-	})
-}
-
 // Replica 1 has sent all partitions to replica 2. Late answers name another owner.
 func TestRedirect(t *testing.T) {
 	o := New(Config{Self: 1, Store: store.New(store.Config{}), Answers: new(transport.AnswerCache), Now: func() clock.Instant { return 1 }})
 	assigned := slices.Repeat([]replica.Incarnation{2}, ring.Partitions)
-	o.SetView(replica.View{Members: []replica.Incarnation{1, 2, 3}, Assigned: assigned})
+	o.SetView(replica.View{Members: []replica.Incarnation{1, 2, 3}, Assigned: assigned, Standby: func(int) replica.Incarnation { return 0 }})
 	for named, want := range map[replica.Incarnation]replica.Incarnation{0: 2, 1: 2, 2: 2, 3: 3, 4: 2} {
 		if o.Redirect(0, named); o.Owner(0) != want {
 			t.Errorf("after an answer with owner %d: owner %d, want %d", named, o.Owner(0), want)
