@@ -106,9 +106,6 @@ func TestRegressions(t *testing.T) {
 			{At: 344 * ms, Kind: "leave", Nodes: []int{4}},
 			{At: 363 * ms, Kind: "join", Nodes: []int{7}},
 		}}},
-		"requests under a concurrency limit kept Close from returning": sim.Story(sim.Setup{Replicas: 2, Undrained: true},
-			sim.Event{Kind: "kill", Nodes: []int{1}},
-			sim.Event{At: 300 * ms, Kind: "restart", Nodes: []int{2}}),
 		"a paused replica without room stayed uncertain": {Seed: 287, Setup: sim.Setup{Replicas: 3, MemoryMiB: 4, Undrained: true}, Bursts: []sim.Burst{{
 			{Kind: "flood", Nodes: []int{3}},
 			{At: 1646 * ms, Kind: "flood", Nodes: []int{1}},
@@ -145,17 +142,20 @@ func TestRegressions(t *testing.T) {
 			{At: 521 * ms, Kind: "join", Nodes: []int{7, 8}},
 			{At: 20147 * ms, Kind: "split", Nodes: []int{5}, For: 42220 * ms},
 		}}},
+	})
+}
+
+// These bugs showed in schedules that may cost a key all its copies.
+func TestRegressionsWithLostCopies(t *testing.T) {
+	sim.Long(t)
+	forEach(t, map[string]sim.Schedule{
 		"a partition moved on before the workers were counted": {Seed: 63289, Setup: sim.Setup{Replicas: 3, Workers: 2, MinReplicas: 2, Hurried: true, Undrained: true}, Bursts: []sim.Burst{{
 			{Kind: "small replica", Nodes: []int{6}, For: 1843 * ms},
 			{At: 324 * ms, Kind: "kill", Nodes: []int{1}},
 		}}},
-	})
-}
-
-// These bugs showed when an owner and its standby had both crashed.
-func TestRegressionsWithLostCopies(t *testing.T) {
-	sim.Long(t)
-	forEach(t, map[string]sim.Schedule{
+		"requests under a concurrency limit kept Close from returning": sim.Story(sim.Setup{Replicas: 2, Undrained: true},
+			sim.Event{Kind: "kill", Nodes: []int{1}},
+			sim.Event{At: 300 * ms, Kind: "restart", Nodes: []int{2}}),
 		"no log named the loss of owner and standby": sim.Story(sim.Setup{Replicas: 4, Idle: true},
 			sim.Event{Kind: "power loss", Nodes: []int{1, 2}}),
 		"between regions, a request during a takeover was charged twice": {Seed: 268, Setup: sim.Setup{Replicas: 5, MinReplicas: 2, MemoryMiB: 4, Distance: 47 * ms, Light: true}, Bursts: []sim.Burst{{
@@ -240,7 +240,7 @@ func TestSubstituteMissesItsDrop(t *testing.T) {
 func TestSuccessorHasNoRoom(t *testing.T) {
 	sim.Long(t)
 	t.Parallel()
-	checkKeepsKeys(t, sim.Schedule{Seed: 191830, Setup: sim.Setup{Replicas: 4, Workers: 2, Zones: 3, MinReplicas: 4, Light: true}, Bursts: []sim.Burst{{
+	sim.Check(t, sim.Schedule{Seed: 191830, Setup: sim.Setup{Replicas: 4, Workers: 2, Zones: 3, MinReplicas: 4, Light: true}, Bursts: []sim.Burst{{
 		{Kind: "small replica", Nodes: []int{7}, For: 2140 * ms},
 		{At: 196 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 6000 * ms},
 		{At: 319 * ms, Kind: "small replica", Nodes: []int{8}, For: 1457 * ms},
