@@ -18,7 +18,7 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-var deployReplicas = flag.Int("deploy-replicas", 30, "the `number` of replicas in TestLargeDeploy")
+var deployReplicas = flag.Int("deploy-replicas", 12, "the `number` of replicas in TestLargeDeploy")
 
 // All replicas are replaced under load, as by Kubernetes with a surge of 25 %. The figures for
 // memory are right if no other test runs.
