@@ -42,7 +42,7 @@ import (
 //
 // Tasks that end by themselves, and at the latest when the node stops:
 //
-//	package cluster     "repeating a report", "refunding an abandoned request", "leaving the cluster"
+//	package cluster     "repeating a report", "leaving the cluster"
 //	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions",
 //	                    "logging unreadable items", "repeating drops"
 //	package overrides   "sending overrides"

@@ -16,8 +16,8 @@ func (n *Node) pace(ctx context.Context, admitted ...bucket.Decision) error {
 		return nil
 	}
 	for _, d := range admitted {
-		if receipt := d.Receipt; receipt.Tokens() > 0 {
-			n.background("refunding an abandoned request", func() { _ = n.Refund(n.ctx, receipt) })
+		if d.Receipt.Tokens() > 0 {
+			_, _ = n.settleReceipt(ctx, d.Receipt, 0) // doesn't wait, because ctx has ended
 		}
 	}
 	return err

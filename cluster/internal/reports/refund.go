@@ -35,6 +35,11 @@ type Refund struct {
 func (r Refund) Redeem(answers *transport.AnswerCache, partition int, now clock.Instant) (_ limit.Receipt, ok bool) {
 	receipt := limit.Receipt{Tokens: r.Tokens, Age: now.Sub(r.Time), IsTurn: r.IsTurn, HasMoved: true}
 	if r.Attempt != (transport.ID{}) {
+		if answers.HasForgotten(r.Attempt, now) {
+			// The overloaded A reads B's answer to a refund too late, and its report follows thousands
+			// of requests later. If B made the refund again, it would erase the charges of other requests.
+			return limit.Receipt{}, false
+		}
 		v := store.Verdict{Allowed: true, Degraded: true, Charged: r.Kept - r.Tokens}
 		if wasMade := answers.Remember(r.Attempt, partition, v.Charged, &v, now) < 0; wasMade {
 			return limit.Receipt{}, true

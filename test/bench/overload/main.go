@@ -4,7 +4,7 @@
 // show that, because it has no run queue. The program needs Linux, root and redis-server:
 //
 //	export GOWORK=off
-//	go run ./overload                            # all stories three times, about 20 minutes
+//	go run ./overload                            # all stories three times, about 25 minutes
 //	go run ./overload -stories flood -runs 1     # a short look
 //	go run ./overload -stories flood -replicas 5 -rate '10/second sliding' -slots 50
 //
@@ -15,6 +15,7 @@
 // The stories are:
 //
 //	flood    clients ask again as soon as they have an answer, and give up after 10 s
+//	spike    requests arrive at six times the capacity, whatever happens to earlier ones
 //	deploy   a flood, in which one replica joins and another one leaves
 //	kill     a flood, in which one replica gets SIGKILL
 //	hotspot  a flood of one replica, while the others have little to do
@@ -62,7 +63,7 @@ func defaultPlan() plan {
 func main() {
 	child.Main(new(Replica))
 	p := defaultPlan()
-	names := flag.String("stories", "flood,deploy,kill,hotspot,attack,freeze", "the stories to play")
+	names := flag.String("stories", "flood,spike,deploy,kill,hotspot,attack,freeze", "the stories to play")
 	limiters := flag.String("limiters", shoal+","+redisRate, "the limiters, which run at the same time")
 	runs := flag.Int("runs", 3, "runs of each story")
 	flag.IntVar(&p.replicas, "replicas", p.replicas, "replicas of each service, at least 2")

@@ -14,13 +14,20 @@ type story func(*service, *load) error
 
 func stories() map[string]story {
 	return map[string]story{
-		"flood": flood, "deploy": deploy, "kill": kill, "hotspot": hotspot, "attack": attack, "freeze": freeze,
+		"flood": flood, "spike": spike, "deploy": deploy, "kill": kill, "hotspot": hotspot, "attack": attack, "freeze": freeze,
 	}
 }
 
 func flood(s *service, l *load) error {
 	l.retry(&l.paying, s.clients, s.anyURL)
 	l.sleepUntil(s.length)
+	return nil
+}
+
+func spike(s *service, l *load) error {
+	const perMillicore = 2 // requests a second; six times what the handlers can do
+	l.pace(&l.paying, perMillicore*s.millicores*s.replicas)
+	l.sleepUntil(s.length / 2)
 	return nil
 }
 

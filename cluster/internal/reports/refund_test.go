@@ -1,0 +1,23 @@
+package reports
+
+import (
+	"testing"
+
+	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/transport"
+)
+
+func TestRefundIsMadeOnceHoweverLateItsReport(t *testing.T) {
+	for _, between := range []uint64{0, 100, 10_000} {
+		var answers transport.AnswerCache
+		id := func(counter uint64) transport.ID { return transport.ID{Asker: 1, First: 2, Counter: counter} }
+		answers.Remember(id(1), 0, -5, &store.Verdict{Allowed: true, Charged: -5}, 1)
+		for i := range between {
+			answers.Remember(id(2+i), 0, 1, &store.Verdict{Allowed: true, Charged: 1}, 1)
+		}
+		refund := Refund{Charge: Charge{Tokens: 5}, HasReceipt: true, Attempt: id(1)}
+		if charge, _ := refund.Redeem(&answers, 0, 1); charge.Tokens != 0 {
+			t.Errorf("after %d other requests, %d tokens are refunded again", between, charge.Tokens)
+		}
+	}
+}
