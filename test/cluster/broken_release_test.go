@@ -107,3 +107,37 @@ func TestRetiredCopyUndoesNoReset(t *testing.T) {
 		})
 	}
 }
+
+// A release crashes right after its first save, while the former owner still has its buckets.
+func TestSnapshotOfABrokenReleaseUndoesNoLaterReset(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		shared, keys := newDisk(), keysOf(200)
+		s.Start(1, saved(shared))
+		s.Settle()
+		bar(s, keys)
+
+		storage := &mount{disk: shared}
+		release := s.Start(2, saved(storage))
+		hasSavedNothing := func(r *sim.Replica) bool { return r.Metrics().Snapshots.SavedBytes == 0 }
+		for slices.ContainsFunc(release, hasSavedNothing) {
+			time.Sleep(10 * time.Millisecond)
+		}
+		storage.gone.Store(true)
+		for _, r := range release {
+			s.Kill(r)
+		}
+		s.Settle()
+		time.Sleep(saveTime)
+
+		for _, key := range keys {
+			s.Any().MustReset(barredQuota, key)
+		}
+		s.Start(1, saved(shared))
+		s.Settle()
+		time.Sleep(saveTime)
+		if barred := countBarred(s, keys); barred > 0 {
+			s.Errorf("%d of %d resets are undone", barred, len(keys))
+		}
+	})
+}
