@@ -122,6 +122,7 @@ func (s *Server) decide(h *recent, c *Exchange, now, expire clock.Instant, e *en
 	}
 	e.encode(&c.Answer)
 	if !c.NotOwner {
+		s.answers.grow(h, c.ID.Counter, expire.Sub(now), now)
 		h.remember(&remembered{
 			counter: c.ID.Counter, tokens: c.Verdict.Charged, decided: now, answer: *e,
 			partition: uint16(c.Request.Digest.Partition()),

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -11,6 +12,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/shoal-dev/shoal/internal/pb"
 )
 
 // A repeated request has the same answer and is charged once, unless nothing was decided.
@@ -201,4 +204,30 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The report about a request comes the later, the longer its asker waits.
+func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
+	const requests = recentSize + 500
+	for timeout, want := range map[time.Duration]int{250 * ms: recentSize, 10 * time.Second: requests} {
+		simulate(t, func(s *simulation) {
+			server, peer := s.serve(2, &echo{s: s}), s.dial(1, 2)
+			ids := make([]ID, requests)
+			for i := range ids {
+				c := s.calls.Get()
+				c.Request = s.request(1)
+				s.askCall(peer, c, timeout)
+				ids[i] = c.ID
+			}
+			known := slices.DeleteFunc(ids, func(id ID) bool { return server.answers.HasForgotten(id, s.now()) })
+			var moved pb.RememberedAnswers
+			pb.ReadList(server.answers.Append(nil, s.request(1).Digest.Partition(), s.now()), &moved)
+			if len(known) != want || len(moved.Answers) != want {
+				t.Errorf("timeout %v: %d answers are known and %d move, want %d", timeout, len(known), len(moved.Answers), want)
+			}
+			if growth := server.answers.growth.Load(); growth > recentSize {
+				t.Errorf("timeout %v: %d more places", timeout, growth)
+			}
+		})
+	}
 }
