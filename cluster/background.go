@@ -17,7 +17,7 @@ import (
 //	"sweeping buckets"          frees the memory of full buckets
 //	"sweeping local shares"     the same for the policy LocalShare
 //	"renewing slots"            tells the owners which requests still run
-//	"keeping the history"       notes the totals for Status.Recent once a minute
+//	"keeping recent totals"     notes the totals for Status.Recent once a minute
 //	"saving snapshots"          saves changes, and once more after the end of n.ctx
 //	"tidying snapshots"         loads late snapshots, and deletes obsolete ones
 //	"watching the certificate"  warns before the certificate in Config.TLS expires
@@ -64,7 +64,7 @@ func (n *Node) startLoops() {
 	n.background("sweeping local shares", func() { n.sweep(n.shares) })
 	n.background("renewing slots", func() { n.slots.Run(n.ctx) })
 	n.background("keeping overrides", func() { n.overrides.Run(n.ctx) })
-	n.background("keeping the history", n.keepHistory)
+	n.background("keeping recent totals", n.keepRecentTotals)
 	if n.snapshots != nil {
 		n.background("saving snapshots", n.saveSnapshots)
 		n.background("tidying snapshots", func() { n.snapshots.Tidy(n.ctx) })

@@ -22,7 +22,7 @@ func (h handler) Now() clock.Instant { return h.node.now() }
 // Decide answers a request if this replica owns the partition. A hedged request is first relayed to
 // the owner, and decided from this replica's copy only if the owner doesn't answer. In all other
 // cases the asker is redirected to the owner that this replica knows.
-func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *transport.Peer) {
+func (h handler) Decide(c *transport.Exchange, now clock.Instant) (relayTo *transport.Peer) {
 	n := h.node
 	defer n.notePanicInAnswer()
 	if c.Request.Op == store.Inspect && n.lacksSnapshots() {
@@ -34,8 +34,8 @@ func (h handler) Decide(c *transport.Exchange, now clock.Instant) (passOn *trans
 	}
 	owner := n.member(n.ownership.Owner(c.Request.Digest.Partition()))
 	isElsewhere := owner != nil && owner.Peer != nil
-	mayPassOn := c.Standby && !c.Final
-	if mayPassOn && isElsewhere && owner.Reachable() {
+	mayRelay := c.Standby && !c.Final
+	if mayRelay && isElsewhere && owner.Reachable() {
 		return owner.Peer
 	}
 	if c.Standby && n.ownership.DecideByCopy(&c.Request, c.ID, now, &c.Verdict) {

@@ -5,7 +5,7 @@ package cluster
 //	 1. Node.viewMu                    while a view is passed on
 //	 2. ownership.Ownership.mu         all partitions
 //	 3. slots.Table.mu                 running and waiting requests
-//	 4. transport.recent.mu            the remembered answers to one asker; held during a decision
+//	 4. transport.pairAnswers.mu       the remembered answers to one asker; held during a decision
 //	 5. ownership.charges.mu           held during a decision by a copy
 //	 6. store.changeCopies.mu          the buffers for copies
 //	 7. transport.Peer.mu, membership.Membership.mu, membership.replicas.mu; one at a time

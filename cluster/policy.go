@@ -14,9 +14,9 @@ import (
 // partition by then.
 const denyRetry = time.Second
 
-// decideAlone is the fallback for a request that no other replica has decided. id is the ID under
+// fallBack decides a request that no other replica has decided. id is the ID under
 // which they were asked, or zero.
-func (n *Node) decideAlone(r *request, id transport.ID) answer {
+func (n *Node) fallBack(r *request, id transport.ID) answer {
 	if a, ok := n.denyIfKnown(r.Request); ok {
 		return a
 	}

@@ -47,16 +47,16 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 	case mayBeUnreported:
 		// The standby C has admitted the request, and its report may not have reached the owner B.
 		// A refund sent straight to B could overtake the charge, and be lost in a full bucket.
-		return s.decision(q.noteRefund(s.recentID())), nil
+		return s.decision(q.noteRefund(s.chargeID())), nil
 	case s.earlier.Report != nil:
 		return s.decision(q.refundSlack(ctx, s.earlier.Report.(*slack.Report))), nil
 	}
 	return s.decision(q.sendRefund(ctx)), nil
 }
 
-// recentID returns the ID of a degraded charge, or zero if the next owner might not know it.
-func (s settlement) recentID() (id transport.ID) {
-	if s.now.Sub(s.earlier.Time) < reports.RecentTime {
+// chargeID returns the ID of a degraded charge, or zero if the next owner might not know it.
+func (s settlement) chargeID() (id transport.ID) {
+	if s.now.Sub(s.earlier.Time) < reports.IDLifetime {
 		id, _ = s.earlier.ID.(transport.ID)
 	}
 	return id

@@ -115,7 +115,7 @@ func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, erro
 	q := n.newQuestion(r.Request, n.now())
 	a := q.askOthers(ctx) // the owner, the standby, former standbys
 	if a.result == silent {
-		a = n.decideAlone(r, q.id) // what this replica knows, and then the failure policy
+		a = n.fallBack(r, q.id) // what this replica knows, and then the failure policy
 	}
 	r.id = q.id
 	if q.mayBeCharged(a) {

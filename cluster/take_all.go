@@ -38,7 +38,7 @@ func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.D
 
 // decideAll peeks at all keys, and charges nothing if one would deny. Then it takes the scarcest
 // key, and then the rest. If another request takes a last token in between, it refunds its charges.
-// needsLook says when the peek is left out.
+// needsPeek says when the peek is left out.
 func (n *Node) decideAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
 	g := group{n, charges, make([]bucket.Decision, len(charges))}
 	var errs []error
@@ -56,12 +56,12 @@ func (n *Node) decideAll(ctx context.Context, charges []bucket.Charge) ([]bucket
 	// they couldn't be refunded here, and by repeating that the client could hold a shared key's
 	// tokens for free. So charging, once begun, ignores the caller's context.
 	lasting := context.WithoutCancel(ctx)
-	if g.needsLook() {
+	if g.needsPeek() {
 		suspects := g.suspects()
 		defer n.denials.Leave(g.joinProbe(ctx, suspects))
 		repeated, unconfirmed := g.repeatDenials(suspects)
 		rest = without(rest, repeated)
-		skipped, err := g.lookAtAll(ctx, unconfirmed, without(rest, unconfirmed))
+		skipped, err := g.peekAtAll(ctx, unconfirmed, without(rest, unconfirmed))
 		if err != nil {
 			return make([]bucket.Decision, len(charges)), err
 		}
@@ -93,12 +93,12 @@ func isAnyDenied(decisions []bucket.Decision) bool {
 	return slices.ContainsFunc(decisions, func(d bucket.Decision) bool { return !d.Allowed })
 }
 
-// needsLook reports whether to peek at the keys before charging them.
+// needsPeek reports whether to peek at the keys before charging them.
 //
 // Alice is over her own limit, and shares an address with Bob. If each of her attempts charged the
 // address and refunded it a moment later, her flood would hold the tokens that Bob needs. So
 // charging at once is only for charges with one key, and only while no refund is to be expected.
-func (g group) needsLook() bool {
+func (g group) needsPeek() bool {
 	if len(g.charges) < 2 {
 		return false
 	}
@@ -120,16 +120,16 @@ func (g group) wasDenied(key store.Digest) bool {
 	return g.node.doubts.wasDenied(key, g.node.now()) || g.node.denials.Has(key)
 }
 
-// lookAtAll looks at the charges that are likely to be denied, and then at the others. It returns
+// peekAtAll peeks at the charges that are likely to be denied, and then at the others. It returns
 // those that it has skipped, because the request is refused anyway.
-func (g group) lookAtAll(ctx context.Context, likelyDenied, others []int) (skipped []int, err error) {
-	if err := g.ask(ctx, likelyDenied, g.look); err != nil {
+func (g group) peekAtAll(ctx context.Context, likelyDenied, others []int) (skipped []int, err error) {
+	if err := g.ask(ctx, likelyDenied, g.peek); err != nil {
 		return nil, err
 	}
 	if g.isDenied() {
 		skipped = g.skippable(others)
 	}
-	return skipped, g.ask(ctx, without(others, skipped), g.look)
+	return skipped, g.ask(ctx, without(others, skipped), g.peek)
 }
 
 // ask gets the decisions about some charges at the same time.
@@ -149,32 +149,32 @@ func (g group) ask(ctx context.Context, places []int, call func(context.Context,
 }
 
 func (g group) take(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
-	if len(g.charges) == 1 { // no look has come first
+	if len(g.charges) == 1 { // no peek has come first
 		return g.node.decide(ctx, c.Rule, c.Key, store.Request{Op: store.Take, Tokens: c.Tokens}, wholeCall)
 	}
 	return g.node.decide(ctx, c.Rule, c.Key, store.Request{Op: store.Take, Tokens: c.Tokens}, partOfGroup)
 }
 
-// look is Peek, but spares the owner of a key with slack until the key is denied.
-func (g group) look(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
+// peek is Peek, but spares the owner of a key with slack until the key is denied.
+func (g group) peek(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
 	if rule := g.node.InForce(c.Rule, c.Key); rule.Slack() > 0 && !g.wasDenied(g.node.digest(c.Rule, c.Key)) {
 		return newDecision(rule, store.Verdict{Allowed: true, BySlack: true}), nil
 	}
 	return g.node.decide(ctx, c.Rule, c.Key, store.Request{Op: store.Peek, Tokens: c.Tokens}, partOfGroup)
 }
 
-// show returns the state of a key that isn't charged after all. The result of look won't do,
+// show returns the state of a key that isn't charged after all. The result of peek won't do,
 // because its Remaining has the tokens of the request deducted.
 func (g group) show(ctx context.Context, c bucket.Charge) (bucket.Decision, error) {
 	c.Tokens = 0
-	return g.look(ctx, c)
+	return g.peek(ctx, c)
 }
 
-// scarcest returns the charges to take first, after the look. If some would be denied, it returns
+// scarcest returns the charges to take first, after the peek. If some would be denied, it returns
 // those: they still need their Take, for their penalties and the metrics.
 //
 // Otherwise it returns the charge whose key has tokens for the fewest such requests. Suppose that
-// 100 parallel requests have all passed the look, while the user has 5 tokens and the address 50.
+// 100 parallel requests have all passed the peek, while the user has 5 tokens and the address 50.
 // Taking the user's first stops 95 of them before they touch the address, and none needs a refund.
 func (g group) scarcest() (denied []int) {
 	place, least := 0, int64(math.MaxInt64)
@@ -196,7 +196,7 @@ func (g group) scarcest() (denied []int) {
 }
 
 // withSameBuckets adds the charges that repeat the rule and key of one of the places. Two charges
-// of 3 tokens each pass the look at a bucket with 5, but don't fit together, and that should show
+// of 3 tokens each pass the peek at a bucket with 5, but don't fit together, and that should show
 // before other keys are charged.
 func (g group) withSameBuckets(places []int) (all []int) {
 	for i, c := range g.charges {

@@ -35,7 +35,7 @@ func (g group) suspects() (list []suspect) {
 
 // joinProbe is denials.Cache.Join for the whole call, under the key that was denied last.
 //
-// A flooded key gets one token back. Until a request has taken it, every look at the key succeeds.
+// A flooded key gets one token back. Until a request has taken it, every peek at the key succeeds.
 // If only the Takes joined the probe, the whole flood would meanwhile ask the owners of all its
 // keys.
 func (g group) joinProbe(ctx context.Context, suspects []suspect) *denials.Probe {
@@ -71,7 +71,7 @@ func (g group) repeatDenials(suspects []suspect) (repeated, unconfirmed []int) {
 	return repeated, unconfirmed
 }
 
-// skippable returns the places that a refused request needn't look at: the look would cost a
+// skippable returns the places that a refused request needn't peek at: the peek would cost a
 // message, and no penalty counts its result.
 func (g group) skippable(places []int) []int {
 	return slices.DeleteFunc(slices.Clone(places), func(i int) bool {

@@ -14,13 +14,13 @@ import (
 // serverStream answers the requests of one stream.
 type serverStream struct {
 	*Server
-	stream  grpc.ServerStream
-	reader  requestReader
-	delay   delayMeter
-	call    Exchange // being decided
-	pair    pair     // of recent
-	recent  *recent  // locked while a frame is decided, otherwise nil
-	passing sync.WaitGroup
+	stream   grpc.ServerStream
+	reader   requestReader
+	delay    delayMeter
+	call     Exchange     // being decided
+	pair     pair         // whose answers are locked
+	locked   *pairAnswers // while a frame is decided, otherwise nil
+	relaying sync.WaitGroup
 
 	message message // being sent; belongs to the goroutine that has set sending
 	mu      sync.Mutex
@@ -33,7 +33,7 @@ func (s *Server) ask(stream grpc.ServerStream, from uint64) error {
 	s.streams.Add(1)
 	defer s.streams.Add(-1)
 	a := &serverStream{Server: s, stream: stream, reader: requestReader{asker: from, receiver: s.self}}
-	defer a.passing.Wait()
+	defer a.relaying.Wait()
 	var m message
 	for {
 		if err := stream.RecvMsg(&m); err != nil {
@@ -69,7 +69,7 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 		var e encodedAnswer
 		expire := now.Add(left - late)
 		if owner := s.decide(s.lock(s.call.ID, now), &s.call, now, expire, &e); owner != nil {
-			s.passOn(owner, number, expire)
+			s.relay(owner, number, expire)
 			continue
 		}
 		answers = appendAnswer(answers, number, &e)
@@ -85,25 +85,25 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 // The lock spans both the charge and the storing of its answer. Otherwise B could charge a request
 // and hand the partition to C before the answer is stored. C would get the charge without its ID,
 // and charge a retry again.
-func (s *serverStream) lock(id ID, now clock.Instant) *recent {
+func (s *serverStream) lock(id ID, now clock.Instant) *pairAnswers {
 	p := pair{id.Asker, id.First}
-	if s.recent == nil || s.pair != p {
+	if s.locked == nil || s.pair != p {
 		s.unlock()
-		s.pair, s.recent = p, s.answers.lock(p, now)
+		s.pair, s.locked = p, s.answers.lock(p, now)
 	}
-	return s.recent
+	return s.locked
 }
 
 func (s *serverStream) unlock() {
-	if s.recent != nil {
-		s.recent.mu.Unlock()
-		s.recent = nil
+	if s.locked != nil {
+		s.locked.mu.Unlock()
+		s.locked = nil
 	}
 }
 
 // decide writes the answer to the request of c to e. A request that was answered before has
 // the same answer again. If owner isn't nil, the owner must be asked instead. h is locked.
-func (s *Server) decide(h *recent, c *Exchange, now, expire clock.Instant, e *encodedAnswer) (owner *Peer) {
+func (s *Server) decide(h *pairAnswers, c *Exchange, now, expire clock.Instant, e *encodedAnswer) (owner *Peer) {
 	if known := h.find(c.ID.Counter); known != nil {
 		*e = known.answer
 		return nil
@@ -131,12 +131,12 @@ func (s *Server) decide(h *recent, c *Exchange, now, expire clock.Instant, e *en
 	return nil
 }
 
-// passOn sends the answer to s.call as soon as askOwner returns.
-func (s *serverStream) passOn(owner *Peer, number uint64, expire clock.Instant) {
+// relay sends the answer to s.call as soon as askOwner returns.
+func (s *serverStream) relay(owner *Peer, number uint64, expire clock.Instant) {
 	c := s.calls.Get()
 	c.Request, c.ID = s.call.Request, s.call.ID
 	version := s.reader.version
-	s.passing.Go(func() {
+	s.relaying.Go(func() {
 		e := s.askOwner(owner, c, expire)
 		s.calls.Put(c)
 		s.sendLate(version, number, &e)

@@ -208,8 +208,8 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 
 // The report about a request comes the later, the longer its asker waits.
 func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
-	const requests = recentSize + 500
-	for timeout, want := range map[time.Duration]int{250 * ms: recentSize, 10 * time.Second: requests} {
+	const requests = answersPerPair + 500
+	for timeout, want := range map[time.Duration]int{250 * ms: answersPerPair, 10 * time.Second: requests} {
 		simulate(t, func(s *simulation) {
 			server, peer := s.serve(2, &echo{s: s}), s.dial(1, 2)
 			ids := make([]ID, requests)
@@ -225,7 +225,7 @@ func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
 			if len(known) != want || len(moved.Answers) != want {
 				t.Errorf("timeout %v: %d answers are known and %d move, want %d", timeout, len(known), len(moved.Answers), want)
 			}
-			if growth := server.answers.growth.Load(); growth > recentSize {
+			if growth := server.answers.growth.Load(); growth > answersPerPair {
 				t.Errorf("timeout %v: %d more places", timeout, growth)
 			}
 		})

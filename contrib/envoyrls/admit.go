@@ -67,7 +67,7 @@ func halfTimeOf(ctx context.Context, parts []part) <-chan time.Time {
 // charge has the middleware decide the parts.
 func (s *Service) charge(ctx context.Context, parts []part) admission {
 	var limited []*part
-	var charges []middleware.Charge
+	var charges []middleware.RemoteCharge
 	for i := range parts {
 		p := &parts[i]
 		switch {
@@ -76,7 +76,7 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 			p.err = cluster.ErrNotRateLimit
 		default:
 			limited = append(limited, p)
-			charges = append(charges, middleware.Charge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens, Timing: p.timing})
+			charges = append(charges, middleware.RemoteCharge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens, Timing: p.timing})
 		}
 	}
 	q, denial, err := s.shared.Admit(ctx, charges, middleware.NobodyWaits)

@@ -41,7 +41,7 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 
 // pass charges a proxy's request, and returns at its turn. The error says why the request must not pass.
 func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, key string) error {
-	q, denial, err := a.service.Admit(r.Context(), []middleware.Charge{{Rule: rule, Key: key, Tokens: 1}}, middleware.WaitHere)
+	q, denial, err := a.service.Admit(r.Context(), []middleware.RemoteCharge{{Rule: rule, Key: key, Tokens: 1}}, middleware.WaitHere)
 	if err != nil {
 		return err
 	}

@@ -25,14 +25,14 @@ const (
 )
 
 // readCharges reads the body of /take: one charge, or a list of them.
-func (a *api) readCharges(w http.ResponseWriter, r *http.Request) (charges []middleware.Charge, isList bool, err error) {
+func (a *api) readCharges(w http.ResponseWriter, r *http.Request) (charges []middleware.RemoteCharge, isList bool, err error) {
 	fields, err := readObject(w, r)
 	if err != nil {
 		return nil, false, err
 	}
 	if fields["charges"] == nil {
 		c, err := a.charge(fields)
-		return []middleware.Charge{c}, false, err
+		return []middleware.RemoteCharge{c}, false, err
 	}
 	list, err := fields.charges()
 	if err != nil {
@@ -51,7 +51,7 @@ func (a *api) readCharges(w http.ResponseWriter, r *http.Request) (charges []mid
 	return charges, true, nil
 }
 
-func (a *api) charge(fields object) (c middleware.Charge, err error) {
+func (a *api) charge(fields object) (c middleware.RemoteCharge, err error) {
 	c.Tokens = 1
 	c.Rule, c.Key, err = a.target(fields, "cost")
 	if err == nil && fields["cost"] != nil {

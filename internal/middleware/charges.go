@@ -9,15 +9,15 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
-// Charge is a part of a request that another program serves: a proxy, or a caller of the JSON API.
-type Charge struct {
+// RemoteCharge is a part of a request that another program serves: a proxy, or a caller of the JSON API.
+type RemoteCharge struct {
 	Rule   *bucket.Rule // not a concurrency limit, because nobody tells when the request ends
 	Key    string
 	Tokens int64 // at least 0, unless the cost has arisen
 	Timing Timing
 }
 
-// Timing says when the cost of a Charge arises.
+// Timing says when the cost of a RemoteCharge arises.
 type Timing int
 
 const (
@@ -45,7 +45,7 @@ type Remote = Request[struct{}]
 
 // Admit is Request.Admit for a request that another program serves. As in TakeAll, each charge counts,
 // also if another one has the same rule and key.
-func (s *Service) Admit(ctx context.Context, charges []Charge, waiter Waiter) (*Remote, *Denial, error) {
+func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Waiter) (*Remote, *Denial, error) {
 	q := &Remote{Context: ctx, service: s, waiter: waiter}
 	for _, c := range charges {
 		limit := &Limit[struct{}]{LookFirst: c.Timing == Later, hasArisen: c.Timing == Arisen}

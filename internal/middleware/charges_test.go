@@ -31,7 +31,7 @@ func TestTimings(t *testing.T) {
 			if _, err := s.node.Take(ctx, l.Rule, "ann", 6); err != nil {
 				s.t.Fatal(err)
 			}
-			_, denial, err := s.Admit(ctx, []Charge{{Rule: l.Rule, Key: "ann", Tokens: tt.tokens, Timing: tt.timing}}, NobodyWaits)
+			_, denial, err := s.Admit(ctx, []RemoteCharge{{Rule: l.Rule, Key: "ann", Tokens: tt.tokens, Timing: tt.timing}}, NobodyWaits)
 			if isDenied := denial != nil; isDenied != tt.isDenied || err != nil {
 				s.t.Errorf("the denial is %+v; %v", denial, err)
 			}
@@ -71,7 +71,7 @@ func TestLookUnderAPenaltyChargesNoToken(t *testing.T) {
 	simulate(t, "a stale look", func(s *service) {
 		l := newLimit("api", "10/hour; penalty 5/hour")
 		s.use(staleLook{s.node})
-		_, denial, err := s.Admit(s.t.Context(), []Charge{{Rule: l.Rule, Key: "ann", Timing: Later}}, NobodyWaits)
+		_, denial, err := s.Admit(s.t.Context(), []RemoteCharge{{Rule: l.Rule, Key: "ann", Timing: Later}}, NobodyWaits)
 		if denial != nil || err != nil {
 			s.t.Errorf("the denial is %+v; %v", denial, err)
 		}

@@ -32,9 +32,9 @@ import (
 
 // The bounds of a table.
 const (
-	Room        = 1000 // overrides in force, of each scope
-	historyRoom = 1000 // overrides that have ended
-	historyTime = 7 * 24 * time.Hour
+	MaxPerScope = 1000 // overrides in force, of each scope
+	maxEnded    = 1000 // overrides that have ended
+	endedTime   = 7 * 24 * time.Hour
 	maxBytes    = 2048 // of one override
 )
 
@@ -110,7 +110,7 @@ func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (i
 	defer t.mu.Unlock()
 	t.tidy()
 	added := Entry{Override: o}
-	if t.count(added.scope().holds) >= Room {
+	if t.count(added.scope().holds) >= MaxPerScope {
 		return 0, ErrFull
 	}
 	o.Id, o.Made = rand.Uint64(), t.config.Wall().UnixNano()
@@ -153,7 +153,7 @@ func (t *Table) List() []Entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.tidy()
-	since := t.config.Wall().Add(-historyTime).UnixNano()
+	since := t.config.Wall().Add(-endedTime).UnixNano()
 	return t.sorted(func(e Entry) bool { return e.Ended == 0 || e.Ended > since })
 }
 
@@ -251,13 +251,13 @@ func (t *Table) tidy() {
 			t.version++
 			t.Wake()
 		}
-		if e.Until <= now-int64(historyTime) {
+		if e.Until <= now-int64(endedTime) {
 			delete(t.entries, id)
 		}
 	}
-	t.keepLast(historyRoom, func(e Entry) bool { return !e.IsInForce() })
+	t.keepLast(maxEnded, func(e Entry) bool { return !e.IsInForce() })
 	for _, s := range []scope{oneKey, oneRule, allRules} {
-		if dropped := t.keepLast(Room, s.holds); dropped > 0 {
+		if dropped := t.keepLast(MaxPerScope, s.holds); dropped > 0 {
 			t.config.Log.Warn("the replicas together have more than 1,000 overrides, so those that end first are dropped", "dropped", dropped)
 		}
 	}

@@ -78,7 +78,7 @@ func TestNoOverrideComesBack(t *testing.T) {
 
 func TestTableOfOverridesIsBounded(t *testing.T) {
 	a, b := newTable(), newTable()
-	for i := range Room {
+	for i := range MaxPerScope {
 		_, errA := a.add(fmt.Sprint("a", i), time.Duration(2+i)*time.Minute)
 		_, errB := b.add(fmt.Sprint(i), time.Duration(2+i)*time.Minute+time.Second)
 		if err := errors.Join(errA, errB); err != nil {
@@ -88,24 +88,24 @@ func TestTableOfOverridesIsBounded(t *testing.T) {
 	if _, err := a.add("one more", time.Hour); !errors.Is(err, ErrFull) {
 		t.Errorf("a full table: %v", err)
 	}
-	for i := range historyRoom + 9 {
+	for i := range maxEnded + 9 {
 		if id, err := a.add("", time.Hour-time.Duration(i)); err != nil || !a.entries[id].IsInForce() || a.entries[id].Override == nil {
 			t.Fatalf("kill switch %d: %v", i, err)
 		}
 	}
 	answer, _ := b.Merge(a.Encode())
 	_, _ = a.Merge(answer)
-	first := a.now.Add((2 + Room/2) * time.Minute).UnixNano()
+	first := a.now.Add((2 + MaxPerScope/2) * time.Minute).UnixNano()
 	for _, e := range a.sorted(oneRule.holds) {
 		if e.Until < first {
 			t.Fatalf("%v ends first, and has stayed", e)
 		}
 	}
-	if len(a.entries) != Room+1+historyRoom || !bytes.Equal(a.Encode(), b.Encode()) || !strings.Contains(b.log.String(), "dropped=1000") {
+	if len(a.entries) != MaxPerScope+1+maxEnded || !bytes.Equal(a.Encode(), b.Encode()) || !strings.Contains(b.log.String(), "dropped=1000") {
 		t.Errorf("%d and %d entries; the log is %s", len(a.entries), len(b.entries), &b.log)
 	}
 	a.now = a.now.Add(24 * time.Hour)
-	if _, err := a.add("one more", time.Hour); err != nil || len(a.entries) != 1+historyRoom {
+	if _, err := a.add("one more", time.Hour); err != nil || len(a.entries) != 1+maxEnded {
 		t.Errorf("after their end: %v, %d entries", err, len(a.entries))
 	}
 }
@@ -116,10 +116,10 @@ func TestOverridesOfKeysLeaveRoom(t *testing.T) {
 		_, err := r.Add(&pb.Override{Rule: []byte("api"), Key: fmt.Append(nil, i), Until: r.now.Add(time.Hour).UnixNano()}, nil)
 		return err
 	}
-	for i := range Room {
+	for i := range MaxPerScope {
 		_ = addForKey(i)
 	}
-	if err := addForKey(Room); !errors.Is(err, ErrFull) {
+	if err := addForKey(MaxPerScope); !errors.Is(err, ErrFull) {
 		t.Errorf("one more key: %v", err)
 	}
 	if _, err := r.add("api", time.Minute); err != nil {
@@ -136,7 +136,7 @@ func TestOverridesOfKeysLeaveRoom(t *testing.T) {
 	if _, _ = r.Merge(old); len(r.inForce) > 0 {
 		t.Errorf("%v is in force again", r.inForce)
 	}
-	if err := addForKey(Room); err != nil {
+	if err := addForKey(MaxPerScope); err != nil {
 		t.Errorf("a key after all were ended: %v", err)
 	}
 }

@@ -77,8 +77,8 @@ func FuzzOwnershipMessages(f *testing.F) {
 		other := store.New(store.Config{})
 		other.DecideCopy(&store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: 3}, 1, new(store.Verdict))
 		position, buckets := &pb.Position{Version: &pb.Version{Counter: 9, Incarnation: 2}, Seq: 1}, other.AppendCopy(nil, int(i), 1)
-		note := &reports.Note{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Alone: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.Charge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
-		note.Refused = []reports.Refund{{Charge: reports.Charge{ID: transport.ID{Asker: 2, First: 3, Counter: 1}, Tokens: 1}}}
+		note := &reports.Note{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Alone: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.RequestCharge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
+		note.Refused = []reports.Refund{{RequestCharge: reports.RequestCharge{ID: transport.ID{Asker: 2, First: 3, Counter: 1}, Tokens: 1}}}
 		full := &pb.PartitionMessage{
 			Partition: i, Owner: 2, Version: position.Version,
 			Copy:     &pb.Copy{Position: position, Whole: true, LastReports: map[uint64]uint64{1: 1}, Buckets: buckets},

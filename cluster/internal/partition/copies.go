@@ -54,9 +54,9 @@ func (t *Table) HasStandby(i int) bool { return t.partitions[i].standby.replica 
 
 // NoteDecision notes a request of another replica that the owner has charged. The next copy names it, so that copy
 // must be made after the charge. It doesn't use the Store, whose shard may be locked.
-func (t *Table) NoteDecision(i int, c reports.Charge, now clock.Instant) {
+func (t *Table) NoteDecision(i int, c reports.RequestCharge, now clock.Instant) {
 	if p := &t.partitions[i]; p.isOwner() {
-		p.recent.Add(now, c)
+		p.chargedIDs.Add(now, c)
 	}
 }
 
@@ -65,7 +65,7 @@ func (t *Table) NoteDecision(i int, c reports.Charge, now clock.Instant) {
 func (t *Table) PutChanges(i int, changes []byte, now clock.Instant) {
 	t.now = now
 	p := &t.partitions[i]
-	p.putCopy(bucketCopy{buckets: changes, recent: p.recent.TakeUncopied()})
+	p.putCopy(bucketCopy{buckets: changes, chargedIDs: p.chargedIDs.TakeUncopied()})
 }
 
 // putCopy puts a copy into the outbox of the standby. A standby with a full outbox will get a

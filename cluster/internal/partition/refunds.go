@@ -15,12 +15,12 @@ const holdTime = time.Second
 
 // heldRefunds are the refunds that wait for one owner.
 type heldRefunds struct {
-	refunds []Charge
+	refunds []PendingCharge
 	until   clock.Instant
 }
 
 // mustHold reports whether c is a refund for an owner that is silent, or was so just now.
-func (t *Table) mustHold(c Charge) bool {
+func (t *Table) mustHold(c PendingCharge) bool {
 	if c.Refund == nil || !c.Refund.HasReceipt {
 		return false
 	}
@@ -28,7 +28,7 @@ func (t *Table) mustHold(c Charge) bool {
 	return t.held[owner] != nil || t.healthOf(owner).silence >= shortSilence
 }
 
-func (t *Table) hold(c Charge) {
+func (t *Table) hold(c PendingCharge) {
 	owner := t.Owner(c.Digest.Partition())
 	if t.held[owner] == nil {
 		t.held[owner] = &heldRefunds{until: c.Time.Add(holdTime)}
@@ -56,7 +56,7 @@ func (t *Table) releaseRefunds() {
 }
 
 // makeRoomFor reports whether the notes have room for c. Held refunds give way to a charge.
-func (t *Table) makeRoomFor(c Charge) bool {
+func (t *Table) makeRoomFor(c PendingCharge) bool {
 	isFull := func() bool { return t.noted+len(t.postponed) >= t.MaxNoted }
 	if c.Refund != nil {
 		return !isFull()

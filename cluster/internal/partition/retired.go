@@ -47,12 +47,12 @@ func (p *partition) dropRetired() {
 	}
 }
 
-// offerFallback keeps the latest retired copy for the running claim. c may be nil.
-func (p *partition) offerFallback(c *sibling) {
+// offerRetired keeps the latest retired copy for the running claim. c may be nil.
+func (p *partition) offerRetired(c *sibling) {
 	if c == nil {
 		return
 	}
-	if p.fallback == nil || c.position.after(p.fallback.position) {
-		p.fallback = c
+	if p.bestRetired == nil || c.position.after(p.bestRetired.position) {
+		p.bestRetired = c
 	}
 }

@@ -75,10 +75,10 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	}
 	p.standby.replica, p.standby.isPlanned = to, isPlanned
 	if isNew {
-		p.recent.Expire(now)
+		p.chargedIDs.Expire(now)
 		// The whole copy has all these IDs. If the next changes repeated them, the duplicates would
 		// push older IDs out of the standby's bounded list.
-		p.recent.TakeUncopied()
+		p.chargedIDs.TakeUncopied()
 		p.putCopy(p.wholeCopy())
 	}
 	return to == 0 && t.mayGetStandby()
@@ -106,7 +106,7 @@ func (p *partition) bestStandby() (_ replica.Incarnation, isPlanned bool) {
 func (p *partition) isFitStandby(m replica.Incarnation) bool {
 	answers := slices.Contains(p.view.Members, m) && p.healthOf(m).takesCopies()
 	stays := slices.Contains(p.view.Staying, m) || len(p.view.Staying) == 0
-	return answers && stays && !p.room.hasRefused(m, p.now)
+	return answers && stays && !p.refusals.hasRefused(m, p.now)
 }
 
 // loseStandby makes ChooseStandby send a whole copy later. The last standby may lack all changes in
@@ -132,10 +132,10 @@ func (p *partition) postponeCopies(refuser replica.Incarnation) {
 
 // replaceFullStandby looks for a standby with room. If all members have refused, the last one stays.
 func (p *partition) replaceFullStandby(full replica.Incarnation) {
-	if p.standby.replica != full || p.room.hasRefused(full, p.now) {
+	if p.standby.replica != full || p.refusals.hasRefused(full, p.now) {
 		return
 	}
-	p.room.noteRefusal(full, p.now)
+	p.refusals.noteRefusal(full, p.now)
 	p.loseStandby()
 	p.CopiesDue()
 }

@@ -23,21 +23,21 @@ type Ledger struct {
 func (l *Ledger) Size() int { return l.size }
 
 // NewNote returns a note with one charge.
-func NewNote(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) *Note {
+func NewNote(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) *Note {
 	n := &Note{Digest: d}
 	n.add(rule, c, t)
 	return n
 }
 
 // Add adds a charge to the fresh note of a key.
-func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c Charge, t limit.Time) {
+func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) {
 	l.change(d, func(n *Note) { n.add(rule, c, t) })
 }
 
 // AddRefund adds a refund to the fresh note of a key.
 func (l *Ledger) AddRefund(rule *limit.Rule, d store.Digest, r Refund, t limit.Time) {
 	l.change(d, func(n *Note) {
-		n.add(rule, Charge{}, t)
+		n.add(rule, RequestCharge{}, t)
 		n.addRefund(r)
 	})
 }

@@ -22,12 +22,12 @@ import (
 //  5. A request that was refused after a silence has no receipt. It gets back only what the owner
 //     has charged under its ID, or a client would gain tokens by being refused.
 type Refund struct {
-	Charge                   // to lower; with a receipt, its ID may be zero
-	Kept       int64         // the tokens that stay charged; less than Tokens
-	Time       clock.Instant // of the asker's decision, or of the request's turn in a queue
-	IsTurn     bool
-	HasReceipt bool
-	Attempt    transport.ID // under which the owner may have got the refund as a request, or zero
+	RequestCharge               // to lower; with a receipt, its ID may be zero
+	Kept          int64         // the tokens that stay charged; less than Tokens
+	Time          clock.Instant // of the asker's decision, or of the request's turn in a queue
+	IsTurn        bool
+	HasReceipt    bool
+	Attempt       transport.ID // under which the owner may have got the refund as a request, or zero
 }
 
 // Redeem marks the refund as made in the answers of an owner, and returns the charge that the owner

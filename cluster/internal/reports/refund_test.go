@@ -15,7 +15,7 @@ func TestRefundIsMadeOnceHoweverLateItsReport(t *testing.T) {
 		for i := range between {
 			answers.Remember(id(2+i), 0, 1, &store.Verdict{Allowed: true, Charged: 1}, 1)
 		}
-		refund := Refund{Charge: Charge{Tokens: 5}, HasReceipt: true, Attempt: id(1)}
+		refund := Refund{RequestCharge: RequestCharge{Tokens: 5}, HasReceipt: true, Attempt: id(1)}
 		if charge, _ := refund.Redeem(&answers, 0, 1); charge.Tokens != 0 {
 			t.Errorf("after %d other requests, %d tokens are refunded again", between, charge.Tokens)
 		}

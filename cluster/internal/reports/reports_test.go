@@ -23,11 +23,11 @@ func TestOwed(t *testing.T) {
 	var l Ledger
 	rule := ruleOf(t, limit.Spec{Count: 100, Per: 1e9, Burst: 100})
 	for counter := range uint64(4) { // the first has no id
-		l.Add(rule, store.Digest{}, Charge{transport.ID{Counter: counter}, 5}, limit.Time{})
+		l.Add(rule, store.Digest{}, RequestCharge{transport.ID{Counter: counter}, 5}, limit.Time{})
 	}
 	n := l.Notes()[0]
 	charged := map[uint64]int64{1: 0, 2: 3, 3: 9} // denied, admitted in part, admitted with more
-	if owed := n.Owed(func(c Charge) int64 { return charged[c.ID.Counter] }); owed != 5+5+2+0 {
+	if owed := n.Owed(func(c RequestCharge) int64 { return charged[c.ID.Counter] }); owed != 5+5+2+0 {
 		t.Errorf("%d tokens are owed, want 12", owed)
 	}
 }
@@ -42,7 +42,7 @@ func TestLedger(t *testing.T) {
 		}
 	}
 	for range 2 {
-		l.Add(rule, store.Digest{}, Charge{Tokens: 3}, limit.Time{})
+		l.Add(rule, store.Digest{}, RequestCharge{Tokens: 3}, limit.Time{})
 		l.Write()
 	}
 	check("two reports", 2, 6)
@@ -58,7 +58,7 @@ func TestNoteKeepsOnlyTheNewestIDs(t *testing.T) {
 	var l Ledger
 	rule := ruleOf(t, limit.Spec{Count: 100, Per: 1e9, Burst: 100})
 	for i := range uint64(10_000) {
-		l.Add(rule, store.Digest{}, Charge{transport.ID{First: 1, Counter: i}, 1}, limit.Time{})
+		l.Add(rule, store.Digest{}, RequestCharge{transport.ID{First: 1, Counter: i}, 1}, limit.Time{})
 	}
 	if n := l.Notes()[0]; len(n.Charges) > 2*maxCharges || n.Tokens != 10_000 || l.Size() != len(n.Charges)+1 {
 		t.Errorf("%d charges, %d tokens, size %d", len(n.Charges), n.Tokens, l.Size())
@@ -76,7 +76,7 @@ func TestEveryNoteCanBeRead(t *testing.T) {
 			if count := anySize(10); i%10 == 0 {
 				rule = ruleOf(t, limit.Spec{Kind: limit.Kind(random.IntN(int(limit.Concurrent))), Count: count, Per: 1 + anySize(50), Burst: count})
 			}
-			l.Add(rule, store.Digest{}, Charge{Tokens: anySize(63)}, limit.Time{Now: now})
+			l.Add(rule, store.Digest{}, RequestCharge{Tokens: anySize(63)}, limit.Time{Now: now})
 			sent := l.Notes()[0]
 			if _, err := Decode(Report{Notes: []*Note{sent}}.Encode(clock.Instant(now+anySize(40))), 1, clock.Instant(anySize(50))); err != nil {
 				t.Fatalf("%+v under %+v: %v", sent.Alone, rule.Parts[0].Spec, err)

@@ -18,7 +18,7 @@ type decisions struct {
 }
 
 type decision struct {
-	reports.Charge
+	reports.RequestCharge
 	partition int
 }
 
@@ -27,7 +27,7 @@ type decision struct {
 //
 // The owner A charges a request of C, but answers too late, so C admits it by other means and
 // reports it. A copies the charge to the standby B, and crashes. B takes over and gets C's report.
-// Only the ID tells B that its buckets have that charge already; see reports.Recent.
+// Only the ID tells B that its buckets have that charge already; see reports.ChargedIDs.
 func (o *Ownership) DecideForPeer(c *transport.Exchange, now clock.Instant) (isOwner bool) {
 	return o.Store.DecideAndNote(&c.Request, now, &c.Verdict, func() { o.noteDecision(c) })
 }
@@ -40,13 +40,13 @@ func (o *Ownership) noteDecision(c *transport.Exchange) {
 	if c.Verdict.Charged <= 0 || isTurn {
 		return
 	}
-	o.decisions.add(decision{reports.Charge{ID: c.ID, Tokens: c.Verdict.Charged}, c.Request.Digest.Partition()})
+	o.decisions.add(decision{reports.RequestCharge{ID: c.ID, Tokens: c.Verdict.Charged}, c.Request.Digest.Partition()})
 }
 
 // collectDecisions moves the waiting decisions into the Table. o.mu is held.
 func (o *Ownership) collectDecisions(now clock.Instant) {
 	for _, d := range o.decisions.take() {
-		o.table.NoteDecision(d.partition, d.Charge, now)
+		o.table.NoteDecision(d.partition, d.RequestCharge, now)
 	}
 }
 

@@ -51,8 +51,8 @@ func (e *episode) at(now clock.Instant) Episode {
 // The periods of RecentStatus, in minutes.
 const shortPeriod, lossPeriod = 5, 10
 
-// history has the totals since Start at each of the last minutes. It is safe for concurrent use.
-type history struct {
+// recentTotals has the totals since Start at each of the last minutes. It is safe for concurrent use.
+type recentTotals struct {
 	wake          idle.Signal // receives after a decision with PathOff
 	degraded, off episode
 
@@ -61,39 +61,39 @@ type history struct {
 }
 
 // note notes the time of a decision that is degraded or off.
-func (h *history) note(path Path, now clock.Instant) {
+func (r *recentTotals) note(path Path, now clock.Instant) {
 	switch path {
 	case PathStandby, PathPolicy:
-		h.degraded.note(now)
+		r.degraded.note(now)
 	case PathOff:
-		h.off.note(now)
-		h.wake.Send()
+		r.off.note(now)
+		r.wake.Send()
 	}
 }
 
-func (h *history) add(now RecentStatus) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	copy(h.totals[1:], h.totals[:])
-	h.totals[0] = now
+func (r *recentTotals) add(now RecentStatus) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	copy(r.totals[1:], r.totals[:])
+	r.totals[0] = now
 }
 
-// recent returns the recent part of the present totals.
-func (h *history) recent(now RecentStatus) RecentStatus {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	before := h.totals[shortPeriod]
+// increase returns by how much the totals have grown in the periods of RecentStatus.
+func (r *recentTotals) increase(now RecentStatus) RecentStatus {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before := r.totals[shortPeriod]
 	return RecentStatus{
 		Decisions: now.Decisions - before.Decisions, Degraded: now.Degraded - before.Degraded, Off: now.Off - before.Off,
 		SnapshotErrors: now.SnapshotErrors - before.SnapshotErrors,
 		QueueFull:      now.QueueFull - before.QueueFull,
-		Losses:         now.Losses - h.totals[lossPeriod].Losses,
+		Losses:         now.Losses - r.totals[lossPeriod].Losses,
 	}
 }
 
 func (n *Node) recentStatus() RecentStatus {
-	s, now := n.history.recent(n.totals()), n.now()
-	s.DegradedEpisode, s.OffEpisode = n.history.degraded.at(now), n.history.off.at(now)
+	s, now := n.recent.increase(n.totals()), n.now()
+	s.DegradedEpisode, s.OffEpisode = n.recent.degraded.at(now), n.recent.off.at(now)
 	return s
 }
 
@@ -118,15 +118,15 @@ func (n *Node) totals() (t RecentStatus) {
 	return t
 }
 
-// keepHistory notes the totals once a minute. Without peers and snapshots nothing can be degraded or lost, so
+// keepRecentTotals notes the totals once a minute. Without peers and snapshots nothing can be degraded or lost, so
 // it then sleeps while no rule is off.
-func (n *Node) keepHistory() {
+func (n *Node) keepRecentTotals() {
 	isSelfContained := n.config.isStandalone() && n.snapshots == nil
 	for idle.Sleep(n.ctx, time.Minute) {
 		now := n.totals()
-		n.history.add(now)
-		if isSelfContained && n.history.recent(now).Off == 0 {
-			idle.Wait(n.ctx, n.history.wake)
+		n.recent.add(now)
+		if isSelfContained && n.recent.increase(now).Off == 0 {
+			idle.Wait(n.ctx, n.recent.wake)
 		}
 	}
 }

@@ -151,7 +151,7 @@ func (n *Node) targets(partition int) iter.Seq[target] {
 		if !yield(target{owner, asOwner}) {
 			return
 		}
-		for _, t := range n.substitutes(owner, partition) {
+		for _, t := range n.hedgeTargets(owner, partition) {
 			if !yield(t) {
 				return
 			}
@@ -159,8 +159,8 @@ func (n *Node) targets(partition int) iter.Seq[target] {
 	}
 }
 
-// substitutes returns the targets for a request that the owner hasn't decided in its time.
-func (n *Node) substitutes(owner replica.Incarnation, partition int) (list []target) {
+// hedgeTargets returns the targets for a request that the owner hasn't decided in its time.
+func (n *Node) hedgeTargets(owner replica.Incarnation, partition int) (list []target) {
 	self := target{n.ownership.Self, asFormerStandby}
 	for i, id := range n.ownership.Standbys(partition) {
 		t := target{id, asFormerStandby}
@@ -172,16 +172,16 @@ func (n *Node) substitutes(owner replica.Incarnation, partition int) (list []tar
 			// and B still decides for everybody else. So A first asks a third replica to relay the
 			// request. A's own copy answers at once, so it can wait until the end.
 			self.role = t.role
-			t = target{n.third(owner, partition), asFormerStandby}
+			t = target{n.pickRelay(owner, partition), asFormerStandby}
 		}
 		list = append(list, t)
 	}
 	return append(list, target{owner, asSlowOwner}, self)
 }
 
-// third returns a reachable replica other than this replica and the owner, or 0. Different
+// pickRelay returns a reachable replica other than this replica and the owner, or 0. Different
 // partitions get different replicas.
-func (n *Node) third(owner replica.Incarnation, partition int) replica.Incarnation {
+func (n *Node) pickRelay(owner replica.Incarnation, partition int) replica.Incarnation {
 	members := n.members.Roster().Members
 	first := partition % len(members)
 	for _, m := range slices.Concat(members[first:], members[:first]) {

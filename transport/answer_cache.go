@@ -24,7 +24,7 @@ import (
 // are being decided, so no caller may hold a lock that Handler.Decide needs.
 type AnswerCache struct {
 	mu     sync.Mutex
-	pairs  map[pair]*recent
+	pairs  map[pair]*pairAnswers
 	growth atomic.Int64 // of all pairs, in answers
 }
 
@@ -32,8 +32,8 @@ type AnswerCache struct {
 type pair struct{ asker, first uint64 }
 
 const (
-	recentSize = 2048 // answers
-	pageSize   = 64   // answers
+	answersPerPair = 2048 // answers
+	pageSize       = 64   // answers
 	// In an overload the answers of a pair can grow to maxSize, and all pairs by maxGrowth, or 16 MB.
 	maxSize, maxGrowth = 1 << 15, 1 << 18
 
@@ -46,9 +46,9 @@ const (
 	maxAppend = 10_000
 )
 
-// recent has the last answers for one pair. The answer to a request has the place
+// pairAnswers has the last answers for one pair. The answer to a request has the place
 // ID.Counter % size().
-type recent struct {
+type pairAnswers struct {
 	used   clock.Instant // belongs to AnswerCache.mu
 	growth atomic.Int64  // in answers
 
@@ -66,30 +66,30 @@ type remembered struct {
 }
 
 // lock returns the locked answers of a pair.
-func (a *AnswerCache) lock(p pair, now clock.Instant) *recent {
-	h := a.recent(p, now)
+func (a *AnswerCache) lock(p pair, now clock.Instant) *pairAnswers {
+	h := a.answersOf(p, now)
 	h.mu.Lock()
 	return h
 }
 
-func (a *AnswerCache) recent(p pair, now clock.Instant) *recent {
+func (a *AnswerCache) answersOf(p pair, now clock.Instant) *pairAnswers {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	h := a.pairs[p]
 	if h == nil {
-		a.makeRoom(now)
-		h = &recent{pages: make([]*[pageSize]remembered, recentSize/pageSize)}
+		a.evict(now)
+		h = &pairAnswers{pages: make([]*[pageSize]remembered, answersPerPair/pageSize)}
 		a.pairs[p] = h
 	}
 	h.used = max(h.used, now)
 	return h
 }
 
-// makeRoom drops unused pairs, and the least recently used pair if maxPairs are left.
+// evict drops unused pairs, and the least recently used pair if maxPairs are left.
 // a.mu is held.
-func (a *AnswerCache) makeRoom(now clock.Instant) {
+func (a *AnswerCache) evict(now clock.Instant) {
 	if a.pairs == nil {
-		a.pairs = make(map[pair]*recent)
+		a.pairs = make(map[pair]*pairAnswers)
 	}
 	var oldest pair
 	used := clock.Never
@@ -112,14 +112,14 @@ func (a *AnswerCache) drop(p pair) {
 }
 
 // size returns the number of places. h.mu is held.
-func (h *recent) size() uint64 { return uint64(len(h.pages)) * pageSize }
+func (h *pairAnswers) size() uint64 { return uint64(len(h.pages)) * pageSize }
 
 // grow doubles the places of a pair if the answer to a request would evict one that is still needed.
 // timeLeft is how long the asker waits for this request. h.mu is held.
 //
 // The starved A waits 10 s for B, then decides without B, and its report takes seconds too. By then
 // A has sent thousands of other requests, but B must still know that it has charged this one.
-func (a *AnswerCache) grow(h *recent, counter uint64, timeLeft time.Duration, now clock.Instant) {
+func (a *AnswerCache) grow(h *pairAnswers, counter uint64, timeLeft time.Duration, now clock.Instant) {
 	if isStretched := timeLeft > time.Second; !isStretched {
 		return
 	}
@@ -143,7 +143,7 @@ func (a *AnswerCache) grow(h *recent, counter uint64, timeLeft time.Duration, no
 }
 
 // find returns the answer to the request with a counter, or nil. h.mu is held.
-func (h *recent) find(counter uint64) *remembered {
+func (h *pairAnswers) find(counter uint64) *remembered {
 	place := counter % h.size()
 	page := h.pages[place/pageSize]
 	if page == nil || counter == 0 || page[place%pageSize].counter != counter {
@@ -157,7 +157,7 @@ func (h *recent) find(counter uint64) *remembered {
 // One request can have two answers: the owner B denies it too late, while the standby C admits it
 // and reports the charge. The answer with the larger charge stays, because B's bucket now has that
 // charge, and a second report must not add it again.
-func (h *recent) remember(r *remembered) {
+func (h *pairAnswers) remember(r *remembered) {
 	known := h.place(r.counter)
 	isLater := r.counter > known.counter
 	isLarger := r.counter == known.counter && r.tokens > known.tokens
@@ -167,7 +167,7 @@ func (h *recent) remember(r *remembered) {
 }
 
 // place returns the place for the answer to a request. h.mu is held.
-func (h *recent) place(counter uint64) *remembered {
+func (h *pairAnswers) place(counter uint64) *remembered {
 	i := counter % h.size()
 	page := &h.pages[i/pageSize]
 	if *page == nil {
@@ -291,7 +291,7 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 }
 
 // about returns the answers about a partition for which a report may still come.
-func (h *recent) about(partition int, now clock.Instant) (answers []remembered) {
+func (h *pairAnswers) about(partition int, now clock.Instant) (answers []remembered) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for number, page := range h.pages {

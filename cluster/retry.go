@@ -26,7 +26,7 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r stor
 		n.decideByShare(r, n.now())
 	}
 	q := n.newQuestion(r, n.now())
-	a, err := q.insist(ctx)
+	a, err := q.retry(ctx)
 	return a.verdict, err
 }
 
@@ -34,10 +34,10 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r stor
 // waits, because no failure policy can replace the owner's answer.
 const changeTime = time.Second
 
-// insist retries until a replica decides, for up to changeTime after the question was made. Every
+// retry asks again until a replica decides, for up to changeTime after the question was made. Every
 // retry has the same ID. So if the owner has reset the key and only its answer was lost, the retry
 // doesn't erase the charges made in between.
-func (q *question) insist(ctx context.Context) (answer, error) {
+func (q *question) retry(ctx context.Context) (answer, error) {
 	n := q.node
 	for {
 		if n.life.phase().hasStopped() {

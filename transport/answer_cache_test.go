@@ -19,11 +19,11 @@ func remember(a *AnswerCache, from, n int, now clock.Instant) {
 
 func TestLastAnswersAreKnown(t *testing.T) {
 	var a AnswerCache
-	const first, n = 1_000_000, 3 * recentSize
+	const first, n = 1_000_000, 3 * answersPerPair
 	remember(&a, first, n, 0)
 	for i := first - 1; i <= first+n; i++ {
 		tokens, known := a.Find(id(i))
-		isLast := i >= first+n-recentSize && i < first+n
+		isLast := i >= first+n-answersPerPair && i < first+n
 		if known != isLast || known && tokens != int64(i) {
 			t.Fatalf("request %d: %d tokens, known %v", i, tokens, known)
 		}
@@ -37,13 +37,13 @@ func TestLastAnswersAreKnown(t *testing.T) {
 
 func TestFirstAnswerStays(t *testing.T) {
 	var a AnswerCache
-	remember(&a, recentSize+5, 1, 0)
+	remember(&a, answersPerPair+5, 1, 0)
 	for _, tt := range []struct {
 		name    string
 		counter int
-	}{{"the same request", recentSize + 5}, {"an earlier request", 5}} {
+	}{{"the same request", answersPerPair + 5}, {"an earlier request", 5}} {
 		a.Remember(id(tt.counter), 0, 99, &store.Verdict{}, 0)
-		if tokens, known := a.Find(id(recentSize + 5)); !known || tokens != recentSize+5 {
+		if tokens, known := a.Find(id(answersPerPair + 5)); !known || tokens != answersPerPair+5 {
 			t.Errorf("after %s: %d tokens, known %v", tt.name, tokens, known)
 		}
 	}
@@ -82,7 +82,7 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 func TestTransferOfAnswersIsBounded(t *testing.T) {
 	var a AnswerCache
 	for asker := range uint64(10) {
-		for i := range uint64(recentSize) {
+		for i := range uint64(answersPerPair) {
 			a.Remember(ID{asker, 2, i + 1}, 7, 1, &store.Verdict{}, 0)
 		}
 	}
