@@ -17,9 +17,9 @@ const defaultMaxRules = 1 << 17
 //
 // The zero Cache is ready for use. A Cache is safe for concurrent use, and must not be copied.
 type Cache struct {
-	// MaxRules is the number of rules to keep, with about 1 kB each. A full Cache drops a random rule
-	// for each new one, which costs a few microseconds and loses no usage. Set it before the first
-	// use. Default: 131072.
+	// MaxRules is the number of rules to keep, with about 1 kB each. A full Cache drops a random
+	// rule for each new one, which costs a few microseconds and loses no usage. Set it before the
+	// first use. Default: 131072.
 	MaxRules int
 
 	mu    sync.RWMutex

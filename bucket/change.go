@@ -7,18 +7,20 @@ import (
 	"strings"
 )
 
-// Change is what an operator's override, or an exception in a rules file, can change about a rule: its mode, and the
-// count and burst of limits that it has. It can't change a period or an algorithm, so no key loses its usage.
+// Change is what an operator's override, or an exception in a rules file, can change about a rule:
+// its mode, and the count and burst of limits that it has. It can't change a period or an
+// algorithm, so no key loses its usage.
 type Change struct {
-	// Limits have the new Count and Burst. Their other fields say which limit of the rule they stand for. Name,
-	// FirstDay and Zone may be left out, if that leaves no doubt.
+	// Limits have the new Count and Burst. Their other fields say which limit of the rule they
+	// stand for. Name, FirstDay and Zone may be left out, if that leaves no doubt.
 	Limits []Limit
 	// Mode counts only if HasMode is set.
 	Mode    Mode
 	HasMode bool
 }
 
-// ParseChange reads limits and a mode as ParseRule does, for example "quota = 5000/month calendar" or "mode off".
+// ParseChange reads limits and a mode as ParseRule does, for example "quota = 5000/month calendar"
+// or "mode off".
 func ParseChange(text string) (Change, error) {
 	p, errs := parseParts(text)
 	if err := errors.Join(errs...); err != nil {
@@ -42,8 +44,9 @@ func (c Change) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// Apply returns the rule with a change. Both rules share their buckets. If the new limits are too small for the
-// slack, the result is exact. The error says why the change doesn't fit the rule, and names the limits that it has.
+// Apply returns the rule with a change. Both rules share their buckets. If the new limits are too
+// small for the slack, the result is exact. The error says why the change doesn't fit the rule, and
+// names the limits that it has.
 func (r *Rule) Apply(c Change) (*Rule, error) {
 	next := *r
 	next.limits = slices.Clone(r.limits)
@@ -95,7 +98,8 @@ func (r *Rule) placeOf(l Limit) (int, error) {
 	return 0, fmt.Errorf("%s is none of its limits; change only the count and the burst of %v", l.namedText(), has)
 }
 
-// standsFor reports whether l differs from a limit of a rule only in its numbers, and in what it leaves out.
+// standsFor reports whether l differs from a limit of a rule only in its numbers, and in what it
+// leaves out.
 func (l Limit) standsFor(own Limit) bool {
 	l.Count, l.Burst = own.Count, own.Burst
 	if l.Name == "" {

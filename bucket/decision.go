@@ -38,17 +38,19 @@ type Decision struct {
 	// Remaining is the number of whole tokens left in Limit.
 	Remaining int64
 	// RetryAfter is the time until the same request can pass, if no other request takes the
-	// tokens, and no override begins or ends. Unless Degraded, the time is exact: one nanosecond earlier,
-	// the request is denied again. Under an override that blocks the key, it is the rest of the block.
-	// Under one that lowers a limit, it is at most the rest of the override.
-	// For an allowed request RetryAfter is 0, unless WouldDeny. See also Never.
+	// tokens, and no override begins or ends. Unless Degraded, the time is exact: one nanosecond
+	// earlier, the request is denied again. Under an override that blocks the key, it is the rest
+	// of the block. Under one that lowers a limit, it is at most the rest of the override. For an
+	// allowed request RetryAfter is 0, unless WouldDeny. See also Never.
 	RetryAfter time.Duration
 	// ResetAfter is the time until Limit has all its tokens again.
 	ResetAfter time.Duration
-	// Delay is the time that the caller must still wait, for its turn in the queue of a LeakyBucket. With
-	// all other algorithms Delay is 0, and so it is after Limiter.Wait, which has waited already.
+	// Delay is the time that the caller must still wait, for its turn in the queue of a
+	// LeakyBucket. With all other algorithms Delay is 0, and so it is after Limiter.Wait, which has
+	// waited already.
 	Delay time.Duration
-	// Receipt is the argument for Limiter.Settle and Limiter.Refund. It is zero after a denial and after Peek.
+	// Receipt is the argument for Limiter.Settle and Limiter.Refund. It is zero after a denial and
+	// after Peek.
 	Receipt Receipt
 }
 

@@ -13,8 +13,8 @@
 //
 // # Which call to use
 //
-// A [Limiter] makes the decisions. Its documentation says which method fits a refund, a cost that is known
-// afterwards, several keys, and a look without a charge.
+// A [Limiter] makes the decisions. Its documentation says which method fits a refund, a cost that
+// is known afterwards, several keys, and a look without a charge.
 //
 // # Syntax
 //

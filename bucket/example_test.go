@@ -42,7 +42,8 @@ func ExampleParseLimits() {
 	// 13 expected second, minute, hour, day, week, month or year, not "min"; write 60/minute
 }
 
-// A customer who signed up on the 17th has a million tokens from each 17th to the next, in local time.
+// A customer who signed up on the 17th has a million tokens from each 17th to the next, in local
+// time.
 func ExampleMustRule_billingPeriod() {
 	quota := bucket.MustRule("quota", "1000000/month calendar from 17 in Europe/Berlin")
 	fmt.Println(quota)

@@ -46,8 +46,8 @@ func (a Algorithm) String() string { return algorithms.string(a) }
 // isBucket reports whether a limit with the algorithm can have a Burst.
 func (a Algorithm) isBucket() bool { return a == TokenBucket || a == LeakyBucket }
 
-// Units for Limit.Per, besides the units of package time. A year is 12 * Month, as in Flask-Limiter. If Calendar is
-// set, a unit has the length of the calendar's day, week or month.
+// Units for Limit.Per, besides the units of package time. A year is 12 * Month, as in
+// Flask-Limiter. If Calendar is set, a unit has the length of the calendar's day, week or month.
 const (
 	Day   = 24 * time.Hour
 	Week  = 7 * Day

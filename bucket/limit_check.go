@@ -45,8 +45,8 @@ func (l Limit) problems() (problems []string) {
 	return problems
 }
 
-// isWindowWithBurst reports whether a window holds more than its Count. Package limit allows that, but
-// only for the buckets of a limit that was lowered.
+// isWindowWithBurst reports whether a window holds more than its Count. Package limit allows that,
+// but only for the buckets of a limit that was lowered.
 func (l Limit) isWindowWithBurst() bool { return !l.Algorithm.isBucket() && l.Capacity() > l.Count }
 
 // isZone reports whether this machine knows the time zone.

@@ -169,8 +169,8 @@ func (p *limitParser) unit() time.Duration {
 	return 0
 }
 
-// abbreviates reports whether short has the first letter of name, and further letters of name in their
-// order, as hr and mins do.
+// abbreviates reports whether short has the first letter of name, and further letters of name in
+// their order, as hr and mins do.
 func abbreviates(short, name string) bool {
 	if short == "" || short[0] != name[0] {
 		return false

@@ -78,8 +78,8 @@ func (l Limit) MarshalText() ([]byte, error) {
 	return []byte(l.namedText()), nil
 }
 
-// UnmarshalText implements encoding.TextUnmarshaler. The text is a single limit for ParseLimits, with an
-// optional name.
+// UnmarshalText implements encoding.TextUnmarshaler. The text is a single limit for ParseLimits,
+// with an optional name.
 func (l *Limit) UnmarshalText(text []byte) error {
 	name, rest, err := cutName(string(text), "=")
 	if err != nil {

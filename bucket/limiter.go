@@ -7,8 +7,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
-// Limiter decides about requests. A *cluster.Node is a Limiter, and package buckettest has a fake for tests. The
-// methods of cluster.Node have the details and the errors. A Limiter is safe for concurrent use.
+// Limiter decides about requests. A *cluster.Node is a Limiter, and package buckettest has a fake
+// for tests. The methods of cluster.Node have the details and the errors. A Limiter is safe for
+// concurrent use.
 //
 //	to charge a request                          Take
 //	to charge several keys, all or none          TakeAll
@@ -17,9 +18,10 @@ import (
 //	to charge a cost that is known afterwards    Take an estimate, then Settle its Receipt
 //	to charge or give back without a Receipt     Adjust
 //
-// Limiter will gain methods, so it has an unexported one. To wrap a limiter, embed the interface, and override
-// the methods of interest. The embedded value must not be nil; for a fake, embed that of package buckettest. No
-// method calls another one of the wrapper: to see every charge of a middleware, override TakeAll as well as Take.
+// Limiter will gain methods, so it has an unexported one. To wrap a limiter, embed the interface,
+// and override the methods of interest. The embedded value must not be nil; for a fake, embed that
+// of package buckettest. No method calls another one of the wrapper: to see every charge of a
+// middleware, override TakeAll as well as Take.
 //
 //	type logged struct{ bucket.Limiter }
 //
@@ -31,7 +33,8 @@ import (
 type Limiter interface {
 	// Take charges tokens to key if every limit of the rule has them.
 	Take(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
-	// TakeAtMost charges as many tokens as key has, up to the given number. Receipt.Tokens says how many.
+	// TakeAtMost charges as many tokens as key has, up to the given number. Receipt.Tokens says how
+	// many.
 	TakeAtMost(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
 	// TakeAll makes all charges or none, and returns the decisions in the order of the charges.
 	TakeAll(ctx context.Context, charges []Charge) ([]Decision, error)
@@ -49,8 +52,8 @@ type Limiter interface {
 	Settle(ctx context.Context, receipt Receipt, tokens int64) (Decision, error)
 	// Refund gives the whole charge of a receipt back.
 	Refund(ctx context.Context, receipt Receipt) error
-	// Adjust changes the usage of key without a receipt. A positive number is charged, with a debt if
-	// necessary. A negative number gives tokens back, at most those that are used.
+	// Adjust changes the usage of key without a receipt. A positive number is charged, with a debt
+	// if necessary. A negative number gives tokens back, at most those that are used.
 	Adjust(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
 
 	// Usage returns what key has used under each limit of the rule, and changes nothing.
@@ -60,12 +63,13 @@ type Limiter interface {
 	// Block denies every request for key for the given time.
 	Block(ctx context.Context, rule *Rule, key string, d time.Duration) error
 
-	// InForce returns the rule that decides for key in place of the given one. An operator's override or an
-	// exception in a rules file may have changed it.
+	// InForce returns the rule that decides for key in place of the given one. An operator's
+	// override or an exception in a rules file may have changed it.
 	InForce(rule *Rule, key string) *Rule
 
 	sealed
 }
 
-// sealed has the unexported method of Limiter. The middleware finds the catalog of its routes through it.
+// sealed has the unexported method of Limiter. The middleware finds the catalog of its routes
+// through it.
 type sealed = catalog.Holder[*Rule]

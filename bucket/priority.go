@@ -3,12 +3,14 @@ package bucket
 import "fmt"
 
 // LowPriority returns the rule for requests that yield to others: such a request is denied if less
-// than the given percentage of a limit's tokens, rounded down, would be left. Both rules share their
-// buckets. Requests of low priority never use slack. In the text of a rule: "100/minute; low priority 20%".
+// than the given percentage of a limit's tokens, rounded down, would be left. Both rules share
+// their buckets. Requests of low priority never use slack. In the text of a rule: "100/minute; low
+// priority 20%".
 //
 //	exports := api.LowPriority(20) // leaves 20 % to the users who wait
 //
-// LowPriority panics if the percentage is not between 0 and 100, and for a rule that limits running requests.
+// LowPriority panics if the percentage is not between 0 and 100, and for a rule that limits running
+// requests.
 func (r *Rule) LowPriority(percent int) *Rule {
 	low := *r
 	result, err := low.complete([]RuleOption{withLowPriority(percent)})

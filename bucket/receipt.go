@@ -2,15 +2,16 @@ package bucket
 
 import "github.com/shoal-dev/shoal/internal/opaque"
 
-// Receipt describes a charge: its rule, its key, its tokens and its time. Limiter.Settle and Limiter.Refund
-// change that charge, and no other. Only the limiter that has issued a Receipt accepts it. The zero Receipt
-// stands for no charge.
+// Receipt describes a charge: its rule, its key, its tokens and its time. Limiter.Settle and
+// Limiter.Refund change that charge, and no other. Only the limiter that has issued a Receipt
+// accepts it. The zero Receipt stands for no charge.
 //
-// A Receipt is a value, and doesn't know whether it was used. Settle or refund it once: a second call
-// would change the charge by the same difference again. Settle returns a Receipt for further changes.
+// A Receipt is a value, and doesn't know whether it was used. Settle or refund it once: a second
+// call would change the charge by the same difference again. Settle returns a Receipt for further
+// changes.
 //
-// Some requests pass free of charge: in the mode Off, over a limit in the mode Shadow, and by the failure
-// policy Allow. With such a Receipt, Settle and Refund charge and refund nothing.
+// Some requests pass free of charge: in the mode Off, over a limit in the mode Shadow, and by the
+// failure policy Allow. With such a Receipt, Settle and Refund charge and refund nothing.
 type Receipt struct {
 	//lint:ignore U1000 package opaque reaches it through a promoted method
 	receipt
@@ -19,8 +20,8 @@ type Receipt struct {
 //lint:ignore U1000 it keeps the embedded field unexported
 type receipt = opaque.InReceipt
 
-// Tokens returns the number of tokens that the request can use: the charged tokens, or all tokens that a
-// free request has asked for.
+// Tokens returns the number of tokens that the request can use: the charged tokens, or all tokens
+// that a free request has asked for.
 func (r Receipt) Tokens() int64 { return opaque.Receipt(&r).Tokens }
 
 // IsFree reports whether the request has passed free of charge.

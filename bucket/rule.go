@@ -23,14 +23,16 @@ const (
 //
 // Two rules with the same name share their buckets, in one process and between replicas. Within
 // a rule, a limit is identified by its Name, or without a Name by its Algorithm and Per. So
-// adding, removing or reordering limits leaves the others alone, and a limit keeps the usage of its keys
-// when its Count or Burst changes. To keep it when Per or Algorithm changes, the limit needs a Name.
+// adding, removing or reordering limits leaves the others alone, and a limit keeps the usage of its
+// keys when its Count or Burst changes. To keep it when Per or Algorithm changes, the limit needs a
+// Name.
 //
-// A name such as "api@gold" makes a plan: the rule has the name "api", and so shares its buckets with "api" and with
-// "api@free". A customer who changes the plan keeps the usage. Overrides and metrics tell the plans apart.
+// A name such as "api@gold" makes a plan: the rule has the name "api", and so shares its buckets
+// with "api" and with "api@free". A customer who changes the plan keeps the usage. Overrides and
+// metrics tell the plans apart.
 //
-// A lower limit creates no debt. A key that has used more than the new limit allows is denied, and gets
-// its tokens back as fast as the faster of the two limits gives them.
+// A lower limit creates no debt. A key that has used more than the new limit allows is denied, and
+// gets its tokens back as fast as the faster of the two limits gives them.
 type Rule struct {
 	//lint:ignore U1000 package opaque reaches it through a promoted method
 	compiledRule
@@ -61,11 +63,12 @@ func (o ruleOption) apply(r *Rule) error { return o(r) }
 // For example, "5/second; penalty 20/hour fixed" means: after 20 denials in an hour, a key is
 // denied for the rest of the hour.
 //
-// A slow replica makes requests arrive in bunches, and their denials count too. So use a TokenBucket whose burst is
-// at least a second of its rate, or a fault can lock out a client that stayed within its limit.
+// A slow replica makes requests arrive in bunches, and their denials count too. So use a
+// TokenBucket whose burst is at least a second of its rate, or a fault can lock out a client that
+// stayed within its limit.
 //
-// Callers that wait in Limiter.Wait, and requests of LowPriority take no tokens from a penalty. A rule can have several
-// penalties. Refunds don't fill a penalty, but Limiter.Reset does.
+// Callers that wait in Limiter.Wait, and requests of LowPriority take no tokens from a penalty. A
+// rule can have several penalties. Refunds don't fill a penalty, but Limiter.Reset does.
 func WithPenalty(l Limit) RuleOption {
 	return ruleOption(func(r *Rule) error {
 		r.limits = append(r.limits, l)
@@ -74,7 +77,8 @@ func WithPenalty(l Limit) RuleOption {
 	})
 }
 
-// NewRule makes a rule. The name has 1 to 256 bytes, and an @ only before a plan. The error lists all problems.
+// NewRule makes a rule. The name has 1 to 256 bytes, and an @ only before a plan. The error lists
+// all problems.
 func NewRule(name string, limits []Limit, opts ...RuleOption) (*Rule, error) {
 	r := &Rule{fullName: name, limits: slices.Clone(limits)}
 	r.name, _, _ = strings.Cut(name, "@")

@@ -109,8 +109,8 @@ func TestMustRulePanics(t *testing.T) {
 	}
 }
 
-// A limit keeps its identity when its count, its place or its neighbours change. With a name it keeps
-// it in every case.
+// A limit keeps its identity when its count, its place or its neighbours change. With a name it
+// keeps it in every case.
 func TestIdentities(t *testing.T) {
 	identities := func(text string) (ids []uint64) {
 		for _, part := range opaque.Rule(bucket.MustRule("r", text)).Compiled.Parts {

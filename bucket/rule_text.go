@@ -37,7 +37,8 @@ func parseParts(text string) (p ruleParser, errs []error) {
 	return p, errs
 }
 
-// ruleParser collects the parts of a rule. After an error, the parts serve only to find further errors.
+// ruleParser collects the parts of a rule. After an error, the parts serve only to find further
+// errors.
 type ruleParser struct {
 	limits, penalties                         []Limit
 	mode                                      Mode
@@ -88,8 +89,8 @@ func (p *ruleParser) parse(part string) error {
 	return nil
 }
 
-// cutSetting returns the name of the setting with which a text begins, and the rest. The name is "" if the text
-// begins otherwise, or if those words are the name of a limit.
+// cutSetting returns the name of the setting with which a text begins, and the rest. The name is ""
+// if the text begins otherwise, or if those words are the name of a limit.
 func cutSetting(text string) (setting, rest string) {
 	setting, rest = cutWord(text)
 	if second, after := cutWord(rest); setting == "low" && second == "priority" {
@@ -166,8 +167,8 @@ func (r *Rule) String() string {
 	return quoteName(r.FullName()) + ": " + r.Text()
 }
 
-// Text returns the limits and all settings, without the name. ParseRule makes an equal rule of it, but
-// without the exceptions that a rules file gives to single keys.
+// Text returns the limits and all settings, without the name. ParseRule makes an equal rule of it,
+// but without the exceptions that a rules file gives to single keys.
 func (r *Rule) Text() string {
 	parts := make([]string, 0, len(r.limits)+2)
 	for i, l := range r.limits {
@@ -200,7 +201,8 @@ func (l Limit) namedText() string {
 	return quoteName(l.Name) + " = " + l.text()
 }
 
-// MarshalText implements encoding.TextMarshaler. The text has the name, the limits and the settings:
+// MarshalText implements encoding.TextMarshaler. The text has the name, the limits and the
+// settings:
 //
 //	login: 5 per 1 second; daily = 100 per 1 day fixed; penalty 20 per 1 hour; policy deny
 //
@@ -213,8 +215,8 @@ func (r Rule) MarshalText() ([]byte, error) {
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler. The text has a name, a colon, and the text for
-// ParseRule. r must be the zero Rule, because a rule never changes once it is made. So set a default
-// after parsing, not before. An error leaves r unchanged.
+// ParseRule. r must be the zero Rule, because a rule never changes once it is made. So set a
+// default after parsing, not before. An error leaves r unchanged.
 func (r *Rule) UnmarshalText(text []byte) error {
 	s := strings.TrimSpace(string(text))
 	if len(r.limits) > 0 {

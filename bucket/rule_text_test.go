@@ -140,8 +140,8 @@ func TestRulesAsJSON(t *testing.T) {
 	})
 }
 
-// sameRule compares every field, so the text can't miss one that is added later. A Burst that equals
-// the Count is the default, and has no text.
+// sameRule compares every field, so the text can't miss one that is added later. A Burst that
+// equals the Count is the default, and has no text.
 func sameRule(a, b *bucket.Rule) bool {
 	for _, r := range []*bucket.Rule{a, b} {
 		limits := opaque.Rule(r).Limits

@@ -6,13 +6,13 @@ import (
 )
 
 // WithSlack lets most requests pass without waiting for another replica. All replicas together may
-// admit up to so many tokens of a key before its owner knows, and report them afterwards. In the text
-// of a rule: "1000/minute; slack 100".
+// admit up to so many tokens of a key before its owner knows, and report them afterwards. In the
+// text of a rule: "1000/minute; slack 100".
 //
-// While the replicas stay the same, a key gets at most slack tokens more than its limit; each replica that
-// starts or ends can add its part. The key pays them back. A request that would leave more than slack
-// tokens is never denied. Near the limit the owner decides each request. A decision without the
-// owner has Decision.BySlack set.
+// While the replicas stay the same, a key gets at most slack tokens more than its limit; each
+// replica that starts or ends can add its part. The key pays them back. A request that would leave
+// more than slack tokens is never denied. Near the limit the owner decides each request. A decision
+// without the owner has Decision.BySlack set.
 //
 // The slack is at most half of the rule's Capacity, and should be at least the number of replicas
 // times the cost of a request. 0 makes the rule exact, which is the default. Only rules of token

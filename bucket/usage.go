@@ -9,8 +9,8 @@ type Usage struct {
 	Limits, Penalties []LimitUsage
 	// BlockedFor is the time until the block of the key ends, or 0 without a block.
 	BlockedFor time.Duration
-	// Shared means: the owner's memory has no room for the key, so the numbers are those of a bucket
-	// that it shares with other keys.
+	// Shared means: the owner's memory has no room for the key, so the numbers are those of a
+	// bucket that it shares with other keys.
 	Shared bool
 	// Degraded means: the owner didn't answer, so the numbers come from the standby's copy. They
 	// may lack the latest charges.
@@ -25,8 +25,8 @@ type LimitUsage struct {
 	Used int64
 	// Remaining is the number of whole tokens left, at least 0.
 	Remaining int64
-	// Debt is the part of Used that was charged although the bucket lacked it: by Settle, by Wait, or
-	// after a failure. A window carries it into the next one. Lowering a limit creates no debt.
+	// Debt is the part of Used that was charged although the bucket lacked it: by Settle, by Wait,
+	// or after a failure. A window carries it into the next one. Lowering a limit creates no debt.
 	Debt int64
 	// ResetAfter is the time until the key has all its tokens again, or 0 if it has them now.
 	ResetAfter time.Duration

@@ -19,10 +19,10 @@ var ErrNotConcurrencyLimit = errors.New("cluster: the rule limits no concurrency
 // more than once. release returns when the owner of the key knows that the slot is free, or
 // after Config.RequestTimeout. After Close it returns at once.
 //
-// Acquire doesn't wait for a free slot; see AcquireWait. A full limit gives no RetryAfter, since the
-// end of running requests is unknown. If the owner of the key doesn't answer within
-// Config.RequestTimeout, as after its crash, the failure policy decides: each replica may then
-// run its share of the limit, at least one request, unless the rule has "policy deny". If ctx ends
+// Acquire doesn't wait for a free slot; see AcquireWait. A full limit gives no RetryAfter, since
+// the end of running requests is unknown. If the owner of the key doesn't answer within
+// Config.RequestTimeout, as after its crash, the failure policy decides: each replica may then run
+// its share of the limit, at least one request, unless the rule has "policy deny". If ctx ends
 // earlier, the error is that of ctx, and no slot is taken. The slots of a crashed replica are free
 // after 3 s. The other errors are those of Take, and ErrNotConcurrencyLimit.
 func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
@@ -74,8 +74,8 @@ func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, 
 	return n.acquireByPolicy(r, limit)
 }
 
-// slotsOwner returns the replica to ask about slots. While the owner can't be reached, that is the standby, which
-// is the first to know of a takeover.
+// slotsOwner returns the replica to ask about slots. While the owner can't be reached, that is the
+// standby, which is the first to know of a takeover.
 func (n *Node) slotsOwner(partition int) replica.Incarnation {
 	owner := n.ownership.Owner(partition)
 	if n.member(owner).Reachable() {
@@ -115,13 +115,14 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 //
 // The owner of the key wakes the next caller, usually within a few milliseconds. A slot of a
 // crashed replica is free after 3 s. While no replica owns the key, callers wait for the next
-// owner, and no failure policy applies. In the modes Shadow and Off nobody waits. A changed limit or
-// mode reaches waiting callers within a second.
+// owner, and no failure policy applies. In the modes Shadow and Off nobody waits. A changed limit
+// or mode reaches waiting callers within a second.
 //
 // A caller whose ctx ends leaves the queue at once, and gets the error of ctx. The end of running
 // requests is unknown, so a deadline can't be checked earlier. AcquireWait returns ErrNever if the
-// limit is 0 or becomes 0, as for a key that an Override blocks, and at once ErrQueueFull if 10,000 callers of this replica wait for the
-// same key. Close ends all waits with ErrClosed. The other errors are those of Acquire.
+// limit is 0 or becomes 0, as for a key that an Override blocks, and at once ErrQueueFull if 10,000
+// callers of this replica wait for the same key. Close ends all waits with ErrClosed. The other
+// errors are those of Acquire.
 func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
 	release = func() {}

@@ -103,7 +103,8 @@ func TestSettingsWakeCallers(t *testing.T) {
 	})
 }
 
-// Operators close a queue by the limit 0. Callers of two replicas get the same error as new callers.
+// Operators close a queue by the limit 0. Callers of two replicas get the same error as new
+// callers.
 func TestLimitZeroEndsWaits(t *testing.T) {
 	rule := bucket.MustRule("export", "1 concurrent")
 	simulate(t, 2, func(t *testing.T, nodes []*Node) {

@@ -7,9 +7,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// This file lists everything that a node runs in the background, apart from its connections. Each task has a name,
-// which the log shows after a panic, and starts through [Node.background] or a variant. A task waits for the
-// goroutines that it starts itself. So Close waits for all of them.
+// This file lists everything that a node runs in the background, apart from its connections. Each
+// task has a name, which the log shows after a panic, and starts through [Node.background] or a
+// variant. A task waits for the goroutines that it starts itself. So Close waits for all of them.
 // When the node stops, n.ctx ends; see phase.go.
 //
 // Loops that end with n.ctx:
@@ -30,7 +30,8 @@ import (
 //	"collecting charges"        wakes "moving partitions" once for many degraded charges
 //	"watching the clock"        notices that the process was paused, or that too few replicas answer
 //
-// After the end of n.ctx, "closing the connections" calls Membership.Close, which stops these loops:
+// After the end of n.ctx, "closing the connections" calls Membership.Close, which stops these
+// loops:
 //
 //	"receiving gossip"          opens datagrams for memberlist
 //	"taking requests of peers"  the gRPC server
@@ -51,8 +52,8 @@ import (
 //	package membership  "joining", "probing", "watching a suspected member", "asking for a view",
 //	                    "tunneling gossip", "retiring a peer", "closing a peer"
 //
-// memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only the user's
-// code can outlive Close, if it hangs: see package usercode and log_queue.go.
+// memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only the
+// user's code can outlive Close, if it hangs: see package usercode and log_queue.go.
 
 // startLoops starts the loops that end with n.ctx.
 func (n *Node) startLoops() {
@@ -85,8 +86,8 @@ func (n *Node) startLoops() {
 
 // background runs f in a goroutine that Close waits for. A panic in f stops the node; see panic.go.
 //
-// Once the node has stopped, background drops f, so that no caller can keep Close waiting. Whoever waits for
-// f must use tryBackground.
+// Once the node has stopped, background drops f, so that no caller can keep Close waiting. Whoever
+// waits for f must use tryBackground.
 func (n *Node) background(name string, f func()) { n.tryBackground(name, f) }
 
 // tryBackground is background, and reports whether f runs.
@@ -98,8 +99,9 @@ func (n *Node) tryBackground(name string, f func()) bool {
 	return true
 }
 
-// alwaysBackground is background in every phase. It is for the connections, which need goroutines to close,
-// and wait for all that they have asked for. No caller of the node can start such a goroutine.
+// alwaysBackground is background in every phase. It is for the connections, which need goroutines
+// to close, and wait for all that they have asked for. No caller of the node can start such a
+// goroutine.
 func (n *Node) alwaysBackground(name string, f func()) {
 	n.life.add()
 	go n.runCounted(name, f)
@@ -112,7 +114,8 @@ func (n *Node) runCounted(name string, f func()) {
 	f()
 }
 
-// sweep frees the memory of full buckets, and warns when keys begin to share buckets. It sleeps while the store is empty.
+// sweep frees the memory of full buckets, and warns when keys begin to share buckets. It sleeps
+// while the store is empty.
 func (n *Node) sweep(s *store.Store) {
 	wasFull := false
 	idle.Repeat(n.ctx, s.Filled(), func() time.Duration {

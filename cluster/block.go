@@ -16,10 +16,10 @@ var ErrNoMemory = errors.New("cluster: the owner has no memory for a block")
 // maxBlock is the longest block.
 const maxBlock = 366 * 24 * time.Hour
 
-// Block denies every request for key while the rule is enforced, on all replicas, for up to a year. Of
-// several blocks the longest counts. A duration of 0 ends the block, and so does Reset. Tokens are neither
-// charged nor refunded. Requests that wait for their turn wait for the end of the block. Under a rule
-// with slack, the other replicas may still admit up to the slack.
+// Block denies every request for key while the rule is enforced, on all replicas, for up to a year.
+// Of several blocks the longest counts. A duration of 0 ends the block, and so does Reset. Tokens
+// are neither charged nor refunded. Requests that wait for their turn wait for the end of the
+// block. Under a rule with slack, the other replicas may still admit up to the slack.
 //
 // Block is meant for programs, and scales to many keys, but its blocks can't be listed. Operators
 // block a key with an Override.

@@ -7,8 +7,9 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
-// maxWarnTime is how long before the end of a certificate the log has a warning. A certificate with a
-// short life gets the warning when a quarter of its life is left: automatic renewals come earlier.
+// maxWarnTime is how long before the end of a certificate the log has a warning. A certificate with
+// a short life gets the warning when a quarter of its life is left: automatic renewals come
+// earlier.
 const maxWarnTime = 14 * 24 * time.Hour
 
 // watchCertificate warns before the user's certificate expires.

@@ -48,8 +48,8 @@ func (c countWarnings) Handle(context.Context, slog.Record) error {
 	return nil
 }
 
-// The log warns two weeks before a certificate expires, or when a quarter of its life is left, until the
-// user has renewed the certificate.
+// The log warns two weeks before a certificate expires, or when a quarter of its life is left,
+// until the user has renewed the certificate.
 func TestCertificateExpires(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, tt := range []struct{ life, warning time.Duration }{{365 * day, 14 * day}, {20 * day, 5 * day}, {time.Hour, 15 * time.Minute}} {

@@ -22,8 +22,8 @@ import (
 // [ConfigFromEnv] reads the plain fields from the environment.
 //
 // In all addresses, put an IPv6 address in brackets, with or without a port: Start refuses
-// fd00::1:7946, which could be read in two ways. Brackets are allowed around IPv4 addresses, too, so
-// "[$(POD_IP)]" is right for every pod.
+// fd00::1:7946, which could be read in two ways. Brackets are allowed around IPv4 addresses, too,
+// so "[$(POD_IP)]" is right for every pod.
 type Config struct {
 	// Name is the stable name of this replica, for example the name of its pod or host. No
 	// other replica may have the same name. Keys are assigned to names, so a name should
@@ -38,22 +38,24 @@ type Config struct {
 
 	// Bind is the address for other replicas, for example "0.0.0.0:7946". Firewalls must let TCP
 	// and UDP pass to the port. Port 0 takes any free port. An empty Bind starts a standalone
-	// replica; Seeds, Secret and TLS must be empty then. The host is an IP, localhost or empty, because
-	// Start waits for no name server. Advertise takes names.
+	// replica; Seeds, Secret and TLS must be empty then. The host is an IP, localhost or empty,
+	// because Start waits for no name server. Advertise takes names.
 	Bind string
 	// Advertise is the address at which other replicas reach this replica, if the address differs
-	// from Bind: an IP or a host name, with or without a port, or a colon and a port. Default: Bind,
-	// or the address from which this host reaches the seeds if Bind names no single address. A
-	// replica whose address changes tells the members, and keeps its buckets.
+	// from Bind: an IP or a host name, with or without a port, or a colon and a port. Default:
+	// Bind, or the address from which this host reaches the seeds if Bind names no single address.
+	// A replica whose address changes tells the members, and keeps its buckets.
 	Advertise string
 	// Seeds are addresses of some replicas: host:port, or a host alone for the port of Bind. This
-	// replica's address may be among them. A DNS name stands for all its addresses, and is resolved again
-	// and again. So a headless service of Kubernetes is enough to find every replica, in whatever
-	// order the replicas start. A name such as _gossip._tcp.api.internal stands for its SRV records.
+	// replica's address may be among them. A DNS name stands for all its addresses, and is resolved
+	// again and again. So a headless service of Kubernetes is enough to find every replica, in
+	// whatever order the replicas start. A name such as _gossip._tcp.api.internal stands for its
+	// SRV records.
 	Seeds []string
-	// Discover returns further addresses of replicas, in the form of Seeds, for example from the API
-	// of a cloud. Discover is called again and again, and must return when ctx ends: after 2 s, or at
-	// Close. Addresses count even if there is also an error, up to 1,024 of them. A panic is an error.
+	// Discover returns further addresses of replicas, in the form of Seeds, for example from the
+	// API of a cloud. Discover is called again and again, and must return when ctx ends: after 2 s,
+	// or at Close. Addresses count even if there is also an error, up to 1,024 of them. A panic is
+	// an error.
 	Discover func(ctx context.Context) (addresses []string, err error) `json:"-"`
 
 	// Secret is shared by all replicas: at least 16 random bytes. An empty Secret means none. Only
@@ -68,80 +70,88 @@ type Config struct {
 	AcceptSecrets [][]byte `json:"-"`
 	// DigestKey is the key of the digests that stand for keys between replicas: at least 16
 	// secret random bytes, equal on all replicas. Default: Secret, or else a key derived from
-	// Cluster, which is not secret. A standalone replica has a random key, and keeps the key in Snapshots. Before Secret
-	// changes, set DigestKey to the first Secret, and keep this value forever.
+	// Cluster, which is not secret. A standalone replica has a random key, and keeps the key in
+	// Snapshots. Before Secret changes, set DigestKey to the first Secret, and keep this value
+	// forever.
 	DigestKey []byte `json:"-"`
 	// TLS replaces the certificates that the replicas make themselves. Secret is still required:
-	// a replica needs both. Each replica needs a certificate for ServerName that an authority in RootCAs has
-	// signed, for both client and server authentication. Required fields are Certificates or
-	// GetCertificate, RootCAs and ServerName. GetConfigForClient may return another such
-	// configuration for each connection, also for outgoing connections (then Conn is nil).
-	// TLS 1.3 and a verified certificate on both sides are always required. Connections are
-	// renewed every 10 minutes at the latest, so an expired or revoked certificate stops working.
+	// a replica needs both. Each replica needs a certificate for ServerName that an authority in
+	// RootCAs has signed, for both client and server authentication. Required fields are
+	// Certificates or GetCertificate, RootCAs and ServerName. GetConfigForClient may return another
+	// such configuration for each connection, also for outgoing connections (then Conn is nil). TLS
+	// 1.3 and a verified certificate on both sides are always required. Connections are renewed
+	// every 10 minutes at the latest, so an expired or revoked certificate stops working.
 	TLS *tls.Config `json:"-"`
 	// Insecure allows a Bind beyond loopback without a Secret. Then every program that reaches
 	// the port can join the cluster and take part in decisions.
 	Insecure bool
 
 	// Zone names the replicas that may fail together, such as those of one machine or one
-	// availability zone, in at most 253 bytes of printable ASCII. The owner and the standby of a key
-	// are in different zones wherever there are two, so the loss of a whole zone loses no counts.
-	// Zones should be of similar size: a lone replica beside a large zone keeps a copy of everything.
-	// Default: each replica is a zone of its own.
+	// availability zone, in at most 253 bytes of printable ASCII. The owner and the standby of a
+	// key are in different zones wherever there are two, so the loss of a whole zone loses no
+	// counts. Zones should be of similar size: a lone replica beside a large zone keeps a copy of
+	// everything. Default: each replica is a zone of its own.
 	Zone string
 
-	// AskOnly makes a replica for jobs, workers and other short-lived processes. It shares the limits
-	// of the cluster, but holds no buckets, so it may vanish at any time without Close. The others
-	// must be able to connect to it. It becomes ready once it has found a replica without AskOnly.
+	// AskOnly makes a replica for jobs, workers and other short-lived processes. It shares the
+	// limits of the cluster, but holds no buckets, so it may vanish at any time without Close. The
+	// others must be able to connect to it. It becomes ready once it has found a replica without
+	// AskOnly.
 	AskOnly bool
 
 	// MinReplicas keeps a replica from counting alone. It counts the replicas without AskOnly that
-	// answer, including itself. With fewer, the replica doesn't become ready, and starts no count from
-	// nothing: the failure policies decide for keys whose buckets no replica within reach has. For all other keys
-	// it goes on deciding, and takes over after a crash.
+	// answer, including itself. With fewer, the replica doesn't become ready, and starts no count
+	// from nothing: the failure policies decide for keys whose buckets no replica within reach has.
+	// For all other keys it goes on deciding, and takes over after a crash.
 	//
-	// 2 is enough to stop a deploy with wrong Seeds that starts one replica at a time. No number prevents a split:
-	// each side that has a key's count admits what remains of it. Default: no minimum.
+	// 2 is enough to stop a deploy with wrong Seeds that starts one replica at a time. No number
+	// prevents a split: each side that has a key's count admits what remains of it. Default: no
+	// minimum.
 	MinReplicas int
 
 	// RequestTimeout is the longest time that a caller of Take waits for other replicas, from
 	// 5 ms to 10 s. Then the failure policy of the rule decides. After half of the time the standby
-	// is asked too. Give at least three times the longest round trip between two replicas; the log warns if
-	// round trips take more than half of it. With a longer time, gossip waits longer for its probes, and a takeover
-	// takes longer in proportion. Default: 250 ms, which outlasts the pauses of a process with a CPU limit.
-	// While this process is short of CPU, the time grows up to 10 s; see Metrics.SchedulingDelay.
+	// is asked too. Give at least three times the longest round trip between two replicas; the log
+	// warns if round trips take more than half of it. With a longer time, gossip waits longer for
+	// its probes, and a takeover takes longer in proportion. Default: 250 ms, which outlasts the
+	// pauses of a process with a CPU limit. While this process is short of CPU, the time grows up
+	// to 10 s; see Metrics.SchedulingDelay.
 	RequestTimeout time.Duration
 
 	// MaxMemory bounds the memory of buckets and copies in bytes, at least 1 MiB. A bucket that
 	// isn't full takes 40 to 60 bytes at its owner and as many at its standby; a SlidingLog takes
 	// 9 more for each token. One rule gets at most 3/4 of it for new keys. Further new keys of that
-	// rule share buckets, and may be denied early; other keys and small rules notice nothing. The garbage
-	// collector needs as much again, unless GOMEMLIMIT is set. Default: 128 MiB, for about two million
-	// buckets of one rule.
+	// rule share buckets, and may be denied early; other keys and small rules notice nothing. The
+	// garbage collector needs as much again, unless GOMEMLIMIT is set. Default: 128 MiB, for about
+	// two million buckets of one rule.
 	MaxMemory int64
 
-	// Snapshots persists usage across a restart of all replicas (see SnapshotLimits), for example in
-	// Dir("/var/lib/shoal"). Start restores the snapshots, for at most 30 s. Changes are saved within 5 s,
-	// and at Close. The key of a bucket is saved as a digest only. With a Secret or a DigestKey the snapshots are
-	// encrypted and authenticated (AES-256-GCM), by a key that changes with Secret. Default: nil, nothing is saved.
+	// Snapshots persists usage across a restart of all replicas (see SnapshotLimits), for example
+	// in Dir("/var/lib/shoal"). Start restores the snapshots, for at most 30 s. Changes are saved
+	// within 5 s, and at Close. The key of a bucket is saved as a digest only. With a Secret or a
+	// DigestKey the snapshots are encrypted and authenticated (AES-256-GCM), by a key that changes
+	// with Secret. Default: nil, nothing is saved.
 	Snapshots Storage
-	// SnapshotLimits selects the limits that are saved: those whose empty bucket takes at least this
-	// long to refill. Other buckets would be full soon after a restart anyway. Default: 1 minute.
+	// SnapshotLimits selects the limits that are saved: those whose empty bucket takes at least
+	// this long to refill. Other buckets would be full soon after a restart anyway. Default: 1
+	// minute.
 	SnapshotLimits time.Duration
 
 	// TopKeys is the number of keys in each list of [Node.TopKeys], at most
 	// 100. Default: 0, because keys may be personal data. The text never leaves this replica.
 	TopKeys int
 
-	// RulesError reports whether the program's rules have failed to load, for Metrics.RulesFailing, and so for the
-	// alerts and the admin page. For a file of contrib/rules it is File.Err. Each call of Node.Metrics calls it, so it
-	// must return at once and be safe for concurrent use. Default: nil, the rules never fail.
+	// RulesError reports whether the program's rules have failed to load, for Metrics.RulesFailing,
+	// and so for the alerts and the admin page. For a file of contrib/rules it is File.Err. Each
+	// call of Node.Metrics calls it, so it must return at once and be safe for concurrent use.
+	// Default: nil, the rules never fail.
 	RulesError func() error `json:"-"`
 
 	// Log receives events of the cluster, never keys or secrets. Equal messages are limited to 10
-	// at once and then 1 per second. One goroutine calls the handler, and nothing waits for it but Start and Close, for 1 s. If
-	// the handler is 256 records behind, further ones are dropped. Default: warnings and errors go to slog.Default(), and a
-	// healthy start, deploy and stop have none. For no log at all, give slog.New(slog.DiscardHandler).
+	// at once and then 1 per second. One goroutine calls the handler, and nothing waits for it but
+	// Start and Close, for 1 s. If the handler is 256 records behind, further ones are dropped.
+	// Default: warnings and errors go to slog.Default(), and a healthy start, deploy and stop have
+	// none. For no log at all, give slog.New(slog.DiscardHandler).
 	Log *slog.Logger
 	// Network opens sockets. Default: the operating system.
 	Network Network
@@ -171,8 +181,8 @@ const (
 )
 
 // String describes the configuration without its secrets. All verbs of package fmt and log/slog use
-// the same text. But fmt calls no methods for a Config in an unexported field of another struct, and
-// prints the secrets. Export the field; a *Config is safe with %v, but not with %s or %q.
+// the same text. But fmt calls no methods for a Config in an unexported field of another struct,
+// and prints the secrets. Export the field; a *Config is safe with %v, but not with %s or %q.
 func (c Config) String() string {
 	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t MinReplicas:%d RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v TopKeys:%d}",
 		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.MinReplicas, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.TopKeys)
@@ -346,8 +356,8 @@ func printable(s string) bool {
 	return strings.IndexFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) < 0
 }
 
-// connectTime estimates how long a new connection takes. A RequestTimeout above the default is a sign of
-// distant replicas, and the handshakes take three round trips.
+// connectTime estimates how long a new connection takes. A RequestTimeout above the default is a
+// sign of distant replicas, and the handshakes take three round trips.
 func (c Config) connectTime() time.Duration {
 	const longest = time.Second // a newcomer gets ready so much later
 	return min(max(0, 2*(c.RequestTimeout-defaultRequestTimeout)), longest)

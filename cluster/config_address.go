@@ -33,8 +33,8 @@ func (c Config) withPort(address string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// isAmbiguous reports whether an address such as fd00::1:7946 is both an IPv6 address, and a shorter
-// IPv6 address with a port.
+// isAmbiguous reports whether an address such as fd00::1:7946 is both an IPv6 address, and a
+// shorter IPv6 address with a port.
 func isAmbiguous(address string) bool {
 	if _, err := netip.ParseAddr(address); err != nil {
 		return false
@@ -49,7 +49,8 @@ func bracketed(address string) string {
 	return "[" + address[:colon] + "]" + address[colon:]
 }
 
-// discoverSafely returns Discover with ports for its addresses, and with an error in place of a panic.
+// discoverSafely returns Discover with ports for its addresses, and with an error in place of a
+// panic.
 func (c Config) discoverSafely() func(context.Context) ([]string, error) {
 	return func(ctx context.Context) (addresses []string, err error) {
 		defer func() {

@@ -144,8 +144,8 @@ func (e *environment) secret(name string) []byte {
 
 // warnOfUnknown warns of variables that may be misspelled.
 func (e *environment) warnOfUnknown() {
-	// For a Service named shoal or shoal-peers, Kubernetes sets SHOAL_PORT, SHOAL_PEERS_SERVICE_HOST,
-	// SHOAL_PEERS_PORT_7946_TCP_ADDR and their kin.
+	// For a Service named shoal or shoal-peers, Kubernetes sets SHOAL_PORT,
+	// SHOAL_PEERS_SERVICE_HOST, SHOAL_PEERS_PORT_7946_TCP_ADDR and their kin.
 	ofService := regexp.MustCompile(`^SHOAL_PORT=|^\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=\w+://)`)
 	for _, variable := range os.Environ() {
 		name, _, _ := strings.Cut(variable, "=")
@@ -161,7 +161,8 @@ func (e *environment) warnOfUnknown() {
 	}
 }
 
-// nearest returns the known variable that differs least from name, or "" if all differ by more than a typo.
+// nearest returns the known variable that differs least from name, or "" if all differ by more than
+// a typo.
 func (e *environment) nearest(name string) (near string) {
 	least := 3 // two swapped letters are two edits
 	for _, known := range slices.Sorted(maps.Keys(e.known)) {
@@ -172,7 +173,8 @@ func (e *environment) nearest(name string) (near string) {
 	return near
 }
 
-// editDistance returns how many bytes must be inserted, deleted or replaced to turn a into b (Levenshtein).
+// editDistance returns how many bytes must be inserted, deleted or replaced to turn a into b
+// (Levenshtein).
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1) // from the part of a that was read to each prefix of b
 	for j := range row {

@@ -32,10 +32,12 @@ func checkSecret(secret []byte) error {
 	return nil
 }
 
-// minRun is the length of a run such as 12345678. Fewer than 1 in a million random secrets have such a run.
+// minRun is the length of a run such as 12345678. Fewer than 1 in a million random secrets have
+// such a run.
 const minRun = 8
 
-// looksTyped reports whether a person may have made a secret up: the secret has a telling word, or a run.
+// looksTyped reports whether a person may have made a secret up: the secret has a telling word, or
+// a run.
 func looksTyped(secret []byte) bool {
 	for i, run := 1, 1; i < len(secret); i++ {
 		if secret[i] == secret[i-1]+1 {

@@ -55,7 +55,8 @@ func Example_sharedQuota() {
 	// Output: true 994 <nil>
 }
 
-// A greedy tenant gets its share and the spare capacity, and leaves half of the capacity to the others.
+// A greedy tenant gets its share and the spare capacity, and leaves half of the capacity to the
+// others.
 func Example_fairShares() {
 	ctx := context.Background()
 	node, err := cluster.Start(ctx, cluster.Config{})

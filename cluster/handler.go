@@ -103,8 +103,8 @@ func (n *Node) viewChanged(*membership.Roster) {
 	n.life.advance(joining)
 }
 
-// awaitView waits until the replica has found its cluster or has given up, and then passes the view on.
-// It returns early if ctx ends.
+// awaitView waits until the replica has found its cluster or has given up, and then passes the view
+// on. It returns early if ctx ends.
 func (n *Node) awaitView(ctx context.Context) {
 	for !n.members.Formed() {
 		if !idle.Sleep(ctx, readyInterval) {

@@ -7,8 +7,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/slots"
 )
 
-// FuzzCalls reads any bytes as a call about slots, and as overrides with their changes. The node must go on
-// without a panic.
+// FuzzCalls reads any bytes as a call about slots, and as overrides with their changes. The node
+// must go on without a panic.
 func FuzzCalls(f *testing.F) {
 	rule := bucket.MustRule("api", "10/hour")
 	n, err := Start(f.Context(), Config{Bind: "127.0.0.1:0"})

@@ -16,10 +16,11 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// This file finds the rule that decides for a key, from the caller's rule, its exceptions and the overrides.
+// This file finds the rule that decides for a key, from the caller's rule, its exceptions and the
+// overrides.
 
-// InForce returns the rule that decides for key in place of the given one: the same rule, unless an Override or an
-// exception of a rules file changes it. It doesn't tell of a block; Usage does.
+// InForce returns the rule that decides for key in place of the given one: the same rule, unless an
+// Override or an exception of a rules file changes it. It doesn't tell of a block; Usage does.
 func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 	if isEmpty(rule) {
 		return rule
@@ -107,7 +108,8 @@ func (n *Node) resolve(s subject) resolved {
 	return r.special(variant{s.holder, s.exception})
 }
 
-// inForce has the overrides in force by the names of their rules, the oldest first. It never changes.
+// inForce has the overrides in force by the names of their rules, the oldest first. It never
+// changes.
 type inForce map[string][]*pb.Override
 
 // overridesChanged receives the overrides in force after each change.

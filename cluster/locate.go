@@ -11,15 +11,15 @@ import (
 type Location struct {
 	// Partition is the place of the key's partition in Status.Partitions.
 	Partition int
-	// Owner decides for the key now. Assigned will be the owner when all transfers have ended, and Standby
-	// keeps a copy for Assigned. Each is the name of a replica, or "" if there is none.
+	// Owner decides for the key now. Assigned will be the owner when all transfers have ended, and
+	// Standby keeps a copy for Assigned. Each is the name of a replica, or "" if there is none.
 	Owner, Assigned, Standby string
 	// Digest stands for the name of the rule and the key, as in Override.
 	Digest string
 }
 
-// Locate says where the buckets of a key are, for debugging and tests. It asks no other replica. Without a rule,
-// the Location is zero.
+// Locate says where the buckets of a key are, for debugging and tests. It asks no other replica.
+// Without a rule, the Location is zero.
 func (n *Node) Locate(rule *bucket.Rule, key string) Location {
 	if isEmpty(rule) {
 		return Location{}

@@ -13,9 +13,12 @@ package cluster
 //	 9. store.shard.mu                 buckets; one shard at a time
 //	10. store.specs.mu                 the limits of the buckets
 //
-// Node.now may take 8 and then each shard, after a step of the wall clock. So never read the clock under 8 to 10.
+// Node.now may take 8 and then each shard, after a step of the wall clock. So never read the clock
+// under 8 to 10.
 //
-// All other locks, such as lifecycle.mu, slack.shard.mu, overrides.Table.mu and transport.AnswerCache.mu, come
-// last: their holders take none of the locks above, and don't call Node.now.
+// All other locks, such as lifecycle.mu, slack.shard.mu, overrides.Table.mu and
+// transport.AnswerCache.mu, come last: their holders take none of the locks above, and don't call
+// Node.now.
 //
-// Logging takes only the last locks, and never waits: the user's handler runs in a goroutine of its own (log_queue.go).
+// Logging takes only the last locks, and never waits: the user's handler runs in a goroutine of its
+// own (log_queue.go).

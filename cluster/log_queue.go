@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// The user's log handler may be slow, hang on a full pipe, or call the node. So the node calls only its
-// method Enabled. Records go into a queue, which one goroutine empties.
+// The user's log handler may be slow, hang on a full pipe, or call the node. So the node calls only
+// its method Enabled. Records go into a queue, which one goroutine empties.
 
 const (
 	maxQueuedRecords = 256

@@ -102,8 +102,9 @@ func TestRefundAndReset(t *testing.T) {
 	}
 }
 
-// The owner charges the first request of a window later than the caller asks. So the refund must not
-// take the charge for one of an earlier window, even if the refund travels faster than the request.
+// The owner charges the first request of a window later than the caller asks. So the refund must
+// not take the charge for one of an earlier window, even if the refund travels faster than the
+// request.
 func TestRefundTravelsFasterThanTheRequest(t *testing.T) {
 	for _, limits := range []string{"10/hour", "10/hour fixed", "10/hour sliding", "10/hour log"} {
 		rule := bucket.MustRule("api", limits)
@@ -349,7 +350,8 @@ func TestIdleStandaloneNodeHasNoTimer(t *testing.T) {
 	})
 }
 
-// A request that begins in the mode Off has no verdict. The mode Enforce must not make a denial of it.
+// A request that begins in the mode Off has no verdict. The mode Enforce must not make a denial of
+// it.
 func TestChangeOfTheModeDeniesNobody(t *testing.T) {
 	n, rule := start(t, Config{}), bucket.MustRule("api", "1000000/day")
 	ctx, cancel := context.WithCancel(t.Context())

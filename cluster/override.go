@@ -37,29 +37,34 @@ var (
 	ErrUnknownOverride = overrides.ErrUnknown
 )
 
-// Override is an operator's change of a rule, on all replicas and for a limited time. Deploys don't end it. With
-// Config.Snapshots it outlives a restart of all replicas. What should last belongs into the code or the rules file.
+// Override is an operator's change of a rule, on all replicas and for a limited time. Deploys don't
+// end it. With Config.Snapshots it outlives a restart of all replicas. What should last belongs
+// into the code or the rules file.
 //
-// The mode, a block and each limit are resolved separately. The strongest override that sets one counts: that for all
-// rules, for the key under its plan, for the key, an exception of the rules file, for the plan, for the name. Among
-// equals, the later one counts. While an override doesn't fit a replica's rule, it has no effect there; to find that
-// out, try bucket.Rule.Apply.
+// The mode, a block and each limit are resolved separately. The strongest override that sets one
+// counts: that for all rules, for the key under its plan, for the key, an exception of the rules
+// file, for the plan, for the name. Among equals, the later one counts. While an override doesn't
+// fit a replica's rule, it has no effect there; to find that out, try bucket.Rule.Apply.
 type Override struct {
-	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". "" stands for all rules:
-	// that is the kill switch, whose Change must be "mode off" or "mode shadow". It spares the
-	// calls of package outgoing, concurrency limits, and rules with the failure policy Deny.
+	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". ""
+	// stands for all rules: that is the kill switch, whose Change must be "mode off" or "mode
+	// shadow". It spares the calls of package outgoing, concurrency limits, and rules with the
+	// failure policy Deny.
 	Rule string
-	// Key is the key that the override is for, or "" for all keys. It is the key that the route counts by: with
-	// httpmw.Hashed, the result of the key function. Only its digest is kept, so Overrides returns "".
+	// Key is the key that the override is for, or "" for all keys. It is the key that the route
+	// counts by: with httpmw.Hashed, the result of the key function. Only its digest is kept, so
+	// Overrides returns "".
 	Key string
-	// Change has a mode, new numbers for limits of the rule, or both; see bucket.ParseChange. It has at most 512 bytes,
-	// and is "" for a block alone.
+	// Change has a mode, new numbers for limits of the rule, or both; see bucket.ParseChange. It
+	// has at most 512 bytes, and is "" for a block alone.
 	Change string
-	// Block denies every request for the key while the rule is enforced. Reset doesn't end such a block.
+	// Block denies every request for the key while the rule is enforced. Reset doesn't end such a
+	// block.
 	Block bool
 	// Until is the end, at most MaxOverride away. Each replica goes by its own wall clock.
 	Until time.Time
-	// By names the author, and is required. Note says whose key it is, and why. Each has at most 200 bytes.
+	// By names the author, and is required. Note says whose key it is, and why. Each has at most
+	// 200 bytes.
 	By, Note string
 
 	// Override ignores the following fields, and Overrides sets them.
@@ -67,7 +72,8 @@ type Override struct {
 	ID     string
 	Digest string // of the key, as in Location; "" for all keys
 	Made   time.Time
-	// Ended is zero while the override is in force. EndedBy is "" unless it was ended early, or replaced.
+	// Ended is zero while the override is in force. EndedBy is "" unless it was ended early, or
+	// replaced.
 	Ended   time.Time
 	EndedBy string
 }
@@ -79,7 +85,8 @@ type Override struct {
 // until ctx ends, or for 2 s. replicas is the number of replicas that have it, including this one.
 // The others get it as soon as they can be reached, and so do replicas that join later.
 //
-// The errors are ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The kill switch always has room.
+// The errors are ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The kill
+// switch always has room.
 func (n *Node) Override(ctx context.Context, o Override) (id string, replicas int, err error) {
 	if n.life.phase().hasStopped() {
 		return "", 0, ErrClosed
@@ -103,8 +110,9 @@ func (n *Node) Override(ctx context.Context, o Override) (id string, replicas in
 	return id, n.awaitOverrides(ctx), nil
 }
 
-// EndOverride ends an override early, for good. by names who does it. It waits like Override. The errors are ErrClosed,
-// ErrUnknownOverride, and one for an invalid name. An override that has ended already is no error.
+// EndOverride ends an override early, for good. by names who does it. It waits like Override. The
+// errors are ErrClosed, ErrUnknownOverride, and one for an invalid name. An override that has ended
+// already is no error.
 func (n *Node) EndOverride(ctx context.Context, id, by string) (replicas int, err error) {
 	if n.life.phase().hasStopped() {
 		return 0, ErrClosed
@@ -123,7 +131,8 @@ func (n *Node) EndOverride(ctx context.Context, id, by string) (replicas int, er
 	return n.awaitOverrides(ctx), nil
 }
 
-// Overrides returns the overrides in force, and those that have ended in the last week, the oldest first.
+// Overrides returns the overrides in force, and those that have ended in the last week, the oldest
+// first.
 func (n *Node) Overrides() (all []Override) {
 	for _, e := range n.overrides.List() {
 		o := Override{
@@ -199,7 +208,8 @@ func replaces(later, earlier *pb.Override) bool {
 	return hasSameLimits && (later.Block || !earlier.Block) && (next.HasMode || !last.HasMode)
 }
 
-// changeOf returns the change of an override. A text that only a later release can read changes nothing.
+// changeOf returns the change of an override. A text that only a later release can read changes
+// nothing.
 func changeOf(o *pb.Override) bucket.Change {
 	change, _ := bucket.ParseChange(string(o.Change))
 	return change
@@ -211,7 +221,8 @@ func encodeDigest(d store.Digest) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, d.Hi), d.Lo)
 }
 
-// awaitOverrides waits until all members have the overrides of this replica, and returns how many replicas have them.
+// awaitOverrides waits until all members have the overrides of this replica, and returns how many
+// replicas have them.
 func (n *Node) awaitOverrides(ctx context.Context) (replicas int) {
 	ctx, cancel := n.lag.WithTimeout(ctx, confirmTime)
 	defer cancel()

@@ -43,7 +43,8 @@ func wantInForce(t *testing.T, n *Node, rule *bucket.Rule, key, want string) {
 	}
 }
 
-// In every combination and in both orders, the strongest source of the mode and of each limit counts.
+// In every combination and in both orders, the strongest source of the mode and of each limit
+// counts.
 func TestStrongestOverrideCounts(t *testing.T) {
 	scopes := []Override{{Rule: "api"}, {Rule: "api@gold"}, {}, {Rule: "api", Key: "acme"}, {Rule: "api@gold", Key: "acme"}} // the third is an exception
 	for chosen := range 2 << len(scopes) {
@@ -91,7 +92,8 @@ func TestOverrideLeavesOthersAlone(t *testing.T) {
 	}
 }
 
-// A quota keeps its usage when an override comes and goes, and a cost is settled under the limit of its key.
+// A quota keeps its usage when an override comes and goes, and a cost is settled under the limit of
+// its key.
 func TestOverrideKeepsTheUsage(t *testing.T) {
 	for _, limit := range []string{"/month calendar", "/year fixed", "/year sliding", "/year"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -138,7 +140,8 @@ func TestOverrideBlocksEveryWayToAsk(t *testing.T) {
 	})
 }
 
-// A later override replaces one that sets nothing else. So that doesn't come back when the later one ends.
+// A later override replaces one that sets nothing else. So that doesn't come back when the later
+// one ends.
 func TestReplacedOverrideStaysEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, rule := start(t, Config{}), bucket.MustRule("api", "1/hour")

@@ -9,7 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// A panic in Shoal must not end the process of the service. It is logged and counted, and there are three cases:
+// A panic in Shoal must not end the process of the service. It is logged and counted, and there are
+// three cases:
 //
 //   - A panic while a caller waits: this request is admitted, unless its failure policy is Deny.
 //   - A panic while another replica waits: that replica gets an error. The node goes on, or
@@ -34,7 +35,8 @@ func (n *Node) recoverBackground(name string) {
 	}
 }
 
-// notePanicInAnswer passes a panic on to transport.Server, which ends the stream or the call. It must be deferred.
+// notePanicInAnswer passes a panic on to transport.Server, which ends the stream or the call. It
+// must be deferred.
 func (n *Node) notePanicInAnswer() {
 	if p := recover(); p != nil {
 		n.logPanic("answering a replica", p)

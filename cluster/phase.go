@@ -6,32 +6,35 @@ import (
 	"sync/atomic"
 )
 
-// phase is a part of the life of a node. A node goes through the phases in their order. It may skip some,
-// but never goes back. The phases of Close end with their work undone at a shared deadline, if no member answers, or if
-// the replica is replaced.
+// phase is a part of the life of a node. A node goes through the phases in their order. It may skip
+// some, but never goes back. The phases of Close end with their work undone at a shared deadline,
+// if no member answers, or if the replica is replaced.
 type phase int32
 
 const (
-	// searching: the replica looks for its cluster. It takes calls, but has no view, so it claims no partition.
-	// The phase ends with the first view. A standalone node begins as ready.
+	// searching: the replica looks for its cluster. It takes calls, but has no view, so it claims
+	// no partition. The phase ends with the first view. A standalone node begins as ready.
 	searching phase = iota
-	// joining: the replica claims and receives partitions. None may be missing before the next phase, except
-	// those that it declines. ready.go has the conditions, and Node.Ready begins the next phase when it finds them met.
+	// joining: the replica claims and receives partitions. None may be missing before the next
+	// phase, except those that it declines. ready.go has the conditions, and Node.Ready begins the
+	// next phase when it finds them met.
 	joining
 	// ready: the replica should receive traffic.
 	ready
-	// leaving: Close was called. The replica still decides, but no caller may wait, and slack admits nothing.
-	// Before the next phase, no token of slack is unconfirmed, no partition is left, and the members know that.
+	// leaving: Close was called. The replica still decides, but no caller may wait, and slack
+	// admits nothing. Before the next phase, no token of slack is unconfirmed, no partition is
+	// left, and the members know that.
 	leaving
 	// reporting: the replica settles what it has decided meanwhile.
-	// Before the next phase, no report is left, and the members have heard that the replica is gone.
-	// What the failure policy admits after the last report is never charged.
+	// Before the next phase, no report is left, and the members have heard that the replica is
+	// gone. What the failure policy admits after the last report is never charged.
 	reporting
-	// failed: a ready node has had a panic in the background. It has stopped as in the next phase, but stays
-	// Ready until Close; see panic.go.
+	// failed: a ready node has had a panic in the background. It has stopped as in the next phase,
+	// but stays Ready until Close; see panic.go.
 	failed
 	// stopping: the failure policy decides every request, and changes fail with ErrClosed. Only the
-	// connections may still start goroutines, and they and all loops end. No goroutine is left before the next phase.
+	// connections may still start goroutines, and they and all loops end. No goroutine is left
+	// before the next phase.
 	stopping
 	// closed: the node has ended, by Close or by a panic.
 	closed

@@ -22,8 +22,8 @@ var phaseNames = map[phase]string{
 	reporting: "reporting", failed: "failed", stopping: "stopping", closed: "closed",
 }
 
-// In every phase, each method and each release returns in time and without a panic. Close then leaves no
-// goroutine behind, which synctest checks.
+// In every phase, each method and each release returns in time and without a panic. Close then
+// leaves no goroutine behind, which synctest checks.
 func TestEveryMethodInEveryPhase(t *testing.T) {
 	for p := searching; p <= closed; p++ {
 		if p >= ready {
@@ -122,8 +122,8 @@ func releasesAndRefunds(t *testing.T, n *Node) (calls []func()) {
 	return calls
 }
 
-// allMethods returns calls of all exported methods but Close, with each kind of rule and some keys. Each call
-// releases the slot that it gets.
+// allMethods returns calls of all exported methods but Close, with each kind of rule and some keys.
+// Each call releases the slot that it gets.
 func allMethods(t *testing.T, n *Node) (calls []func()) {
 	node := reflect.ValueOf(n)
 	for i := range node.NumMethod() {

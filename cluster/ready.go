@@ -39,14 +39,15 @@ func (n *Node) isReplaced(v *membership.Roster) bool {
 	return self == nil || self.Peer != nil
 }
 
-// hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the view is stable.
+// hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the
+// view is stable.
 func (n *Node) hasJoined(v *membership.Roster) bool {
 	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= stableTime
 	return n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay() && !n.members.IsRejected()
 }
 
-// readyInterval is the time between two checks of WaitReady. No event marks the end of the phase joining,
-// because it depends on the time and on the connections.
+// readyInterval is the time between two checks of WaitReady. No event marks the end of the phase
+// joining, because it depends on the time and on the connections.
 const readyInterval = 10 * time.Millisecond
 
 // WaitReady waits until the replica is Ready: about 0.6 s if the replica joins others or has no

@@ -67,8 +67,8 @@ func (q *question) tokensToRefund() int64 { return q.request.Receipt.Tokens - q.
 // sendRefund asks the owner once, and notes the refund if there is no answer.
 func (q *question) sendRefund(ctx context.Context) store.Verdict {
 	if ctx.Err() != nil {
-		// Nobody waits for the answer. In an overload thousands of clients hang up, and their refunds
-		// are cheaper in a report, which also needs no ID to count once.
+		// Nobody waits for the answer. In an overload thousands of clients hang up, and their
+		// refunds are cheaper in a report, which also needs no ID to count once.
 		return q.noteRefund(transport.ID{})
 	}
 	a := q.attemptChange(ctx)

@@ -9,19 +9,21 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Reset makes every bucket of key full, under all limits and penalties of the rule, and ends a block by Block.
+// Reset makes every bucket of key full, under all limits and penalties of the rule, and ends a
+// block by Block.
 //
 // Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges
-// that were made without the owner or by slack, and are reported after the Reset, still count. Reset returns
-// within a second, or Config.RequestTimeout if that is longer. An error that wraps ErrNoOwner says that the reset may be lost; try again.
-// The other errors are ErrClosed and those of Take.
+// that were made without the owner or by slack, and are reported after the Reset, still count.
+// Reset returns within a second, or Config.RequestTimeout if that is longer. An error that wraps
+// ErrNoOwner says that the reset may be lost; try again. The other errors are ErrClosed and those
+// of Take.
 func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 	deadline := time.Now().Add(n.lag.Stretch(changeTime))
 	if _, err := n.change(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {
 		return err
 	}
-	// A middleware on any replica may keep a ledger for the key. It may have another owner, whose silence
-	// doesn't undo the reset: a stale ledger only keeps parallel logins from queueing.
+	// A middleware on any replica may keep a ledger for the key. It may have another owner, whose
+	// silence doesn't undo the reset: a stale ledger only keeps parallel logins from queueing.
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	_, _ = n.change(ctx, rule, ledger.Key(key), store.Request{Op: store.Reset})

@@ -14,7 +14,8 @@ import (
 // This file delivers a reset or a block to the owner. These have no fallback, because no failure
 // policy can stand in for the owner, so they are retried.
 
-// change has the owner of a key carry out a reset or a block. It fills in the rule and the digest of r.
+// change has the owner of a key carry out a reset or a block. It fills in the rule and the digest
+// of r.
 func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r store.Request) (v store.Verdict, err error) {
 	defer n.recoverChange(&err)
 	if err := n.checkRate(ctx, rule, 0); err != nil {

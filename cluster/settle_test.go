@@ -11,7 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// However often a receipt is used, and wherever, it changes only the buckets that it was issued for.
+// However often a receipt is used, and wherever, it changes only the buckets that it was issued
+// for.
 func TestReceiptChangesOnlyItsOwnBuckets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()

@@ -23,7 +23,8 @@ type Storage interface {
 	// Save stores or replaces a blob: whole, or not at all.
 	Save(ctx context.Context, name string, data []byte) error
 	// Load returns a blob. The error of a missing blob is fs.ErrNotExist, or wraps fs.ErrNotExist.
-	// An error that wraps fs.ErrInvalid says that the blob is no snapshot, for example because it is too large.
+	// An error that wraps fs.ErrInvalid says that the blob is no snapshot, for example because it
+	// is too large.
 	Load(ctx context.Context, name string) ([]byte, error)
 	// List returns the names of all blobs. Names of foreign blobs do no harm.
 	List(ctx context.Context) ([]string, error)
@@ -34,9 +35,9 @@ type Storage interface {
 // restoreTime bounds the time for snapshots in Start.
 const restoreTime = 30 * time.Second
 
-// findSnapshotKeys returns the function for snapshots.Config.Keys. A standalone replica without a DigestKey
-// takes the key from the storage, and uses its own random key until the storage answers. If the storage then
-// has another key, the saved buckets count, and the charges so far are lost.
+// findSnapshotKeys returns the function for snapshots.Config.Keys. A standalone replica without a
+// DigestKey takes the key from the storage, and uses its own random key until the storage answers.
+// If the storage then has another key, the saved buckets count, and the charges so far are lost.
 func (n *Node) findSnapshotKeys(storage Storage) func(context.Context) ([][]byte, error) {
 	c := n.config
 	if !c.isStandalone() || c.DigestKey != nil {
@@ -57,9 +58,9 @@ func (n *Node) findSnapshotKeys(storage Storage) func(context.Context) ([][]byte
 	}
 }
 
-// snapshotKeys returns the keys of the snapshots: for Secret, and then for each of AcceptSecrets. So
-// a retired secret can neither read nor forge a snapshot. The keys also depend on the digest key,
-// because buckets are useless under another.
+// snapshotKeys returns the keys of the snapshots: for Secret, and then for each of AcceptSecrets.
+// So a retired secret can neither read nor forge a snapshot. The keys also depend on the digest
+// key, because buckets are useless under another.
 func (c Config) snapshotKeys() (keys [][]byte) {
 	if c.isStandalone() {
 		c.Secret = c.DigestKey // so a cluster with this Secret can take the snapshots over
@@ -71,8 +72,8 @@ func (c Config) snapshotKeys() (keys [][]byte) {
 	return keys
 }
 
-// restore restores the snapshots. The replica must not own a partition yet, and belongs to no cluster, so
-// nobody waits for the replica.
+// restore restores the snapshots. The replica must not own a partition yet, and belongs to no
+// cluster, so nobody waits for the replica.
 func (n *Node) restore(ctx context.Context, self replica.Incarnation) error {
 	storage := n.config.Snapshots
 	if dir, ok := storage.(Dir); ok {

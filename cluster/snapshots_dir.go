@@ -54,7 +54,8 @@ func (d Dir) Save(_ context.Context, name string, data []byte) error {
 	return d.sync()
 }
 
-// sync makes the new name of a file safe. Some file systems can't sync a directory, and need no sync.
+// sync makes the new name of a file safe. Some file systems can't sync a directory, and need no
+// sync.
 func (d Dir) sync() error {
 	dir, err := os.Open(string(d))
 	if err != nil {
@@ -109,7 +110,8 @@ func (d boundedDir) Load(_ context.Context, name string) ([]byte, error) {
 	return data, nil
 }
 
-// List returns the names of all files, and removes files of crashed processes that are not complete.
+// List returns the names of all files, and removes files of crashed processes that are not
+// complete.
 func (d Dir) List(context.Context) (names []string, err error) {
 	files, err := os.ReadDir(string(d))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -6,35 +6,39 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// Status describes a replica and its view of the cluster, for status pages and for debugging. Counts begin at
-// Start; other values are of this moment. No key and no secret is in a Status.
+// Status describes a replica and its view of the cluster, for status pages and for debugging.
+// Counts begin at Start; other values are of this moment. No key and no secret is in a Status.
 //
-// Name, Cluster, Address and Members will stay. The other fields follow the protocol, and may change in any
-// release; build dashboards and alerts on [Metrics].
+// Name, Cluster, Address and Members will stay. The other fields follow the protocol, and may
+// change in any release; build dashboards and alerts on [Metrics].
 type Status struct {
-	// Name is the name of this replica. Without Config.Name the name is the address, and changes with it.
+	// Name is the name of this replica. Without Config.Name the name is the address, and changes
+	// with it.
 	Name    string
 	Cluster string
 	// Address is the host:port for the Seeds of other replicas, or "" for a standalone node.
 	Address string
 	// Members has the living replicas, sorted by name, with this replica.
 	Members []Member
-	// LostMembers has the addresses of the members that vanished within the last hour without a call of Close,
-	// and aren't back. They have crashed, or they are cut off and count separately.
+	// LostMembers has the addresses of the members that vanished within the last hour without a
+	// call of Close, and aren't back. They have crashed, or they are cut off and count separately.
 	LostMembers []string
-	// MissingSeeds has the addresses of the seeds that aren't members, and didn't accept the last attempt to join them.
+	// MissingSeeds has the addresses of the seeds that aren't members, and didn't accept the last
+	// attempt to join them.
 	MissingSeeds []string
 	// MaybeCutOff has those of LostMembers and MissingSeeds that may be beyond a network split. It
-	// lacks addresses at which nothing listens, and members after whose loss another one has joined.
+	// lacks addresses at which nothing listens, and members after whose loss another one has
+	// joined.
 	MaybeCutOff []string
-	// JoinProblem says why this replica has not found its cluster, such as a seed that doesn't answer or has
-	// another Secret. It is "" once the replica has met another one, and if there is nobody to look for.
+	// JoinProblem says why this replica has not found its cluster, such as a seed that doesn't
+	// answer or has another Secret. It is "" once the replica has met another one, and if there is
+	// nobody to look for.
 	JoinProblem string
 	// OneWay means that this replica reaches others, but none of them is connected to it. If that
 	// lasts, its port is closed, or it advertises a wrong address.
 	OneWay bool
-	// TableHash is equal on two replicas if both assign every partition to the same owner. It is 0 for a
-	// standalone node.
+	// TableHash is equal on two replicas if both assign every partition to the same owner. It is 0
+	// for a standalone node.
 	TableHash uint64
 	// GossipHealth is memberlist's score of this replica, from 0 (healthy) to 7.
 	GossipHealth int
@@ -47,8 +51,8 @@ type Status struct {
 	node *Node
 }
 
-// Partitions returns all 1024 partitions, in the order of their numbers. That costs more than the rest of a Status,
-// so they are read only now.
+// Partitions returns all 1024 partitions, in the order of their numbers. That costs more than the
+// rest of a Status, so they are read only now.
 func (s Status) Partitions() (partitions []Partition) {
 	if s.node == nil {
 		return nil
@@ -80,11 +84,11 @@ type Member struct {
 
 // Partition is the state of a partition at this replica.
 type Partition struct {
-	// Owner decides for the partition now. Assigned will be the owner when all transfers have ended. Each is
-	// the name of a replica, or "" if no replica is known.
+	// Owner decides for the partition now. Assigned will be the owner when all transfers have
+	// ended. Each is the name of a replica, or "" if no replica is known.
 	Owner, Assigned string
-	// State is the role of this replica: "owned", "sending" (to the next owner), "uncertain" (perhaps
-	// the latest copy), "copy" (as the standby) or "none".
+	// State is the role of this replica: "owned", "sending" (to the next owner), "uncertain"
+	// (perhaps the latest copy), "copy" (as the standby) or "none".
 	State string
 }
 
@@ -92,11 +96,11 @@ type Partition struct {
 type OwnershipStatus struct {
 	// Owned, Sending and Uncertain are the numbers of partitions with that State.
 	Owned, Sending, Uncertain int
-	// Sent and Received count finished transfers. Rejected counts transfers that the receiver rejected, and
-	// Declined those for which this replica had no room.
+	// Sent and Received count finished transfers. Rejected counts transfers that the receiver
+	// rejected, and Declined those for which this replica had no room.
 	Sent, Received, Rejected, Declined int64
-	// Forced counts partitions that were taken over although a silent member did not consent. Merged counts
-	// partitions that had two owners after a network split.
+	// Forced counts partitions that were taken over although a silent member did not consent.
+	// Merged counts partitions that had two owners after a network split.
 	Forced, Merged int64
 	// Suspensions counts how often this process was paused for more than a second.
 	Suspensions             int64
@@ -104,8 +108,8 @@ type OwnershipStatus struct {
 	// Unreported counts the admitted tokens without a report to the owner yet. Reported counts the
 	// tokens in received reports.
 	Unreported, Reported int64
-	// Owed counts the debts of buckets: charges above the available tokens, by Wait, by Settle, and by
-	// reports. Later requests wait for the tokens.
+	// Owed counts the debts of buckets: charges above the available tokens, by Wait, by Settle, and
+	// by reports. Later requests wait for the tokens.
 	Owed int64
 }
 
@@ -122,22 +126,22 @@ type TrafficStatus struct {
 	DatagramsDropped, ConnectionsRejected int64
 }
 
-// SlackStatus describes this replica's part in rules with slack. Metrics.Decisions counts the requests under
-// PathSlack.
+// SlackStatus describes this replica's part in rules with slack. Metrics.Decisions counts the
+// requests under PathSlack.
 type SlackStatus struct {
-	// Keys have unconfirmed tokens here, or are near their limit or blocked. Near MaxKeys, the requests of
-	// further keys wait for their owners.
+	// Keys have unconfirmed tokens here, or are near their limit or blocked. Near MaxKeys, the
+	// requests of further keys wait for their owners.
 	Keys, MaxKeys int
-	// Unconfirmed is the number of admitted tokens that their owners haven't confirmed yet. A crash of
-	// this replica loses them.
+	// Unconfirmed is the number of admitted tokens that their owners haven't confirmed yet. A crash
+	// of this replica loses them.
 	Unconfirmed int64
-	// Unanswered counts the tokens whose owner didn't answer the report. They are charged later, like
-	// those of degraded decisions.
+	// Unanswered counts the tokens whose owner didn't answer the report. They are charged later,
+	// like those of degraded decisions.
 	Unanswered int64
 }
 
-// Status returns the current status. It asks no other replica. The cost is a fraction of a millisecond, so
-// don't call it for each request.
+// Status returns the current status. It asks no other replica. The cost is a fraction of a
+// millisecond, so don't call it for each request.
 func (n *Node) Status() Status {
 	self, roster := n.members.Self(), n.members.Roster()
 	s := Status{

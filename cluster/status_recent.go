@@ -9,23 +9,25 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// RecentStatus counts what has happened in the last minutes, so that a status page can judge as the alerts in
-// contrib/prom do. A period may be up to a minute longer than it says here.
+// RecentStatus counts what has happened in the last minutes, so that a status page can judge as the
+// alerts in contrib/prom do. A period may be up to a minute longer than it says here.
 type RecentStatus struct {
-	// Decisions counts the decisions of the last 5 minutes. Degraded counts those of them with PathStandby or
-	// PathPolicy, and Off those with PathOff.
+	// Decisions counts the decisions of the last 5 minutes. Degraded counts those of them with
+	// PathStandby or PathPolicy, and Off those with PathOff.
 	Decisions, Degraded, Off int64
 	// SnapshotErrors counts the failed calls of the Storage in the last 5 minutes.
 	SnapshotErrors int64
 	// QueueFull counts the requests that found the queue to a peer full in the last 5 minutes.
 	QueueFull int64
-	// Losses counts the lost partitions, unreadable items and unusable snapshots of the last 10 minutes.
+	// Losses counts the lost partitions, unreadable items and unusable snapshots of the last 10
+	// minutes.
 	Losses int64
 	// DegradedEpisode and OffEpisode say when such decisions were last made.
 	DegradedEpisode, OffEpisode Episode
 }
 
-// Episode is a series of events that are at most 5 minutes apart. It is zero before the first event.
+// Episode is a series of events that are at most 5 minutes apart. It is zero before the first
+// event.
 type Episode struct {
 	SinceFirst, SinceLast time.Duration
 }
@@ -51,7 +53,8 @@ func (e *episode) at(now clock.Instant) Episode {
 // The periods of RecentStatus, in minutes.
 const shortPeriod, lossPeriod = 5, 10
 
-// recentTotals has the totals since Start at each of the last minutes. It is safe for concurrent use.
+// recentTotals has the totals since Start at each of the last minutes. It is safe for concurrent
+// use.
 type recentTotals struct {
 	wake          idle.Signal // receives after a decision with PathOff
 	degraded, off episode
@@ -118,8 +121,8 @@ func (n *Node) totals() (t RecentStatus) {
 	return t
 }
 
-// keepRecentTotals notes the totals once a minute. Without peers and snapshots nothing can be degraded or lost, so
-// it then sleeps while no rule is off.
+// keepRecentTotals notes the totals once a minute. Without peers and snapshots nothing can be
+// degraded or lost, so it then sleeps while no rule is off.
 func (n *Node) keepRecentTotals() {
 	isSelfContained := n.config.isStandalone() && n.snapshots == nil
 	for idle.Sleep(n.ctx, time.Minute) {

@@ -44,8 +44,8 @@ func (n *Node) Take(ctx context.Context, rule *bucket.Rule, key string, tokens i
 }
 
 // TakeAtMost charges as many tokens to key as every limit of the rule has, but at most the given
-// number. Receipt.Tokens of the Decision says how many tokens the caller can use. Without a single token
-// the request is denied. Otherwise the documentation of Take applies.
+// number. Receipt.Tokens of the Decision says how many tokens the caller can use. Without a single
+// token the request is denied. Otherwise the documentation of Take applies.
 func (n *Node) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, AtMost: true})
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// TakeAll charges several keys under their rules, for example a user and an address, all or nothing. The decisions
-// have the order of the charges. The request can go on if every decision is Allowed. Otherwise all Receipts are
-// zero, and the allowed decisions show their keys without the charge, or are Skipped.
+// TakeAll charges several keys under their rules, for example a user and an address, all or
+// nothing. The decisions have the order of the charges. The request can go on if every decision is
+// Allowed. Otherwise all Receipts are zero, and the allowed decisions show their keys without the
+// charge, or are Skipped.
 //
 // A client that keeps asking while one key is denied uses no tokens of the other keys, neither its
 // own nor those that it shares with other clients. TakeAll isn't a transaction, though: a denied
@@ -23,8 +24,8 @@ import (
 // If all charges have the same key, a request usually takes one round trip. With different keys it
 // takes up to three. A repeated denial usually takes none.
 //
-// TakeAll takes at most five times as long as Take. Once it has begun to charge, it finishes or refunds. The errors
-// are those of Take, and nothing is charged then.
+// TakeAll takes at most five times as long as Take. Once it has begun to charge, it finishes or
+// refunds. The errors are those of Take, and nothing is charged then.
 func (n *Node) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
 	decisions, err := n.decideAll(ctx, charges)
 	if err != nil || isAnyDenied(decisions) {
@@ -110,7 +111,8 @@ func (g group) needsPeek() bool {
 	return slices.ContainsFunc(g.charges, hasOtherKey) || slices.ContainsFunc(g.charges, isInDoubt)
 }
 
-// mayBeDegraded reports whether there is a sign that the owner won't decide about a key. Then a refund can fail.
+// mayBeDegraded reports whether there is a sign that the owner won't decide about a key. Then a
+// refund can fail.
 func (g group) mayBeDegraded(key store.Digest) bool {
 	n := g.node
 	return n.doubts.wasDegraded(n.now()) || !n.reachesOwner(key.Partition())
@@ -210,8 +212,8 @@ func (g group) withSameBuckets(places []int) (all []int) {
 	return all
 }
 
-// refund gives the charges of a denied request back. A refund that fails goes on in the background, and
-// the decision stays.
+// refund gives the charges of a denied request back. A refund that fails goes on in the background,
+// and the decision stays.
 func (g group) refund(ctx context.Context) {
 	var charged []int
 	for i, d := range g.decisions {

@@ -16,12 +16,13 @@ import (
 // snapshot is deleted.
 var ErrNotRestored = errors.New("cluster: the usage is unknown, because snapshots are not restored; the log of the replicas says why")
 
-// Usage returns what key has used under each limit of the rule, and whether it is blocked. It changes
-// nothing, and works in every mode. The limits are read at about the same time, but not atomically.
+// Usage returns what key has used under each limit of the rule, and whether it is blocked. It
+// changes nothing, and works in every mode. The limits are read at about the same time, but not
+// atomically.
 //
-// Like Peek, Usage asks the owner and then the standby, and returns within Config.RequestTimeout. If
-// neither answers, the error is ErrNoOwner, because no failure policy knows the usage. The other errors
-// are ErrNotRestored, ErrClosed and those of Take. Usage is safe for concurrent use.
+// Like Peek, Usage asks the owner and then the standby, and returns within Config.RequestTimeout.
+// If neither answers, the error is ErrNoOwner, because no failure policy knows the usage. The other
+// errors are ErrNotRestored, ErrClosed and those of Take. Usage is safe for concurrent use.
 func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket.Usage, error) {
 	if err := n.checkRate(ctx, rule, 0); err != nil {
 		return bucket.Usage{}, err
@@ -63,8 +64,8 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	return usage, nil
 }
 
-// inspect returns the usage of a key under one limit or penalty of the rule. The request is routed like a
-// Peek, but without cached denials and without the failure policy.
+// inspect returns the usage of a key under one limit or penalty of the rule. The request is routed
+// like a Peek, but without cached denials and without the failure policy.
 func (n *Node) inspect(ctx context.Context, rule *bucket.Rule, digest store.Digest, part int) (u store.Usage, err error) {
 	defer n.recoverChange(&err)
 	r, now := store.Inspection(opaque.Rule(rule).Compiled, digest, part), n.now()

@@ -28,28 +28,29 @@ const maxWait = time.Hour
 // maxHeadroom bounds the time by which a turn must precede the caller's deadline.
 const maxHeadroom = 250 * time.Millisecond
 
-// pollInterval is the time in which waiting callers notice a change of the rule, and the early end of a block.
+// pollInterval is the time in which waiting callers notice a change of the rule, and the early end
+// of a block.
 const pollInterval = time.Second
 
-// Wait charges tokens to key, and returns when it's the turn of the request. The owner gives turns in
-// the order in which the requests of all replicas arrive. The tokens are charged at once, so the
+// Wait charges tokens to key, and returns when it's the turn of the request. The owner gives turns
+// in the order in which the requests of all replicas arrive. The tokens are charged at once, so the
 // bucket has a debt while requests wait. The Decision shows the key at that time, and has no Delay.
 //
-// A turn is given to one caller only. If ctx ends before the turn, its tokens come back as soon as nobody
-// waits for a later turn; until then the turn stays unused. The same holds for a Refund with the Receipt
-// of Wait. A caller whose turn falls into a block, or whose rule changes, goes to the end of the queue.
-// Only Reset forgets the queue.
+// A turn is given to one caller only. If ctx ends before the turn, its tokens come back as soon as
+// nobody waits for a later turn; until then the turn stays unused. The same holds for a Refund with
+// the Receipt of Wait. A caller whose turn falls into a block, or whose rule changes, goes to the
+// end of the queue. Only Reset forgets the queue.
 //
-// Wait returns an error at once if the request can never pass (ErrNever), if the deadline of ctx is too
-// early (context.DeadlineExceeded), or if the turn is more than an hour away (ErrQueueFull). The Decision
-// then says why and for how long the request is denied, except for a turn in the queue of a LeakyBucket. Close ends all waits with ErrClosed. The other
-// errors are those of Take. A turn must leave a tenth of the time to the deadline, or 250 ms if that
-// is less.
+// Wait returns an error at once if the request can never pass (ErrNever), if the deadline of ctx is
+// too early (context.DeadlineExceeded), or if the turn is more than an hour away (ErrQueueFull).
+// The Decision then says why and for how long the request is denied, except for a turn in the queue
+// of a LeakyBucket. Close ends all waits with ErrClosed. The other errors are those of Take. A turn
+// must leave a tenth of the time to the deadline, or 250 ms if that is less.
 //
-// Wait asks again when tokens are back, and promises no order, in three cases: under a SlidingLog, which
-// can't have a debt; for a rule of LowPriority, so that others have their turns first; and until the next
-// window of a limit, if another limit of the rule has a smaller burst. In the modes Shadow and Off nobody
-// waits.
+// Wait asks again when tokens are back, and promises no order, in three cases: under a SlidingLog,
+// which can't have a debt; for a rule of LowPriority, so that others have their turns first; and
+// until the next window of a limit, if another limit of the rule has a smaller burst. In the modes
+// Shadow and Off nobody waits.
 func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	if err := n.checkRate(ctx, rule, tokens); err != nil {
 		return bucket.Decision{}, err
@@ -106,8 +107,8 @@ func (n *Node) waitToAskAgain(ctx context.Context, retryAfter time.Duration) err
 	return n.sleep(ctx, min(retryAfter, pollInterval))
 }
 
-// waitForTurn sleeps until a reserved turn. The turn is void if the rule changes earlier, or if the key is
-// blocked by then.
+// waitForTurn sleeps until a reserved turn. The turn is void if the rule changes earlier, or if the
+// key is blocked by then.
 func (n *Node) waitForTurn(ctx context.Context, s subject, version ruleVersion, delay time.Duration) (isTurn bool, err error) {
 	if delay == 0 {
 		return true, nil
@@ -143,8 +144,8 @@ func (n *Node) isBlocked(ctx context.Context, s subject) (blocked bool, err erro
 // cancelTurn gives a turn back. If that fails, the turn stays unused, which is safe.
 func (n *Node) cancelTurn(ctx context.Context, s subject, version ruleVersion, receipt bucket.Receipt) {
 	if n.versionOf(s).limits != version.limits {
-		// Under other numbers, the time of the turn doesn't tell its place in the queue. As a turn of
-		// just now, it is refunded only by limits without a queue.
+		// Under other numbers, the time of the turn doesn't tell its place in the queue. As a turn
+		// of just now, it is refunded only by limits without a queue.
 		opaque.Receipt(&receipt).Time = n.now()
 	}
 	_ = n.Refund(ctx, receipt)
@@ -164,7 +165,8 @@ func (n *Node) sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// ruleVersion has the parts of a rule that matter to waiting callers. Operators can change them at any time.
+// ruleVersion has the parts of a rule that matter to waiting callers. Operators can change them at
+// any time.
 type ruleVersion struct {
 	mode   bucket.Mode
 	limits string

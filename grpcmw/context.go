@@ -14,9 +14,9 @@ type Decided struct {
 	Decision bucket.Decision
 }
 
-// FromContext returns the decision that is nearest to a denial, among all decisions about the call with
-// this context. The Decided is zero if no limit has decided the call. FromContext is for handlers, and
-// safe for concurrent use.
+// FromContext returns the decision that is nearest to a denial, among all decisions about the call
+// with this context. The Decided is zero if no limit has decided the call. FromContext is for
+// handlers, and safe for concurrent use.
 func FromContext(ctx context.Context) (nearest Decided) {
 	if p := middleware.Nearest[*Call](ctx); p != nil {
 		nearest = Decided{Rule: p.Rule.Name(), Key: p.Key, Decision: p.Decision}
@@ -24,7 +24,7 @@ func FromContext(ctx context.Context) (nearest Decided) {
 	return nearest
 }
 
-// SetCost sets the true cost of the call with this context, in tokens. The cost counts under all limits
-// with the option [CostByHandler], and replaces their first charge. The last call of SetCost before the
-// handler returns is valid. SetCost is for handlers, and safe for concurrent use.
+// SetCost sets the true cost of the call with this context, in tokens. The cost counts under all
+// limits with the option [CostByHandler], and replaces their first charge. The last call of SetCost
+// before the handler returns is valid. SetCost is for handlers, and safe for concurrent use.
 func SetCost(ctx context.Context, tokens int64) { middleware.SetCost[*Call](ctx, tokens) }

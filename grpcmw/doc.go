@@ -8,22 +8,22 @@
 //		grpc.ChainUnaryInterceptor(limits.Unary()),
 //		grpc.ChainStreamInterceptor(limits.Stream()))
 //
-// A service makes one [Limits] with [New], and says there who decides (a cluster.Node) and under which
-// key a call is counted: see [ClientIP], [Metadata], [Bearer] and [ContextValue]; [All] and [FirstOf] combine keys. The words are
-// those of package httpmw.
+// A service makes one [Limits] with [New], and says there who decides (a cluster.Node) and under
+// which key a call is counted: see [ClientIP], [Metadata], [Bearer] and [ContextValue]; [All] and
+// [FirstOf] combine keys. The words are those of package httpmw.
 //
 // # Methods
 //
-// A limit counts all methods of the server together. [Only] limits some methods, and [Except] exempts
-// some methods. So probes and tools are never denied with
+// A limit counts all methods of the server together. [Only] limits some methods, and [Except]
+// exempts some methods. So probes and tools are never denied with
 //
 //	grpcmw.New(node, key, grpcmw.Except("/grpc.health.v1.Health/", "/grpc.reflection.v1.ServerReflection/"))
 //
 // New panics if the program doesn't contain such a service.
 //
 // [PerMethod] gives each method a bucket of its own. [Limits.Penalty]
-// denies a key on all methods after too many denials. A denied call charges no limit. To limit a part
-// of a handler, call Take of the node there.
+// denies a key on all methods after too many denials. A denied call charges no limit. To limit a
+// part of a handler, call Take of the node there.
 //
 // # Status and metadata
 //
@@ -38,11 +38,11 @@
 //	                    bucket; CANCELLED if the client has canceled the call. The failure policy has no
 //	                    say in this, so no deadline gets a call past a limit
 //
-// The details of RESOURCE_EXHAUSTED are a QuotaFailure with the names of the rules and limits, never
-// the key, and a RetryInfo with the time after which the same call can pass. RetryInfo is exact to the
-// nanosecond, and missing if no wait is known to help. The trailer has the same time as
-// grpc-retry-pushback-ms (gRFC A6). So a client whose service config retries RESOURCE_EXHAUSTED waits
-// as long as necessary, and doesn't retry a call that can't pass before its deadline.
+// The details of RESOURCE_EXHAUSTED are a QuotaFailure with the names of the rules and limits,
+// never the key, and a RetryInfo with the time after which the same call can pass. RetryInfo is
+// exact to the nanosecond, and missing if no wait is known to help. The trailer has the same time
+// as grpc-retry-pushback-ms (gRFC A6). So a client whose service config retries RESOURCE_EXHAUSTED
+// waits as long as necessary, and doesn't retry a call that can't pass before its deadline.
 //
 // Unless slack has admitted a call, its metadata says how much is left, as in
 // draft-ietf-httpapi-ratelimit-headers-11, with the same values as in package httpmw:
@@ -58,14 +58,15 @@
 // # Streams
 //
 // A stream is one call, with any number of messages. [PerMessage] counts the messages that a stream
-// receives. With [Wait], a message over the limit waits instead of a denial, and gRPC's flow control
-// slows the client down.
+// receives. With [Wait], a message over the limit waits instead of a denial, and gRPC's flow
+// control slows the client down.
 //
 // # Costs
 //
-// [Cost] and [CostBy] set the cost of a call in advance. [OnlyStatus] charges only some results, for
-// example failed logins. [CostAfter] computes the true cost from the status and the response. With
-// [CostByHandler] the handler tells the true cost. The package httpmw explains when to use [LookFirst].
+// [Cost] and [CostBy] set the cost of a call in advance. [OnlyStatus] charges only some results,
+// for example failed logins. [CostAfter] computes the true cost from the status and the response.
+// With [CostByHandler] the handler tells the true cost. The package httpmw explains when to use
+// [LookFirst].
 //
 // # Running calls and modes
 //

@@ -26,8 +26,8 @@ func (model) UnaryCall(ctx context.Context, question *testgrpc.SimpleRequest) (*
 	return &testgrpc.SimpleResponse{}, nil
 }
 
-// Each call is charged an estimate of 100 tokens. Afterwards the true cost replaces the estimate. The
-// second answer is expensive, so the third call is denied until the debt is paid.
+// Each call is charged an estimate of 100 tokens. Afterwards the true cost replaces the estimate.
+// The second answer is expensive, so the third call is denied until the debt is paid.
 func ExampleSetCost() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {

@@ -30,8 +30,8 @@ func (echo) FullDuplexCall(stream testgrpc.TestService_FullDuplexCallServer) err
 	}
 }
 
-// The third message ends the stream. With the further option Wait, the third message would wait for half
-// a minute.
+// The third message ends the stream. With the further option Wait, the third message would wait for
+// half a minute.
 func ExamplePerMessage() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {

@@ -101,8 +101,8 @@ func ExampleLimits() {
 	// Check OK List ResourceExhausted
 }
 
-// A key function gets the metadata, the peer, the method and the request. This function counts by the
-// service in the request.
+// A key function gets the metadata, the peer, the method and the request. This function counts by
+// the service in the request.
 func ExampleKeyFunc() {
 	key := grpcmw.KeyFunc(func(c *grpcmw.Call) (string, error) {
 		if r, ok := c.Request.(*healthgrpc.HealthCheckRequest); ok {

@@ -30,8 +30,8 @@ func (q *request) fields() metadata.MD {
 	return md
 }
 
-// addFields adds the fields about one limit. The limit that has denied the call comes first, or else the
-// limit with the fewest tokens left.
+// addFields adds the fields about one limit. The limit that has denied the call comes first, or
+// else the limit with the fewest tokens left.
 func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
 	md[fieldPolicy] = []string{ratelimitfields.Parse(md[fieldPolicy]...).AddPolicies(q.InForce(p)).String()}
 	d := p.State()

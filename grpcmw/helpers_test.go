@@ -25,8 +25,8 @@ import (
 	"github.com/shoal-dev/shoal/grpcmw"
 )
 
-// fake is a Limiter with a fixed decision that records its calls of Take and Wait. The other methods
-// are those of the Limiter inside.
+// fake is a Limiter with a fixed decision that records its calls of Take and Wait. The other
+// methods are those of the Limiter inside.
 type fake struct {
 	bucket.Limiter
 	d   bucket.Decision

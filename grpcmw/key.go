@@ -13,11 +13,12 @@ import (
 
 var (
 	// ErrNoKey: the call does not identify its client. The key functions of this package
-	// return errors that wrap ErrNoKey. These errors name the missing part, and never quote the call.
+	// return errors that wrap ErrNoKey. These errors name the missing part, and never quote the
+	// call.
 	ErrNoKey = middleware.ErrNoKey
 
-	// ErrExempt: the call is not limited. The handler is called, nothing is charged, and no metadata
-	// is set. A [KeyFunc] or [CostFunc] may return ErrExempt; see [Exempt].
+	// ErrExempt: the call is not limited. The handler is called, nothing is charged, and no
+	// metadata is set. A [KeyFunc] or [CostFunc] may return ErrExempt; see [Exempt].
 	ErrExempt = middleware.ErrExempt
 )
 
@@ -41,9 +42,9 @@ func byMetadata(name string, newKey func(read func(*Call) string) middleware.Key
 	return builtin(middleware.Once(newKey(read), "metadata "+name, values))
 }
 
-// Cookie counts by a digest of a cookie's value, for calls from browsers through gRPC-Web or a gateway; see
-// [Hashed]. A client can invent a value, so put the limit behind the interceptor that checks the session.
-// Cookie panics if name is empty.
+// Cookie counts by a digest of a cookie's value, for calls from browsers through gRPC-Web or a
+// gateway; see [Hashed]. A client can invent a value, so put the limit behind the interceptor that
+// checks the session. Cookie panics if name is empty.
 func Cookie(name string) Key {
 	if name == "" {
 		panic("grpcmw: Cookie needs a name")
@@ -51,21 +52,22 @@ func Cookie(name string) Key {
 	return builtin(middleware.Cookie(name, func(c *Call) []string { return metadata.ValueFromIncomingContext(c, "cookie") }))
 }
 
-// Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the metadata authorization; see
-// [Hashed]. Bearer doesn't check the token, so put the limit behind the interceptor that does. A client with
-// many valid tokens has a bucket for each token. To count users, use [ContextValue].
+// Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the metadata
+// authorization; see [Hashed]. Bearer doesn't check the token, so put the limit behind the
+// interceptor that does. A client with many valid tokens has a bucket for each token. To count
+// users, use [ContextValue].
 func Bearer() Key { return byMetadata("authorization", middleware.Bearer[*Call]) }
 
-// BasicUser counts by the user name of Basic authentication (RFC 7617) in the metadata authorization.
-// BasicUser doesn't check the password, so put the limit behind the interceptor that does: otherwise every
-// client can use up the tokens of any user.
+// BasicUser counts by the user name of Basic authentication (RFC 7617) in the metadata
+// authorization. BasicUser doesn't check the password, so put the limit behind the interceptor that
+// does: otherwise every client can use up the tokens of any user.
 //
 // If your service takes "alice", "Alice" and "ALICE " for one user, write IgnoreCase(BasicUser()).
 func BasicUser() Key { return byMetadata("authorization", middleware.BasicUser[*Call]) }
 
-// ContextValue counts by a value that an earlier interceptor has put into the context under key: a user, a
-// tenant, a plan. The value must be a string, an integer or a fmt.Stringer. A call with an empty or other
-// value has no key. ContextValue panics if key is nil.
+// ContextValue counts by a value that an earlier interceptor has put into the context under key: a
+// user, a tenant, a plan. The value must be a string, an integer or a fmt.Stringer. A call with an
+// empty or other value has no key. ContextValue panics if key is nil.
 func ContextValue(key any) Key {
 	if key == nil {
 		panic("grpcmw: ContextValue needs a key")
@@ -73,9 +75,10 @@ func ContextValue(key any) Key {
 	return builtin(middleware.ContextValue(key, func(c *Call) any { return c.Value(key) }))
 }
 
-// RequestField counts by a field of the request, such as "tenant_id", as httpmw.PathValue counts by a part
-// of the path. The name is that in the .proto file, and the field must be a string or an integer. A stream
-// has no request before its first message; see [PerMessage]. RequestField panics if name is empty.
+// RequestField counts by a field of the request, such as "tenant_id", as httpmw.PathValue counts by
+// a part of the path. The name is that in the .proto file, and the field must be a string or an
+// integer. A stream has no request before its first message; see [PerMessage]. RequestField panics
+// if name is empty.
 func RequestField(name string) Key {
 	if name == "" {
 		panic("grpcmw: RequestField needs the name of a field")
@@ -113,19 +116,19 @@ func Const(key string) Key {
 	return builtin(middleware.Const[*Call](key))
 }
 
-// All combines keys: All(Method(), ClientIP()) gives each client a bucket for each method. Two calls
-// have the same key only if every function returns the same key for both. The functions are called in
-// their order. The first error is the error of All, including [ErrExempt].
+// All combines keys: All(Method(), ClientIP()) gives each client a bucket for each method. Two
+// calls have the same key only if every function returns the same key for both. The functions are
+// called in their order. The first error is the error of All, including [ErrExempt].
 //
-// A combined key is a text such as "/shop.Orders/List|203.0.113.7", with "\" before each "|" and "\"
-// inside a part. Keys of more than 256 bytes are replaced by a digest. All panics without a function
-// or if a function is nil.
+// A combined key is a text such as "/shop.Orders/List|203.0.113.7", with "\" before each "|" and
+// "\" inside a part. Keys of more than 256 bytes are replaced by a digest. All panics without a
+// function or if a function is nil.
 func All(keys ...Key) Key {
 	return builtin(middleware.All(mustKeys("All", keys...)...))
 }
 
-// FirstOf uses the first function that has a key for the call. So there are several ways to treat calls
-// without a user:
+// FirstOf uses the first function that has a key for the call. So there are several ways to treat
+// calls without a user:
 //
 //	FirstOf(Metadata("x-user"), ClientIP()) // count by address
 //	FirstOf(Metadata("x-user"), Const("?")) // share one bucket
@@ -148,29 +151,29 @@ func Exempt() Key {
 	return builtin(middleware.Exempt[*Call]())
 }
 
-// Hashed counts by a digest of the key: the first 128 bits of SHA-256, in hexadecimal. Use Hashed for
-// credentials, because operators can list the keys that were denied. A digest doesn't hide a key that
-// can be guessed, such as a name. Hashed panics if key is nil.
+// Hashed counts by a digest of the key: the first 128 bits of SHA-256, in hexadecimal. Use Hashed
+// for credentials, because operators can list the keys that were denied. A digest doesn't hide a
+// key that can be guessed, such as a name. Hashed panics if key is nil.
 //
 // Each spelling of a credential has its own digest, and so its own bucket. Therefore
 // [Metadata] leaves out the signature of a JWT, and the scheme Bearer.
-// Other credentials have several spellings if the service decodes them before the check, for example
-// from base64 or hexadecimal. Count by the verified user then.
+// Other credentials have several spellings if the service decodes them before the check, for
+// example from base64 or hexadecimal. Count by the verified user then.
 func Hashed(key Key) Key {
 	return builtin(middleware.Hashed(mustKeys("Hashed", key)[0]))
 }
 
-// IgnoreCase gives one bucket to all spellings of a key that differ only in case, or in white space at the
-// ends: "alice", "Alice" and "ALICE ". Use it for names and e-mail addresses that the service compares in
-// this way, and inside of [Hashed]. IgnoreCase panics if key is nil.
+// IgnoreCase gives one bucket to all spellings of a key that differ only in case, or in white space
+// at the ends: "alice", "Alice" and "ALICE ". Use it for names and e-mail addresses that the
+// service compares in this way, and inside of [Hashed]. IgnoreCase panics if key is nil.
 func IgnoreCase(key Key) Key {
 	return builtin(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
 }
 
-// Normalize counts by f of the key. Give it the function with which the service finds the account for a
-// name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an e-mail address
-// with a "+tag". An empty result means that there is no key. f must be safe for concurrent use. Normalize
-// panics if key or f is nil.
+// Normalize counts by f of the key. Give it the function with which the service finds the account
+// for a name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an
+// e-mail address with a "+tag". An empty result means that there is no key. f must be safe for
+// concurrent use. Normalize panics if key or f is nil.
 func Normalize(key Key, f func(string) string) Key {
 	if f == nil {
 		panic("grpcmw: Normalize needs a function")

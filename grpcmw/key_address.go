@@ -16,20 +16,20 @@ import (
 
 var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
 
-// ClientIP counts by the address of the client: an IPv4 address, or the /64 prefix of an IPv6 address.
-// The metadata x-forwarded-for is trusted only on connections from the trusted prefixes, as
-// [httpmw.Address] explains.
+// ClientIP counts by the address of the client: an IPv4 address, or the /64 prefix of an IPv6
+// address. The metadata x-forwarded-for is trusted only on connections from the trusted prefixes,
+// as [httpmw.Address] explains.
 //
-// A connection without an IP address, for example over a Unix socket, has no key. If the addresses of
-// the proxies are unknown, see [TrustHops] and [TrustHeader].
+// A connection without an IP address, for example over a Unix socket, has no key. If the addresses
+// of the proxies are unknown, see [TrustHops] and [TrustHeader].
 func ClientIP(trusted ...netip.Prefix) Key {
 	return mustAddress("ClientIP", AddressConfig{TrustedProxies: trusted})
 }
 
-// TrustHops counts by the address of the client, as [ClientIP] does, behind n proxies whose addresses
-// are unknown. Each of them must append to x-forwarded-for. Calls must not reach the server around the
-// proxies. If n is too large, a client can choose its address. If n is too small, all clients share the
-// bucket of a proxy.
+// TrustHops counts by the address of the client, as [ClientIP] does, behind n proxies whose
+// addresses are unknown. Each of them must append to x-forwarded-for. Calls must not reach the
+// server around the proxies. If n is too large, a client can choose its address. If n is too small,
+// all clients share the bucket of a proxy.
 func TrustHops(n int) Key {
 	if n < 1 {
 		panic(fmt.Sprintf("grpcmw: TrustHops: %d hops; give at least 1, or use ClientIP() without proxies", n))
@@ -37,9 +37,9 @@ func TrustHops(n int) Key {
 	return mustAddress("TrustHops", AddressConfig{TrustedHops: n})
 }
 
-// TrustHeader counts by the address of the client, as [ClientIP] does, in a header that the platform
-// overwrites in every call, such as x-envoy-external-address or cf-connecting-ip. Calls must not reach
-// the server around the platform, since a client could write the header.
+// TrustHeader counts by the address of the client, as [ClientIP] does, in a header that the
+// platform overwrites in every call, such as x-envoy-external-address or cf-connecting-ip. Calls
+// must not reach the server around the platform, since a client could write the header.
 func TrustHeader(name string) Key {
 	if name == "" {
 		panic("grpcmw: TrustHeader needs the name of a header")
@@ -53,12 +53,12 @@ func mustAddress(function string, cfg AddressConfig) Key {
 	return a
 }
 
-// AddressConfig says how to find the client of a call. The zero value trusts no metadata. The field Header
-// is a name in the metadata, such as x-forwarded-for.
+// AddressConfig says how to find the client of a call. The zero value trusts no metadata. The field
+// Header is a name in the metadata, such as x-forwarded-for.
 type AddressConfig = httpmw.AddressConfig
 
-// Address finds the address of a call's client, by the same rules as httpmw.Address. An *Address is a
-// [Key], and is safe for concurrent use.
+// Address finds the address of a call's client, by the same rules as httpmw.Address. An *Address is
+// a [Key], and is safe for concurrent use.
 type Address struct {
 	finder *clientaddr.Finder
 	key    middleware.Key[*Call]
@@ -112,8 +112,8 @@ func (a *Address) Of(c *Call) (netip.Addr, error) {
 	return client, nil
 }
 
-// In returns a function that reports whether the client's address is in one of the networks, for example
-// for [SkipIf]. The function returns false for a call without an address.
+// In returns a function that reports whether the client's address is in one of the networks, for
+// example for [SkipIf]. The function returns false for a call without an address.
 func (a *Address) In(networks ...netip.Prefix) func(*Call) bool {
 	list := clientaddr.NewPrefixes(networks)
 	return func(c *Call) bool {

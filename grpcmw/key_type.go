@@ -6,9 +6,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// Key is a key function: it says on whose behalf a call is counted, such as an address or a user. Get
-// one from a function such as [ClientIP] or [Metadata], or write your own with [KeyFunc]. A Key is safe
-// for concurrent use.
+// Key is a key function: it says on whose behalf a call is counted, such as an address or a user.
+// Get one from a function such as [ClientIP] or [Metadata], or write your own with [KeyFunc]. A Key
+// is safe for concurrent use.
 //
 // A Key is also an [Option]: given to [Limits.Rule], it replaces the key of [New] for this limit.
 type Key interface {
@@ -18,13 +18,13 @@ type Key interface {
 
 	Option
 
-	// describe says what the function reads. So the admin page can make a customer's key, and the log can
-	// tell of a rule that is used with two key functions.
+	// describe says what the function reads. So the admin page can make a customer's key, and the
+	// log can tell of a rule that is used with two key functions.
 	describe() middleware.Key[*Call]
 }
 
-// KeyFunc makes a [Key] of a function, as http.HandlerFunc makes a Handler. The function must be safe for
-// concurrent use.
+// KeyFunc makes a [Key] of a function, as http.HandlerFunc makes a Handler. The function must be
+// safe for concurrent use.
 type KeyFunc func(*Call) (key string, err error)
 
 // Key returns f(c).

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// Call is a call to a method of the server, or a message of a stream. A Call is also the context of the
-// call, with its metadata and peer.
+// Call is a call to a method of the server, or a message of a stream. A Call is also the context of
+// the call, with its metadata and peer.
 type Call struct {
 	context.Context
 	Method string // the full name, "/package.Service/Method"
@@ -20,9 +20,9 @@ type Call struct {
 	Request any
 }
 
-// Limits has the limits of a server, and everything that the limits share: the limiter, the key, the
-// log. A Limits never changes. Its methods return a new Limits with one limit more. A Limits is safe
-// for concurrent use.
+// Limits has the limits of a server, and everything that the limits share: the limiter, the key,
+// the log. A Limits never changes. Its methods return a new Limits with one limit more. A Limits is
+// safe for concurrent use.
 type Limits struct {
 	service  *service
 	base     limit // the settings of further limits
@@ -36,12 +36,12 @@ type service struct {
 	limiter bucket.Limiter
 }
 
-// New returns a Limits without a limit, from which a service makes all its limits. l decides, and is
-// usually a *cluster.Node. key says on whose behalf a call is counted. Options given to New are valid
-// for all limits.
+// New returns a Limits without a limit, from which a service makes all its limits. l decides, and
+// is usually a *cluster.Node. key says on whose behalf a call is counted. Options given to New are
+// valid for all limits.
 //
-// New and the methods of Limits panic if an argument is wrong, as grpc.Server.RegisterService does. The
-// message names every error, with a remedy.
+// New and the methods of Limits panic if an argument is wrong, as grpc.Server.RegisterService does.
+// The message names every error, with a remedy.
 func New(l bucket.Limiter, key Key, opts ...Option) *Limits {
 	limits := &Limits{service: &service{Service: middleware.NewService("grpcmw", l), limiter: l}}
 	limits.base.Cost = 1
@@ -54,12 +54,13 @@ func New(l bucket.Limiter, key Key, opts ...Option) *Limits {
 	return limits
 }
 
-// Rule makes a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name identifies the
-// buckets: all methods, servers and replicas with this name share the limit. The text is explained at
-// bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then [Limits.With].
+// Rule makes a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name
+// identifies the buckets: all methods, servers and replicas with this name share the limit. The
+// text is explained at bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and
+// then [Limits.With].
 //
-// All limits of a Limits are charged together, or none if a limit denies the call. Make limits when the
-// service starts, not for each call.
+// All limits of a Limits are charged together, or none if a limit denies the call. Make limits when
+// the service starts, not for each call.
 func (l *Limits) Rule(name, text string, opts ...Option) *Limits {
 	return l.parse("Rule", name, text, false, opts)
 }
@@ -72,10 +73,11 @@ func (l *Limits) With(rule *bucket.Rule, opts ...Option) *Limits {
 	return l.add("With", middleware.Limit[*Call]{Rule: rule}, opts)
 }
 
-// RuleBy adds the limits of a rule that f chooses for each call, for example by the user's plan. A call
-// with the rule nil is not limited. Limits keeps no rules, so they may come and go, and each tenant may
-// have its own. f must be safe for concurrent use. If a rule doesn't fit the options, for which Rule would
-// panic, the log has a warning: a log is charged only what it has left, and a penalty in the text miscounts.
+// RuleBy adds the limits of a rule that f chooses for each call, for example by the user's plan. A
+// call with the rule nil is not limited. Limits keeps no rules, so they may come and go, and each
+// tenant may have its own. f must be safe for concurrent use. If a rule doesn't fit the options,
+// for which Rule would panic, the log has a warning: a log is charged only what it has left, and a
+// penalty in the text miscounts.
 func (l *Limits) RuleBy(f func(*Call) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
 		mustBeValid("RuleBy", []error{errors.New("no function; call Rule for a rule that is always the same")})

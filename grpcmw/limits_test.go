@@ -17,8 +17,8 @@ import (
 	"github.com/shoal-dev/shoal/grpcmw"
 )
 
-// A call under several limits is charged under all of them, or under none. The metadata and the status
-// name the limit that has denied the call.
+// A call under several limits is charged under all of them, or under none. The metadata and the
+// status name the limit that has denied the call.
 func TestSeveralLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := serve(t, grpcmw.New(newNode(t), everybody).Rule("all", "3/minute").Rule("unary", "1/minute", grpcmw.Only(testService+"UnaryCall")), service{})
@@ -71,8 +71,8 @@ func nested(t *testing.T, outer, inner *grpcmw.Limits, s service) testgrpc.TestS
 	}))
 }
 
-// If an inner limit denies a call, the outer limit isn't charged. A limit that stands twice is charged
-// once.
+// If an inner limit denies a call, the outer limit isn't charged. A limit that stands twice is
+// charged once.
 func TestInterceptorsInside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newNode(t)
@@ -132,8 +132,8 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// With Wait, a call over the limit waits for its turn. If the turn comes after the deadline, the call is
-// denied, and no other limit is charged.
+// With Wait, a call over the limit waits for its turn. If the turn comes after the deadline, the
+// call is denied, and no other limit is charged.
 func TestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newNode(t)

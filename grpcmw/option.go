@@ -49,8 +49,8 @@ func (c *limit) validate() []error {
 	return errs
 }
 
-// PerMethod gives each method a bucket of its own, as All(Method(), key) does. So one limit can be the
-// default of many methods.
+// PerMethod gives each method a bucket of its own, as All(Method(), key) does. So one limit can be
+// the default of many methods.
 func PerMethod() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PerRoute = true
@@ -58,9 +58,9 @@ func PerMethod() Option {
 	})
 }
 
-// CostFunc returns the cost of a call or a message in tokens, at least 0. After an error or a negative
-// cost the call gets INVALID_ARGUMENT, or the error if the error is a status. [ErrExempt] exempts the
-// call from the limit. A CostFunc must be safe for concurrent use.
+// CostFunc returns the cost of a call or a message in tokens, at least 0. After an error or a
+// negative cost the call gets INVALID_ARGUMENT, or the error if the error is a status. [ErrExempt]
+// exempts the call from the limit. A CostFunc must be safe for concurrent use.
 type CostFunc func(*Call) (tokens int64, err error)
 
 // Cost sets the cost of each call in tokens, at least 0. The default is 1.
@@ -86,14 +86,15 @@ func CostBy(f CostFunc) Option {
 }
 
 // CostAfter charges the true cost of each call, which f returns by the status and the response, in
-// tokens. The response is nil after an error, and for a stream. Before the handler is called, the call
-// is charged as without CostAfter: one token, or the cost by [Cost] or [CostBy]. When the handler has
-// returned, the true cost replaces this charge, up or down. A higher cost may leave a debt, and later
-// calls are denied until the debt is paid.
+// tokens. The response is nil after an error, and for a stream. Before the handler is called, the
+// call is charged as without CostAfter: one token, or the cost by [Cost] or [CostBy]. When the
+// handler has returned, the true cost replaces this charge, up or down. A higher cost may leave a
+// debt, and later calls are denied until the debt is paid.
 //
-// If the limit doesn't see how the call has ended, f can only raise the charge. That is so after a panic
-// (the status is INTERNAL), after CANCELLED and DEADLINE_EXCEEDED, after any result once the context has
-// ended, and after an error that is no status, because an outer interceptor may still translate it.
+// If the limit doesn't see how the call has ended, f can only raise the charge. That is so after a
+// panic (the status is INTERNAL), after CANCELLED and DEADLINE_EXCEEDED, after any result once the
+// context has ended, and after an error that is no status, because an outer interceptor may still
+// translate it.
 //
 // The first charges of running calls can deny other calls. [LookFirst] is the opposite choice.
 func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
@@ -106,12 +107,13 @@ func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
 	})
 }
 
-// CostByHandler charges the true cost that the handler sets with [SetCost], for example the tokens of a
-// language model, or the rows of a query. As with [CostAfter], the call is charged in advance, and the
-// true cost replaces this charge when the handler has returned.
+// CostByHandler charges the true cost that the handler sets with [SetCost], for example the tokens
+// of a language model, or the rows of a query. As with [CostAfter], the call is charged in advance,
+// and the true cost replaces this charge when the handler has returned.
 //
-// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [LookFirst]. Give
-// one, because a client may hang up before the cost is known. A cost of 0 after that is ignored.
+// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [LookFirst].
+// Give one, because a client may hang up before the cost is known. A cost of 0 after that is
+// ignored.
 func CostByHandler() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.CostByHandler = true
@@ -125,8 +127,8 @@ func CostByHandler() Option {
 //	limits.Rule("login", "5/minute", grpcmw.OnlyStatus(codes.Unauthenticated))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
-// guesses, and no more. A call that is denied only by the first charges of running calls queues behind
-// them, on any replica, for at most 5 seconds.
+// guesses, and no more. A call that is denied only by the first charges of running calls queues
+// behind them, on any replica, for at most 5 seconds.
 //
 // A call stays charged if the limit doesn't see how it has ended; see [CostAfter].
 func OnlyStatus(statuses ...codes.Code) Option {
@@ -143,10 +145,11 @@ func OnlyStatus(statuses ...codes.Code) Option {
 	})
 }
 
-// LookFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a call is only denied if no token is
-// left, and charged when the result is known. So parallel calls that cost nothing never deny each
-// other. But all calls that run at the same time pass, whatever they cost. Don't use LookFirst for
-// logins: a client could try many passwords at once. The limiter's metrics don't count a look, and so miss these denials.
+// LookFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a call is only denied if no
+// token is left, and charged when the result is known. So parallel calls that cost nothing never
+// deny each other. But all calls that run at the same time pass, whatever they cost. Don't use
+// LookFirst for logins: a client could try many passwords at once. The limiter's metrics don't
+// count a look, and so miss these denials.
 func LookFirst() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.LookFirst = true
@@ -166,10 +169,10 @@ func SkipIf(skip func(*Call) bool) Option {
 	})
 }
 
-// PerMessage charges each message that a stream receives, with the key and the cost of the message. The
-// request of a server-streaming call is such a message. Calls themselves are not charged, and unary
-// calls are not limited. The first denied message ends the stream: RecvMsg returns the status, and the
-// client gets the same status.
+// PerMessage charges each message that a stream receives, with the key and the cost of the message.
+// The request of a server-streaming call is such a message. Calls themselves are not charged, and
+// unary calls are not limited. The first denied message ends the stream: RecvMsg returns the
+// status, and the client gets the same status.
 func PerMessage() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.perMessage = true
@@ -177,8 +180,9 @@ func PerMessage() Option {
 	})
 }
 
-// Wait lets calls or messages over the limit wait for their turn, as cluster.Node.Wait does. A call is
-// denied only if its turn comes after its deadline, or in more than an hour. All replicas share one queue.
+// Wait lets calls or messages over the limit wait for their turn, as cluster.Node.Wait does. A call
+// is denied only if its turn comes after its deadline, or in more than an hour. All replicas share
+// one queue.
 func Wait() Option {
 	return option(func(l *Limits, c *limit) error {
 		c.Wait = l.service.wait
@@ -196,9 +200,9 @@ func (s *service) wait(ctx context.Context, rule *bucket.Rule, key string, token
 	return d, err
 }
 
-// Log sets the log for mistakes that show only at a call, for example a key function that fails. Each
-// mistake is logged once, at the level Warn. Denials are logged at the level Debug, without their keys.
-// The default is slog.Default(). Give Log to [New].
+// Log sets the log for mistakes that show only at a call, for example a key function that fails.
+// Each mistake is logged once, at the level Warn. Denials are logged at the level Debug, without
+// their keys. The default is slog.Default(). Give Log to [New].
 func Log(log *slog.Logger) Option {
 	return option(func(l *Limits, _ *limit) error {
 		if log == nil {

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// Only limits the named methods, and exempts all others. The name "/package.Service/Method" stands for
-// one method, and "/package.Service/" for all methods of the service. A name that no linked protobuf
-// package defines is an error. For services without such a definition see [SkipIf].
+// Only limits the named methods, and exempts all others. The name "/package.Service/Method" stands
+// for one method, and "/package.Service/" for all methods of the service. A name that no linked
+// protobuf package defines is an error. For services without such a definition see [SkipIf].
 func Only(names ...string) Option { return skipNames("Only", false, names) }
 
 // Except exempts methods and the messages in their streams. The names are written as in [Only].
@@ -39,8 +39,8 @@ func skipNames(function string, named bool, names []string) Option {
 	})
 }
 
-// checkName reports a name without a method. Generated code registers the definitions of its services
-// when the program starts.
+// checkName reports a name without a method. Generated code registers the definitions of its
+// services when the program starts.
 func checkName(name string) error {
 	service, method, ok := strings.Cut(strings.TrimPrefix(name, "/"), "/")
 	if !ok || name[0] != '/' || service == "" || strings.Contains(method, "/") {

@@ -12,15 +12,15 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// request is a call or a message on its way through the limits. The request is also the context of the
-// handler.
+// request is a call or a message on its way through the limits. The request is also the context of
+// the handler.
 type request struct {
 	middleware.Request[*Call]
 	limits *Limits
 }
 
-// admit charges the call under the limits. The error is the status for the client. If a limit has denied
-// the call, admit has set the trailer.
+// admit charges the call under the limits. The error is the status for the client. If a limit has
+// denied the call, admit has set the trailer.
 func (q *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	ctx := c.Context
 	c.Context = q
@@ -52,8 +52,9 @@ func (q *request) finish(err error, response any) {
 	q.SettleCost()
 }
 
-// isUnseen reports whether the result err may not tell how the handler's work has ended. A client can cut
-// a handler short, and an outer interceptor can make any status of a panic or of a plain error.
+// isUnseen reports whether the result err may not tell how the handler's work has ended. A client
+// can cut a handler short, and an outer interceptor can make any status of a panic or of a plain
+// error.
 func (q *request) isUnseen(err error, code codes.Code) bool {
 	if q.Ended() != nil { // not even a success reaches the client
 		return true

@@ -293,7 +293,8 @@ func TestMessagesWithoutAKey(t *testing.T) {
 	f.check(t, take{"api", "a stream", 1})
 }
 
-// After a denied message the trailer has only the fields of the message, and the stream stays charged.
+// After a denied message the trailer has only the fields of the message, and the stream stays
+// charged.
 func TestFieldsOfDeniedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := newLimit(newNode(t), bucket.MustRule("streams", "1/minute"), everybody).Rule("messages", "0/minute", grpcmw.PerMessage())

@@ -8,7 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// errPanic is the result of a handler that panics, until another interceptor makes a status of the panic.
+// errPanic is the result of a handler that panics, until another interceptor makes a status of the
+// panic.
 var errPanic = status.Error(codes.Internal, "the handler has panicked")
 
 // Unary returns the interceptor for unary calls.

@@ -24,12 +24,13 @@ func ClientIP(trusted ...netip.Prefix) Key {
 	return mustAddress("ClientIP", AddressConfig{TrustedProxies: trusted})
 }
 
-// TrustHops counts by the address of the client, as [ClientIP] does, behind n proxies whose addresses
-// are unknown. Each of them must append to X-Forwarded-For. Behind most load balancers n is 1.
-// Behind the external ones of Google Cloud it is 2, because they append their own address, too.
+// TrustHops counts by the address of the client, as [ClientIP] does, behind n proxies whose
+// addresses are unknown. Each of them must append to X-Forwarded-For. Behind most load balancers n
+// is 1. Behind the external ones of Google Cloud it is 2, because they append their own address,
+// too.
 //
-// Requests must not reach the service around the proxies. If n is too large, a client can choose its
-// address. If n is too small, all clients share the bucket of a proxy.
+// Requests must not reach the service around the proxies. If n is too large, a client can choose
+// its address. If n is too small, all clients share the bucket of a proxy.
 func TrustHops(n int) Key {
 	if n < 1 {
 		panic(fmt.Sprintf("httpmw: TrustHops: %d hops; give at least 1, or use ClientIP() without proxies", n))
@@ -37,10 +38,10 @@ func TrustHops(n int) Key {
 	return mustAddress("TrustHops", AddressConfig{TrustedHops: n})
 }
 
-// TrustHeader counts by the address of the client, as [ClientIP] does, in a header that the platform
-// overwrites in every request: Fly-Client-IP, CF-Connecting-IP, True-Client-IP, X-Azure-ClientIP,
-// DO-Connecting-IP. Requests must not reach the service around the platform, since a client could
-// write the header.
+// TrustHeader counts by the address of the client, as [ClientIP] does, in a header that the
+// platform overwrites in every request: Fly-Client-IP, CF-Connecting-IP, True-Client-IP,
+// X-Azure-ClientIP, DO-Connecting-IP. Requests must not reach the service around the platform,
+// since a client could write the header.
 func TrustHeader(name string) Key {
 	if name == "" {
 		panic("httpmw: TrustHeader needs the name of a header")
@@ -82,7 +83,8 @@ type AddressConfig struct {
 	PrefixV4, PrefixV6 int
 }
 
-// Address finds the address of a request's client. An *Address is a [Key], and is safe for concurrent use.
+// Address finds the address of a request's client. An *Address is a [Key], and is safe for
+// concurrent use.
 //
 // The client is the other end of the connection, unless the other end is a trusted proxy. Then the
 // addresses in the header are read from right to left, through all lines. The first address that is
@@ -128,8 +130,8 @@ func (a *Address) client(r *http.Request) (netip.Addr, error) {
 	return a.Of(r)
 }
 
-// Key returns the client's address, or its prefix if not all bits count. A request without an address, for
-// example over a Unix socket, has no key.
+// Key returns the client's address, or its prefix if not all bits count. A request without an
+// address, for example over a Unix socket, has no key.
 func (a *Address) Key(r *http.Request) (string, error) { return a.key.Of(r) }
 
 func (a *Address) describe() middleware.Key[*http.Request] { return a.key }

@@ -169,7 +169,8 @@ func prefixes(texts ...string) []netip.Prefix {
 	return list
 }
 
-// A client behind a translator is in the networks of its IPv4 address, but never becomes a trusted proxy by it.
+// A client behind a translator is in the networks of its IPv4 address, but never becomes a trusted
+// proxy by it.
 func TestNetworksOfTranslatedClients(t *testing.T) {
 	network := netip.MustParsePrefix("192.0.2.0/24")
 	address, err := httpmw.NewAddress(httpmw.AddressConfig{TrustedProxies: []netip.Prefix{network}})

@@ -13,8 +13,9 @@ import (
 // the package comment describes; each field changes one detail. An Answers may be copied, and is
 // safe for concurrent use.
 //
-// The Answers of a rule inherits its zero fields from those given earlier, for example to [New]. But
-// NoDraft inherits no X, so that a rule can hide its limit, and Message or ByAccept replaces Refused.
+// The Answers of a rule inherits its zero fields from those given earlier, for example to [New].
+// But NoDraft inherits no X, so that a rule can hide its limit, and Message or ByAccept replaces
+// Refused.
 type Answers struct {
 	// Draft is the version of draft-ietf-httpapi-ratelimit-headers. Default: Draft11.
 	Draft Draft

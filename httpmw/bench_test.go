@@ -108,7 +108,8 @@ func BenchmarkRuleBy(b *testing.B) {
 	}
 }
 
-// BenchmarkRefusalOverTCP compares a 429 under two limits with the cheapest one that net/http can send.
+// BenchmarkRefusalOverTCP compares a 429 under two limits with the cheapest one that net/http can
+// send.
 func BenchmarkRefusalOverTCP(b *testing.B) {
 	for name, handler := range map[string]http.Handler{
 		"bare":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "", http.StatusTooManyRequests) }),

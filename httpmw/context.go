@@ -15,9 +15,9 @@ type Decided struct {
 	Decision bucket.Decision
 }
 
-// FromContext returns the decision that is nearest to a denial, among all decisions about the request
-// with this context. The Decided is zero if no limit has decided the request. FromContext is for
-// handlers, and safe for concurrent use.
+// FromContext returns the decision that is nearest to a denial, among all decisions about the
+// request with this context. The Decided is zero if no limit has decided the request. FromContext
+// is for handlers, and safe for concurrent use.
 func FromContext(ctx context.Context) (nearest Decided) {
 	if p := middleware.Nearest[*http.Request](ctx); p != nil {
 		nearest = Decided{Rule: p.Rule.Name(), Key: p.Key, Decision: p.Decision}

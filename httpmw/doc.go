@@ -11,8 +11,8 @@
 //
 // # Groups of routes
 //
-// Each method of a Limits returns a new Limits with one limit more. So the limits of a route are what
-// its line says:
+// Each method of a Limits returns a new Limits with one limit more. So the limits of a route are
+// what its line says:
 //
 //	api := limits.Rule("api", "1000/hour")                                         // a group
 //	mux.Handle("GET /list", api.Wrap(list))                                         // the group's limit
@@ -21,14 +21,14 @@
 //	mux.Handle("GET /health", health)                                               // no limit
 //
 // All routes with the same limit share its buckets, unless the limit has the option [PerRoute]. A
-// limit around a mux counts all its routes, and also requests without a route; [Except] leaves routes
-// out. [Limits.Penalty] denies a key on all routes of a group after too many denials.
+// limit around a mux counts all its routes, and also requests without a route; [Except] leaves
+// routes out. [Limits.Penalty] denies a key on all routes of a group after too many denials.
 //
-// A denied request costs nothing if one Wrap has all limits: the limiter looks at them together. If a Wrap is
-// around another, as with the middleware of a router, the outer one charges and then refunds. That is slower, holds
-// the tokens for a moment, and can fail when a replica does. The same holds for queues, which come last.
-// A limit that is around a handler twice is charged once, with the options of the
-// outer limit, and the log has a warning.
+// A denied request costs nothing if one Wrap has all limits: the limiter looks at them together. If
+// a Wrap is around another, as with the middleware of a router, the outer one charges and then
+// refunds. That is slower, holds the tokens for a moment, and can fail when a replica does. The
+// same holds for queues, which come last. A limit that is around a handler twice is charged once,
+// with the options of the outer limit, and the log has a warning.
 //
 // # Responses
 //
@@ -38,11 +38,11 @@
 //	RateLimit-Policy: "10 per 1 minute";q=10;w=60
 //	RateLimit: "10 per 1 minute";r=9;t=6
 //
-// RateLimit-Policy lists the limits of the route. RateLimit has the remaining tokens of each rule, and
-// the seconds until there are more. Under a log or a queue, an allowed request has the time until all tokens are
-// back, and under a sliding window none. The limit that has denied the request comes first, or else the
-// limit with the fewest tokens left. Fields of other services behind a reverse proxy are merged. A request
-// that slack has admitted has only RateLimit-Policy.
+// RateLimit-Policy lists the limits of the route. RateLimit has the remaining tokens of each rule,
+// and the seconds until there are more. Under a log or a queue, an allowed request has the time
+// until all tokens are back, and under a sliding window none. The limit that has denied the request
+// comes first, or else the limit with the fewest tokens left. Fields of other services behind a
+// reverse proxy are merged. A request that slack has admitted has only RateLimit-Policy.
 //
 // A request that doesn't reach its handler is refused, with one of these statuses:
 //
@@ -58,11 +58,11 @@
 // and the words of all responses.
 //
 // If a penalty has denied the request, the type of the document is abnormal-usage-detected.
-// RateLimit-Policy doesn't list penalties, because they count denials, and the draft has no unit for
-// denials.
+// RateLimit-Policy doesn't list penalties, because they count denials, and the draft has no unit
+// for denials.
 //
-// A rule in the mode bucket.Shadow or bucket.Off changes nothing for a client. It denies and delays nothing,
-// and sets no headers. A request without a key passes, too.
+// A rule in the mode bucket.Shadow or bucket.Off changes nothing for a client. It denies and delays
+// nothing, and sets no headers. A request without a key passes, too.
 //
 // # CORS
 //
@@ -82,12 +82,13 @@
 //	to charge several keys                      a rule for each key, all in one Wrap
 //	to look first, and charge afterwards        LookFirst
 //
-// Outside of a request, call the limiter itself: Adjust gives tokens back or charges them without a receipt,
-// and Peek and Usage look without a charge. See bucket.Limiter.
+// Outside of a request, call the limiter itself: Adjust gives tokens back or charges them without a
+// receipt, and Peek and Usage look without a charge. See bucket.Limiter.
 //
 // # Failed requests
 //
-// [OnlyStatus] charges only some responses, and [CostAfter] charges the true cost. There are two ways:
+// [OnlyStatus] charges only some responses, and [CostAfter] charges the true cost. There are two
+// ways:
 //
 //	                    beyond the limit pass          a request that costs nothing is denied
 //	charge in advance   no requests                    if others hold all tokens; OnlyStatus waits 5 seconds
@@ -104,26 +105,28 @@
 //   - if the handler writes nothing, hijacks the connection before it calls WriteHeader, or has the
 //     status of a call in the body; the log has a warning then
 //
-// The limit looks when the response begins, so a later panic changes nothing. A cost from [SetCost] counts however
-// the request ends. Handlers write nothing behind the middleware adaptor of Fiber, and when they return an error to echo.
-// See "Other routers" in docs/recipes.md.
+// The limit looks when the response begins, so a later panic changes nothing. A cost from [SetCost]
+// counts however the request ends. Handlers write nothing behind the middleware adaptor of Fiber,
+// and when they return an error to echo. See "Other routers" in docs/recipes.md.
 //
 // # gRPC and Connect
 //
-// A handler of connect-go, grpc-go or a gRPC-Web proxy can be wrapped like any other. A refusal is an error
-// in the client's protocol: RESOURCE_EXHAUSTED for 429, UNAVAILABLE for 503, and INVALID_ARGUMENT otherwise.
+// A handler of connect-go, grpc-go or a gRPC-Web proxy can be wrapped like any other. A refusal is
+// an error in the client's protocol: RESOURCE_EXHAUSTED for 429, UNAVAILABLE for 503, and
+// INVALID_ARGUMENT otherwise.
 //
-// The limits read the status of a call from Grpc-Status in its header or trailers, and translate it as the
-// Connect protocol does: OnlyStatus(401) counts UNAUTHENTICATED. They read no body, which is where gRPC-Web
-// and the streams of Connect have the status. So a good login in these protocols stays charged. To avoid
-// that, let the handler tell the cost; see [CostByHandler].
+// The limits read the status of a call from Grpc-Status in its header or trailers, and translate it
+// as the Connect protocol does: OnlyStatus(401) counts UNAUTHENTICATED. They read no body, which is
+// where gRPC-Web and the streams of Connect have the status. So a good login in these protocols
+// stays charged. To avoid that, let the handler tell the cost; see [CostByHandler].
 //
 // # Queues and running requests
 //
 // Under a leaky bucket, an allowed request waits for its turn before the handler is called. If the
-// client hangs up earlier, the request leaves the queue, but stays charged under its other limits. Over HTTP/1.1,
-// net/http notices that only if the request has no body. A turn that others wait behind stays unused, so give each
-// client a rate limit before a shared queue; a limit on running requests isn't enough.
+// client hangs up earlier, the request leaves the queue, but stays charged under its other limits.
+// Over HTTP/1.1, net/http notices that only if the request has no body. A turn that others wait
+// behind stays unused, so give each client a rate limit before a shared queue; a limit on running
+// requests isn't enough.
 //
 // Under a limit on running requests, such as "2 concurrent", a request counts until its handler
 // returns or panics. A client that hangs up ends only the context; a handler that ignores the
@@ -137,8 +140,8 @@
 //
 // # Tests
 //
-// Package buckettest has a fake limiter. A cluster.Node with the zero Config works in testing/synctest,
-// where a day takes no time. The page docs/testing.md has an example of each.
+// Package buckettest has a fake limiter. A cluster.Node with the zero Config works in
+// testing/synctest, where a day takes no time. The page docs/testing.md has an example of each.
 //
 // # Migrating
 //

@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// An export costs a token for each row. Before the rows are known, a request is charged one token. The
-// second export leaves a debt of 40 tokens, which take 24 seconds.
+// An export costs a token for each row. Before the rows are known, a request is charged one token.
+// The second export leaves a debt of 40 tokens, which take 24 seconds.
 func ExampleCostAfter() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {
@@ -41,8 +41,8 @@ func ExampleCostAfter() {
 	// /3 429 "100 per 1 minute";r=0;t=25
 }
 
-// Requests for pages that don't exist are counted afterwards. So any number of other requests can run at
-// the same time.
+// Requests for pages that don't exist are counted afterwards. So any number of other requests can
+// run at the same time.
 func ExampleLookFirst() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {

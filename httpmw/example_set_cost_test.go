@@ -12,9 +12,9 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// A language model tells its tokens only after the answer. Each request is charged an estimate of 100
-// tokens. Afterwards the true cost replaces the estimate. The second answer is expensive, so the third
-// request must wait until the debt is paid.
+// A language model tells its tokens only after the answer. Each request is charged an estimate of
+// 100 tokens. Afterwards the true cost replaces the estimate. The second answer is expensive, so
+// the third request must wait until the debt is paid.
 func ExampleSetCost() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {

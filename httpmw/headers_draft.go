@@ -38,7 +38,8 @@ func draft6Fields() XFields {
 	return XFields{Limit: "RateLimit-Limit", Remaining: "RateLimit-Remaining", Reset: "RateLimit-Reset", Delta: true}
 }
 
-// addQuotas adds the quotas of a rule to RateLimit-Policy, except those that an outer layer has listed.
+// addQuotas adds the quotas of a rule to RateLimit-Policy, except those that an outer layer has
+// listed.
 func addQuotas(h http.Header, rule *bucket.Rule) {
 	list := slices.Clip(h[fieldPolicy])
 	others := ", " + strings.Join(list, ", ") + ", "
@@ -86,8 +87,8 @@ func (x XFields) set(h http.Header, d *bucket.Decision) {
 	}
 }
 
-// nearestLine returns the place of the line with the fewest remaining tokens, or -1 if d has no more.
-// A denial replaces every line.
+// nearestLine returns the place of the line with the fewest remaining tokens, or -1 if d has no
+// more. A denial replaces every line.
 func nearestLine(lines []string, d *bucket.Decision) int {
 	nearest, fewest := -1, d.Remaining
 	for i, line := range lines {
@@ -98,7 +99,8 @@ func nearestLine(lines []string, d *bucket.Decision) int {
 	return nearest
 }
 
-// keepLine removes all lines of the fields except line i. A reverse proxy adds lines to present fields.
+// keepLine removes all lines of the fields except line i. A reverse proxy adds lines to present
+// fields.
 func keepLine(h http.Header, i int, names ...string) {
 	for _, name := range names {
 		if lines := h.Values(name); len(lines) > 1 {

@@ -15,8 +15,8 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// Behind a reverse proxy with limits of its own, each field appears once, and shows both limits or the
-// limit that is nearer to a denial.
+// Behind a reverse proxy with limits of its own, each field appears once, and shows both limits or
+// the limit that is nearer to a denial.
 func TestFieldsBehindAReverseProxy(t *testing.T) {
 	answers := httpmw.Answers{X: httpmw.XRateLimit(), Expose: true}
 	for name, x := range map[string]struct {
@@ -59,8 +59,8 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 	}
 }
 
-// A reverse proxy adds the lines of its service to those that a handler has set. A limit around both keeps
-// one line, with the nearest limit.
+// A reverse proxy adds the lines of its service to those that a handler has set. A limit around
+// both keeps one line, with the nearest limit.
 func TestFieldsOfAHandlerAndItsService(t *testing.T) {
 	for _, draft := range []httpmw.Draft{httpmw.Draft11, httpmw.Draft6} {
 		for _, counts := range [][2]int64{{2, 5}, {5, 2}, {99, 2}, {2, 2}} {
@@ -81,7 +81,8 @@ func TestFieldsOfAHandlerAndItsService(t *testing.T) {
 	}
 }
 
-// A reverse proxy takes over the connection of a WebSocket first, and then adds the fields of its service.
+// A reverse proxy takes over the connection of a WebSocket first, and then adds the fields of its
+// service.
 func TestFieldsOfAnUpgrade(t *testing.T) {
 	upgrade := http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
 	limits := httpmw.New(newNode(t), everybody, httpmw.Answers{X: httpmw.XRateLimit()})

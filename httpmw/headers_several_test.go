@@ -92,8 +92,8 @@ func testStacked(t *testing.T) {
 	}
 }
 
-// The older forms show one limit: the one that has denied the request, or else the one with the fewest
-// tokens left.
+// The older forms show one limit: the one that has denied the request, or else the one with the
+// fewest tokens left.
 func TestStackedInOlderForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: httpmw.Draft6, X: httpmw.XRateLimit()})

@@ -13,8 +13,9 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// The client decides whether it asks for an upgrade, and some libraries check the credentials only after
-// they have hijacked the connection. So only a status that the limit has seen before makes it free.
+// The client decides whether it asks for an upgrade, and some libraries check the credentials only
+// after they have hijacked the connection. So only a status that the limit has seen before makes it
+// free.
 func TestStatusOnAHijackedConnection(t *testing.T) {
 	const refusal = "HTTP/1.1 401 Unauthorized\r\n\r\n"
 	for name, x := range map[string]struct {

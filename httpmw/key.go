@@ -24,12 +24,12 @@ var (
 
 // Header counts by the value of a header, for example the id of a user. An outer layer must have
 // checked the value: a client that invents values gets a new bucket for each value. Spaces around
-// the value are ignored; upper and lower case are different, unless you add [IgnoreCase]. If a request has several such lines,
-// the first line counts, as for http.Header.Get.
+// the value are ignored; upper and lower case are different, unless you add [IgnoreCase]. If a
+// request has several such lines, the first line counts, as for http.Header.Get.
 //
-// For credentials, such as API keys, see [Hashed]. In Authorization, the case of the scheme and the spaces
-// after it are ignored. "Host" counts by the request's host, in lower case and without a port.
-// Header panics if name is not a valid header name.
+// For credentials, such as API keys, see [Hashed]. In Authorization, the case of the scheme and the
+// spaces after it are ignored. "Host" counts by the request's host, in lower case and without a
+// port. Header panics if name is not a valid header name.
 func Header(name string) Key {
 	mustToken("Header", name)
 	name = http.CanonicalHeaderKey(name)
@@ -65,8 +65,8 @@ func Bearer() Key {
 // password, so put the limit behind the layer that does: otherwise every client can use up the
 // tokens of any user.
 //
-// If your service takes "alice", "Alice" and "ALICE " for one user, write IgnoreCase(BasicUser()). Otherwise
-// each spelling gets its own bucket, and its own guesses.
+// If your service takes "alice", "Alice" and "ALICE " for one user, write IgnoreCase(BasicUser()).
+// Otherwise each spelling gets its own bucket, and its own guesses.
 func BasicUser() Key {
 	return builtin(middleware.BasicUser(authorization))
 }
@@ -84,7 +84,8 @@ func PathValue(name string) Key {
 	return builtin(middleware.Plain("path value "+name, missing, func(r *http.Request) string { return pathValue(r, name) }))
 }
 
-// pathValue decodes the value if the router hasn't. chi and echo leave the escapes of an unusual spelling.
+// pathValue decodes the value if the router hasn't. chi and echo leave the escapes of an unusual
+// spelling.
 func pathValue(r *http.Request, name string) string {
 	value := r.PathValue(name)
 	isRaw := r.URL != nil && strings.Contains(r.URL.RawPath, value)

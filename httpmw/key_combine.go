@@ -46,24 +46,24 @@ func Exempt() Key {
 // key that can be guessed, such as a name. Hashed panics if key is nil.
 //
 // Each spelling of a credential has its own digest, and so its own bucket. Therefore
-// [Header], [Cookie] and [Bearer] leave out the signature of a JWT, and the scheme Bearer in Authorization.
-// Other credentials have several spellings if the service decodes them before the check, for example
-// from base64 or hexadecimal. Count by the verified user then.
+// [Header], [Cookie] and [Bearer] leave out the signature of a JWT, and the scheme Bearer in
+// Authorization. Other credentials have several spellings if the service decodes them before the
+// check, for example from base64 or hexadecimal. Count by the verified user then.
 func Hashed(key Key) Key {
 	return builtin(middleware.Hashed(mustKeys("Hashed", key)[0]))
 }
 
-// IgnoreCase gives one bucket to all spellings of a key that differ only in case, or in white space at the
-// ends: "alice", "Alice" and "ALICE ". Use it for names and e-mail addresses that the service compares in
-// this way, and inside of [Hashed]. IgnoreCase panics if key is nil.
+// IgnoreCase gives one bucket to all spellings of a key that differ only in case, or in white space
+// at the ends: "alice", "Alice" and "ALICE ". Use it for names and e-mail addresses that the
+// service compares in this way, and inside of [Hashed]. IgnoreCase panics if key is nil.
 func IgnoreCase(key Key) Key {
 	return builtin(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
 }
 
-// Normalize counts by f of the key. Give it the function with which the service finds the account for a
-// name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an e-mail address
-// with a "+tag". An empty result means that there is no key. f must be safe for concurrent use. Normalize
-// panics if key or f is nil.
+// Normalize counts by f of the key. Give it the function with which the service finds the account
+// for a name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an
+// e-mail address with a "+tag". An empty result means that there is no key. f must be safe for
+// concurrent use. Normalize panics if key or f is nil.
 func Normalize(key Key, f func(string) string) Key {
 	if f == nil {
 		panic("httpmw: Normalize needs a function")

@@ -7,24 +7,25 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// Key is a key function: it says on whose behalf a request is counted, such as an address or a user. Get
-// one from a function such as [ClientIP] or [Header], or write your own with [KeyFunc]. A Key is safe
-// for concurrent use.
+// Key is a key function: it says on whose behalf a request is counted, such as an address or a
+// user. Get one from a function such as [ClientIP] or [Header], or write your own with [KeyFunc]. A
+// Key is safe for concurrent use.
 //
 // A Key is also an [Option]: given to [Limits.Rule], it replaces the key of [New] for this limit.
 type Key interface {
-	// Key returns the key of a request. An empty key is an error, too. [ErrExempt] exempts the request.
+	// Key returns the key of a request. An empty key is an error, too. [ErrExempt] exempts the
+	// request.
 	Key(*http.Request) (key string, err error)
 
 	Option
 
-	// describe says what the function reads. So the admin page can make a customer's key, and the log can
-	// tell of a rule that is used with two key functions.
+	// describe says what the function reads. So the admin page can make a customer's key, and the
+	// log can tell of a rule that is used with two key functions.
 	describe() middleware.Key[*http.Request]
 }
 
-// KeyFunc makes a [Key] of a function, as http.HandlerFunc makes a Handler. The function must be safe for
-// concurrent use.
+// KeyFunc makes a [Key] of a function, as http.HandlerFunc makes a Handler. The function must be
+// safe for concurrent use.
 type KeyFunc func(*http.Request) (key string, err error)
 
 // Key returns f(r).

@@ -40,12 +40,13 @@ func New(l bucket.Limiter, key Key, opts ...Option) *Limits {
 	return limits
 }
 
-// Rule makes a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name identifies the
-// buckets: all routes and all replicas with this name share the limit. The text is explained at
-// bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then [Limits.With].
+// Rule makes a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name
+// identifies the buckets: all routes and all replicas with this name share the limit. The text is
+// explained at bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then
+// [Limits.With].
 //
-// So one name must have one text and one key function. Two texts cause a panic, or a warning in the log if
-// they come from different calls of New on one node. Two key functions cause a warning.
+// So one name must have one text and one key function. Two texts cause a panic, or a warning in the
+// log if they come from different calls of New on one node. Two key functions cause a warning.
 //
 // All limits of a Limits are charged together, or none if a limit denies the request. Make limits
 // when the service starts, not for each request.
@@ -65,10 +66,11 @@ func (l *Limits) With(rule *bucket.Rule, opts ...Option) *Limits {
 	return l.add("With", limit{Rule: rule}, opts)
 }
 
-// RuleBy adds the limits of a rule that f chooses for each request, for example by the user's plan. A
-// request with the rule nil is not limited. Limits keeps no rules, so they may come and go, and each tenant
-// may have its own. f must be safe for concurrent use. If a rule doesn't fit the options, for which Rule would
-// panic, the log has a warning: a log is charged only what it has left, and a penalty in the text miscounts.
+// RuleBy adds the limits of a rule that f chooses for each request, for example by the user's plan.
+// A request with the rule nil is not limited. Limits keeps no rules, so they may come and go, and
+// each tenant may have its own. f must be safe for concurrent use. If a rule doesn't fit the
+// options, for which Rule would panic, the log has a warning: a log is charged only what it has
+// left, and a penalty in the text miscounts.
 func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
 		mustBeValid("RuleBy", []error{errors.New("no function; call Rule for a rule that is always the same")})
@@ -76,14 +78,14 @@ func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Lim
 	return l.add("RuleBy", limit{RuleBy: f}, opts)
 }
 
-// Penalty adds a limit for denials. Each denial by another limit takes one token, on any route whose
-// limits contain the penalty. Without tokens, a key is denied on all these routes. For example, after
-// Penalty("abuse", "20/hour fixed") a key with 20 denials in an hour is denied for the rest of the
-// hour. Denials by the penalty itself don't count.
+// Penalty adds a limit for denials. Each denial by another limit takes one token, on any route
+// whose limits contain the penalty. Without tokens, a key is denied on all these routes. For
+// example, after Penalty("abuse", "20/hour fixed") a key with 20 denials in an hour is denied for
+// the rest of the hour. Denials by the penalty itself don't count.
 //
-// A penalty costs one more question to the limiter for each request. If only one rule counts, and its
-// cost doesn't depend on the response, write the penalty into the text of the rule, which costs nothing:
-// "5/second; penalty 20/hour fixed".
+// A penalty costs one more question to the limiter for each request. If only one rule counts, and
+// its cost doesn't depend on the response, write the penalty into the text of the rule, which costs
+// nothing: "5/second; penalty 20/hour fixed".
 func (l *Limits) Penalty(name, text string, opts ...Option) *Limits {
 	rule, err := bucket.ParseRule(name, text)
 	if err != nil {
@@ -118,8 +120,8 @@ func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 }
 
 // Wrap returns a handler that calls next for the requests within the limits. Wrap fits wherever a
-// middleware func(http.Handler) http.Handler is expected. Wrap is cheap, so a handler can limit a part
-// of its work:
+// middleware func(http.Handler) http.Handler is expected. Wrap is cheap, so a handler can limit a
+// part of its work:
 //
 //	export.Wrap(http.HandlerFunc(part)).ServeHTTP(w, r)
 func (l *Limits) Wrap(next http.Handler) http.Handler {

@@ -15,8 +15,8 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// A Wrap finds the one around it through any middleware between them: the limit that both have is charged
-// once, and a denial is refunded.
+// A Wrap finds the one around it through any middleware between them: the limit that both have is
+// charged once, and a denial is refunded.
 func TestWrapInsideOfAWrap(t *testing.T) {
 	for name, between := range map[string]func(http.Handler) http.Handler{
 		"nothing":     func(h http.Handler) http.Handler { return h },
@@ -179,7 +179,8 @@ func TestMistakesAtConstruction(t *testing.T) {
 	limits.Rule("all", "1/hour", httpmw.Except(mux, "", "GET /health", "/items/{id}", "/static/", "/exact/{$}", "/exact/", "api.example/v1/{rest...}", "POST /a", "GET /a"))
 }
 
-// A test can wait for years, with any algorithm. A node with a ticker would need hours for this test.
+// A test can wait for years, with any algorithm. A node with a ticker would need hours for this
+// test.
 func TestLongSimulatedTimes(t *testing.T) {
 	for _, text := range []string{"1/day", "1/day fixed", "1/day sliding", "1/day log"} {
 		synctest.Test(t, func(t *testing.T) {

@@ -21,9 +21,9 @@ type option func(l *Limits, c *limit) error
 func (o option) apply(l *Limits, c *limit) error { return o(l, c) }
 
 // PerRoute gives each route a bucket of its own, as All(Route(), key) does. So one limit can be the
-// default of many routes. Put the limit around each handler: around an inner mux, all its routes have
-// the pattern of the outer mux. Routes with equal patterns share a bucket, also below different prefixes
-// of http.StripPrefix.
+// default of many routes. Put the limit around each handler: around an inner mux, all its routes
+// have the pattern of the outer mux. Routes with equal patterns share a bucket, also below
+// different prefixes of http.StripPrefix.
 func PerRoute() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PerRoute = true
@@ -61,9 +61,9 @@ func CostBy(f CostFunc) Option {
 // ErrNoLength: the request doesn't say how long its body is.
 var ErrNoLength = errors.New("httpmw: no Content-Length")
 
-// ContentLength is a [CostFunc]: one token for each started unit of the request's body in bytes. For
-// example, ContentLength(1024) counts kilobytes. A request with a body of unknown length gets the
-// status 411, since a client could send any amount.
+// ContentLength is a [CostFunc]: one token for each started unit of the request's body in bytes.
+// For example, ContentLength(1024) counts kilobytes. A request with a body of unknown length gets
+// the status 411, since a client could send any amount.
 func ContentLength(unit int64) CostFunc {
 	if unit < 1 {
 		panic("httpmw: ContentLength needs a unit of at least 1 byte")
@@ -76,20 +76,22 @@ func ContentLength(unit int64) CostFunc {
 	}
 }
 
-// CostAfter charges the true cost of each request, which f returns by the status and the header of the
-// response, in tokens. Before the handler is called, the request is charged as without CostAfter: one
-// token, or the cost by [Cost] or [CostBy]. When the handler sends the header of the response, the
-// true cost replaces this charge, up or down. A higher cost may leave a debt, and later requests are
-// denied until the debt is paid.
+// CostAfter charges the true cost of each request, which f returns by the status and the header of
+// the response, in tokens. Before the handler is called, the request is charged as without
+// CostAfter: one token, or the cost by [Cost] or [CostBy]. When the handler sends the header of the
+// response, the true cost replaces this charge, up or down. A higher cost may leave a debt, and
+// later requests are denied until the debt is paid.
 //
-// The client receives the response after the true cost is charged. Calls of gRPC and Connect have the
-// status that stands for their code, such as 401 for UNAUTHENTICATED, and are charged at their end.
+// The client receives the response after the true cost is charged. Calls of gRPC and Connect have
+// the status that stands for their code, such as 401 for UNAUTHENTICATED, and are charged at their
+// end.
 //
-// If the limit doesn't see how the request has ended, f can only raise the charge; see "Failed requests"
-// in the package documentation. The status is then 500 after a panic, 101 for a hijacked connection,
-// and 200 if the handler has written nothing, or has the status of a call in the body.
+// If the limit doesn't see how the request has ended, f can only raise the charge; see "Failed
+// requests" in the package documentation. The status is then 500 after a panic, 101 for a hijacked
+// connection, and 200 if the handler has written nothing, or has the status of a call in the body.
 //
-// The first charges of running requests can deny other requests. [LookFirst] is the opposite choice.
+// The first charges of running requests can deny other requests. [LookFirst] is the opposite
+// choice.
 func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
@@ -100,15 +102,17 @@ func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 	})
 }
 
-// CostByHandler charges the true cost that the handler sets with [SetCost], for example the tokens of a
-// language model, or the rows of a query. As with [CostAfter], the request is charged in advance, and
-// the true cost replaces this charge.
+// CostByHandler charges the true cost that the handler sets with [SetCost], for example the tokens
+// of a language model, or the rows of a query. As with [CostAfter], the request is charged in
+// advance, and the true cost replaces this charge.
 //
-// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [LookFirst]. Give
-// one, because a client may hang up before the cost is known. A cost of 0 after that is ignored.
+// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [LookFirst].
+// Give one, because a client may hang up before the cost is known. A cost of 0 after that is
+// ignored.
 //
-// If the handler sets the cost before the response begins, the header fields show the final state. A
-// cost that is set later, for example at the end of a stream, is charged when the handler returns.
+// If the handler sets the cost before the response begins, the header fields show the final state.
+// A cost that is set later, for example at the end of a stream, is charged when the handler
+// returns.
 func CostByHandler() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.CostByHandler = true
@@ -122,12 +126,12 @@ func CostByHandler() Option {
 //	limits.Rule("login", "5/minute", httpmw.OnlyStatus(http.StatusUnauthorized))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
-// guesses, and no more. A request that is denied only by the first charges of running requests queues
-// behind them, on any replica, for at most 5 seconds.
+// guesses, and no more. A request that is denied only by the first charges of running requests
+// queues behind them, on any replica, for at most 5 seconds.
 //
-// A request stays charged if the limit doesn't see how it has ended; see "Failed requests" in the package
-// documentation. If all statuses are errors, 503 is charged, too: http.TimeoutHandler sends it while the
-// handler still checks the password.
+// A request stays charged if the limit doesn't see how it has ended; see "Failed requests" in the
+// package documentation. If all statuses are errors, 503 is charged, too: http.TimeoutHandler sends
+// it while the handler still checks the password.
 func OnlyStatus(statuses ...int) Option {
 	charged := slices.Clone(statuses)
 	if len(statuses) > 0 && slices.Min(statuses) >= http.StatusBadRequest {
@@ -142,10 +146,11 @@ func OnlyStatus(statuses ...int) Option {
 	})
 }
 
-// LookFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a request is only denied if no token is left, and
-// charged when the response is known. So parallel requests that cost nothing never deny each other.
-// But all requests that run at the same time pass, whatever they cost. Don't use LookFirst for
-// logins: a client could try many passwords at once. The limiter's metrics don't count a look, and so miss these denials.
+// LookFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a request is only denied if no
+// token is left, and charged when the response is known. So parallel requests that cost nothing
+// never deny each other. But all requests that run at the same time pass, whatever they cost. Don't
+// use LookFirst for logins: a client could try many passwords at once. The limiter's metrics don't
+// count a look, and so miss these denials.
 func LookFirst() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.LookFirst = true

@@ -11,8 +11,8 @@ import (
 
 // Except exempts routes from a limit around a mux. Each pattern must be written as in its
 // registration, and be registered before. The pattern "" stands for requests without a handler,
-// which get 404 or 405. As every option, Except changes one limit. Give Except to a penalty, too, or
-// to [New] for all limits.
+// which get 404 or 405. As every option, Except changes one limit. Give Except to a penalty, too,
+// or to [New] for all limits.
 func Except(mux *http.ServeMux, patterns ...string) Option {
 	if mux == nil {
 		return option(func(*Limits, *limit) error { return errors.New("Except has no mux; use SkipIf with other routers") })
@@ -31,8 +31,8 @@ func Except(mux *http.ServeMux, patterns ...string) Option {
 	})
 }
 
-// checkPattern reports a pattern without a route. A mux has no list of its patterns, so checkPattern
-// looks up requests that the pattern should match.
+// checkPattern reports a pattern without a route. A mux has no list of its patterns, so
+// checkPattern looks up requests that the pattern should match.
 func checkPattern(mux *http.ServeMux, pattern string) error {
 	if pattern == "" {
 		return nil

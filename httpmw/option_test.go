@@ -132,8 +132,8 @@ func TestSkipIfHoldsForEveryKindOfLimit(t *testing.T) {
 	wantStatuses(t, h, []string{"/", "/", "/health"}, 429, 429, 200)
 }
 
-// A CORS layer outside of the limit answers preflights itself. SkipPreflights exempts preflights, and
-// no other OPTIONS.
+// A CORS layer outside of the limit answers preflights itself. SkipPreflights exempts preflights,
+// and no other OPTIONS.
 func TestPreflights(t *testing.T) {
 	limits := httpmw.New(newNode(t), everybody)
 	cors := func(next http.Handler) http.Handler {

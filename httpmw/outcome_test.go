@@ -58,7 +58,8 @@ func TestUnseenOutcomesStayCharged(t *testing.T) {
 	}
 }
 
-// The client of a handler that is too slow gets 503 from an outer http.TimeoutHandler, whatever the handler writes.
+// The client of a handler that is too slow gets 503 from an outer http.TimeoutHandler, whatever the
+// handler writes.
 func TestOutcomeIsWhatTheClientGot(t *testing.T) {
 	for name, x := range map[string]struct {
 		before, after time.Duration // of WriteHeader

@@ -86,7 +86,8 @@ func TestDenialsAreSmall(t *testing.T) {
 		"a long type": {Method: "GET", URL: &url.URL{Path: "/"}, Header: http.Header{"X-User": {"a"}, "Accept": {long}}},
 	} {
 		w := httptest.NewRecorder()
-		// About 40 are normal, and some more under the race detector. One for each part of the input would be thousands.
+		// About 40 are normal, and some more under the race detector. One for each part of the
+		// input would be thousands.
 		if n := testing.AllocsPerRun(5, func() { h.ServeHTTP(httptest.NewRecorder(), r) }); n > 200 {
 			t.Errorf("%s: %v allocations", name, n)
 		}

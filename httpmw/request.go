@@ -62,8 +62,8 @@ func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	returned = true
 }
 
-// beginResponse is called once, just before the header is sent. It settles the charges, unless the true
-// status is known only at the end, and sets the header fields.
+// beginResponse is called once, just before the header is sent. It settles the charges, unless the
+// true status is known only at the end, and sets the header fields.
 func (q *request) beginResponse(w http.ResponseWriter, status int) {
 	h := w.Header()
 	switch {
@@ -123,9 +123,9 @@ func (q *request) isOutcomeOpen() bool { return q.isStatusAtEnd || q.heldStatus 
 // statusClientClosed is the status of nginx and Connect for a request that the client has canceled.
 const statusClientClosed = 499
 
-// outcome returns the outcome for a status that the handler has written. A client can cut a handler short,
-// by hanging up or by a timeout in a header. The resulting error says nothing about the work so far. And once the
-// context has ended, not even a success reaches the client.
+// outcome returns the outcome for a status that the handler has written. A client can cut a handler
+// short, by hanging up or by a timeout in a header. The resulting error says nothing about the work
+// so far. And once the context has ended, not even a success reaches the client.
 func (q *request) outcome(status int, h http.Header) middleware.Outcome {
 	gaveUp := status == statusClientClosed || status == http.StatusGatewayTimeout
 	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: gaveUp || q.Ended() != nil}
@@ -148,8 +148,9 @@ func unseen(status int, h http.Header) middleware.Outcome {
 
 // release frees the slots at the end of the request.
 func (q *request) release(w *response) {
-	// The middleware adaptor of Fiber calls the true handler only after the middleware has returned without a response.
-	// Nothing reliably tells when such a request ends, so a slot that was kept could stay taken for ever.
+	// The middleware adaptor of Fiber calls the true handler only after the middleware has returned
+	// without a response. Nothing reliably tells when such a request ends, so a slot that was kept
+	// could stay taken for ever.
 	_, isFastHTTP := q.Outermost().(interface{ SetUserValue(key, value any) })
 	if isFastHTTP && !w.committed {
 		q.ReportEarlyRelease("with Fiber, write adaptor.HTTPHandler(limits.Wrap(adaptor.FiberHandler(handler)))")
@@ -178,9 +179,9 @@ func passBack(r, inner *http.Request) {
 	}
 }
 
-// passBackBody keeps the body for the users of r, after a key function has read the body of inner. Such
-// a function parses the form, or replaces the body by a copy. Only changes are written, because other
-// goroutines may read r.
+// passBackBody keeps the body for the users of r, after a key function has read the body of inner.
+// Such a function parses the form, or replaces the body by a copy. Only changes are written,
+// because other goroutines may read r.
 func passBackBody(r, inner *http.Request) {
 	parsedForm := r.PostForm == nil && inner.PostForm != nil
 	if parsedForm || r.MultipartForm != inner.MultipartForm {

@@ -17,7 +17,8 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// A key function may read the body, for example the name in a login form. The handler still gets the form.
+// A key function may read the body, for example the name in a login form. The handler still gets
+// the form.
 func TestKeyFromTheBody(t *testing.T) {
 	greet := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.PostFormValue("user")) })
 	form := func(r *http.Request) (string, error) { return r.FormValue("user"), nil }
@@ -78,7 +79,8 @@ func TestPanicOfTheHandler(t *testing.T) {
 	}
 }
 
-// An outer layer finds the pattern for its log, and http.Server the form whose files it must remove.
+// An outer layer finds the pattern for its log, and http.Server the form whose files it must
+// remove.
 func TestOuterLayersSeeWhatTheHandlerHasFound(t *testing.T) {
 	form, mux := new(multipart.Form), http.NewServeMux()
 	mux.HandleFunc("/items/{id}", func(_ http.ResponseWriter, r *http.Request) { r.MultipartForm = form })

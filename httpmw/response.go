@@ -10,8 +10,8 @@ import (
 )
 
 // response watches what a handler writes. Just before the header of the final response is sent, the
-// response settles the charges and sets the fields about limits. So the fields show the final state, and
-// replace the fields that a reverse proxy has copied from another service.
+// response settles the charges and sets the fields about limits. So the fields show the final
+// state, and replace the fields that a reverse proxy has copied from another service.
 //
 // No lock is necessary, because only one goroutine at a time may use a ResponseWriter of net/http.
 type response struct {
@@ -21,8 +21,8 @@ type response struct {
 	committed bool
 }
 
-// writer returns the ResponseWriter for the handler. Handlers look for methods such as Flush and Hijack,
-// and do something else without them, so the writer has the methods of the original.
+// writer returns the ResponseWriter for the handler. Handlers look for methods such as Flush and
+// Hijack, and do something else without them, so the writer has the methods of the original.
 func (w *response) writer() http.ResponseWriter {
 	return httpsnoop.Wrap(withControl(w.ResponseWriter), httpsnoop.Hooks{
 		WriteHeader: func(httpsnoop.WriteHeaderFunc) httpsnoop.WriteHeaderFunc { return w.WriteHeader },
@@ -88,8 +88,9 @@ func (w *response) hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// withControl adds the methods that a wrapper leaves to http.ResponseController. Otherwise the controller would
-// unwrap the handler's writer, too, and send the header or hijack the connection unnoticed.
+// withControl adds the methods that a wrapper leaves to http.ResponseController. Otherwise the
+// controller would unwrap the handler's writer, too, and send the header or hijack the connection
+// unnoticed.
 func withControl(w http.ResponseWriter) http.ResponseWriter {
 	_, isFlusher := w.(http.Flusher)
 	_, isHijacker := w.(http.Hijacker)

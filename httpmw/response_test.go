@@ -118,8 +118,8 @@ func TestNoHijack(t *testing.T) {
 	}
 }
 
-// A copy arrives whole, with the fields. As with net/http, a copy that fails before its first byte leaves
-// the status open.
+// A copy arrives whole, with the fields. As with net/http, a copy that fails before its first byte
+// leaves the status open.
 func TestCopyToTheResponse(t *testing.T) {
 	for _, body := range []string{"", "short", strings.Repeat("long", 1000)} {
 		server := httptest.NewServer(httpmw.New(newNode(t), everybody).Rule("rule", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -140,7 +140,8 @@ func TestCopyToTheResponse(t *testing.T) {
 	}
 }
 
-// unwrapping is the writer of an outer layer that leaves all optional methods to http.ResponseController.
+// unwrapping is the writer of an outer layer that leaves all optional methods to
+// http.ResponseController.
 type unwrapping struct{ http.ResponseWriter }
 
 func (w unwrapping) Unwrap() http.ResponseWriter { return w.ResponseWriter }

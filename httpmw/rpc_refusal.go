@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
-// flagConnectEnd marks the last frame of a Connect stream. A frame has one byte of flags, four bytes for the
-// length, and the payload.
+// flagConnectEnd marks the last frame of a Connect stream. A frame has one byte of flags, four
+// bytes for the length, and the payload.
 const flagConnectEnd = 0x02
 
 // connectError is an error in the Connect protocol.
@@ -28,7 +28,8 @@ type connectEnd struct {
 	Error *connectError `json:"error,omitempty"`
 }
 
-// rpcCode returns the code for the status of a refusal: its number in gRPC, and its name in Connect.
+// rpcCode returns the code for the status of a refusal: its number in gRPC, and its name in
+// Connect.
 func rpcCode(status int) (number int, name string) {
 	switch status {
 	case http.StatusTooManyRequests:
@@ -39,8 +40,9 @@ func rpcCode(status int) (number int, name string) {
 	return 3, "invalid_argument"
 }
 
-// clientProtocol returns the protocol of a request. A refusal in most protocols has the HTTP status 200, so
-// the request must really be a call: a proxy that asks for permission with a client's headers uses GET.
+// clientProtocol returns the protocol of a request. A refusal in most protocols has the HTTP status
+// 200, so the request must really be a call: a proxy that asks for permission with a client's
+// headers uses GET.
 func clientProtocol(r *http.Request) protocol {
 	isConnectGet := r.Method == http.MethodGet && r.URL != nil && r.URL.Query().Get("connect") == "v1"
 	if isConnectGet {

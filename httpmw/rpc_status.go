@@ -7,14 +7,15 @@ import (
 	"strings"
 )
 
-// A response of gRPC, gRPC-Web or a Connect stream has the HTTP status 200, and the true status at its end:
+// A response of gRPC, gRPC-Web or a Connect stream has the HTTP status 200, and the true status at
+// its end:
 //
 //	gRPC            the trailer Grpc-Status
 //	gRPC-Web        the header Grpc-Status if there is no message, or else the last frame of the body
 //	Connect stream  the last frame of the body
 //
-// The middleware reads no body. The client chooses the protocol, so a limit on failed logins must not take
-// the 200 of such a response for a success: without Grpc-Status, the outcome is unseen.
+// The middleware reads no body. The client chooses the protocol, so a limit on failed logins must
+// not take the 200 of such a response for a success: without Grpc-Status, the outcome is unseen.
 //
 // See PROTOCOL-HTTP2.md and PROTOCOL-WEB.md of gRPC, and https://connectrpc.com/docs/protocol.
 
@@ -30,8 +31,8 @@ const (
 	connectUnary
 )
 
-// protocolOf returns the protocol that a header's content type stands for. Unary calls of Connect have no
-// content type of their own.
+// protocolOf returns the protocol that a header's content type stands for. Unary calls of Connect
+// have no content type of their own.
 func protocolOf(h http.Header) protocol {
 	mediaType, _, _ := strings.Cut(h.Get("Content-Type"), ";")
 	base, _, hasCodec := strings.Cut(strings.ToLower(trim(mediaType)), "+")
@@ -44,11 +45,12 @@ func protocolOf(h http.Header) protocol {
 	return plainHTTP
 }
 
-// rpcStatuses has the HTTP status of a unary call in Connect for each code of gRPC, from OK to UNAUTHENTICATED.
+// rpcStatuses has the HTTP status of a unary call in Connect for each code of gRPC, from OK to
+// UNAUTHENTICATED.
 var rpcStatuses = [...]int{200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401}
 
-// grpcStatus returns the HTTP status that stands for Grpc-Status. h is the header after the handler has
-// returned, with the trailers.
+// grpcStatus returns the HTTP status that stands for Grpc-Status. h is the header after the handler
+// has returned, with the trailers.
 func grpcStatus(h http.Header) (status int, ok bool) {
 	value := cmp.Or(h.Get(http.TrailerPrefix+fieldGRPCStatus), h.Get(fieldGRPCStatus))
 	code, err := strconv.ParseUint(strings.TrimSpace(value), 10, 8)

@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// call is one HTTP request or gRPC call, with all its tries. Each try is start, then finish, then release.
+// call is one HTTP request or gRPC call, with all its tries. Each try is start, then finish, then
+// release.
 type call struct {
 	limits
 	key      string
@@ -37,8 +38,8 @@ func newCall(ctx context.Context, l limits, key string, cost int64) (*call, erro
 	return &call{limits: l, key: key, cost: cost, deadline: deadline}, nil
 }
 
-// start waits until the next try may be sent. The error is a *WaitError. Without an error, the caller
-// must call release when the provider's work has ended; it may do so more than once.
+// start waits until the next try may be sent. The error is a *WaitError. Without an error, the
+// caller must call release when the provider's work has ended; it may do so more than once.
 func (c *call) start(ctx context.Context) (release func(), err error) {
 	began := time.Now()
 	freeSlot, err := c.waitInQueues(ctx)

@@ -21,7 +21,8 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// account has the limits of one account at a provider: 100 tokens, of which a call takes 10, and one slot.
+// account has the limits of one account at a provider: 100 tokens, of which a call takes 10, and
+// one slot.
 type account struct {
 	*testing.T
 	node          *cluster.Node
@@ -69,7 +70,8 @@ func (a account) want(name string, charged int64) {
 	}
 }
 
-// However a request ends, its slot is free again, and it stays charged if the provider may have worked.
+// However a request ends, its slot is free again, and it stays charged if the provider may have
+// worked.
 func TestEndsOfARequest(t *testing.T) {
 	broken := func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF }
 	unreachable := func(*http.Request) (*http.Response, error) {
@@ -223,7 +225,8 @@ func (s *scripted) RecvMsg(any) (err error) {
 func (s *scripted) SendMsg(m any) error  { return s.RecvMsg(m) }
 func (s *scripted) Trailer() metadata.MD { return nil }
 
-// However a stream ends, its slot is free again, and it stays charged if the provider may have worked.
+// However a stream ends, its slot is free again, and it stays charged if the provider may have
+// worked.
 func TestEndsOfAStream(t *testing.T) {
 	refused := refusal(codes.ResourceExhausted, time.Second)
 	receive := func(s grpc.ClientStream, _ func()) {

@@ -8,11 +8,12 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// A call can wait in only one queue at a time. If the second one refuses it, its turn in the first may stay unused,
-// and keep others waiting. So a call does what Node.TakeAll does: it looks at both rules, and begins with the scarcer.
+// A call can wait in only one queue at a time. If the second one refuses it, its turn in the first
+// may stay unused, and keep others waiting. So a call does what Node.TakeAll does: it looks at both
+// rules, and begins with the scarcer.
 
-// charge waits for the tokens, and for the turn as a request. No wait may follow that turn, which is the stricter
-// pace, or requests would go out in a bunch.
+// charge waits for the tokens, and for the turn as a request. No wait may follow that turn, which
+// is the stricter pace, or requests would go out in a bunch.
 func (c *call) charge(ctx context.Context) error {
 	if c.requests == nil {
 		return c.waitForTokens(ctx)
@@ -45,7 +46,8 @@ func (c *call) chargeTokensFirst(ctx context.Context) error {
 	return err
 }
 
-// areRequestsScarcer reports whether the call is more likely to lack its turn as a request than its tokens.
+// areRequestsScarcer reports whether the call is more likely to lack its turn as a request than its
+// tokens.
 func (c *call) areRequestsScarcer(ctx context.Context) bool {
 	requests, left := c.look(ctx, c.requests, 1), time.Until(c.deadline)
 	if requests.RetryAfter > left {
@@ -55,7 +57,8 @@ func (c *call) areRequestsScarcer(ctx context.Context) bool {
 	return passesNow(tokens) && room(requests, 1, left) < room(tokens, c.cost, left)
 }
 
-// look returns the decision that a charge would get now. After an error that is a denial, and Wait gets the error too.
+// look returns the decision that a charge would get now. After an error that is a denial, and Wait
+// gets the error too.
 func (c *call) look(ctx context.Context, rule *bucket.Rule, tokens int64) bucket.Decision {
 	d, _ := c.limiter.Peek(ctx, rule, c.key, tokens)
 	return d

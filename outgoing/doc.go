@@ -7,8 +7,8 @@
 //		Timeout:   10 * time.Second,
 //	}
 //
-// A [Transport], or an [Interceptor] for gRPC, does two things: it paces requests, and it pauses when the
-// provider asks for a pause. By default it never sends a request twice.
+// A [Transport], or an [Interceptor] for gRPC, does two things: it paces requests, and it pauses
+// when the provider asks for a pause. By default it never sends a request twice.
 //
 // # Pacing
 //
@@ -17,36 +17,38 @@
 // [Transport.MaxWait]. If the turn would come later, the request fails at once with a [WaitError].
 // With Concurrent, it first waits for a slot. A request that gets no connection costs nothing.
 //
-// A rule such as "20/second" allows 20 requests at once after a rest, and 40 within the first second.
-// Many providers count strictly. For them add "burst 1".
+// A rule such as "20/second" allows 20 requests at once after a rest, and 40 within the first
+// second. Many providers count strictly. For them add "burst 1".
 //
-// The key is the provider's host, so a rule can serve several providers. Requests that can wait, such
-// as exports, get a Transport of their own, with rule.LowPriority(20) as the Rule: they leave 20 % of
-// the burst to the others. Slots have no priority, and a request holds its slot while it waits for
-// tokens. So give that Transport its own Concurrent, with another name.
+// The key is the provider's host, so a rule can serve several providers. Requests that can wait,
+// such as exports, get a Transport of their own, with rule.LowPriority(20) as the Rule: they leave
+// 20 % of the burst to the others. Slots have no priority, and a request holds its slot while it
+// waits for tokens. So give that Transport its own Concurrent, with another name.
 //
 // # Pauses
 //
-// When a refusal asks for a pause (see [RetryAfter] and [RetryInfo]), its caller gets it at once, and
-// no replica sends another request until the pause ends, by default after a minute at most. Only
-// requests that are already under way still arrive. A pause is a block of the key, so Node.Usage shows
-// it, and Node.Reset of Rule and Requests ends it. A rule that isn't enforced doesn't pause.
+// When a refusal asks for a pause (see [RetryAfter] and [RetryInfo]), its caller gets it at once,
+// and no replica sends another request until the pause ends, by default after a minute at most.
+// Only requests that are already under way still arrive. A pause is a block of the key, so
+// Node.Usage shows it, and Node.Reset of Rule and Requests ends it. A rule that isn't enforced
+// doesn't pause.
 //
-// After a pause, one request goes first. The others follow when the provider has answered it, or has
-// worked on it for 2 seconds. If it is refused too, a short pause doubles each time, up to a minute.
-// The replicas coordinate this under the rules "outgoing pauses" and "outgoing probes".
+// After a pause, one request goes first. The others follow when the provider has answered it, or
+// has worked on it for 2 seconds. If it is refused too, a short pause doubles each time, up to a
+// minute. The replicas coordinate this under the rules "outgoing pauses" and "outgoing probes".
 //
-// After a crash of its owner, a key has no owner for a second or two. A pause that begins in this time
-// may stop only the Transport that got the response. The others pause after their own refusal.
+// After a crash of its owner, a key has no owner for a second or two. A pause that begins in this
+// time may stop only the Transport that got the response. The others pause after their own refusal.
 //
 // # Requests, tokens and parallel calls
 //
-// Providers of language models limit all three. Give Rule the tokens, with an estimate from Cost, and
-// set Requests and Concurrent. [WithSettle] replaces the estimate by the true cost. A request that the
-// provider refuses counts as a request, but gets its tokens back.
+// Providers of language models limit all three. Give Rule the tokens, with an estimate from Cost,
+// and set Requests and Concurrent. [WithSettle] replaces the estimate by the true cost. A request
+// that the provider refuses counts as a request, but gets its tokens back.
 //
-// A request looks at Rule and Requests first, and begins with the scarcer. So it usually takes nothing from
-// one if the other has no turn for it. Otherwise it gives its turn back, as far as Node.Wait allows.
+// A request looks at Rule and Requests first, and begins with the scarcer. So it usually takes
+// nothing from one if the other has no turn for it. Otherwise it gives its turn back, as far as
+// Node.Wait allows.
 //
 // # Retries and signatures
 //
@@ -54,10 +56,11 @@
 //
 //	SDK with retries → outgoing.Transport → signature or access token → network
 //
-// Each retry of the SDK then waits for a turn and for the end of a pause, and a signature doesn't expire
-// in the queue. Give the SDK an http.Client with the Transport, and give the signing RoundTripper, such
-// as oauth2.Transport, as Base. If the SDK signs by itself, as AWS's does, keep the wait shorter than the
-// life of a signature. An SDK's timeout for one attempt includes the wait.
+// Each retry of the SDK then waits for a turn and for the end of a pause, and a signature doesn't
+// expire in the queue. Give the SDK an http.Client with the Transport, and give the signing
+// RoundTripper, such as oauth2.Transport, as Base. If the SDK signs by itself, as AWS's does, keep
+// the wait shorter than the life of a signature. An SDK's timeout for one attempt includes the
+// wait.
 //
 // Without an SDK, [Transport.MaxTries] resends refused requests, but only idempotent ones.
 package outgoing

@@ -12,10 +12,11 @@ import (
 
 // WaitError says why a request was not sent. Its text has no key, because a key can be secret.
 type WaitError struct {
-	// Paused reports whether the provider has asked for a pause that is longer than the request can wait.
+	// Paused reports whether the provider has asked for a pause that is longer than the request can
+	// wait.
 	Paused bool
-	// RetryAfter is the time until the pause ends or the turn would have come, or 0 if that is unknown.
-	// It is bucket.Never if the request can never pass.
+	// RetryAfter is the time until the pause ends or the turn would have come, or 0 if that is
+	// unknown. It is bucket.Never if the request can never pass.
 	RetryAfter time.Duration
 	// Err is the error of the context or of the Limiter, for example context.DeadlineExceeded.
 	Err error
@@ -34,8 +35,8 @@ func (e *WaitError) Unwrap() error { return e.Err }
 // Timeout reports whether the request had too little time. url.Error and os.IsTimeout call it.
 func (e *WaitError) Timeout() bool { return errors.Is(e.Err, context.DeadlineExceeded) }
 
-// GRPCStatus returns DEADLINE_EXCEEDED or CANCELLED for an error of the context, and RESOURCE_EXHAUSTED
-// for a pause and for all other errors. Package status calls it.
+// GRPCStatus returns DEADLINE_EXCEEDED or CANCELLED for an error of the context, and
+// RESOURCE_EXHAUSTED for a pause and for all other errors. Package status calls it.
 func (e *WaitError) GRPCStatus() *status.Status {
 	code := status.FromContextError(e.Err).Code()
 	if e.Paused || code == codes.Unknown {

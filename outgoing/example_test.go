@@ -22,8 +22,8 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// All replicas together send at most 20 requests a second to the provider, and pause if the provider
-// asks for a pause.
+// All replicas together send at most 20 requests a second to the provider, and pause if the
+// provider asks for a pause.
 func ExampleTransport() {
 	provider := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer provider.Close()
@@ -55,8 +55,8 @@ func ExampleTransport() {
 	// at least 100 ms: true
 }
 
-// Shopify's GraphQL API refuses with status 200 and an error in the body. A short function adds such
-// a way to ask for a pause.
+// Shopify's GraphQL API refuses with status 200 and an error in the body. A short function adds
+// such a way to ask for a pause.
 func ExampleTransport_pause() {
 	pause := func(r *http.Response) time.Duration {
 		body, _ := io.ReadAll(r.Body)

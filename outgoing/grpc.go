@@ -43,15 +43,18 @@ type Interceptor struct {
 	Requests   *bucket.Rule
 	Concurrent *bucket.Rule
 
-	// Key returns the key under which a call is counted and paused. Default: the target of the connection.
+	// Key returns the key under which a call is counted and paused. Default: the target of the
+	// connection.
 	Key func(ctx context.Context, method string) string
-	// Pause returns the time for which a failed call asks all calls to pause, or 0. Default: RetryInfo.
+	// Pause returns the time for which a failed call asks all calls to pause, or 0. Default:
+	// RetryInfo.
 	Pause func(err error, trailer metadata.MD) time.Duration
 
 	MaxWait  time.Duration
 	MaxPause time.Duration
-	// MaxTries is the largest number of times that a unary call is sent. Default: 1. A call is sent again
-	// only if the provider has asked for a pause that ends in time, and if its method is Idempotent.
+	// MaxTries is the largest number of times that a unary call is sent. Default: 1. A call is sent
+	// again only if the provider has asked for a pause that ends in time, and if its method is
+	// Idempotent.
 	MaxTries int
 	// Idempotent reports whether it is safe to call a method twice. MaxTries above 1 requires it.
 	Idempotent func(method string) bool
@@ -86,9 +89,9 @@ func (i *Interceptor) Unary() grpc.UnaryClientInterceptor {
 	}
 }
 
-// Stream returns the interceptor for streams. A stream is one call, whatever the number of its messages,
-// and is never opened again. It holds its slot until RecvMsg has reported its end, or the caller's
-// context ends. Closing the connection isn't enough.
+// Stream returns the interceptor for streams. A stream is one call, whatever the number of its
+// messages, and is never opened again. It holds its slot until RecvMsg has reported its end, or the
+// caller's context ends. Closing the connection isn't enough.
 func (i *Interceptor) Stream() grpc.StreamClientInterceptor {
 	return func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 		c, err := i.newCall(ctx, method, nil, conn)
@@ -193,8 +196,8 @@ func outcomeOf(code codes.Code, trailer metadata.MD, wasConnected bool) outcome 
 	case codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented:
 		return turnedAway
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
-		// A broken connection is UNAVAILABLE too. But only the provider sends a response of the form
-		// "Trailers-Only", which has its content type in the trailer.
+		// A broken connection is UNAVAILABLE too. But only the provider sends a response of the
+		// form "Trailers-Only", which has its content type in the trailer.
 		if code == codes.Unavailable && len(trailer.Get("content-type")) > 0 {
 			return turnedAway
 		}
@@ -207,9 +210,9 @@ func outcomeOf(code codes.Code, trailer metadata.MD, wasConnected bool) outcome 
 }
 
 // RetryInfo returns the time for which a failed call asks to pause, or 0. The status must be
-// RESOURCE_EXHAUSTED or UNAVAILABLE, and the time is in a google.rpc.RetryInfo among its details, or in
-// the trailer grpc-retry-pushback-ms (gRFC A6). RESOURCE_EXHAUSTED without a time counts as a second,
-// unless it is gRPC's own error for a message that is too large.
+// RESOURCE_EXHAUSTED or UNAVAILABLE, and the time is in a google.rpc.RetryInfo among its details,
+// or in the trailer grpc-retry-pushback-ms (gRFC A6). RESOURCE_EXHAUSTED without a time counts as a
+// second, unless it is gRPC's own error for a message that is too large.
 func RetryInfo(err error, trailer metadata.MD) time.Duration {
 	s := status.Convert(err)
 	if s.Code() != codes.ResourceExhausted && s.Code() != codes.Unavailable {

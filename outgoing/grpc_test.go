@@ -25,8 +25,8 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// server refuses calls with the given errors in order, and accepts all further calls. A server notes
-// the time of each call.
+// server refuses calls with the given errors in order, and accepts all further calls. A server
+// notes the time of each call.
 type server struct {
 	testgrpc.UnimplementedTestServiceServer
 	refusals []error
@@ -50,7 +50,8 @@ func (s *server) UnaryCall(ctx context.Context, _ *testgrpc.SimpleRequest) (*tes
 	return &testgrpc.SimpleResponse{Username: "answer"}, err
 }
 
-// StreamingOutputCall sends two messages. If the request has a size, the refusal comes after the first.
+// StreamingOutputCall sends two messages. If the request has a size, the refusal comes after the
+// first.
 func (s *server) StreamingOutputCall(r *testgrpc.StreamingOutputCallRequest, stream testgrpc.TestService_StreamingOutputCallServer) error {
 	err := s.decide()
 	if len(r.GetPayload().GetBody()) == 0 {

@@ -17,11 +17,12 @@ type Transport struct {
 	// provider refuses the request, or answers with status 401, 402, 403, 413, 503 or 529. See also
 	// WithSettle. Default: each request that reaches the provider takes 1 token, refused or not.
 	Cost func(*http.Request) int64
-	// Requests limits the number of requests, if Rule counts something else. It requires Concurrent,
-	// which bounds the requests that have their tokens and still wait for their turn.
+	// Requests limits the number of requests, if Rule counts something else. It requires
+	// Concurrent, which bounds the requests that have their tokens and still wait for their turn.
 	Requests *bucket.Rule
-	// Concurrent limits the requests that run at the same time, with a limit such as "10 concurrent".
-	// A request runs until the body of its response is read or closed, or its context ends.
+	// Concurrent limits the requests that run at the same time, with a limit such as "10
+	// concurrent". A request runs until the body of its response is read or closed, or its context
+	// ends.
 	Concurrent *bucket.Rule
 
 	// Base sends the requests. Default: http.DefaultTransport.
@@ -39,10 +40,11 @@ type Transport struct {
 	// hang up, or half a second while most of them do; otherwise 2 minutes if it has no deadline.
 	MaxWait time.Duration
 	// MaxPause is the time after which one request tests a longer pause. Default: a minute; but
-	// with Cost, a pause of over an hour is first tested after a second, as it may concern one prompt.
+	// with Cost, a pause of over an hour is first tested after a second, as it may concern one
+	// prompt.
 	MaxPause time.Duration
-	// MaxTries is the largest number of times that a request is sent. Default: 1. Leave it so below an
-	// SDK that retries. A request is sent again only if all of this is true:
+	// MaxTries is the largest number of times that a request is sent. Default: 1. Leave it so below
+	// an SDK that retries. A request is sent again only if all of this is true:
 	//   - The provider has refused it, and has asked for a pause that ends in time.
 	//   - Its method is idempotent (RFC 9110, section 9.2.2), or it has an Idempotency-Key or X-Idempotency-Key.
 	//   - It has no body, or GetBody is set, as http.NewRequest does for bytes and strings.
@@ -73,7 +75,8 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// CloseIdleConnections closes the idle connections of Base, if Base can do that. http.Client calls it.
+// CloseIdleConnections closes the idle connections of Base, if Base can do that. http.Client calls
+// it.
 func (t *Transport) CloseIdleConnections() {
 	(&http.Client{Transport: t.Base}).CloseIdleConnections()
 }

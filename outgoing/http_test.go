@@ -18,8 +18,8 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// provider answers with the given responses in order, and repeats the last response. A provider notes
-// the time and the body of each request.
+// provider answers with the given responses in order, and repeats the last response. A provider
+// notes the time and the body of each request.
 type provider struct {
 	answers []http.Response
 	began   time.Time

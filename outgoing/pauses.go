@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// maxPauses bounds the keys in pauses. The pause of a further key holds back only the call that was refused.
+// maxPauses bounds the keys in pauses. The pause of a further key holds back only the call that was
+// refused.
 const maxPauses = 1024
 
 // pauses has the pauses that the Limiter hasn't confirmed: their block is under way, or has failed.

@@ -10,8 +10,8 @@ import (
 // The end of a pause doesn't prove that the provider is back. So one call goes first, as in a
 // half-open circuit breaker: the probe. All replicas share the state for that, under these rules.
 var (
-	// streakRule has a token in use for each pause in a row. While it has any, only probes are sent.
-	// Its failure policy keeps the kill switch away from it.
+	// streakRule has a token in use for each pause in a row. While it has any, only probes are
+	// sent. Its failure policy keeps the kill switch away from it.
 	streakRule = bucket.MustRule("outgoing pauses", "10/day; policy deny")
 	// streakStart takes only the first token. Twenty calls that were under way together get twenty
 	// refusals, but that is one pause.

@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// RetryAfter returns the time for which a refusal asks to pause, or 0. A refusal has the status 403,
-// 418, 429, 503 or 529. Retry-After comes first, and then RateLimit. Of the others, the longest counts:
+// RetryAfter returns the time for which a refusal asks to pause, or 0. A refusal has the status
+// 403, 418, 429, 503 or 529. Retry-After comes first, and then RateLimit. Of the others, the
+// longest counts:
 //
 //	Retry-After-Ms: 250                  OpenAI, Azure
 //	Retry-After: 2                       also "2.0" (Shopify) or a date (RFC 9110); from GitHub with
@@ -30,9 +31,9 @@ import (
 // A time of 0 or in the past counts as a second. A success with no tokens remaining asks for no
 // pause: its reset often tells when all tokens are back, and the next one comes much earlier.
 //
-// Only GitHub's refusals have their reason in the body. RetryAfter reads the start of such a body, and
-// replaces r.Body so that the caller still gets all of it. Like any read of a body, that waits until
-// the bytes come or the request's context ends.
+// Only GitHub's refusals have their reason in the body. RetryAfter reads the start of such a body,
+// and replaces r.Body so that the caller still gets all of it. Like any read of a body, that waits
+// until the bytes come or the request's context ends.
 func RetryAfter(r *http.Response) time.Duration {
 	if mayBeRefusal(r) || isFromGitHub(r) {
 		if d := retryAfterField(r.Header); d > 0 {
@@ -53,7 +54,8 @@ func RetryAfter(r *http.Response) time.Duration {
 	return 0
 }
 
-// untilReset returns the time until the provider has tokens again, by the fields about its limits, or 0.
+// untilReset returns the time until the provider has tokens again, by the fields about its limits,
+// or 0.
 func untilReset(r *http.Response) time.Duration {
 	if r.Header.Get("RateLimit") != "" { // the older fields often have the time until all tokens are back
 		return max(rateLimitField(r.Header), rateLimitDictionary(r.Header))
@@ -143,7 +145,8 @@ func providerTime(h http.Header) time.Time {
 // quoted is a string of a structured field (RFC 9651, section 3.3.3).
 var quoted = regexp.MustCompile(`"(?:\\.|[^"\\])*"`)
 
-// rateLimitField returns the time until all limits in the field RateLimit have tokens, or 0 if they have now.
+// rateLimitField returns the time until all limits in the field RateLimit have tokens, or 0 if they
+// have now.
 func rateLimitField(h http.Header) (longest time.Duration) {
 	list := quoted.ReplaceAllLiteralString(strings.Join(h.Values("RateLimit"), ","), "")
 	for limit := range strings.SplitSeq(list, ",") {
@@ -176,7 +179,8 @@ func parsePairs(list, separator string) map[string]string {
 
 func isFromGitHub(r *http.Response) bool { return r.Header.Get("X-GitHub-Request-Id") != "" }
 
-// isSecondaryLimit tells GitHub's refusals for too many requests at once from those for a missing permission.
+// isSecondaryLimit tells GitHub's refusals for too many requests at once from those for a missing
+// permission.
 func isSecondaryLimit(r *http.Response) bool {
 	looksLikeGitHub := isFromGitHub(r) || r.Header.Get("X-RateLimit-Remaining") != ""
 	if !looksLikeGitHub || r.Body == nil {
@@ -190,7 +194,8 @@ func isSecondaryLimit(r *http.Response) bool {
 	return bytes.Contains(start, []byte("secondary rate limit"))
 }
 
-// isLockTimeout reports whether a 429 is Stripe's answer for one busy object, which concerns no other request.
+// isLockTimeout reports whether a 429 is Stripe's answer for one busy object, which concerns no
+// other request.
 func isLockTimeout(r *http.Response) bool {
 	return r.Header.Get("Stripe-Version") != "" && r.Header.Get("Stripe-Rate-Limited-Reason") == ""
 }

@@ -80,7 +80,8 @@ func TestRetryAfter(t *testing.T) {
 	})
 }
 
-// GitHub tells a secondary rate limit from a missing permission only in the body, which the caller still needs.
+// GitHub tells a secondary rate limit from a missing permission only in the body, which the caller
+// still needs.
 func TestRetryAfterReadsGitHubsReason(t *testing.T) {
 	for body, want := range map[string]time.Duration{
 		`{"message":"You have exceeded a secondary rate limit."}` + strings.Repeat(" ", 5000): time.Minute,

@@ -8,8 +8,9 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// WithSettle returns a context for one call to a provider whose cost is known only afterwards. The call
-// is charged the estimate from Cost, and settle replaces the estimate by the true number of tokens:
+// WithSettle returns a context for one call to a provider whose cost is known only afterwards. The
+// call is charged the estimate from Cost, and settle replaces the estimate by the true number of
+// tokens:
 //
 //	ctx, settle := outgoing.WithSettle(ctx)
 //	completion, err := client.Chat.Completions.New(ctx, question)
@@ -19,10 +20,10 @@ import (
 //
 // Without Cost, settle does nothing.
 //
-// If an SDK sends several requests with the context, settle applies to the last one. It does nothing if
-// that request got its tokens back, if none was sent, or if it was settled before. settle works even
-// if ctx has ended, and is safe for concurrent use. Its errors are those of Node.Settle, which also says
-// how much of an unused estimate comes back.
+// If an SDK sends several requests with the context, settle applies to the last one. It does
+// nothing if that request got its tokens back, if none was sent, or if it was settled before.
+// settle works even if ctx has ended, and is safe for concurrent use. Its errors are those of
+// Node.Settle, which also says how much of an unused estimate comes back.
 func WithSettle(ctx context.Context) (_ context.Context, settle func(tokens int64) error) {
 	s := new(settlement)
 	return context.WithValue(ctx, settlementKey{}, s), func(tokens int64) error {

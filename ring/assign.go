@@ -18,8 +18,8 @@ const (
 	// points would make New much slower.
 	pointsPerMember = 20
 
-	// maxLoad is the largest share of a member, divided by the mean. With a tighter bound a join would
-	// move more partitions between the other members.
+	// maxLoad is the largest share of a member, divided by the mean. With a tighter bound a join
+	// would move more partitions between the other members.
 	maxLoad = 1.25
 )
 
@@ -90,8 +90,8 @@ func newCircle(members []member, load float64) *consistent.Consistent {
 	})
 }
 
-// hash returns the hash of parameters, names and owners. The length precedes each name, so different
-// lists of names have different bytes.
+// hash returns the hash of parameters, names and owners. The length precedes each name, so
+// different lists of names have different bytes.
 func hash(members []member, owners *[Partitions]uint16) uint64 {
 	le := binary.LittleEndian
 	var b []byte

@@ -17,15 +17,16 @@
 //
 // The standby of a partition is the owner in the table without the current owner. So the copy of a
 // partition is already at the next owner if the owner fails. The library's GetClosestN returns
-// another member in 51, 77 and 86 % of the cases with 3, 5 and 10 members. With zones, the standby is
-// the owner in the table without the whole zone.
+// another member in 51, 77 and 86 % of the cases with 3, 5 and 10 members. With zones, the standby
+// is the owner in the table without the whole zone.
 //
-// There is no lower bound on the share of a member. The smallest measured share was 0.39 of the mean
-// with 50 members, and 0.2 with 100. With 200 members some had no partition.
+// There is no lower bound on the share of a member. The smallest measured share was 0.39 of the
+// mean with 50 members, and 0.2 with 100. With 200 members some had no partition.
 package ring
 
-// Partitions is the number of partitions. All replicas of a cluster need the same number. Each change of
-// the members costs a few messages for each partition, so the number is as small as an even load allows.
+// Partitions is the number of partitions. All replicas of a cluster need the same number. Each
+// change of the members costs a few messages for each partition, so the number is as small as an
+// even load allows.
 const Partitions = 1 << partitionBits
 
 const partitionBits = 10

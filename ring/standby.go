@@ -85,8 +85,8 @@ func startsOf(points []point) []int {
 // zone is a set of members that may fail together. It is the index of its first member.
 type zone uint16
 
-// zonesOf returns the zone of each member. A member without a zone is a zone of its own. So is every
-// member if all have the same zone.
+// zonesOf returns the zone of each member. A member without a zone is a zone of its own. So is
+// every member if all have the same zone.
 func zonesOf(members []member, names map[string]string) []zone {
 	zones, byName := make([]zone, len(members)), map[string]zone{}
 	for i, m := range members {

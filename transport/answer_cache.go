@@ -34,7 +34,8 @@ type pair struct{ asker, first uint64 }
 const (
 	answersPerPair = 2048 // answers
 	pageSize       = 64   // answers
-	// In an overload the answers of a pair can grow to maxSize, and all pairs by maxGrowth, or 16 MB.
+	// In an overload the answers of a pair can grow to maxSize, and all pairs by maxGrowth, or
+	// 16 MB.
 	maxSize, maxGrowth = 1 << 15, 1 << 18
 
 	// maxPairs bounds the memory, to 128 MB in the worst case.
@@ -114,8 +115,8 @@ func (a *AnswerCache) drop(p pair) {
 // size returns the number of places. h.mu is held.
 func (h *pairAnswers) size() uint64 { return uint64(len(h.pages)) * pageSize }
 
-// grow doubles the places of a pair if the answer to a request would evict one that is still needed.
-// timeLeft is how long the asker waits for this request. h.mu is held.
+// grow doubles the places of a pair if the answer to a request would evict one that is still
+// needed. timeLeft is how long the asker waits for this request. h.mu is held.
 //
 // The starved A waits 10 s for B, then decides without B, and its report takes seconds too. By then
 // A has sent thousands of other requests, but B must still know that it has charged this one.
@@ -133,7 +134,8 @@ func (a *AnswerCache) grow(h *pairAnswers, counter uint64, timeLeft time.Duratio
 	}
 	a.growth.Add(size)
 	h.growth.Add(size)
-	// Each answer belongs in one half. Its duplicate in the other shows that older ones are forgotten.
+	// Each answer belongs in one half. Its duplicate in the other shows that older ones are
+	// forgotten.
 	for _, page := range h.pages {
 		if page != nil {
 			page = new(*page)
@@ -314,8 +316,8 @@ func (h *pairAnswers) about(partition int, now clock.Instant) (answers []remembe
 	return answers
 }
 
-// Merge adds the result of Append at the previous owner. It skips unreadable answers, and the error is an
-// unreadable.Items.
+// Merge adds the result of Append at the previous owner. It skips unreadable answers, and the error
+// is an unreadable.Items.
 func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
 	var list pb.RememberedAnswers
 	skipped := pb.ReadList(b, &list)

@@ -115,7 +115,8 @@ func TestUnusedPairsAreDropped(t *testing.T) {
 	}
 }
 
-// However often a partition moves, the answers to a departed asker end a minute after its last request.
+// However often a partition moves, the answers to a departed asker end a minute after its last
+// request.
 func TestTransfersDontKeepPairsAlive(t *testing.T) {
 	var owner, next AnswerCache
 	remember(&owner, 1, 1, 0)

@@ -25,8 +25,8 @@ const (
 	callHeader   = 3 // version, kind of the frame, kind of the call
 	maxCallFrame = envelopeBytes + callHeader + maxCall
 
-	// An unused connection for calls closes after callsIdle. A connection opens within callsTime, but a
-	// call may wait less.
+	// An unused connection for calls closes after callsIdle. A connection opens within callsTime,
+	// but a call may wait less.
 	callsIdle = time.Minute
 	callsTime = 3 * time.Second
 	// A connection on which no call was answered for callsSilence is opened again.
@@ -51,13 +51,13 @@ func readCall(b []byte, frameKind uint8) (version, kind uint8, payload []byte, e
 	return f[0], f[2], f[callHeader:], nil
 }
 
-// Call sends a payload of a kind (CallKind in shoal.proto) to the peer's Handler and returns the answer. Payload and answer have at
-// most 64 MiB. Calls have a connection of their own, so requests don't wait for them. The
-// server handles 32 calls of a peer at a time.
+// Call sends a payload of a kind (CallKind in shoal.proto) to the peer's Handler and returns the
+// answer. Payload and answer have at most 64 MiB. Calls have a connection of their own, so requests
+// don't wait for them. The server handles 32 calls of a peer at a time.
 //
-// Call waits as long as ctx allows, also for a silent peer. Unless the payload is too big, the error wraps
-// ErrClosed, ErrUnavailable, ErrDeadline or the error of ctx, or has the text of the Handler's
-// error. Then the Handler may have handled the call or not.
+// Call waits as long as ctx allows, also for a silent peer. Unless the payload is too big, the
+// error wraps ErrClosed, ErrUnavailable, ErrDeadline or the error of ctx, or has the text of the
+// Handler's error. Then the Handler may have handled the call or not.
 func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
 	if len(payload) > maxCall {
 		return nil, fmt.Errorf("%w: %d bytes of at most %d", errTooBig, len(payload), maxCall)
@@ -111,8 +111,8 @@ func (c *connection) noteSilence(began, now clock.Instant, limit time.Duration) 
 	c.hangUp()
 }
 
-// callStream carries one call after the other. A new stream costs more than a small call, and an owner
-// calls each standby ten times a second.
+// callStream carries one call after the other. A new stream costs more than a small call, and an
+// owner calls each standby ten times a second.
 type callStream struct {
 	grpc.ClientStream // nil before the first call
 	ctx               context.Context
@@ -142,8 +142,8 @@ func (p *Peer) keepCallStream(s *callStream) {
 	}
 }
 
-// callOver sends a call, and waits for the answer. If the stream has broken since the last call, nothing is
-// sent, and a new stream takes the call.
+// callOver sends a call, and waits for the answer. If the stream has broken since the last call,
+// nothing is sent, and a new stream takes the call.
 func (p *Peer) callOver(s *callStream, conn *connection, kind uint8, payload []byte) (answer mem.Buffer, err error) {
 	if s.ClientStream != nil {
 		if answer, isSent, err := s.call(p.config.Version, kind, payload); isSent {

@@ -22,7 +22,8 @@ type Answer struct {
 	Verdict  store.Verdict
 	NotOwner bool   // nothing was decided, and Verdict is zero
 	Owner    uint64 // with NotOwner: the incarnation that may be the owner, or 0
-	// GivesUp is set by Handler.Decide if no owner is to be expected. The asker gets ErrDeadline at once.
+	// GivesUp is set by Handler.Decide if no owner is to be expected. The asker gets ErrDeadline at
+	// once.
 	GivesUp bool
 }
 
@@ -66,7 +67,8 @@ func (p *Exchanges) Put(c *Exchange) {
 	p.pool.Put(c)
 }
 
-// IsWaiting reports whether the exchange was sent, and Await hasn't read its answer yet. c may be nil.
+// IsWaiting reports whether the exchange was sent, and Await hasn't read its answer yet. c may be
+// nil.
 func (c *Exchange) IsWaiting() bool { return c != nil && c.waits }
 
 // IsDecided reports whether the exchange has ended with a Verdict. c may be nil.

@@ -25,7 +25,8 @@ func (frameCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// minBuffer is the least capacity of a frame's buffer. gRPC doesn't return small buffers to the pool.
+// minBuffer is the least capacity of a frame's buffer. gRPC doesn't return small buffers to the
+// pool.
 const minBuffer = 4 << 10
 
 // newBuffer returns a buffer of the given length from gRPC's pool.

@@ -143,7 +143,8 @@ func (r *requestReader) begin(b []byte) error {
 }
 
 // next reads the next request to c. The answer must repeat the number. left is the time that the
-// asker had left when the frame was sent, at most maxLeft. The rule of the request is nil if it is unreadable.
+// asker had left when the frame was sent, at most maxLeft. The rule of the request is nil if it is
+// unreadable.
 func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, err error) {
 	f, err := r.cut(requestBytes)
 	if err != nil {

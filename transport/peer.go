@@ -17,7 +17,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/lag"
 )
 
-// PeerConfig says how to reach a peer. All fields but Version, Timeout, IsDistant and Lag are required.
+// PeerConfig says how to reach a peer. All fields but Version, Timeout, IsDistant and Lag are
+// required.
 type PeerConfig struct {
 	Name        string // for the log
 	Address     string // of the peer's Server, host:port
@@ -32,8 +33,8 @@ type PeerConfig struct {
 	Silence time.Duration
 	// Timeout is the RequestTimeout of package cluster. The log warns if round trips don't fit it.
 	Timeout time.Duration
-	// IsDistant says that a handshake may take longer than a caller waits. Then the connection for calls opens at
-	// once, and stays open.
+	// IsDistant says that a handshake may take longer than a caller waits. Then the connection for
+	// calls opens at once, and stays open.
 	IsDistant bool
 	Log       *slog.Logger
 	Meter     *Meter       // counts for metrics; peers may share a Meter
@@ -148,8 +149,8 @@ func (p *Peer) Send(c *Exchange, expire clock.Instant) error {
 	return nil
 }
 
-// SendAll is Send for several requests, which share their frames. An exchange that can't be sent has
-// ended with an error.
+// SendAll is Send for several requests, which share their frames. An exchange that can't be sent
+// has ended with an error.
 func (p *Peer) SendAll(exchanges []*Exchange, expire clock.Instant) {
 	mustSend := false
 	for _, c := range exchanges {

@@ -40,8 +40,8 @@ const (
 	// which gRPC estimates the bandwidth.
 	windowBytes = 4 << 20
 
-	// readBufferBytes replaces gRPC's 32 KiB, which each of a peer's four sockets would hold all the
-	// time. It has room for a usual frame, and larger reads bypass the buffer.
+	// readBufferBytes replaces gRPC's 32 KiB, which each of a peer's four sockets would hold all
+	// the time. It has room for a usual frame, and larger reads bypass the buffer.
 	readBufferBytes = 4 << 10
 )
 
@@ -167,8 +167,9 @@ func (c *connection) close() {
 	_ = c.Close()
 }
 
-// newConn returns a connection that connects at the first use. limit bounds the dial. The connection
-// closes after the time idle without a use, unless idle is 0. size bounds the received messages.
+// newConn returns a connection that connects at the first use. limit bounds the dial. The
+// connection closes after the time idle without a use, unless idle is 0. size bounds the received
+// messages.
 func (p *Peer) newConn(limit, idle time.Duration, size int) *connection {
 	c := new(connection)
 	dial := func(ctx context.Context, address string) (net.Conn, error) {

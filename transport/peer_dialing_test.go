@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// However many peers are silent, a replica opens few connections at the same time, and few in a second.
+// However many peers are silent, a replica opens few connections at the same time, and few in a
+// second.
 func TestAttemptsAreBounded(t *testing.T) {
 	for _, peers := range []int{1, 30, 120} {
 		simulate(t, func(s *simulation) {

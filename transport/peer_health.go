@@ -41,7 +41,8 @@ type Health struct {
 // IsConnected reports whether the stream to the peer is open.
 func (h Health) IsConnected() bool { return h.State != Connecting && h.State != Disconnected }
 
-// IsReachable reports whether the peer may be expected to answer. A short silence can be a pause of its process.
+// IsReachable reports whether the peer may be expected to answer. A short silence can be a pause of
+// its process.
 func (h Health) IsReachable() bool { return h.State == Healthy || h.State == Silent }
 
 // Health returns the present health of the peer.

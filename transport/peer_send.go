@@ -12,8 +12,8 @@ import (
 const (
 	// maxWaiters bounds the requests that wait for answers of one peer.
 	maxWaiters = 8192
-	// While a frame is unanswered, another one usually leaves only if minBatch requests wait and fewer
-	// than maxUnanswered bytes are unanswered. Larger batches cost less. The bound has two
+	// While a frame is unanswered, another one usually leaves only if minBatch requests wait and
+	// fewer than maxUnanswered bytes are unanswered. Larger batches cost less. The bound has two
 	// reasons: gRPC accepts 64 KiB of a stream without blocking, and AnswerCache remembers 2048
 	// requests.
 	minBatch      = 64
@@ -21,8 +21,8 @@ const (
 	// Up to fewRequests requests are sent without waiting for each other. They gain little from a
 	// batch, and may be the rules of one TakeAll, which should take a single round trip.
 	fewRequests = 4
-	// With a longer round trip, the wait for the answer to a frame costs more than small batches. So
-	// up to minBatch frames are under way.
+	// With a longer round trip, the wait for the answer to a frame costs more than small batches.
+	// So up to minBatch frames are under way.
 	distantTrip = 5 * time.Millisecond
 )
 

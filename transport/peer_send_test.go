@@ -212,8 +212,8 @@ func anyOrderOfEvents(s *simulation, seed uint64) {
 	s.wantIdle(peer)
 }
 
-// A frame leaves at once if only few requests are unanswered. Otherwise enough requests must wait, and not
-// too many bytes may be unanswered.
+// A frame leaves at once if only few requests are unanswered. Otherwise enough requests must wait,
+// and not too many bytes may be unanswered.
 func TestWhenFramesLeave(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		stream := newFakeStream(t)

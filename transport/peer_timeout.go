@@ -29,8 +29,8 @@ func (p *Peer) setTimer(due, now clock.Instant) {
 	p.timer.Reset(p.due.Sub(now))
 }
 
-// rest stops the timer if nothing is unanswered. Otherwise each lone request would wake the process once
-// more. p.mu is held.
+// rest stops the timer if nothing is unanswered. Otherwise each lone request would wake the process
+// once more. p.mu is held.
 func (p *Peer) rest() {
 	if len(p.waiters.byNumber) == 0 && len(p.sent) == 0 {
 		p.wake, p.due = clock.Never, clock.Never

@@ -38,8 +38,8 @@ func (w *waiters) answer(number uint64, e encodedAnswer, now clock.Instant) {
 	one.call.done <- e
 }
 
-// end removes all waiters with an expiry up to the time now. Their answer is the status. next is the
-// next time at which a remaining waiter must hear something.
+// end removes all waiters with an expiry up to the time now. Their answer is the status. next is
+// the next time at which a remaining waiter must hear something.
 func (w *waiters) end(now clock.Instant, status uint8) (next clock.Instant) {
 	next = clock.Never
 	for number, one := range w.byNumber {

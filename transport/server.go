@@ -79,7 +79,8 @@ const (
 	methodCall  = "Call"
 )
 
-// method describes a method of the service. serve gets each stream with the incarnation of its sender.
+// method describes a method of the service. serve gets each stream with the incarnation of its
+// sender.
 func (s *Server) method(name string, serve func(stream grpc.ServerStream, from uint64) error) grpc.StreamDesc {
 	handler := func(_ any, stream grpc.ServerStream) (err error) {
 		defer recovered(&err)

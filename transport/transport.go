@@ -14,8 +14,8 @@
 //
 // All requests to one peer share a gRPC stream. A frame carries all requests that wait. The next
 // frame leaves when the answer to the last frame has come, or when 64 requests wait. So batches
-// grow with the load, and no timer is involved. Requests don't wait for each other while at most 4 are
-// unanswered, or if the round trip takes longer than 5 ms.
+// grow with the load, and no timer is involved. Requests don't wait for each other while at most 4
+// are unanswered, or if the round trip takes longer than 5 ms.
 //
 // # Repeated requests
 //

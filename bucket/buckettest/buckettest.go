@@ -28,12 +28,14 @@ type T interface {
 	Cleanup(func())
 }
 
-// Limiter is a bucket.Limiter that counts charges, and denies only what the test tells it to deny, what the
-// code under test has blocked, and what no full bucket could pay. Its tokens never come back by themselves. It is safe for concurrent use.
+// Limiter is a bucket.Limiter that counts charges, and denies only what the test tells it to deny,
+// what the code under test has blocked, and what no full bucket could pay. Its tokens never come
+// back by themselves. It is safe for concurrent use.
 //
-// A Limiter fails the test if a call is wrong: a nil rule, a negative cost, a rule of the wrong kind, a foreign
-// receipt, or a receipt that is used twice. At the end of the test it also reports each rule or limit that the test
-// has named and the code under test has not. So a typing error can't make a test pass.
+// A Limiter fails the test if a call is wrong: a nil rule, a negative cost, a rule of the wrong
+// kind, a foreign receipt, or a receipt that is used twice. At the end of the test it also reports
+// each rule or limit that the test has named and the code under test has not. So a typing error
+// can't make a test pass.
 type Limiter struct {
 	//lint:ignore U1000 package catalog reaches it through a promoted method
 	routes // the limits that httpmw and grpcmw have made on this limiter
@@ -80,20 +82,21 @@ func New(t T) *Limiter {
 	return l
 }
 
-// Deny denies all requests under the rule with this name from now on. retryAfter is the time that the
-// client is told to wait. The decisions name the limit with the smallest capacity.
+// Deny denies all requests under the rule with this name from now on. retryAfter is the time that
+// the client is told to wait. The decisions name the limit with the smallest capacity.
 func (l *Limiter) Deny(rule string, retryAfter time.Duration) {
 	l.deny(denial{name{rule: rule}, nil, retryAfter})
 }
 
-// DenyKey is Deny for one key, as the limiter gets it: a key function such as httpmw.Bearer makes a digest of
-// the value. The test fails if no request has that key.
+// DenyKey is Deny for one key, as the limiter gets it: a key function such as httpmw.Bearer makes a
+// digest of the value. The test fails if no request has that key.
 func (l *Limiter) DenyKey(rule, key string, retryAfter time.Duration) {
 	l.deny(denial{name{rule: rule}, &key, retryAfter})
 }
 
-// DenyLimit is Deny by one limit or penalty of the rule. limit is its bucket.Limit.String: a name such as "quota",
-// or a text such as "10 per 1 minute". A rule with the same name but without that limit is not denied.
+// DenyLimit is Deny by one limit or penalty of the rule. limit is its bucket.Limit.String: a name
+// such as "quota", or a text such as "10 per 1 minute". A rule with the same name but without that
+// limit is not denied.
 func (l *Limiter) DenyLimit(rule, limit string, retryAfter time.Duration) {
 	l.deny(denial{name{rule, limit}, nil, retryAfter})
 }
@@ -133,8 +136,8 @@ func (l *Limiter) learn(rule *bucket.Rule) {
 	}
 }
 
-// checkNames fails the test for each unknown name. It waits for the end of the test, because a test may deny a
-// rule before the code under test first shows it.
+// checkNames fails the test for each unknown name. It waits for the end of the test, because a test
+// may deny a rule before the code under test first shows it.
 func (l *Limiter) checkNames() {
 	l.t.Helper()
 	l.mu.Lock()

@@ -77,8 +77,8 @@ func (l *Limiter) Peek(ctx context.Context, rule *bucket.Rule, key string, token
 // errTooLate is the error of a denied request that would wait.
 var errTooLate = fmt.Errorf("buckettest: the request is denied, and a fake doesn't wait: %w", context.DeadlineExceeded)
 
-// Wait is Take, and never waits. A denial comes with an error that wraps context.DeadlineExceeded, as if the turn
-// came after the deadline.
+// Wait is Take, and never waits. A denial comes with an error that wraps context.DeadlineExceeded,
+// as if the turn came after the deadline.
 func (l *Limiter) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	d, err := l.Take(ctx, rule, key, tokens)
 	if err == nil && !d.Allowed {
@@ -210,8 +210,8 @@ func (l *Limiter) Reset(ctx context.Context, rule *bucket.Rule, key string) erro
 	return nil
 }
 
-// Block denies key for the time d, by the clock of package time. Of several blocks the longest counts, and a
-// time of 0 ends the block.
+// Block denies key for the time d, by the clock of package time. Of several blocks the longest
+// counts, and a time of 0 ends the block.
 func (l *Limiter) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -232,7 +232,8 @@ func (l *Limiter) InForce(rule *bucket.Rule, _ string) *bucket.Rule { return rul
 
 // For all methods below, l.mu is held.
 
-// check fails the test unless the rule fits the call. needsSlots says whether the call is for running requests.
+// check fails the test unless the rule fits the call. needsSlots says whether the call is for
+// running requests.
 func (l *Limiter) check(ctx context.Context, rule *bucket.Rule, needsSlots bool) error {
 	if rule == nil || rule.Name() == "" {
 		return l.fail("the rule is nil or empty; make a rule with bucket.NewRule")
@@ -289,7 +290,8 @@ func isCounted(rule *bucket.Rule, d bucket.Decision) bool {
 	return d.Reason == bucket.NotDenied && rule.Mode() != bucket.Off
 }
 
-// denialOf returns the denial by a block, by the cost, or else by the latest call of the test that concerns the key.
+// denialOf returns the denial by a block, by the cost, or else by the latest call of the test that
+// concerns the key.
 func (l *Limiter) denialOf(rule *bucket.Rule, key string, tokens int64) (_ bucket.Decision, isDenied bool) {
 	denied := func(reason bucket.Reason, limit bucket.Limit, wait time.Duration) (bucket.Decision, bool) {
 		return bucket.Decision{Reason: reason, Limit: limit, RetryAfter: wait, ResetAfter: wait}, true
@@ -324,7 +326,8 @@ func (l *Limiter) blockedFor(rule *bucket.Rule, key string) time.Duration {
 	return max(0, time.Until(l.blocked[account{rule.Name(), key}]))
 }
 
-// state returns an allowed decision that shows the key after more tokens, as if all had been charged just now.
+// state returns an allowed decision that shows the key after more tokens, as if all had been
+// charged just now.
 func (l *Limiter) state(rule *bucket.Rule, key string, more int64) bucket.Decision {
 	used := l.charged[account{rule.Name(), key}] + more
 	if rule.Mode() == bucket.Off {

@@ -19,7 +19,8 @@ import (
 // adminPath is the path of the admin page at the load balancer.
 const adminPath = dashboardPath + "admin/"
 
-// newAdmin returns the admin page of a replica. It has no password, so put it behind dashboard.OnlyLocal.
+// newAdmin returns the admin page of a replica. It has no password, so put it behind
+// dashboard.OnlyLocal.
 func newAdmin(node *cluster.Node, log *slog.Logger) (http.Handler, error) {
 	c := newCustomers()
 	return admin.New(node, admin.Options{
@@ -47,7 +48,8 @@ func unlisted(node *cluster.Node) bucket.Limiter {
 	}{limiter: limiter{node}}
 }
 
-// adminPage serves the admin page of the first living replica. Before the first visit, the customers use their quotas.
+// adminPage serves the admin page of the first living replica. Before the first visit, the
+// customers use their quotas.
 func (d *demo) adminPage() http.Handler {
 	var firstVisit sync.Once
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

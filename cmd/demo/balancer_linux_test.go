@@ -2,8 +2,8 @@ package main
 
 import "testing"
 
-// Each client has its own limit, and can't use the address of another client. The test needs several
-// loopback addresses.
+// Each client has its own limit, and can't use the address of another client. The test needs
+// several loopback addresses.
 func TestForgedAddresses(t *testing.T) {
 	t.Parallel()
 	d := newDemo(t)

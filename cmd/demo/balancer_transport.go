@@ -12,7 +12,8 @@ import (
 const (
 	dialTimeout   = 2 * time.Second
 	answerTimeout = maxDuration + 5*time.Second
-	// idleTimeout is shorter than the timeouts of a replica, which might else close a connection under a request.
+	// idleTimeout is shorter than the timeouts of a replica, which might else close a connection
+	// under a request.
 	idleTimeout = 5 * time.Second
 	// maxIdlePerReplica is high enough for bursts of requests, which would otherwise need new
 	// connections each time.

@@ -40,7 +40,8 @@ func (c customers) route(limiter bucket.Limiter) http.Handler {
 	return httpmw.New(limiter, httpmw.KeyFunc(name)).RuleBy(plan).Wrap(http.HandlerFunc(resource))
 }
 
-// spend sends the requests of some weeks to all replicas, so that the admin page has something to show.
+// spend sends the requests of some weeks to all replicas, so that the admin page has something to
+// show.
 func (c customers) spend(ctx context.Context, replicas []*replica) error {
 	const requests = 24
 	for _, one := range c.all {

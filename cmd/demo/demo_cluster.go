@@ -160,7 +160,8 @@ func (d *demo) remove(names []string, leaves bool) (removed []*replica, err erro
 		d.leaving = append(d.leaving, removed...)
 		return removed, nil
 	}
-	// Under the lock, because the dashboard shows a replica as stopped if it is gone and not killed.
+	// Under the lock, because the dashboard shows a replica as stopped if it is gone and not
+	// killed.
 	for _, r := range removed {
 		r.killed.Store(true)
 	}

@@ -67,8 +67,8 @@ func parsePrefixes(texts []string) ([]netip.Prefix, error) {
 	return prefixes, nil
 }
 
-// checkCluster checks a configuration without opening sockets or reading snapshots. So a wrong flag is a usageError,
-// and a port in use isn't.
+// checkCluster checks a configuration without opening sockets or reading snapshots. So a wrong flag
+// is a usageError, and a port in use isn't.
 func checkCluster(c cluster.Config) error {
 	c.Network, c.Snapshots = noNetwork{}, nil
 	node, err := cluster.Start(context.Background(), c)

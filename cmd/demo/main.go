@@ -11,7 +11,8 @@
 // one process. So the dashboard at /_shoal/ of the load balancer can start, stop, freeze, kill and
 // split them, or kill one of their two zones. The load balancer sends each request to the next
 // replica. The header X-Served-By names the replica that answered. With -distance 100ms the zones
-// are as far apart as two regions. The admin page is at /_shoal/admin/, for visitors from this host.
+// are as far apart as two regions. The admin page is at /_shoal/admin/, for visitors from this
+// host.
 //
 // # Routes
 //

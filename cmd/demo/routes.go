@@ -47,8 +47,8 @@ func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, contine
 // maxReadyWait is longer than the start of a replica, even of the first one.
 const maxReadyWait = 5 * time.Second
 
-// whenReady holds requests back until the node is ready. A load balancer may send some before its first
-// probe, and the failure policy would decide them.
+// whenReady holds requests back until the node is ready. A load balancer may send some before its
+// first probe, and the failure policy would decide them.
 func whenReady(node *cluster.Node, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !node.Ready() {

@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// drainTime is the time for the running requests at the end. net/http closes new connections without a request after 5 s.
+// drainTime is the time for the running requests at the end. net/http closes new connections
+// without a request after 5 s.
 const drainTime = maxDuration + time.Second
 
 // server is an HTTP server with one listener.

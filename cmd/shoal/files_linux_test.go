@@ -22,8 +22,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// With 1,024 file descriptors and 1,100 idle connections to each port, all ports answer, and half of the
-// descriptors are left for the cluster.
+// With 1,024 file descriptors and 1,100 idle connections to each port, all ports answer, and half
+// of the descriptors are left for the cluster.
 func TestNoPortStarvesAnother(t *testing.T) {
 	log := new(output)
 	sidecar := exec.Command("sh", "-c", `ulimit -n 1024 && exec "$@"`, "sh", os.Args[0],

@@ -1,12 +1,12 @@
-// Shoal is a sidecar that gives Shoal's limits to proxies and to applications that aren't written in
-// Go. Run one beside each replica of the proxy; the sidecars form a cluster with each other, and with
-// Go services that have the same settings.
+// Shoal is a sidecar that gives Shoal's limits to proxies and to applications that aren't written
+// in Go. Run one beside each replica of the proxy; the sidecars form a cluster with each other, and
+// with Go services that have the same settings.
 //
 //	shoal -rules rules.yaml -no-token
 //	shoal check rules.yaml
 //
-// It serves package httpapi, Envoy's rate limit protocol, health checks, metrics and the admin page, by
-// default only on loopback. See docs/sidecar.md.
+// It serves package httpapi, Envoy's rate limit protocol, health checks, metrics and the admin
+// page, by default only on loopback. See docs/sidecar.md.
 package main
 
 import (
@@ -108,7 +108,8 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	return o, o.check()
 }
 
-// takeEnv reads and removes a variable, so that cluster.ConfigFromEnv doesn't warn that it is unknown.
+// takeEnv reads and removes a variable, so that cluster.ConfigFromEnv doesn't warn that it is
+// unknown.
 func takeEnv(name string) credential.Secret {
 	defer os.Unsetenv(name)
 	return credential.New(os.Getenv(name))

@@ -14,7 +14,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// A replica that isn't ready may lack its counts, and would admit keys that are used up. So requests wait for it.
+// A replica that isn't ready may lack its counts, and would admit keys that are used up. So
+// requests wait for it.
 
 const (
 	// maxReadyWait is longer than a usual join, and shorter than the timeouts in docs/proxies.md.

@@ -63,8 +63,8 @@ func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 	return runServers(ctx, servers, log)
 }
 
-// reloadOnHangup reloads the rules at each SIGHUP, until stop is called. Operators send that signal out of
-// habit, and by default it would end the process without a handoff.
+// reloadOnHangup reloads the rules at each SIGHUP, until stop is called. Operators send that signal
+// out of habit, and by default it would end the process without a handoff.
 func reloadOnHangup(file *rules.File, log *slog.Logger) (stop func()) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
@@ -101,7 +101,8 @@ func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logge
 	if err != nil {
 		return nil, err
 	}
-	// Together the servers take less than half of the files that the process may open. The rest is for the cluster.
+	// Together the servers take less than half of the files that the process may open. The rest is
+	// for the cluster.
 	servers := []server{
 		httpServer("listen", o.listen, bounded.Connections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
 		httpServer("ops", o.operations, bounded.Connections(64, 16), bounded.HTTPServer(operations, log)),

@@ -58,7 +58,8 @@ type notFound string
 
 func (e notFound) Error() string { return string(e) }
 
-// statusOf returns the status for the error of an action: a mistake in the request, or an unreachable owner.
+// statusOf returns the status for the error of an action: a mistake in the request, or an
+// unreachable owner.
 func statusOf(err error) int {
 	if err == nil {
 		return http.StatusOK
@@ -74,8 +75,8 @@ func statusOf(err error) int {
 	return http.StatusBadRequest
 }
 
-// do returns a handler that runs an action, logs it, and writes its result. A browser gets the page, and
-// must confirm a change.
+// do returns a handler that runs an action, logs it, and writes its result. A browser gets the
+// page, and must confirm a change.
 func (a *admin) do(act action) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		name, operator := strings.TrimPrefix(r.URL.Path, "/"), cmp.Or(a.options.Operator(r), "an unknown operator")
@@ -111,9 +112,9 @@ func (a *admin) do(act action) http.HandlerFunc {
 	}
 }
 
-// confirmOnce refuses a confirmation that was sent before, by a double click or a reload. The two may reach different
-// replicas, so a limit counts them. As a ledger, the key stays out of the top keys. The policy
-// makes the kill switch spare the limit.
+// confirmOnce refuses a confirmation that was sent before, by a double click or a reload. The two
+// may reach different replicas, so a limit counts them. As a ledger, the key stays out of the top
+// keys. The policy makes the kill switch spare the limit.
 func (a *admin) confirmOnce(ctx context.Context, id string) error {
 	rule, key := bucket.MustRule("shoal confirmations", "2/day fixed; policy deny"), ledger.Key(id)
 	d, err := a.node.Adjust(ctx, rule, key, 1)
@@ -131,7 +132,8 @@ func prepare(act action, r *http.Request, operator string) (proposal, error) {
 	return act(r.Context(), r.PostForm, operator)
 }
 
-// attrs returns the attributes that have a value. An error isn't among them, because it may quote a key.
+// attrs returns the attributes that have a value. An error isn't among them, because it may quote a
+// key.
 func (r record) attrs(form url.Values, outcome result) (attrs []any) {
 	for _, attr := range [][2]string{
 		{"rule", cmp.Or(r.rule, form.Get("rule"))}, {"digest", r.digest}, {"change", r.change},

@@ -27,7 +27,8 @@ func (a *admin) peek(ctx context.Context, form url.Values, _ string) (proposal, 
 	}}, nil
 }
 
-// usedTarget returns the bucket that an action changes, with its usage. It fails if there is nothing to change.
+// usedTarget returns the bucket that an action changes, with its usage. It fails if there is
+// nothing to change.
 func (a *admin) usedTarget(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
 	t, err := a.oneTarget(ctx, form)
 	if err != nil {
@@ -132,7 +133,8 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 	return p, nil
 }
 
-// unlessConcurrent drops the error about a concurrency rule, under which only an override can block a key.
+// unlessConcurrent drops the error about a concurrency rule, under which only an override can block
+// a key.
 func unlessConcurrent(err error) error {
 	if errors.Is(err, cluster.ErrNotRateLimit) {
 		return nil

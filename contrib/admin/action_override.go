@@ -162,7 +162,8 @@ func (a *admin) endedAmong(earlier []cluster.Override) []cluster.Override {
 	return slices.DeleteFunc(a.node.Overrides(), func(o cluster.Override) bool { return o.Ended.IsZero() || !wasInForce[o.ID] })
 }
 
-// limitsOf returns the new limits of a form: a text, or the numbers that were entered for the limits on the page.
+// limitsOf returns the new limits of a form: a text, or the numbers that were entered for the
+// limits on the page.
 func limitsOf(form url.Values) (change bucket.Change, err error) {
 	if text := form.Get("limit"); text != "" {
 		if change, err = bucket.ParseChange(text); err != nil {

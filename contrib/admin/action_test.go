@@ -49,8 +49,8 @@ func TestChangeWithoutEffect(t *testing.T) {
 	s.want(s.ask("POST", "/mode", enforce), `1 replica."`)
 }
 
-// The list of denied keys has only the start of a long key, and a browser changes some bytes in a form. A
-// look-up would show another bucket.
+// The list of denied keys has only the start of a long key, and a browser changes some bytes in a
+// form. A look-up would show another bucket.
 func TestDeniedKeyThatAFormCannotCarry(t *testing.T) {
 	for key, canLookUp := range map[string]bool{
 		"alice": true, `ä "<&> ` + "\t": true, strings.Repeat("k", 256): true,

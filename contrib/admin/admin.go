@@ -1,19 +1,22 @@
-// Package admin is a page and a small API for operators. It says whether the cluster is healthy, why a customer is
-// denied, and who uses the most. It gives tokens back, resets and blocks keys, and changes limits and modes for a time.
+// Package admin is a page and a small API for operators. It says whether the cluster is healthy,
+// why a customer is denied, and who uses the most. It gives tokens back, resets and blocks keys,
+// and changes limits and modes for a time.
 //
 //	handler, err := admin.New(node, admin.Options{Password: credential.New(os.Getenv("ADMIN_PASSWORD"))})
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", handler))
 //
-// The page knows the limits that httpmw, grpcmw and outgoing have made on the node, and their key functions. An
-// operator enters the customer's API key or address, and the page makes the key as
+// The page knows the limits that httpmw, grpcmw and outgoing have made on the node, and their key
+// functions. An operator enters the customer's API key or address, and the page makes the key as
 // the route does. For a key function of your own the operator must enter its result, unless you set
-// [Options.Find]. The page also knows how httpapi makes keys, but needs its rules in [Options.Rules].
+// [Options.Find]. The page also knows how httpapi makes keys, but needs its rules in
+// [Options.Rules].
 //
-// An operator can switch limits off, reset keys and read keys. So New demands a long [Options.Password], or a
-// function that checks the session or the certificate of the operator. Wrong passwords are logged, but not slowed
-// down, so nobody can lock the operators out. If possible, serve the handler on a port that is not public. Each action
-// is one record in the log, with the operator, the note and the digest of the key.
+// An operator can switch limits off, reset keys and read keys. So New demands a long
+// [Options.Password], or a function that checks the session or the certificate of the operator.
+// Wrong passwords are logged, but not slowed down, so nobody can lock the operators out. If
+// possible, serve the handler on a port that is not public. Each action is one record in the log,
+// with the operator, the note and the digest of the key.
 //
 //	GET  /            the page, which works without scripts
 //	GET  /status      members, lost members and metrics
@@ -30,25 +33,28 @@
 //	POST /mode        rule, mode, until, and optionally key: sets enforce, shadow or off; an empty rule is the kill switch
 //	POST /end         id: ends an override
 //
-// /block, /limit and /mode make a [cluster.Override]. rule is a name, which includes its plans, or a plan such as
-// api@gold. limit is a text such as "5000/month calendar"; it is refused unless it stands for limits that the rule
-// has, and the other limits stay. until is a last day in UTC (2027-01-31), a time in RFC 3339, or a duration (24h).
-// Each action takes a note of up to 200 bytes, which says whose key it is, and why. A form with an unknown or
-// repeated field is refused, and so is an address with a query.
+// /block, /limit and /mode make a [cluster.Override]. rule is a name, which includes its plans, or
+// a plan such as api@gold. limit is a text such as "5000/month calendar"; it is refused unless it
+// stands for limits that the rule has, and the other limits stay. until is a last day in UTC
+// (2027-01-31), a time in RFC 3339, or a duration (24h). Each action takes a note of up to 200
+// bytes, which says whose key it is, and why. A form with an unknown or repeated field is refused,
+// and so is an address with a query.
 //
 // /give and /reset need the customer's plan, unless [Options.Find] knows it.
 //
-// key is the customer's API key, address or the like. If a key function reads several parts of a request, give each by its name
-// on the page, such as "field:address". Or give the finished key as exact, which a change of a bucket that all
-// clients share requires; it may be empty. Among rules with one name, text chooses one by its text in the program.
+// key is the customer's API key, address or the like. If a key function reads several parts of a
+// request, give each by its name on the page, such as "field:address". Or give the finished key as
+// exact, which a change of a bucket that all clients share requires; it may be empty. Among rules
+// with one name, text chooses one by its text in the program.
 //
-// Responses are JSON, or the page for a browser, which asks before a change. The response to a change has
-// Effects, which are computed from the rules before and after it, and the number of Replicas that have it. Requests from pages
-// of another origin are refused (http.CrossOriginProtection). Keys are only in the bodies of requests,
-// because proxies log addresses.
+// Responses are JSON, or the page for a browser, which asks before a change. The response to a
+// change has Effects, which are computed from the rules before and after it, and the number of
+// Replicas that have it. Requests from pages of another origin are refused
+// (http.CrossOriginProtection). Keys are only in the bodies of requests, because proxies log
+// addresses.
 //
-// The page shows the cluster as this replica sees it, and works without the other replicas. For probes use
-// Node.Ready.
+// The page shows the cluster as this replica sees it, and works without the other replicas. For
+// probes use Node.Ready.
 package admin
 
 import (
@@ -69,25 +75,27 @@ import (
 
 // Options configures the handler. Either Password or Authorize is required.
 type Options struct {
-	// Rules returns further rules that operators can see and change: those that the service gives to the
-	// node itself, and those that RuleBy chooses. Rules is called for each request. Default: none.
+	// Rules returns further rules that operators can see and change: those that the service gives
+	// to the node itself, and those that RuleBy chooses. Rules is called for each request. Default:
+	// none.
 	Rules func() []*bucket.Rule
-	// Find returns the buckets of a customer, for key functions of the service and for rules of single
-	// tenants. The page then has a field "customer", for an e-mail address or whatever Find accepts. The
-	// operator sees the error. What was entered begins the note of an override, which is listed and
-	// logged, so accept no credentials. Default: no such field.
+	// Find returns the buckets of a customer, for key functions of the service and for rules of
+	// single tenants. The page then has a field "customer", for an e-mail address or whatever Find
+	// accepts. The operator sees the error. What was entered begins the note of an override, which
+	// is listed and logged, so accept no credentials. Default: no such field.
 	Find func(ctx context.Context, customer string) ([]Bucket, error)
 	// Password is the password of all operators. A browser asks for it, and for a name for the log
 	// (RFC 7617). It must pass [credential.Secret.Check]; generate it with openssl rand -hex 32.
 	Password credential.Secret
-	// Authorize reports whether a request comes from an operator, in place of Password. Other requests
-	// get 401. If an outer handler already checks the operator, Authorize may always return true.
+	// Authorize reports whether a request comes from an operator, in place of Password. Other
+	// requests get 401. If an outer handler already checks the operator, Authorize may always
+	// return true.
 	Authorize func(*http.Request) bool
-	// Operator returns the name of the operator, for overrides and the log. Default: the name that the browser has
-	// asked for, or the common name of the client's certificate.
+	// Operator returns the name of the operator, for overrides and the log. Default: the name that
+	// the browser has asked for, or the common name of the client's certificate.
 	Operator func(*http.Request) string
-	// Log receives a record for each action, without the key, and up to 10 records a minute for wrong
-	// passwords. Default: slog.Default().
+	// Log receives a record for each action, without the key, and up to 10 records a minute for
+	// wrong passwords. Default: slog.Default().
 	Log *slog.Logger
 }
 

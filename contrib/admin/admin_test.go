@@ -396,7 +396,8 @@ func TestNewNamesEverythingThatIsMissing(t *testing.T) {
 	}
 }
 
-// The priority belongs to the requests. A change that an operator makes must not lower it for all of them.
+// The priority belongs to the requests. A change that an operator makes must not lower it for all
+// of them.
 func TestChangesKeepThePriority(t *testing.T) {
 	s := newServer(t)
 	normal := s.rules[0]

@@ -40,7 +40,8 @@ func (s *server) want(w *httptest.ResponseRecorder, text string) {
 	}
 }
 
-// Every replica lists a block and can end it, and a confirmation counts only the replicas that have the change.
+// Every replica lists a block and can end it, and a confirmation counts only the replicas that have
+// the change.
 func TestPagesOfACluster(t *testing.T) {
 	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
 		a, b := serverOn(c.T, c.Replicas[0].Node, admin.Options{}), serverOn(c.T, c.Replicas[1].Node, admin.Options{})

@@ -39,7 +39,8 @@ const (
 	unused
 )
 
-// Tone returns the class of a verdict on the page. An unused key isn't green, because it may be mistyped.
+// Tone returns the class of a verdict on the page. An unused key isn't green, because it may be
+// mistyped.
 func (s standing) Tone() string { return [...]string{"bad", "warn", "good", "plain"}[s] }
 
 // IsTrouble reports whether a finding may explain a denial.
@@ -54,8 +55,8 @@ type decision struct {
 	RetryAfter, ResetAfter       string
 }
 
-// lookUp returns the state of all buckets of a customer, the denials first. Among several buckets, one error hides
-// no other.
+// lookUp returns the state of all buckets of a customer, the denials first. Among several buckets,
+// one error hides no other.
 func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (found []finding, err error) {
 	targets, err := a.someTargets(ctx, form)
 	if err != nil {
@@ -81,8 +82,8 @@ func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (foun
 	return found, nil
 }
 
-// lookUpAgain shows the effect of an action on the customer that the page had looked up. An error would hide the
-// result of the action, so there is none.
+// lookUpAgain shows the effect of an action on the customer that the page had looked up. An error
+// would hide the result of the action, so there is none.
 func (a *admin) lookUpAgain(ctx context.Context, form url.Values) (found []finding) {
 	if customer := customerOf(form); len(customer) > 0 {
 		form = customer
@@ -93,8 +94,8 @@ func (a *admin) lookUpAgain(ctx context.Context, form url.Values) (found []findi
 	return found
 }
 
-// markPlans marks the findings for one key under several plans. The page doesn't know which of them the customer
-// has, so a denial is certain only if all of them deny.
+// markPlans marks the findings for one key under several plans. The page doesn't know which of them
+// the customer has, so a denial is certain only if all of them deny.
 func markPlans(found []finding) {
 	for i := range found {
 		f := &found[i]

@@ -13,7 +13,8 @@ import (
 // maxNote is the largest size of a note in bytes, as in a cluster.Override.
 const maxNote = 200
 
-// parseForm fills r.PostForm. It refuses what an action would overlook: without its key, a change is for all keys.
+// parseForm fills r.PostForm. It refuses what an action would overlook: without its key, a change
+// is for all keys.
 func parseForm(r *http.Request) error {
 	if err := r.ParseForm(); err != nil {
 		return fmt.Errorf("invalid form: %w", err)

@@ -101,7 +101,8 @@ func (a *admin) killSwitch() *cluster.Override {
 	return nil
 }
 
-// strength orders overrides as cluster.Override describes: name, plan, key, key under its plan, all rules.
+// strength orders overrides as cluster.Override describes: name, plan, key, key under its plan, all
+// rules.
 func strength(o cluster.Override) (rank int) {
 	if o.Rule == "" {
 		return 4
@@ -115,14 +116,16 @@ func strength(o cluster.Override) (rank int) {
 	return rank
 }
 
-// replaces reports whether Node.Override would end an earlier override. o sets only limits, a mode, or a block.
+// replaces reports whether Node.Override would end an earlier override. o sets only limits, a mode,
+// or a block.
 func replaces(o, earlier cluster.Override) bool {
 	hasSameScope := o.Rule == earlier.Rule && o.Digest == earlier.Digest
 	setsTheSame := o.Block == earlier.Block && slices.Equal(subjectsOf(changeOf(o)), subjectsOf(changeOf(earlier)))
 	return earlier.Ended.IsZero() && hasSameScope && setsTheSame
 }
 
-// hides reports whether o sets a part of what an earlier override for the same key sets, and ends before it.
+// hides reports whether o sets a part of what an earlier override for the same key sets, and ends
+// before it.
 func hides(o, earlier cluster.Override) bool {
 	isSetByEarlier := func(subject string) bool { return slices.Contains(subjectsOf(changeOf(earlier)), subject) }
 	hasSameScope := isPartOf(o.Rule, earlier.Rule) && o.Digest == earlier.Digest

@@ -78,7 +78,8 @@ func (v view) IsUnknown() bool {
 	return isLookUp && !slices.ContainsFunc(v.Buckets, isOwn)
 }
 
-// IsOpen reports whether the page unfolds a finding: a denial, the first one with usage, or that of the last action.
+// IsOpen reports whether the page unfolds a finding: a denial, the first one with usage, or that of
+// the last action.
 func (v view) IsOpen(i int) bool {
 	f := v.Buckets[i]
 	return f.Standing.IsTrouble() || i == 0 && f.Exists || f.Rule == v.Form.Get("rule")

@@ -74,12 +74,14 @@ func under(rules []*bucket.Rule, name string) (found []*bucket.Rule) {
 	return found
 }
 
-// isUnder reports whether a name includes a rule. The name of a rule includes its plans, and "" includes all rules.
+// isUnder reports whether a name includes a rule. The name of a rule includes its plans, and ""
+// includes all rules.
 func isUnder(rule *bucket.Rule, name string) bool {
 	return slices.Contains([]string{"", rule.Name(), rule.FullName()}, name)
 }
 
-// withoutPriority returns the rule for requests of every priority, which is the one that an operator changes.
+// withoutPriority returns the rule for requests of every priority, which is the one that an
+// operator changes.
 func withoutPriority(rule *bucket.Rule) *bucket.Rule {
 	if rule.IsLowPriority() {
 		return rule.LowPriority(0)

@@ -13,7 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// scope is what an override is for. A confirmation compares its rules before and after the override.
+// scope is what an override is for. A confirmation compares its rules before and after the
+// override.
 type scope struct {
 	name        string         // of a rule or a plan; "" for all rules
 	key, digest string         // "" for all keys
@@ -110,7 +111,8 @@ func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effe
 	return effects
 }
 
-// differences says what a change has made of a rule, and which limits stay. It is "" if nothing differs.
+// differences says what a change has made of a rule, and which limits stay. It is "" if nothing
+// differs.
 func differences(before, after *bucket.Rule) string {
 	var changed, kept []string
 	for i, l := range before.Limits() {
@@ -133,7 +135,8 @@ func differences(before, after *bucket.Rule) string {
 	return strings.Join(changed, "; ")
 }
 
-// hindrance says why an override doesn't do yet what the operator expects, or is "". rules are in force with it.
+// hindrance says why an override doesn't do yet what the operator expects, or is "". rules are in
+// force with it.
 func hindrance(o cluster.Override, rules []*bucket.Rule) string {
 	for _, rule := range rules {
 		if !reaches(o.Rule, rule) {

@@ -107,13 +107,14 @@ type target struct {
 	forEverybody bool // the key doesn't depend on the customer
 }
 
-// matches reports whether a form allows the rule. The text tells apart rules with one name, such as those of tenants.
+// matches reports whether a form allows the rule. The text tells apart rules with one name, such as
+// those of tenants.
 func matches(form url.Values, rule *bucket.Rule) bool {
 	return isUnder(rule, form.Get("rule")) && cmp.Or(form.Get("text"), rule.Text()) == rule.Text()
 }
 
-// targets returns the buckets of the customer in a form. If Options.Find knows the customer's plan, the other plans
-// are left out.
+// targets returns the buckets of the customer in a form. If Options.Find knows the customer's plan,
+// the other plans are left out.
 func (a *admin) targets(ctx context.Context, form url.Values) (found []target, err error) {
 	own, err := a.find(ctx, form)
 	if err != nil {
@@ -146,8 +147,8 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 	return found, nil
 }
 
-// derive makes the keys for the customer in a form, as the routes do. A key is "" if the form lacks its fields. The
-// error is that of a source which the form doesn't fit.
+// derive makes the keys for the customer in a form, as the routes do. A key is "" if the form lacks
+// its fields. The error is that of a source which the form doesn't fit.
 func (a *admin) derive(ctx context.Context, form url.Values) (found []target, misfit error) {
 	for _, e := range a.entries() {
 		if !matches(form, e.Rule) {
@@ -163,7 +164,8 @@ func (a *admin) derive(ctx context.Context, form url.Values) (found []target, mi
 	return found, misfit
 }
 
-// find returns the buckets that Options.Find has for the customer in a form, and that the form allows.
+// find returns the buckets that Options.Find has for the customer in a form, and that the form
+// allows.
 func (a *admin) find(ctx context.Context, form url.Values) (found []target, err error) {
 	customer := strings.TrimSpace(form.Get(fieldPrefix + customerField))
 	if customer == "" || a.options.Find == nil {
@@ -181,8 +183,8 @@ func (a *admin) find(ctx context.Context, form url.Values) (found []target, err 
 	return found, nil
 }
 
-// amongTopKeys returns the exact key of a form under the rules of its last requests, which the page may not know
-// otherwise.
+// amongTopKeys returns the exact key of a form under the rules of its last requests, which the page
+// may not know otherwise.
 func (a *admin) amongTopKeys(form url.Values) (found []target) {
 	if !hasExactKey(form) {
 		return nil
@@ -197,8 +199,8 @@ func (a *admin) amongTopKeys(form url.Values) (found []target) {
 	return found
 }
 
-// namesKey reports whether a form is about one key. An empty field counts, so that a script with an unset variable
-// doesn't change a rule for all keys.
+// namesKey reports whether a form is about one key. An empty field counts, so that a script with an
+// unset variable doesn't change a rule for all keys.
 func namesKey(form url.Values) bool {
 	for name := range form {
 		if name == "key" || name == exactField || strings.HasPrefix(name, fieldPrefix) {
@@ -208,8 +210,9 @@ func namesKey(form url.Values) bool {
 	return false
 }
 
-// hasExactKey reports whether a form gives the key as the limiter has it. That key may be empty, as under a
-// rule of envoyrls without a free value. But beside a customer, an empty field is only an unused one.
+// hasExactKey reports whether a form gives the key as the limiter has it. That key may be empty, as
+// under a rule of envoyrls without a free value. But beside a customer, an empty field is only an
+// unused one.
 func hasExactKey(form url.Values) bool {
 	if form.Get(exactField) != "" {
 		return true
@@ -217,8 +220,8 @@ func hasExactKey(form url.Values) bool {
 	return form.Has(exactField) && form.Get("key") == "" && len(customerOf(form)) == 0
 }
 
-// keyFor makes the key of a form under a rule. Spaces around a value usually come from copying it, so they
-// count only if the key with them has a bucket.
+// keyFor makes the key of a form under a rule. Spaces around a value usually come from copying it,
+// so they count only if the key with them has a bucket.
 func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, error) {
 	values := valuesFor(e.Source, form)
 	asTyped, _ := e.Source.Key(values)
@@ -235,7 +238,8 @@ func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, e
 	return key, err
 }
 
-// valuesFor returns the values of a form for a source. "key" is short for the only field of a source.
+// valuesFor returns the values of a form for a source. "key" is short for the only field of a
+// source.
 func valuesFor(source catalog.Source, form url.Values) catalog.Values {
 	values := catalog.Values{}
 	for _, name := range source.Fields {

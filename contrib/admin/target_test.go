@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// The page makes the keys of package httpapi, too, and never blocks a key that the API wouldn't make.
+// The page makes the keys of package httpapi, too, and never blocks a key that the API wouldn't
+// make.
 func TestKeysOfTheHTTPAPI(t *testing.T) {
 	s := newServer(t)
 	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(s.rules...), NoToken: true})
@@ -46,7 +47,8 @@ func TestKeyThatIsNoAddress(t *testing.T) {
 	s.want(s.ask("POST", "/peek", form("field:header X-Api-Key", "sk_123", "field:address", "203.0.113")), "is not an IP address")
 }
 
-// A rule for Envoy without a free value, such as edge/remote_address=50.0.0.5, has only the empty key.
+// A rule for Envoy without a free value, such as edge/remote_address=50.0.0.5, has only the empty
+// key.
 func TestEmptyKey(t *testing.T) {
 	s := newServer(t)
 	for range 3 {

@@ -72,7 +72,8 @@ func changeText(c bucket.Change) string {
 	return strings.Join(parts, ", ")
 }
 
-// dateText writes a moment in UTC, because a page without scripts doesn't know the operator's time zone.
+// dateText writes a moment in UTC, because a page without scripts doesn't know the operator's time
+// zone.
 func dateText(t time.Time) string { return t.UTC().Format("Mon 2 Jan 2006, 15:04 UTC") }
 
 // timeText writes a duration for people, in its two largest units, such as "3 h 20 min".

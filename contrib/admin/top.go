@@ -31,7 +31,8 @@ type topKey struct {
 	Rule, Text, Key  string
 	IsCut            bool `json:",omitempty"`
 	Count, Uncertain int64
-	// Usage is that of the limit with the longest period. It is missing if it could not be read in time.
+	// Usage is that of the limit with the longest period. It is missing if it could not be read in
+	// time.
 	Usage *bucket.LimitUsage `json:",omitempty"`
 }
 
@@ -63,7 +64,8 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 	return all
 }
 
-// longestUsage returns the usage of a key under the limit with the longest period, which is its quota; or nil.
+// longestUsage returns the usage of a key under the limit with the longest period, which is its
+// quota; or nil.
 func (a *admin) longestUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
 	if k.IsCut {
 		return nil
@@ -76,7 +78,8 @@ func (a *admin) longestUsage(ctx context.Context, k cluster.TopKey) *bucket.Limi
 	return &longest
 }
 
-// FitsForm reports whether a form can name the key. A browser changes line breaks, NUL and bytes that aren't UTF-8.
+// FitsForm reports whether a form can name the key. A browser changes line breaks, NUL and bytes
+// that aren't UTF-8.
 func (k topKey) FitsForm() bool {
 	return !k.IsCut && utf8.ValidString(k.Key) && !strings.ContainsAny(k.Key, "\r\n\x00")
 }

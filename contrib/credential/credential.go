@@ -1,5 +1,5 @@
-// Package credential holds the token of package httpapi and the password of package admin, so that no log
-// and no error can show them.
+// Package credential holds the token of package httpapi and the password of package admin, so that
+// no log and no error can show them.
 //
 //	Token: credential.New(os.Getenv("LIMITS_TOKEN")),
 //
@@ -7,8 +7,9 @@
 //
 //	openssl rand -hex 32
 //
-// Shoal doesn't slow down wrong guesses. Behind a proxy the guesser and the operator have the same address,
-// so that would let a stranger lock the operator out. The length of the secret is its only defense.
+// Shoal doesn't slow down wrong guesses. Behind a proxy the guesser and the operator have the same
+// address, so that would let a stranger lock the operator out. The length of the secret is its only
+// defense.
 package credential
 
 import (
@@ -19,14 +20,14 @@ import (
 	"strings"
 )
 
-// Secret is a text that fmt, log/slog and encoding/json can't print, even in an unexported field. The zero
-// value is no secret. A Secret is safe for concurrent use.
+// Secret is a text that fmt, log/slog and encoding/json can't print, even in an unexported field.
+// The zero value is no secret. A Secret is safe for concurrent use.
 type Secret struct {
 	text *string // package fmt prints only the address
 }
 
-// New returns a Secret, or the zero value for an empty text. It ignores white space around the text, such
-// as the last newline of a file.
+// New returns a Secret, or the zero value for an empty text. It ignores white space around the
+// text, such as the last newline of a file.
 func New(text string) Secret {
 	text = strings.TrimSpace(text)
 	if text == "" {
@@ -46,8 +47,8 @@ func (s Secret) Reveal() string {
 	return *s.text
 }
 
-// Matches reports whether given is the secret, in a time that tells nothing about the secret's characters.
-// Nothing matches the zero value.
+// Matches reports whether given is the secret, in a time that tells nothing about the secret's
+// characters. Nothing matches the zero value.
 func (s Secret) Matches(given string) bool {
 	got, want := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(s.Reveal()))
 	return subtle.ConstantTimeCompare(got[:], want[:]) == 1 && !s.IsZero()
@@ -60,13 +61,14 @@ const (
 	minSteps = 8
 )
 
-// placeholder matches the words of templates, and what should have been replaced by its content: a command,
-// a variable or a file. The words are so long that about one in a million random secrets has one.
+// placeholder matches the words of templates, and what should have been replaced by its content: a
+// command, a variable or a file. The words are so long that about one in a million random secrets
+// has one.
 var placeholder = regexp.MustCompile(`(?i)change.?me|replace|insert|example|placeholder|secret|password|token|openssl|random|` +
 	`^\$[{(]?\w+[})]?$|^<[\w-]+>$|^/(run|etc|var|mnt)/`)
 
-// Check returns an error if the secret has fewer than 32 characters, has others than visible ASCII, is a
-// placeholder, or follows a pattern. The error has the remedy, and no part of the secret.
+// Check returns an error if the secret has fewer than 32 characters, has others than visible ASCII,
+// is a placeholder, or follows a pattern. The error has the remedy, and no part of the secret.
 func (s Secret) Check() error {
 	const remedy = "generate one with openssl rand -hex 32"
 	switch text := s.Reveal(); {

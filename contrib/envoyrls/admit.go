@@ -11,7 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// errSkipped is the error of a part that has no decision, because another one has denied the request.
+// errSkipped is the error of a part that has no decision, because another one has denied the
+// request.
 var errSkipped = errors.New("skipped")
 
 // admission is the result of the middleware for a request.
@@ -20,10 +21,12 @@ type admission struct {
 	undo  func() // gives the charges back; nil unless the request is admitted
 }
 
-// admit decides the parts as the middleware does, all or nothing. finish is called when all work has ended.
+// admit decides the parts as the middleware does, all or nothing. finish is called when all work
+// has ended.
 //
-// A silent owner of one key can hold that decision up beyond Envoy's deadline, and Envoy would then let pass a
-// client that is over another limit. So after half of the time, admit also looks at each key alone.
+// A silent owner of one key can hold that decision up beyond Envoy's deadline, and Envoy would then
+// let pass a client that is over another limit. So after half of the time, admit also looks at each
+// key alone.
 func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 	admitted, isOverruled := make(chan []part, 1), make(chan bool, 1)
 	defer close(isOverruled)
@@ -55,7 +58,8 @@ func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 	}
 }
 
-// halfTimeOf returns a channel for the middle of the time until the deadline, or nil if one part can't delay another.
+// halfTimeOf returns a channel for the middle of the time until the deadline, or nil if one part
+// can't delay another.
 func halfTimeOf(ctx context.Context, parts []part) <-chan time.Time {
 	deadline, ok := ctx.Deadline()
 	if !ok || len(parts) < 2 {
@@ -100,7 +104,8 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 	return admission{parts, q.Cancel}
 }
 
-// lookForDenial looks at each key. At the first denial it sends the parts, with only that one decided.
+// lookForDenial looks at each key. At the first denial it sends the parts, with only that one
+// decided.
 func (s *Service) lookForDenial(ctx context.Context, parts []part, denied chan<- []part) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

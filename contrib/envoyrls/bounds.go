@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// After a refusal Envoy lets the request pass, by default. So the bounds of one request are above what a
-// client of Envoy can cause: the configuration decides the number of descriptors, and headers have 60 KiB, which
-// fit eight times.
+// After a refusal Envoy lets the request pass, by default. So the bounds of one request are above
+// what a client of Envoy can cause: the configuration decides the number of descriptors, and
+// headers have 60 KiB, which fit eight times.
 const (
 	maxDescriptors = 1024
 	maxEntries     = 4096 // in all descriptors of a request
@@ -29,10 +29,10 @@ const (
 	idleTimeout      = 5 * time.Minute
 )
 
-// ServerOptions returns the options for one gRPC server that serves nothing else. The server then runs at most
-// 1,024 calls, each for at most 15 s, with 16 KiB of headers and a request of 512 KiB. Further calls get
-// ResourceExhausted. It closes a connection that has had no call for 5 minutes. The number of connections is
-// up to the listener.
+// ServerOptions returns the options for one gRPC server that serves nothing else. The server then
+// runs at most 1,024 calls, each for at most 15 s, with 16 KiB of headers and a request of 512 KiB.
+// Further calls get ResourceExhausted. It closes a connection that has had no call for 5 minutes.
+// The number of connections is up to the listener.
 func ServerOptions() []grpc.ServerOption {
 	calls := &budget{limit: maxCalls}
 	return []grpc.ServerOption{

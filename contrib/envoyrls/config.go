@@ -45,9 +45,9 @@ const maxFileSize = 16 << 20
 //
 // A limit is a fixed window that begins at a multiple of its length since the Unix epoch. The name
 // of its rule is the same as for [Rules], such as "edge/path=%2Fapi%2F*/tenant". So the usage
-// stays after a change of the numbers. In a rules file it stays under "fixed aligned" with the same period,
-// for values that Rules doesn't respell. The end of a name with
-// more than 256 bytes is replaced by a digest.
+// stays after a change of the numbers. In a rules file it stays under "fixed aligned" with the same
+// period, for values that Rules doesn't respell. The end of a name with more than 256 bytes is
+// replaced by a digest.
 type Config struct {
 	domains  map[string]*tree
 	rules    []*bucket.Rule
@@ -66,8 +66,9 @@ func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Confi
 }
 
 // LoadConfig reads all files that match a pattern of filepath.Glob, in the order of their names.
-// It skips directories. Several files may have parts of one domain. The errors are those of ParseConfig and of package
-// os. A pattern without a file is an error, and so is a file of over 16 MiB.
+// It skips directories. Several files may have parts of one domain. The errors are those of
+// ParseConfig and of package os. A pattern without a file is an error, and so is a file of over
+// 16 MiB.
 func LoadConfig(pattern string, options ...bucket.RuleOption) (*Config, error) {
 	paths, err := filepath.Glob(pattern)
 	if err != nil {
@@ -119,8 +120,9 @@ func (c *Config) Find(domain string, entries []*common.RateLimitDescriptor_Entry
 	return m, known
 }
 
-// Warnings returns a *rules.Fault for each of the first 100 parts of the files that have no effect, here
-// as in envoyproxy/ratelimit: a field at the wrong level, a repeated field, a second document. Log them.
+// Warnings returns a *rules.Fault for each of the first 100 parts of the files that have no effect,
+// here as in envoyproxy/ratelimit: a field at the wrong level, a repeated field, a second document.
+// Log them.
 func (c *Config) Warnings() []error { return slices.Clone(c.warnings) }
 
 // All returns the rules in the order of the files, for example to change their modes.

@@ -62,7 +62,8 @@ func (b *builder) read(name string, data []byte) {
 	b.descriptors(f.Descriptors, f.At, t, escape(f.Domain), maxDepth)
 }
 
-// descriptors adds a list of descriptors below t. at is the position of t, and path the name for its rule.
+// descriptors adds a list of descriptors below t. at is the position of t, and path the name for
+// its rule.
 func (b *builder) descriptors(list []*descriptor, at position, t *tree, path string, depth int) {
 	for _, d := range list {
 		if d == nil {
@@ -149,7 +150,8 @@ func (b *builder) rule(d *descriptor, path string) *bucket.Rule {
 	return rule
 }
 
-// count reads a number of requests in any syntax of YAML 1.1, such as 1_000 or 0x10, with or without quotes.
+// count reads a number of requests in any syntax of YAML 1.1, such as 1_000 or 0x10, with or
+// without quotes.
 func (b *builder) count(limit *rateLimit) int64 {
 	if limit.Requests.ShortTag() == "!!null" {
 		b.warn(limit.At, "no requests_per_unit, so the limit is 0 and denies every request")

@@ -11,8 +11,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// file, descriptor, rateLimit and replaced are the levels of a file of envoyproxy/ratelimit. Other has
-// the fields that a level doesn't know.
+// file, descriptor, rateLimit and replaced are the levels of a file of envoyproxy/ratelimit. Other
+// has the fields that a level doesn't know.
 type (
 	file struct {
 		At          position             `yaml:",inline"`
@@ -81,8 +81,8 @@ func (f *flag) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// decode returns the first document of a file. ok is false if the file is no YAML or has a value of the
-// wrong type.
+// decode returns the first document of a file. ok is false if the file is no YAML or has a value of
+// the wrong type.
 func (r *report) decode(data []byte) (f file, ok bool) {
 	var first, second yaml.Node
 	loader, err := yaml.NewLoader(bytes.NewReader(data), yaml.WithUniqueKeys(false))
@@ -112,9 +112,9 @@ func isBlankDocument(n *yaml.Node) bool {
 	return len(n.Content) == 1 && n.Content[0].ShortTag() == "!!null"
 }
 
-// normalize rewrites n, so that the YAML library reads it as the older one of envoyproxy/ratelimit does.
-// Of two fields with one name the later one counts, also if it comes from the merge key <<. Names and
-// dates are texts.
+// normalize rewrites n, so that the YAML library reads it as the older one of envoyproxy/ratelimit
+// does. Of two fields with one name the later one counts, also if it comes from the merge key <<.
+// Names and dates are texts.
 func (r *report) normalize(n *yaml.Node) {
 	for _, child := range n.Content {
 		r.normalize(child)

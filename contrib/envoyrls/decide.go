@@ -16,8 +16,8 @@ import (
 const returnTime = 2 * time.Millisecond
 
 // decideAll decides all parts, and reports whether the request is over the limit. An error in one
-// part never hides the denial of another, because Envoy lets a request pass after an error. The error is
-// a status.
+// part never hides the denial of another, because Envoy lets a request pass after an error. The
+// error is a status.
 func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err error) {
 	if !s.pending.take(len(parts)) {
 		return false, status.Errorf(codes.ResourceExhausted, "envoyrls: %d descriptors are being decided; add replicas", maxPending)

@@ -146,7 +146,8 @@ func TestHits(t *testing.T) {
 	})
 }
 
-// Envoy asks before each request, and reports the cost after the response. The last cost is more than is left.
+// Envoy asks before each request, and reports the cost after the response. The last cost is more
+// than is left.
 func TestCostsAfterTheResponse(t *testing.T) {
 	configured := func(t *testing.T) envoyrls.Source {
 		return config(t, "{domain: d, descriptors: [{key: a, rate_limit: {unit: day, requests_per_unit: 300000}}]}")
@@ -177,7 +178,8 @@ func TestCostsAfterTheResponse(t *testing.T) {
 	}
 }
 
-// Negative hits give tokens back, up to the whole limit. With RefundDenied, a denied request changes nothing.
+// Negative hits give tokens back, up to the whole limit. With RefundDenied, a denied request
+// changes nothing.
 func TestNegativeHits(t *testing.T) {
 	const text = `{domain: d, descriptors: [{key: a, rate_limit: {unit: minute, requests_per_unit: 10}}, {key: b, rate_limit: {unit: minute, requests_per_unit: 0}}]}`
 	for _, tt := range []struct {

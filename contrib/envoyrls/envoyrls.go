@@ -19,24 +19,24 @@
 //     penalties and failure policies.
 //
 // A rule matches a descriptor with the same number of entries. At each level, a key with its value
-// takes precedence over the key alone. The key for the limiter consists of the values that the rule leaves
-// open. So a rule for a key alone has a bucket for each value. Descriptors without a rule are not
-// limited. The log warns of them, and [Service.Unmatched] counts them.
+// takes precedence over the key alone. The key for the limiter consists of the values that the rule
+// leaves open. So a rule for a key alone has a bucket for each value. Descriptors without a rule
+// are not limited. The log warns of them, and [Service.Unmatched] counts them.
 //
 // # Decisions
 //
-// The response is OVER_LIMIT if any descriptor is over its limit. hits_addend is the cost of the request, by
-// default 1. A descriptor with its own hits_addend of 0 passes if a token is left, and is not charged. A descriptor
-// with is_negative_hits gives tokens back, up to the whole limit. A limit in a descriptor (an override) replaces the
-// rule, if the source knows the domain.
+// The response is OVER_LIMIT if any descriptor is over its limit. hits_addend is the cost of the
+// request, by default 1. A descriptor with its own hits_addend of 0 passes if a token is left, and
+// is not charged. A descriptor with is_negative_hits gives tokens back, up to the whole limit. A
+// limit in a descriptor (an override) replaces the rule, if the source knows the domain.
 //
-// With [Rules], the decisions are those of package httpmw. A denied request costs nothing, and gets Retry-After. A
-// rule in the mode shadow adds nothing to the response. A descriptor's own hits_addend above 1 is a cost that has
-// arisen, and is charged in any case, with a debt if necessary, unless the descriptor has the
-// entry ("shoal_cost", "in_advance").
+// With [Rules], the decisions are those of package httpmw. A denied request costs nothing, and gets
+// Retry-After. A rule in the mode shadow adds nothing to the response. A descriptor's own
+// hits_addend above 1 is a cost that has arisen, and is charged in any case, with a debt if
+// necessary, unless the descriptor has the entry ("shoal_cost", "in_advance").
 //
-// With a [Config], they are those of envoyproxy/ratelimit. All descriptors of a denied request are charged, and one
-// that costs more than is left uses up the rest; see Options.RefundDenied.
+// With a [Config], they are those of envoyproxy/ratelimit. All descriptors of a denied request are
+// charged, and one that costs more than is left uses up the rest; see Options.RefundDenied.
 //
 // # Envoy's deadline
 //
@@ -46,8 +46,8 @@
 //
 // # Errors
 //
-// After an error Envoy lets the request pass, by default. So a descriptor that is over its limit always
-// gives OVER_LIMIT, whatever the other descriptors contain. The errors are:
+// After an error Envoy lets the request pass, by default. So a descriptor that is over its limit
+// always gives OVER_LIMIT, whatever the other descriptors contain. The errors are:
 //
 //	InvalidArgument     the request has no domain, no descriptors, over 1,024 descriptors or over 4,096 entries
 //	ResourceExhausted   the service works on 16,384 descriptors already; see also [ServerOptions]
@@ -102,16 +102,17 @@ type Match struct {
 
 // Options configures a Service. The zero value has useful defaults.
 type Options struct {
-	// RefundDenied is for a [Config]. It doesn't charge a denied request to those of its descriptors that are within their
-	// limits, like STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT of envoyproxy/ratelimit. Then a client that is
-	// over its own limit can't use up a limit that it shares with others. Leave it off if Envoy reports
-	// costs after the response (apply_on_stream_done). Default: all descriptors are charged.
+	// RefundDenied is for a [Config]. It doesn't charge a denied request to those of its
+	// descriptors that are within their limits, like STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT of
+	// envoyproxy/ratelimit. Then a client that is over its own limit can't use up a limit that it
+	// shares with others. Leave it off if Envoy reports costs after the response
+	// (apply_on_stream_done). Default: all descriptors are charged.
 	RefundDenied bool
 	// Headers sets header fields for the response to the client. Headers gets the decision with the
 	// longest RetryAfter, or for an allowed request the decision with the fewest tokens left. Use
-	// httpmw.SetHeaders (RateLimit, RateLimit-Policy and Retry-After), [RateLimitHeaders] or your own
-	// function. Default: only Retry-After, with [Rules].
-	// Envoy's enable_x_ratelimit_headers works in any case.
+	// httpmw.SetHeaders (RateLimit, RateLimit-Policy and Retry-After), [RateLimitHeaders] or your
+	// own function. Default: only Retry-After, with [Rules]. Envoy's enable_x_ratelimit_headers
+	// works in any case.
 	Headers func(h http.Header, rule *bucket.Rule, d bucket.Decision)
 	// Metadata adds dynamic metadata to each response: the domain, the descriptors and hitsAddend
 	// of the request, and the metadata of the matches in the field "metadata".
@@ -119,8 +120,8 @@ type Options struct {
 	// Override has the options for the rules of descriptors with their own limit, such as
 	// bucket.WithFailurePolicy.
 	Override []bucket.RuleOption
-	// Log receives one warning for each unknown domain, for each list of keys without a rule, and for each
-	// problem of [Check]; at most 1,000 in all. Default: slog.Default().
+	// Log receives one warning for each unknown domain, for each list of keys without a rule, and
+	// for each problem of [Check]; at most 1,000 in all. Default: slog.Default().
 	Log *slog.Logger
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// health is gRPC's health service. It lacks Watch, because ServerOptions ends each stream after callTimeout.
+// health is gRPC's health service. It lacks Watch, because ServerOptions ends each stream after
+// callTimeout.
 type health struct {
 	healthpb.UnimplementedHealthServer
 	limiter bucket.Limiter

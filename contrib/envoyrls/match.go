@@ -57,8 +57,8 @@ func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (free []string, ok
 	return []string{text}, true
 }
 
-// children returns the children that match an entry, the most specific first, each with what the entry
-// adds to the key: nothing, or its value.
+// children returns the children that match an entry, the most specific first, each with what the
+// entry adds to the key: nothing, or its value.
 func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, []string] {
 	return func(yield func(child *tree, free []string) bool) {
 		if child := t.exact[pair{e.GetKey(), e.GetValue()}]; child != nil && !yield(child, nil) {
@@ -156,7 +156,8 @@ var escapes = strings.NewReplacer("%", "%25", "/", "%2F", "=", "%3D")
 
 func escape(s string) string { return escapes.Replace(s) }
 
-// ruleName returns a name that package bucket accepts, and that has no plan. A digest replaces the end of a long one.
+// ruleName returns a name that package bucket accepts, and that has no plan. A digest replaces the
+// end of a long one.
 func ruleName(name string) string {
 	const maxName = 256
 	name = strings.ReplaceAll(name, "@", "%40") // it would begin a plan

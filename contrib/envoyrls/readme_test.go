@@ -13,8 +13,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The parts of the README's configuration that lead Envoy to the service are valid. Envoy's types for
-// whole clusters, filters and routes would add two modules for CEL to go.mod, so the rest is only parsed as YAML.
+// The parts of the README's configuration that lead Envoy to the service are valid. Envoy's types
+// for whole clusters, filters and routes would add two modules for CEL to go.mod, so the rest is
+// only parsed as YAML.
 func TestEnvoyConfigOfTheReadme(t *testing.T) {
 	page, err := os.ReadFile("README.md")
 	if err != nil {

@@ -12,8 +12,8 @@ func followsReference(parts []part) bool {
 	return slices.ContainsFunc(parts, func(p part) bool { return p.isOfConfig || p.Quota })
 }
 
-// decideAsReference decides and charges each part by itself, as envoyproxy/ratelimit does. finish is called when
-// all work has ended.
+// decideAsReference decides and charges each part by itself, as envoyproxy/ratelimit does. finish
+// is called when all work has ended.
 func (s *Service) decideAsReference(ctx context.Context, parts []part, finish func()) {
 	forEach(len(parts), func(i int) {
 		p := &parts[i]
@@ -38,9 +38,9 @@ func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) 
 	return s.limiter.Take(ctx, p.Rule, p.Key, p.tokens)
 }
 
-// correct makes the charges and refunds that depend on the decisions. The response doesn't depend on
-// their results, so it waits for them only until ctx ends. The Limiter bounds their time. finish is called
-// when they have ended.
+// correct makes the charges and refunds that depend on the decisions. The response doesn't depend
+// on their results, so it waits for them only until ctx ends. The Limiter bounds their time. finish
+// is called when they have ended.
 func (s *Service) correct(ctx context.Context, parts []part, over bool, finish func()) {
 	var corrections []func(context.Context)
 	for i := range parts {
@@ -64,8 +64,9 @@ func (s *Service) correct(ctx context.Context, parts []part, over bool, finish f
 	}
 }
 
-// correction returns what is left to do for a part, or nil, and sets the part's remaining tokens to what
-// they will be afterwards. Nobody could act on the error of a correction; the node counts lost refunds.
+// correction returns what is left to do for a part, or nil, and sets the part's remaining tokens to
+// what they will be afterwards. Nobody could act on the error of a correction; the node counts lost
+// refunds.
 func (s *Service) correction(p *part, requestIsOver bool) func(context.Context) {
 	if !p.isDecided() {
 		return nil
@@ -75,8 +76,8 @@ func (s *Service) correction(p *part, requestIsOver bool) func(context.Context) 
 	undo := requestIsOver && s.options.RefundDenied
 	switch {
 	case exceeds && p.tokens > 0 && d.Remaining > 0:
-		// Envoy may be reporting the cost of a response that it has sent already. Without this charge,
-		// a client whose responses cost more than what is left would never be stopped.
+		// Envoy may be reporting the cost of a response that it has sent already. Without this
+		// charge, a client whose responses cost more than what is left would never be stopped.
 		p.decision.Remaining = 0
 		return func(ctx context.Context) { _, _ = s.limiter.TakeAtMost(ctx, p.Rule, p.Key, p.tokens) }
 	case !exceeds && p.tokens > 0 && undo:

@@ -16,12 +16,13 @@ import (
 )
 
 // Register registers the service as envoy.service.ratelimit.v3.RateLimitService. Call it before
-// server.Serve, and instead of the generated RegisterRateLimitServiceServer: Envoy copies the bytes of
-// a client's header into a descriptor, and the generated code refuses a request whose strings aren't
-// UTF-8. Envoy would then let that client pass. The generated code also accepts any number of descriptors.
+// server.Serve, and instead of the generated RegisterRateLimitServiceServer: Envoy copies the bytes
+// of a client's header into a descriptor, and the generated code refuses a request whose strings
+// aren't UTF-8. Envoy would then let that client pass. The generated code also accepts any number
+// of descriptors.
 //
-// Register also registers gRPC's health service, which says SERVING once the node is ready. To keep your own, register
-// it first.
+// Register also registers gRPC's health service, which says SERVING once the node is ready. To keep
+// your own, register it first.
 func Register(server grpc.ServiceRegistrar, s *Service) {
 	registerHealth(server, s.limiter)
 	desc := rls.RateLimitService_ServiceDesc
@@ -55,8 +56,8 @@ const (
 	fieldValue       protowire.Number = 2 // of Entry
 )
 
-// decodeRequest is proto.Unmarshal, but accepts any bytes in the entries. It checks the bounds as it goes,
-// because an element of 2 bytes takes a hundred times as much memory.
+// decodeRequest is proto.Unmarshal, but accepts any bytes in the entries. It checks the bounds as
+// it goes, because an element of 2 bytes takes a hundred times as much memory.
 func decodeRequest(b []byte) (*rls.RateLimitRequest, error) {
 	request, entries := &rls.RateLimitRequest{}, 0
 	rest, err := eachField(b, fieldDescriptors, func(content []byte) error {
@@ -99,8 +100,8 @@ func decodeRest(rest []byte, m proto.Message) error {
 	return proto.UnmarshalOptions{Merge: true, DiscardUnknown: true}.Unmarshal(rest, m)
 }
 
-// eachField calls f with each content of a length-delimited field of an encoded message, and returns all
-// other fields.
+// eachField calls f with each content of a length-delimited field of an encoded message, and
+// returns all other fields.
 func eachField(b []byte, field protowire.Number, f func(content []byte) error) (rest []byte, err error) {
 	for len(b) > 0 {
 		number, kind, size := protowire.ConsumeField(b)

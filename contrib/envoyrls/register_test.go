@@ -22,8 +22,8 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// serve returns a function that asks the service over gRPC. Like Envoy, it sends bytes that aren't UTF-8:
-// it replaces each "¿?" of a request by three such bytes.
+// serve returns a function that asks the service over gRPC. Like Envoy, it sends bytes that aren't
+// UTF-8: it replaces each "¿?" of a request by three such bytes.
 func serve(t *testing.T, s *envoyrls.Service, options ...grpc.ServerOption) func(*rls.RateLimitRequest) string {
 	conn := dial(t, listen(t, s, options...))
 	return func(r *rls.RateLimitRequest) string {

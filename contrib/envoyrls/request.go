@@ -29,15 +29,16 @@ type part struct {
 
 func (p *part) isDecided() bool { return p.Rule != nil && p.err == nil }
 
-// isShown reports whether the response tells the client about the limit. After a decision by slack, the tokens that
-// are left are unknown. Envoy would show a missing number as 0, but it writes no headers for a status without a limit.
+// isShown reports whether the response tells the client about the limit. After a decision by slack,
+// the tokens that are left are unknown. Envoy would show a missing number as 0, but it writes no
+// headers for a status without a limit.
 func (p *part) isShown() bool { return p.isDecided() && !p.isHidden && !p.decision.BySlack }
 
 // over reports whether the descriptor is over its limit.
 func (p *part) over() bool { return p.isDecided() && !p.decision.Allowed }
 
-// parts returns the rule, the key and the cost for each descriptor of a request. Nothing in a descriptor
-// is an error, because Envoy may have taken it from a client's headers.
+// parts returns the rule, the key and the cost for each descriptor of a request. Nothing in a
+// descriptor is an error, because Envoy may have taken it from a client's headers.
 func (s *Service) parts(ctx context.Context, request *rls.RateLimitRequest) ([]part, error) {
 	if request.GetDomain() == "" {
 		return nil, status.Error(codes.InvalidArgument, "envoyrls: no domain; set the domain in the configuration of the filter")
@@ -68,8 +69,9 @@ func cost(request *rls.RateLimitRequest, d *common.RateLimitDescriptor) int64 {
 	return tokens
 }
 
-// timing says when the cost of a descriptor arises. The protocol doesn't tell whether Envoy asks before a request
-// or reports after it. But only a descriptor's own hits_addend can be taken from the response.
+// timing says when the cost of a descriptor arises. The protocol doesn't tell whether Envoy asks
+// before a request or reports after it. But only a descriptor's own hits_addend can be taken from
+// the response.
 func (s *Service) timing(ctx context.Context, d *common.RateLimitDescriptor, tokens int64) middleware.Timing {
 	isReported := d.GetHitsAddend() != nil && !s.isKnownInAdvance(ctx, d)
 	switch {
@@ -118,7 +120,8 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 	return m
 }
 
-// ownRule returns the rule for the limit in a descriptor, or nil if there is no valid one. It takes the place of m.
+// ownRule returns the rule for the limit in a descriptor, or nil if there is no valid one. It takes
+// the place of m.
 func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_Entry, own *common.RateLimitDescriptor_RateLimitOverride, m Match) *bucket.Rule {
 	if own == nil {
 		return nil
@@ -133,8 +136,8 @@ func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_E
 	return rule
 }
 
-// optionsInPlaceOf returns the options for a limit that replaces a match. Under a rules file, the limit keeps
-// the mode shadow or off of the matching rule.
+// optionsInPlaceOf returns the options for a limit that replaces a match. Under a rules file, the
+// limit keeps the mode shadow or off of the matching rule.
 func (s *Service) optionsInPlaceOf(m Match) []bucket.RuleOption {
 	if m.Rule == nil || m.isOfConfig {
 		return s.options.Override

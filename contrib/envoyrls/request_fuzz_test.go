@@ -13,7 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 )
 
-// FuzzRequest sends any request of a proxy. The request is invalid, or each descriptor gets a status.
+// FuzzRequest sends any request of a proxy. The request is invalid, or each descriptor gets a
+// status.
 func FuzzRequest(f *testing.F) {
 	const text = "{domain: d, descriptors: [{key: a, rate_limit: {unit: hour, requests_per_unit: 2}, descriptors: [{key: b, value: 'x*'}]}]}"
 	seed := request("d", "a=1, a=2 b=xy, a=1")

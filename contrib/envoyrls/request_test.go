@@ -43,7 +43,8 @@ descriptors:
 	}
 }
 
-// Overrides with different units are different limits, and no key, however long or odd, escapes them.
+// Overrides with different units are different limits, and no key, however long or odd, escapes
+// them.
 func TestBucketsOfOverrides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := service(t, newNode(t), ruleSource(t, "rules: {edge/other: 9/day}"), envoyrls.Options{})

@@ -23,29 +23,29 @@ import (
 //	  edge/remote_address=50.0.0.5: 0/second      # one address
 //	  edge/tenant/path=%2Flogin: 5/minute         # each tenant has a bucket for /login
 //
-// A key with a value takes precedence over the key alone, at the first entry, then at the second, and so on.
-// The key for the limiter consists of the values of the keys alone. A single value is the key
-// itself; several values have a "/" between them. So a program that calls Node.Take with the rule
-// edge/remote_address and an IPv4 address or an IPv6 /64 as the key shares the limit with Envoy.
+// A key with a value takes precedence over the key alone, at the first entry, then at the second,
+// and so on. The key for the limiter consists of the values of the keys alone. A single value is
+// the key itself; several values have a "/" between them. So a program that calls Node.Take with
+// the rule edge/remote_address and an IPv4 address or an IPv6 /64 as the key shares the limit with
+// Envoy.
 //
-// In names, and in keys with several values, write %2F for "/", %3D for "=" and %25 for "%", and in names
-// %40 for "@". Rules
-// without a "/" in their names are for other uses of the file.
+// In names, and in keys with several values, write %2F for "/", %3D for "=" and %25 for "%", and in
+// names %40 for "@". Rules without a "/" in their names are for other uses of the file.
 //
-// Values are compared as the other ways in compare them: an address without its port, and as a key by its /64 for
-// IPv6; a value of Authorization whatever its spaces and the case of its scheme; a host without case and port; a
-// path without case, query, parameters, escapes, dot segments and extra slashes. A host has a key with "host",
-// "authority" or "domain" in it. A path is a value that begins with "/", and
-// has a query or a key with "path", "uri" or "url" in it.
+// Values are compared as the other ways in compare them: an address without its port, and as a key
+// by its /64 for IPv6; a value of Authorization whatever its spaces and the case of its scheme; a
+// host without case and port; a path without case, query, parameters, escapes, dot segments and
+// extra slashes. A host has a key with "host", "authority" or "domain" in it. A path is a value
+// that begins with "/", and has a query or a key with "path", "uri" or "url" in it.
 //
-// An entry with the key shoal_plan, at any place, chooses a plan of the matching rule, such as edge/tenant@gold.
-// For an unknown plan the rule itself applies.
+// An entry with the key shoal_plan, at any place, chooses a plan of the matching rule, such as
+// edge/tenant@gold. For an unknown plan the rule itself applies.
 //
 // The entry ("shoal_cost", "in_advance"), at any place, says that the descriptor's hits_addend is
 // known before the request. It is then charged only if the request passes.
 //
-// Envoy can't wait in a queue, and doesn't tell when a request ends. So a request that would have to
-// wait is over the limit, and one under a concurrency limit gets an error. The log warns of such
+// Envoy can't wait in a queue, and doesn't tell when a request ends. So a request that would have
+// to wait is over the limit, and one under a concurrency limit gets an error. The log warns of such
 // rules; see [Check].
 func Rules(set func() *rules.Set) Source { return &ruleSource{set: set} }
 

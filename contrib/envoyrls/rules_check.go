@@ -11,8 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
-// Check returns what is wrong with the rules for Envoy, by their full names: a rule can never match a descriptor, or
-// Envoy can't enforce it. Each error names the remedy. Check ignores rules without a "/" in their names.
+// Check returns what is wrong with the rules for Envoy, by their full names: a rule can never match
+// a descriptor, or Envoy can't enforce it. Each error names the remedy. Check ignores rules without
+// a "/" in their names.
 func Check(set *rules.Set) map[string]error { return newRuleIndex(set).problems }
 
 func neverMatches(format string, args ...any) error {
@@ -31,7 +32,8 @@ func checkLimits(rule *bucket.Rule) error {
 	return nil
 }
 
-// checkPlan returns an error for a plan without its rule. A client could escape such plans by naming none.
+// checkPlan returns an error for a plan without its rule. A client could escape such plans by
+// naming none.
 func checkPlan(set *rules.Set, plan *bucket.Rule) error {
 	if _, ok := set.Rule(plan.Name()); !ok {
 		return neverMatches("it is the plan %q of a missing rule; add the rule %q, or write an @ in a value as %%40", plan.Plan(), plan.Name())

@@ -40,7 +40,8 @@ func withHits(hits uint64, r *rls.RateLimitRequest) *rls.RateLimitRequest {
 	return r
 }
 
-// No spelling of a value escapes its rule. A file of envoyproxy/ratelimit compares values as they are.
+// No spelling of a value escapes its rule. A file of envoyproxy/ratelimit compares values as they
+// are.
 func TestSpellingsOfValues(t *testing.T) {
 	s := service(t, newNode(t), ruleSource(t, `rules:
   edge/path=%2Flogin: 0/day

@@ -11,8 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
-// canonical returns one spelling for all values of an entry that mean the same. Envoy copies them from a client's
-// request, and the operator names the keys freely, so the value itself must often show what it is.
+// canonical returns one spelling for all values of an entry that mean the same. Envoy copies them
+// from a client's request, and the operator names the keys freely, so the value itself must often
+// show what it is.
 func canonical(key, value string) string {
 	if address, ok := clientaddr.Parse(value); ok {
 		return clientaddr.Embedded(address).String()
@@ -29,7 +30,8 @@ func canonical(key, value string) string {
 	return middleware.HeaderKey(key, value)
 }
 
-// keyOfValue returns the key for a canonical value: that of httpmw.ClientIP for an address, or else the value.
+// keyOfValue returns the key for a canonical value: that of httpmw.ClientIP for an address, or else
+// the value.
 func keyOfValue(value string) string {
 	if !strings.Contains(value, ":") { // only IPv6 addresses share a key
 		return value
@@ -40,8 +42,8 @@ func keyOfValue(value string) string {
 	return value
 }
 
-// isPath reports whether an entry has the target of a request. A slash alone doesn't show that, because an API key
-// in base64 may begin with one.
+// isPath reports whether an entry has the target of a request. A slash alone doesn't show that,
+// because an API key in base64 may begin with one.
 func isPath(key, value string) bool {
 	if !strings.HasPrefix(value, "/") {
 		return false
@@ -56,12 +58,14 @@ func hasWord(key string, words ...string) bool {
 }
 
 // cleanPath removes the query, escapes, dot segments, and repeated and final slashes. It also
-// removes case, which Express and ASP.NET ignore, and parameters such as ";v=1", which servlet containers ignore.
+// removes case, which Express and ASP.NET ignore, and parameters such as ";v=1", which servlet
+// containers ignore.
 func cleanPath(target string) string {
 	if end := strings.IndexAny(target, "?#"); end >= 0 {
 		target = target[:end]
 	}
-	// A parameter can hide an escaped slash or an invalid escape, and an escape can hide a parameter.
+	// A parameter can hide an escaped slash or an invalid escape, and an escape can hide a
+	// parameter.
 	target = withoutParameters(unescape(withoutParameters(target)))
 	return strings.ToLower(path.Clean(target))
 }

@@ -26,8 +26,8 @@ func (s *Service) reportDomain(ctx context.Context, domain string) {
 	s.shared.Report(ctx, "no rule has the domain of a request, so nothing is limited; check the domain in Envoy's filter", bounded.Text(escape(domain)+"/..."))
 }
 
-// reportDescriptor counts a descriptor without a rule, and warns once for its keys. Values may be credentials,
-// and clients choose them.
+// reportDescriptor counts a descriptor without a rule, and warns once for its keys. Values may be
+// credentials, and clients choose them.
 func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
 	entries := withoutMarkers(d.GetEntries())

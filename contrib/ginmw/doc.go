@@ -21,19 +21,20 @@
 //
 // httpmw.ClientIP ignores the trusted proxies of the engine: give it your proxies' networks, or use
 // httpmw.TrustHops. Don't count by gin's Context.ClientIP unless you have called
-// Engine.SetTrustedProxies. By default gin believes X-Forwarded-For, so a client can choose its key.
+// Engine.SetTrustedProxies. By default gin believes X-Forwarded-For, so a client can choose its
+// key.
 //
 // # Routes
 //
-// httpmw.Route and httpmw.PerRoute count by Context.FullPath, such as "/users/:id". All methods of a
-// path share a bucket unless the key includes httpmw.Method, and all requests without a route share
-// one more. httpmw.PathValue("id") reads the parameter :id. In place of httpmw.Except, use groups or
-// httpmw.SkipIf.
+// httpmw.Route and httpmw.PerRoute count by Context.FullPath, such as "/users/:id". All methods of
+// a path share a bucket unless the key includes httpmw.Method, and all requests without a route
+// share one more. httpmw.PathValue("id") reads the parameter :id. In place of httpmw.Except, use
+// groups or httpmw.SkipIf.
 //
 // # Failed logins and other outcomes
 //
-// httpmw.OnlyStatus and httpmw.CostAfter use the status that is sent: the last one that was set before
-// the response began. A charge is lowered only if the limit has seen the outcome. It stays
+// httpmw.OnlyStatus and httpmw.CostAfter use the status that is sent: the last one that was set
+// before the response began. A charge is lowered only if the limit has seen the outcome. It stays
 //
 //   - after a panic. Put gin.Recovery before the limit, as gin.Default does; otherwise the limit sees an
 //     ordinary 500

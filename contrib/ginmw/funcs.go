@@ -8,15 +8,15 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// Value counts by the value that an earlier middleware has stored with c.Set(key, value), such as the
-// user. The value must be a string, an integer or a fmt.Stringer. A request without it gets 400; see
-// httpmw.FirstOf for a second choice.
+// Value counts by the value that an earlier middleware has stored with c.Set(key, value), such as
+// the user. The value must be a string, an integer or a fmt.Stringer. A request without it gets
+// 400; see httpmw.FirstOf for a second choice.
 func Value(key string) httpmw.Key {
 	return httpmw.ContextValue(valueKey(key))
 }
 
-// Key counts by the result of f. A request for which f returns "" gets 400. See [Func] for the rules
-// that f must follow.
+// Key counts by the result of f. A request for which f returns "" gets 400. See [Func] for the
+// rules that f must follow.
 func Key(f func(*gin.Context) string) httpmw.Key {
 	key := Func(f)
 	return httpmw.KeyFunc(func(r *http.Request) (string, error) { return key(r), nil })
@@ -32,9 +32,10 @@ func Cost(f func(*gin.Context) (tokens int64, err error)) httpmw.CostFunc {
 	}
 }
 
-// Func adapts f for httpmw.SkipIf, httpmw.Limits.RuleBy, and wherever else httpmw takes a function of
-// the request. f must be safe for concurrent use, and must not write a response. It may read the form,
-// or the body with Context.ShouldBindBodyWith; the handler can then read them in the same way.
+// Func adapts f for httpmw.SkipIf, httpmw.Limits.RuleBy, and wherever else httpmw takes a function
+// of the request. f must be safe for concurrent use, and must not write a response. It may read the
+// form, or the body with Context.ShouldBindBodyWith; the handler can then read them in the same
+// way.
 //
 // The result panics for a request that has not passed a [Middleware].
 func Func[T any](f func(*gin.Context) T) func(*http.Request) T {
@@ -47,8 +48,8 @@ func Func[T any](f func(*gin.Context) T) func(*http.Request) T {
 }
 
 // Refused adapts f for the field Refused of httpmw.Answers. f writes the response to a request that
-// doesn't reach its handler. The headers about limits and the status of the refusal are already set,
-// and f need not call Abort.
+// doesn't reach its handler. The headers about limits and the status of the refusal are already
+// set, and f need not call Abort.
 func Refused(f func(*gin.Context, httpmw.Refusal)) func(http.ResponseWriter, *http.Request, httpmw.Refusal) {
 	mustHave(f != nil)
 	return func(w http.ResponseWriter, r *http.Request, why httpmw.Refusal) {
@@ -66,8 +67,8 @@ func Refused(f func(*gin.Context, httpmw.Refusal)) func(http.ResponseWriter, *ht
 	}
 }
 
-// enter returns the gin.Context of r, with r as its request until restore is called. So a form that a
-// function parses ends up in the copy of the request that httpmw passes on to the handler.
+// enter returns the gin.Context of r, with r as its request until restore is called. So a form that
+// a function parses ends up in the copy of the request that httpmw passes on to the handler.
 func enter(r *http.Request) (c *gin.Context, restore func()) {
 	c = contextOf(r).gin
 	previous := c.Request

@@ -17,8 +17,9 @@ const noRoute = "(no route)"
 // limits. It answers all other requests, and aborts them. It is safe for concurrent use, and panics
 // if limits is nil.
 //
-// A request that one Middleware denies charges no other Middleware of its route. To limit a part of a
-// handler, call limits.Wrap(part).ServeHTTP(c.Writer, c.Request), with an http.Handler as the part.
+// A request that one Middleware denies charges no other Middleware of its route. To limit a part of
+// a handler, call limits.Wrap(part).ServeHTTP(c.Writer, c.Request), with an http.Handler as the
+// part.
 func Middleware(limits *httpmw.Limits) gin.HandlerFunc {
 	if limits == nil {
 		panic("ginmw: Middleware needs limits; make them with httpmw.New")
@@ -33,7 +34,8 @@ func Middleware(limits *httpmw.Limits) gin.HandlerFunc {
 			c.Request.SetPathValue(p.Key, p.Value)
 		}
 		defer func() {
-			// http.Server removes the temporary files of a form only if it finds them in its own request.
+			// http.Server removes the temporary files of a form only if it finds them in its own
+			// request.
 			if c.Request.MultipartForm != original.MultipartForm {
 				original.MultipartForm = c.Request.MultipartForm
 			}
@@ -67,8 +69,8 @@ type requestContext struct {
 	admitted bool
 }
 
-// Keys for requestContext.Value. They are private, because gin reuses a gin.Context for another request
-// while a goroutine may still hold the context of this one.
+// Keys for requestContext.Value. They are private, because gin reuses a gin.Context for another
+// request while a goroutine may still hold the context of this one.
 type (
 	selfKey  struct{}
 	valueKey string // a key of gin.Context.Set

@@ -124,8 +124,8 @@ func TestFunctionsOfTheContext(t *testing.T) {
 		"/plan 200", "/plan 429", "/plan?id=1 200", "/plan?id=1 200", "/plan?id=1 429")
 }
 
-// The handler can still bind a form that the key function has read, and the server's own request has the
-// form, so that its temporary files are removed.
+// The handler can still bind a form that the key function has read, and the server's own request
+// has the form, so that its temporary files are removed.
 func TestKeyFromForm(t *testing.T) {
 	limits, _ := newLimits(t)
 	byUser := ginmw.Key(func(c *gin.Context) string { return c.PostForm("user") })
@@ -183,7 +183,8 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// A stream holds its slot until it ends or panics, and its cost counts although it is set after the header.
+// A stream holds its slot until it ends or panics, and its cost counts although it is set after the
+// header.
 func TestStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits, _ := newLimits(t)

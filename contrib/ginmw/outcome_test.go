@@ -27,8 +27,8 @@ func renderErrors(c *gin.Context) {
 	}
 }
 
-// However a handler ends, a login is free only if the limit has seen a status other than 401. The client
-// gets the same response as without the limit.
+// However a handler ends, a login is free only if the limit has seen a status other than 401. The
+// client gets the same response as without the limit.
 func TestOutcomes(t *testing.T) {
 	type result struct{ charged, warns bool }
 	free, charged, unseen := result{}, result{charged: true}, result{charged: true, warns: true}

@@ -9,9 +9,10 @@ import (
 	"github.com/gin-gonic/gin"
 )
 
-// writer joins two contracts. In net/http the first status is final, so httpmw settles the charges in
-// WriteHeader. In gin a status can change until the response begins. So writer keeps the status from
-// httpmw until then: otherwise c.Status(200) followed by c.JSON(401, ...) would be a free guess.
+// writer joins two contracts. In net/http the first status is final, so httpmw settles the charges
+// in WriteHeader. In gin a status can change until the response begins. So writer keeps the status
+// from httpmw until then: otherwise c.Status(200) followed by c.JSON(401, ...) would be a free
+// guess.
 type writer struct {
 	gin.ResponseWriter
 	limits    http.ResponseWriter // of httpmw; it writes to ResponseWriter

@@ -74,9 +74,10 @@ func tokenOf(r *http.Request) string {
 
 // refuseWebPages returns an error for each request that a foreign page could make a browser send.
 //
-// A page that has given its own name to this host (DNS rebinding) can set most headers, but not Host. Any other
-// page can't set X-Forwarded-For, because the API allows no preflight (CORS). That header is the only sign for
-// /auth, where proxies pass on the Origin and Sec-Fetch-Site of their clients.
+// A page that has given its own name to this host (DNS rebinding) can set most headers, but not
+// Host. Any other page can't set X-Forwarded-For, because the API allows no preflight (CORS). That
+// header is the only sign for /auth, where proxies pass on the Origin and Sec-Fetch-Site of their
+// clients.
 func (a *api) refuseWebPages(r *http.Request) error {
 	if host := (&url.URL{Host: r.Host}).Hostname(); !a.isOwnHost(host) {
 		return &problem{http.StatusForbidden, "Host", fmt.Sprintf("without a token, use an IP address or localhost, or allow the name %.253q", host)}

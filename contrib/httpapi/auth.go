@@ -13,8 +13,8 @@ import (
 // maxAuthKeySize is larger than maxKeySize, because a header may be a whole token, such as a JWT.
 const maxAuthKeySize = 8 << 10
 
-// auth answers a proxy's question whether a request may pass. It doesn't write the refusals of package
-// httpmw, which gives a gRPC client the status 200: a proxy would let that request pass.
+// auth answers a proxy's question whether a request may pass. It doesn't write the refusals of
+// package httpmw, which gives a gRPC client the status 200: a proxy would let that request pass.
 func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 	rule, err := a.rule(r.PathValue("rule"))
 	if err != nil {
@@ -39,7 +39,8 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// pass charges a proxy's request, and returns at its turn. The error says why the request must not pass.
+// pass charges a proxy's request, and returns at its turn. The error says why the request must not
+// pass.
 func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, key string) error {
 	q, denial, err := a.service.Admit(r.Context(), []middleware.RemoteCharge{{Rule: rule, Key: key, Tokens: 1}}, middleware.WaitHere)
 	if err != nil {
@@ -52,9 +53,9 @@ func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, ke
 	return nil
 }
 
-// authKey returns the key that the path asks for: that of a header, or without one that of the client. Proxies
-// pass on the client's headers, and Caddy also the client's query, so with any other way to name the source a
-// client could choose its own bucket.
+// authKey returns the key that the path asks for: that of a header, or without one that of the
+// client. Proxies pass on the client's headers, and Caddy also the client's query, so with any
+// other way to name the source a client could choose its own bucket.
 func (a *api) authKey(r *http.Request, header string) (string, error) {
 	if header == "" {
 		return a.clientKey(r)
@@ -93,9 +94,9 @@ func keyOf(r *http.Request, source httpmw.Key, field string) (string, error) {
 	return key, nil
 }
 
-// isPreflight reports whether the proxy asks about a request that a browser sends by itself (CORS). A browser
-// leaves out all headers that could be a key. A proxy sets one of two headers for the method, and passes on the
-// client's value of the other, so they must agree.
+// isPreflight reports whether the proxy asks about a request that a browser sends by itself (CORS).
+// A browser leaves out all headers that could be a key. A proxy sets one of two headers for the
+// method, and passes on the client's value of the other, so they must agree.
 func isPreflight(r *http.Request) bool {
 	methods := slices.Concat(r.Header["X-Forwarded-Method"], r.Header["X-Original-Method"])
 	if len(methods) == 0 {

@@ -1,5 +1,5 @@
-// Package httpapi lets other programs share the limits of a Go service over HTTP: proxies such as nginx,
-// Caddy and Traefik, and applications in any language.
+// Package httpapi lets other programs share the limits of a Go service over HTTP: proxies such as
+// nginx, Caddy and Traefik, and applications in any language.
 //
 //	api, err := httpapi.New(node, httpapi.Options{
 //		Rule:  file.Rule, // of a rules.File, or httpapi.Rules(rule1, rule2)
@@ -8,8 +8,9 @@
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
 //
-// Serve it on a port that isn't public. Whoever may call it may do everything: use up the tokens of any
-// key, give them back, and end its block. A proxy's client reaches only /auth, which takes one token.
+// Serve it on a port that isn't public. Whoever may call it may do everything: use up the tokens of
+// any key, give them back, and end its block. A proxy's client reaches only /auth, which takes one
+// token.
 //
 //	ANY  /auth/{rule}                forward authentication for a proxy, by the client's address
 //	ANY  /auth/{rule}/header/{name}  the same, by the value of a header
@@ -19,9 +20,10 @@
 //	POST /usage                      the state of each limit of a key
 //	GET  /openapi.yaml               the description of this API
 //
-// Rules come only from the server. An unknown rule is an error, and so is a concurrency limit, because
-// the handler never learns when a request ends. No error has a status of 2xx, so a mistake in a proxy's
-// configuration refuses requests instead of letting them pass. Errors are problem documents (RFC 9457).
+// Rules come only from the server. An unknown rule is an error, and so is a concurrency limit,
+// because the handler never learns when a request ends. No error has a status of 2xx, so a mistake
+// in a proxy's configuration refuses requests instead of letting them pass. Errors are problem
+// documents (RFC 9457).
 //
 // docs/proxies.md and docs/other-languages.md have configurations and examples.
 package httpapi
@@ -51,30 +53,34 @@ const maxHops = 16
 
 // Options configures the handler. Rule is required, and either Token or NoToken.
 type Options struct {
-	// Rule returns the rule with a name such as "api" or "api@gold", as the method Rule of a rules.File does. It is called for each
-	// request, and must be safe for concurrent use.
+	// Rule returns the rule with a name such as "api" or "api@gold", as the method Rule of a
+	// rules.File does. It is called for each request, and must be safe for concurrent use.
 	Rule func(name string) (rule *bucket.Rule, ok bool)
 	// Token is the secret that callers must send; see TokenHeader. It must pass
 	// [credential.Secret.Check]; generate it with openssl rand -hex 32.
 	Token credential.Secret
 	// NoToken lets every program call the handler: for a port on loopback, or behind your own
-	// authentication. What a web page could make a browser send gets 403: a Host other than an IP address,
-	// localhost or one of Hosts; /auth without X-Forwarded-For; and the JSON API with Origin or Sec-Fetch-Site.
+	// authentication. What a web page could make a browser send gets 403: a Host other than an IP
+	// address, localhost or one of Hosts; /auth without X-Forwarded-For; and the JSON API with
+	// Origin or Sec-Fetch-Site.
 	NoToken bool
-	// Hosts has the names, without ports, by which callers reach the handler under NoToken. Default: none.
+	// Hosts has the names, without ports, by which callers reach the handler under NoToken.
+	// Default: none.
 	Hosts []string
-	// Hops is the number of your own proxies that append to X-Forwarded-For, as in httpmw.TrustHops: 2 if a
-	// load balancer stands before the proxy. At most 16. Default: 1.
+	// Hops is the number of your own proxies that append to X-Forwarded-For, as in
+	// httpmw.TrustHops: 2 if a load balancer stands before the proxy. At most 16. Default: 1.
 	Hops int
 	// Client returns the key for /auth/{rule}, in place of Hops. Default: the client's address in
 	// X-Forwarded-For, which the proxy must set.
 	Client httpmw.Key
-	// Log receives up to 10 records a minute for wrong tokens and for requests that a web page could have
-	// sent, and a warning for each rule whose requests lack their key. Default: slog.Default().
+	// Log receives up to 10 records a minute for wrong tokens and for requests that a web page
+	// could have sent, and a warning for each rule whose requests lack their key. Default:
+	// slog.Default().
 	Log *slog.Logger
 }
 
-// Rules returns a function for Options.Rule that has a fixed list of rules. It panics if two have one name.
+// Rules returns a function for Options.Rule that has a fixed list of rules. It panics if two have
+// one name.
 func Rules(rules ...*bucket.Rule) func(name string) (*bucket.Rule, bool) {
 	byName := map[string]*bucket.Rule{}
 	for _, rule := range rules {
@@ -125,8 +131,9 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	return mux, nil
 }
 
-// announceKeys tells the admin page how this API makes keys, so that an operator can enter an IPv6 address or
-// a bearer token. The page learns key functions from the limits of httpmw; these limits serve no request.
+// announceKeys tells the admin page how this API makes keys, so that an operator can enter an IPv6
+// address or a bearer token. The page learns key functions from the limits of httpmw; these limits
+// serve no request.
 func (a *api) announceKeys() {
 	for _, key := range []httpmw.Key{a.forwarded, a.options.Client, httpmw.Header("Authorization")} {
 		if key != nil {

@@ -115,7 +115,8 @@ func TestSeveralCharges(t *testing.T) {
 	})
 }
 
-// A caller gives back only what was charged, and a rule in the mode shadow makes it wait for nothing.
+// A caller gives back only what was charged, and a rule in the mode shadow makes it wait for
+// nothing.
 func TestFreeRequests(t *testing.T) {
 	simulate(t, func(s *server) {
 		s.expect(s.post("/take", `{"rule": "trial", "key": "a"}`), 200, `"charged":1`)
@@ -123,7 +124,8 @@ func TestFreeRequests(t *testing.T) {
 	})
 }
 
-// The summary of several charges is that of a limit that holds, or callers would slow down for a trial.
+// The summary of several charges is that of a limit that holds, or callers would slow down for a
+// trial.
 func TestSummaryLeavesOutShadowRules(t *testing.T) {
 	simulate(t, func(s *server) {
 		const body = `{"charges": [{"rule": "trial", "key": "a"}, {"rule": "log", "key": "a"}]}`

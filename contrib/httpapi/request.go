@@ -69,7 +69,8 @@ func (a *api) readTarget(w http.ResponseWriter, r *http.Request) (*bucket.Rule, 
 	return a.target(fields)
 }
 
-// target returns the rule and the key of an object. more has the other fields that the object may have.
+// target returns the rule and the key of an object. more has the other fields that the object may
+// have.
 func (a *api) target(fields object, more ...string) (rule *bucket.Rule, key string, err error) {
 	if err := fields.only(append([]string{"rule", "plan", "key", "address", "authorization"}, more...)...); err != nil {
 		return nil, "", err
@@ -153,7 +154,8 @@ func (o object) ruleName() (string, error) {
 	return name + "@" + plan, err
 }
 
-// key returns the field key, or the key that package httpmw makes of the field address or authorization.
+// key returns the field key, or the key that package httpmw makes of the field address or
+// authorization.
 func (o object) key() (string, error) {
 	given := slices.DeleteFunc([]string{"key", "address", "authorization"}, func(field string) bool { return o[field] == nil })
 	switch {

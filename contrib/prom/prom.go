@@ -3,17 +3,17 @@
 //	registry.MustRegister(prom.New(node))
 //	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 //
-// A [Collector] reads Node.Metrics and Node.Status at each scrape, which takes a fraction of a millisecond. The
-// package registers nothing by itself. Every metric has the label replica with the name of the
-// node, so that several nodes in one process can share a registry.
+// A [Collector] reads Node.Metrics and Node.Status at each scrape, which takes a fraction of a
+// millisecond. The package registers nothing by itself. Every metric has the label replica with the
+// name of the node, so that several nodes in one process can share a registry.
 //
 // All names begin with shoal_. docs/observability.md lists all metrics. A key is never a label. The
 // number of series is bounded: labels are 128 names of rules, the names and addresses of the
 // replicas, and words from short lists.
 //
 // The directory of this package has a dashboard for Grafana, dashboard.json, and alerting rules for
-// Prometheus, alerts.yaml. Tests run all their queries on a real Prometheus with three replicas, and the
-// alerts over the metrics of deploys and failures.
+// Prometheus, alerts.yaml. Tests run all their queries on a real Prometheus with three replicas,
+// and the alerts over the metrics of deploys and failures.
 //
 // The client library of Prometheus imports package expvar. So http.DefaultServeMux serves
 // /debug/vars with the command line and memory statistics. Use another mux for public addresses.

@@ -87,7 +87,8 @@ func (f *File) Rule(name string) (rule *bucket.Rule, ok bool) { return f.Set().R
 func (f *File) Set() *Set { return f.state.Load().set }
 
 // Err returns the mistake in the newest content of the file, or nil if its rules are in force. Set
-// cluster.Config.RulesError to this method, so that a mistake shows in the metrics and on the admin page.
+// cluster.Config.RulesError to this method, so that a mistake shows in the metrics and on the admin
+// page.
 func (f *File) Err() error { return f.state.Load().err }
 
 // Reload reads the file at once. The errors are those of Err, and ErrClosed.

@@ -35,7 +35,8 @@ func FuzzParse(f *testing.F) {
 		}
 		again := "rules:\n"
 		for rule := range set.All() {
-			// YAML has all escapes that Go uses for valid UTF-8. Only after "?" may a key be longer than 1,024 characters.
+			// YAML has all escapes that Go uses for valid UTF-8. Only after "?" may a key be longer
+			// than 1,024 characters.
 			again += fmt.Sprintf("  ? %+q\n  : %+q\n", rule.FullName(), rule.Text())
 		}
 		if set2, err := rules.Parse("f", []byte(again)); err != nil || lines(set2) != lines(set) {

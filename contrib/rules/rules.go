@@ -16,7 +16,8 @@
 //	    5/second; daily = 100/day calendar;
 //	    policy deny; mode shadow
 //
-// The name of a rule identifies its buckets; see [bucket.Rule]. JSON is YAML, so the file may be JSON.
+// The name of a rule identifies its buckets; see [bucket.Rule]. JSON is YAML, so the file may be
+// JSON.
 //
 // # Plans and exceptions
 //
@@ -30,19 +31,21 @@
 //	  signup:
 //	    10.0.0.0/8: mode off
 //
-// An exception changes a rule for one key, as [bucket.ParseChange] describes. The node applies it, so the program needs
-// no code for it. The usage stays when an exception comes or goes. Exceptions under a name hold for each of its plans
-// that they fit, and those under a plan are stronger.
+// An exception changes a rule for one key, as [bucket.ParseChange] describes. The node applies it,
+// so the program needs no code for it. The usage stays when an exception comes or goes. Exceptions
+// under a name hold for each of its plans that they fit, and those under a plan are stronger.
 //
-// The key is the whole key of the limiter, as the admin page shows it. So a hashed credential must be given as its hash,
-// and a key that the middleware has combined of several parts, as with PerRoute or FirstOf, in that form.
-// The middleware logs a warning about an exception that its key function can never match.
+// The key is the whole key of the limiter, as the admin page shows it. So a hashed credential must
+// be given as its hash, and a key that the middleware has combined of several parts, as with
+// PerRoute or FirstOf, in that form. The middleware logs a warning about an exception that its key
+// function can never match.
 //
-// A network matches the keys that read as an address or a smaller network in it, and the smallest network is strongest.
-// The mode and each limit are resolved separately, so a limit inside a network that is off also needs "mode enforce".
-// So give networks only to rules that count by the address alone: a user who is called "10.0.0.1" would match too. A
-// rule with exceptions for both names and addresses is a mistake. The middleware counts IPv6 clients
-// by their /64, so give at least that.
+// A network matches the keys that read as an address or a smaller network in it, and the smallest
+// network is strongest. The mode and each limit are resolved separately, so a limit inside a
+// network that is off also needs "mode enforce". So give networks only to rules that count by the
+// address alone: a user who is called "10.0.0.1" would match too. A rule with exceptions for both
+// names and addresses is a mistake. The middleware counts IPv6 clients by their /64, so give at
+// least that.
 //
 // # Mistakes
 //
@@ -54,18 +57,17 @@
 // # Changes
 //
 // [Open] compares the file every 2 seconds. A change counts when two checks have found the same
-// content, so a half-written file counts only if its writer pauses for 2 seconds. To be safe, rename a
-// complete file. The package needs no notifications of
-// the operating system. So the symbolic links of a Kubernetes ConfigMap, network drives and all
-// editors work.
+// content, so a half-written file counts only if its writer pauses for 2 seconds. To be safe,
+// rename a complete file. The package needs no notifications of the operating system. So the
+// symbolic links of a Kubernetes ConfigMap, network drives and all editors work.
 //
 // If the new content has a mistake, the previous rules stay in force. The mistake is logged, and
 // [File.Err] returns the mistake until the file is correct. A file also needs all rules in
 // Options.Require.
 //
 // The replicas read their own copies of the file, and may do so at different times. A limit with
-// changed numbers keeps the usage. An unchanged rule keeps its *bucket.Rule. A change of the file ends no
-// cluster.Override.
+// changed numbers keeps the usage. An unchanged rule keeps its *bucket.Rule. A change of the file
+// ends no cluster.Override.
 //
 // The YAML library is go.yaml.in/yaml/v4, which has no dependencies.
 package rules
@@ -134,7 +136,8 @@ func read(path string) ([]byte, error) {
 	return data, nil
 }
 
-// Rule returns the rule with the name, such as "api" or "api@gold". ok is false if the file has no such rule.
+// Rule returns the rule with the name, such as "api" or "api@gold". ok is false if the file has no
+// such rule.
 func (s *Set) Rule(name string) (rule *bucket.Rule, ok bool) {
 	rule, ok = s.rules[name]
 	return rule, ok

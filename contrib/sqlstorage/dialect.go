@@ -6,9 +6,11 @@ type Dialect int
 const (
 	// PostgreSQL is for the drivers pgx and lib/pq.
 	PostgreSQL Dialect = iota + 1
-	// MySQL is also for MariaDB. A row can have 4 MiB, so leave max_allowed_packet at 16 MiB or more.
+	// MySQL is also for MariaDB. A row can have 4 MiB, so leave max_allowed_packet at 16 MiB or
+	// more.
 	MySQL
-	// SQLite suits the replicas of one machine. Set a busy timeout if others write to the file, too.
+	// SQLite suits the replicas of one machine. Set a busy timeout if others write to the file,
+	// too.
 	SQLite
 )
 

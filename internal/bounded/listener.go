@@ -9,23 +9,25 @@ import (
 )
 
 const (
-	// writeTimeout is the time for each write to a connection. A time for the whole response would include
-	// the wait in the queue of a leaky bucket.
+	// writeTimeout is the time for each write to a connection. A time for the whole response would
+	// include the wait in the queue of a leaky bucket.
 	writeTimeout = 10 * time.Second
-	// evictionTime is how long a listener waits for an evicted connection to end, before it evicts another.
+	// evictionTime is how long a listener waits for an evicted connection to end, before it evicts
+	// another.
 	evictionTime = 100 * time.Millisecond
 )
 
-// Connections returns most, or the n-th part of the files that the process may open if that is less.
+// Connections returns most, or the n-th part of the files that the process may open if that is
+// less.
 func Connections(most, n int) int {
 	return int(max(1, min(uint64(most), fileLimit()/uint64(n))))
 }
 
 // Listener returns a listener that has at most n connections, and one that waits for its place.
 //
-// A connection over the bound evicts the one that has been silent for the longest time. If it had to wait
-// instead, a stranger could lock everybody out by idle connections. An evicted connection keeps its place until
-// the server has closed it, so the work for it still counts.
+// A connection over the bound evicts the one that has been silent for the longest time. If it had
+// to wait instead, a stranger could lock everybody out by idle connections. An evicted connection
+// keeps its place until the server has closed it, so the work for it still counts.
 func Listener(l net.Listener, n int) net.Listener {
 	return &listener{Listener: l, places: make(chan struct{}, n), closed: make(chan struct{}), conns: map[*conn]bool{}}
 }

@@ -10,8 +10,9 @@ import (
 // RecordsPerMinute is the number of records that a log of Log passes on.
 const RecordsPerMinute = 10
 
-// Log returns a log for events that a stranger can cause. It passes RecordsPerMinute records on to log, with
-// their texts cut by Text. The next record after a gap has the number of the missing ones, as "dropped".
+// Log returns a log for events that a stranger can cause. It passes RecordsPerMinute records on to
+// log, with their texts cut by Text. The next record after a gap has the number of the missing
+// ones, as "dropped".
 func Log(log *slog.Logger) *slog.Logger {
 	return slog.New(logHandler{log.Handler(), new(logBudget)})
 }

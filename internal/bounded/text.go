@@ -1,5 +1,5 @@
-// Package bounded limits what a stranger can make a server keep: connections, the time for a request, and
-// text in logs and errors. docs/internals/threats.md lists the bounds.
+// Package bounded limits what a stranger can make a server keep: connections, the time for a
+// request, and text in logs and errors. docs/internals/threats.md lists the bounds.
 package bounded
 
 import "strings"

@@ -1,8 +1,8 @@
 // Package clock has the time of a node, the [Timeline], and the type of its points, [Instant].
 //
 // It is also the seam through which the simulator steps the wall clock of one node, and pauses its
-// background loops. The simulator passes a [Clock] in the context of cluster.Start. Everywhere else the
-// Clock is nil, which stands for the operating system.
+// background loops. The simulator passes a [Clock] in the context of cluster.Start. Everywhere else
+// the Clock is nil, which stands for the operating system.
 //
 // A node reads the wall clock only through [Clock.Wall]. It measures durations with package time.
 package clock
@@ -44,11 +44,12 @@ func (c *Clock) wallAt(now time.Time) time.Time {
 	return now.Add(time.Duration(c.ahead.Load()))
 }
 
-// Step sets the wall clock forwards, or backwards if d is negative. The monotonic clock doesn't change.
+// Step sets the wall clock forwards, or backwards if d is negative. The monotonic clock doesn't
+// change.
 func (c *Clock) Step(d time.Duration) { c.ahead.Add(int64(d)) }
 
-// Suspend lets the time d pass at once, as if the machine had slept: the monotonic clock and the timers
-// of package time miss it.
+// Suspend lets the time d pass at once, as if the machine had slept: the monotonic clock and the
+// timers of package time miss it.
 func (c *Clock) Suspend(d time.Duration) {
 	c.suspended.Add(int64(d))
 	c.Step(d)
@@ -62,7 +63,8 @@ func (c *Clock) suspendedTime() time.Duration {
 	return time.Duration(c.suspended.Load())
 }
 
-// Pause makes Hold wait until Resume. Both clocks go on, as after SIGSTOP. A second call has no effect.
+// Pause makes Hold wait until Resume. Both clocks go on, as after SIGSTOP. A second call has no
+// effect.
 func (c *Clock) Pause() {
 	resumed := make(chan struct{})
 	c.resumed.CompareAndSwap(nil, &resumed)
@@ -75,8 +77,8 @@ func (c *Clock) Resume() {
 	}
 }
 
-// Hold waits while the Clock of ctx is paused, or until ctx ends. Call it without a lock: simulated time
-// stands still as long as a goroutine waits for a mutex.
+// Hold waits while the Clock of ctx is paused, or until ctx ends. Call it without a lock: simulated
+// time stands still as long as a goroutine waits for a mutex.
 func Hold(ctx context.Context) {
 	c := From(ctx)
 	if c == nil {

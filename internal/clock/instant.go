@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Instant is a point on the [Timeline] of a node, in nanoseconds since its start. It is negative for
-// events before the start. Compare Instants with the usual operators.
+// Instant is a point on the [Timeline] of a node, in nanoseconds since its start. It is negative
+// for events before the start. Compare Instants with the usual operators.
 //
 // Each node has its own Timeline, so replicas send each other durations instead.
 type Instant int64

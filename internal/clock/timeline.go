@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// minJump is the smallest step of the wall clock, and the shortest suspension, that a Timeline notices.
+// minJump is the smallest step of the wall clock, and the shortest suspension, that a Timeline
+// notices.
 const minJump = 50 * time.Millisecond
 
-// Timeline is the time of a node: nanoseconds since its start. It never runs backwards, and steps of
-// the wall clock don't move it. Unlike the monotonic clock of package time it counts the time for
-// which a Linux machine was suspended. A Timeline is safe for concurrent use.
+// Timeline is the time of a node: nanoseconds since its start. It never runs backwards, and steps
+// of the wall clock don't move it. Unlike the monotonic clock of package time it counts the time
+// for which a Linux machine was suspended. A Timeline is safe for concurrent use.
 //
-// After a step and after a suspension, the wall clock and the monotonic clock have another distance.
-// One call of time.Now reads both, so a Timeline needs no timer to notice.
+// After a step and after a suspension, the wall clock and the monotonic clock have another
+// distance. One call of time.Now reads both, so a Timeline needs no timer to notice.
 type Timeline struct {
 	clock   *Clock
 	started time.Time
@@ -27,8 +28,8 @@ type Timeline struct {
 	suspendedBefore time.Duration // from the boot to the start
 }
 
-// NewTimeline returns a Timeline at time 0. c may be nil. After a step of the wall clock, the next call
-// of Now calls stepped with the new Epoch and the time. stepped must not call Now.
+// NewTimeline returns a Timeline at time 0. c may be nil. After a step of the wall clock, the next
+// call of Now calls stepped with the new Epoch and the time. stepped must not call Now.
 func NewTimeline(c *Clock, stepped func(epoch int64, now Instant)) *Timeline {
 	t := &Timeline{clock: c, started: time.Now(), stepped: stepped, suspendedBefore: c.suspendedTime()}
 	t.epoch.Store(c.wallAt(t.started).UnixNano())

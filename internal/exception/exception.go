@@ -1,5 +1,5 @@
-// Package exception has the lasting exceptions of a rule, for single keys and for networks. A rules file attaches them
-// to its rules, and the node applies them.
+// Package exception has the lasting exceptions of a rule, for single keys and for networks. A rules
+// file attaches them to its rules, and the node applies them.
 package exception
 
 import (
@@ -35,8 +35,8 @@ type table struct {
 	lengths   []int // of the networks, in ascending order
 }
 
-// Attach gives a rule its exceptions. Nobody else may have the rule yet. Of two exceptions for one key, the later one is
-// stronger, and a smaller network is stronger than a larger one.
+// Attach gives a rule its exceptions. Nobody else may have the rule yet. Of two exceptions for one
+// key, the later one is stronger, and a smaller network is stronger than a larger one.
 func Attach(rule *bucket.Rule, all []Exception) {
 	if len(all) == 0 {
 		return

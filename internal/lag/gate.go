@@ -14,9 +14,10 @@ const groupTime = 150 * time.Millisecond
 // A Gate keeps the backlog of a starved process out of Go's run queue, which has no priorities.
 //
 // Replica A has admitted 300 requests, and their handlers need 10 s of its CPU. If all of them were
-// runnable, each answer to a peer and each copy for a standby would wait behind them, several times.
-// So they wait at the gate, in the order of their arrival, and become runnable in small groups. They
-// finish no later, because the gate waits only while other goroutines keep the processors busy.
+// runnable, each answer to a peer and each copy for a standby would wait behind them, several
+// times. So they wait at the gate, in the order of their arrival, and become runnable in small
+// groups. They finish no later, because the gate waits only while other goroutines keep the
+// processors busy.
 //
 // Other work may be what starves the process. So the groups grow until they take as long as that
 // work, and requests with cheap handlers pass all at once.

@@ -16,7 +16,8 @@ const (
 )
 
 // Peak is the longest recent delay. It rises at once, up to 3 s, and halves every 3 s. Below 10 ms
-// it is 0, and reading it costs one atomic load. The zero value is ready, and safe for concurrent use.
+// it is 0, and reading it costs one atomic load. The zero value is ready, and safe for concurrent
+// use.
 type Peak struct{ highest atomic.Pointer[sample] }
 
 type sample struct {

@@ -48,8 +48,9 @@ func newCalendar(s Spec) (calendar, error) {
 	return calendar{unit, int(max(1, s.FirstDay)), zone}, nil
 }
 
-// zones has the results of time.LoadLocation, which reads a file and allocates some kilobytes each time. A
-// service may have a rule for each tenant. The entries never change, and there are about 600 zones.
+// zones has the results of time.LoadLocation, which reads a file and allocates some kilobytes each
+// time. A service may have a rule for each tenant. The entries never change, and there are about
+// 600 zones.
 var zones sync.Map // from the name to the *time.Location
 
 func loadZone(name string) (*time.Location, error) {

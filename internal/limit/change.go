@@ -23,8 +23,8 @@ type Bucket struct {
 	State
 }
 
-// Under returns the bucket converted to p, if its consumption fits into p. Otherwise the bucket has no
-// tokens under p. It then keeps its capacity, and refills at the rate of p if that is faster.
+// Under returns the bucket converted to p, if its consumption fits into p. Otherwise the bucket has
+// no tokens under p. It then keeps its capacity, and refills at the rate of p if that is faster.
 func (b Bucket) Under(p *Part, t Time) Bucket {
 	if b.IsFull(t.Now) {
 		return Bucket{Part: p}
@@ -46,8 +46,8 @@ func (b Bucket) Under(p *Part, t Time) Bucket {
 	return converted
 }
 
-// withCapacity returns a limit that refills like p, and holds at least so many tokens. A state of p is
-// also a state of the result.
+// withCapacity returns a limit that refills like p, and holds at least so many tokens. A state of p
+// is also a state of the result.
 func (p *Part) withCapacity(tokens int64) *Part {
 	if tokens <= p.Spec.Burst {
 		return p
@@ -91,8 +91,8 @@ func (b Bucket) Charge(n int64, t Time) Bucket {
 	return Bucket{b.Part, b.Part.Charge(b.State, n, t)}
 }
 
-// MayIgnore reports whether a refund may wrongly have no effect: the bucket has moved, and its window began so shortly
-// after the charge that the time on the way could explain it.
+// MayIgnore reports whether a refund may wrongly have no effect: the bucket has moved, and its
+// window began so shortly after the charge that the time on the way could explain it.
 func (b Bucket) MayIgnore(r Receipt, t Time) bool {
 	if !r.HasMoved || b.IsFull(t.Now) || b.Part.IsSteady() {
 		return false
@@ -112,7 +112,8 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 		return Bucket{b.Part, b.Part.Refund(b.State, -n, r, t)}
 	}
 	if fitsOwnLimit := n <= b.Part.Spec.Burst-b.Used(t); fitsOwnLimit && r.Tokens > 0 {
-		// p may be the limit of an old request. Converted to it, the bucket could refill much faster.
+		// p may be the limit of an old request. Converted to it, the bucket could refill much
+		// faster.
 		return b.Charge(n, t)
 	}
 	current := b.Under(p, t)
@@ -176,8 +177,8 @@ func (p *Part) covers(q *Part) bool {
 	return p.CanOwe() && p.Spec.Burst >= q.Spec.Burst && rate(p.Spec) >= rate(q.Spec)
 }
 
-// Covers reports whether r has the same limits as former, each with at least the former capacity and
-// rate, and whether all can have a debt. Penalties don't matter.
+// Covers reports whether r has the same limits as former, each with at least the former capacity
+// and rate, and whether all can have a debt. Penalties don't matter.
 func (r *Rule) Covers(former *Rule) bool {
 	limits, formerLimits := r.Parts[:len(r.Parts)-r.Penalties], former.Parts[:len(former.Parts)-former.Penalties]
 	if len(limits) != len(formerLimits) {

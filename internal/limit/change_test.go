@@ -141,8 +141,8 @@ func TestChangeKeepsTheConsumption(t *testing.T) {
 	})
 }
 
-// A greedy client chooses between two limits as it likes. In every interval it gets at most the larger
-// burst, and the larger rate. A window adds a second burst at its end, as it does alone.
+// A greedy client chooses between two limits as it likes. In every interval it gets at most the
+// larger burst, and the larger rate. A window adds a second burst at its end, as it does alone.
 //
 // A window that is tied to the clock ends however short it was. If only such a window's end refills
 // in addition to another limit's time, both rates count. TestFullBucketsLetBothRatesPass shows why.
@@ -178,9 +178,10 @@ func TestAlternatingLimitsCreateNoTokens(t *testing.T) {
 	})
 }
 
-// A client uses a token bucket during the day, and a calendar window in the last second. It gets both
-// rates, although the limit changes only while the bucket is full. No conversion can prevent that: a full
-// bucket isn't stored, so each limit sees a new key. Remembering it would deny a key that has used nothing.
+// A client uses a token bucket during the day, and a calendar window in the last second. It gets
+// both rates, although the limit changes only while the bucket is full. No conversion can prevent
+// that: a full bucket isn't stored, so each limit sees a new key. Remembering it would deny a key
+// that has used nothing.
 func TestFullBucketsLetBothRatesPass(t *testing.T) {
 	steady := newPart(t, Spec{Kind: TokenBucket, Count: 100, Per: int64(day)})
 	daily := newPart(t, Spec{Kind: FixedWindow, Calendar: true, Count: 100, Per: int64(day)})
@@ -232,7 +233,8 @@ func TestChangedPeriod(t *testing.T) {
 	}
 }
 
-// A cost that the admitting limit can hold is charged in full, whichever limit the bucket has moved to.
+// A cost that the admitting limit can hold is charged in full, whichever limit the bucket has moved
+// to.
 func TestSettlementIsChargedInFull(t *testing.T) {
 	forAllPairs(t, func(t *testing.T, random *rand.Rand, small, large *Part) {
 		if !large.CanOwe() {

@@ -3,7 +3,8 @@ package limit
 import "math"
 
 // denyAll is the algorithm of a limit with a Count of 0. The store also denies all requests
-// under a Concurrent limit. It has no state: after a change to 0 a Bucket stays under its former limit.
+// under a Concurrent limit. It has no state: after a change to 0 a Bucket stays under its former
+// limit.
 type denyAll struct{}
 
 func (denyAll) Until(State, int64, Time) int64           { return math.MaxInt64 }

@@ -5,8 +5,8 @@ import "sort"
 // fixedWindow is the algorithm of FixedWindow. At the end of a window, Count tokens come back.
 // If the window has used more, the excess counts in the next window.
 //
-// State.Detail is the consumption at the time of the last charge. State.FullAt is the end of the last
-// window in which a part of it counts.
+// State.Detail is the consumption at the time of the last charge. State.FullAt is the end of the
+// last window in which a part of it counts.
 type fixedWindow struct {
 	Spec
 	windows
@@ -61,8 +61,8 @@ func (f *fixedWindow) Used(s State, t Time) int64 {
 	return used
 }
 
-// Convert keeps the beginning of the window, which then ends one new period later. Aligned windows and
-// calendar windows end when the clock says.
+// Convert keeps the beginning of the window, which then ends one new period later. Aligned windows
+// and calendar windows end when the clock says.
 func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*fixedWindow)
 	if !ok {
@@ -74,8 +74,8 @@ func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	switch {
 	case withNewCount == f.Spec: // the window keeps its end, even if the clocks of replicas differ
 	case f.FollowsClock() || old.FollowsClock():
-		// A window of the clock began before its first request. Counting from there would give tokens
-		// back for time in which they weren't used.
+		// A window of the clock began before its first request. Counting from there would give
+		// tokens back for time in which they weren't used.
 		end = t.Now + f.left(t)
 	default:
 		end = old.after(end, -1, t) + f.Per // if that is over, each window since then has given Count back

@@ -54,8 +54,9 @@ func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
 	return p.Charge(s, n, t), 0
 }
 
-// LeastWait returns a time for which a bucket must still lack the tokens of a request, if it lacks them at t and a
-// request for so many more tokens has to wait for wait nanoseconds. The result is 0 if that tells nothing.
+// LeastWait returns a time for which a bucket must still lack the tokens of a request, if it lacks
+// them at t and a request for so many more tokens has to wait for wait nanoseconds. The result is 0
+// if that tells nothing.
 func (p *Part) LeastWait(more, wait int64, t Time) int64 {
 	window, isFixed := p.Algorithm.(*fixedWindow)
 	switch {

@@ -5,7 +5,8 @@ import "time"
 const (
 	// clockError is how far the clocks of two healthy replicas may differ.
 	clockError = int64(time.Second)
-	// maxRepeat is the longest step back across the end of a window that doesn't begin the window again.
+	// maxRepeat is the longest step back across the end of a window that doesn't begin the window
+	// again.
 	maxRepeat = int64(time.Minute)
 )
 

@@ -20,8 +20,8 @@ type Rule struct {
 	Penalties int    // the number of penalties at the end of Parts
 	Yields    bool   // a limit has Kept tokens
 	Encoded   string // the rule for DecodeRule; equal for two rules that decide alike
-	// Slack is the number of tokens of a key that all askers together may admit before the owner knows.
-	// The owner doesn't need it, so it isn't encoded. Set it before the rule is used.
+	// Slack is the number of tokens of a key that all askers together may admit before the owner
+	// knows. The owner doesn't need it, so it isn't encoded. Set it before the rule is used.
 	Slack int64
 
 	share atomic.Pointer[share]

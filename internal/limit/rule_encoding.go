@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
-// MaxRuleBytes bounds the length of Rule.Encoded. After the version, each part has an ID, four large numbers, six single bytes
-// and a zone.
+// MaxRuleBytes bounds the length of Rule.Encoded. After the version, each part has an ID, four
+// large numbers, six single bytes and a zone.
 const MaxRuleBytes = 1 + MaxParts*(8+4*binary.MaxVarintLen64+6+maxZone)
 
 // code writes or reads a part of Rule.Encoded.
@@ -29,8 +29,8 @@ func (p *Part) code(c *wire.Codec, isPenalty *bool) {
 
 var errMalformed = errors.New("limit: malformed rule")
 
-// DecodeRule makes a rule from Rule.Encoded. Each rule has a single encoding. All other bytes are an
-// error, and so are the errors of NewRule.
+// DecodeRule makes a rule from Rule.Encoded. Each rule has a single encoding. All other bytes are
+// an error, and so are the errors of NewRule.
 func DecodeRule(b []byte) (*Rule, error) {
 	var parts []Part
 	penalties := 0

@@ -41,9 +41,9 @@ func (s Spec) maxUsed() int64 {
 	return s.Count * windows
 }
 
-// isEarlierWindow reports whether some charges of a window may lie before another one, which has begun so much
-// later. A hundredth of a window doesn't count: the first request under a monthly quota may well be reported
-// after the second one has opened the window.
+// isEarlierWindow reports whether some charges of a window may lie before another one, which has
+// begun so much later. A hundredth of a window doesn't count: the first request under a monthly
+// quota may well be reported after the second one has opened the window.
 func (s Spec) isEarlierWindow(lead int64) bool { return lead > s.Per/100 }
 
 // maxTransit bounds the time that a bucket is taken to have been on its way between replicas.
@@ -54,9 +54,9 @@ const maxTransit = int64(time.Second)
 func (s Spec) windowsSince(r Receipt, elapsed int64) int64 {
 	age := int64(r.Age)
 	if r.HasMoved {
-		// Only durations travel, so the window has become younger by the time on its way. The charge that has
-		// opened it would seem to belong to the window before. The last charges of that window gain by this too, so
-		// the time is short; see Bucket.MayIgnore.
+		// Only durations travel, so the window has become younger by the time on its way. The
+		// charge that has opened it would seem to belong to the window before. The last charges of
+		// that window gain by this too, so the time is short; see Bucket.MayIgnore.
 		age -= min(maxTransit, s.Per/1000)
 	}
 	if age <= elapsed {

@@ -9,7 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
-// RemoteCharge is a part of a request that another program serves: a proxy, or a caller of the JSON API.
+// RemoteCharge is a part of a request that another program serves: a proxy, or a caller of the JSON
+// API.
 type RemoteCharge struct {
 	Rule   *bucket.Rule // not a concurrency limit, because nobody tells when the request ends
 	Key    string
@@ -21,12 +22,14 @@ type RemoteCharge struct {
 type Timing int
 
 const (
-	// InAdvance is a cost that the request asks for. It is charged only if all limits allow the request.
+	// InAdvance is a cost that the request asks for. It is charged only if all limits allow the
+	// request.
 	InAdvance Timing = iota
-	// Later is a cost that isn't known yet. The request passes if a token is left, and is charged nothing.
+	// Later is a cost that isn't known yet. The request passes if a token is left, and is charged
+	// nothing.
 	Later
-	// Arisen is the cost of work that is done. It is charged in any case, and denied if it leaves a debt. A
-	// negative cost gives tokens back, and is never denied.
+	// Arisen is the cost of work that is done. It is charged in any case, and denied if it leaves a
+	// debt. A negative cost gives tokens back, and is never denied.
 	Arisen
 )
 
@@ -43,8 +46,8 @@ const (
 // Remote is a request that another program serves. Its Parts have the order of its charges.
 type Remote = Request[struct{}]
 
-// Admit is Request.Admit for a request that another program serves. As in TakeAll, each charge counts,
-// also if another one has the same rule and key.
+// Admit is Request.Admit for a request that another program serves. As in TakeAll, each charge
+// counts, also if another one has the same rule and key.
 func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Waiter) (*Remote, *Denial, error) {
 	q := &Remote{Context: ctx, service: s, waiter: waiter}
 	for _, c := range charges {
@@ -96,7 +99,8 @@ func (q *Request[R]) chargeArisen() error {
 	return errors.Join(errs...)
 }
 
-// chargeForGood charges the cost of p that has arisen. The decision has no receipt, so nothing gives the cost back.
+// chargeForGood charges the cost of p that has arisen. The decision has no receipt, so nothing
+// gives the cost back.
 func (q *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
 	if p.tokens < 0 {
 		return q.giveTokensBack(p), nil
@@ -116,7 +120,8 @@ func (q *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
 	return limiter.Peek(q.Context, p.Rule, p.Key, 0)
 }
 
-// giveTokensBack has no error, because the node keeps trying, and the other parts still need their decisions.
+// giveTokensBack has no error, because the node keeps trying, and the other parts still need their
+// decisions.
 func (q *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
 	d, err := q.service.limiter.Adjust(q.Context, p.Rule, p.Key, p.tokens)
 	if err != nil {

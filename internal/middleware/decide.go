@@ -24,7 +24,8 @@ func (q *Request[R]) decide() error {
 	return nil
 }
 
-// peekAndAcquire decides the penalties, the limits with LookFirst and the limits on running requests.
+// peekAndAcquire decides the penalties, the limits with LookFirst and the limits on running
+// requests.
 func (q *Request[R]) peekAndAcquire() error {
 	for _, p := range q.Parts {
 		var err error
@@ -122,7 +123,8 @@ func (p *Part[R]) record(d bucket.Decision, err error) error {
 
 func (q *Request[R]) isDenied() bool { return slices.ContainsFunc(q.Parts, (*Part[R]).IsDenied) }
 
-// Delay returns the time until the turn of the request under all leaky buckets, counted from the decision.
+// Delay returns the time until the turn of the request under all leaky buckets, counted from the
+// decision.
 func (q *Request[R]) Delay() (delay time.Duration) {
 	for _, p := range q.Parts {
 		delay = max(delay, q.delayOf(p))
@@ -151,8 +153,8 @@ func (q *Request[R]) denyDelayed() {
 	}
 }
 
-// waitForTurn waits for the turn of the request, if that is the task of this package. It returns an error if the
-// context ends earlier, and returns at once if the deadline is too early.
+// waitForTurn waits for the turn of the request, if that is the task of this package. It returns an
+// error if the context ends earlier, and returns at once if the deadline is too early.
 func (q *Request[R]) waitForTurn() error {
 	if q.waiter == NobodyWaits {
 		q.denyDelayed()

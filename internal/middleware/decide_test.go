@@ -92,7 +92,8 @@ func TestDelay(t *testing.T) {
 	})
 }
 
-// A call that can't wait for its turn leaves the queue of a leaky bucket at once. If it never waited, it is charged nowhere.
+// A call that can't wait for its turn leaves the queue of a leaky bucket at once. If it never
+// waited, it is charged nowhere.
 func TestCallsThatLeaveAQueue(t *testing.T) {
 	const patience = 100 * time.Millisecond
 	for _, text := range []string{"3/day", "3/day fixed", "1 concurrent"} {
@@ -115,7 +116,8 @@ func TestCallsThatLeaveAQueue(t *testing.T) {
 	}
 }
 
-// A limit that waits is asked last, with the cost of the call. If it denies, the others are refunded.
+// A limit that waits is asked last, with the cost of the call. If it denies, the others are
+// refunded.
 func TestWait(t *testing.T) {
 	simulate(t, "pace", func(s *service) {
 		day, pace := newLimit("day", "10/day fixed"), newLimit("pace", "2/second", cost(2))
@@ -131,7 +133,8 @@ func TestWait(t *testing.T) {
 	})
 }
 
-// A client that hangs up in a shared queue still pays under its own limit, so it can't fill the queue.
+// A client that hangs up in a shared queue still pays under its own limit, so it can't fill the
+// queue.
 func TestHangingUpInAQueue(t *testing.T) {
 	for name, queue := range map[string]func(s *service) limit{
 		"leaky": func(*service) limit { return newLimit("queue", "1/minute leaky burst 60") },

@@ -45,8 +45,8 @@ func (q *Request[R]) failedClosed(p *Part[R]) bool {
 	return p.Decision.Reason == bucket.ByPolicy && q.InForce(p).FailurePolicy() == bucket.Deny
 }
 
-// markDenied tells the requests around q that q doesn't go on. The request around a denied message was
-// not denied, and stays charged.
+// markDenied tells the requests around q that q doesn't go on. The request around a denied message
+// was not denied, and stays charged.
 func (q *Request[R]) markDenied() {
 	if q.IsMessage {
 		return
@@ -56,8 +56,8 @@ func (q *Request[R]) markDenied() {
 	}
 }
 
-// chargePenalties counts a denial under the penalties of q and of the requests around q. It returns the time
-// for which they now deny the client.
+// chargePenalties counts a denial under the penalties of q and of the requests around q. It returns
+// the time for which they now deny the client.
 func (q *Request[R]) chargePenalties() time.Duration {
 	var calls []func()
 	waits := []time.Duration{0}

@@ -17,8 +17,8 @@ var (
 	ErrExempt = errors.New("exempt")
 )
 
-// missingError is an ErrNoKey that names a part of the request, such as "header X-User missing". The
-// client may read this text. Other errors may contain secrets of the service.
+// missingError is an ErrNoKey that names a part of the request, such as "header X-User missing".
+// The client may read this text. Other errors may contain secrets of the service.
 type missingError string
 
 func (e missingError) Error() string { return ErrNoKey.Error() + ": " + string(e) }
@@ -35,8 +35,8 @@ type ambiguousError struct{ error }
 // Unwrap is for package errors.
 func (e ambiguousError) Unwrap() error { return e.error }
 
-// Once refuses a request that has the part of key several times, because the service may have checked
-// another value. FirstOf doesn't go on after that, or the client could choose its key.
+// Once refuses a request that has the part of key several times, because the service may have
+// checked another value. FirstOf doesn't go on after that, or the client could choose its key.
 func Once[R any](key Key[R], part string, values func(R) []string) Key[R] {
 	several, of := ambiguousError{Missing(part + " given more than once")}, key.Of
 	key.Of = func(r R) (string, error) {
@@ -86,8 +86,8 @@ func joined[R any](keys []func(R) (string, error)) func(R) (string, error) {
 	}
 }
 
-// FirstOf uses the first function that has a key for the request. The key begins with the place of the
-// function.
+// FirstOf uses the first function that has a key for the request. The key begins with the place of
+// the function.
 func FirstOf[R any](keys ...Key[R]) Key[R] {
 	source, ofRequest, ofValues := combined("first of", keys)
 	// A typing error must not lead an operator to the bucket of the next function.
@@ -99,7 +99,8 @@ func FirstOf[R any](keys ...Key[R]) Key[R] {
 	return Key[R]{Of: first(ofRequest, mayGoOn), Source: source, canMake: placed.MatchString}
 }
 
-// first returns a function for the first key. mayGoOn says whether it tries the next one after an error.
+// first returns a function for the first key. mayGoOn says whether it tries the next one after an
+// error.
 func first[R any](keys []func(R) (string, error), mayGoOn func(error) bool) func(R) (string, error) {
 	return func(r R) (text string, err error) {
 		for i, key := range keys {
@@ -122,7 +123,8 @@ func Hashed[R any](key Key[R]) Key[R] {
 	return hashed
 }
 
-// IgnoreCase makes one key of all spellings that differ only in case, or in white space at the ends.
+// IgnoreCase makes one key of all spellings that differ only in case, or in white space at the
+// ends.
 func IgnoreCase[R any](key Key[R]) Key[R] {
 	fold := func(text string) string {
 		return strings.ToLower(strings.ToUpper(strings.TrimSpace(text))) // upper case first, for letters such as ſ and ı
@@ -221,8 +223,8 @@ func isDigest(key string) bool {
 	return len(key) == hex.EncodedLen(digestSize) && strings.Trim(key, "0123456789abcdef") == ""
 }
 
-// MustKeys describes keys, and panics if there is none, or if the description of one is zero. function is
-// the name of the caller.
+// MustKeys describes keys, and panics if there is none, or if the description of one is zero.
+// function is the name of the caller.
 func MustKeys[K, R any](function string, describe func(K) Key[R], keys []K) []Key[R] {
 	if len(keys) == 0 {
 		panic(function + " needs a key function")

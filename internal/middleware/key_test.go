@@ -50,8 +50,8 @@ func TestFirstOf(t *testing.T) {
 	wantError(t, FirstOf(Hashed(All(everybody, Exempt[call]())), uncalled(t)), call{}, ErrExempt)
 }
 
-// Two calls have the same key only if all parts are the same. The random parts contain all separators, and
-// have lengths around maxKey.
+// Two calls have the same key only if all parts are the same. The random parts contain all
+// separators, and have lengths around maxKey.
 func TestCombinedKeysAreUnique(t *testing.T) {
 	part := rapid.OneOf(
 		rapid.StringMatching(`[|\\:#a]{0,4}`),

@@ -33,8 +33,9 @@ type Limit[R any] struct {
 // cluster.Node does. A request whose turn comes too late is denied.
 type WaitFunc func(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error)
 
-// With returns the settings c for a further rule. Costs that are set for all limits of a service have no
-// meaning for penalties and for limits on running requests, and a penalty counts the denials of all routes.
+// With returns the settings c for a further rule. Costs that are set for all limits of a service
+// have no meaning for penalties and for limits on running requests, and a penalty counts the
+// denials of all routes.
 func (c Limit[R]) With(rule *bucket.Rule, ruleBy func(R) *bucket.Rule, isPenalty bool) Limit[R] {
 	takesSlots := rule != nil && isConcurrent(rule)
 	if isPenalty || takesSlots {
@@ -96,7 +97,8 @@ func (c *Limit[R]) ByResponse() bool {
 	return c.byStatus() || c.CostByHandler
 }
 
-// hasEstimate reports whether the service has chosen a cost for requests whose true cost stays unknown.
+// hasEstimate reports whether the service has chosen a cost for requests whose true cost stays
+// unknown.
 func (c *Limit[R]) hasEstimate() bool { return c.CostBy != nil || c.HasCost && c.Cost > 0 }
 
 // byStatus reports whether the true cost depends on the status of the response.
@@ -129,8 +131,8 @@ func (c *Limit[R]) tokens(r R) (int64, error) {
 	return n, err
 }
 
-// RequestError says why a request can't be charged. The cause is in the request, or in a function of
-// the service.
+// RequestError says why a request can't be charged. The cause is in the request, or in a function
+// of the service.
 type RequestError struct {
 	Err    error
 	ByCost bool // the error is from the cost, not from the key

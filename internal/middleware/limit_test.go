@@ -42,7 +42,8 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// The costs of a service aren't those of its penalties and slots, and a penalty counts all routes together.
+// The costs of a service aren't those of its penalties and slots, and a penalty counts all routes
+// together.
 func TestWith(t *testing.T) {
 	base := newLimit("base", "9/hour", cost(2), only(wrong))
 	base.PerRoute, base.Skips = true, []func(call) bool{func(call) bool { return true }}
@@ -58,7 +59,8 @@ func TestWith(t *testing.T) {
 	}
 }
 
-// A rule that Validate would refuse can come from RuleBy. It still limits, and the log names the mistake.
+// A rule that Validate would refuse can come from RuleBy. It still limits, and the log names the
+// mistake.
 func TestChosenRulesThatDontFit(t *testing.T) {
 	for name, x := range map[string]struct {
 		text    string

@@ -11,11 +11,11 @@ import (
 )
 
 // Under OnlyStatus a request is charged an estimate in advance, so that parallel guesses
-// can't exceed a limit on failed logins. But the estimates of good logins would deny other good logins.
-// A denied request therefore queues while the tokens are held only by running requests.
+// can't exceed a limit on failed logins. But the estimates of good logins would deny other good
+// logins. A denied request therefore queues while the tokens are held only by running requests.
 //
-// Those may run on any replica. To tell them from spent tokens, each such key has a second bucket, its
-// ledger, which is charged only the final costs:
+// Those may run on any replica. To tell them from spent tokens, each such key has a second bucket,
+// its ledger, which is charged only the final costs:
 //
 //	the key's bucket   the ledger   the request
 //	allows             -            passes
@@ -28,19 +28,20 @@ import (
 const (
 	// maxQueueTime is the longest time for which a request queues.
 	maxQueueTime = 5 * time.Second
-	// maxQueued is the number of requests in all queues of a service. Further ones are denied at once.
-	// A queue grows only while it is shorter than the free room, so one key takes at most half.
+	// maxQueued is the number of requests in all queues of a service. Further ones are denied at
+	// once. A queue grows only while it is shorter than the free room, so one key takes at most
+	// half.
 	maxQueued = 4096
-	// pollInterval is the time between two looks at the bucket. On each replica, only the first request
-	// in the queue of a key looks.
+	// pollInterval is the time between two looks at the bucket. On each replica, only the first
+	// request in the queue of a key looks.
 	pollInterval = 10 * time.Millisecond
-	// longRun is the time without a refund after which the tokens of a key seem to be spent, although the
-	// ledger has them. A request that has run for so long corrects the ledger again.
+	// longRun is the time without a refund after which the tokens of a key seem to be spent,
+	// although the ledger has them. A request that has run for so long corrects the ledger again.
 	longRun = maxQueueTime / 2
 )
 
-// hasLedger reports whether p is charged in advance under OnlyStatus. Under CostAfter most requests cost
-// something, and a ledger would double their messages and their memory.
+// hasLedger reports whether p is charged in advance under OnlyStatus. Under CostAfter most requests
+// cost something, and a ledger would double their messages and their memory.
 func (p *Part[R]) hasLedger() bool { return p.Limit.Statuses != nil && !p.Limit.LookFirst }
 
 // decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
@@ -62,8 +63,8 @@ func (q *Request[R]) decideOrQueue() error {
 	defer leave()
 	lastChance := time.Now() // since then the key has had no tokens, as far as this request knows
 	for ; p != nil; p = q.heldByRunning() {
-		// The question is about 0 tokens, because for the denied cost the node would repeat the denial
-		// from its cache.
+		// The question is about 0 tokens, because for the denied cost the node would repeat the
+		// denial from its cache.
 		d, err := q.service.limiter.Peek(q.Context, p.Rule, p.Key, 0)
 		if err == nil && d.Reason == bucket.ByBlock { // the block began after the denial, and no refund ends it
 			p.Decision = d
@@ -119,16 +120,16 @@ func (q *Request[R]) decideAgain() error {
 	return q.decide()
 }
 
-// closeLedger uses up the ledger of p after a long wait in vain, so that later requests don't wait. The
-// tokens were spent without the ledger: by another route, or on a replica that has crashed.
+// closeLedger uses up the ledger of p after a long wait in vain, so that later requests don't wait.
+// The tokens were spent without the ledger: by another route, or on a replica that has crashed.
 func (q *Request[R]) closeLedger(p *Part[R]) {
 	if d, err := q.service.limiter.Peek(q.Context, p.Rule, ledger.Key(p.Key), 0); err == nil && d.Remaining > 0 {
 		q.chargeLedger(p, d.Remaining)
 	}
 }
 
-// reopenLedger undoes closeLedger, if the tokens were not spent but held by slow requests. It follows the
-// settlement of p, and gives the ledger as many tokens as the key's bucket has.
+// reopenLedger undoes closeLedger, if the tokens were not spent but held by slow requests. It
+// follows the settlement of p, and gives the ledger as many tokens as the key's bucket has.
 func (q *Request[R]) reopenLedger(p *Part[R]) {
 	if p.settled == nil || q.stalled.Load() { // the response doesn't wait twice for a silent replica
 		return
@@ -155,7 +156,8 @@ func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
 	q.noteSilence(d, err)
 }
 
-// queues has a first-in, first-out queue for each key with waiting requests. The zero value is ready for use.
+// queues has a first-in, first-out queue for each key with waiting requests. The zero value is
+// ready for use.
 type queues struct {
 	mu    sync.Mutex
 	byKey map[queueKey]*queue
@@ -169,8 +171,8 @@ type queue struct {
 	length int
 }
 
-// enter waits until the caller is the first in the queue of a key, which it stays until it calls leave.
-// ok is false if ctx ends earlier, or if the queues are full.
+// enter waits until the caller is the first in the queue of a key, which it stays until it calls
+// leave. ok is false if ctx ends earlier, or if the queues are full.
 func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok bool) {
 	key.key = strings.Clone(key.key) // fasthttp reuses the memory of a request's strings
 	q := qs.grow(key, 1)
@@ -189,7 +191,8 @@ func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok boo
 	}
 }
 
-// grow changes the length of a queue, or returns nil if there is no room. Empty queues take no memory.
+// grow changes the length of a queue, or returns nil if there is no room. Empty queues take no
+// memory.
 func (qs *queues) grow(key queueKey, by int) *queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()

@@ -79,7 +79,8 @@ func TestQuickCallsDontReadTheLedger(t *testing.T) {
 	}
 }
 
-// A denied call waits for the responses to others, which may bring tokens back, for 5 seconds at most.
+// A denied call waits for the responses to others, which may bring tokens back, for 5 seconds at
+// most.
 func TestDeniedCallsWaitForResponses(t *testing.T) {
 	for name, x := range map[string]struct {
 		first    call
@@ -189,7 +190,8 @@ func TestQueueLearnsOfSpentTokens(t *testing.T) {
 	}
 }
 
-// Good logins that were too slow or too many for the queue don't keep later good logins from queueing.
+// Good logins that were too slow or too many for the queue don't keep later good logins from
+// queueing.
 func TestQueueRecoversFromAWaitInVain(t *testing.T) {
 	for _, text := range []string{"5/day", "5/day fixed", "5/day log", "5/day sliding"} {
 		for _, x := range []struct {
@@ -244,8 +246,8 @@ func TestQueueAdmitsNobodyByTimeout(t *testing.T) {
 	})
 }
 
-// Requests leave a queue in their order, or when they give up. An empty queue takes no memory, because
-// clients choose the keys.
+// Requests leave a queue in their order, or when they give up. An empty queue takes no memory,
+// because clients choose the keys.
 func TestQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var qs queues

@@ -16,13 +16,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
 
-// Request is a request on its way through the limits of one middleware. A Request is also the context
-// for the handler, so that the handler and the middlewares inside find the Request.
+// Request is a request on its way through the limits of one middleware. A Request is also the
+// context for the handler, so that the handler and the middlewares inside find the Request.
 type Request[R any] struct {
 	context.Context            // of the client's request
 	Parts           []*Part[R] // the charges
-	// IsMessage marks a message within an admitted request. The message has charges of its own, even
-	// if a middleware around the message has the same limit.
+	// IsMessage marks a message within an admitted request. The message has charges of its own,
+	// even if a middleware around the message has the same limit.
 	IsMessage bool
 
 	service      *Service
@@ -56,8 +56,8 @@ func (p *Part[R]) IsDenied() bool { return p.Decided && !p.Decision.Allowed }
 // InForce returns the rule that decides p.
 func (q *Request[R]) InForce(p *Part[R]) *bucket.Rule { return q.service.InForce(p.Rule, p.Key) }
 
-// Shown returns the parts that the client is told about. After a denial among several parts, the one with the
-// longest RetryAfter comes again at the end, so that its fields come first.
+// Shown returns the parts that the client is told about. After a denial among several parts, the
+// one with the longest RetryAfter comes again at the end, so that its fields come first.
 func (q *Request[R]) Shown(denial *Denial) iter.Seq[*Part[R]] {
 	return func(yield func(*Part[R]) bool) {
 		for _, p := range q.Parts {
@@ -71,8 +71,8 @@ func (q *Request[R]) Shown(denial *Denial) iter.Seq[*Part[R]] {
 	}
 }
 
-// IsShown reports whether the client is told about the limit of p. A penalty shows only when it denies. A rule
-// that isn't enforced never shows, because clients slow down by what they are told.
+// IsShown reports whether the client is told about the limit of p. A penalty shows only when it
+// denies. A rule that isn't enforced never shows, because clients slow down by what they are told.
 func (q *Request[R]) IsShown(p *Part[R]) bool {
 	if p.Limit.IsPenalty {
 		return p.IsDenied()
@@ -124,12 +124,14 @@ func (q *Request[R]) Outermost() context.Context {
 	return q.Context
 }
 
-// Admit charges the request r under the limits, or under none of them. If the result is nil and nil,
-// the request may go on; the caller must call Release at the end. The error is a [*RequestError] if r
-// can't be charged, or else the reason why there is no decision. A request without a decision never
-// goes on, whatever the failure policies are: a client can cause this by a short deadline.
+// Admit charges the request r under the limits, or under none of them. If the result is nil and
+// nil, the request may go on; the caller must call Release at the end. The error is a
+// [*RequestError] if r can't be charged, or else the reason why there is no decision. A request
+// without a decision never goes on, whatever the failure policies are: a client can cause this by a
+// short deadline.
 //
-// ctx is the context of the client's request. The context of r must be q, so that key functions find the log.
+// ctx is the context of the client's request. The context of r must be q, so that key functions
+// find the log.
 func (q *Request[R]) Admit(ctx context.Context, s *Service, limits []Limit[R], r R) (*Denial, error) {
 	q.Context, q.service, q.limits, q.outer = ctx, s, limits, From[R](ctx)
 	if err := q.addParts(r); err != nil {
@@ -146,8 +148,8 @@ func (q *Request[R]) admit() (*Denial, error) {
 	}
 	switch {
 	case err != nil && q.hasQueued && q.Err() != nil:
-		// A turn comes back only if nobody waits behind it. If the other charges came back too, a client could
-		// fill a shared queue past its own limit, by hanging up.
+		// A turn comes back only if nobody waits behind it. If the other charges came back too, a
+		// client could fill a shared queue past its own limit, by hanging up.
 		q.leaveQueues()
 		return nil, err
 	case err != nil:
@@ -164,8 +166,8 @@ func (q *Request[R]) admit() (*Denial, error) {
 	return nil, nil
 }
 
-// addParts finds the charges for the request r: a part for each limit, except for exemptions and for
-// charges by an outer middleware.
+// addParts finds the charges for the request r: a part for each limit, except for exemptions and
+// for charges by an outer middleware.
 func (q *Request[R]) addParts(r R) error {
 	for i := range q.limits {
 		limit := &q.limits[i]
@@ -173,8 +175,8 @@ func (q *Request[R]) addParts(r R) error {
 			continue
 		}
 		p, err := q.newPart(limit, r)
-		// A function that looks up the user or the plan finds nothing once the context has ended. The
-		// client decides when that is, and must not become exempt by it.
+		// A function that looks up the user or the plan finds nothing once the context has ended.
+		// The client decides when that is, and must not become exempt by it.
 		if ended := q.Ended(); ended != nil {
 			return ended
 		}
@@ -191,7 +193,8 @@ func (q *Request[R]) addParts(r R) error {
 	return nil
 }
 
-// Ended is Err, but doesn't wait for the timer of the deadline: a database may notice the deadline first.
+// Ended is Err, but doesn't wait for the timer of the deadline: a database may notice the deadline
+// first.
 func (q *Request[R]) Ended() error {
 	if deadline, ok := q.Deadline(); ok && time.Until(deadline) <= 0 {
 		return context.DeadlineExceeded
@@ -222,8 +225,8 @@ func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
 	return nil, q.service.Unchargeable(q, q.InForce(p), err)
 }
 
-// Unchargeable logs that a request has no key or no cost. It returns err if the request must be refused, and nil
-// if the rule in force refuses nobody.
+// Unchargeable logs that a request has no key or no cost. It returns err if the request must be
+// refused, and nil if the rule in force refuses nobody.
 func (s *Service) Unchargeable(ctx context.Context, inForce *bucket.Rule, err error) error {
 	if inForce.Mode() != bucket.Enforce {
 		s.Report(ctx, "a request can't be charged, and would be refused in the mode enforce", inForce.Name(), "error", err)
@@ -265,8 +268,8 @@ func (q *Request[R]) hasCharged(p *Part[R]) bool {
 	return false
 }
 
-// Nearest returns the part that is nearest to a denial, among all limits around the handler with the
-// context ctx. The result is nil if no limit has decided the request.
+// Nearest returns the part that is nearest to a denial, among all limits around the handler with
+// the context ctx. The result is nil if no limit has decided the request.
 func Nearest[R any](ctx context.Context) (nearest *Part[R]) {
 	for q := From[R](ctx); q != nil; q = q.outer {
 		for _, p := range q.Parts {
@@ -281,8 +284,8 @@ func Nearest[R any](ctx context.Context) (nearest *Part[R]) {
 	return nearest
 }
 
-// NearestShown returns the part of q that is nearest to a denial, among those that the client is told about. If there
-// is none, the result is the first part. q must have parts.
+// NearestShown returns the part of q that is nearest to a denial, among those that the client is
+// told about. If there is none, the result is the first part. q must have parts.
 func (q *Request[R]) NearestShown() *Part[R] {
 	var nearest *Part[R]
 	for p := range q.Shown(nil) {
@@ -293,8 +296,8 @@ func (q *Request[R]) NearestShown() *Part[R] {
 	return cmp.Or(nearest, q.Parts[0])
 }
 
-// isNearer reports whether a is nearer to a denial than b. A decision by slack has no Remaining, and
-// counts as far away.
+// isNearer reports whether a is nearer to a denial than b. A decision by slack has no Remaining,
+// and counts as far away.
 func isNearer(a, b *bucket.Decision) bool {
 	if a.BySlack || b.BySlack {
 		return !a.BySlack
@@ -302,8 +305,8 @@ func isNearer(a, b *bucket.Decision) bool {
 	return a.Remaining < b.Remaining
 }
 
-// inParallel calls the functions, and returns when all have returned. Each may wait for another replica,
-// and a response should wait only once.
+// inParallel calls the functions, and returns when all have returned. Each may wait for another
+// replica, and a response should wait only once.
 func inParallel(calls []func()) {
 	if len(calls) == 0 {
 		return

@@ -15,7 +15,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// A denied call charges no limit, whether one middleware has all limits or one is inside of another.
+// A denied call charges no limit, whether one middleware has all limits or one is inside of
+// another.
 func TestDeniedCallsChargeNothing(t *testing.T) {
 	app, route := newLimit("app", "50/minute fixed"), newLimit("route", "1/second")
 	for name, build := range map[string]func(s *service) handler{
@@ -41,7 +42,8 @@ func TestDeniedCallsChargeNothing(t *testing.T) {
 	}
 }
 
-// A limit that stands twice is charged once, and logged, because the options of the second have no effect.
+// A limit that stands twice is charged once, and logged, because the options of the second have no
+// effect.
 func TestLimitIsChargedOnce(t *testing.T) {
 	s := newService(t)
 	inner := s.wrap(respond, newLimit("api", "2/hour", cost(2)))
@@ -62,8 +64,8 @@ func TestNameHidesNoLimit(t *testing.T) {
 	s.wantLog(differentLimits)
 }
 
-// A handler that sends further calls through a limit is charged for each. If it succeeds, a denial of one
-// of them refunds nothing.
+// A handler that sends further calls through a limit is charged for each. If it succeeds, a denial
+// of one of them refunds nothing.
 func TestBatch(t *testing.T) {
 	s, batch := newService(t), newLimit("batch", "2/day")
 	s.want(s.wrap(func(c call) int {
@@ -135,7 +137,8 @@ func TestRuleByKeepsNoRules(t *testing.T) {
 	runtime.KeepAlive(h)
 }
 
-// Only a rule in the mode Enforce refuses a call without a key or without a cost. The log tells of it once.
+// Only a rule in the mode Enforce refuses a call without a key or without a cost. The log tells of
+// it once.
 func TestCallsThatCantBeCharged(t *testing.T) {
 	for _, x := range []struct {
 		call   call

@@ -1,5 +1,5 @@
-// Package middleware charges requests under the limits of a service, for every way in: httpmw, grpcmw,
-// contrib/httpapi and contrib/envoyrls. R is the type of a request.
+// Package middleware charges requests under the limits of a service, for every way in: httpmw,
+// grpcmw, contrib/httpapi and contrib/envoyrls. R is the type of a request.
 //
 //	var q middleware.Request[*http.Request]
 //	denial, err := q.Admit(r.Context(), service, limits, r.WithContext(&q))
@@ -68,8 +68,8 @@ func (s *Service) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 	return s.limiter.InForce(rule, key)
 }
 
-// Report logs a mistake once for each rule. args are further attributes, as for slog. Their texts are cut,
-// because the error of a key function may quote the request.
+// Report logs a mistake once for each rule. args are further attributes, as for slog. Their texts
+// are cut, because the error of a key function may quote the request.
 func (s *Service) Report(ctx context.Context, message, rule string, args ...any) {
 	m := mistake{message, rule}
 	s.mu.Lock()
@@ -91,9 +91,9 @@ const (
 
 // Register adds a limit to the catalog of the node. rule is nil for RuleBy.
 //
-// Rules with the same name share their buckets, so different limits under one name and plan are an error within
-// a service. Between services they are a warning, because a program may build its handlers again with
-// new limits.
+// Rules with the same name share their buckets, so different limits under one name and plan are an
+// error within a service. Between services they are a warning, because a program may build its
+// handlers again with new limits.
 func (s *Service) Register(rule *bucket.Rule, source catalog.Source) error {
 	if rule == nil {
 		catalog.Add(s.limiter, catalog.Entry[*bucket.Rule]{Source: source})

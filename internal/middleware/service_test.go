@@ -30,8 +30,8 @@ func TestRegister(t *testing.T) {
 // wrapped is a limiter around another, like that of contrib/otel.
 type wrapped struct{ bucket.Limiter }
 
-// Between the services of a node, different things never share a bucket silently, and one thing never gets
-// several silently.
+// Between the services of a node, different things never share a bucket silently, and one thing
+// never gets several silently.
 func TestWarningsAboutSharedBuckets(t *testing.T) {
 	for name, x := range map[string]struct {
 		first, second Key[call]

@@ -40,7 +40,8 @@ func (q *Request[R]) Settle(o Outcome) {
 	}
 }
 
-// trueCost returns the cost of a request by its outcome; known is false if the outcome says nothing about it.
+// trueCost returns the cost of a request by its outcome; known is false if the outcome says nothing
+// about it.
 func (q *Request[R]) trueCost(p *Part[R], o Outcome) (cost int64, known bool) {
 	wasDenied := q.deniedInside.Load() && o.Failed
 	switch {
@@ -75,8 +76,8 @@ func (q *Request[R]) canSettle(p *Part[R]) bool {
 	return !isFree && q.InForce(p).Mode() != bucket.Off
 }
 
-// ReportUnseen logs, once for each limit that charges by the status, that the service hides the status.
-// cause says how, and what to do.
+// ReportUnseen logs, once for each limit that charges by the status, that the service hides the
+// status. cause says how, and what to do.
 func (q *Request[R]) ReportUnseen(cause string) {
 	for _, p := range q.Parts {
 		if p.Limit.byStatus() {
@@ -106,8 +107,8 @@ func (q *Request[R]) undo(isUndone func(*Part[R]) bool) {
 func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []func() {
 	receipt, tokens := p.State().Receipt, cost
 	if p.pending != nil {
-		// The node may still finish the earlier settlement, so the receipt is spent. Only a surplus can
-		// be charged without one.
+		// The node may still finish the earlier settlement, so the receipt is spent. Only a surplus
+		// can be charged without one.
 		receipt, tokens = bucket.Receipt{}, max(0, cost-*p.pending)
 	}
 	surplus := tokens - receipt.Tokens()
@@ -135,7 +136,8 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 	})
 }
 
-// settle replaces a charge of p by tokens. The receipt is zero if there is no charge to replace, as under LookFirst.
+// settle replaces a charge of p by tokens. The receipt is zero if there is no charge to replace, as
+// under LookFirst.
 func (q *Request[R]) settle(p *Part[R], receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
 	ctx := context.WithoutCancel(q.Context)
 	if receipt == (bucket.Receipt{}) {
@@ -144,14 +146,16 @@ func (q *Request[R]) settle(p *Part[R], receipt bucket.Receipt, tokens int64) (b
 	return q.service.limiter.Settle(ctx, receipt, tokens)
 }
 
-// noteSilence notes if the result of a call shows that the response has waited for a silent replica.
+// noteSilence notes if the result of a call shows that the response has waited for a silent
+// replica.
 func (q *Request[R]) noteSilence(d bucket.Decision, err error) {
 	if err != nil || d.Degraded {
 		q.stalled.Store(true)
 	}
 }
 
-// SetCost sets the true cost for all limits with CostByHandler around the handler with the context ctx.
+// SetCost sets the true cost for all limits with CostByHandler around the handler with the context
+// ctx.
 func SetCost[R any](ctx context.Context, tokens int64) {
 	tokens = max(0, tokens)
 	q := From[R](ctx)
@@ -175,8 +179,8 @@ func SetCost[R any](ctx context.Context, tokens int64) {
 	}
 }
 
-// SettleCost charges the cost of SetCost when the handler has returned. The response may have been sent
-// earlier. Without a cost the estimate counts, which LookFirst has not charged yet.
+// SettleCost charges the cost of SetCost when the handler has returned. The response may have been
+// sent earlier. Without a cost the estimate counts, which LookFirst has not charged yet.
 func (q *Request[R]) SettleCost() {
 	var calls []func()
 	cost := q.cost.Load()

@@ -147,8 +147,9 @@ func (l losingAnswers) Adjust(ctx context.Context, rule *bucket.Rule, key string
 	return bucket.Decision{}, errDown
 }
 
-// A handler may set another cost after its response has begun. A settlement without an answer has spent its
-// receipt, so the next one adds only the surplus, and the client is told the first decision.
+// A handler may set another cost after its response has begun. A settlement without an answer has
+// spent its receipt, so the next one adds only the surplus, and the client is told the first
+// decision.
 func TestCostThatChanges(t *testing.T) {
 	for _, x := range []struct {
 		isLost               bool

@@ -20,12 +20,13 @@ type Key[R any] struct {
 	Of     func(R) (string, error)
 	Source catalog.Source
 
-	// canMake reports whether the key of an exception can match a result of Of. nil means any key can.
+	// canMake reports whether the key of an exception can match a result of Of. nil means any key
+	// can.
 	canMake func(key string) bool
 }
 
-// Func returns the Key for a function of the service, or the zero Key for nil. The function is described
-// by its name, and an operator must enter its result.
+// Func returns the Key for a function of the service, or the zero Key for nil. The function is
+// described by its name, and an operator must enter its result.
 func Func[R any](f func(R) (string, error)) Key[R] {
 	if f == nil {
 		return Key[R]{}
@@ -34,8 +35,9 @@ func Func[R any](f func(R) (string, error)) Key[R] {
 	return Key[R]{Of: f, Source: typed("result of "+strings.TrimSuffix(name, "-fm"), ErrNoKey, unchanged)}
 }
 
-// Field returns the key function for a part of a request. read finds the value in a request, and clean
-// turns a value into the key, also a value that an operator has typed. Without a key the error is missing.
+// Field returns the key function for a part of a request. read finds the value in a request, and
+// clean turns a value into the key, also a value that an operator has typed. Without a key the
+// error is missing.
 func Field[R any](name string, missing error, read func(R) string, clean func(string) string) Key[R] {
 	return Key[R]{
 		Of:     func(r R) (string, error) { return orMissing(clean(read(r)), missing) },
@@ -101,7 +103,8 @@ func Bearer[R any](authorization func(R) string) Key[R] {
 	}))
 }
 
-// BasicUser counts by the user name of Basic authentication. authorization returns the header Authorization.
+// BasicUser counts by the user name of Basic authentication. authorization returns the header
+// Authorization.
 func BasicUser[R any](authorization func(R) string) Key[R] {
 	return Plain("user name", Missing("user name of Basic authentication missing"), func(r R) string {
 		user, _, _ := (&http.Request{Header: http.Header{"Authorization": {credentials(authorization(r))}}}).BasicAuth()
@@ -180,8 +183,8 @@ func Address[R any](finder *clientaddr.Finder, client func(R) (netip.Addr, error
 	}}
 }
 
-// Const gives every request the same key. Two constants never share a bucket by accident, so they have the
-// same description.
+// Const gives every request the same key. Two constants never share a bucket by accident, so they
+// have the same description.
 func Const[R any](key string) Key[R] { return constant[R]("constant", key, nil) }
 
 // Exempt exempts every request.
@@ -194,7 +197,8 @@ func constant[R any](text, key string, err error) Key[R] {
 	}
 }
 
-// combined returns the description of a function that combines keys, and the functions of their sources.
+// combined returns the description of a function that combines keys, and the functions of their
+// sources.
 func combined[R any](name string, keys []Key[R]) (source catalog.Source, ofRequest []func(R) (string, error), ofValues []func(catalog.Values) (string, error)) {
 	var texts []string
 	for _, k := range keys {

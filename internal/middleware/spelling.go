@@ -8,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// HeaderKey returns the key for the value of a header. It is the same for all spellings that a server takes
-// for one value. The case of name doesn't matter. Basic credentials with invalid base64 have no key.
+// HeaderKey returns the key for the value of a header. It is the same for all spellings that a
+// server takes for one value. The case of name doesn't matter. Basic credentials with invalid
+// base64 have no key.
 func HeaderKey(name, value string) string {
 	is := func(other string) bool { return strings.EqualFold(name, other) }
 	value = strings.TrimSpace(value)
@@ -25,8 +26,8 @@ func HeaderKey(name, value string) string {
 	return withoutSignature(value)
 }
 
-// credentials returns a value of Authorization with a scheme such as "Basic", and one space after it. The case
-// of a scheme and the number of spaces mean nothing (RFC 9110, section 11.4).
+// credentials returns a value of Authorization with a scheme such as "Basic", and one space after
+// it. The case of a scheme and the number of spaces mean nothing (RFC 9110, section 11.4).
 func credentials(value string) string {
 	scheme, rest := CutScheme(value)
 	if rest == "" { // an API key without a scheme
@@ -66,7 +67,8 @@ func CutScheme(value string) (scheme, rest string) {
 	return value[:end], trim(value[end:])
 }
 
-// hostName returns a host in lower case, without its port and a final dot. A client can vary all three.
+// hostName returns a host in lower case, without its port and a final dot. A client can vary all
+// three.
 func hostName(value string) string {
 	if host, _, err := net.SplitHostPort(value); err == nil {
 		value = host
@@ -74,7 +76,8 @@ func hostName(value string) string {
 	return strings.ToLower(strings.Trim(value, "[]."))
 }
 
-// withoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Other texts stay the same.
+// withoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Other texts stay the
+// same.
 func withoutSignature(text string) string {
 	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
 		return text[:strings.LastIndexByte(text, '.')]
@@ -84,6 +87,7 @@ func withoutSignature(text string) string {
 
 func trim(s string) string { return strings.TrimFunc(s, isPadding) }
 
-// isPadding reports whether some server ignores a character around credentials. That is more than RFC 9110 allows: the
-// white space of Unicode and of JavaScript, and that of Latin-1, which isn't UTF-8.
+// isPadding reports whether some server ignores a character around credentials. That is more than
+// RFC 9110 allows: the white space of Unicode and of JavaScript, and that of Latin-1, which isn't
+// UTF-8.
 func isPadding(r rune) bool { return unicode.IsSpace(r) || r == '\uFEFF' || r == utf8.RuneError }

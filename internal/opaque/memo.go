@@ -2,7 +2,8 @@ package opaque
 
 import "sync/atomic"
 
-// maxMemos bounds the values in a Memo. A rule rarely has more users than a few middlewares and one node.
+// maxMemos bounds the values in a Memo. A rule rarely has more users than a few middlewares and one
+// node.
 const maxMemos = 8
 
 // Memo keeps values that other packages derive from a rule. The values live as long as the rule, so

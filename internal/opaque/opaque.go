@@ -2,8 +2,8 @@
 // that users must not depend on.
 //
 // Each of the two public types embeds a type of this package without exported fields or methods.
-// Embedding also promotes unexported methods, so the functions here can reach the contents, and no code
-// outside of Shoal can:
+// Embedding also promotes unexported methods, so the functions here can reach the contents, and no
+// code outside of Shoal can:
 //
 //	compiled := opaque.Rule(rule).Compiled
 //	tokens := opaque.Receipt(&decision.Receipt).Tokens
@@ -46,8 +46,8 @@ type ReceiptData struct {
 	Report   any  // the *slack.Report with the charge, if the request was admitted by slack
 }
 
-// Account names the buckets that a receipt is about. It lacks the text of the key, which may be a secret, and
-// which package fmt would print with each Decision.
+// Account names the buckets that a receipt is about. It lacks the text of the key, which may be a
+// secret, and which package fmt would print with each Decision.
 type Account struct {
 	Issuer    any       // the limiter
 	Rule      any       // the *bucket.Rule that the caller gave

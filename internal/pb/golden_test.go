@@ -20,7 +20,8 @@ import (
 )
 
 // Each message has a file NAME.txtpb with a value for every field. Its first line is a comment with
-// the encoded message. When a message gains fields, it gets one more file, named after the first of them.
+// the encoded message. When a message gains fields, it gets one more file, named after the first of
+// them.
 func TestGoldenMessages(t *testing.T) {
 	source, err := os.ReadFile("../../transport/shoal.proto")
 	if err != nil {
@@ -71,7 +72,8 @@ func newMessage(t *testing.T, name string) protoreflect.Message {
 	return messageType.New()
 }
 
-// decode returns what the encoded message in a file means now, and what it meant when it was written.
+// decode returns what the encoded message in a file means now, and what it meant when it was
+// written.
 func decode(t *testing.T, path string) (got, want proto.Message) {
 	name, _, _ := strings.Cut(filepath.Base(path), ".")
 	got, want = newMessage(t, name).Interface(), newMessage(t, name).Interface()
@@ -130,7 +132,8 @@ func fill(m protoreflect.Message) protoreflect.Message {
 	return m
 }
 
-// scalar returns a value that differs between fields, and that needs the whole width and the sign of its type.
+// scalar returns a value that differs between fields, and that needs the whole width and the sign
+// of its type.
 func scalar(f protoreflect.FieldDescriptor) protoreflect.Value {
 	number := int64(f.Number())
 	switch f.Kind() {

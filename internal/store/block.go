@@ -10,8 +10,8 @@ import (
 // The bucket of a block is a fixed window of one used token, and the window ends with the block. So
 // blocks are copied, moved and swept like all buckets.
 
-// blockPart is the limit of all blocks. No limit of a rule has such an ID but by chance. The period is
-// the longest possible, so a snapshot has all blocks.
+// blockPart is the limit of all blocks. No limit of a rule has such an ID but by chance. The period
+// is the longest possible, so a snapshot has all blocks.
 var blockPart = newBlockPart()
 
 func newBlockPart() limit.Part {
@@ -22,7 +22,8 @@ func newBlockPart() limit.Part {
 	return r.Parts[0]
 }
 
-// blockID is the id of a key's block. Its tag differs from the rule's, so blocks find room while the rule is flooded.
+// blockID is the id of a key's block. Its tag differs from the rule's, so blocks find room while
+// the rule is flooded.
 func blockID(d Digest) Digest { return bucketID(Digest{d.Hi, d.Lo ^ 1<<63}, &blockPart) }
 
 // block denies all requests for a key for some time. A longer block stays, so the order of blocks

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
-// record is one bucket in a copy. A copy is empty, or has a wire.Header and records. Only durations travel, so the time on the way
-// makes a copy stricter, never looser.
+// record is one bucket in a copy. A copy is empty, or has a wire.Header and records. Only durations
+// travel, so the time on the way makes a copy stricter, never looser.
 type record struct {
 	id     Digest
 	number uint32 // of the Spec in this copy, from 1 on; 0 is a full bucket without further fields
@@ -42,7 +42,8 @@ type copyWriter struct {
 	specs map[uint32]uint32 // the number in the copy for each number in Store.specs
 }
 
-// reset keeps the memory for the next copy, unless there were so many Specs that clearing it would take long each time.
+// reset keeps the memory for the next copy, unless there were so many Specs that clearing it would
+// take long each time.
 func (w *copyWriter) reset() {
 	const usualSpecs = 64
 	if len(w.specs) > usualSpecs {
@@ -118,8 +119,9 @@ type copiedSpec struct {
 	err  error
 }
 
-// readCopy returns the readable buckets of a copy of a partition. After an error not even the records could be told
-// apart. The time made is negative if a snapshot is older than the process. s.copies.mu is held.
+// readCopy returns the readable buckets of a copy of a partition. After an error not even the
+// records could be told apart. The time made is negative if a snapshot is older than the process.
+// s.copies.mu is held.
 func (s *Store) readCopy(b []byte, partition int, made int64) (records []record, skipped unreadable.Items, err error) {
 	c := wire.Codec{B: b, Reading: true, Now: made}
 	if len(b) > 0 {

@@ -214,7 +214,8 @@ func TestUnreadableBucketsAreSkipped(t *testing.T) {
 	}
 }
 
-// Charges on top of a copy are repeated for the overwritten buckets. For any other, they would count twice.
+// Charges on top of a copy are repeated for the overwritten buckets. For any other, they would
+// count twice.
 func TestMalformedCopyOverwritesNothing(t *testing.T) {
 	_, good := allAlgorithms(t)
 	if set := newStore(0).Overwritten(0, good, true, 3); set != nil {

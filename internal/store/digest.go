@@ -11,8 +11,8 @@ import (
 // package ring.
 const partitionBits = 10
 
-// tagMask selects the tag in Digest.Lo: 32 bits of the hash of the rule's name. The store needs it to
-// keep a flood of keys under one rule away from the others.
+// tagMask selects the tag in Digest.Lo: 32 bits of the hash of the rule's name. The store needs it
+// to keep a flood of keys under one rule away from the others.
 const tagMask uint64 = 0xffff_ffff << 32
 
 // Partition returns the partition of the digest, below 1024.
@@ -21,8 +21,9 @@ func (d Digest) Partition() int { return int(d.Hi >> (64 - partitionBits)) }
 // Key is the secret key for digests. All replicas of a cluster derive equal Keys.
 type Key [16]byte
 
-// Digest returns 96 bits of the SipHash-2-4 (Aumasson and Bernstein 2012), and the tag of the rule. The key of SipHash is k XOR
-// rule. rule comes from the SHA-256 of the rule's name, so nobody can choose the difference of two such keys.
+// Digest returns 96 bits of the SipHash-2-4 (Aumasson and Bernstein 2012), and the tag of the rule.
+// The key of SipHash is k XOR rule. rule comes from the SHA-256 of the rule's name, so nobody can
+// choose the difference of two such keys.
 func (k *Key) Digest(rule *[2]uint64, key string) Digest {
 	bytes := unsafe.Slice(unsafe.StringData(key), len(key)) // without a copy
 	hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(k[:8])^rule[0], binary.LittleEndian.Uint64(k[8:])^rule[1], bytes)

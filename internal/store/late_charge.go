@@ -12,7 +12,8 @@ import (
 type LateCharge struct {
 	Rule   *limit.Rule
 	Digest Digest
-	// Alone has a bucket with only these charges for each limit. It tells which tokens haven't come back since.
+	// Alone has a bucket with only these charges for each limit. It tells which tokens haven't come
+	// back since.
 	Alone []limit.State
 	// Known is the number of these tokens that the store has been charged already.
 	Known int64
@@ -22,9 +23,9 @@ type LateCharge struct {
 	Only BucketSet
 }
 
-// ChargeLate charges the tokens that haven't come back since, with a debt if necessary. It forgives the excess over
-// c.MaxBursts, and tokens that may belong to an earlier window; Stats counts both. The key is in the next Changes,
-// even if nothing is charged. ChargeLate works without ownership.
+// ChargeLate charges the tokens that haven't come back since, with a debt if necessary. It forgives
+// the excess over c.MaxBursts, and tokens that may belong to an earlier window; Stats counts both.
+// The key is in the next Changes, even if nothing is charged. ChargeLate works without ownership.
 func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 	sh := s.shard(c.Digest.Partition())
 	sh.mu.Lock()
@@ -39,7 +40,8 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 		}
 		current := b.before.Under(b.part, t)
 		if current.IsFull(t.Now) && b.part.OpensWindows() {
-			// The key may have had a window during the outage. If its entry is gone, that of another key tells.
+			// The key may have had a window during the outage. If its entry is gone, that of
+			// another key tells.
 			current.FullAt = min(t.Now, cmp.Or(b.before.FullAt, sh.lastWindowEnd))
 		}
 		used := current.Used(t)

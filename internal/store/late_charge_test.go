@@ -56,8 +56,8 @@ func everyKind(count, per int64) []limit.Spec {
 	return specs
 }
 
-// A client uses nine tenths of its limit. Some of its requests reach the owner only by reports, at any later time.
-// The owner never denies one of the others.
+// A client uses nine tenths of its limit. Some of its requests reach the owner only by reports, at
+// any later time. The owner never denies one of the others.
 func TestLateChargesLeaveNoDebt(t *testing.T) {
 	const count, per = 20, 180 * second
 	for _, spec := range everyKind(count, per) {
@@ -85,7 +85,8 @@ func TestLateChargesLeaveNoDebt(t *testing.T) {
 	}
 }
 
-// Tokens that haven't come back are charged, also if the owner has opened the window a little later, and each once.
+// Tokens that haven't come back are charged, also if the owner has opened the window a little
+// later, and each once.
 func TestLateChargesCount(t *testing.T) {
 	for _, spec := range everyKind(100, 1000*hour) {
 		for _, byOwner := range []int64{0, 5} {

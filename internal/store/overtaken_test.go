@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// A caller reads the clock before the store takes a lock, so a later request can come first. The overtaken
-// request gets the last token, and can give the token back.
+// A caller reads the clock before the store takes a lock, so a later request can come first. The
+// overtaken request gets the last token, and can give the token back.
 func TestOvertakenRequest(t *testing.T) {
 	for name, spec := range specs {
 		t.Run(name, func(t *testing.T) {

@@ -9,15 +9,17 @@ import (
 	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
-// ErrNoRoom says that Config.MaxBytes had no room for some buckets of a copy. The store has all other
-// buckets of the copy, and Stats counts the missing ones as Lost. The sender must keep its copy.
+// ErrNoRoom says that Config.MaxBytes had no room for some buckets of a copy. The store has all
+// other buckets of the copy, and Stats counts the missing ones as Lost. The sender must keep its
+// copy.
 var ErrNoRoom = errors.New("store: MaxMemory has no room for all buckets")
 
 // Replace overwrites buckets of a partition with a copy, whether the consumption rises or
 // falls. If whole is set, Replace also removes all buckets that the copy lacks.
 //
-// The error is ErrNoRoom, an unreadable.Items, or both joined. An unreadable bucket is skipped, as if the copy
-// lacked it. If not even the buckets can be told apart, the copy is one item, and the partition is as before.
+// The error is ErrNoRoom, an unreadable.Items, or both joined. An unreadable bucket is skipped, as
+// if the copy lacked it. If not even the buckets can be told apart, the copy is one item, and the
+// partition is as before.
 func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instant) error {
 	return s.receive(partition, copy, now, func(sh *shard, records []record) {
 		if whole {
@@ -43,8 +45,9 @@ const (
 	TheirsOutdated
 )
 
-// Merge unites the buckets of a partition with a copy from which they don't descend, such as that of a
-// second owner or of a snapshot. The larger consumption stays. The copy was made at the time made.
+// Merge unites the buckets of a partition with a copy from which they don't descend, such as that
+// of a second owner or of a snapshot. The larger consumption stays. The copy was made at the time
+// made.
 //
 // Changes doesn't report merged buckets. The errors are those of Replace.
 func (s *Store) Merge(partition int, copy []byte, outdated Outdated, made, now clock.Instant) error {
@@ -65,7 +68,8 @@ func (s *Store) Merge(partition int, copy []byte, outdated Outdated, made, now c
 // BucketSet is a set of buckets.
 type BucketSet map[Digest]bool
 
-// Overwritten returns the buckets that Replace overwrites with a copy. nil means all of the partition.
+// Overwritten returns the buckets that Replace overwrites with a copy. nil means all of the
+// partition.
 func (s *Store) Overwritten(partition int, copy []byte, whole bool, now clock.Instant) BucketSet {
 	set := BucketSet{}
 	_ = s.receive(partition, copy, now, func(_ *shard, records []record) { // Replace has reported the error
@@ -80,7 +84,8 @@ func (s *Store) Overwritten(partition int, copy []byte, whole bool, now clock.In
 	return set
 }
 
-// receive reads a copy first, and then calls apply with the readable buckets, under the lock of the shard.
+// receive reads a copy first, and then calls apply with the readable buckets, under the lock of the
+// shard.
 func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply func(*shard, []record)) error {
 	s.copies.mu.Lock()
 	defer s.copies.mu.Unlock()

@@ -40,7 +40,8 @@ func (s *Store) Retire(partition int, copy []byte, now clock.Instant) {
 	signal(s.filled)
 }
 
-// Retired returns the copy that Retire has got, if it is still there. The caller must not change it.
+// Retired returns the copy that Retire has got, if it is still there. The caller must not change
+// it.
 func (s *Store) Retired(partition int, now clock.Instant) (copy []byte, ok bool) {
 	s.retired.mu.Lock()
 	defer s.retired.mu.Unlock()

@@ -13,15 +13,17 @@ const (
 	evictSlots = 16
 )
 
-// priority bounds the memory of one rule: a further bucket finds room only while the rule's buckets take
-// at most priority times the free memory. So no rule can take all memory, and the bound needs no
-// setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet Switches, 1998).
+// priority bounds the memory of one rule: a further bucket finds room only while the rule's buckets
+// take at most priority times the free memory. So no rule can take all memory, and the bound needs
+// no setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
+// Switches, 1998).
 type priority int
 
 const (
 	// newKey lets one flooded rule take 3/4 of the memory, and two rules 3/7 each.
 	newKey priority = 3
-	// copiedKey lets the buckets from other replicas take 5/6, since those may fill up a little later.
+	// copiedKey lets the buckets from other replicas take 5/6, since those may fill up a little
+	// later.
 	copiedKey priority = 5
 	// knownKey is for further buckets of a key, and for blocks. One rule can take 15/16.
 	knownKey priority = 15
@@ -33,8 +35,8 @@ type ruleBytes [1 << 12]atomic.Int64
 
 func (r *ruleBytes) of(id Digest) *atomic.Int64 { return &r[id.Lo>>(64-12)] }
 
-// bucketBytes returns the memory that the store reserves for a bucket. A log gets room for its greatest
-// length, because the log of a live key must always be able to grow.
+// bucketBytes returns the memory that the store reserves for a bucket. A log gets room for its
+// greatest length, because the log of a live key must always be able to grow.
 func bucketBytes(part *limit.Part) int { return roomBytes + part.ExtraBytes() }
 
 // makeRoom reports whether so many bytes are free for buckets of the rule that id belongs to. If
@@ -50,8 +52,8 @@ func (s *Store) makeRoom(sh *shard, id Digest, bytes int, p priority, now int64)
 	return s.hasRoom(id, bytes, p)
 }
 
-// hasRoom looks at the whole store, because a replica holds only some partitions, and so uses the shards
-// unevenly. Two shards may take the last bytes at the same time, which does no harm.
+// hasRoom looks at the whole store, because a replica holds only some partitions, and so uses the
+// shards unevenly. Two shards may take the last bytes at the same time, which does no harm.
 func (s *Store) hasRoom(id Digest, bytes int, p priority) bool {
 	if s.maxBytes == 0 {
 		return true
@@ -70,8 +72,8 @@ func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64)
 }
 
 // share makes room for the limits of a key that have no entry. Without room it gives them the ids
-// of shared buckets, and reports true. In both cases they start with the state of the shared buckets,
-// because the key may have used those before.
+// of shared buckets, and reports true. In both cases they start with the state of the shared
+// buckets, because the key may have used those before.
 func (s *Store) share(sh *shard, limits []bucket, d Digest, now int64) bool {
 	p, needed := newKey, 0
 	for i := range limits {
@@ -110,9 +112,9 @@ func sharedID(d Digest, part *limit.Part) Digest {
 	return bucketID(Digest{partition, d.Lo & tagMask}, part)
 }
 
-// chooseShared returns the id of the shared bucket for the limit at a place in its rule. The more shared buckets a shard
-// has, the more keys share one. Together they take an eighth of Config.MaxBytes on top, and even the smallest store has
-// room for those of four limits.
+// chooseShared returns the id of the shared bucket for the limit at a place in its rule. The more
+// shared buckets a shard has, the more keys share one. Together they take an eighth of
+// Config.MaxBytes on top, and even the smallest store has room for those of four limits.
 func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, place int) Digest {
 	hasRoomForSpec := s.hasRoom(d, specBytes, copiedKey) || s.specs.has(part)
 	fits := func(times int) bool {
@@ -121,7 +123,8 @@ func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, place int) D
 	if ofRule := sharedID(d, part); fits(1) || sh.find(ofRule) != nil {
 		return ofRule
 	}
-	// A key that finds room later doesn't start with these buckets, because other rules use them too.
+	// A key that finds room later doesn't start with these buckets, because other rules use them
+	// too.
 	withoutTag := Digest{Hi: d.Hi}
 	if ofLimit := sharedID(withoutTag, part); fits(2) || sh.find(ofLimit) != nil {
 		return ofLimit

@@ -66,8 +66,8 @@ func otherRule(rule int, key string) store.Digest {
 	return k.Digest(&[2]uint64{uint64(rule) * 0x9e3779b97f4a7c15}, key)
 }
 
-// However the memory is flooded under one rule, the new keys of another rule get buckets of their own, even
-// under the same limit. Blocks find room, old blocks stay, and both reach the standby.
+// However the memory is flooded under one rule, the new keys of another rule get buckets of their
+// own, even under the same limit. Blocks find room, old blocks stay, and both reach the standby.
 func TestFloodStaysInItsRule(t *testing.T) {
 	daily := newRule(t, 0, tokenBucket(10, day))
 	send := func(s *store.Store, r store.Request, keys int) {
@@ -145,7 +145,8 @@ func TestSharedBucketsSaySo(t *testing.T) {
 	}
 }
 
-// The absurd cost of one key doesn't lock out the keys that share its bucket, which no Reset could undo.
+// The absurd cost of one key doesn't lock out the keys that share its bucket, which no Reset could
+// undo.
 func TestSharedBucketsTakeNoEndlessDebt(t *testing.T) {
 	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(1, day))
 	flood(t, s, rule, 0, second/15)
@@ -281,7 +282,8 @@ func TestAnyPartitionsCanUseAllMemory(t *testing.T) {
 	}
 }
 
-// Each key has a limit of its own. Only the count differs, or the period too, so that the keys can't share by limit.
+// Each key has a limit of its own. Only the count differs, or the period too, so that the keys
+// can't share by limit.
 func TestMemoryOfManyLimits(t *testing.T) {
 	const maxBytes, fixed = 4 << 20, 1 << 18
 	for name, spec := range specs {
@@ -317,7 +319,8 @@ func TestMemoryOfManyLimits(t *testing.T) {
 	}
 }
 
-// heap returns the size of the live objects. Package unique frees its table in cleanups, which run after a collection.
+// heap returns the size of the live objects. Package unique frees its table in cleanups, which run
+// after a collection.
 func heap() int64 {
 	runtime.GC()
 	cleanups := []metrics.Sample{{Name: "/gc/cleanups/executed:cleanups"}, {Name: "/gc/cleanups/queued:cleanups"}}
@@ -330,7 +333,8 @@ func heap() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// The tokens that a key took from a shared bucket still count when the flood has ended, also if buckets are large.
+// The tokens that a key took from a shared bucket still count when the flood has ended, also if
+// buckets are large.
 func TestUsageOutlastsTheFlood(t *testing.T) {
 	s, rule := newStore(1<<20), newRule(t, 0, limit.Spec{Kind: limit.SlidingLog, Count: 100, Per: hour, Burst: 100})
 	for i := range 3000 {

@@ -9,18 +9,19 @@ import (
 
 // This file has the copies for snapshots: whole ones, and the changes since the last whole one.
 
-// Shards is the number of parts of a Store. Partitions with the same remainder modulo Shards are in the same
-// part.
+// Shards is the number of parts of a Store. Partitions with the same remainder modulo Shards are in
+// the same part.
 const Shards = shardCount
 
-// journal has the buckets of saved limits that have changed in an owned partition since its last CopySaved. Its zero
-// value says that they aren't known.
+// journal has the buckets of saved limits that have changed in an owned partition since its last
+// CopySaved. Its zero value says that they aren't known.
 type journal struct {
 	since clock.Instant
 	ids   BucketSet
 }
 
-// note adds a bucket. A journal gives up when it has an eighth of its partition's buckets, which bounds its memory.
+// note adds a bucket. A journal gives up when it has an eighth of its partition's buckets, which
+// bounds its memory.
 func (j *journal) note(id Digest, sh *shard) {
 	const least = 32
 	if j.ids == nil {
@@ -33,8 +34,8 @@ func (j *journal) note(id Digest, sh *shard) {
 
 func (sh *shard) journal(partition int) *journal { return &sh.journals[partition/shardCount] }
 
-// CopySaved calls each for every partition of a shard. The copy has all buckets of saved limits, and is
-// valid until each returns.
+// CopySaved calls each for every partition of a shard. The copy has all buckets of saved limits,
+// and is valid until each returns.
 func (s *Store) CopySaved(shard int, now clock.Instant, each func(partition int, copy []byte)) {
 	c := &s.copies
 	c.mu.Lock()
@@ -63,8 +64,9 @@ func (s *Store) copySaved(shard int, now clock.Instant) {
 	}
 }
 
-// CopyUnsaved returns a copy of the buckets that Changes has reported since the partition's last CopySaved, and the
-// age of that. ok is false if the partition hasn't been owned all the time, has got a copy, or has too many changes.
+// CopyUnsaved returns a copy of the buckets that Changes has reported since the partition's last
+// CopySaved, and the age of that. ok is false if the partition hasn't been owned all the time, has
+// got a copy, or has too many changes.
 func (s *Store) CopyUnsaved(partition int, now clock.Instant) (changes []byte, age time.Duration, ok bool) {
 	sh := s.shard(partition)
 	sh.mu.Lock()
@@ -84,8 +86,8 @@ func (s *Store) CopyUnsaved(partition int, now clock.Instant) (changes []byte, a
 // Patcher unites the results of CopySaved and CopyUnsaved. The zero Patcher is ready for use.
 type Patcher struct{ scratch *Store }
 
-// Patch returns the copy that CopySaved would have made in place of CopyUnsaved. It lacks the unreadable buckets, and
-// the error is an unreadable.Items.
+// Patch returns the copy that CopySaved would have made in place of CopyUnsaved. It lacks the
+// unreadable buckets, and the error is an unreadable.Items.
 func (p *Patcher) Patch(partition int, whole, changes []byte, age time.Duration) ([]byte, error) {
 	if p.scratch == nil {
 		p.scratch = New(Config{})

@@ -49,7 +49,8 @@ func (s *specs) has(part *limit.Part) bool {
 	return s.index[part.Spec] != 0
 }
 
-// acquire returns the number of a limit's Spec, for one more entry. The memory of a new Spec is added to payer.
+// acquire returns the number of a limit's Spec, for one more entry. The memory of a new Spec is
+// added to payer.
 func (s *specs) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 	s.mu.RLock()
 	i, ok := s.index[part.Spec]

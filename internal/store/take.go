@@ -52,8 +52,8 @@ func (k keyBuckets) take(r *Request, t limit.Time) Verdict {
 	return k.penalize(v, t)
 }
 
-// tryLimit sets b.after to the bucket with the tokens charged, and returns the time until the request's
-// turn. If the limit denies the request, wait is above 0 and nothing is charged.
+// tryLimit sets b.after to the bucket with the tokens charged, and returns the time until the
+// request's turn. If the limit denies the request, wait is above 0 and nothing is charged.
 func (k keyBuckets) tryLimit(b *bucket, tokens int64, maxWait time.Duration, t limit.Time) (delay time.Duration, wait int64) {
 	b.after, wait = b.before.Take(b.part, tokens, t)
 	if wait == 0 {
@@ -103,8 +103,9 @@ func (k keyBuckets) penalize(v Verdict, t limit.Time) Verdict {
 	return v
 }
 
-// hasTurns reports whether requests can have turns under a limit that lacks tokens. At the beginning of a
-// window, Count requests have their turns together, and these may be too many for another limit.
+// hasTurns reports whether requests can have turns under a limit that lacks tokens. At the
+// beginning of a window, Count requests have their turns together, and these may be too many for
+// another limit.
 func (k keyBuckets) hasTurns(part *limit.Part) bool {
 	if !part.CanOwe() {
 		return false

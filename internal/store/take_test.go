@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Requests that reserve their turns at once pass at the same times as requests of a single caller who
-// tries again after each RetryAfter.
+// Requests that reserve their turns at once pass at the same times as requests of a single caller
+// who tries again after each RetryAfter.
 func TestTurnsAreThoseOfAPatientCaller(t *testing.T) {
 	for name, spec := range specs {
 		rule, waiting, patient := newRule(t, 0, spec, tokenBucket(12, day)), newStore(0), newStore(0)

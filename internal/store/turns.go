@@ -8,9 +8,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// A bucket knows only where its queue ends, and a refund moves that end forward. If a turn in the middle
-// were refunded, the next caller would get the same turn as the last one. So only the last turn is
-// refunded. A cancelled turn in the middle is remembered, and is refunded if it becomes the last one.
+// A bucket knows only where its queue ends, and a refund moves that end forward. If a turn in the
+// middle were refunded, the next caller would get the same turn as the last one. So only the last
+// turn is refunded. A cancelled turn in the middle is remembered, and is refunded if it becomes the
+// last one.
 //
 // That memory is neither copied nor handed over. Without it a turn stays unused, which is safe.
 
@@ -28,8 +29,8 @@ type cancelledTurns struct {
 	turns []turn      // sorted by time
 }
 
-// cancel gives the turn of a receipt back, under each limit as far as that is safe. The Verdict has no
-// refund if the turn stays unused for certain.
+// cancel gives the turn of a receipt back, under each limit as far as that is safe. The Verdict has
+// no refund if the turn stays unused for certain.
 func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 	cancelled := turn{time: t.Now - int64(r.Age), tokens: r.Tokens}
 	refunded := r.Tokens
@@ -62,7 +63,8 @@ func isLast(b limit.Bucket, u turn, t limit.Time) bool {
 	if b.IsFull(t.Now) || !b.Part.CanOwe() {
 		return true
 	}
-	// A request has its turn when the debt is paid, or in a leaky bucket when only its own tokens are left.
+	// A request has its turn when the debt is paid, or in a leaky bucket when only its own tokens
+	// are left.
 	usedAtTurn := b.Part.Spec.Burst
 	if b.Part.Queues() {
 		usedAtTurn = min(u.tokens, usedAtTurn)
@@ -74,7 +76,8 @@ func refundTurn(b limit.Bucket, u turn, t limit.Time) limit.Bucket {
 	return b.Settle(b.Part, -u.tokens, limit.Receipt{Tokens: u.tokens, Age: time.Duration(max(0, t.Now-u.time))}, t)
 }
 
-// takeCancelled removes the cancelled turns of a bucket from the shard, and returns those that are still ahead.
+// takeCancelled removes the cancelled turns of a bucket from the shard, and returns those that are
+// still ahead.
 func (sh *shard) takeCancelled(id Digest, part *limit.Part, now int64) []turn {
 	c, ok := sh.cancelled[id]
 	if !ok {

@@ -8,7 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// A cancelled turn comes back only when no turn stands behind it. Otherwise two callers would get one turn.
+// A cancelled turn comes back only when no turn stands behind it. Otherwise two callers would get
+// one turn.
 func TestCancelledTurns(t *testing.T) {
 	s, rule := newStore(0), newRule(t, 0, tokenBucket(1, second))
 	wait := func() time.Duration {

@@ -17,13 +17,14 @@ type Usage struct {
 	IsUnknown  bool          // there are no numbers
 }
 
-// Inspection returns the request for the Usage of rule.Parts[part]. An Inspect borrows the fields of other
-// requests and their verdicts, and only this file knows which.
+// Inspection returns the request for the Usage of rule.Parts[part]. An Inspect borrows the fields
+// of other requests and their verdicts, and only this file knows which.
 func Inspection(rule *limit.Rule, d Digest, part int) Request {
 	return Request{Op: Inspect, Rule: rule, Digest: d, Tokens: int64(part)}
 }
 
-// usage returns the state of the bucket that an Inspect asks for, as the next request would find it.
+// usage returns the state of the bucket that an Inspect asks for, as the next request would find
+// it.
 func (k keyBuckets) usage(r *Request, blocked time.Duration, t limit.Time) Usage {
 	b := k.at(int(min(r.Tokens, int64(len(k.limits)+len(k.penalties)-1))))
 	current := b.before.Under(b.part, t)

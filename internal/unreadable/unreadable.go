@@ -1,6 +1,6 @@
-// Package unreadable counts the items that a reader skips. An item from another replica or from a snapshot,
-// such as a bucket with an unknown time zone, costs only itself: the reader uses all others, and then
-// returns an error of type Items.
+// Package unreadable counts the items that a reader skips. An item from another replica or from a
+// snapshot, such as a bucket with an unknown time zone, costs only itself: the reader uses all
+// others, and then returns an error of type Items.
 //
 //	var skipped unreadable.Items
 //	for _, item := range list {
@@ -52,7 +52,8 @@ func (i Items) Err() error {
 
 func (i Items) Error() string { return fmt.Sprintf("%d unreadable items: %v", i.Count, i.Cause) }
 
-// Split separates the skipped items from all other errors. err may be nil, or a result of errors.Join.
+// Split separates the skipped items from all other errors. err may be nil, or a result of
+// errors.Join.
 func Split(err error) (skipped Items, others error) {
 	if !errors.As(err, new(Items)) {
 		return Items{}, err

@@ -1,5 +1,6 @@
-// Package wire packs rules and buckets, where protobuf would be too large and too slow. One function lists the fields
-// of a type, and serves for writing and for reading. So the writer and the reader always agree.
+// Package wire packs rules and buckets, where protobuf would be too large and too slow. One
+// function lists the fields of a type, and serves for writing and for reading. So the writer and
+// the reader always agree.
 //
 //	func (p *point) code(c *wire.Codec) {
 //		wire.Number(c, &p.x)
@@ -66,7 +67,8 @@ func Number[T ~int | ~int64 | ~uint8 | ~uint32 | ~uint64](c *Codec, n *T) {
 	}
 }
 
-// Fixed is a number of 8 bytes in big-endian order. For a hash, Fixed is shorter and faster than Number.
+// Fixed is a number of 8 bytes in big-endian order. For a hash, Fixed is shorter and faster than
+// Number.
 func Fixed[T ~int64 | ~uint64](c *Codec, n *T) {
 	if !c.Reading {
 		c.B = binary.BigEndian.AppendUint64(c.B, uint64(*n))
@@ -75,8 +77,8 @@ func Fixed[T ~int64 | ~uint64](c *Codec, n *T) {
 	}
 }
 
-// Time is a time as the duration from Codec.Now on, because each replica has its own clock. The time on the way
-// makes the time later, up to math.MaxInt64.
+// Time is a time as the duration from Codec.Now on, because each replica has its own clock. The
+// time on the way makes the time later, up to math.MaxInt64.
 func Time(c *Codec, t *int64) {
 	duration := *t - c.Now
 	Fixed(c, &duration)
@@ -108,7 +110,8 @@ func Bytes[T string | []byte](c *Codec, data *T) {
 	}
 }
 
-// List is a length and the elements. A list grows with each element, so a wrong length costs no memory.
+// List is a length and the elements. A list grows with each element, so a wrong length costs no
+// memory.
 func List[S ~[]E, E any](c *Codec, list *S, element func(*E)) {
 	length := len(*list)
 	Number(c, &length)

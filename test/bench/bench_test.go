@@ -54,8 +54,8 @@ func TestServices(t *testing.T) {
 	}
 }
 
-// runBriefly runs the program with two loads for 50 ms each, and checks the output. On a busy machine
-// nothing may be decided in that time; then longer runs follow.
+// runBriefly runs the program with two loads for 50 ms each, and checks the output. On a busy
+// machine nothing may be decided in that time; then longer runs follow.
 func runBriefly(t *testing.T, system string, load ...string) (output string) {
 	requireInstalled(t, system)
 	file := filepath.Join(t.TempDir(), "r.json")
@@ -124,7 +124,8 @@ func TestArrivals(t *testing.T) {
 	})
 }
 
-// TestOverload has an asker that answers far too late. The number of waiting requests stays bounded.
+// TestOverload has an asker that answers far too late. The number of waiting requests stays
+// bounded.
 func TestOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &load{asker: slowAsker{}, keys: 10, callers: []*caller{new(caller)}}

@@ -40,8 +40,8 @@ func (l Load) String() string {
 	return fmt.Sprintf("%d replicas, %d/s each", l.Replicas, l.Rate)
 }
 
-// load is the load of one process. loadtest.Run can't ask without pause, and its timers are too coarse;
-// see openTicks.
+// load is the load of one process. loadtest.Run can't ask without pause, and its timers are too
+// coarse; see openTicks.
 type load struct {
 	asker    asker
 	keys     int
@@ -104,8 +104,8 @@ func (l *load) ask(c *caller, seed uint64) {
 	}
 }
 
-// arrive starts a goroutine for each request, like a server. Each read of ticks returns the number of
-// ticks since the last read.
+// arrive starts a goroutine for each request, like a server. Each read of ticks returns the number
+// of ticks since the last read.
 func (l *load) arrive(ticks io.ReadCloser, perTick uint64) {
 	defer ticks.Close()
 	var count [8]byte
@@ -155,8 +155,8 @@ func (l *load) request() {
 	}
 }
 
-// growStack gives a new goroutine a stack of 8 KiB. A server needs more to read a request, so the first growth
-// is no cost of the limiter.
+// growStack gives a new goroutine a stack of 8 KiB. A server needs more to read a request, so the
+// first growth is no cost of the limiter.
 //
 //go:noinline
 func growStack(i int) byte {

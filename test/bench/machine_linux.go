@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openTicks returns a file with a tick in each interval. A read waits for the next tick, and returns
-// the number of ticks since the last read, a uint64. The timer wakes the process like a packet. Go's
-// own timers can be 1 ms late in a process without work, so several requests would arrive together.
-// The first tick comes at a random time, so the replicas aren't in step.
+// openTicks returns a file with a tick in each interval. A read waits for the next tick, and
+// returns the number of ticks since the last read, a uint64. The timer wakes the process like a
+// packet. Go's own timers can be 1 ms late in a process without work, so several requests would
+// arrive together. The first tick comes at a random time, so the replicas aren't in step.
 func openTicks(interval time.Duration) (io.ReadCloser, error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
@@ -57,8 +57,9 @@ func machineCPU() (time.Duration, error) {
 	return parseStat(f, mine.IsSet)
 }
 
-// parseStat adds the busy time of some CPUs, from the lines cpu0, cpu1, ... of /proc/stat. The columns
-// of a busy CPU are user, nice, system, irq, softirq, and steal: the time that the hypervisor took.
+// parseStat adds the busy time of some CPUs, from the lines cpu0, cpu1, ... of /proc/stat. The
+// columns of a busy CPU are user, nice, system, irq, softirq, and steal: the time that the
+// hypervisor took.
 func parseStat(r io.Reader, counts func(cpu int) bool) (busy time.Duration, err error) {
 	const unit = 10 * time.Millisecond // on every Linux that Go supports
 	found := false

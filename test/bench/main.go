@@ -11,49 +11,50 @@
 // # Services
 //
 // Each replica is a process. Requests arrive at each replica with a fixed rate, evenly spread, and
-// don't wait for earlier requests. Each request needs one decision for a random key. The replicas find
-// each other and own the keys (shoal), or ask a Redis server (redis_rate, redis-pipelined). Everything
-// is on one machine, so the network costs nothing. Shoal encrypts with mutual TLS, Redis doesn't
-// encrypt.
+// don't wait for earlier requests. Each request needs one decision for a random key. The replicas
+// find each other and own the keys (shoal), or ask a Redis server (redis_rate, redis-pipelined).
+// Everything is on one machine, so the network costs nothing. Shoal encrypts with mutual TLS, Redis
+// doesn't encrypt.
 //
-// The added latency is the duration of the call. The CPU time is the time of all processes, the Redis
-// server included, for one request. The time that the same callers use without a limiter is measured
-// in each round, and subtracted. "overloaded" means that more than 1 % of the requests had no decision
-// within 250 ms, or a decision without the owner. Such requests have no part in the latencies.
+// The added latency is the duration of the call. The CPU time is the time of all processes, the
+// Redis server included, for one request. The time that the same callers use without a limiter is
+// measured in each round, and subtracted. "overloaded" means that more than 1 % of the requests had
+// no decision within 250 ms, or a decision without the owner. Such requests have no part in the
+// latencies.
 //
-// From about 10,000 requests a second on, the timers of the callers alone keep the cores busy. Then too
-// much is subtracted. With -together several requests share a tick of the timer. Distrust a CPU time that
-// is small beside the column "subtracted".
+// From about 10,000 requests a second on, the timers of the callers alone keep the cores busy. Then
+// too much is subtracted. With -together several requests share a tick of the timer. Distrust a CPU
+// time that is small beside the column "subtracted".
 //
 // # Busy replicas
 //
-// The owner of a key is an application process, and Redis is not. With -handler each request computes and
-// makes garbage after its decision, and one in a hundred has 30 times the work. With -millicores the kernel
-// throttles each replica, but not Redis. All systems do the same work. The latencies then include slow and
-// degraded decisions, and the CPU time includes the handlers.
+// The owner of a key is an application process, and Redis is not. With -handler each request
+// computes and makes garbage after its decision, and one in a hundred has 30 times the work. With
+// -millicores the kernel throttles each replica, but not Redis. All systems do the same work. The
+// latencies then include slow and degraded decisions, and the CPU time includes the handlers.
 //
 // # One asker and one owner
 //
-// With -callers alone there is no service, but two processes: an asker, and the owner of all keys. Each
-// caller sends one request, waits for the decision, and sends the next. That shows how many decisions
-// a second one owner can make.
+// With -callers alone there is no service, but two processes: an asker, and the owner of all keys.
+// Each caller sends one request, waits for the decision, and sends the next. That shows how many
+// decisions a second one owner can make.
 //
 // # Reading the tables
 //
-// Every round measures every system with new processes. The order of the systems changes from round to
-// round, so a slow minute of the machine affects all systems. Without a service, all systems of a round are
-// started first, and then measured directly after each other. A figure is the median of the rounds,
-// with minimum and maximum in brackets. The ratios are medians of the ratios in each round, so much of
-// the machine's noise is removed. If the brackets are wider than a difference, the difference means
-// nothing. On a busy machine the output begins with a warning.
+// Every round measures every system with new processes. The order of the systems changes from round
+// to round, so a slow minute of the machine affects all systems. Without a service, all systems of
+// a round are started first, and then measured directly after each other. A figure is the median of
+// the rounds, with minimum and maximum in brackets. The ratios are medians of the ratios in each
+// round, so much of the machine's noise is removed. If the brackets are wider than a difference,
+// the difference means nothing. On a busy machine the output begins with a warning.
 //
-// Denied requests, decisions without the owner, and unanswered requests count as failed. The limit is
-// far away, and no bucket is ever full.
+// Denied requests, decisions without the owner, and unanswered requests count as failed. The limit
+// is far away, and no bucket is ever full.
 //
 // # Adding a system
 //
-// Write a type that implements a connector or a joiner, and add the type to systems. The program starts
-// itself again for each process; see Child.
+// Write a type that implements a connector or a joiner, and add the type to systems. The program
+// starts itself again for each process; see Child.
 package main
 
 import (

@@ -180,7 +180,8 @@ func (r report) figures() table {
 	return t
 }
 
-// ratios returns a table that compares every system with the first, unless one of both is overloaded.
+// ratios returns a table that compares every system with the first, unless one of both is
+// overloaded.
 func (r report) ratios() table {
 	t := table{{"system", "load"}}
 	for _, c := range columns() {

@@ -7,8 +7,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// All requests have the same limit: one token in benchInterval, and a burst that is never reached. A
-// bucket is full, and removed, only benchInterval after its last request.
+// All requests have the same limit: one token in benchInterval, and a burst that is never reached.
+// A bucket is full, and removed, only benchInterval after its last request.
 const (
 	benchInterval = 30 * time.Second
 	benchSlack    = 1000

@@ -43,9 +43,9 @@ func run(ctx context.Context, p plan, progress io.Writer) ([]sample, error) {
 	return samples, nil
 }
 
-// groups yields the systems of a round, in groups that run at the same time. The speed of a shared machine
-// changes within seconds, so no start of a process should lie between two measurements that are compared. But
-// the idle replicas of a service would disturb another service.
+// groups yields the systems of a round, in groups that run at the same time. The speed of a shared
+// machine changes within seconds, so no start of a process should lie between two measurements that
+// are compared. But the idle replicas of a service would disturb another service.
 func groups(p plan, replicas, round int) iter.Seq[[]entry] {
 	first, size := round%len(p.systems), len(p.systems)
 	if replicas > 0 {
@@ -71,7 +71,8 @@ func runCallers(ctx context.Context, p plan, replicas, round int) ([]sample, err
 	return runSystems(ctx, p, []entry{none}, replicas, round)
 }
 
-// runSystems measures some systems for one round, with new processes. The samples are sorted by load.
+// runSystems measures some systems for one round, with new processes. The samples are sorted by
+// load.
 func runSystems(ctx context.Context, p plan, group []entry, replicas, round int) (samples []sample, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	all := make([]running, len(group))
@@ -110,8 +111,8 @@ type running struct {
 	cgroups []string         // directories
 }
 
-// start starts an asker for each replica, and before that the owner, unless the replicas own the keys
-// themselves. Without replicas there is one asker.
+// start starts an asker for each replica, and before that the owner, unless the replicas own the
+// keys themselves. Without replicas there is one asker.
 func (s *running) start(ctx context.Context, e entry, replicas, keys int) (err error) {
 	var addresses []string
 	if _, ok := e.system.(joiner); ok && replicas > 0 {

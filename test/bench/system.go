@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
-// system is one way to have requests decided by another process. A system is a connector, a joiner or
-// both. A connector is also a server or a launcher.
+// system is one way to have requests decided by another process. A system is a connector, a joiner
+// or both. A connector is also a server or a launcher.
 type system any
 
 type (

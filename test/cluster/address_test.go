@@ -68,8 +68,9 @@ func TestDiscoverByFunction(t *testing.T) {
 	})
 }
 
-// A replica notices its new address at once. The replica keeps its incarnation, and so its buckets: also
-// the charges that the standby doesn't have yet. Other replicas never take the replica for gone.
+// A replica notices its new address at once. The replica keeps its incarnation, and so its buckets:
+// also the charges that the standby doesn't have yet. Other replicas never take the replica for
+// gone.
 func TestAnotherAddressKeepsTheBuckets(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {

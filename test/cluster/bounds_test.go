@@ -45,7 +45,8 @@ type hungLog struct {
 func (hungLog) Enabled(context.Context, slog.Level) bool    { return true }
 func (h hungLog) Handle(context.Context, slog.Record) error { h.wait(); return nil }
 
-// While the user's code hangs, a cluster forms, heals a split, takes over and closes, and few calls pile up.
+// While the user's code hangs, a cluster forms, heals a split, takes over and closes, and few calls
+// pile up.
 func TestUsersCodeHangs(t *testing.T) {
 	sim.Long(t)
 	for name, tt := range map[string]struct {

@@ -9,8 +9,9 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A key has used some tokens, and the rule changes, as by a release or another plan. The key is denied for the time wait, whether it
-// looks in between or not, and then has the given tokens. Simulated time begins on 1 January.
+// A key has used some tokens, and the rule changes, as by a release or another plan. The key is
+// denied for the time wait, whether it looks in between or not, and then has the given tokens.
+// Simulated time begins on 1 January.
 func TestChangedRules(t *testing.T) {
 	sim.Long(t)
 	const day, hour = bucket.Day, time.Hour
@@ -82,7 +83,8 @@ func TestLookingChangesNothing(t *testing.T) {
 	})
 }
 
-// A request is running while its customer moves to a smaller plan. Its cost is no debt under that plan.
+// A request is running while its customer moves to a smaller plan. Its cost is no debt under that
+// plan.
 func TestSettleAcrossAPlanChange(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r := s.StartAlone()
@@ -97,8 +99,8 @@ func TestSettleAcrossAPlanChange(t *testing.T) {
 	})
 }
 
-// The rule changes while a request is running, and another request moves the bucket to the new limit.
-// The whole cost is charged, and is no debt if one of the two rules has room for it.
+// The rule changes while a request is running, and another request moves the bucket to the new
+// limit. The whole cost is charged, and is no debt if one of the two rules has room for it.
 func TestSettleAfterTheBucketHasMoved(t *testing.T) {
 	const month = 31 * bucket.Day
 	for _, c := range []struct {
@@ -171,8 +173,8 @@ func TestUsageUnderALowerLimit(t *testing.T) {
 	}
 }
 
-// One second into a window of 5 s, the period becomes 8 s. The window keeps its beginning. But a key
-// without tokens gets them back as soon as it was promised, and every answer says the same.
+// One second into a window of 5 s, the period becomes 8 s. The window keeps its beginning. But a
+// key without tokens gets them back as soon as it was promised, and every answer says the same.
 func TestALongerWindow(t *testing.T) {
 	for used, want := range map[int64]time.Duration{1: 7 * time.Second, 10: 4 * time.Second} {
 		t.Run(fmt.Sprintf("%d used", used), func(t *testing.T) {

@@ -78,8 +78,8 @@ func TestCloseAtAnyTimeAfterStart(t *testing.T) {
 	}
 }
 
-// A slow storage delays the end of the handover until 9.7 s after the call of Close. Then the owner is killed,
-// and the leaver admits a request, which it can't report before its deadline.
+// A slow storage delays the end of the handover until 9.7 s after the call of Close. Then the owner
+// is killed, and the leaver admits a request, which it can't report before its deadline.
 func TestCloseTellsOfLostCharges(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

@@ -9,7 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// exhaust takes all 20 tokens of n keys that the replica owns, and waits until the standbys have the copies.
+// exhaust takes all 20 tokens of n keys that the replica owns, and waits until the standbys have
+// the copies.
 func exhaust(r *sim.Replica, rule *bucket.Rule, n int) (questions []question) {
 	for i := range n {
 		questions = append(questions, question{rule, r.KeyOf(rule, i)})
@@ -19,8 +20,8 @@ func exhaust(r *sim.Replica, rule *bucket.Rule, n int) (questions []question) {
 	return questions
 }
 
-// After a crash the standby needs some round trips to become the owner. Meanwhile the copy decides, and no
-// local share: a local share would begin with new tokens.
+// After a crash the standby needs some round trips to become the owner. Meanwhile the copy decides,
+// and no local share: a local share would begin with new tokens.
 func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 	sim.Long(t)
 	for _, oneWay := range []time.Duration{3 * time.Millisecond, 7 * time.Millisecond} {
@@ -41,8 +42,9 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 	}
 }
 
-// Only an owner sends the copy to a new standby. So if the members change before gossip has noticed a crash, the
-// ring names replicas without the copy. The former standby must decide, and no local share.
+// Only an owner sends the copy to a new standby. So if the members change before gossip has noticed
+// a crash, the ring names replicas without the copy. The former standby must decide, and no local
+// share.
 func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 	sim.Long(t)
 	const pause = 300 * time.Millisecond
@@ -68,8 +70,8 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 	}
 }
 
-// No request has noticed the crash before the join. So each asker still waits for the owner when the new standby
-// answers without a decision.
+// No request has noticed the crash before the join. So each asker still waits for the owner when
+// the new standby answers without a decision.
 func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
@@ -86,7 +88,8 @@ func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 	})
 }
 
-// The host of an owner is switched off. After twice the timeout, no request waits for the owner any more.
+// The host of an owner is switched off. After twice the timeout, no request waits for the owner any
+// more.
 func TestRequestsNoticeACrash(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {

@@ -9,7 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// runWorker runs a test with a worker, which has no buckets and so knows only what owners have told it.
+// runWorker runs a test with a worker, which has no buckets and so knows only what owners have told
+// it.
 func runWorker(t *testing.T, test func(s *sim.Cluster, worker *sim.Replica, cutOff func())) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		owners := sim.Hosts(s.Replicas)

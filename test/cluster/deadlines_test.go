@@ -28,7 +28,8 @@ func (s endlessStream) Context() context.Context { return s.ctx }
 func (endlessStream) RecvMsg(any) error          { return nil }
 func (endlessStream) SetTrailer(metadata.MD)     {}
 
-// entrances returns the ways into a service. Each sends a request under a rule, and reports whether it was served.
+// entrances returns the ways into a service. Each sends a request under a rule, and reports whether
+// it was served.
 func entrances(r *sim.Replica, rule *bucket.Rule, key string) map[string]func(context.Context) bool {
 	quiet := slog.New(slog.DiscardHandler)
 	web, calls := httpmw.New(r.Node, httpmw.Const(key), httpmw.Log(quiet)), grpcmw.New(r.Node, grpcmw.Const(key), grpcmw.Log(quiet))
@@ -66,7 +67,8 @@ func entrances(r *sim.Replica, rule *bucket.Rule, key string) map[string]func(co
 	return ways
 }
 
-// No deadline and no hang-up gets a client past a block or a full concurrency limit, under any failure policy.
+// No deadline and no hang-up gets a client past a block or a full concurrency limit, under any
+// failure policy.
 func TestNoDeadlineOpensTheMiddleware(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -106,8 +108,8 @@ func TestNoDeadlineOpensTheMiddleware(t *testing.T) {
 	})
 }
 
-// If the other replicas die while a handler runs, its response waits for one RequestTimeout at most,
-// however many limits have something to tell them.
+// If the other replicas die while a handler runs, its response waits for one RequestTimeout at
+// most, however many limits have something to tell them.
 func TestResponseWaitsOnceForSilentReplicas(t *testing.T) {
 	sim.Long(t)
 	failed := httpmw.OnlyStatus(http.StatusUnauthorized)

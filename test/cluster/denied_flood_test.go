@@ -133,7 +133,8 @@ func TestBurstAfterADenial(t *testing.T) {
 					})
 				}
 				burst.Wait()
-				// The transport holds most requests of a burst back for one round trip, to batch them.
+				// The transport holds most requests of a burst back for one round trip, to batch
+				// them.
 				if took := time.Since(began); took > (tt.roundTrips+1)*sim.RoundTrip {
 					s.Errorf("the burst took %v", took)
 				}

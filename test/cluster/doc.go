@@ -13,6 +13,6 @@
 //		}
 //	})
 //
-// Put a new story into the file of its subject, such as leave_test.go. A schedule that the simulator has
-// found belongs in test/sim instead.
+// Put a new story into the file of its subject, such as leave_test.go. A schedule that the
+// simulator has found belongs in test/sim instead.
 package cluster

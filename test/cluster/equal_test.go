@@ -88,8 +88,9 @@ type step struct {
 	victims []int // for each change, a place in the list of the replicas, sorted by name
 }
 
-// drawSteps draws all changes in advance, with a generator of their own. The number of requests depends on
-// gossip, so a generator that also drew the requests would tell another story in each run.
+// drawSteps draws all changes in advance, with a generator of their own. The number of requests
+// depends on gossip, so a generator that also drew the requests would tell another story in each
+// run.
 func drawSteps(seed uint64, choices []change, atOnce int) []step {
 	random := rand.New(rand.NewPCG(seed, 1))
 	steps, replicas := make([]step, 4), firstReplicas

@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A firewall lets only TCP pass. The replicas find each other, and exhausted keys stay exhausted while
-// all replicas restart. The log names the port.
+// A firewall lets only TCP pass. The replicas find each other, and exhausted keys stay exhausted
+// while all replicas restart. The log names the port.
 func TestOnlyTCPPasses(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
@@ -54,7 +54,8 @@ func TestOnlyTCPPasses(t *testing.T) {
 	})
 }
 
-// Without UDP, a new connection for each probe would be too slow here, and no replica could refute a suspicion.
+// Without UDP, a new connection for each probe would be too slow here, and no replica could refute
+// a suspicion.
 func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
 	sim.Long(t)
 	for name, block := range map[string]func(*sim.Cluster){
@@ -95,7 +96,8 @@ func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
 	}
 }
 
-// A new replica reaches all members but one. Each partition keeps one owner, and a later takeover finishes.
+// A new replica reaches all members but one. Each partition keeps one owner, and a later takeover
+// finishes.
 func TestJoinWithACutLink(t *testing.T) {
 	for name, followsCrash := range map[string]bool{"plain": false, "on probation": true} {
 		t.Run(name, func(t *testing.T) {

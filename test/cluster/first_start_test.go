@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// New replicas ignore the crashes of their predecessors, but not those of a replica that has started with them.
+// New replicas ignore the crashes of their predecessors, but not those of a replica that has
+// started with them.
 func TestCrashLoopAtFirstStart(t *testing.T) {
 	sim.Long(t)
 	synctest.Test(t, func(t *testing.T) {

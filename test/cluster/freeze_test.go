@@ -54,7 +54,8 @@ func (q *busyQuotas) check(s *sim.Cluster, mayLack int64) {
 	}
 }
 
-// Nobody takes the keys of frozen replicas over: neither a member, nor a replica that starts meanwhile.
+// Nobody takes the keys of frozen replicas over: neither a member, nor a replica that starts
+// meanwhile.
 func TestFreezesLoseNoCharge(t *testing.T) {
 	for name, tt := range map[string]struct{ frozen, seconds, joining int }{
 		"one for 2 s":         {1, 2, 0},
@@ -104,7 +105,8 @@ func TestResumingIsCheap(t *testing.T) {
 	})
 }
 
-// A replica that stays frozen is replaced in the end. When it wakes up, it doesn't use its old counts.
+// A replica that stays frozen is replaced in the end. When it wakes up, it doesn't use its old
+// counts.
 func TestLongFreezeEndsInATakeover(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule, asker, frozen := bucket.MustRule("api", "10/month calendar; policy deny"), s.Replicas[0], s.Replicas[1]
@@ -124,7 +126,8 @@ func TestLongFreezeEndsInATakeover(t *testing.T) {
 	})
 }
 
-// The leaver has the only other copy of some keys, and charges that only their frozen owner could take.
+// The leaver has the only other copy of some keys, and charges that only their frozen owner could
+// take.
 func TestLeaverBesideAFrozenMemberHandsItsCopiesOver(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		frozen, leaver := s.Replicas[1], s.Replicas[2]

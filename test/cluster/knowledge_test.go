@@ -9,7 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// While the owner is silent, no failure policy decides about a key that is known as used up or blocked.
+// While the owner is silent, no failure policy decides about a key that is known as used up or
+// blocked.
 func TestWhatIsKnownIsUsed(t *testing.T) {
 	sim.Long(t)
 	const owner, standby, worker = 0, 1, 2
@@ -43,7 +44,8 @@ func TestWhatIsKnownIsUsed(t *testing.T) {
 	}
 }
 
-// The look of TakeAll shows a penalty before it begins. The owner must still get the request that begins it.
+// The look of TakeAll shows a penalty before it begins. The owner must still get the request that
+// begins it.
 func TestLookSparesNoPenalty(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule, other := bucket.MustRule("login", "1/second; penalty 2/hour fixed"), bucket.MustRule("all", "100/second")

@@ -8,7 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// The replica with the only snapshots starts last, and an owner is killed just after it has got their counts.
+// The replica with the only snapshots starts last, and an owner is killed just after it has got
+// their counts.
 func TestCrashAfterLateRestore(t *testing.T) {
 	for delay := 200 * time.Millisecond; delay < 250*time.Millisecond; delay += 15 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {

@@ -11,7 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// Four replicas restart, one after the other, and each hands its partitions over. The fifth replica is in trouble.
+// Four replicas restart, one after the other, and each hands its partitions over. The fifth replica
+// is in trouble.
 func TestLeave(t *testing.T) {
 	sim.Long(t)
 	for _, tt := range []struct {
@@ -40,7 +41,8 @@ func TestLeave(t *testing.T) {
 					if err := r.Close(); err != nil {
 						s.Errorf("%s: Close: %v", r.Name(), err)
 					}
-					// The leaver waits 3 s for the silent owner of its copies, and 1 s for its view.
+					// The leaver waits 3 s for the silent owner of its copies, and 1 s for its
+					// view.
 					if took := time.Since(began); took > 6*time.Second {
 						s.Errorf("%s: Close took %v", r.Name(), took)
 					}
@@ -157,7 +159,8 @@ func TestLeaveFails(t *testing.T) {
 	})
 }
 
-// The owner refunds, but its answers are lost. The asker repeats the refunds, and becomes the owner meanwhile.
+// The owner refunds, but its answers are lost. The asker repeats the refunds, and becomes the owner
+// meanwhile.
 func TestAskerBecomesTheOwnerDuringARefund(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10/day")
@@ -182,8 +185,8 @@ func TestAskerBecomesTheOwnerDuringARefund(t *testing.T) {
 	})
 }
 
-// A leaver goes on deciding after its partitions have moved. What it admits without an owner then must
-// still reach the owner, however late.
+// A leaver goes on deciding after its partitions have moved. What it admits without an owner then
+// must still reach the owner, however late.
 func TestLeaverReportsItsLastCharges(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		// With this timeout, the leaver lingers for a second after the hand-over.
@@ -219,7 +222,8 @@ func TestLeaverReportsItsLastCharges(t *testing.T) {
 	})
 }
 
-// A successor with the same name starts while its predecessor lingers. All partitions have moved by then.
+// A successor with the same name starts while its predecessor lingers. All partitions have moved by
+// then.
 func TestSuccessorStartsDuringClose(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Start(3, func(c *cluster.Config) { c.RequestTimeout = 500 * time.Millisecond })
@@ -238,8 +242,8 @@ func TestSuccessorStartsDuringClose(t *testing.T) {
 	})
 }
 
-// A successor takes the name before the hand-over has ended. From then on the members ignore the leaver, so
-// waiting is useless.
+// A successor takes the name before the hand-over has ended. From then on the members ignore the
+// leaver, so waiting is useless.
 func TestReplacedLeaverStopsWaiting(t *testing.T) {
 	for name, closesFirst := range map[string]bool{"replaced before Close": false, "replaced while the owners save": true} {
 		t.Run(name, func(t *testing.T) {

@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// load has callers who ask all ready replicas, for stories that check more than the table of promises says.
+// load has callers who ask all ready replicas, for stories that check more than the table of
+// promises says.
 type load struct {
 	*sim.Cluster
 	began time.Time

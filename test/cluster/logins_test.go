@@ -48,8 +48,8 @@ func (l *logins) try(n int, client, password string) (int, time.Duration) {
 	return w.Code, time.Since(start)
 }
 
-// Good logins queue behind each other, on whichever replicas they run. Guesses still end at the limit, and
-// are then denied without a wait.
+// Good logins queue behind each other, on whichever replicas they run. Guesses still end at the
+// limit, and are then denied without a wait.
 func TestParallelLogins(t *testing.T) {
 	sim.Long(t)
 	failed := httpmw.OnlyStatus(http.StatusUnauthorized)

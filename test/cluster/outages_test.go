@@ -13,7 +13,8 @@ import (
 
 func minimum(n int) sim.Option { return func(c *cluster.Config) { c.MinReplicas = n } }
 
-// A client uses half of its limit, also while its replica is cut off for minutes. Nothing is denied after the repair.
+// A client uses half of its limit, also while its replica is cut off for minutes. Nothing is denied
+// after the repair.
 func TestOutageLeavesNoDebt(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
@@ -43,7 +44,8 @@ func TestOutageLeavesNoDebt(t *testing.T) {
 	})
 }
 
-// All replicas are cut off from each other, and below the minimum. Their local shares add up to one limit.
+// All replicas are cut off from each other, and below the minimum. Their local shares add up to one
+// limit.
 func TestSharesDontGrowWhenTheViewShrinks(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
@@ -67,7 +69,8 @@ func TestSharesDontGrowWhenTheViewShrinks(t *testing.T) {
 	})
 }
 
-// A machine with two of three replicas dies. The survivor is below the minimum, and decides by its copies.
+// A machine with two of three replicas dies. The survivor is below the minimum, and decides by its
+// copies.
 func TestSurvivorBelowTheMinimumKeepsBlocks(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
@@ -92,7 +95,8 @@ func TestSurvivorBelowTheMinimumKeepsBlocks(t *testing.T) {
 	})
 }
 
-// A deploy with a wrong secret is stuck at its first pod, and a second one appears. They meet, but neither gets ready.
+// A deploy with a wrong secret is stuck at its first pod, and a second one appears. They meet, but
+// neither gets ready.
 func TestReplicasThatMostSeedsRejectAreNotReady(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

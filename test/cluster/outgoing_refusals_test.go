@@ -42,7 +42,8 @@ func (a *modelAccount) call(r *sim.Replica, cost int64, maxWait time.Duration) {
 	a.calls.Go(func() { _, _ = t.RoundTrip(httptest.NewRequest("GET", "http://"+modelHost, nil)) })
 }
 
-// Of a batch that exceeds both rules, only the calls that are sent stay charged, whichever rule is scarcer.
+// Of a batch that exceeds both rules, only the calls that are sent stay charged, whichever rule is
+// scarcer.
 func TestRefusedOutgoingCallsCostNothing(t *testing.T) {
 	for _, algorithm := range []string{"", " fixed", " sliding", " log"} {
 		for _, calls := range []struct{ byTokens, byRequests int }{{100, 10}, {10, 100}} {
@@ -111,7 +112,8 @@ func TestRefusedOutgoingCallsInAnOutage(t *testing.T) {
 	})
 }
 
-// Cheap calls wait as requests first. They keep their pace if a costly call takes all tokens meanwhile.
+// Cheap calls wait as requests first. They keep their pace if a costly call takes all tokens
+// meanwhile.
 func TestOutgoingPaceWithMixedCosts(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		a := newModelAccount("1000/second", "10/second burst 1")

@@ -15,8 +15,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// provider is an http.RoundTripper that stands for an API with a limit of 20 requests in a second. All
-// further requests are refused with Retry-After: 2.
+// provider is an http.RoundTripper that stands for an API with a limit of 20 requests in a second.
+// All further requests are refused with Retry-After: 2.
 type provider struct {
 	mu      sync.Mutex
 	full    time.Time              // when the provider can take 20 requests at once
@@ -27,8 +27,8 @@ type provider struct {
 const (
 	providerPause = 2 * time.Second
 	// underWay is the longest time from a refusal to the arrival of the last request that was under
-	// way: the refusal travels to a replica, the block to the owner, the last turn to another replica,
-	// and its request to the provider.
+	// way: the refusal travels to a replica, the block to the owner, the last turn to another
+	// replica, and its request to the provider.
 	underWay = 4 * sim.Latency
 )
 
@@ -61,8 +61,8 @@ func (p *provider) answer(path string, now time.Time) *http.Response {
 	return w
 }
 
-// Three replicas want 60 requests a second from a provider that allows 20. The rule of the replicas is
-// as strict as the provider, or too generous. After a refusal only requests that were under way
+// Three replicas want 60 requests a second from a provider that allows 20. The rule of the replicas
+// is as strict as the provider, or too generous. After a refusal only requests that were under way
 // arrive. Each request succeeds, or fails by its deadline. Meanwhile the owner of the key leaves or
 // crashes, just before a refusal. Without an owner, each replica knows only its own refusals.
 func TestOutgoingRequests(t *testing.T) {

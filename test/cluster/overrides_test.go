@@ -60,7 +60,8 @@ func TestOverrideCountsOnlyTheReplicasThatHaveIt(t *testing.T) {
 	})
 }
 
-// An override was ended early. All replicas restart, and then one comes with a volume from before the end.
+// An override was ended early. All replicas restart, and then one comes with a volume from before
+// the end.
 func TestOldSnapshotRevivesNoOverride(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A fault makes evenly paced requests arrive in bunches. A token bucket with the burst of a second has room for those.
+// A fault makes evenly paced requests arrive in bunches. A token bucket with the burst of a second
+// has room for those.
 func TestFaultsCostNoPenalty(t *testing.T) {
 	for name, fault := range map[string]func(*sim.Cluster, *sim.Replica){
 		"slow":       func(_ *sim.Cluster, owner *sim.Replica) { owner.Host.SetDelay(200 * time.Millisecond) },

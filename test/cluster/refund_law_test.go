@@ -72,7 +72,8 @@ type estimate struct {
 // usedBefore are the tokens of an earlier request, which no refund may free.
 const usedBefore = 20
 
-// chargeEstimates charges two keys of each algorithm, and sees to it that the decisions take the path.
+// chargeEstimates charges two keys of each algorithm, and sees to it that the decisions take the
+// path.
 func chargeEstimates(s *sim.Cluster, path cluster.Path, asker, owner *sim.Replica) (estimates []*estimate) {
 	for i, text := range everyQuota {
 		if path == cluster.PathSlack {

@@ -13,7 +13,8 @@ import (
 
 var algorithms = []string{"", " fixed", " sliding", " log", " calendar"}
 
-// The owner admits requests whose callers have got a denial or an error. None of them stays charged.
+// The owner admits requests whose callers have got a denial or an error. None of them stays
+// charged.
 func TestLateAdmissionsAreRefunded(t *testing.T) {
 	sim.Long(t)
 	for _, algorithm := range algorithms {
@@ -127,7 +128,8 @@ func TestRefundsAfterMoves(t *testing.T) {
 	}
 }
 
-// After a move, a refund from just before the present window frees none of its tokens, and counts as ignored.
+// After a move, a refund from just before the present window frees none of its tokens, and counts
+// as ignored.
 func TestRefundOfTheWindowBeforeAfterAMove(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -186,8 +188,8 @@ func TestIgnoredRefundsWithoutAFault(t *testing.T) {
 	})
 }
 
-// An owner can't tell the age of the first request on a connection, and charges it as new. The refund must use that
-// time too, and not the earlier one at which the asker gave up.
+// An owner can't tell the age of the first request on a connection, and charges it as new. The
+// refund must use that time too, and not the earlier one at which the asker gave up.
 func TestHeldBackRequestIsRefunded(t *testing.T) {
 	for _, algorithm := range []string{"", "fixed", "sliding", "log"} {
 		t.Run(algorithm, func(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// startRegions starts three replicas in each of three regions. roundTrips has those between the regions.
+// startRegions starts three replicas in each of three regions. roundTrips has those between the
+// regions.
 func startRegions(s *sim.Cluster, timeout time.Duration, roundTrips [3]time.Duration) {
 	const replicas = 9
 	for a := range replicas {
@@ -86,7 +87,8 @@ func TestDistantReplicasAreNotTakenForDead(t *testing.T) {
 		const far = 280 * time.Millisecond
 		startRegions(s, 3*far, [3]time.Duration{far, far, far})
 		s.Net.SetLoss(0.05)
-		// Lost packets raise a score to 3 for a moment, so only the average says whether the probes fit.
+		// Lost packets raise a score to 3 for a moment, so only the average says whether the probes
+		// fit.
 		var sum, samples float64
 		for range 120 {
 			time.Sleep(time.Second)

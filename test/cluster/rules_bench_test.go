@@ -13,7 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// BenchmarkManyRules asks another replica about 100,000 tenants, which have few or many different limits.
+// BenchmarkManyRules asks another replica about 100,000 tenants, which have few or many different
+// limits.
 func BenchmarkManyRules(b *testing.B) {
 	const tenants = 100_000
 	for _, limits := range []int{1, 300, tenants} {

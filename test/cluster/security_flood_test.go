@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// Strange hosts open thousands of connections to a replica, and then send nothing, or much. Meanwhile the replica decides, and another one joins.
+// Strange hosts open thousands of connections to a replica, and then send nothing, or much.
+// Meanwhile the replica decides, and another one joins.
 func TestStrangersHoldConnections(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

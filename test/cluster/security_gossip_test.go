@@ -69,8 +69,8 @@ func (n calledNetwork) Dial(ctx context.Context, address string) (net.Conn, erro
 	return n.Network.Dial(ctx, address)
 }
 
-// Staging has the secret and the names of production, and a replica of staging gets the address of a
-// replica that has left production.
+// Staging has the secret and the names of production, and a replica of staging gets the address of
+// a replica that has left production.
 func TestRecycledAddress(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
@@ -103,8 +103,9 @@ func TestRecycledAddress(t *testing.T) {
 	})
 }
 
-// A strange host has recorded all datagrams of a cluster, and sends them again: with a wrong bit, cut
-// short, to the sender, to another replica, and later. All replicas drop and count each of them.
+// A strange host has recorded all datagrams of a cluster, and sends them again: with a wrong bit,
+// cut short, to the sender, to another replica, and later. All replicas drop and count each of
+// them.
 func TestRecordedDatagrams(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
@@ -144,8 +145,8 @@ func TestRecordedDatagrams(t *testing.T) {
 	})
 }
 
-// A strange host has recorded all connections of a cluster, and sends the bytes of both ends again, also
-// with a wrong bit. The replicas close the connections, and nothing else happens.
+// A strange host has recorded all connections of a cluster, and sends the bytes of both ends again,
+// also with a wrong bit. The replicas close the connections, and nothing else happens.
 func TestRecordedConnections(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

@@ -84,8 +84,8 @@ func TestCraftedKeys(t *testing.T) {
 	})
 }
 
-// A replica restarts with another DigestKey. The replica takes no partition and doesn't become ready, so a
-// rolling deploy stops, and the other replicas keep the limits.
+// A replica restarts with another DigestKey. The replica takes no partition and doesn't become
+// ready, so a rolling deploy stops, and the other replicas keep the limits.
 func TestAnotherDigestKey(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -109,7 +109,8 @@ func TestAnotherDigestKey(t *testing.T) {
 	})
 }
 
-// The oldest replica has the right DigestKey, whichever key that is. So some replica is always ready.
+// The oldest replica has the right DigestKey, whichever key that is. So some replica is always
+// ready.
 func TestOldestReplicaHasTheDigestKey(t *testing.T) {
 	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
 		first := s.Replicas[0]

@@ -135,8 +135,8 @@ func TestStrangeCertificatesAreRejected(t *testing.T) {
 	})
 }
 
-// A strange host takes over the address of a crashed replica, and offers TLS 1.2 and 1.3 in turn. The
-// other replicas begin a handshake, and send no data.
+// A strange host takes over the address of a crashed replica, and offers TLS 1.2 and 1.3 in turn.
+// The other replicas begin a handshake, and send no data.
 func TestNothingIsSentInPlainText(t *testing.T) {
 	sim.Long(t)
 	own, strange := newCertificate(t, nil), newCertificate(t, nil)
@@ -172,7 +172,8 @@ func TestNothingIsSentInPlainText(t *testing.T) {
 	}
 }
 
-// Datagrams have no certificate. Even so, a replica with an expired certificate must lose its partitions.
+// Datagrams have no certificate. Even so, a replica with an expired certificate must lose its
+// partitions.
 func TestReplicaWithAnExpiredCertificateIsNoMember(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

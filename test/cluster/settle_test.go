@@ -41,8 +41,8 @@ func TestTakeAllRefundsAfterAnError(t *testing.T) {
 	})
 }
 
-// A request charges an estimate, and settles the true cost later. Then the key has as many tokens as
-// another key that was charged the true cost at once.
+// A request charges an estimate, and settles the true cost later. Then the key has as many tokens
+// as another key that was charged the true cost at once.
 func TestSettle(t *testing.T) {
 	sim.Long(t)
 	for _, text := range []string{"1000/minute", "1000/minute leaky", "1000/minute fixed", "1000/minute sliding", "1000/minute; 5000/hour", "1000/minute log"} {
@@ -96,8 +96,8 @@ func TestCostsKnownLater(t *testing.T) {
 	})
 }
 
-// Requests that pass free of charge get all they ask for, and leave no debt for the time when the rule is
-// enforced.
+// Requests that pass free of charge get all they ask for, and leave no debt for the time when the
+// rule is enforced.
 func TestFreeRequestsLeaveNoDebt(t *testing.T) {
 	for _, mode := range []bucket.Mode{bucket.Shadow, bucket.Off} {
 		simulateMode := func(s *sim.Cluster) {
@@ -126,7 +126,8 @@ func TestFreeRequestsLeaveNoDebt(t *testing.T) {
 	}
 }
 
-// While a rule is off, requests cost nothing. So a negative cost gives nothing back, and only a Receipt does.
+// While a rule is off, requests cost nothing. So a negative cost gives nothing back, and only a
+// Receipt does.
 func TestNegativeCostWhileOff(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r, rule := s.StartAlone(), bucket.MustRule("api", "10/hour")

@@ -13,7 +13,8 @@ import (
 
 // The tests of this file check one rule: the failure policy decides only if the owner and the
 // standby are unreachable, or have been silent for RequestTimeout. Nothing that a client sends can
-// cause it. No response waits longer than that for another replica, unless its own process was paused.
+// cause it. No response waits longer than that for another replica, unless its own process was
+// paused.
 
 // operations are the ways to ask for a decision.
 var operations = map[string]func(context.Context, *sim.Replica, *bucket.Rule, string) (bucket.Decision, error){
@@ -94,8 +95,8 @@ func TestShortDeadlineGetsTheOwnersDecision(t *testing.T) {
 	})
 }
 
-// Once the owner and the standby are known to be silent, the policy decides for hurried callers, too.
-// Those callers alone are enough to find out.
+// Once the owner and the standby are known to be silent, the policy decides for hurried callers,
+// too. Those callers alone are enough to find out.
 func TestShortDeadlinesDuringAnOutage(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		asker, rule := s.Replicas[0], bucket.MustRule("api", "10/day")
@@ -128,7 +129,8 @@ func (p pausing) Done() <-chan struct{} {
 	return p.Context.Done()
 }
 
-// The asker's process is throttled while it asks. The others are healthy, so the policy must not decide.
+// The asker's process is throttled while it asks. The others are healthy, so the policy must not
+// decide.
 func TestAskerStandsStill(t *testing.T) {
 	sim.Long(t)
 	for _, pause := range []time.Duration{45 * time.Millisecond, 70 * time.Millisecond} {
@@ -214,7 +216,8 @@ func TestRefundOutlastsASilence(t *testing.T) {
 	}
 }
 
-// A degraded charge ends at its true cost, whether the owner hears first of the request, of the charge or of the cost.
+// A degraded charge ends at its true cost, whether the owner hears first of the request, of the
+// charge or of the cost.
 func TestDegradedChargeIsSettled(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
@@ -290,7 +293,8 @@ func TestRefundsBeforeATakeover(t *testing.T) {
 	}
 }
 
-// The rate is used up, and the owner of the quota is paused just when a replica first hears of that.
+// The rate is used up, and the owner of the quota is paused just when a replica first hears of
+// that.
 func TestRefusalCostsNothingWhileAnOwnerIsPaused(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {

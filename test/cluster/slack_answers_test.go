@@ -14,8 +14,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A replica that admits by slack doesn't know how many tokens are left, and must not invent a number.
-// Near the limit the owner decides, so the numbers are there when they matter.
+// A replica that admits by slack doesn't know how many tokens are left, and must not invent a
+// number. Near the limit the owner decides, so the numbers are there when they matter.
 func TestSlackInventsNoHeaders(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		const text = "100/day; slack 20"
@@ -36,8 +36,8 @@ func TestSlackInventsNoHeaders(t *testing.T) {
 	})
 }
 
-// Every answer of the owner must tell of a block. Otherwise settling a request that passed by slack would
-// give its replica a new allowance.
+// Every answer of the owner must tell of a block. Otherwise settling a request that passed by slack
+// would give its replica a new allowance.
 func TestSettlingDoesntEndABlockForSlack(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10000/hour; slack 4")
@@ -64,8 +64,9 @@ func TestSettlingDoesntEndABlockForSlack(t *testing.T) {
 	})
 }
 
-// The owner charges a batch of reports, but its answers come too late. When they flow again, the asker sends
-// more requests than the owner remembers answers. The repeated reports must not come after those.
+// The owner charges a batch of reports, but its answers come too late. When they flow again, the
+// asker sends more requests than the owner remembers answers. The repeated reports must not come
+// after those.
 func TestSlackIsChargedOnceAfterALostAnswer(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		asker, owner := s.Replicas[0], s.Replicas[1]
@@ -91,8 +92,8 @@ func TestSlackIsChargedOnceAfterALostAnswer(t *testing.T) {
 	})
 }
 
-// While the owners are silent, the reports keep asking for them, but not with a goroutine each. The test
-// runs alone, because it counts the goroutines of the process.
+// While the owners are silent, the reports keep asking for them, but not with a goroutine each. The
+// test runs alone, because it counts the goroutines of the process.
 func TestSilentOwnersCostNoGoroutinePerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := sim.New(t)

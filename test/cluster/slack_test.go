@@ -93,8 +93,8 @@ func TestSlackAtScale(t *testing.T) {
 			}
 		})
 
-		// 100 requests a second at each replica. A tenth is for keys that have used up their burst, and
-		// ask for 1.5 times their limit.
+		// 100 requests a second at each replica. A tenth is for keys that have used up their burst,
+		// and ask for 1.5 times their limit.
 		var all, atOnce atomic.Int64
 		heavy := max(1, len(replicas)*10/25)
 		for i := range heavy {

@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// While many partitions move at once, a free slot waits for a few messages, not for the next renewal.
+// While many partitions move at once, a free slot waits for a few messages, not for the next
+// renewal.
 func TestFreeSlotsAreTakenWhileOwnersChange(t *testing.T) {
 	sim.Long(t)
 	for name, change := range map[string]func(s *sim.Cluster){

@@ -12,9 +12,10 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A renewal counts even if its answer comes too late. But a new owner needs a connection first, and only an answer may
-// tell of it. So requests can lose their slots if keys move, and answers are slow, for 1 s or more. Each row
-// lacks one of these three, except the last: that holds too, although it isn't promised.
+// A renewal counts even if its answer comes too late. But a new owner needs a connection first, and
+// only an answer may tell of it. So requests can lose their slots if keys move, and answers are
+// slow, for 1 s or more. Each row lacks one of these three, except the last: that holds too,
+// although it isn't promised.
 func TestSlotsOnASlowNetwork(t *testing.T) {
 	sim.Long(t)
 	const jobs = 100

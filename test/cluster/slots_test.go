@@ -73,8 +73,8 @@ func TestSlotsOutliveTheirOwner(t *testing.T) {
 	}
 }
 
-// A new owner must not grant a worker's slot before that worker's next renewal. That time is short, so the test
-// asks often, and lets the owner crash at several times between two renewals.
+// A new owner must not grant a worker's slot before that worker's next renewal. That time is short,
+// so the test asks often, and lets the owner crash at several times between two renewals.
 func TestNewOwnerKnowsTheSlotsOfWorkers(t *testing.T) {
 	sim.Long(t)
 	for wait := time.Duration(0); wait < time.Second; wait += 340 * time.Millisecond {

@@ -33,8 +33,8 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 						t.Errorf("%d of %d decisions are degraded: %+v", len(bad), len(all), bad[0])
 					}
 					time.Sleep(5 * time.Second)
-					// After half of the time the standby is asked, too. Until its copy shows the key as
-					// exhausted, it admits what the owner denies, and such a charge stays.
+					// After half of the time the standby is asked, too. Until its copy shows the
+					// key as exhausted, it admits what the owner denies, and such a charge stays.
 					doubtful := int64(replicas) * int64(sim.CopyTime/(10*time.Millisecond))
 					for _, q := range questions {
 						passed, charged := len(all.where(about(q), allowed)), charged(s, q)
@@ -92,8 +92,8 @@ func TestOwnerAndStandbyDecide(t *testing.T) {
 }
 
 // On a slow network the owner's answers come after the asker has given up. The asker repeats a
-// refund until an answer comes, and the refund must have one effect. If Refund returns an error, the
-// refund may be lost.
+// refund until an answer comes, and the refund must have one effect. If Refund returns an error,
+// the refund may be lost.
 func TestRefundOnSlowNetwork(t *testing.T) {
 	sim.Long(t)
 	rule := bucket.MustRule("api", "20/day")

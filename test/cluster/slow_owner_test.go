@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A slow owner decides requests that others decide too, or that nobody waits for. However it ends, the next
-// owner charges what was served, and nothing else.
+// A slow owner decides requests that others decide too, or that nobody waits for. However it ends,
+// the next owner charges what was served, and nothing else.
 func TestSlowOwnerThatEndsChargesOnce(t *testing.T) {
 	sim.Long(t)
 	const ms = time.Millisecond
@@ -90,10 +90,11 @@ func (b *bill) add(d bucket.Decision, served int64) {
 	}
 }
 
-// billsAt returns keys of an owner with 100 tokens, for each algorithm and each way in which a request can end.
+// billsAt returns keys of an owner with 100 tokens, for each algorithm and each way in which a
+// request can end.
 //
-// Each key has a partition of its own. A replica keeps only its last acknowledged report about a partition, so the
-// crash could undo the refunds of an earlier one.
+// Each key has a partition of its own. A replica keeps only its last acknowledged report about a
+// partition, so the crash could undo the refunds of an earlier one.
 func billsAt(s *sim.Cluster, owner *sim.Replica) (bills []*bill) {
 	tooSmall := bucket.MustRule("small", "1/year")
 	ways := map[string]func(*sim.Replica, *bill){

@@ -27,7 +27,8 @@ func changesOn(d *disk) (changes, whole []string) {
 	return changes, whole
 }
 
-// With many quotas and ten requests a second, few bytes are written. A crash loses only the last seconds.
+// With many quotas and ten requests a second, few bytes are written. A crash loses only the last
+// seconds.
 func TestWritesFollowTheChanges(t *testing.T) {
 	size.Nightly(t)
 	const keys, minutes = 1_000_000, 30
@@ -135,7 +136,8 @@ func TestMissingWholeSnapshotIsSavedAgain(t *testing.T) {
 	})
 }
 
-// A cluster with a volume for each replica scales down. The parked volumes have no buckets, which could undo resets.
+// A cluster with a volume for each replica scales down. The parked volumes have no buckets, which
+// could undo resets.
 func TestLeaverLeavesNoSnapshots(t *testing.T) {
 	sim.Long(t)
 	for name, hasRestarted := range map[string]bool{"old replicas": false, "just after a restart": true} {

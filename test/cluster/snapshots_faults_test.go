@@ -18,7 +18,8 @@ import (
 // manyKeys is enough for snapshots of changes.
 const manyKeys = 6000
 
-// slowMount is a mount whose saves and deletions take time, and ignore their context as those of a cluster.Dir do.
+// slowMount is a mount whose saves and deletions take time, and ignore their context as those of a
+// cluster.Dir do.
 type slowMount struct {
 	mount
 	delay atomic.Int64 // a time.Duration
@@ -47,7 +48,8 @@ func chargeManyKeys(r *sim.Replica, rule *bucket.Rule) {
 	time.Sleep(2 * saveTime)
 }
 
-// In a deploy, the new process has deleted the whole snapshots of the old one, which still gets a request.
+// In a deploy, the new process has deleted the whole snapshots of the old one, which still gets a
+// request.
 func TestCloseNeedsNoEarlierSnapshot(t *testing.T) {
 	sim.Long(t)
 	for _, pause := range []time.Duration{0, 4 * time.Second} {
@@ -326,8 +328,8 @@ func TestSecondProcessDeletesNothingThatACrashNeeds(t *testing.T) {
 	}
 }
 
-// One side of a split looks for orphans once a minute, and finds the snapshots of the other side. All replicas crash
-// just after such a look.
+// One side of a split looks for orphans once a minute, and finds the snapshots of the other side.
+// All replicas crash just after such a look.
 func TestSplitWithOneStorageLosesNoChanges(t *testing.T) {
 	sim.Long(t)
 	for _, look := range []time.Duration{2 * time.Minute, 3 * time.Minute, 4 * time.Minute} {

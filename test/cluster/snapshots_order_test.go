@@ -133,7 +133,8 @@ func TestSnapshotOfTheWindowBefore(t *testing.T) {
 	})
 }
 
-// Charges before the first ownership count on top of the snapshots, whichever member has the snapshots.
+// Charges before the first ownership count on top of the snapshots, whichever member has the
+// snapshots.
 func TestEarlyChargesAreAddedToSnapshots(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
@@ -152,7 +153,8 @@ func TestEarlyChargesAreAddedToSnapshots(t *testing.T) {
 	})
 }
 
-// A later snapshot replaces restored buckets, but no charged bucket. Token buckets have their own code for a charge.
+// A later snapshot replaces restored buckets, but no charged bucket. Token buckets have their own
+// code for a charge.
 func TestLaterSnapshotKeepsCharges(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		dir, steady := newDisk(), bucket.MustRule("steady", "100/720h")
@@ -168,7 +170,8 @@ func TestLaterSnapshotKeepsCharges(t *testing.T) {
 	})
 }
 
-// The replica that restores a snapshot isn't the owner of its keys, and only the owner's saves fail.
+// The replica that restores a snapshot isn't the owner of its keys, and only the owner's saves
+// fail.
 func TestSnapshotStaysUntilTheOwnerHasSaved(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		old, full, keys := newDisk(), &mount{disk: newDisk()}, keysOf(20)
@@ -200,7 +203,8 @@ func TestSnapshotStaysUntilTheOwnerHasSaved(t *testing.T) {
 	})
 }
 
-// Owner and standby crash while the storage is away. The snapshots have their keys, so nothing is lost.
+// Owner and standby crash while the storage is away. The snapshots have their keys, so nothing is
+// lost.
 func TestStorageIsAwayAtATakeover(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		shared, keys := &mount{disk: newDisk()}, keysOf(20)

@@ -193,8 +193,8 @@ func TestTroubleWithOneName(t *testing.T) {
 	}
 }
 
-// After the three steps of the documentation, the snapshots are under the next secret, and the holder
-// of the first secret can't add any.
+// After the three steps of the documentation, the snapshots are under the next secret, and the
+// holder of the first secret can't add any.
 func TestSnapshotsFollowTheSecret(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

@@ -201,8 +201,8 @@ func TestQuotasOutliveRestartOfAll(t *testing.T) {
 	}
 }
 
-// Pods of a StatefulSet start in order: the next starts when the last is ready. So the first owns all
-// partitions for a while, and knows only its own snapshots.
+// Pods of a StatefulSet start in order: the next starts when the last is ready. So the first owns
+// all partitions for a while, and knows only its own snapshots.
 func TestEachReplicaHasADisk(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

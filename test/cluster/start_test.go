@@ -108,7 +108,8 @@ func TestWaitReady(t *testing.T) {
 	})
 }
 
-// A local share must know the true costs. Otherwise the share admits a request for each token of the estimates.
+// A local share must know the true costs. Otherwise the share admits a request for each token of
+// the estimates.
 func TestLocalShareWaitsForADebt(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Seeds = []string{"10.0.0.99" + sim.GossipPort}
@@ -126,8 +127,8 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 	})
 }
 
-// Most seeds are silent. The replica must try all seeds before the replica counts alone, also if the first
-// lookups fail.
+// Most seeds are silent. The replica must try all seeds before the replica counts alone, also if
+// the first lookups fail.
 func TestStaleSeeds(t *testing.T) {
 	sim.Long(t)
 	for _, knownAfter := range []time.Duration{0, time.Second} {
@@ -228,7 +229,8 @@ func TestJoinersWaitForASlowCluster(t *testing.T) {
 	}
 }
 
-// The first look at the seeds fails, and a new worker finds the joiner before the distant cluster does.
+// The first look at the seeds fails, and a new worker finds the joiner before the distant cluster
+// does.
 func TestJoinerWithoutSeedsWaitsForItsCluster(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		timeout := func(c *cluster.Config) { c.RequestTimeout = time.Second }

@@ -61,8 +61,8 @@ func TestRulesForOneKeyTakeOneRoundTrip(t *testing.T) {
 	})
 }
 
-// A client that has used its own limit asks on many connections. Another client still gets all tokens of a key that
-// they share.
+// A client that has used its own limit asks on many connections. Another client still gets all
+// tokens of a key that they share.
 func TestRefusedClientHoldsNoSharedTokens(t *testing.T) {
 	sim.Long(t)
 	for name, patience := range map[string]time.Duration{"waits": time.Minute, "hangs up": sim.Latency, "hangs up later": 3 * sim.Latency} {
@@ -101,7 +101,8 @@ func TestRefusedClientHoldsNoSharedTokens(t *testing.T) {
 	}
 }
 
-// Customers over their hourly limit retry, and a replica fails. Their monthly quota has only the admitted requests.
+// Customers over their hourly limit retry, and a replica fails. Their monthly quota has only the
+// admitted requests.
 func TestRetriesCostNoQuota(t *testing.T) {
 	sim.Long(t)
 	for name, happen := range map[string]func(*sim.Cluster){
@@ -151,7 +152,8 @@ func TestRetriesCostNoQuota(t *testing.T) {
 
 func asksOnly(c *cluster.Config) { c.AskOnly = true }
 
-// Two charges of one key fit only one by one. The refusals cost nothing under a quota whose owner has crashed.
+// Two charges of one key fit only one by one. The refusals cost nothing under a quota whose owner
+// has crashed.
 func TestSameKeyTwiceCostsNoQuota(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -189,8 +191,8 @@ func TestRareRetriesCostNoQuota(t *testing.T) {
 	})
 }
 
-// A client above its rate is admitted now and then, which ends the denial that the replica remembers. Its next
-// refusals still charge nothing, so they need no refunds, which could fail.
+// A client above its rate is admitted now and then, which ends the denial that the replica
+// remembers. Its next refusals still charge nothing, so they need no refunds, which could fail.
 func TestClientAboveItsRateNeedsOneRefund(t *testing.T) {
 	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
 		r := s.Replicas[0]

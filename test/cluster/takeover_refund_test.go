@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A degraded charge is refunded once, whoever has asked, and whether or not the standby becomes the next owner.
+// A degraded charge is refunded once, whoever has asked, and whether or not the standby becomes the
+// next owner.
 func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
 	sim.Long(t)
 	const ms = time.Millisecond

@@ -12,8 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// Gossip gives an owner up while a request waits for it. In the new view, the replica with the copy is the owner and
-// no standby any more, and the next standby may have crashed too.
+// Gossip gives an owner up while a request waits for it. In the new view, the replica with the copy
+// is the owner and no standby any more, and the next standby may have crashed too.
 func TestRequestFollowsANewView(t *testing.T) {
 	sim.RunReplicas(t, 6, func(s *sim.Cluster) {
 		rule := bucket.MustRule("used up", "1/day")

@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A takeover ends in time, whatever else joins, crashes in a loop or vanishes. The new owners know the counts, and the
-// requests that run at a worker.
+// A takeover ends in time, whatever else joins, crashes in a loop or vanishes. The new owners know
+// the counts, and the requests that run at a worker.
 func TestTakeover(t *testing.T) {
 	sim.Long(t)
 	type event = func(s *sim.Cluster, owner *sim.Replica)
@@ -65,7 +65,8 @@ func TestTakeover(t *testing.T) {
 	}
 }
 
-// crashInALoop starts successors of a replica for the time of a takeover. Each dies before it is ready.
+// crashInALoop starts successors of a replica for the time of a takeover. Each dies before it is
+// ready.
 func crashInALoop(s *sim.Cluster, r *sim.Replica, die func(*sim.Cluster, *sim.Replica)) {
 	for i := range 3 {
 		time.Sleep(time.Second)
@@ -88,7 +89,8 @@ func startJobs(s *sim.Cluster, runner, owner *sim.Replica, n int) (jobs []questi
 	return jobs
 }
 
-// checkSlotStaysTaken asks often, because the next renewal of the slot would tell an ignorant owner.
+// checkSlotStaysTaken asks often, because the next renewal of the slot would tell an ignorant
+// owner.
 func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job question, takeover time.Duration) {
 	for crashed := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		after := time.Since(crashed)
@@ -103,7 +105,8 @@ func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job question, takeo
 	}
 }
 
-// checkTakenOver waits for the time of a takeover. Then each asker must get an owner's denial for each key.
+// checkTakenOver waits for the time of a takeover. Then each asker must get an owner's denial for
+// each key.
 func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []question) {
 	time.Sleep(promise.TakeoverTime)
 	var wg sync.WaitGroup
@@ -119,7 +122,8 @@ func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []question) {
 	wg.Wait()
 }
 
-// With a long timeout, the wait for a vanished worker outlasts the lifetime of a slot without a renewal.
+// With a long timeout, the wait for a vanished worker outlasts the lifetime of a slot without a
+// renewal.
 func TestSlotsOutlastALongCensus(t *testing.T) {
 	const timeout = time.Second
 	patient := func(c *cluster.Config) { c.RequestTimeout = timeout }

@@ -66,7 +66,8 @@ func (q *queue) check(most int, span time.Duration) {
 	}
 }
 
-// In any order of arrivals, cancellations, refunds and blocks, the turns keep the limit, and none is in a block.
+// In any order of arrivals, cancellations, refunds and blocks, the turns keep the limit, and none
+// is in a block.
 func TestTurnIsGivenOnce(t *testing.T) {
 	sim.Long(t)
 	for _, tt := range []struct {
@@ -163,7 +164,8 @@ func TestTurnsAfterAChangeOfTheLimit(t *testing.T) {
 	}
 }
 
-// If all callers give up, in whichever order and on whichever replicas, no queue is left, and no quota is lost.
+// If all callers give up, in whichever order and on whichever replicas, no queue is left, and no
+// quota is lost.
 func TestCancelledQueueLeavesNothing(t *testing.T) {
 	sim.Long(t)
 	for _, text := range []string{"1/minute burst 1", "1/minute leaky burst 100", "1/minute fixed", "1/minute sliding", "1/minute burst 1; 31/day fixed"} {

@@ -35,7 +35,8 @@ func coarse(u bucket.Usage) bucket.Usage {
 	return u
 }
 
-// Every replica shows each limit, the debt, the penalty and the block. Simulated time begins on 1 January.
+// Every replica shows each limit, the debt, the penalty and the block. Simulated time begins on 1
+// January.
 func TestUsage(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "100/hour fixed; 100000/month calendar; penalty 5/day fixed")

@@ -49,8 +49,8 @@ func (w *waiters) all() (all []time.Time) {
 	return all
 }
 
-// Each replica gets an equal share of the turns, and every token is used, while a replica joins and the
-// owner of the key leaves.
+// Each replica gets an equal share of the turns, and every token is used, while a replica joins and
+// the owner of the key leaves.
 func TestWaitersGetEqualShares(t *testing.T) {
 	sim.Long(t)
 	for _, text := range []string{"10/second burst 1", "10/second", "10/second sliding", "10/second leaky"} {
@@ -134,8 +134,8 @@ func TestBlockHoldsWaitersBack(t *testing.T) {
 	})
 }
 
-// However many callers of low priority wait, the others have their turns at once. The callers of low
-// priority get the rest.
+// However many callers of low priority wait, the others have their turns at once. The callers of
+// low priority get the rest.
 func TestWaitWithLowPriority(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {

@@ -29,10 +29,10 @@ func (c *subscriber) renew(now time.Time) {
 	}
 }
 
-// A year of 1,000 customers with billing days and plan changes in both directions. Every 19 days three
-// replicas start from their snapshots, serve requests, go through a deploy or a crash, and run past
-// midnight. In between nothing runs, which costs no processor time. Each decision and each Usage must agree
-// with the ledger.
+// A year of 1,000 customers with billing days and plan changes in both directions. Every 19 days
+// three replicas start from their snapshots, serve requests, go through a deploy or a crash, and
+// run past midnight. In between nothing runs, which costs no processor time. Each decision and each
+// Usage must agree with the ledger.
 func TestAYearOfQuotas(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		quotas, storage := []int64{100, 1000, 100_000}, saved(newDisk())

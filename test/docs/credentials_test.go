@@ -7,7 +7,8 @@ import (
 	"github.com/shoal-dev/shoal/contrib/credential"
 )
 
-// Somebody will copy a token or a password from the docs or a manifest, also where no shell expands it.
+// Somebody will copy a token or a password from the docs or a manifest, also where no shell expands
+// it.
 func TestDocsHaveNoUsableCredential(t *testing.T) {
 	value := regexp.MustCompile(`(?:_TOKEN|_PASSWORD|[Tt]oken|[Pp]assword)(?:=|: | :?= |, value: | )(?:"([^"\n]+)"|([^\s"]+))|credential\.New\("([^"]+)"`)
 	count := 0

@@ -94,7 +94,8 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// The simulator can step only the wall clock of package clock. So no other code of a node reads one.
+// The simulator can step only the wall clock of package clock. So no other code of a node reads
+// one.
 func TestWallClock(t *testing.T) {
 	wall := regexp.MustCompile(`time\.Now\(\)\.(Unix|UTC|In\(|Local)|\.Round\(0\)`)
 	for name, text := range readFiles(t, `^(cluster|transport)/.*\.go$`) {

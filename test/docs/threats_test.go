@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Each row in the tables of docs/internals/threats.md names existing tests. A row begins with a sentence.
+// Each row in the tables of docs/internals/threats.md names existing tests. A row begins with a
+// sentence.
 func TestThreatsHaveTests(t *testing.T) {
 	tests := ""
 	for _, text := range readFiles(t, `_test\.go$`) {

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Operators search the page for what they see, so its texts, metrics and alerts must be the real ones.
+// Operators search the page for what they see, so its texts, metrics and alerts must be the real
+// ones.
 func TestTroubleshootingQuotesTheCode(t *testing.T) {
 	const path = "docs/troubleshooting.md"
 	page := readFiles(t, "^"+path+"$")[path]

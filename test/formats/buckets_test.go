@@ -1,5 +1,5 @@
-// These tests read golden files of rules, digests, packed buckets and snapshots. The packages internal/pb,
-// transport, ring, membership and port have the golden files of their own formats.
+// These tests read golden files of rules, digests, packed buckets and snapshots. The packages
+// internal/pb, transport, ring, membership and port have the golden files of their own formats.
 package formats_test
 
 import (

@@ -13,8 +13,9 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A node restores the usage, the blocks and the overrides from the sealed snapshots of an earlier release.
-// That also takes the same keys from the secret, the same partitions, and the same names of files.
+// A node restores the usage, the blocks and the overrides from the sealed snapshots of an earlier
+// release. That also takes the same keys from the secret, the same partitions, and the same names
+// of files.
 func TestGoldenSnapshot(t *testing.T) {
 	saved := golden.Path(t, "snapshot.v1", func(dir string) error {
 		synctest.Test(t, func(t *testing.T) { saveSnapshot(sim.New(t), dir) })

@@ -223,8 +223,8 @@ func Example_sharedLimit() {
 	// /search 429
 }
 
-// limiter.limit("2/minute")(blueprint): a group of routes has a limit, and a route of the group another
-// one beside it. If the route's limit denies a request, the group's limit isn't charged.
+// limiter.limit("2/minute")(blueprint): a group of routes has a limit, and a route of the group
+// another one beside it. If the route's limit denies a request, the group's limit isn't charged.
 func Example_blueprint() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {
@@ -379,8 +379,8 @@ func Example_cost() {
 	// /render 429 "10 per 1 minute";r=4;t=12
 }
 
-// A limit from a function: the user's plan chooses the rule. The rules can also come from a file, by
-// package contrib/rules.
+// A limit from a function: the user's plan chooses the rule. The rules can also come from a file,
+// by package contrib/rules.
 func Example_dynamicLimit() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {

@@ -1,9 +1,9 @@
 // Package migrating runs the code of the guides in docs/migrating.
 //
 // Each Go block of a guide is a part of an Example in this package, or in contrib/envoyrls. The
-// test test/docs/docs_test.go compares the guides with the Examples. So the code in the guides compiles,
-// and its output is as the guides promise: the remaining tokens, the denied requests, and the
-// effect of a refund or a reset.
+// test test/docs/docs_test.go compares the guides with the Examples. So the code in the guides
+// compiles, and its output is as the guides promise: the remaining tokens, the denied requests, and
+// the effect of a refund or a reset.
 //
 // The table of features in the guide for Flask-Limiter names the Examples of example_flask_test.go.
 //

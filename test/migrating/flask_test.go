@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// Each row of the table of features in the guide for Flask-Limiter names an example, and the example is a whole program
-// without functions from elsewhere.
+// Each row of the table of features in the guide for Flask-Limiter names an example, and the
+// example is a whole program without functions from elsewhere.
 func TestTableOfFeatures(t *testing.T) {
 	names, err := filepath.Glob("example*_test.go")
 	if err != nil {

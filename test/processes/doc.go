@@ -1,4 +1,5 @@
-// Package processes holds the tests in which each replica is a process, with real sockets and real time.
+// Package processes holds the tests in which each replica is a process, with real sockets and real
+// time.
 //
 // Three packages serve all of them: child starts a process and calls its methods, replica runs a
 // cluster.Node in such a process, and judge compares requests with the table of promises. The load

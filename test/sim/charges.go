@@ -52,8 +52,8 @@ func (t *trial) chargeOf(c *call) *charge {
 	return ch
 }
 
-// isInDoubt reports whether a call was under way during a fault, so that it may end up free, charged
-// twice, or without its refund. The budgets bound how many do.
+// isInDoubt reports whether a call was under way during a fault, so that it may end up free,
+// charged twice, or without its refund. The budgets bound how many do.
 func (t *trial) isInDoubt(c *call) bool {
 	underWay := span{c.from, c.to + t.reportTime()}
 	switch {

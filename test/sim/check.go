@@ -100,8 +100,8 @@ func (t *trial) checkExact(c *call) {
 	t.checkPenalties(c)
 }
 
-// checkAdmission checks an admission under one limit. Decision.Remaining shows the count of the owner, so a
-// charge that is lost or counted twice shows at the next request.
+// checkAdmission checks an admission under one limit. Decision.Remaining shows the count of the
+// owner, so a charge that is lost or counted twice shows at the next request.
 func (t *trial) checkAdmission(c *call, l bucket.Limit) {
 	least, most := t.least(l, c), t.most(l, c, c.span, c.from)
 	shown := l.Capacity() - c.cost - c.Remaining
@@ -144,8 +144,8 @@ func (t *trial) checkDenial(c *call) {
 	}
 }
 
-// checkTurn checks that a request has waited no longer than the key lacked its tokens, and that the requests
-// leave a leaky bucket one by one.
+// checkTurn checks that a request has waited no longer than the key lacked its tokens, and that the
+// requests leave a leaky bucket one by one.
 func (t *trial) checkTurn(c *call) {
 	l := t.limit()
 	isInMove := slices.ContainsFunc(t.exposures, func(x *exposure) bool { return x.overlaps(span{c.from - l.Per, c.to}) })
@@ -218,7 +218,8 @@ func (t *trial) excessBound(x *exposure, c *call) (bound int64) {
 	return bound
 }
 
-// checkSlack checks an admission by slack against all tokens that the owner and the allowances have admitted.
+// checkSlack checks an admission by slack against all tokens that the owner and the allowances have
+// admitted.
 func (t *trial) checkSlack(c *call) {
 	if t.mayStartFromZero(c) {
 		return
@@ -231,8 +232,8 @@ func (t *trial) checkSlack(c *call) {
 	}
 }
 
-// slackBound returns the table's bound at the time of a call. For the other side, a split ends replicas, and starts
-// them again.
+// slackBound returns the table's bound at the time of a call. For the other side, a split ends
+// replicas, and starts them again.
 func (t *trial) slackBound(c *call) int64 {
 	sofar := span{t.loadBegan, c.to}
 	facts := promise.Facts{Slack: t.rule.Slack()}

@@ -6,7 +6,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// checkPenalties checks that the owner penalizes a key once it was denied too often, and not before.
+// checkPenalties checks that the owner penalizes a key once it was denied too often, and not
+// before.
 func (t *trial) checkPenalties(c *call) {
 	if c.Allowed && t.isPenalized(c) && !t.mayStartFromZero(c) {
 		t.violate(Over, c, "a penalty lasts")
@@ -36,7 +37,8 @@ func (t *trial) isPenalized(c *call) bool {
 	})
 }
 
-// mostDenials returns how many denials may count for a penalty at the time of a call, with the call itself.
+// mostDenials returns how many denials may count for a penalty at the time of a call, with the call
+// itself.
 func (t *trial) mostDenials(l bucket.Limit, c *call) int64 {
 	var denials []tokensAt
 	for _, other := range t.calls {

@@ -64,8 +64,8 @@ func (t *trial) checkNoSlot(c *call) {
 	}
 }
 
-// mayBeOvertaken reports whether the slot for a call may have gone to a caller that waits at the same replica. Those
-// come first, even if they began to wait after the owner's answer had left.
+// mayBeOvertaken reports whether the slot for a call may have gone to a caller that waits at the
+// same replica. Those come first, even if they began to wait after the owner's answer had left.
 func (t *trial) mayBeOvertaken(c *call) bool {
 	return slices.ContainsFunc(t.calls, func(other *call) bool {
 		return other.method != acquireMethod && other.asker == c.asker && other.overlaps(c.span)
@@ -124,7 +124,8 @@ func auditLowerLimit(c *client) {
 	}
 }
 
-// checkLowerLimit checks a key that has used much more than its new limit: it has no tokens, and no debt.
+// checkLowerLimit checks a key that has used much more than its new limit: it has no tokens, and no
+// debt.
 func checkLowerLimit(t *trial) {
 	usage := t.charges[0]
 	for _, c := range t.calls[1:] {

@@ -147,8 +147,8 @@ func (s *Cluster) startWithClock(host *simnet.Host, c *clock.Clock, options ...O
 	return r
 }
 
-// end closes all replicas at once, on a calm network. So the replicas hear that all members leave, and
-// spend no processor time on transfers.
+// end closes all replicas at once, on a calm network. So the replicas hear that all members leave,
+// and spend no processor time on transfers.
 func (s *Cluster) end() {
 	s.Calm()
 	var closed sync.WaitGroup

@@ -16,7 +16,8 @@ type Cost struct {
 	Early     int64 // denials that it would have admitted
 	Slots     int64 // slots that were granted over the limit
 	Forgotten int64 // keys without calls during the burst that have lost a charge or a block
-	// Recovery is the time from a crash, or the end of another fault, to the last degraded decision.
+	// Recovery is the time from a crash, or the end of another fault, to the last degraded
+	// decision.
 	Recovery time.Duration
 
 	// The load, to which these figures compare.
@@ -105,7 +106,8 @@ func (t *trial) admittedOver() (over []*call) {
 	return over
 }
 
-// isDeniedEarly reports whether a call was denied although the admissions had left it enough tokens.
+// isDeniedEarly reports whether a call was denied although the admissions had left it enough
+// tokens.
 func (t *trial) isDeniedEarly(c *call) bool {
 	if !c.hasAnswer() || c.Allowed || c.cost == 0 || c.Reason == bucket.ByPenalty {
 		return false

@@ -42,7 +42,8 @@ func newPrivateMount() *mount { return &mount{disk: newDisk(), trouble: new(stor
 
 var errStorage = errors.New("the storage has failed")
 
-// access calls f with the files, unless the storage fails or takes too long. It counts as one of calls.
+// access calls f with the files, unless the storage fails or takes too long. It counts as one of
+// calls.
 func (m *mount) access(ctx context.Context, calls *atomic.Int64, f func(files map[string][]byte)) error {
 	calls.Add(1)
 	defer calls.Add(-1)
@@ -97,7 +98,8 @@ func (m *mount) Delete(ctx context.Context, name string) error {
 	return err
 }
 
-// mostVersions returns the snapshot with the most files on the disk. Their names differ in the last numbers.
+// mostVersions returns the snapshot with the most files on the disk. Their names differ in the last
+// numbers.
 func (m *mount) mostVersions() (snapshot string, count int) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()

@@ -7,11 +7,13 @@ import (
 )
 
 const (
-	// A schedule keeps at least fewestReplicas running, apart from restarts, and adds at most mostJoins.
+	// A schedule keeps at least fewestReplicas running, apart from restarts, and adds at most
+	// mostJoins.
 	fewestReplicas, mostJoins = 2, 3
 	// maxGap is the longest time from one event of a burst to the next, apart from long schedules.
 	maxGap = 5 * time.Second
-	// longFactor is how much longer faults and gaps can be in a long schedule, which has a light load.
+	// longFactor is how much longer faults and gaps can be in a long schedule, which has a light
+	// load.
 	longFactor = 45
 )
 
@@ -67,8 +69,9 @@ func (d *drawing) drawSetup() Setup {
 	return s
 }
 
-// drawKinds leaves out many kinds in most schedules, so that the remaining ones meet each other more often (Groce
-// and others, Swarm Testing, 2012). While the network works, the promises about crashes are the strictest.
+// drawKinds leaves out many kinds in most schedules, so that the remaining ones meet each other
+// more often (Groce and others, Swarm Testing, 2012). While the network works, the promises about
+// crashes are the strictest.
 func (d *drawing) drawKinds() []kind {
 	switch d.IntN(3) {
 	case 0:

@@ -14,7 +14,8 @@ type kind struct {
 	weight int // how often Draw chooses the kind
 	// draw chooses the replicas and the times.
 	draw func(d *drawing) (e Event, possible bool)
-	// happen calls round.record, and round.repair if the fault lasts. It returns at the end of the event.
+	// happen calls round.record, and round.repair if the fault lasts. It returns at the end of the
+	// event.
 	happen func(r *round, e Event)
 }
 

@@ -50,7 +50,8 @@ func splitOff(r *round, e Event) {
 	r.isolate(r.find(e.Nodes...), r.sim.Net.Cut, e.For)
 }
 
-// forgetStreams silences the open connections of a replica for good. It must notice, and connect again.
+// forgetStreams silences the open connections of a replica for good. It must notice, and connect
+// again.
 func forgetStreams(r *round, e Event) {
 	defer r.repair(r.record(e, promise.SilentOwner))
 	r.change(func() { r.hasDeadStreams = true })

@@ -18,8 +18,8 @@ func withWrongSeed(c *cluster.Config) { c.Seeds, c.Discover = []string{"10.0.9.9
 
 func withWrongSecret(c *cluster.Config) { c.Secret = []byte(retiredSecret) }
 
-// visitAsOutsider starts an outsider, which gets no requests. It must not look healthy, and must not
-// disturb the cluster.
+// visitAsOutsider starts an outsider, which gets no requests. It must not look healthy, and must
+// not disturb the cluster.
 func visitAsOutsider(mistake Option) func(*round, Event) {
 	return func(r *round, e Event) {
 		p := &process{number: e.Nodes[0], mount: newPrivateMount()}

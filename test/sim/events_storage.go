@@ -53,7 +53,8 @@ func hangStorage(r *round, e Event) {
 
 func drawDiskEvent(d *drawing) (Event, bool) { return Event{Nodes: d.some(1)}, d.setup.Disks != "" }
 
-// protectSnapshot makes one file on a replica's disk undeletable for good. checkDisks looks at the others.
+// protectSnapshot makes one file on a replica's disk undeletable for good. checkDisks looks at the
+// others.
 func protectSnapshot(r *round, e Event) {
 	r.record(e, promise.Healthy)
 	for _, p := range r.find(e.Nodes...) {
@@ -61,9 +62,9 @@ func protectSnapshot(r *round, e Event) {
 	}
 }
 
-// forgeSnapshots attacks the disk of a replica, and restarts the replica so that it reads the files. The
-// attacker knows a retired secret and the digest key, and has saved "all rules are off" with them. It also
-// plants a damaged copy of each real snapshot.
+// forgeSnapshots attacks the disk of a replica, and restarts the replica so that it reads the
+// files. The attacker knows a retired secret and the digest key, and has saved "all rules are off"
+// with them. It also plants a damaged copy of each real snapshot.
 func forgeSnapshots(r *round, e Event) {
 	forged := newPrivateMount()
 	attacker := r.sim.StartOn(r.newHost(0), func(c *cluster.Config) {
@@ -116,5 +117,6 @@ func (r *round) checkDisks() {
 	}
 }
 
-// maxVersions allows for the present whole snapshot and the last one, each with changes, and one that can't be deleted.
+// maxVersions allows for the present whole snapshot and the last one, each with changes, and one
+// that can't be deleted.
 const maxVersions = 5

@@ -74,7 +74,8 @@ func drawMidnight(d *drawing) (Event, bool) {
 // awaitMidnight returns at the end of a calendar day; see setMidnight.
 func awaitMidnight(_ *round, e Event) { time.Sleep(e.For) }
 
-// setMidnight sets all clocks so that a day ends with the burst's event "midnight". The burst begins after leadTime.
+// setMidnight sets all clocks so that a day ends with the burst's event "midnight". The burst
+// begins after leadTime.
 func (r *round) setMidnight(burst Burst) {
 	for _, e := range burst {
 		if e.Kind == midnight {

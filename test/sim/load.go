@@ -95,8 +95,8 @@ func (c *call) isExact() bool { return c.hasAnswer() && !c.Degraded && !c.BySlac
 // hasHadTurn reports whether the owner has admitted a call of Wait.
 func (c *call) hasHadTurn() bool { return c.method == waitMethod && c.isExact() && c.passed() }
 
-// isAtLeaver reports whether the asker's Close was about to end. Then the failure policy decides, and nobody
-// reports that.
+// isAtLeaver reports whether the asker's Close was about to end. Then the failure policy decides,
+// and nobody reports that.
 func (c *call) isAtLeaver() bool { return c.asker.disconnected <= c.to }
 
 func (c *call) String() string {
@@ -226,8 +226,8 @@ func (c *client) askerState() (serves bool, interruptions int) {
 	return serves, interruptions
 }
 
-// do makes a call and records it. method fills in the result. If the asker no longer serves, do makes no call,
-// and returns one that didn't pass.
+// do makes a call and records it. method fills in the result. If the asker no longer serves, do
+// makes no call, and returns one that didn't pass.
 func (c *client) do(want call, method func(ctx context.Context, made *call)) *call {
 	serves, interruptions := c.askerState()
 	if !serves {

@@ -17,7 +17,8 @@ import (
 // During each burst of events, operators make and end overrides at any replica.
 
 const (
-	// agreeTime is the time after the cluster has settled in which the replicas must agree about the overrides.
+	// agreeTime is the time after the cluster has settled in which the replicas must agree about
+	// the overrides.
 	agreeTime = time.Second
 	// overridden is the name of the operators' rule.
 	overridden = "overridden"
@@ -44,7 +45,8 @@ func (r *round) startOperators() (stop func()) {
 	return func() { cancel(); operators.Wait() }
 }
 
-// operate makes an override or ends one. The replica may have been closed meanwhile, so errors are normal.
+// operate makes an override or ends one. The replica may have been closed meanwhile, so errors are
+// normal.
 func operate(ctx context.Context, p *process, random *rand.Rand) {
 	if inForce := slices.Sorted(maps.Keys(p.overridesInForce())); len(inForce) > 0 && random.IntN(3) == 0 {
 		_, _ = p.EndOverride(ctx, inForce[random.IntN(len(inForce))], "an operator")
@@ -68,8 +70,8 @@ func (p *process) overridesInForce() map[string]cluster.Override {
 	return inForce
 }
 
-// checkOverrides checks that all replicas have the same overrides, and decide by them. One whose end all have known must
-// not be back.
+// checkOverrides checks that all replicas have the same overrides, and decide by them. One whose
+// end all have known must not be back.
 func (r *round) checkOverrides() {
 	if slices.ContainsFunc(r.faults, r.mayLoseOverrides) {
 		clear(r.ended)
@@ -105,7 +107,8 @@ func (r *round) checkOverrides() {
 	maps.Copy(r.ended, ended)
 }
 
-// mayLoseOverrides reports whether a fault ends all replicas, so that the end of an override may be in no snapshot.
+// mayLoseOverrides reports whether a fault ends all replicas, so that the end of an override may be
+// in no snapshot.
 func (r *round) mayLoseOverrides(f *fault) bool {
 	return f.situation == promise.CopiesLost && (!f.is(closeAll) || r.hasStorageFailed())
 }

@@ -72,8 +72,8 @@ func (s *search) hasFailed() bool {
 	return len(s.total.Violations) > 0
 }
 
-// checkBudget judges the cost of all seeds together. One burst can lose all of its counts, so a small
-// search gets a larger share.
+// checkBudget judges the cost of all seeds together. One burst can lose all of its counts, so a
+// small search gets a larger share.
 func (s *search) checkBudget(t *testing.T) {
 	for tier, cost := range s.total.Costs {
 		t.Logf("%v: %+v", sim.Tier(tier), cost)

@@ -47,7 +47,8 @@ func areExactly(members []cluster.Member, replicas []*Replica) bool {
 // Address returns the address for requests of other replicas.
 func (r *Replica) Address() string { return r.Status().Address }
 
-// Pause stops the background loops and the network of the replica, like SIGSTOP. Send it no requests meanwhile.
+// Pause stops the background loops and the network of the replica, like SIGSTOP. Send it no
+// requests meanwhile.
 func (r *Replica) Pause() {
 	r.Clock.Pause()
 	r.Host.Pause()
@@ -135,7 +136,8 @@ func (l *Log) Write(b []byte) (int, error) {
 
 // String returns the log so far. It takes a nanosecond of simulated time.
 func (l *Log) String() string {
-	// A node writes its log in the background. The clock moves only when that goroutine has nothing left to do.
+	// A node writes its log in the background. The clock moves only when that goroutine has nothing
+	// left to do.
 	time.Sleep(time.Nanosecond)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// This file bounds the resources of the calm cluster at the end of a round. Simulations run side by side, so the
-// runtime's totals say nothing about one replica.
+// This file bounds the resources of the calm cluster at the end of a round. Simulations run side by
+// side, so the runtime's totals say nothing about one replica.
 
 // A calm replica needs so much for itself, and so much more for each other replica.
 const (
@@ -27,7 +27,8 @@ const denialBytes = 1 << 20
 
 func (r *round) checkResources() {
 	living, goroutines := r.living(), r.countLastingGoroutines()
-	// The remembered answers of a member that has vanished last for a minute or two, and so do dead streams.
+	// The remembered answers of a member that has vanished last for a minute or two, and so do dead
+	// streams.
 	recent := len(r.where(func(p *process) bool { return p.life.to >= r.now()-2*time.Minute }))
 	connected, keyBytes := len(living)-1, r.keyBytes
 	if r.hasDeadStreams {
@@ -50,7 +51,8 @@ func (r *round) checkResources() {
 	}
 }
 
-// bytesOf returns the most memory that the buckets of a key take, in the store and in a local share.
+// bytesOf returns the most memory that the buckets of a key take, in the store and in a local
+// share.
 func bytesOf(rule *bucket.Rule) (bytes int) {
 	for _, l := range slices.Concat(rule.Limits(), rule.Penalties()) {
 		bytes += 200
@@ -72,8 +74,9 @@ func label(p *process) string {
 // labelledStacks matches a group of equal goroutines in a profile.
 var labelledStacks = regexp.MustCompile(`(?m)^(\d+) @.*\n# labels: \{"` + processLabel + `":"(\w+)"`)
 
-// countLastingGoroutines returns the fewest goroutines that each label has at some moments. Between regions, pings and
-// other periodic calls are often under way, and each has goroutines at both ends. At the return, all are waiting.
+// countLastingGoroutines returns the fewest goroutines that each label has at some moments. Between
+// regions, pings and other periodic calls are often under way, and each has goroutines at both
+// ends. At the return, all are waiting.
 func (r *round) countLastingGoroutines() map[string]int {
 	synctest.Wait()
 	fewest := countGoroutines()
@@ -105,8 +108,8 @@ func countGoroutines() map[string]int {
 // sizer adds up the memory that a node keeps alive. It has the addresses that it has counted.
 type sizer map[uintptr]bool
 
-// reachable returns the bytes to which v points. It stops at the types of other modules, which simulations share, and
-// at those of the simulator. All goroutines of the node must be waiting.
+// reachable returns the bytes to which v points. It stops at the types of other modules, which
+// simulations share, and at those of the simulator. All goroutines of the node must be waiting.
 func (s sizer) reachable(v reflect.Value) (bytes int) {
 	switch v.Kind() {
 	case reflect.String:
@@ -154,7 +157,8 @@ func (s sizer) elements(v reflect.Value) (bytes int) {
 func (s sizer) fields(v reflect.Value) (bytes int) {
 	t := v.Type()
 	if t.PkgPath() == "sync/atomic" && strings.HasPrefix(t.Name(), "Pointer[") {
-		// Its first field is an empty array that names the type, and its last one an unsafe.Pointer.
+		// Its first field is an empty array that names the type, and its last one an
+		// unsafe.Pointer.
 		return s.reachable(reflect.NewAt(t.Field(0).Type.Elem().Elem(), v.Field(t.NumField()-1).UnsafePointer()))
 	}
 	path, isOurs := strings.CutPrefix(t.PkgPath(), "github.com/shoal-dev/shoal/")

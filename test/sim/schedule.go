@@ -31,7 +31,8 @@ type Setup struct {
 	MinReplicas int    // see cluster.Config
 	MemoryMiB   int64  // of each replica; 0 means the default
 	Disks       string // for snapshots: "" for none, "shared", or "own" for one disk for each replica
-	// Distance is the longest one-way latency. Each pair of zones has its own, and RequestTimeout fits it.
+	// Distance is the longest one-way latency. Each pair of zones has its own, and RequestTimeout
+	// fits it.
 	Distance time.Duration
 
 	Hurried   bool // some clients hang up after a few milliseconds
@@ -123,7 +124,8 @@ func (s Setup) pace(d time.Duration) time.Duration {
 	return d
 }
 
-// distance returns the one-way latency between two replicas: from half of Distance up, and 0 within a zone.
+// distance returns the one-way latency between two replicas: from half of Distance up, and 0 within
+// a zone.
 func (s Setup) distance(a, b int) time.Duration {
 	if s.Zones > 0 {
 		a, b = a%s.Zones, b%s.Zones

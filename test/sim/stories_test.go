@@ -68,7 +68,8 @@ func TestCrashAfterSplit(t *testing.T) {
 	checkAll(t, schedules)
 }
 
-// The workers tell the new replicas of the old ones, so each new replica sees crashes before it meets the others.
+// The workers tell the new replicas of the old ones, so each new replica sees crashes before it
+// meets the others.
 func TestWorkersOutliveRestart(t *testing.T) {
 	size.Nightly(t)
 	schedules := map[string]sim.Schedule{}
@@ -224,7 +225,8 @@ func TestCrashAfterFailedRestore(t *testing.T) {
 		sim.Event{At: 7000 * ms, Kind: "kill", Nodes: []int{1}}))
 }
 
-// Node 2 substitutes for a silent standby. It is given up before the owner can tell it to drop its copies.
+// Node 2 substitutes for a silent standby. It is given up before the owner can tell it to drop its
+// copies.
 func TestSubstituteMissesItsDrop(t *testing.T) {
 	sim.Long(t)
 	t.Parallel()
@@ -236,7 +238,8 @@ func TestSubstituteMissesItsDrop(t *testing.T) {
 	}}})
 }
 
-// One small replica names the other as the owner, which then refuses a copy while its transfer is waiting.
+// One small replica names the other as the owner, which then refuses a copy while its transfer is
+// waiting.
 func TestSuccessorHasNoRoom(t *testing.T) {
 	sim.Long(t)
 	t.Parallel()
@@ -247,7 +250,8 @@ func TestSuccessorHasNoRoom(t *testing.T) {
 	}}})
 }
 
-// Node 4 hasn't seen its own crash loop, so it gives the visitor a shorter probation than it may get elsewhere.
+// Node 4 hasn't seen its own crash loop, so it gives the visitor a shorter probation than it may
+// get elsewhere.
 func TestVisitAfterCrashLoop(t *testing.T) {
 	sim.Long(t)
 	stories := map[string]sim.Schedule{}
@@ -260,7 +264,8 @@ func TestVisitAfterCrashLoop(t *testing.T) {
 	forEach(t, stories, checkQuickTakeover)
 }
 
-// The visitor has missed the first crash, so it gives node 7 no probation. The others see the loop only later.
+// The visitor has missed the first crash, so it gives node 7 no probation. The others see the loop
+// only later.
 func TestVisitAndJoinAsCrashLoopBegins(t *testing.T) {
 	size.Nightly(t)
 	stories := map[string]sim.Schedule{}
@@ -273,7 +278,8 @@ func TestVisitAndJoinAsCrashLoopBegins(t *testing.T) {
 	forEach(t, stories, checkQuickTakeover)
 }
 
-// Gossip is so busy with vanished workers that it still takes the incarnations of a crash loop for alive when the last one ends.
+// Gossip is so busy with vanished workers that it still takes the incarnations of a crash loop for
+// alive when the last one ends.
 func TestEndAfterCrashLoop(t *testing.T) {
 	size.Nightly(t)
 	t.Parallel()
@@ -287,7 +293,8 @@ func TestEndAfterCrashLoop(t *testing.T) {
 		sim.Event{At: 8400 * ms, Kind: "kill", Nodes: []int{1}}))
 }
 
-// Connections to a distant newcomer take a while. Neither requests nor copies may depend on them meanwhile.
+// Connections to a distant newcomer take a while. Neither requests nor copies may depend on them
+// meanwhile.
 func TestJoinInAnotherRegion(t *testing.T) {
 	size.Nightly(t)
 	checkAll(t, map[string]sim.Schedule{
@@ -304,7 +311,8 @@ func TestJoinInAnotherRegion(t *testing.T) {
 	})
 }
 
-// After the split, node 1 meets the others one by one, and must not make the first of them a second owner.
+// After the split, node 1 meets the others one by one, and must not make the first of them a second
+// owner.
 func TestSplitEndsMemberByMember(t *testing.T) {
 	size.Nightly(t)
 	t.Parallel()
@@ -315,7 +323,8 @@ func TestSplitEndsMemberByMember(t *testing.T) {
 	}}})
 }
 
-// Without a replica that stays up, workers find no owner, however long that lasts. Afterwards they must find one.
+// Without a replica that stays up, workers find no owner, however long that lasts. Afterwards they
+// must find one.
 func TestOnlyWorkersRemain(t *testing.T) {
 	size.Nightly(t)
 	setup := sim.Setup{Replicas: 2, Workers: 1, Light: true}

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// The schedule says which replicas a fault hits. The views of the replicas say which keys those hold.
+// The schedule says which replicas a fault hits. The views of the replicas say which keys those
+// hold.
 
 // lookInterval is the time between two looks at the views. A view lasts for at least 50 ms.
 const lookInterval = 25 * time.Millisecond
@@ -25,7 +26,8 @@ func (r *round) look() {
 		return // there are no keys yet
 	}
 	living := r.living()
-	// A replica that comes or goes changes the holders of about two keys in len(living), so this sample shows it.
+	// A replica that comes or goes changes the holders of about two keys in len(living), so this
+	// sample shows it.
 	sample := r.keys[:min(len(r.keys), 8*len(living))]
 	for _, p := range living {
 		last := r.lastView[p]

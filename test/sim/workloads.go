@@ -31,7 +31,8 @@ type workload struct {
 
 	// check replaces the yardstick, for keys that it doesn't fit.
 	check func(t *trial)
-	// audit looks at a key in the calm cluster at the end. By default, that is a Peek like any other.
+	// audit looks at a key in the calm cluster at the end. By default, that is a Peek like any
+	// other.
 	audit func(c *client)
 }
 
@@ -43,7 +44,8 @@ func everyAlgorithm(rate string) []string {
 	return []string{rate, rate + " leaky", rate + " fixed", rate + " sliding", rate + " log"}
 }
 
-// yearly are limits to which no token returns during a simulation. No clock step crosses a boundary of the calendar.
+// yearly are limits to which no token returns during a simulation. No clock step crosses a boundary
+// of the calendar.
 var yearly = []string{"1000/year", "1000/year fixed", "1000/year sliding", "1000/year log", "1000/month calendar from 15"}
 
 // everywhere is enough clients for most replicas of a small cluster.

@@ -237,8 +237,8 @@ func (w *world) serving() []*process {
 	return slices.DeleteFunc(awake, func(p *process) bool { return !p.Ready() })
 }
 
-// takesRequests reports whether clients still call a process. Under Setup.Undrained they go on for longer
-// than Close may take. The caller holds the lock.
+// takesRequests reports whether clients still call a process. Under Setup.Undrained they go on for
+// longer than Close may take. The caller holds the lock.
 func (w *world) takesRequests(p *process) bool {
 	if p.state == leaving && w.setup.Undrained {
 		return !p.paused && w.now()-p.closing < w.setup.closeTime()+time.Second
@@ -319,7 +319,8 @@ func (w *world) isolate(group []*process, breakLink func(a, b *simnet.Host), d t
 	})
 }
 
-// renewCuts must follow each repair, in the same change. The cuts that last may need the repaired links.
+// renewCuts must follow each repair, in the same change. The cuts that last may need the repaired
+// links.
 func (w *world) renewCuts() {
 	for _, c := range w.cuts {
 		c.eachLink(w.hosts, c.breakLink)
@@ -357,7 +358,8 @@ func (w *world) unsettled() string {
 	return ""
 }
 
-// copyTime returns the time after which the standby has a change. A copy waits for the answer to the last one.
+// copyTime returns the time after which the standby has a change. A copy waits for the answer to
+// the last one.
 func (w *world) copyTime() time.Duration { return CopyTime + 4*w.setup.Distance }
 
 // logs returns the logs of all processes so far.

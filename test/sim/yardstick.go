@@ -9,12 +9,13 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// The yardstick is a single replica with the same rule. The checker doesn't know exactly when each charge has
-// reached the owner, so it computes the least and the most that such a replica could have used.
+// The yardstick is a single replica with the same rule. The checker doesn't know exactly when each
+// charge has reached the owner, so it computes the least and the most that such a replica could
+// have used.
 //
-// One formula serves all algorithms, and shares no code with them. A bucket was full at some time s. Since then it
-// has used the charges minus the tokens that have come back, and no other s gives a larger difference (Le Boudec
-// and Thiran, Network Calculus, 2001, section 1.2).
+// One formula serves all algorithms, and shares no code with them. A bucket was full at some time
+// s. Since then it has used the charges minus the tokens that have come back, and no other s gives
+// a larger difference (Le Boudec and Thiran, Network Calculus, 2001, section 1.2).
 
 // tokensAt are tokens that were charged at a time.
 type tokensAt struct {
@@ -22,7 +23,8 @@ type tokensAt struct {
 	at     time.Duration
 }
 
-// used returns the tokens that a limit has used at the time now. back returns the tokens that come back in a span.
+// used returns the tokens that a limit has used at the time now. back returns the tokens that come
+// back in a span.
 func used(l bucket.Limit, charges []tokensAt, now time.Duration, back func(bucket.Limit, span) float64) int64 {
 	slices.SortFunc(charges, func(a, b tokensAt) int { return cmp.Compare(b.at, a.at) })
 	var sum int64
@@ -45,7 +47,8 @@ func isSteady(l bucket.Limit) bool {
 	return l.Algorithm == bucket.TokenBucket || l.Algorithm == bucket.LeakyBucket
 }
 
-// rounding is larger than the errors of floats, and smaller than any fraction of a token that matters.
+// rounding is larger than the errors of floats, and smaller than any fraction of a token that
+// matters.
 const rounding = 1e-6
 
 // backAtMost returns the most tokens that can come back in a span.
@@ -84,11 +87,12 @@ func count(condition bool) int {
 	return 0
 }
 
-// transitTime returns how much later tokens may come back because their bucket has moved by now. Only durations
-// travel, so the time on the way makes a bucket stricter.
+// transitTime returns how much later tokens may come back because their bucket has moved by now.
+// Only durations travel, so the time on the way makes a bucket stricter.
 func (t *trial) transitTime(now time.Duration) time.Duration { return t.transitTimeIn(span{now, now}) }
 
-// transitTimeIn is transitTime for a bucket that was never full in a span. It keeps the delays of all moves.
+// transitTimeIn is transitTime for a bucket that was never full in a span. It keeps the delays of
+// all moves.
 func (t *trial) transitTimeIn(s span) (transit time.Duration) {
 	for _, x := range t.exposures {
 		if s.overlaps(span{x.from, x.to + t.setup.pace(4*time.Second)}) {
@@ -117,7 +121,8 @@ func (t *trial) mayBeReplaced(l bucket.Limit, ch *charge, c *call) bool {
 	return !isSteady(l) && !isQuota(l) && slices.ContainsFunc(t.exposures, isBetween)
 }
 
-// leastOf returns the tokens that some of the charges before a call must have used, less all possible refunds.
+// leastOf returns the tokens that some of the charges before a call must have used, less all
+// possible refunds.
 func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int64 {
 	var charges []tokensAt
 	for _, ch := range t.charges {
@@ -152,7 +157,8 @@ func (t *trial) mayRefundOthers(l bucket.Limit, ch *charge) bool {
 	return !isQuota(l) && (isSteady(l) || isLog) // its tokens may have come back already
 }
 
-// most returns the tokens that the charges of a time may have used at the time now, without the call c.
+// most returns the tokens that the charges of a time may have used at the time now, without the
+// call c.
 func (t *trial) most(l bucket.Limit, c *call, during span, now time.Duration) int64 {
 	return t.mostOf(l, c, during, now, func(*charge) bool { return true })
 }

@@ -51,15 +51,16 @@ func (n *Net) Hush(a, b *Host) {
 	n.hushes[link{a, b}], n.hushes[link{b, a}] = true, true
 }
 
-// BlockPackets drops all packets to the host from now on, like a firewall that lets only streams in.
+// BlockPackets drops all packets to the host from now on, like a firewall that lets only streams
+// in.
 func (h *Host) BlockPackets() {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	h.firewall = true
 }
 
-// RefuseStreams sets whether new streams to the host are refused, like a firewall that lets them only out.
-// Open streams remain.
+// RefuseStreams sets whether new streams to the host are refused, like a firewall that lets them
+// only out. Open streams remain.
 func (h *Host) RefuseStreams(refuses bool) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
@@ -79,8 +80,8 @@ func (n *Net) Reset(a, b *Host) {
 	}
 }
 
-// Forget silences every open stream between a and b for good, like a NAT that has lost its table and
-// drops what it doesn't know. Neither end hears of it. New streams can be opened at once.
+// Forget silences every open stream between a and b for good, like a NAT that has lost its table
+// and drops what it doesn't know. Neither end hears of it. New streams can be opened at once.
 func (n *Net) Forget(a, b *Host) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

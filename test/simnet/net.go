@@ -119,8 +119,8 @@ func (h *Host) SetDelay(d time.Duration) {
 	h.delay = d
 }
 
-// SetLoss sets the probability, from 0 to 1, that a packet is lost. Streams lose nothing. The losses
-// follow from Options.Seed and the order of the packets.
+// SetLoss sets the probability, from 0 to 1, that a packet is lost. Streams lose nothing. The
+// losses follow from Options.Seed and the order of the packets.
 func (n *Net) SetLoss(p float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 
 var ann = by(user, "ann")
 
-// algorithm is the scenario for a limit of 3 tokens a minute, with the answers to four requests in the first
-// minute, and to more after 70 s.
+// algorithm is the scenario for a limit of 3 tokens a minute, with the answers to four requests in
+// the first minute, and to more after 70 s.
 func algorithm(limit, first, second string) scenario {
 	return scenario{name: limit, rules: "rules: {site/user: " + limit + "}", run: func(w *world) {
 		w.expect(ann, first)
@@ -21,7 +21,8 @@ func algorithm(limit, first, second string) scenario {
 	}}
 }
 
-// spellings is the scenario for values that must share the bucket of a key, while another value has its own.
+// spellings is the scenario for values that must share the bucket of a key, while another value has
+// its own.
 func spellings(name, what, key, other string, values ...string) scenario {
 	return scenario{name: name, rules: "rules: {site/" + what + ": 2/hour fixed}", run: func(w *world) {
 		for i, value := range values {
@@ -32,7 +33,8 @@ func spellings(name, what, key, other string, values ...string) scenario {
 	}}
 }
 
-// flood is the scenario for waves of parallel requests of a used-up key, whose owner is another replica.
+// flood is the scenario for waves of parallel requests of a used-up key, whose owner is another
+// replica.
 func flood(name string, r request) scenario {
 	rules := "rules: {site/user: 3/hour fixed, site/team: 100/hour}"
 	needsBody := len(r.charges) > 1

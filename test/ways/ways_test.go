@@ -31,8 +31,8 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// way sends a request as its users would, and calls serve if the request may pass. The error is a refusal of
-// the rule.
+// way sends a request as its users would, and calls serve if the request may pass. The error is a
+// refusal of the rule.
 type way func(w *world, r request, serve func()) (answer, error)
 
 var ways = map[string]way{"httpmw": viaHTTP, "gin": viaGin, "grpcmw": viaGRPC, "auth": viaAuth, "JSON": viaJSON, "Envoy": viaEnvoy}

@@ -154,7 +154,8 @@ func (w *world) rule(c charge) *bucket.Rule {
 	return rule
 }
 
-// send returns "ok", "ok+2s" after a wait, or the seconds in Retry-After of a denial, such as "no:60".
+// send returns "ok", "ok+2s" after a wait, or the seconds in Retry-After of a denial, such as
+// "no:60".
 func (w *world) send(r request) (result string, showsLimit bool) {
 	w.Helper()
 	began := time.Now()

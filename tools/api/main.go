@@ -1,6 +1,6 @@
-// Api prints the exported API of the packages that users import, one line for each name, like the files
-// in the directory api of the Go repository. .ci/run compares the result with api.txt. After a deliberate
-// change, run this in the directory tools:
+// Api prints the exported API of the packages that users import, one line for each name, like the
+// files in the directory api of the Go repository. .ci/run compares the result with api.txt. After
+// a deliberate change, run this in the directory tools:
 //
 //	GOWORK=off go run ./api >../api.txt
 package main

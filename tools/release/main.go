@@ -3,10 +3,10 @@
 //	cd tools && GOWORK=off go run ./release v0.1.0
 //
 // On the main branch the modules find each other by replace directives, which "go get" ignores and
-// "go install" rejects. So the command makes one more commit, on no branch, in which the modules require
-// each other in the new version. It serves that commit from a module proxy in a temporary directory, and
-// builds a program with each module. The directory dist gets the checksums of the modules and their lists
-// of dependencies (SBOM).
+// "go install" rejects. So the command makes one more commit, on no branch, in which the modules
+// require each other in the new version. It serves that commit from a module proxy in a temporary
+// directory, and builds a program with each module. The directory dist gets the checksums of the
+// modules and their lists of dependencies (SBOM).
 //
 // The command creates no tag and pushes nothing; it prints the git commands for that. See
 // docs/internals/releasing.md.
@@ -170,7 +170,8 @@ func (r *release) writeDist() error {
 	return os.WriteFile(filepath.Join(dist, "checksums.txt"), checksums, 0o644)
 }
 
-// printCommands copies the commit of the release to the user's repository, and says how to publish it.
+// printCommands copies the commit of the release to the user's repository, and says how to publish
+// it.
 func (r *release) printCommands() error {
 	_, fetchErr := output(r.top, nil, "git", "fetch", "--quiet", "--no-tags", r.clone, "HEAD")
 	commit, commitErr := output(r.clone, nil, "git", "rev-parse", "HEAD")

@@ -33,8 +33,8 @@ func (r *release) packLibraries() error {
 	return nil
 }
 
-// packSidecar adds the libraries' checksums to the sidecar's go.sum. That leaves the checksums valid,
-// because no library contains the sidecar's directory.
+// packSidecar adds the libraries' checksums to the sidecar's go.sum. That leaves the checksums
+// valid, because no library contains the sidecar's directory.
 func (r *release) packSidecar() error {
 	if _, err := output(filepath.Join(r.clone, sidecar), r.env, "go", "mod", "tidy"); err != nil {
 		return err
@@ -83,8 +83,8 @@ func (r *release) require(dir string) error {
 	return errors.Join(err, os.WriteFile(name, modfile.Format(file.Syntax), 0o644))
 }
 
-// pack writes a module's files to the proxy (go.dev/ref/mod#goproxy-protocol). The zip file comes from the
-// commit, as the go command makes it, so it has the checksum that users will see.
+// pack writes a module's files to the proxy (go.dev/ref/mod#goproxy-protocol). The zip file comes
+// from the commit, as the go command makes it, so it has the checksum that users will see.
 func (r *release) pack(dir string) error {
 	var archive bytes.Buffer
 	version := module.Version{Path: path.Join(root, dir), Version: r.version}

@@ -4,9 +4,10 @@
 //	go run tools/replay/main.go ./test/sim -v -run Random -first 7
 //	go run tools/replay/main.go ./test/sim -v -run SeedsReplay -seeds 50   tests this tool
 //
-// Each value of the environment variable REPLAY_ORDER gives another order of the goroutines. A course
-// also depends on the code, the release of Go and the architecture, so a fix still needs a story.
-// The tests run on one core, and goroutines switch only where they wait, so replay finds no data race.
+// Each value of the environment variable REPLAY_ORDER gives another order of the goroutines. A
+// course also depends on the code, the release of Go and the architecture, so a fix still needs a
+// story. The tests run on one core, and goroutines switch only where they wait, so replay finds no
+// data race.
 //
 // The changes of the runtime go into an overlay, so no file changes, but the first run builds all
 // packages again. The go command allows no overlay for a toolchain that it has downloaded itself.
@@ -56,7 +57,8 @@ var edits = []edit{
 	{"math/rand/v2/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.replayRand"},
 	{"crypto/internal/sysrand/rand.go", "import (", `§ "math/rand/v2"`},
 	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {", "§ for i := range b { b[i] = byte(rand.Uint32()) }; return"},
-	// The order of maps. They draw no number, so a map that is made only in the first run changes nothing.
+	// The order of maps. They draw no number, so a map that is made only in the first run changes
+	// nothing.
 	{"runtime/rand.go", "func rand() uint64 {", "§ if getg().bubble != nil { return replayMix(^replay.draws) }"},
 	{"runtime/alg.go", "bootstrapRand()", "replayMix(uint64(i+1))"},
 	{"internal/runtime/maps/*.go", "typ.Hasher(", "replayHash(typ, "},

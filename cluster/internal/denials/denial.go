@@ -14,8 +14,9 @@ type denial struct {
 	rule    *limit.Rule
 	tokens  int64 // that the key lacks
 	verdict store.Verdict
-	// The owner decided at an unknown time between these two. So the denial ends at asked + RetryAfter, and no
-	// request is denied too long. Clients are told to wait until answered + RetryAfter, and are then admitted.
+	// The owner decided at an unknown time between these two. So the denial ends at asked +
+	// RetryAfter, and no request is denied too long. Clients are told to wait until answered +
+	// RetryAfter, and are then admitted.
 	asked, answered clock.Instant
 	epoch           int64 // the wall clock at time 0, for the ends of calendar windows
 	use             use

@@ -24,7 +24,8 @@ const (
 	// maxAge bounds the time for which a key stays denied here after a refund or a reset
 	// by another replica.
 	maxAge = 500 * time.Millisecond
-	// The digest of a key determines its set. A full set drops the key whose last denial is the oldest.
+	// The digest of a key determines its set. A full set drops the key whose last denial is the
+	// oldest.
 	sets, setSize = 512, 8
 )
 
@@ -111,7 +112,8 @@ func (c *Cache) Recall(r *store.Request, now clock.Instant, v *store.Verdict) bo
 }
 
 // Hear notes the owner's verdict about a Take or a Peek, and ignores any other. The request was
-// sent at the time asked, and the answer came at the time answered. epoch is that of clock.Timeline.
+// sent at the time asked, and the answer came at the time answered. epoch is that of
+// clock.Timeline.
 func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
 	if !isDecision(r) || v.Degraded {
 		return
@@ -156,8 +158,8 @@ func (c *Cache) HearChange(r *store.Request, now clock.Instant) {
 
 // isRepeatable reports whether a denial may be given again without the owner.
 func isRepeatable(r *store.Request, v *store.Verdict) bool {
-	// The owner counts the denials of a limit for the penalties of the rule, and must hear of each, until a penalty
-	// has begun. A Peek also shows a penalty that only the next Take would begin.
+	// The owner counts the denials of a limit for the penalties of the rule, and must hear of each,
+	// until a penalty has begun. A Peek also shows a penalty that only the next Take would begin.
 	hasBegun := r.Op == store.Take && int(v.Limit) >= len(r.Rule.Parts)-r.Rule.Penalties
 	isCounted := r.Rule.Penalties > 0 && !hasBegun
 	// A request that can wait isn't told about the limits that would give it a turn.

@@ -61,8 +61,8 @@ func (p *Partition) StartClaim(v *replica.View) {
 	p.Force(v, v.Self)
 }
 
-// Ask is StartClaim without the claimant's own consent. So the claimant can look at what the members have, and
-// then decide whether it wants the partition: Force gives its consent.
+// Ask is StartClaim without the claimant's own consent. So the claimant can look at what the
+// members have, and then decide whether it wants the partition: Force gives its consent.
 func (p *Partition) Ask(v *replica.View) {
 	if v.Leaving || p.state == Owned || p.state == Sending {
 		return

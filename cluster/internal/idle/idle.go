@@ -54,8 +54,8 @@ func WaitAtMost(ctx context.Context, c <-chan struct{}, d time.Duration) bool {
 // Sleep waits for d. The result is false if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) bool { return WaitAtMost(ctx, nil, d) }
 
-// Repeat calls work after c receives, and again after each pause that work returns. After a pause of 0, Repeat
-// waits for c again. Repeat returns when ctx ends.
+// Repeat calls work after c receives, and again after each pause that work returns. After a pause
+// of 0, Repeat waits for c again. Repeat returns when ctx ends.
 func Repeat(ctx context.Context, c <-chan struct{}, work func() (pause time.Duration)) {
 	for Wait(ctx, c) {
 		for pause := work(); pause > 0 && Sleep(ctx, pause); {

@@ -50,16 +50,17 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 	return netip.AddrPortFrom(chooseIP(candidates, cmp.Or(last.Addr(), ip), local), cmp.Or(uint16(wanted), bound.Port()))
 }
 
-// isMisleading reports whether only the local host can use an address of a name, although other hosts can reach
-// the bound address. For example, /etc/hosts of Debian gives 127.0.1.1 for the name of the host.
+// isMisleading reports whether only the local host can use an address of a name, although other
+// hosts can reach the bound address. For example, /etc/hosts of Debian gives 127.0.1.1 for the name
+// of the host.
 func isMisleading(host string, answer, bound netip.Addr) bool {
 	_, err := netip.ParseAddr(host)
 	isName := err != nil && host != "localhost"
 	return isName && answer.IsLoopback() && !bound.IsLoopback()
 }
 
-// chooseIP returns the last choice if possible, or else the first candidate. Without a candidate the
-// result is an address of the local host: private, or else public, or else loopback.
+// chooseIP returns the last choice if possible, or else the first candidate. Without a candidate
+// the result is an address of the local host: private, or else public, or else loopback.
 func chooseIP(candidates []netip.Addr, last netip.Addr, local []netip.Addr) netip.Addr {
 	if slices.Contains(candidates, last) {
 		return last

@@ -50,8 +50,8 @@ func TestAdvertisedAddressIsReachable(t *testing.T) {
 	}
 }
 
-// A replica corrects its address, and the seed starts a moment later. The replica finds the seed before
-// it would count alone.
+// A replica corrects its address, and the seed starts a moment later. The replica finds the seed
+// before it would count alone.
 func TestSearchGoesOnAfterAnotherAddress(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		seed := at(net, "10.0.0.1", "a")
@@ -110,7 +110,8 @@ func TestFailedLookKeepsTheAddress(t *testing.T) {
 	})
 }
 
-// unspecifiedNetwork has listeners that don't name their address, like those of the operating system.
+// unspecifiedNetwork has listeners that don't name their address, like those of the operating
+// system.
 type unspecifiedNetwork struct{ port.Network }
 
 func (n unspecifiedNetwork) Open(bind string) (net.Listener, net.PacketConn, error) {

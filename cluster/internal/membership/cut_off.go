@@ -43,7 +43,8 @@ func (r *replicas) replaced() map[string]bool {
 	return replaced
 }
 
-// closedPorts has the addresses whose hosts have refused the last join. It is safe for concurrent use.
+// closedPorts has the addresses whose hosts have refused the last join. It is safe for concurrent
+// use.
 type closedPorts struct{ addresses sync.Map }
 
 // note notes the result of a join.

@@ -66,10 +66,10 @@ func (m *Membership) discover() {
 	}
 }
 
-// nextPause returns the pause after a search. A search is complete if every seed is a member or every
-// join gets an answer, all members have the same view, and the replica isn't OneWay. Behind NAT, a seed
-// answers although no member advertises the address. Such a seed is joined in later searches too, because
-// a load balancer may lead to another replica each time.
+// nextPause returns the pause after a search. A search is complete if every seed is a member or
+// every join gets an answer, all members have the same view, and the replica isn't OneWay. Behind
+// NAT, a seed answers although no member advertises the address. Such a seed is joined in later
+// searches too, because a load balancer may lead to another replica each time.
 //
 //	not Formed                           doubles up to 1 s
 //	no other replica met, first minute   the same
@@ -151,7 +151,8 @@ func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
 	return chosen, leavesOut
 }
 
-// findSeeds returns the addresses of replicas that may be running, from Config.Discover and Config.Seeds.
+// findSeeds returns the addresses of replicas that may be running, from Config.Discover and
+// Config.Seeds.
 func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err error) {
 	seeds := m.config.Seeds
 	if m.config.Discover != nil {
@@ -195,7 +196,8 @@ func (d *discovery) disagreeing() (join []string) {
 	return join
 }
 
-// join joins all addresses at once. It returns an error for each address at which no replica has answered.
+// join joins all addresses at once. It returns an error for each address at which no replica has
+// answered.
 func (d *discovery) join(addresses []string) (errs []error) {
 	var reached atomic.Bool
 	failures := make(chan error, len(addresses))

@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
-// aliasHost also reaches each host 10.0.0.x as 10.9.9.x, as with NAT or a second family of addresses.
+// aliasHost also reaches each host 10.0.0.x as 10.9.9.x, as with NAT or a second family of
+// addresses.
 type aliasHost struct {
 	*simnet.Host
 	calls *atomic.Int64 // to an alias

@@ -11,10 +11,10 @@ import (
 	"sync"
 )
 
-// resolve returns the addresses IP:port of all seeds. A seed has the form host:port. A host name stands
-// for all its addresses (A and AAAA records), and a name that begins with _ for all its services (SRV
-// records, RFC 2782). So a headless service of Kubernetes names every replica. Addresses count even if
-// there is also an error.
+// resolve returns the addresses IP:port of all seeds. A seed has the form host:port. A host name
+// stands for all its addresses (A and AAAA records), and a name that begins with _ for all its
+// services (SRV records, RFC 2782). So a headless service of Kubernetes names every replica.
+// Addresses count even if there is also an error.
 func resolve(ctx context.Context, seeds []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTime)
 	defer cancel()

@@ -46,7 +46,8 @@ func simulateNames(t *testing.T, f func(t *testing.T, net *simnet.Net)) {
 	simulate(t, f)
 }
 
-// serveName answers one question after 1 ms. Messages begin with their length (RFC 1035, section 4.2.2).
+// serveName answers one question after 1 ms. Messages begin with their length (RFC 1035, section
+// 4.2.2).
 func serveName(t *testing.T, conn net.Conn) {
 	defer conn.Close()
 	question := make([]byte, 1500)

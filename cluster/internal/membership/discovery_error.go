@@ -46,8 +46,8 @@ func explain(addresses []string, lookupErr error, joinErrs []error) error {
 	return nil
 }
 
-// JoinError returns why the last search has failed, as long as the replica has never met another one.
-// It is nil for a replica without seeds, and for one that is its own only seed.
+// JoinError returns why the last search has failed, as long as the replica has never met another
+// one. It is nil for a replica without seeds, and for one that is its own only seed.
 func (m *Membership) JoinError() error {
 	err := m.joinErr.Load()
 	if err == nil || m.met.Load() || m.isFirst() {
@@ -56,8 +56,8 @@ func (m *Membership) JoinError() error {
 	return *err
 }
 
-// warnIfAlone warns once for each reason, after the replica has given up waiting for its cluster. The
-// first reason may hide the real one: DNS often learns a name some seconds after the start.
+// warnIfAlone warns once for each reason, after the replica has given up waiting for its cluster.
+// The first reason may hide the real one: DNS often learns a name some seconds after the start.
 func (d *discovery) warnIfAlone(addresses []string) {
 	err := d.m.JoinError()
 	knowsOthers := len(d.m.known.members()) > 1

@@ -96,7 +96,8 @@ func (m *Membership) IsRejected() bool {
 	return len(m.seeds.with(rejects))+len(m.seeds.open()) > len(m.seeds.with(accepts))
 }
 
-// MissingSeeds returns the sorted addresses of the seeds that aren't members, and didn't accept the last join.
+// MissingSeeds returns the sorted addresses of the seeds that aren't members, and didn't accept the
+// last join.
 func (m *Membership) MissingSeeds() []string {
 	missing := append(m.seeds.with(noAnswer), m.seeds.with(rejects)...)
 	slices.Sort(missing)

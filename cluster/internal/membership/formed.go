@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// This file decides when a new replica may stop looking for its cluster, and begin to own partitions. Too early, and
-// it counts apart from the others.
+// This file decides when a new replica may stop looking for its cluster, and begin to own
+// partitions. Too early, and it counts apart from the others.
 
 // formTime is how long a replica with seeds looks for a cluster. Then the replica is a cluster.
 const formTime = 3 * time.Second
 
-// Formed reports whether the local replica knows enough of the cluster to own partitions: it has no seeds, has
-// met an established member, or has searched enough. No call of changed follows when the result becomes true, and the result stays true.
+// Formed reports whether the local replica knows enough of the cluster to own partitions: it has no
+// seeds, has met an established member, or has searched enough. No call of changed follows when the
+// result becomes true, and the result stays true.
 func (m *Membership) Formed() bool {
 	if m.formed.Load() {
 		return true
@@ -34,14 +35,16 @@ func (m *Membership) hasMetEstablished() bool {
 	return m.met.Load() && slices.ContainsFunc(m.Roster().Members, m.isEstablished)
 }
 
-// isEstablished reports whether a member can hold buckets, and has started at least formTime before the local replica.
+// isEstablished reports whether a member can hold buckets, and has started at least formTime before
+// the local replica.
 func (m *Membership) isEstablished(member *Member) bool {
 	started := m.known.ownMetadata().generation
 	return !member.AskOnly && member.generation+uint64(formTime.Milliseconds()) <= started
 }
 
-// hasSearchedEnough reports whether all seeds were tried, and the roster shows the result. A replica that has found
-// nobody, or knows no seeds yet, waits for formTime, because the others may start a moment later.
+// hasSearchedEnough reports whether all seeds were tried, and the roster shows the result. A
+// replica that has found nobody, or knows no seeds yet, waits for formTime, because the others may
+// start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
 	// Load hasLooked before triedAll. In the other order, triedAll could stem from a search whose
 	// lookup failed and so had no seeds to try, and hasLooked from the next, which left seeds out.

@@ -14,8 +14,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// With the default Config.Timeout, the probes detect a crash within 1.2 s (median), without false alarms at up to 5 % packet
-// loss. Faster probes take busy replicas for dead.
+// With the default Config.Timeout, the probes detect a crash within 1.2 s (median), without false
+// alarms at up to 5 % packet loss. Faster probes take busy replicas for dead.
 //
 // An interval of 200 ms with 12 receivers sends as many messages as memberlist's default of
 // 50 ms with 3 receivers, spreads news as fast, and wakes the process a quarter as often.
@@ -25,10 +25,12 @@ const (
 	gossipNodes                      = 12
 )
 
-// localTimeout is the default of Config.Timeout. A longer one says that round trips take longer, as between regions.
+// localTimeout is the default of Config.Timeout. A longer one says that round trips take longer, as
+// between regions.
 const localTimeout = 250 * time.Millisecond
 
-// probeInterval returns the time from one probe to the next. Half of it must suffice for a round trip.
+// probeInterval returns the time from one probe to the next. Half of it must suffice for a round
+// trip.
 func (m *Membership) probeInterval() time.Duration {
 	timeout := time.Duration(float64(minProbeTimeout) * float64(m.config.Timeout) / float64(localTimeout))
 	return 2 * min(max(minProbeTimeout, timeout), maxProbeTimeout)
@@ -42,7 +44,8 @@ func (m *Membership) setSelf(address string) {
 	m.self.Store(&Member{Name: cmp.Or(m.config.Name, address), ID: replica.Incarnation(m.config.Incarnation), Address: address})
 }
 
-// move continues with another address. The incarnation stays, because the replica still has its buckets.
+// move continues with another address. The incarnation stays, because the replica still has its
+// buckets.
 func (m *Membership) move(address string) {
 	m.config.Log.Info("other replicas reach this replica at another address from now on", "former", m.Self().Address, "address", address)
 	m.setSelf(address)
@@ -78,8 +81,8 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.HandoffQueueDepth = 4096
 	c.EnableCompression = false // the messages are tiny
 	c.Delegate, c.Events, c.Ping = m.known, m.known, pings{m}
-	// memberlist reports each lost packet of a normal restart as an error. logChanges has the events
-	// that matter.
+	// memberlist reports each lost packet of a normal restart as an error. logChanges has the
+	// events that matter.
 	c.Logger = slog.NewLogLogger(m.config.Log.Handler(), slog.LevelDebug)
 	return c
 }
@@ -118,8 +121,8 @@ func (m *Membership) Announce() { m.tell(func(d *metadata) { d.leaving = true })
 // leave message, and the members tell the rest.
 const leaveTime = 3 * gossipInterval
 
-// Leave broadcasts a leave message, so that the members needn't detect a failure. The local replica answers
-// requests on the open connections until Close.
+// Leave broadcasts a leave message, so that the members needn't detect a failure. The local replica
+// answers requests on the open connections until Close.
 func (m *Membership) Leave() {
 	defer func() {
 		if m.ctx.Err() != nil {
@@ -144,8 +147,8 @@ func (m *Membership) lost(roster *Roster) []string {
 	return slices.Sorted(maps.Keys(lost))
 }
 
-// HasClusterKey reports whether the local replica has the digest key of the oldest living replica. All replicas
-// agree on the oldest replica, so at least the oldest replica gets true.
+// HasClusterKey reports whether the local replica has the digest key of the oldest living replica.
+// All replicas agree on the oldest replica, so at least the oldest replica gets true.
 func (m *Membership) HasClusterKey() bool {
 	return m.known.oldest().fingerprint == m.config.Fingerprint
 }

@@ -57,8 +57,8 @@ func newReplicas(own metadata, log *slog.Logger, now func() clock.Instant) *repl
 	return &replicas{log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[replica.Incarnation]peerNews{}}
 }
 
-// members returns all living incarnations with the digest key of the local replica, without a Peer. With
-// another key, the same partition has other keys.
+// members returns all living incarnations with the digest key of the local replica, without a Peer.
+// With another key, the same partition has other keys.
 func (r *replicas) members() (members []*Member) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -70,8 +70,8 @@ func (r *replicas) members() (members []*Member) {
 	return members
 }
 
-// oldest returns the metadata of the living incarnation with the lowest generation. Incarnations with another
-// digest key count too.
+// oldest returns the metadata of the living incarnation with the lowest generation. Incarnations
+// with another digest key count too.
 func (r *replicas) oldest() metadata {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +86,8 @@ func (r *replicas) oldest() metadata {
 }
 
 // addresses returns the addresses of all living incarnations, and the addresses that were
-// lost within the last hour. The address of a replica that has left on purpose, or only asks, isn't lost.
+// lost within the last hour. The address of a replica that has left on purpose, or only asks, isn't
+// lost.
 func (r *replicas) addresses() (alive, lost map[string]bool) {
 	alive, lost = map[string]bool{}, map[string]bool{}
 	r.mu.Lock()
@@ -102,7 +103,8 @@ func (r *replicas) addresses() (alive, lost map[string]bool) {
 	return alive, lost
 }
 
-// holders returns the other incarnations that can hold buckets and that gossip takes for alive, also absent ones.
+// holders returns the other incarnations that can hold buckets and that gossip takes for alive,
+// also absent ones.
 func (r *replicas) holders(self replica.Incarnation) map[replica.Incarnation]peerNews {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -113,7 +115,8 @@ func (r *replicas) holders(self replica.Incarnation) map[replica.Incarnation]pee
 	return holders
 }
 
-// countSince returns the number of incarnations that gossip has taken for alive at some time since t, with the local one.
+// countSince returns the number of incarnations that gossip has taken for alive at some time since
+// t, with the local one.
 func (r *replicas) countSince(t clock.Instant) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

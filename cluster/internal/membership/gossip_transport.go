@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// gossipPort is the transport of memberlist. memberlist keeps the first address of a member forever. So
-// gossipPort sends to the address in the member's metadata.
+// gossipPort is the transport of memberlist. memberlist keeps the first address of a member
+// forever. So gossipPort sends to the address in the member's metadata.
 type gossipPort struct {
 	*port.Port
 	m *Membership

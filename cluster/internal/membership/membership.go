@@ -19,14 +19,14 @@
 // earlier at once.
 //
 // memberlist alone never heals a split. So a second goroutine resolves the seeds again and
-// again, and joins the addresses without a member (discovery.go). The same goroutine finds out at which
-// address other replicas reach the local replica (advertise.go). If no seed answers, the replica becomes a cluster of its own
-// after a while; see [Membership.Formed].
+// again, and joins the addresses without a member (discovery.go). The same goroutine finds out at
+// which address other replicas reach the local replica (advertise.go). If no seed answers, the
+// replica becomes a cluster of its own after a while; see [Membership.Formed].
 //
 // Slow is not dead: a member that gossip has given up stays while its port is open (liveness.go).
 //
-// Two rules keep a takeover short when gossip is slow or the members keep changing: a roll call (roll_call.go),
-// and a probation for replicas that start just after a crash (probation.go).
+// Two rules keep a takeover short when gossip is slow or the members keep changing: a roll call
+// (roll_call.go), and a probation for replicas that start just after a crash (probation.go).
 //
 // Gossip and requests share a port, which only replicas of the cluster can use (package port).
 package membership
@@ -180,8 +180,8 @@ func (m *Membership) run(name string, f func()) {
 	})
 }
 
-// forAll calls f for all items at once, because a silent replica takes seconds to fail. forAll waits for
-// all calls.
+// forAll calls f for all items at once, because a silent replica takes seconds to fail. forAll
+// waits for all calls.
 func forAll[T any](m *Membership, name string, items []T, f func(T)) {
 	var wg sync.WaitGroup
 	wg.Add(len(items))
@@ -194,9 +194,9 @@ func forAll[T any](m *Membership, name string, items []T, f func(T)) {
 	wg.Wait()
 }
 
-// Self returns the name, the id and the address of the local replica. The address may change, and the
-// name if Config.Name is empty. The present state is in Roster().ByID(Self().ID), or nil after another
-// replica has taken the name.
+// Self returns the name, the id and the address of the local replica. The address may change, and
+// the name if Config.Name is empty. The present state is in Roster().ByID(Self().ID), or nil after
+// another replica has taken the name.
 func (m *Membership) Self() *Member { return m.self.Load() }
 
 // Roster returns the present members. The cost is one atomic load.

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
-// A host gets another address. The replica notices the change at once, or after gossip has given the
-// replica up.
+// A host gets another address. The replica notices the change at once, or after gossip has given
+// the replica up.
 func TestAnotherAddressReachesAllViews(t *testing.T) {
 	size.Long(t)
 	for _, name := range []string{"c", ""} {
@@ -25,7 +25,8 @@ func TestAnotherAddressReachesAllViews(t *testing.T) {
 	}
 }
 
-// testMove moves the third of three hosts. Datagrams are lost until a second after the replica has noticed.
+// testMove moves the third of three hosts. Datagrams are lost until a second after the replica has
+// noticed.
 func testMove(t *testing.T, net *simnet.Net, name string, loss float64, unnoticed time.Duration) {
 	searches := make(chan struct{})
 	c := at(net, "10.0.0.3", name)

@@ -12,14 +12,14 @@ import "time"
 const (
 	// oneWayTime is far more than a member needs to hear of a replica and to connect.
 	oneWayTime = 10 * time.Second
-	// desertedTime is far more than discovery needs to find a lost member again. After it nobody is left
-	// who could connect, and the last replica must be able to get ready.
+	// desertedTime is far more than discovery needs to find a lost member again. After it nobody is
+	// left who could connect, and the last replica must be able to get ready.
 	desertedTime = 30 * time.Second
 )
 
-// OneWay reports whether the local replica reaches others, but none of them is connected to it. That
-// is normal for a moment after a join. If it has lasted, the result stays true until a replica connects or
-// none has answered for desertedTime, because the members come and go meanwhile.
+// OneWay reports whether the local replica reaches others, but none of them is connected to it.
+// That is normal for a moment after a join. If it has lasted, the result stays true until a replica
+// connects or none has answered for desertedTime, because the members come and go meanwhile.
 func (m *Membership) OneWay() bool {
 	return !m.server.HasPeers() && (m.wasOneWay.Load() || m.expectsPeers())
 }

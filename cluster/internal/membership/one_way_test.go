@@ -26,8 +26,8 @@ func TestOneWayLastsUntilAReplicaConnects(t *testing.T) {
 	})
 }
 
-// The only other replica ends before it has connected. Nobody is left who could, so the survivor must
-// not wait for ever, or it would never be ready.
+// The only other replica ends before it has connected. Nobody is left who could, so the survivor
+// must not wait for ever, or it would never be ready.
 func TestOneWayEndsWithoutOthers(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		first, second := net.Host("10.0.0.1"), net.Host("10.0.0.2")

@@ -27,7 +27,8 @@ import (
 const (
 	// probationTime is enough for gossip to spread a change, and for the claims that follow.
 	probationTime = 700 * time.Millisecond
-	// loopProbationTime is for a crash loop, in which a newcomer has crashed too. It is enough for a whole takeover.
+	// loopProbationTime is for a crash loop, in which a newcomer has crashed too. It is enough for
+	// a whole takeover.
 	loopProbationTime = 3 * time.Second
 	// crashMemory is the time after a crash in which newcomers are on probation.
 	crashMemory = 10 * time.Second
@@ -107,12 +108,14 @@ func (m *Member) probationLength() time.Duration {
 	return probationTime
 }
 
-// isPredecessor reports whether a crashed member may be from before a restart, and not have started with this replica.
+// isPredecessor reports whether a crashed member may be from before a restart, and not have started
+// with this replica.
 func (m *Membership) isPredecessor(crashed *Member) bool {
 	return !crashed.Peer.Health().WasConnected || m.isEstablished(crashed)
 }
 
-// isNewCluster reports whether the local replica has just started, has no buckets, and reaches no established member.
+// isNewCluster reports whether the local replica has just started, has no buckets, and reaches no
+// established member.
 func (m *Membership) isNewCluster(last *Roster, next []*Member) bool {
 	isSurvivor := func(member *Member) bool { return m.isEstablished(member) && last.byID[member.ID].Reachable() }
 	return m.age() < formTime && !slices.ContainsFunc(next, isSurvivor) && !m.config.HasBuckets()

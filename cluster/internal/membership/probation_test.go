@@ -8,7 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
-// A replica loses its name in a crash loop, and gets it back. So it enters its own view like a newcomer.
+// A replica loses its name in a crash loop, and gets it back. So it enters its own view like a
+// newcomer.
 func TestReplicaNeverPutsItselfOnProbation(t *testing.T) {
 	for life := 100 * time.Millisecond; life <= time.Second; life += 100 * time.Millisecond {
 		t.Run(fmt.Sprint("the other lives for ", life), func(t *testing.T) {

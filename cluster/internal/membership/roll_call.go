@@ -38,14 +38,17 @@ import (
 // holders that C is absent.
 
 const (
-	// absentProbes is the number of probe intervals for which an absent member has been silent. memberlist takes
-	// as long in a healthy cluster.
+	// absentProbes is the number of probe intervals for which an absent member has been silent.
+	// memberlist takes as long in a healthy cluster.
 	absentProbes = 5
-	// rollCallTime is how long the roll call goes on after gossip has recovered, whose suspicions run until then.
+	// rollCallTime is how long the roll call goes on after gossip has recovered, whose suspicions
+	// run until then.
 	rollCallTime = 10 * time.Second
-	// newcomerTime is how long a new member is told who is absent. It is enough for several roll calls.
+	// newcomerTime is how long a new member is told who is absent. It is enough for several roll
+	// calls.
 	newcomerTime = 3 * time.Second
-	// confirmers is the number of living nodes with which a suspicion takes the shortest time: one has it, and two confirm it.
+	// confirmers is the number of living nodes with which a suspicion takes the shortest time: one
+	// has it, and two confirm it.
 	confirmers = 3
 	// countedTime is how long memberlist may still count a node that has ended.
 	countedTime = time.Minute
@@ -112,8 +115,8 @@ func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Mem
 	return rest
 }
 
-// roll returns the other holders that are members, or would be if they weren't absent. After a crash loop, gossip may
-// know hundreds more.
+// roll returns the other holders that are members, or would be if they weren't absent. After a
+// crash loop, gossip may know hundreds more.
 func (m *Membership) roll(roster *Roster) map[replica.Incarnation]peerNews {
 	holders := m.known.holders(m.Self().ID)
 	maps.DeleteFunc(holders, func(id replica.Incarnation, n peerNews) bool {
@@ -123,8 +126,8 @@ func (m *Membership) roll(roster *Roster) map[replica.Incarnation]peerNews {
 	return holders
 }
 
-// hasExtras reports whether gossip takes extras for alive. Newcomers don't count, even on probation: when many
-// starved replicas start, the pings would starve them further.
+// hasExtras reports whether gossip takes extras for alive. Newcomers don't count, even on
+// probation: when many starved replicas start, the pings would starve them further.
 func (m *Membership) hasExtras() bool {
 	alive := m.known.members()
 	hasReplaced := len(newest(alive)) < len(alive)
@@ -140,8 +143,9 @@ func (v *Roster) countHolders() (n int) {
 	return n
 }
 
-// lacksConfirmers reports whether too few holders would be left to confirm a crash, while memberlist counts on
-// other nodes: extras, replicas on probation, or incarnations that have just ended.
+// lacksConfirmers reports whether too few holders would be left to confirm a crash, while
+// memberlist counts on other nodes: extras, replicas on probation, or incarnations that have just
+// ended.
 func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 	if m.config.AskOnly {
 		return false // or hundreds of such replicas would ping a small cluster all the time
@@ -200,7 +204,8 @@ func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[
 	})
 }
 
-// isAbsent asks the witnesses to ping a member. It reports whether all say that they have got no answer.
+// isAbsent asks the witnesses to ping a member. It reports whether all say that they have got no
+// answer.
 func (m *Membership) isAbsent(accused *Member, witnesses []*Member) bool {
 	var isInDoubt atomic.Bool
 	forAll(m, "probing", witnesses, func(witness *Member) {
@@ -230,7 +235,8 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(news.node, news.address)}), nil
 }
 
-// tellNewcomers reports the absent members to the holders that may have joined too late for the first report.
+// tellNewcomers reports the absent members to the holders that may have joined too late for the
+// first report.
 func (m *Membership) tellNewcomers(silent map[replica.Incarnation]clock.Instant) {
 	var absent []replica.Incarnation
 	var newcomers []*Member
@@ -247,7 +253,8 @@ func (m *Membership) tellNewcomers(silent map[replica.Incarnation]clock.Instant)
 	forAll(m, "probing", absent, func(id replica.Incarnation) { m.reportAbsent(id, newcomers) })
 }
 
-// reportAbsent tells others that a member has failed the roll call. Whoever misses that waits for gossip.
+// reportAbsent tells others that a member has failed the roll call. Whoever misses that waits for
+// gossip.
 func (m *Membership) reportAbsent(absent replica.Incarnation, others []*Member) {
 	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
 	defer cancel()

@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
-// After a crash loop, gossip takes many former incarnations for alive. A ping for each would take hundreds of goroutines.
+// After a crash loop, gossip takes many former incarnations for alive. A ping for each would take
+// hundreds of goroutines.
 func TestRollHasNoReplacedIncarnation(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		m := startAll(t, net, 2)[0]
@@ -24,8 +25,8 @@ func TestRollHasNoReplacedIncarnation(t *testing.T) {
 	})
 }
 
-// Gossip tells a newcomer nothing of nodes that are under suspicion. So it can't know that vanished workers slow
-// the others down, on whose confirmations it depends.
+// Gossip tells a newcomer nothing of nodes that are under suspicion. So it can't know that vanished
+// workers slow the others down, on whose confirmations it depends.
 func TestNewcomerNoticesCrashAfterWorkersVanished(t *testing.T) {
 	const ms, crashesAt = time.Millisecond, 3 * time.Second
 	for name, crash := range map[string]func(*simnet.Host){"kill": (*simnet.Host).Kill, "power loss": (*simnet.Host).Crash} {

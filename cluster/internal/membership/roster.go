@@ -85,8 +85,8 @@ type Roster struct {
 	hasLost   bool                            // Lost wasn't empty when the roster was made
 }
 
-// newest returns the newest incarnation of each name, sorted by name. Gossip will soon report the end of the
-// older incarnations.
+// newest returns the newest incarnation of each name, sorted by name. Gossip will soon report the
+// end of the older incarnations.
 func newest(alive []*Member) (members []*Member) {
 	byName := map[string]*Member{}
 	for _, m := range alive {
@@ -133,8 +133,8 @@ func hashOf(ids []replica.Incarnation) uint64 {
 	return xxhash.Sum64(b)
 }
 
-// WithoutSelf returns the roster without the local replica: the cluster before the join. WithoutSelf fails if the
-// local replica is the only member.
+// WithoutSelf returns the roster without the local replica: the cluster before the join.
+// WithoutSelf fails if the local replica is the only member.
 func (r *Roster) WithoutSelf() (*Roster, error) {
 	return newRoster(new(ring.Builder), slices.DeleteFunc(slices.Clone(r.Members), func(m *Member) bool { return m.Peer == nil }))
 }
@@ -174,8 +174,8 @@ func takerID(m *Member) replica.Incarnation {
 // Assigned returns the member to which the ring assigns the partition.
 func (r *Roster) Assigned(partition int) *Member { return r.assigned[r.Table.OwnerIndex(partition)] }
 
-// Standby returns the assigned owner of the partition in a cluster without the zone of Assigned(partition),
-// or nil.
+// Standby returns the assigned owner of the partition in a cluster without the zone of
+// Assigned(partition), or nil.
 func (r *Roster) Standby(partition int) *Member {
 	i, found := searchName(r.assigned, r.Table.Standby(partition))
 	if !found {
@@ -218,7 +218,8 @@ func (r *Roster) Partitions(m *Member) int {
 	return r.Table.Owned(i)
 }
 
-// calmTime is how long a roster must last without a lost member before it counts as the whole cluster.
+// calmTime is how long a roster must last without a lost member before it counts as the whole
+// cluster.
 const calmTime = time.Minute
 
 // Size returns the number of replicas that may be running, by which a local share divides a limit.
@@ -250,7 +251,8 @@ func (r *Roster) Grace() (grace time.Duration) {
 	return grace
 }
 
-// hasMembers reports whether the roster has exactly these members, with the same news. r may be nil.
+// hasMembers reports whether the roster has exactly these members, with the same news. r may be
+// nil.
 func (r *Roster) hasMembers(members []*Member) bool {
 	return r != nil && slices.EqualFunc(r.Members, members, (*Member).sameAs)
 }

@@ -48,8 +48,8 @@ func TestBurstOfChangesMakesOneView(t *testing.T) {
 	}
 }
 
-// A replica that returns from a split tells that all others are dead. A member that answers stays in the
-// view.
+// A replica that returns from a split tells that all others are dead. A member that answers stays
+// in the view.
 func TestRumorPartsNoMembers(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		all := startAll(t, net, 2)

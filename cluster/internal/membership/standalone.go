@@ -8,7 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// Cluster is the local replica's cluster: a [Membership], which documents the methods, or the result of [Alone].
+// Cluster is the local replica's cluster: a [Membership], which documents the methods, or the
+// result of [Alone].
 type Cluster interface {
 	Self() *Member
 	Roster() *Roster

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// A replica sends its table to each member after a change, and to each new member. The answer is the table of the
-// receiver. So both are equal afterwards, also after a network split.
+// A replica sends its table to each member after a change, and to each new member. The answer is
+// the table of the receiver. So both are equal afterwards, also after a network split.
 
 const (
 	retryTime = 250 * time.Millisecond // after a failed call
@@ -27,8 +27,8 @@ type member struct {
 // Wake makes Run look for members without the table. Call Wake after a change of the view.
 func (t *Table) Wake() { t.wake.Send() }
 
-// Run ends the overrides in time, and sends the table to all members that lack changes, until ctx ends. It sleeps while
-// no override is in force.
+// Run ends the overrides in time, and sends the table to all members that lack changes, until ctx
+// ends. It sleeps while no override is in force.
 func (t *Table) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		for _, id := range t.beginCalls(t.config.Members()) {
@@ -55,7 +55,8 @@ func (t *Table) untilNextEnd() (pause time.Duration, ok bool) {
 	return pause, ok
 }
 
-// beginCalls returns the members that need a call. Each has its own, so a silent one delays no other.
+// beginCalls returns the members that need a call. Each has its own, so a silent one delays no
+// other.
 func (t *Table) beginCalls(members []replica.Incarnation) (due []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -4,10 +4,10 @@
 //	go t.Run(ctx)
 //	id, err := t.Add(override, replaces)
 //
-// An override never changes, except that it can be ended early. So two tables merge by their union, in any order and
-// any number of times, as in a two-phase set (Shapiro and others, Conflict-free Replicated Data Types, 2011). An
-// override that was ended early stays in the table until its original end, so that no old table brings it back,
-// or until 1,000 others were ended after it.
+// An override never changes, except that it can be ended early. So two tables merge by their union,
+// in any order and any number of times, as in a two-phase set (Shapiro and others, Conflict-free
+// Replicated Data Types, 2011). An override that was ended early stays in the table until its
+// original end, so that no old table brings it back, or until 1,000 others were ended after it.
 package overrides
 
 import (
@@ -48,7 +48,8 @@ var (
 type Config struct {
 	Members func() []replica.Incarnation // the other replicas
 	Call    func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error)
-	// Changed receives the overrides in force after each change, the oldest first; one call at a time.
+	// Changed receives the overrides in force after each change, the oldest first; one call at a
+	// time.
 	Changed func([]*pb.Override)
 	Wall    func() time.Time
 	Go      func(name string, f func())
@@ -58,7 +59,8 @@ type Config struct {
 // Entry is an override in a table.
 type Entry struct {
 	*pb.Override // never changes
-	// HasExpired says that this replica has seen the original end. That stays so if its clock steps back.
+	// HasExpired says that this replica has seen the original end. That stays so if its clock steps
+	// back.
 	HasExpired bool
 }
 
@@ -148,7 +150,8 @@ func (t *Table) end(e Entry, by []byte) {
 	t.entries[e.Id] = e
 }
 
-// List returns the overrides in force, and those that have ended in the last week, the oldest first.
+// List returns the overrides in force, and those that have ended in the last week, the oldest
+// first.
 func (t *Table) List() []Entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -189,8 +192,8 @@ func (t *Table) encode() []byte {
 	return pb.Append(nil, &table)
 }
 
-// Merge adds what another table knows, and returns the result. It skips unreadable overrides, and the error is then an
-// unreadable.Items.
+// Merge adds what another table knows, and returns the result. It skips unreadable overrides, and
+// the error is then an unreadable.Items.
 func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	var table pb.Overrides
 	skipped := pb.ReadList(encoded, &table)
@@ -213,7 +216,8 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	return t.encode(), skipped.Err()
 }
 
-// endsEarlier compares two versions of an override. If two operators have ended it, all replicas name the same.
+// endsEarlier compares two versions of an override. If two operators have ended it, all replicas
+// name the same.
 func endsEarlier(o, known *pb.Override) bool {
 	if o.Ended == 0 || known.Ended == 0 {
 		return o.Ended != 0
@@ -237,8 +241,8 @@ func (t *Table) publish() {
 	t.config.Changed(inForce)
 }
 
-// tidy notes which overrides have expired, and keeps the table within its bounds. All replicas drop the same ones.
-// t.mu is held.
+// tidy notes which overrides have expired, and keeps the table within its bounds. All replicas drop
+// the same ones. t.mu is held.
 func (t *Table) tidy() {
 	now, hasExpired := t.config.Wall().UnixNano(), false
 	for id, e := range t.entries {

@@ -35,8 +35,9 @@ func (r *replicaTable) add(rule string, lasts time.Duration) (uint64, error) {
 	return r.Add(&pb.Override{Rule: []byte(rule), Until: r.now.Add(lasts).UnixNano()}, func(*pb.Override) bool { return true })
 }
 
-// Replicas add and end overrides, their clocks step in both directions, and tables of any age arrive. No override comes
-// back at a replica that has seen its end, and all tables are equal after an exchange.
+// Replicas add and end overrides, their clocks step in both directions, and tables of any age
+// arrive. No override comes back at a replica that has seen its end, and all tables are equal after
+// an exchange.
 func TestNoOverrideComesBack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		tables := []*replicaTable{newTable(), newTable(), newTable()}
@@ -150,7 +151,8 @@ func TestUnreadableOverrideCostsOnlyItself(t *testing.T) {
 	}
 }
 
-// An override has expired, and then all clocks step back. A replica that joins doesn't take it for running.
+// An override has expired, and then all clocks step back. A replica that joins doesn't take it for
+// running.
 func TestClockStepRevivesNoOverride(t *testing.T) {
 	old, joiner := newTable(), newTable()
 	_, _ = old.add("api", time.Hour)

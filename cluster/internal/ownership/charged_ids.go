@@ -11,7 +11,8 @@ import (
 // maxDecisions is more than an owner decides between two copies.
 const maxDecisions = 1 << 16
 
-// decisions of the owner wait here for the next copy, because requests can't use the Table; see charges.
+// decisions of the owner wait here for the next copy, because requests can't use the Table; see
+// charges.
 type decisions struct {
 	mu      sync.Mutex
 	waiting []decision

@@ -49,8 +49,8 @@ func (o *Ownership) lackStandbys() []int {
 	return o.table.LackStandbys(o.Now())
 }
 
-// chooseStandby locks for one partition only, because whole copies take long, and requests wait for transfers that
-// need the lock.
+// chooseStandby locks for one partition only, because whole copies take long, and requests wait for
+// transfers that need the lock.
 func (o *Ownership) chooseStandby(i int) (waits bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -61,7 +61,8 @@ func (o *Ownership) chooseStandby(i int) (waits bool) {
 	return o.table.ChooseStandby(i, o.Now())
 }
 
-// collectChanges puts all changes into the outboxes, and notes whether a snapshot is due. o.mu is held.
+// collectChanges puts all changes into the outboxes, and notes whether a snapshot is due. o.mu is
+// held.
 func (o *Ownership) collectChanges() {
 	now := o.Now()
 	o.collectDecisions(now) // most of them, while no shard is locked

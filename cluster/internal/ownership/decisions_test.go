@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// An owner makes its last copy in the midst of requests, and none of its answers arrives. Whichever charges that
-// copy has, each request counts once.
+// An owner makes its last copy in the midst of requests, and none of its answers arrives. Whichever
+// charges that copy has, each request counts once.
 func TestCopyDuringRequestsNamesItsCharges(t *testing.T) {
 	size.Long(t)
 	for range 20 { // the scheduler decides where the copy falls
@@ -50,8 +50,8 @@ func TestCopyDuringRequestsNamesItsCharges(t *testing.T) {
 	}
 }
 
-// An owner crashes after a whole copy, and none of its answers has arrived. The next changes may be missing, as when a
-// flood overflows the outbox.
+// An owner crashes after a whole copy, and none of its answers has arrived. The next changes may be
+// missing, as when a flood overflows the outbox.
 func TestWholeCopyNamesItsCharges(t *testing.T) {
 	rule := ruleOf(limit.Spec{Count: 10000, Per: int64(10000 * time.Hour), Burst: 10000})
 	for name, untilCrash := range map[string]time.Duration{"alone": 0, "with the next changes": time.Second} {
@@ -91,7 +91,8 @@ func TestWholeCopyNamesItsCharges(t *testing.T) {
 	}
 }
 
-// sendWholeCopy lets a call to the standby of a partition fail, and sends the whole copy that follows.
+// sendWholeCopy lets a call to the standby of a partition fail, and sends the whole copy that
+// follows.
 func sendWholeCopy(t *testing.T, o *Ownership, i int) {
 	o.mu.Lock()
 	o.table.PutChanges(i, nil, o.Now())

@@ -14,8 +14,8 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// A caller stays below both limits while a replica looks for the cluster. The tokens of the short limit are
-// back when the report comes.
+// A caller stays below both limits while a replica looks for the cluster. The tokens of the short
+// limit are back when the report comes.
 func TestLateReportUnderTwoLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1)
@@ -74,8 +74,8 @@ func TestReportOfHugeCosts(t *testing.T) {
 	})
 }
 
-// Several replicas give different numbers of tokens to one call of TakeAtMost. The owner gives 10 tokens, and the
-// largest charge counts.
+// Several replicas give different numbers of tokens to one call of TakeAtMost. The owner gives 10
+// tokens, and the largest charge counts.
 func TestDifferentDecisionsForOneRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)
@@ -104,7 +104,8 @@ func TestDifferentDecisionsForOneRequest(t *testing.T) {
 	})
 }
 
-// The standby's report overtakes the request. An answer without the charge would make the request free.
+// The standby's report overtakes the request. An answer without the charge would make the request
+// free.
 func TestAnswerAfterAReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)

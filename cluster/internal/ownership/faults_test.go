@@ -171,7 +171,8 @@ func TestReportsCrowdNothingOut(t *testing.T) {
 	}
 }
 
-// After a join, the whole copies for the new standbys take a while. Meanwhile the old ones get the changes.
+// After a join, the whole copies for the new standbys take a while. Meanwhile the old ones get the
+// changes.
 func TestStandbysStayUntilTheirTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)
@@ -230,8 +231,8 @@ func TestOtherStandby(t *testing.T) {
 	})
 }
 
-// Calls to the standby fail, but no request waits for the standby. The owner takes another standby until the
-// calls succeed again.
+// Calls to the standby fail, but no request waits for the standby. The owner takes another standby
+// until the calls succeed again.
 func TestStandbyWithFailingCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3)
@@ -251,7 +252,8 @@ func TestStandbyWithFailingCalls(t *testing.T) {
 	})
 }
 
-// A look at all partitions costs as much as hundreds of decisions. Each look asks whether the members are silent.
+// A look at all partitions costs as much as hundreds of decisions. Each look asks whether the
+// members are silent.
 func TestChargesShareALookAtAllPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)
@@ -291,7 +293,8 @@ func TestRefundsAfterTwoCrashes(t *testing.T) {
 	})
 }
 
-// The count rises with the view that lacks the standby, before the owner has looked for the next one.
+// The count rises with the view that lacks the standby, before the owner has looked for the next
+// one.
 func TestPartitionsWithoutStandby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3)
@@ -463,8 +466,9 @@ func TestSuspension(t *testing.T) {
 	})
 }
 
-// All replicas wake up from a pause and leave. Each believes that the others stay, and keeps asking them for the
-// owners. If a query started a pass, and so the next queries, they would make thousands of calls a second.
+// All replicas wake up from a pause and leave. Each believes that the others stay, and keeps asking
+// them for the owners. If a query started a pass, and so the next queries, they would make
+// thousands of calls a second.
 func TestUncertainReplicasDontWakeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size, passes = 5, 5

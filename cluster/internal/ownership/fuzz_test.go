@@ -28,7 +28,8 @@ func newFuzzed() *Ownership {
 	})
 }
 
-// beforeFirstView returns a replica that has no view yet, but has accepted a transfer of partition 0.
+// beforeFirstView returns a replica that has no view yet, but has accepted a transfer of
+// partition 0.
 func beforeFirstView(t *testing.T) *Ownership {
 	o, version := newFuzzed(), &pb.Version{Counter: 1, Incarnation: 1}
 	transfer := &pb.PartitionMessage{
@@ -69,8 +70,8 @@ func requestIn(partition uint64) *store.Request {
 	return &store.Request{Rule: tenPerDay["two limits"], Digest: store.Digest{Hi: partition << 54, Lo: 1}, Tokens: 1}
 }
 
-// After any message from another replica or a snapshot, the answers are well-formed, and the next decisions are
-// possible.
+// After any message from another replica or a snapshot, the answers are well-formed, and the next
+// decisions are possible.
 func FuzzOwnershipMessages(f *testing.F) {
 	for i := range uint32(4) {
 		r := requestIn(uint64(i))

@@ -26,9 +26,10 @@ var (
 // HandOver waits until the cluster no longer needs this replica. View.Leaving must be set before,
 // or soon.
 //
-// Every partition, copy and report must reach an owner; otherwise the result is an error. That includes
-// the copy of an owner that has just crashed. Then HandOver waits until those owners have standbys and
-// snapshots, and logs a warning if ctx ends first. A successor with the same name ends the wait like ctx.
+// Every partition, copy and report must reach an owner; otherwise the result is an error. That
+// includes the copy of an owner that has just crashed. Then HandOver waits until those owners have
+// standbys and snapshots, and logs a warning if ctx ends first. A successor with the same name ends
+// the wait like ctx.
 func (o *Ownership) HandOver(ctx context.Context) error {
 	// Save once more, without the partitions that are safe elsewhere. Their old counts in our last
 	// snapshot could otherwise undo a later reset.

@@ -22,7 +22,8 @@ type losses struct {
 	unreadable  int64         // items
 }
 
-// loseUnlessSaved counts a loss, or first looks into the snapshots if they may have the partition. o.mu is held.
+// loseUnlessSaved counts a loss, or first looks into the snapshots if they may have the partition.
+// o.mu is held.
 func (o *Ownership) loseUnlessSaved(i int, reason error) {
 	if !o.Saves || errors.Is(reason, store.ErrNoRoom) {
 		o.lose(i, reason)
@@ -36,8 +37,8 @@ func (o *Ownership) loseUnlessSaved(i int, reason error) {
 }
 
 // Refill calls load, which should Restore the snapshots of all other replicas. Partitions
-// that were taken over without a copy, and are in none of them, are lost. If load hasn't ended, that is
-// still unknown, and another Refill must follow.
+// that were taken over without a copy, and are in none of them, are lost. If load hasn't ended,
+// that is still unknown, and another Refill must follow.
 func (o *Ownership) Refill(load func() (hasEnded bool)) {
 	o.mu.Lock()
 	blank := slices.Collect(maps.Keys(o.losses.blank))
@@ -81,8 +82,8 @@ func (o *Ownership) logLosses() {
 	}
 }
 
-// warningInterval is the shortest time between two warnings about unreadable items. The bucket of a busy key
-// arrives ten times a second.
+// warningInterval is the shortest time between two warnings about unreadable items. The bucket of a
+// busy key arrives ten times a second.
 const warningInterval = time.Minute
 
 // SkipUnreadable counts and logs the unreadable items in err, and returns the other errors.

@@ -17,9 +17,11 @@ const (
 	moveInterval = 50 * time.Millisecond
 	// reportInterval is the shortest time between two passes for new charges.
 	reportInterval = 5 * time.Millisecond
-	// maxMoves is the length of a full batch. It is short, because requests for its partitions wait for all of it.
+	// maxMoves is the length of a full batch. It is short, because requests for its partitions wait
+	// for all of it.
 	maxMoves = 64 << 10
-	// After a long batch the sender pauses for pauseTime for each byte, so that requests notice little: 2 MB/s.
+	// After a long batch the sender pauses for pauseTime for each byte, so that requests notice
+	// little: 2 MB/s.
 	pauseTime = 500 * time.Nanosecond
 )
 

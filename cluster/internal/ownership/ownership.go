@@ -1,6 +1,7 @@
-// Package ownership runs the protocol of package partition, which moves partitions between replicas and copies their
-// buckets to a standby. It has the lock, the clock, the goroutines and the calls, and decides only what concerns the
-// whole process: when it has been paused, and when a leaver gives up.
+// Package ownership runs the protocol of package partition, which moves partitions between replicas
+// and copies their buckets to a standby. It has the lock, the clock, the goroutines and the calls,
+// and decides only what concerns the whole process: when it has been paused, and when a leaver
+// gives up.
 //
 //	o := ownership.New(ownership.Config{Self: incarnation, Store: store, ...})
 //	o.SetView(view)     // after each change of the members
@@ -40,8 +41,8 @@ type Config struct {
 	Checks      bool          // see partition.Config
 	ConnectTime time.Duration // see partition.Config
 
-	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the payload.
-	// The timeout grows if either replica is overloaded.
+	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the
+	// payload. The timeout grows if either replica is overloaded.
 	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error)
 	// SilentSince returns transport.Health.SilentSince of a member.
 	SilentSince func(replica.Incarnation) clock.Instant

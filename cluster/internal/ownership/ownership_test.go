@@ -106,7 +106,8 @@ func TestBusyCluster(t *testing.T) {
 	}
 }
 
-// One member hears of a newcomer a round of gossip later than the other. Until then it couldn't ask the newcomer.
+// One member hears of a newcomer a round of gossip later than the other. Until then it couldn't ask
+// the newcomer.
 func TestTransferWaitsForGossip(t *testing.T) {
 	const gossipInterval = 200 * time.Millisecond
 	for name, isLeaving := range map[string]bool{"the owner stays": false, "the owner leaves": true} {

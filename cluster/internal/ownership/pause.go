@@ -15,7 +15,8 @@ const (
 	maxPause = time.Second
 )
 
-// pulseLoop notices a pause of the process or of the machine, members that fall silent, and old routes.
+// pulseLoop notices a pause of the process or of the machine, members that fall silent, and old
+// routes.
 func (o *Ownership) pulseLoop(ctx context.Context) {
 	defer o.pulse.Store(0)
 	var shortage shortageLog

@@ -35,8 +35,8 @@ func (g *group) checkExhausted() {
 	}
 }
 
-// A starved newcomer takes the others for dead, and claims everything with a later version and blank
-// buckets. The true owners have been paused, so they are no longer owners that could merge.
+// A starved newcomer takes the others for dead, and claims everything with a later version and
+// blank buckets. The true owners have been paused, so they are no longer owners that could merge.
 func TestBlankBucketsOverwriteNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)
@@ -86,8 +86,8 @@ func TestOnlyAPauseAboveASecondSuspends(t *testing.T) {
 	})
 }
 
-// The standby takes its owner for dead for a moment, and ignores a copy. The owner's view stays the same,
-// and no later change reveals the gap.
+// The standby takes its owner for dead for a moment, and ignores a copy. The owner's view stays the
+// same, and no later change reveals the gap.
 func TestIgnoredCopyIsSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3)
@@ -106,8 +106,8 @@ func TestIgnoredCopyIsSentAgain(t *testing.T) {
 	})
 }
 
-// A standby that was cut off during a takeover has a sibling with its own charges, and a report about
-// the same charges.
+// A standby that was cut off during a takeover has a sibling with its own charges, and a report
+// about the same charges.
 func TestSiblingAndReportChargeOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3)
@@ -171,7 +171,8 @@ func TestLateJoinerCountsLosses(t *testing.T) {
 	})
 }
 
-// If the clock went backwards since a snapshot, no token comes back, and none is added to the usage.
+// If the clock went backwards since a snapshot, no token comes back, and none is added to the
+// usage.
 func TestSnapshotFromTheFuture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, after := newGroup(t, 1), newGroup(t, 1)
@@ -187,8 +188,8 @@ func TestSnapshotFromTheFuture(t *testing.T) {
 	})
 }
 
-// A standby is cut off, claims the partition with a later version, and saves. The owner goes on. After a
-// restart of all replicas, the standby's old snapshot must not hide the owner's snapshot.
+// A standby is cut off, claims the partition with a later version, and saves. The owner goes on.
+// After a restart of all replicas, the standby's old snapshot must not hide the owner's snapshot.
 func TestSnapshotsFromBothSidesOfASplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)

@@ -172,7 +172,8 @@ type trial struct {
 	way
 	damage
 	a, b *member
-	// The first keys are in the victim's partition, and the others in later partitions. Replica a owns all.
+	// The first keys are in the victim's partition, and the others in later partitions. Replica a
+	// owns all.
 	keys      []string
 	partition int // of the victim
 

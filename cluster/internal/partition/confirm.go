@@ -15,11 +15,11 @@ import (
 //	reportsCharged  the number of the last charged report, the owner's history, and whether the
 //	                partition would survive the owner's crash
 //
-// The history tells the replica whether its copy and its siblings are still needed. A leaver that can't
-// reach the owner gives them to a substitute instead, like the hinted handoff of Dynamo.
+// The history tells the replica whether its copy and its siblings are still needed. A leaver that
+// can't reach the owner gives them to a substitute instead, like the hinted handoff of Dynamo.
 
-// SubstituteTime is how long a leaver waits for a silent owner. Until then its copy can still decide
-// requests, and gossip has usually found out whether the owner has crashed.
+// SubstituteTime is how long a leaver waits for a silent owner. Until then its copy can still
+// decide requests, and gossip has usually found out whether the owner has crashed.
 const SubstituteTime = 3 * time.Second
 
 // asking is the progress of the questions to the owner.
@@ -46,8 +46,9 @@ func (p *partition) shouldAsk() bool {
 func (p *partition) confirmer() replica.Incarnation {
 	owner := p.Owner(p.number)
 	hasWaited := p.view.Leaving && p.now.Sub(p.asking.since) >= SubstituteTime
-	// Only the owner can charge reports. But if the leaver L waits for the frozen owner A because of
-	// them, and A never returns, the last copy ends with L. So the copy goes to a substitute first.
+	// Only the owner can charge reports. But if the leaver L waits for the frozen owner A because
+	// of them, and A never returns, the last copy ends with L. So the copy goes to a substitute
+	// first.
 	hasOnlyReports := p.notes.IsWaiting() && !p.needsConfirmation()
 	if !hasWaited || hasOnlyReports {
 		return owner
@@ -140,7 +141,8 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.asking.lacksSiblings = lacksSiblings
 
-	// The retention ends when the owner has all. A leaver or a former owner also waits until that is safe.
+	// The retention ends when the owner has all. A leaver or a former owner also waits until that
+	// is safe.
 	switch {
 	case p.retention == released:
 		return
@@ -159,7 +161,8 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 }
 
-// confirmSiblings marks the siblings that the owner has, and drops those that would survive its crash.
+// confirmSiblings marks the siblings that the owner has, and drops those that would survive its
+// crash.
 func (p *partition) confirmSiblings(m *Message) {
 	var kept []sibling
 	for _, s := range p.siblings {
@@ -193,7 +196,8 @@ func (p *partition) hasUnconfirmedSibling() bool {
 	return slices.ContainsFunc(p.siblings, func(s sibling) bool { return !s.isConfirmed })
 }
 
-// receiveNotOwner handles the answer of a replica that isn't the owner. A substitute has kept the siblings.
+// receiveNotOwner handles the answer of a replica that isn't the owner. A substitute has kept the
+// siblings.
 func (p *partition) receiveNotOwner(m *Message) {
 	if isKept := m.isSafe; isKept && !p.isOwner() {
 		p.siblings = p.siblingsBeyond(p.asking.given) // a snapshot may have been loaded during the call
@@ -212,7 +216,8 @@ type Unfinished struct {
 	IsReplaced  bool // a later incarnation has the name of this replica, so the members ignore it
 }
 
-// Unfinished returns what this replica must still hand over. Until its view says that it leaves, that is everything.
+// Unfinished returns what this replica must still hand over. Until its view says that it leaves,
+// that is everything.
 func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 	if len(t.view.Staying) == 0 {
 		return u // nobody is left to take anything

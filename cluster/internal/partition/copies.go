@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// A new standby gets a whole copy, and then the changes. Once it has the whole copy, the owner tells
-// all other members to drop theirs. These messages wait in an outbox for each member:
+// A new standby gets a whole copy, and then the changes. Once it has the whole copy, the owner
+// tells all other members to drop theirs. These messages wait in an outbox for each member:
 //
 //	owner    ChooseStandby or PutChanges → TakeCopies → the call → CopiesEnded
 //	standby  Receive → receiveCopy → install
@@ -44,7 +44,8 @@ type copies struct {
 
 func (box *outbox) isSending() bool { return box.sending.batch != nil }
 
-// isCongested reports whether the member is busy with copies, or more than limit bytes wait for it. box may be nil.
+// isCongested reports whether the member is busy with copies, or more than limit bytes wait for it.
+// box may be nil.
 func (box *outbox) isCongested(limit int) bool {
 	return box != nil && (box.isSending() || len(box.batch) > limit)
 }
@@ -52,16 +53,17 @@ func (box *outbox) isCongested(limit int) bool {
 // HasStandby reports whether PutChanges needs the changes of a partition.
 func (t *Table) HasStandby(i int) bool { return t.partitions[i].standby.replica != 0 }
 
-// NoteDecision notes a request of another replica that the owner has charged. The next copy names it, so that copy
-// must be made after the charge. It doesn't use the Store, whose shard may be locked.
+// NoteDecision notes a request of another replica that the owner has charged. The next copy names
+// it, so that copy must be made after the charge. It doesn't use the Store, whose shard may be
+// locked.
 func (t *Table) NoteDecision(i int, c reports.RequestCharge, now clock.Instant) {
 	if p := &t.partitions[i]; p.isOwner() {
 		p.chargedIDs.Add(now, c)
 	}
 }
 
-// PutChanges puts the buckets of a partition that have changed since its last copy into the outbox of its standby.
-// It doesn't use the Store.
+// PutChanges puts the buckets of a partition that have changed since its last copy into the outbox
+// of its standby. It doesn't use the Store.
 func (t *Table) PutChanges(i int, changes []byte, now clock.Instant) {
 	t.now = now
 	p := &t.partitions[i]
@@ -112,8 +114,8 @@ type Call struct {
 	box   *outbox
 }
 
-// TakeCopies returns the calls that should begin now. CopiesEnded must follow for each. isActive is false if
-// all outboxes are empty, and no call is under way.
+// TakeCopies returns the calls that should begin now. CopiesEnded must follow for each. isActive is
+// false if all outboxes are empty, and no call is under way.
 func (t *Table) TakeCopies() (calls []Call, isActive bool) {
 	for _, to := range slices.Sorted(maps.Keys(t.outboxes)) {
 		switch box := t.outboxes[to]; {
@@ -132,7 +134,8 @@ func (t *Table) TakeCopies() (calls []Call, isActive bool) {
 	return calls, isActive
 }
 
-// CopiesEnded notes the end of a call, after Receive has had its answers. Then its Batch may be overwritten.
+// CopiesEnded notes the end of a call, after Receive has had its answers. Then its Batch may be
+// overwritten.
 func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
 	t.now = now
 	t.counts.CopiedBytes += int64(len(c.Batch))
@@ -184,7 +187,8 @@ func (t *Table) RepeatDrops(now clock.Instant) {
 	t.CopiesDue()
 }
 
-// repeatCopy sends a lost message again: a whole copy to the standby, or dropCopy to another member.
+// repeatCopy sends a lost message again: a whole copy to the standby, or dropCopy to another
+// member.
 func (p *partition) repeatCopy(to replica.Incarnation) {
 	switch {
 	case !p.isOwner(): // the next owner sends its own copies
@@ -245,7 +249,8 @@ func (p *partition) givesWayTo(c *bucketCopy) bool {
 	return c.position.after(p.position) || p.incomplete && isOtherTerm
 }
 
-// receiveDrop gives up a copy, because the owner has another standby. The result is that of receiveCopy.
+// receiveDrop gives up a copy, because the owner has another standby. The result is that of
+// receiveCopy.
 func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
 	p.hadOwner = true
 	if !p.dropped.contains(owner.position) {

@@ -7,7 +7,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// BenchmarkCopies sends the changes of 100 partitions in one call, as an owner does ten times a second.
+// BenchmarkCopies sends the changes of 100 partitions in one call, as an owner does ten times a
+// second.
 func BenchmarkCopies(b *testing.B) {
 	const owner, standby, changed = 1 << 60, 1 << 61, 100
 	t := NewTable(Config{Self: owner, Partitions: changed})

@@ -1,6 +1,6 @@
-// Package partition is the protocol that keeps the buckets of a partition at one owner, and a copy at a standby,
-// while replicas join, leave and crash. It has no clock, no lock and no I/O: messages and the time go in, and
-// messages come out. Package ownership runs it.
+// Package partition is the protocol that keeps the buckets of a partition at one owner, and a copy
+// at a standby, while replicas join, leave and crash. It has no clock, no lock and no I/O: messages
+// and the time go in, and messages come out. Package ownership runs it.
 //
 //	t := partition.NewTable(config)
 //	t.SetView(view, now)                       // after each change of the members
@@ -15,9 +15,9 @@
 //
 // # Roles
 //
-// Each replica has one [Role] for each partition. The ring assigns an owner, but that is only a goal. Ownership moves
-// by messages, and package handoff makes sure that there is one owner, unless two members can't
-// reach each other.
+// Each replica has one [Role] for each partition. The ring assigns an owner, but that is only a
+// goal. Ownership moves by messages, and package handoff makes sure that there is one owner, unless
+// two members can't reach each other.
 //
 //	role        event                                    next role
 //	None        a copy arrives from the owner            Standby
@@ -41,16 +41,17 @@
 //
 // # The rules
 //
-// The buckets of the owner are the truth. It chooses a standby (standby.go), and sends it a whole copy and then the
-// changes (copies.go). When the ring names another owner, it stops deciding, and transfers the buckets (transfer.go).
+// The buckets of the owner are the truth. It chooses a standby (standby.go), and sends it a whole
+// copy and then the changes (copies.go). When the ring names another owner, it stops deciding, and
+// transfers the buckets (transfer.go).
 //
-// A replica that admits a request without the owner notes the charge. It sends its notes in numbered reports, and
-// the owner charges each number once (reports.go).
+// A replica that admits a request without the owner notes the charge. It sends its notes in
+// numbered reports, and the owner charges each number once (reports.go).
 //
-// After a crash, the assigned owner claims the partition. Each member's consent brings what the member has, so the
-// claimant starts with the latest copy and all reports (claim.go). A member that is cut off counts
-// as consenting, unless a standby names it as the owner. The claim begins a new term. Below MinReplicas it stays open
-// until it has found some buckets.
+// After a crash, the assigned owner claims the partition. Each member's consent brings what the
+// member has, so the claimant starts with the latest copy and all reports (claim.go). A member that
+// is cut off counts as consenting, unless a standby names it as the owner. The claim begins a new
+// term. Below MinReplicas it stays open until it has found some buckets.
 //
 // Buckets are overwritten only by their descendants. Each copy has a position, and a history: the
 // version vector of the terms that went into it (history.go). A copy that the owner's buckets don't
@@ -75,18 +76,21 @@
 //	chargedIDs   which of the last requests they contain     install, NoteDecision, remember
 //	notes        which charges of this replica count on top  noteCharge; recharge after each overwrite
 //
-// A rule that changes buckets must keep all four true. Reports add up and siblings don't, so the order is always:
-// first the buckets to start from, then the reports that they lack, then the remaining siblings (chargeAndMerge). A claim
-// that finds no copy starts from its siblings (takeOver).
+// A rule that changes buckets must keep all four true. Reports add up and siblings don't, so the
+// order is always: first the buckets to start from, then the reports that they lack, then the
+// remaining siblings (chargeAndMerge). A claim that finds no copy starts from its siblings
+// (takeOver).
 //
 // # Changing the protocol
 //
-// due.go says which message is due, and receive.go passes each kind to its rule. health.go says which members
-// may get partitions and copies; when a request gives up on a member is in transport/peer_health.go. routes.go says
-// whom a request asks. check.go lists the invariants, which the tests and the simulator check after each change.
+// due.go says which message is due, and receive.go passes each kind to its rule. health.go says
+// which members may get partitions and copies; when a request gives up on a member is in
+// transport/peer_health.go. routes.go says whom a request asks. check.go lists the invariants,
+// which the tests and the simulator check after each change.
 //
-// Add a script, and run go test -rewrite; the diff of testdata shows what has changed. TestScriptsUnderFaults then
-// plays the script with every call lost, late or unanswered. TestEveryOrder checks that requests are charged once,
-// in every order of a few messages. TestRandomScripts checks that through pauses, leaves, crashes, splits and
-// restores, and prints a script if a charge is lost or counted twice.
+// Add a script, and run go test -rewrite; the diff of testdata shows what has changed.
+// TestScriptsUnderFaults then plays the script with every call lost, late or unanswered.
+// TestEveryOrder checks that requests are charged once, in every order of a few messages.
+// TestRandomScripts checks that through pauses, leaves, crashes, splits and restores, and prints a
+// script if a charge is lost or counted twice.
 package partition

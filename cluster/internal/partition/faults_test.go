@@ -12,9 +12,10 @@ import (
 
 var mostFaults = flag.Int("partition.faults", 1, "the number of calls that may fail in one run of a script")
 
-// TestScriptsUnderFaults is a model checker with a bound on the faults, as CHESS has one on preemptions (Musuvathi
-// and Qadeer, 2007). It plays each script with every choice of calls that are lost, late or without an answer. It
-// runs all of a Table, through the methods that package ownership calls.
+// TestScriptsUnderFaults is a model checker with a bound on the faults, as CHESS has one on
+// preemptions (Musuvathi and Qadeer, 2007). It plays each script with every choice of calls that
+// are lost, late or without an answer. It runs all of a Table, through the methods that package
+// ownership calls.
 func TestScriptsUnderFaults(t *testing.T) {
 	for file, lines := range scripts(t) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -50,7 +51,8 @@ func (s *faultSearch) has(prefix string) bool {
 	return slices.ContainsFunc(s.lines, func(line string) bool { return strings.HasPrefix(line, prefix) })
 }
 
-// play plays the script, ends all faults, and checks the result. It returns the number of the script's calls.
+// play plays the script, ends all faults, and checks the result. It returns the number of the
+// script's calls.
 func (s *faultSearch) play(faults map[int]fate) (calls int) {
 	s.runs++
 	n := newNetwork()

@@ -8,12 +8,12 @@ import (
 
 // This file answers one question: do these buckets descend from those?
 //
-// As in Raft, a term of a partition begins with a claim, and goes on through any number of transfers. It has one
-// owner at a time, so its copies form a line, and a later position contains all earlier ones. But a
-// claim can't know that the last owner is really gone: it may go on beyond a network split. So
-// positions of different terms can't be compared, and buckets carry the last position of each term that
-// went into them. That is a version vector (Parker and others, Detection of Mutual Inconsistency in
-// Distributed Systems, 1983).
+// As in Raft, a term of a partition begins with a claim, and goes on through any number of
+// transfers. It has one owner at a time, so its copies form a line, and a later position contains
+// all earlier ones. But a claim can't know that the last owner is really gone: it may go on beyond
+// a network split. So positions of different terms can't be compared, and buckets carry the last
+// position of each term that went into them. That is a version vector (Parker and others, Detection
+// of Mutual Inconsistency in Distributed Systems, 1983).
 
 // position identifies a copy of a partition.
 type position struct {

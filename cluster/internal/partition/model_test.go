@@ -85,8 +85,8 @@ func TestEveryOrder(t *testing.T) {
 	}
 }
 
-// TestSampleOfOrders searches only the first states of each large scenario, breadth first. The nightly
-// run takes a larger sample.
+// TestSampleOfOrders searches only the first states of each large scenario, breadth first. The
+// nightly run takes a larger sample.
 func TestSampleOfOrders(t *testing.T) {
 	size.Long(t)
 	for i := range scenarios {

@@ -22,9 +22,9 @@ func newPeers(self replica.Incarnation) peers {
 	return peers{view: &replica.View{Self: self}, departed: times{}, joined: times{}, failing: times{}}
 }
 
-// SetView sets the members and the assigned owners, and fills in Self. From the first view on, the replica
-// claims partitions without an owner. So a joining replica must not call SetView before the end of its search
-// for a cluster.
+// SetView sets the members and the assigned owners, and fills in Self. From the first view on, the
+// replica claims partitions without an owner. So a joining replica must not call SetView before the
+// end of its search for a cluster.
 //
 // The result is false if only replicas with AskOnly have changed. Such a view doesn't restart the
 // running claims, because workers may come and go so often that no claim would ever finish.

@@ -17,7 +17,8 @@ import (
 
 var randomScripts = flag.Uint64("partition.scripts", size.Of[uint64](100, 1000, 1000), "the number of random scripts for each kind of trouble")
 
-// trouble is the worst that happens in a random script. All have joins, leaves, pauses and failed calls.
+// trouble is the worst that happens in a random script. All have joins, leaves, pauses and failed
+// calls.
 type trouble string
 
 const (
@@ -38,8 +39,8 @@ const (
 //   - With one, it has all charges from before the trouble. It has no less than a side of a split or a snapshot had.
 //   - Beside full newcomers, it has the first charge. If one of them takes over, the loss is reported.
 //
-// Each request costs another power of ten, so a digit of a count says how often one request is in it. A failure
-// prints a script for testdata.
+// Each request costs another power of ten, so a digit of a count says how often one request is in
+// it. A failure prints a script for testdata.
 func TestRandomScripts(t *testing.T) {
 	for _, worst := range []trouble{onlyMoves, oneCrash, oneSplit, oneRestore, fullNewcomers} {
 		t.Run(string(worst), func(t *testing.T) {
@@ -68,7 +69,8 @@ type randomScript struct {
 	mayLackCopy bool // a replica has crashed, or leaves an owner that knows no other member
 }
 
-// firstCost is that of the request before the trouble. It is larger than all others together, so it stays in a merge.
+// firstCost is that of the request before the trouble. It is larger than all others together, so it
+// stays in a merge.
 const firstCost = 1e6
 
 // write plays a random script, and returns the first law that it breaks, or "".
@@ -235,7 +237,8 @@ func (s *randomScript) join() {
 	s.tell(m)
 }
 
-// leave keeps two replicas with room, so that one may crash. Nobody leaves during a split, where it may find no receiver.
+// leave keeps two replicas with room, so that one may crash. Nobody leaves during a split, where it
+// may find no receiver.
 func (s *randomScript) leave(m *member) {
 	staying := slices.DeleteFunc(slices.Clone(s.ring), func(m *member) bool { return m.leaves || m.room != 0 })
 	if len(staying) > 2 && s.apart == nil {
@@ -244,7 +247,8 @@ func (s *randomScript) leave(m *member) {
 	}
 }
 
-// exitLeavers ends the leavers that have handed everything over. As in Close, the others hear of the leave first.
+// exitLeavers ends the leavers that have handed everything over. As in Close, the others hear of
+// the leave first.
 func (s *randomScript) exitLeavers() {
 	isDone := func(m *member) bool {
 		u := m.table.Unfinished(s.now)

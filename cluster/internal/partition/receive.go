@@ -9,8 +9,8 @@ import (
 
 var errDeparted = errors.New("the sender is no member any more")
 
-// Receive handles a message, and appends its answer, if it has one, to a batch for the sender. isDue says that the
-// caller should call Due soon. The only error is that the sender has departed.
+// Receive handles a message, and appends its answer, if it has one, to a batch for the sender.
+// isDue says that the caller should call Due soon. The only error is that the sender has departed.
 func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte, isDue bool, err error) {
 	if t.view.HasDeparted(m.From) {
 		// We have given the owner A up, but A may be alive, and still send us copies. If we ignored
@@ -69,8 +69,8 @@ func (p *partition) receive(m *Message) (answer Message) {
 	return answer
 }
 
-// isDueAfter reports whether a received message may have made another one due at once. Copies are frequent, and
-// must not cause a look at all partitions.
+// isDueAfter reports whether a received message may have made another one due at once. Copies are
+// frequent, and must not cause a look at all partitions.
 func (p *partition) isDueAfter(received handoff.Kind) bool {
 	switch received {
 	case copyBuckets, dropCopy, sendAgain, noRoom, otherOwner, sendReports:

@@ -1,7 +1,7 @@
 package partition
 
-// retention says why a replica must keep the buckets of a partition that it doesn't own. It makes sure that nobody
-// drops the last copy.
+// retention says why a replica must keep the buckets of a partition that it doesn't own. It makes
+// sure that nobody drops the last copy.
 type retention uint8
 
 const (

@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// Routes tell requests whom to ask about a partition. They are safe for concurrent use, and never wait.
+// Routes tell requests whom to ask about a partition. They are safe for concurrent use, and never
+// wait.
 type Routes struct {
 	self   replica.Incarnation
 	latest atomic.Pointer[replica.View] // nil before the first SetView
@@ -52,18 +53,18 @@ func (r *Routes) View() *replica.View { return r.latest.Load() }
 // HasView reports whether there has been a view.
 func (r *Routes) HasView() bool { return r.View() != nil }
 
-// TooFew reports whether fewer than Config.MinReplicas members answer. Then this replica may be cut off
-// from the cluster, so it starts no partition from nothing.
+// TooFew reports whether fewer than Config.MinReplicas members answer. Then this replica may be cut
+// off from the cluster, so it starts no partition from nothing.
 func (r *Routes) TooFew() bool { return r.tooFew.Load() }
 
-// IsVacant reports whether a partition stays without an owner as long as there are TooFew: it is assigned to this
-// replica, and no member that answers has its buckets. So a request needn't wait.
+// IsVacant reports whether a partition stays without an owner as long as there are TooFew: it is
+// assigned to this replica, and no member that answers has its buckets. So a request needn't wait.
 func (r *Routes) IsVacant(partition int) bool {
 	return r.routes[partition].isVacant.Load() && r.TooFew()
 }
 
-// HasCopy reports whether this replica may decide by its copy. It is false while the copy changes. A charge
-// that is made after a true result must be in the next result of Config.Charges.
+// HasCopy reports whether this replica may decide by its copy. It is false while the copy changes.
+// A charge that is made after a true result must be in the next result of Config.Charges.
 func (r *Routes) HasCopy(partition int) bool { return r.routes[partition].hasCopy.Load() }
 
 // Owner returns the replica to ask about a partition: the last known owner, or the assigned
@@ -122,7 +123,8 @@ func (r *Routes) ExpireRoutes(now clock.Instant, silentSince func(replica.Incarn
 // Standbys returns the replicas that an asker tries if the owner doesn't decide: first the standby,
 // which may be 0, and then former standbys. The local replica may be among them.
 //
-// Only an owner sends copies. If the ring plans another standby after its crash, the copy stays where it was.
+// Only an owner sends copies. If the ring plans another standby after its crash, the copy stays
+// where it was.
 func (r *Routes) Standbys(partition int) []replica.Incarnation {
 	if r.HasCopy(partition) {
 		return []replica.Incarnation{r.self}

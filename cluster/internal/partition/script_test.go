@@ -16,8 +16,9 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// The scripts in testdata show the protocol, message by message, like those of etcd's raft. A line that begins with
-// "> " is a command; see network.do. The indented lines after it are its output. All other lines are comments.
+// The scripts in testdata show the protocol, message by message, like those of etcd's raft. A line
+// that begins with "> " is a command; see network.do. The indented lines after it are its output.
+// All other lines are comments.
 //
 // After a change of the protocol, run go test -rewrite, and read the diff.
 

@@ -8,11 +8,11 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// A snapshot has copies of partitions, each with its history. Any replica may load a snapshot at any time, and its
-// copies become siblings.
+// A snapshot has copies of partitions, each with its history. Any replica may load a snapshot at
+// any time, and its copies become siblings.
 
-// Save returns the copies of a partition for a snapshot: all for which this replica may be the last holder. buckets
-// are those of the Store that are worth saving. Save doesn't use the Store.
+// Save returns the copies of a partition for a snapshot: all for which this replica may be the last
+// holder. buckets are those of the Store that are worth saving. Save doesn't use the Store.
 func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.SavedPartition) {
 	p := &t.partitions[i]
 	add := func(a ancestry, last reports.Numbers, buckets []byte, made clock.Instant) {
@@ -36,7 +36,8 @@ func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.Save
 	return saved
 }
 
-// Restore brings a copy that Save has made at the time made to the owner of its partition. name is that of its snapshot.
+// Restore brings a copy that Save has made at the time made to the owner of its partition. name is
+// that of its snapshot.
 func (t *Table) Restore(i int, c *pb.Copy, name string, made, now clock.Instant) {
 	t.now = now
 	t.update(&t.partitions[i], func(p *partition) {
@@ -47,7 +48,8 @@ func (t *Table) Restore(i int, c *pb.Copy, name string, made, now clock.Instant)
 	})
 }
 
-// Needs reports whether a snapshot has a copy that isn't safe at the owner yet, and that no later snapshot contains.
+// Needs reports whether a snapshot has a copy that isn't safe at the owner yet, and that no later
+// snapshot contains.
 func (t *Table) Needs(name string) bool {
 	for i := range t.partitions {
 		if slices.ContainsFunc(t.partitions[i].siblings, func(s sibling) bool { return s.snapshot == name }) {
@@ -68,8 +70,8 @@ func (t *Table) AskOwners(now clock.Instant) {
 	}
 }
 
-// OwnersHaveSaved reports whether all owners have saved what they got from elsewhere: this replica by now, and the
-// others since AskOwners. Each may have a storage of its own.
+// OwnersHaveSaved reports whether all owners have saved what they got from elsewhere: this replica
+// by now, and the others since AskOwners. Each may have a storage of its own.
 func (t *Table) OwnersHaveSaved() bool {
 	for i := range t.partitions {
 		p := &t.partitions[i]

@@ -10,9 +10,9 @@ import (
 
 // This file chooses the standby of an owned partition. copies.go keeps it up to date.
 //
-// The ring plans a standby for each partition, in another zone if there is one (ring/standby.go). The owner departs
-// from that plan only if the planned standby is full or hasn't answered for a second, or if the ring names another
-// owner. Askers follow the plan (routes.go).
+// The ring plans a standby for each partition, in another zone if there is one (ring/standby.go).
+// The owner departs from that plan only if the planned standby is full or hasn't answered for a
+// second, or if the ring names another owner. Askers follow the plan (routes.go).
 
 // The whole copy for a new standby waits while its outbox has more than busyOutbox bytes, if the
 // partition still has a working standby, and otherwise more than congestedOutbox.
@@ -31,7 +31,8 @@ func (s standby) hasCopyIn(v *replica.View) bool {
 	return s.since == 0 && slices.Contains(v.Members, s.replica)
 }
 
-// LackStandbys returns the owned partitions that may need another standby. Call ChooseStandby for each.
+// LackStandbys returns the owned partitions that may need another standby. Call ChooseStandby for
+// each.
 func (t *Table) LackStandbys(now clock.Instant) (partitions []int) {
 	t.now = now
 	health := t.observe().health
@@ -44,8 +45,8 @@ func (t *Table) LackStandbys(now clock.Instant) (partitions []int) {
 	return partitions
 }
 
-// ChooseStandby puts a whole copy into an outbox if an owned partition needs a new standby, which can take long. It
-// reports whether that has to wait.
+// ChooseStandby puts a whole copy into an outbox if an owned partition needs a new standby, which
+// can take long. It reports whether that has to wait.
 func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	t.now = now
 	p := &t.partitions[i]
@@ -119,8 +120,8 @@ func (p *partition) loseStandby() {
 	p.standby = standby{since: cmp.Or(since, p.now)}
 }
 
-// postponeCopies gives up a standby that has refused a copy, because there are two owners. Their merge ends the
-// wait, and so does a change of the view.
+// postponeCopies gives up a standby that has refused a copy, because there are two owners. Their
+// merge ends the wait, and so does a change of the view.
 func (p *partition) postponeCopies(refuser replica.Incarnation) {
 	if p.standby.replica != refuser {
 		return
@@ -130,7 +131,8 @@ func (p *partition) postponeCopies(refuser replica.Incarnation) {
 	p.CopiesDue()
 }
 
-// replaceFullStandby looks for a standby with room. If all members have refused, the last one stays.
+// replaceFullStandby looks for a standby with room. If all members have refused, the last one
+// stays.
 func (p *partition) replaceFullStandby(full replica.Incarnation) {
 	if p.standby.replica != full || p.refusals.hasRefused(full, p.now) {
 		return

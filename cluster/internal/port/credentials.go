@@ -24,8 +24,9 @@ const (
 )
 
 // Credentials returns the credentials of gRPC, for the server and for a client. A client closes the
-// connection unless the given incarnation answers. gRPC reads the first bytes of the server before it
-// opens a stream, so no request reaches another incarnation. The incarnation has no meaning for a server.
+// connection unless the given incarnation answers. gRPC reads the first bytes of the server before
+// it opens a stream, so no request reaches another incarnation. The incarnation has no meaning for
+// a server.
 func (p *Port) Credentials(remote uint64) credentials.TransportCredentials {
 	return portCredentials{p, remote}
 }
@@ -68,7 +69,8 @@ func (p *Port) noteRejection(from net.Addr, err error) {
 	if p.IsClosed() {
 		return
 	}
-	// A health check hangs up, and so does a member that wants the previous replica at this address.
+	// A health check hangs up, and so does a member that wants the previous replica at this
+	// address.
 	for _, hangUp := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
 		if errors.Is(err, hangUp) {
 			return

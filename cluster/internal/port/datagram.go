@@ -89,8 +89,8 @@ func (p *Port) isFresh(sender uint64, sent int64) bool {
 // hasMet reports whether an incarnation has sent a hello.
 func (p *Port) hasMet(incarnation uint64) bool { return !p.remoteOf(incarnation).greeted.IsZero() }
 
-// unseal returns the plain text of a datagram from the sender, or nil. Datagrams are so rare that keys
-// need no cache.
+// unseal returns the plain text of a datagram from the sender, or nil. Datagrams are so rare that
+// keys need no cache.
 func (p *Port) unseal(sender uint64, b []byte) []byte {
 	for _, k := range p.keys {
 		if plain, err := k.datagramKey(sender).Open(nil, nil, b, nil); err == nil {

@@ -9,16 +9,17 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A firewall may let only TCP pass. memberlist then probes over new connections, but tells no news and
-// refutes no suspicion. So package membership has a tunnel to each member: a connection that stays open. While
-// datagrams may get lost, each message also goes through the tunnel.
+// A firewall may let only TCP pass. memberlist then probes over new connections, but tells no news
+// and refutes no suspicion. So package membership has a tunnel to each member: a connection that
+// stays open. While datagrams may get lost, each message also goes through the tunnel.
 //
 //	condition for a member                                                         state
 //	no datagram has come since the last gossip stream, opened by either end        TunnelBothWays
 //	a message with TunnelBothWays has come, and fewer than 3 datagrams since then  TunnelOneWay
 //	otherwise                                                                      NoTunnel
 //
-// Only TunnelBothWays asks the other end for a tunnel. So two replicas can't keep each other's tunnels open.
+// Only TunnelBothWays asks the other end for a tunnel. So two replicas can't keep each other's
+// tunnels open.
 
 // Tunnel says whether messages to a member need the tunnel.
 type Tunnel uint8
@@ -30,8 +31,8 @@ const (
 	TunnelBothWays        // the local replica may get no datagrams either
 )
 
-// closeAfter is the number of datagrams that end TunnelOneWay. A single datagram is too few, because the member
-// sends each tunneled message also as a datagram.
+// closeAfter is the number of datagrams that end TunnelOneWay. A single datagram is too few,
+// because the member sends each tunneled message also as a datagram.
 const closeAfter = 3
 
 // tunnel is the state of the tunnel to a member.
@@ -44,7 +45,8 @@ type tunnel struct {
 
 func (t *tunnel) noteDatagram() { *t = tunnel{wanted: max(t.wanted-1, 0), lastDatagram: time.Now()} }
 
-// warnAfter is the number of tunneled messages without a datagram in between that proves a firewall.
+// warnAfter is the number of tunneled messages without a datagram in between that proves a
+// firewall.
 const warnAfter = 10
 
 // TunnelTo returns the state of the tunnel to an incarnation.
@@ -60,8 +62,8 @@ func (p *Port) TunnelTo(incarnation uint64) (t Tunnel) {
 	return t
 }
 
-// ReceiveTunneled gives memberlist a copy of a message from a member, like the message of a datagram. t is the
-// state of the tunnel at the member.
+// ReceiveTunneled gives memberlist a copy of a message from a member, like the message of a
+// datagram. t is the state of the tunnel at the member.
 func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net.Addr, t Tunnel, message []byte) {
 	tunneled := 0
 	p.update(incarnation, func(r *remote) {
@@ -84,7 +86,8 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 	}
 }
 
-// openTunnel follows each gossip stream, because memberlist opens a stream if a probe has no answer.
+// openTunnel follows each gossip stream, because memberlist opens a stream if a probe has no
+// answer.
 func (p *Port) openTunnel(incarnation uint64) {
 	p.update(incarnation, func(r *remote) { r.tunnel.lacksDatagram = true })
 }

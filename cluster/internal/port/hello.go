@@ -18,8 +18,8 @@ import (
 //
 // The tag proves that the sender knows the secret, because with Config.TLS a certificate doesn't.
 // The clock tells the age of datagrams, so the clocks of two hosts needn't agree. A stranger on the
-// path can delay a hello. So the clock counts as read at the earliest possible time, and a delay only
-// makes datagrams look older.
+// path can delay a hello. So the clock counts as read at the earliest possible time, and a delay
+// only makes datagrams look older.
 const helloBytes = incarnationBytes + timeBytes + tagBytes
 
 var (

@@ -110,8 +110,8 @@ func Open(c Config) (*Port, error) {
 	return p, nil
 }
 
-// clockAt returns the clock of hellos and datagrams, in ms. It begins with the wall clock, but ignores its steps:
-// after a step, the members would drop all gossip until the next hello.
+// clockAt returns the clock of hellos and datagrams, in ms. It begins with the wall clock, but
+// ignores its steps: after a step, the members would drop all gossip until the next hello.
 func (p *Port) clockAt(t time.Time) int64 { return p.epoch.Add(t.Sub(p.opened)).UnixMilli() }
 
 func (p *Port) now() int64 { return p.clockAt(time.Now()) }

@@ -195,7 +195,8 @@ func TestWhoMayTalk(t *testing.T) {
 	}
 }
 
-// A program has the keys of datagrams and hellos, but its certificate was not signed from the secret.
+// A program has the keys of datagrams and hellos, but its certificate was not signed from the
+// secret.
 func TestCertificateOfAnotherSecret(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		a, forger := s.open(1, nil), s.open(2, nil)
@@ -268,8 +269,8 @@ func TestClockStepDropsNoDatagram(t *testing.T) {
 	})
 }
 
-// The tunnel opens with a gossip stream or on request, and closes with datagrams. If only the tunnel brings
-// messages, the log names the port.
+// The tunnel opens with a gossip stream or on request, and closes with datagrams. If only the
+// tunnel brings messages, the log names the port.
 func TestTunnel(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		a, b := s.open(1, nil), s.open(2, nil)
@@ -311,8 +312,8 @@ func TestTunnel(t *testing.T) {
 	})
 }
 
-// A message that unpacks to gigabytes, and a stream without an end, are cut off. memberlist's deadline
-// holds, although gRPC clears the deadline of each accepted connection.
+// A message that unpacks to gigabytes, and a stream without an end, are cut off. memberlist's
+// deadline holds, although gRPC clears the deadline of each accepted connection.
 func TestGossipStreamsAreLimited(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		a, b := s.open(1, nil), s.open(2, nil)

@@ -80,8 +80,8 @@ func CheckTLS(c *tls.Config) []error {
 	return nil
 }
 
-// Validity returns when the user's present certificate is valid. In a chain, the certificate with the
-// first end counts.
+// Validity returns when the user's present certificate is valid. In a chain, the certificate with
+// the first end counts.
 func Validity(c *tls.Config) (begin, end time.Time, err error) {
 	c, err = currentTLS(c, clientHello(c))
 	if err != nil {

@@ -30,7 +30,8 @@ type View struct {
 	// Standby returns the next owner of a partition if the assigned owner fails, or 0.
 	// Standby is safe for concurrent use.
 	Standby func(partition int) Incarnation
-	// Departed has the replicas that were members in earlier views only. Their messages are ignored.
+	// Departed has the replicas that were members in earlier views only. Their messages are
+	// ignored.
 	Departed map[Incarnation]bool
 }
 

@@ -8,17 +8,19 @@ import (
 )
 
 const (
-	// IDLifetime is enough for the report about a request to reach a slow owner, and the next copy its standby.
+	// IDLifetime is enough for the report about a request to reach a slow owner, and the next copy
+	// its standby.
 	IDLifetime = 4 * time.Second
 	// maxIDs bounds the charges of one partition. Each takes 40 bytes.
 	maxIDs = 1024
 )
 
-// ChargedIDs has the last requests that owners have charged to the buckets of one partition. It travels with the copies,
-// so the owner after a crash charges no report for them, and can refund those that were refused.
+// ChargedIDs has the last requests that owners have charged to the buckets of one partition. It
+// travels with the copies, so the owner after a crash charges no report for them, and can refund
+// those that were refused.
 //
-// Only newer charges push old ones out, because a standby can't know how long a takeover will take. The zero value
-// is empty. It is not safe for concurrent use.
+// Only newer charges push old ones out, because a standby can't know how long a takeover will take.
+// The zero value is empty. It is not safe for concurrent use.
 type ChargedIDs struct {
 	charges  []timedCharge // the oldest first
 	uncopied int           // the number of charges since TakeUncopied

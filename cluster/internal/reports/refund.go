@@ -36,8 +36,9 @@ func (r Refund) Redeem(answers *transport.AnswerCache, partition int, now clock.
 	receipt := limit.Receipt{Tokens: r.Tokens, Age: now.Sub(r.Time), IsTurn: r.IsTurn, HasMoved: true}
 	if r.Attempt != (transport.ID{}) {
 		if answers.HasForgotten(r.Attempt, now) {
-			// The overloaded A reads B's answer to a refund too late, and its report follows thousands
-			// of requests later. If B made the refund again, it would erase the charges of other requests.
+			// The overloaded A reads B's answer to a refund too late, and its report follows
+			// thousands of requests later. If B made the refund again, it would erase the charges
+			// of other requests.
 			return limit.Receipt{}, false
 		}
 		v := store.Verdict{Allowed: true, Degraded: true, Charged: r.Kept - r.Tokens}
@@ -53,9 +54,9 @@ func (r Refund) Redeem(answers *transport.AnswerCache, partition int, now clock.
 		return receipt, r.HasReceipt
 	}
 	if wasReported := charge.HasMoved && !charge.IsTurn; wasReported {
-		// Standby B admits a request at 0 s, and its report reaches owner A at 3 s. A's answers date
-		// the charge at 3 s, but the report has already left out 3 s of refill. Date it at 0 s, or
-		// the refund would return that refill again.
+		// Standby B admits a request at 0 s, and its report reaches owner A at 3 s. A's answers
+		// date the charge at 3 s, but the report has already left out 3 s of refill. Date it at
+		// 0 s, or the refund would return that refill again.
 		charge.Age = max(charge.Age, receipt.Age)
 	}
 	return charge, true

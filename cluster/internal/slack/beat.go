@@ -12,14 +12,14 @@ import (
 )
 
 // A report leaves at once if it is urgent, and otherwise in its owner's beat. In beat i of the wall
-// clock, all replicas report to member i mod N. So a replica sends ten batches a second in a cluster of
-// any size, and the owner gets all charges together and copies them to its standbys once. A wrong clock
-// only costs messages.
+// clock, all replicas report to member i mod N. So a replica sends ten batches a second in a
+// cluster of any size, and the owner gets all charges together and copies them to its standbys
+// once. A wrong clock only costs messages.
 
 const (
 	beat = 100 * time.Millisecond
-	// maxBatch is well below the number of answers that an owner remembers for each asker, so a report
-	// that must be repeated is charged once.
+	// maxBatch is well below the number of answers that an owner remembers for each asker, so a
+	// report that must be repeated is charged once.
 	maxBatch = 512
 	// maxUrgent bounds the queue of urgent keys. Further reports wait for their beat.
 	maxUrgent = 1024
@@ -50,8 +50,8 @@ func (t *Table) Run(ctx context.Context) {
 	}
 }
 
-// isDueIn returns the test for the reports of beat i. A report also leaves if it has missed its beat:
-// the process was paused, the clock was set, or the owner is no member.
+// isDueIn returns the test for the reports of beat i. A report also leaves if it has missed its
+// beat: the process was paused, the clock was set, or the owner is no member.
 func (t *Table) isDueIn(i int64) func(*Report) bool {
 	ids := t.members.Load().ids
 	var owner replica.Incarnation
@@ -81,8 +81,8 @@ func (t *Table) sendSoon(d store.Digest) {
 	}
 }
 
-// collectUrgent adds the urgent reports to the batches. If the key's previous report is still under way,
-// Confirm queues the key again.
+// collectUrgent adds the urgent reports to the batches. If the key's previous report is still under
+// way, Confirm queues the key again.
 func (t *Table) collectUrgent(due batches) {
 	for range len(t.urgent) {
 		d := <-t.urgent
@@ -124,7 +124,8 @@ func (t *Table) send(due batches) {
 	}
 }
 
-// Flush sends all tokens, and waits until they are confirmed or ctx ends. Config.IsLeaving must be true.
+// Flush sends all tokens, and waits until they are confirmed or ctx ends. Config.IsLeaving must be
+// true.
 func (t *Table) Flush(ctx context.Context) {
 	for t.Metrics().Unconfirmed > 0 {
 		due := batches{}

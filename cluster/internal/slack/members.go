@@ -22,8 +22,8 @@ func (t *Table) SetMembers(ids []replica.Incarnation) {
 	t.members.Store(&members{ids, slices.Index(ids, t.config.Self)})
 }
 
-// allowance returns this replica's part of the slack of a key. The parts of all members add up to the
-// slack.
+// allowance returns this replica's part of the slack of a key. The parts of all members add up to
+// the slack.
 //
 // The remainder of the division goes to the members that follow the digest on the circle of ids. So
 // when a replica joins, no other allowance grows, and when one leaves, the others gain only what it

@@ -10,14 +10,14 @@
 //
 // The owner charges every report, with a debt if necessary. While a debt lasts, the owner admits
 // nothing, and each of its answers makes the key tight at the asker. The key stays tight until the
-// bucket would be full or a later answer shows S tokens, and in both cases the debt is paid. So each
-// replica adds at most one allowance to a debt, and the debt and the unconfirmed tokens together
-// never exceed S, whatever the delay of the messages. Each token is charged once, so the long run is
-// exact. Only a report whose answer is lost, and which the owner has forgotten when it comes again,
-// counts twice. That errs on the strict side, by at most one allowance.
+// bucket would be full or a later answer shows S tokens, and in both cases the debt is paid. So
+// each replica adds at most one allowance to a debt, and the debt and the unconfirmed tokens
+// together never exceed S, whatever the delay of the messages. Each token is charged once, so the
+// long run is exact. Only a report whose answer is lost, and which the owner has forgotten when it
+// comes again, counts twice. That errs on the strict side, by at most one allowance.
 //
-// slack.go admits requests, report.go follows a report from its first token to its confirmation, and
-// beat.go decides when reports leave.
+// slack.go admits requests, report.go follows a report from its first token to its confirmation,
+// and beat.go decides when reports leave.
 package slack
 
 import (
@@ -85,8 +85,8 @@ type key struct {
 	sent *Report // waits for the owner's answer; or nil
 
 	tightUntil clock.Instant
-	// awaitsOwner means that the owner hasn't answered a report. It may not know the tokens yet, so the
-	// key has no allowance until the owner answers again.
+	// awaitsOwner means that the owner hasn't answered a report. It may not know the tokens yet, so
+	// the key has no allowance until the owner answers again.
 	awaitsOwner bool
 	// lastBadNews is the last time at which the key was found tight or the owner silent.
 	lastBadNews clock.Instant
@@ -105,8 +105,8 @@ func (t *Table) lock(d store.Digest) *shard {
 	return s
 }
 
-// Admit admits a Take if its tokens fit the allowance. It returns the report that will charge them, or
-// nil if the owner must decide.
+// Admit admits a Take if its tokens fit the allowance. It returns the report that will charge them,
+// or nil if the owner must decide.
 func (t *Table) Admit(r *store.Request, now clock.Instant) *Report {
 	if r.Rule.Slack == 0 || r.Op != store.Take || r.Tokens == 0 {
 		return nil
@@ -182,7 +182,8 @@ func (s *shard) sweep(now clock.Instant) {
 	}
 }
 
-// Hear learns from a verdict whether the key is tight. The request was first sent at the time asked.
+// Hear learns from a verdict whether the key is tight. The request was first sent at the time
+// asked.
 func (t *Table) Hear(r *store.Request, v store.Verdict, asked, now clock.Instant) {
 	if r.Rule.Slack == 0 || v.Degraded {
 		return
@@ -203,7 +204,8 @@ func (t *Table) hear(d store.Digest, tight time.Duration, asked, now clock.Insta
 	defer s.mu.Unlock()
 	k := s.keys[d]
 	if k == nil && tight > 0 {
-		// If there is no room, the bound holds all the same: an unknown key hasn't used its allowance.
+		// If there is no room, the bound holds all the same: an unknown key hasn't used its
+		// allowance.
 		k = s.add(d, now)
 	}
 	if k != nil {
@@ -211,8 +213,8 @@ func (t *Table) hear(d store.Digest, tight time.Duration, asked, now clock.Insta
 	}
 }
 
-// tightTime returns the time for which a verdict of the owner makes its key tight, or 0. The Delay of
-// a report is the rest of a block.
+// tightTime returns the time for which a verdict of the owner makes its key tight, or 0. The Delay
+// of a report is the rest of a block.
 func tightTime(v store.Verdict, slack int64) time.Duration {
 	hasPlenty := v.Allowed && v.Remaining >= slack && v.Delay == 0
 	if hasPlenty {
@@ -223,8 +225,8 @@ func tightTime(v store.Verdict, slack int64) time.Duration {
 
 // hear notes an answer of the owner.
 func (k *key) hear(tight time.Duration, asked, now clock.Instant) {
-	// Answers can overtake each other. Only one that was asked for after the last bad news is sure to
-	// be newer.
+	// Answers can overtake each other. Only one that was asked for after the last bad news is sure
+	// to be newer.
 	isNewer := asked > k.lastBadNews
 	if isNewer {
 		k.awaitsOwner = false

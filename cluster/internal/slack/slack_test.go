@@ -29,8 +29,8 @@ func allReports(t *Table) []*Report {
 	return due[1]
 }
 
-// Real tables and a real store exchange messages with random delays, in any order. The burst is 100,
-// and one token returns each second.
+// Real tables and a real store exchange messages with random delays, in any order. The burst is
+// 100, and one token returns each second.
 func TestAKeyGetsAtMostTheSlackTooMany(t *testing.T) {
 	const burst, second = 100, int64(time.Second)
 	worst := 0.0

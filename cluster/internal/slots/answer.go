@@ -76,8 +76,8 @@ func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 	return k.answerTo(u.Replica, now)
 }
 
-// grant grants free slots to waiting callers of all replicas, in the order of the calls. asks is the
-// replica whose usage is being decided, or 0. t.mu is held.
+// grant grants free slots to waiting callers of all replicas, in the order of the calls. asks is
+// the replica whose usage is being decided, or 0. t.mu is held.
 func (t *Table) grant(k *key, asks replica.Incarnation, now clock.Instant) {
 	for {
 		if asks != t.Self {
@@ -143,8 +143,8 @@ func (k *key) answerTo(id replica.Incarnation, now clock.Instant) answer {
 	return a
 }
 
-// tellGranted tells another replica about slots for its waiting callers. The reply is that replica's
-// next usage, which may get further slots.
+// tellGranted tells another replica about slots for its waiting callers. The reply is that
+// replica's next usage, which may get further slots.
 func (t *Table) tellGranted(k *key, to replica.Incarnation) {
 	t.mu.Lock()
 	a := k.answerTo(to, t.Now())
@@ -158,9 +158,9 @@ func (t *Table) tellGranted(k *key, to replica.Incarnation) {
 	}
 }
 
-// deliver sends an answer until it arrives, and returns the reply. An owner that has just joined may
-// not know the receiver yet, and meanwhile the slot is idle. deliver gives up when the receiver's next
-// renewal is due, because that makes the owner grant the slot again.
+// deliver sends an answer until it arrives, and returns the reply. An owner that has just joined
+// may not know the receiver yet, and meanwhile the slot is idle. deliver gives up when the
+// receiver's next renewal is due, because that makes the owner grant the slot again.
 func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 	began := t.Now()
 	for t.Now().Sub(began) < renewal && !t.hasStopped() {
@@ -210,8 +210,8 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 	return b
 }
 
-// Merge adds a list that Append has made on another replica. Call it before Config.Owned becomes true.
-// Merge skips unreadable usages, and the error is an unreadable.Items.
+// Merge adds a list that Append has made on another replica. Call it before Config.Owned becomes
+// true. Merge skips unreadable usages, and the error is an unreadable.Items.
 func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
 	uncounted, err := t.mergeUsages(b, now)
 	if len(uncounted) > 0 {

@@ -8,14 +8,14 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// retryPause returns the pause before a message is sent again, for example while the ownership moves:
-// an eighth of the time since the first try.
+// retryPause returns the pause before a message is sent again, for example while the ownership
+// moves: an eighth of the time since the first try.
 func (t *Table) retryPause(firstTry clock.Instant) time.Duration {
 	return max(2*time.Millisecond, t.Now().Sub(firstTry)/8)
 }
 
-// tell tells the owner the numbers of running and waiting requests. If wants is true, the caller asks
-// for a slot at once. t.mu is held.
+// tell tells the owner the numbers of running and waiting requests. If wants is true, the caller
+// asks for a slot at once. t.mu is held.
 func (t *Table) tell(k *key, wants bool) *caller {
 	c := &caller{wants: wants, asked: t.Now(), done: make(chan struct{})}
 	k.callers = append(k.callers, c)
@@ -160,8 +160,8 @@ func (k *key) start(c *caller) {
 	k.running++
 }
 
-// acceptLater accepts slots that the owner has granted some time after the last usage. It returns the
-// next usage, or none if that travels in a call of this replica.
+// acceptLater accepts slots that the owner has granted some time after the last usage. It returns
+// the next usage, or none if that travels in a call of this replica.
 func (t *Table) acceptLater(a answer) []usage {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -14,12 +14,12 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// After a crash, the members bring their running requests to the next owner with their consent. The replicas that
-// only ask have no say in a takeover. So the new owner asks them for theirs, and grants no slot meanwhile. If it
-// leaves in that time, the next owner asks again.
+// After a crash, the members bring their running requests to the next owner with their consent. The
+// replicas that only ask have no say in a takeover. So the new owner asks them for theirs, and
+// grants no slot meanwhile. If it leaves in that time, the next owner asks again.
 
-// CensusTimeouts is the time for a call of the census, in multiples of Config.Timeout. It may have to open a
-// connection to a slow replica. A longer silence counts as a network split.
+// CensusTimeouts is the time for a call of the census, in multiples of Config.Timeout. It may have
+// to open a connection to a slow replica. A longer silence counts as a network split.
 const CensusTimeouts = 4
 
 // gatherTime is how long a count waits for further partitions.
@@ -28,7 +28,8 @@ const gatherTime = 20 * time.Millisecond
 // census is the state of those questions. Table.mu guards it.
 type census struct {
 	open [ring.Partitions]int // the number of counts that haven't ended
-	// The next count has these partitions and replicas. A takeover has hundreds of partitions, which share the calls.
+	// The next count has these partitions and replicas. A takeover has hundreds of partitions,
+	// which share the calls.
 	partitions []uint32
 	at         []replica.Incarnation
 }
@@ -45,8 +46,8 @@ func (t *Table) IsCounting(partition int) bool {
 	return t.census.open[partition] > 0
 }
 
-// Count asks some replicas for their running requests in a partition, in the background. Call it before
-// Config.Owned becomes true.
+// Count asks some replicas for their running requests in a partition, in the background. Call it
+// before Config.Owned becomes true.
 func (t *Table) Count(partition int, at []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,7 +62,8 @@ func (t *Table) Count(partition int, at []replica.Incarnation) {
 	}
 }
 
-// runCount doesn't wait for earlier counts, because a replica that has vanished makes each take its whole time.
+// runCount doesn't wait for earlier counts, because a replica that has vanished makes each take its
+// whole time.
 func (t *Table) runCount() {
 	time.Sleep(gatherTime)
 	partitions, at := t.beginCount()

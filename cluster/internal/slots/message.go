@@ -83,7 +83,8 @@ func appendUncounted(b []byte, replicas []replica.Incarnation) []byte {
 	return pb.Append(b, &list)
 }
 
-// decodeUsages returns the usages of a call. It refuses all or none, because the answers follow in the same order.
+// decodeUsages returns the usages of a call. It refuses all or none, because the answers follow in
+// the same order.
 func decodeUsages(b []byte) ([]usage, error) {
 	usages, _, err := readableUsages(b)
 	if err != nil {

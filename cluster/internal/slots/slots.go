@@ -11,8 +11,9 @@
 //
 // A slot is the permission for one request to run. The owner of a key grants slots. Each
 // replica sends its usage of the key to the owner after each change, and again each second: the
-// numbers of running and waiting requests, and the time of the first waiting call. The owner forgets
-// a replica after 3 s without a message. So a crashed replica blocks neither slots nor the queue.
+// numbers of running and waiting requests, and the time of the first waiting call. The owner
+// forgets a replica after 3 s without a message. So a crashed replica blocks neither slots nor the
+// queue.
 //
 // Each replica keeps the queue of its own callers, and the owner compares the first callers of all
 // replicas. So the order survives the owner: usages travel with the ownership of a partition, and
@@ -22,10 +23,10 @@
 //	a usage arrives             the answer, with slots for this replica
 //	a slot is free for another  a second answer to the last usage of that replica, repeated until it arrives
 //
-// A usage has all numbers, and not the change. So a repeated message does no harm. The owner ignores a
-// usage after a later usage. A replica ignores an answer after a later usage, also if the later usage
-// went to another owner. So late messages and moves of the ownership never use a slot twice. For each
-// key one call at most is under way. Requests during a call share the next call.
+// A usage has all numbers, and not the change. So a repeated message does no harm. The owner
+// ignores a usage after a later usage. A replica ignores an answer after a later usage, also if the
+// later usage went to another owner. So late messages and moves of the ownership never use a slot
+// twice. For each key one call at most is under way. Requests during a call share the next call.
 package slots
 
 import (
@@ -61,8 +62,8 @@ type Config struct {
 	// Redirect notes that the replica returned by Owner is not the owner. The replica has
 	// named another replica, or 0.
 	Redirect func(partition int, owner replica.Incarnation)
-	// Call gives the payload to HandleCall of another replica, once or twice, and returns the answer.
-	// Call fails after some time, and at once for Self and for an unknown replica.
+	// Call gives the payload to HandleCall of another replica, once or twice, and returns the
+	// answer. Call fails after some time, and at once for Self and for an unknown replica.
 	Call func(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
 	// Now returns the present time.
 	Now func() clock.Instant
@@ -158,8 +159,8 @@ func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 	return next.Sub(now)
 }
 
-// sendRenewal sends prepared usages, and follows the keys that have moved. Otherwise each move would cost a renewal,
-// and after two in a row the owner would forget the running requests.
+// sendRenewal sends prepared usages, and follows the keys that have moved. Otherwise each move
+// would cost a renewal, and after two in a row the owner would forget the running requests.
 func (t *Table) sendRenewal(to replica.Incarnation, keys []*key) {
 	t.send(to, keys)
 	moved := map[replica.Incarnation][]*key{}
@@ -215,7 +216,8 @@ func (t *Table) due(partition int, now clock.Instant) (due []*key, again clock.I
 	return due, again
 }
 
-// nextExpiry returns the time at which the slots or the place in the queue of a silent replica become free.
+// nextExpiry returns the time at which the slots or the place in the queue of a silent replica
+// become free.
 func (k *key) nextExpiry() clock.Instant {
 	next := clock.Never
 	for _, u := range k.usages {

@@ -316,7 +316,8 @@ func TestWaitingDuringFaults(t *testing.T) {
 	}
 }
 
-// A slot is granted, but the waiting replica can't use the message. Nobody waits for the next renewal.
+// A slot is granted, but the waiting replica can't use the message. Nobody waits for the next
+// renewal.
 func TestGrantIsNotLost(t *testing.T) {
 	for name, disturb := range map[string]func(r *replicas){
 		"the owner can't reach the replica yet": func(r *replicas) {

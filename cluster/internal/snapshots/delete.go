@@ -18,8 +18,8 @@ import (
 
 const (
 	deletesAtOnce = 16
-	// deleteAttempts and maxLeftovers bound the work and the memory for a storage that allows no deletions. The next
-	// replica that starts finds the snapshots again.
+	// deleteAttempts and maxLeftovers bound the work and the memory for a storage that allows no
+	// deletions. The next replica that starts finds the snapshots again.
 	deleteAttempts = 3
 	maxLeftovers   = 256
 )
@@ -32,7 +32,8 @@ func (s *Saver) discard(names ...string) {
 	}
 }
 
-// deleteObsolete deletes the discarded snapshots. If that works, it tries the leftovers of earlier failures again.
+// deleteObsolete deletes the discarded snapshots. If that works, it tries the leftovers of earlier
+// failures again.
 func (s *Saver) deleteObsolete(ctx context.Context) {
 	names := s.obsolete.take()
 	if len(names) == 0 {
@@ -59,7 +60,8 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	}
 }
 
-// retryLeftovers gives up the names that fail again: the storage works, so they can't be deleted at all.
+// retryLeftovers gives up the names that fail again: the storage works, so they can't be deleted at
+// all.
 func (s *Saver) retryLeftovers(ctx context.Context) {
 	_, _ = s.delete(ctx, s.leftovers) // the log has a warning already
 	s.leftovers = nil

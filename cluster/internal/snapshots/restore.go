@@ -74,23 +74,24 @@ func (l *loading) mismatch() (found error) {
 // Otherwise its buckets may lack any amount of usage.
 func (s *Saver) IsRestored() bool { return !s.mustReload.Load() && s.isRestored.Load() }
 
-// retireSuperseded discards the orphans whose buckets were in other snapshots too, so that a crash loop doesn't fill the
-// storage. The members must be known: the other snapshot may be that of a former owner, which soon drops the buckets,
-// and an owner saves them again only after a change.
+// retireSuperseded discards the orphans whose buckets were in other snapshots too, so that a crash
+// loop doesn't fill the storage. The members must be known: the other snapshot may be that of a
+// former owner, which soon drops the buckets, and an owner saves them again only after a change.
 func (s *Saver) retireSuperseded() {
 	s.retire(func(n snapshotName) bool { return s.loading.superseded[n] })
 	s.loading.superseded = nil
 }
 
-// Reload restores the snapshots of all other replicas, also if they were restored before. A replica that has
-// just crashed may still look like a member. Reload returns at once.
+// Reload restores the snapshots of all other replicas, also if they were restored before. A replica
+// that has just crashed may still look like a member. Reload returns at once.
 func (s *Saver) Reload() {
 	s.mustReload.Store(true)
 	s.chores.Send()
 }
 
-// Leave must be called when the replica knows the members, and before it waits for the handover of its partitions. Then
-// it can leave no restored snapshot behind, which could undo later resets. Leave returns at once.
+// Leave must be called when the replica knows the members, and before it waits for the handover of
+// its partitions. Then it can leave no restored snapshot behind, which could undo later resets.
+// Leave returns at once.
 func (s *Saver) Leave() {
 	s.mustAsk.Store(true)
 	s.chores.Send()
@@ -165,19 +166,20 @@ func (s *Saver) retireDelivered(ctx context.Context) {
 	if hasNew := s.askAboutOrphans(); !hasNew {
 		l.retireAt = time.Time{}
 	}
-	// In a deploy, the last replica of the old release leaves after the last start. Nobody else would
-	// delete its snapshots before their secret is retired.
+	// In a deploy, the last replica of the old release leaves after the last start. Nobody else
+	// would delete its snapshots before their secret is retired.
 	s.mustList.Store(true)
 	s.load(ctx)
-	// A writer beyond a split may have saved further changes. Then load has taken its series from l.orphans.
+	// A writer beyond a split may have saved further changes. Then load has taken its series from
+	// l.orphans.
 	s.retire(func(n snapshotName) bool { return delivered[n] && l.orphans[n] })
 }
 
 // areOrphansDelivered reports whether the owners have saved the orphans that they were asked about.
 func (s *Saver) areOrphansDelivered() bool { return !s.isFailing() && s.Buckets.OwnersHaveSaved() }
 
-// askAboutOrphans notes the restored snapshots whose writer is gone. It may have left a moment ago, and then the next
-// owners haven't saved its partitions yet. So they are asked.
+// askAboutOrphans notes the restored snapshots whose writer is gone. It may have left a moment ago,
+// and then the next owners haven't saved its partitions yet. So they are asked.
 func (s *Saver) askAboutOrphans() (hasNew bool) {
 	l := &s.loading
 	known := l.orphans
@@ -197,8 +199,8 @@ func (s *Saver) askAboutOrphans() (hasNew bool) {
 // retire discards chosen orphans, unless an owner needs them.
 func (s *Saver) retire(isChosen func(snapshotName) bool) {
 	for n, files := range s.loading.restored {
-		// The writer may have become a member since it was chosen. Then the snapshot in which it has
-		// saved its buckets may be this one.
+		// The writer may have become a member since it was chosen. Then the snapshot in which it
+		// has saved its buckets may be this one.
 		if isChosen(n) && s.isOrphan(n) && !s.Buckets.Needs(n.String()) {
 			s.discard(files...)
 			delete(s.loading.restored, n)
@@ -226,8 +228,8 @@ func (s *Saver) load(ctx context.Context) {
 	}
 }
 
-// list finds snapshots of other processes, if a look is due: all at the first look and after a Reload,
-// and otherwise the new orphans. The latest snapshot of each replica comes first.
+// list finds snapshots of other processes, if a look is due: all at the first look and after a
+// Reload, and otherwise the new orphans. The latest snapshot of each replica comes first.
 func (s *Saver) list(ctx context.Context) error {
 	if !s.mustList.Swap(false) {
 		return nil

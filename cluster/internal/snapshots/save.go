@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// Finish waits for Run's last saves for awaitTime, makes lastAttempts to save, and then has lastDeleteTime for
-	// deletions.
+	// Finish waits for Run's last saves for awaitTime, makes lastAttempts to save, and then has
+	// lastDeleteTime for deletions.
 	awaitTime      = time.Second
 	lastAttempts   = 3
 	lastPause      = 200 * time.Millisecond

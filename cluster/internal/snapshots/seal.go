@@ -16,8 +16,8 @@ import (
 
 // A blob is the header, the ID of its key, and then the message Snapshot of
 // transport/shoal.proto, sealed by AES-256-GCM. The seal also covers the name, so a blob can't pose
-// as another. The key derives from the secret. Without a secret, everybody can make the key, and the
-// seal is only a checksum. The ID tells a changed configuration from damage.
+// as another. The key derives from the secret. Without a secret, everybody can make the key, and
+// the seal is only a checksum. The ID tells a changed configuration from damage.
 //
 // The version changes only with the seal. New contents are new fields.
 const (

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// FuzzSnapshot reads any bytes as the name of a snapshot, as a snapshot, and as the sealed text: without
-// a secret every program can seal a text. FuzzOwnershipMessages reads the copies in the text.
+// FuzzSnapshot reads any bytes as the name of a snapshot, as a snapshot, and as the sealed text:
+// without a secret every program can seal a text. FuzzOwnershipMessages reads the copies in the
+// text.
 func FuzzSnapshot(f *testing.F) {
 	keys, name := newKeyring(make([]byte, 32)), snapshotName{1, 2, 3, 0}
 	f.Add([]byte(name.String()))

@@ -9,8 +9,9 @@ import (
 // secretName is the name of the blob with the secret of standalone replicas.
 const secretName = "shoal-secret"
 
-// Secret returns the secret that all processes with this Storage share. The first process saves its own.
-// Secret never replaces a secret that can't be read: all snapshots would be lost with the former secret.
+// Secret returns the secret that all processes with this Storage share. The first process saves its
+// own. Secret never replaces a secret that can't be read: all snapshots would be lost with the
+// former secret.
 func Secret(ctx context.Context, storage Storage, own []byte) ([]byte, error) {
 	secret, err := storage.Load(ctx, secretName)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

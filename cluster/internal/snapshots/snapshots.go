@@ -1,4 +1,5 @@
-// Package snapshots saves buckets to a [Storage], and restores them after a restart of all replicas.
+// Package snapshots saves buckets to a [Storage], and restores them after a restart of all
+// replicas.
 //
 //	s := snapshots.New(snapshots.Config{Storage: storage, Keys: keys, Buckets: ownership, ...})
 //	err := s.Restore(ctx) // before the first request
@@ -32,10 +33,11 @@ import (
 )
 
 const (
-	// saveInterval is the time from a change to its snapshot. A crash of all replicas loses the charges of
-	// this time, and of the time to save: less than 5 s.
+	// saveInterval is the time from a change to its snapshot. A crash of all replicas loses the
+	// charges of this time, and of the time to save: less than 5 s.
 	saveInterval = 3 * time.Second
-	// restoredTime is the time between two looks for restored snapshots that the owners have saved again.
+	// restoredTime is the time between two looks for restored snapshots that the owners have saved
+	// again.
 	restoredTime = time.Minute
 )
 
@@ -50,8 +52,8 @@ type Config struct {
 	Buckets   Buckets
 	Overrides Overrides
 	Changed   <-chan struct{} // receives when Buckets.HasUnsaved becomes true
-	// Alone: the replica belongs to no cluster. So a second process with the same storage is a split, and
-	// the Saver unites the buckets of both.
+	// Alone: the replica belongs to no cluster. So a second process with the same storage is a
+	// split, and the Saver unites the buckets of both.
 	Alone bool
 	Clock *clock.Clock
 	Log   *slog.Logger
@@ -79,8 +81,9 @@ type Buckets interface {
 	OwnersHaveSaved() bool
 }
 
-// Overrides are the overrides of the cluster, as one text. The methods are those of overrides.Table. Merge keeps the
-// early end of each override, so the order of snapshots doesn't matter.
+// Overrides are the overrides of the cluster, as one text. The methods are those of
+// overrides.Table. Merge keeps the early end of each override, so the order of snapshots doesn't
+// matter.
 type Overrides interface {
 	Encode() []byte
 	Merge(encoded []byte) ([]byte, error)
@@ -162,7 +165,8 @@ func (s *Saver) keyring(ctx context.Context) (keyring, error) {
 	return keys, nil
 }
 
-// maxNames bounds a nameList while the storage hangs. The next replica that starts finds what wasn't deleted.
+// maxNames bounds a nameList while the storage hangs. The next replica that starts finds what
+// wasn't deleted.
 const maxNames = 1 << 14
 
 // nameList passes names of snapshots from one goroutine to another.

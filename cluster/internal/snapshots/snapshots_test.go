@@ -394,8 +394,8 @@ func TestUnusableSnapshots(t *testing.T) {
 	})
 }
 
-// The first process saves its secret, and all others use that secret. A secret that can't be read is never
-// replaced.
+// The first process saves its secret, and all others use that secret. A secret that can't be read
+// is never replaced.
 func TestSecret(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{secretName: {}}} // an empty file is no secret
@@ -451,8 +451,8 @@ func TestClockWentBackwards(t *testing.T) {
 	})
 }
 
-// Reload brings back the buckets of other replicas, even if they were restored before. One that has just
-// crashed may still look like a member.
+// Reload brings back the buckets of other replicas, even if they were restored before. One that has
+// just crashed may still look like a member.
 func TestReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}

@@ -16,12 +16,13 @@ import (
 const (
 	maxKeyBytes = 256 // of the text of a key
 	maxTopRules = 64
-	// placesPerKey is how many keys a ranking counts for each that it lists. With more, the counts are more exact.
+	// placesPerKey is how many keys a ranking counts for each that it lists. With more, the counts
+	// are more exact.
 	placesPerKey = 10
 )
 
-// TopKeys finds the keys that use the most and that are denied most, for each name of a rule. R is the type of a rule.
-// All methods are safe for concurrent use.
+// TopKeys finds the keys that use the most and that are denied most, for each name of a rule. R is
+// the type of a rule. All methods are safe for concurrent use.
 type TopKeys[R any] struct {
 	Size int // of each list; with 0 nothing is counted
 
@@ -54,7 +55,8 @@ type TopKey[R any] struct {
 	Count, Uncertain int64
 }
 
-// Add adds k.Count to a key at the time now. Add never waits: while another goroutine uses t, nothing is counted.
+// Add adds k.Count to a key at the time now. Add never waits: while another goroutine uses t,
+// nothing is counted.
 func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R], now clock.Instant) {
 	if t.Size == 0 || k.Count <= 0 || !t.mu.TryLock() {
 		return
@@ -103,9 +105,10 @@ func (t *TopKeys[R]) List(now clock.Instant) (all []TopRule[R]) {
 	return all
 }
 
-// ranking is the algorithm Space-Saving (Metwally, Agrawal, El Abbadi: Efficient Computation of Frequent and Top-k
-// Elements in Data Streams, 2005). A key without a place takes that of the key with the lowest count, and the count as
-// well. So with n places, every key with more than 1/n of the sum has one.
+// ranking is the algorithm Space-Saving (Metwally, Agrawal, El Abbadi: Efficient Computation of
+// Frequent and Top-k Elements in Data Streams, 2005). A key without a place takes that of the key
+// with the lowest count, and the count as well. So with n places, every key with more than 1/n of
+// the sum has one.
 type ranking[R any] struct {
 	kind   Kind
 	heap   []place[R]           // a binary heap; the lowest count is first
@@ -189,7 +192,8 @@ func (r *ranking[R]) sink(i int) {
 	}
 }
 
-// list returns the n keys whose counts are certainly highest. A key of a flood has a high count, but all of it is uncertain.
+// list returns the n keys whose counts are certainly highest. A key of a flood has a high count,
+// but all of it is uncertain.
 func (r *ranking[R]) list(n int, now clock.Instant) (keys []TopKey[R]) {
 	r.halve(now)
 	for _, p := range r.heap {

@@ -16,7 +16,8 @@ func add(t *TopKeys[int], name string, kind Kind, key string, n int64) {
 	t.Add(name, kind, store.Digest{Hi: xxhash.Sum64String(key)}, TopKey[int]{Key: key, Count: n}, 1)
 }
 
-// Two keys with more than their share are found among 5000 others, and a flood hides no key of another list.
+// Two keys with more than their share are found among 5000 others, and a flood hides no key of
+// another list.
 func TestTopKeysInAFlood(t *testing.T) {
 	top := &TopKeys[int]{Size: 2}
 	add(top, "api", Used, "alice", 1)

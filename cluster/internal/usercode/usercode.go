@@ -1,5 +1,5 @@
-// Package usercode calls functions that the user has supplied, such as a storage. They may panic, or ignore their
-// context and hang. Neither may stop a replica, nor make it grow.
+// Package usercode calls functions that the user has supplied, such as a storage. They may panic,
+// or ignore their context and hang. Neither may stop a replica, nor make it grow.
 package usercode
 
 import (
@@ -15,7 +15,8 @@ const perSubject = 2
 // ErrBusy says that a call wasn't made.
 var ErrBusy = errors.New("too many earlier calls have ignored their context, and still run")
 
-// Calls bounds the calls that run, including those that were given up. It is safe for concurrent use.
+// Calls bounds the calls that run, including those that were given up. It is safe for concurrent
+// use.
 type Calls struct {
 	Max int // in all
 
@@ -67,8 +68,8 @@ type Result[T any] struct {
 	Err   error
 }
 
-// Call returns the result of f, or the error of ctx as soon as that ends. A panic is an error. subject says what the
-// call is about, so that one subject that hangs leaves room for the others.
+// Call returns the result of f, or the error of ctx as soon as that ends. A panic is an error.
+// subject says what the call is about, so that one subject that hangs leaves room for the others.
 //
 // f runs in a goroutine that nobody waits for, since it may never end.
 func Call[T any](ctx context.Context, c *Calls, subject string, f func(context.Context) (T, error)) (r Result[T]) {

@@ -8,9 +8,9 @@
 // the units seconds and bytes are appended, and counters end in _total. So a dashboard for
 // Prometheus also works for exported OpenTelemetry metrics.
 //
-// The values of labels are names of rules, names and addresses of replicas, and words from short lists. A key is
-// never a label: the number of keys has no bound, and keys may be personal data. The node bounds
-// the number of rules.
+// The values of labels are names of rules, names and addresses of replicas, and words from short
+// lists. A key is never a label: the number of keys has no bound, and keys may be personal data.
+// The node bounds the number of rules.
 package series
 
 import (

@@ -21,8 +21,8 @@ func Table() []Metric {
 	return all
 }
 
-// untilClosed ends a gauge at Close. A process may serve metrics for minutes after that, and would seem to be
-// cut off from its cluster.
+// untilClosed ends a gauge at Close. A process may serve metrics for minutes after that, and would
+// seem to be cut off from its cluster.
 func untilClosed(values func(*Sample, Add)) func(*Sample, Add) {
 	return func(m *Sample, add Add) {
 		if !m.Closed {

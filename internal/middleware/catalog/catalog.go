@@ -1,6 +1,6 @@
-// Package catalog lists the limits that httpmw and grpcmw have made on one node: their rules, and where
-// their keys come from. The middlewares use the list to find limits that share buckets by accident,
-// and the admin page uses it to make a customer's key as the route does.
+// Package catalog lists the limits that httpmw and grpcmw have made on one node: their rules, and
+// where their keys come from. The middlewares use the list to find limits that share buckets by
+// accident, and the admin page uses it to make a customer's key as the route does.
 package catalog
 
 import (
@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// maxNames bounds the number of rule names in a Catalog, and maxVariants the number of entries for one
-// name. A service with more of them makes its limits dynamically; further ones aren't listed.
+// maxNames bounds the number of rule names in a Catalog, and maxVariants the number of entries for
+// one name. A service with more of them makes its limits dynamically; further ones aren't listed.
 const (
 	maxNames    = 1000
 	maxVariants = 16
@@ -18,7 +18,8 @@ const (
 
 // Source describes a key function.
 type Source struct {
-	// Text is the same for functions that make the same keys, for example "hashed(header X-Api-Key)".
+	// Text is the same for functions that make the same keys, for example "hashed(header
+	// X-Api-Key)".
 	Text string
 	// Fields names the parts of a request that the function reads, for example "header X-Api-Key".
 	Fields []string
@@ -51,13 +52,14 @@ type Catalog[R Rule] struct {
 	entries map[string][]Entry[R] // by the name of the rule, or "" without a rule
 }
 
-// Holder is a Catalog, or a type that embeds one. A bucket.Limiter is a Holder, and so are its wrappers.
+// Holder is a Catalog, or a type that embeds one. A bucket.Limiter is a Holder, and so are its
+// wrappers.
 type Holder[R Rule] interface{ catalog() *Catalog[R] }
 
 func (c *Catalog[R]) catalog() *Catalog[R] { return c }
 
-// Add adds an entry to the catalog of h, and returns the earlier entries whose rules have the same name. The entry
-// replaces an earlier one with the same name, plan and source.
+// Add adds an entry to the catalog of h, and returns the earlier entries whose rules have the same
+// name. The entry replaces an earlier one with the same name, plan and source.
 func Add[R Rule](h Holder[R], e Entry[R]) (earlier []Entry[R]) {
 	var none R
 	c, name := h.catalog(), ""

@@ -36,7 +36,8 @@ type Config struct {
 	PrefixV4, PrefixV6 int
 }
 
-// hopListOf returns the syntax of a header to which each proxy appends, or nil for a header with one address.
+// hopListOf returns the syntax of a header to which each proxy appends, or nil for a header with
+// one address.
 func hopListOf(header string) hopList {
 	switch header {
 	case "x-forwarded-for":
@@ -109,8 +110,9 @@ func (f *Finder) Client(peer string, overUnix bool, lines []string) (client neti
 	return client, client.IsValid()
 }
 
-// behind reads the lines from right to left, up to the first untrusted address. The zero peer stands for a
-// trusted proxy on a Unix socket. Without an address in its header, the result is the zero address.
+// behind reads the lines from right to left, up to the first untrusted address. The zero peer
+// stands for a trusted proxy on a Unix socket. Without an address in its header, the result is the
+// zero address.
 func (f *Finder) behind(peer netip.Addr, lines []string) netip.Addr {
 	if f.hops == nil {
 		if len(lines) == 1 && f.trusts(peer, 0) {
@@ -200,8 +202,8 @@ var (
 )
 
 // Embedded returns the IPv4 address that a translator or a tunnel has written into an IPv6 address.
-// Otherwise all IPv4 clients of a translator would share a bucket, and each client of 6to4 would have
-// 65536 buckets.
+// Otherwise all IPv4 clients of a translator would share a bucket, and each client of 6to4 would
+// have 65536 buckets.
 func Embedded(a netip.Addr) netip.Addr {
 	if !a.Is6() {
 		return a
@@ -219,9 +221,9 @@ func Embedded(a netip.Addr) netip.Addr {
 	return a
 }
 
-// tunneled returns the IPv4 end of a tunnel if that is public, as it must be (RFC 3964, section 5.3.1). The client
-// writes it itself, and must get neither the exemption of a private network nor many buckets. So all other ends count
-// as the first address of tunnels.
+// tunneled returns the IPv4 end of a tunnel if that is public, as it must be (RFC 3964, section
+// 5.3.1). The client writes it itself, and must get neither the exemption of a private network nor
+// many buckets. So all other ends count as the first address of tunnels.
 func tunneled(tunnels netip.Prefix, end [4]byte) netip.Addr {
 	if v4 := netip.AddrFrom4(end); isPublic(v4) {
 		return v4
@@ -236,8 +238,8 @@ func isPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !sharedSpace.Contains(a)
 }
 
-// translated returns the IPv4 address behind a translator's prefix of unknown length. The address follows
-// the prefix, leaves byte 8 out, and has only zeros after it (RFC 6052, section 2.2).
+// translated returns the IPv4 address behind a translator's prefix of unknown length. The address
+// follows the prefix, leaves byte 8 out, and has only zeros after it (RFC 6052, section 2.2).
 func translated(b [16]byte) netip.Addr {
 	switch {
 	case b[13]|b[14]|b[15] != 0: // a prefix of 96 bits
@@ -266,8 +268,8 @@ func NewPrefixes(list []netip.Prefix) Prefixes {
 	return ps
 }
 
-// ContainClient is Contain, but also finds a client by the IPv4 address under which it is counted. Proxies are
-// trusted only by Contain.
+// ContainClient is Contain, but also finds a client by the IPv4 address under which it is counted.
+// Proxies are trusted only by Contain.
 func (ps Prefixes) ContainClient(a netip.Addr) bool { return ps.Contain(a) || ps.Contain(Embedded(a)) }
 
 // Contain reports whether a is in one of the networks.

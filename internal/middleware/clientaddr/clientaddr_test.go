@@ -134,8 +134,8 @@ func TestUnixSocket(t *testing.T) {
 	}
 }
 
-// checkChain checks X-Forwarded-For on a connection from peer. The client has sent text in the header. A
-// trusted proxy has appended the address real.
+// checkChain checks X-Forwarded-For on a connection from peer. The client has sent text in the
+// header. A trusted proxy has appended the address real.
 func checkChain(t tester, peer, real netip.Addr, text string) {
 	t.Helper()
 	remote := netip.AddrPortFrom(peer, 4711).String()

@@ -46,8 +46,8 @@ func keyOf(a netip.Addr) string {
 	return netip.AddrFrom16(b).String() + "/64"
 }
 
-// isTunnel reports whether an IPv6 address contains the IPv4 address of the client. TestSpellingsOfAClient has such
-// addresses.
+// isTunnel reports whether an IPv6 address contains the IPv4 address of the client.
+// TestSpellingsOfAClient has such addresses.
 func isTunnel(a netip.Addr) bool {
 	return slices.ContainsFunc([]string{"64:ff9b::/96", "2002::/16", "2001::/32"}, func(prefix string) bool {
 		return netip.MustParsePrefix(prefix).Contains(a)

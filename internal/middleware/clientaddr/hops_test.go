@@ -80,7 +80,8 @@ func TestSpellingsOfAClient(t *testing.T) {
 	}
 }
 
-// A client writes the end of its tunnel itself. A false one gives it neither an exemption nor more buckets.
+// A client writes the end of its tunnel itself. A false one gives it neither an exemption nor more
+// buckets.
 func TestTunnelsDontEndInPrivateNetworks(t *testing.T) {
 	for _, network := range prefixes("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16") {
 		b := network.Addr().Next().As4()

@@ -13,8 +13,8 @@ func Key(key string) string { return reserved + "of " + key }
 // Holder reverses Key. A ledger has the overrides and exceptions of its holder.
 func Holder(key string) (holder string, isLedger bool) { return strings.CutPrefix(key, reserved+"of ") }
 
-// Escape returns a client's key in a form that names no ledger. Different keys have different results,
-// and only keys with the reserved prefix change.
+// Escape returns a client's key in a form that names no ledger. Different keys have different
+// results, and only keys with the reserved prefix change.
 func Escape(key string) string {
 	if strings.HasPrefix(key, reserved) {
 		return reserved + key

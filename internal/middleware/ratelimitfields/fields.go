@@ -42,7 +42,8 @@ func Quota(l bucket.Limit) string {
 func limit(d *bucket.Decision) element {
 	name := d.Limit.String()
 	text := quote(name) + ";r=" + Count(d.Remaining)
-	// UntilMore can be a whole window too long here, and a client that obeyed would lose half of its limit.
+	// UntilMore can be a whole window too long here, and a client that obeyed would lose half of
+	// its limit.
 	isVague := d.Allowed && d.Limit.Algorithm == bucket.SlidingWindow
 	if more, known := UntilMore(d); known && !isVague {
 		text += ";t=" + Count(RoundUp(more, time.Second))
@@ -95,7 +96,8 @@ func RoundUp(d, unit time.Duration) int64 {
 	return n
 }
 
-// quote returns the name of a limit, which is printable ASCII, as a string (RFC 9651, section 3.3.3).
+// quote returns the name of a limit, which is printable ASCII, as a string (RFC 9651, section
+// 3.3.3).
 func quote(name string) string {
 	s := strings.ReplaceAll(name, `\`, `\\`)
 	return `"` + strings.ReplaceAll(s, `"`, `\"`) + `"`

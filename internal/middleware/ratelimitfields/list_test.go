@@ -56,7 +56,8 @@ func TestAddPolicies(t *testing.T) {
 	}
 }
 
-// Further decisions keep all limits, each with its fewest tokens. A denial comes first, with its own tokens.
+// Further decisions keep all limits, each with its fewest tokens. A denial comes first, with its
+// own tokens.
 func TestListsGrow(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var lines []string
@@ -84,8 +85,8 @@ func TestListsGrow(t *testing.T) {
 	})
 }
 
-// FuzzForeignLists begins with any text, as another layer may set. The result must be a valid list with
-// the limit of the middleware.
+// FuzzForeignLists begins with any text, as another layer may set. The result must be a valid list
+// with the limit of the middleware.
 func FuzzForeignLists(f *testing.F) {
 	for _, s := range []string{``, `"a";r=1`, `"a";r=1,"b";r=9`, `"a`, `"a";x="`, `a`, `"\`, `"a";r=99999999999999999999`, `"a",`, "\"a\"\n", `"ours";r=1;t=1`, `"a";d=@`, `"a";s=%"%`} {
 		f.Add(s, int64(5))

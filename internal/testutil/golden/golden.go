@@ -1,5 +1,5 @@
-// Package golden keeps samples of what a release has sent or saved, so that tests can show that later
-// releases still read them. The samples of a package are in its directory testdata/golden.
+// Package golden keeps samples of what a release has sent or saved, so that tests can show that
+// later releases still read them. The samples of a package are in its directory testdata/golden.
 //
 // A golden file never changes. A new format gets a new file, which this command writes:
 //
@@ -21,8 +21,8 @@ const Dir = "testdata/golden"
 
 var add = flag.Bool("golden.add", false, "write the golden files that are missing")
 
-// Path returns the path of a golden file or directory. If it is missing, Path ends the test, or calls
-// create under the flag -golden.add.
+// Path returns the path of a golden file or directory. If it is missing, Path ends the test, or
+// calls create under the flag -golden.add.
 func Path(t testing.TB, name string, create func(path string) error) string {
 	t.Helper()
 	path := filepath.Join(Dir, name)

@@ -9,9 +9,9 @@
 //	checker.Over() // requests that were admitted over the limit
 //
 // [Run] is an open loop: each call begins when it is due, even if earlier calls have no answer yet.
-// A load generator that waits for an answer before the next request (a closed loop) sends less while
-// the system is slow. So its latencies look better than those of real users, an effect known as
-// coordinated omission.
+// A load generator that waits for an answer before the next request (a closed loop) sends less
+// while the system is slow. So its latencies look better than those of real users, an effect known
+// as coordinated omission.
 //
 // [Zipf] draws keys, and [Latency] is a histogram.
 package loadtest

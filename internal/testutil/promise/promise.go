@@ -26,7 +26,8 @@ const Unbounded = math.MaxInt64
 const (
 	// CopyTime is the usual time until the standby has a change.
 	CopyTime = 100 * time.Millisecond
-	// TakeoverTime is the longest time from a crash until the partitions have an owner again. See [Takeover].
+	// TakeoverTime is the longest time from a crash until the partitions have an owner again. See
+	// [Takeover].
 	TakeoverTime = 3 * time.Second
 	// SaveTime is the time within which a change is in a snapshot.
 	SaveTime = 5 * time.Second
@@ -38,8 +39,8 @@ const (
 	CloseTime, FinalSaveTime = 11 * time.Second, 10 * time.Second
 )
 
-// Takeover returns the longest time of a takeover with a RequestTimeout, if so many of all replicas survive.
-// Replicas with AskOnly count only as workers. If too few survive, no time is promised.
+// Takeover returns the longest time of a takeover with a RequestTimeout, if so many of all replicas
+// survive. Replicas with AskOnly count only as workers. If too few survive, no time is promised.
 func Takeover(timeout time.Duration, survivors, all, workers int) (_ time.Duration, isPromised bool) {
 	const usualTimeout = 250 * time.Millisecond
 	took := TakeoverTime
@@ -52,8 +53,8 @@ func Takeover(timeout time.Duration, survivors, all, workers int) (_ time.Durati
 // MaxDebt is the largest debt that a report leaves, in bursts.
 const MaxDebt = 3
 
-// MaxUnreported returns how many degraded charges a replica with some MaxMemory has room for, until their owners
-// have them. Each of their keys counts as one too.
+// MaxUnreported returns how many degraded charges a replica with some MaxMemory has room for, until
+// their owners have them. Each of their keys counts as one too.
 func MaxUnreported(maxMemory int64) int64 { return 800 * maxMemory >> 20 }
 
 // Situation is a row of the table.
@@ -85,8 +86,8 @@ type Facts struct {
 	// Uncopied are the tokens that were admitted, but not yet copied or reported, at a crash.
 	Uncopied int64
 
-	// Snapshots says that snapshots could be written and read. Unsaved are the tokens that were admitted
-	// within SaveTime before the copies were lost.
+	// Snapshots says that snapshots could be written and read. Unsaved are the tokens that were
+	// admitted within SaveTime before the copies were lost.
 	Snapshots bool
 	Unsaved   int64
 

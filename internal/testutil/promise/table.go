@@ -83,7 +83,8 @@ func unsaved(f Facts) int64 {
 	return f.Unsaved
 }
 
-// withoutOwner is what the standby, or all local shares together, admit. A local share has at least one token.
+// withoutOwner is what the standby, or all local shares together, admit. A local share has at least
+// one token.
 func withoutOwner(f Facts) int64 { return max(f.burst(), int64(f.Replicas)) + f.refill() }
 
 // otherSides is what all sides of a split but one admit.

@@ -31,7 +31,8 @@ func BenchmarkTake(b *testing.B) {
 }
 
 // measure decides one request for each of the names, and then measures requests for the shuffled
-// names. "B/key" is the memory of the limiter after the first requests, divided by the number of keys.
+// names. "B/key" is the memory of the limiter after the first requests, divided by the number of
+// keys.
 func measure(b *testing.B, open func() take, names, shuffled []string) {
 	memory := liveMemory()
 	first := open()

@@ -22,8 +22,8 @@ const (
 	keyHeader = "X-Api-Key"
 	rate      = 10 // requests a second, and the burst
 	quota     = 100_000
-	// usedBefore is more than a key uses in a story. So the charges of a second owner that has started
-	// from nothing are missing afterwards, as they would be for a real customer.
+	// usedBefore is more than a key uses in a story. So the charges of a second owner that has
+	// started from nothing are missing afterwards, as they would be for a real customer.
 	usedBefore = 1000
 )
 

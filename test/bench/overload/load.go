@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// keys is the number of paying keys, and also that of the barred ones, which are used up or blocked.
+// keys is the number of paying keys, and also that of the barred ones, which are used up or
+// blocked.
 const keys = 96
 
 const attackerKey = "attacker"

@@ -98,7 +98,8 @@ func (p page) pictures(name string) {
 	}
 }
 
-// The operator types the customer's API key or address, and the page tells the truth, for each kind of key function.
+// The operator types the customer's API key or address, and the page tells the truth, for each kind
+// of key function.
 func TestAdminPage(t *testing.T) {
 	node := startNode(t, cluster.Config{Name: "api-1", TopKeys: 3})
 	const limit = "1/hour; 100/day"

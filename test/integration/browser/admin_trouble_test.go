@@ -72,7 +72,8 @@ func TestAdminPageDuringAndAfterACrash(t *testing.T) {
 	p.pictures("admin-after-crash")
 }
 
-// The page of a replica that is cut off says so, and confirms a change only for the replicas that have it.
+// The page of a replica that is cut off says so, and confirms a change only for the replicas that
+// have it.
 func TestAdminPageOfAReplicaThatIsCutOff(t *testing.T) {
 	network := simnet.New(simnet.Options{})
 	hosts, nodes := make([]*simnet.Host, 5), make([]*cluster.Node, 5)

@@ -4,8 +4,8 @@
 // Chromium.
 //
 // In the tests of the middleware, an API denies the first request of a client. The client must wait
-// as long as Retry-After says, and send the request again. The tests check that no client comes back
-// too early, and don't limit the time after that.
+// as long as Retry-After says, and send the request again. The tests check that no client comes
+// back too early, and don't limit the time after that.
 package browser
 
 import (
@@ -84,8 +84,8 @@ func newAPI(t *testing.T, answers httpmw.Answers) *api {
 }
 
 // cors allows requests from scripts of every origin. Browsers must send a preflight before each
-// request, and cors answers before a limit sees the preflight. The limit says which headers a script
-// can read.
+// request, and cors answers before a limit sees the preflight. The limit says which headers a
+// script can read.
 func cors(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -100,8 +100,8 @@ func cors(next http.Handler) http.Handler {
 	})
 }
 
-// rush charges all tokens immediately before the first GET of /rush. So this request is denied, also
-// if the client is slow.
+// rush charges all tokens immediately before the first GET of /rush. So this request is denied,
+// also if the client is slow.
 func (a *api) rush(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && r.URL.Path == "/rush" {

@@ -111,7 +111,8 @@ func figure(id string) string {
 	return fmt.Sprintf(`Number(document.getElementById(%q).textContent.replaceAll(",", ""))`, id)
 }
 
-// chartNumber returns a JavaScript expression for the number before a word in the text of the chart.
+// chartNumber returns a JavaScript expression for the number before a word in the text of the
+// chart.
 func chartNumber(word string) string {
 	return fmt.Sprintf(`Number(document.getElementById("chart").getAttribute("aria-label").match(/([\d,]+)\S* %s/)?.[1].replaceAll(",", ""))`, word)
 }
@@ -185,8 +186,8 @@ func (p page) wantNoneOver() {
 	p.t.Error("the machine is too busy for this test")
 }
 
-// collectErrors returns a function with all errors on the page: exceptions, and requests that failed.
-// The invalid load of this test is left out.
+// collectErrors returns a function with all errors on the page: exceptions, and requests that
+// failed. The invalid load of this test is left out.
 func (p page) collectErrors() func() []string {
 	p.t.Helper()
 	var mu sync.Mutex

@@ -21,8 +21,8 @@ import (
 // patience is much longer than anything in these tests takes, also on a busy machine.
 const patience = time.Minute
 
-// startDemo builds and starts the demo, and returns the URL of the dashboard. At the end of the test
-// the demo must end without an error.
+// startDemo builds and starts the demo, and returns the URL of the dashboard. At the end of the
+// test the demo must end without an error.
 func startDemo(t *testing.T) string {
 	t.Helper()
 	demo := program.Start(t, exec.Command(program.BuildDemo(t), "-listen", "127.0.0.1:0"))
@@ -95,7 +95,8 @@ func (p page) waitForEvent(pattern string) {
 	p.waitFor(fmt.Sprintf(`[...document.querySelectorAll("#events li")].some(li => /%s/.test(li.textContent))`, pattern))
 }
 
-// picture saves a screenshot of the page in the directory SHOAL_PICTURES, or in a temporary directory.
+// picture saves a screenshot of the page in the directory SHOAL_PICTURES, or in a temporary
+// directory.
 func (p page) picture(name string) {
 	p.t.Helper()
 	p.click("body h1") // moves the mouse away from the buttons

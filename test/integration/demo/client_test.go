@@ -1,4 +1,5 @@
-// Package demo tests the demo as a new user meets it: the real program, over HTTP, with real signals.
+// Package demo tests the demo as a new user meets it: the real program, over HTTP, with real
+// signals.
 package demo
 
 import (
@@ -15,7 +16,8 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// response is an answer with its body. Without an answer the status is 0, and the body is the error.
+// response is an answer with its body. Without an answer the status is 0, and the body is the
+// error.
 type response struct {
 	status int
 	header http.Header

@@ -63,7 +63,8 @@ func TestCommandsOfTheDemoPage(t *testing.T) {
 	})
 }
 
-// session runs the shell commands of a page, with built programs in place of "go run" and with free ports.
+// session runs the shell commands of a page, with built programs in place of "go run" and with free
+// ports.
 type session struct {
 	t         *testing.T
 	page      string

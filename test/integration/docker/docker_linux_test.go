@@ -1,7 +1,8 @@
 //go:build root
 
-// Package docker runs the Dockerfiles and compose.yaml of deploy with a real Docker. It needs root, dockerd,
-// docker-compose and haproxy. Each test starts its own dockerd in a sandbox, and pulls no image.
+// Package docker runs the Dockerfiles and compose.yaml of deploy with a real Docker. It needs root,
+// dockerd, docker-compose and haproxy. Each test starts its own dockerd in a sandbox, and pulls no
+// image.
 package docker
 
 import (
@@ -88,8 +89,8 @@ func TestSidecar(t *testing.T) {
 	}
 }
 
-// expect sends a request, and returns an error unless the answer has the status. header has names and
-// values in turn.
+// expect sends a request, and returns an error unless the answer has the status. header has names
+// and values in turn.
 func expect(url string, status int, header ...string) error {
 	request, err := http.NewRequest(http.MethodGet, url, nil)
 	if err != nil {

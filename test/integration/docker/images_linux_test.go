@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// buildImage builds the last stage of a Dockerfile in deploy. The programs that the sandbox has compiled
-// replace the first stage, whose image would have to be pulled.
+// buildImage builds the last stage of a Dockerfile in deploy. The programs that the sandbox has
+// compiled replace the first stage, whose image would have to be pulled.
 func buildImage(t *testing.T, dockerfile, tag string) {
 	t.Helper()
 	text, err := os.ReadFile("deploy/" + dockerfile)
@@ -22,8 +22,8 @@ func buildImage(t *testing.T, dockerfile, tag string) {
 	docker(t, "build", "--tag", tag, "image")
 }
 
-// importHAProxy makes an image from this machine's HAProxy and its libraries. It has the name, the user
-// and the command of the official image.
+// importHAProxy makes an image from this machine's HAProxy and its libraries. It has the name, the
+// user and the command of the official image.
 func importHAProxy(t *testing.T) {
 	t.Helper()
 	const script = `haproxy=$(command -v haproxy)

@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// The README's commands and its program give a service that builds, in an empty module beside a clone.
+// The README's commands and its program give a service that builds, in an empty module beside a
+// clone.
 func TestREADME(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(program.Root(t), "README.md"))
 	if err != nil {

@@ -28,8 +28,8 @@ type app struct {
 	service   string // the URL for clients
 }
 
-// apply applies a manifest in a new namespace, so no DNS cache knows its names yet. It returns as soon as Kubernetes
-// calls three pods ready. prepare runs before there are any.
+// apply applies a manifest in a new namespace, so no DNS cache knows its names yet. It returns as
+// soon as Kubernetes calls three pods ready. prepare runs before there are any.
 func apply(t *testing.T, workload string, prepare func(app), manifest ...string) app {
 	a := app{T: t, namespace: "test-" + strings.ToLower(rand.Text()[:8]), workload: workload}
 	a.kubectl("create", "namespace", a.namespace)
@@ -43,7 +43,8 @@ func apply(t *testing.T, workload string, prepare func(app), manifest ...string)
 	return a
 }
 
-// deploy is the first deploy of the demo. From then on until the end of the test, no pod may be ready alone.
+// deploy is the first deploy of the demo. From then on until the end of the test, no pod may be
+// ready alone.
 func deploy(t *testing.T, workload string, manifest ...string) app {
 	a := apply(t, workload, app.watchReadiness, manifest...)
 	passed, degraded := 0, 0
@@ -130,7 +131,8 @@ func saysReady(url string) bool {
 	return response.StatusCode == http.StatusOK
 }
 
-// awaitPods waits until there are exactly n pods, all are ready and know each other, and the Service answers.
+// awaitPods waits until there are exactly n pods, all are ready and know each other, and the
+// Service answers.
 func (a app) awaitPods(n int) {
 	a.Helper()
 	program.Await(a, func() error {
@@ -153,7 +155,8 @@ func (a app) awaitPods(n int) {
 	})
 }
 
-// watchReadiness fails the test if a pod says that it is ready, before and after saying that it is alone.
+// watchReadiness fails the test if a pod says that it is ready, before and after saying that it is
+// alone.
 func (a app) watchReadiness() {
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
@@ -177,7 +180,8 @@ func (a app) watchReadiness() {
 	})
 }
 
-// survives runs a subtest in which an event happens under load. Afterwards there are three pods again.
+// survives runs a subtest in which an event happens under load. Afterwards there are three pods
+// again.
 func (a app) survives(name string, s promise.Situation, event func(app)) {
 	a.Run(name, func(t *testing.T) {
 		a.T = t

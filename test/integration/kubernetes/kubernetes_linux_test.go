@@ -1,14 +1,16 @@
 //go:build root
 
 // Package kubernetes runs the manifests in deploy on a real Kubernetes with one node, behind a
-// DNS cache of 30 s. Clients send requests all the time, and the table of promises judges the answers.
+// DNS cache of 30 s. Clients send requests all the time, and the table of promises judges the
+// answers.
 //
 //	bash .ci/run kubernetes       the first deploy, a rolling restart and a killed pod
 //	bash .ci/nightly kubernetes   all events, and nginx with the sidecar
 //
-// The test needs root, etcd, containerd, nft, and conda-forge's Kubernetes, runc, CNI plugins, CoreDNS and nginx
-// on the PATH. They run as an ordinary user in a sandbox without an uplink. One node without control
-// groups can't show spreading, zones, memory limits, the autoscaler or the NetworkPolicy.
+// The test needs root, etcd, containerd, nft, and conda-forge's Kubernetes, runc, CNI plugins,
+// CoreDNS and nginx on the PATH. They run as an ordinary user in a sandbox without an uplink. One
+// node without control groups can't show spreading, zones, memory limits, the autoscaler or the
+// NetworkPolicy.
 package kubernetes
 
 import (

@@ -22,8 +22,8 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// network makes a bridge for the pods, without an uplink. The idle link keeps the bridge up, and the
-// default route is for the addresses of Services.
+// network makes a bridge for the pods, without an uplink. The idle link keeps the bridge up, and
+// the default route is for the addresses of Services.
 const network = `
 for dir in /var/log /opt /usr/libexec; do mount -t tmpfs none $dir; done
 if [ -e /etc/resolv.conf ]; then mount --bind resolv.conf /etc/resolv.conf; fi
@@ -71,7 +71,8 @@ var configs = map[string]string{
 	}`,
 }
 
-// apiProxy leads to the API server without credentials. Polling with kubectl would take much CPU time.
+// apiProxy leads to the API server without credentials. Polling with kubectl would take much CPU
+// time.
 const apiProxy = "http://127.0.0.1:8001"
 
 // startKubernetes starts a Kubernetes with one node, which has the image of the demo.

@@ -19,8 +19,8 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
-// Three nginx with their sidecars admit the 100 requests of their rule, and no more. The limit is half used
-// before a first rolling restart, and used up during a second.
+// Three nginx with their sidecars admit the 100 requests of their rule, and no more. The limit is
+// half used before a first rolling restart, and used up during a second.
 func testSidecar(t *testing.T) {
 	importProgram(t, "shoal:latest", "shoal", `["/shoal"]`)
 	importNginx(t)
@@ -85,7 +85,8 @@ func (a app) awaitProxies() {
 	})
 }
 
-// importNginx makes an image of conda-forge's nginx and its libraries, with the name of the official one.
+// importNginx makes an image of conda-forge's nginx and its libraries, with the name of the
+// official one.
 func importNginx(t *testing.T) {
 	script, err := exec.LookPath("nginx") // it only starts the program in sbin
 	check(t, err)

@@ -1,5 +1,6 @@
-// Package migrating checks the guides in docs/migrating for users of other Go limiters. It runs their code
-// and their commands, and tests what they say about each limiter against the real library.
+// Package migrating checks the guides in docs/migrating for users of other Go limiters. It runs
+// their code and their commands, and tests what they say about each limiter against the real
+// library.
 package migrating
 
 import (

@@ -18,7 +18,8 @@ import (
 type story struct {
 	name string
 	play func(*recording)
-	// fires has the alerts that must fire at some time, and mayFire those that depend on chance. No other may.
+	// fires has the alerts that must fire at some time, and mayFire those that depend on chance. No
+	// other may.
 	fires, mayFire []string
 }
 
@@ -41,7 +42,8 @@ type expectation struct {
 	Samples []map[string]any `json:"exp_samples"`
 }
 
-// expectations says which alerts fire in a story of some length, and that the admin page agrees with them.
+// expectations says which alerts fire in a story of some length, and that the admin page agrees
+// with them.
 func (s story) expectations(length time.Duration) []expectation {
 	const firing, paging = `ALERTS{alertstate="firing"}`, `ALERTS{alertstate="firing", severity="page"}`
 	end := fmt.Sprintf("%.0fs", length.Seconds())

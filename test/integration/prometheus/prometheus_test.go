@@ -3,15 +3,15 @@
 // Package prometheus tests the dashboard and the alerts of contrib/prom with a real Prometheus.
 //
 // The server scrapes three replicas, and must answer every query of the dashboard and of the
-// alerts. A replica is a process with a node, some load and /metrics. A fourth replica is killed, so
-// that the metrics show silent peers, standbys and failure policies.
+// alerts. A replica is a process with a node, some load and /metrics. A fourth replica is killed,
+// so that the metrics show silent peers, standbys and failure policies.
 //
 // The programs prometheus and promtool are in Debian's package prometheus. The test starts its own
 // server with its own configuration and directory on a free port. promtool runs the tests in
 // testdata, which have made-up values for each alert.
 //
-// promtool also runs the alerts over stories: clusters in simulated time that are deployed, scaled or broken while
-// their metrics and the first lines of their admin pages are recorded.
+// promtool also runs the alerts over stories: clusters in simulated time that are deployed, scaled
+// or broken while their metrics and the first lines of their admin pages are recorded.
 package prometheus
 
 import (

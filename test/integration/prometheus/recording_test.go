@@ -147,7 +147,8 @@ func (r *recording) scrapeDue() {
 	r.steps++
 }
 
-// note keeps the values of a scrape. As in Prometheus, the series that it lacks become stale. r.mu is held.
+// note keeps the values of a scrape. As in Prometheus, the series that it lacks become stale. r.mu
+// is held.
 func (r *recording) note(t *target, values map[string]string) {
 	for series := range t.last {
 		r.values[series][r.steps] = "stale"
@@ -191,7 +192,8 @@ func firstLine(page string) int {
 	return lineWarns
 }
 
-// inputSeries returns the recording in the notation of promtool. To save time, it has only the metrics that a text names.
+// inputSeries returns the recording in the notation of promtool. To save time, it has only the
+// metrics that a text names.
 func (r *recording) inputSeries(queries string) (all []map[string]string) {
 	for series, byStep := range r.values {
 		if name, _, _ := strings.Cut(series, "{"); !strings.Contains(queries, name) {

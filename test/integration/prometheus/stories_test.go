@@ -88,7 +88,8 @@ func withSnapshots(storage cluster.Storage) sim.Option {
 	return func(c *cluster.Config) { c.Snapshots = storage }
 }
 
-// rollingDeploy pauses after each start and each stop. With short pauses, no two scrapes see the same view.
+// rollingDeploy pauses after each start and each stop. With short pauses, no two scrapes see the
+// same view.
 func rollingDeploy(pods int, pause time.Duration) func(*recording) {
 	return func(r *recording) {
 		minimum := func(c *cluster.Config) { c.MinReplicas = 2 }

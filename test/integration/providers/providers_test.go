@@ -24,12 +24,13 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// underWay is the longest time from a refusal to the arrival of the last request that was under way:
-// the refusal travels to a replica, the block to the owner, the last turn to another replica, and its
-// request to the provider.
+// underWay is the longest time from a refusal to the arrival of the last request that was under
+// way: the refusal travels to a replica, the block to the owner, the last turn to another replica,
+// and its request to the provider.
 const underWay = 4 * sim.Latency
 
-// provider is an http.RoundTripper that stands for an API. During an outage it refuses all requests.
+// provider is an http.RoundTripper that stands for an API. During an outage it refuses all
+// requests.
 type provider struct {
 	from, until time.Time     // the outage
 	work        time.Duration // for an accepted request
@@ -77,7 +78,8 @@ func (p *provider) admit(now time.Time) bool {
 	return true
 }
 
-// check fails the test if a request arrived during the pause, or if two were less than an interval apart.
+// check fails the test if a request arrived during the pause, or if two were less than an interval
+// apart.
 func (p *provider) check(t *testing.T, interval time.Duration) {
 	t.Helper()
 	if len(p.refused) == 0 || p.accepted[len(p.accepted)-1].Before(p.until) {

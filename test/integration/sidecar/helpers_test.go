@@ -58,8 +58,8 @@ func write(t *testing.T, dir, name, text string) (path string) {
 	return path
 }
 
-// start runs a program in a directory until the end of the test, or until stop, which returns the result of
-// a graceful exit. The output is shown if the test fails.
+// start runs a program in a directory until the end of the test, or until stop, which returns the
+// result of a graceful exit. The output is shown if the test fails.
 func start(t *testing.T, dir string, env []string, args ...string) (stop func() error) {
 	t.Helper()
 	output, err := os.CreateTemp(dir, "output")
@@ -94,8 +94,8 @@ func startNode(t *testing.T, bind string, seeds ...string) *cluster.Node {
 	return node
 }
 
-// send sends a request that tries to choose its own key, on a new connection. It looks like that of a
-// browser on a site with a name.
+// send sends a request that tries to choose its own key, on a new connection. It looks like that of
+// a browser on a site with a name.
 func send(t *testing.T, method, url, forged string) (status int, header http.Header) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url+"?key="+forged, strings.NewReader("body"))
@@ -114,7 +114,8 @@ func send(t *testing.T, method, url, forged string) (status int, header http.Hea
 	return response.StatusCode, response.Header
 }
 
-// do sends a request with these headers, which are pairs of a name and a value, and returns the status.
+// do sends a request with these headers, which are pairs of a name and a value, and returns the
+// status.
 func do(t *testing.T, method, url, body string, headers ...string) int {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))

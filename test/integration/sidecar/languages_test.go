@@ -77,7 +77,8 @@ func startExpress(t *testing.T, env []string) (address string) {
 	return address
 }
 
-// Flask under gunicorn, Express and three Go replicas share one limit, which survives a rolling restart.
+// Flask under gunicorn, Express and three Go replicas share one limit, which survives a rolling
+// restart.
 func TestLanguagesShareALimit(t *testing.T) {
 	var services []*service
 	var seeds []string

@@ -77,7 +77,8 @@ func traefikCommand(t *testing.T, dir string, files ...string) []string {
 	}
 }
 
-// start starts the proxy, and returns its URL. replacements are pairs of old and new text for the snippets.
+// start starts the proxy, and returns its URL. replacements are pairs of old and new text for the
+// snippets.
 func (p proxy) start(t *testing.T, hasLogin bool, replacements ...string) (url string) {
 	t.Helper()
 	return startProxy(t, replacements, func(dir string, replace func(string) string) []string {
@@ -87,7 +88,8 @@ func (p proxy) start(t *testing.T, hasLogin bool, replacements ...string) (url s
 	})
 }
 
-// startProxy runs a command. replace turns the addresses and files of the docs into those of the test.
+// startProxy runs a command. replace turns the addresses and files of the docs into those of the
+// test.
 func startProxy(t *testing.T, replacements []string, command func(dir string, replace func(string) string) []string) (url string) {
 	t.Helper()
 	dir, address := t.TempDir(), program.FreeAddress(t)
@@ -103,7 +105,8 @@ func startProxy(t *testing.T, replacements []string, command func(dir string, re
 	return "http://" + address + "/"
 }
 
-// ask sends a request. Traefik listens before it has loaded its routes, and answers with a plain 404 until then.
+// ask sends a request. Traefik listens before it has loaded its routes, and answers with a plain
+// 404 until then.
 func ask(t *testing.T, method, url, forged string) (status int, header http.Header) {
 	t.Helper()
 	program.AwaitTrue(t, "the routes of "+url, func() bool {
@@ -177,7 +180,8 @@ func startAlone(t *testing.T, shoal, rule string) string {
 	return api
 }
 
-// A client that names X-Forwarded-For in Connection doesn't get the bucket of the load balancer, which is this test.
+// A client that names X-Forwarded-For in Connection doesn't get the bucket of the load balancer,
+// which is this test.
 func TestCaddyBehindALoadBalancer(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer app.Close()

@@ -136,7 +136,8 @@ func (v visit) observe(t *testing.T, url string) string {
 	return strings.NewReplacer("http://shop.example:"+port, "", port, "PORT").Replace(fmt.Sprint(response.StatusCode, response.Header, line))
 }
 
-// siteCommand writes the configuration of a site in testdata, to which it adds the limit as the docs say.
+// siteCommand writes the configuration of a site in testdata, to which it adds the limit as the
+// docs say.
 type siteCommand func(t *testing.T, dir string, hasLimit bool, replace func(string) string) []string
 
 func readSite(t *testing.T, name string) string {

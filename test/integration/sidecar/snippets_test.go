@@ -68,7 +68,8 @@ func TestOtherLogins(t *testing.T) {
 			location = /_login { if ($http_authorization = "Basic YW5uOnJpZ2h0") { return 204; } return 401; }`).checkLogin(t)
 	})
 	t.Run("nginx with satisfy any", func(t *testing.T) {
-		// The client of the test has the address of the first server, so that one tells the second another.
+		// The client of the test has the address of the first server, so that one tells the second
+		// another.
 		s := startSite(t, proxies[0], true, basic, basic+"satisfy any; allow 127.0.0.1; deny all;",
 			"$proxy_add_x_forwarded_for", "203.0.113.7")
 		s.checkLogin(t)

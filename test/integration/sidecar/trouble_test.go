@@ -15,8 +15,8 @@ import (
 // longestDecision is the time that a replica without enough CPU may take.
 const longestDecision = 10 * time.Second
 
-// Each caller of the docs waits for an overloaded sidecar, and gives up on a frozen or dead one. Only
-// a dead one lets requests pass, and only if nginx was told to fail open.
+// Each caller of the docs waits for an overloaded sidecar, and gives up on a frozen or dead one.
+// Only a dead one lets requests pass, and only if nginx was told to fail open.
 func TestSidecarInTrouble(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(app.Close)

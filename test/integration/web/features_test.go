@@ -69,8 +69,8 @@ func controls(w http.ResponseWriter, r *http.Request) {
 // routes are the handlers of a router, by their paths.
 type routes map[string]http.HandlerFunc
 
-// routers build a handler from the routes, with a middleware around each route. The routers of other
-// projects have the routes in a sub-router.
+// routers build a handler from the routes, with a middleware around each route. The routers of
+// other projects have the routes in a sub-router.
 var routers = map[string]func(routes routes, limits *httpmw.Limits) http.Handler{
 	"net/http": func(routes routes, limits *httpmw.Limits) http.Handler {
 		m := http.NewServeMux()
@@ -129,8 +129,9 @@ var routers = map[string]func(routes routes, limits *httpmw.Limits) http.Handler
 	},
 }
 
-// Streams, WebSockets, http.ResponseController, HTTP/2, ReverseProxy, TimeoutHandler and StripPrefix work
-// in every router, with the limit outside of the router, inside, and in both places.
+// Streams, WebSockets, http.ResponseController, HTTP/2, ReverseProxy, TimeoutHandler and
+// StripPrefix work in every router, with the limit outside of the router, inside, and in both
+// places.
 func TestFeatures(t *testing.T) {
 	for name, router := range routers {
 		for _, place := range []string{"outside", "inside", "both"} {
@@ -171,7 +172,8 @@ func TestFeatures(t *testing.T) {
 	}
 }
 
-// Every router with a limit works inside of TimeoutHandler and StripPrefix, and behind ReverseProxy.
+// Every router with a limit works inside of TimeoutHandler and StripPrefix, and behind
+// ReverseProxy.
 func TestLimitInsideOfFeatures(t *testing.T) {
 	for name, router := range routers {
 		t.Run(name, func(t *testing.T) {
@@ -244,8 +246,8 @@ func checkEchoes(t *testing.T, server *httptest.Server) {
 	}
 }
 
-// gin's Context.Stream needs http.CloseNotifier, with the limit outside or inside, also if the charge
-// depends on the response.
+// gin's Context.Stream needs http.CloseNotifier, with the limit outside or inside, also if the
+// charge depends on the response.
 func TestGinStream(t *testing.T) {
 	gin.SetMode(gin.ReleaseMode)
 	failures := httpmw.New(newNode(t), httpmw.ClientIP()).Rule("failures", "9/hour", httpmw.OnlyStatus(http.StatusNotFound))

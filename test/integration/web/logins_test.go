@@ -39,7 +39,8 @@ func loginLimit(t *testing.T) (*httpmw.Limits, *strings.Builder) {
 	return limits.Rule("login", "5/hour", httpmw.OnlyStatus(http.StatusUnauthorized)), log
 }
 
-// checkLogins wants good logins to be free, if the limit can see them, and 5 guesses of 50 to get through.
+// checkLogins wants good logins to be free, if the limit can see them, and 5 guesses of 50 to get
+// through.
 func checkLogins(t *testing.T, seesGood bool, try func(password string) (status int)) {
 	t.Helper()
 	for i := 0; seesGood && i < 20; i++ {
@@ -83,7 +84,8 @@ func fiberLogin(c fiber.Ctx) error {
 	return c.SendString("welcome")
 }
 
-// In every framework a client gets 5 guesses. Where the limit can't see the status, the log says so.
+// In every framework a client gets 5 guesses. Where the limit can't see the status, the log says
+// so.
 func TestLoginsInFrameworks(t *testing.T) {
 	gin.SetMode(gin.ReleaseMode)
 	for name, x := range map[string]struct {
@@ -164,7 +166,8 @@ func TestSlotsInFiber(t *testing.T) {
 	}
 }
 
-// serveH2C starts a server for HTTP/1 and for HTTP/2 without TLS, and returns it with a client for HTTP/2.
+// serveH2C starts a server for HTTP/1 and for HTTP/2 without TLS, and returns it with a client for
+// HTTP/2.
 func serveH2C(t *testing.T, h http.Handler) (*httptest.Server, *http.Client) {
 	server := httptest.NewUnstartedServer(h)
 	server.Config.Protocols = new(http.Protocols)
@@ -188,8 +191,9 @@ func checkPassword(ctx context.Context, password string) error {
 	return nil
 }
 
-// The client chooses the protocol, and in most of them the HTTP status is always 200. It gets 5 guesses in
-// all of them. Where the status is in the body, good logins are free only if the handler says so.
+// The client chooses the protocol, and in most of them the HTTP status is always 200. It gets 5
+// guesses in all of them. Where the status is in the body, good logins are free only if the handler
+// says so.
 func TestLoginsInConnect(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle("/s/Unary", connect.NewUnaryHandler("/s/Unary", func(ctx context.Context, r *connect.Request[text]) (*connect.Response[text], error) {

@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/contrib/ginmw"
 )
 
-// byPattern counts by the method and the pattern. The mux of net/http, chi and ginmw set the pattern
-// of a request. echo doesn't, so only the method counts there.
+// byPattern counts by the method and the pattern. The mux of net/http, chi and ginmw set the
+// pattern of a request. echo doesn't, so only the method counts there.
 func byPattern(r *http.Request) (string, error) { return r.Method + " " + r.Pattern, nil }
 
 func TestServeMux(t *testing.T) {

@@ -9,8 +9,8 @@
 // in Retry-After, and the request must pass then. dunglas/httpsfv must be able to parse the
 // headers.
 //
-// Most tests have simulated time. Streams, WebSockets and HTTP/2 need real servers. The package is a
-// module of its own, so that a user of Shoal doesn't get these libraries.
+// Most tests have simulated time. Streams, WebSockets and HTTP/2 need real servers. The package is
+// a module of its own, so that a user of Shoal doesn't get these libraries.
 package web
 
 import (
@@ -57,8 +57,8 @@ func newLimits(t *testing.T, route httpmw.KeyFunc) limits {
 	}
 }
 
-// exchanges has the requests of a client in their order, and the expected responses. A denied request
-// charges no limit.
+// exchanges has the requests of a client in their order, and the expected responses. A denied
+// request charges no limit.
 var exchanges = []struct {
 	request string
 	status  int

@@ -1,5 +1,5 @@
-// Package child starts copies of the running program as child processes, and calls their methods by net/rpc
-// over standard input and output. The program begins with
+// Package child starts copies of the running program as child processes, and calls their methods by
+// net/rpc over standard input and output. The program begins with
 //
 //	child.Main(new(Worker))
 //
@@ -71,7 +71,8 @@ type Process struct {
 	client  *rpc.Client
 }
 
-// HasMethods reports whether the process was made by Start. Other programs have no methods for Call.
+// HasMethods reports whether the process was made by Start. Other programs have no methods for
+// Call.
 func (p *Process) HasMethods() bool { return p.client != nil }
 
 // Options change how a child starts. The zero value starts the running program.

@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
-// testAddresses starts the replicas on hosts with unusual addresses. The replicas must find each other,
-// or count alone.
+// testAddresses starts the replicas on hosts with unusual addresses. The replicas must find each
+// other, or count alone.
 func (l *testbed) testAddresses(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -151,8 +151,8 @@ func (h *host) addInterface(prefix string) {
 	h.testbed.must("", "ip", "-n", h.ns, "link", "set", "eth2", "up")
 }
 
-// setNames writes the host's file /etc/hosts. ip netns exec puts the files in /etc/netns/NAME in place of
-// those in /etc.
+// setNames writes the host's file /etc/hosts. ip netns exec puts the files in /etc/netns/NAME in
+// place of those in /etc.
 func (h *host) setNames(text string) {
 	dir := filepath.Join("/etc/netns", h.ns)
 	if err := os.MkdirAll(dir, 0o755); err != nil {

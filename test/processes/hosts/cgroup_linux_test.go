@@ -18,8 +18,9 @@ func groupsDir(prefix string) (dir string, version int) {
 	return filepath.Join("/sys/fs/cgroup/cpu", name), 1
 }
 
-// newGroup makes a control group that may use at most so many millicores; 0 means no limit. The groups of
-// a run come before other programs of the machine. nice can't do that: it counts only within a session.
+// newGroup makes a control group that may use at most so many millicores; 0 means no limit. The
+// groups of a run come before other programs of the machine. nice can't do that: it counts only
+// within a session.
 func (l *testbed) newGroup(name string, millicores int) (dir string) {
 	l.Helper()
 	parent, version := groupsDir(l.prefix)

@@ -13,7 +13,8 @@ import (
 // quotaLimit is the paid quota of each customer. No token comes back during a test.
 const quotaLimit = "1000/year fixed"
 
-// Serve handles one request of each customer, all at once, under the quota and 5 an hour. It returns which were served.
+// Serve handles one request of each customer, all at once, under the quota and 5 an hour. It
+// returns which were served.
 func (r *Replica) Serve(customers replica.Keys, served *[]bool) error {
 	quota, hourly := customers.Rule(), bucket.MustRule("hourly", "5/hour")
 	*served = make([]bool, customers.Count)

@@ -23,7 +23,8 @@ type customers struct {
 	refused int64
 }
 
-// retryAt sends requests to a process, like a load balancer, until stop is called or the process is killed.
+// retryAt sends requests to a process, like a load balancer, until stop is called or the process is
+// killed.
 func (c *customers) retryAt(p *child.Process) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var balancer sync.WaitGroup
@@ -52,8 +53,9 @@ func (c *customers) count(first int, served []bool) {
 	}
 }
 
-// refuseCustomers runs three replicas with 0.3 cores each through a rolling restart and a kill -9. Customers who are
-// over their hourly limit retry all the time. Less than 0.1 % of the refused requests may stay charged to their quotas.
+// refuseCustomers runs three replicas with 0.3 cores each through a rolling restart and a kill -9.
+// Customers who are over their hourly limit retry all the time. Less than 0.1 % of the refused
+// requests may stay charged to their quotas.
 func (l *testbed) refuseCustomers() {
 	l.killAll()
 	defer l.killAll()

@@ -1,14 +1,16 @@
-// Package hosts runs Shoal in real processes, each in a network namespace of its own. The tests kill
-// and suspend processes and break links, and package judge compares all requests with the table of
-// promises.
+// Package hosts runs Shoal in real processes, each in a network namespace of its own. The tests
+// kill and suspend processes and break links, and package judge compares all requests with the
+// table of promises.
 //
 //	go test -tags root -v ./test/processes/hosts
 //
-// The tests need Linux, root, control groups, and the commands ip (iproute2) and nft (nftables). They take
-// about four minutes. The testbed is a bridge and five hosts, and all traffic stays inside it.
+// The tests need Linux, root, control groups, and the commands ip (iproute2) and nft (nftables).
+// They take about four minutes. The testbed is a bridge and five hosts, and all traffic stays
+// inside it.
 //
 // Each replica writes its requests to a journal, a file mapped into memory. So the journal is
-// complete after kill -9, too. All times are CLOCK_MONOTONIC, which all processes of a machine share.
+// complete after kill -9, too. All times are CLOCK_MONOTONIC, which all processes of a machine
+// share.
 //
 // The replicas may have to wait for the CPU. Each notes in its journal when it was paused, and the
 // judge treats that as a fault with its own bound. No scenario is repeated.

@@ -35,8 +35,8 @@ func TestHosts(t *testing.T) {
 	l.testAddresses(t)
 }
 
-// test runs a subtest with five replicas that have settled. After a failure the next subtest gets new
-// processes.
+// test runs a subtest with five replicas that have settled. After a failure the next subtest gets
+// new processes.
 func (l *testbed) test(t *testing.T, name string, f func()) {
 	passed := t.Run(name, func(t *testing.T) {
 		l.T = t
@@ -53,8 +53,8 @@ func (l *testbed) test(t *testing.T, name string, f func()) {
 const (
 	// calm is the time of load before and after a fault.
 	calm = 1500 * time.Millisecond
-	// deadline finds only hangs, because each stall of the machine lengthens the timeouts for a while.
-	// The simulator checks RequestTimeout itself.
+	// deadline finds only hangs, because each stall of the machine lengthens the timeouts for a
+	// while. The simulator checks RequestTimeout itself.
 	deadline = lag.MaxTimeout + 100*time.Millisecond
 )
 

@@ -90,8 +90,8 @@ func (j *journal) stall(from time.Duration) {
 	r.end(judge.Unknown, false)
 }
 
-// readJournal returns the records of a process that has ended or sends no requests. Requests without
-// a result get the end of the process as their end.
+// readJournal returns the records of a process that has ended or sends no requests. Requests
+// without a result get the end of the process as their end.
 func readJournal(name string, end time.Duration) (requests []judge.Request, stalls []judge.Span, err error) {
 	data, err := os.ReadFile(name)
 	if err != nil {

@@ -32,8 +32,8 @@ type group struct {
 }
 
 // groups are the keys of each scenario. All replicas together ask about each random key 50 times a
-// second, five times the limit of "steady". From "spent" and "spending" nearly nothing comes back, so
-// every lost charge shows. The single callers stay below their limits, and must never be denied.
+// second, five times the limit of "steady". From "spent" and "spending" nearly nothing comes back,
+// so every lost charge shows. The single callers stay below their limits, and must never be denied.
 var groups = []group{
 	{name: "steady", limit: "10/second", keys: 18},
 	{name: "spent", limit: "50/hour", keys: 6},

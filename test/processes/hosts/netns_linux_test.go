@@ -88,7 +88,8 @@ func lock(name string, how int) (*os.File, error) {
 	return f, nil
 }
 
-// remove removes all namespaces and control groups whose names begin with the prefix, and ends their processes.
+// remove removes all namespaces and control groups whose names begin with the prefix, and ends
+// their processes.
 func remove(prefix string) error {
 	list, err := output("", "ip", "netns", "list")
 	if err != nil {

@@ -42,7 +42,8 @@ func (l *testbed) restartAll() {
 	}
 }
 
-// useFaultyDisk gives a full and then a read-only disk to the replicas. All requests must be decided.
+// useFaultyDisk gives a full and then a read-only disk to the replicas. All requests must be
+// decided.
 func (l *testbed) useFaultyDisk() {
 	disk := filepath.Join(l.dir, "disk")
 	l.check(os.Mkdir(disk, 0o700))

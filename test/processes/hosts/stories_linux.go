@@ -12,8 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
-// story is the life of a key that is idle while replicas join, leave and crash. Afterwards the bucket
-// must have the tokens in left.
+// story is the life of a key that is idle while replicas join, leave and crash. Afterwards the
+// bucket must have the tokens in left.
 type story struct {
 	limit string
 	take  int    // requests for one token each
@@ -92,8 +92,8 @@ func (r *Replica) BeginStories(part int, _ *child.None) error {
 	})
 }
 
-// begin sends the requests of a story. On a busy machine a request may be decided without the owner;
-// then begin returns too few receipts.
+// begin sends the requests of a story. On a busy machine a request may be decided without the
+// owner; then begin returns too few receipts.
 func (s story) begin(n *cluster.Node, rule *bucket.Rule, key string) (receipts []bucket.Receipt, err error) {
 	for range s.take {
 		d, err := n.Take(context.Background(), rule, key, 1)
@@ -114,7 +114,8 @@ func (r *Replica) CheckStories(child.None, *child.None) error { return checkStor
 // EndStories takes all tokens from a part of the keys.
 func (r *Replica) EndStories(part int, _ *child.None) error { return checkStories(part, r.Node.Take) }
 
-// checkStories checks that each bucket has exactly the tokens that must be left. ask is Peek or Take.
+// checkStories checks that each bucket has exactly the tokens that must be left. ask is Peek or
+// Take.
 func checkStories(part int, ask func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error)) error {
 	return eachStory(part, func(s story, rule *bucket.Rule, key string) error {
 		take := func(tokens int64) func() (bucket.Decision, error) {

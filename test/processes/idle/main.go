@@ -1,14 +1,14 @@
 //go:build unix
 
-// Command idle measures the CPU time of replicas without requests, beside bare memberlist with the same
-// rate of probes:
+// Command idle measures the CPU time of replicas without requests, beside bare memberlist with the
+// same rate of probes:
 //
 //	go run ./test/processes/idle                     # 1, 3 and 10 replicas, five runs of 10 s each
 //	go run ./test/processes/idle -sizes 3 -runs 1
 //
-// Each replica is a process of its own, and all run on this machine. The runs of both kinds alternate,
-// so that other programs disturb both alike. The program fails if Shoal takes more than 0.4 % of a core above
-// memberlist.
+// Each replica is a process of its own, and all run on this machine. The runs of both kinds
+// alternate, so that other programs disturb both alike. The program fails if Shoal takes more than
+// 0.4 % of a core above memberlist.
 package main
 
 import (
@@ -30,9 +30,9 @@ import (
 
 const settleTime = 6 * time.Second // replicas check the new view for some seconds
 
-// maxDifference is the bound for Shoal above memberlist, in percent of a core. An idle replica wakes four
-// times a second to notice pauses, and on a virtual machine each time costs up to 0.05 %. A further loop that
-// wakes ten times a second exceeds the bound there.
+// maxDifference is the bound for Shoal above memberlist, in percent of a core. An idle replica
+// wakes four times a second to notice pauses, and on a virtual machine each time costs up to
+// 0.05 %. A further loop that wakes ten times a second exceeds the bound there.
 const maxDifference = 0.4
 
 func main() {
@@ -67,7 +67,8 @@ func main() {
 	}
 }
 
-// measure starts n processes by a method of Replica, and returns the CPU time of a process in percent of a core.
+// measure starts n processes by a method of Replica, and returns the CPU time of a process in
+// percent of a core.
 func measure(start string, n int, during time.Duration) (percent float64, err error) {
 	var all []*child.Process
 	var seeds []string

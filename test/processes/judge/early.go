@@ -12,8 +12,8 @@ import (
 const (
 	// reportTime is the longest time until a report arrives at an owner that can be reached.
 	reportTime = time.Second
-	// travelTime is the longest time for which a bucket is on its way between owners, and doesn't refill.
-	// In a rolling restart of five replicas a bucket moves up to ten times.
+	// travelTime is the longest time for which a bucket is on its way between owners, and doesn't
+	// refill. In a rolling restart of five replicas a bucket moves up to ten times.
 	travelTime = 200 * time.Millisecond
 )
 
@@ -76,7 +76,8 @@ func (k key) underWayInCrash(r Request) bool {
 	})
 }
 
-// left returns the fewest tokens that the bucket can have had at a denial. charges are sorted, the latest first.
+// left returns the fewest tokens that the bucket can have had at a denial. charges are sorted, the
+// latest first.
 //
 // A denial is right if burst + rate·t tokens were charged in the last time t, for some t.
 func left(denial Span, charges []Span, l bucket.Limit, travel time.Duration) int64 {

@@ -1,11 +1,12 @@
 // Package judge compares the requests of real processes with the table of promises.
 //
-// A real decision is made at an unknown time between the request and the answer. So the judge reports
-// a violation only if no possible times explain the answers.
+// A real decision is made at an unknown time between the request and the answer. So the judge
+// reports a violation only if no possible times explain the answers.
 //
 // Real processes also share their machine. A process that gets no CPU time is a silent owner to the
-// others, so starvation is a fault like those that a test causes, with its row in the table. That row
-// excuses only degraded decisions. Beyond the limit, owners may admit only what the refunds of late denials free.
+// others, so starvation is a fault like those that a test causes, with its row in the table. That
+// row excuses only degraded decisions. Beyond the limit, owners may admit only what the refunds of
+// late denials free.
 package judge
 
 import (
@@ -59,7 +60,8 @@ type Run struct {
 	Replicas int
 	Requests []Request
 	Faults   []Fault
-	// Stalls are the times in which a process was ready to run, and didn't. Those of several processes overlap.
+	// Stalls are the times in which a process was ready to run, and didn't. Those of several
+	// processes overlap.
 	Stalls []Span
 	// Deadline is the longest time of a request, without stalls. Zero means any time.
 	Deadline time.Duration
@@ -189,7 +191,8 @@ func (r Run) silences(starved []Span) []Span {
 	return merge(spans)
 }
 
-// unexplained reports whether a decision was degraded although its owner had no reason to be silent.
+// unexplained reports whether a decision was degraded although its owner had no reason to be
+// silent.
 func (k key) unexplained(r Request) bool {
 	return r.Degraded && r.Outcome != Unknown && !slices.ContainsFunc(k.silences, r.touches)
 }

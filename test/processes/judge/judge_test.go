@@ -40,8 +40,8 @@ func wantVerdict(t *testing.T, name string, r Run, text string) {
 	}
 }
 
-// A correct bucket passes, whenever the requests begin and end. Each wrong bucket fails, even if the
-// processes were starved all the time.
+// A correct bucket passes, whenever the requests begin and end. Each wrong bucket fails, even if
+// the processes were starved all the time.
 func TestTellsRightFromWrong(t *testing.T) {
 	limit := bucket.Limit{Count: 20, Per: time.Second}
 	for _, tt := range []struct {
@@ -96,7 +96,8 @@ func degraded(requests []Request) []Request {
 	return requests
 }
 
-// Each row of the table permits its bound, and no token more. The key has used its 10 tokens after 1 s.
+// Each row of the table permits its bound, and no token more. The key has used its 10 tokens after
+// 1 s.
 func TestBounds(t *testing.T) {
 	fault := func(s promise.Situation) []Fault { return []Fault{{s, Span{2000 * ms, 4000 * ms}}} }
 	stall := []Span{{2950 * ms, 3050 * ms}}
@@ -136,7 +137,8 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-// A late denial during a stall permits one token more, but all of them no more than comes back in that time.
+// A late denial during a stall permits one token more, but all of them no more than comes back in
+// that time.
 func TestRefundsOfLateDenials(t *testing.T) {
 	late := func(n int) []Request {
 		return slices.Repeat([]Request{{Span: Span{2800 * ms, 3000 * ms}, Outcome: Denied}}, n)

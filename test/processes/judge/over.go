@@ -30,7 +30,8 @@ func (v *Verdict) judgeOver(k key) {
 	}
 }
 
-// over returns how many admissions are beyond b + r·t, and the span from the first of these to the last.
+// over returns how many admissions are beyond b + r·t, and the span from the first of these to the
+// last.
 func (k key) over(admitted []Request) (tokens int64, when Span) {
 	checker := loadtest.NewChecker([]loadtest.Bound{{Count: k.limit.Count, Per: k.limit.Per, Burst: k.limit.Capacity()}}, 1)
 	for _, r := range admitted {
@@ -64,8 +65,9 @@ func (k key) ownersMay() (tokens int64) {
 	return tokens
 }
 
-// freedByRefunds returns the tokens of other requests that refunds may free at a starved owner. The standby can admit
-// a request that the owner denies late. Its report leaves out what has come back since, but the refund can't tell.
+// freedByRefunds returns the tokens of other requests that refunds may free at a starved owner. The
+// standby can admit a request that the owner denies late. Its report leaves out what has come back
+// since, but the refund can't tell.
 func (k key) freedByRefunds(excess Span) int64 {
 	fillTime := k.limit.Per * time.Duration(k.limit.Capacity()) / time.Duration(k.limit.Count)
 	isLateDenial := func(r Request) bool { return r.Outcome == Denied && r.length() >= minStall }
@@ -88,8 +90,8 @@ func (k key) uncopied(crash time.Duration) int64 {
 	return int64(len(k.where(func(r Request) bool { return r.Outcome == Allowed && r.touches(lastMoment) })))
 }
 
-// othersMay returns the tokens beyond the limit that standbys and local shares may admit. Each silence
-// has the bound of the table, but excuses no more than the degraded admissions in it.
+// othersMay returns the tokens beyond the limit that standbys and local shares may admit. Each
+// silence has the bound of the table, but excuses no more than the degraded admissions in it.
 func (k key) othersMay() (tokens int64) {
 	for _, s := range k.silences {
 		degraded := k.where(func(r Request) bool { return r.Outcome == Allowed && r.Degraded && r.touches(s) })

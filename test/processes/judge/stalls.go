@@ -9,8 +9,8 @@ import (
 const (
 	// timeout is the default of cluster.Config.RequestTimeout.
 	timeout = 250 * time.Millisecond
-	// minStall is the least delay that can make an answer late. The standby is asked after half of the
-	// timeout, and a process notices only a part of each stall.
+	// minStall is the least delay that can make an answer late. The standby is asked after half of
+	// the timeout, and a process notices only a part of each stall.
 	minStall = timeout / 4
 	// recovery is the time after a stall until the others know that the process answers again.
 	recovery = 2 * timeout

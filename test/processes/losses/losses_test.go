@@ -1,6 +1,7 @@
 //go:build nightly
 
-// Package losses checks on real processes that no count is lost when many replicas end or start at once.
+// Package losses checks on real processes that no count is lost when many replicas end or start at
+// once.
 package losses
 
 import (

@@ -1,7 +1,7 @@
 //go:build !race
 
-// Package memory checks that a flooded node with the default MaxMemory fits a pod of 512Mi. The test has
-// a package of its own, because it measures the whole process.
+// Package memory checks that a flooded node with the default MaxMemory fits a pod of 512Mi. The
+// test has a package of its own, because it measures the whole process.
 package memory
 
 import (

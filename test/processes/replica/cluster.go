@@ -17,8 +17,8 @@ const (
 	pollTime = 20 * time.Millisecond
 )
 
-// Start starts a process with a node, and returns the address for Config.Seeds. The end of ctx kills
-// the process.
+// Start starts a process with a node, and returns the address for Config.Seeds. The end of ctx
+// kills the process.
 func Start(ctx context.Context, c Config, o child.Options) (p *child.Process, address string, err error) {
 	p, err = child.StartWith(ctx, c.Name, o)
 	if err != nil {
@@ -109,8 +109,8 @@ func Settled(states []State) error {
 	return nil
 }
 
-// AtRest returns nil if the replicas have settled, and every charge is reported and copied. Under load
-// that is rarely so.
+// AtRest returns nil if the replicas have settled, and every charge is reported and copied. Under
+// load that is rarely so.
 func AtRest(states []State) error {
 	for _, s := range states {
 		if o := s.Status.Ownership; s.CopyLag > 0 || o.Unreported > 0 {
@@ -128,8 +128,9 @@ func ReadLedger(p *child.Process, k Keys) (Ledger, error) {
 	return child.Call[Keys, []int64](p, "Remaining", k)
 }
 
-// ChargeAll lets the replicas together take tokens from each key, and returns the ledger once they are
-// at rest. A request that is late may be charged twice, so a key can have less left than expected.
+// ChargeAll lets the replicas together take tokens from each key, and returns the ledger once they
+// are at rest. A request that is late may be charged twice, so a key can have less left than
+// expected.
 func ChargeAll(k Keys, tokens int64, ps ...*child.Process) (Ledger, error) {
 	err := child.DoAll(ps, "Charge", func(i int) Charge {
 		from, to := k.Count*i/len(ps), k.Count*(i+1)/len(ps)

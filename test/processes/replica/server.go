@@ -2,8 +2,8 @@
 //
 //	child.Main(new(replica.Server))
 //
-// and then calls [Start] for each replica. To run more code beside the node, embed [Server] in a type
-// with further methods, and call these by child.Call.
+// and then calls [Start] for each replica. To run more code beside the node, embed [Server] in a
+// type with further methods, and call these by child.Call.
 package replica
 
 import (
@@ -137,7 +137,8 @@ func (k Keys) askOwners(ask operation, tokens int64, decided func(i int, d bucke
 	return errors.Join(errs...)
 }
 
-// AskOwner calls ask until the decision is the owner's. On a busy machine an owner is sometimes late.
+// AskOwner calls ask until the decision is the owner's. On a busy machine an owner is sometimes
+// late.
 func AskOwner(ask func() (bucket.Decision, error)) (bucket.Decision, error) {
 	for began := time.Now(); time.Since(began) < Patience; time.Sleep(pollTime) {
 		d, err := ask()

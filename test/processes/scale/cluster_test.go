@@ -175,8 +175,8 @@ func processMemory() uint64 {
 	return m.Sys - m.HeapReleased
 }
 
-// A tenth of the nodes joins at the same time, and a twentieth crashes at the same time. The time is
-// simulated, so the results don't depend on the speed of the machine.
+// A tenth of the nodes joins at the same time, and a twentieth crashes at the same time. The time
+// is simulated, so the results don't depend on the speed of the machine.
 func TestManyNodes(t *testing.T) {
 	size.Long(t)
 	inTestCluster(t, func(c *testCluster) {

@@ -6,8 +6,8 @@
 // Three replicas own the buckets and decide a steady load. Then a fourth replica joins, and a
 // quarter of the buckets moves. Each replica is a process, with real sockets on loopback.
 //
-// Most buckets are half empty, and get no token back during the run. Some thousand others are empty,
-// and must deny every request. The program reports three phases:
+// Most buckets are half empty, and get no token back during the run. Some thousand others are
+// empty, and must deny every request. The program reports three phases:
 //
 //	before   three replicas
 //	during   from the start of the fourth replica until all partitions have arrived and have a standby
@@ -16,9 +16,9 @@
 // A latency begins when the request was due. "live" memory is the heap after the last garbage
 // collection, and "resident" is the memory of the process according to the operating system.
 //
-// The exit code is 1 if a charge is forgotten, if an owner admits a request of an empty bucket, if 0.1 %
-// of the decisions during or after the move are degraded, or if the move needs more than 200 MB of live memory.
-// The four processes nearly fill two cores, so run nothing else meanwhile.
+// The exit code is 1 if a charge is forgotten, if an owner admits a request of an empty bucket, if
+// 0.1 % of the decisions during or after the move are degraded, or if the move needs more than
+// 200 MB of live memory. The four processes nearly fill two cores, so run nothing else meanwhile.
 package main
 
 import (

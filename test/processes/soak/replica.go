@@ -108,7 +108,8 @@ func (r *Replica) Measure(_ child.None, s *Sample) error {
 	return nil
 }
 
-// ownGoroutines returns the number of goroutines without those of the load, which come and go with the latency.
+// ownGoroutines returns the number of goroutines without those of the load, which come and go with
+// the latency.
 func ownGoroutines() int {
 	var stacks bytes.Buffer
 	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 2) // a bytes.Buffer can't fail

@@ -14,8 +14,8 @@ const (
 	replicas = 5
 	staying  = 3 // replicas that run the whole time; they come first
 
-	// fillTime is the time in which calls of a hung storage reach their bounds. The storage hangs that much before
-	// the second half.
+	// fillTime is the time in which calls of a hung storage reach their bounds. The storage hangs
+	// that much before the second half.
 	fillTime = 30 * time.Second
 )
 
@@ -66,7 +66,8 @@ func (s *soak) run(ctx context.Context) error {
 	return replica.Await(areSaving, s.stayers()...)
 }
 
-// measureUntil measures the staying replicas and replaces the others, until the load has run for end.
+// measureUntil measures the staying replicas and replaces the others, until the load has run for
+// end.
 func (s *soak) measureUntil(ctx context.Context, end time.Duration) error {
 	for ; time.Since(s.began) < end; time.Sleep(time.Second) {
 		for _, p := range s.processes[:staying] {

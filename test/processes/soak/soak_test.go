@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// newRun returns a run of two minutes in which the heap of one replica grows by rise bytes per second.
+// newRun returns a run of two minutes in which the heap of one replica grows by rise bytes per
+// second.
 func newRun(rise uint64) *soak {
 	s := &soak{duration: 2 * time.Minute, out: io.Discard, replaced: []time.Duration{time.Second, time.Minute}}
 	for i := range s.processes {

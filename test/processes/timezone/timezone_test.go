@@ -1,4 +1,5 @@
-// Package timezone checks replicas with different time zone databases. All nodes of one process have the same.
+// Package timezone checks replicas with different time zone databases. All nodes of one process
+// have the same.
 package timezone
 
 import (
@@ -37,7 +38,8 @@ func (s *Server) ChargeOwnKey(limit string, _ *child.None) error {
 
 // databaseWith returns a directory for ZONEINFO with one time zone.
 func databaseWith(t *testing.T, zone string) string {
-	// RFC 8536: a header that counts one type of local time and 4 bytes of names, the type, and its name.
+	// RFC 8536: a header that counts one type of local time and 4 bytes of names, the type, and its
+	// name.
 	file := "TZif" + strings.Repeat("\x00", 32) + "\x00\x00\x00\x01\x00\x00\x00\x04" + "\x00\x00\x00\x00\x00\x00" + "ATL\x00"
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, zone), []byte(file), 0o600); err != nil {

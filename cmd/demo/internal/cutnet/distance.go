@@ -40,7 +40,8 @@ func (c *conn) Write(b []byte) (int, error) {
 	}
 }
 
-// deliver writes the segments when they are due. After Close it writes the rest, and closes the socket.
+// deliver writes the segments when they are due. After Close it writes the rest, and closes the
+// socket.
 func (c *conn) deliver() {
 	for {
 		select {

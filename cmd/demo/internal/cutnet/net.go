@@ -1,4 +1,5 @@
-// Package cutnet connects the replicas in one process, and simulates network splits, crashes, freezes and distance.
+// Package cutnet connects the replicas in one process, and simulates network splits, crashes,
+// freezes and distance.
 //
 //	net := cutnet.New(0)
 //	node, err := cluster.Start(ctx, cluster.Config{Network: net.Host("replica-1", "zone-a"), ...})

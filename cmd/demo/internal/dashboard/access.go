@@ -33,8 +33,8 @@ func checkHost(next http.Handler) http.Handler {
 	})
 }
 
-// OnlyLocal protects another page as the commands are protected: it accepts only requests from this host, and for
-// localhost or an IP address.
+// OnlyLocal protects another page as the commands are protected: it accepts only requests from this
+// host, and for localhost or an IP address.
 func OnlyLocal(next http.Handler) http.Handler {
 	return checkHost(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLocal(r) {

@@ -67,7 +67,8 @@ func (g *guarantee) over(s promise.Situation, lasted time.Duration) int64 {
 	return g.keys * s.Over(promise.Facts{Limit: g.limit, Lasted: lasted, Replicas: MaxNumber})
 }
 
-// overInSilence returns the bound of the latest silence. Only its own admissions can be over the limit.
+// overInSilence returns the bound of the latest silence. Only its own admissions can be over the
+// limit.
 func (g *guarantee) overInSilence() int64 {
 	return min(g.silence.admitted, g.over(promise.SilentOwner, g.silence.to-g.silence.from))
 }
@@ -113,8 +114,8 @@ func (g *guarantee) crashed(now time.Duration, admitted int64, lag time.Duration
 	g.lostCharges += admitted - before
 }
 
-// replicasChanged notes that replicas start or end. f has Starts, Vanished, and the smaller number of
-// Replicas before and after.
+// replicasChanged notes that replicas start or end. f has Starts, Vanished, and the smaller number
+// of Replicas before and after.
 func (g *guarantee) replicasChanged(f promise.Facts) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

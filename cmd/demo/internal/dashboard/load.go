@@ -85,8 +85,8 @@ func (l *load) most(now time.Duration) float64 {
 	return max(l.perSecond()*t, min(sent, burst+l.perSecond()*t))
 }
 
-// runLoad sends the load until ctx is done. After each loadtest.MaxDuration the load ends if no browser
-// shows the page.
+// runLoad sends the load until ctx is done. After each loadtest.MaxDuration the load ends if no
+// browser shows the page.
 func (d *Dashboard) runLoad(ctx context.Context, l *load) {
 	for goesOn := true; goesOn; goesOn = ctx.Err() == nil && d.goesOn(l) {
 		loadtest.Run(ctx, l.form.plan(), func(i int64, due time.Time) { d.request(l, i, due) })

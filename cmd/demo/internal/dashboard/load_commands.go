@@ -5,7 +5,8 @@ import (
 	"net/http"
 )
 
-// startFirstLoad starts a load if none is running. After the first load, the last load starts again.
+// startFirstLoad starts a load if none is running. After the first load, the last load starts
+// again.
 func (d *Dashboard) startFirstLoad() {
 	_, _ = d.exclusive(func() (string, error) {
 		last := d.load.Load()

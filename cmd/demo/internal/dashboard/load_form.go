@@ -51,7 +51,8 @@ func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 	return limits[0], b, nil
 }
 
-// rule returns the rule of the load. With slack it has the maximum, so that small limits have some too.
+// rule returns the rule of the load. With slack it has the maximum, so that small limits have some
+// too.
 func (f loadForm) rule(name string, l bucket.Limit) (*bucket.Rule, error) {
 	if !f.Slack {
 		return bucket.NewRule(name, []bucket.Limit{l})

@@ -82,8 +82,8 @@ func (o observation) forced(last observation) bool {
 	return slices.ContainsFunc(o, func(r observed) bool { return r.status.Ownership.Forced > before[r.Node] })
 }
 
-// shareWithoutWait returns the share of a rule's decisions, from 0 to 1, for which a replica asked no
-// other. The decisions of replicas that have ended are left out.
+// shareWithoutWait returns the share of a rule's decisions, from 0 to 1, for which a replica asked
+// no other. The decisions of replicas that have ended are left out.
 func (o observation) shareWithoutWait(rule string) float64 {
 	var all, alone int64
 	for _, r := range o {

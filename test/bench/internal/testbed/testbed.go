@@ -59,8 +59,8 @@ func FreeAddresses(n int) (addresses []string, err error) {
 	return addresses, nil
 }
 
-// LimitCPU gives a process a CPU limit with a period of 100 ms, as Kubernetes does. It needs root. Remove
-// the directory of the cgroup after the process has ended.
+// LimitCPU gives a process a CPU limit with a period of 100 ms, as Kubernetes does. It needs root.
+// Remove the directory of the cgroup after the process has ended.
 func LimitCPU(pid, millicores int) (dir string, err error) {
 	root, file, quota := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", strconv.Itoa(millicores*100)
 	weightFile := "cpu.shares"

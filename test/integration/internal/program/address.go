@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// FreeAddresses returns n different addresses on loopback whose ports are free for TCP and UDP. They are
-// for programs that can't report an ephemeral port.
+// FreeAddresses returns n different addresses on loopback whose ports are free for TCP and UDP.
+// They are for programs that can't report an ephemeral port.
 func FreeAddresses(t testing.TB, n int) (addresses []string) {
 	t.Helper()
 	for len(addresses) < n {

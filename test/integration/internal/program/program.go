@@ -34,8 +34,8 @@ func BuildDemo(t testing.TB) string {
 	return path
 }
 
-// Output runs a command, and returns its standard output without surrounding space. An error includes
-// the standard error.
+// Output runs a command, and returns its standard output without surrounding space. An error
+// includes the standard error.
 func Output(cmd *exec.Cmd) (string, error) {
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -88,7 +88,8 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	return p
 }
 
-// Printed waits until the standard output matches a pattern, and returns the first group of the match.
+// Printed waits until the standard output matches a pattern, and returns the first group of the
+// match.
 func (p *Process) Printed(pattern string) (group string) {
 	p.t.Helper()
 	Await(p.t, func() error {

@@ -1,5 +1,6 @@
-// Package sandbox runs a test program again in namespaces of its own. There the tests can start daemons,
-// mount file systems and change the network. Nothing leaves the sandbox, and all of it ends with the program.
+// Package sandbox runs a test program again in namespaces of its own. There the tests can start
+// daemons, mount file systems and change the network. Nothing leaves the sandbox, and all of it
+// ends with the program.
 package sandbox
 
 import (
@@ -32,8 +33,8 @@ const (
 	Unprivileged Privilege = false // it is an ordinary user, in a user namespace
 )
 
-// Main is the body of TestMain, and needs root. The tests run in a temporary directory with a copy of
-// deploy. The directory "image" has the program of each of the named Dockerfiles in deploy.
+// Main is the body of TestMain, and needs root. The tests run in a temporary directory with a copy
+// of deploy. The directory "image" has the program of each of the named Dockerfiles in deploy.
 func Main(m *testing.M, p Privilege, dockerfiles ...string) {
 	if os.Getenv(insideVariable) != "" {
 		os.Exit(m.Run())
@@ -79,8 +80,8 @@ func enter(p Privilege, dockerfiles []string) error {
 	return cmd.Run()
 }
 
-// stage fills the directory of the tests. The sandbox has no network for downloads, and perhaps no access
-// to the repository.
+// stage fills the directory of the tests. The sandbox has no network for downloads, and perhaps no
+// access to the repository.
 func stage(dir string, dockerfiles []string) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -101,7 +102,8 @@ func stage(dir string, dockerfiles []string) error {
 		os.CopyFS(filepath.Join(dir, "deploy"), os.DirFS(repository+"/deploy")))
 }
 
-// buildProgram runs the build command of a Dockerfile, in a copy of the files that the Dockerfile copies.
+// buildProgram runs the build command of a Dockerfile, in a copy of the files that the Dockerfile
+// copies.
 func buildProgram(dir, name string) error {
 	dockerfile, err := os.ReadFile(repository + "/deploy/" + name)
 	if err != nil {

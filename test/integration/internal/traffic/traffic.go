@@ -1,4 +1,5 @@
-// Package traffic sends requests to the demo's replicas, and judges the answers by the table of promises.
+// Package traffic sends requests to the demo's replicas, and judges the answers by the table of
+// promises.
 package traffic
 
 import (
@@ -23,7 +24,8 @@ import (
 const (
 	keys = 100
 	rate = 100 // requests per second
-	// maxRunning lowers the rate on a machine that can't keep up. Otherwise requests pile up until they time out.
+	// maxRunning lowers the rate on a machine that can't keep up. Otherwise requests pile up until
+	// they time out.
 	maxRunning = 20
 	// limit gives no token back during a test, so each forgotten charge shows.
 	limit = "3/day"
@@ -116,8 +118,8 @@ func (tr *Traffic) During(s promise.Situation, event func()) {
 func (tr *Traffic) Judge() {
 	tr.t.Helper()
 	tr.askUntilDenied()
-	// The containers share the machine with their daemons, and can't tell when they wait for the CPU. So
-	// the whole test counts as one starvation. That excuses no decision of an owner.
+	// The containers share the machine with their daemons, and can't tell when they wait for the
+	// CPU. So the whole test counts as one starvation. That excuses no decision of an owner.
 	tr.run.Stalls = []judge.Span{{To: time.Since(tr.began)}}
 	v := tr.run.Judge()
 	tr.t.Logf("%d requests, %d degraded, %d failed; %d over, %d early", v.Requests, v.Degraded, v.Failed, v.Over, v.Early)
