@@ -175,3 +175,45 @@ func TestOpenPortHidesNoCrash(t *testing.T) {
 		})
 	}
 }
+
+// failingDials fails all dials for a time.
+type failingDials struct {
+	cluster.Network
+	from, until time.Time
+	err         error
+}
+
+func (n failingDials) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if now := time.Now(); now.After(n.from) && now.Before(n.until) {
+		return nil, n.err
+	}
+	return n.Network.Dial(ctx, address)
+}
+
+func TestFailedProbeIsNoCrash(t *testing.T) {
+	for name, tt := range map[string]struct {
+		from, until time.Duration // since the freeze
+		err         error
+	}{
+		// Probes are 2 s apart, so one of these two rows loses a packet.
+		"lost packets":        {4 * time.Second, 5200 * time.Millisecond, syscall.ETIMEDOUT},
+		"lost packets, later": {5 * time.Second, 6200 * time.Millisecond, syscall.ETIMEDOUT},
+		"no file descriptors": {0, 7 * time.Second, syscall.EMFILE},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				freeze := time.Now().Add(5 * time.Second)
+				replicas := s.Start(2, func(c *cluster.Config) {
+					c.Network = failingDials{c.Network, freeze.Add(tt.from), freeze.Add(tt.until), tt.err}
+				})
+				time.Sleep(time.Until(freeze))
+				replicas[1].Pause()
+				defer replicas[1].Resume()
+				time.Sleep(8 * time.Second)
+				if replicas[0].Log.Has("lost a replica") {
+					t.Error("the frozen replica was taken for dead")
+				}
+			})
+		})
+	}
+}

@@ -24,6 +24,10 @@ import (
 // recheckInterval is the shortest time between two probes, or two joins, of a suspected member.
 const recheckInterval = 500 * time.Millisecond
 
+// dialRetries is for a port that was open a moment ago. A long overload has hundreds of probes, and
+// one lost packet among them must not start a takeover.
+const dialRetries = 3
+
 // suspicion is the watch over a member that gossip or the roll call has given up.
 type suspicion struct {
 	watch context.Context // ends when the member is gone, or no longer suspected
@@ -78,27 +82,27 @@ func (m *Membership) suspect(member *Member) suspicion {
 
 // awaitDeath returns when a member is gone, or ctx ends.
 func (m *Membership) awaitDeath(ctx context.Context, member *Member) {
-	answered := m.config.Now()
+	answered, retries := m.config.Now(), 0
 	for ctx.Err() == nil {
 		began := m.config.Now()
-		probed := m.port.Probe(ctx, member.Address, uint64(member.ID), 3*m.probeInterval()/2)
-		if probed == port.Answered {
-			answered = began
-		}
-		silence := began.Sub(max(answered, member.Peer.LastAnswer()))
-		switch probed {
+		switch m.port.Probe(ctx, member.Address, uint64(member.ID), 3*m.probeInterval()/2) {
 		case port.Closed:
 			return
+		case port.Answered:
+			answered, retries = began, dialRetries
+		case port.Accepted:
+			retries = dialRetries
 		case port.Unreachable:
 			// On a slow or lossy network, requests can get through while a new connection doesn't.
 			// A crashed member has been silent for longer than this when it is first suspected.
-			if began.Sub(member.Peer.LastAnswer()) > 3*m.probeInterval() {
+			answersRequests := began.Sub(member.Peer.LastAnswer()) <= 3*m.probeInterval()
+			if retries <= 0 && !answersRequests {
 				return
 			}
-		case port.Accepted:
-			if silence >= lag.MaxSilence {
-				return
-			}
+			retries--
+		}
+		if silence := began.Sub(max(answered, member.Peer.LastAnswer())); silence >= lag.MaxSilence {
+			return
 		}
 		idle.Sleep(ctx, began.Add(recheckInterval).Sub(m.config.Now()))
 	}

@@ -22,6 +22,8 @@ const (
 	Accepted
 	// Answered: the replica has completed the handshake.
 	Answered
+	// Unknown: this process has run out of file descriptors, as in a flood of connections.
+	Unknown
 )
 
 // probeTime is how long a probe waits for the handshake.
@@ -37,6 +39,8 @@ func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, di
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return Closed
+	case errors.Is(err, syscall.EMFILE):
+		return Unknown
 	case err != nil:
 		return Unreachable
 	}
