@@ -304,7 +304,8 @@ func TestAuthFollowsTheModeInForce(t *testing.T) {
 		if err := operator.Change(s.node, nil, "mode off"); err != nil {
 			s.Fatal(err)
 		}
-		s.expect(s.post("/auth/api/header/X-User", ""), 204, "")
+		s.expect(s.post("/auth/closed/header/X-User", ""), 204, "")
+		s.expect(s.post("/auth/api/header/X-User", ""), 400, "missing") // it has the policy deny
 	})
 }
 
