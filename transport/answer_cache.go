@@ -134,8 +134,8 @@ func (a *AnswerCache) grow(h *pairAnswers, counter uint64, timeLeft time.Duratio
 	}
 	a.growth.Add(size)
 	h.growth.Add(size)
-	// Each answer belongs in one half. Its duplicate in the other shows that older ones are
-	// forgotten.
+	// Request 4097 has evicted 2049, whose place is in the new half. If that place were empty, a late
+	// report about 2049 would take it for a request that never came. So both halves get all answers.
 	for _, page := range h.pages {
 		if page != nil {
 			page = new(*page)
@@ -197,7 +197,8 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 	if known.counter == id.Counter {
 		charged, delay := known.answer.charge()
 		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decided.Add(delay)), IsTurn: delay > 0}
-		// A degraded charge was admitted elsewhere or earlier, so decided isn't its exact time.
+		// The standby C has admitted the request, and decided is only when its report arrived. Taken
+		// as exact, that time could put the refund into the wrong window. HasMoved allows for that.
 		charge.HasMoved = known.answer.isDegraded()
 	}
 	missing := max(0, kept-charge.Tokens)

@@ -40,7 +40,7 @@
 //
 // # Envoy's deadline
 //
-// Set the filter's timeout to 15s. A decision usually takes a millisecond, but up to 10 s on a
+// Set the filter's timeout to 15s. A decision usually takes a millisecond, but 10 s or more on a
 // replica that lacks CPU. If Envoy gives up earlier, as with its default of 20 ms, its
 // failure_mode_deny decides, and by default an overload then switches the limit off.
 //
