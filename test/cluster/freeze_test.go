@@ -141,6 +141,18 @@ func TestLeaverBesideAFrozenMemberHandsItsCopiesOver(t *testing.T) {
 	})
 }
 
+func TestLeaverWaitsForASlowMember(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		frozen, leaver := s.Replicas[0], s.Replicas[1]
+		quotas := newBusyQuotas(leaver)
+		frozen.Pause()
+		quotas.charge(leaver, 1)
+		time.AfterFunc(13*time.Second, frozen.Resume)
+		s.Leave(leaver)
+		quotas.check(s, 0)
+	})
+}
+
 // meshProxy accepts every connection, and closes it if nothing listens at the address.
 type meshProxy struct{ cluster.Network }
 

@@ -46,6 +46,17 @@ func (m *Member) Reachable() bool {
 	return m.Peer == nil || m.Peer.Health().IsReachable()
 }
 
+// IsSlow reports whether the member's answers are late or have recently been, although its port is
+// open. The cause may also be the local replica.
+func (m *Member) IsSlow() bool {
+	if m.Peer == nil {
+		return false
+	}
+	h := m.Peer.Health()
+	isLate := !h.IsReachable() || m.Peer.Grace() >= time.Second
+	return isLate && !h.IsCutOff
+}
+
 // Takes reports whether the member takes partitions and copies. m may be nil.
 func (m *Member) Takes() bool { return m != nil && !m.Leaving && m.canHold() }
 

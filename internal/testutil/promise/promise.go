@@ -37,6 +37,8 @@ const (
 	SplitTime = 700 * time.Millisecond
 	// CloseTime is the longest time of Close. Snapshots may take FinalSaveTime more.
 	CloseTime, FinalSaveTime = 11 * time.Second, 10 * time.Second
+	// SlowCloseTime is how much longer Close waits for a slow member.
+	SlowCloseTime = 10 * time.Second
 )
 
 // Takeover returns the longest time of a takeover with a RequestTimeout, if so many of all replicas

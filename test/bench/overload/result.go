@@ -22,6 +22,7 @@ type result struct {
 	barredServed, attackerServed     int64
 	decisions, degraded, suspensions int64
 	takenForDead                     int // each survivor counts each lost replica
+	failedCloses                     int
 }
 
 // audit compares the quotas with the journal of the handlers.
@@ -54,6 +55,9 @@ func (s *service) audit(l *load) (result, error) {
 		r.served += served[key]
 		r.lost += max(0, served[key]-charged)
 		r.extra += max(0, charged-served[key])
+	}
+	if r.failedCloses, err = s.countInLogs("left before all"); err != nil {
+		return r, err
 	}
 	r.takenForDead, err = s.countInLogs("lost a replica")
 	return r, err
@@ -101,6 +105,7 @@ func (r result) figures() []figure {
 		{"attacker refused, a second", float64(l.attacker.refused.Load()) / seconds},
 		{"degraded decisions, %", percent(r.degraded, r.decisions)},
 		{"replicas taken for dead", float64(r.takenForDead)},
+		{"Close has run out of time", float64(r.failedCloses)},
 		{"suspensions", float64(r.suspensions)},
 	}
 }
