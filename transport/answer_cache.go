@@ -55,6 +55,8 @@ type pairAnswers struct {
 
 	mu    sync.Mutex
 	pages []*[pageSize]remembered // each is made at its first use
+	// evictedRefund is the highest counter of an evicted refund that came as a request.
+	evictedRefund uint64
 }
 
 // remembered is the answer to one request.
@@ -164,7 +166,15 @@ func (h *pairAnswers) remember(r *remembered) {
 	isLater := r.counter > known.counter
 	isLarger := r.counter == known.counter && r.tokens > known.tokens
 	if isLater || isLarger {
+		h.noteEviction(known)
 		*known = *r
+	}
+}
+
+// noteEviction must precede the overwriting of an answer. h.mu is held.
+func (h *pairAnswers) noteEviction(r *remembered) {
+	if isRefundRequest := r.tokens < 0 && !r.answer.isDegraded(); isRefundRequest {
+		h.evictedRefund = max(h.evictedRefund, r.counter)
 	}
 }
 
@@ -202,15 +212,17 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 		charge.HasMoved = known.answer.isDegraded()
 	}
 	missing := max(0, kept-charge.Tokens)
+	h.noteEviction(known)
 	*known = remembered{counter: id.Counter, tokens: tokens - missing, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
 	return charge, true
 }
 
-// HasForgotten reports whether a later request has taken the place of the answer to a request.
-func (a *AnswerCache) HasForgotten(id ID, now clock.Instant) bool {
+// MayHaveForgottenRefund reports whether a request may have been a refund that this replica has
+// made, and whose answer it has evicted since.
+func (a *AnswerCache) MayHaveForgottenRefund(id ID, now clock.Instant) bool {
 	h := a.lock(pair{id.Asker, id.First}, now)
 	defer h.mu.Unlock()
-	return h.place(id.Counter).counter > id.Counter
+	return id.Counter <= h.evictedRefund && h.find(id.Counter) == nil
 }
 
 // Find returns the tokens that a request was charged, 0 if the request was denied. known is

@@ -219,7 +219,10 @@ func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
 				s.askCall(peer, c, timeout)
 				ids[i] = c.ID
 			}
-			known := slices.DeleteFunc(ids, func(id ID) bool { return server.answers.HasForgotten(id, s.now()) })
+			known := slices.DeleteFunc(ids, func(id ID) bool {
+				_, isKnown := server.answers.Find(id)
+				return !isKnown
+			})
 			var moved pb.RememberedAnswers
 			pb.ReadList(server.answers.Append(nil, s.request(1).Digest.Partition(), s.now()), &moved)
 			if len(known) != want || len(moved.Answers) != want {

@@ -35,7 +35,7 @@ type Refund struct {
 func (r Refund) Redeem(answers *transport.AnswerCache, partition int, now clock.Instant) (_ limit.Receipt, ok bool) {
 	receipt := limit.Receipt{Tokens: r.Tokens, Age: now.Sub(r.Time), IsTurn: r.IsTurn, HasMoved: true}
 	if r.Attempt != (transport.ID{}) {
-		if answers.HasForgotten(r.Attempt, now) {
+		if answers.MayHaveForgottenRefund(r.Attempt, now) {
 			// The overloaded A reads B's answer to a refund too late, and its report follows
 			// thousands of requests later. If B made the refund again, it would erase the charges
 			// of other requests.

@@ -1,6 +1,7 @@
 package reports
 
 import (
+	"math/rand/v2"
 	"testing"
 
 	"github.com/shoal-dev/shoal/internal/store"
@@ -18,6 +19,18 @@ func TestRefundIsMadeOnceHoweverLateItsReport(t *testing.T) {
 		refund := Refund{RequestCharge: RequestCharge{Tokens: 5}, HasReceipt: true, Attempt: id(1)}
 		if charge, _ := refund.Redeem(&answers, 0, 1); charge.Tokens != 0 {
 			t.Errorf("after %d other requests, %d tokens are refunded again", between, charge.Tokens)
+		}
+	}
+}
+
+// An owner that was frozen has never seen the attempts, however many IDs the reports bring.
+func TestMissedRefundsAreMadeInAnyOrder(t *testing.T) {
+	var answers transport.AnswerCache
+	for _, i := range rand.Perm(10_000) {
+		attempt := transport.ID{Asker: 1, First: 3, Counter: uint64(i + 1)}
+		refund := Refund{RequestCharge: RequestCharge{Tokens: 5}, HasReceipt: true, Attempt: attempt}
+		if charge, _ := refund.Redeem(&answers, 0, 1); charge.Tokens != 5 {
+			t.Fatalf("refund %d returns %d tokens", i, charge.Tokens)
 		}
 	}
 }
