@@ -28,7 +28,8 @@ var (
 // A request usually costs 1 token. A request for 0 tokens is decided and charges nothing.
 //
 // Under a rule with slack, most requests are admitted at once; see bucket.WithSlack. A denied
-// request costs no tokens, and its denial may be cached for up to 0.5 s.
+// request costs no tokens, and its denial may be cached for up to 0.5 s. In a flood on a denied
+// key, a request first waits for the answers to equal ones.
 //
 // Take waits for the owner of the key for up to Config.RequestTimeout. If no replica that knows the
 // key answers in that time, the failure policy of the rule decides, unless this replica remembers

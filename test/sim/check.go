@@ -64,8 +64,13 @@ func (t *trial) violate(p Promise, c *call, format string, args ...any) {
 
 // checkAnswer checks that a call neither hangs nor fails.
 func (t *trial) checkAnswer(c *call) {
-	if c.length() > c.patience {
-		t.violate(Slow, c, "it may take %v", c.patience)
+	patience := c.patience
+	isDenial := func(earlier *call) bool { return earlier.cost > 0 && !earlier.Allowed }
+	if c.length() > patience && slices.ContainsFunc(t.calls[:c.index], isDenial) {
+		patience *= 3 // it may first wait twice for the answers to equal requests
+	}
+	if c.length() > patience {
+		t.violate(Slow, c, "it may take %v", patience)
 	}
 	// The failure policy only decides, and reports carry only charges and refunds.
 	needsOwner := c.cost == 0 && c.settles == nil && errors.Is(c.err, cluster.ErrNoOwner)
