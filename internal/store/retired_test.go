@@ -11,7 +11,7 @@ import (
 func TestRetiredCopyExpires(t *testing.T) {
 	const expiry, size = clock.Instant(5 * time.Minute), 1 << 16
 	s := newStore(0)
-	s.Retire(7, make([]byte, size), 0)
+	s.Retire(7, make([]byte, size), 0, expiry/2) // a leaver has passed it on
 	again := s.Sweep(expiry - 1)
 	if _, ok := s.Retired(7, expiry-1); !ok || again == 0 || s.Stats().Bytes < size {
 		t.Errorf("before the expiry: kept is %t, next sweep after %v, %+v", ok, again, s.Stats())
@@ -26,7 +26,7 @@ func TestRetiredCopiesYieldTheirMemory(t *testing.T) {
 	const maxBytes = 1 << 20
 	s, rule := newStore(maxBytes), newRule(t, 0, tokenBucket(10, day))
 	for partition := range partitions {
-		s.Retire(partition, make([]byte, 2*maxBytes/partitions), 0)
+		s.Retire(partition, make([]byte, 2*maxBytes/partitions), 0, 0)
 	}
 	for i := range 12_000 {
 		if stats := s.Stats(); stats.Bytes > maxBytes || stats.Bytes < maxBytes*9/10 || stats.Shared > 0 {

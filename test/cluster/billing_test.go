@@ -47,6 +47,17 @@ var billingStories = map[string]struct {
 	"kill":           {isCommon: true, budget: crashBudget, happen: func(b *billing) { b.end(b.Kill) }},
 	"power loss":     {budget: crashBudget, happen: func(b *billing) { b.end(b.Crash) }},
 
+	// The former holders bring back the counts from before the move. These lack the charges and the
+	// refunds of the next 3 s, so the reservations that were open then stay charged.
+	"broken release": {budget: mergeBudget(140, 70, 35), happen: func(b *billing) {
+		release := b.Start(2)
+		time.Sleep(3 * time.Second)
+		for _, r := range release {
+			b.processOf(r).isDead.Store(true)
+			b.Kill(r)
+		}
+	}},
+
 	"freeze of 0.3 s": {happen: func(b *billing) { b.freeze(b.Replicas[0], 300*time.Millisecond) }},
 	"freeze of 2 s":   {happen: func(b *billing) { b.freeze(b.Replicas[0], 2*time.Second) }},
 	"freeze of 20 s":  {isCommon: true, happen: func(b *billing) { b.freeze(b.Replicas[0], 20*time.Second) }},

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -60,6 +61,39 @@ func TestBrokenReleaseResetsNoQuota(t *testing.T) {
 				}
 				if !slices.ContainsFunc(s.Replicas, tellsOfTheLoss) {
 					s.Error("no loss is counted and logged")
+				}
+			})
+		})
+	}
+}
+
+// A rolling deploy has already stopped some old replicas when the new ones crash together.
+func TestBrokenReleaseAfterOldReplicasHaveLeft(t *testing.T) {
+	sim.Long(t)
+	for _, tt := range []struct {
+		old, steps, perStep int
+		uptime              time.Duration // of the old replicas
+	}{{3, 2, 1, 0}, {3, 1, 2, 0}, {5, 2, 2, 6 * time.Minute}} {
+		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
+			sim.RunReplicas(t, tt.old, func(s *sim.Cluster) {
+				keys, old := keysOf(1000), slices.Clone(s.Replicas)
+				time.Sleep(tt.uptime)
+				bar(s, keys)
+				for leavers := range slices.Chunk(old[:tt.steps*tt.perStep], tt.perStep) {
+					s.Start(len(leavers))
+					s.Settle()
+					var closing sync.WaitGroup
+					for _, r := range leavers {
+						closing.Go(func() { s.Leave(r) })
+					}
+					closing.Wait()
+				}
+				for _, r := range s.Others(old...) {
+					s.Kill(r)
+				}
+				s.Settle()
+				if reset := len(keys) - countBarred(s, keys); reset > 0 {
+					s.Errorf("%d of %d keys are reset", reset, len(keys))
 				}
 			})
 		})

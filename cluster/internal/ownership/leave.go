@@ -16,6 +16,8 @@ const (
 	leaveInterval = 10 * time.Millisecond
 	// aloneTime is how long a leaving replica looks for a member with a sign of life.
 	aloneTime = time.Second
+	// passOnTime bounds PassOnRetired.
+	passOnTime = time.Second
 )
 
 var (
@@ -69,4 +71,35 @@ func (o *Ownership) unfinished(now clock.Instant) partition.Unfinished {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.table.Unfinished(now)
+}
+
+// PassOnRetired gives an old member the copies that this replica still has after HandOver, in case
+// a new release crashes with all newer ones. It tries once, because nothing else depends on them.
+func (o *Ownership) PassOnRetired(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, passOnTime)
+	defer cancel()
+	o.mu.Lock()
+	to := o.table.OldMember(o.Now())
+	o.mu.Unlock()
+	if to == 0 {
+		return
+	}
+	for i := 0; i < ring.Partitions; {
+		batch := partition.NewBatch(to)
+		for ; i < ring.Partitions && len(batch) <= maxMoves; i++ {
+			batch = o.appendRetired(batch, i)
+		}
+		if isEmpty := len(batch) == len(partition.NewBatch(to)); isEmpty {
+			return
+		}
+		if err := o.send(ctx, to, batch); err != nil {
+			return
+		}
+	}
+}
+
+func (o *Ownership) appendRetired(batch []byte, i int) []byte {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.table.AppendRetired(batch, i, o.Now())
 }

@@ -65,6 +65,9 @@ func (p *partition) receive(m *Message) (answer Message) {
 		p.receiveConfirmation(m)
 	case notOwner:
 		p.receiveNotOwner(m)
+
+	case keepRetired:
+		p.receiveRetired(m.retired)
 	}
 	return answer
 }
@@ -78,6 +81,8 @@ func (p *partition) isDueAfter(received handoff.Kind) bool {
 	case handoff.Query: // it changes nothing, and uncertain replicas must not keep waking each other
 		return false
 	case reportsCharged, notOwner: // the next question has its time
+		return false
+	case keepRetired:
 		return false
 	}
 	return true // the partition moves

@@ -1,6 +1,15 @@
 package partition
 
-import "errors"
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/shoal-dev/shoal/cluster/internal/handoff"
+	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
+)
 
 // C and D, the replicas of a new release, become the owner and the standby of a partition, and
 // crash together a second later. So the former holders A and B don't discard their copies, but
@@ -9,20 +18,35 @@ import "errors"
 // A retired copy lacks all charges, refunds and resets since the move. So it isn't among the
 // replica's buckets: it decides no request, goes into no snapshot, delays no leaver, and lets no
 // claim succeed below MinReplicas.
+//
+// A rolling deploy stops A and B as soon as C and D are ready, so their copies would end just when
+// they are needed. So a leaver passes its copies on to one of the old replicas that stay.
 
 // ErrRetiredCopy is the reason for a loss if a claim has found only a retired copy.
 var ErrRetiredCopy = errors.New("only a former holder had a copy")
 
 // retire is discard for buckets that an owner and its standby have.
 func (p *partition) retire() {
+	c := p.retiringCopy()
+	p.discard()
+	if c != nil {
+		p.keepRetired(*c)
+	}
+}
+
+// retiringCopy returns the buckets as a retired copy, or nil if they aren't a complete copy.
+func (p *partition) retiringCopy() *sibling {
 	if p.isBlank() || p.incomplete {
-		p.discard()
-		return
+		return nil
 	}
 	c := p.copyWithNotes()
-	p.discard()
-	p.Store.Retire(p.number, c.buckets, p.now)
-	p.retired = &sibling{bucketCopy: bucketCopy{ancestry: c.ancestry, lastReports: c.lastReports}, time: p.now}
+	return &sibling{bucketCopy: bucketCopy{ancestry: c.ancestry, lastReports: c.lastReports, buckets: c.buckets}, time: p.now}
+}
+
+func (p *partition) keepRetired(c sibling) {
+	p.Store.Retire(p.number, c.buckets, c.time, p.now)
+	c.buckets = nil
+	p.retired = &c
 }
 
 // retiredCopy returns this replica's retired copy, or nil.
@@ -54,5 +78,43 @@ func (p *partition) offerRetired(c *sibling) {
 	}
 	if p.bestRetired == nil || c.position.after(p.bestRetired.position) {
 		p.bestRetired = c
+	}
+}
+
+// OldMember returns a member that stays, and isn't part of the newest release: one that joined
+// before the lifetime of a retired copy began, or else the oldest. The result is 0 if none answers.
+func (t *Table) OldMember(now clock.Instant) replica.Incarnation {
+	t.now = now
+	members := t.observe().receivers
+	if len(members) == 0 {
+		return 0
+	}
+	isOld := func(m replica.Incarnation) bool { return !t.hasJoinedWithin(m, store.RetiredTime) }
+	if slices.ContainsFunc(members, isOld) {
+		old := prefer(members, isOld)
+		return old[uint64(t.Self)%uint64(len(old))] // spreads the copies of many leavers
+	}
+	return slices.MinFunc(members, func(a, b replica.Incarnation) int { return cmp.Compare(t.joined[a], t.joined[b]) })
+}
+
+// AppendRetired appends this replica's latest copy of a partition to a batch, if it has one. It is
+// for a leaver that has handed everything over.
+func (t *Table) AppendRetired(batch []byte, i int, now clock.Instant) []byte {
+	t.now = now
+	var c *sibling
+	t.update(&t.partitions[i], func(p *partition) { c = cmp.Or(p.retiringCopy(), p.retiredCopy()) })
+	if c == nil {
+		return batch
+	}
+	return t.encoder.appendMessage(batch, &Message{Message: handoff.Message{Kind: keepRetired}, partition: i, retired: c}, now)
+}
+
+// receiveRetired keeps the copy of a leaver, unless this replica has a better one. c may be nil.
+func (p *partition) receiveRetired(c *sibling) {
+	if c == nil || !p.isBlank() { // we will retire our own buckets when the partition moves on
+		return
+	}
+	if own := p.retiredCopy(); own == nil || c.position.after(own.position) {
+		p.keepRetired(*c)
 	}
 }
