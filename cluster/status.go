@@ -23,6 +23,8 @@ type Status struct {
 	// LostMembers has the addresses of the members that vanished within the last hour without a
 	// call of Close, and aren't back. They have crashed, or they are cut off and count separately.
 	LostMembers []string
+	// UnreplacedMembers has those of LostMembers after whose loss no other member has joined.
+	UnreplacedMembers []string
 	// MissingSeeds has the addresses of the seeds that aren't members, and didn't accept the last
 	// attempt to join them.
 	MissingSeeds []string
@@ -146,7 +148,8 @@ func (n *Node) Status() Status {
 	self, roster := n.members.Self(), n.members.Roster()
 	s := Status{
 		Name: self.Name, Cluster: n.config.Cluster, Address: self.Address, MaybeCutOff: n.members.MaybeCutOff(),
-		LostMembers: n.members.Lost(), MissingSeeds: n.members.MissingSeeds(), OneWay: n.members.OneWay(), GossipHealth: n.members.Health(),
+		LostMembers: n.members.Lost(), UnreplacedMembers: n.members.Unreplaced(), MissingSeeds: n.members.MissingSeeds(),
+		OneWay: n.members.OneWay(), GossipHealth: n.members.Health(),
 		Recent: n.recentStatus(), Ownership: n.ownershipStatus(), Slack: SlackStatus(n.slack.Metrics()), node: n,
 	}
 	for _, m := range roster.Members {

@@ -49,6 +49,11 @@ func healthOf(s *status, hasKillSwitch bool) health {
 		h.Title, h.Tone = "Failing", "bad"
 	case len(h.Problems) > 0:
 		h.Title, h.Tone = "Degraded", "warn"
+	case len(s.UnreplacedMembers) > 0:
+		// Their ports are closed, or memberProblems would name them. That is how a killed process
+		// looks, but also a running one behind a firewall that rejects connections.
+		h.Title, h.Tone = "Healthy, if the lost members have stopped", "plain"
+		h.Problems = []string{"Connections to " + someOf(s.UnreplacedMembers) + " are refused. A replica that still runs there, behind a firewall, counts separately."}
 	case len(s.Members) == 1:
 		h.Title, h.Tone = "Healthy, if this is the only replica", "plain"
 		h.Problems = []string{"This replica counts alone. If the service has other replicas, they don't share its limits; check Bind and Seeds."}

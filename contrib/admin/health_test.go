@@ -14,6 +14,7 @@ import (
 
 // The first lines.
 const healthy, degraded, failing = "<h2>Healthy</h2>", "<h2>Degraded</h2>", "<h2>Failing</h2>"
+const healthyIfStopped = "<h2>Healthy, if the lost members have stopped</h2>"
 
 func TestSurvivedCrashIsHistory(t *testing.T) {
 	for name, end := range map[string]func(*sim.Cluster, *sim.Replica){"kill": (*sim.Cluster).Kill, "power loss": (*sim.Cluster).Crash} {
@@ -25,8 +26,8 @@ func TestSurvivedCrashIsHistory(t *testing.T) {
 				page.take(key)
 				page.want(page.ask("GET", "/", nil), degraded)
 				time.Sleep(20 * time.Second)
-				if name == "kill" { // a closed port proves that no replica counts separately
-					page.want(page.ask("GET", "/", nil), healthy)
+				if name == "kill" {
+					page.want(page.ask("GET", "/", nil), healthyIfStopped)
 				} else {
 					page.want(page.ask("GET", "/", nil), "No contact with 10.0.0.1")
 				}
@@ -49,6 +50,22 @@ func TestNoSideOfASplitIsHealthy(t *testing.T) {
 		for _, r := range s.Replicas {
 			page := serverOn(s.T, r.Node, admin.Options{})
 			page.want(page.ask("GET", "/", nil), degraded)
+		}
+	})
+}
+
+// A firewall that rejects connections makes each side of a split look killed to the other.
+func TestSplitBehindARejectingFirewall(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		for _, r := range s.Replicas {
+			r.Host.BlockPackets()
+			r.Host.RefuseStreams(true)
+		}
+		s.Net.Reset(s.Replicas[0].Host, s.Replicas[1].Host)
+		time.Sleep(2 * time.Minute)
+		for _, r := range s.Replicas {
+			page := serverOn(s.T, r.Node, admin.Options{})
+			page.want(page.ask("GET", "/", nil), healthyIfStopped)
 		}
 	})
 }

@@ -21,6 +21,12 @@ func (m *Membership) MaybeCutOff() []string {
 	return slices.Compact(addresses)
 }
 
+// Unreplaced returns the sorted addresses of the lost members after whose end no other has joined.
+func (m *Membership) Unreplaced() []string {
+	replaced := m.known.replaced()
+	return slices.DeleteFunc(m.Lost(), func(address string) bool { return replaced[address] })
+}
+
 // replaced returns the addresses of former members after whose end another one has joined.
 func (r *replicas) replaced() map[string]bool {
 	r.mu.Lock()

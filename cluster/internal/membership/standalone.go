@@ -20,6 +20,7 @@ type Cluster interface {
 	JoinError() error
 	MissingSeeds() []string
 	MaybeCutOff() []string
+	Unreplaced() []string
 	HasClusterKey() bool
 	OneWay() bool
 	IsRejected() bool
@@ -49,6 +50,7 @@ func (alone) HasStayedMember() bool   { return true }
 func (alone) JoinError() error        { return nil }
 func (alone) MissingSeeds() []string  { return nil }
 func (alone) MaybeCutOff() []string   { return nil }
+func (alone) Unreplaced() []string    { return nil }
 func (alone) HasClusterKey() bool     { return true }
 func (alone) OneWay() bool            { return false }
 func (alone) IsRejected() bool        { return false }

@@ -186,7 +186,7 @@ func firstLine(page string) int {
 	switch {
 	case strings.Contains(page, ">Healthy<"):
 		return lineIsGood
-	case strings.Contains(page, ">Healthy, if this is the only replica<"):
+	case strings.Contains(page, ">Healthy, if "):
 		return lineIsUnsure
 	}
 	return lineWarns
