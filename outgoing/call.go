@@ -15,6 +15,7 @@ import (
 type call struct {
 	limits
 	key      string
+	groupKey string
 	cost     int64
 	deadline time.Time // of all waits
 
@@ -23,10 +24,12 @@ type call struct {
 	receipt  bucket.Receipt // of the current try, under rule
 	turn     bucket.Receipt // the same under requests
 	probe    *probe         // nil unless the current try is one
-	pauseEnd time.Time      // of the pause that the last try has caused
+	pauseEnd time.Time      // of the pause that the last try has caused, or of the group's
+
+	isIsolated bool // a refusal of the current try pauses only its group
 }
 
-func newCall(ctx context.Context, l limits, key string, cost int64) (*call, error) {
+func newCall(ctx context.Context, l limits, key, group string, cost int64) (*call, error) {
 	if err := l.check(); err != nil {
 		return nil, fmt.Errorf("outgoing: %w", err)
 	}
@@ -35,8 +38,10 @@ func newCall(ctx context.Context, l limits, key string, cost int64) (*call, erro
 		return nil, fmt.Errorf("outgoing: Cost returned %d; give at least 0", cost)
 	}
 	deadline := time.Now().Add(l.longestWait(ctx))
-	return &call{limits: l, key: key, cost: cost, deadline: deadline}, nil
+	return &call{limits: l, key: key, groupKey: groupKeyOf(l.rule, key, group), cost: cost, deadline: deadline}, nil
 }
+
+func (c *call) isEnforced() bool { return c.limiter.InForce(c.rule, c.key).Mode() == bucket.Enforce }
 
 // start waits until the next try may be sent. The error is a *WaitError. Without an error, the
 // caller must call release when the provider's work has ended; it may do so more than once.
@@ -59,20 +64,34 @@ func (c *call) start(ctx context.Context) (release func(), err error) {
 	}), nil
 }
 
-// waitInQueues waits for a slot and a turn.
+// waitInQueues returns when the call has a slot, and its turn under all rules, outside of any pause.
 func (c *call) waitInQueues(ctx context.Context) (release func(), err error) {
-	// The slot comes first. Requests that had their turns before it would go out in a bunch.
-	release, err = c.waitForSlot(ctx)
-	if err != nil {
-		return nil, &WaitError{Err: err}
-	}
-	if err := c.waitForTurn(ctx); err != nil {
+	waiting, cancel := context.WithDeadline(ctx, c.deadline)
+	defer cancel()
+	for delay := time.Duration(0); ; delay = probePoll {
+		// A paused call holds no slot, or a paused group could take all slots from the others.
+		c.lookUpGroup(waiting)
+		if err := c.sleepThroughPause(waiting, max(delay, c.pauseLeft())); err != nil {
+			return nil, err
+		}
+		// The slot comes first. Requests that had their turns before it would go out in a bunch.
+		release, err = c.waitForSlot(ctx)
+		if err != nil {
+			return nil, &WaitError{Err: err}
+		}
+		if err := c.charge(waiting); err != nil {
+			release()
+			return nil, err
+		}
+		var ok bool
+		if c.probe, ok = c.clearToSend(ctx); ok {
+			c.tries++
+			settlementOf(ctx).record(c)
+			return release, nil
+		}
+		c.refund(ctx, c.receipt, c.turn)
 		release()
-		return nil, err
 	}
-	c.tries++
-	settlementOf(ctx).record(c)
-	return release, nil
 }
 
 // waitForSlot leaves a tenth of the time for the turn. Under overload, each slot goes to the call
@@ -85,25 +104,6 @@ func (c *call) waitForSlot(ctx context.Context) (release func(), err error) {
 	defer cancel()
 	release, _, err = c.limiter.AcquireWait(ctx, c.concurrent, c.key)
 	return release, err
-}
-
-// waitForTurn returns when the call has its turn under all rules, outside of any pause.
-func (c *call) waitForTurn(ctx context.Context) error {
-	waiting, cancel := context.WithDeadline(ctx, c.deadline)
-	defer cancel()
-	for pause := c.pauseLeft(); ; pause = max(c.pauseLeft(), probePoll) {
-		if err := c.sleepThroughPause(waiting, pause); err != nil {
-			return err
-		}
-		if err := c.charge(waiting); err != nil {
-			return err
-		}
-		var ok bool
-		if c.probe, ok = c.clearToSend(ctx); ok {
-			return nil
-		}
-		c.refund(ctx, c.receipt, c.turn)
-	}
 }
 
 // clearToSend reports whether the call may use its turn. After a pause it must become the probe.
@@ -123,7 +123,7 @@ func (c *call) clearToSend(ctx context.Context) (_ *probe, ok bool) {
 
 // pauseLeft returns the rest of the pause that this process knows of without asking the Limiter.
 func (c *call) pauseLeft() time.Duration {
-	return max(time.Until(c.pauseEnd), time.Until(c.pauses.end(c.key)))
+	return max(time.Until(c.pauseEnd), time.Until(c.pauses.end(c.key)), time.Until(c.pauses.end(c.groupKey)))
 }
 
 func (c *call) sleepThroughPause(ctx context.Context, left time.Duration) error {
@@ -155,9 +155,16 @@ func (c *call) finish(ctx context.Context, a answer) {
 		c.finishProbe(ctx, c.probe, a)
 	case a.pause > 0:
 		var counting sync.WaitGroup // another replica may own the streak, and must not delay the block
-		counting.Go(func() { c.extendStreak(ctx, streakStart, 1) })
+		counting.Go(func() {
+			if isFirst := c.extendStreak(ctx, streakStart, 1); isFirst {
+				c.isolate(ctx)
+			}
+		})
 		c.pause(ctx, a.pause)
 		counting.Wait()
+	}
+	if a.outcome == served && a.pause == 0 {
+		c.lastServed.Store(new(c.groupKey))
 	}
 	// Refunds come after the pause has begun, or the next caller would spend these tokens at once.
 	switch {
@@ -184,23 +191,31 @@ func (c *call) canRetry(ctx context.Context, a answer) bool {
 	return c.tries < c.maxTries && ctx.Err() == nil && c.pauseEnd.Before(c.deadline)
 }
 
-// pause stops the requests of all replicas.
+// pause stops the requests of all replicas, or only those of an isolated group.
 func (c *call) pause(ctx context.Context, d time.Duration) {
 	d = min(d, cmp.Or(c.maxPause, defaultMaxPause))
 	c.pauseEnd = time.Now().Add(d)
-	remove := c.pauses.add(c.key, c.pauseEnd)
+	rules, key := c.pausedBuckets()
+	remove := c.pauses.add(key, c.pauseEnd)
 	ctx, cancel := detach(ctx)
 	defer cancel()
-	var err error
-	if c.requests != nil { // first, because its turn is the last step before a request is sent
-		err = c.limiter.Block(ctx, c.requests, c.key, d)
+	for _, rule := range rules {
+		if err := c.limiter.Block(ctx, rule, key, d); err != nil {
+			return // the other replicas learn of the pause from their own requests
+		}
 	}
-	if err == nil {
-		err = c.limiter.Block(ctx, c.rule, c.key, d)
+	remove()
+}
+
+// pausedBuckets returns what a refusal of this call blocks, in the order of the blocks.
+func (c *call) pausedBuckets() (rules []*bucket.Rule, key string) {
+	switch {
+	case c.isIsolated:
+		return []*bucket.Rule{groupRule}, c.groupKey
+	case c.requests != nil: // first, because its turn is the last step before a request is sent
+		return []*bucket.Rule{c.requests, c.rule}, c.key
 	}
-	if err == nil { // or else the other replicas learn of the pause from their own requests
-		remove()
-	}
+	return []*bucket.Rule{c.rule}, c.key
 }
 
 // refund gives charges of the current try back. If that fails, they stay, which is safe.

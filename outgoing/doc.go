@@ -35,7 +35,11 @@
 //
 // After a pause, one request goes first. The others follow when the provider has answered it, or
 // has worked on it for 2 seconds. If it is refused too, a short pause doubles each time, up to a
-// minute. The replicas coordinate this under the rules "outgoing pauses" and "outgoing probes".
+// minute. The replicas coordinate this under rules whose names begin with "outgoing".
+//
+// A provider may refuse only some requests, such as those to one URL or with an oversized prompt.
+// So a [Transport.Group] that has paused all requests is isolated for an hour: its further refusals
+// pause only that group. Up to five groups of a key are isolated in an hour.
 //
 // After a crash of its owner, a key has no owner for a second or two. A pause that begins in this
 // time may stop only the Transport that got the response. The others pause after their own refusal.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -25,8 +26,15 @@ type limits struct {
 	hasCost                    bool // rule counts tokens, not requests
 	maxWait, maxPause          time.Duration
 	maxTries                   int
-	pauses                     *pauses
-	patience                   *patience
+	*memory
+}
+
+// memory is what a Transport or an Interceptor remembers of earlier calls. The zero value is ready,
+// and safe for concurrent use.
+type memory struct {
+	pauses     pauses
+	patience   patience
+	lastServed atomic.Pointer[string] // the key of a group, or nil
 }
 
 // check reports all invalid fields.

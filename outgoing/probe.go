@@ -34,35 +34,56 @@ type probe struct {
 	timer   *time.Timer // for probeTime
 }
 
-func (c *call) streakKey() string { return c.rule.Name() + "/" + c.key }
+func (c *call) providerKey() string { return c.rule.Name() + "/" + c.key }
+
+// streakKeys returns the keys of the streaks that hold the call back. Its own refusals and its
+// probe count under the first.
+func (c *call) streakKeys() []string {
+	if c.isIsolated {
+		return []string{c.groupKey, c.providerKey()}
+	}
+	return []string{c.providerKey()}
+}
 
 // streak returns the number of pauses since the last accepted probe, or 0 if that is unknown.
-func (c *call) streak(ctx context.Context) int64 {
-	if c.limiter.InForce(c.rule, c.key).Mode() != bucket.Enforce {
+func (c *call) streak(ctx context.Context) (pauses int64) {
+	if !c.isEnforced() {
 		return 0
 	}
-	usage, err := c.limiter.Usage(ctx, streakRule, c.streakKey())
-	if err != nil {
-		return 0
+	for _, key := range c.streakKeys() {
+		if usage, err := c.limiter.Usage(ctx, streakRule, key); err == nil {
+			pauses = max(pauses, usage.Limits[0].Used)
+		}
 	}
-	return usage.Limits[0].Used
+	return pauses
 }
 
 // startProbe returns nil if another call is the probe, or if a new pause has begun.
 func (c *call) startProbe(ctx context.Context, streak int64) *probe {
-	release, d, err := c.limiter.Acquire(ctx, probeRule, c.streakKey())
+	keys := c.streakKeys()
+	release, d, err := c.limiter.Acquire(ctx, probeRule, keys[0])
 	if err != nil || !d.Allowed {
 		return nil
 	}
 	// A's call gets its turn. Then B's probe is refused, and B blocks the key and frees the slot.
-	if c.look(ctx, c.rule, 0).Reason == bucket.ByBlock {
+	if c.isBlocked(ctx) {
 		release()
 		return nil
 	}
 	return &probe{streak: streak, release: release, timer: time.AfterFunc(probeTime, func() {
-		c.endStreak(ctx)
+		c.endStreaks(ctx, keys)
 		release()
 	})}
+}
+
+// isBlocked asks the Limiter whether the call is in a pause.
+func (c *call) isBlocked(ctx context.Context) bool {
+	if c.isIsolated {
+		if d, _ := c.limiter.Peek(ctx, groupRule, c.groupKey, 0); d.Reason == bucket.ByBlock {
+			return true
+		}
+	}
+	return c.look(ctx, c.rule, 0).Reason == bucket.ByBlock
 }
 
 // finishProbe applies the answer to a probe. Without an answer, the next call becomes the probe.
@@ -76,8 +97,9 @@ func (c *call) finishProbe(ctx context.Context, p *probe, a answer) {
 		}
 		c.extendStreak(ctx, streakRule, pauses)
 		c.pause(ctx, backOff(a.pause, p.streak))
+		c.isolate(ctx)
 	} else if isInTime && a.outcome.isAnswered() {
-		c.endStreak(ctx)
+		c.endStreaks(ctx, c.streakKeys())
 	}
 }
 
@@ -87,17 +109,20 @@ func backOff(asked time.Duration, streak int64) time.Duration {
 	return max(asked, min(doubled, defaultMaxPause))
 }
 
-// extendStreak counts pauses under streakRule or streakStart. If that fails, a pause may end
-// without a probe.
-func (c *call) extendStreak(ctx context.Context, rule *bucket.Rule, pauses int64) {
+// extendStreak counts pauses under streakRule or streakStart, and reports whether it has counted
+// any. If that fails, a pause may end without a probe.
+func (c *call) extendStreak(ctx context.Context, rule *bucket.Rule, pauses int64) bool {
 	ctx, cancel := detach(ctx)
 	defer cancel()
-	_, _ = c.limiter.TakeAtMost(ctx, rule, c.streakKey(), pauses)
+	d, _ := c.limiter.TakeAtMost(ctx, rule, c.streakKeys()[0], pauses)
+	return d.Receipt.Tokens() > 0
 }
 
-// endStreak lets all calls go on. If that fails, the next call is a probe again.
-func (c *call) endStreak(ctx context.Context) {
+// endStreaks lets all calls go on. If that fails, the next call is a probe again.
+func (c *call) endStreaks(ctx context.Context, keys []string) {
 	ctx, cancel := detach(ctx)
 	defer cancel()
-	_ = c.limiter.Reset(ctx, streakRule, c.streakKey())
+	for _, key := range keys {
+		_ = c.limiter.Reset(ctx, streakRule, key)
+	}
 }
