@@ -14,19 +14,19 @@ import (
 // release.
 type call struct {
 	limits
-	key      string
-	groupKey string
-	cost     int64
-	deadline time.Time // of all waits
+	key         string // under the user's rules
+	providerKey string // under the rules of this package
+	groupKey    string // the same for the call's group
+	cost        int64
+	deadline    time.Time // of all waits
 
 	tries    int
 	waited   time.Duration  // before the current try
 	receipt  bucket.Receipt // of the current try, under rule
 	turn     bucket.Receipt // the same under requests
 	probe    *probe         // nil unless the current try is one
-	pauseEnd time.Time      // of the pause that the last try has caused, or of the group's
-
-	isIsolated bool // a refusal of the current try pauses only its group
+	credit   int64          // of the key, when the current try was sent; see tolerance.go
+	pauseEnd time.Time      // of the pause that the last try has caused
 }
 
 func newCall(ctx context.Context, l limits, key, group string, cost int64) (*call, error) {
@@ -38,10 +38,9 @@ func newCall(ctx context.Context, l limits, key, group string, cost int64) (*cal
 		return nil, fmt.Errorf("outgoing: Cost returned %d; give at least 0", cost)
 	}
 	deadline := time.Now().Add(l.longestWait(ctx))
-	return &call{limits: l, key: key, groupKey: groupKeyOf(l.rule, key, group), cost: cost, deadline: deadline}, nil
+	providerKey := l.rule.Name() + "/" + key
+	return &call{limits: l, key: key, providerKey: providerKey, groupKey: groupKeyOf(providerKey, group), cost: cost, deadline: deadline}, nil
 }
-
-func (c *call) isEnforced() bool { return c.limiter.InForce(c.rule, c.key).Mode() == bucket.Enforce }
 
 // start waits until the next try may be sent. The error is a *WaitError. Without an error, the
 // caller must call release when the provider's work has ended; it may do so more than once.
@@ -70,7 +69,6 @@ func (c *call) waitInQueues(ctx context.Context) (release func(), err error) {
 	defer cancel()
 	for delay := time.Duration(0); ; delay = probePoll {
 		// A paused call holds no slot, or a paused group could take all slots from the others.
-		c.lookUpGroup(waiting)
 		if err := c.sleepThroughPause(waiting, max(delay, c.pauseLeft())); err != nil {
 			return nil, err
 		}
@@ -108,17 +106,35 @@ func (c *call) waitForSlot(ctx context.Context) (release func(), err error) {
 
 // clearToSend reports whether the call may use its turn. After a pause it must become the probe.
 func (c *call) clearToSend(ctx context.Context) (_ *probe, ok bool) {
-	streak := c.streak(ctx)
+	c.credit = c.used(ctx, creditRule, c.providerKey)
+	key, streak := c.providerKey, c.used(ctx, streakRule, c.providerKey)
+	if streak == 0 && c.credit > 0 {
+		key, streak = c.groupKey, c.used(ctx, streakRule, c.groupKey)
+	}
 	switch {
 	case ctx.Err() != nil:
 		return nil, false
 	case c.pauseLeft() > 0: // another call was refused, and its block hasn't reached the owner
 		return nil, false
 	case streak == 0:
+		c.earnCredit(ctx)
 		return nil, true
 	}
-	p := c.startProbe(ctx, streak)
+	p := c.startProbe(ctx, key, streak)
 	return p, p != nil
+}
+
+// used reads a counter that the replicas share. It is 0 after an error, and if the user's rule
+// isn't enforced.
+func (c *call) used(ctx context.Context, rule *bucket.Rule, key string) int64 {
+	if c.limiter.InForce(c.rule, c.key).Mode() != bucket.Enforce {
+		return 0
+	}
+	usage, err := c.limiter.Usage(ctx, rule, key)
+	if err != nil {
+		return 0
+	}
+	return usage.Limits[0].Used
 }
 
 // pauseLeft returns the rest of the pause that this process knows of without asking the Limiter.
@@ -154,17 +170,7 @@ func (c *call) finish(ctx context.Context, a answer) {
 	case c.probe != nil:
 		c.finishProbe(ctx, c.probe, a)
 	case a.pause > 0:
-		var counting sync.WaitGroup // another replica may own the streak, and must not delay the block
-		counting.Go(func() {
-			if isFirst := c.extendStreak(ctx, streakStart, 1); isFirst {
-				c.isolate(ctx)
-			}
-		})
 		c.pause(ctx, a.pause)
-		counting.Wait()
-	}
-	if a.outcome == served && a.pause == 0 {
-		c.lastServed.Store(new(c.groupKey))
 	}
 	// Refunds come after the pause has begun, or the next caller would spend these tokens at once.
 	switch {
@@ -191,31 +197,46 @@ func (c *call) canRetry(ctx context.Context, a answer) bool {
 	return c.tries < c.maxTries && ctx.Err() == nil && c.pauseEnd.Before(c.deadline)
 }
 
-// pause stops the requests of all replicas, or only those of an isolated group.
+// pause applies a refusal. It stops the call's group while the key has credit, and otherwise the
+// requests of all replicas.
 func (c *call) pause(ctx context.Context, d time.Duration) {
-	d = min(d, cmp.Or(c.maxPause, defaultMaxPause))
-	c.pauseEnd = time.Now().Add(d)
-	rules, key := c.pausedBuckets()
-	remove := c.pauses.add(key, c.pauseEnd)
 	ctx, cancel := detach(ctx)
 	defer cancel()
+	c.pauseEnd = time.Now().Add(min(d, cmp.Or(c.maxPause, defaultMaxPause)))
+	if c.credit > 0 {
+		isFirst := c.beginPause(ctx, c.groupKey, c.groupKey, groupRule)
+		// Twenty calls of one group that were under way together count as one refusal.
+		if counts := isFirst || c.probe != nil; !counts || c.spendCredit(ctx) {
+			return
+		}
+	}
+	// Requests comes first, because its turn is the last step before a request is sent.
+	c.beginPause(ctx, c.providerKey, c.key, c.requests, c.rule)
+	c.grantCredit(ctx)
+}
+
+// beginPause blocks a key under some rules, and begins a streak. It reports whether there was no
+// streak yet.
+func (c *call) beginPause(ctx context.Context, streakKey, key string, rules ...*bucket.Rule) (isFirst bool) {
+	var counting sync.WaitGroup // another replica may own the streak, and must not delay the block
+	counting.Go(func() { isFirst = c.extendStreak(ctx, streakStart, streakKey, 1) })
+	c.block(ctx, key, rules)
+	counting.Wait()
+	return isFirst
+}
+
+// block blocks a key until pauseEnd, under those of the rules that aren't nil.
+func (c *call) block(ctx context.Context, key string, rules []*bucket.Rule) {
+	d, remove := time.Until(c.pauseEnd), c.pauses.add(key, c.pauseEnd)
 	for _, rule := range rules {
+		if rule == nil {
+			continue
+		}
 		if err := c.limiter.Block(ctx, rule, key, d); err != nil {
 			return // the other replicas learn of the pause from their own requests
 		}
 	}
 	remove()
-}
-
-// pausedBuckets returns what a refusal of this call blocks, in the order of the blocks.
-func (c *call) pausedBuckets() (rules []*bucket.Rule, key string) {
-	switch {
-	case c.isIsolated:
-		return []*bucket.Rule{groupRule}, c.groupKey
-	case c.requests != nil: // first, because its turn is the last step before a request is sent
-		return []*bucket.Rule{c.requests, c.rule}, c.key
-	}
-	return []*bucket.Rule{c.rule}, c.key
 }
 
 // refund gives charges of the current try back. If that fails, they stay, which is safe.

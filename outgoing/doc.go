@@ -29,7 +29,7 @@
 //
 // When a refusal asks for a pause (see [RetryAfter] and [RetryInfo]), its caller gets it at once,
 // and no replica sends another request until the pause ends, by default after a minute at most.
-// Only requests that are already under way still arrive. A pause is a block of the key, so
+// Only requests that are already under way still arrive. Such a pause is a block of the key, so
 // Node.Usage shows it, and Node.Reset of Rule and Requests ends it. A rule that isn't enforced
 // doesn't pause.
 //
@@ -37,9 +37,10 @@
 // has worked on it for 2 seconds. If it is refused too, a short pause doubles each time, up to a
 // minute. The replicas coordinate this under rules whose names begin with "outgoing".
 //
-// A provider may refuse only some requests, such as those to one URL or with an oversized prompt.
-// So a [Transport.Group] that has paused all requests is isolated for an hour: its further refusals
-// pause only that group. Up to five groups of a key are isolated in an hour.
+// A provider may refuse only some requests, such as those for one channel or with an oversized
+// prompt. So for an hour after a pause, a refusal pauses only its own [Transport.Group], as long as
+// the provider refuses clearly less than half of the requests. If it refuses everybody, all pause
+// again after five refusals at most.
 //
 // After a crash of its owner, a key has no owner for a second or two. A pause that begins in this
 // time may stop only the Transport that got the response. The others pause after their own refusal.

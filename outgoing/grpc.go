@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
@@ -46,7 +47,8 @@ type Interceptor struct {
 	// Key returns the key under which a call is counted and paused. Default: the target of the
 	// connection.
 	Key func(ctx context.Context, method string) string
-	// Group returns the group of a call. request is nil for a stream. Default: the method.
+	// Group returns the group of a call. request is nil for a stream. Default: the method and
+	// the size of the request.
 	Group func(ctx context.Context, method string, request any) string
 	// Pause returns the time for which a failed call asks all calls to pause, or 0. Default:
 	// RetryInfo.
@@ -61,7 +63,8 @@ type Interceptor struct {
 	// Idempotent reports whether it is safe to call a method twice. MaxTries above 1 requires it.
 	Idempotent func(method string) bool
 
-	memory memory
+	pauses   pauses
+	patience patience
 }
 
 // Unary returns the interceptor for unary calls.
@@ -164,20 +167,25 @@ func (i *Interceptor) newCall(ctx context.Context, method string, request any, c
 	if i.MaxTries > 1 && i.Idempotent == nil {
 		return nil, errors.New("outgoing: MaxTries is above 1, but the field Idempotent is nil; say which methods are safe to call twice")
 	}
-	key, group, cost := conn.Target(), method, int64(1)
+	key, cost := conn.Target(), int64(1)
 	if i.Key != nil {
 		key = i.Key(ctx, method)
-	}
-	if i.Group != nil {
-		group = i.Group(ctx, method, request)
 	}
 	if i.Cost != nil {
 		cost = i.Cost(ctx, method, request)
 	}
 	return newCall(ctx, limits{
 		limiter: i.Limiter, rule: i.Rule, requests: i.Requests, concurrent: i.Concurrent, hasCost: i.Cost != nil,
-		maxWait: i.MaxWait, maxPause: i.MaxPause, maxTries: i.MaxTries, memory: &i.memory,
-	}, key, group, cost)
+		maxWait: i.MaxWait, maxPause: i.MaxPause, maxTries: i.MaxTries, pauses: &i.pauses, patience: &i.patience,
+	}, key, i.group(ctx, method, request), cost)
+}
+
+func (i *Interceptor) group(ctx context.Context, method string, request any) string {
+	if i.Group != nil {
+		return i.Group(ctx, method, request)
+	}
+	message, _ := request.(proto.Message) // the size of nil is 0
+	return method + " " + strconv.Itoa(proto.Size(message))
 }
 
 func (i *Interceptor) answer(err error, trailer metadata.MD, wasConnected bool) answer {

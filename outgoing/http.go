@@ -2,7 +2,6 @@ package outgoing
 
 import (
 	"fmt"
-	"math/bits"
 	"net/http"
 	"strings"
 	"time"
@@ -32,10 +31,9 @@ type Transport struct {
 	// Key returns the key under which a request is counted and paused, for example the account at
 	// the provider. Default: the host of the URL in lower case, without the port.
 	Key func(*http.Request) string
-	// Group returns what tells apart the requests with one Key that a provider may refuse while it
-	// accepts others, for example the user for whom they are sent. A group that has paused all
-	// requests then pauses only itself for an hour. Default: the method, the URL, and the size of
-	// the body to within a factor of two.
+	// Group returns the requests that pause together while the provider refuses only a few; see
+	// Pauses in the package's documentation. Return the user for whom a request is sent, if you
+	// know it. Default: the method, the URL and the length of the body, which finds repetitions.
 	Group func(*http.Request) string
 	// Pause returns the time for which a refusal asks all requests to pause, or 0. A function that
 	// reads the body must replace it for the caller. Default: RetryAfter.
@@ -57,7 +55,8 @@ type Transport struct {
 	//   - It has no body, or GetBody is set, as http.NewRequest does for bytes and strings.
 	MaxTries int
 
-	memory memory
+	pauses   pauses
+	patience patience
 }
 
 // RoundTrip implements http.RoundTripper. If the request got no turn, the error is a *WaitError.
@@ -123,7 +122,7 @@ func (t *Transport) newCall(r *http.Request) (*call, error) {
 	}
 	return newCall(r.Context(), limits{
 		limiter: t.Limiter, rule: t.Rule, requests: t.Requests, concurrent: t.Concurrent, hasCost: t.Cost != nil,
-		maxWait: t.MaxWait, maxPause: t.MaxPause, maxTries: t.MaxTries, memory: &t.memory,
+		maxWait: t.MaxWait, maxPause: t.MaxPause, maxTries: t.MaxTries, pauses: &t.pauses, patience: &t.patience,
 	}, key, t.group(r), cost)
 }
 
@@ -131,7 +130,7 @@ func (t *Transport) group(r *http.Request) string {
 	if t.Group != nil {
 		return t.Group(r)
 	}
-	return fmt.Sprintf("%s %s %d", r.Method, r.URL, bits.Len64(uint64(r.ContentLength)))
+	return fmt.Sprintf("%s %s %d", r.Method, r.URL, r.ContentLength)
 }
 
 func (t *Transport) base() http.RoundTripper {

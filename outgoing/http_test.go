@@ -137,6 +137,7 @@ func TestTransport(t *testing.T) {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				p := &provider{answers: tt.answers, began: time.Now()}
 				transport := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second burst 5"), Base: p, MaxTries: 5}
+				transport.Group = func(*http.Request) string { return "all" }
 				if tt.change != nil {
 					tt.change(transport)
 				}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -26,15 +25,8 @@ type limits struct {
 	hasCost                    bool // rule counts tokens, not requests
 	maxWait, maxPause          time.Duration
 	maxTries                   int
-	*memory
-}
-
-// memory is what a Transport or an Interceptor remembers of earlier calls. The zero value is ready,
-// and safe for concurrent use.
-type memory struct {
-	pauses     pauses
-	patience   patience
-	lastServed atomic.Pointer[string] // the key of a group, or nil
+	pauses                     *pauses
+	patience                   *patience
 }
 
 // check reports all invalid fields.

@@ -10,8 +10,8 @@ import (
 // refused.
 const maxPauses = 1024
 
-// pauses has the pauses that the Limiter hasn't confirmed: their block is under way, or has failed.
-// The zero value is ready for use.
+// pauses has the pauses that a wait for a turn doesn't notice: those of groups, and those whose
+// block is under way or has failed. The zero value is ready for use.
 type pauses struct {
 	mu   sync.Mutex
 	ends map[string]time.Time // by key

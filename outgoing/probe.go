@@ -29,61 +29,38 @@ const (
 
 // probe is the right to send the first call after a pause.
 type probe struct {
-	streak  int64 // the pauses in a row before it
+	key     string // of its streak: that of all calls, or of a group
+	streak  int64  // the pauses in a row before it
 	release func()
 	timer   *time.Timer // for probeTime
 }
 
-func (c *call) providerKey() string { return c.rule.Name() + "/" + c.key }
-
-// streakKeys returns the keys of the streaks that hold the call back. Its own refusals and its
-// probe count under the first.
-func (c *call) streakKeys() []string {
-	if c.isIsolated {
-		return []string{c.groupKey, c.providerKey()}
-	}
-	return []string{c.providerKey()}
-}
-
-// streak returns the number of pauses since the last accepted probe, or 0 if that is unknown.
-func (c *call) streak(ctx context.Context) (pauses int64) {
-	if !c.isEnforced() {
-		return 0
-	}
-	for _, key := range c.streakKeys() {
-		if usage, err := c.limiter.Usage(ctx, streakRule, key); err == nil {
-			pauses = max(pauses, usage.Limits[0].Used)
-		}
-	}
-	return pauses
-}
-
-// startProbe returns nil if another call is the probe, or if a new pause has begun.
-func (c *call) startProbe(ctx context.Context, streak int64) *probe {
-	keys := c.streakKeys()
-	release, d, err := c.limiter.Acquire(ctx, probeRule, keys[0])
+// startProbe returns nil if another call is the probe, or if the call is in a pause.
+func (c *call) startProbe(ctx context.Context, key string, streak int64) *probe {
+	release, d, err := c.limiter.Acquire(ctx, probeRule, key)
 	if err != nil || !d.Allowed {
 		return nil
 	}
 	// A's call gets its turn. Then B's probe is refused, and B blocks the key and frees the slot.
-	if c.isBlocked(ctx) {
+	if c.isGroupPaused(ctx) || c.look(ctx, c.rule, 0).Reason == bucket.ByBlock {
 		release()
 		return nil
 	}
-	return &probe{streak: streak, release: release, timer: time.AfterFunc(probeTime, func() {
-		c.endStreaks(ctx, keys)
+	return &probe{key: key, streak: streak, release: release, timer: time.AfterFunc(probeTime, func() {
+		c.endStreak(ctx, key)
 		release()
 	})}
 }
 
-// isBlocked asks the Limiter whether the call is in a pause.
-func (c *call) isBlocked(ctx context.Context) bool {
-	if c.isIsolated {
-		if d, _ := c.limiter.Peek(ctx, groupRule, c.groupKey, 0); d.Reason == bucket.ByBlock {
-			return true
-		}
+// isGroupPaused asks the Limiter. It remembers a pause, so that the group's next calls take no turns
+// from the others.
+func (c *call) isGroupPaused(ctx context.Context) bool {
+	usage, err := c.limiter.Usage(ctx, groupRule, c.groupKey)
+	if err != nil || usage.BlockedFor == 0 {
+		return false
 	}
-	return c.look(ctx, c.rule, 0).Reason == bucket.ByBlock
+	c.pauses.add(c.groupKey, time.Now().Add(usage.BlockedFor))
+	return true
 }
 
 // finishProbe applies the answer to a probe. Without an answer, the next call becomes the probe.
@@ -95,11 +72,10 @@ func (c *call) finishProbe(ctx context.Context, p *probe, a answer) {
 		if !isInTime { // the timer has ended the streak by mistake
 			pauses += p.streak
 		}
-		c.extendStreak(ctx, streakRule, pauses)
+		c.extendStreak(ctx, streakRule, p.key, pauses)
 		c.pause(ctx, backOff(a.pause, p.streak))
-		c.isolate(ctx)
 	} else if isInTime && a.outcome.isAnswered() {
-		c.endStreaks(ctx, c.streakKeys())
+		c.endStreak(ctx, p.key)
 	}
 }
 
@@ -111,18 +87,20 @@ func backOff(asked time.Duration, streak int64) time.Duration {
 
 // extendStreak counts pauses under streakRule or streakStart, and reports whether it has counted
 // any. If that fails, a pause may end without a probe.
-func (c *call) extendStreak(ctx context.Context, rule *bucket.Rule, pauses int64) bool {
+func (c *call) extendStreak(ctx context.Context, rule *bucket.Rule, key string, pauses int64) bool {
 	ctx, cancel := detach(ctx)
 	defer cancel()
-	d, _ := c.limiter.TakeAtMost(ctx, rule, c.streakKeys()[0], pauses)
+	d, _ := c.limiter.TakeAtMost(ctx, rule, key, pauses)
 	return d.Receipt.Tokens() > 0
 }
 
-// endStreaks lets all calls go on. If that fails, the next call is a probe again.
-func (c *call) endStreaks(ctx context.Context, keys []string) {
+// endStreak lets the calls go on, and also those of the probe's own group. If that fails, the next
+// call is a probe again.
+func (c *call) endStreak(ctx context.Context, key string) {
 	ctx, cancel := detach(ctx)
 	defer cancel()
-	for _, key := range keys {
-		_ = c.limiter.Reset(ctx, streakRule, key)
+	if key != c.groupKey {
+		_ = c.limiter.Reset(ctx, streakRule, c.groupKey)
 	}
+	_ = c.limiter.Reset(ctx, streakRule, key)
 }
