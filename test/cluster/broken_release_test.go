@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -98,6 +99,29 @@ func TestBrokenReleaseAfterOldReplicasHaveLeft(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The only old replica is below MinReplicas, until a rollback that comes late.
+func TestLateRollbackOfABrokenRelease(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		minimum := func(c *cluster.Config) { c.MinReplicas = 2 }
+		keys, old := keysOf(1000), s.Start(2, minimum)
+		s.Settle()
+		bar(s, keys)
+		release := s.Start(2, minimum)
+		s.Settle()
+		s.Leave(old[1])
+		for _, r := range release {
+			s.Kill(r)
+		}
+		time.Sleep(6 * time.Minute)
+		s.Start(2, minimum)
+		s.Settle()
+		if reset := len(keys) - countBarred(s, keys); reset > 0 {
+			s.Errorf("%d of %d keys are reset", reset, len(keys))
+		}
+	})
 }
 
 // Keys are reset after a move. As long as something newer exists, the retired copies don't count.

@@ -49,6 +49,14 @@ func (p *partition) keepRetired(c sibling) {
 	p.retired = &c
 }
 
+// prolongRetired keeps the retired copy while no claim can use it. The release crashes, and leaves A
+// alone below MinReplicas. If the rollback took over 5 minutes, it would find no copy any more.
+func (p *partition) prolongRetired() {
+	if p.retired != nil && p.TooFew() {
+		p.Store.ProlongRetired(p.number, p.now)
+	}
+}
+
 // retiredCopy returns this replica's retired copy, or nil.
 func (p *partition) retiredCopy() *sibling {
 	if p.retired == nil {
