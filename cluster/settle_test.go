@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -58,6 +59,20 @@ func TestReceiptChangesOnlyItsOwnBuckets(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The work is done, so a client that hangs up must not escape its cost.
+func TestCostIsChargedAfterAHangUp(t *testing.T) {
+	n, rule := start(t, Config{}), bucket.MustRule("api", "20/day")
+	ctx, hangUp := context.WithCancel(t.Context())
+	d, err := n.Take(ctx, rule, "alice", 1)
+	hangUp()
+	_, errSettle := n.Settle(ctx, d.Receipt, 3)
+	_, errAdjust := n.Adjust(ctx, rule, "alice", 4)
+	if err := errors.Join(err, errSettle, errAdjust); err != nil {
+		t.Error(err)
+	}
+	take(t, n, rule, "alice", 0, true, 13)
 }
 
 func TestZeroReceipt(t *testing.T) {

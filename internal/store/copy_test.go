@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -42,6 +43,26 @@ func TestChanges(t *testing.T) {
 	take(t, standby, rule, "alice", 3, now) // by the copy, and the owner never hears
 	owner.ChargeLate(lateCharge(rule, 0), clock.Instant(now))
 	step("after a report that adds nothing", 1, 10)
+}
+
+// A partition of a cluster with five million keys.
+func TestLargePartitionIsCopiedWhole(t *testing.T) {
+	from, to, rule := newStore(0), newStore(0), newRule(t, 0, tokenBucket(10, hour))
+	var requests []store.Request
+	for i := range 5000 {
+		d := digest(strconv.Itoa(i))
+		d.Hi >>= 10 // into partition 0
+		requests = append(requests, store.Request{Rule: rule, Digest: d, Tokens: 6})
+		ask(t, from, requests[i], 0)
+	}
+	if err := to.Replace(0, from.AppendCopy(nil, 0, 0), true, 0); err != nil {
+		t.Fatal(err)
+	}
+	for i, r := range requests {
+		if ask(t, to, r, 0).Allowed {
+			t.Fatalf("the copy lacks key %d", i)
+		}
+	}
 }
 
 func TestChangesOfUnwantedPartitionsAreForgotten(t *testing.T) {

@@ -107,6 +107,14 @@ func (r row) String() string {
 	return line + "  " + r.run
 }
 
+// withRareCosts writes 1 for the costs that these runs haven't met, but the budget knows of.
+func (r row) withRareCosts(budget row) row {
+	for i, figure := range budget.figures {
+		r.figures[i] = max(r.figures[i], min(figure, 1))
+	}
+	return r
+}
+
 func readBudgets(t *testing.T) (rows []row) {
 	for line := range strings.Lines(budgets) {
 		if strings.TrimSpace(line) == "" || strings.HasPrefix(line, "#") {
@@ -136,7 +144,7 @@ func TestBudgets(t *testing.T) {
 			t.Parallel()
 			got := budget.play(t, max(1, *measure))
 			if *measure > 0 {
-				fmt.Println(got)
+				fmt.Println(got.withRareCosts(budget))
 			}
 			for i, c := range columns {
 				allowed := budget.figures[i]
