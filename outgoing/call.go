@@ -26,6 +26,7 @@ type call struct {
 	turn     bucket.Receipt // the same under requests
 	probe    *probe         // nil unless the current try is one
 	credit   int64          // of the key, when the current try was sent; see tolerance.go
+	earning  sync.WaitGroup // earnCredit runs beside the request
 	pauseEnd time.Time      // of the pause that the last try has caused
 }
 
@@ -106,10 +107,14 @@ func (c *call) waitForSlot(ctx context.Context) (release func(), err error) {
 
 // clearToSend reports whether the call may use its turn. After a pause it must become the probe.
 func (c *call) clearToSend(ctx context.Context) (_ *probe, ok bool) {
-	c.credit = c.used(ctx, creditRule, c.providerKey)
+	var reading sync.WaitGroup // at once, because any delay after the turn makes the pace uneven
+	var groupStreak int64
+	reading.Go(func() { c.credit = c.used(ctx, creditRule, c.providerKey) })
+	reading.Go(func() { groupStreak = c.used(ctx, streakRule, c.groupKey) })
 	key, streak := c.providerKey, c.used(ctx, streakRule, c.providerKey)
+	reading.Wait()
 	if streak == 0 && c.credit > 0 {
-		key, streak = c.groupKey, c.used(ctx, streakRule, c.groupKey)
+		key, streak = c.groupKey, groupStreak
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -162,6 +167,7 @@ func (c *call) sleepThroughPause(ctx context.Context, left time.Duration) error 
 
 // finish applies the provider's answer, even if ctx has ended.
 func (c *call) finish(ctx context.Context, a answer) {
+	c.earning.Wait()
 	c.patience.noteClient(ctx, c.waited)
 	if c.mayBeOversized(a) {
 		a.pause = time.Second // refused probes make it longer

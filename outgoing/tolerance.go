@@ -46,7 +46,7 @@ func (c *call) grantCredit(ctx context.Context) {
 // refusals are quick, and would use the credit up while a language model works on the other calls.
 func (c *call) earnCredit(ctx context.Context) {
 	if c.credit > 0 && c.credit < creditRule.Capacity() {
-		_, _ = c.limiter.Take(ctx, creditRule, c.providerKey, 1)
+		c.earning.Go(func() { _, _ = c.limiter.Take(ctx, creditRule, c.providerKey, 1) })
 	}
 }
 
