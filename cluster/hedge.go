@@ -193,14 +193,5 @@ func (n *Node) pickRelay(owner replica.Incarnation, partition int) replica.Incar
 	return 0
 }
 
-// reachesOwner reports whether a partition has an owner that answers, as far as this replica knows.
-func (n *Node) reachesOwner(partition int) bool {
-	if n.store.Owns(partition) {
-		return true
-	}
-	owner := n.ownership.Owner(partition)
-	return owner != n.ownership.Self && n.member(owner).Reachable()
-}
-
 // canAsk reports whether this replica may decide by buckets, its own or those of others.
 func (n *Node) canAsk() bool { return !n.life.phase().hasStopped() }

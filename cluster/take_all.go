@@ -104,18 +104,9 @@ func (g group) needsPeek() bool {
 		return false
 	}
 	hasOtherKey := func(c bucket.Charge) bool { return c.Key != g.charges[0].Key }
-	isInDoubt := func(c bucket.Charge) bool {
-		key := g.node.digest(c.Rule, c.Key)
-		return g.wasDenied(key) || g.mayBeDegraded(key)
-	}
-	return slices.ContainsFunc(g.charges, hasOtherKey) || slices.ContainsFunc(g.charges, isInDoubt)
-}
-
-// mayBeDegraded reports whether there is a sign that the owner won't decide about a key. Then a
-// refund can fail.
-func (g group) mayBeDegraded(key store.Digest) bool {
-	n := g.node
-	return n.doubts.wasDegraded(n.now()) || !n.reachesOwner(key.Partition())
+	wasDenied := func(c bucket.Charge) bool { return g.wasDenied(g.node.digest(c.Rule, c.Key)) }
+	mayRefundLate := g.node.doubts.wasDegraded(g.node.now())
+	return mayRefundLate || slices.ContainsFunc(g.charges, hasOtherKey) || slices.ContainsFunc(g.charges, wasDenied)
 }
 
 func (g group) wasDenied(key store.Digest) bool {
