@@ -168,9 +168,9 @@ func (m *member) do(command string, args []string) {
 	case "ask-owners":
 		m.table.AskOwners(m.now)
 		m.stepped()
-	case "pass-on": // the last step of a leaver
+	case "pass-on": // the last step of a leaver. Nobody repeats it, so it gets no faults
 		to := m.table.OldMember(m.now)
-		_ = m.call(to, m.table.AppendRetired(NewBatch(to), 0, m.now))
+		_, _ = m.members[to-1].receive(m, m.table.AppendRetired(NewBatch(to), 0, m.now))
 	case "may-delete": // NAME
 		m.printf("%t", !m.table.Needs(args[0]) && m.table.OwnersHaveSaved())
 	case "may-exit":
