@@ -27,14 +27,14 @@ func Connections(most, n int) int {
 //
 // A connection over the bound evicts the one that has been silent for the longest time. If it had
 // to wait instead, a stranger could lock everybody out by idle connections. An evicted connection
-// keeps its place until the server has closed it, so the work for it still counts.
+// keeps its place until the server is done with it, so the work for it still counts.
 func Listener(l net.Listener, n int) net.Listener {
 	return &listener{Listener: l, places: make(chan struct{}, n), closed: make(chan struct{}), conns: map[*conn]bool{}}
 }
 
 type listener struct {
 	net.Listener
-	places    chan struct{} // has an element for each connection that the server hasn't closed
+	places    chan struct{} // has an element for each connection that is open or still causes work
 	events    atomic.Uint64 // numbers the reads and writes of all connections
 	closed    chan struct{}
 	closeOnce sync.Once
@@ -74,7 +74,7 @@ func (l *listener) takePlace() bool {
 	}
 	for {
 		if c := l.removeQuietest(); c != nil {
-			_ = c.Conn.Close()
+			c.evict()
 		}
 		select {
 		case l.places <- struct{}{}:
@@ -110,6 +110,8 @@ type conn struct {
 	net.Conn
 	listener  *listener
 	lastEvent atomic.Uint64
+	evicted   atomic.Bool
+	lingering atomic.Bool // the server has written its last response, and only waits to close
 	closeOnce sync.Once
 }
 
@@ -131,8 +133,25 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// evict closes the socket. It also frees the place if the server is done with the connection.
+func (c *conn) evict() {
+	c.evicted.Store(true)
+	_ = c.Conn.Close()
+	if c.lingering.Load() {
+		_ = c.Close()
+	}
+}
+
 // CloseWrite lets net/http deliver a refusal to a client that is still sending.
+//
+// net/http then sleeps for half a second before it calls Close. If an evicted connection kept its
+// place for that long, the listener would accept nobody, and evict healthy connections meanwhile.
+// So whichever of evict and CloseWrite comes second frees the place.
 func (c *conn) CloseWrite() error {
+	c.lingering.Store(true)
+	if c.evicted.Load() {
+		return c.Close()
+	}
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {
 		return tcp.CloseWrite()
 	}

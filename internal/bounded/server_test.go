@@ -14,7 +14,10 @@ import (
 	"time"
 )
 
-const get = "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
+const (
+	get       = "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
+	largePost = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9000000\r\n\r\n" // without its body
+)
 
 // pipes is a listener for connections in memory.
 type pipes struct {
@@ -67,7 +70,7 @@ func status(c net.Conn) int {
 
 // However strangers hold their connections, they displace only each other.
 func TestQuietestConnectionIsEvicted(t *testing.T) {
-	for _, text := range []string{"", "GET / HT", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n", get} {
+	for _, text := range []string{"", "GET / HT", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n", largePost, get} {
 		synctest.Test(t, func(t *testing.T) {
 			dial, began := serve(t, 3, readBody), time.Now()
 			busy, first := dial(""), dial(text)
@@ -83,6 +86,18 @@ func TestQuietestConnectionIsEvicted(t *testing.T) {
 			}
 		})
 	}
+}
+
+// net/http lingers after it has answered a request whose body it hasn't read.
+func TestLingeringConnectionIsEvictedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dial, began := serve(t, 1, func(http.ResponseWriter, *http.Request) {}), time.Now()
+		status(dial(largePost))
+		synctest.Wait()
+		if got := status(dial(get)); got != http.StatusOK || time.Since(began) > 0 {
+			t.Errorf("%d after %v", got, time.Since(began))
+		}
+	})
 }
 
 func TestEvictedConnectionCountsUntilItsWorkEnds(t *testing.T) {
