@@ -28,7 +28,7 @@ func TestKillSwitchSparesAProvider(t *testing.T) {
 		}
 		defer node.Close()
 		rule, provider := bucket.MustRule("provider", "1000/second"), new(pausingProvider)
-		client := http.Client{Transport: &outgoing.Transport{Limiter: node, Rule: rule, Base: provider, MaxWait: time.Millisecond}}
+		client := http.Client{Transport: &outgoing.Transport{Limiter: node, Rule: rule, Base: provider, Pause: outgoing.RetryAfter, MaxWait: time.Millisecond}}
 		requestsAfterSwitching := func(rule *bucket.Rule) int {
 			if err := operator.Change(node, rule, "mode off"); err != nil {
 				t.Fatal(err)

@@ -51,6 +51,14 @@ func (a account) transport(base sender) *outgoing.Transport {
 	return &outgoing.Transport{Limiter: a.node, Rule: a.tokens, Concurrent: a.slots, Base: base, Cost: func(*http.Request) int64 { return 10 }}
 }
 
+func (a account) interceptor() *outgoing.Interceptor {
+	return &outgoing.Interceptor{
+		Limiter: a.node, Rule: a.tokens, Concurrent: a.slots,
+		Key:  func(context.Context, string) string { return accountKey },
+		Cost: func(context.Context, string, any) int64 { return 10 },
+	}
+}
+
 func get(ctx context.Context, t *outgoing.Transport) (*http.Response, error) {
 	return t.RoundTrip(httptest.NewRequestWithContext(ctx, "GET", "http://"+accountKey, nil))
 }
@@ -99,6 +107,9 @@ func TestEndsOfARequest(t *testing.T) {
 		"connection refused and no Cost": {unreachable, func(t *outgoing.Transport) { t.Cost = nil }, 0},
 		"a failed handshake":             {base: handshakeFails},
 		"a wrong API key":                {base: answering(answer(401), http.NoBody)},
+		"a bad request":                  {base: answering(answer(400), http.NoBody), charged: 10},
+		"not found":                      {base: answering(answer(404), http.NoBody)},
+		"an internal error":              {base: answering(answer(500), http.NoBody)},
 		"unavailable":                    {base: answering(answer(503), http.NoBody)},
 		"a gateway's timeout":            {base: answering(answer(504), http.NoBody), charged: 10},
 		"a hang-up after the request":    {base: hangsUp.RoundTrip, charged: 10},
@@ -115,6 +126,48 @@ func TestEndsOfARequest(t *testing.T) {
 			}
 			_, _ = get(context.Background(), transport)
 			a.want(name, tt.charged)
+		})
+	}
+}
+
+func TestPanicFreesTheSlot(t *testing.T) {
+	stream := func(a account, open func() (grpc.ClientStream, error)) {
+		limit := a.interceptor()
+		limit.Pause = func(error, metadata.MD) time.Duration { panic("bug") }
+		s, _ := limit.Stream()(a.Context(), &grpc.StreamDesc{}, new(grpc.ClientConn), "/s/M",
+			func(context.Context, *grpc.StreamDesc, *grpc.ClientConn, string, ...grpc.CallOption) (grpc.ClientStream, error) {
+				return open()
+			})
+		_ = s.RecvMsg(nil)
+	}
+	for name, call := range map[string]func(account){
+		"Base": func(a account) {
+			_, _ = get(a.Context(), a.transport(func(*http.Request) (*http.Response, error) { panic("bug") }))
+		},
+		"Pause": func(a account) {
+			transport := a.transport(answering(fine, http.NoBody))
+			transport.Pause = func(*http.Response) time.Duration { panic("bug") }
+			_, _ = get(a.Context(), transport)
+		},
+		"a unary call": func(a account) {
+			_ = a.interceptor().Unary()(a.Context(), "/s/M", nil, nil, new(grpc.ClientConn),
+				func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error { panic("bug") })
+		},
+		"opening a stream": func(a account) {
+			stream(a, func() (grpc.ClientStream, error) { panic("bug") })
+		},
+		"Pause of a stream": func(a account) {
+			stream(a, func() (grpc.ClientStream, error) { return &scripted{errs: []error{errPushback}}, nil })
+		},
+	} {
+		withAccount(t, func(a account) {
+			defer func() {
+				if p := recover(); p != "bug" {
+					a.Errorf("%s: the caller recovered %v", name, p)
+				}
+				a.want(name, 10)
+			}()
+			call(a)
 		})
 	}
 }
@@ -151,6 +204,7 @@ func TestPauseOutlivesTheCaller(t *testing.T) {
 				giveUp()
 				return answering(busy, http.NoBody)(r)
 			})
+			transport.Pause = outgoing.RetryAfter
 			transport.Requests = bucket.MustRule("requests", "9/second")
 			_, _ = get(ctx, transport)
 			for _, rule := range []*bucket.Rule{transport.Rule, transport.Requests} {
@@ -177,6 +231,7 @@ func TestPausesWithoutBlocks(t *testing.T) {
 			return answering(w, http.NoBody)(r)
 		})
 		transport.Limiter, transport.Concurrent = forgetful{a.node}, bucket.MustRule("calls", "3 concurrent")
+		transport.Pause = outgoing.RetryAfter
 		transport.Requests = bucket.MustRule("requests", "1 per 5s burst 2")
 		for range 2 {
 			go get(a.Context(), transport)

@@ -7,15 +7,21 @@
 //		Timeout:   10 * time.Second,
 //	}
 //
-// A [Transport], or an [Interceptor] for gRPC, does two things: it paces requests, and it pauses
-// when the provider asks for a pause. By default it never sends a request twice.
+// A [Transport], or an [Interceptor] for gRPC, does four things:
+//
+//  1. A call waits for its turn, for at most half of its time and at most MaxWait.
+//  2. A refusal, such as status 429, goes to its caller and stops nobody else. With MaxTries, that
+//     call waits as the provider asks, up to MaxPause, and tries again.
+//  3. With Pause, a refusal pauses its key on all replicas, for the time that the provider asked
+//     for and at most MaxPause.
+//  4. A failed call gets the tokens of its Cost back, unless the provider may have worked on it.
 //
 // # Pacing
 //
-// Each request waits for its turn: first come, first served over all replicas. It waits for at
-// most half of its time, and less if the provider is slow, so that answers still come in time; see
-// [Transport.MaxWait]. If the turn would come later, the request fails at once with a [WaitError].
-// With Concurrent, it first waits for a slot. A request that gets no connection costs nothing.
+// Turns are first come, first served over all replicas. If its turn would come too late, a call
+// fails at once with a [WaitError]. With Concurrent, it first waits for a slot. Under overload
+// every call waits as long as it may, so lower [Transport.MaxWait] if your clients hang up early,
+// or if the provider needs more than half of the time to the deadline.
 //
 // A rule such as "20/second" allows 20 requests at once after a rest, and 40 within the first
 // second. Many providers count strictly. For them add "burst 1".
@@ -27,31 +33,28 @@
 //
 // # Pauses
 //
-// When a refusal asks for a pause (see [RetryAfter] and [RetryInfo]), its caller gets it at once,
-// and no replica sends another request until the pause ends, by default after a minute at most.
-// Only requests that are already under way still arrive. Such a pause is a block of the key, so
-// Node.Usage shows it, and Node.Reset of Rule and Requests ends it. A rule that isn't enforced
-// doesn't pause.
+// A refusal doesn't say which other calls the provider would refuse, so pauses are off by default.
+// Set Pause to [RetryAfter], [RetryInfo] or your own function if the provider limits the whole
+// account, or bans clients that keep sending. Leave it nil if the provider limits single channels,
+// routes or prompts, unless Key tells them apart: one refused client would stop all others.
 //
-// After a pause, one request goes first. The others follow when the provider has answered it, or
-// has worked on it for 2 seconds. If it is refused too, a short pause doubles each time, up to a
-// minute. The replicas coordinate this under rules whose names begin with "outgoing".
-//
-// A provider may refuse only some requests, such as those for one channel or with an oversized
-// prompt. So for an hour after a pause, a refusal pauses only its own [Transport.Group], as long as
-// the provider refuses clearly less than half of the requests. If it refuses everybody, all pause
-// again after five refusals at most.
+// During a pause, only calls that were already under way reach the provider. A pause is a block of
+// the key, so Node.Usage shows it, and Node.Reset of Rule and Requests ends it. A rule that isn't
+// enforced doesn't pause.
 //
 // After a crash of its owner, a key has no owner for a second or two. A pause that begins in this
 // time may stop only the Transport that got the response. The others pause after their own refusal.
 //
 // # Requests, tokens and parallel calls
 //
-// Providers of language models limit all three. Give Rule the tokens, with an estimate from Cost,
-// and set Requests and Concurrent. [WithSettle] replaces the estimate by the true cost. A request
-// that the provider refuses counts as a request, but gets its tokens back.
+// Providers of language models limit all three. Let Rule count the tokens, with an estimate from
+// Cost, and set Requests and Concurrent. [WithSettle] replaces the estimate with the true cost.
 //
-// A request looks at Rule and Requests first, and begins with the scarcer. So it usually takes
+// A failed call keeps its charge after status 400 or 504, INVALID_ARGUMENT, a timeout, a
+// cancellation or a broken connection. Other failures get their Cost back, but still count as a
+// request, so errors don't raise the pace. Only a call that got no connection is free.
+//
+// A call checks Rule and Requests first, and waits for the scarcer one first. So it usually takes
 // nothing from one if the other has no turn for it. Otherwise it gives its turn back, as far as
 // Node.Wait allows.
 //

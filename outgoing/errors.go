@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// WaitError says why a request was not sent. Its text has no key, because a key can be secret.
+// WaitError says why a request was not sent. Its message omits the key, which may be secret.
 type WaitError struct {
-	// Paused reports whether the provider has asked for a pause that is longer than the request can
-	// wait.
+	// Paused reports whether the key is paused for longer than the request can wait. See
+	// Transport.Pause.
 	Paused bool
 	// RetryAfter is the time until the pause ends or the turn would have come, or 0 if that is
 	// unknown. It is bucket.Never if the request can never pass.

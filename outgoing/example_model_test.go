@@ -3,6 +3,7 @@ package outgoing_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
@@ -14,7 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// modelTransport has the limits of one model. Each model is counted and paused by itself.
+// modelTransport has the limits of one model. Each model is counted separately.
 func modelTransport(node *cluster.Node, model string) *outgoing.Transport {
 	return &outgoing.Transport{
 		Limiter:    node,
@@ -24,6 +25,15 @@ func modelTransport(node *cluster.Node, model string) *outgoing.Transport {
 		Requests:   bucket.MustRule("model requests", "500/minute burst 5"),
 		Concurrent: bucket.MustRule("model calls", "20 concurrent"),
 	}
+}
+
+// shouldFallBack reports whether to ask another model.
+func shouldFallBack(response *http.Response, err error) bool {
+	if err != nil {
+		var noTurn *outgoing.WaitError
+		return errors.As(err, &noTurn)
+	}
+	return response.StatusCode == http.StatusTooManyRequests
 }
 
 // backgroundTransport is for jobs, which leave tokens and slots to the users.

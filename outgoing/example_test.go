@@ -22,8 +22,7 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// All replicas together send at most 20 requests a second to the provider, and pause if the
-// provider asks for a pause.
+// All replicas together send at most 20 requests a second to the provider.
 func ExampleTransport() {
 	provider := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer provider.Close()
@@ -55,8 +54,17 @@ func ExampleTransport() {
 	// at least 100 ms: true
 }
 
-// Shopify's GraphQL API refuses with status 200 and an error in the body. A short function adds
-// such a way to ask for a pause.
+// pausingTransport is for a provider that limits the whole account.
+func pausingTransport(node *cluster.Node) *outgoing.Transport {
+	return &outgoing.Transport{
+		Limiter: node,
+		Rule:    bucket.MustRule("provider", "20/second burst 1"),
+		Pause:   outgoing.RetryAfter,
+	}
+}
+
+// Shopify's GraphQL API refuses with status 200 and an error in the body. A short Pause function
+// recognizes that.
 func ExampleTransport_pause() {
 	pause := func(r *http.Response) time.Duration {
 		body, _ := io.ReadAll(r.Body)

@@ -131,18 +131,21 @@ func TestInterceptor(t *testing.T) {
 		refusals []error
 		timeout  time.Duration
 		unsafe   bool // the method isn't idempotent
+		noPause  bool
 		received int
 		code     codes.Code
 		times    times // at which the provider gets calls
 	}{
 		"unary":                      {call: unary, received: 1, times: times{0, 0}},
-		"unary, refused twice":       {call: unary, refusals: []error{exhausted, unavailable}, received: 1, times: times{0, 2 * s, 3 * s, 3 * s}},
-		"unary, refused often":       {call: unary, refusals: slices.Repeat([]error{exhausted}, 3), code: codes.ResourceExhausted, times: times{0, 2 * s, 4 * s, 8 * s}},
+		"unary, refused twice":       {call: unary, refusals: []error{exhausted, unavailable}, received: 1, times: times{0, 2 * s, 5 * s / 2, 5 * s / 2}},
+		"unary, refused often":       {call: unary, refusals: slices.Repeat([]error{exhausted}, 3), code: codes.ResourceExhausted, times: times{0, 2 * s, 4 * s, 6 * s}},
 		"unary, not idempotent":      {call: unary, refusals: []error{unavailable}, unsafe: true, code: codes.Unavailable, times: times{0, s / 2}},
 		"unary, pushback":            {call: unary, refusals: []error{errPushback}, received: 1, times: times{0, 3 * s, 3 * s}},
 		"unary, no RetryInfo":        {call: unary, refusals: []error{status.Error(codes.ResourceExhausted, "")}, received: 1, times: times{0, s, s}},
 		"unary, another code":        {call: unary, refusals: []error{refusal(codes.Aborted, s)}, code: codes.Aborted, times: times{0, 0}},
 		"unary, deadline":            {call: unary, refusals: []error{exhausted}, timeout: s, code: codes.ResourceExhausted, times: times{0, 2 * s}},
+		"unary, no Pause":            {call: unary, refusals: slices.Repeat([]error{exhausted}, 3), noPause: true, code: codes.ResourceExhausted, times: times{0, 2 * s, 4 * s, 4 * s}},
+		"output stream, no Pause":    {call: output, refusals: []error{exhausted}, noPause: true, code: codes.ResourceExhausted, times: times{0, 0}},
 		"output stream":              {call: output, received: 2, times: times{0, 0}},
 		"output stream, refused":     {call: output, refusals: []error{exhausted}, code: codes.ResourceExhausted, times: times{0, 2 * s}},
 		"output stream, interrupted": {call: broken, refusals: []error{exhausted}, received: 1, code: codes.ResourceExhausted, times: times{0, 2 * s}},
@@ -155,6 +158,9 @@ func TestInterceptor(t *testing.T) {
 				limit := &outgoing.Interceptor{
 					Limiter: node, Rule: bucket.MustRule("provider", "10/second"), Concurrent: bucket.MustRule("calls", "1 concurrent"),
 					MaxTries: 3, Idempotent: func(string) bool { return !tt.unsafe },
+				}
+				if !tt.noPause {
+					limit.Pause = outgoing.RetryInfo
 				}
 				client, _ := connect(t, provider, limit)
 				ctx := t.Context()
@@ -230,7 +236,10 @@ func TestEndsOfACall(t *testing.T) {
 		"no connection":       {isDown: true},
 		"unavailable":         {code: codes.Unavailable},
 		"a wrong API key":     {code: codes.Unauthenticated},
-		"an internal error":   {code: codes.Internal, charged: 10},
+		"an internal error":   {code: codes.Internal},
+		"not found":           {code: codes.NotFound},
+		"an invalid argument": {code: codes.InvalidArgument, charged: 10},
+		"a gateway's timeout": {code: codes.DeadlineExceeded, charged: 10},
 		"a timeout":           {work: 7 * time.Second, charged: 10},
 		"a crash":             {work: time.Minute, charged: 10},
 		"an oversized answer": {opts: []grpc.CallOption{grpc.MaxCallRecvMsgSize(1)}, charged: 10},
@@ -239,11 +248,7 @@ func TestEndsOfACall(t *testing.T) {
 			client, server := connect(a.T, handler{serve: func(context.Context) error {
 				time.Sleep(tt.work)
 				return status.Error(tt.code, "")
-			}}, &outgoing.Interceptor{
-				Limiter: a.node, Rule: a.tokens, Concurrent: a.slots,
-				Key:  func(context.Context, string) string { return accountKey },
-				Cost: func(context.Context, string, any) int64 { return 10 },
-			})
+			}}, a.interceptor())
 			if tt.isDown {
 				server.Stop()
 				synctest.Wait()
@@ -261,8 +266,25 @@ func TestEndsOfACall(t *testing.T) {
 	}
 }
 
+func TestClosedConnectionFreesTheSlotOfAStream(t *testing.T) {
+	withAccount(t, func(a account) {
+		conn, _ := dial(a.T, &server{}, a.interceptor())
+		if _, err := testgrpc.NewTestServiceClient(conn).FullDuplexCall(a.Context()); err != nil {
+			a.Fatal(err)
+		}
+		_ = conn.Close()
+		a.want("closed", 10)
+	})
+}
+
 // connect returns a client of the provider that has the interceptors.
 func connect(t *testing.T, provider testgrpc.TestServiceServer, limit *outgoing.Interceptor) (testgrpc.TestServiceClient, *grpc.Server) {
+	t.Helper()
+	conn, s := dial(t, provider, limit)
+	return testgrpc.NewTestServiceClient(conn), s
+}
+
+func dial(t *testing.T, provider testgrpc.TestServiceServer, limit *outgoing.Interceptor) (*grpc.ClientConn, *grpc.Server) {
 	t.Helper()
 	listener, s := bufconn.Listen(1<<16), grpc.NewServer()
 	testgrpc.RegisterTestServiceServer(s, provider)
@@ -279,5 +301,5 @@ func connect(t *testing.T, provider testgrpc.TestServiceServer, limit *outgoing.
 		_ = conn.Close()
 		s.Stop()
 	})
-	return testgrpc.NewTestServiceClient(conn), s
+	return conn, s
 }

@@ -80,10 +80,12 @@ func withNode(t *testing.T, f func(t *testing.T, node *cluster.Node)) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer func() {
+			if err := node.Close(); err != nil {
+				t.Error(err)
+			}
+		}()
 		f(t, node)
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
 	})
 }
 
@@ -104,7 +106,7 @@ func TestTransport(t *testing.T) {
 		"unavailable":            {answers: []http.Response{answer(503, "Retry-After", "1"), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
 		"refused without a time": {answers: []http.Response{answer(429), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
 		"no tokens left":         {answers: []http.Response{answer(200, "RateLimit", `"a";r=0;t=3`), fine}, statuses: []int{200, 200}, times: times{0, 0}},
-		"a shorter pause later": {answers: []http.Response{answer(429, "Retry-After", "9"), answer(429, "Retry-After", "1"), fine}, statuses: []int{429, 200}, times: times{0, 9 * s, 11 * s},
+		"a shorter pause later": {answers: []http.Response{answer(429, "Retry-After", "9"), answer(429, "Retry-After", "1"), fine}, statuses: []int{429, 200}, times: times{0, 9 * s, 10 * s},
 			timeout: 5 * s},
 		"body": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 2 * s},
 			body: func() io.Reader { return bytes.NewReader([]byte("question")) }},
@@ -115,10 +117,14 @@ func TestTransport(t *testing.T) {
 			change: func(t *outgoing.Transport) { t.Rule = bucket.MustRule("provider", "10/second; mode shadow") }},
 		"a lost block": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 2 * s},
 			change: func(t *outgoing.Transport) { t.Limiter = forgetful{t.Limiter} }},
-		"MaxTries": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s, 4 * s, 8 * s},
+		"MaxTries": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s, 4 * s, 6 * s},
 			change: func(t *outgoing.Transport) { t.MaxTries = 2 }},
 		"one try by default": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s},
 			change: func(t *outgoing.Transport) { t.MaxTries = 0 }},
+		"MaxTries without Pause": {answers: []http.Response{busy}, statuses: []int{429, 429}, times: times{0, 2 * s, 2 * s, 4 * s},
+			change: func(t *outgoing.Transport) { t.MaxTries, t.Pause = 2, nil }},
+		"MaxPause without Pause": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, s, s},
+			change: func(t *outgoing.Transport) { t.MaxPause, t.Pause = s, nil }},
 		"MaxPause": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, s, s},
 			change: func(t *outgoing.Transport) { t.MaxPause = s }},
 		"Pause": {answers: []http.Response{answer(403, "X-Wait", "4s"), fine}, statuses: []int{200, 200}, times: times{0, 4 * s, 4 * s},
@@ -136,8 +142,7 @@ func TestTransport(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				p := &provider{answers: tt.answers, began: time.Now()}
-				transport := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second burst 5"), Base: p, MaxTries: 5}
-				transport.Group = func(*http.Request) string { return "all" }
+				transport := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second burst 5"), Base: p, MaxTries: 5, Pause: outgoing.RetryAfter}
 				if tt.change != nil {
 					tt.change(transport)
 				}
@@ -181,14 +186,14 @@ func TestTransportErrors(t *testing.T) {
 			err       error
 			text      string
 		}{
-			{&outgoing.Transport{MaxTries: -1}, nil, "the field Limiter is nil; give a *cluster.Node\nthe field Rule is nil; give a rule such as bucket.MustRule(\"provider\", \"20/second burst 1\")\nthe field MaxTries is -1"},
-			{&outgoing.Transport{Limiter: node, Rule: once, MaxPause: -1}, nil, "the field MaxPause is -1ns"},
-			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return -1 }}, nil, "Cost returned -1; give at least 0"},
+			{&outgoing.Transport{MaxTries: -1}, nil, "Limiter is nil; set it to a *cluster.Node\nRule is nil; set it to a rule such as bucket.MustRule(\"provider\", \"20/second burst 1\")\nMaxTries is -1"},
+			{&outgoing.Transport{Limiter: node, Rule: once, MaxPause: -1}, nil, "MaxPause is -1ns"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return -1 }}, nil, "Cost returned -1; it must not be negative"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return 2 }}, cluster.ErrNever, "outgoing: not sent: "},
-			{&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("running", "2 concurrent")}, nil, "give that rule as Concurrent"},
-			{&outgoing.Transport{Limiter: node, Rule: once, Concurrent: once}, nil, "the field Concurrent is a rate"},
+			{&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("running", "2 concurrent")}, nil, "move it to Concurrent"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Concurrent: once}, nil, "Concurrent is a rate"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Requests: once}, nil, "Rule and Requests have the same name"},
-			{&outgoing.Transport{Limiter: node, Rule: once, Requests: bucket.MustRule("requests", "9/day")}, nil, "Requests needs Concurrent"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Requests: bucket.MustRule("requests", "9/day")}, nil, "Requests requires Concurrent"},
 			{&outgoing.Transport{Limiter: node, Rule: once}, nil, ""},
 			{&outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: not sent: cluster: 1m0s to wait"},
 		} {
@@ -287,7 +292,7 @@ func TestLongPause(t *testing.T) {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
 				p := &provider{answers: []http.Response{answer(429, "Retry-After", fmt.Sprint(pause.Seconds())), fine}, began: time.Now()}
 				newClient := func(l bucket.Limiter) *http.Client {
-					return &http.Client{Transport: &outgoing.Transport{Limiter: l, Rule: bucket.MustRule("provider", "10/second"), Base: p, MaxTries: 5, MaxPause: bucket.Day}}
+					return &http.Client{Transport: &outgoing.Transport{Limiter: l, Rule: bucket.MustRule("provider", "10/second"), Base: p, MaxTries: 5, Pause: outgoing.RetryAfter, MaxPause: bucket.Day}}
 				}
 				first, other := newClient(node), newClient(node)
 				if losesBlocks {
@@ -342,8 +347,8 @@ func TestTokensAndRequests(t *testing.T) {
 		"refused four times":    {[]http.Response{busy, busy, answer(429), answer(503, "Retry-After", "1"), fine}, 1500, 5},
 		"never accepted":        {[]http.Response{busy, busy}, 0, 2},
 		"accepted, none left":   {[]http.Response{answer(200, "RateLimit", `"a";r=0;t=3`)}, 1500, 1},
-		"failed, then accepted": {[]http.Response{answer(500), fine}, 5500, 2},
-		"failed, none left":     {[]http.Response{answer(500, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30")}, 1500, 1},
+		"failed, then accepted": {[]http.Response{answer(504), fine}, 5500, 2},
+		"failed, none left":     {[]http.Response{answer(500, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30")}, 0, 1},
 		"overloaded":            {[]http.Response{answer(529, "Retry-After", "1")}, 0, 1},
 		"no turn as a request":  {slices.Repeat([]http.Response{busy}, 12), 0, 10},
 	} {

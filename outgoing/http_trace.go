@@ -24,11 +24,11 @@ func (t *connectionTrace) attach(r *http.Request) *http.Request {
 func (t *connectionTrace) outcome(err error) outcome {
 	switch {
 	case t.got.Load():
-		return lost
+		return worked
 	case t.sought.Load(), isDialError(err): // not every RoundTripper reports to a trace
 		return unsent
 	}
-	return lost
+	return worked
 }
 
 func isDialError(err error) bool {

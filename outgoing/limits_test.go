@@ -36,7 +36,7 @@ func TestLongestWait(t *testing.T) {
 			"a handler with a timeout":  {within(inHTTP, 600*s), 0, 3 * s},
 			"a handler with MaxWait":    {inHTTP, 20 * s, 20 * s},
 		} {
-			if got := (&limits{maxWait: tt.maxWait, patience: new(patience)}).longestWait(tt.ctx); got != tt.want {
+			if got := (&limits{maxWait: tt.maxWait}).longestWait(tt.ctx); got != tt.want {
 				t.Errorf("%s: %v, want %v", name, got, tt.want)
 			}
 		}

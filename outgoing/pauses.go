@@ -10,8 +10,8 @@ import (
 // refused.
 const maxPauses = 1024
 
-// pauses has the pauses that a wait for a turn doesn't notice: those of groups, and those whose
-// block is under way or has failed. The zero value is ready for use.
+// pauses holds the pauses that a key's owner may not know of, because their block is under way or
+// has failed. The zero value is ready for use.
 type pauses struct {
 	mu   sync.Mutex
 	ends map[string]time.Time // by key

@@ -3,17 +3,14 @@ package outgoing_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -29,11 +26,10 @@ type action = func(context.Context) error
 // recipe returns the call that one replica makes to a provider.
 type recipe func(t *testing.T, node *cluster.Node, provider action) action
 
-// refusedWith is the error of a provider that refuses. Over gRPC, it names no time.
+// refusedWith is the error of a provider that refuses.
 type refusedWith http.Response
 
-func (refusedWith) Error() string              { return "refused" }
-func (refusedWith) GRPCStatus() *status.Status { return status.New(codes.ResourceExhausted, "quota") }
+func (refusedWith) Error() string { return "refused" }
 
 func working(d time.Duration) action {
 	return func(ctx context.Context) error {
@@ -77,6 +73,10 @@ func overHTTP(limit string) recipe {
 	return func(_ *testing.T, node *cluster.Node, provider action) action {
 		return post(&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", limit)}, 10*time.Second, 0, provider)
 	}
+}
+
+func withPause(_ *testing.T, node *cluster.Node, provider action) action {
+	return post(pausingTransport(node), 10*time.Second, 0, provider)
 }
 
 func overGRPC(t *testing.T, node *cluster.Node, provider action) action {
@@ -136,16 +136,20 @@ func newCallers(s *sim.Cluster, r recipe, provider action) *callers {
 	return c
 }
 
+// begin starts a call, and counts its answer.
+func (c *callers) begin(call action) {
+	c.running.Go(func() {
+		if call(c.ctx) == nil {
+			c.answers.Add(1)
+		}
+	})
+}
+
 // offer begins calls for the time d, and returns the number of answers that came meanwhile.
 func (c *callers) offer(perSecond float64, d time.Duration) (answers float64) {
 	before := c.answers.Load()
 	for end := time.Now().Add(d); time.Now().Before(end); {
-		call := c.replicas[c.random.IntN(len(c.replicas))]
-		c.running.Go(func() {
-			if call(c.ctx) == nil {
-				c.answers.Add(1)
-			}
-		})
+		c.begin(c.replicas[c.random.IntN(len(c.replicas))])
 		time.Sleep(time.Duration((0.5 + c.random.Float64()) / perSecond * float64(time.Second)))
 	}
 	return float64(c.answers.Load() - before)
@@ -163,6 +167,7 @@ func TestRecipesUnderOverload(t *testing.T) {
 	}{
 		"HTTP":                    {overHTTP("20/second burst 1"), quick, 20, 15 * time.Second},
 		"HTTP in a gateway":       {inGateway(overHTTP("20/second burst 1")), quick, 20, 15 * time.Second},
+		"HTTP with Pause":         {withPause, quick, 20, 15 * time.Second},
 		"gRPC":                    {overGRPC, quick, 20, 15 * time.Second},
 		"a model's tokens":        {toModel(2000, 1000), 2 * time.Second, 1.5, time.Minute},
 		"a model's requests":      {toModel(0, 100), time.Second, 500.0 / 60, 30 * time.Second},
@@ -191,20 +196,30 @@ func TestRecipesUnderOverload(t *testing.T) {
 	}
 }
 
-// Answers come in time even if the usual wait would leave too little for the provider.
+// With a lower MaxWait, answers come in time where the default would leave too little for the provider.
 func TestOverloadWithLittleTime(t *testing.T) {
 	sim.Long(t)
 	const s = time.Second
-	paced := overHTTP("4/second burst 1")
+	paced := func(maxWait time.Duration) recipe {
+		return func(_ *testing.T, node *cluster.Node, provider action) action {
+			rule := bucket.MustRule("provider", "4/second burst 1")
+			return post(&outgoing.Transport{Limiter: node, Rule: rule, MaxWait: maxWait}, 10*s, 0, provider)
+		}
+	}
+	slowModel := func(_ *testing.T, node *cluster.Node, provider action) action {
+		transport := modelTransport(node, "large")
+		transport.MaxWait = 5 * s
+		return post(transport, 30*s, 0, provider)
+	}
 	for name, tt := range map[string]struct {
 		recipe    recipe
 		work      time.Duration
 		perSecond float64
 	}{
-		"a slow provider":          {paced, 7 * s, 4},
-		"a slow model":             {toModel(0, 500), 20 * s, 1},
-		"hang-ups in the queue":    {hangingUp(s, paced), s / 4, 4},
-		"hang-ups during the work": {hangingUp(4*s, paced), 2 * s, 4},
+		"a slow provider":          {paced(2 * s), 7 * s, 4},
+		"a slow model":             {slowModel, 20 * s, 1},
+		"hang-ups in the queue":    {hangingUp(s, paced(s/2)), s / 4, 4},
+		"hang-ups during the work": {hangingUp(4*s, paced(s)), 2 * s, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -212,8 +227,10 @@ func TestOverloadWithLittleTime(t *testing.T) {
 				defer c.running.Wait()
 				period := time.Duration(100/tt.perSecond) * time.Second
 				c.offer(2*tt.perSecond, period)
-				if answers := c.offer(2*tt.perSecond, period); answers < 90 {
-					s.Errorf("%v answers, want about 100", answers)
+				for _, load := range []float64{5, 1.25} {
+					if answers := c.offer(load*tt.perSecond, period); answers < 90 {
+						s.Errorf("%v answers at %v times the limit, want about 100", answers, load)
+					}
 				}
 			})
 		})
@@ -269,84 +286,161 @@ func TestOverloadWithMixedCosts(t *testing.T) {
 	})
 }
 
-// A provider that refuses for 5 minutes gets few requests, and calls go on a minute later at most.
-func TestRecipesBackOff(t *testing.T) {
-	sim.Long(t)
-	for name, tt := range map[string]struct {
-		recipe  recipe
-		refusal http.Response
-	}{
-		"no time":       {overHTTP("20/second burst 1"), answer(429)},
-		"a large burst": {overHTTP("1000/minute"), answer(429, "Retry-After", "soon")},
-		"a short time":  {overHTTP("20/second burst 1"), answer(418, "Retry-After", "1")},
-		"a day":         {toModel(0, 100), answer(429, "Retry-After", "86400")},
-		"gRPC":          {recipe: overGRPC},
-	} {
-		t.Run(name, func(t *testing.T) {
-			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-				var refused atomic.Int64
-				end := time.Now().Add(5 * time.Minute)
-				c := newCallers(s, tt.recipe, func(context.Context) error {
-					time.Sleep(300 * time.Millisecond)
-					if time.Now().After(end) {
-						return nil
-					}
-					refused.Add(1)
-					return refusedWith(tt.refusal)
-				})
-				defer c.running.Wait()
-				c.offer(5, 6*time.Minute)
-				answers := c.offer(5, 10*time.Second)
-				s.Logf("%d refusals, and then %v answers to 50 calls", refused.Load(), answers)
-				if refused.Load() > 15 || answers < 45 {
-					s.Fail()
-				}
-			})
-		})
-	}
+func refusing(w http.Response) action {
+	return func(context.Context) error { return refusedWith(w) }
 }
 
-// Calls that are refused together cause one pause, and a slow probe holds the others for 2 s.
-func TestSlowProbe(t *testing.T) {
-	withNode(t, func(t *testing.T, node *cluster.Node) {
-		began := time.Now()
-		var mu sync.Mutex
-		sent := map[int]int{} // by the second
-		call := post(&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "100/second")}, 0, 0, func(ctx context.Context) error {
-			second := int(time.Since(began).Seconds())
-			mu.Lock()
-			sent[second]++
-			mu.Unlock()
-			if second > 2 {
-				return working(time.Minute)(ctx)
+// Every 31 s, one client makes five calls that are refused for a minute.
+func TestRefusedClientStopsNobodyElse(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		type isRefused struct{}
+		c := newCallers(s, overHTTP("20/second burst 1"), func(ctx context.Context) error {
+			if ctx.Value(isRefused{}) != nil {
+				return refusedWith(answer(429, "Retry-After", "60"))
 			}
-			time.Sleep(time.Millisecond)
-			return refusedWith(answer(429))
+			return nil
 		})
-		var jobs sync.WaitGroup
-		for range 20 {
-			jobs.Go(func() {
-				for call(t.Context()) != nil {
-				}
-			})
+		for i := range 3000 {
+			call := c.replicas[i%3]
+			if i%(5*31) < 5 {
+				c.running.Go(func() { _ = call(context.WithValue(c.ctx, isRefused{}, true)) })
+			}
+			c.begin(call)
+			time.Sleep(time.Second / 5)
 		}
-		jobs.Wait()
-		if got, want := fmt.Sprint(sent), "map[0:20 1:1 3:1 5:19]"; got != want {
-			t.Errorf("requests by the second: %s, want %s", got, want)
+		if c.running.Wait(); c.answers.Load() != 3000 {
+			s.Errorf("the others got %d of 3000 answers", c.answers.Load())
 		}
 	})
 }
 
-// A user who repeats an oversized prompt doesn't stop the calls of the others.
-func TestRepeatedOversizedPrompt(t *testing.T) {
+// A page makes 30 parallel calls.
+func TestVisitorWhoHangsUpBreaksNoOtherPage(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
-		refuse := func(context.Context) error { return refusedWith(answer(429, "Retry-After", "86400")) }
-		oversized := post(modelTransport(node, "large"), 10*time.Second, 500_000, refuse)
-		usual := post(modelTransport(node, "large"), 10*time.Second, 0, working(time.Second))
-		for range 10 {
-			if first, second := oversized(t.Context()), usual(t.Context()); first == nil || second != nil {
-				t.Fatalf("the oversized prompt: %v; the usual one: %v", first, second)
+		call := overHTTP("20/second burst 1")(t, node, working(300*time.Millisecond))
+		visit := func(patience time.Duration) (answers int64) {
+			ctx, hangUp := context.WithCancel(context.WithValue(t.Context(), http.ServerContextKey, &http.Server{}))
+			defer hangUp()
+			defer time.AfterFunc(patience, hangUp).Stop()
+			page := callers{ctx: ctx}
+			for range 30 {
+				page.begin(call)
 			}
+			page.running.Wait()
+			return page.answers.Load()
+		}
+		visit(time.Second)
+		for i := range 20 {
+			time.Sleep(5 * time.Second)
+			if answers := visit(time.Minute); answers != 30 {
+				t.Fatalf("page %d got %d of 30 answers", i+1, answers)
+			}
+		}
+	})
+}
+
+// A replica that neither sends nor owns the key stalls again and again.
+func TestStallingPeerKeepsThePaceEven(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		rule, stalling := bucket.MustRule("provider", "20/second burst 1"), s.Replicas[2]
+		for n := range 4 {
+			key := s.Replicas[1].KeyOf(rule, n)
+			var mu sync.Mutex
+			var sent []time.Time
+			transport := &outgoing.Transport{Limiter: s.Replicas[0], Rule: rule, Key: func(*http.Request) string { return key }}
+			call := post(transport, 0, 0, func(context.Context) error {
+				mu.Lock()
+				defer mu.Unlock()
+				sent = append(sent, time.Now())
+				return nil
+			})
+			c := callers{ctx: s.Context()}
+			for range 100 {
+				c.begin(call)
+			}
+			for range 4 {
+				time.Sleep(1100 * time.Millisecond)
+				stalling.Pause()
+				time.Sleep(200 * time.Millisecond)
+				stalling.Resume()
+			}
+			c.running.Wait()
+			for i, last := range sent[20:] {
+				if took := last.Sub(sent[i]); took < time.Second-4*sim.Latency {
+					s.Fatalf("21 calls were sent within %v", took)
+				}
+			}
+		}
+	})
+}
+
+// An outage of five minutes uses none of a daily quota, and doesn't raise the pace.
+func TestOutageOfAModel(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		transport := modelTransport(node, "large")
+		transport.Rule = bucket.MustRule("model tokens", "500000/day calendar")
+		call, began := post(transport, 30*time.Second, 2000, refusing(answer(500))), time.Now()
+		for range 5*500 + 5 { // what Requests allows in five minutes
+			_ = call(t.Context())
+		}
+		usage, err := node.Usage(t.Context(), transport.Rule, "large")
+		if err != nil || usage.Limits[0].Used != 0 || time.Since(began) < 5*time.Minute {
+			t.Errorf("after %v: %+v, %v", time.Since(began), usage.Limits, err)
+		}
+	})
+}
+
+// The provider allows 300 calls a minute, and 600 arrive.
+func TestPauseUnderAStricterLimit(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		var byMinute [6]atomic.Int64
+		var refusals atomic.Int64
+		began := time.Now()
+		c := newCallers(s, withPause, func(context.Context) error {
+			defer time.Sleep(100 * time.Millisecond)
+			second := int(time.Since(began).Seconds())
+			if byMinute[second/60].Add(1) <= 300 {
+				return nil
+			}
+			refusals.Add(1)
+			return refusedWith(answer(429, "Retry-After", strconv.Itoa(60-second%60)))
+		})
+		defer c.running.Wait()
+		answers := c.offer(10, 5*time.Minute)
+		s.Logf("%v answers and %d refusals", answers, refusals.Load())
+		if answers < 1500 || refusals.Load() > 150 {
+			s.Fail()
+		}
+	})
+}
+
+// Ten workers send few requests into a ban of 30 minutes, and go on when it ends.
+func TestPauseDuringABan(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		var refusals atomic.Int64
+		end := time.Now().Add(30 * time.Minute)
+		c := newCallers(s, withPause, func(context.Context) error {
+			defer time.Sleep(100 * time.Millisecond)
+			if time.Now().After(end) {
+				return nil
+			}
+			refusals.Add(1)
+			return refusedWith(answer(429, "Retry-After", strconv.Itoa(int(time.Until(end).Seconds()))))
+		})
+		for i := range 10 {
+			c.running.Go(func() {
+				for c.replicas[i%3](c.ctx) != nil {
+					time.Sleep(time.Second)
+				}
+			})
+		}
+		c.running.Wait()
+		s.Logf("%d refusals; the workers finished %v after the ban", refusals.Load(), time.Since(end))
+		if refusals.Load() > 150 || time.Since(end) > 5*time.Second {
+			s.Fail()
 		}
 	})
 }
@@ -371,13 +465,25 @@ func TestLateSlot(t *testing.T) {
 
 func TestFallbackToAnotherModel(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
-		refuse := func(context.Context) error { return refusedWith(answer(429, "Retry-After", "60")) }
-		large := post(modelTransport(node, "large"), 10*time.Second, 0, refuse)
-		small := post(modelTransport(node, "small"), 10*time.Second, 0, working(time.Second))
-		for range 10 {
-			if first, second := large(t.Context()), small(t.Context()); first == nil || second != nil {
-				t.Fatalf("the large model: %v; the small one: %v", first, second)
-			}
+		ask := func(model string, w http.Response) (*http.Response, error) {
+			transport := modelTransport(node, model)
+			transport.Base, transport.MaxWait = answering(w, http.NoBody), 3*time.Second
+			return (&http.Client{Transport: transport}).Get("https://api.example.com")
+		}
+		if !shouldFallBack(ask("large", answer(429, "Retry-After", "86400"))) {
+			t.Error("no fallback after a 429")
+		}
+		if shouldFallBack(ask("large", fine)) {
+			t.Error("one refused prompt has stopped the model")
+		}
+		if _, err := node.Adjust(t.Context(), modelTransport(node, "large").Rule, "large", 150_000); err != nil {
+			t.Fatal(err)
+		}
+		if !shouldFallBack(ask("large", fine)) {
+			t.Error("no fallback without tokens")
+		}
+		if shouldFallBack(ask("small", fine)) {
+			t.Error("the other model is stopped too")
 		}
 	})
 }

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// RetryAfter returns the time for which a refusal asks to pause, or 0. A refusal has the status
-// 403, 418, 429, 503 or 529. Retry-After comes first, and then RateLimit. Of the others, the
-// longest counts:
+// RetryAfter returns how long a refusal asks the client to wait, or 0. It is meant for
+// [Transport.Pause]. A refusal has the status 403, 418, 429, 503 or 529. Retry-After takes
+// precedence, and then RateLimit. Of the other headers, the longest time counts:
 //
 //	Retry-After-Ms: 250                  OpenAI, Azure
 //	Retry-After: 2                       also "2.0" (Shopify) or a date (RFC 9110); from GitHub with

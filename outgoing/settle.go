@@ -28,7 +28,7 @@ func WithSettle(ctx context.Context) (_ context.Context, settle func(tokens int6
 	s := new(settlement)
 	return context.WithValue(ctx, settlementKey{}, s), func(tokens int64) error {
 		if tokens < 0 {
-			return fmt.Errorf("outgoing: a cost of %d tokens; give at least 0", tokens)
+			return fmt.Errorf("outgoing: cannot settle %d tokens; the cost must not be negative", tokens)
 		}
 		c, receipt := s.take()
 		if c == nil {

@@ -108,7 +108,7 @@ func TestOutgoingRequests(t *testing.T) {
 				var clients []*http.Client
 				for _, r := range senders {
 					clients = append(clients, &http.Client{Transport: &outgoing.Transport{
-						Limiter: r, Rule: rule, Base: p, MaxTries: 5, Key: func(*http.Request) string { return key },
+						Limiter: r, Rule: rule, Base: p, Pause: outgoing.RetryAfter, MaxTries: 5, Key: func(*http.Request) string { return key },
 					}})
 				}
 				for i := range 10 * 20 {

@@ -113,7 +113,7 @@ func TestOpenAI(t *testing.T) {
 		for _, r := range s.Replicas {
 			client := openai.NewClient(option.WithAPIKey("test"), option.WithBaseURL("https://api.example.com/v1"),
 				option.WithHTTPClient(&http.Client{Transport: &outgoing.Transport{
-					Limiter: r.Node, Base: p,
+					Limiter: r.Node, Base: p, Pause: outgoing.RetryAfter,
 					Rule: tokens, Cost: func(*http.Request) int64 { return 4000 },
 					Requests:   bucket.MustRule("requests", "10/second burst 1"),
 					Concurrent: bucket.MustRule("calls", "12 concurrent"),
@@ -190,7 +190,7 @@ func TestGitHub(t *testing.T) {
 				var wg sync.WaitGroup
 				var heard atomic.Int64
 				for _, r := range s.Replicas {
-					transport := &outgoing.Transport{Limiter: r.Node, Base: p, Rule: bucket.MustRule("github", "5/second burst 1"), MaxWait: 5 * time.Minute}
+					transport := &outgoing.Transport{Limiter: r.Node, Base: p, Pause: outgoing.RetryAfter, Rule: bucket.MustRule("github", "5/second burst 1"), MaxWait: 5 * time.Minute}
 					for range 30 {
 						wg.Go(func() {
 							_, _, err := github.NewClient(&http.Client{Transport: transport}).Repositories.Get(s.Context(), "shoal-dev", "shoal")
