@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal
 
-go 1.26.1
+go 1.26.0
 
 require (
 	github.com/buraksezer/consistent v1.0.0

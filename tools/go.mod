@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/tools
 
-go 1.26.1
+go 1.26.0
 
 tool honnef.co/go/tools/cmd/staticcheck
 

@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/cmd/demo
 
-go 1.26.1
+go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.10.1

@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/contrib/envoyrls
 
-go 1.26.1
+go 1.26.0
 
 replace github.com/shoal-dev/shoal => ../..
 

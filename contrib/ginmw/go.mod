@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/contrib/ginmw
 
-go 1.26.1
+go 1.26.0
 
 require (
 	github.com/gin-gonic/gin v1.12.0

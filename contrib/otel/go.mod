@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/contrib/otel
 
-go 1.26.1
+go 1.26.0
 
 require (
 	github.com/shoal-dev/shoal v0.0.0

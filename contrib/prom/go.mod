@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/contrib/prom
 
-go 1.26.1
+go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1

@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/test/bench
 
-go 1.26.1
+go 1.26.0
 
 require (
 	github.com/go-chi/httprate v0.16.1

@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/test/integration
 
-go 1.26.1
+go 1.26.0
 
 require (
 	connectrpc.com/connect v1.21.1

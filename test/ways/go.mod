@@ -1,6 +1,6 @@
 module github.com/shoal-dev/shoal/test/ways
 
-go 1.26.1
+go 1.26.0
 
 require (
 	github.com/envoyproxy/go-control-plane/envoy v1.39.1-0.20260819172001-e6e3fd93e4be
