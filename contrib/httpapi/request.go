@@ -21,7 +21,7 @@ const (
 	maxBodySize = 8 << 10
 	maxKeySize  = 1024
 	maxCharges  = 16
-	maxCost     = 1<<53 - 1 // the largest exact integer of JavaScript
+	maxCost     = int64(1<<53 - 1) // the largest exact integer of JavaScript
 )
 
 // readCharges reads the body of /take: one charge, or a list of them.

@@ -30,7 +30,7 @@ type record struct {
 }
 
 const (
-	stallKey     = 1<<32 - 1
+	stallKey     = 1<<31 - 1
 	degradedFlag = 1 << 8
 	endedFlag    = 1 << 9
 	headerSize   = 8

@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -159,14 +158,6 @@ func (c *testCluster) rest() {
 	perNode := func(count int64) float64 { return float64(count) / float64(len(c.nodes)) / restTime.Seconds() }
 	c.Logf("without requests, %3d nodes: each sends %6.1f packets and %8.0f bytes over UDP per second, and %6.1f writes and %8.0f bytes over TCP; %.1f ms of CPU per second",
 		len(c.nodes), perNode(t.packets), perNode(t.packetBytes), perNode(t.writes), perNode(t.streamBytes), 1000*(cpuTime()-cpu).Seconds()/float64(len(c.nodes))/restTime.Seconds())
-}
-
-func cpuTime() time.Duration {
-	var r syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
-		return 0
-	}
-	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }
 
 func processMemory() uint64 {
