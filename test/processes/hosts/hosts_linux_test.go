@@ -50,13 +50,20 @@ func (l *testbed) test(t *testing.T, name string, f func()) {
 	}
 }
 
-const (
-	// calm is the time of load before and after a fault.
-	calm = 1500 * time.Millisecond
-	// deadline finds only hangs, because each stall of the machine lengthens the timeouts for a
-	// while. The simulator checks RequestTimeout itself.
-	deadline = lag.MaxTimeout + 100*time.Millisecond
-)
+// calm is the time of load before and after a fault.
+const calm = 1500 * time.Millisecond
+
+// deadline returns the longest time for the requests that begin after since. On an idle machine it
+// is three times RequestTimeout, which the simulator checks exactly. A stall lengthens the
+// replicas' timeouts by ten times its length, and that effect halves every 3 s; see package lag.
+func deadline(stalls []judge.Span, since time.Duration) time.Duration {
+	var longest time.Duration
+	for _, s := range stalls {
+		halvings := max(0, since-s.To) / (3 * time.Second)
+		longest = max(longest, (s.To-s.From)>>halvings)
+	}
+	return min(750*time.Millisecond+10*longest, lag.MaxTimeout+100*time.Millisecond)
+}
 
 // play runs a scenario under load, and judges all requests.
 func (l *testbed) play(number int, s scenario) {
@@ -79,6 +86,7 @@ func (l *testbed) play(number int, s scenario) {
 	run.Faults = []judge.Fault{fault}
 	v := run.Judge()
 	l.Log(v)
+	l.Logf("the slowest request took %v, and may take %v", v.Slowest, run.Deadline)
 	for _, text := range v.Violations {
 		l.Error(text)
 	}
@@ -97,7 +105,7 @@ func (l *testbed) play(number int, s scenario) {
 
 // readRun collects the requests and the stalls since a time, from the journals of all processes.
 func (l *testbed) readRun(since time.Duration) judge.Run {
-	run := judge.Run{Replicas: replicas, Deadline: deadline}
+	run := judge.Run{Replicas: replicas}
 	for _, t := range targets() {
 		run.Limits = append(run.Limits, t.rule.Limits()[0])
 	}
@@ -113,6 +121,7 @@ func (l *testbed) readRun(since time.Duration) judge.Run {
 				run.Requests = append(run.Requests, r)
 			}
 		}
+		run.Deadline = max(run.Deadline, deadline(stalls, since))
 		run.Stalls = append(run.Stalls, slices.DeleteFunc(stalls, func(s judge.Span) bool { return s.To < since })...)
 	}
 	return run
