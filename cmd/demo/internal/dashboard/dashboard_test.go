@@ -356,3 +356,28 @@ func TestTooManyBrowsers(t *testing.T) {
 func (c *fakeCluster) Freeze(name string) (func(), error) {
 	return func() { _ = c.note("thaw " + name) }, c.note("freeze " + name)
 }
+
+// Requests that the kill switch lets in break no guarantee, and the page says why they passed.
+func TestKillSwitchIsExplained(t *testing.T) {
+	for _, change := range []string{"mode off", "mode shadow"} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newFakeCluster(t, 1)
+			d := New(c)
+			defer d.Close()
+			post(d, "/api/load", `{"users":2,"rate":100,"limit":"5/second"}`, nil)
+			time.Sleep(time.Second)
+			killSwitch := cluster.Override{Change: change, Until: time.Now().Add(3 * time.Second), By: "ann"}
+			if _, _, err := c.replicas[0].Node.Override(t.Context(), killSwitch); err != nil {
+				t.Fatal(err)
+			}
+			for _, when := range []string{"during", "after"} {
+				time.Sleep(2 * time.Second)
+				synctest.Wait()
+				s := d.load.Load().status(nil, d.now())
+				if s.Over == 0 || s.Over > s.Bound || !strings.Contains(fmt.Sprint(s.Reasons), "limits off") {
+					t.Errorf("%s %s: %+v", when, change, s)
+				}
+			}
+		})
+	}
+}

@@ -35,6 +35,8 @@ type guarantee struct {
 
 	allowances int64 // of replicas that started or ended under a rule with slack
 
+	whileOff int64 // admitted because the limit wasn't enforced
+
 	silence       silence // the latest
 	silentEarlier int64   // the bound of all earlier silences
 
@@ -169,6 +171,13 @@ func (g *guarantee) degraded(now time.Duration) {
 	g.silence.admitted++
 }
 
+// unenforced notes a request that passed only because an operator had switched the limit off.
+func (g *guarantee) unenforced() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.whileOff++
+}
+
 // most returns the largest number of requests over the limit, with the reasons.
 func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
 	g.mu.Lock()
@@ -176,6 +185,9 @@ func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
 	add := func(n int64, reason string) {
 		most += n
 		reasons = append(reasons, reason)
+	}
+	if g.whileOff > 0 {
+		add(g.whileOff, "The kill switch turned the limits off. All requests pass until it ends.")
 	}
 	inSplits, length := g.splitsEarlier, g.splitTime
 	if g.splitSince != 0 {

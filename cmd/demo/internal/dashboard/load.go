@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
@@ -131,6 +132,9 @@ func (d *Dashboard) ask(l *load, user int, r *Replica, due time.Time) {
 	case decision.Allowed:
 		l.allowed[r.Number].Add(1)
 		c.allowed.Add(1)
+		if decision.WouldDeny || decision.Path == cluster.PathOff.String() {
+			c.guarantee.unenforced()
+		}
 		c.checker.Admit(user, int64(asked), int64(answered))
 		if decision.Degraded {
 			c.guarantee.degraded(answered)

@@ -96,11 +96,12 @@ func (r *observed) describe() replicaStatus {
 
 func (l *load) status(o observation, now time.Duration) loadStatus {
 	c := l.count.Load()
+	over := c.checker.Over() // before the bound, which may grow with each request
 	bound, reasons := c.guarantee.most(now)
 	return loadStatus{
 		loadForm: l.form, Number: l.number, PerSecond: l.perSecond(),
 		Allowed: c.allowed.Load(),
-		Over:    c.checker.Over(), Bound: bound, Reasons: reasons,
+		Over:    over, Bound: bound, Reasons: reasons,
 		Median:      float64(c.latency.Quantile(500).Microseconds()) / 1000,
 		SlackTokens: l.rule.Slack(), NoWait: o.shareWithoutWait(l.rule.Name()),
 	}
