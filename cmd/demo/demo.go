@@ -26,6 +26,7 @@ import (
 type demoConfig struct {
 	replicas int
 	listen   string            // of the load balancer; replica i has the i-th port after that, or any port after port 0
+	fallback string            // replaces listen if that fails; "" if the user has chosen listen
 	mysql    credential.Secret // see replicaConfig
 	distance time.Duration     // the round trip between the zones
 	timeout  time.Duration     // cluster.Config.RequestTimeout
@@ -59,6 +60,10 @@ type demo struct {
 // startDemo starts the replicas and the load balancer. After an error nothing runs.
 func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 	listeners, err := listenAll(c.listen, 1+c.replicas)
+	if err != nil && c.fallback != "" {
+		c.listen = c.fallback
+		listeners, err = listenAll(c.listen, 1+c.replicas)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -42,7 +42,7 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 	var c demoConfig
 	fs := flag.NewFlagSet("demo", flag.ContinueOnError)
 	fs.IntVar(&c.replicas, "replicas", 3, "number of replicas, 1 to "+strconv.Itoa(maxReplicas))
-	fs.StringVar(&c.listen, "listen", "127.0.0.1:8080", "`host:port` of the load balancer; the replicas have the next ports, or any free ports if the port is 0")
+	fs.StringVar(&c.listen, "listen", "127.0.0.1:8080", "`host:port` of the load balancer; the replicas have the next ports, or any free ports if the port is 0 or the default is in use")
 	fs.DurationVar(&c.distance, "distance", 0, "round trip between the two zones, such as 100ms for two regions; at most "+maxDistance.String())
 	mysql := mysqlFlag(fs)
 	verbose := verboseFlag(fs)
@@ -50,6 +50,12 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 		return c, err
 	}
 	c.log = newLog(stderr, *verbose)
+	c.fallback = "127.0.0.1:0"
+	fs.Visit(func(f *flag.Flag) {
+		if f.Name == "listen" {
+			c.fallback = ""
+		}
+	})
 	if c.replicas < 1 || c.replicas > maxReplicas {
 		return c, usagef("-replicas %d is not between 1 and %d", c.replicas, maxReplicas)
 	}

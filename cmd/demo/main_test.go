@@ -109,6 +109,16 @@ func TestRunDemo(t *testing.T) {
 	}
 }
 
+func TestDefaultPortIsTaken(t *testing.T) {
+	t.Parallel()
+	if taken, err := net.Listen("tcp", "127.0.0.1:8080"); err == nil { // or another program has it
+		defer taken.Close()
+	}
+	p := startProcess(t, "-replicas", "1")
+	defer p.stop()
+	wantStatus(t, newClient(t, "").get(p.waitFor(`dashboard +(http://\S+/_shoal/)`)[1]), 200)
+}
+
 // Two processes form a cluster if one of them has the gossip address of the other.
 func TestRunReplicas(t *testing.T) {
 	t.Parallel()
