@@ -90,7 +90,7 @@ func (f field) Hint() string { return "for " + someOf(f.Rules) }
 func (a *admin) fields() (all []field) {
 	rules := map[string][]string{}
 	for _, e := range a.entries() {
-		for _, name := range e.Source.Fields {
+		for _, name := range formFields(e.Source) {
 			rules[name] = append(rules[name], e.Rule.Name())
 		}
 	}
@@ -99,6 +99,18 @@ func (a *admin) fields() (all []field) {
 		all = append(all, field{name, slices.Compact(rules[name])})
 	}
 	return all
+}
+
+// formFields returns the names that the fields of a source have in forms. The name of a Go function
+// means little to an operator, so its field is called "key", unless the source has several.
+func formFields(source catalog.Source) []string {
+	names := slices.Clone(source.Fields)
+	isFunc := func(name string) bool { return strings.HasPrefix(name, catalog.FuncPrefix) }
+	first := slices.IndexFunc(names, isFunc)
+	if hasOneFunc := first >= 0 && !slices.ContainsFunc(names[first+1:], isFunc); hasOneFunc {
+		names[first] = "key"
+	}
+	return names
 }
 
 // target is a bucket that a form names.
@@ -242,12 +254,12 @@ func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, e
 // source.
 func valuesFor(source catalog.Source, form url.Values) catalog.Values {
 	values := catalog.Values{}
-	for _, name := range source.Fields {
+	for i, name := range formFields(source) {
 		value := form.Get(fieldPrefix + name)
 		if len(source.Fields) == 1 {
 			value = cmp.Or(value, form.Get("key"))
 		}
-		values[name] = value
+		values[source.Fields[i]] = value
 	}
 	return values
 }
@@ -261,7 +273,7 @@ func (a *admin) someTargets(ctx context.Context, form url.Values) ([]target, err
 	var sources []string
 	for _, e := range a.entries() {
 		if matches(form, e.Rule) && len(e.Source.Fields) > 0 {
-			sources = append(sources, e.Rule.Name()+" needs "+strings.Join(e.Source.Fields, ", "))
+			sources = append(sources, e.Rule.Name()+" needs "+strings.Join(formFields(e.Source), ", "))
 		}
 	}
 	if len(sources) == 0 && form.Get("rule") != "" {

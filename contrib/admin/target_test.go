@@ -81,3 +81,20 @@ func TestKeyWithSpaces(t *testing.T) {
 		t.Error("still denied")
 	}
 }
+
+// An operator doesn't know the names of the service's functions. They appear only where one key
+// needs the results of several.
+func TestKeysOfFunctions(t *testing.T) {
+	s := serverOn(t, newServer(t).node, admin.Options{})
+	user := httpmw.KeyFunc(func(*http.Request) (string, error) { return "alice", nil })
+	tenant := httpmw.KeyFunc(func(*http.Request) (string, error) { return "acme", nil })
+	limits := httpmw.New(s.node, user)
+	limits.Rule("search", "0/hour").Rule("upload", "0/hour", httpmw.All(tenant, httpmw.ClientIP()))
+	s.want(s.ask("GET", "/", nil), `key <span class="note">for search`)
+	s.want(s.ask("POST", "/peek", form("field:key", "alice")), `"Rule":"search"`)
+	s.want(s.ask("POST", "/peek", form("field:key", "acme", "field:address", "203.0.113.7")), "acme|203.0.113.7")
+	s.want(s.ask("POST", "/reset", form("rule", "upload")), "upload needs key, address")
+
+	limits.Rule("export", "0/hour", httpmw.All(tenant, user))
+	s.want(s.ask("POST", "/reset", form("rule", "export")), "export needs result of admin_test.")
+}

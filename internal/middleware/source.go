@@ -32,7 +32,7 @@ func Func[R any](f func(R) (string, error)) Key[R] {
 		return Key[R]{}
 	}
 	name := path.Base(runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name())
-	return Key[R]{Of: f, Source: typed("result of "+strings.TrimSuffix(name, "-fm"), ErrNoKey, unchanged)}
+	return Key[R]{Of: f, Source: typed(catalog.FuncPrefix+strings.TrimSuffix(name, "-fm"), ErrNoKey, unchanged)}
 }
 
 // Field returns the key function for a part of a request. read finds the value in a request, and

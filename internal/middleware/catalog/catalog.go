@@ -27,6 +27,10 @@ type Source struct {
 	Key func(Values) (string, error)
 }
 
+// FuncPrefix begins the name of a field that stands for a function of the service. The name of the
+// function follows.
+const FuncPrefix = "result of "
+
 // Values has the parts of a request as a person types them, by the names in Source.Fields.
 type Values map[string]string
 
