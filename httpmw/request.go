@@ -109,7 +109,7 @@ func (q *request) end(w *response, returned bool) {
 	case q.isStatusAtEnd || h.Get(fieldGRPCStatus) != "":
 		q.Settle(q.rpcOutcome(h))
 	default:
-		q.ReportUnseen("the handler has written no response. Let it call WriteHeader; if a router or an adaptor writes the response later, put the limit around the router")
+		q.ReportUnseen("the handler has written no response. Let it call WriteHeader; if a router writes the response later, put the limit around the router; " + fiberRemedy)
 		q.Settle(unseen(http.StatusOK, h))
 	}
 	if !w.committed {
@@ -146,6 +146,8 @@ func unseen(status int, h http.Header) middleware.Outcome {
 	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: true}
 }
 
+const fiberRemedy = "with Fiber, use the native middleware in docs/http.md#fiber"
+
 // release frees the slots at the end of the request.
 func (q *request) release(w *response) {
 	// The middleware adaptor of Fiber calls the true handler only after the middleware has returned
@@ -153,7 +155,7 @@ func (q *request) release(w *response) {
 	// could stay taken for ever.
 	_, isFastHTTP := q.Outermost().(interface{ SetUserValue(key, value any) })
 	if isFastHTTP && !w.committed {
-		q.ReportEarlyRelease("with Fiber, write adaptor.HTTPHandler(limits.Wrap(adaptor.FiberHandler(handler)))")
+		q.ReportEarlyRelease(fiberRemedy)
 	}
 	q.Release()
 }

@@ -11,14 +11,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"connectrpc.com/connect"
 	"github.com/gin-gonic/gin"
 	"github.com/go-chi/chi/v5"
 	"github.com/gofiber/fiber/v3"
 	"github.com/gofiber/fiber/v3/middleware/adaptor"
-	"github.com/gofiber/fiber/v3/middleware/timeout"
 	"github.com/labstack/echo/v4"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -129,11 +127,6 @@ func TestLoginsInFrameworks(t *testing.T) {
 			app.Post("/login", adaptor.HTTPMiddleware(l.Wrap), fiberLogin)
 			return postToFiber(t, app)
 		}},
-		"Fiber, around the handler": {seesGood: true, route: func(l *httpmw.Limits) func(string) int {
-			app := fiber.New()
-			app.Post("/login", adaptor.HTTPHandler(l.Wrap(adaptor.FiberHandler(fiberLogin))))
-			return postToFiber(t, app)
-		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			limits, log := loginLimit(t)
@@ -142,27 +135,6 @@ func TestLoginsInFrameworks(t *testing.T) {
 				t.Errorf("logged %q", log)
 			}
 		})
-	}
-}
-
-// A slot lasts as long as its request, also if that times out.
-func TestSlotsInFiber(t *testing.T) {
-	limits := httpmw.New(newNode(t), httpmw.ClientIP()).Rule("slots", "1 concurrent")
-	app := fiber.New()
-	try := postToFiber(t, app)
-	var second int
-	hang := timeout.New(func(fiber.Ctx) error { <-t.Context().Done(); return nil }, timeout.Config{Timeout: time.Millisecond})
-	app.Post("/login", adaptor.HTTPHandler(limits.Wrap(adaptor.FiberHandler(func(c fiber.Ctx) error {
-		switch string(c.Request().URI().QueryString()) {
-		case "first":
-			second = try("second")
-		case "hang":
-			return hang(c)
-		}
-		return c.SendString("served")
-	}))))
-	if first, hung, third := try("first"), try("hang"), try("third"); first != 200 || second != 429 || hung < 400 || hung == 429 || third != 200 {
-		t.Errorf("got %d, meanwhile %d, afterwards %d and %d", first, second, hung, third)
 	}
 }
 

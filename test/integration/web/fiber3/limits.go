@@ -1,0 +1,73 @@
+// Package fiber3 is rate limiting middleware for Fiber v3. Copy this file into your service:
+//
+//	app.Use(Limit(node, bucket.MustRule("api", "100/minute"), fiber.Ctx.IP))
+//
+// A key function can also return the user that your authentication has stored in c.Locals. The
+// middleware clones each key, because Fiber reuses the memory of its strings.
+package fiber3
+
+import (
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/gofiber/fiber/v3"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/httpmw"
+)
+
+// Limit charges one token for each request.
+func Limit(limiter bucket.Limiter, rule *bucket.Rule, key func(fiber.Ctx) string) fiber.Handler {
+	return func(c fiber.Ctx) error {
+		d, err := limiter.Take(c.Context(), rule, strings.Clone(key(c)), 1)
+		if err != nil {
+			return fiber.ErrServiceUnavailable
+		}
+		return serve(c, rule, d)
+	}
+}
+
+// LimitFailures is like Limit, but refunds the requests that succeed. Use it for logins.
+func LimitFailures(limiter bucket.Limiter, rule *bucket.Rule, key func(fiber.Ctx) string) fiber.Handler {
+	return func(c fiber.Ctx) error {
+		ctx := c.Context()
+		d, err := limiter.Take(ctx, rule, strings.Clone(key(c)), 1)
+		if err != nil {
+			return fiber.ErrServiceUnavailable
+		}
+		if err := serve(c, rule, d); err != nil {
+			return err
+		}
+		if c.Response().StatusCode() < http.StatusBadRequest {
+			_ = limiter.Refund(ctx, d.Receipt) // after an error, the request stays charged
+		}
+		return nil
+	}
+}
+
+// LimitConcurrency holds a slot of a rule such as "2 concurrent" while the handler runs.
+func LimitConcurrency(limiter bucket.Limiter, rule *bucket.Rule, key func(fiber.Ctx) string) fiber.Handler {
+	return func(c fiber.Ctx) error {
+		release, d, err := limiter.Acquire(c.Context(), rule, strings.Clone(key(c)))
+		if err != nil {
+			return fiber.ErrServiceUnavailable
+		}
+		defer release()
+		return serve(c, rule, d)
+	}
+}
+
+// serve sets the rate limit headers, and calls the next handler if the request is allowed.
+func serve(c fiber.Ctx, rule *bucket.Rule, d bucket.Decision) error {
+	header := http.Header{}
+	httpmw.SetHeaders(header, rule, d)
+	for name, values := range header {
+		c.Append(name, values...)
+	}
+	if !d.Allowed {
+		return fiber.ErrTooManyRequests
+	}
+	time.Sleep(d.Delay) // 0 unless the rule is a leaky bucket
+	return c.Next()
+}
