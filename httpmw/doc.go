@@ -107,7 +107,7 @@
 //
 // The limit looks when the response begins, so a later panic changes nothing. A cost from [SetCost]
 // counts however the request ends. Handlers write nothing behind the middleware adaptor of Fiber,
-// and when they return an error to echo. See "Other routers" in docs/recipes.md.
+// and when they return an error to echo. See "Other routers" in docs/http.md.
 //
 // # gRPC and Connect
 //
