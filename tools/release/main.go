@@ -77,6 +77,10 @@ func checkRepository(top, version string) error {
 	if heading := "## " + version[1:] + " - "; !strings.Contains(string(changelog), "\n"+heading) {
 		return fmt.Errorf("CHANGELOG.md has no heading %q", heading+"YYYY-MM-DD")
 	}
+	// git grep fails if it finds nothing.
+	if pages, err := output(top, nil, "git", "grep", "-lE", "<!-- /?unreleased -->", "--", "*.md"); err == nil {
+		return fmt.Errorf("delete the passages marked as unreleased, as docs/internals/releasing.md describes:\n%s", pages)
+	}
 	changes, err := output(top, nil, "git", "status", "--porcelain")
 	if err != nil {
 		return err

@@ -17,9 +17,15 @@ import (
 
 // packLibraries makes the commit of the release, and puts the libraries into the proxy.
 func (r *release) packLibraries() error {
-	for _, dir := range r.modules() {
-		if err := r.require(dir); err != nil {
-			return fmt.Errorf("%s: %w", dir, err)
+	// The demo and the tests aren't published. But they too must require the new version, or the go
+	// command would refuse their go.mod as out of date.
+	files, err := output(r.clone, nil, "git", "ls-files", "*/go.mod")
+	if err != nil {
+		return err
+	}
+	for file := range strings.FieldsSeq(files) {
+		if err := r.require(path.Dir(file)); err != nil {
+			return fmt.Errorf("%s: %w", file, err)
 		}
 	}
 	if err := r.commit(); err != nil {

@@ -2,7 +2,6 @@
 package install
 
 import (
-	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,25 +18,18 @@ func TestREADME(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	start := regexp.MustCompile("(?s)\n## Start\n.*?```sh\n(.*?)```.*?```go\n(.*?)```.*?```sh\n(go mod tidy)\n").FindSubmatch(readme)
+	start := regexp.MustCompile("(?s)\n## Start\n(.*?)```go\n(.*?)```(.*?)\n## ").FindStringSubmatch(string(readme))
 	if start == nil {
-		t.Fatal(`the section "Start" needs commands, a program, and then "go mod tidy"`)
+		t.Fatal(`the section "Start" needs a program`)
 	}
-	commands, source, tidy := start[1], start[2], start[3]
-
-	modules, _ := filepath.Glob(filepath.Join(program.Root(t), "contrib", "*", "go.mod"))
-	for _, file := range modules {
-		if name := "contrib/" + filepath.Base(filepath.Dir(file)); !bytes.Contains(commands, []byte(name)) {
-			t.Errorf("the commands don't replace the module %s", name)
-		}
-	}
+	before, source, after := program.Script(t, start[1]), start[2], program.Script(t, start[3])
 
 	dir := t.TempDir()
 	if err := os.Symlink(program.Root(t), filepath.Join(dir, "shoal")); err != nil {
 		t.Fatal(err)
 	}
-	shell := exec.Command("sh", "-ec", string(commands)+`printf %s "$SOURCE" >main.go; `+string(tidy)+"; go build")
+	shell := exec.Command("sh", "-ec", before+`printf %s "$SOURCE" >main.go; `+after+"go build")
 	shell.Dir = dir
-	shell.Env = append(os.Environ(), "SOURCE="+string(source), "GOWORK=")
+	shell.Env = append(os.Environ(), "SOURCE="+source, "GOWORK=")
 	program.Must(t, shell)
 }

@@ -29,11 +29,11 @@ func TestMoveAService(t *testing.T) {
 	for _, name := range []string{"ulule-limiter", "httprate"} {
 		t.Run(name, func(t *testing.T) {
 			guide := string(must(os.ReadFile(filepath.Join(program.Root(t), "docs/migrating", name+".md"))))
-			blocks := regexp.MustCompile("(?s)```diff\n(.*?)```.*?```sh\n(.*?)```.*?```\n(PORT=.*?)```").FindStringSubmatch(guide)
+			blocks := regexp.MustCompile("(?s)```diff\n(.*?)```(.*?)```\n(PORT=.*?)```").FindStringSubmatch(guide)
 			if blocks == nil {
 				t.Fatal("the guide needs a diff, commands that build the service, and commands that run it")
 			}
-			diff, build, run := blocks[1], blocks[2], blocks[3]
+			diff, build, run := blocks[1], program.Script(t, blocks[2]), blocks[3]
 			if changed := len(regexp.MustCompile(`(?m)^[-+]`).FindAllString(diff, -1)); changed >= 20 {
 				t.Errorf("%d lines are removed or added", changed)
 			}
