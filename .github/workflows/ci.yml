@@ -13,11 +13,24 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
-    timeout-minutes: 75
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        steps:
+          - format api tidy
+          - lint
+          - platforms
+          - newest
+          - long coverage
+          - race
+          - integration docker
+          - overload hosts bench
+          - kubernetes
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26.x"
           cache-dependency-path: "**/go.sum"
-      - run: bash .ci/run
+      - run: bash .ci/run ${{ matrix.steps }}

@@ -1,0 +1,20 @@
+version: 2
+updates:
+  # One pull request updates all modules, because they require each other. It comes only monthly,
+  # because each newer requirement forces an upgrade on Shoal's users.
+  - package-ecosystem: gomod
+    directories: [/, /cmd/demo, /cmd/shoal, /contrib/*, /test/bench, /test/integration, /test/ways, /tools]
+    schedule:
+      interval: monthly
+    groups:
+      go:
+        patterns: ["*"]
+    ignore:
+      - dependency-name: github.com/shoal-dev/shoal*
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: monthly
+    groups:
+      actions:
+        patterns: ["*"]
