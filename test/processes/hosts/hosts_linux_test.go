@@ -56,13 +56,14 @@ const calm = 1500 * time.Millisecond
 // deadline returns the longest time for the requests that begin after since. On an idle machine it
 // is three times RequestTimeout, which the simulator checks exactly. A stall lengthens the
 // replicas' timeouts by ten times its length, and that effect halves every 3 s; see package lag.
+// The factor here is twice that, because a goroutine may wait through more than one stall.
 func deadline(stalls []judge.Span, since time.Duration) time.Duration {
 	var longest time.Duration
 	for _, s := range stalls {
 		halvings := max(0, since-s.To) / (3 * time.Second)
 		longest = max(longest, (s.To-s.From)>>halvings)
 	}
-	return min(750*time.Millisecond+10*longest, lag.MaxTimeout+100*time.Millisecond)
+	return min(750*time.Millisecond+20*longest, lag.MaxTimeout+100*time.Millisecond)
 }
 
 // play runs a scenario under load, and judges all requests.
