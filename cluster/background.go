@@ -28,7 +28,7 @@ import (
 //	"moving partitions"         transfers and claims partitions, and sends reports; it starts the next three
 //	"copying to standbys"       sends changed buckets ten times a second
 //	"collecting charges"        wakes "moving partitions" once for many degraded charges
-//	"watching the clock"        notices that the process was paused, or that too few replicas answer
+//	"watching the clock"        notices that the process was paused
 //
 // After the end of n.ctx, "closing the connections" calls Membership.Close, which stops these
 // loops:

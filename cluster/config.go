@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/port"
-	"github.com/shoal-dev/shoal/ring"
 )
 
 // Config configures a [Node]. The zero value is a standalone replica without sockets.
@@ -99,16 +98,6 @@ type Config struct {
 	// AskOnly.
 	AskOnly bool
 
-	// MinReplicas keeps a replica from counting alone. It counts the replicas without AskOnly that
-	// answer, including itself. With fewer, the replica doesn't become ready, and starts no count
-	// from nothing: the failure policies decide for keys whose buckets no replica within reach has.
-	// For all other keys it goes on deciding, and takes over after a crash.
-	//
-	// 2 is enough to stop a deploy with wrong Seeds that starts one replica at a time. No number
-	// prevents a split: each side that has a key's count admits what remains of it. Default: no
-	// minimum.
-	MinReplicas int
-
 	// RequestTimeout is the longest time that a caller of Take waits for other replicas, from
 	// 5 ms to 10 s. Then the failure policy of the rule decides. After half of the time the standby
 	// is asked too. Give at least three times the longest round trip between two replicas; the log
@@ -184,8 +173,8 @@ const (
 // the same text. But fmt calls no methods for a Config in an unexported field of another struct,
 // and prints the secrets. Export the field; a *Config is safe with %v, but not with %s or %q.
 func (c Config) String() string {
-	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t MinReplicas:%d RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v TopKeys:%d}",
-		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.MinReplicas, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.TopKeys)
+	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v TopKeys:%d}",
+		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.TopKeys)
 }
 
 // Format writes String for every verb of package fmt.
@@ -279,9 +268,6 @@ func (c Config) validateValues(f *fieldErrors) {
 	if strings.Contains(c.Zone, "$") {
 		f.add("Zone", "%q has an unexpanded variable, so all replicas would have the same zone; set the missing environment variable", c.Zone)
 	}
-	if c.MinReplicas < 0 || c.MinReplicas > ring.MaxMembers {
-		f.add("MinReplicas", "%d is not between 0 and %d", c.MinReplicas, ring.MaxMembers)
-	}
 	if c.AskOnly && c.Snapshots != nil {
 		f.add("Snapshots", "has nothing to save, because a replica with AskOnly holds no buckets; leave one of the two out")
 	}
@@ -345,7 +331,6 @@ func (c Config) validateStandalone(f *fieldErrors) {
 	forbid("Seeds", len(c.Seeds) > 0, joins)
 	forbid("Discover", c.Discover != nil, joins)
 	forbid("AskOnly", c.AskOnly, "a standalone replica has nobody to ask")
-	forbid("MinReplicas", c.MinReplicas > 1, "a standalone replica would never have enough others")
 	forbid("Secret", c.Secret != nil, protects)
 	forbid("AcceptSecrets", len(c.AcceptSecrets) > 0, protects)
 	forbid("TLS", c.TLS != nil, protects)

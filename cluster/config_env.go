@@ -32,7 +32,6 @@ import (
 //	SHOAL_INSECURE         Insecure        true
 //	SHOAL_ZONE             Zone            eu-west-1a
 //	SHOAL_ASK_ONLY         AskOnly         true
-//	SHOAL_MIN_REPLICAS     MinReplicas     2
 //	SHOAL_REQUEST_TIMEOUT  RequestTimeout  250ms
 //	SHOAL_MAX_MEMORY       MaxMemory       64MiB, 64Mi, 64MB or 67108864
 //	SHOAL_SNAPSHOTS        Snapshots       /var/lib/shoal, for a [Dir]
@@ -56,7 +55,6 @@ func ConfigFromEnv() (Config, error) {
 	read(&env, "SHOAL_INSECURE", &c.Insecure, parseBool)
 	read(&env, "SHOAL_ZONE", &c.Zone, parseText)
 	read(&env, "SHOAL_ASK_ONLY", &c.AskOnly, parseBool)
-	read(&env, "SHOAL_MIN_REPLICAS", &c.MinReplicas, parseInt)
 	read(&env, "SHOAL_REQUEST_TIMEOUT", &c.RequestTimeout, parseDuration)
 	read(&env, "SHOAL_MAX_MEMORY", &c.MaxMemory, parseSize)
 	read(&env, "SHOAL_SNAPSHOTS", &c.Snapshots, parseDir)

@@ -41,7 +41,7 @@ func (h handler) Decide(c *transport.Exchange, now clock.Instant) (relayTo *tran
 	if c.Standby && n.ownership.DecideByCopy(&c.Request, c.ID, now, &c.Verdict) {
 		return nil
 	}
-	c.NotOwner, c.GivesUp = true, n.ownership.IsVacant(c.Request.Digest.Partition())
+	c.NotOwner = true
 	if isElsewhere {
 		c.Owner = uint64(owner.ID)
 	}

@@ -77,5 +77,5 @@ func (n *Node) decideByShare(r store.Request, now clock.Instant) (v store.Verdic
 
 // replicas returns the divisor for local shares, at least 1.
 func (n *Node) replicas() int {
-	return max(1, n.config.MinReplicas, n.members.Roster().Size(n.now()))
+	return max(1, n.members.Roster().Size(n.now()))
 }

@@ -16,8 +16,8 @@ const stableTime = 500 * time.Millisecond
 // joined the cluster and received its share of the counts, or has found no other replica for 3 s.
 //
 // A misconfigured replica doesn't become ready: if its DigestKey differs from the cluster's, if
-// most seeds reject its Secret or its Cluster, or if the others can't reach its port. It also waits
-// until Config.MinReplicas replicas answer.
+// most seeds reject its Secret or its Cluster, or if the others can't reach its port. Dead or frozen
+// replicas delay a start by about 40 s at most.
 //
 // A ready replica stays ready until Close, or until a newer replica takes its name: trouble with
 // other replicas must not take this replica out of service.

@@ -51,10 +51,9 @@ metadata:
   labels: {app: shoal}
 spec:
   replicas: 3 # at the start; later the autoscaler decides
-  minReadySeconds: 2
+  minReadySeconds: 2 # raise it to catch a release that crashes later, while old pods still run
   strategy:
-    # One new pod at a time is fewer than SHOAL_MIN_REPLICAS. So a pod that can't join, such as one
-    # with a wrong secret, never gets ready, and the deploy stops before an old pod ends.
+    # A pod with a wrong secret never gets ready, so the deploy stops before an old pod ends.
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   selector:
     matchLabels: {app: shoal}
@@ -102,7 +101,6 @@ spec:
             - {name: SHOAL_ADVERTISE, value: "[$(POD_IP)]"} # IPv4 or IPv6
             - {name: SHOAL_SEEDS, value: "shoal-peers:7946,shoal-join:7946"}
             - {name: SHOAL_SECRET_FILE, value: /etc/shoal/secret}
-            - {name: SHOAL_MIN_REPLICAS, value: "2"} # no pod is ready while it is alone
             - {name: SHOAL_MAX_MEMORY, value: 128Mi}
             - {name: GOMEMLIMIT, value: 450MiB} # 90 % of the memory limit
           ports:

@@ -180,7 +180,6 @@ spec:
             - {name: SHOAL_ADVERTISE, value: "[$(POD_IP)]"}
             - {name: SHOAL_SEEDS, value: "shoal-peers:7946,shoal-join:7946"}
             - {name: SHOAL_SECRET_FILE, value: /etc/shoal/secret/secret}
-            - {name: SHOAL_MIN_REPLICAS, value: "2"} # no pod is ready while it is alone
             - {name: SHOAL_MAX_MEMORY, value: 64Mi}
             - {name: GOMEMLIMIT, value: 230MiB}
           ports:

@@ -22,9 +22,6 @@ type Answer struct {
 	Verdict  store.Verdict
 	NotOwner bool   // nothing was decided, and Verdict is zero
 	Owner    uint64 // with NotOwner: the incarnation that may be the owner, or 0
-	// GivesUp is set by Handler.Decide if no owner is to be expected. The asker gets ErrDeadline at
-	// once.
-	GivesUp bool
 }
 
 // Exchange is a request together with its answer. Take an Exchange from Exchanges, fill

@@ -116,10 +116,6 @@ func (s *Server) decide(h *pairAnswers, c *Exchange, now, expire clock.Instant, 
 	if owner := s.handler.Decide(c, now); owner != nil {
 		return owner
 	}
-	if c.GivesUp {
-		*e = encodedAnswer{statusLate}
-		return nil
-	}
 	e.encode(&c.Answer)
 	if !c.NotOwner {
 		s.answers.grow(h, c.ID.Counter, expire.Sub(now), now)

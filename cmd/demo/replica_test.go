@@ -48,11 +48,11 @@ func TestLinger(t *testing.T) {
 // A replica holds requests back until it is ready, but answers probes at once.
 func TestRequestsBeforeReady(t *testing.T) {
 	t.Parallel()
-	for minReplicas, want := range map[int]int{1: 200, 2: 503} {
+	for askOnly, want := range map[bool]int{false: 200, true: 503} { // with AskOnly, it never gets ready alone
 		synctest.Test(t, func(t *testing.T) {
 			t.Cleanup(simnet.Drain)
 			node, err := cluster.Start(t.Context(), cluster.Config{
-				Cluster: "demo", Bind: "0.0.0.0:7946", Seeds: []string{"10.0.0.2"}, Insecure: true, MinReplicas: minReplicas,
+				Cluster: "demo", Bind: "0.0.0.0:7946", Seeds: []string{"10.0.0.2"}, Insecure: true, AskOnly: askOnly,
 				Network: simnet.New(simnet.Options{}).Host("10.0.0.1"),
 			})
 			if err != nil {
@@ -66,7 +66,7 @@ func TestRequestsBeforeReady(t *testing.T) {
 				return w.Code
 			}
 			if got := []int{get("/healthz"), get("/readyz"), get("/test"), get("/readyz")}; !slices.Equal(got, []int{200, 503, want, want}) {
-				t.Errorf("MinReplicas %d: the statuses are %v", minReplicas, got)
+				t.Errorf("AskOnly %t: the statuses are %v", askOnly, got)
 			}
 		})
 	}

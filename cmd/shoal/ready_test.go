@@ -31,9 +31,9 @@ func TestEarlyRequestsWait(t *testing.T) {
 	})
 }
 
-// This sidecar waits for a second replica, which never comes.
+// This sidecar waits for a replica to ask, which never comes.
 func TestNothingIsDecidedBeforeReady(t *testing.T) {
-	for name, value := range map[string]string{"CLUSTER": "test", "BIND": "127.0.0.1:0", "SEEDS": "127.0.0.1:1", "MIN_REPLICAS": "2"} {
+	for name, value := range map[string]string{"CLUSTER": "test", "BIND": "127.0.0.1:0", "SEEDS": "127.0.0.1:1", "ASK_ONLY": "true"} {
 		t.Setenv("SHOAL_"+name, value)
 	}
 	ctx, stop := context.WithCancel(t.Context())

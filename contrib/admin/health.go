@@ -81,9 +81,6 @@ func failures(s *status) (problems []string) {
 	if s.JoinProblem != "" {
 		problems = append(problems, "This replica has not found its cluster: "+s.JoinProblem+".")
 	}
-	if s.Metrics.TooFew {
-		problems = append(problems, "Fewer replicas answer than MinReplicas, so the failure policies decide for keys whose counts are elsewhere.")
-	}
 	if !s.Metrics.Ready {
 		problems = append(problems, "This replica is not ready.")
 	}

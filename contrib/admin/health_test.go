@@ -92,10 +92,9 @@ func TestFirstLineFollowsDegradedDecisions(t *testing.T) {
 
 func TestFirstLineNamesTheCause(t *testing.T) {
 	for want, option := range map[string]sim.Option{
-		healthy:                                  func(*cluster.Config) {},
-		"nothing listens at the address":         func(c *cluster.Config) { c.Seeds = []string{"10.0.0.1:7947"} },
-		"has another Secret or Cluster":          func(c *cluster.Config) { c.Cluster = "other" },
-		"Fewer replicas answer than MinReplicas": func(c *cluster.Config) { c.MinReplicas = 3 },
+		healthy:                          func(*cluster.Config) {},
+		"nothing listens at the address": func(c *cluster.Config) { c.Seeds = []string{"10.0.0.1:7947"} },
+		"has another Secret or Cluster":  func(c *cluster.Config) { c.Cluster = "other" },
 	} {
 		t.Run(want, func(t *testing.T) {
 			sim.RunReplicas(t, 1, func(s *sim.Cluster) {

@@ -70,13 +70,6 @@ groups:
         annotations:
           summary: "{{ $labels.replica }} sees none of the other replicas of {{ $labels.job }}"
           description: It admits up to the whole limit by itself. Its log says whether the seeds, the firewall, the Secret or the Cluster is wrong. Replicas that should count alone need a job each.
-      - alert: ShoalBelowMinimum
-        expr: shoal_members_insufficient == 1
-        for: 2m
-        labels: {severity: page}
-        annotations:
-          summary: "{{ $labels.replica }} reaches fewer replicas than MinReplicas"
-          description: The failure policies decide for keys that it doesn't know. It is cut off, has a wrong seed or secret, or too few replicas run.
       - alert: ShoalNotReady
         expr: shoal_ready == 0
         for: 2m

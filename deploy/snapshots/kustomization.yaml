@@ -13,7 +13,7 @@ patches:
       - {op: remove, path: /spec/strategy}
       - {op: remove, path: /spec/template/spec/topologySpreadConstraints/0/matchLabelKeys}
       - {op: add, path: /spec/serviceName, value: shoal-peers}
-      # With SHOAL_MIN_REPLICAS the first pod gets ready only when the second runs.
+      # Start all pods together, because each volume has only some of the counts.
       - {op: add, path: /spec/podManagementPolicy, value: Parallel}
       # Close needs up to 10 s more for the last snapshot.
       - {op: replace, path: /spec/template/spec/terminationGracePeriodSeconds, value: 50}

@@ -49,15 +49,6 @@ func (s *Store) Retired(partition int, now clock.Instant) (copy []byte, ok bool)
 	return c.buckets, ok && now < c.expiry
 }
 
-// ProlongRetired keeps the retired copy of a partition, if there is one, for RetiredTime from now.
-func (s *Store) ProlongRetired(partition int, now clock.Instant) {
-	s.retired.mu.Lock()
-	defer s.retired.mu.Unlock()
-	if c, ok := s.retired.copies[partition]; ok {
-		s.retired.copies[partition] = retiredCopy{c.buckets, now.Add(RetiredTime)}
-	}
-}
-
 // DropRetired frees the retired copy of a partition, if there is one.
 func (s *Store) DropRetired(partition int) {
 	s.retired.mu.Lock()

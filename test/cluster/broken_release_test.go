@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -101,22 +100,31 @@ func TestBrokenReleaseAfterOldReplicasHaveLeft(t *testing.T) {
 	}
 }
 
-// The only old replica is below MinReplicas, until a rollback that comes late.
-func TestLateRollbackOfABrokenRelease(t *testing.T) {
+// A broken release leaves one old replica, which serves alone until a late rollback.
+func TestLoneSurvivorOfABrokenRelease(t *testing.T) {
 	sim.Long(t)
-	sim.Run(t, func(s *sim.Cluster) {
-		minimum := func(c *cluster.Config) { c.MinReplicas = 2 }
-		keys, old := keysOf(1000), s.Start(2, minimum)
-		s.Settle()
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		keys, old := keysOf(1000), slices.Clone(s.Replicas)
 		bar(s, keys)
-		release := s.Start(2, minimum)
+		release := s.Start(2)
 		s.Settle()
 		s.Leave(old[1])
 		for _, r := range release {
 			s.Kill(r)
 		}
+		time.Sleep(15 * time.Second)
+		if passed := len(keys) - countBarred(s, keys); passed > 0 {
+			s.Errorf("%d of %d barred keys pass", passed, len(keys))
+		}
+		login := bucket.MustRule("login", "5/minute; policy deny")
+		for _, key := range keys {
+			if d := old[0].MustTake(login, key, 1); !d.Allowed || d.Degraded {
+				s.Fatalf("a login gets %+v", d)
+			}
+		}
+
 		time.Sleep(6 * time.Minute)
-		s.Start(2, minimum)
+		s.Start(2)
 		s.Settle()
 		if reset := len(keys) - countBarred(s, keys); reset > 0 {
 			s.Errorf("%d of %d keys are reset", reset, len(keys))

@@ -11,8 +11,6 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-func minimum(n int) sim.Option { return func(c *cluster.Config) { c.MinReplicas = n } }
-
 // A client uses half of its limit, also while its replica is cut off for minutes. Nothing is denied
 // after the repair.
 func TestOutageLeavesNoDebt(t *testing.T) {
@@ -44,12 +42,13 @@ func TestOutageLeavesNoDebt(t *testing.T) {
 	})
 }
 
-// All replicas are cut off from each other, and below the minimum. Their local shares add up to one
+// Five workers are cut off from the owner and from each other. Their local shares stay within one
 // limit.
 func TestSharesDontGrowWhenTheViewShrinks(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
-		s.Start(6, minimum(2))
+		s.Start(1)
+		s.Start(5, asksOnly)
 		s.Settle()
 		for i, r := range s.Replicas {
 			s.Net.Partition(sim.Hosts([]*sim.Replica{r}), sim.Hosts(s.Replicas[:i]))
@@ -69,13 +68,12 @@ func TestSharesDontGrowWhenTheViewShrinks(t *testing.T) {
 	})
 }
 
-// A machine with two of three replicas dies. The survivor is below the minimum, and decides by its
-// copies.
-func TestSurvivorBelowTheMinimumKeepsBlocks(t *testing.T) {
+// A machine with two of three replicas dies. The survivor decides by its copies.
+func TestLoneSurvivorKeepsBlocks(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		zone := func(name string) sim.Option { return func(c *cluster.Config) { c.Zone = name } }
-		survivor, dying := s.Start(1, minimum(2), zone("a"))[0], s.Start(2, minimum(2), zone("b"))
+		survivor, dying := s.Start(1, zone("a"))[0], s.Start(2, zone("b"))
 		s.Settle()
 		rule := bucket.MustRule("api", "60/minute")
 		for i := range 100 {
@@ -103,11 +101,11 @@ func TestReplicasThatMostSeedsRejectAreNotReady(t *testing.T) {
 		for i := range 5 {
 			s.Seeds = append(s.Seeds, s.Host(i+1).Addr()+sim.GossipPort)
 		}
-		old := s.Start(3, minimum(2), secret(ours))
+		old := s.Start(3, secret(ours))
 		s.Settle()
-		first := s.Start(1, minimum(2), secret(theirs))[0]
+		first := s.Start(1, secret(theirs))[0]
 		time.Sleep(20 * time.Second)
-		second := s.Start(1, minimum(2), secret(theirs))[0]
+		second := s.Start(1, secret(theirs))[0]
 		for range 600 {
 			time.Sleep(100 * time.Millisecond)
 			if first.Ready() || second.Ready() {

@@ -257,3 +257,41 @@ func TestJoinerWithoutSeedsWaitsForItsCluster(t *testing.T) {
 		}
 	})
 }
+
+// A deploy must be able to repair a service, whatever state its old replicas are in.
+func TestBrokenReplicasKeepNoNewOneFromGettingReady(t *testing.T) {
+	sim.Long(t)
+	faults := map[string]func(*sim.Cluster, *sim.Replica){
+		"killed":      (*sim.Cluster).Kill,
+		"powered off": (*sim.Cluster).Crash,
+		"frozen":      func(_ *sim.Cluster, r *sim.Replica) { r.Pause() },
+	}
+	for name, fault := range faults {
+		for _, tt := range []struct {
+			broken int
+			after  time.Duration // the start of the new replica
+		}{{3, 0}, {3, 5 * time.Millisecond}, {3, 300 * time.Millisecond}, {2, 0}, {1, 0}} {
+			t.Run(fmt.Sprintf("%d of 3 %s after %v", tt.broken, name, tt.after), func(t *testing.T) {
+				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+					old := s.Others()
+					for _, r := range old {
+						s.Seeds = append(s.Seeds, r.Address())
+						defer r.Resume()
+					}
+					time.Sleep(5 * time.Second)
+					began, repaired := time.Now(), s.Start(1)[0]
+					time.Sleep(tt.after)
+					for _, r := range old[:tt.broken] {
+						fault(s, r)
+					}
+					ctx, cancel := context.WithTimeout(s.Context(), 400*time.Second)
+					defer cancel()
+					if err := repaired.WaitReady(ctx); err != nil {
+						s.Errorf("%v\n%s", err, repaired.Log)
+					}
+					s.Log("ready after", time.Since(began))
+				})
+			})
+		}
+	}
+}

@@ -59,9 +59,6 @@ func (d *drawing) drawSetup() Setup {
 	if d.oneIn(3) {
 		s.Zones = 2 + d.IntN(2)
 	}
-	if d.oneIn(2) {
-		s.MinReplicas = s.Replicas - d.IntN(1+d.IntN(s.Replicas)) // high ones more often
-	}
 	if d.oneIn(6) {
 		s.Distance = d.between(time.Millisecond, 75*time.Millisecond)
 	}
@@ -112,11 +109,6 @@ func (d *drawing) events(choices [][]kind) (b Burst) {
 		if d.oneIn(4) { // the cluster is also busy after the end of an event
 			at += e.For
 		}
-	}
-	if missing := d.setup.MinReplicas - len(d.running); missing > 0 { // or the cluster couldn't settle
-		e, _ := d.add(missing)
-		e.At, e.Kind = at+d.gap(), "join"
-		b = append(b, e)
 	}
 	return b
 }

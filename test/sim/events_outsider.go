@@ -18,7 +18,7 @@ func withWrongSeed(c *cluster.Config) { c.Seeds, c.Discover = []string{"10.0.9.9
 
 func withWrongSecret(c *cluster.Config) { c.Secret = []byte(retiredSecret) }
 
-// visitAsOutsider starts an outsider, which gets no requests. It must not look healthy, and must
+// visitAsOutsider starts an outsider, which gets no requests. It must log a warning, and must
 // not disturb the cluster.
 func visitAsOutsider(mistake Option) func(*round, Event) {
 	return func(r *round, e Event) {
@@ -31,9 +31,6 @@ func visitAsOutsider(mistake Option) func(*round, Event) {
 		}
 		if !outsider.Log.Has("level=WARN") {
 			r.violate(Silent, "a replica with a %s has logged no warning", e.Kind)
-		}
-		if outsider.Ready() && r.setup.MinReplicas > 1 {
-			r.violate(Silent, "a replica with a %s is ready, despite MinReplicas", e.Kind)
 		}
 		_ = outsider.Close() // it has nothing to lose
 	}

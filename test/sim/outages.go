@@ -94,9 +94,9 @@ func (h *history) recoveredAt(o *outage) time.Duration {
 	case o.isNetwork() && !o.splits():
 		return o.lasted.to + h.setup.stretch(reconnectTime)
 	}
-	// Keys that have lost their buckets get no owner until MinReplicas are up.
+	// Keys get no owner until a replica is up.
 	recovery := span{o.lasted.to + h.setup.stretch(readyTime), o.lasted.to + h.settleTime()}
-	for len(h.upDuring(recovery)) < max(1, h.setup.MinReplicas) && recovery.from < h.now() {
+	for len(h.upDuring(recovery)) == 0 && recovery.from < h.now() {
 		recovery = span{recovery.from + time.Second, recovery.to + time.Second}
 	}
 	return recovery.to

@@ -25,12 +25,11 @@ func Story(setup Setup, events ...Event) Schedule {
 
 // Setup describes the cluster and its clients.
 type Setup struct {
-	Replicas    int    // at the start, with the numbers 1 to Replicas
-	Workers     int    // replicas with AskOnly, with the numbers after those
-	Zones       int    // replica n is in zone n % Zones; 0 means no zones
-	MinReplicas int    // see cluster.Config
-	MemoryMiB   int64  // of each replica; 0 means the default
-	Disks       string // for snapshots: "" for none, "shared", or "own" for one disk for each replica
+	Replicas  int    // at the start, with the numbers 1 to Replicas
+	Workers   int    // replicas with AskOnly, with the numbers after those
+	Zones     int    // replica n is in zone n % Zones; 0 means no zones
+	MemoryMiB int64  // of each replica; 0 means the default
+	Disks     string // for snapshots: "" for none, "shared", or "own" for one disk for each replica
 	// Distance is the longest one-way latency. Each pair of zones has its own, and RequestTimeout
 	// fits it.
 	Distance time.Duration

@@ -66,14 +66,13 @@ func simpler(s Schedule) iter.Seq[Schedule] {
 
 // simplerSetups returns the setup without each of its settings.
 func simplerSetups(s Setup) []Setup {
-	all := slices.Repeat([]Setup{s}, 8)
+	all := slices.Repeat([]Setup{s}, 7)
 	all[0].Hurried = false
 	all[1].Disks = ""
 	all[2].MemoryMiB = 0
-	all[3].MinReplicas = 0
-	all[4].Zones = 0
-	all[5].Workers = 0
-	all[6].Distance = 0
-	all[7].Undrained = false
+	all[3].Zones = 0
+	all[4].Workers = 0
+	all[5].Distance = 0
+	all[6].Undrained = false
 	return all
 }

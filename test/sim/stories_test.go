@@ -38,7 +38,7 @@ func forEach(t *testing.T, schedules map[string]sim.Schedule, check func(*testin
 func TestOtherPromises(t *testing.T) {
 	sim.Long(t)
 	checkAll(t, map[string]sim.Schedule{
-		"an outsider doesn't look healthy": sim.Story(sim.Setup{Replicas: 2, MinReplicas: 2, Idle: true},
+		"an outsider doesn't look healthy": sim.Story(sim.Setup{Replicas: 2, Idle: true},
 			sim.Event{Kind: "wrong seed", Nodes: []int{3}},
 			sim.Event{Kind: "wrong secret", Nodes: []int{4}}),
 		"the storage is hostile": sim.Story(sim.Setup{Replicas: 2, Disks: "shared"},
@@ -117,11 +117,6 @@ func TestRegressions(t *testing.T) {
 			sim.Event{At: 35 * ms, Kind: "short visit", Nodes: []int{4}, For: 10 * ms}),
 		"a late refund turned a refusal of TakeAll into an error": sim.Story(sim.Setup{Replicas: 3, Distance: 50 * ms},
 			sim.Event{At: 2000 * ms, Kind: "all silent", For: 1000 * ms}),
-		"below MinReplicas, the failure policy decided in place of the buckets": sim.Story(sim.Setup{Replicas: 3, MinReplicas: 3},
-			sim.Event{Kind: "restart", Nodes: []int{1}, For: 2000 * ms}),
-		"below MinReplicas, nobody took over": sim.Story(sim.Setup{Replicas: 3, MinReplicas: 3, Idle: true},
-			sim.Event{Kind: "kill and restart", Nodes: []int{1}, For: 61_000 * ms},
-			sim.Event{At: 60_000 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 1000 * ms}),
 		"a new owner didn't know the running requests of workers": sim.Story(sim.Setup{Replicas: 3, Workers: 2},
 			sim.Event{At: 5000 * ms, Kind: "kill", Nodes: []int{1}}),
 		"between regions, a request missed the next owner of its key": sim.Story(sim.Setup{Replicas: 5, Workers: 2, Distance: 50 * ms},
@@ -150,7 +145,7 @@ func TestRegressions(t *testing.T) {
 func TestRegressionsWithLostCopies(t *testing.T) {
 	sim.Long(t)
 	forEach(t, map[string]sim.Schedule{
-		"a partition moved on before the workers were counted": {Seed: 63289, Setup: sim.Setup{Replicas: 3, Workers: 2, MinReplicas: 2, Hurried: true, Undrained: true}, Bursts: []sim.Burst{{
+		"a partition moved on before the workers were counted": {Seed: 63289, Setup: sim.Setup{Replicas: 3, Workers: 2, Hurried: true, Undrained: true}, Bursts: []sim.Burst{{
 			{Kind: "small replica", Nodes: []int{6}, For: 1843 * ms},
 			{At: 324 * ms, Kind: "kill", Nodes: []int{1}},
 		}}},
@@ -159,7 +154,7 @@ func TestRegressionsWithLostCopies(t *testing.T) {
 			sim.Event{At: 300 * ms, Kind: "restart", Nodes: []int{2}}),
 		"no log named the loss of owner and standby": sim.Story(sim.Setup{Replicas: 4, Idle: true},
 			sim.Event{Kind: "power loss", Nodes: []int{1, 2}}),
-		"between regions, a request during a takeover was charged twice": {Seed: 268, Setup: sim.Setup{Replicas: 5, MinReplicas: 2, MemoryMiB: 4, Distance: 47 * ms, Light: true}, Bursts: []sim.Burst{{
+		"between regions, a request during a takeover was charged twice": {Seed: 268, Setup: sim.Setup{Replicas: 5, MemoryMiB: 4, Distance: 47 * ms, Light: true}, Bursts: []sim.Burst{{
 			{Kind: "leave", Nodes: []int{1}},
 			{At: 151 * ms, Kind: "power loss", Nodes: []int{2, 3}},
 			{At: 338 * ms, Kind: "join", Nodes: []int{6, 7}},
@@ -171,7 +166,7 @@ func TestRegressionsWithLostCopies(t *testing.T) {
 			{At: 1733 * ms, Kind: "forgotten streams", Nodes: []int{4}},
 			{At: 2346 * ms, Kind: "silent streams", Nodes: []int{1, 4}, For: 601 * ms},
 		}}},
-		"a newcomer leaves during a crash loop": {Seed: 161121, Setup: sim.Setup{Replicas: 5, MinReplicas: 5}, Bursts: []sim.Burst{{
+		"a newcomer leaves during a crash loop": {Seed: 161121, Setup: sim.Setup{Replicas: 5}, Bursts: []sim.Burst{{
 			{Kind: "power loss", Nodes: []int{2, 5}},
 			{At: 3063 * ms, Kind: "kill", Nodes: []int{1}},
 			{At: 3390 * ms, Kind: "wrong seed", Nodes: []int{6}},
@@ -243,7 +238,7 @@ func TestSubstituteMissesItsDrop(t *testing.T) {
 func TestSuccessorHasNoRoom(t *testing.T) {
 	sim.Long(t)
 	t.Parallel()
-	sim.Check(t, sim.Schedule{Seed: 191830, Setup: sim.Setup{Replicas: 4, Workers: 2, Zones: 3, MinReplicas: 4, Light: true}, Bursts: []sim.Burst{{
+	sim.Check(t, sim.Schedule{Seed: 191830, Setup: sim.Setup{Replicas: 4, Workers: 2, Zones: 3, Light: true}, Bursts: []sim.Burst{{
 		{Kind: "small replica", Nodes: []int{7}, For: 2140 * ms},
 		{At: 196 * ms, Kind: "kill and restart", Nodes: []int{2}, For: 6000 * ms},
 		{At: 319 * ms, Kind: "small replica", Nodes: []int{8}, For: 1457 * ms},
@@ -316,7 +311,7 @@ func TestJoinInAnotherRegion(t *testing.T) {
 func TestSplitEndsMemberByMember(t *testing.T) {
 	size.Nightly(t)
 	t.Parallel()
-	checkKeepsKeys(t, sim.Schedule{Seed: 270825, Setup: sim.Setup{Replicas: 3, MinReplicas: 1, Light: true}, Bursts: []sim.Burst{{
+	checkKeepsKeys(t, sim.Schedule{Seed: 270825, Setup: sim.Setup{Replicas: 3, Light: true}, Bursts: []sim.Burst{{
 		{Kind: "workers", Nodes: []int{4, 5}, For: 2852 * ms},
 		{At: 1485 * ms, Kind: "split", Nodes: []int{1}, For: 47_442 * ms},
 		{At: 1693 * ms, Kind: "split", Nodes: []int{1}, For: 5199 * ms},

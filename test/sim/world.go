@@ -177,7 +177,7 @@ func (w *world) newHost(number int) *simnet.Host {
 func (w *world) configure(c *cluster.Config, p *process) {
 	c.Name, c.Seeds, c.Discover = nameOf(p.number), nil, w.discover
 	c.Secret, c.DigestKey = []byte(secret), []byte(digestKey)
-	c.Zone, c.AskOnly, c.MinReplicas = w.setup.zone(p.number), p.role == worker, w.setup.MinReplicas
+	c.Zone, c.AskOnly = w.setup.zone(p.number), p.role == worker
 	if w.setup.Distance > 0 {
 		c.RequestTimeout = w.setup.timeout()
 	}

@@ -57,18 +57,12 @@ func (p *Partition) Release(v *replica.View, receiver replica.Incarnation) {
 // several claimants would outbid each other forever. The only member of a view owns the
 // partition at once.
 func (p *Partition) StartClaim(v *replica.View) {
-	p.Ask(v)
-	p.Force(v, v.Self)
-}
-
-// Ask is StartClaim without the claimant's own consent. So the claimant can look at what the
-// members have, and then decide whether it wants the partition: Force gives its consent.
-func (p *Partition) Ask(v *replica.View) {
 	if v.Leaving || p.state == Owned || p.state == Sending {
 		return
 	}
 	p.version = Version{p.version.Counter + 1, v.Self}
 	p.claim = &claim{version: p.version}
+	p.Force(v, v.Self) // the claimant consents itself
 }
 
 // Awaits reports whether a claim lacks the consent of a member.

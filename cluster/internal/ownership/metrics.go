@@ -15,7 +15,6 @@ type Metrics struct {
 	Sent, Received, Rejected, Forced, Merged int64
 	Declined, Lost, Suspensions              int64
 	Unreadable                               int64
-	TooFew                                   bool
 	CopyLag                                  time.Duration
 	CopiedBytes, CopyErrors                  int64
 	Unreported, Reported                     int64
@@ -32,7 +31,7 @@ func (o *Ownership) Metrics() Metrics {
 		Owned: s.Roles[partition.Owner], Sending: s.Roles[partition.Sending], Uncertain: s.Roles[partition.Uncertain],
 		WithoutStandby: s.WithoutStandby,
 		Sent:           c.Sent, Received: c.Received, Rejected: c.Rejected, Forced: c.Forced, Merged: c.Merged,
-		Declined: c.Declined, Lost: o.losses.count, Suspensions: o.suspensions, Unreadable: o.losses.unreadable, TooFew: o.TooFew(),
+		Declined: c.Declined, Lost: o.losses.count, Suspensions: o.suspensions, Unreadable: o.losses.unreadable,
 		CopyLag: s.CopyLag, CopiedBytes: c.CopiedBytes, CopyErrors: c.CopyErrors,
 		Unreported: s.Unreported, Reported: c.Reported,
 		Forgiven: c.Dropped.Admitted + dropped.Admitted, IgnoredRefunds: o.ignoredRefunds + c.Dropped.Refunded + dropped.Refunded,

@@ -35,7 +35,6 @@ type Config struct {
 	Store       *store.Store // with Config.Track
 	Answers     *transport.AnswerCache
 	Slots       Slots
-	MinReplicas int           // see TooFew; may be 0
 	Saves       bool          // the replica has snapshots, and calls the methods in snapshots.go
 	Reload      func()        // with Saves: has Refill called soon; must not wait
 	Checks      bool          // see partition.Config
@@ -100,7 +99,7 @@ func New(c Config) *Ownership {
 		calling: map[replica.Incarnation]bool{},
 	}
 	o.table = partition.NewTable(partition.Config{
-		Self: c.Self, Partitions: ring.Partitions, MinReplicas: c.MinReplicas, MaxNoted: o.charges.max, Checks: c.Checks,
+		Self: c.Self, Partitions: ring.Partitions, MaxNoted: o.charges.max, Checks: c.Checks,
 		Store: contents{o}, SilentSince: c.SilentSince, IsCutOff: c.IsCutOff,
 		Charges: o.charges.take, CopiesDue: o.copies.Send, ConnectTime: c.ConnectTime,
 	})

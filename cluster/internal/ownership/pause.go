@@ -15,11 +15,9 @@ const (
 	maxPause = time.Second
 )
 
-// pulseLoop notices a pause of the process or of the machine, members that fall silent, and old
-// routes.
+// pulseLoop notices a pause of the process or of the machine, and expires old routes.
 func (o *Ownership) pulseLoop(ctx context.Context) {
 	defer o.pulse.Store(0)
-	var shortage shortageLog
 	for ; ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
 		now := o.Now()
 		if o.Suspended(now) {
@@ -32,10 +30,6 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 			// In another goroutine, because a long wait for the lock would delay the pulse, and
 			// look like a pause of the process.
 			o.Go("repeating drops", o.repeatDrops)
-		}
-		if o.MinReplicas > 0 {
-			o.checkMinimum(now)
-			shortage = o.logShortage(shortage, now)
 		}
 	}
 }

@@ -51,7 +51,7 @@
 // After a crash, the assigned owner claims the partition. Each member's consent brings what the
 // member has, so the claimant starts with the latest copy and all reports (claim.go). A member that
 // is cut off counts as consenting, unless a standby names it as the owner. The claim begins a new
-// term. Below MinReplicas it stays open until it has found some buckets.
+// term.
 //
 // Buckets are overwritten only by their descendants. Each copy has a position, and a history: the
 // version vector of the terms that went into it (history.go). A copy that the owner's buckets don't

@@ -53,7 +53,6 @@ func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 		t.Redirect(i, t.Owner(i))
 	}
 	t.allHadOwners = t.allHadOwners || allHadOwners
-	t.CheckMinimum(now)
 	return true
 }
 
@@ -112,18 +111,4 @@ func (t *Table) forgetReplica(m replica.Incarnation) {
 	for i := range t.partitions {
 		delete(t.partitions[i].lastReports, m)
 	}
-}
-
-// CheckMinimum counts the members that answer, for Routes.TooFew.
-//
-// The size of the view won't do. When A is cut off, gossip gives up the others one by one. A would
-// claim the partitions of the first while its view still has enough members, and start them from
-// nothing.
-func (t *Table) CheckMinimum(now clock.Instant) {
-	if t.MinReplicas == 0 {
-		return
-	}
-	t.now = now
-	answering := len(t.view.Members) - len(t.observe().silent)
-	t.tooFew.Store(answering < t.MinReplicas)
 }

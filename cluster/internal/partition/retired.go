@@ -16,8 +16,7 @@ import (
 // retire them: a claim that finds nothing else starts from the latest retired copy (script 37).
 //
 // A retired copy lacks all charges, refunds and resets since the move. So it isn't among the
-// replica's buckets: it decides no request, goes into no snapshot, delays no leaver, and lets no
-// claim succeed below MinReplicas.
+// replica's buckets: it decides no request, goes into no snapshot, and delays no leaver.
 //
 // A rolling deploy stops A and B as soon as C and D are ready, so their copies would end just when
 // they are needed. So a leaver passes its copies on to one of the old replicas that stay.
@@ -47,14 +46,6 @@ func (p *partition) keepRetired(c sibling) {
 	p.Store.Retire(p.number, c.buckets, c.time, p.now)
 	c.buckets = nil
 	p.retired = &c
-}
-
-// prolongRetired keeps the retired copy while no claim can use it. The release crashes, and leaves A
-// alone below MinReplicas. If the rollback took over 5 minutes, it would find no copy any more.
-func (p *partition) prolongRetired() {
-	if p.retired != nil && p.TooFew() {
-		p.Store.ProlongRetired(p.number, p.now)
-	}
 }
 
 // retiredCopy returns this replica's retired copy, or nil.

@@ -15,15 +15,14 @@ import (
 type Routes struct {
 	self   replica.Incarnation
 	latest atomic.Pointer[replica.View] // nil before the first SetView
-	tooFew atomic.Bool
-	expiry atomic.Int64 // the clock.Instant at which ExpireRoutes has work to do, or 0
+	expiry atomic.Int64                 // the clock.Instant at which ExpireRoutes has work to do, or 0
 	routes []route
 }
 
 type route struct {
-	owner                      atomic.Uint64
-	isOwned, hasCopy, isVacant atomic.Bool
-	detours                    atomic.Int32 // changes of owner since it was the assigned one, or this replica
+	owner            atomic.Uint64
+	isOwned, hasCopy atomic.Bool
+	detours          atomic.Int32 // changes of owner since it was the assigned one, or this replica
 
 	// From all views so far; see RememberView.
 	otherOwner atomic.Uint64                         // the last assigned owner other than this replica
@@ -42,9 +41,7 @@ func (r *route) own(self replica.Incarnation) {
 }
 
 func newRoutes(c Config) *Routes {
-	r := &Routes{self: c.Self, routes: make([]route, c.Partitions)}
-	r.tooFew.Store(c.MinReplicas > 0)
-	return r
+	return &Routes{self: c.Self, routes: make([]route, c.Partitions)}
 }
 
 // View returns the present view, or nil before the first one.
@@ -52,16 +49,6 @@ func (r *Routes) View() *replica.View { return r.latest.Load() }
 
 // HasView reports whether there has been a view.
 func (r *Routes) HasView() bool { return r.View() != nil }
-
-// TooFew reports whether fewer than Config.MinReplicas members answer. Then this replica may be cut
-// off from the cluster, so it starts no partition from nothing.
-func (r *Routes) TooFew() bool { return r.tooFew.Load() }
-
-// IsVacant reports whether a partition stays without an owner as long as there are TooFew: it is
-// assigned to this replica, and no member that answers has its buckets. So a request needn't wait.
-func (r *Routes) IsVacant(partition int) bool {
-	return r.routes[partition].isVacant.Load() && r.TooFew()
-}
 
 // HasCopy reports whether this replica may decide by its copy. It is false while the copy changes.
 // A charge that is made after a true result must be in the next result of Config.Charges.

@@ -97,8 +97,6 @@ func (n *network) play(commands ...string) {
 // do carries out a command. Most take the names of replicas.
 func (n *network) do(command string, args []string) {
 	switch command {
-	case "minimum": // N: MinReplicas of the replicas that start from now on
-		n.minReplicas = int(number(args[0]))
 	case "start":
 		for _, name := range args {
 			n.start(name)
@@ -269,7 +267,6 @@ func (n *network) printState() {
 			{s.IsCopied, "copied to " + n.nameOf(s.Standby)},
 			{summary.WithoutStandby > 0, "no standby"},
 			{summary.Unreported > 0, fmt.Sprint("unreported=", summary.Unreported)},
-			{m.table.TooFew(), "too few"},
 			{!m.table.IsSettled(), "not settled"},
 		} {
 			if detail.applies {

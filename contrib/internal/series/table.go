@@ -96,7 +96,6 @@ func members() []Metric {
 			Name: "shoal.link.missing", Kind: Gauge, Labels: []string{"link"}, Values: missingLinks,
 			Help: "1 for each lost member, and each seed that this replica can't join. If both ends report a link, they run but count separately.",
 		},
-		gauge("shoal.members.insufficient", "", "1 if fewer replicas answer than MinReplicas, so that no partition starts from nothing.", func(m *Sample) float64 { return flag(m.TooFew) }),
 		gauge("shoal.members.disagreeing", "{member}", "Members whose view differs from this replica's.", func(m *Sample) float64 { return float64(disagreeing(m.Status.Members)) }),
 		gauge("shoal.table.hash", "", "First 52 bits of a hash of the assigned owners. Replicas with the same view have the same value.", func(m *Sample) float64 { return float64(m.Status.TableHash >> (64 - hashBits)) }),
 		gauge("shoal.gossip.health", "", "Score of this replica by memberlist, from 0 (healthy) to 7.", func(m *Sample) float64 { return float64(m.Status.GossipHealth) }),

@@ -3,13 +3,11 @@
 package kubernetes
 
 import (
-	"context"
 	"crypto/rand"
 	"fmt"
 	"net/http"
 	"os/exec"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -29,24 +27,23 @@ type app struct {
 }
 
 // apply applies a manifest in a new namespace, so no DNS cache knows its names yet. It returns as
-// soon as Kubernetes calls three pods ready. prepare runs before there are any.
-func apply(t *testing.T, workload string, prepare func(app), manifest ...string) app {
+// soon as Kubernetes calls three pods ready.
+func apply(t *testing.T, workload string, manifest ...string) app {
 	a := app{T: t, namespace: "test-" + strings.ToLower(rand.Text()[:8]), workload: workload}
 	a.kubectl("create", "namespace", a.namespace)
 	t.Cleanup(a.remove)
 	a.kubectl("label", "namespace", a.namespace, "pod-security.kubernetes.io/enforce=restricted")
 	a.createSecret("shoal")
-	prepare(a)
 	a.kubectl(append([]string{"apply", "--validate=strict"}, manifest...)...)
 	a.service = "http://" + a.kubectl("get", "service", "shoal", "-o", "jsonpath={.spec.clusterIP}")
 	a.kubectl("wait", "--for=jsonpath={.status.readyReplicas}=3", workload, "--timeout="+program.Patience.String())
 	return a
 }
 
-// deploy is the first deploy of the demo. From then on until the end of the test, no pod may be
-// ready alone.
+// deploy is the first deploy of the demo. It returns when the pods are one cluster.
 func deploy(t *testing.T, workload string, manifest ...string) app {
-	a := apply(t, workload, app.watchReadiness, manifest...)
+	a := apply(t, workload, manifest...)
+	a.awaitPods(3)
 	passed, degraded := 0, 0
 	for _, pod := range a.pods() {
 		for range 10 {
@@ -64,7 +61,6 @@ func deploy(t *testing.T, workload string, manifest ...string) app {
 	if passed < 10-degraded || passed > 10+degraded {
 		t.Error("the ready pods don't share the limit")
 	}
-	a.awaitPods(3)
 	return a
 }
 
@@ -152,31 +148,6 @@ func (a app) awaitPods(n int) {
 			return fmt.Errorf("the Service %s doesn't answer", a.service)
 		}
 		return nil
-	})
-}
-
-// watchReadiness fails the test if a pod says that it is ready, before and after saying that it is
-// alone.
-func (a app) watchReadiness() {
-	var wg sync.WaitGroup
-	ctx, cancel := context.WithCancel(context.Background())
-	a.Cleanup(func() {
-		cancel()
-		wg.Wait()
-	})
-	wg.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
-			pods, _ := a.listPods()
-			for _, pod := range pods {
-				if pod.Status.PodIP == "" || !saysReady(urlOf(pod)) {
-					continue
-				}
-				if members, _ := traffic.Members(urlOf(pod)); members == 1 && saysReady(urlOf(pod)) {
-					a.Errorf("%s is ready alone", pod.Name)
-					return
-				}
-			}
-		}
 	})
 }
 

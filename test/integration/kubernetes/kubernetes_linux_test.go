@@ -4,7 +4,7 @@
 // DNS cache of 30 s. Clients send requests all the time, and the table of promises judges the
 // answers.
 //
-//	bash .ci/run kubernetes       the first deploy, a rolling restart and a killed pod
+//	bash .ci/run kubernetes       the first deploy, a rolling restart, a killed pod and a repair
 //	bash .ci/nightly kubernetes   all events, and nginx with the sidecar
 //
 // The test needs root, etcd, containerd, nft, and conda-forge's Kubernetes, runc, CNI plugins,
@@ -22,6 +22,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
@@ -43,6 +44,8 @@ func TestKubernetes(t *testing.T) {
 		a := deployMain(t)
 		a.survives("rolling restart", promise.MembersChange, app.restart)
 		a.survives("killed pod", promise.Crash, app.kill)
+		a.crashAllPods()
+		a.repair()
 	})
 	t.Run("operations", func(t *testing.T) {
 		a := deployMain(t)
@@ -75,6 +78,32 @@ func (a app) kill() {
 	status := pod.Status.ContainerStatuses[0]
 	program.Must(a, exec.Command("ctr", "-n", "k8s.io", "tasks", "kill", "-s", "KILL", strings.TrimPrefix(status.ContainerID, "containerd://")))
 	a.kubectl("wait", "pod/"+pod.Name, fmt.Sprint("--for=jsonpath={.status.containerStatuses[0].restartCount}=", status.RestartCount+1), "--timeout="+program.Patience.String())
+}
+
+// crashAllPods replaces all pods with ones that exit at their start.
+func (a app) crashAllPods() {
+	a.kubectl("scale", a.workload, "--replicas=0")
+	a.kubectl("patch", a.workload, "--type=json", "-p", `[{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "-bad-flag"}]`)
+	a.kubectl("rollout", "status", a.workload, "--timeout="+program.Patience.String())
+	a.kubectl("scale", a.workload, "--replicas=3")
+	hasNotCrashed := func(pod core.Pod) bool {
+		statuses := pod.Status.ContainerStatuses
+		return pod.DeletionTimestamp != nil || len(statuses) == 0 || statuses[0].RestartCount == 0
+	}
+	program.AwaitTrue(a, "three crashing pods", func() bool {
+		pods := a.pods()
+		return len(pods) == 3 && !slices.ContainsFunc(pods, hasNotCrashed)
+	})
+}
+
+// repair applies the manifest again. Kubernetes starts the second new pod only when the first one
+// is ready, so that one must not wait for others.
+func (a app) repair() {
+	began := time.Now()
+	a.kubectl("apply", "-f", "deploy/kubernetes.yaml")
+	program.AwaitTrue(a, "an answer of the service", func() bool { return saysReady(a.service) })
+	a.Logf("the service answers %.0f s after the repair", time.Since(began).Seconds())
+	a.awaitPods(3)
 }
 
 func (a app) scale() {

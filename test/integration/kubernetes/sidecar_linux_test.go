@@ -24,7 +24,7 @@ import (
 func testSidecar(t *testing.T) {
 	importProgram(t, "shoal:latest", "shoal", `["/shoal"]`)
 	importNginx(t)
-	a := apply(t, "deployment/shoal", func(app) {}, "-f", "deploy/sidecar.yaml")
+	a := apply(t, "deployment/shoal", "-f", "deploy/sidecar.yaml")
 	statuses := map[string]int{}
 	ask := func(url string) {
 		response, err := traffic.Client().Get(url)
@@ -71,13 +71,15 @@ func testSidecar(t *testing.T) {
 	askEachPod(20, "map[Too Many Requests:60]")
 }
 
-// awaitProxies waits until there are exactly three pods, and their sidecars are ready.
+// awaitProxies waits until there are exactly three pods, and their sidecars are ready and one
+// cluster.
 func (a app) awaitProxies() {
 	a.Helper()
 	program.AwaitTrue(a, "three ready pods", func() bool {
 		pods := a.pods()
 		for _, pod := range pods {
-			if !isReady(pod) || !saysReady("http://"+pod.Status.PodIP+":7481") {
+			ops := "http://" + pod.Status.PodIP + ":7481"
+			if !isReady(pod) || !saysReady(ops) || !traffic.SidecarHasMembers(ops, 3) {
 				return false
 			}
 		}

@@ -92,9 +92,8 @@ func withSnapshots(storage cluster.Storage) sim.Option {
 // same view.
 func rollingDeploy(pods int, pause time.Duration) func(*recording) {
 	return func(r *recording) {
-		minimum := func(c *cluster.Config) { c.MinReplicas = 2 }
-		for _, old := range r.start(pods, minimum) {
-			r.start(1, minimum)
+		for _, old := range r.start(pods) {
+			r.start(1)
 			time.Sleep(pause)
 			r.stop(old, pause)
 		}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
+	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
 var outage = flag.Duration("outage", 5*time.Second, "how long the database is down")
@@ -84,7 +85,7 @@ func newSidecars(t *testing.T, database string) *sidecars {
 	return &sidecars{t: t, dir: dir, database: database, secret: rand.Text(), charges: make([][]time.Time, customers)}
 }
 
-// start starts all processes with new names and addresses, and waits until they are ready.
+// start starts all processes with new names and addresses, and waits until they are one cluster.
 func (s *sidecars) start() {
 	addresses := program.FreeAddresses(s.t, 9)
 	gossip, operations := addresses[:3], addresses[3:6]
@@ -94,7 +95,7 @@ func (s *sidecars) start() {
 		cmd.Dir = s.dir
 		cmd.Env = []string{
 			"SHOAL_SNAPSHOTS=" + s.database, "SHOAL_NAME=" + rand.Text(), "SHOAL_SECRET=" + s.secret,
-			"SHOAL_BIND=" + gossip[i], "SHOAL_SEEDS=" + strings.Join(gossip, ","), "SHOAL_MIN_REPLICAS=3",
+			"SHOAL_BIND=" + gossip[i], "SHOAL_SEEDS=" + strings.Join(gossip, ","),
 			"SHOAL_REQUEST_TIMEOUT=5s", // keeps the failure policy out of the counts on a busy machine
 		}
 		s.processes = append(s.processes, program.Start(s.t, cmd))
@@ -104,6 +105,7 @@ func (s *sidecars) start() {
 			_, err := bodyOf(http.Get("http://" + address + "/readyz"))
 			return err
 		})
+		program.AwaitTrue(s.t, "three members", func() bool { return traffic.SidecarHasMembers("http://"+address, 3) })
 	}
 }
 

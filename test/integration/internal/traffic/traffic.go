@@ -3,12 +3,14 @@
 package traffic
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"sync"
 	"testing"
@@ -169,3 +171,14 @@ func (tr *Traffic) ask(key int) judge.Request {
 
 // SwitchTo sends all further requests to another URL. No event may be under way.
 func (tr *Traffic) SwitchTo(base string) { tr.base = base }
+
+// SidecarHasMembers reports whether the metrics of a sidecar show a cluster of n members.
+func SidecarHasMembers(url string, n int) bool {
+	response, err := Client().Get(url + "/metrics")
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	gauge := regexp.MustCompile(fmt.Sprintf(`(?m)^shoal_members\{.*\} %d$`, n))
+	return gauge.MatchReader(bufio.NewReader(response.Body))
+}

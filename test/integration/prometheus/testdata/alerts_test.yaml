@@ -32,7 +32,6 @@ tests:
       - {series: 'shoal_members{job="shoal", instance="2", replica="b"}', values: '2x40'}
       - {series: 'shoal_members{job="single", instance="1", replica="a"}', values: '1x40'}
       - {series: 'shoal_partitions_lost_total{job="shoal", instance="1", replica="a"}', values: '3x40'}
-      - {series: 'shoal_members_insufficient{job="shoal", instance="1", replica="a"}', values: '0x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: []}
   - name: a tenth of the decisions is degraded
@@ -139,12 +138,6 @@ tests:
       - {series: 'shoal_uptime_seconds{job="shoal", instance="1", replica="a"}', values: '20+30x34 20+30x5'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSnapshotsUnusable", severity="page"}', value: 1}]}
-  - name: too few replicas
-    interval: 30s
-    input_series:
-      - {series: 'shoal_members_insufficient{job="shoal", instance="1", replica="a"}', values: '1x40'}
-    promql_expr_test:
-      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalBelowMinimum", severity="page"}', value: 1}]}
   - name: a replica counts alone
     interval: 30s
     input_series:
