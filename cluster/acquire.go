@@ -58,6 +58,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 // acquire asks the owner of the key for a slot.
 func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, release func()) {
 	if !n.canAsk() {
+		n.warnIfClosed()
 		return n.acquireByPolicy(r, limit)
 	}
 	a = answer{result: decided, path: n.pathOfSlots(r.Digest)}

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,6 +37,28 @@ func TestNoBackgroundWorkAfterTheEnd(t *testing.T) {
 			n.life.advance(p)
 			n.background("test", func() { t.Errorf("a goroutine has started in phase %d", p) })
 			synctest.Wait()
+		})
+	}
+}
+
+func TestRequestsAfterCloseWarnOnce(t *testing.T) {
+	for name, request := range map[string]func(*testing.T, *Node){
+		"Take": func(t *testing.T, n *Node) { _, _ = n.Take(t.Context(), bucket.MustRule("api", "9/day"), "alice", 1) },
+		"Acquire": func(t *testing.T, n *Node) {
+			_, _, _ = n.Acquire(t.Context(), bucket.MustRule("jobs", "9 concurrent"), "alice")
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
+			n := start(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil))})
+			for want := range 2 {
+				request(t, n)
+				request(t, n)
+				_ = n.Close() // flushes the log
+				if got := strings.Count(log.String(), "close the node last"); got != want {
+					t.Errorf("%s: %d warnings, want %d", name, got, want)
+				}
+			}
 		})
 	}
 }

@@ -17,6 +17,7 @@ const denyRetry = time.Second
 // fallBack decides a request that no other replica has decided. id is the ID under
 // which they were asked, or zero.
 func (n *Node) fallBack(r *request, id transport.ID) answer {
+	n.warnIfClosed()
 	if a, ok := n.denyIfKnown(r.Request); ok {
 		return a
 	}
