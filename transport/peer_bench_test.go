@@ -23,7 +23,7 @@ func BenchmarkAsk(b *testing.B) {
 				b.Fatal(err)
 			}
 			config := s.config(1, 2)
-			server := NewServer(&allowAll{echo{s: s}}, new(AnswerCache), 2, config.Credentials, byAddress)
+			server := NewServer(&allowAll{echo{s: s}}, new(AnswerCache), nil, 2, config.Credentials, byAddress)
 			go func() { _ = server.Serve(l) }()
 			config.Address, config.Silence = l.Addr().String(), time.Minute
 			config.Dial = func(ctx context.Context, address string) (net.Conn, error) {

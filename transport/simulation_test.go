@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/lag"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/test/simnet"
@@ -32,6 +33,7 @@ type simulation struct {
 	start time.Time
 	rule  *limit.Rule
 	calls Exchanges
+	lag   *lag.Monitor // of all replicas; may be nil
 	dials atomic.Int64 // connections that replicas have tried to open
 }
 
@@ -61,7 +63,7 @@ func (s *simulation) serve(replica int, h Handler) *Server {
 	if err != nil {
 		s.Fatal(err)
 	}
-	server := NewServer(h, new(AnswerCache), uint64(replica), insecure.NewCredentials(), byAddress)
+	server := NewServer(h, new(AnswerCache), s.lag, uint64(replica), insecure.NewCredentials(), byAddress)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	s.Cleanup(func() {
@@ -84,6 +86,7 @@ func (s *simulation) config(from, to int) PeerConfig {
 		Credentials: insecure.NewCredentials(),
 		Silence:     100 * ms,
 		Log:         slog.New(slog.DiscardHandler),
+		Lag:         s.lag,
 		Meter:       new(Meter),
 		Dialing:     NewDialing(),
 		Go:          func(_ string, f func()) { go f() },

@@ -3,6 +3,8 @@ package lag
 import (
 	"context"
 	"errors"
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,4 +55,24 @@ func TestEmptyTimeoutEnds(t *testing.T) {
 	if timeout := new(Monitor).NewTimeout(0); timeout.Extend(0) {
 		t.Error("the timeout was extended")
 	}
+}
+
+// Simulated time has no run queue, so this test fills a real one.
+func TestYieldNoticesOtherWork(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var work sync.WaitGroup
+	t.Cleanup(work.Wait)
+	for range 4 {
+		work.Go(func() {
+			for t.Context().Err() == nil {
+			}
+		})
+	}
+	m := new(Monitor)
+	for range 100 {
+		if m.Yield(); m.IsBusy() {
+			return
+		}
+	}
+	t.Error("the process doesn't count as busy")
 }
