@@ -2,14 +2,25 @@ package cluster
 
 import (
 	"context"
+	"slices"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// pace holds an admitted request back while this process is starved, so that its handler doesn't
-// delay the messages between the replicas; see lag.Gate. If ctx ends first, nobody waits for the
-// response any more. Then the charges go back, and the error is that of ctx.
+// mustPace reports whether an admitted request has to wait at the gate. A rule that is off or in
+// shadow mode never holds a request back.
+func (n *Node) mustPace(charges ...bucket.Charge) bool {
+	return !n.gate.IsOpen() && slices.ContainsFunc(charges, n.isEnforced)
+}
+
+func (n *Node) isEnforced(c bucket.Charge) bool {
+	return n.InForce(c.Rule, c.Key).Mode() == bucket.Enforce
+}
+
+// pace holds an admitted request back in a starved process, so that its handler doesn't delay the
+// messages between the replicas; see lag.Gate. If ctx ends first, nobody waits for the response any
+// more. Then the charges go back, and the error is that of ctx.
 func (n *Node) pace(ctx context.Context, admitted ...bucket.Decision) error {
 	err := n.gate.Wait(ctx)
 	if err == nil {
@@ -28,6 +39,9 @@ func (n *Node) decideAndPace(ctx context.Context, rule *bucket.Rule, key string,
 	d, err := n.decide(ctx, rule, key, op, wholeCall)
 	if err != nil || !d.Allowed {
 		return d, err
+	}
+	if !n.mustPace(bucket.Charge{Rule: rule, Key: key}) {
+		return d, nil
 	}
 	if err := n.pace(ctx, d); err != nil {
 		return bucket.Decision{}, err

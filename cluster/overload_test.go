@@ -52,17 +52,89 @@ func TestStarvedReplicaWaitsForTheOwner(t *testing.T) {
 	}
 }
 
-func TestRequestAbandonedAtTheGateIsRefunded(t *testing.T) {
-	simulate(t, 1, func(t *testing.T, nodes []*Node) {
-		n, rule := nodes[0], bucket.MustRule("api", "10/month calendar")
-		n.lag.Note(time.Second)
-		d := take(t, n, rule, "key", 5, true, 5)
-		ctx, hangUp := context.WithCancel(t.Context())
-		hangUp()
-		if err := n.pace(ctx, d); !errors.Is(err, context.Canceled) {
-			t.Errorf("the error is %v", err)
+// impatient is the context of a client that hangs up as soon as it has to wait.
+type impatient struct {
+	context.Context
+	hangUp context.CancelFunc
+}
+
+func (c impatient) Done() <-chan struct{} {
+	c.hangUp()
+	return c.Context.Done()
+}
+
+func TestOnlyEnforcedRulesWaitAtTheGate(t *testing.T) {
+	calls := map[string]func(context.Context, *Node, *bucket.Rule) error{
+		"Take": func(ctx context.Context, n *Node, rule *bucket.Rule) error {
+			_, err := n.Take(ctx, rule, "key", 5)
+			return err
+		},
+		"TakeAll": func(ctx context.Context, n *Node, rule *bucket.Rule) error {
+			off := bucket.MustRule("other", "10/hour; mode off")
+			_, err := n.TakeAll(ctx, []bucket.Charge{{Rule: off, Key: "key", Tokens: 5}, {Rule: rule, Key: "key", Tokens: 5}})
+			return err
+		},
+	}
+	for _, tt := range []struct {
+		mode, killSwitch string
+		delay            time.Duration
+		waits            bool
+	}{
+		{"enforce", "", time.Second, true},
+		{"enforce", "", 50 * time.Millisecond, false},
+		{"enforce", "mode off", time.Second, false},
+		{"enforce", "mode shadow", time.Second, false},
+		{"shadow", "", time.Second, false},
+		{"off", "", time.Second, false},
+	} {
+		for name, call := range calls {
+			t.Run(fmt.Sprint(name, tt), func(t *testing.T) {
+				simulate(t, 1, func(t *testing.T, nodes []*Node) {
+					n, rule := nodes[0], bucket.MustRule("api", "10/month calendar; mode "+tt.mode)
+					if tt.killSwitch != "" {
+						if _, _, err := n.Override(t.Context(), Override{Change: tt.killSwitch, Until: time.Now().Add(time.Hour), By: "test"}); err != nil {
+							t.Fatal(err)
+						}
+					}
+					n.lag.Note(tt.delay)
+					ctx, hangUp := context.WithCancel(t.Context())
+					err := call(impatient{ctx, hangUp}, n, rule)
+					if hasWaited := errors.Is(err, context.Canceled); hasWaited != tt.waits {
+						t.Fatalf("the error is %v", err)
+					}
+					if tt.waits { // the abandoned request is refunded
+						time.Sleep(time.Second)
+						take(t, n, rule, "key", 10, true, 0)
+					}
+				})
+			})
 		}
+	}
+}
+
+func TestDegradedDecisionCostsOtherRequestsNoRoundTrip(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, nodes []*Node) {
+		n, key := nodes[0], ""
+		rate, quota := bucket.MustRule("rate", "10/second"), bucket.MustRule("quota", "100/day")
+		for i := 0; n.Locate(rate, key).Assigned == "replica-0" || n.Locate(quota, key).Assigned == "replica-0"; i++ {
+			key = fmt.Sprint(i)
+		}
+		charges := []bucket.Charge{{Rule: rate, Key: key, Tokens: 1}, {Rule: quota, Key: key, Tokens: 1}}
+		takeAll := func(wantDegraded bool) time.Duration {
+			began := time.Now()
+			if d, err := n.TakeAll(t.Context(), charges); err != nil || d[0].Degraded != wantDegraded {
+				t.Fatalf("%+v, %v", d, err)
+			}
+			return time.Since(began)
+		}
+		usual := takeAll(false)
+		owner := nodes[1].config.Network.(*simnet.Host)
+		owner.Pause()
+		takeAll(true)
+		owner.Resume()
 		time.Sleep(time.Second)
-		take(t, n, rule, "key", 10, true, 0)
+		if took := takeAll(false); took >= 2*usual {
+			t.Errorf("TakeAll takes %v, and took %v before", took, usual)
+		}
 	})
 }

@@ -34,8 +34,8 @@ var (
 // Take waits for the owner of the key for up to Config.RequestTimeout. If no replica that knows the
 // key answers in that time, the failure policy of the rule decides, unless this replica remembers
 // the key as used up or blocked. Such a decision is Degraded, and not an error. While this process
-// is short of CPU, the timeout grows up to 10 s, and admitted requests also wait their turn for the
-// CPU.
+// is short of CPU, the timeout grows up to 10 s, and a request that an enforced rule has admitted
+// also waits its turn for the CPU.
 //
 // If ctx ends first, the error is that of ctx: don't serve the request. Any tokens that it was
 // charged come back in a moment. The other errors are ErrNilRule, ErrBadCost and ErrNotRateLimit.

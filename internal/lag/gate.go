@@ -34,14 +34,16 @@ type Gate struct {
 	isReleasing bool
 }
 
-// Wait returns nil at once, unless the process is starved. Then it waits for the caller's turn, and
-// the error is that of ctx.
-func (g *Gate) Wait(ctx context.Context) error {
+// IsOpen reports whether callers pass without waiting. In a healthy process it costs two atomic
+// loads.
+func (g *Gate) IsOpen() bool {
 	// The run queue is short while the gate holds the backlog, and would be long again without it.
 	hasBacklog := g.waited.Get() >= starvedDelay
-	if !hasBacklog && !g.Monitor.IsStarved() {
-		return nil
-	}
+	return !hasBacklog && !g.Monitor.IsStarved()
+}
+
+// Wait waits for the caller's turn. Call it only if the gate isn't open. The error is that of ctx.
+func (g *Gate) Wait(ctx context.Context) error {
 	began, turn := time.Now(), make(chan *sync.WaitGroup, 1)
 	place, isFirst := g.enqueue(turn)
 	if isFirst {

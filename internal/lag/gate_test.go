@@ -66,7 +66,7 @@ func BenchmarkGate(b *testing.B) {
 			repeat(1, func() { turns++ })
 			repeat(bb.otherWork*runtime.GOMAXPROCS(0), func() { spin(8 * time.Millisecond) })
 			repeat(300, func() {
-				if bb.hasGate {
+				if bb.hasGate && !g.IsOpen() {
 					_ = g.Wait(b.Context())
 				}
 				if done.Add(1) <= int64(b.N) {
