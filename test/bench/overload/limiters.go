@@ -40,6 +40,9 @@ type limiter interface {
 	charge(ctx context.Context, key string, tokens int64) error
 	block(ctx context.Context, key string) error
 	usage(ctx context.Context, key string) (int64, error)
+	// checkJob checks the rule of a batch job, which denies nothing.
+	checkJob(ctx context.Context, key string) error
+	switchJobOff(ctx context.Context) error
 	state() State
 	Close() error
 }
@@ -56,15 +59,15 @@ func newLimiter(s Settings) (limiter, error) {
 	case shoal:
 		return newShoal(s)
 	case redisRate:
-		return redisLimiter{redis.NewClient(&redis.Options{Addr: s.Seeds[0], PoolSize: 64})}, nil
+		return &redisLimiter{Client: redis.NewClient(&redis.Options{Addr: s.Seeds[0], PoolSize: 64})}, nil
 	}
 	return nil, fmt.Errorf("-limiters: %q is neither %s nor %s", s.Limiter, shoal, redisRate)
 }
 
 type shoalLimiter struct {
 	*cluster.Node
-	quota *bucket.Rule
-	rules Rules
+	quota, job *bucket.Rule
+	rules      Rules
 }
 
 func newShoal(s Settings) (limiter, error) {
@@ -79,7 +82,8 @@ func newShoal(s Settings) (limiter, error) {
 	}
 	// Unlike a calendar window, this one can't end during a story.
 	rule := bucket.MustRule("quota", fmt.Sprint(quota, "/day fixed"), bucket.WithSlack(s.Rules.Slack))
-	return shoalLimiter{node, rule, s.Rules}, node.WaitReady(ctx)
+	job := bucket.MustRule("job", fmt.Sprint(loopRate, "/second"))
+	return shoalLimiter{node, rule, job, s.Rules}, node.WaitReady(ctx)
 }
 
 func (l shoalLimiter) wrap(next http.Handler) http.Handler {
@@ -110,6 +114,17 @@ func (l shoalLimiter) usage(ctx context.Context, key string) (int64, error) {
 	return u.Limits[0].Used, nil
 }
 
+func (l shoalLimiter) checkJob(ctx context.Context, key string) error {
+	_, err := l.Take(ctx, l.job, key, 1)
+	return err
+}
+
+// switchJobOff is the kill switch for one rule. The quotas go on counting, for the audit.
+func (l shoalLimiter) switchJobOff(ctx context.Context) error {
+	_, _, err := l.Override(ctx, cluster.Override{Rule: l.job.Name(), Change: "mode off", Until: time.Now().Add(time.Hour), By: "benchmark"})
+	return err
+}
+
 func (l shoalLimiter) state() State {
 	m, o := l.Metrics(), l.Status().Ownership
 	isMoving := o.Sending+o.Uncertain+m.WithoutStandby > 0 && m.Members > 1
@@ -126,14 +141,17 @@ func (l shoalLimiter) state() State {
 	return s
 }
 
-type redisLimiter struct{ *redis.Client }
+type redisLimiter struct {
+	*redis.Client
+	isJobOff bool // a feature flag in place of the kill switch
+}
 
 const quotaScript = `
 if tonumber(redis.call("GET", KEYS[1]) or 0) >= tonumber(ARGV[1]) then return 0 end
 redis.call("INCR", KEYS[1])
 return 1`
 
-func (l redisLimiter) wrap(next http.Handler) http.Handler {
+func (l *redisLimiter) wrap(next http.Handler) http.Handler {
 	rates, quotas := redis_rate.NewLimiter(l.Client), redis.NewScript(quotaScript)
 	allow := func(ctx context.Context, key string) (bool, error) {
 		r, err := rates.Allow(ctx, key, redis_rate.PerSecond(rate))
@@ -154,14 +172,27 @@ func (l redisLimiter) wrap(next http.Handler) http.Handler {
 	})
 }
 
-func (l redisLimiter) charge(ctx context.Context, key string, tokens int64) error {
+func (l *redisLimiter) charge(ctx context.Context, key string, tokens int64) error {
 	return l.IncrBy(ctx, key, tokens).Err()
 }
 
-func (l redisLimiter) block(ctx context.Context, key string) error { return l.charge(ctx, key, quota) }
+func (l *redisLimiter) block(ctx context.Context, key string) error { return l.charge(ctx, key, quota) }
 
-func (l redisLimiter) usage(ctx context.Context, key string) (int64, error) {
+func (l *redisLimiter) usage(ctx context.Context, key string) (int64, error) {
 	return l.Get(ctx, key).Int64()
 }
 
-func (redisLimiter) state() State { return State{} }
+func (l *redisLimiter) checkJob(ctx context.Context, key string) error {
+	if l.isJobOff {
+		return nil
+	}
+	_, err := redis_rate.NewLimiter(l.Client).Allow(ctx, "job-"+key, redis_rate.PerSecond(loopRate))
+	return err
+}
+
+func (l *redisLimiter) switchJobOff(context.Context) error {
+	l.isJobOff = true
+	return nil
+}
+
+func (*redisLimiter) state() State { return State{} }

@@ -6,7 +6,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,19 +35,42 @@ type load struct {
 	running sync.WaitGroup
 
 	paying, barred, attacker clients
+	besideJob                clients // paying clients of the replica with a batch job
+	loop                     LoopRates
 }
 
 // clients counts the answers that one kind of client has got until the end of the story.
 type clients struct {
 	key                 func(i int) string
 	ok, refused, failed atomic.Int64
+
+	mu        sync.Mutex
+	latencies []time.Duration // of the requests that were ok
+}
+
+func (c *clients) noteOK(latency time.Duration) {
+	c.ok.Add(1)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.latencies = append(c.latencies, latency)
+}
+
+// latency returns a percentile in milliseconds, or 0 if no request was ok.
+func (c *clients) latency(percentile int) float64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.latencies) == 0 {
+		return 0
+	}
+	slices.Sort(c.latencies)
+	return 1000 * c.latencies[len(c.latencies)*percentile/100].Seconds()
 }
 
 func newLoad(s *service) *load {
 	l := &load{service: s, began: time.Now()}
-	l.client = http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: s.clients}}
+	l.client = http.Client{Timeout: s.patience, Transport: &http.Transport{MaxIdleConnsPerHost: s.clients}}
 	l.ctx, l.cancel = context.WithCancel(s.ctx)
-	l.paying.key, l.barred.key = payingKey, barredKey
+	l.paying.key, l.besideJob.key, l.barred.key = payingKey, payingKey, barredKey
 	l.attacker.key = func(int) string { return attackerKey }
 	l.pace(&l.barred, 10)
 	return l
@@ -64,20 +89,33 @@ func (l *load) retry(c *clients, n int, url func() string) {
 
 // pace sends requests at a fixed rate, however long the answers take.
 func (l *load) pace(c *clients, perSecond int) {
+	l.send(c, l.service.anyURL, func() float64 { return 1 / float64(perSecond) })
+}
+
+// arrive is pace for independent clients, whose requests arrive at random times.
+func (l *load) arrive(c *clients, perSecond int, url func() string) {
+	l.send(c, url, func() float64 { return rand.ExpFloat64() / float64(perSecond) })
+}
+
+// send starts requests that are gap seconds apart.
+func (l *load) send(c *clients, url func() string, gap func() float64) {
 	l.running.Go(func() {
+		var next time.Duration
 		for i := 0; l.ctx.Err() == nil; i++ {
-			l.running.Go(func() { l.request(c, i, l.service.anyURL()) })
-			l.sleepUntil(time.Duration(i+1) * time.Second / time.Duration(perSecond))
+			l.running.Go(func() { l.request(c, i, url()) })
+			next += time.Duration(gap() * float64(time.Second))
+			l.sleepUntil(next)
 		}
 	})
 }
 
 func (l *load) request(c *clients, i int, url string) {
+	began := time.Now()
 	status := l.get(url, c.key(i))
 	switch {
 	case l.ctx.Err() != nil:
 	case status == http.StatusOK:
-		c.ok.Add(1)
+		c.noteOK(time.Since(began))
 	case status == http.StatusTooManyRequests:
 		c.refused.Add(1)
 	default:

@@ -4,7 +4,7 @@
 // show that, because it has no run queue. The program needs Linux, root and redis-server:
 //
 //	export GOWORK=off
-//	go run ./overload                            # all stories three times, about 25 minutes
+//	go run ./overload                            # all stories three times, about 30 minutes
 //	go run ./overload -stories flood -runs 1     # a short look
 //	go run ./overload -stories flood -replicas 5 -rate '10/second sliding' -slots 50
 //
@@ -21,6 +21,12 @@
 //	hotspot  a flood of one replica, while the others have little to do
 //	attack   one key asks over 300 connections, beside 20 honest requests a second
 //	freeze   20 requests a second, while one or two replicas get SIGSTOP for 2 to 20 s
+//	rush     requests arrive at random times at twice the capacity, and give up after 1 s
+//	query    a rush, in which each handler first waits 50 ms for a query
+//	batch    one replica runs a batch job beside 20 requests a second, and the others share 20
+//	loop     the same, while the job wants 2,000 checks a second, first enforced and then switched off
+//
+// In the last two, each replica has one processor and no CPU limit.
 //
 // In each story, keys that are used up or blocked send 10 requests a second. Afterwards the usage
 // of each quota is compared with the requests that the handlers have served. A figure in the table
@@ -49,13 +55,16 @@ const shoal, redisRate = "shoal", "redis"
 type plan struct {
 	replicas, millicores, clients int
 	length                        time.Duration // of a flood
+	patience                      time.Duration // after which a client gives up
+	query                         time.Duration // that a handler waits before it computes
+	busy                          int           // goroutines of a batch job
 	rules                         Rules
 	logs                          string // a directory, or "" to delete the logs
 }
 
 func defaultPlan() plan {
 	return plan{
-		replicas: 3, millicores: 100, clients: 960, length: time.Minute,
+		replicas: 3, millicores: 100, clients: 960, length: time.Minute, patience: 10 * time.Second, busy: 12,
 		rules: Rules{Rate: fmt.Sprint(rate, "/second")},
 	}
 }
@@ -63,11 +72,12 @@ func defaultPlan() plan {
 func main() {
 	child.Main(new(Replica))
 	p := defaultPlan()
-	names := flag.String("stories", "flood,spike,deploy,kill,hotspot,attack,freeze", "the stories to play")
+	names := flag.String("stories", "flood,spike,deploy,kill,hotspot,attack,freeze,rush,query,batch,loop", "the stories to play")
 	limiters := flag.String("limiters", shoal+","+redisRate, "the limiters, which run at the same time")
 	runs := flag.Int("runs", 3, "runs of each story")
 	flag.IntVar(&p.replicas, "replicas", p.replicas, "replicas of each service, at least 2")
 	flag.IntVar(&p.millicores, "millicores", p.millicores, "the CPU limit of a replica")
+	flag.IntVar(&p.busy, "busy", p.busy, "busy goroutines in a batch job")
 	flag.IntVar(&p.clients, "clients", p.clients, "clients in a flood")
 	flag.DurationVar(&p.length, "time", p.length, "the length of a flood")
 	flag.StringVar(&p.rules.Rate, "rate", p.rules.Rate, "Shoal's rule beside the quota, or nothing")
@@ -94,6 +104,8 @@ func compare(ctx context.Context, p plan, name string, limiters []string, runs i
 		return fmt.Errorf("-stories: there is no story %q; -h lists them", name)
 	case p.replicas < 2:
 		return errors.New("-replicas must be at least 2")
+	case p.millicores < 10:
+		return errors.New("-millicores must be at least 10")
 	case runs < 1:
 		return errors.New("-runs must be at least 1")
 	}
@@ -103,7 +115,7 @@ func compare(ctx context.Context, p plan, name string, limiters []string, runs i
 		var services sync.WaitGroup
 		for i, limiter := range limiters {
 			services.Go(func() {
-				r, err := play(ctx, p, limiter, work, story)
+				r, err := play(ctx, p.forStory(name), limiter, work, story)
 				results[i], errs[i] = append(results[i], r), err
 			})
 		}

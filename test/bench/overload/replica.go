@@ -19,6 +19,7 @@ import (
 type Replica struct {
 	limiter limiter
 	server  http.Server
+	stopJob context.CancelFunc
 }
 
 // Settings is the argument of Start.
@@ -26,9 +27,10 @@ type Settings struct {
 	Limiter string
 	Rules   Rules
 	Bind    string
-	Seeds   []string // the replicas, or the Redis server
-	Journal string   // a file that gets the key of each served request, and outlasts SIGKILL
-	Work    int      // see calibrate
+	Seeds   []string      // the replicas, or the Redis server
+	Journal string        // a file that gets the key of each served request, and outlasts SIGKILL
+	Work    int           // see calibrate
+	Query   time.Duration // that a handler waits before its work
 }
 
 // Start returns the URL of the replica once it is ready.
@@ -47,6 +49,7 @@ func (r *Replica) Start(s Settings, url *string) (err error) {
 	}
 	r.server.Handler = r.limiter.wrap(http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
 		fmt.Fprintln(journal, req.Header.Get(keyHeader))
+		time.Sleep(s.Query)
 		compute(s.Work)
 	}))
 	go r.server.Serve(listener) // until Stop, or the end of the process
@@ -100,7 +103,9 @@ func compute(work int) {
 	}
 }
 
-// calibrate returns the work for which compute takes 3 ms on this machine.
+const handlerTime = 3 * time.Millisecond
+
+// calibrate returns the work for which compute takes handlerTime on this machine.
 func calibrate() (work int) {
 	const sample = 1000
 	fastest := time.Hour
@@ -109,5 +114,5 @@ func calibrate() (work int) {
 		compute(sample)
 		fastest = min(fastest, time.Since(began))
 	}
-	return int(sample * 3 * time.Millisecond / fastest)
+	return int(sample * handlerTime / fastest)
 }

@@ -45,7 +45,7 @@ func play(ctx context.Context, p plan, limiter string, work int, story story) (r
 		return result{}, err
 	}
 	s := &service{plan: p, ctx: ctx, dir: dir}
-	s.settings = Settings{Limiter: limiter, Rules: p.rules, Journal: filepath.Join(dir, "journal"), Work: work}
+	s.settings = Settings{Limiter: limiter, Rules: p.rules, Journal: filepath.Join(dir, "journal"), Work: work, Query: p.query}
 	defer s.close()
 	if err := s.start(); err != nil {
 		return result{}, err
@@ -91,12 +91,7 @@ func (s *service) addReplica() error {
 		return err
 	}
 	defer log.Close()
-	p, err := child.StartWith(s.ctx, name, child.Options{Stderr: log})
-	if err != nil {
-		return err
-	}
-	cgroup, err := testbed.LimitCPU(p.Command.Process.Pid, s.millicores)
-	s.cleanups = append(s.cleanups, func() { _ = os.Remove(cgroup) }, p.Kill)
+	p, err := s.startProcess(name, log)
 	if err != nil {
 		return err
 	}
@@ -114,6 +109,25 @@ func (s *service) addReplica() error {
 	defer s.mu.Unlock()
 	s.ready = append(s.ready, &process{p, url})
 	return nil
+}
+
+// startProcess starts a process with the CPU limit of the plan, or else with one processor.
+func (s *service) startProcess(name string, log *os.File) (*child.Process, error) {
+	options := child.Options{Stderr: log}
+	if s.millicores == 0 {
+		options.Env = []string{"GOMAXPROCS=1"}
+	}
+	p, err := child.StartWith(s.ctx, name, options)
+	if err != nil {
+		return nil, err
+	}
+	if s.millicores > 0 {
+		var cgroup string
+		cgroup, err = testbed.LimitCPU(p.Command.Process.Pid, s.millicores)
+		s.cleanups = append(s.cleanups, func() { _ = os.Remove(cgroup) })
+	}
+	s.cleanups = append(s.cleanups, p.Kill)
+	return p, err
 }
 
 // removeOldest takes a replica out of the load balancer.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"math/rand/v2"
 	"syscall"
 	"time"
 
@@ -15,8 +16,25 @@ type story func(*service, *load) error
 func stories() map[string]story {
 	return map[string]story{
 		"flood": flood, "spike": spike, "deploy": deploy, "kill": kill, "hotspot": hotspot, "attack": attack, "freeze": freeze,
+		"rush": rush, "query": rush, "batch": batch, "loop": loop,
 	}
 }
+
+// forStory returns the plan with the settings that a story needs.
+func (p plan) forStory(name string) plan {
+	switch name {
+	case "rush":
+		p.patience = time.Second
+	case "query":
+		p.patience, p.query = time.Second, 50*time.Millisecond
+	case "batch", "loop":
+		p.millicores = 0
+	}
+	return p
+}
+
+// capacity returns the requests a second that all handlers together have the CPU for.
+func (p plan) capacity() int { return p.replicas * p.millicores / int(handlerTime.Milliseconds()) }
 
 func flood(s *service, l *load) error {
 	l.retry(&l.paying, s.clients, s.anyURL)
@@ -25,8 +43,7 @@ func flood(s *service, l *load) error {
 }
 
 func spike(s *service, l *load) error {
-	const perMillicore = 2 // requests a second; six times what the handlers can do
-	l.pace(&l.paying, perMillicore*s.millicores*s.replicas)
+	l.pace(&l.paying, 6*s.capacity())
 	l.sleepUntil(s.length / 2)
 	return nil
 }
@@ -85,4 +102,37 @@ func freeze(s *service, l *load) error {
 		signal(f.replicas, syscall.SIGCONT, 5)
 	}
 	return nil
+}
+
+func rush(s *service, l *load) error {
+	l.arrive(&l.paying, 2*s.capacity(), s.anyURL)
+	l.sleepUntil(s.length / 4)
+	return nil
+}
+
+func batch(s *service, l *load) error {
+	if err := startBatch(s, l); err != nil {
+		return err
+	}
+	l.sleepUntil(s.length / 4)
+	return child.Do(s.ready[0].Process, "StopJob", child.None{})
+}
+
+func loop(s *service, l *load) (err error) {
+	if err := startBatch(s, l); err != nil {
+		return err
+	}
+	l.loop, err = child.Call[time.Duration, LoopRates](s.ready[0].Process, "Loop", s.length/8)
+	if err != nil {
+		return err
+	}
+	return child.Do(s.ready[0].Process, "StopJob", child.None{})
+}
+
+// startBatch starts a batch job on the first replica, and light traffic on all.
+func startBatch(s *service, l *load) error {
+	busy, healthy := s.ready[0], s.ready[1:]
+	l.arrive(&l.besideJob, 20, func() string { return busy.url })
+	l.arrive(&l.paying, 20, func() string { return healthy[rand.N(len(healthy))].url })
+	return child.Do(busy.Process, "StartJob", s.busy)
 }
