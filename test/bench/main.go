@@ -7,6 +7,7 @@
 //	go run . -replicas 3 -rates 33333 -together 16 -keys 1 -systems shoal-slack,shoal  # one very hot key
 //	go run . -replicas 3 -rates 100 -handler 10 -millicores 300 -time 5s               # busy replicas
 //	go run . -replicas 10 -callers 64                # ten replicas that ask without pause
+//	go run -tags gubernator . -systems shoal,gubernator  # beside embedded Gubernator
 //
 // # Services
 //

@@ -194,9 +194,9 @@ func help(f *flag.FlagSet) string {
 	var b strings.Builder
 	b.WriteString("bench measures what a decision costs a service with several replicas.\n\nSystems:\n")
 	for _, e := range systems() {
-		fmt.Fprintf(&b, "  %-16s %s\n", e.name, e.about)
+		fmt.Fprintf(&b, "  %-22s %s\n", e.name, e.about)
 		if why := e.missing(); why != "" {
-			fmt.Fprintf(&b, "  %-16s (%s)\n", "", why)
+			fmt.Fprintf(&b, "  %-22s (%s)\n", "", why)
 		}
 	}
 	b.WriteString("\nFlags:\n")

@@ -66,14 +66,14 @@ func (e entry) missing() string {
 const serviceSystems = "shoal-slack,shoal,redis_rate,redis-pipelined"
 
 func systems() []entry {
-	return []entry{
+	return append([]entry{
 		{"shoal", "cluster.Node.Take with mutual TLS; without a service the other node owns all keys", shoal{secure: true}},
 		{"shoal-slack", "the same with a slack of 1,000 tokens", shoal{secure: true, slack: benchSlack}},
 		{"shoal-plain", "shoal without TLS", shoal{}},
 		{"shoal-alone", "standalone nodes without shared limits; needs -replicas", shoalAlone{}},
 		{"redis_rate", "go-redis/redis_rate: a script in Redis, one round trip for each decision", redisRate{}},
 		{"redis-pipelined", "the same arithmetic in Redis, the commands of all callers in one pipeline", pipelined{}},
-	}
+	}, gubernatorSystems()...)
 }
 
 // none has no limiter.
