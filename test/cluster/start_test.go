@@ -279,17 +279,16 @@ func TestBrokenReplicasKeepNoNewOneFromGettingReady(t *testing.T) {
 						defer r.Resume()
 					}
 					time.Sleep(5 * time.Second)
-					began, repaired := time.Now(), s.Start(1)[0]
+					repaired := s.Start(1)[0]
 					time.Sleep(tt.after)
 					for _, r := range old[:tt.broken] {
 						fault(s, r)
 					}
-					ctx, cancel := context.WithTimeout(s.Context(), 400*time.Second)
+					ctx, cancel := context.WithTimeout(s.Context(), 45*time.Second)
 					defer cancel()
 					if err := repaired.WaitReady(ctx); err != nil {
 						s.Errorf("%v\n%s", err, repaired.Log)
 					}
-					s.Log("ready after", time.Since(began))
 				})
 			})
 		}
