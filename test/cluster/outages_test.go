@@ -42,28 +42,22 @@ func TestOutageLeavesNoDebt(t *testing.T) {
 	})
 }
 
-// Five workers are cut off from the owner and from each other. Their local shares stay within one
-// limit.
+// A worker is cut off from five replicas, which go on admitting requests. Its share stays a sixth.
 func TestSharesDontGrowWhenTheViewShrinks(t *testing.T) {
 	sim.Long(t)
-	sim.Run(t, func(s *sim.Cluster) {
-		s.Start(1)
-		s.Start(5, asksOnly)
+	sim.RunReplicas(t, 5, func(s *sim.Cluster) {
+		worker := s.Start(1, asksOnly)[0]
 		s.Settle()
-		for i, r := range s.Replicas {
-			s.Net.Partition(sim.Hosts([]*sim.Replica{r}), sim.Hosts(s.Replicas[:i]))
-		}
+		s.Net.Partition(sim.Hosts(s.Replicas[:5]), sim.Hosts(s.Replicas[5:]))
 		time.Sleep(3 * time.Minute)
-		rule, byShares := bucket.MustRule("api", "600/day"), 0
-		for _, r := range s.Replicas {
-			for range 600 {
-				if d := r.MustTake(rule, "key", 1); d.Allowed && d.Degraded {
-					byShares++
-				}
+		rule, admitted := bucket.MustRule("api", "600/day"), 0
+		for range 600 {
+			if worker.MustTake(rule, "key", 1).Allowed {
+				admitted++
 			}
 		}
-		if byShares == 0 || byShares > 600 {
-			t.Errorf("the shares admit %d requests", byShares)
+		if admitted != 100 {
+			t.Errorf("the share admits %d requests", admitted)
 		}
 	})
 }
