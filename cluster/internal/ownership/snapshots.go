@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -117,6 +118,10 @@ func (o *Ownership) appendChanges(b []byte, first, end int) (_ []byte, ok bool) 
 		if hasSiblings := len(copies) > 1; hasSiblings || !isKnown {
 			return b, false
 		}
+		if len(changes) == 0 {
+			copies[0].Copy = nil                 // the whole snapshot has its history
+			age = age.Truncate(time.Millisecond) // equal ages compress well
+		}
 		copies[0].BaseAge = int64(age)
 		saved.Partitions = append(saved.Partitions, copies[0])
 	}
@@ -180,11 +185,13 @@ func patch(whole *pb.SavedPartitions, changes []byte, skipped *unreadable.Items)
 			continue // it is in another part
 		}
 		patched.Partitions = append(patched.Partitions, p)
+		base, buckets := whole.Partitions[i].Copy, p.Copy.GetBuckets()
+		p.Copy = cmp.Or(p.Copy, base) // an unchanged partition has no copy of its own
 		if p.Copy == nil || p.Partition >= ring.Partitions {
 			continue // Restore finds it unreadable
 		}
 		var err error
-		p.Copy.Buckets, err = patcher.Patch(int(p.Partition), whole.Partitions[i].Copy.GetBuckets(), p.Copy.Buckets, time.Duration(p.BaseAge))
+		p.Copy.Buckets, err = patcher.Patch(int(p.Partition), base.GetBuckets(), buckets, time.Duration(p.BaseAge))
 		skipped.Add(err)
 	}
 	return patched

@@ -2,10 +2,12 @@ package snapshots
 
 import (
 	"bytes"
+	"compress/flate"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/sha256"
 	"errors"
+	"io"
 	"slices"
 	"time"
 
@@ -15,14 +17,15 @@ import (
 )
 
 // A blob is the header, the ID of its key, and then the message Snapshot of
-// transport/shoal.proto, sealed by AES-256-GCM. The seal also covers the name, so a blob can't pose
-// as another. The key derives from the secret. Without a secret, everybody can make the key, and
-// the seal is only a checksum. The ID tells a changed configuration from damage.
+// transport/shoal.proto, compressed by DEFLATE and sealed by AES-256-GCM. The seal also covers the
+// name, so a blob can't pose as another. The key derives from the secret. Without a secret,
+// everybody can make the key, and the seal is only a checksum. The ID tells a changed configuration
+// from damage.
 //
 // The version changes only with the seal. New contents are new fields.
 const (
 	magic   = "shoal snapshot "
-	version = "5"
+	version = "6"
 	header  = magic + version
 )
 
@@ -60,7 +63,7 @@ func newKeyring(keys ...[]byte) (ring keyring) {
 // seal returns a snapshot.
 func (k keyring) seal(name snapshotName, content []byte, saved time.Time) []byte {
 	plain := pb.Append(nil, &pb.Snapshot{Saved: saved.UnixNano(), Content: content})
-	return k[0].Seal([]byte(k[0].prefix), nil, plain, associatedData(name))
+	return k[0].Seal([]byte(k[0].prefix), nil, compress(plain), associatedData(name))
 }
 
 // open returns the content of a snapshot.
@@ -75,7 +78,11 @@ func (k keyring) open(name snapshotName, b []byte) (content []byte, saved time.T
 	if i < 0 {
 		return nil, time.Time{}, errOtherKey
 	}
-	plain, err := k[i].Open(nil, nil, b[len(k[i].prefix):], associatedData(name))
+	compressed, err := k[i].Open(nil, nil, b[len(k[i].prefix):], associatedData(name))
+	if err != nil {
+		return nil, time.Time{}, errDamaged
+	}
+	plain, err := io.ReadAll(flate.NewReader(bytes.NewReader(compressed)))
 	if err != nil {
 		return nil, time.Time{}, errDamaged
 	}
@@ -84,6 +91,16 @@ func (k keyring) open(name snapshotName, b []byte) (content []byte, saved time.T
 		return nil, time.Time{}, err
 	}
 	return snapshot.Content, time.Unix(0, snapshot.Saved), nil
+}
+
+// compress removes what the partitions repeat: their histories and limits. With few changes, these
+// are most of a snapshot.
+func compress(plain []byte) []byte {
+	var b bytes.Buffer
+	w, _ := flate.NewWriter(&b, flate.BestSpeed) // the level is valid, and a Buffer never fails
+	_, _ = w.Write(plain)
+	_ = w.Close()
+	return b.Bytes()
 }
 
 func associatedData(name snapshotName) []byte { return []byte(header + name.String()) }

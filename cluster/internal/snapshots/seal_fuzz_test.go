@@ -25,7 +25,7 @@ func FuzzSnapshot(f *testing.F) {
 		if _, _, err := keys.open(snapshotName{1, overridesPart, 3, 0}, b); err == nil {
 			t.Error("a renamed snapshot was opened")
 		}
-		content, _, _ = keys.open(name, keys[0].Seal([]byte(keys[0].prefix), nil, b, associatedData(name)))
+		content, _, _ = keys.open(name, keys[0].Seal([]byte(keys[0].prefix), nil, compress(b), associatedData(name)))
 		if !bytes.Contains(b, content) {
 			t.Errorf("the text %x became %x", b, content)
 		}

@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
@@ -55,7 +56,9 @@ func TestErrorOfAnEarlyBatchCounts(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}
 		p := stopped(t, d)
 		p.Storage = refusing{d, func(data []byte) bool { return len(data) > 1000 }}
-		p.set(1, strings.Repeat("a", 1000))
+		large := make([]byte, 1000)
+		rand.Read(large) // so that compression leaves it large
+		p.set(1, string(large))
 		for i := range partsAtOnce {
 			p.set(2+i, "b")
 		}
