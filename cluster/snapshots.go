@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster/internal/port"
@@ -40,23 +41,29 @@ const restoreTime = 30 * time.Second
 // If the storage then has another key, the saved buckets count, and the charges so far are lost.
 func (n *Node) findSnapshotKeys(storage Storage) func(context.Context) ([][]byte, error) {
 	c := n.config
-	if !c.isStandalone() || c.DigestKey != nil {
+	if !c.storesSecret() {
 		keys := c.snapshotKeys()
 		return func(context.Context) ([][]byte, error) { return keys, nil }
 	}
 	c.DigestKey = []byte(rand.Text())
 	n.setDigestKey(c)
+	var inUse atomic.Pointer[[]byte] // a storage that has lost the key gets this one
+	inUse.Store(&c.DigestKey)
 	return func(ctx context.Context) ([][]byte, error) {
-		secret, err := snapshots.Secret(ctx, storage, c.DigestKey)
+		secret, err := snapshots.Secret(ctx, storage, *inUse.Load())
 		if err != nil {
 			return nil, err
 		}
+		inUse.Store(&secret)
 		found := c // a call that hangs may still use c
 		found.DigestKey = secret
 		n.setDigestKey(found)
 		return found.snapshotKeys(), nil
 	}
 }
+
+// storesSecret reports whether the digest key is kept in the storage.
+func (c Config) storesSecret() bool { return c.isStandalone() && c.DigestKey == nil }
 
 // snapshotKeys returns the keys of the snapshots: for Secret, and then for each of AcceptSecrets.
 // So a retired secret can neither read nor forge a snapshot. The keys also depend on the digest
@@ -81,7 +88,7 @@ func (n *Node) restore(ctx context.Context, self replica.Incarnation) error {
 	}
 	c := snapshots.Config{
 		Storage: storage, Keys: n.findSnapshotKeys(storage), Self: self, Buckets: n.ownership, Overrides: savedOverrides{n},
-		Changed: n.ownership.Changed(), Clock: n.clock, Log: n.config.Log,
+		Changed: n.ownership.Changed(), Clock: n.clock, Log: n.config.Log, StoresSecret: n.config.storesSecret(),
 		IsMember: func(i replica.Incarnation) bool { return n.member(i) != nil },
 	}
 	if n.config.isStandalone() {
@@ -89,8 +96,9 @@ func (n *Node) restore(ctx context.Context, self replica.Incarnation) error {
 	}
 	n.snapshots = snapshots.New(c)
 	if err := n.snapshots.Restore(ctx); err != nil {
-		return fmt.Errorf("cluster: Config.Snapshots: %w, so all quotas would be reset; restore those settings, "+
-			"or use an empty storage to start from zero; if a standalone replica has saved the snapshots, "+
+		return fmt.Errorf("cluster: Config.Snapshots: %w, so all quotas would be reset; "+
+			"if the snapshots are from another environment, or to start from zero, use another namespace or an empty storage; "+
+			"otherwise restore those settings; if a standalone replica has saved the snapshots, "+
 			"keep its Cluster (by default %q), and set Secret to its DigestKey, or else to the content of shoal-secret in the storage", err, defaultCluster)
 	}
 	return nil

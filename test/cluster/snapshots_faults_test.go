@@ -56,7 +56,7 @@ func TestCloseNeedsNoEarlierSnapshot(t *testing.T) {
 		t.Run(fmt.Sprint(pause), func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
 				d := newDisk()
-				old := startSaved(s, d)
+				old := startSaved(s, troubled{d, failing("list")}) // so no check finds the loss
 				chargeManyKeys(old, monthly)
 				next := startSaved(s, d)
 				time.Sleep(3 * time.Minute)

@@ -3,8 +3,6 @@ package snapshots
 import (
 	"cmp"
 	"context"
-	"slices"
-	"time"
 )
 
 // A replica saves a whole snapshot and, later, the buckets that have changed since that one. Each
@@ -19,23 +17,17 @@ const (
 	partsAtOnce = 4
 	// maxChangesBytes does the same for a snapshot of changes, which is always one blob.
 	maxChangesBytes = 4 << 20
-
-	// checkInterval is the shortest time between two runs of findMissing. In between the series is
-	// safe, because other replicas delete only one that hasn't changed for restoredTime.
-	checkInterval = restoredTime / 2
 )
 
 // series is the latest whole snapshot, with its latest changes.
 type series struct {
-	number         int       // of the whole snapshot
-	parts, changes []string  // the names of the blobs; at most one has changes
-	credit         int       // the bytes that further changes may take
-	checked        time.Time // when the parts were saved, or last looked for
+	number         int      // of the whole snapshot
+	parts, changes []string // the names of the blobs; at most one has changes
+	credit         int      // the bytes that further changes may take
 }
 
 // saveBuckets saves the changes or a whole snapshot, if one is due.
 func (s *Saver) saveBuckets(ctx context.Context, keys keyring) (err error) {
-	s.distrustMissing()
 	if !s.Buckets.HasUnsaved() {
 		return nil
 	}
@@ -72,11 +64,6 @@ func (s *Saver) saveChanges(ctx context.Context, keys keyring, changes []byte) e
 	s.saving.replace(present.changes...)
 	present.changes = saved
 	present.credit -= len(changes)
-	if time.Since(present.checked) >= checkInterval {
-		present.checked = time.Now()
-		s.bases.add(present.parts...)
-		s.chores.Send()
-	}
 	return nil
 }
 
@@ -98,7 +85,7 @@ func (s *Saver) saveWhole(ctx context.Context, keys keyring) error {
 // writeParts returns a series with the parts that it has saved, and the first error.
 func (s *Saver) writeParts(ctx context.Context, keys keyring) (next series, first error) {
 	name := s.nextName()
-	next = series{number: name.number, checked: time.Now()}
+	next = series{number: name.number}
 	var batch []sealed
 	flush := func() {
 		saved, err := s.write(ctx, batch...)
@@ -124,34 +111,5 @@ func (s *Saver) endSeries() {
 	s.saving.present.credit = 0
 	if len(s.saving.present.changes) > 0 {
 		s.Buckets.SaveAgain()
-	}
-}
-
-// findMissing looks for the whole snapshot that the last changes rest on. A is idle, and B beyond
-// a split takes it for dead. B restores A's snapshot, saves the buckets itself, and deletes it.
-// Then A's next changes can't be restored.
-func (s *Saver) findMissing(ctx context.Context) {
-	needed := s.bases.take()
-	if len(needed) == 0 {
-		return
-	}
-	all, err := call(ctx, s, &s.loads, "list", s.Storage.List)
-	if err != nil {
-		return
-	}
-	missing := slices.DeleteFunc(needed, func(name string) bool { return slices.Contains(all, name) })
-	if len(missing) > 0 {
-		s.missing.add(missing...)
-		s.Wake()
-		s.urgent.Send() // the changes have waited for saveInterval already
-	}
-}
-
-// distrustMissing makes a whole snapshot due if findMissing has missed a part of the present one.
-func (s *Saver) distrustMissing() {
-	for _, name := range s.missing.take() {
-		if slices.Contains(s.saving.present.parts, name) {
-			s.endSeries()
-		}
 	}
 }

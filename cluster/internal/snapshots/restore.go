@@ -113,7 +113,7 @@ func (s *Saver) Tidy(ctx context.Context) {
 		if at := s.loading.retireAt; !at.IsZero() && !time.Now().Before(at) {
 			s.retireDelivered(ctx)
 		}
-		s.findMissing(ctx)
+		s.checkSaved(ctx)
 		s.Buckets.Refill(func() bool { return s.loadLate(ctx) })
 	}
 	if s.areOrphansDelivered() {
@@ -141,15 +141,22 @@ func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
 
 // awaitChores sleeps until Tidy has something to do. The result is false if ctx has ended.
 func (s *Saver) awaitChores(ctx context.Context) bool {
+	var waits []time.Duration
 	switch {
 	case s.loading.failing:
 		return idle.WaitAtMost(ctx, s.chores, saveInterval)
 	case !s.loading.retireAt.IsZero():
-		return idle.WaitAtMost(ctx, s.chores, time.Until(s.loading.retireAt))
+		waits = append(waits, time.Until(s.loading.retireAt))
 	case len(s.loading.unusable) > 0:
-		return idle.WaitAtMost(ctx, s.chores, restoredTime)
+		waits = append(waits, restoredTime)
 	}
-	return idle.Wait(ctx, s.chores)
+	if s.unchecked.Load() != nil {
+		waits = append(waits, time.Until(s.checkAt))
+	}
+	if len(waits) == 0 {
+		return idle.Wait(ctx, s.chores)
+	}
+	return idle.WaitAtMost(ctx, s.chores, slices.Min(waits))
 }
 
 // isOrphan reports whether the writer of a snapshot is gone. A member deletes its own snapshots.

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// Finish waits for Run's last saves for awaitTime, makes lastAttempts to save, and then has
-	// lastDeleteTime for deletions.
+	// Finish waits for awaitTime each for Run's last saves and for its check, makes lastAttempts to
+	// save, and then has lastDeleteTime for deletions.
 	awaitTime      = time.Second
 	lastAttempts   = 3
 	lastPause      = 200 * time.Millisecond
@@ -73,6 +73,7 @@ func (s *Saver) Finish() error {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
 	s.awaitSaves(ctx)
+	s.checkLast(ctx)
 	s.endSeries()
 	err := s.save(ctx)
 	for range lastAttempts - 1 {
@@ -102,6 +103,7 @@ func (s *Saver) awaitSaves(ctx context.Context) {
 
 // save saves all changes, and returns the first error.
 func (s *Saver) save(ctx context.Context) error {
+	s.forgetMissing()
 	keys, err := s.keyring(ctx)
 	if err != nil {
 		return err
@@ -115,10 +117,15 @@ func (s *Saver) save(ctx context.Context) error {
 	replaced := s.saving.replaced
 	s.saving.replaced = nil
 
+	last := s.saving.number
 	err = cmp.Or(s.saveBuckets(ctx, keys), s.saveOverrides(ctx, keys))
 	s.discard(replaced...)
 	if err == nil { // until then, the late snapshots may be the latest
 		s.saving.replace(s.late.take()...)
+	}
+	if hasWritten := s.saving.number > last; hasWritten {
+		s.unchecked.Store(new(s.neededBlobs()))
+		s.chores.Send()
 	}
 	return err
 }

@@ -46,7 +46,10 @@ type Config struct {
 	Storage Storage
 	// Keys returns keys of 32 bytes. The first seals the snapshots, and all open them. Until a call
 	// succeeds the Saver asks again, also from several goroutines at a time.
-	Keys      func(context.Context) ([][]byte, error)
+	Keys func(context.Context) ([][]byte, error)
+	// StoresSecret: Keys calls Secret. If that blob goes missing, the Saver calls Keys again.
+	StoresSecret bool
+
 	IsMember  func(replica.Incarnation) bool
 	Self      replica.Incarnation
 	Buckets   Buckets
@@ -100,17 +103,20 @@ type Saver struct {
 	loading   loading  // belongs to Restore and Tidy
 	leftovers []string // snapshots whose deletion has failed; belongs to Tidy
 
-	wake, chores   idle.Signal // wake Run and Tidy
-	urgent         idle.Signal // makes Run save at once
-	mustList       atomic.Bool // the storage may have new snapshots
-	mustReload     atomic.Bool // see Reload
-	isRestored     atomic.Bool // see IsRestored
-	mustAsk        atomic.Bool // see Leave
-	knowsMembers   atomic.Bool // the first save is due, so the replica has had saveInterval to find its cluster
-	bases, missing nameList    // see findMissing
-	late           nameList    // snapshots whose save was given up, and may have succeeded
-	obsolete       nameList    // snapshots to delete
-	merged         nameList    // snapshots whose overrides are in Overrides, and not yet in a snapshot of this replica
+	wake, chores idle.Signal // wake Run and Tidy
+	urgent       idle.Signal // makes Run save at once
+	mustList     atomic.Bool // the storage may have new snapshots
+	mustReload   atomic.Bool // see Reload
+	isRestored   atomic.Bool // see IsRestored
+	mustAsk      atomic.Bool // see Leave
+	knowsMembers atomic.Bool // the first save is due, so the replica has had saveInterval to find its cluster
+	late         nameList    // snapshots whose save was given up, and may have succeeded
+	obsolete     nameList    // snapshots to delete
+	merged       nameList    // snapshots whose overrides are in Overrides, and not yet in a snapshot of this replica
+
+	unchecked atomic.Pointer[[]string] // the needed blobs, from a save until its check
+	checkAt   time.Time                // the earliest time of the next check; belongs to Tidy
+	missing   nameList                 // what the checks haven't found
 
 	unsavedSince            atomic.Pointer[time.Time] // nil unless the last save has failed
 	saved, errors, unusable atomic.Int64

@@ -1,0 +1,75 @@
+package snapshots
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// Blobs can vanish: a migration drops the table, or a failover loses the last writes. Or A is idle,
+// and B beyond a split takes it for dead. B restores A's snapshot, saves the buckets itself, and
+// deletes it. Then A's next changes can't be restored. So a check follows each save within
+// checkInterval, and Finish makes a last one.
+
+// checkInterval is the shortest time between two checks. In between a series is safe from other
+// replicas, because they delete only one that hasn't changed for restoredTime.
+const checkInterval = restoredTime / 2
+
+// neededBlobs returns the names of all that a restart needs from this replica.
+func (s *Saver) neededBlobs() []string {
+	needed := slices.Concat(s.saving.present.parts, s.saving.present.changes, s.saving.overridesBlobs)
+	if s.StoresSecret {
+		needed = append(needed, secretName)
+	}
+	return needed
+}
+
+// checkSaved looks for the blobs of the last save, if that is due.
+func (s *Saver) checkSaved(ctx context.Context) {
+	needed := s.unchecked.Load()
+	if needed == nil || time.Now().Before(s.checkAt) {
+		return
+	}
+	s.checkAt = time.Now().Add(checkInterval)
+	if s.findMissing(ctx, *needed) == nil {
+		s.unchecked.CompareAndSwap(needed, nil) // a save in the meantime needs its own check
+	}
+}
+
+// checkLast is the check of Finish. If it fails, the last changes must still be saved.
+func (s *Saver) checkLast(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, awaitTime)
+	defer cancel()
+	_ = s.findMissing(ctx, s.neededBlobs())
+}
+
+// findMissing tells the next save which of the needed blobs the storage lacks.
+func (s *Saver) findMissing(ctx context.Context, needed []string) error {
+	all, err := call(ctx, s, &s.loads, "list", s.Storage.List)
+	if err != nil {
+		return err
+	}
+	missing := slices.DeleteFunc(needed, func(name string) bool { return slices.Contains(all, name) })
+	if len(missing) > 0 {
+		s.missing.add(missing...)
+		s.Wake()
+		s.urgent.Send() // the changes have waited for saveInterval already
+	}
+	return nil
+}
+
+// forgetMissing makes the missing blobs due again, unless they have been replaced since the check.
+func (s *Saver) forgetMissing() {
+	present := &s.saving.present
+	for _, name := range s.missing.take() {
+		switch {
+		case name == secretName:
+			s.keys.Store(nil)
+		case slices.Contains(s.saving.overridesBlobs, name):
+			s.saving.overrides = nil
+		case slices.Contains(present.parts, name), slices.Contains(present.changes, name):
+			present.credit = 0
+			s.Buckets.SaveAgain()
+		}
+	}
+}

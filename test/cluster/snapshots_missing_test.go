@@ -1,0 +1,66 @@
+package cluster_test
+
+import (
+	"maps"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// Whatever the storage loses, a replica saves it again after its next change, or in Close.
+func TestLostBlobsAreSavedAgain(t *testing.T) {
+	losses := map[string]string{"all": ".", "secret": "secret", "overrides": "-999-", "whole": `-000-\d+$`, "changes": `-000-\d+-`}
+	ends := map[string]func(*sim.Cluster, *sim.Replica){
+		"Close": func(s *sim.Cluster, r *sim.Replica) { s.Leave(r) },
+		"crash": func(_ *sim.Cluster, r *sim.Replica) {
+			r.MustTake(monthly, "the only change", 1)
+			time.Sleep(30*time.Second + saveTime)
+		},
+	}
+	for loss, pattern := range losses {
+		for name, end := range ends {
+			t.Run(loss+" before "+name, func(t *testing.T) {
+				sim.Run(t, func(s *sim.Cluster) {
+					m := &mount{disk: newDisk()}
+					s.Leave(startSaved(s, m)) // so the secret is that of an earlier process
+					r := startSaved(s, m)
+					if err := operator.Change(r.Node, bucket.MustRule("api", "1/day"), "2/day"); err != nil {
+						s.Fatal(err)
+					}
+					for _, key := range keysOf(4000) {
+						r.MustTake(monthly, key, 1)
+					}
+					time.Sleep(saveTime)
+					r.MustTake(monthly, "alice", 60)
+					time.Sleep(saveTime)
+
+					if m.lose(pattern) == 0 {
+						s.Fatal("there is no such blob")
+					}
+					end(s, r)
+					m.gone.Store(true)
+
+					r = startSaved(s, m.disk)
+					wantLeft(s, r, monthly, "key 0", 99)
+					wantLeft(s, r, monthly, "alice", 40)
+					if len(r.Overrides()) != 1 {
+						s.Error("the override is lost")
+					}
+				})
+			})
+		}
+	}
+}
+
+// lose deletes the blobs whose names match a pattern, and returns their number.
+func (d *disk) lose(pattern string) int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	lost, before := regexp.MustCompile(pattern), len(d.files)
+	maps.DeleteFunc(d.files, func(name string, _ []byte) bool { return lost.MatchString(name) })
+	return before - len(d.files)
+}
