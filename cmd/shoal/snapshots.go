@@ -3,16 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"strings"
-	"time"
 
-	"github.com/lib/pq"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
@@ -39,11 +37,11 @@ func clusterConfig(ctx context.Context) (config cluster.Config, release func(), 
 
 	os.Unsetenv(snapshotsVariable) // ConfigFromEnv takes only a directory
 	config, configErr := cluster.ConfigFromEnv()
-	connector, err := newConnector(location)
+	database, err := parseDatabaseURL(location)
 	if err := errors.Join(configErr, err); err != nil {
 		return config, nil, err
 	}
-	db := sql.OpenDB(connector)
+	db := stdlib.OpenDB(*database)
 	// The default isn't the cluster's name. A renamed cluster would find no snapshots, and silently
 	// reset all quotas.
 	config.Snapshots, err = sqlstorage.Open(ctx, db, sqlstorage.PostgreSQL, cmp.Or(namespace, "default"))
@@ -53,45 +51,20 @@ func clusterConfig(ctx context.Context) (config cluster.Config, release func(), 
 	return config, func() { _ = db.Close() }, nil
 }
 
-func newConnector(location string) (*pq.Connector, error) {
+func parseDatabaseURL(location string) (*pgx.ConnConfig, error) {
 	u, err := url.Parse(location)
 	isPostgreSQL := err == nil && (u.Scheme == "postgres" || u.Scheme == "postgresql")
 	if !isPostgreSQL { // err would show the password
 		return nil, fmt.Errorf("%s is no valid PostgreSQL URL; give a directory, or postgres://user:password@host/database with special characters percent-encoded", snapshotsVariable)
 	}
-	connector, err := pq.NewConnector(u.String())
+	if !u.Query().Has("sslmode") { // by default, pgx would fall back to plain text
+		mode := "sslmode=" + cmp.Or(os.Getenv("PGSSLMODE"), "require")
+		u.RawQuery = strings.TrimSuffix(mode+"&"+u.RawQuery, "&")
+	}
+	config, err := pgx.ParseConfig(u.String())
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", snapshotsVariable, err)
 	}
-	connector.Dialer(new(databaseDialer))
-	return connector, nil
-}
-
-// answerTime is how long the database may take to answer. The node waits no longer.
-const answerTime = 10 * time.Second
-
-// databaseDialer makes connections that time out. When a context ends, lib/pq only asks the server
-// to cancel. If that server has vanished in a failover, saves would hang until TCP gives up.
-type databaseDialer struct{}
-
-func (d databaseDialer) Dial(network, address string) (net.Conn, error) {
-	return d.DialTimeout(network, address, answerTime)
-}
-
-func (databaseDialer) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
-	conn, err := net.DialTimeout(network, address, timeout)
-	if err != nil {
-		return nil, err
-	}
-	return timedConn{conn}, nil
-}
-
-// timedConn fails unless each write has its answer within answerTime.
-type timedConn struct{ net.Conn }
-
-func (c timedConn) Write(b []byte) (int, error) {
-	if err := c.SetDeadline(time.Now().Add(answerTime)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(b)
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec // a pooler may not keep prepared statements
+	return config, nil
 }

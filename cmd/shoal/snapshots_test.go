@@ -1,13 +1,8 @@
 package main
 
 import (
-	"errors"
-	"io"
-	"net"
-	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 )
 
 func TestBadSnapshotSettings(t *testing.T) {
@@ -16,6 +11,7 @@ func TestBadSnapshotSettings(t *testing.T) {
 		{"postgres://ann:hunter2%@db/app", "", "percent-encoded"},
 		{"postgres://ann:hunter2@db/app?sslmode=perhaps", "", "sslmode"},
 		{"postgres://ann:hunter2@db/app", "ä", "namespace"},
+		{"postgres://ann@db/app?password=hunter2&sslmode=perhaps", "", "sslmode"},
 		{"/var/lib/shoal", "api", "has no effect"},
 	} {
 		t.Setenv(snapshotsVariable, tt.location)
@@ -27,17 +23,15 @@ func TestBadSnapshotSettings(t *testing.T) {
 	}
 }
 
-func TestSilentDatabaseTimesOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		client, server := net.Pipe()
-		conn := timedConn{client}
-		defer conn.Close()
-		go io.Copy(io.Discard, server)
-		if _, err := conn.Write([]byte("a query")); err != nil {
+func TestDatabaseRequiresTLS(t *testing.T) {
+	t.Setenv("PGSSLMODE", "")
+	for query, want := range map[string]bool{"": true, "?application_name=shoal": true, "?sslmode=prefer": false, "?sslmode=disable": false} {
+		config, err := parseDatabaseURL("postgres://ann@db/app" + query)
+		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Error(err)
+		if requires := config.TLSConfig != nil && len(config.Fallbacks) == 0; requires != want {
+			t.Errorf("%q: TLS is required: %t", query, requires)
 		}
-	})
+	}
 }
