@@ -9,9 +9,6 @@ const (
 	// MySQL is also for MariaDB. A row can have 4 MiB, so leave max_allowed_packet at 16 MiB or
 	// more.
 	MySQL
-	// SQLite suits the replicas of one machine. Set a busy timeout if others write to the file,
-	// too.
-	SQLite
 )
 
 // Schema returns the statement that creates the table, for a migration tool. It is empty for an
@@ -40,11 +37,6 @@ func (d Dialect) statements() statements {
 			list:   "SELECT name FROM shoal_snapshots WHERE namespace = ?",
 			delete: "DELETE FROM shoal_snapshots WHERE namespace = ? AND name = ?",
 		}
-	case SQLite:
-		s := MySQL.statements()
-		s.create = createTable("namespace TEXT NOT NULL, name TEXT NOT NULL, data BLOB NOT NULL")
-		s.save = insert + "(?, ?, ?) ON CONFLICT (namespace, name) DO UPDATE SET data = excluded.data"
-		return s
 	}
 	return statements{}
 }
@@ -53,12 +45,4 @@ const insert = "INSERT INTO shoal_snapshots (namespace, name, data) VALUES "
 
 func createTable(columns string) string {
 	return "CREATE TABLE IF NOT EXISTS shoal_snapshots (" + columns + ", PRIMARY KEY (namespace, name))"
-}
-
-// connections returns how many statements may run at the same time.
-func (d Dialect) connections() int {
-	if d == SQLite {
-		return 1 // a second one would find the database locked
-	}
-	return 4
 }

@@ -1,8 +1,8 @@
-// Package sqlstorage keeps a cluster's snapshots in PostgreSQL, MySQL, MariaDB or SQLite, so that
+// Package sqlstorage keeps a cluster's snapshots in PostgreSQL, MySQL or MariaDB, so that
 // quotas survive a restart of all replicas. It uses the *sql.DB that the service has anyway, and
 // imports no driver.
 //
-//	config.Snapshots, err = sqlstorage.Open(ctx, db, sqlstorage.PostgreSQL, "api")
+//	config.Snapshots, err = sqlstorage.Open(ctx, db, sqlstorage.PostgreSQL, "api-"+environment)
 //
 // No request waits for the database. While its counts change, a replica usually inserts one row and
 // deletes one every 3 s. Close the node before the database, because it saves its last changes.
@@ -11,6 +11,7 @@ package sqlstorage
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,8 +22,12 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// openTime is how long Open waits for the database.
-const openTime = 5 * time.Second
+const (
+	// openTime is how long Open waits for the database.
+	openTime = 5 * time.Second
+	// maxConnections leaves the rest of the pool to the service.
+	maxConnections = 4
+)
 
 var validNamespace = regexp.MustCompile(`^[ -~]{1,128}$`)
 
@@ -42,11 +47,11 @@ func Open(ctx context.Context, db *sql.DB, dialect Dialect, namespace string) (c
 		db:         db,
 		namespace:  namespace,
 		statements: dialect.statements(),
-		turns:      make(chan struct{}, dialect.connections()),
+		turns:      make(chan struct{}, maxConnections),
 	}
 	within, cancel := context.WithTimeout(ctx, openTime)
 	defer cancel()
-	if err := s.ensureTable(within); errors.Is(err, errNoTable) {
+	if err := s.inTurn(within, s.ensureTable); errors.Is(err, errNoTable) {
 		return nil, fmt.Errorf("sqlstorage: %w", err)
 	}
 	if err := ctx.Err(); err != nil {
@@ -61,10 +66,10 @@ func validate(db *sql.DB, dialect Dialect, namespace string) error {
 		errs = append(errs, errors.New("sqlstorage: db is nil; give the result of sql.Open"))
 	}
 	if dialect.Schema() == "" {
-		errs = append(errs, errors.New("sqlstorage: the dialect is unknown; give PostgreSQL, MySQL or SQLite"))
+		errs = append(errs, errors.New("sqlstorage: the dialect is unknown; give PostgreSQL or MySQL"))
 	}
 	if !validNamespace.MatchString(namespace) {
-		errs = append(errs, fmt.Errorf("sqlstorage: the namespace is %q; give 1 to 128 printable ASCII characters, such as the name of the service", namespace))
+		errs = append(errs, fmt.Errorf("sqlstorage: the namespace is %q; give 1 to 128 printable ASCII characters, such as api-production", namespace))
 	}
 	return errors.Join(errs...)
 }
@@ -74,7 +79,7 @@ type storage struct {
 	db         *sql.DB
 	namespace  string
 	statements statements
-	turns      chan struct{} // a semaphore, which leaves the rest of the pool to the service
+	turns      chan struct{} // a semaphore for maxConnections
 	hasTable   atomic.Bool
 }
 
@@ -82,60 +87,70 @@ func (s *storage) Save(ctx context.Context, name string, data []byte) error {
 	if data == nil {
 		data = []byte{} // nil would be NULL
 	}
-	return s.do(ctx, func() error {
-		_, err := s.db.ExecContext(ctx, s.statements.save, s.namespace, name, data)
+	return s.do(ctx, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, s.statements.save, s.namespace, name, data)
 		return err
 	})
 }
 
-func (s *storage) Load(ctx context.Context, name string) (data []byte, err error) {
-	err = s.do(ctx, func() error {
-		return s.db.QueryRowContext(ctx, s.statements.load, s.namespace, name).Scan(&data)
-	})
-	if errors.Is(err, sql.ErrNoRows) {
+func (s *storage) Load(ctx context.Context, name string) ([]byte, error) {
+	blobs, err := query[[]byte](ctx, s, s.statements.load, s.namespace, name)
+	if err != nil {
+		return nil, err
+	}
+	if len(blobs) == 0 {
 		return nil, fmt.Errorf("sqlstorage: %s: %w", name, fs.ErrNotExist)
 	}
-	return data, err
+	return blobs[0], nil
 }
 
-func (s *storage) List(ctx context.Context) (names []string, err error) {
-	err = s.do(ctx, func() error {
-		rows, err := s.db.QueryContext(ctx, s.statements.list, s.namespace)
+func (s *storage) List(ctx context.Context) ([]string, error) {
+	return query[string](ctx, s, s.statements.list, s.namespace)
+}
+
+func (s *storage) Delete(ctx context.Context, name string) error {
+	return s.do(ctx, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, s.statements.delete, s.namespace, name)
+		return err
+	})
+}
+
+// query returns the only column of a statement's result.
+func query[T any](ctx context.Context, s *storage, statement string, args ...any) ([]T, error) {
+	var values []T
+	err := s.do(ctx, func(tx *sql.Tx) error {
+		rows, err := tx.QueryContext(ctx, statement, args...)
 		if err != nil {
 			return err
 		}
 		defer rows.Close()
 		for rows.Next() {
-			var name string
-			if err := rows.Scan(&name); err != nil {
+			var value T
+			if err := rows.Scan(&value); err != nil {
 				return err
 			}
-			names = append(names, name)
+			values = append(values, value)
 		}
 		return rows.Err()
 	})
-	return names, err
+	if err != nil {
+		return nil, err // the statement may still be writing to values
+	}
+	return values, nil
 }
 
-func (s *storage) Delete(ctx context.Context, name string) error {
-	return s.do(ctx, func() error {
-		_, err := s.db.ExecContext(ctx, s.statements.delete, s.namespace, name)
+// do runs a statement when it has its turn, and the table exists.
+func (s *storage) do(ctx context.Context, statement func(*sql.Tx) error) error {
+	err := s.inTurn(ctx, func(ctx context.Context) error {
+		if err := s.ensureTable(ctx); err != nil {
+			return err
+		}
+		err := s.inTransaction(ctx, statement)
+		if err != nil {
+			s.hasTable.Store(false) // it may have been dropped
+		}
 		return err
 	})
-}
-
-// do runs a query when it has its turn, and the table exists.
-func (s *storage) do(ctx context.Context, query func() error) error {
-	select {
-	case s.turns <- struct{}{}:
-		defer func() { <-s.turns }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	err := s.ensureTable(ctx)
-	if err == nil {
-		err = query()
-	}
 	switch {
 	case err == nil:
 		return nil
@@ -145,6 +160,69 @@ func (s *storage) do(ctx context.Context, query func() error) error {
 		return fmt.Errorf("sqlstorage: %v", err)
 	}
 	return fmt.Errorf("sqlstorage: %w", err)
+}
+
+// inTurn runs f when it has its turn, and returns as soon as ctx ends. lib/pq goes on waiting for a
+// silent server. Then f keeps its turn, so that such calls can't use up the service's pool.
+func (s *storage) inTurn(ctx context.Context, f func(context.Context) error) error {
+	select {
+	case s.turns <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	done := make(chan error, 1)
+	go func() {
+		done <- f(ctx)
+		<-s.turns
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// inTransaction must surround every statement. lib/pq sends a statement and its arguments
+// separately. Outside a transaction, a pooler such as PgBouncer may switch the server connection in
+// between, and then one of the application's statements runs with our arguments.
+func (s *storage) inTransaction(ctx context.Context, statement func(*sql.Tx) error) error {
+	conn, tx, err := s.begin(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	err = statement(tx)
+	if err == nil {
+		return tx.Commit()
+	}
+	if tx.Rollback() == nil {
+		// The connection works, but after a failover it may lead to a read-only standby, and the
+		// pool would offer it for ever. ErrBadConn makes the pool close it.
+		_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+	}
+	return err
+}
+
+// begin is sql.DB.BeginTx, but also returns the connection. Like that, it passes over a few
+// connections that the server has closed while they were idle.
+func (s *storage) begin(ctx context.Context) (*sql.Conn, *sql.Tx, error) {
+	const attempts = 3
+	for range attempts {
+		conn, err := s.db.Conn(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		tx, err := conn.BeginTx(ctx, nil)
+		if err == nil {
+			return conn, tx, nil
+		}
+		_ = conn.Close()
+		if !errors.Is(err, driver.ErrBadConn) {
+			return nil, nil, err
+		}
+	}
+	return nil, nil, driver.ErrBadConn
 }
 
 var errNoTable = errors.New("the table shoal_snapshots can't be read or created")
@@ -163,7 +241,10 @@ func (s *storage) ensureTable(ctx context.Context) error {
 	}
 	// Replicas A and B start together, and both create the table. PostgreSQL may fail B's statement
 	// despite IF NOT EXISTS, so only the second look counts.
-	_, createErr := s.db.ExecContext(ctx, s.statements.create)
+	createErr := s.inTransaction(ctx, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, s.statements.create)
+		return err
+	})
 	findErr := s.findTable(ctx)
 	if findErr == nil {
 		return nil
@@ -177,15 +258,13 @@ func (s *storage) ensureTable(ctx context.Context) error {
 
 // findTable sets hasTable if the table can be read.
 func (s *storage) findTable(ctx context.Context) error {
-	rows, err := s.db.QueryContext(ctx, s.statements.load, s.namespace, "")
-	if err != nil {
+	err := s.inTransaction(ctx, func(tx *sql.Tx) error {
+		err := tx.QueryRowContext(ctx, s.statements.load, s.namespace, "").Scan(new([]byte))
+		if errors.Is(err, sql.ErrNoRows) {
+			return nil
+		}
 		return err
-	}
-	defer rows.Close()
-	rows.Next() // some drivers report errors only now
-	if err := rows.Err(); err != nil {
-		return err
-	}
-	s.hasTable.Store(true)
-	return nil
+	})
+	s.hasTable.Store(err == nil)
+	return err
 }

@@ -20,7 +20,6 @@ require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/labstack/echo/v4 v4.16.0
 	github.com/lib/pq v1.12.3
-	github.com/mattn/go-sqlite3 v1.14.55
 	github.com/openai/openai-go/v3 v3.30.0
 	github.com/prometheus/client_golang v1.24.1
 	github.com/shoal-dev/shoal v0.0.0

@@ -27,10 +27,10 @@ const (
 	maxLoss   = 5 * time.Second // of docs/persistence.md
 )
 
-// First PostgreSQL crashes under traffic, and later all three sidecars do.
+// First PostgreSQL crashes under traffic, and later all three sidecars do. PgBouncer is in between.
 func TestQuotasOutliveCrashes(t *testing.T) {
 	db := newPostgres(t)
-	s := newSidecars(t, db.url("root"))
+	s := newSidecars(t, db.startPgBouncer())
 	s.start()
 	for range customers {
 		s.charge()

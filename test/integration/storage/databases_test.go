@@ -44,10 +44,7 @@ func TestMariaDB(t *testing.T) {
 	testDatabase(t, db, sqlstorage.MySQL)
 	execute(t, db, "CREATE USER service", "GRANT SELECT ON app.* TO service")
 	testFewRights(t, db, connect(t, "mysql", "service@"+address), sqlstorage.MySQL)
-}
-
-func TestSQLite(t *testing.T) {
-	testDatabase(t, connect(t, "sqlite3", t.TempDir()+"/app.db"), sqlstorage.SQLite)
+	testReadOnlyConnection(t, db)
 }
 
 const dropTable = "DROP TABLE shoal_snapshots"
@@ -68,6 +65,8 @@ func testDatabase(t *testing.T, db *sql.DB, dialect sqlstorage.Dialect) {
 		must(t, err)
 		return s
 	})
+	t.Run("dropped table", func(t *testing.T) { testDroppedTable(t, db, dialect) })
+	t.Run("dump of another environment", func(t *testing.T) { testOtherEnvironment(t, db, dialect) })
 	execute(t, db, dropTable)
 }
 

@@ -4,6 +4,7 @@ package storage
 
 import (
 	"database/sql"
+	"fmt"
 	"os"
 	"os/exec"
 	"os/user"
@@ -77,6 +78,27 @@ func (p *postgres) crash() { must(p.t, p.process.Stop(syscall.SIGQUIT)) }
 
 func (p *postgres) url(user string) string {
 	return "postgres://" + user + "@/postgres?sslmode=disable&host=" + p.dir
+}
+
+// startPgBouncer starts a pooler in transaction mode, and returns its URL. With only one server
+// connection, all clients meet on it.
+func (p *postgres) startPgBouncer() (url string) {
+	config := fmt.Sprintf(`[databases]
+postgres = host=%[1]s user=root
+[pgbouncer]
+unix_socket_dir = %[1]s
+listen_port = 6432
+auth_type = any
+pool_mode = transaction
+default_pool_size = 1
+server_login_retry = 1
+ignore_startup_parameters = extra_float_digits
+`, p.dir)
+	must(p.t, os.WriteFile(filepath.Join(p.dir, "pgbouncer.ini"), []byte(config), 0o644))
+	program.Start(p.t, p.command("pgbouncer", "pgbouncer.ini"))
+	url = p.url("root") + "&port=6432" // only names the socket
+	program.Await(p.t, connect(p.t, "pgx", url).Ping)
+	return url
 }
 
 // startMariaDB starts a server with the database "app", and returns its address for the driver.

@@ -1,5 +1,0 @@
-//go:build programs && libsqlite3
-
-package storage
-
-import _ "github.com/mattn/go-sqlite3"
