@@ -11,7 +11,6 @@ package sqlstorage
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -87,7 +86,7 @@ func (s *storage) Save(ctx context.Context, name string, data []byte) error {
 	if data == nil {
 		data = []byte{} // nil would be NULL
 	}
-	return s.do(ctx, func(tx *sql.Tx) error {
+	return s.do(ctx, readWrite, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, s.statements.save, s.namespace, name, data)
 		return err
 	})
@@ -109,7 +108,7 @@ func (s *storage) List(ctx context.Context) ([]string, error) {
 }
 
 func (s *storage) Delete(ctx context.Context, name string) error {
-	return s.do(ctx, func(tx *sql.Tx) error {
+	return s.do(ctx, readWrite, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, s.statements.delete, s.namespace, name)
 		return err
 	})
@@ -118,7 +117,7 @@ func (s *storage) Delete(ctx context.Context, name string) error {
 // query returns the only column of a statement's result.
 func query[T any](ctx context.Context, s *storage, statement string, args ...any) ([]T, error) {
 	var values []T
-	err := s.do(ctx, func(tx *sql.Tx) error {
+	err := s.do(ctx, readOnly, func(tx *sql.Tx) error {
 		rows, err := tx.QueryContext(ctx, statement, args...)
 		if err != nil {
 			return err
@@ -140,12 +139,12 @@ func query[T any](ctx context.Context, s *storage, statement string, args ...any
 }
 
 // do runs a statement when it has its turn, and the table exists.
-func (s *storage) do(ctx context.Context, statement func(*sql.Tx) error) error {
+func (s *storage) do(ctx context.Context, a access, statement func(*sql.Tx) error) error {
 	err := s.inTurn(ctx, func(ctx context.Context) error {
 		if err := s.ensureTable(ctx); err != nil {
 			return err
 		}
-		err := s.inTransaction(ctx, statement)
+		err := s.inTransaction(ctx, a, statement)
 		if err != nil {
 			s.hasTable.Store(false) // it may have been dropped
 		}
@@ -183,48 +182,6 @@ func (s *storage) inTurn(ctx context.Context, f func(context.Context) error) err
 	}
 }
 
-// inTransaction must surround every statement. lib/pq sends a statement and its arguments
-// separately. Outside a transaction, a pooler such as PgBouncer may switch the server connection in
-// between, and then one of the application's statements runs with our arguments.
-func (s *storage) inTransaction(ctx context.Context, statement func(*sql.Tx) error) error {
-	conn, tx, err := s.begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	err = statement(tx)
-	if err == nil {
-		return tx.Commit()
-	}
-	if tx.Rollback() == nil {
-		// The connection works, but after a failover it may lead to a read-only standby, and the
-		// pool would offer it for ever. ErrBadConn makes the pool close it.
-		_ = conn.Raw(func(any) error { return driver.ErrBadConn })
-	}
-	return err
-}
-
-// begin is sql.DB.BeginTx, but also returns the connection. Like that, it passes over a few
-// connections that the server has closed while they were idle.
-func (s *storage) begin(ctx context.Context) (*sql.Conn, *sql.Tx, error) {
-	const attempts = 3
-	for range attempts {
-		conn, err := s.db.Conn(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		tx, err := conn.BeginTx(ctx, nil)
-		if err == nil {
-			return conn, tx, nil
-		}
-		_ = conn.Close()
-		if !errors.Is(err, driver.ErrBadConn) {
-			return nil, nil, err
-		}
-	}
-	return nil, nil, driver.ErrBadConn
-}
-
 var errNoTable = errors.New("the table shoal_snapshots can't be read or created")
 
 // ensureTable creates the table, unless it exists. The error wraps errNoTable if the database
@@ -241,7 +198,7 @@ func (s *storage) ensureTable(ctx context.Context) error {
 	}
 	// Replicas A and B start together, and both create the table. PostgreSQL may fail B's statement
 	// despite IF NOT EXISTS, so only the second look counts.
-	createErr := s.inTransaction(ctx, func(tx *sql.Tx) error {
+	createErr := s.inTransaction(ctx, readWrite, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, s.statements.create)
 		return err
 	})
@@ -258,7 +215,7 @@ func (s *storage) ensureTable(ctx context.Context) error {
 
 // findTable sets hasTable if the table can be read.
 func (s *storage) findTable(ctx context.Context) error {
-	err := s.inTransaction(ctx, func(tx *sql.Tx) error {
+	err := s.inTransaction(ctx, readOnly, func(tx *sql.Tx) error {
 		err := tx.QueryRowContext(ctx, s.statements.load, s.namespace, "").Scan(new([]byte))
 		if errors.Is(err, sql.ErrNoRows) {
 			return nil
