@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
@@ -22,16 +23,15 @@ type Decision struct {
 	// nothing, and Limit is the limit with the smallest capacity. See WithSlack.
 	BySlack bool
 	// Skipped means: TakeAll didn't ask about this key, because another one has denied the request.
-	// Allowed is true, nothing was charged, and the other fields mean nothing.
+	// Allowed is true, nothing was charged, and the other fields mean nothing. See Decisions.
 	Skipped bool
 	// WouldDeny means: the rule is in the mode Shadow, and in the mode Enforce the request would
 	// be denied. Limit, Remaining and RetryAfter describe the denial.
 	WouldDeny bool
 	// Reason says why the request was denied, or would be denied in the mode Enforce.
 	Reason Reason
-	// Path says who decided, for logs and traces. It is the name of a cluster.Path, such as "local"
-	// or "standby", or "" after Limiter.Settle and Limiter.Adjust.
-	Path string
+	// Path says who decided, for logs and traces.
+	Path Path
 	// Limit is the limit or penalty with the longest RetryAfter, if the request was denied.
 	// Otherwise Limit is the limit nearest to a denial.
 	Limit Limit
@@ -60,4 +60,28 @@ type Charge struct {
 	Rule   *Rule
 	Key    string
 	Tokens int64 // at least 0
+}
+
+// Decisions is the result of Limiter.TakeAll: one Decision for each Charge, in the same order.
+//
+// Call [Decisions.Allowed] to learn whether the request may go on. A single element can't tell: its
+// Allowed field only says that this key didn't deny the request.
+type Decisions []Decision
+
+// Allowed reports whether the request may go on, which it may if no key denied it. All charges were
+// made then, and otherwise none. A request without charges is allowed.
+func (ds Decisions) Allowed() bool {
+	return !slices.ContainsFunc(ds, func(d Decision) bool { return !d.Allowed })
+}
+
+// RetryAfter returns the longest RetryAfter of the keys that denied the request, which may be
+// [Never]. It is 0 for an allowed request. A key that was Skipped may still deny the retry.
+func (ds Decisions) RetryAfter() time.Duration {
+	var longest time.Duration
+	for _, d := range ds {
+		if !d.Allowed { // a rule in the mode Shadow has a RetryAfter too, but makes nobody wait
+			longest = max(longest, d.RetryAfter)
+		}
+	}
+	return longest
 }

@@ -3,6 +3,7 @@ package bucket_test
 import (
 	"encoding/json"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/limit"
@@ -40,5 +41,25 @@ func TestWordsAsJSON(t *testing.T) {
 	}
 	if a := bucket.Algorithm(200).String(); a != "algorithm 200" {
 		t.Error(a)
+	}
+}
+
+func TestDecisions(t *testing.T) {
+	allowed, skipped := bucket.Decision{Allowed: true}, bucket.Decision{Allowed: true, Skipped: true}
+	shadow := bucket.Decision{Allowed: true, WouldDeny: true, RetryAfter: time.Hour}
+	denied := func(d time.Duration) bucket.Decision { return bucket.Decision{RetryAfter: d} }
+	for name, tt := range map[string]struct {
+		decisions  bucket.Decisions
+		allowed    bool
+		retryAfter time.Duration
+	}{
+		"no charges":      {nil, true, 0},
+		"no denial":       {bucket.Decisions{allowed, shadow}, true, 0},
+		"the last denies": {bucket.Decisions{skipped, allowed, shadow, denied(time.Second)}, false, time.Second},
+		"several denials": {bucket.Decisions{denied(time.Second), denied(time.Minute), denied(time.Second)}, false, time.Minute},
+	} {
+		if allowed, retryAfter := tt.decisions.Allowed(), tt.decisions.RetryAfter(); allowed != tt.allowed || retryAfter != tt.retryAfter {
+			t.Errorf("%s: got %t and %v, want %t and %v", name, allowed, retryAfter, tt.allowed, tt.retryAfter)
+		}
 	}
 }

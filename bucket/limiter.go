@@ -8,8 +8,8 @@ import (
 )
 
 // Limiter decides about requests. A *cluster.Node is a Limiter, and package buckettest has a fake
-// for tests. The methods of cluster.Node have the details and the errors. A Limiter is safe for
-// concurrent use.
+// for tests. The methods of cluster.Node have the details, and say which of this package's errors
+// they return. A Limiter is safe for concurrent use.
 //
 //	to charge a request                          Take
 //	to charge several keys, all or none          TakeAll
@@ -36,8 +36,8 @@ type Limiter interface {
 	// TakeAtMost charges as many tokens as key has, up to the given number. Receipt.Tokens says how
 	// many.
 	TakeAtMost(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
-	// TakeAll makes all charges or none, and returns the decisions in the order of the charges.
-	TakeAll(ctx context.Context, charges []Charge) ([]Decision, error)
+	// TakeAll makes all charges or none. Decisions.Allowed reports which.
+	TakeAll(ctx context.Context, charges []Charge) (Decisions, error)
 	// Peek returns the decision that Take would return now, and charges nothing.
 	Peek(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
 	// Wait charges tokens to key, and returns when it's the turn of the request.

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 
@@ -10,9 +9,6 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
 )
-
-// ErrNotConcurrencyLimit: the rule has no limit on running requests, so it has no slots.
-var ErrNotConcurrencyLimit = errors.New("cluster: the rule limits no concurrency; give a limit such as \"2 concurrent\"")
 
 // Acquire starts a request of key if the rule's concurrency limit has a free slot, counted over
 // all replicas. Call release at the end of the request. release is never nil, and may be called
@@ -24,7 +20,7 @@ var ErrNotConcurrencyLimit = errors.New("cluster: the rule limits no concurrency
 // Config.RequestTimeout, as after its crash, the failure policy decides: each replica may then run
 // its share of the limit, at least one request, unless the rule has "policy deny". If ctx ends
 // earlier, the error is that of ctx, and no slot is taken. The slots of a crashed replica are free
-// after 3 s. The other errors are those of Take, and ErrNotConcurrencyLimit.
+// after 3 s. The other errors are those of Take, and bucket.ErrNotConcurrencyLimit.
 func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	release = func() {}
 	if err := n.check(ctx, rule, 1); err != nil {
@@ -34,7 +30,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	r := request{Request: store.Request{Digest: s.digest, Op: store.Take}, resolved: n.resolve(s), asked: n.now()}
 	limit, ok := r.rule.Concurrent()
 	if !ok {
-		return release, d, ErrNotConcurrencyLimit
+		return release, d, bucket.ErrNotConcurrencyLimit
 	}
 	defer n.recoverDecision(&d, r.rule)
 	a, isBlocked := n.denyByOverride(&r)
@@ -50,7 +46,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	}
 	a.time = n.now()
 	d = newDecision(r.rule, a.verdict)
-	d.Path = a.path.String()
+	d.Path = a.path
 	n.count(&r, s, key, a, &d)
 	return release, d, nil
 }
@@ -88,11 +84,11 @@ func (n *Node) slotsOwner(partition int) replica.Incarnation {
 	return owner
 }
 
-func (n *Node) pathOfSlots(d store.Digest) Path {
+func (n *Node) pathOfSlots(d store.Digest) bucket.Path {
 	if n.store.Owns(d.Partition()) {
-		return PathLocal
+		return bucket.PathLocal
 	}
-	return PathForwarded
+	return bucket.PathForwarded
 }
 
 // acquireByPolicy decides without the owner of the key.
@@ -104,7 +100,7 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 	case policy == bucket.Allow:
 		share = math.MaxInt64
 	}
-	a = answer{result: decided, path: PathPolicy, verdict: store.Verdict{Degraded: true}}
+	a = answer{result: decided, path: bucket.PathPolicy, verdict: store.Verdict{Degraded: true}}
 	a.verdict.Allowed, a.verdict.Remaining, release = n.slots.AcquireShare(r.Digest, share)
 	return a, release
 }
@@ -120,10 +116,10 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 // or mode reaches waiting callers within a second.
 //
 // A caller whose ctx ends leaves the queue at once, and gets the error of ctx. The end of running
-// requests is unknown, so a deadline can't be checked earlier. AcquireWait returns ErrNever if the
-// limit is 0 or becomes 0, as for a key that an Override blocks, and at once ErrQueueFull if 10,000
-// callers of this replica wait for the same key. Close ends all waits with ErrClosed. The other
-// errors are those of Acquire.
+// requests is unknown, so a deadline can't be checked earlier. AcquireWait returns bucket.ErrNever
+// if the limit is 0 or becomes 0, as for a key that an Override blocks, and at once
+// bucket.ErrQueueFull if 10,000 callers of this replica wait for the same key. Close ends all waits
+// with bucket.ErrClosed. The other errors are those of Acquire.
 func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	defer n.recoverChange(&err)
 	release = func() {}
@@ -140,33 +136,33 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	}
 	switch {
 	case !isConcurrent(rule):
-		return release, d, ErrNotConcurrencyLimit
+		return release, d, bucket.ErrNotConcurrencyLimit
 	case n.runningLimit(s) == 0:
-		return release, newDecision(n.resolve(s).rule, store.Verdict{}), ErrNever
+		return release, newDecision(n.resolve(s).rule, store.Verdict{}), bucket.ErrNever
 	case n.life.phase() >= leaving:
-		return release, d, ErrClosed
+		return release, d, bucket.ErrClosed
 	}
 	open, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(n.life.before[leaving], func() { cancel(ErrClosed) })()
+	defer context.AfterFunc(n.life.before[leaving], func() { cancel(bucket.ErrClosed) })()
 	remaining, release, err := n.slots.Wait(open, s.digest, func() int64 {
 		limit := n.runningLimit(s)
 		if limit == 0 { // an operator has changed the limit
-			cancel(ErrNever)
+			cancel(bucket.ErrNever)
 		}
 		return limit
 	})
 
 	d = newDecision(n.resolve(s).rule, store.Verdict{Allowed: err == nil, Remaining: remaining})
 	path, outcome := n.pathOfSlots(s.digest), Allowed
-	d.Path = path.String()
+	d.Path = path
 	if err != nil {
 		outcome, d.Allowed = Denied, false // also if the mode has changed at the last moment
 	}
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
 	}
-	n.decisions.Add(rule.FullName(), s.digest, uint8(path), uint8(outcome))
+	n.addDecision(rule, s.digest, path, outcome)
 	return release, d, err
 }
 

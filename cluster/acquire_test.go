@@ -29,9 +29,9 @@ func TestAcquireWaitErrors(t *testing.T) {
 		}{
 			{patient, rule, context.DeadlineExceeded},
 			{done, rule, context.Canceled},
-			{t.Context(), nil, ErrNilRule},
-			{t.Context(), bucket.MustRule("export", "1/second"), ErrNotConcurrencyLimit},
-			{t.Context(), bucket.MustRule("export", "0 concurrent"), ErrNever},
+			{t.Context(), nil, bucket.ErrNilRule},
+			{t.Context(), bucket.MustRule("export", "1/second"), bucket.ErrNotConcurrencyLimit},
+			{t.Context(), bucket.MustRule("export", "0 concurrent"), bucket.ErrNever},
 			{t.Context(), bucket.MustRule("export", "1 concurrent; mode shadow"), nil},
 			{t.Context(), bucket.MustRule("export", "1 concurrent; mode off"), nil},
 		} {
@@ -59,10 +59,10 @@ func TestCloseEndsWaits(t *testing.T) {
 		time.Sleep(time.Second)
 		go nodes[1].Close()
 		synctest.Wait()
-		if err := <-waits; !errors.Is(err, ErrClosed) {
+		if err := <-waits; !errors.Is(err, bucket.ErrClosed) {
 			t.Errorf("a waiting caller got %v", err)
 		}
-		if _, _, err := nodes[1].AcquireWait(t.Context(), rule, "alice"); !errors.Is(err, ErrClosed) {
+		if _, _, err := nodes[1].AcquireWait(t.Context(), rule, "alice"); !errors.Is(err, bucket.ErrClosed) {
 			t.Errorf("a late caller got %v", err)
 		}
 		release()
@@ -126,7 +126,7 @@ func TestLimitZeroEndsWaits(t *testing.T) {
 		}
 		changed := time.Now()
 		for range 8 {
-			if err := <-waits; !errors.Is(err, ErrNever) || time.Since(changed) > 2*time.Second {
+			if err := <-waits; !errors.Is(err, bucket.ErrNever) || time.Since(changed) > 2*time.Second {
 				t.Errorf("after %v a caller got %v", time.Since(changed), err)
 			}
 		}

@@ -2,16 +2,12 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/store"
 )
-
-// ErrNoMemory: the owner of the key has no memory for a block. See Config.MaxMemory.
-var ErrNoMemory = errors.New("cluster: the owner has no memory for a block")
 
 // maxBlock is the longest block.
 const maxBlock = 366 * 24 * time.Hour
@@ -24,14 +20,14 @@ const maxBlock = 366 * 24 * time.Hour
 // Block is meant for programs, and scales to many keys, but its blocks can't be listed. Operators
 // block a key with an Override.
 //
-// The errors are those of Reset, ErrNoMemory, and an error for a duration out of range.
+// The errors are those of Reset, bucket.ErrNoMemory, and an error for a duration out of range.
 func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {
 	if d < 0 || d > maxBlock {
 		return fmt.Errorf("cluster: a block of %v; give 0 to %v", d, maxBlock)
 	}
 	v, err := n.change(ctx, rule, key, store.Request{Op: store.Block, BlockFor: d})
 	if err == nil && !v.Allowed {
-		return ErrNoMemory
+		return bucket.ErrNoMemory
 	}
 	if err == nil && n.InForce(rule, key).Slack() > 0 {
 		n.slack.Block(n.digest(rule, key), d, n.now())

@@ -115,16 +115,16 @@ type Config struct {
 	// two million buckets of one rule.
 	MaxMemory int64
 
-	// Snapshots persists usage across a restart of all replicas (see SnapshotLimits), for example
-	// in Dir("/var/lib/shoal"). Start restores the snapshots, for at most 30 s. Changes are saved
-	// within 5 s, and at Close. The key of a bucket is saved as a digest only. With a Secret or a
-	// DigestKey the snapshots are encrypted and authenticated (AES-256-GCM), by a key that changes
-	// with Secret. Default: nil, nothing is saved.
+	// Snapshots persists usage across a restart of all replicas (see SnapshotMinPeriod), for
+	// example in Dir("/var/lib/shoal"). Start restores the snapshots, for at most 30 s. Changes are
+	// saved within 5 s, and at Close. The key of a bucket is saved as a digest only. With a Secret
+	// or a DigestKey the snapshots are encrypted and authenticated (AES-256-GCM), by a key that
+	// changes with Secret. Default: nil, nothing is saved.
 	Snapshots Storage
-	// SnapshotLimits selects the limits that are saved: those whose empty bucket takes at least
+	// SnapshotMinPeriod selects the limits that are saved: those whose empty bucket takes at least
 	// this long to refill. Other buckets would be full soon after a restart anyway. Default: 1
 	// minute.
-	SnapshotLimits time.Duration
+	SnapshotMinPeriod time.Duration
 
 	// TopKeys is the number of keys in each list of [Node.TopKeys], at most
 	// 100. Default: 0, because keys may be personal data. The text never leaves this replica.
@@ -156,25 +156,25 @@ type Network interface {
 }
 
 const (
-	defaultCluster        = "shoal"
-	defaultMaxMemory      = 128 << 20
-	minMaxMemory          = 1 << 20
-	defaultRequestTimeout = 250 * time.Millisecond
-	defaultSnapshotLimits = time.Minute
-	minRequestTimeout     = 5 * time.Millisecond
-	maxRequestTimeout     = 10 * time.Second
-	maxNameBytes          = 64
-	maxClusterBytes       = 255 // enough for a namespace and a name of Kubernetes
-	maxZoneBytes          = 253 // enough for the name of a Kubernetes node
-	maxTopKeys            = 100
+	defaultCluster           = "shoal"
+	defaultMaxMemory         = 128 << 20
+	minMaxMemory             = 1 << 20
+	defaultRequestTimeout    = 250 * time.Millisecond
+	defaultSnapshotMinPeriod = time.Minute
+	minRequestTimeout        = 5 * time.Millisecond
+	maxRequestTimeout        = 10 * time.Second
+	maxNameBytes             = 64
+	maxClusterBytes          = 255 // enough for a namespace and a name of Kubernetes
+	maxZoneBytes             = 253 // enough for the name of a Kubernetes node
+	maxTopKeys               = 100
 )
 
 // String describes the configuration without its secrets. All verbs of package fmt and log/slog use
 // the same text. But fmt calls no methods for a Config in an unexported field of another struct,
 // and prints the secrets. Export the field; a *Config is safe with %v, but not with %s or %q.
 func (c Config) String() string {
-	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotLimits:%v TopKeys:%d}",
-		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotLimits, c.TopKeys)
+	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotMinPeriod:%v TopKeys:%d}",
+		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotMinPeriod, c.TopKeys)
 }
 
 // Format writes String for every verb of package fmt.
@@ -210,7 +210,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.AcceptSecrets = slices.DeleteFunc(slices.Clone(c.AcceptSecrets), func(s []byte) bool { return len(s) == 0 })
 	c.MaxMemory = cmp.Or(c.MaxMemory, defaultMaxMemory)
-	c.SnapshotLimits = cmp.Or(c.SnapshotLimits, defaultSnapshotLimits)
+	c.SnapshotMinPeriod = cmp.Or(c.SnapshotMinPeriod, defaultSnapshotMinPeriod)
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, defaultRequestTimeout)
 	c.Log = cmp.Or(c.Log, defaultLogger())
 	c.Seeds = c.withPorts(c.Seeds)
@@ -277,8 +277,8 @@ func (c Config) validateValues(f *fieldErrors) {
 	if c.RequestTimeout < minRequestTimeout || c.RequestTimeout > maxRequestTimeout {
 		f.add("RequestTimeout", "%v is not between %v and %v", c.RequestTimeout, minRequestTimeout, maxRequestTimeout)
 	}
-	if c.SnapshotLimits < 0 {
-		f.add("SnapshotLimits", "is %v; give 0 for %v, or a longer time", c.SnapshotLimits, defaultSnapshotLimits)
+	if c.SnapshotMinPeriod < 0 {
+		f.add("SnapshotMinPeriod", "is %v; give 0 for %v, or a longer time", c.SnapshotMinPeriod, defaultSnapshotMinPeriod)
 	}
 	if c.TopKeys < 0 || c.TopKeys > maxTopKeys {
 		f.add("TopKeys", "%d is not between 0 and %d", c.TopKeys, maxTopKeys)

@@ -20,23 +20,23 @@ import (
 // runs on a laptop and in a cluster. Without any variable the result is the zero Config: a
 // standalone replica. An empty variable counts as not set.
 //
-//	variable               field           example
-//	SHOAL_NAME             Name            api-0
-//	SHOAL_CLUSTER          Cluster         billing/production
-//	SHOAL_BIND             Bind            :7946
-//	SHOAL_ADVERTISE        Advertise       10.0.0.1 or [fd00::1]
-//	SHOAL_SEEDS            Seeds           10.0.0.1,api.internal:7946
-//	SHOAL_SECRET           Secret          the output of openssl rand -hex 32
-//	SHOAL_ACCEPT_SECRETS   AcceptSecrets   one secret on each line
-//	SHOAL_DIGEST_KEY       DigestKey       the output of openssl rand -hex 32
-//	SHOAL_INSECURE         Insecure        true
-//	SHOAL_ZONE             Zone            eu-west-1a
-//	SHOAL_ASK_ONLY         AskOnly         true
-//	SHOAL_REQUEST_TIMEOUT  RequestTimeout  250ms
-//	SHOAL_MAX_MEMORY       MaxMemory       64MiB, 64Mi, 64MB or 67108864
-//	SHOAL_SNAPSHOTS        Snapshots       /var/lib/shoal, for a [Dir]
-//	SHOAL_SNAPSHOT_LIMITS  SnapshotLimits  1m
-//	SHOAL_TOP_KEYS         TopKeys         20
+//	variable                   field              example
+//	SHOAL_NAME                 Name               api-0
+//	SHOAL_CLUSTER              Cluster            billing/production
+//	SHOAL_BIND                 Bind               :7946
+//	SHOAL_ADVERTISE            Advertise          10.0.0.1 or [fd00::1]
+//	SHOAL_SEEDS                Seeds              10.0.0.1,api.internal:7946
+//	SHOAL_SECRET               Secret             the output of openssl rand -hex 32
+//	SHOAL_ACCEPT_SECRETS       AcceptSecrets      one secret on each line
+//	SHOAL_DIGEST_KEY           DigestKey          the output of openssl rand -hex 32
+//	SHOAL_INSECURE             Insecure           true
+//	SHOAL_ZONE                 Zone               eu-west-1a
+//	SHOAL_ASK_ONLY             AskOnly            true
+//	SHOAL_REQUEST_TIMEOUT      RequestTimeout     250ms
+//	SHOAL_MAX_MEMORY           MaxMemory          64MiB, 64Mi, 64MB or 67108864
+//	SHOAL_SNAPSHOTS            Snapshots          /var/lib/shoal, for a [Dir]
+//	SHOAL_SNAPSHOT_MIN_PERIOD  SnapshotMinPeriod  1m
+//	SHOAL_TOP_KEYS             TopKeys            20
 //
 // SHOAL_SECRET_FILE, SHOAL_ACCEPT_SECRETS_FILE and SHOAL_DIGEST_KEY_FILE name a file that has the
 // value instead. White space around a value is ignored.
@@ -58,7 +58,7 @@ func ConfigFromEnv() (Config, error) {
 	read(&env, "SHOAL_REQUEST_TIMEOUT", &c.RequestTimeout, parseDuration)
 	read(&env, "SHOAL_MAX_MEMORY", &c.MaxMemory, parseSize)
 	read(&env, "SHOAL_SNAPSHOTS", &c.Snapshots, parseDir)
-	read(&env, "SHOAL_SNAPSHOT_LIMITS", &c.SnapshotLimits, parseDuration)
+	read(&env, "SHOAL_SNAPSHOT_MIN_PERIOD", &c.SnapshotMinPeriod, parseDuration)
 	read(&env, "SHOAL_TOP_KEYS", &c.TopKeys, parseInt)
 	c.Secret = env.secret("SHOAL_SECRET")
 	c.DigestKey = env.secret("SHOAL_DIGEST_KEY")

@@ -19,7 +19,7 @@ func (n *Node) decision(r *request, a answer) bucket.Decision {
 	if d.RetryAfter > 0 {
 		d.RetryAfter = n.retryAfter(r, d.RetryAfter)
 	}
-	d.Path = a.path.String()
+	d.Path = a.path
 	if r.Op != store.Take || !d.Allowed {
 		return d
 	}

@@ -127,15 +127,15 @@ func ExampleNode_Override() {
 	defer node.Close()
 	api := bucket.MustRule("api", "10/second; quota = 1000/month calendar")
 
-	id, replicas, err := node.Override(ctx, cluster.Override{
+	result, err := node.Override(ctx, cluster.Override{
 		Rule: "api", Key: "acme", Change: "quota = 2000/month calendar",
 		Until: time.Now().Add(3 * bucket.Day), By: "alice", Note: "Acme Inc., ticket 4711",
 	})
 	if err != nil {
 		panic(err)
 	}
-	fmt.Println("on", replicas, "replica:", node.InForce(api, "acme"))
-	if _, err := node.EndOverride(ctx, id, "alice"); err != nil {
+	fmt.Println("on", result.Replicas, "replica:", node.InForce(api, "acme"))
+	if _, err := node.EndOverride(ctx, result.ID, "alice"); err != nil {
 		panic(err)
 	}
 	fmt.Println("afterwards:", node.InForce(api, "acme"))

@@ -89,12 +89,12 @@ func Example_higherQuota() {
 	defer node.Close()
 	free := bucket.MustRule("api@free", "10/minute; quota = 1000/month calendar")
 
-	_, replicas, err := node.Override(ctx, cluster.Override{
+	result, err := node.Override(ctx, cluster.Override{
 		Rule: "api@free", Key: "acme", Change: "quota = 2000/month calendar",
 		Until: time.Now().Add(3 * bucket.Day), By: "ann", Note: "Acme, ticket 4711",
 	})
 
-	fmt.Println(replicas, err)
+	fmt.Println(result.Replicas, err)
 	fmt.Println(node.InForce(free, "acme").Text())
 	// Output:
 	// 1 <nil>

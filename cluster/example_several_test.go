@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -23,15 +24,16 @@ func ExampleNode_TakeAll() {
 			{Rule: perUser, Key: user, Tokens: 1},
 			{Rule: perOrganization, Key: "acme", Tokens: 1},
 		})
-		allowed := err == nil && decisions[0].Allowed && decisions[1].Allowed
-		fmt.Println(user, allowed)
+		if err != nil {
+			panic(err)
+		}
+		if !decisions.Allowed() {
+			fmt.Println(user, "can retry in", decisions.RetryAfter().Round(time.Minute))
+		}
 	}
 	// Output:
-	// alice true
-	// alice true
-	// alice false
-	// bob true
-	// bob false
+	// alice can retry in 30m0s
+	// bob can retry in 20m0s
 }
 
 // Imports have a limit of their own, and count for the same quota as all other requests.
@@ -66,24 +68,25 @@ func Example_fairShares() {
 	defer node.Close()
 	share, capacity := bucket.MustRule("share", "20/hour"), bucket.MustRule("capacity", "100/hour")
 	spare := capacity.LowPriority(50)
-	take := func(tenant string) (bucket.Decision, error) {
+	take := func(tenant string) (allowed bool, err error) {
 		both, err := node.TakeAll(ctx, []bucket.Charge{
 			{Rule: share, Key: tenant, Tokens: 1},
 			{Rule: capacity, Key: "all", Tokens: 1},
 		})
 		if err != nil {
-			return bucket.Decision{}, err
+			return false, err
 		}
-		if isInShare := both[0].Allowed; isInShare {
-			return both[1], nil
+		if both.Allowed() {
+			return true, nil
 		}
-		return node.Take(ctx, spare, "all", 1)
+		d, err := node.Take(ctx, spare, "all", 1)
+		return d.Allowed, err
 	}
 
 	for _, tenant := range []string{"greedy", "second", "third", "fourth"} {
 		served := 0
 		for range 200 {
-			if d, err := take(tenant); err == nil && d.Allowed {
+			if allowed, err := take(tenant); err == nil && allowed {
 				served++
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -112,7 +113,7 @@ func (q *question) round(ctx context.Context) answer {
 // client could spend its tokens once at C and again at A. So both must admit the request.
 func (q *question) needsOwnCopy(t target, a answer) bool {
 	isThird := t.role == asFormerStandby && t.id != q.node.ownership.Self
-	isAdmittedByCopy := a.path == PathStandby && a.verdict.Allowed
+	isAdmittedByCopy := a.path == bucket.PathStandby && a.verdict.Allowed
 	return isThird && isAdmittedByCopy && q.node.ownership.HasCopy(q.request.Digest.Partition())
 }
 

@@ -64,11 +64,11 @@ type resolved struct {
 	isExempt     bool  // the rule is off for this key, and not for all
 }
 
-func (r resolved) pathIfOff() Path {
+func (r resolved) pathIfOff() bucket.Path {
 	if r.isExempt {
-		return PathExempt
+		return bucket.PathExempt
 	}
-	return PathOff
+	return bucket.PathOff
 }
 
 // blockedFor returns the rest of a block by an override, or 0.

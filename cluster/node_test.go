@@ -94,7 +94,7 @@ func TestRefundAndReset(t *testing.T) {
 						t.Errorf("%+v, %v", d, err)
 					}
 				}
-				if _, err := n.Settle(t.Context(), d.Receipt, -4); !errors.Is(err, ErrBadCost) {
+				if _, err := n.Settle(t.Context(), d.Receipt, -4); !errors.Is(err, bucket.ErrBadCost) {
 					t.Errorf("a negative cost: %v", err)
 				}
 			}
@@ -156,7 +156,7 @@ func TestWait(t *testing.T) {
 		if waited := time.Since(begin); waited < 3*time.Second || waited > 3*time.Second+100*time.Millisecond {
 			t.Errorf("4 requests took %v, want 3 s", waited)
 		}
-		if _, err := nodes[0].Wait(t.Context(), rule, "alice", 2); !errors.Is(err, ErrNever) {
+		if _, err := nodes[0].Wait(t.Context(), rule, "alice", 2); !errors.Is(err, bucket.ErrNever) {
 			t.Errorf("more than the capacity: %v", err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
@@ -198,13 +198,13 @@ func TestErrors(t *testing.T) {
 	}
 	_, _, notConcurrent := n.Acquire(ctx, rule, "alice")
 	for _, tt := range []struct{ got, want error }{
-		{ask(ctx, nil, 1), ErrNilRule},
-		{ask(ctx, new(bucket.Rule), 1), ErrNilRule},
-		{ask(ctx, rule, -1), ErrBadCost},
-		{ask(ctx, concurrent, 1), ErrNotRateLimit},
+		{ask(ctx, nil, 1), bucket.ErrNilRule},
+		{ask(ctx, new(bucket.Rule), 1), bucket.ErrNilRule},
+		{ask(ctx, rule, -1), bucket.ErrBadCost},
+		{ask(ctx, concurrent, 1), bucket.ErrNotRateLimit},
 		{ask(canceled, rule, 1), context.Canceled},
-		{n.Reset(ctx, concurrent, "alice"), ErrNotRateLimit},
-		{notConcurrent, ErrNotConcurrencyLimit},
+		{n.Reset(ctx, concurrent, "alice"), bucket.ErrNotRateLimit},
+		{notConcurrent, bucket.ErrNotConcurrencyLimit},
 	} {
 		if !errors.Is(tt.got, tt.want) {
 			t.Errorf("got %v, want %v", tt.got, tt.want)
@@ -244,10 +244,10 @@ func TestRequestsAfterClose(t *testing.T) {
 				t.Errorf("%v: %d requests and %d running requests are allowed, want %d", policy, allowed, acquired, want)
 			}
 		}
-		if err := n.Refund(t.Context(), d.Receipt); !errors.Is(err, ErrClosed) {
+		if err := n.Refund(t.Context(), d.Receipt); !errors.Is(err, bucket.ErrClosed) {
 			t.Errorf("Refund: %v", err)
 		}
-		if err := n.Reset(t.Context(), key, "alice"); !errors.Is(err, ErrClosed) {
+		if err := n.Reset(t.Context(), key, "alice"); !errors.Is(err, bucket.ErrClosed) {
 			t.Errorf("Reset: %v", err)
 		}
 		if took := time.Since(began); took > 0 {
@@ -269,7 +269,7 @@ func TestPanicWhileACallerWaits(t *testing.T) {
 		if err != nil || d.Allowed != allowed || !d.Degraded || !allowed && d.RetryAfter == 0 { // Wait sleeps for RetryAfter
 			t.Errorf("policy %v: %+v, %v", policy, d, err)
 		}
-		if err := n.Reset(t.Context(), rule, "alice"); err == nil || errors.Is(err, ErrNoOwner) || !strings.Contains(err.Error(), "panic") {
+		if err := n.Reset(t.Context(), rule, "alice"); err == nil || errors.Is(err, bucket.ErrNoOwner) || !strings.Contains(err.Error(), "panic") {
 			t.Errorf("Reset: %v", err)
 		}
 		n.ownership = ownership

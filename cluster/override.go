@@ -52,8 +52,7 @@ type Override struct {
 	// failure policy Deny.
 	Rule string
 	// Key is the key that the override is for, or "" for all keys. It is the key that the route
-	// counts by: with httpmw.Hashed, the result of the key function. Only its digest is kept, so
-	// Overrides returns "".
+	// counts by: with httpmw.Hashed, the result of the key function. Only its digest is kept.
 	Key string
 	// Change has a mode, new numbers for limits of the rule, or both; see bucket.ParseChange. It
 	// has at most 512 bytes, and is "" for a block alone.
@@ -66,15 +65,33 @@ type Override struct {
 	// By names the author, and is required. Note says whose key it is, and why. Each has at most
 	// 200 bytes.
 	By, Note string
+}
 
-	// Override ignores the following fields, and Overrides sets them.
+// OverrideResult is the result of [Node.Override] and [Node.EndOverride].
+type OverrideResult struct {
+	// ID identifies the override on all replicas.
+	ID string
+	// Replicas is the number of replicas that have confirmed the change, including this one.
+	Replicas int
+}
 
-	ID     string
-	Digest string // of the key, as in Location; "" for all keys
-	Made   time.Time
-	// Ended is zero while the override is in force. EndedBy is "" unless it was ended early, or
-	// replaced.
-	Ended   time.Time
+// OverrideInfo describes an override that is in force or has ended. Fields without a comment are as
+// in [Override].
+type OverrideInfo struct {
+	// ID is the argument for Node.EndOverride.
+	ID   string
+	Rule string
+	// Digest is the digest of the key, as in Location, or "" for all keys.
+	Digest   string
+	Change   string
+	Block    bool
+	Until    time.Time
+	By, Note string
+	// Created is when the override was put in force.
+	Created time.Time
+	// Ended is zero while the override is in force.
+	Ended time.Time
+	// EndedBy names who ended the override early or replaced it, and is otherwise "".
 	EndedBy string
 }
 
@@ -82,18 +99,18 @@ type Override struct {
 // names the same limits, and sets everything that they set.
 //
 // The override applies to this replica at once. Override then waits until all members have it,
-// until ctx ends, or for 2 s. replicas is the number of replicas that have it, including this one.
+// until ctx ends, or for 2 s. The result says how many replicas have it, including this one.
 // The others get it as soon as they can be reached, and so do replicas that join later.
 //
-// The errors are ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The kill
-// switch always has room.
-func (n *Node) Override(ctx context.Context, o Override) (id string, replicas int, err error) {
+// The errors are bucket.ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The
+// kill switch always has room.
+func (n *Node) Override(ctx context.Context, o Override) (OverrideResult, error) {
 	if n.life.phase().hasStopped() {
-		return "", 0, ErrClosed
+		return OverrideResult{}, bucket.ErrClosed
 	}
 	change, err := o.check(n.clock.Wall())
 	if err != nil {
-		return "", 0, err
+		return OverrideResult{}, err
 	}
 	w := &pb.Override{
 		Rule: []byte(o.Rule), Change: []byte(change.String()), Block: o.Block, Until: o.Until.UnixNano(), By: []byte(o.By), Note: []byte(o.Note),
@@ -103,41 +120,41 @@ func (n *Node) Override(ctx context.Context, o Override) (id string, replicas in
 	}
 	number, err := n.overrides.Add(w, func(earlier *pb.Override) bool { return replaces(w, earlier) })
 	if err != nil {
-		return "", 0, err
+		return OverrideResult{}, err
 	}
-	id = formatID(number)
+	id := formatID(number)
 	n.config.Log.Info("made an override", "id", id, "rule", o.Rule, "change", change, "block", o.Block, "until", o.Until, "by", o.By, "note", o.Note)
-	return id, n.awaitOverrides(ctx), nil
+	return OverrideResult{ID: id, Replicas: n.awaitOverrides(ctx)}, nil
 }
 
 // EndOverride ends an override early, for good. by names who does it. It waits like Override. The
-// errors are ErrClosed, ErrUnknownOverride, and one for an invalid name. An override that has ended
-// already is no error.
-func (n *Node) EndOverride(ctx context.Context, id, by string) (replicas int, err error) {
+// errors are bucket.ErrClosed, ErrUnknownOverride, and one for an invalid name. An override that
+// has ended already is no error.
+func (n *Node) EndOverride(ctx context.Context, id, by string) (OverrideResult, error) {
 	if n.life.phase().hasStopped() {
-		return 0, ErrClosed
+		return OverrideResult{}, bucket.ErrClosed
 	}
 	if err := checkAuthor(by); err != nil {
-		return 0, fmt.Errorf("cluster: ending an override: %w", err)
+		return OverrideResult{}, fmt.Errorf("cluster: ending an override: %w", err)
 	}
 	number, err := strconv.ParseUint(id, 16, 64)
 	if err != nil {
-		return 0, ErrUnknownOverride
+		return OverrideResult{}, ErrUnknownOverride
 	}
 	if err := n.overrides.End(number, []byte(by)); err != nil {
-		return 0, err
+		return OverrideResult{}, err
 	}
 	n.config.Log.Info("ended an override", "id", id, "by", by)
-	return n.awaitOverrides(ctx), nil
+	return OverrideResult{ID: id, Replicas: n.awaitOverrides(ctx)}, nil
 }
 
 // Overrides returns the overrides in force, and those that have ended in the last week, the oldest
 // first.
-func (n *Node) Overrides() (all []Override) {
+func (n *Node) Overrides() (all []OverrideInfo) {
 	for _, e := range n.overrides.List() {
-		o := Override{
+		o := OverrideInfo{
 			Rule: string(e.Rule), Change: string(e.Change), Block: e.Block, Until: time.Unix(0, e.Until).UTC(), By: string(e.By), Note: string(e.Note),
-			ID: formatID(e.Id), Digest: hex.EncodeToString(e.Key), Made: time.Unix(0, e.Made).UTC(), EndedBy: string(e.EndedBy),
+			ID: formatID(e.Id), Digest: hex.EncodeToString(e.Key), Created: time.Unix(0, e.Made).UTC(), EndedBy: string(e.EndedBy),
 		}
 		switch {
 		case e.Ended != 0:

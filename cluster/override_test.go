@@ -19,7 +19,7 @@ import (
 func override(n *Node, rule *bucket.Rule, change string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	_, _, err := n.Override(ctx, Override{Rule: rule.FullName(), Change: change, Until: time.Now().Add(time.Hour), By: "alice"})
+	_, err := n.Override(ctx, Override{Rule: rule.FullName(), Change: change, Until: time.Now().Add(time.Hour), By: "alice"})
 	return err
 }
 
@@ -29,11 +29,11 @@ func mustOverride(t *testing.T, n *Node, o Override) (id string) {
 	if o.By = "alice"; o.Until.IsZero() {
 		o.Until = time.Now().Add(time.Hour)
 	}
-	id, _, err := n.Override(t.Context(), o)
+	result, err := n.Override(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return id
+	return result.ID
 }
 
 func wantInForce(t *testing.T, n *Node, rule *bucket.Rule, key, want string) {
@@ -129,7 +129,7 @@ func TestOverrideBlocksEveryWayToAsk(t *testing.T) {
 			}
 		}
 		usage, _ := n.Usage(ctx, rate, "mallory")
-		if _, _, err := n.AcquireWait(ctx, running, "mallory"); !errors.Is(err, ErrNever) || usage.BlockedFor != time.Hour {
+		if _, _, err := n.AcquireWait(ctx, running, "mallory"); !errors.Is(err, bucket.ErrNever) || usage.BlockedFor != time.Hour {
 			t.Errorf("%v, %+v", err, usage)
 		}
 		began := time.Now()
@@ -179,7 +179,7 @@ func TestInvalidOverrides(t *testing.T) {
 		"By must":        {Rule: "api", Change: "5/hour", Until: soon},
 		"Note has 201 b": {Rule: "api", Change: "5/hour", Until: soon, By: "a", Note: strings.Repeat("n", 201)},
 	} {
-		if _, _, err := n.Override(t.Context(), o); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := n.Override(t.Context(), o); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%+v: %v, want %q", o, err, says)
 		}
 	}
@@ -231,7 +231,7 @@ func TestExemptKeyHasItsOwnPath(t *testing.T) {
 	take(t, n, rule, "monitor", 1, true, 5)
 	mustOverride(t, n, Override{Change: "mode off"})
 	take(t, n, rule, "monitor", 1, true, 5)
-	if m := n.Metrics().Decisions; len(m) != 2 || m[0].Path != PathOff || m[1].Path != PathExempt {
+	if m := n.Metrics().Decisions; len(m) != 2 || m[0].Path != bucket.PathOff || m[1].Path != bucket.PathExempt {
 		t.Errorf("%+v", m)
 	}
 }

@@ -32,9 +32,9 @@ const (
 	// failed: a ready node has had a panic in the background. It has stopped as in the next phase,
 	// but stays Ready until Close; see panic.go.
 	failed
-	// stopping: the failure policy decides every request, and changes fail with ErrClosed. Only the
-	// connections may still start goroutines, and they and all loops end. No goroutine is left
-	// before the next phase.
+	// stopping: the failure policy decides every request, and changes fail with bucket.ErrClosed.
+	// Only the connections may still start goroutines, and they and all loops end. No goroutine is
+	// left before the next phase.
 	stopping
 	// closed: the node has ended, by Close or by a panic.
 	closed

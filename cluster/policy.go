@@ -40,7 +40,7 @@ func (n *Node) denyIfKnown(r store.Request) (a answer, ok bool) {
 	if v.RetryAfter != bucket.Never {
 		v.RetryAfter = min(v.RetryAfter, denyRetry) // the key may have been reset since
 	}
-	return answer{decided, v, PathPolicy, now}, true
+	return answer{decided, v, bucket.PathPolicy, now}, true
 }
 
 // applyPolicy decides by the failure policy.
@@ -65,7 +65,7 @@ func (n *Node) applyPolicy(policy bucket.FailurePolicy, r store.Request, id tran
 	if !v.Allowed {
 		v.Reason = store.ByPolicy
 	}
-	return answer{decided, v, PathPolicy, now}
+	return answer{decided, v, bucket.PathPolicy, now}
 }
 
 // decideByShare decides a request by this replica's share of the rule: the limits divided by the

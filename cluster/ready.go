@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/membership"
 	"github.com/shoal-dev/shoal/internal/clock"
@@ -52,11 +53,11 @@ const readyInterval = 10 * time.Millisecond
 
 // WaitReady waits until the replica is Ready: about 0.6 s if the replica joins others or has no
 // Seeds, 3 s if no replica answers. Call WaitReady before the service accepts requests. The
-// error is ErrClosed or the error of ctx.
+// error is bucket.ErrClosed or the error of ctx.
 func (n *Node) WaitReady(ctx context.Context) error {
 	for !n.Ready() {
 		if n.life.phase() >= leaving {
-			return ErrClosed
+			return bucket.ErrClosed
 		}
 		if !idle.WaitAtMost(ctx, n.life.before[leaving].Done(), readyInterval) {
 			return ctx.Err()

@@ -35,13 +35,13 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 	switch {
 	case n.life.phase().hasStopped():
 		n.ignoredRefunds.Add(q.tokensToRefund())
-		return bucket.Decision{}, ErrClosed
+		return bucket.Decision{}, bucket.ErrClosed
 	case s.lacksReceipt:
 		// A negative Adjust has no charge whose time would bound it. Delivered late in a report, it
 		// could free the tokens of requests that came after it. So it gets one attempt.
 		a := q.attemptChange(ctx)
 		if a.result != decided {
-			return bucket.Decision{}, ErrNoOwner
+			return bucket.Decision{}, bucket.ErrNoOwner
 		}
 		return s.decision(a.verdict), nil
 	case mayBeUnreported:

@@ -15,8 +15,8 @@ import (
 // Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges
 // that were made without the owner or by slack, and are reported after the Reset, still count.
 // Reset returns within a second, or Config.RequestTimeout if that is longer. An error that wraps
-// ErrNoOwner says that the reset may be lost; try again. The other errors are ErrClosed and those
-// of Take.
+// bucket.ErrNoOwner says that the reset may be lost; try again. The other errors are
+// bucket.ErrClosed and those of Take.
 func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 	deadline := time.Now().Add(n.lag.Stretch(changeTime))
 	if _, err := n.change(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {

@@ -42,17 +42,17 @@ func (q *question) retry(ctx context.Context) (answer, error) {
 	n := q.node
 	for {
 		if n.life.phase().hasStopped() {
-			return answer{}, ErrClosed
+			return answer{}, bucket.ErrClosed
 		}
 		if a := q.attemptChange(ctx); a.result == decided {
 			return a, nil
 		}
 		timeLeft := n.lag.Stretch(changeTime) - n.now().Sub(q.made)
 		if timeLeft < maxPause+n.config.RequestTimeout {
-			return answer{}, ErrNoOwner // another attempt could end too late
+			return answer{}, bucket.ErrNoOwner // another attempt could end too late
 		}
 		if !idle.Sleep(ctx, maxPause) {
-			return answer{}, fmt.Errorf("%w: %w", ErrNoOwner, ctx.Err())
+			return answer{}, fmt.Errorf("%w: %w", bucket.ErrNoOwner, ctx.Err())
 		}
 	}
 }

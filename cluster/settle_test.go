@@ -50,7 +50,7 @@ func TestReceiptChangesOnlyItsOwnBuckets(t *testing.T) {
 			}
 			take(t, n, api, "alice", 0, true, 14)
 			for range 10 {
-				if own, foreign := n.Refund(ctx, d.Receipt), other.Refund(ctx, d.Receipt); own != nil || !errors.Is(foreign, ErrBadReceipt) {
+				if own, foreign := n.Refund(ctx, d.Receipt), other.Refund(ctx, d.Receipt); own != nil || !errors.Is(foreign, bucket.ErrBadReceipt) {
 					t.Errorf("%s: %v, and at another node %v", source, own, foreign)
 				}
 			}
@@ -77,7 +77,7 @@ func TestCostIsChargedAfterAHangUp(t *testing.T) {
 
 func TestZeroReceipt(t *testing.T) {
 	n := start(t, Config{})
-	if _, err := n.Settle(t.Context(), bucket.Receipt{}, 1); !errors.Is(err, ErrBadReceipt) {
+	if _, err := n.Settle(t.Context(), bucket.Receipt{}, 1); !errors.Is(err, bucket.ErrBadReceipt) {
 		t.Errorf("Settle: %v", err)
 	}
 	if err := n.Refund(t.Context(), bucket.Receipt{}); err != nil {

@@ -9,8 +9,7 @@ import (
 // Status describes a replica and its view of the cluster, for status pages and for debugging.
 // Counts begin at Start; other values are of this moment. No key and no secret is in a Status.
 //
-// Name, Cluster, Address and Members will stay. The other fields follow the protocol, and may
-// change in any release; build dashboards and alerts on [Metrics].
+// Status is meant for debugging; build dashboards and alerts on [Metrics].
 type Status struct {
 	// Name is the name of this replica. Without Config.Name the name is the address, and changes
 	// with it.
@@ -129,7 +128,7 @@ type TrafficStatus struct {
 }
 
 // SlackStatus describes this replica's part in rules with slack. Metrics.Decisions counts the
-// requests under PathSlack.
+// requests under bucket.PathSlack.
 type SlackStatus struct {
 	// Keys have unconfirmed tokens here, or are near their limit or blocked. Near MaxKeys, the
 	// requests of further keys wait for their owners.

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/internal/clock"
 )
@@ -13,7 +14,7 @@ import (
 // alerts in contrib/prom do. A period may be up to a minute longer than it says here.
 type RecentStatus struct {
 	// Decisions counts the decisions of the last 5 minutes. Degraded counts those of them with
-	// PathStandby or PathPolicy, and Off those with PathOff.
+	// bucket.PathStandby or bucket.PathPolicy, and Off those with bucket.PathOff.
 	Decisions, Degraded, Off int64
 	// SnapshotErrors counts the failed calls of the Storage in the last 5 minutes.
 	SnapshotErrors int64
@@ -56,7 +57,7 @@ const shortPeriod, lossPeriod = 5, 10
 // recentTotals has the totals since Start at each of the last minutes. It is safe for concurrent
 // use.
 type recentTotals struct {
-	wake          idle.Signal // receives after a decision with PathOff
+	wake          idle.Signal // receives after a decision with bucket.PathOff
 	degraded, off episode
 
 	mu     sync.Mutex
@@ -64,11 +65,11 @@ type recentTotals struct {
 }
 
 // note notes the time of a decision that is degraded or off.
-func (r *recentTotals) note(path Path, now clock.Instant) {
+func (r *recentTotals) note(path bucket.Path, now clock.Instant) {
 	switch path {
-	case PathStandby, PathPolicy:
+	case bucket.PathStandby, bucket.PathPolicy:
 		r.degraded.note(now)
-	case PathOff:
+	case bucket.PathOff:
 		r.off.note(now)
 		r.wake.Send()
 	}
@@ -102,12 +103,12 @@ func (n *Node) recentStatus() RecentStatus {
 
 // totals returns the counts since Start.
 func (n *Node) totals() (t RecentStatus) {
-	for _, c := range n.decisions.List() {
+	for _, c := range n.decisionCounts() {
 		t.Decisions += c.Count
-		switch Path(c.Path) {
-		case PathStandby, PathPolicy:
+		switch c.Path {
+		case bucket.PathStandby, bucket.PathPolicy:
 			t.Degraded += c.Count
-		case PathOff:
+		case bucket.PathOff:
 			t.Off += c.Count
 		}
 	}

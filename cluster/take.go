@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -12,16 +11,6 @@ import (
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/transport"
-)
-
-// Errors of Take, besides the errors of the context.
-var (
-	// ErrNilRule: the rule is nil or the zero Rule.
-	ErrNilRule = errors.New("cluster: rule is nil or empty; make a rule with bucket.NewRule")
-	// ErrBadCost: the number of tokens is negative.
-	ErrBadCost = errors.New("cluster: tokens must be at least 0")
-	// ErrNotRateLimit: the rule limits the number of running requests, so it has no tokens.
-	ErrNotRateLimit = errors.New("cluster: the rule limits concurrency; use Acquire")
 )
 
 // Take charges tokens to key if every limit of the rule has them, counted over all replicas.
@@ -38,8 +27,8 @@ var (
 // also waits its turn for the CPU.
 //
 // If ctx ends first, the error is that of ctx: don't serve the request. Any tokens that it was
-// charged come back in a moment. The other errors are ErrNilRule, ErrBadCost and ErrNotRateLimit.
-// Take is safe for concurrent use.
+// charged come back in a moment. The other errors are bucket.ErrNilRule, bucket.ErrBadCost and
+// bucket.ErrNotRateLimit. Take is safe for concurrent use.
 func (n *Node) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens})
 }
@@ -134,7 +123,7 @@ func (n *Node) denyByOverride(r *request) (a answer, ok bool) {
 	if rest == 0 {
 		return a, false
 	}
-	return answer{decided, store.Verdict{Reason: store.ByBlock, RetryAfter: rest, ResetAfter: rest}, PathLocal, r.asked}, true
+	return answer{decided, store.Verdict{Reason: store.ByBlock, RetryAfter: rest, ResetAfter: rest}, bucket.PathLocal, r.asked}, true
 }
 
 // decideAsOwner decides the request if this replica owns its partition.
@@ -144,7 +133,7 @@ func (n *Node) decideAsOwner(r *request) (a answer, ok bool) {
 		return a, false
 	}
 	n.denials.Hear(&r.Request, &v, r.asked, r.asked, n.timeline.Epoch())
-	return answer{decided, v, PathLocal, r.asked}, true
+	return answer{decided, v, bucket.PathLocal, r.asked}, true
 }
 
 // decideIfOwner is store.Store.Decide, unless this replica can't trust its ownership.
@@ -166,7 +155,7 @@ func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	if !n.denials.Repeat(&r.Request, r.asked, &v) {
 		return a, false
 	}
-	return answer{decided, v, PathCached, r.asked}, true
+	return answer{decided, v, bucket.PathCached, r.asked}, true
 }
 
 // decide checks a Take or a Peek, routes it, and counts it.
@@ -195,14 +184,14 @@ func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
 
 func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {
 	if isEmpty(rule) {
-		return ErrNilRule
+		return bucket.ErrNilRule
 	}
 	return cmp.Or(checkTokens(tokens), ctx.Err())
 }
 
 func checkTokens(tokens int64) error {
 	if tokens < 0 {
-		return fmt.Errorf("%w, not %d", ErrBadCost, tokens)
+		return fmt.Errorf("%w, not %d", bucket.ErrBadCost, tokens)
 	}
 	return nil
 }
@@ -213,7 +202,7 @@ func (n *Node) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) e
 		return err
 	}
 	if isConcurrent(rule) {
-		return ErrNotRateLimit
+		return bucket.ErrNotRateLimit
 	}
 	return nil
 }

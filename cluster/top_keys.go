@@ -17,9 +17,9 @@ type TopKeys struct {
 
 // TopKey is a key in TopKeys.
 type TopKey struct {
-	Rule  *bucket.Rule // of its last request at this replica, before overrides and exceptions
-	Key   string       // the first 256 bytes
-	IsCut bool         // the key is longer
+	Rule      *bucket.Rule // of its last request at this replica, before overrides and exceptions
+	Key       string       // the first 256 bytes
+	Truncated bool         // the key is longer
 	// Count is halved every day in Used, and every hour in Denied. Up to Uncertain of it may belong
 	// to other keys.
 	Count, Uncertain int64

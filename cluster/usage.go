@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -11,24 +10,20 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// ErrNotRestored is an error of Usage: this replica or the key's owner hasn't read Config.Snapshots
-// yet, or can't use a snapshot. It ends when the storage answers, or within two minutes after that
-// snapshot is deleted.
-var ErrNotRestored = errors.New("cluster: the usage is unknown, because snapshots are not restored; the log of the replicas says why")
-
 // Usage returns what key has used under each limit of the rule, and whether it is blocked. It
 // changes nothing, and works in every mode. The limits are read at about the same time, but not
 // atomically.
 //
 // Like Peek, Usage asks the owner and then the standby, and returns within Config.RequestTimeout.
-// If neither answers, the error is ErrNoOwner, because no failure policy knows the usage. The other
-// errors are ErrNotRestored, ErrClosed and those of Take. Usage is safe for concurrent use.
+// If neither answers, the error is bucket.ErrNoOwner, because no failure policy knows the usage.
+// The other errors are bucket.ErrNotRestored, bucket.ErrClosed and those of Take. Usage is safe for
+// concurrent use.
 func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket.Usage, error) {
 	if err := n.checkRate(ctx, rule, 0); err != nil {
 		return bucket.Usage{}, err
 	}
 	if n.lacksSnapshots() {
-		return bucket.Usage{}, ErrNotRestored
+		return bucket.Usage{}, bucket.ErrNotRestored
 	}
 	s := n.subject(rule, key)
 	r := n.resolve(s)
@@ -49,7 +44,7 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	for i, l := range data.Limits {
 		u := usages[i]
 		if u.IsUnknown {
-			return bucket.Usage{}, ErrNotRestored
+			return bucket.Usage{}, bucket.ErrNotRestored
 		}
 		one := bucket.LimitUsage{Limit: l, Used: u.Used, Remaining: max(0, l.Capacity()-u.Used), Debt: u.Debt, ResetAfter: u.ResetAfter}
 		if i < len(data.Limits)-data.Compiled.Penalties {
@@ -81,7 +76,7 @@ func (n *Node) inspect(ctx context.Context, rule *bucket.Rule, digest store.Dige
 	case a.result == abandoned:
 		return u, ctx.Err()
 	case n.life.phase().hasStopped():
-		return u, ErrClosed
+		return u, bucket.ErrClosed
 	}
-	return u, ErrNoOwner
+	return u, bucket.ErrNoOwner
 }

@@ -7,19 +7,8 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/slots"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
-)
-
-// Errors of Wait, besides the errors of Take.
-var (
-	// ErrNever: the request can't pass after any time. The request costs more than the capacity of
-	// a limit, or a limit is 0.
-	ErrNever = errors.New("cluster: the request can never pass")
-	// ErrQueueFull: the request would have to wait for more than an hour, or 10,000 callers of
-	// AcquireWait wait for the same key on this replica.
-	ErrQueueFull = slots.ErrQueueFull
 )
 
 // maxWait bounds the time that the waiting requests of a key need together.
@@ -41,11 +30,12 @@ const pollInterval = time.Second
 // the Receipt of Wait. A caller whose turn falls into a block, or whose rule changes, goes to the
 // end of the queue. Only Reset forgets the queue.
 //
-// Wait returns an error at once if the request can never pass (ErrNever), if the deadline of ctx is
-// too early (context.DeadlineExceeded), or if the turn is more than an hour away (ErrQueueFull).
-// The Decision then says why and for how long the request is denied, except for a turn in the queue
-// of a LeakyBucket. Close ends all waits with ErrClosed. The other errors are those of Take. A turn
-// must leave a tenth of the time to the deadline, or 250 ms if that is less.
+// Wait returns an error at once if the request can never pass (bucket.ErrNever), if the deadline of
+// ctx is too early (context.DeadlineExceeded), or if the turn is more than an hour away
+// (bucket.ErrQueueFull). The Decision then says why and for how long the request is denied, except
+// for a turn in the queue of a LeakyBucket. Close ends all waits with bucket.ErrClosed. The other
+// errors are those of Take. A turn must leave a tenth of the time to the deadline, or 250 ms if
+// that is less.
 //
 // Wait asks again when tokens are back, and promises no order, in three cases: under a SlidingLog,
 // which can't have a debt; for a rule of LowPriority, so that others have their turns first; and
@@ -59,7 +49,7 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 	for {
 		version := n.versionOf(s) // before the request, so that a change during it is noticed
 		if version.mode == bucket.Enforce && n.life.phase() >= leaving {
-			return bucket.Decision{}, ErrClosed
+			return bucket.Decision{}, bucket.ErrClosed
 		}
 		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: patience(ctx)}, wholeCall)
 		if err != nil {
@@ -135,7 +125,7 @@ func (n *Node) isBlocked(ctx context.Context, s subject) (blocked bool, err erro
 		return true, nil
 	}
 	u, err := n.inspect(ctx, r.rule, s.digest, 0)
-	if errors.Is(err, ErrNoOwner) {
+	if errors.Is(err, bucket.ErrNoOwner) {
 		return false, nil
 	}
 	return u.Blocked > 0, err
@@ -151,7 +141,7 @@ func (n *Node) cancelTurn(ctx context.Context, s subject, version ruleVersion, r
 	_ = n.Refund(ctx, receipt)
 }
 
-// sleep returns early with the error of ctx, or with ErrClosed.
+// sleep returns early with the error of ctx, or with bucket.ErrClosed.
 func (n *Node) sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -161,7 +151,7 @@ func (n *Node) sleep(ctx context.Context, d time.Duration) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-n.life.before[leaving].Done():
-		return ErrClosed
+		return bucket.ErrClosed
 	}
 }
 
@@ -182,11 +172,11 @@ func checkWait(ctx context.Context, wait time.Duration) error {
 	deadline, ok := ctx.Deadline()
 	switch {
 	case wait == bucket.Never:
-		return ErrNever
+		return bucket.ErrNever
 	case ok && time.Until(deadline) < wait:
 		return tooLate(wait)
 	case wait > maxWait:
-		return fmt.Errorf("%w: %v to wait, of at most %v", ErrQueueFull, wait, maxWait)
+		return fmt.Errorf("%w: %v to wait, of at most %v", bucket.ErrQueueFull, wait, maxWait)
 	}
 	return ctx.Err()
 }

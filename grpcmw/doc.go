@@ -21,7 +21,7 @@
 //
 // New panics if the program doesn't contain such a service.
 //
-// [PerMethod] gives each method a bucket of its own. [Limits.Penalty]
+// [PerMethod] gives each method a bucket of its own. [Limits.SharedPenalty]
 // denies a key on all methods after too many denials. A denied call charges no limit. To limit a
 // part of a handler, call Take of the node there.
 //
@@ -66,7 +66,7 @@
 // [Cost] and [CostBy] set the cost of a call in advance. [OnlyStatus] charges only some results,
 // for example failed logins. [CostAfter] computes the true cost from the status and the response.
 // With [CostByHandler] the handler tells the true cost. The package httpmw explains when to use
-// [LookFirst].
+// [PeekFirst].
 //
 // # Running calls and modes
 //

@@ -85,12 +85,12 @@ func (l *Limits) RuleBy(f func(*Call) *bucket.Rule, opts ...Option) *Limits {
 	return l.add("RuleBy", middleware.Limit[*Call]{RuleBy: f}, opts)
 }
 
-// Penalty adds a limit for denials. Each denial of a call or a message by another limit takes one
-// token. Without tokens, all calls of a key are denied. For example, after
-// Penalty("abuse", "20/hour fixed") a key with 20 denials in an hour is denied for the rest of the
-// hour. Denials by the penalty itself don't count.
-func (l *Limits) Penalty(name, text string, opts ...Option) *Limits {
-	return l.parse("Penalty", name, text, true, opts)
+// SharedPenalty adds a penalty that several rules share. Each denial of a call or a message by
+// another limit takes one token. Without tokens, all calls of a key are denied. For example, after
+// SharedPenalty("abuse", "20/hour fixed") a key with 20 denials in an hour is denied for the rest
+// of the hour. Denials by the penalty itself don't count.
+func (l *Limits) SharedPenalty(name, text string, opts ...Option) *Limits {
+	return l.parse("SharedPenalty", name, text, true, opts)
 }
 
 func (l *Limits) parse(method, name, text string, isPenalty bool, opts []Option) *Limits {

@@ -46,7 +46,7 @@ func TestSeveralLimits(t *testing.T) {
 // After two denials on one method, all methods are denied.
 func TestPenaltyForAllMethods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		limits := grpcmw.New(newNode(t), everybody).Penalty("abuse", "2/hour fixed").
+		limits := grpcmw.New(newNode(t), everybody).SharedPenalty("abuse", "2/hour fixed").
 			Rule("unary", "1/minute", grpcmw.Only(testService+"UnaryCall")).
 			Rule("messages", "1/minute", grpcmw.PerMessage())
 		c := serve(t, limits, service{})
@@ -107,7 +107,7 @@ func TestFromContext(t *testing.T) {
 		},
 	}
 	limits := grpcmw.New(newNode(t), everybody)
-	c := nested(t, limits.Rule("few", "5/day").Penalty("abuse", "1/day"), limits.Rule("many", "10/day"), s)
+	c := nested(t, limits.Rule("few", "5/day").SharedPenalty("abuse", "1/day"), limits.Rule("many", "10/day"), s)
 	checkCode(t, call(t.Context(), c).err, codes.OK)
 	_, err := kinds["bidi"](t.Context(), c)
 	checkCode(t, err, codes.OK)

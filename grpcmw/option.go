@@ -96,7 +96,7 @@ func CostBy(f CostFunc) Option {
 // context has ended, and after an error that is no status, because an outer interceptor may still
 // translate it.
 //
-// The first charges of running calls can deny other calls. [LookFirst] is the opposite choice.
+// The first charges of running calls can deny other calls. [PeekFirst] is the opposite choice.
 func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
@@ -111,7 +111,7 @@ func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
 // of a language model, or the rows of a query. As with [CostAfter], the call is charged in advance,
 // and the true cost replaces this charge when the handler has returned.
 //
-// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [LookFirst].
+// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [PeekFirst].
 // Give one, because a client may hang up before the cost is known. A cost of 0 after that is
 // ignored.
 func CostByHandler() Option {
@@ -145,14 +145,14 @@ func OnlyStatus(statuses ...codes.Code) Option {
 	})
 }
 
-// LookFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a call is only denied if no
+// PeekFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a call is only denied if no
 // token is left, and charged when the result is known. So parallel calls that cost nothing never
 // deny each other. But all calls that run at the same time pass, whatever they cost. Don't use
-// LookFirst for logins: a client could try many passwords at once. The limiter's metrics don't
+// PeekFirst for logins: a client could try many passwords at once. The limiter's metrics don't
 // count a look, and so miss these denials.
-func LookFirst() Option {
+func PeekFirst() Option {
 	return option(func(_ *Limits, c *limit) error {
-		c.LookFirst = true
+		c.PeekFirst = true
 		return nil
 	})
 }

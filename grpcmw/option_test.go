@@ -95,7 +95,7 @@ func TestFaults(t *testing.T) {
 	}{
 		"nothing":          {func() { grpcmw.New(nil, nil, nil) }, []string{"New: ", "no limiter", "no key function", "an option is nil"}},
 		"a text":           {func() { limits.Rule("x", "often") }, []string{"Rule: ", "often"}},
-		"a penalty's text": {func() { limits.Penalty("x", "often") }, []string{"Penalty: ", "often"}},
+		"a penalty's text": {func() { limits.SharedPenalty("x", "often") }, []string{"SharedPenalty: ", "often"}},
 		"no rule":          {func() { limits.With(nil) }, []string{"bucket.ParseRule"}},
 		"no function":      {func() { limits.RuleBy(nil) }, []string{"no function"}},
 		"nil functions": {func() {
@@ -107,7 +107,7 @@ func TestFaults(t *testing.T) {
 		"slots for messages":    {func() { limits.Rule("x", "2 concurrent", grpcmw.PerMessage()) }, []string{`rule "x"`, "messages don't run"}},
 		"waiting for slots":     {func() { limits.Rule("x", "2 concurrent", grpcmw.Wait()) }, []string{`rule "x"`, "don't wait"}},
 		"a late cost":           {func() { limits.Rule("x", "1/second", grpcmw.PerMessage(), grpcmw.CostByHandler()) }, []string{"PerMessage"}},
-		"a penalty of messages": {func() { limits.Penalty("x", "1/second", grpcmw.PerMessage()) }, []string{"PerMessage"}},
+		"a penalty of messages": {func() { limits.SharedPenalty("x", "1/second", grpcmw.PerMessage()) }, []string{"PerMessage"}},
 		"names": {func() { limits.Rule("x", "1/second", grpcmw.Only("", "/", "//", "//y", "/x", "x/y", "/x/y/")) },
 			[]string{`"" names`, `"/" names`, `"//" names`, `"//y" names`, `"/x" names`, `"x/y" names`, `"/x/y/" names`, "/package.Service/Method"}},
 		"an unknown service": {func() { limits.Rule("x", "1/second", grpcmw.Except("/grpc.testing.TestServices/")) }, []string{"defines the service grpc.testing.TestServices", "SkipIf"}},

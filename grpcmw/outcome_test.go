@@ -82,7 +82,7 @@ func TestCosts(t *testing.T) {
 		"of the status":        {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, fails, int64(codes.NotFound)},
 		"of a context's error": {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, times, int64(codes.DeadlineExceeded)},
 		"of a panic":           {[]grpcmw.Option{grpcmw.CostAfter(byResponse)}, panics, int64(codes.Internal)},
-		"looked first":         {[]grpcmw.Option{grpcmw.CostAfter(byResponse), grpcmw.LookFirst()}, fails, int64(codes.NotFound)},
+		"looked first":         {[]grpcmw.Option{grpcmw.CostAfter(byResponse), grpcmw.PeekFirst()}, fails, int64(codes.NotFound)},
 		"only failures, one":   {[]grpcmw.Option{grpcmw.OnlyStatus(codes.NotFound)}, fails, 1},
 		"only failures, none":  {[]grpcmw.Option{grpcmw.OnlyStatus(codes.NotFound)}, nil, 0},
 		"by the handler":       {[]grpcmw.Option{grpcmw.Cost(5), grpcmw.CostByHandler()}, costs(30), 30},

@@ -23,8 +23,8 @@ func (sink) WriteHeader(int)             {}
 var (
 	plenty     = bucket.Limit{Count: 1e12, Per: time.Second}
 	sixNames   = [...]string{"Ratelimit", "Ratelimit-Policy", "X-Ratelimit-Limit", "X-Ratelimit-Remaining", "X-Ratelimit-Reset", "Access-Control-Expose-Headers"}
-	allHeaders = httpmw.Answers{X: httpmw.XRateLimit(), Expose: true}
-	noHeaders  = httpmw.Answers{Draft: httpmw.NoDraft}
+	allHeaders = httpmw.Responses{X: httpmw.XRateLimit(), Expose: true}
+	noHeaders  = httpmw.Responses{Draft: httpmw.NoDraft}
 )
 
 // BenchmarkMiddleware measures a handler without a limit, and with the limits of a standalone node.
@@ -36,7 +36,7 @@ func BenchmarkMiddleware(b *testing.B) {
 	proxied := httpmw.ClientIP(netip.MustParsePrefix("192.0.2.0/24"))
 	api := limits(httpmw.ClientIP()).With(newRule(b, plenty))
 	tenASecond := bucket.Limit{Count: 10, Per: time.Second}
-	alone := func(a httpmw.Answers) http.Handler {
+	alone := func(a httpmw.Responses) http.Handler {
 		fake := always(b, bucket.Decision{Allowed: true, Limit: tenASecond, Remaining: 9, ResetAfter: time.Second})
 		return httpmw.New(fake, httpmw.ClientIP(), a).With(newRule(b, tenASecond)).Wrap(silent())
 	}

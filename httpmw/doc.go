@@ -22,7 +22,7 @@
 //
 // All routes with the same limit share its buckets, unless the limit has the option [PerRoute]. A
 // limit around a mux counts all its routes, and also requests without a route; [Except] leaves
-// routes out. [Limits.Penalty] denies a key on all routes of a group after too many denials.
+// routes out. [Limits.SharedPenalty] denies a key on all routes of a group after too many denials.
 //
 // A denied request costs nothing if one Wrap has all limits: the limiter looks at them together. If
 // a Wrap is around another, as with the middleware of a router, the outer one charges and then
@@ -54,8 +54,8 @@
 //
 // A refusal has a problem document (RFC 9457) and Cache-Control: no-store. With status 429 the
 // document names the limit, and Retry-After has the seconds, rounded up, after which the same
-// request can pass. Retry-After is missing if no wait is known to help. [Answers] changes the form
-// and the words of all responses.
+// request can pass. Retry-After is missing if no wait is known to help. [Responses] changes the
+// form and the words of all responses.
 //
 // If a penalty has denied the request, the type of the document is abnormal-usage-detected.
 // RateLimit-Policy doesn't list penalties, because they count denials, and the draft has no unit
@@ -72,15 +72,15 @@
 //	handler := cors(limits.Rule("app", "100/minute").Wrap(mux))
 //
 // All other requests with the method OPTIONS are charged, because many handlers do their work for
-// every method. [Answers.Expose] lets scripts from other origins read the headers about limits. If
-// there is no such layer, see [SkipPreflights].
+// every method. [Responses.Expose] lets scripts from other origins read the headers about limits.
+// If there is no such layer, see [SkipPreflights].
 //
 // # Which call to use
 //
 //	to refund requests by their status          OnlyStatus
 //	to charge a cost that is known afterwards   CostAfter, or CostByHandler and SetCost
 //	to charge several keys                      a rule for each key, all in one Wrap
-//	to look first, and charge afterwards        LookFirst
+//	to peek first, and charge afterwards        PeekFirst
 //
 // Outside of a request, call the limiter itself: Adjust gives tokens back or charges them without a
 // receipt, and Peek and Usage look without a charge. See bucket.Limiter.
@@ -92,10 +92,10 @@
 //
 //	                    beyond the limit pass          a request that costs nothing is denied
 //	charge in advance   no requests                    if others hold all tokens; OnlyStatus waits 5 seconds
-//	[LookFirst]         all requests that run at once  only if no token is left
+//	[PeekFirst]         all requests that run at once  only if no token is left
 //
 // To charge in advance is the default, and right for failed logins: a client that tries a thousand
-// passwords at once gets no guess more than the limit allows. LookFirst is right if nobody gains by
+// passwords at once gets no guess more than the limit allows. PeekFirst is right if nobody gains by
 // parallel requests, for example to count requests for pages that don't exist.
 //
 // A charge is lowered only if the limit has seen how the request has ended. So the charge stays

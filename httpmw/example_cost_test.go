@@ -43,7 +43,7 @@ func ExampleCostAfter() {
 
 // Requests for pages that don't exist are counted afterwards. So any number of other requests can
 // run at the same time.
-func ExampleLookFirst() {
+func ExamplePeekFirst() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {
 		log.Fatal(err)
@@ -52,7 +52,7 @@ func ExampleLookFirst() {
 	limits := httpmw.New(node, httpmw.ClientIP())
 	mux := http.NewServeMux()
 	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "a page") })
-	handler := limits.Rule("not found", "2/minute", httpmw.OnlyStatus(http.StatusNotFound), httpmw.LookFirst()).Wrap(mux)
+	handler := limits.Rule("not found", "2/minute", httpmw.OnlyStatus(http.StatusNotFound), httpmw.PeekFirst()).Wrap(mux)
 
 	for _, path := range []string{"/page", "/a", "/b", "/c", "/page"} {
 		w := httptest.NewRecorder()

@@ -84,7 +84,7 @@ func Example_customRefusal() {
 	}
 	defer node.Close()
 
-	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{
+	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Responses{
 		X: httpmw.XRateLimit(), // also send X-RateLimit-*
 		Refused: func(w http.ResponseWriter, _ *http.Request, refusal httpmw.Refusal) {
 			w.Header().Set("Content-Type", "application/json")

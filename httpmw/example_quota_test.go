@@ -21,7 +21,7 @@ func ExampleCostByHandler() {
 	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
 	tokens := limits.Rule("tokens", "1000000/month calendar",
-		httpmw.LookFirst(), httpmw.CostByHandler(), httpmw.Cost(4000))
+		httpmw.PeekFirst(), httpmw.CostByHandler(), httpmw.Cost(4000))
 
 	for range 3 {
 		ctx, hangUp := context.WithCancel(context.Background())
@@ -40,13 +40,13 @@ func ExampleCostByHandler() {
 }
 
 // OpenAI's SDKs retry a 429, and some sleep for as long as Retry-After says. A header stops them.
-func ExampleAnswers_noRetry() {
+func ExampleResponses_noRetry() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	answers := httpmw.Answers{Refused: func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
+	responses := httpmw.Responses{Refused: func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
 		if wait, _ := why.RetryAfter(); wait > time.Minute {
 			w.Header().Set("X-Should-Retry", "false")
 		}
@@ -54,7 +54,7 @@ func ExampleAnswers_noRetry() {
 	}}
 
 	for _, limit := range []string{"1/minute", "1/week"} {
-		handler := httpmw.New(node, httpmw.ClientIP(), answers).Rule(limit, limit).Wrap(http.NotFoundHandler())
+		handler := httpmw.New(node, httpmw.ClientIP(), responses).Rule(limit, limit).Wrap(http.NotFoundHandler())
 		handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/", nil))
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequest("POST", "/", nil))

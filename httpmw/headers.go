@@ -18,44 +18,44 @@ const (
 // fields sets the header fields for several decisions. It writes the lists once, in flush, because
 // parsing them again for each rule would take longer than the decisions.
 type fields struct {
-	answers          *Answers
+	responses        *Responses
 	header           http.Header
 	policies, limits ratelimitfields.List // nil until a decision is added
 }
 
 // add sets the fields for a decision. List fields keep the elements of other rules.
 func (f *fields) add(rule *bucket.Rule, d *bucket.Decision) {
-	a, h := f.answers, f.header
+	rs, h := f.responses, f.header
 	if rule.Mode() != bucket.Enforce || d.WouldDeny { // clients slow down by these fields
 		return
 	}
-	if a.Expose {
-		expose(h, a.names())
+	if rs.Expose {
+		expose(h, rs.names())
 	}
 	f.addPolicy(rule)
 	if d.BySlack { // this replica doesn't know the tokens that are left
 		return
 	}
-	switch a.Draft {
+	switch rs.Draft {
 	case Draft11:
 		f.limits = f.orPresent(f.limits, fieldLimit).AddLimit(d)
 	case Draft6:
 		draft6Fields().set(h, d)
 	}
-	if a.X != (XFields{}) {
-		a.X.set(h, d)
+	if rs.X != (XFields{}) {
+		rs.X.set(h, d)
 	}
 	if d.Allowed {
 		return
 	}
 	if more, known := ratelimitfields.UntilMore(d); known {
-		setRetryAfter(h, more, a.RetryDate)
+		setRetryAfter(h, more, rs.RetryDate)
 	}
 }
 
 // addPolicy adds the limits of a rule to RateLimit-Policy.
 func (f *fields) addPolicy(rule *bucket.Rule) {
-	switch f.answers.Draft {
+	switch f.responses.Draft {
 	case Draft11:
 		f.policies = f.orPresent(f.policies, fieldPolicy).AddPolicies(rule)
 	case Draft6:

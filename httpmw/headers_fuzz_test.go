@@ -10,9 +10,9 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// FuzzAnswers sends any Accept, and begins with any Retry-After. The response must have one of the
-// three forms, and the later Retry-After.
-func FuzzAnswers(f *testing.F) {
+// FuzzResponses sends any Accept, and begins with any Retry-After. The response must have one of
+// the three forms, and the later Retry-After.
+func FuzzResponses(f *testing.F) {
 	for _, s := range []string{"", "*/*", "text/html;q=0.5, */*", "text/plain;q=1.0000", ";;q==,,", "text/html;q=-1"} {
 		f.Add(s, "17")
 	}
@@ -23,7 +23,7 @@ func FuzzAnswers(f *testing.F) {
 	d := bucket.Decision{Limit: rule.Limits()[0], RetryAfter: 10 * time.Second}
 	f.Fuzz(func(t *testing.T, accept, had string) {
 		synctest.Test(t, func(t *testing.T) {
-			h := newLimit(always(t, d), rule, everybody, httpmw.Answers{ByAccept: true})(unserved(t))
+			h := newLimit(always(t, d), rule, everybody, httpmw.Responses{ByAccept: true})(unserved(t))
 			around := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Retry-After", had)
 				h.ServeHTTP(w, r)

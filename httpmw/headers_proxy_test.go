@@ -18,7 +18,7 @@ import (
 // Behind a reverse proxy with limits of its own, each field appears once, and shows both limits or
 // the limit that is nearer to a denial.
 func TestFieldsBehindAReverseProxy(t *testing.T) {
-	answers := httpmw.Answers{X: httpmw.XRateLimit(), Expose: true}
+	responses := httpmw.Responses{X: httpmw.XRateLimit(), Expose: true}
 	for name, x := range map[string]struct {
 		inner, outer string // limits
 		early        bool   // the service sends early hints first
@@ -30,7 +30,7 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 		"early hints":            {"2/hour", "9/hour", true, `"2 per 1 hour";r=1;t=1800, "9 per 1 hour";r=8;t=400`, "1"},
 		"the service has denied": {"0/hour", "9/hour", false, `"0 per 1 hour";r=0, "9 per 1 hour";r=8;t=400`, "0"},
 	} {
-		service := httptest.NewServer(httpmw.New(newNode(t), everybody, answers).Rule("service", x.inner).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		service := httptest.NewServer(httpmw.New(newNode(t), everybody, responses).Rule("service", x.inner).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if x.early {
 				w.WriteHeader(http.StatusEarlyHints)
 			}
@@ -40,7 +40,7 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		proxy := httptest.NewServer(httpmw.New(newNode(t), everybody, answers).Rule("proxy", x.outer).Wrap(http.StripPrefix("/api", httputil.NewSingleHostReverseProxy(target))))
+		proxy := httptest.NewServer(httpmw.New(newNode(t), everybody, responses).Rule("proxy", x.outer).Wrap(http.StripPrefix("/api", httputil.NewSingleHostReverseProxy(target))))
 		response, err := proxy.Client().Get(proxy.URL + "/api/x")
 		if err != nil {
 			t.Fatal(err)
@@ -64,12 +64,12 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 func TestFieldsOfAHandlerAndItsService(t *testing.T) {
 	for _, draft := range []httpmw.Draft{httpmw.Draft11, httpmw.Draft6} {
 		for _, counts := range [][2]int64{{2, 5}, {5, 2}, {99, 2}, {2, 2}} {
-			answers := httpmw.Answers{Draft: draft, X: httpmw.XRateLimit()}
-			limits := httpmw.New(newNode(t), everybody, answers)
+			responses := httpmw.Responses{Draft: draft, X: httpmw.XRateLimit()}
+			limits := httpmw.New(newNode(t), everybody, responses)
 			own := newRule(t, bucket.Limit{Count: counts[0], Per: time.Hour})
 			proxy := proxyTo(t, limits.Rule("service", fmt.Sprint(counts[1], "/hour")).Wrap(silent()))
 			got := send(limits.Rule("app", "9/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				answers.SetHeaders(w.Header(), own, bucket.Decision{Allowed: true, Limit: own.Limits()[0], Remaining: counts[0] - 1})
+				responses.SetHeaders(w.Header(), own, bucket.Decision{Allowed: true, Limit: own.Limits()[0], Remaining: counts[0] - 1})
 				proxy.ServeHTTP(w, r)
 			})), "GET", "/").Header()
 			wantFieldsOnce(t, got)
@@ -85,7 +85,7 @@ func TestFieldsOfAHandlerAndItsService(t *testing.T) {
 // service.
 func TestFieldsOfAnUpgrade(t *testing.T) {
 	upgrade := http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
-	limits := httpmw.New(newNode(t), everybody, httpmw.Answers{X: httpmw.XRateLimit()})
+	limits := httpmw.New(newNode(t), everybody, httpmw.Responses{X: httpmw.XRateLimit()})
 	service := limits.Rule("service", "2/hour").Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		maps.Copy(w.Header(), upgrade)
 		w.WriteHeader(http.StatusSwitchingProtocols)

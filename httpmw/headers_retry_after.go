@@ -58,16 +58,16 @@ func containsName(list, name string) bool {
 }
 
 // names returns the names of all fields that responses may have.
-func (a *Answers) names() []string {
+func (rs *Responses) names() []string {
 	names := []string{fieldRetryAfter}
-	switch a.Draft {
+	switch rs.Draft {
 	case Draft11:
 		names = append(names, "RateLimit", "RateLimit-Policy")
 	case Draft6:
 		x := draft6Fields()
 		names = append(names, x.Limit, x.Remaining, x.Reset, "RateLimit-Policy")
 	}
-	names = append(names, a.X.Limit, a.X.Remaining, a.X.Reset)
+	names = append(names, rs.X.Limit, rs.X.Remaining, rs.X.Reset)
 	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }
 
@@ -75,11 +75,11 @@ func (x XFields) validate() error {
 	var errs []error
 	for field, name := range map[string]string{"Limit": x.Limit, "Remaining": x.Remaining, "Reset": x.Reset} {
 		if name != "" && !isToken(name) {
-			errs = append(errs, fmt.Errorf("Answers.X.%s %q is not a valid header name; write a name such as X-RateLimit-%s", field, name, field))
+			errs = append(errs, fmt.Errorf("Responses.X.%s %q is not a valid header name; write a name such as X-RateLimit-%s", field, name, field))
 		}
 	}
 	if x.Delta && x.Reset == "" {
-		errs = append(errs, errors.New("Answers.X.Delta needs Answers.X.Reset; name the field, as XRateLimit does"))
+		errs = append(errs, errors.New("Responses.X.Delta needs Responses.X.Reset; name the field, as XRateLimit does"))
 	}
 	return errors.Join(errs...)
 }

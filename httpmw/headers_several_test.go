@@ -96,7 +96,7 @@ func testStacked(t *testing.T) {
 // fewest tokens left.
 func TestStackedInOlderForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: httpmw.Draft6, X: httpmw.XRateLimit()})
+		limits := httpmw.New(newNode(t), everybody, httpmw.Responses{Draft: httpmw.Draft6, X: httpmw.XRateLimit()})
 		wide, narrow := limits.Rule("wide", "3/minute").Wrap, limits.Rule("narrow", "5/minute; 7/hour").Wrap
 		shown := func(h http.Header, prefix string) string {
 			return h.Get(prefix+"Remaining") + " of " + h.Get(prefix+"Limit")

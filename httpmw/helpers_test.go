@@ -104,7 +104,7 @@ func (downNode) Take(context.Context, *bucket.Rule, string, int64) (bucket.Decis
 	return bucket.Decision{}, errDown
 }
 
-func (downNode) TakeAll(context.Context, []bucket.Charge) ([]bucket.Decision, error) {
+func (downNode) TakeAll(context.Context, []bucket.Charge) (bucket.Decisions, error) {
 	return nil, errDown
 }
 

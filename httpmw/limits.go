@@ -17,10 +17,10 @@ type limit = middleware.Limit[*http.Request]
 // limiter, the key, the form of the responses, the log. A Limits never changes. Its methods return
 // a new Limits with one limit more. A Limits is safe for concurrent use.
 type Limits struct {
-	service *middleware.Service
-	answers Answers
-	base    limit   // the settings of further limits
-	limits  []limit // the first limit is the outermost group's
+	service   *middleware.Service
+	responses Responses
+	base      limit   // the settings of further limits
+	limits    []limit // the first limit is the outermost group's
 }
 
 // New returns a Limits without a limit, from which a service makes all its limits. l decides, and
@@ -78,25 +78,25 @@ func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Lim
 	return l.add("RuleBy", limit{RuleBy: f}, opts)
 }
 
-// Penalty adds a limit for denials. Each denial by another limit takes one token, on any route
-// whose limits contain the penalty. Without tokens, a key is denied on all these routes. For
-// example, after Penalty("abuse", "20/hour fixed") a key with 20 denials in an hour is denied for
-// the rest of the hour. Denials by the penalty itself don't count.
+// SharedPenalty adds a penalty that several rules share. Each denial by another limit takes one
+// token, on any route whose limits contain the penalty. Without tokens, a key is denied on all
+// these routes. For example, after SharedPenalty("abuse", "20/hour fixed") a key with 20 denials in
+// an hour is denied for the rest of the hour. Denials by the penalty itself don't count.
 //
-// A penalty costs one more question to the limiter for each request. If only one rule counts, and
-// its cost doesn't depend on the response, write the penalty into the text of the rule, which costs
-// nothing: "5/second; penalty 20/hour fixed".
-func (l *Limits) Penalty(name, text string, opts ...Option) *Limits {
+// A shared penalty costs one more call to the limiter for each request. If only one rule counts,
+// and its cost doesn't depend on the response, write the penalty into the text of the rule, which
+// costs nothing: "5/second; penalty 20/hour fixed".
+func (l *Limits) SharedPenalty(name, text string, opts ...Option) *Limits {
 	rule, err := bucket.ParseRule(name, text)
 	if err != nil {
-		mustBeValid("Penalty", []error{err})
+		mustBeValid("SharedPenalty", []error{err})
 	}
-	return l.add("Penalty", limit{Rule: rule, IsPenalty: true}, opts)
+	return l.add("SharedPenalty", limit{Rule: rule, IsPenalty: true}, opts)
 }
 
 // add returns a copy of l with one limit more.
 func (l *Limits) add(method string, more limit, opts []Option) *Limits {
-	added := &Limits{service: l.service, answers: l.answers, base: l.base}
+	added := &Limits{service: l.service, responses: l.responses, base: l.base}
 	c := l.base.With(more.Rule, more.RuleBy, more.IsPenalty)
 	mustBeValid(method, append(added.apply(&c, opts), c.Validate()...))
 	if c.PerRoute {

@@ -142,7 +142,7 @@ func TestMistakesAtConstruction(t *testing.T) {
 		{func() { limits.Rule("app", "1/hour", httpmw.Except(mux, "/nowhere")) }, []string{`"/nowhere"`, "register the routes first"}},
 		{func() { limits.Rule("app", "1/hour", httpmw.Except(nil, "/")) }, []string{"no mux"}},
 		{func() { limits.Rule("known", "6/hour") }, []string{"known: 5 per 1 hour", "known: 6 per 1 hour", "choose another name"}},
-		{func() { limits.Penalty("known", "2/hour") }, []string{"choose another name"}},
+		{func() { limits.SharedPenalty("known", "2/hour") }, []string{"choose another name"}},
 		{func() { limits.Rule("text", "10/m") }, []string{"write 10/minute"}},
 		{func() { limits.Rule("", "10/minute") }, []string{"name is empty"}},
 		{func() { limits.With(nil) }, []string{"no rule"}},
@@ -151,16 +151,16 @@ func TestMistakesAtConstruction(t *testing.T) {
 		{func() { limits.Wrap(nil) }, []string{"handler is nil"}},
 		{func() { limits.Rule("cost", "10/minute", httpmw.Cost(11)) }, []string{"Cost is 11", "more than 10 tokens"}},
 		{func() { limits.Rule("cost", "10/minute", httpmw.Cost(-1), nil) }, []string{"Cost is -1", "an option is nil"}},
-		{func() { limits.Penalty("cost", "2/hour", httpmw.Cost(2)) }, []string{"leave the cost out"}},
-		{func() { limits.Penalty("text", "often") }, []string{"Penalty: ", "often"}},
+		{func() { limits.SharedPenalty("cost", "2/hour", httpmw.Cost(2)) }, []string{"leave the cost out"}},
+		{func() { limits.SharedPenalty("text", "often") }, []string{"SharedPenalty: ", "often"}},
 		{func() {
 			limits.Rule("nil", "1/second", httpmw.CostBy(nil), httpmw.CostAfter(nil), httpmw.SkipIf(nil), httpmw.Log(nil), httpmw.KeyFunc(nil), httpmw.OnlyStatus())
 		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "no key function", "OnlyStatus has no"}},
 		{func() { httpmw.New(nil, nil) }, []string{"no limiter", "no key function"}},
-		{func() { httpmw.New(node, everybody, httpmw.Answers{Draft: 9}) }, []string{"Answers.Draft is 9"}},
+		{func() { httpmw.New(node, everybody, httpmw.Responses{Draft: 9}) }, []string{"Responses.Draft is 9"}},
 		{func() {
-			httpmw.New(node, everybody, httpmw.Answers{ByAccept: true, Refused: func(http.ResponseWriter, *http.Request, httpmw.Refusal) {}})
-		}, []string{"Answers.Refused would never use Message or ByAccept"}},
+			httpmw.New(node, everybody, httpmw.Responses{ByAccept: true, Refused: func(http.ResponseWriter, *http.Request, httpmw.Refusal) {}})
+		}, []string{"Responses.Refused would never use Message or ByAccept"}},
 		{func() { httpmw.TrustHops(0) }, []string{"at least 1"}},
 		{func() { httpmw.ClientIP(prefixes("0.0.0.0/0")...) }, []string{"trusts every client"}},
 	} {

@@ -10,7 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// Option changes a limit, or all limits if given to [New]. Options are a [Key], an [Answers],
+// Option changes a limit, or all limits if given to [New]. Options are a [Key], a [Responses],
 // and the results of the functions below.
 type Option interface {
 	apply(l *Limits, c *limit) error
@@ -90,7 +90,7 @@ func ContentLength(unit int64) CostFunc {
 // requests" in the package documentation. The status is then 500 after a panic, 101 for a hijacked
 // connection, and 200 if the handler has written nothing, or has the status of a call in the body.
 //
-// The first charges of running requests can deny other requests. [LookFirst] is the opposite
+// The first charges of running requests can deny other requests. [PeekFirst] is the opposite
 // choice.
 func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
@@ -106,7 +106,7 @@ func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 // of a language model, or the rows of a query. As with [CostAfter], the request is charged in
 // advance, and the true cost replaces this charge.
 //
-// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [LookFirst].
+// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [PeekFirst].
 // Give one, because a client may hang up before the cost is known. A cost of 0 after that is
 // ignored.
 //
@@ -146,14 +146,14 @@ func OnlyStatus(statuses ...int) Option {
 	})
 }
 
-// LookFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a request is only denied if no
+// PeekFirst changes [CostAfter], [CostByHandler] and [OnlyStatus]: a request is only denied if no
 // token is left, and charged when the response is known. So parallel requests that cost nothing
 // never deny each other. But all requests that run at the same time pass, whatever they cost. Don't
-// use LookFirst for logins: a client could try many passwords at once. The limiter's metrics don't
+// use PeekFirst for logins: a client could try many passwords at once. The limiter's metrics don't
 // count a look, and so miss these denials.
-func LookFirst() Option {
+func PeekFirst() Option {
 	return option(func(_ *Limits, c *limit) error {
-		c.LookFirst = true
+		c.PeekFirst = true
 		return nil
 	})
 }

@@ -128,7 +128,7 @@ func TestExcept(t *testing.T) {
 // An exemption for all limits of a service includes penalties and limits on running requests.
 func TestSkipIfHoldsForEveryKindOfLimit(t *testing.T) {
 	limits := httpmw.New(newNode(t), everybody, httpmw.SkipIf(func(r *http.Request) bool { return r.URL.Path == "/health" }))
-	h := limits.Rule("none", "0/hour").Rule("slots", "0 concurrent").Penalty("ban", "1/day").Wrap(silent())
+	h := limits.Rule("none", "0/hour").Rule("slots", "0 concurrent").SharedPenalty("ban", "1/day").Wrap(silent())
 	wantStatuses(t, h, []string{"/", "/", "/health"}, 429, 429, 200)
 }
 

@@ -129,7 +129,7 @@ func TestSetCost(t *testing.T) {
 			httpmw.SetCost(r.Context(), 30)
 			panic("at the end")
 		}, `"100 per 1 hour";r=90;t=36`, 70},
-		"without a charge in advance": {[]httpmw.Option{httpmw.LookFirst()}, func(w http.ResponseWriter, r *http.Request) {
+		"without a charge in advance": {[]httpmw.Option{httpmw.PeekFirst()}, func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprint(w, "answer")
 			httpmw.SetCost(r.Context(), 30)
 		}, `"100 per 1 hour";r=99;t=36`, 70},

@@ -65,26 +65,26 @@ func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Den
 
 // refuse answers a request that doesn't reach its handler.
 func (q *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
-	a, protocol := &q.limits.answers, clientProtocol(r)
-	if a.Refused != nil {
+	rs, protocol := &q.limits.responses, clientProtocol(r)
+	if rs.Refused != nil {
 		answer := &response{ResponseWriter: w, status: why.Status}
 		w.Header().Set("Cache-Control", "no-store")
-		a.Refused(answer.writer(), r, why)
+		rs.Refused(answer.writer(), r, why)
 		if answer.committed || protocol == plainHTTP {
 			answer.writeHeader()
 			return
 		}
 	}
 	p := newProblem(why)
-	if a.Draft == NoDraft {
+	if rs.Draft == NoDraft {
 		p.hideLimits(why)
 	}
-	if a.Message != nil {
-		p.Detail = a.Message(r, why)
+	if rs.Message != nil {
+		p.Detail = rs.Message(r, why)
 	}
 	if protocol != plainHTTP {
 		p.writeRPC(w, r, protocol, why)
 		return
 	}
-	p.write(w, a.form(r))
+	p.write(w, rs.form(r))
 }

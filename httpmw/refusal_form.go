@@ -32,9 +32,9 @@ var mediaRanges = [...][4]string{
 
 // form returns the form with the highest weight in the request's header Accept. Among equal
 // weights, and if no form is accepted, the first form wins.
-func (a *Answers) form(r *http.Request) form {
+func (rs *Responses) form(r *http.Request) form {
 	best := formProblem
-	if !a.ByAccept {
+	if !rs.ByAccept {
 		return best
 	}
 	accepted := acceptedForms(r.Header["Accept"])

@@ -22,7 +22,7 @@ import (
 // An own function for refusals can read the limit in every case.
 func TestRefusedWithoutADecision(t *testing.T) {
 	var got httpmw.Refusal
-	answers := httpmw.Answers{Refused: func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
+	responses := httpmw.Responses{Refused: func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
 		got = why
 		after, _ := why.RetryAfter()
 		fmt.Fprintf(w, "%s %v %v %v %v", why.Rule, why.Decision.Limit, after, why.Penalized(), why.Err)
@@ -40,7 +40,7 @@ func TestRefusedWithoutADecision(t *testing.T) {
 		"no length":      {newNode(t), everybody, []httpmw.Option{httpmw.CostBy(func(*http.Request) (int64, error) { return 0, httpmw.ErrNoLength })}, 411, ""},
 		"a silent owner": {downNode{newNode(t)}, everybody, nil, 503, ""},
 	} {
-		w := send(httpmw.New(x.limiter, x.key, answers).Rule("rule", "0/minute", x.opts...).Wrap(unserved(t)), "GET", "/")
+		w := send(httpmw.New(x.limiter, x.key, responses).Rule("rule", "0/minute", x.opts...).Wrap(unserved(t)), "GET", "/")
 		if w.Code != x.status || got.Status != x.status || got.Rule != x.rule || (got.Err == nil) != (x.rule != "") {
 			t.Errorf("%s: got %d, %+v", name, w.Code, got)
 		}
@@ -76,7 +76,7 @@ func TestDenialsAreSmall(t *testing.T) {
 	for i := range 50_000 {
 		fmt.Fprintf(&types, "text/%d;q=0.1,", i)
 	}
-	h := httpmw.New(newNode(t), userKey, httpmw.Answers{ByAccept: true, X: httpmw.XRateLimit()}).Rule("rule", "0/minute").Wrap(unserved(t))
+	h := httpmw.New(newNode(t), userKey, httpmw.Responses{ByAccept: true, X: httpmw.XRateLimit()}).Rule("rule", "0/minute").Wrap(unserved(t))
 	for name, r := range map[string]*http.Request{
 		"a path":      {Method: "GET", URL: &url.URL{Path: "/" + long}, Header: http.Header{"X-User": {"a"}}},
 		"a query":     {Method: "GET", URL: &url.URL{Path: "/", RawQuery: long}, Header: http.Header{"X-User": {"a"}}},

@@ -162,7 +162,7 @@ func (q *request) release(w *response) {
 
 // setFields sets the header fields for all decisions. denial is nil for an admitted request.
 func (q *request) setFields(h http.Header, denial *middleware.Denial) {
-	f := fields{answers: &q.limits.answers, header: h}
+	f := fields{responses: &q.limits.responses, header: h}
 	for p := range q.Shown(denial) {
 		f.add(q.InForce(p), p.State())
 	}

@@ -39,7 +39,7 @@ func TestSettingsWithoutEffect(t *testing.T) {
 		"a part of a client's /64":   {opts{httpmw.ClientIP()}, "2001:db8::7", noEffect},
 		"a network under ClientIP":   {opts{httpmw.ClientIP()}, "10.0.0.0/8", ""},
 
-		"no cost and no estimate": {opts: opts{httpmw.CostByHandler(), httpmw.LookFirst()}, want: noEstimate},
+		"no cost and no estimate": {opts: opts{httpmw.CostByHandler(), httpmw.PeekFirst()}, want: noEstimate},
 		"an estimate of 0":        {opts: opts{httpmw.CostByHandler(), httpmw.Cost(0)}, want: noEstimate},
 		"an estimate":             {opts: opts{httpmw.CostByHandler(), httpmw.Cost(1)}},
 	} {

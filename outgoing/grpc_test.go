@@ -205,7 +205,7 @@ func TestInterceptorErrors(t *testing.T) {
 			}
 		}
 		cost = 2
-		if _, err := unary(within, client); status.Code(err) != codes.ResourceExhausted || !errors.Is(err, cluster.ErrNever) {
+		if _, err := unary(within, client); status.Code(err) != codes.ResourceExhausted || !errors.Is(err, bucket.ErrNever) {
 			t.Errorf("a cost above the capacity: %v", err)
 		}
 		if len(provider.times) != 3 {

@@ -36,6 +36,9 @@ type T interface {
 // kind, a foreign receipt, or a receipt that is used twice. At the end of the test it also reports
 // each rule or limit that the test has named and the code under test has not. So a typing error
 // can't make a test pass.
+//
+// A Limiter returns the same errors as a node, such as bucket.ErrNever. To simulate trouble in a
+// cluster, such as bucket.ErrNoOwner, embed the Limiter and override a method.
 type Limiter struct {
 	//lint:ignore U1000 package catalog reaches it through a promoted method
 	routes // the limits that httpmw and grpcmw have made on this limiter

@@ -171,6 +171,65 @@ func TestCallsAreThoseOfANode(t *testing.T) {
 	})
 }
 
+// withBoth runs a test with a fake whose complaints are ignored, and with a node.
+func withBoth(t *testing.T, test func(*testing.T, bucket.Limiter)) {
+	t.Run("fake", func(t *testing.T) { test(t, buckettest.New(new(recorder))) })
+	t.Run("node", func(t *testing.T) {
+		node, err := cluster.Start(t.Context(), cluster.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		test(t, node)
+	})
+}
+
+func TestErrorsAreThoseOfANode(t *testing.T) {
+	rate, slots := bucket.MustRule("api", "10/hour log"), bucket.MustRule("jobs", "0 concurrent")
+	second := func(_ any, err error) error { return err }
+	third := func(_, _ any, err error) error { return err }
+	withBoth(t, func(t *testing.T, l bucket.Limiter) {
+		ctx := t.Context()
+		taken, _ := l.Take(ctx, rate, "a", 1)
+		for i, tt := range []struct{ got, want error }{
+			{second(l.Take(ctx, nil, "a", 1)), bucket.ErrNilRule},
+			{second(l.Peek(ctx, rate, "a", -1)), bucket.ErrBadCost},
+			{second(l.Usage(ctx, slots, "a")), bucket.ErrNotRateLimit},
+			{third(l.Acquire(ctx, rate, "a")), bucket.ErrNotConcurrencyLimit},
+			{second(l.Settle(ctx, bucket.Receipt{}, 1)), bucket.ErrBadReceipt},
+			{second(l.Settle(ctx, taken.Receipt, 2)), bucket.ErrNoDebt},
+			{second(l.Adjust(ctx, rate, "a", 1)), bucket.ErrNoDebt},
+			{second(l.Wait(ctx, rate, "a", 11)), bucket.ErrNever},
+			{third(l.AcquireWait(ctx, slots, "a")), bucket.ErrNever},
+		} {
+			if !errors.Is(tt.got, tt.want) {
+				t.Errorf("call %d: got %v, want %v", i, tt.got, tt.want)
+			}
+		}
+	})
+}
+
+func TestVerdictOfTakeAll(t *testing.T) {
+	rule := bucket.MustRule("api", "10/hour")
+	withBoth(t, func(t *testing.T, l bucket.Limiter) {
+		for _, tt := range []struct {
+			tokens     int64 // of the second charge
+			allowed    bool
+			retryAfter time.Duration
+			err        error
+		}{
+			{tokens: 1, allowed: true},
+			{tokens: 11, retryAfter: bucket.Never},
+			{tokens: -1, err: bucket.ErrBadCost},
+		} {
+			ds, err := l.TakeAll(t.Context(), []bucket.Charge{{Rule: rule, Key: "a", Tokens: 1}, {Rule: rule, Key: "b", Tokens: tt.tokens}})
+			if ds.Allowed() != tt.allowed || ds.RetryAfter() != tt.retryAfter || !errors.Is(err, tt.err) {
+				t.Errorf("%d tokens: %+v, %v", tt.tokens, ds, err)
+			}
+		}
+	})
+}
+
 // recorder is a test that keeps its errors.
 type recorder struct {
 	errors  strings.Builder
@@ -191,10 +250,10 @@ func TestMistakesFailTheTest(t *testing.T) {
 		`rule "allowed"`: func(l *buckettest.Limiter) { l.Allow("allowed") },
 		`rule "charged"`: func(l *buckettest.Limiter) { l.Charged("charged", "a") },
 		`limit "qouta", but the rule "search" has only the limits ["quota"]`: func(l *buckettest.Limiter) { l.DenyLimit("search", "qouta", 0) },
-		"the rule is nil": func(l *buckettest.Limiter) { _, _ = l.Take(ctx, nil, "a", 1) },
-		"at least 0":      func(l *buckettest.Limiter) { _, _ = l.Take(ctx, rule, "a", -1) },
-		"use Acquire":     func(l *buckettest.Limiter) { _, _, _ = l.Acquire(ctx, rule, "a") },
-		"use Adjust":      func(l *buckettest.Limiter) { _, _ = l.Settle(ctx, bucket.Receipt{}, 1) },
+		"rule is nil": func(l *buckettest.Limiter) { _, _ = l.Take(ctx, nil, "a", 1) },
+		"at least 0":  func(l *buckettest.Limiter) { _, _ = l.Take(ctx, rule, "a", -1) },
+		"use Take":    func(l *buckettest.Limiter) { _, _, _ = l.Acquire(ctx, rule, "a") },
+		"use Adjust":  func(l *buckettest.Limiter) { _, _ = l.Settle(ctx, bucket.Receipt{}, 1) },
 		"used twice": func(l *buckettest.Limiter) {
 			d, _ := l.Take(ctx, rule, "a", 1)
 			_, _ = l.Refund(ctx, d.Receipt), l.Refund(ctx, d.Receipt)

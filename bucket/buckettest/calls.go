@@ -2,7 +2,6 @@ package buckettest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -34,22 +33,20 @@ func (l *Limiter) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string,
 }
 
 // TakeAll makes all charges, or none if one is denied.
-func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
+func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) (bucket.Decisions, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	decisions, isAllowed := make([]bucket.Decision, len(charges)), true
+	decisions := make(bucket.Decisions, len(charges))
 	for i, c := range charges {
 		if err := l.checkRate(ctx, c.Rule, c.Tokens); err != nil {
-			return nil, err
+			return make(bucket.Decisions, len(charges)), err
 		}
 		decisions[i] = l.decide(c.Rule, c.Key, c.Tokens)
-		if !decisions[i].Allowed {
-			isAllowed = false
-			continue
+		if decisions[i].Allowed {
+			decisions[i] = l.decide(c.Rule, c.Key, 0) // in case another charge is denied
 		}
-		decisions[i] = l.decide(c.Rule, c.Key, 0) // in case another charge is denied
 	}
-	if !isAllowed {
+	if !decisions.Allowed() {
 		return decisions, nil
 	}
 	for i, c := range charges {
@@ -74,15 +71,20 @@ func (l *Limiter) Peek(ctx context.Context, rule *bucket.Rule, key string, token
 	return l.decide(rule, key, tokens), nil
 }
 
-// errTooLate is the error of a denied request that would wait.
-var errTooLate = fmt.Errorf("buckettest: the request is denied, and a fake doesn't wait: %w", context.DeadlineExceeded)
+// waitError returns the error for a denied request that wanted to wait.
+func waitError(canNeverPass bool) error {
+	if canNeverPass {
+		return bucket.ErrNever
+	}
+	return fmt.Errorf("buckettest: the request is denied, and a fake doesn't wait: %w", context.DeadlineExceeded)
+}
 
-// Wait is Take, and never waits. A denial comes with an error that wraps context.DeadlineExceeded,
-// as if the turn came after the deadline.
+// Wait is Take, and never waits. If the request can never pass, the error is bucket.ErrNever. After
+// any other denial it wraps context.DeadlineExceeded, as if the turn came after the deadline.
 func (l *Limiter) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	d, err := l.Take(ctx, rule, key, tokens)
 	if err == nil && !d.Allowed {
-		err = errTooLate
+		err = waitError(d.RetryAfter == bucket.Never)
 	}
 	return d, err
 }
@@ -112,7 +114,7 @@ func (l *Limiter) Acquire(ctx context.Context, rule *bucket.Rule, key string) (r
 func (l *Limiter) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	release, d, err = l.Acquire(ctx, rule, key)
 	if err == nil && !d.Allowed {
-		err = errTooLate
+		err = waitError(rule.Capacity() == 0)
 	}
 	return release, d, err
 }
@@ -123,7 +125,7 @@ func (l *Limiter) Settle(_ context.Context, receipt bucket.Receipt, tokens int64
 	defer l.mu.Unlock()
 	earlier := opaque.Receipt(&receipt)
 	if earlier.Issuer != l {
-		return bucket.Decision{}, l.fail("the receipt is not from an allowed Take of this limiter; without a receipt, use Adjust")
+		return bucket.Decision{}, l.fail("%w", bucket.ErrBadReceipt)
 	}
 	rule, number := earlier.Rule.(*bucket.Rule), earlier.Digest[0]
 	if err := l.checkRate(context.Background(), rule, tokens); err != nil {
@@ -138,15 +140,13 @@ func (l *Limiter) Settle(_ context.Context, receipt bucket.Receipt, tokens int64
 		tokens = earlier.Tokens
 	}
 	if tokens > earlier.Tokens && hasLog(rule) {
-		return bucket.Decision{}, l.fail(noDebt, rule.Name())
+		return bucket.Decision{}, l.fail("rule %q: %w", rule.Name(), bucket.ErrNoDebt)
 	}
 	l.add(rule, key, tokens-earlier.Tokens)
 	d := l.state(rule, key, 0)
 	d.Receipt = l.issue(rule, key, tokens, earlier.Free)
 	return d, nil
 }
-
-const noDebt = "rule %q: a limit with a log can't have a debt; use another algorithm, or charge the highest cost first"
 
 func hasLog(rule *bucket.Rule) bool {
 	return slices.ContainsFunc(rule.Limits(), func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog })
@@ -173,7 +173,7 @@ func (l *Limiter) Adjust(_ context.Context, rule *bucket.Rule, key string, token
 		tokens = 0
 	}
 	if tokens > 0 && hasLog(rule) {
-		return bucket.Decision{}, l.fail(noDebt, rule.Name())
+		return bucket.Decision{}, l.fail("rule %q: %w", rule.Name(), bucket.ErrNoDebt)
 	}
 	l.add(rule, key, tokens)
 	d := l.state(rule, key, 0)
@@ -236,25 +236,28 @@ func (l *Limiter) InForce(rule *bucket.Rule, _ string) *bucket.Rule { return rul
 // running requests.
 func (l *Limiter) check(ctx context.Context, rule *bucket.Rule, needsSlots bool) error {
 	if rule == nil || rule.Name() == "" {
-		return l.fail("the rule is nil or empty; make a rule with bucket.NewRule")
+		return l.fail("%w", bucket.ErrNilRule)
 	}
 	l.learn(rule)
-	if _, hasSlots := rule.Concurrent(); hasSlots != needsSlots {
-		return l.fail("rule %q: use Acquire for a concurrency limit, and only for such a limit", rule.Name())
+	switch _, hasSlots := rule.Concurrent(); {
+	case needsSlots && !hasSlots:
+		return l.fail("rule %q: %w", rule.Name(), bucket.ErrNotConcurrencyLimit)
+	case hasSlots && !needsSlots:
+		return l.fail("rule %q: %w", rule.Name(), bucket.ErrNotRateLimit)
 	}
 	return ctx.Err()
 }
 
 func (l *Limiter) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) error {
 	if tokens < 0 {
-		return l.fail("tokens must be at least 0, not %d", tokens)
+		return l.fail("%w, not %d", bucket.ErrBadCost, tokens)
 	}
 	return l.check(ctx, rule, false)
 }
 
 // fail fails the test, and returns the same text as an error.
 func (l *Limiter) fail(format string, args ...any) error {
-	err := errors.New("buckettest: " + fmt.Sprintf(format, args...))
+	err := fmt.Errorf("buckettest: "+format, args...)
 	l.t.Errorf("%v", err)
 	return err
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/bounded"
 	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 )
@@ -67,7 +66,7 @@ func statusOf(err error) int {
 	if _, ok := errors.AsType[notFound](err); ok {
 		return http.StatusNotFound
 	}
-	for _, trouble := range []error{cluster.ErrNoOwner, cluster.ErrNotRestored, cluster.ErrNoMemory, cluster.ErrClosed, context.Canceled, context.DeadlineExceeded} {
+	for _, trouble := range []error{bucket.ErrNoOwner, bucket.ErrNotRestored, bucket.ErrNoMemory, bucket.ErrClosed, context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(err, trouble) {
 			return http.StatusBadGateway
 		}

@@ -122,11 +122,11 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 		}
 		replicas := a.reachable()
 		for _, o := range blocks {
-			confirmed, err := a.node.EndOverride(ctx, o.ID, operator)
+			ended, err := a.node.EndOverride(ctx, o.ID, operator)
 			if err != nil {
 				return result{}, err
 			}
-			replicas = min(replicas, confirmed)
+			replicas = min(replicas, ended.Replicas)
 		}
 		return a.done(t.Rule.Name()+": the key is not blocked", replicas), nil
 	}
@@ -136,15 +136,15 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 // unlessConcurrent drops the error about a concurrency rule, under which only an override can block
 // a key.
 func unlessConcurrent(err error) error {
-	if errors.Is(err, cluster.ErrNotRateLimit) {
+	if errors.Is(err, bucket.ErrNotRateLimit) {
 		return nil
 	}
 	return err
 }
 
 // blocksOf returns the overrides that block a key.
-func (a *admin) blocksOf(t target) []cluster.Override {
-	return slices.DeleteFunc(a.overridesOf(t.Rule, a.digest(t.Bucket)), func(o cluster.Override) bool { return !o.Block })
+func (a *admin) blocksOf(t target) []cluster.OverrideInfo {
+	return slices.DeleteFunc(a.overridesOf(t.Rule, a.digest(t.Bucket)), func(o cluster.OverrideInfo) bool { return !o.Block })
 }
 
 func (a *admin) recordOf(t target, change string) record {

@@ -38,7 +38,7 @@ func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) 
 	if unfit, err := misfits(s.rules, change); len(unfit) == len(s.rules) {
 		return proposal{}, fmt.Errorf("limit: %w", err)
 	}
-	return a.propose(ctx, form, "Change the limits of "+s.text, s, cluster.Override{Change: change.String(), By: operator})
+	return a.propose(ctx, form, "Change the limits of "+s.text, s, cluster.OverrideInfo{Change: change.String(), By: operator})
 }
 
 // setMode changes the mode of a rule or of one key, or of all rules if the form has the rule "".
@@ -60,7 +60,7 @@ func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (
 	if s.name == "" {
 		question = fmt.Sprintf("Use the kill switch, and let ALL clients in, also blocked ones, with the mode %v", change.Mode)
 	}
-	return a.propose(ctx, form, question, s, cluster.Override{Change: change.String(), By: operator})
+	return a.propose(ctx, form, question, s, cluster.OverrideInfo{Change: change.String(), By: operator})
 }
 
 // block denies a key under all plans of a rule.
@@ -73,12 +73,12 @@ func (a *admin) block(ctx context.Context, form url.Values, operator string) (pr
 	if err != nil {
 		return proposal{}, err
 	}
-	return a.propose(ctx, form, "Block "+s.text, s, cluster.Override{Block: true, By: operator})
+	return a.propose(ctx, form, "Block "+s.text, s, cluster.OverrideInfo{Block: true, By: operator})
 }
 
 // propose completes an override from a form. The question is a sentence without its end.
-func (a *admin) propose(ctx context.Context, form url.Values, question string, s scope, o cluster.Override) (p proposal, err error) {
-	o.Rule, o.Key, o.Digest, o.Note = s.name, s.key, s.digest, noteOf(form)
+func (a *admin) propose(ctx context.Context, form url.Values, question string, s scope, o cluster.OverrideInfo) (p proposal, err error) {
+	o.Rule, o.Digest, o.Note = s.name, s.digest, noteOf(form)
 	if o.Until, err = parseUntil(form.Get("until"), time.Now()); err != nil {
 		return p, err
 	}
@@ -106,13 +106,15 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 	p.record = record{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
 	p.run = func() (result, error) {
 		earlier := a.node.Overrides()
-		id, replicas, err := a.node.Override(ctx, o)
+		created, err := a.node.Override(ctx, cluster.Override{
+			Rule: o.Rule, Key: s.key, Change: o.Change, Block: o.Block, Until: o.Until, By: o.By, Note: o.Note,
+		})
 		if err != nil {
 			return result{}, err
 		}
 		after := a.inForce(s)
-		done := a.done(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "Kill switch"), whatText(o), dateText(o.Until)), replicas)
-		done.ID, done.Effects = id, s.effects(changeOf(o), before, after)
+		done := a.done(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "Kill switch"), whatText(o), dateText(o.Until)), created.Replicas)
+		done.ID, done.Effects = created.ID, s.effects(changeOf(o), before, after)
 		for _, replaced := range a.endedAmong(earlier) {
 			done.Effects = append(done.Effects, "This has ended: "+summary(replaced)+".")
 		}
@@ -130,7 +132,7 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 // end ends an override early.
 func (a *admin) end(ctx context.Context, form url.Values, operator string) (proposal, error) {
 	all := a.node.Overrides()
-	i := slices.IndexFunc(all, func(o cluster.Override) bool { return o.ID == form.Get("id") })
+	i := slices.IndexFunc(all, func(o cluster.OverrideInfo) bool { return o.ID == form.Get("id") })
 	if i < 0 {
 		return proposal{}, notFound(fmt.Sprintf("no override has the id %q", form.Get("id")))
 	}
@@ -142,11 +144,11 @@ func (a *admin) end(ctx context.Context, form url.Values, operator string) (prop
 		record:   record{rule: o.Rule, digest: o.Digest, change: o.Change, about: o.Note},
 		run: func() (result, error) {
 			before := a.inForce(s)
-			replicas, err := a.node.EndOverride(ctx, o.ID, operator)
+			ended, err := a.node.EndOverride(ctx, o.ID, operator)
 			if err != nil {
 				return result{}, err
 			}
-			done := a.done("The override has ended", replicas)
+			done := a.done("The override has ended", ended.Replicas)
 			done.ID, done.Effects = o.ID, s.effects(bucket.Change{}, before, a.inForce(s))
 			return done, nil
 		},
@@ -154,12 +156,12 @@ func (a *admin) end(ctx context.Context, form url.Values, operator string) (prop
 }
 
 // endedAmong returns those of the overrides that were in force, and no longer are.
-func (a *admin) endedAmong(earlier []cluster.Override) []cluster.Override {
+func (a *admin) endedAmong(earlier []cluster.OverrideInfo) []cluster.OverrideInfo {
 	wasInForce := map[string]bool{}
 	for _, o := range earlier {
 		wasInForce[o.ID] = o.Ended.IsZero()
 	}
-	return slices.DeleteFunc(a.node.Overrides(), func(o cluster.Override) bool { return o.Ended.IsZero() || !wasInForce[o.ID] })
+	return slices.DeleteFunc(a.node.Overrides(), func(o cluster.OverrideInfo) bool { return o.Ended.IsZero() || !wasInForce[o.ID] })
 }
 
 // limitsOf returns the new limits of a form: a text, or the numbers that were entered for the

@@ -48,7 +48,7 @@ func TestPagesOfACluster(t *testing.T) {
 		a.want(a.ask("POST", "/block", form("rule", "api", "key", "2001:db8::7", "until", "1h", "note", "scraper")), "It took effect on 3 replicas.")
 		time.Sleep(time.Second)
 		listed := b.ask("GET", "/overrides", nil).Body.String()
-		var blocks []cluster.Override
+		var blocks []cluster.OverrideInfo
 		if err := json.Unmarshal([]byte(listed), &blocks); err != nil || len(blocks) != 1 || blocks[0].Note != "scraper" || strings.Contains(listed, "2001:") {
 			c.Fatalf("listed %s, %v", listed, err)
 		}

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
@@ -67,7 +66,7 @@ func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (foun
 		switch {
 		case err != nil && len(targets) == 1:
 			return nil, err
-		case errors.Is(err, cluster.ErrNotRateLimit):
+		case errors.Is(err, bucket.ErrNotRateLimit):
 			f.Standing, f.Verdict = unused, "This rule limits running requests. It denies while too many of them run, which this page can't see."
 			if slices.ContainsFunc(f.Overrides, func(o override) bool { return o.Block }) {
 				f.Standing, f.Verdict = denied, "Denied: the key is blocked by an override."

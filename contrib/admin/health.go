@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 )
 
@@ -178,7 +179,7 @@ func notices(s *status) (texts []string) {
 func pastText(s *status) string {
 	var degraded int64
 	for _, d := range s.Metrics.Decisions {
-		if d.Path == cluster.PathStandby || d.Path == cluster.PathPolicy {
+		if d.Path == bucket.PathStandby || d.Path == bucket.PathPolicy {
 			degraded += d.Count
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/killswitch"
 )
 
-// override is a cluster.Override in responses.
+// override is a cluster.OverrideInfo in responses.
 type override struct {
-	cluster.Override
+	cluster.OverrideInfo
 	// Misfit says where and why an override in force has no effect at this replica.
 	Misfit string `json:",omitempty"`
 }
@@ -33,7 +33,7 @@ func (a *admin) overrides() []override {
 }
 
 // misfitText says which of its rules an override in force doesn't fit, or is "".
-func misfitText(o cluster.Override, rules []*bucket.Rule) string {
+func misfitText(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	if !o.Ended.IsZero() || o.Rule == "" {
 		return ""
 	}
@@ -65,18 +65,18 @@ func misfits(rules []*bucket.Rule, change bucket.Change) (names []string, reason
 func (a *admin) digest(b Bucket) string { return a.node.Locate(b.Rule, b.Key).Digest }
 
 // overridesOf returns the overrides in force for a key under a rule, the weakest first.
-func (a *admin) overridesOf(rule *bucket.Rule, digest string) []cluster.Override {
+func (a *admin) overridesOf(rule *bucket.Rule, digest string) []cluster.OverrideInfo {
 	return applying(a.node.Overrides(), rule, digest)
 }
 
-func applying(all []cluster.Override, rule *bucket.Rule, digest string) (found []cluster.Override) {
+func applying(all []cluster.OverrideInfo, rule *bucket.Rule, digest string) (found []cluster.OverrideInfo) {
 	for _, o := range all {
 		isForKey := o.Digest == "" || o.Digest == digest
 		if o.Ended.IsZero() && isForKey && reaches(o.Rule, rule) {
 			found = append(found, o)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b cluster.Override) int { return strength(a) - strength(b) })
+	slices.SortStableFunc(found, func(a, b cluster.OverrideInfo) int { return strength(a) - strength(b) })
 	return found
 }
 
@@ -92,7 +92,7 @@ func reaches(name string, rule *bucket.Rule) bool {
 const sparedText = "It spares outgoing calls, concurrency limits and rules with policy deny. Switch those by name."
 
 // killSwitch returns the kill switch that is in force, or nil.
-func (a *admin) killSwitch() *cluster.Override {
+func (a *admin) killSwitch() *cluster.OverrideInfo {
 	for _, o := range slices.Backward(a.node.Overrides()) {
 		if o.Rule == "" && o.Ended.IsZero() {
 			return &o
@@ -103,7 +103,7 @@ func (a *admin) killSwitch() *cluster.Override {
 
 // strength orders overrides as cluster.Override describes: name, plan, key, key under its plan, all
 // rules.
-func strength(o cluster.Override) (rank int) {
+func strength(o cluster.OverrideInfo) (rank int) {
 	if o.Rule == "" {
 		return 4
 	}
@@ -118,7 +118,7 @@ func strength(o cluster.Override) (rank int) {
 
 // replaces reports whether Node.Override would end an earlier override. o sets only limits, a mode,
 // or a block.
-func replaces(o, earlier cluster.Override) bool {
+func replaces(o, earlier cluster.OverrideInfo) bool {
 	hasSameScope := o.Rule == earlier.Rule && o.Digest == earlier.Digest
 	setsTheSame := o.Block == earlier.Block && slices.Equal(subjectsOf(changeOf(o)), subjectsOf(changeOf(earlier)))
 	return earlier.Ended.IsZero() && hasSameScope && setsTheSame
@@ -126,7 +126,7 @@ func replaces(o, earlier cluster.Override) bool {
 
 // hides reports whether o sets a part of what an earlier override for the same key sets, and ends
 // before it.
-func hides(o, earlier cluster.Override) bool {
+func hides(o, earlier cluster.OverrideInfo) bool {
 	isSetByEarlier := func(subject string) bool { return slices.Contains(subjectsOf(changeOf(earlier)), subject) }
 	hasSameScope := isPartOf(o.Rule, earlier.Rule) && o.Digest == earlier.Digest
 	outlasts := earlier.Ended.IsZero() && earlier.Until.After(o.Until)
@@ -152,13 +152,13 @@ func subjectsOf(c bucket.Change) (subjects []string) {
 }
 
 // changeOf returns the change of an override. That of a block is empty.
-func changeOf(o cluster.Override) bucket.Change {
+func changeOf(o cluster.OverrideInfo) bucket.Change {
 	change, _ := bucket.ParseChange(o.Change)
 	return change
 }
 
 // whatText says what an override sets, such as "one key has 20 per minute".
-func whatText(o cluster.Override) string {
+func whatText(o cluster.OverrideInfo) string {
 	change := cmp.Or(changeText(changeOf(o)), o.Change)
 	switch {
 	case o.Block && change != "":
@@ -172,7 +172,7 @@ func whatText(o cluster.Override) string {
 }
 
 // summary describes an override in a sentence without its end.
-func summary(o cluster.Override) string {
+func summary(o cluster.OverrideInfo) string {
 	text := fmt.Sprintf("%s until %s, by %s", whatText(o), dateText(o.Until), o.By)
 	if o.Note != "" {
 		text += " (“" + o.Note + "”)"

@@ -65,7 +65,7 @@ type pageData struct {
 	Rules          []rule
 	Top            []topKeys
 	InForce, Ended []override
-	KillSwitch     *cluster.Override // the one that counts, or nil
+	KillSwitch     *cluster.OverrideInfo // the one that counts, or nil
 }
 
 // IsUnknown reports whether a look-up has found nothing that is the customer's own.

@@ -72,14 +72,14 @@ func (a *admin) inForce(s scope) (rules []*bucket.Rule) {
 }
 
 // predict returns the rules of a scope as they would decide with a new override.
-func (a *admin) predict(s scope, o cluster.Override) []*bucket.Rule {
+func (a *admin) predict(s scope, o cluster.OverrideInfo) []*bucket.Rule {
 	rules, all := a.inForce(s), a.node.Overrides()
 	for i, rule := range rules {
 		if !reaches(o.Rule, rule) {
 			continue
 		}
-		stronger := slices.DeleteFunc(applying(all, rule, s.digest), func(other cluster.Override) bool { return strength(other) <= strength(o) })
-		for _, next := range append([]cluster.Override{o}, stronger...) {
+		stronger := slices.DeleteFunc(applying(all, rule, s.digest), func(other cluster.OverrideInfo) bool { return strength(other) <= strength(o) })
+		for _, next := range append([]cluster.OverrideInfo{o}, stronger...) {
 			if changed, err := rules[i].Apply(changeOf(next)); err == nil {
 				rules[i] = changed
 			}
@@ -137,7 +137,7 @@ func differences(before, after *bucket.Rule) string {
 
 // hindrance says why an override doesn't do yet what the operator expects, or is "". rules are in
 // force with it.
-func hindrance(o cluster.Override, rules []*bucket.Rule) string {
+func hindrance(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	for _, rule := range rules {
 		if !reaches(o.Rule, rule) {
 			continue

@@ -215,7 +215,7 @@ func TestTopKeyUnderAnUnknownRule(t *testing.T) {
 
 func TestUnblockEndsBothKindsOfBlocks(t *testing.T) {
 	withPlans(t, func(s *server) {
-		_, _, err := s.node.Override(s.Context(), cluster.Override{Rule: "api", Key: "eve", Block: true, Until: time.Now().Add(time.Hour), By: "ann"})
+		_, err := s.node.Override(s.Context(), cluster.Override{Rule: "api", Key: "eve", Block: true, Until: time.Now().Add(time.Hour), By: "ann"})
 		if blockErr := s.node.Block(s.Context(), s.rules[0], "eve", time.Hour); err != nil || blockErr != nil {
 			s.Fatal(err, blockErr)
 		}

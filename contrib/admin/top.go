@@ -29,7 +29,7 @@ type topKeys struct {
 // topKey is a cluster.TopKey in responses, with its usage on all replicas.
 type topKey struct {
 	Rule, Text, Key  string
-	IsCut            bool `json:",omitempty"`
+	Truncated        bool `json:",omitempty"`
 	Count, Uncertain int64
 	// Usage is that of the limit with the longest period. It is missing if it could not be read in
 	// time.
@@ -47,7 +47,7 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 		converted := []*topKey{}
 		for _, k := range keys[:min(n, len(keys))] {
 			rule := withoutPriority(k.Rule)
-			key := &topKey{Rule: rule.FullName(), Text: rule.Text(), Key: k.Key, IsCut: k.IsCut, Count: k.Count, Uncertain: k.Uncertain}
+			key := &topKey{Rule: rule.FullName(), Text: rule.Text(), Key: k.Key, Truncated: k.Truncated, Count: k.Count, Uncertain: k.Uncertain}
 			converted = append(converted, key)
 			slots <- struct{}{}
 			reads.Go(func() {
@@ -67,7 +67,7 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 // longestUsage returns the usage of a key under the limit with the longest period, which is its
 // quota; or nil.
 func (a *admin) longestUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
-	if k.IsCut {
+	if k.Truncated {
 		return nil
 	}
 	usage, err := a.node.Usage(ctx, k.Rule, k.Key)
@@ -81,7 +81,7 @@ func (a *admin) longestUsage(ctx context.Context, k cluster.TopKey) *bucket.Limi
 // FitsForm reports whether a form can name the key. A browser changes line breaks, NUL and bytes
 // that aren't UTF-8.
 func (k topKey) FitsForm() bool {
-	return !k.IsCut && utf8.ValidString(k.Key) && !strings.ContainsAny(k.Key, "\r\n\x00")
+	return !k.Truncated && utf8.ValidString(k.Key) && !strings.ContainsAny(k.Key, "\r\n\x00")
 }
 
 // percent returns how much of a limit is used, rounded down.

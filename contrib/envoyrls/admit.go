@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
@@ -77,7 +76,7 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 		switch {
 		case p.Rule == nil:
 		case isConcurrent(p.Rule):
-			p.err = cluster.ErrNotRateLimit
+			p.err = bucket.ErrNotRateLimit
 		default:
 			limited = append(limited, p)
 			charges = append(charges, middleware.RemoteCharge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens, Timing: p.timing})

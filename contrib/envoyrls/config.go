@@ -57,7 +57,7 @@ type Config struct {
 // ParseConfig reads the content of one file with one domain. name is the name of the file in
 // errors. All rules get the options, such as bucket.WithFailurePolicy.
 // bucket.WithMode(bucket.Shadow) is the global shadow mode of envoyproxy/ratelimit. The error joins
-// a *rules.Fault, with its line, for each of the first 100 mistakes. What
+// a *rules.Error, with its line, for each of the first 100 mistakes. What
 // envoyproxy/ratelimit ignores is no mistake; see Config.Warnings.
 func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Config, error) {
 	b := newBuilder(options)
@@ -120,7 +120,7 @@ func (c *Config) Find(domain string, entries []*common.RateLimitDescriptor_Entry
 	return m, known
 }
 
-// Warnings returns a *rules.Fault for each of the first 100 parts of the files that have no effect,
+// Warnings returns a *rules.Error for each of the first 100 parts of the files that have no effect,
 // here as in envoyproxy/ratelimit: a field at the wrong level, a repeated field, a second document.
 // Log them.
 func (c *Config) Warnings() []error { return slices.Clone(c.warnings) }

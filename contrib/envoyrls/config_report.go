@@ -37,8 +37,8 @@ func (r *report) warn(at position, format string, args ...any) {
 	}
 }
 
-func (r *report) describe(at position, format string, args ...any) *rules.Fault {
-	return &rules.Fault{File: r.file, Line: at.line, Column: at.column, Problem: fmt.Sprintf(format, args...)}
+func (r *report) describe(at position, format string, args ...any) *rules.Error {
+	return &rules.Error{File: r.file, Line: at.line, Column: at.column, Problem: fmt.Sprintf(format, args...)}
 }
 
 // yamlError adds the errors of the YAML library.

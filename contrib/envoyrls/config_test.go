@@ -66,7 +66,7 @@ func TestFaults(t *testing.T) {
 			t.Errorf("%.80q:\n got %v\nwant %s", c.text, err, c.want)
 			continue
 		}
-		if _, ok := errors.AsType[*rules.Fault](err); !ok {
+		if _, ok := errors.AsType[*rules.Error](err); !ok {
 			t.Errorf("%.80q: %T", c.text, err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/bucket"
 )
 
 // returnTime is the part of Envoy's deadline that is reserved for the way back.
@@ -86,9 +86,9 @@ func statusOf(err error) error {
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		code = status.FromContextError(err).Code()
-	case errors.Is(err, cluster.ErrClosed):
+	case errors.Is(err, bucket.ErrClosed):
 		code = codes.Unavailable
-	case errors.Is(err, cluster.ErrNotRateLimit):
+	case errors.Is(err, bucket.ErrNotRateLimit):
 		code = codes.FailedPrecondition
 	}
 	return status.Errorf(code, "envoyrls: %v", err)

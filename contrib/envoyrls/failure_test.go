@@ -45,7 +45,7 @@ func (r *recorder) Refund(ctx context.Context, receipt bucket.Receipt) error {
 	r.mu.Lock()
 	r.refunds++
 	r.mu.Unlock()
-	return cmp.Or(r.Node.Refund(ctx, receipt), cluster.ErrNoOwner) // as if the answer were lost
+	return cmp.Or(r.Node.Refund(ctx, receipt), bucket.ErrNoOwner) // as if the answer were lost
 }
 
 const simple = `{domain: d, descriptors: [{key: a, rate_limit: {unit: minute, requests_per_unit: 3}}]}`
@@ -56,10 +56,10 @@ func TestCodesAfterErrors(t *testing.T) {
 		err  error
 		code codes.Code
 	}{
-		{cluster.ErrClosed, codes.Unavailable},
+		{bucket.ErrClosed, codes.Unavailable},
 		{context.Canceled, codes.Canceled},
 		{context.DeadlineExceeded, codes.DeadlineExceeded},
-		{cluster.ErrNotRateLimit, codes.FailedPrecondition},
+		{bucket.ErrNotRateLimit, codes.FailedPrecondition},
 		{errors.New("odd"), codes.Internal},
 	} {
 		l := newRecorder(t)
@@ -99,7 +99,7 @@ type slowRefunds struct{ *cluster.Node }
 
 func (slowRefunds) Refund(context.Context, bucket.Receipt) error {
 	time.Sleep(time.Second)
-	return cluster.ErrNoOwner
+	return bucket.ErrNoOwner
 }
 
 // A denial that came after Envoy's deadline would let the request pass.

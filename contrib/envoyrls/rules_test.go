@@ -175,7 +175,7 @@ func TestWhenHitsArise(t *testing.T) {
 // silentOwner is a node on which TakeAll, and a look at the key "silent", wait for a second.
 type silentOwner struct{ *cluster.Node }
 
-func (n silentOwner) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
+func (n silentOwner) TakeAll(ctx context.Context, charges []bucket.Charge) (bucket.Decisions, error) {
 	time.Sleep(time.Second)
 	return n.Node.TakeAll(context.WithoutCancel(ctx), charges)
 }

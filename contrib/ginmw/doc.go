@@ -12,7 +12,7 @@
 //	a cost for each request       httpmw.CostBy(Cost(f))
 //	skip some requests            httpmw.SkipIf(Func(f))
 //	a rule for each plan          limits.RuleBy(Func(f))
-//	your own denial               httpmw.Answers{Refused: Refused(f)}
+//	your own denial               httpmw.Responses{Refused: Refused(f)}
 //
 // A handler passes c.Request.Context() to httpmw.SetCost and httpmw.FromContext. Passing c itself
 // compiles, but has no effect unless the engine has ContextWithFallback.

@@ -29,7 +29,7 @@ func Example() {
 	tooMany := ginmw.Refused(func(c *gin.Context, why httpmw.Refusal) {
 		c.JSON(why.Status, gin.H{"error": http.StatusText(why.Status)})
 	})
-	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{Refused: tooMany})
+	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Responses{Refused: tooMany})
 
 	// Only failed logins count.
 	router.POST("/login", ginmw.Middleware(limits.Rule("login", "1/minute", httpmw.OnlyStatus(401))), login)

@@ -47,9 +47,9 @@ func Func[T any](f func(*gin.Context) T) func(*http.Request) T {
 	}
 }
 
-// Refused adapts f for the field Refused of httpmw.Answers. f writes the response to a request that
-// doesn't reach its handler. The headers about limits and the status of the refusal are already
-// set, and f need not call Abort.
+// Refused adapts f for the field Refused of httpmw.Responses. f writes the response to a request
+// that doesn't reach its handler. The headers about limits and the status of the refusal are
+// already set, and f need not call Abort.
 func Refused(f func(*gin.Context, httpmw.Refusal)) func(http.ResponseWriter, *http.Request, httpmw.Refusal) {
 	mustHave(f != nil)
 	return func(w http.ResponseWriter, r *http.Request, why httpmw.Refusal) {

@@ -172,7 +172,7 @@ func TestRefused(t *testing.T) {
 		"429 ":      func(*gin.Context, httpmw.Refusal) {},
 		"401 error": func(c *gin.Context, _ httpmw.Refusal) { _ = c.Error(errors.New("denied")) },
 	} {
-		limits, _ := newLimits(t, httpmw.Answers{Refused: ginmw.Refused(refuse)})
+		limits, _ := newLimits(t, httpmw.Responses{Refused: ginmw.Refused(refuse)})
 		router := gin.New()
 		router.POST("/", renderErrors, ginmw.Middleware(limits.Rule("a", "1/hour")), ok)
 		send(router, "/")

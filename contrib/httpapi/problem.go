@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
@@ -26,7 +26,7 @@ func (p *problem) Error() string {
 // writeError writes a problem document (RFC 9457).
 func writeError(w http.ResponseWriter, err error) {
 	status, field := http.StatusServiceUnavailable, "" // the context has ended, the node is closed, or the owner is silent
-	if errors.Is(err, cluster.ErrNoDebt) {
+	if errors.Is(err, bucket.ErrNoDebt) {
 		err = &problem{http.StatusUnprocessableEntity, "rule", "it has a log, which can't be charged afterwards; use another algorithm"}
 	}
 	if p, ok := errors.AsType[*problem](err); ok {

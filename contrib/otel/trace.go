@@ -16,7 +16,7 @@ import (
 //	shoal.rule         the name of the rule
 //	shoal.outcome      allowed, denied or would_deny
 //	shoal.wait         the seconds that the call took, with its wait for a turn or a slot
-//	shoal.path         who decided, such as local, forwarded or standby; see cluster.Path
+//	shoal.path         who decided, such as local, forwarded or standby; see bucket.Path
 //	shoal.owner        the replica that owns the key, if l is a *cluster.Node
 //	shoal.degraded     true for a decision without the owner of the key
 //	shoal.remaining    the tokens that are left
@@ -64,7 +64,7 @@ func (t traced) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) 
 	return release, d, err
 }
 
-func (t traced) TakeAll(ctx context.Context, charges []bucket.Charge) ([]bucket.Decision, error) {
+func (t traced) TakeAll(ctx context.Context, charges []bucket.Charge) (bucket.Decisions, error) {
 	defer setWait(ctx, time.Now())
 	ds, err := t.Limiter.TakeAll(ctx, charges)
 	for i := range ds {
@@ -109,7 +109,7 @@ func (t traced) setDecision(ctx context.Context, rule *bucket.Rule, key string, 
 	if d.RetryAfter > 0 && d.RetryAfter != bucket.Never {
 		span.SetAttributes(attribute.Float64("shoal.retry_after", float64(d.RetryAfter)/float64(time.Second)))
 	}
-	span.SetAttributes(attribute.String("shoal.path", d.Path))
+	span.SetAttributes(attribute.String("shoal.path", d.Path.String()))
 	if node, ok := t.Limiter.(*cluster.Node); ok {
 		span.SetAttributes(attribute.String("shoal.owner", node.Locate(rule, key).Owner))
 	}

@@ -115,7 +115,7 @@ func TestHistograms(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(prom.New(fixed{now: cluster.Metrics{
 		Forwarding: cluster.Histogram{Bounds: []int64{1e6, 2e9}, Counts: []int64{3, 4, 5}, Sum: 7e9},
-		Decisions:  []cluster.Decisions{{Rule: "\xff", Count: 1}, {Rule: "(other)", Count: 2}, {Count: 3}},
+		Decisions:  []cluster.DecisionCount{{Rule: "\xff", Path: bucket.PathLocal, Count: 1}, {Rule: "(other)", Path: bucket.PathLocal, Count: 2}, {Path: bucket.PathLocal, Count: 3}},
 	}}))
 	page := scrape(t, registry)
 	for _, want := range []string{

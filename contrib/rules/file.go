@@ -51,8 +51,8 @@ type state struct {
 	err error // the mistake in a newer content of the file, or nil
 }
 
-// Open reads a file and follows its changes until Close. The errors are those of Load, with a
-// *Fault for each missing rule of Options.Require.
+// Open reads a file and follows its changes until Close. The errors are those of Load, with an
+// *Error for each missing rule of Options.Require.
 func Open(path string, options Options) (*File, error) {
 	if options.Interval == 0 {
 		options.Interval = defaultInterval
@@ -122,7 +122,7 @@ func (f *File) parse(found content) (*Set, error) {
 	var errs []error
 	for _, name := range f.options.Require {
 		if _, ok := set.Rule(name); !ok {
-			errs = append(errs, &Fault{File: f.path, Rule: name, Problem: "missing, but the program needs the rule; add the rule below rules:"})
+			errs = append(errs, &Error{File: f.path, Rule: name, Problem: "missing, but the program needs the rule; add the rule below rules:"})
 		}
 	}
 	return set, errors.Join(errs...)

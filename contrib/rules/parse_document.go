@@ -9,21 +9,21 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// parser reads a file and collects its faults.
+// parser reads a file and collects its mistakes.
 type parser struct {
-	file   string
-	faults []error // at most maxFaults
-	count  int     // the number of all faults
+	file  string
+	errs  []error // at most maxErrors
+	count int     // the number of all mistakes
 }
 
-// document returns the root of the only document in the file. After a fault the result is nil.
+// document returns the root of the only document in the file. After a mistake the result is nil.
 func (p *parser) document(data []byte) *yaml.Node {
 	if len(data) > MaxSize {
-		p.add(&Fault{Problem: "the file is over 1 MiB; split it, or leave out comments"})
+		p.add(&Error{Problem: "the file is over 1 MiB; split it, or leave out comments"})
 		return nil
 	}
 	if line, column, ok := unreadable(data); ok {
-		p.add(&Fault{Line: line, Column: column, Problem: "an invalid byte; write the file in UTF-8"})
+		p.add(&Error{Line: line, Column: column, Problem: "an invalid byte; write the file in UTF-8"})
 		return nil
 	}
 	loader, err := yaml.NewLoader(bytes.NewReader(data), yaml.WithUniqueKeys(false)) // fields reports such keys with both lines
@@ -34,7 +34,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	var doc, next yaml.Node
 	switch err := loader.Load(&doc); {
 	case errors.Is(err, io.EOF):
-		p.add(&Fault{Line: 1, Column: 1, Problem: "the file is empty; write rules: and below the rules"})
+		p.add(&Error{Line: 1, Column: 1, Problem: "the file is empty; write rules: and below the rules"})
 		return nil
 	case err != nil:
 		p.syntax(err)
@@ -42,7 +42,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	}
 	switch err := loader.Load(&next); {
 	case err == nil:
-		p.fault(&next, "", "a second document; put all rules below one rules:")
+		p.errorf(&next, "", "a second document; put all rules below one rules:")
 	case !errors.Is(err, io.EOF):
 		p.syntax(err)
 	}
@@ -54,7 +54,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 
 // syntax adds an error of the YAML library.
 func (p *parser) syntax(err error) {
-	f := &Fault{Problem: err.Error(), cause: err}
+	f := &Error{Problem: err.Error(), cause: err}
 	if e, ok := errors.AsType[*yaml.LoadError](err); ok {
 		f.Line, f.Column, f.Problem = e.Mark.Line, e.Mark.Column, e.Message
 		if e.ContextMsg != "" {

@@ -21,7 +21,7 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 	for f := range p.fields(n) {
 		rules := slices.DeleteFunc(slices.Collect(set.All()), func(r *bucket.Rule) bool { return r.Name() != f.name && r.FullName() != f.name })
 		if len(rules) == 0 {
-			p.fault(f.key, f.name, "exceptions for a rule that the file lacks; give a name from below rules:")
+			p.errorf(f.key, f.name, "exceptions for a rule that the file lacks; give a name from below rules:")
 			continue
 		}
 		if !p.isMapping(f.value, f.name, "a key and its change, such as acme: 100/minute") {
@@ -32,7 +32,7 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 			if first, ok := byAddress[rules[0].Name()]; !ok {
 				byAddress[rules[0].Name()] = isNetwork
 			} else if first != isNetwork {
-				p.fault(key.key, f.name, "exceptions for both names and addresses, so a user who is named like an address would get its exception; count addresses under a rule with another name")
+				p.errorf(key.key, f.name, "exceptions for both names and addresses, so a user who is named like an address would get its exception; count addresses under a rule with another name")
 			}
 			if change, ok := p.change(key, f.name, rules); ok {
 				byName[f.name] = append(byName[f.name], exception.Exception{Key: key.name, Change: change})
@@ -48,10 +48,10 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 	}
 }
 
-// isMapping reports whether n has fields. A blank has none, which is no fault.
+// isMapping reports whether n has fields. A blank has none, which is no mistake.
 func (p *parser) isMapping(n *yaml.Node, rule, content string) bool {
 	if p.plain(n, rule) && n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
-		p.fault(n, rule, "expected exceptions, not a %s; write %s", kindName(n), content)
+		p.errorf(n, rule, "expected exceptions, not a %s; write %s", kindName(n), content)
 	}
 	return n.Kind == yaml.MappingNode
 }
@@ -59,7 +59,7 @@ func (p *parser) isMapping(n *yaml.Node, rule, content string) bool {
 // change reads one exception. It must fit one of the rules.
 func (p *parser) change(f field, name string, rules []*bucket.Rule) (_ bucket.Change, ok bool) {
 	if network, err := netip.ParsePrefix(f.name); err == nil && network != network.Masked() {
-		p.fault(f.key, name, "the network %v has bits beyond its length; write %v, or the address alone", network, network.Masked())
+		p.errorf(f.key, name, "the network %v has bits beyond its length; write %v, or the address alone", network, network.Masked())
 	}
 	text, ok := p.text(f.value, name)
 	if !ok {

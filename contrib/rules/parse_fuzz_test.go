@@ -54,12 +54,12 @@ func checkFaults(t *testing.T, text []byte, err error) {
 		t.Fatalf("%T is not a joined error: %v", err, err)
 	}
 	for i, err := range joined.Unwrap() {
-		fault, ok := errors.AsType[*rules.Fault](err)
+		mistake, ok := errors.AsType[*rules.Error](err)
 		if !ok && i < 100 {
-			t.Fatalf("%T is not a Fault: %v", err, err)
+			t.Fatalf("%T is not an Error: %v", err, err)
 		}
-		if ok && (fault.Problem == "" || strings.Contains(fault.Error(), "\n") || fault.Line < 1 || fault.Line > bytes.Count(text, []byte("\n"))+bytes.Count(text, []byte("\r"))+2) {
-			t.Errorf("%+v", fault)
+		if ok && (mistake.Problem == "" || strings.Contains(mistake.Error(), "\n") || mistake.Line < 1 || mistake.Line > bytes.Count(text, []byte("\n"))+bytes.Count(text, []byte("\r"))+2) {
+			t.Errorf("%+v", mistake)
 		}
 	}
 }

@@ -12,7 +12,7 @@ func (p *parser) rules(root *yaml.Node, set *Set) {
 		return
 	}
 	if root.Kind != yaml.MappingNode {
-		p.fault(root, "", "expected the field rules: with the rules, not a %s", kindName(root))
+		p.errorf(root, "", "expected the field rules: with the rules, not a %s", kindName(root))
 		return
 	}
 	var rules, exceptions *yaml.Node
@@ -24,13 +24,13 @@ func (p *parser) rules(root *yaml.Node, set *Set) {
 		case "exceptions":
 			exceptions = f.value
 		default:
-			p.fault(f.key, "", "unknown field %q; a file has only rules and exceptions", shorten(f.name))
+			p.errorf(f.key, "", "unknown field %q; a file has only rules and exceptions", shorten(f.name))
 		}
 	}
 	if rules == nil {
-		p.fault(root, "", "no field rules; write rules: and below the rules")
+		p.errorf(root, "", "no field rules; write rules: and below the rules")
 	}
-	if exceptions != nil && p.count == 0 { // an exception for a faulty rule would be a fault too
+	if exceptions != nil && p.count == 0 { // an exception for a faulty rule would be a mistake too
 		p.exceptions(exceptions, set)
 	}
 }
@@ -41,7 +41,7 @@ func (p *parser) ruleList(n *yaml.Node, set *Set) {
 		return
 	}
 	if n.Kind != yaml.MappingNode || len(n.Content) == 0 {
-		p.fault(n, "", "no rules; write the name and the limits of each rule, such as login: 5/second")
+		p.errorf(n, "", "no rules; write the name and the limits of each rule, such as login: 5/second")
 		return
 	}
 	for f := range p.fields(n) {
@@ -54,7 +54,7 @@ func (p *parser) ruleList(n *yaml.Node, set *Set) {
 	}
 }
 
-// rule reads one rule. After a fault the result is nil.
+// rule reads one rule. After a mistake the result is nil.
 func (p *parser) rule(f field) *bucket.Rule {
 	if _, err := bucket.ParseRule(f.name, "1/second"); err != nil { // only the name can be wrong
 		p.addError(f.key, f.name, err)

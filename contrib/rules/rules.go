@@ -49,7 +49,7 @@
 //
 // # Mistakes
 //
-// The rules of a file are accepted all together or not at all. The error has a [*Fault] for each
+// The rules of a file are accepted all together or not at all. The error has an [*Error] for each
 // mistake, with the line, the column and a remedy. Mistakes are unknown fields, names that are used
 // twice, invalid limits, and a file without rules. A file has one document of at most MaxSize
 // bytes, without aliases and tags.
@@ -92,8 +92,8 @@ type Set struct {
 	rules map[string]*bucket.Rule
 }
 
-// Parse reads the content of a file. name is the name of the file in errors. The error joins a
-// *Fault for each of the first 100 mistakes.
+// Parse reads the content of a file. name is the name of the file in errors. The error joins an
+// *Error for each of the first 100 mistakes.
 func Parse(name string, data []byte) (*Set, error) {
 	p := &parser{file: name}
 	set := &Set{rules: map[string]*bucket.Rule{}}

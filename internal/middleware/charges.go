@@ -51,7 +51,7 @@ type Remote = Request[struct{}]
 func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Waiter) (*Remote, *Denial, error) {
 	q := &Remote{Context: ctx, service: s, waiter: waiter}
 	for _, c := range charges {
-		limit := &Limit[struct{}]{LookFirst: c.Timing == Later, hasArisen: c.Timing == Arisen}
+		limit := &Limit[struct{}]{PeekFirst: c.Timing == Later, hasArisen: c.Timing == Arisen}
 		q.Parts = append(q.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: ledger.Escape(c.Key), tokens: c.Tokens})
 	}
 	denial, err := q.admit()

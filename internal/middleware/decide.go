@@ -24,7 +24,7 @@ func (q *Request[R]) decide() error {
 	return nil
 }
 
-// peekAndAcquire decides the penalties, the limits with LookFirst and the limits on running
+// peekAndAcquire decides the penalties, the limits with PeekFirst and the limits on running
 // requests.
 func (q *Request[R]) peekAndAcquire() error {
 	for _, p := range q.Parts {
@@ -33,7 +33,7 @@ func (q *Request[R]) peekAndAcquire() error {
 		case p.Decided:
 		case p.Limit.IsPenalty:
 			err = p.record(q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1))
-		case p.Limit.LookFirst:
+		case p.Limit.PeekFirst:
 			err = p.record(q.look(p))
 		case isConcurrent(p.Rule):
 			err = p.record(q.acquire(p))
@@ -47,7 +47,7 @@ func (q *Request[R]) peekAndAcquire() error {
 
 // precedesTake reports whether peekAndAcquire decides p.
 func (p *Part[R]) precedesTake() bool {
-	return p.Limit.IsPenalty || p.Limit.LookFirst || isConcurrent(p.Rule)
+	return p.Limit.IsPenalty || p.Limit.PeekFirst || isConcurrent(p.Rule)
 }
 
 // look reports whether a token is left for p, and charges none.

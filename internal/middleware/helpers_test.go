@@ -81,7 +81,7 @@ func costAfter(tokens int64) option {
 }
 func costOfCall(l *limit) { l.CostBy = func(c call) (int64, error) { return c.cost, nil } }
 func byHandler(l *limit)  { l.CostByHandler = true }
-func lookFirst(l *limit)  { l.LookFirst = true }
+func peekFirst(l *limit)  { l.PeekFirst = true }
 func penalty(l *limit)    { l.IsPenalty = true }
 
 // service is a Service on a standalone node, with its log.
@@ -238,7 +238,7 @@ func (l taking) Take(ctx context.Context, rule *bucket.Rule, key string, tokens 
 // answering is a limiter whose Take and TakeAll have fixed results.
 type answering struct {
 	bucket.Limiter
-	decisions []bucket.Decision
+	decisions bucket.Decisions
 	err       error
 }
 
@@ -246,6 +246,6 @@ func (l answering) Take(context.Context, *bucket.Rule, string, int64) (bucket.De
 	return l.decisions[0], l.err
 }
 
-func (l answering) TakeAll(context.Context, []bucket.Charge) ([]bucket.Decision, error) {
+func (l answering) TakeAll(context.Context, []bucket.Charge) (bucket.Decisions, error) {
 	return l.decisions, l.err
 }

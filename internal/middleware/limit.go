@@ -22,7 +22,7 @@ type Limit[R any] struct {
 	CostAfter     func(status int, response any) int64 // computes the true cost, or nil
 	Statuses      []int                                // are charged; nil charges all
 	CostByHandler bool                                 // the handler tells the true cost by SetCost
-	LookFirst     bool                                 // charges only the true cost
+	PeekFirst     bool                                 // charges only the true cost
 	IsPenalty     bool                                 // charges only denials
 	Wait          WaitFunc                             // waits instead of a denial, or nil
 
@@ -60,11 +60,11 @@ func (c *Limit[R]) Validate() (errs []error) {
 		}
 	}
 	check(ways < 2, "CostAfter, CostByHandler and OnlyStatus exclude each other; leave one out")
-	check(!c.LookFirst || ways > 0, "LookFirst charges nothing without a cost by the response; add CostAfter or OnlyStatus, or leave LookFirst out")
+	check(!c.PeekFirst || ways > 0, "PeekFirst charges nothing without a cost by the response; add CostAfter or OnlyStatus, or leave PeekFirst out")
 	hasCost := c.HasCost || c.CostBy != nil || ways > 0
 	check(!c.IsPenalty || !hasCost, "a penalty counts denials, and each denial costs one token; leave the cost out")
-	onlyLooks := c.LookFirst || c.IsPenalty
-	check(c.Wait == nil || !onlyLooks, "Wait has no effect on a penalty or with LookFirst; leave one out")
+	onlyLooks := c.PeekFirst || c.IsPenalty
+	check(c.Wait == nil || !onlyLooks, "Wait has no effect on a penalty or with PeekFirst; leave one out")
 	if c.Rule == nil {
 		return errs
 	}
@@ -84,9 +84,9 @@ func (c *Limit[R]) misfits(rule *bucket.Rule) (errs []error) {
 		return nil
 	}
 	if len(rule.Penalties()) > 0 {
-		errs = append(errs, fmt.Errorf("the penalty in the text of rule %q would count requests that cost nothing in the end; use the method Penalty", rule.Name()))
+		errs = append(errs, fmt.Errorf("the penalty in the text of rule %q would count requests that cost nothing in the end; use the method SharedPenalty", rule.Name()))
 	}
-	if mayRaise := c.CostAfter != nil || c.CostByHandler || c.LookFirst; mayRaise && !canOwe(rule) {
+	if mayRaise := c.CostAfter != nil || c.CostByHandler || c.PeekFirst; mayRaise && !canOwe(rule) {
 		errs = append(errs, fmt.Errorf("rule %q can't charge a whole cost after the response, because a log has no debt; choose another algorithm, such as sliding", rule.Name()))
 	}
 	return errs

@@ -42,7 +42,7 @@ const (
 
 // hasLedger reports whether p is charged in advance under OnlyStatus. Under CostAfter most requests
 // cost something, and a ledger would double their messages and their memory.
-func (p *Part[R]) hasLedger() bool { return p.Limit.Statuses != nil && !p.Limit.LookFirst }
+func (p *Part[R]) hasLedger() bool { return p.Limit.Statuses != nil && !p.Limit.PeekFirst }
 
 // decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
 func (q *Request[R]) decideOrQueue() error {

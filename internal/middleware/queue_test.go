@@ -31,9 +31,9 @@ func TestParallelCallsByStatus(t *testing.T) {
 	}{
 		"all succeed":             {ok, []option{only(wrong)}, 30, 10},
 		"all fail":                {wrong, []option{only(wrong)}, 10, 0},
-		"look first, all succeed": {ok, []option{only(wrong), lookFirst}, 30, 10},
-		"look first, all fail":    {wrong, []option{only(wrong), lookFirst}, 30, 0},
-		"look first, a cost of 0": {ok, []option{costAfter(0), lookFirst}, 30, 10},
+		"look first, all succeed": {ok, []option{only(wrong), peekFirst}, 30, 10},
+		"look first, all fail":    {wrong, []option{only(wrong), peekFirst}, 30, 0},
+		"look first, a cost of 0": {ok, []option{costAfter(0), peekFirst}, 30, 10},
 		"CostAfter has no queue":  {ok, []option{costAfter(0)}, 10, 10},
 	} {
 		simulate(t, name, func(s *service) {

@@ -50,7 +50,7 @@ func (q *Request[R]) decideLastDenied() error {
 		place, hash := q.service.denials.place(p.Rule.Name(), p.Key)
 		switch {
 		case p.Decided, place.Load() != hash:
-		case p.Limit.LookFirst:
+		case p.Limit.PeekFirst:
 			return p.record(q.look(p))
 		default:
 			return q.take()

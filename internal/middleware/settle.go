@@ -137,7 +137,7 @@ func (q *Request[R]) appendSettlement(calls []func(), p *Part[R], cost int64) []
 }
 
 // settle replaces a charge of p by tokens. The receipt is zero if there is no charge to replace, as
-// under LookFirst.
+// under PeekFirst.
 func (q *Request[R]) settle(p *Part[R], receipt bucket.Receipt, tokens int64) (bucket.Decision, error) {
 	ctx := context.WithoutCancel(q.Context)
 	if receipt == (bucket.Receipt{}) {
@@ -180,7 +180,7 @@ func SetCost[R any](ctx context.Context, tokens int64) {
 }
 
 // SettleCost charges the cost of SetCost when the handler has returned. The response may have been
-// sent earlier. Without a cost the estimate counts, which LookFirst has not charged yet.
+// sent earlier. Without a cost the estimate counts, which PeekFirst has not charged yet.
 func (q *Request[R]) SettleCost() {
 	var calls []func()
 	cost := q.cost.Load()
@@ -198,7 +198,7 @@ func (q *Request[R]) SettleCost() {
 		if !p.Limit.hasEstimate() {
 			q.service.Report(q, "a handler has set no cost, and its limit has no estimate, so a client can avoid the cost by hanging up; add Cost or CostBy", p.Rule.Name())
 		}
-		if p.Limit.LookFirst {
+		if p.Limit.PeekFirst {
 			calls = q.appendSettlement(calls, p, p.tokens)
 		}
 	}

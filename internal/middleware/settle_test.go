@@ -21,9 +21,9 @@ func TestFinalCharge(t *testing.T) {
 		"the status that counts":       {[]option{only(wrong)}, respond, wrong, 10},
 		"another status":               {[]option{only(wrong)}, respond, invalid, 0},
 		"an unseen status":             {[]option{only(wrong)}, respond, cutShort, 10},
-		"looked first, counts":         {[]option{only(wrong), lookFirst}, respond, wrong, 10},
-		"looked first, free":           {[]option{only(wrong), lookFirst}, respond, ok, 0},
-		"looked first, unseen":         {[]option{only(wrong), lookFirst}, respond, cutShort, 10},
+		"looked first, counts":         {[]option{only(wrong), peekFirst}, respond, wrong, 10},
+		"looked first, free":           {[]option{only(wrong), peekFirst}, respond, ok, 0},
+		"looked first, unseen":         {[]option{only(wrong), peekFirst}, respond, cutShort, 10},
 		"a lower cost":                 {[]option{costAfter(4)}, respond, ok, 4},
 		"a higher cost":                {[]option{costAfter(30)}, respond, ok, 30},
 		"a negative cost":              {[]option{costAfter(-5)}, respond, ok, 0},
@@ -32,9 +32,9 @@ func TestFinalCharge(t *testing.T) {
 		"SetCost":                      {[]option{byHandler}, settingCost(30), ok, 30},
 		"SetCost, negative":            {[]option{byHandler}, settingCost(-5), ok, 0},
 		"SetCost, unseen":              {[]option{byHandler}, settingCost(4), cutShort, 4},
-		"SetCost, looked first":        {[]option{byHandler, lookFirst}, settingCost(30), wrong, 30},
+		"SetCost, looked first":        {[]option{byHandler, peekFirst}, settingCost(30), wrong, 30},
 		"no SetCost":                   {[]option{byHandler}, respond, ok, 10},
-		"no SetCost, looked first":     {[]option{byHandler, lookFirst}, respond, ok, 10},
+		"no SetCost, looked first":     {[]option{byHandler, peekFirst}, respond, ok, 10},
 		"SetCost without its option":   {nil, settingCost(30), ok, 10},
 		"SetCost under another option": {[]option{only(wrong)}, settingCost(30), ok, 0},
 	} {
@@ -58,7 +58,7 @@ func TestChargeAroundADenial(t *testing.T) {
 		"its status":       {[]option{only(denied)}, 1},
 		"a cost after":     {[]option{costAfter(2)}, 0},
 		"by the handler":   {[]option{byHandler}, 0},
-		"that looks first": {[]option{byHandler, lookFirst}, 0},
+		"that looks first": {[]option{byHandler, peekFirst}, 0},
 	} {
 		simulate(t, name, func(s *service) {
 			outer := newLimit("outer", "5/hour fixed", x.opts...)

@@ -13,7 +13,7 @@ import (
 // of a Spec without entries is free for another Spec.
 type specs struct {
 	list     atomic.Pointer[[]*spec] // by number, from 1 on
-	minSaved time.Duration           // Config.SnapshotLimits
+	minSaved time.Duration           // Config.SnapshotMinPeriod
 	bytes    atomic.Int64            // of all specs
 
 	mu      sync.RWMutex // guards the rest, and changes of list. A shard may be locked before
@@ -25,7 +25,7 @@ type specs struct {
 type spec struct {
 	limit.Part        // without an ID
 	encoded    []byte // for limit.DecodeRule
-	isSaved    bool   // see Config.SnapshotLimits
+	isSaved    bool   // see Config.SnapshotMinPeriod
 	entries    atomic.Int64
 	payer      *atomic.Int64 // the memory of the rule that has used the Spec first
 }

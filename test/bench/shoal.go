@@ -117,7 +117,7 @@ type forwardingAsker struct{ shoalAsker }
 // check returns an error if this node has decided as the owner of a key, since that costs less.
 func (a forwardingAsker) check() error {
 	for _, d := range a.node.Metrics().Decisions {
-		if d.Path == cluster.PathLocal {
+		if d.Path == bucket.PathLocal {
 			return fmt.Errorf("the nodes lost each other, and the asker owned keys: %d local decisions", d.Count)
 		}
 	}

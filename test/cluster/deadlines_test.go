@@ -60,7 +60,7 @@ func entrances(r *sim.Replica, rule *bucket.Rule, key string) map[string]func(co
 	}
 	if _, concurrent := rule.Concurrent(); !concurrent {
 		ways["HTTP, OnlyStatus"] = get(web.With(rule, httpmw.OnlyStatus(401)))
-		ways["HTTP, LookFirst"] = get(web.With(rule, httpmw.OnlyStatus(401), httpmw.LookFirst()))
+		ways["HTTP, PeekFirst"] = get(web.With(rule, httpmw.OnlyStatus(401), httpmw.PeekFirst()))
 		ways["unary, Wait"] = unary(calls.With(rule, grpcmw.Wait()))
 		ways["messages"] = stream(calls.With(rule, grpcmw.PerMessage()))
 	}

@@ -146,7 +146,7 @@ func TestBurstAfterADenial(t *testing.T) {
 func TestWhatARepeatedRefusalSkips(t *testing.T) {
 	runWithRemoteOwner(t, func(s *sim.Cluster, asker *sim.Replica) {
 		owner, open := s.Replicas[0], bucket.MustRule("open", "100/day")
-		ask := func(first, second *bucket.Rule, key string, tokens int64) (all []bucket.Decision) {
+		ask := func(first, second *bucket.Rule, key string, tokens int64) (all bucket.Decisions) {
 			for range 5 {
 				var err error
 				all, err = asker.TakeAll(s.Context(), []bucket.Charge{{Rule: first, Key: key, Tokens: tokens}, {Rule: second, Key: key, Tokens: 1}})
@@ -161,7 +161,10 @@ func TestWhatARepeatedRefusalSkips(t *testing.T) {
 		if all := ask(quota, open, "a", 6); all[0].Allowed || !all[1].Skipped {
 			s.Errorf("too high a cost: %+v", all)
 		}
-		if all := ask(quota, open, "a", 1); !all[0].Allowed || all[1].Remaining != 95 {
+		if all := ask(open, bucket.MustRule("once", "1/day"), "d", 1); !all[0].Skipped || all.Allowed() || all.RetryAfter() < 23*time.Hour {
+			s.Errorf("the first key is skipped: %+v", all)
+		}
+		if all := ask(quota, open, "a", 1); !all.Allowed() || all[1].Remaining != 95 {
 			s.Errorf("a lower cost: %+v", all)
 		}
 

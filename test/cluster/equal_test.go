@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -260,8 +259,8 @@ func (p *pair) note(format string, rule *bucket.Rule, key string, args ...any) {
 
 func (p *pair) reset(asker *sim.Replica, rule *bucket.Rule, key string) {
 	p.note("reset at %s", rule, key, asker.Name())
-	err := cluster.ErrNoOwner
-	for errors.Is(err, cluster.ErrNoOwner) { // the owner has crashed
+	err := bucket.ErrNoOwner
+	for errors.Is(err, bucket.ErrNoOwner) { // the owner has crashed
 		err = asker.Reset(p.Context(), rule, key)
 	}
 	if err != nil {

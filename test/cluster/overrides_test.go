@@ -11,11 +11,11 @@ import (
 )
 
 func switchOff(s *sim.Cluster, r *sim.Replica, lasts time.Duration) (id string, replicas int) {
-	id, replicas, err := r.Override(s.Context(), cluster.Override{Rule: "api", Change: "mode off", Until: time.Now().Add(lasts), By: "alice"})
+	result, err := r.Override(s.Context(), cluster.Override{Rule: "api", Change: "mode off", Until: time.Now().Add(lasts), By: "alice"})
 	if err != nil {
 		s.Fatal(err)
 	}
-	return id, replicas
+	return result.ID, result.Replicas
 }
 
 func wantMode(s *sim.Cluster, text string, want bucket.Mode, replicas ...*sim.Replica) {
@@ -110,7 +110,7 @@ func TestRetryAfterUnderALoweredQuota(t *testing.T) {
 		asker, key := s.Replicas[0], s.Replicas[1].KeyOf(quota, 0)
 		asker.MustTake(quota, key, 1)
 		lower := cluster.Override{Rule: "quota", Change: "1/month calendar", Until: time.Now().Add(time.Minute), By: "ann"}
-		if _, _, err := asker.Override(s.Context(), lower); err != nil {
+		if _, err := asker.Override(s.Context(), lower); err != nil {
 			s.Fatal(err)
 		}
 		for range 5 {

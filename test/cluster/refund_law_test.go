@@ -19,7 +19,7 @@ var everyQuota = []string{"1000/year", "1000/year leaky", "1000/year fixed", "10
 // a turn in the standby's queue is a reason to ignore it.
 func TestRefundHasItsEffectOrIsCounted(t *testing.T) {
 	sim.Long(t)
-	for _, path := range []cluster.Path{cluster.PathForwarded, cluster.PathStandby, cluster.PathPolicy, cluster.PathSlack} {
+	for _, path := range []bucket.Path{bucket.PathForwarded, bucket.PathStandby, bucket.PathPolicy, bucket.PathSlack} {
 		for name, tt := range map[string]struct {
 			after  time.Duration // the charge
 			happen func(s *sim.Cluster, owner *sim.Replica)
@@ -35,7 +35,7 @@ func TestRefundHasItsEffectOrIsCounted(t *testing.T) {
 			t.Run(fmt.Sprint(path, "/", name), func(t *testing.T) {
 				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 					owner, asker := s.Replicas[0], s.Replicas[1]
-					if path == cluster.PathPolicy { // with a copy, the asker would decide as the standby
+					if path == bucket.PathPolicy { // with a copy, the asker would decide as the standby
 						asker = s.Start(1, asksOnly)[0]
 						s.Settle()
 					}
@@ -47,7 +47,7 @@ func TestRefundHasItsEffectOrIsCounted(t *testing.T) {
 					var kept int64
 					for _, e := range estimates {
 						used, served := 1000-asker.Left(e.rule, e.key), usedBefore+e.cost
-						mayIgnore := path == cluster.PathStandby && e.Delay > 0
+						mayIgnore := path == bucket.PathStandby && e.Delay > 0
 						if used < served || used > served && !mayIgnore {
 							s.Errorf("%v: %d tokens are used, and %d were served", e.rule, used, served)
 						}
@@ -74,9 +74,9 @@ const usedBefore = 20
 
 // chargeEstimates charges two keys of each algorithm, and sees to it that the decisions take the
 // path.
-func chargeEstimates(s *sim.Cluster, path cluster.Path, asker, owner *sim.Replica) (estimates []*estimate) {
+func chargeEstimates(s *sim.Cluster, path bucket.Path, asker, owner *sim.Replica) (estimates []*estimate) {
 	for i, text := range everyQuota {
-		if path == cluster.PathSlack {
+		if path == bucket.PathSlack {
 			if strings.HasSuffix(text, "leaky") || strings.HasSuffix(text, "log") {
 				continue // these can't have slack
 			}
@@ -90,9 +90,9 @@ func chargeEstimates(s *sim.Cluster, path cluster.Path, asker, owner *sim.Replic
 	forAllAtOnce(estimates, func(e *estimate) { owner.MustTake(e.rule, e.key, usedBefore) })
 	time.Sleep(time.Second)
 	switch path {
-	case cluster.PathStandby:
+	case bucket.PathStandby:
 		hushBriefly(s, owner)
-	case cluster.PathPolicy:
+	case bucket.PathPolicy:
 		hushBriefly(s, asker)
 	}
 	forAllAtOnce(estimates, func(e *estimate) { e.Decision = asker.MustTake(e.rule, e.key, 10) })

@@ -133,7 +133,7 @@ func TestNegativeAdjustIsTriedOnce(t *testing.T) {
 		hushBriefly(s, owner)
 		_, err := asker.Adjust(s.Context(), rule, key, -10)
 		time.Sleep(3 * time.Second)
-		if left := owner.Left(rule, key); left != 50 || !errors.Is(err, cluster.ErrNoOwner) {
+		if left := owner.Left(rule, key); left != 50 || !errors.Is(err, bucket.ErrNoOwner) {
 			t.Errorf("%d tokens are left after %v, want 50", left, err)
 		}
 	})

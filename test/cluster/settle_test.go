@@ -35,7 +35,7 @@ func TestTakeAllRefundsAfterAnError(t *testing.T) {
 	alone(t, func(s *sim.Cluster, n *cluster.Node) {
 		rule := bucket.MustRule("api", "10/day")
 		_, err := n.TakeAll(s.Context(), []bucket.Charge{{Rule: rule, Key: "a", Tokens: 3}, {Rule: rule, Key: "b", Tokens: -1}})
-		if d, _ := n.Peek(s.Context(), rule, "a", 0); !errors.Is(err, cluster.ErrBadCost) || d.Remaining != 10 {
+		if d, _ := n.Peek(s.Context(), rule, "a", 0); !errors.Is(err, bucket.ErrBadCost) || d.Remaining != 10 {
 			s.Errorf("%v, and %d tokens are left", err, d.Remaining)
 		}
 	})
@@ -54,7 +54,7 @@ func TestSettle(t *testing.T) {
 					estimated, exact := s.Replicas[1].KeyOf(rule, 2*i), s.Replicas[1].KeyOf(rule, 2*i+1)
 					d := asker.MustTake(rule, estimated, 500)
 					if _, err := asker.Adjust(s.Context(), rule, exact, cost); hasLog && cost > 0 {
-						if !errors.Is(err, cluster.ErrNoDebt) {
+						if !errors.Is(err, bucket.ErrNoDebt) {
 							t.Errorf("%d tokens: %v", cost, err)
 						}
 						continue

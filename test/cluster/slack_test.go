@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -255,7 +254,7 @@ func TestTooLittleSlackIsLoggedOnce(t *testing.T) {
 		if n := strings.Count(r.Log.String(), "smaller than the number of replicas"); n != 1 || !r.Log.Has("rule=small") {
 			s.Errorf("%d warnings:\n%s", n, r.Log)
 		}
-		if !strings.Contains(fmt.Sprint(r.Metrics().Decisions), cluster.PathSlack.String()) {
+		if !strings.Contains(fmt.Sprint(r.Metrics().Decisions), bucket.PathSlack.String()) {
 			s.Errorf("%+v", r.Metrics().Decisions)
 		}
 	})

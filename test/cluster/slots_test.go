@@ -123,7 +123,7 @@ type jobs struct {
 func (j *jobs) work(r *sim.Replica) {
 	for {
 		release, _, err := r.AcquireWait(j.Context(), j.rule, j.key)
-		if errors.Is(err, cluster.ErrClosed) {
+		if errors.Is(err, bucket.ErrClosed) {
 			return
 		}
 		j.begin(r, err)

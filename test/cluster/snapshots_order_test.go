@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -218,7 +217,7 @@ func TestStorageIsAwayAtATakeover(t *testing.T) {
 		}
 		s.Settle()
 		time.Sleep(saveTime)
-		wantUsageEverywhere(s, keys, 0, cluster.ErrNotRestored)
+		wantUsageEverywhere(s, keys, 0, bucket.ErrNotRestored)
 		shared.gone.Store(false)
 		time.Sleep(saveTime)
 		wantUsageEverywhere(s, keys, 60, nil)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -41,7 +42,7 @@ func TestUsageFailsUntilTheStorageIsRead(t *testing.T) {
 		s.Start(2, saved(storage))
 		s.Start(1, func(c *cluster.Config) { c.AskOnly = true })
 		s.Settle()
-		wantUsageEverywhere(s, keys, 0, cluster.ErrNotRestored)
+		wantUsageEverywhere(s, keys, 0, bucket.ErrNotRestored)
 
 		storage.gone.Store(false)
 		time.Sleep(saveTime)
@@ -64,7 +65,7 @@ func TestUsageFailsUntilADamagedSnapshotIsDeleted(t *testing.T) {
 		r := s.Start(1, saved(d))[0]
 		s.Settle()
 		time.Sleep(5 * time.Minute)
-		wantUsageEverywhere(s, keys, 0, cluster.ErrNotRestored)
+		wantUsageEverywhere(s, keys, 0, bucket.ErrNotRestored)
 		if !r.Log.Has(whole[0]) {
 			t.Errorf("the log doesn't name the snapshot:\n%s", r.Log)
 		}

@@ -102,7 +102,7 @@ func TestWaitReady(t *testing.T) {
 			t.Errorf("within a second: %v", err)
 		}
 		s.Leave(r)
-		if err := r.WaitReady(s.Context()); !errors.Is(err, cluster.ErrClosed) {
+		if err := r.WaitReady(s.Context()); !errors.Is(err, bucket.ErrClosed) {
 			t.Errorf("after Close: %v", err)
 		}
 	})

@@ -20,12 +20,7 @@ func takeAll(ctx context.Context, r *sim.Replica, questions ...question) bool {
 		charges = append(charges, bucket.Charge{Rule: q.rule, Key: q.key, Tokens: 1})
 	}
 	all, err := r.TakeAll(ctx, charges)
-	for _, d := range all {
-		if !d.Allowed {
-			return false
-		}
-	}
-	return err == nil
+	return err == nil && all.Allowed()
 }
 
 func TestNoReceiptsAfterADeniedTakeAll(t *testing.T) {

@@ -14,7 +14,6 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -228,11 +227,11 @@ func TestCloseEndsEveryWait(t *testing.T) {
 					defer close(closed)
 					s.Leave(r)
 				})
-				if err := wait(); !errors.Is(err, cluster.ErrClosed) || time.Since(began) > 1500*time.Millisecond+sim.RequestTimeout {
+				if err := wait(); !errors.Is(err, bucket.ErrClosed) || time.Since(began) > 1500*time.Millisecond+sim.RequestTimeout {
 					t.Errorf("during Close: %v after %v", err, time.Since(began))
 				}
 				<-closed
-				if err := wait(); !errors.Is(err, cluster.ErrClosed) {
+				if err := wait(); !errors.Is(err, bucket.ErrClosed) {
 					t.Errorf("after Close: %v", err)
 				}
 			})

@@ -105,7 +105,7 @@ func TestUsageWithoutTheOwner(t *testing.T) {
 		s.Net.Partition(sim.Hosts(s.Others(alone)), sim.Hosts([]*sim.Replica{alone}))
 		for i := range 10 {
 			switch u, err := alone.Usage(s.Context(), rule, owner.KeyOf(rule, i)); {
-			case errors.Is(err, cluster.ErrNoOwner):
+			case errors.Is(err, bucket.ErrNoOwner):
 				failures++
 			case err != nil || !u.Degraded:
 				t.Errorf("%+v, %v", u, err)
@@ -127,11 +127,11 @@ func TestUsageErrors(t *testing.T) {
 				t.Errorf("got %v, want %v", err, want)
 			}
 		}
-		check(s.Context(), nil, cluster.ErrNilRule)
-		check(s.Context(), bucket.MustRule("jobs", "2 concurrent"), cluster.ErrNotRateLimit)
+		check(s.Context(), nil, bucket.ErrNilRule)
+		check(s.Context(), bucket.MustRule("jobs", "2 concurrent"), bucket.ErrNotRateLimit)
 		check(ended, rule, context.Canceled)
 		s.Leave(r)
-		check(s.Context(), rule, cluster.ErrClosed)
+		check(s.Context(), rule, bucket.ErrClosed)
 	})
 }
 

@@ -245,7 +245,7 @@ func TestLateTurnIsRefusedAtOnce(t *testing.T) {
 		}{
 			{"1/minute leaky burst 5", soon, context.DeadlineExceeded},
 			{"1/minute", soon, context.DeadlineExceeded},
-			{"1/day", s.Context(), cluster.ErrQueueFull},
+			{"1/day", s.Context(), bucket.ErrQueueFull},
 		} {
 			rule, began := bucket.MustRule(c.text, c.text), time.Now()
 			_, _ = n.Take(c.ctx, rule, "a", 1)

@@ -42,7 +42,7 @@ var allowedImports = map[string][]string{
 	"cluster/internal/denials":            {"internal/clock", "internal/limit", "internal/store"},
 	"cluster/internal/slack":              {"internal/clock", "internal/limit", "internal/store", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/stats":              {"internal/clock", "internal/store"},
-	"cluster/internal/slots":              {"internal/lag", "internal/clock", "internal/pb", "internal/store", "ring", "cluster/internal/replica", "cluster/internal/idle"},
+	"cluster/internal/slots":              {"bucket", "internal/lag", "internal/clock", "internal/pb", "internal/store", "ring", "cluster/internal/replica", "cluster/internal/idle"},
 	"cluster/internal/port":               {"internal/bounded", "internal/lag", "internal/clock", "cluster/internal/idle"},
 	"cluster/internal/membership":         {"internal/lag", "cluster/internal/usercode", "internal/clock", "internal/pb", "ring", "transport", "cluster/internal/replica", "cluster/internal/idle", "cluster/internal/port"},
 	"cluster/internal/reports":            {"internal/clock", "internal/pb", "internal/limit", "internal/store", "internal/unreadable", "transport", "cluster/internal/replica"},

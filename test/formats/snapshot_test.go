@@ -57,7 +57,7 @@ func saveSnapshot(s *sim.Cluster, dir string) {
 	time.Sleep(secondCharge)
 	charge(3)
 	ctx, login := s.Context(), bucket.MustRule("login", "5/hour")
-	_, _, err := node.Override(ctx, cluster.Override{Rule: "login", Key: "bob", Change: "2/hour", Until: time.Now().Add(bucket.Week), By: "operator", Note: "a note"})
+	_, err := node.Override(ctx, cluster.Override{Rule: "login", Key: "bob", Change: "2/hour", Until: time.Now().Add(bucket.Week), By: "operator", Note: "a note"})
 	if err := errors.Join(err, node.Block(ctx, login, "mallory", 24*time.Hour), node.Close()); err != nil {
 		s.Fatal(err)
 	}

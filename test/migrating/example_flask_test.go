@@ -178,7 +178,7 @@ func Example_metaLimits() {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	group := httpmw.New(node, httpmw.ClientIP()).Penalty("abuse", "2/hour")
+	group := httpmw.New(node, httpmw.ClientIP()).SharedPenalty("abuse", "2/hour")
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	mux := http.NewServeMux()
 	mux.Handle("/slow", group.Rule("slow", "1/minute").Wrap(page))
@@ -446,7 +446,7 @@ func Example_onBreach() {
 	refused := func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
 		fmt.Fprintf(w, "You have exceeded your rate-limit: %v\n", why.Decision.Limit)
 	}
-	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{Refused: refused})
+	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Responses{Refused: refused})
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := limits.Rule("api", "0/minute").Wrap(page)
 
@@ -468,7 +468,7 @@ func Example_errorMessage() {
 	}
 	defer node.Close()
 	message := func(*http.Request, httpmw.Refusal) string { return "chill!" }
-	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{Message: message, ByAccept: true})
+	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Responses{Message: message, ByAccept: true})
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := limits.Rule("api", "0/minute").Wrap(page)
 
@@ -491,7 +491,7 @@ func Example_headers() {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{X: httpmw.XFields{Limit: "X-RateLimit-Limit", Remaining: "X-RateLimit-Remaining"}})
+	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Responses{X: httpmw.XFields{Limit: "X-RateLimit-Limit", Remaining: "X-RateLimit-Remaining"}})
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	handler := limits.Rule("api", "10/minute").Wrap(page)
 	w := httptest.NewRecorder()
@@ -608,7 +608,7 @@ func Example_enabled() {
 	handler := httpmw.New(node, httpmw.ClientIP()).With(rule).Wrap(page)
 	for _, mode := range []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} {
 		o := cluster.Override{Rule: "api", Change: "mode " + mode.String(), Until: time.Now().Add(time.Hour), By: "alice"}
-		if _, _, err := node.Override(context.Background(), o); err != nil {
+		if _, err := node.Override(context.Background(), o); err != nil {
 			log.Fatal(err)
 		}
 		w := httptest.NewRecorder()

@@ -54,7 +54,7 @@ func Example_flaskLimiter() {
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
 	// ClientIP is get_remote_address. Behind proxies, name their networks.
-	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{X: httpmw.XRateLimit(), ByAccept: true})
+	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Responses{X: httpmw.XRateLimit(), ByAccept: true})
 	defaults := limits.Rule("default", "200/day fixed; 50/hour fixed", httpmw.PerRoute())
 
 	mux := http.NewServeMux()

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
@@ -73,7 +72,7 @@ func (t *trial) checkAnswer(c *call) {
 		t.violate(Slow, c, "it may take %v", patience)
 	}
 	// The failure policy only decides, and reports carry only charges and refunds.
-	needsOwner := c.cost == 0 && c.settles == nil && errors.Is(c.err, cluster.ErrNoOwner)
+	needsOwner := c.cost == 0 && c.settles == nil && errors.Is(c.err, bucket.ErrNoOwner)
 	if c.err != nil && !needsOwner && !c.hasHungUp() {
 		t.violate(Degraded, c, "an error instead of a decision")
 	}
@@ -83,7 +82,7 @@ func (t *trial) checkAnswer(c *call) {
 func (t *trial) checkOwnerAnswers(c *call) {
 	// Settle repeats that the charge was degraded.
 	isDegraded := c.Degraded && (c.settles == nil || c.settles.isExact())
-	missesOwner := isDegraded || errors.Is(c.err, cluster.ErrNoOwner)
+	missesOwner := isDegraded || errors.Is(c.err, bucket.ErrNoOwner)
 	if missesOwner && !c.hasHungUp() && !t.mayDegrade(c) {
 		t.violate(Degraded, c, "")
 	}

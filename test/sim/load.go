@@ -15,7 +15,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
@@ -258,7 +257,7 @@ func (c *client) do(want call, method func(ctx context.Context, made *call)) *ca
 		made.decided.from = max(made.from, made.to-2*c.timeout()) // the answer comes, and the block is checked
 	}
 	_, now := c.askerState()
-	isEndedByClose := errors.Is(made.err, cluster.ErrClosed) && c.round.isClosing(c.asker)
+	isEndedByClose := errors.Is(made.err, bucket.ErrClosed) && c.round.isClosing(c.asker)
 	made.interrupted = now != interruptions || isEndedByClose
 	c.key.add(made)
 	return made

@@ -53,15 +53,15 @@ func operate(ctx context.Context, p *process, random *rand.Rand) {
 		return
 	}
 	lasts := []time.Duration{2 * time.Second, bucket.Month}[random.IntN(2)]
-	_, _, _ = p.Override(ctx, cluster.Override{
+	_, _ = p.Override(ctx, cluster.Override{
 		Rule: overridden, Key: fmt.Sprint(random.IntN(4)), Change: fmt.Sprint(2+random.IntN(99), "/day"),
 		Until: p.Clock.Wall().Add(lasts), By: "an operator",
 	})
 }
 
 // overridesInForce returns the operators' overrides by their IDs.
-func (p *process) overridesInForce() map[string]cluster.Override {
-	inForce := map[string]cluster.Override{}
+func (p *process) overridesInForce() map[string]cluster.OverrideInfo {
+	inForce := map[string]cluster.OverrideInfo{}
 	for _, o := range p.Overrides() {
 		if o.Rule == overridden && o.Ended.IsZero() {
 			inForce[o.ID] = o
@@ -88,7 +88,7 @@ func (r *round) checkOverrides() {
 			if r.ended[o.ID] || !p.Clock.Wall().Before(o.Until) {
 				r.violate(Overridden, "%s has an override that has ended: %+v", p.Name(), o)
 			}
-			if o.Until.Sub(o.Made) > bucket.Week {
+			if o.Until.Sub(o.Created) > bucket.Week {
 				lasting = append(lasting, o.ID)
 			}
 			latest[o.Digest] = bucket.MustRule(overridden, o.Change).Capacity()

@@ -213,13 +213,13 @@ func waitForOne(c *client) {
 func takeAll(c *client) {
 	k, other := c.key, new(call)
 	charges := []bucket.Charge{{Rule: k.rule, Key: k.name, Tokens: 1}, {Rule: k.other.rule, Key: k.other.name, Tokens: 1}}
-	decisions := make([]bucket.Decision, len(charges))
+	decisions := make(bucket.Decisions, len(charges))
 	// It may look at the keys, charge them one after the other, and refund.
 	made := c.do(call{method: takeAllMethod, cost: 1, tokens: 1, patience: 4 * c.timeout(), other: other}, func(ctx context.Context, made *call) {
-		var all []bucket.Decision
+		var all bucket.Decisions
 		all, made.err = c.asker.TakeAll(ctx, charges)
 		copy(decisions, all)
-		made.Decision, made.refused = decisions[0], made.err != nil || !decisions[0].Allowed || !decisions[1].Allowed
+		made.Decision, made.refused = decisions[0], made.err != nil || !decisions.Allowed()
 	})
 	if made.asker == nil {
 		return

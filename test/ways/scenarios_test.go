@@ -224,7 +224,7 @@ exceptions:
 	}},
 	{
 		name: "a penalty with a cost afterwards", needsBody: true, rules: "rules: {site/user: 10/minute fixed; penalty 2/hour fixed}",
-		refusals: map[string]string{"httpmw": "use the method Penalty", "gin": "use the method Penalty", "grpcmw": "use the method Penalty"},
+		refusals: map[string]string{"httpmw": "use the method SharedPenalty", "gin": "use the method SharedPenalty", "grpcmw": "use the method SharedPenalty"},
 		run: func(w *world) {
 			w.expect(ann.costingAfterwards(10), "ok no:60 no:*")
 			time.Sleep(time.Minute)

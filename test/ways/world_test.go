@@ -142,7 +142,7 @@ func (w *world) load(text string) {
 func (w *world) override(o cluster.Override) {
 	w.Helper()
 	o.By, o.Until = "operator", time.Now().Add(time.Minute)
-	_, _, err := w.node.Override(w.Context(), o)
+	_, err := w.node.Override(w.Context(), o)
 	w.must(err)
 }
 

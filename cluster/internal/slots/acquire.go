@@ -2,10 +2,10 @@ package slots
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/store"
@@ -13,9 +13,6 @@ import (
 
 // maxQueue bounds the waiting callers of each key on a replica.
 const maxQueue = 10_000
-
-// ErrQueueFull is the error of Wait if maxQueue callers wait. Users see the error.
-var ErrQueueFull = errors.New("cluster: no more requests of the key may wait")
 
 // caller waits for an answer of the owner, or in key.queue for a slot. Table.mu guards all fields
 // but done.
@@ -61,14 +58,14 @@ func (t *Table) Acquire(ctx context.Context, d store.Digest, limit int64) (grant
 }
 
 // Wait waits for one of limit() slots. Callers of all replicas get slots in the order of their
-// calls. limit is called again each second, under a lock. The errors are ErrQueueFull and the cause
-// of ctx. remaining and release are the same as for Acquire.
+// calls. limit is called again each second, under a lock. The errors are bucket.ErrQueueFull and
+// the cause of ctx. remaining and release are the same as for Acquire.
 func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (remaining int64, release func(), err error) {
 	t.mu.Lock()
 	k := t.key(d)
 	if len(k.queue) >= maxQueue {
 		t.mu.Unlock()
-		return 0, func() {}, ErrQueueFull
+		return 0, func() {}, bucket.ErrQueueFull
 	}
 	c := &caller{wants: true, asked: t.Now(), limit: limit, done: make(chan struct{})}
 	k.queue = append(k.queue, c)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
@@ -141,7 +142,7 @@ func TestQueueHasABound(t *testing.T) {
 			r.Go(func() { _, _, _ = r.tables[2].Wait(ctx, key1, fixed(1)) })
 		}
 		synctest.Wait()
-		if _, _, err := r.tables[2].Wait(ctx, key1, fixed(1)); err != ErrQueueFull {
+		if _, _, err := r.tables[2].Wait(ctx, key1, fixed(1)); err != bucket.ErrQueueFull {
 			t.Errorf("caller %d got %v", maxQueue+1, err)
 		}
 		cancel()

@@ -51,7 +51,7 @@ func (k Kind) halfLife() time.Duration {
 type TopKey[R any] struct {
 	Rule             R
 	Key              string
-	IsCut            bool
+	Truncated        bool
 	Count, Uncertain int64
 }
 
@@ -132,7 +132,7 @@ func (r *ranking[R]) add(digest store.Digest, k TopKey[R], places int, now clock
 		delete(r.places, p.digest)
 		r.places[digest] = 0
 		// The text may be part of a long string, so a copy is kept.
-		p.digest, p.Key, p.IsCut, p.Uncertain = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, p.Count
+		p.digest, p.Key, p.Truncated, p.Uncertain = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, p.Count
 	}
 	p.Count += min(k.Count, math.MaxInt64-p.Count)
 	r.sink(i)

@@ -55,7 +55,7 @@ func TestTopKeysAreBounded(t *testing.T) {
 		add(off, "api", Used, "alice", 1)
 	}
 	all := top.List(1)
-	if k := all[0].Used[0]; len(all) != maxTopRules || len(k.Key) != maxKeyBytes || !k.IsCut || k.Count != math.MaxInt64 || off.List(1) != nil {
+	if k := all[0].Used[0]; len(all) != maxTopRules || len(k.Key) != maxKeyBytes || !k.Truncated || k.Count != math.MaxInt64 || off.List(1) != nil {
 		t.Errorf("%d rules, %+v; without places %v", len(all), k, off.List(1))
 	}
 }

@@ -30,7 +30,7 @@ type List func(ctx context.Context) ([]string, error)
 // password, accepts every password, and admits too many simultaneous requests. Here the status is
 // 429, with the header Retry-After, the password is checked, and the key is a hash of the name.
 func Continents(l bucket.Limiter, list List, log *slog.Logger) http.Handler {
-	limits := httpmw.New(l, httpmw.Hashed(httpmw.BasicUser()), httpmw.Answers{Refused: writeWait})
+	limits := httpmw.New(l, httpmw.Hashed(httpmw.BasicUser()), httpmw.Responses{Refused: writeWait})
 	return authenticate(limits.Rule("continents", "5/minute fixed").Wrap(continents{list, log}))
 }
 

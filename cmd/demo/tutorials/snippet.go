@@ -21,8 +21,8 @@ import (
 // the status is 429, with the header Retry-After.
 func Snippet(l bucket.Limiter, client httpmw.Key) http.Handler {
 	const limit = "4/minute fixed aligned"
-	silent := httpmw.Answers{Draft: httpmw.NoDraft, Refused: writeDenied}
-	limits := httpmw.New(l, client, httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XRateLimit(), Refused: writeDenied})
+	silent := httpmw.Responses{Draft: httpmw.NoDraft, Refused: writeDenied}
+	limits := httpmw.New(l, client, httpmw.Responses{Draft: httpmw.NoDraft, X: httpmw.XRateLimit(), Refused: writeDenied})
 	mux := http.NewServeMux()
 	mux.Handle("GET /rate-limited", limits.Rule("snippet view", limit).Wrap(http.HandlerFunc(writeRemaining)))
 	mux.Handle("GET /silent", limits.Rule("snippet silent", limit, silent).Wrap(text("fine")))

@@ -40,7 +40,7 @@ func Tour(l bucket.Limiter, client httpmw.Key) http.Handler {
 	// Difference: in the tour, requests without a key have no limit. Here they get the status 400.
 	byAPIKey := httpmw.Hashed(httpmw.Header("X-API-Key"))
 	mux.Handle("GET /key", limits.Rule("tour key", "2/minute fixed", byAPIKey).Wrap(text("yours")))
-	mux.Handle("GET /answer", limits.Rule("tour answer", "1/minute fixed", httpmw.Answers{Refused: writeExceeded}).Wrap(text("fine")))
+	mux.Handle("GET /answer", limits.Rule("tour answer", "1/minute fixed", httpmw.Responses{Refused: writeExceeded}).Wrap(text("fine")))
 	mux.Handle("GET /several", limits.Rule("tour several", "100/day fixed; 10/hour fixed; 1/minute fixed").Wrap(text("fine")))
 	mux.Handle("GET /three", limits.Rule("tour day", "100/day fixed").Rule("tour hour", "10/hour fixed").Rule("tour minute", "1/minute fixed").Wrap(text("fine")))
 	// Difference: these limits are token buckets.

@@ -21,7 +21,7 @@ import (
 // Difference: clients can ask for plain text or a problem document (RFC 9457) by the header
 // Accept, and responses have the RateLimit headers.
 func Tutorial(l bucket.Limiter, client httpmw.Key) http.Handler {
-	limits := httpmw.New(l, client, httpmw.Answers{ByAccept: true, Message: flaskMessage})
+	limits := httpmw.New(l, client, httpmw.Responses{ByAccept: true, Message: flaskMessage})
 	group := limits.Rule("tutorial group", "1/second fixed", httpmw.PerRoute())
 	own := limits.Rule("tutorial resource", "1 per 10 second fixed")
 	mux := http.NewServeMux()

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/internal/series"
 )
@@ -32,7 +33,7 @@ func TestNames(t *testing.T) {
 // Each value has a value for each label.
 func TestLabels(t *testing.T) {
 	m := series.Sample{
-		Metrics: cluster.Metrics{Decisions: []cluster.Decisions{{Rule: "a", Count: 1}}},
+		Metrics: cluster.Metrics{Decisions: []cluster.DecisionCount{{Rule: "a", Path: bucket.PathLocal, Count: 1}}},
 		Status:  cluster.Status{Members: []cluster.Member{{Name: "b"}}, LostMembers: []string{"10.0.0.3:7946"}},
 	}
 	for _, metric := range series.Table() {
@@ -72,8 +73,8 @@ func TestTableInTheDocumentation(t *testing.T) {
 	if !strings.Contains(string(doc), rows.String()) {
 		t.Errorf("docs/observability.md must have these rows:\n%s", &rows)
 	}
-	for p := range cluster.Path(20) {
-		if word := p.String(); word != "unknown" && !strings.Contains(string(doc), "| `"+word+"` |") {
+	for p := bucket.PathLocal; p < 20; p++ {
+		if word, err := p.MarshalText(); err == nil && !strings.Contains(string(doc), "| `"+string(word)+"` |") {
 			t.Errorf("docs/observability.md doesn't explain the path %s", word)
 		}
 	}

@@ -16,7 +16,7 @@ func Change(node *cluster.Node, rule *bucket.Rule, change string) error {
 	if rule != nil {
 		o.Rule = rule.FullName()
 	}
-	_, _, err := node.Override(ended(), o)
+	_, err := node.Override(ended(), o)
 	return err
 }
 

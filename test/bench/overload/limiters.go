@@ -121,7 +121,7 @@ func (l shoalLimiter) checkJob(ctx context.Context, key string) error {
 
 // switchJobOff is the kill switch for one rule. The quotas go on counting, for the audit.
 func (l shoalLimiter) switchJobOff(ctx context.Context) error {
-	_, _, err := l.Override(ctx, cluster.Override{Rule: l.job.Name(), Change: "mode off", Until: time.Now().Add(time.Hour), By: "benchmark"})
+	_, err := l.Override(ctx, cluster.Override{Rule: l.job.Name(), Change: "mode off", Until: time.Now().Add(time.Hour), By: "benchmark"})
 	return err
 }
 
@@ -134,7 +134,7 @@ func (l shoalLimiter) state() State {
 	}
 	for _, d := range m.Decisions {
 		s.Decisions += d.Count
-		if d.Path == cluster.PathStandby || d.Path == cluster.PathPolicy {
+		if d.Path == bucket.PathStandby || d.Path == bucket.PathPolicy {
 			s.Degraded += d.Count
 		}
 	}

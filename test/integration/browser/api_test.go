@@ -62,7 +62,7 @@ type api struct {
 	seen []visit // in the order of the answers
 }
 
-func newAPI(t *testing.T, answers httpmw.Answers) *api {
+func newAPI(t *testing.T, answers httpmw.Responses) *api {
 	t.Helper()
 	node, err := cluster.Start(t.Context(), cluster.Config{})
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 // curl --retry waits as long as Retry-After says, as seconds or as a date.
 func TestCurl(t *testing.T) {
 	curl := lookPath(t, "curl")
-	for name, answers := range map[string]httpmw.Answers{
+	for name, answers := range map[string]httpmw.Responses{
 		"seconds": {},
 		"a date":  {RetryDate: true},
 	} {

@@ -28,7 +28,7 @@ type answer struct {
 // A script from another origin reads the headers, and waits as long as they say. Preflights aren't
 // charged.
 func TestFetch(t *testing.T) {
-	a := newAPI(t, httpmw.Answers{Expose: true})
+	a := newAPI(t, httpmw.Responses{Expose: true})
 	page := openPage(t)
 
 	first := page.getWithRetry(a, "/items")
@@ -59,7 +59,7 @@ func TestFetch(t *testing.T) {
 
 // Without Answers.Expose the API sends the headers, but the script can't read them.
 func TestFetchUnexposed(t *testing.T) {
-	a := newAPI(t, httpmw.Answers{})
+	a := newAPI(t, httpmw.Responses{})
 	answers := openPage(t).getWithRetry(a, "/rush")
 	if want := []answer{{Status: 429, Type: "application/problem+json"}}; !slices.Equal(answers, want) {
 		t.Errorf("the script saw %+v", answers)

@@ -48,7 +48,7 @@ func Example_ululeStore() {
 func Example_httprate() {
 	node := start()
 	defer node.Close()
-	limits, router := httpmw.New(node, httpmw.ClientIP(), httpmw.Answers{X: httpmw.XRateLimit()}), chi.NewRouter()
+	limits, router := httpmw.New(node, httpmw.ClientIP(), httpmw.Responses{X: httpmw.XRateLimit()}), chi.NewRouter()
 	byUser := func(r *http.Request) (string, error) { return r.URL.Query().Get("user"), nil }
 	item := func(http.ResponseWriter, *http.Request) {}
 

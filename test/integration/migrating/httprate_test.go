@@ -27,7 +27,7 @@ func TestHttprateDifferences(t *testing.T) {
 		return httprate.LimitBy(count, time.Minute, key, opts...)(page)
 	}
 	ours := func(node *cluster.Node, text string, key httpmw.KeyFunc) http.Handler {
-		return httpmw.New(node, key, httpmw.Answers{X: httpmw.XRateLimit()}).Rule("api", text).Wrap(page)
+		return httpmw.New(node, key, httpmw.Responses{X: httpmw.XRateLimit()}).Rule("api", text).Wrap(page)
 	}
 	all := httprate.Key("*")
 	// passing returns how many of 20 requests pass now.

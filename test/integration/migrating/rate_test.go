@@ -58,6 +58,6 @@ func TestXTimeRate(t *testing.T) {
 		daily := bucket.MustRule("daily", "1/day")
 		must(node.Wait(ctx, daily, "k", 1))
 		_, err := node.Wait(ctx, daily, "k", 1)
-		expect(t, "true", errors.Is(err, cluster.ErrQueueFull))
+		expect(t, "true", errors.Is(err, bucket.ErrQueueFull))
 	})
 }

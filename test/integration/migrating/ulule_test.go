@@ -69,7 +69,7 @@ func TestUluleDifferences(t *testing.T) {
 		return serve(mgin.NewMiddleware(limiter.New(store, must(limiter.NewRateFromFormatted("1-M"))), opts...))
 	}
 	ours := func(node *cluster.Node, key httpmw.Key) http.Handler {
-		return serve(ginmw.Middleware(httpmw.New(node, key, httpmw.Answers{X: httpmw.XRateLimit()}).Rule("api", "1/minute fixed")))
+		return serve(ginmw.Middleware(httpmw.New(node, key, httpmw.Responses{X: httpmw.XRateLimit()}).Rule("api", "1/minute fixed")))
 	}
 	for name, tt := range map[string]struct{ first, second func(*http.Request) }{
 		"forged header": {forwardedFor("10.0.0.1"), forwardedFor("10.0.0.2")},

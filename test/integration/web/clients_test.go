@@ -26,7 +26,7 @@ func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
 // A client that respects Retry-After is denied once, and its second request passes, with
 // Retry-After in any form.
 func TestRetryableClient(t *testing.T) {
-	for name, answers := range map[string]httpmw.Answers{"seconds": {}, "a date": {RetryDate: true}} {
+	for name, answers := range map[string]httpmw.Responses{"seconds": {}, "a date": {RetryDate: true}} {
 		synctest.Test(t, func(t *testing.T) {
 			requests := 0
 			h := httpmw.New(newNode(t), httpmw.ClientIP(), answers).Rule("rule", "1 per 7 seconds").Wrap(http.HandlerFunc(served))

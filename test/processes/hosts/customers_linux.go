@@ -3,7 +3,6 @@ package hosts
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -24,7 +23,7 @@ func (r *Replica) Serve(customers replica.Keys, served *[]bool) error {
 		requests.Go(func() {
 			key := customers.Key(i)
 			all, err := r.Node.TakeAll(context.Background(), []bucket.Charge{{Rule: quota, Key: key, Tokens: 1}, {Rule: hourly, Key: key, Tokens: 1}})
-			(*served)[i], errs[i] = !slices.ContainsFunc(all, func(d bucket.Decision) bool { return !d.Allowed }), err
+			(*served)[i], errs[i] = all.Allowed(), err
 		})
 	}
 	requests.Wait()

@@ -75,7 +75,7 @@ func (s *Server) Close(child.None, *child.None) error { return s.Node.Close() }
 type State struct {
 	cluster.Metrics
 	Status    cluster.Status
-	Overrides []cluster.Override
+	Overrides []cluster.OverrideInfo
 }
 
 // State returns the present state.

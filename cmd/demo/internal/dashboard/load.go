@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
@@ -132,7 +131,7 @@ func (d *Dashboard) ask(l *load, user int, r *Replica, due time.Time) {
 	case decision.Allowed:
 		l.allowed[r.Number].Add(1)
 		c.allowed.Add(1)
-		if decision.WouldDeny || decision.Path == cluster.PathOff.String() {
+		if decision.WouldDeny || decision.Path == bucket.PathOff {
 			c.guarantee.unenforced()
 		}
 		c.checker.Admit(user, int64(asked), int64(answered))

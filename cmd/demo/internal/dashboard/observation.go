@@ -3,6 +3,7 @@ package dashboard
 import (
 	"slices"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/ring"
 )
@@ -93,7 +94,7 @@ func (o observation) shareWithoutWait(rule string) float64 {
 			}
 			all += d.Count
 			switch d.Path {
-			case cluster.PathLocal, cluster.PathCached, cluster.PathSlack:
+			case bucket.PathLocal, bucket.PathCached, bucket.PathSlack:
 				alone += d.Count
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
@@ -39,11 +40,11 @@ func TestLimitsWithoutSlack(t *testing.T) {
 }
 
 func TestShareWithoutWait(t *testing.T) {
-	replica := func(d ...cluster.Decisions) observed { return observed{metrics: cluster.Metrics{Decisions: d}} }
+	replica := func(d ...cluster.DecisionCount) observed { return observed{metrics: cluster.Metrics{Decisions: d}} }
 	o := observation{
-		replica(cluster.Decisions{Rule: "a", Path: cluster.PathLocal, Count: 1}, cluster.Decisions{Rule: "a", Path: cluster.PathSlack, Count: 3}),
-		replica(cluster.Decisions{Rule: "a", Path: cluster.PathCached, Count: 2}, cluster.Decisions{Rule: "a", Path: cluster.PathForwarded, Count: 2}),
-		replica(cluster.Decisions{Rule: "b", Path: cluster.PathStandby, Count: 5}),
+		replica(cluster.DecisionCount{Rule: "a", Path: bucket.PathLocal, Count: 1}, cluster.DecisionCount{Rule: "a", Path: bucket.PathSlack, Count: 3}),
+		replica(cluster.DecisionCount{Rule: "a", Path: bucket.PathCached, Count: 2}, cluster.DecisionCount{Rule: "a", Path: bucket.PathForwarded, Count: 2}),
+		replica(cluster.DecisionCount{Rule: "b", Path: bucket.PathStandby, Count: 5}),
 	}
 	for rule, want := range map[string]float64{"a": 0.75, "b": 0, "unused": 0} {
 		if got := o.shareWithoutWait(rule); got != want {

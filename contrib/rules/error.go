@@ -10,11 +10,11 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// maxFaults is the largest number of faults in one error.
-const maxFaults = 100
+// maxErrors is the largest number of mistakes in one error.
+const maxErrors = 100
 
-// Fault is one mistake in a file.
-type Fault struct {
+// Error is one mistake in a file.
+type Error struct {
 	File         string
 	Line, Column int    // the position, from 1; columns count characters; 0 if unknown
 	Rule         string // the name of the rule; "" outside of the rules
@@ -22,30 +22,30 @@ type Fault struct {
 	cause        error
 }
 
-// Error returns the fault in one line, such as
+// Error returns the mistake in one line, such as
 //
 //	rules.yaml:4:10: rule "login": part 2: policy "maybe"; give one of local share, allow and deny, once
-func (f *Fault) Error() string {
+func (e *Error) Error() string {
 	var b strings.Builder
-	b.WriteString(f.File)
-	if f.Line > 0 {
-		fmt.Fprintf(&b, ":%d", f.Line)
+	b.WriteString(e.File)
+	if e.Line > 0 {
+		fmt.Fprintf(&b, ":%d", e.Line)
 	}
-	if f.Column > 0 {
-		fmt.Fprintf(&b, ":%d", f.Column)
+	if e.Column > 0 {
+		fmt.Fprintf(&b, ":%d", e.Column)
 	}
-	if f.Rule != "" {
-		fmt.Fprintf(&b, ": rule %q", shorten(f.Rule))
+	if e.Rule != "" {
+		fmt.Fprintf(&b, ": rule %q", shorten(e.Rule))
 	}
-	return b.String() + ": " + f.Problem
+	return b.String() + ": " + e.Problem
 }
 
 // Unwrap returns the error of package bucket or of the YAML library, or nil.
-func (f *Fault) Unwrap() error { return f.cause }
+func (e *Error) Unwrap() error { return e.cause }
 
-// fault adds a mistake at n. rule is "" outside of the rules.
-func (p *parser) fault(n *yaml.Node, rule string, format string, args ...any) {
-	p.add(&Fault{Line: n.Line, Column: n.Column, Rule: rule, Problem: fmt.Sprintf(format, args...)})
+// errorf adds a mistake at n. rule is "" outside of the rules.
+func (p *parser) errorf(n *yaml.Node, rule string, format string, args ...any) {
+	p.add(&Error{Line: n.Line, Column: n.Column, Rule: rule, Problem: fmt.Sprintf(format, args...)})
 }
 
 // addError adds errors of package bucket about n.
@@ -55,7 +55,7 @@ func (p *parser) addError(n *yaml.Node, rule string, err error) {
 		causes = joined.Unwrap()
 	}
 	for _, cause := range causes {
-		p.add(&Fault{Line: n.Line, Column: n.Column, Rule: rule, Problem: problem(cause), cause: cause})
+		p.add(&Error{Line: n.Line, Column: n.Column, Rule: rule, Problem: problem(cause), cause: cause})
 	}
 }
 
@@ -70,18 +70,18 @@ func problem(err error) string {
 	return strings.ReplaceAll(text, "\n", "; ")
 }
 
-func (p *parser) add(f *Fault) {
-	f.File = p.file
-	if p.count++; p.count <= maxFaults {
-		p.faults = append(p.faults, f)
+func (p *parser) add(e *Error) {
+	e.File = p.file
+	if p.count++; p.count <= maxErrors {
+		p.errs = append(p.errs, e)
 	}
 }
 
 func (p *parser) err() error {
-	if more := p.count - maxFaults; more > 0 {
-		p.faults = append(p.faults, fmt.Errorf("%s: and %d more", p.file, more))
+	if more := p.count - maxErrors; more > 0 {
+		p.errs = append(p.errs, fmt.Errorf("%s: and %d more", p.file, more))
 	}
-	return errors.Join(p.faults...)
+	return errors.Join(p.errs...)
 }
 
 // shorten returns a text that is short enough for a message.

@@ -57,7 +57,7 @@ func TestFaults(t *testing.T) {
 		{"rules:\n  " + strings.Repeat("a", 257) + ": 1/days!", `f:2:3: rule "` + strings.Repeat("a", 50) + `…": the name has 257 bytes; give at most 256`},
 		{"x: &x 1/day\nrules:\n  a: *x", "f:1:1: unknown field \"x\"; a file has only rules and exceptions\nf:3:6: rule \"a\": an alias, \"*x\"; write its value instead"},
 
-		// Several faults, in the order of the file.
+		// Several mistakes, in the order of the file.
 		{"rules:\n  a: 1\n  b: 1/day; mode y\n  c: 1/day", `f:2:6: rule "a": part 1: rate string "1": at offset 1: expected /, per or concurrent after the count, not the end` +
 			"\n" + `f:3:6: rule "b": part 2: mode "y"; give one of enforce, shadow and off, once`},
 	} {
@@ -81,9 +81,9 @@ func cut(got, want string) (string, string) {
 
 func TestFieldsOfAFault(t *testing.T) {
 	_, err := rules.Parse("f", []byte("rules:\n  a: 1/day; 5/sec"))
-	fault, ok := errors.AsType[*rules.Fault](err)
-	if !ok || fault.File != "f" || fault.Line != 2 || fault.Column != 6 || fault.Rule != "a" {
-		t.Errorf("%+v", fault)
+	mistake, ok := errors.AsType[*rules.Error](err)
+	if !ok || mistake.File != "f" || mistake.Line != 2 || mistake.Column != 6 || mistake.Rule != "a" {
+		t.Errorf("%+v", mistake)
 	}
 	if cause, ok := errors.AsType[*bucket.ParseError](err); !ok || cause.Offset != 2 {
 		t.Errorf("cause %+v", cause)

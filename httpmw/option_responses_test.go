@@ -27,35 +27,35 @@ func TestForms(t *testing.T) {
 	runs := bucket.Decision{Allowed: true, Limit: slots.Limits()[0], Remaining: 1}
 	mapped := httpmw.XFields{Limit: "x-rate-limit-limit", Remaining: "x-rate-limit-remaining", Reset: "x-rate-limit-reset", Delta: true}
 	for name, x := range map[string]struct {
-		answers httpmw.Answers
-		rule    *bucket.Rule
-		d       bucket.Decision
-		want    map[string]string
+		responses httpmw.Responses
+		rule      *bucket.Rule
+		d         bucket.Decision
+		want      map[string]string
 	}{
-		"draft 11": {httpmw.Answers{}, rule, allowed, map[string]string{"RateLimit-Policy": `"3 per 1 minute burst 2";q=3;w=60, "100 per 1 hour";q=100;w=3600`, "RateLimit": `"3 per 1 minute burst 2";r=1;t=20`}},
-		"draft 6, denied": {httpmw.Answers{Draft: httpmw.Draft6}, rule, denied, map[string]string{"RateLimit-Policy": `3;w=60, 100;w=3600`,
+		"draft 11": {httpmw.Responses{}, rule, allowed, map[string]string{"RateLimit-Policy": `"3 per 1 minute burst 2";q=3;w=60, "100 per 1 hour";q=100;w=3600`, "RateLimit": `"3 per 1 minute burst 2";r=1;t=20`}},
+		"draft 6, denied": {httpmw.Responses{Draft: httpmw.Draft6}, rule, denied, map[string]string{"RateLimit-Policy": `3;w=60, 100;w=3600`,
 			"RateLimit-Limit": "2", "RateLimit-Remaining": "0", "RateLimit-Reset": "40", "Retry-After": "16"}},
-		"draft 6": {httpmw.Answers{Draft: httpmw.Draft6}, rule, allowed, map[string]string{"RateLimit-Policy": `3;w=60, 100;w=3600`,
+		"draft 6": {httpmw.Responses{Draft: httpmw.Draft6}, rule, allowed, map[string]string{"RateLimit-Policy": `3;w=60, 100;w=3600`,
 			"RateLimit-Limit": "2", "RateLimit-Remaining": "1", "RateLimit-Reset": "20"}},
-		"none": {httpmw.Answers{Draft: httpmw.NoDraft}, rule, denied, map[string]string{"Retry-After": "16"}},
-		"X": {httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XRateLimit()}, rule, allowed, map[string]string{
+		"none": {httpmw.Responses{Draft: httpmw.NoDraft}, rule, denied, map[string]string{"Retry-After": "16"}},
+		"X": {httpmw.Responses{Draft: httpmw.NoDraft, X: httpmw.XRateLimit()}, rule, allowed, map[string]string{
 			"X-RateLimit-Limit": "2", "X-RateLimit-Remaining": "1", "X-RateLimit-Reset": strconv.Itoa(bubbleTime + 20)}},
-		"X, denied": {httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XRateLimit()}, rule, denied, map[string]string{
+		"X, denied": {httpmw.Responses{Draft: httpmw.NoDraft, X: httpmw.XRateLimit()}, rule, denied, map[string]string{
 			"X-RateLimit-Limit": "2", "X-RateLimit-Remaining": "0", "X-RateLimit-Reset": strconv.Itoa(bubbleTime + 40), "Retry-After": "16"}},
-		"X, never": {httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XRateLimit()}, rule, never, map[string]string{"X-RateLimit-Limit": "2", "X-RateLimit-Remaining": "0"}},
-		"X, slots": {httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XRateLimit()}, slots, runs, map[string]string{"X-RateLimit-Limit": "2", "X-RateLimit-Remaining": "1"}},
-		"X, mapped": {httpmw.Answers{Draft: httpmw.NoDraft, X: mapped}, rule, allowed, map[string]string{
+		"X, never": {httpmw.Responses{Draft: httpmw.NoDraft, X: httpmw.XRateLimit()}, rule, never, map[string]string{"X-RateLimit-Limit": "2", "X-RateLimit-Remaining": "0"}},
+		"X, slots": {httpmw.Responses{Draft: httpmw.NoDraft, X: httpmw.XRateLimit()}, slots, runs, map[string]string{"X-RateLimit-Limit": "2", "X-RateLimit-Remaining": "1"}},
+		"X, mapped": {httpmw.Responses{Draft: httpmw.NoDraft, X: mapped}, rule, allowed, map[string]string{
 			"X-Rate-Limit-Limit": "2", "X-Rate-Limit-Remaining": "1", "X-Rate-Limit-Reset": "20"}},
-		"X, one":   {httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XFields{Remaining: "X-Left"}}, rule, allowed, map[string]string{"X-Left": "1"}},
-		"the date": {httpmw.Answers{Draft: httpmw.NoDraft, RetryDate: true}, rule, denied, map[string]string{"Retry-After": "Sat, 01 Jan 2000 00:00:16 GMT"}},
-		"exposed": {httpmw.Answers{Draft: httpmw.NoDraft, X: httpmw.XFields{Remaining: "X-Left"}, Expose: true}, rule, allowed, map[string]string{
+		"X, one":   {httpmw.Responses{Draft: httpmw.NoDraft, X: httpmw.XFields{Remaining: "X-Left"}}, rule, allowed, map[string]string{"X-Left": "1"}},
+		"the date": {httpmw.Responses{Draft: httpmw.NoDraft, RetryDate: true}, rule, denied, map[string]string{"Retry-After": "Sat, 01 Jan 2000 00:00:16 GMT"}},
+		"exposed": {httpmw.Responses{Draft: httpmw.NoDraft, X: httpmw.XFields{Remaining: "X-Left"}, Expose: true}, rule, allowed, map[string]string{
 			"X-Left": "1", "Access-Control-Expose-Headers": "Retry-After, X-Left"}},
-		"draft 6, exposed": {httpmw.Answers{Draft: httpmw.Draft6, Expose: true}, slots, runs, map[string]string{"RateLimit-Policy": `2;qu="concurrent-requests"`,
+		"draft 6, exposed": {httpmw.Responses{Draft: httpmw.Draft6, Expose: true}, slots, runs, map[string]string{"RateLimit-Policy": `2;qu="concurrent-requests"`,
 			"RateLimit-Limit": "2", "RateLimit-Remaining": "1", "Access-Control-Expose-Headers": "Retry-After, RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset, RateLimit-Policy"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h, want := http.Header{}, http.Header{}
-			x.answers.SetHeaders(h, x.rule, x.d)
+			x.responses.SetHeaders(h, x.rule, x.d)
 			for field, value := range x.want {
 				want.Set(field, value)
 			}
@@ -70,7 +70,7 @@ func TestForms(t *testing.T) {
 func TestUnixSecondsRoundUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := bucket.MustRule("rule", "1/minute")
-		a := httpmw.Answers{X: httpmw.XRateLimit(), RetryDate: true}
+		a := httpmw.Responses{X: httpmw.XRateLimit(), RetryDate: true}
 		d := bucket.Decision{Limit: rule.Limits()[0], RetryAfter: 600 * time.Millisecond, ResetAfter: 600 * time.Millisecond}
 		for _, want := range []int{1, 2, 2} { // at 0 s, at 0.5 s, at 1 s
 			h := http.Header{}
@@ -104,7 +104,7 @@ func TestRetryAfterIsNeverShortened(t *testing.T) {
 				if x.had != "" {
 					h.Set("Retry-After", x.had)
 				}
-				if (httpmw.Answers{RetryDate: date}).SetHeaders(h, rule, d); h.Get("Retry-After") != want {
+				if (httpmw.Responses{RetryDate: date}).SetHeaders(h, rule, d); h.Get("Retry-After") != want {
 					t.Errorf("%q, date %t: got %q, want %q", x.had, date, h.Get("Retry-After"), want)
 				}
 			}
@@ -127,7 +127,7 @@ func TestExpose(t *testing.T) {
 		if had != "" {
 			h.Set("Access-Control-Expose-Headers", had)
 		}
-		if (httpmw.Answers{Expose: true}).SetHeaders(h, rule, d); h.Get("Access-Control-Expose-Headers") != want {
+		if (httpmw.Responses{Expose: true}).SetHeaders(h, rule, d); h.Get("Access-Control-Expose-Headers") != want {
 			t.Errorf("%q: got %q, want %q", had, h.Get("Access-Control-Expose-Headers"), want)
 		}
 	}
@@ -140,7 +140,7 @@ func TestByAccept(t *testing.T) {
 		text    = "text/plain; charset=utf-8"
 	)
 	rule := newRule(t, bucket.Limit{Name: "at <most> none", Count: 0, Per: time.Minute})
-	h := newLimit(newNode(t), rule, everybody, httpmw.Answers{ByAccept: true})(unserved(t))
+	h := newLimit(newNode(t), rule, everybody, httpmw.Responses{ByAccept: true})(unserved(t))
 	bodies := map[string]string{
 		problem: `{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Request cannot be satisfied as assigned quota has been exceeded",` +
 			`"status":429,"detail":"at \u003cmost\u003e none","violated-policies":["at \u003cmost\u003e none"]}` + "\n",
@@ -183,7 +183,7 @@ func TestByAccept(t *testing.T) {
 	if w := send(h, "GET", "/", "Accept", "text/html;q=0.1", "Accept", "text/plain"); w.Header().Get("Content-Type") != text {
 		t.Errorf("two lines: %v", w.Header())
 	}
-	if w := send(newLimit(downNode{newNode(t)}, rule, everybody, httpmw.Answers{ByAccept: true})(unserved(t)), "GET", "/", "Accept", "text/plain"); w.Code != 503 ||
+	if w := send(newLimit(downNode{newNode(t)}, rule, everybody, httpmw.Responses{ByAccept: true})(unserved(t)), "GET", "/", "Accept", "text/plain"); w.Code != 503 ||
 		w.Body.String() != "Request cannot be satisfied due to temporary server capacity constraints\n" {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}
@@ -202,7 +202,7 @@ func testMessage(t *testing.T) {
 		"0/minute; penalty 100/hour fixed": "/: 429, 2562047h47m16.854775807s, false, false",
 	} {
 		rule := bucket.MustRule("rule", text)
-		h := newLimit(newNode(t), rule, everybody, httpmw.Answers{ByAccept: true, Message: message})(silent())
+		h := newLimit(newNode(t), rule, everybody, httpmw.Responses{ByAccept: true, Message: message})(silent())
 		send(h, "GET", "/")
 		send(h, "GET", "/")
 		w := send(h, "GET", "/", "Accept", "text/plain")
@@ -210,13 +210,13 @@ func testMessage(t *testing.T) {
 			t.Errorf("%s: got %d %s, want %s", text, w.Code, got, want)
 		}
 	}
-	h := newLimit(newNode(t), bucket.MustRule("rule", "1/minute"), userKey, httpmw.Answers{Message: message})(silent())
+	h := newLimit(newNode(t), bucket.MustRule("rule", "1/minute"), userKey, httpmw.Responses{Message: message})(silent())
 	if w := send(h, "GET", "/"); w.Code != 400 || !strings.Contains(w.Body.String(), `"detail":"/: 400, 0s, false, false"`) {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }
 
-// Answers.Refused can change the status.
+// Responses.Refused can change the status.
 func TestRefused(t *testing.T) {
 	rule := bucket.MustRule("rule", "0/minute")
 	for name, x := range map[string]struct {
@@ -230,7 +230,7 @@ func TestRefused(t *testing.T) {
 		"a status": {func(w http.ResponseWriter, _ *http.Request, _ httpmw.Refusal) { w.WriteHeader(http.StatusForbidden) }, 403, ""},
 		"nothing":  {func(http.ResponseWriter, *http.Request, httpmw.Refusal) {}, 429, ""},
 	} {
-		h := newLimit(newNode(t), rule, everybody, httpmw.Answers{Refused: x.refused})(unserved(t))
+		h := newLimit(newNode(t), rule, everybody, httpmw.Responses{Refused: x.refused})(unserved(t))
 		w := send(h, "GET", "/")
 		if w.Code != x.status || w.Body.String() != x.body || w.Header().Get("RateLimit") == "" || w.Header().Get("Cache-Control") != "no-store" {
 			t.Errorf("%s: got %d %s %v", name, w.Code, w.Body, w.Header())
@@ -240,7 +240,7 @@ func TestRefused(t *testing.T) {
 
 // A service that hides its thresholds from the headers doesn't tell them in the body.
 func TestNoDraftTellsNoThreshold(t *testing.T) {
-	limits := httpmw.New(newNode(t), everybody, httpmw.Answers{Draft: httpmw.NoDraft})
+	limits := httpmw.New(newNode(t), everybody, httpmw.Responses{Draft: httpmw.NoDraft})
 	for status, cost := range map[int]int64{429: 37, 400: 38} {
 		costs := httpmw.CostBy(func(*http.Request) (int64, error) { return cost, nil })
 		h := limits.Rule("api", "37/day", costs).Wrap(http.NotFoundHandler())
@@ -251,20 +251,20 @@ func TestNoDraftTellsNoThreshold(t *testing.T) {
 	}
 }
 
-// The Answers of a rule changes only the fields that it sets.
-func TestAnswersAreInherited(t *testing.T) {
-	message := httpmw.Answers{Message: func(*http.Request, httpmw.Refusal) string { return "by Message" }}
-	refused := httpmw.Answers{Refused: func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
+// The Responses of a rule changes only the fields that it sets.
+func TestResponsesAreInherited(t *testing.T) {
+	message := httpmw.Responses{Message: func(*http.Request, httpmw.Refusal) string { return "by Message" }}
+	refused := httpmw.Responses{Refused: func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
 		http.Error(w, "by Refused", why.Status)
 	}}
 	for i, tt := range []struct {
-		service, rule httpmw.Answers
+		service, rule httpmw.Responses
 		body          string
 	}{
 		{refused, message, "by Message"},
 		{message, refused, "by Refused"},
-		{message, httpmw.Answers{ByAccept: true}, "by Message"},
-		{refused, httpmw.Answers{Expose: true}, "by Refused"},
+		{message, httpmw.Responses{ByAccept: true}, "by Message"},
+		{refused, httpmw.Responses{Expose: true}, "by Refused"},
 	} {
 		tt.service.X, tt.service.Draft = httpmw.XRateLimit(), httpmw.Draft6
 		h := httpmw.New(newNode(t), everybody, tt.service).Rule("api", "1/day", tt.rule).Wrap(silent())
@@ -278,8 +278,8 @@ func TestAnswersAreInherited(t *testing.T) {
 }
 
 func TestNoDraftInheritsNoXFields(t *testing.T) {
-	limits := httpmw.New(newNode(t), everybody, httpmw.Answers{X: httpmw.XRateLimit()})
-	h := limits.Rule("login", "5/day", httpmw.Answers{Draft: httpmw.NoDraft}).Wrap(silent())
+	limits := httpmw.New(newNode(t), everybody, httpmw.Responses{X: httpmw.XRateLimit()})
+	h := limits.Rule("login", "5/day", httpmw.Responses{Draft: httpmw.NoDraft}).Wrap(silent())
 	if w := send(h, "GET", "/"); w.Header().Get("X-RateLimit-Limit") != "" {
 		t.Errorf("the response tells the limit: %v", w.Header())
 	}

@@ -9,14 +9,14 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// Answers says how responses tell clients about limits. The zero value gives the responses that
-// the package comment describes; each field changes one detail. An Answers may be copied, and is
+// Responses configures how clients are told about limits. The zero value gives the responses that
+// the package comment describes; each field changes one detail. The value may be copied, and is
 // safe for concurrent use.
 //
-// The Answers of a rule inherits its zero fields from those given earlier, for example to [New].
+// The Responses of a rule inherit their zero fields from those given earlier, for example to [New].
 // But NoDraft inherits no X, so that a rule can hide its limit, and Message or ByAccept replaces
 // Refused.
-type Answers struct {
+type Responses struct {
 	// Draft is the version of draft-ietf-httpapi-ratelimit-headers. Default: Draft11.
 	Draft Draft
 
@@ -47,55 +47,55 @@ type Answers struct {
 	Refused func(http.ResponseWriter, *http.Request, Refusal)
 }
 
-func (a Answers) apply(l *Limits, _ *limit) error {
-	l.answers = a.inherit(l.answers)
-	return a.validate()
+func (rs Responses) apply(l *Limits, _ *limit) error {
+	l.responses = rs.inherit(l.responses)
+	return rs.validate()
 }
 
-// inherit returns a with its zero fields taken from base.
-func (a Answers) inherit(base Answers) Answers {
-	if a.Draft != NoDraft {
-		a.X = cmp.Or(a.X, base.X)
+// inherit returns rs with its zero fields taken from base.
+func (rs Responses) inherit(base Responses) Responses {
+	if rs.Draft != NoDraft {
+		rs.X = cmp.Or(rs.X, base.X)
 	}
-	a.Draft = cmp.Or(a.Draft, base.Draft)
-	a.Expose = a.Expose || base.Expose
-	a.RetryDate = a.RetryDate || base.RetryDate
-	if a.Refused != nil {
-		return a
+	rs.Draft = cmp.Or(rs.Draft, base.Draft)
+	rs.Expose = rs.Expose || base.Expose
+	rs.RetryDate = rs.RetryDate || base.RetryDate
+	if rs.Refused != nil {
+		return rs
 	}
-	if !a.shapesBody() {
-		a.Refused = base.Refused
+	if !rs.shapesBody() {
+		rs.Refused = base.Refused
 	}
-	if a.Message == nil {
-		a.Message = base.Message
+	if rs.Message == nil {
+		rs.Message = base.Message
 	}
-	a.ByAccept = a.ByAccept || base.ByAccept
-	return a
+	rs.ByAccept = rs.ByAccept || base.ByAccept
+	return rs
 }
 
-func (a Answers) shapesBody() bool { return a.Message != nil || a.ByAccept }
+func (rs Responses) shapesBody() bool { return rs.Message != nil || rs.ByAccept }
 
 // SetHeaders sets the same headers as [Limits.Wrap], for a handler that calls Take itself:
 // RateLimit, RateLimit-Policy, and Retry-After for a denial. Fields for decisions under other rules
 // stay in the lists. Unless the rule is in the mode bucket.Enforce, SetHeaders does nothing.
 func SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
-	Answers{}.SetHeaders(h, rule, d)
+	Responses{}.SetHeaders(h, rule, d)
 }
 
-// SetHeaders does the same as the function SetHeaders, in the form of a.
-func (a Answers) SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
-	f := fields{answers: &a, header: h}
+// SetHeaders does the same as the function SetHeaders, in the form that rs describes.
+func (rs Responses) SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
+	f := fields{responses: &rs, header: h}
 	f.add(rule, &d)
 	f.flush()
 }
 
-func (a *Answers) validate() error {
+func (rs *Responses) validate() error {
 	var errs []error
-	if a.Draft > NoDraft {
-		errs = append(errs, fmt.Errorf("Answers.Draft is %d; choose Draft11, Draft6 or NoDraft", a.Draft))
+	if rs.Draft > NoDraft {
+		errs = append(errs, fmt.Errorf("Responses.Draft is %d; choose Draft11, Draft6 or NoDraft", rs.Draft))
 	}
-	if a.Refused != nil && a.shapesBody() {
-		errs = append(errs, errors.New("Answers.Refused would never use Message or ByAccept; leave one or the other out"))
+	if rs.Refused != nil && rs.shapesBody() {
+		errs = append(errs, errors.New("Responses.Refused would never use Message or ByAccept; leave one or the other out"))
 	}
-	return errors.Join(append(errs, a.X.validate())...)
+	return errors.Join(append(errs, rs.X.validate())...)
 }
