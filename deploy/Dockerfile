@@ -1,5 +1,5 @@
-# The image of a Go service with Shoal, here the demo. The program is the only file. Run in the root of
-# the repository:
+# The image of a Go service with Shoal, here the demo. The program is the only file. Run this in
+# the root of the repository:
 #   docker build -f deploy/Dockerfile -t shoal-demo .
 FROM golang:1.26 AS build
 WORKDIR /src

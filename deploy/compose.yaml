@@ -4,7 +4,7 @@
 #   docker compose -f deploy/compose.yaml up --build --scale replica=3
 #
 # Then the service is at http://127.0.0.1:8080. To add or stop replicas, run the last line again
-# with another number. The name of the service, "replica", resolves to the addresses of all
+# with a different number. The service name, "replica", resolves to the addresses of all
 # replicas. So the replicas find each other, and the load balancer finds the replicas.
 #
 # User 65532 in the containers must be able to read the secret, and HAProxy its configuration. With a
@@ -24,7 +24,7 @@ services:
       - -bind=0.0.0.0:7946
       - -seeds=replica:7946
       - -secret-file=/run/secrets/shoal
-      - -trusted-proxies=10.0.0.0/8,172.16.0.0/12,192.168.0.0/16 # the networks of Docker, with the load balancer
+      - -trusted-proxies=10.0.0.0/8,172.16.0.0/12,192.168.0.0/16 # Docker's networks, which include the load balancer
       - -request-timeout=1s # long, because all replicas share one machine and may be slow
       - -linger=1s
     secrets:

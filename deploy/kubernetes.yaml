@@ -7,7 +7,7 @@
 # Clients use the Service shoal, which has only ready replicas. kustomization.yaml has a variant with
 # snapshots on volumes.
 #
-# The first seed has the addresses of all replicas.
+# The first seed resolves to the addresses of all replicas.
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,7 +22,7 @@ spec:
     - {name: peers-udp, port: 7946, targetPort: peers-udp, protocol: UDP}
 ---
 # The second seed. A DNS cache can keep old addresses of shoal-peers, or "no such name", for 30 s. This
-# Service has one address that never changes, and leads to some replica.
+# Service has one address that never changes, and routes to any replica.
 apiVersion: v1
 kind: Service
 metadata:
@@ -53,7 +53,7 @@ spec:
   replicas: 3 # at the start; later the autoscaler decides
   minReadySeconds: 2 # raise it to catch a release that crashes later, while old pods still run
   strategy:
-    # A pod with a wrong secret never gets ready, so the deploy stops before an old pod ends.
+    # A pod with a wrong secret never becomes ready, so the deploy stalls and the old pods stay.
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   selector:
     matchLabels: {app: shoal}
@@ -118,7 +118,7 @@ spec:
             timeoutSeconds: 15
           lifecycle:
             preStop:
-              sleep: {seconds: 5} # until load balancers know that the pod ends
+              sleep: {seconds: 5} # until load balancers know that the pod is terminating
           resources:
             requests: {cpu: 250m, memory: 256Mi}
             limits: {memory: 512Mi} # twice SHOAL_MAX_MEMORY for the garbage collector, and the rest for the service
@@ -163,7 +163,7 @@ spec:
       policies:
         - {type: Pods, value: 1, periodSeconds: 60}
 ---
-# Clients reach the port http. Only replicas reach the port of the replicas; add the labels of jobs
+# Clients can reach the http port. Only replicas can reach Shoal's port; add the labels of jobs
 # that join with SHOAL_ASK_ONLY.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

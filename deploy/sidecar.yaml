@@ -1,4 +1,5 @@
-# Three nginx on Kubernetes 1.30 or later that share their limits, each through a sidecar; see docs/sidecar.md.
+# Three nginx pods that share their limits through sidecars, for Kubernetes 1.30 or later.
+# See docs/sidecar.md.
 # Build the image with Dockerfile.sidecar, push it to your registry, and replace the name "shoal" below. Then:
 #
 #   kubectl create secret generic shoal --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
@@ -14,7 +15,7 @@ data:
   rules.yaml: |
     rules:
       api: 100/day fixed
-  # The server that limits is that of docs/proxies.md.
+  # The rate-limiting server block comes from docs/proxies.md.
   nginx.conf: |
     daemon off;
     pid /tmp/nginx.pid;
@@ -27,7 +28,7 @@ data:
         uwsgi_temp_path /tmp/uwsgi;
         scgi_temp_path /tmp/scgi;
 
-        # Your site takes the place of this server.
+        # Replace this server with your site.
         server {
             listen 127.0.0.1:3000;
             set_real_ip_from 127.0.0.1;
@@ -50,7 +51,7 @@ data:
             satisfy all;  # or an inherited "satisfy any" would skip the limit
             add_header Retry-After $shoal_retry_after always;
 
-            # Your site decides about sizes, times and errors. Nothing is stored here.
+            # Leave size limits, timeouts and error pages to your site, and buffer nothing.
             client_max_body_size 0;
             large_client_header_buffers 4 32k;
             underscores_in_headers on;
@@ -123,7 +124,7 @@ spec:
     - {name: peers, port: 7946, protocol: TCP}
 ---
 # nginx must see the addresses of the clients. With the type LoadBalancer, set externalTrafficPolicy: Local.
-# Behind an ingress, give nginx set_real_ip_from.
+# Behind an ingress, configure set_real_ip_from in nginx.
 apiVersion: v1
 kind: Service
 metadata:
@@ -151,7 +152,7 @@ spec:
       labels: {app: shoal}
     spec:
       automountServiceAccountToken: false
-      # The sum of preStop, the longest request of nginx, and the end of the sidecar (16 s).
+      # The sum of preStop, nginx's longest request, and the sidecar's shutdown (16 s).
       terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
@@ -163,7 +164,7 @@ spec:
         - name: shoal
           image: shoal
           imagePullPolicy: IfNotPresent
-          restartPolicy: Always # a native sidecar: it starts before nginx, and ends after it
+          restartPolicy: Always # a native sidecar: it starts before nginx, and stops after it
           # The API stays on loopback, so it needs no token.
           args: [-rules, /etc/shoal/config/rules.yaml, -no-token, -ops, ":7481"]
           env:
@@ -184,7 +185,7 @@ spec:
             - {name: GOMEMLIMIT, value: 230MiB}
           ports:
             - {name: ops, containerPort: 7481, protocol: TCP}
-          readinessProbe: # the pod gets no requests before its sidecar decides
+          readinessProbe: # the pod gets no requests until its sidecar is ready
             httpGet: {path: /readyz, port: ops}
             periodSeconds: 1
             timeoutSeconds: 15 # an overloaded sidecar is slow, but still decides
@@ -213,7 +214,7 @@ spec:
             periodSeconds: 1
           lifecycle:
             preStop:
-              sleep: {seconds: 5} # until load balancers know that the pod ends
+              sleep: {seconds: 5} # until load balancers know that the pod is terminating
           resources:
             requests: {cpu: 100m, memory: 32Mi}
           securityContext:

@@ -87,13 +87,13 @@ func Example_recipes() {
 	api := limits.Rule("api", "10/second; 10000/day calendar", byAPIKey)
 	mux.Handle("GET /search", api.Wrap(search))
 
-	// This route has a further limit.
+	// This route has an additional limit.
 	mux.Handle("POST /import", api.Rule("import", "5/hour", byAPIKey).Wrap(upload))
 
 	// At most 2 exports run at a time, for all clients together.
 	mux.Handle("GET /export", limits.Rule("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
 
-	// Only failed logins count. A login that still runs counts until it succeeds.
+	// Only failed logins count. A login in progress counts until it succeeds.
 	mux.Handle("POST /login", limits.Rule("login", "5/minute", httpmw.OnlyStatus(401)).Wrap(login))
 
 	// Without HTTP, with the package github.com/shoal-dev/shoal/bucket:

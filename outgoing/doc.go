@@ -9,22 +9,22 @@
 //
 // A [Transport], or an [Interceptor] for gRPC, does four things:
 //
-//  1. A call waits for its turn, for at most half of its time and at most MaxWait.
-//  2. A refusal, such as status 429, goes to its caller and stops nobody else. With MaxTries, that
-//     call waits as the provider asks, up to MaxPause, and tries again.
+//  1. A call waits for its turn, for at most half of its timeout and at most MaxWait.
+//  2. A refusal, such as status 429, is returned to its caller and affects no other call. With
+//     MaxTries, that call waits as the provider asks, up to MaxPause, and tries again.
 //  3. With Pause, a refusal pauses its key on all replicas, for the time that the provider asked
 //     for and at most MaxPause.
 //  4. A failed call gets the tokens of its Cost back, unless the provider may have worked on it.
 //
 // # Pacing
 //
-// Turns are first come, first served over all replicas. If its turn would come too late, a call
+// Turns are first come, first served across all replicas. If its turn would come too late, a call
 // fails at once with a [WaitError]. With Concurrent, it first waits for a slot. Under overload
 // every call waits as long as it may, so lower [Transport.MaxWait] if your clients hang up early,
 // or if the provider needs more than half of the time to the deadline.
 //
-// A rule such as "20/second" allows 20 requests at once after a rest, and 40 within the first
-// second. Many providers count strictly. For them add "burst 1".
+// A rule such as "20/second" allows 20 requests at once after an idle period, and 40 within the
+// first second. Many providers count strictly. For them add "burst 1".
 //
 // The key is the provider's host, so a rule can serve several providers. Requests that can wait,
 // such as exports, get a Transport of their own, with rule.LowPriority(20) as the Rule: they leave
@@ -35,10 +35,11 @@
 //
 // A refusal doesn't say which other calls the provider would refuse, so pauses are off by default.
 // Set Pause to [RetryAfter], [RetryInfo] or your own function if the provider limits the whole
-// account, or bans clients that keep sending. Leave it nil if the provider limits single channels,
-// routes or prompts, unless Key tells them apart: one refused client would stop all others.
+// account, or bans clients that keep sending. Leave it nil if the provider limits individual
+// channels, routes or prompts, unless Key tells them apart: one refused client would stop all
+// others.
 //
-// During a pause, only calls that were already under way reach the provider. A pause is a block of
+// During a pause, only calls that were already in flight reach the provider. A pause is a block of
 // the key, so Node.Usage shows it, and Node.Reset of Rule and Requests ends it. A rule that isn't
 // enforced doesn't pause.
 //
@@ -54,9 +55,9 @@
 // cancellation or a broken connection. Other failures get their Cost back, but still count as a
 // request, so errors don't raise the pace. Only a call that got no connection is free.
 //
-// A call checks Rule and Requests first, and waits for the scarcer one first. So it usually takes
-// nothing from one if the other has no turn for it. Otherwise it gives its turn back, as far as
-// Node.Wait allows.
+// A call checks both Rule and Requests, and then waits for the scarcer one first. So a call that
+// one of them rejects is usually not charged to the other. If it was charged, it is refunded as far
+// as Node.Wait allows.
 //
 // # Retries and signatures
 //
@@ -65,10 +66,9 @@
 //	SDK with retries → outgoing.Transport → signature or access token → network
 //
 // Each retry of the SDK then waits for a turn and for the end of a pause, and a signature doesn't
-// expire in the queue. Give the SDK an http.Client with the Transport, and give the signing
-// RoundTripper, such as oauth2.Transport, as Base. If the SDK signs by itself, as AWS's does, keep
-// the wait shorter than the life of a signature. An SDK's timeout for one attempt includes the
-// wait.
+// expire in the queue. Pass the SDK an http.Client with the Transport, and set Base to the signing
+// RoundTripper, such as oauth2.Transport. If the SDK signs by itself, as AWS's does, keep the wait
+// shorter than the life of a signature. An SDK's timeout for one attempt includes the wait.
 //
 // Without an SDK, [Transport.MaxTries] resends refused requests, but only idempotent ones.
 package outgoing

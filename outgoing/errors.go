@@ -10,7 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// WaitError says why a request was not sent. Its message omits the key, which may be secret.
+// WaitError is returned when a request is not sent because it did not get its turn. Its message
+// omits the key, which may be secret.
 type WaitError struct {
 	// Paused reports whether the key is paused for longer than the request can wait. See
 	// Transport.Pause.

@@ -21,7 +21,7 @@ func modelTransport(node *cluster.Node, model string) *outgoing.Transport {
 		Limiter:    node,
 		Key:        func(*http.Request) string { return model },
 		Rule:       bucket.MustRule("model tokens", "90000/minute"),
-		Cost:       func(r *http.Request) int64 { return min(r.ContentLength/4, 8000) + 500 }, // the question, and a usual answer
+		Cost:       func(r *http.Request) int64 { return min(r.ContentLength/4, 8000) + 500 }, // the prompt plus a typical answer
 		Requests:   bucket.MustRule("model requests", "500/minute burst 5"),
 		Concurrent: bucket.MustRule("model calls", "20 concurrent"),
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // WithSettle returns a context for one call to a provider whose cost is known only afterwards. The
-// call is charged the estimate from Cost, and settle replaces the estimate by the true number of
+// call is charged the estimate from Cost, and settle replaces the estimate with the true number of
 // tokens:
 //
 //	ctx, settle := outgoing.WithSettle(ctx)

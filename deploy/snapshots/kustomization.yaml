@@ -1,4 +1,4 @@
-# Gives each replica a volume for snapshots. That takes a StatefulSet in place of the Deployment.
+# Gives each replica a volume for snapshots. That requires a StatefulSet in place of the Deployment.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
@@ -9,7 +9,7 @@ patches:
     options: {allowKindChange: true}
     patch: |
       - {op: replace, path: /kind, value: StatefulSet}
-      # A StatefulSet replaces one pod at a time, and stops at a pod that doesn't get ready.
+      # A StatefulSet replaces one pod at a time, and stops at a pod that doesn't become ready.
       - {op: remove, path: /spec/strategy}
       - {op: remove, path: /spec/template/spec/topologySpreadConstraints/0/matchLabelKeys}
       - {op: add, path: /spec/serviceName, value: shoal-peers}
