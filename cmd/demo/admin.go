@@ -28,7 +28,7 @@ func newAdmin(node *cluster.Node, log *slog.Logger) (http.Handler, error) {
 		Find: func(_ context.Context, name string) ([]admin.Bucket, error) {
 			i := slices.IndexFunc(c.all, func(one customer) bool { return strings.EqualFold(one.name, name) })
 			if i < 0 {
-				return nil, fmt.Errorf("there is no %q; try acme, globex, initech or umbrella", name)
+				return nil, fmt.Errorf("unknown customer %q; try acme, globex, initech or umbrella", name)
 			}
 			return []admin.Bucket{{Rule: c.all[i].plan, Key: c.all[i].name}}, nil
 		},

@@ -15,7 +15,7 @@ import (
 const mysqlVariable = "DEMO_MYSQL"
 
 func mysqlFlag(fs *flag.FlagSet) *string {
-	return fs.String("mysql", "", "`user:password@tcp(host:port)/database` of a MySQL or MariaDB with the continents (default a table in the program); "+
+	return fs.String("mysql", "", "`user:password@tcp(host:port)/database` of a MySQL or MariaDB database that lists the continents (default a built-in table); "+
 		"use the environment variable "+mysqlVariable+" to hide the password from ps")
 }
 

@@ -16,7 +16,7 @@ import (
 var (
 	errFull    = fmt.Errorf("there are already %d replicas, the maximum", maxReplicas)
 	errLast    = errors.New("at least one replica must keep running; start another one first")
-	errClosing = errors.New("the demo is ending")
+	errClosing = errors.New("the demo is shutting down")
 )
 
 // Replicas implements dashboard.Cluster.
@@ -68,13 +68,13 @@ func (d *demo) freeNumber(name string) (int, error) {
 	for number := 1; number <= maxReplicas; number++ {
 		switch {
 		case name == replicaName(number) && used[number]:
-			return 0, fmt.Errorf("%s has not ended", name)
+			return 0, fmt.Errorf("%s has not stopped", name)
 		case name == replicaName(number), name == "" && !used[number]:
 			return number, nil
 		}
 	}
 	if name != "" {
-		return 0, fmt.Errorf("%q is no name of a replica; give a name from replica-1 to replica-%d", name, maxReplicas)
+		return 0, fmt.Errorf("invalid replica name %q; use a name from replica-1 to replica-%d", name, maxReplicas)
 	}
 	return 0, errFull
 }

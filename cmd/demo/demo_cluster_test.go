@@ -50,7 +50,7 @@ func testChangingReplicas(t *testing.T, d *demo) {
 		t.Fatalf("%v: %s", err, d.numbers())
 	}
 	checkService("while a replica leaves")
-	for name, want := range map[string]string{"replica-1": "replica-1 has not ended", "replica-99": "give a name from replica-1 to replica-20"} {
+	for name, want := range map[string]string{"replica-1": "replica-1 has not stopped", "replica-99": "use a name from replica-1 to replica-20"} {
 		if _, err := d.Start(t.Context(), name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("starting %s: %v, want %q", name, err, want)
 		}

@@ -42,7 +42,7 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 	var c demoConfig
 	fs := flag.NewFlagSet("demo", flag.ContinueOnError)
 	fs.IntVar(&c.replicas, "replicas", 3, "number of replicas, 1 to "+strconv.Itoa(maxReplicas))
-	fs.StringVar(&c.listen, "listen", "127.0.0.1:8080", "`host:port` of the load balancer; the replicas have the next ports, or any free ports if the port is 0 or the default is in use")
+	fs.StringVar(&c.listen, "listen", "127.0.0.1:8080", "`host:port` of the load balancer; the replicas use the next ports, or any free ports if the port is 0 or the default is in use")
 	fs.DurationVar(&c.distance, "distance", 0, "round trip between the two zones, such as 100ms for two regions; at most "+maxDistance.String())
 	mysql := mysqlFlag(fs)
 	verbose := verboseFlag(fs)
@@ -85,14 +85,14 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	fs.StringVar(&c.Cluster.Bind, "bind", cmp.Or(env.Bind, "127.0.0.1:7946"), "`host:port` for other replicas, TCP and UDP; \"\" starts a standalone replica")
 	seeds := fs.String("seeds", strings.Join(env.Seeds, ","), "`host:port,...`: addresses of some replicas")
 	fs.StringVar(&c.Cluster.Name, "name", env.Name, "stable `name` of this replica (default the advertised address)")
-	fs.StringVar(&c.Cluster.Advertise, "advertise", env.Advertise, "`host:port` at which other replicas reach -bind, if that address differs; an IP alone has the port of -bind")
+	fs.StringVar(&c.Cluster.Advertise, "advertise", env.Advertise, "`host:port` at which other replicas reach -bind, if that address differs; an IP address without a port uses the port of -bind")
 	fs.StringVar(&c.Cluster.Cluster, "cluster", env.Cluster, "`name` of the cluster; replicas of other clusters are rejected; required if other hosts can reach -bind")
 	secret := fs.String("secret-file", "", "`path` of a file with the secret of all replicas, at least 16 random bytes, as from openssl rand -hex 32; with a secret, all traffic between replicas is encrypted")
 	fs.BoolVar(&c.Cluster.Insecure, "insecure", env.Insecure, "allow -bind beyond this host without a secret")
 	fs.DurationVar(&c.Cluster.RequestTimeout, "request-timeout", env.RequestTimeout, "longest time to wait for the decision of other replicas (default 250ms)")
 	data := fs.String("data", "", "`directory` that persists quotas across a restart of all replicas; several replicas may share a directory (default none)")
-	trusted := fs.String("trusted-proxies", "", "`cidr,...` of the proxies whose X-Forwarded-For counts (default none)")
-	fs.DurationVar(&c.linger, "linger", 500*time.Millisecond, "how long to serve after SIGTERM, no longer ready, so that a load balancer notices; at most "+maxLinger.String())
+	trusted := fs.String("trusted-proxies", "", "`cidr,...` of the proxies whose X-Forwarded-For header is trusted (default none)")
+	fs.DurationVar(&c.linger, "linger", 500*time.Millisecond, "how long to keep serving after SIGTERM while reporting not ready, so that a load balancer notices; at most "+maxLinger.String())
 	mysql := mysqlFlag(fs)
 	verbose := verboseFlag(fs)
 	if err := parse(fs, args, stdout, replicaUsage); err != nil {
@@ -167,7 +167,7 @@ func explain(fs *flag.FlagSet, err error) error {
 	case time.Duration:
 		form = "a number with a unit, as in 500ms or 10s"
 	}
-	return fmt.Errorf("%s: give %s", text, form)
+	return fmt.Errorf("%s: must be %s", text, form)
 }
 
 // newLog returns a log of errors, or with verbose of all events.

@@ -63,11 +63,11 @@ func parseLoad(args []string, stdout io.Writer) (c load.Config, err error) {
 func parseTarget(text string, anyHost bool) (*url.URL, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return nil, usagef("-target %q is not like http://127.0.0.1:8080; the path belongs to -route", text)
+		return nil, usagef("-target %q must be a URL such as http://127.0.0.1:8080; put the path in -route", text)
 	}
 	a, err := netip.ParseAddr(u.Hostname())
 	if !anyHost && u.Hostname() != "localhost" && (err != nil || !a.IsLoopback()) {
-		return nil, usagef("-target %s is another host; give -any-host if you may test that host", u.Hostname())
+		return nil, usagef("-target %s is another host; use -any-host if you are allowed to test that host", u.Hostname())
 	}
 	if _, port, err := net.SplitHostPort(u.Host); err == nil {
 		if _, err := checkAddress(net.JoinHostPort(u.Hostname(), port)); err != nil {
@@ -85,7 +85,7 @@ func checkRoute(c *load.Config) (err error) {
 	case c.Keys > 1 && !strings.Contains(c.Route, load.KeyMark):
 		return usagef("-keys %d: -route has no %s, so all requests have the same key", c.Keys, load.KeyMark)
 	case c.Text == "" && strings.Contains(c.Route, load.LimitMark):
-		return usagef("-route has %s; give -limit as well", load.LimitMark)
+		return usagef("-route has %s; set -limit as well", load.LimitMark)
 	case c.Text == "":
 		return nil
 	}

@@ -20,7 +20,7 @@
 //	GET        /test            no limit
 //	GET, POST  /resource/test   1 per 10 second for each client, both methods together
 //	GET        /resource/other  1 per second for each client, the default below /resource
-//	GET        /slow            2 running requests for each user: ?ms=500&user=alice
+//	GET        /slow            2 concurrent requests for each user: ?ms=500&user=alice
 //	GET        /quota           the monthly quota of a customer's plan: ?customer=acme
 //	GET, POST  /try             any limit for any key: ?limit=10/minute&key=alice&cost=1
 //	GET        /tutorial/...    the services of four tutorials; see package tutorials
@@ -35,15 +35,15 @@
 // /try accepts the text of any rule, for example 5/minute sliding, 2 concurrent, or
 // 5/second; penalty 3/hour; mode shadow.
 //
-// A client is an IP address. The header X-Forwarded-For counts only if the demo's own load
+// A client is an IP address. The X-Forwarded-For header is trusted only if the demo's own load
 // balancer or a proxy in -trusted-proxies has written it.
 //
-// # End
+// # Shutdown
 //
-// SIGINT and SIGTERM end the program in this order: the replica is no longer ready, but serves
-// for the time -linger; running requests end; the partitions move to other replicas. The exit
-// code is 0, or 1 after an error such as a port in use, or 2 if the command line is wrong. One
-// line on standard error describes the error.
+// SIGINT and SIGTERM shut the program down in this order: the replica reports that it is not ready,
+// but keeps serving for the duration of -linger; running requests finish; the partitions move to
+// other replicas. The exit code is 0, or 1 after an error such as a port in use, or 2 if the
+// command line is wrong. One line on standard error describes the error.
 package main
 
 import (

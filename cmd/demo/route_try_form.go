@@ -46,11 +46,11 @@ func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
 	}
 	if _, concurrent := f.rule.Concurrent(); concurrent {
 		if f.cost != 1 {
-			return tryForm{}, errors.New("cost: under a concurrency limit a request takes one slot; leave cost out")
+			return tryForm{}, errors.New("cost: under a concurrency limit a request takes one slot; remove cost")
 		}
 		f.duration, err = parseDuration(r.Form)
 	} else if r.Form.Has("ms") {
-		err = errors.New("ms: only a concurrency limit has this parameter; leave ms out")
+		err = errors.New("ms: only a concurrency limit has this parameter; remove ms")
 	}
 	return f, err
 }

@@ -80,7 +80,7 @@ const indexPage = `Shoal's demo: replicas of one service with one set of limits.
 /test             no limit
 /resource/test    1 per 10 second for each client
 /resource/other   1 per second for each client
-/slow             2 running requests for each user: ?ms=500&user=alice
+/slow             2 concurrent requests for each user: ?ms=500&user=alice
 /quota            the monthly quota of a customer's plan: ?customer=acme
 /try              any limit for any key: ?limit=10/minute&key=alice&cost=1
 /continents       5 in 60 s for each user: curl -u john_doe:EXAMPLE_PASSWORD
@@ -89,7 +89,7 @@ const indexPage = `Shoal's demo: replicas of one service with one set of limits.
 /healthz          200 while the process can answer
 /readyz           200 if the replica should receive requests
 
-The services of the other tutorials are below /tutorial/, /tour/ and /snippet/.
+The services of the other tutorials are under /tutorial/, /tour/ and /snippet/.
 The header X-Served-By names the replica that answered.
 `
 

@@ -18,7 +18,7 @@ import (
 // check validates rules files, and prints their rules as Shoal understands them.
 func check(paths []string, stdout io.Writer) error {
 	if len(paths) == 0 || strings.HasPrefix(paths[0], "-") {
-		return errors.New("check takes files and no flags; write shoal check FILE")
+		return errors.New("check takes files and no flags; use shoal check FILE")
 	}
 	var errs []error
 	for _, path := range paths {
@@ -44,7 +44,7 @@ func describe(w io.Writer, rule *bucket.Rule) {
 	for _, e := range exception.List(rule) {
 		fmt.Fprintf(w, "  except for %q: %v\n", e.Key, e.Change)
 		if key := keyOfClient(e.Key); key != e.Key {
-			fmt.Fprintf(w, "  warning: this exception misses its client, who has the key %q; write that\n", key)
+			fmt.Fprintf(w, "  warning: this exception won't match its client, whose key is %q; use that key\n", key)
 		}
 	}
 	if _, concurrent := rule.Concurrent(); concurrent {
@@ -57,7 +57,7 @@ func describe(w io.Writer, rule *bucket.Rule) {
 		}
 		if looksLikeQuota(l) {
 			fmt.Fprintf(w, "  warning: %v is a token bucket, which starts full and refills, so it admits %d in its first period; "+
-				"for a quota add \"calendar\", or else give a smaller burst\n", l, 2*uint64(l.Count))
+				"for a quota add \"calendar\", or else use a smaller burst\n", l, 2*uint64(l.Count))
 		}
 	}
 }

@@ -33,7 +33,7 @@ func envoyServer(node *cluster.Node, file *rules.File, o options, registry *prom
 func unmatchedCounter(unknown string, count func() int64) prometheus.Collector {
 	return prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name:        "shoal_envoy_unmatched_descriptors_total",
-		Help:        "Descriptors of Envoy that have found no rule, and so have passed without a limit.",
+		Help:        "Envoy descriptors that matched no rule and therefore passed without a limit.",
 		ConstLabels: prometheus.Labels{"unknown": unknown},
 	}, func() float64 { return float64(count()) })
 }

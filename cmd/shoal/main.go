@@ -1,6 +1,6 @@
-// Shoal is a sidecar that gives Shoal's limits to proxies and to applications that aren't written
-// in Go. Run one beside each replica of the proxy; the sidecars form a cluster with each other, and
-// with Go services that have the same settings.
+// Shoal is a sidecar that provides Shoal's rate limits to proxies and to applications that aren't
+// written in Go. Run one beside each replica of the proxy; the sidecars form a cluster with each
+// other, and with Go services that have the same settings.
 //
 //	shoal -rules rules.yaml -no-token
 //	shoal check rules.yaml
@@ -30,8 +30,8 @@ const usage = `Usage:
 Environment:
   SHOAL_API_TOKEN        the token that callers of the HTTP API must send
   SHOAL_ADMIN_PASSWORD   the password of the admin page; without it there is no admin page
-  SHOAL_SNAPSHOTS        a directory or a PostgreSQL URL, to keep quotas over a restart of all sidecars
-  SHOAL_BIND, SHOAL_SEEDS, SHOAL_SECRET and others: the cluster; see cluster.ConfigFromEnv
+  SHOAL_SNAPSHOTS        a directory or a PostgreSQL URL, to keep quotas across a restart of all sidecars
+  SHOAL_BIND, SHOAL_SEEDS, SHOAL_SECRET and others configure the cluster; see cluster.ConfigFromEnv
 Generate the token and the password with openssl rand -hex 32.
 
 Flags:
@@ -86,8 +86,8 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	flags.StringVar(&o.rules, "rules", "", "the rules `file`; changes apply without a restart")
 	flags.StringVar(&o.listen, "listen", "127.0.0.1:7480", "the `address` of the HTTP API")
 	flags.StringVar(&o.operations, "ops", "127.0.0.1:7481", "the `address` of /healthz, /readyz, /metrics and /admin/")
-	flags.StringVar(&o.envoy, "envoy", "", "the `address` of Envoy's rate limit service, which has no token; off by default")
-	flags.BoolVar(&o.noToken, "no-token", false, "let every program that can reach the HTTP API call it, but no web page")
+	flags.StringVar(&o.envoy, "envoy", "", "the `address` of Envoy's rate limit service, which is unauthenticated; off by default")
+	flags.BoolVar(&o.noToken, "no-token", false, "serve the HTTP API without a token; requests from web pages are still rejected")
 	flags.Func("host", "with -no-token, a `name` by which callers reach the HTTP API, besides localhost and IP addresses; may be repeated", func(name string) error {
 		o.hosts = append(o.hosts, name)
 		return nil
@@ -118,25 +118,25 @@ func takeEnv(name string) credential.Secret {
 func (o options) check() error {
 	var errs []error
 	if o.rules == "" {
-		errs = append(errs, errors.New("no rules; give -rules FILE"))
+		errs = append(errs, errors.New("no rules file; use -rules FILE"))
 	}
 	switch err := o.token.Check(); {
 	case o.noToken && !o.token.IsZero():
 		errs = append(errs, errors.New("both SHOAL_API_TOKEN and -no-token are set; choose one"))
 	case !o.noToken && err != nil:
-		errs = append(errs, fmt.Errorf("SHOAL_API_TOKEN %w, or give -no-token", err))
+		errs = append(errs, fmt.Errorf("SHOAL_API_TOKEN %w, or use -no-token", err))
 	}
 	if err := o.adminPassword.Check(); err != nil && !o.adminPassword.IsZero() {
 		errs = append(errs, fmt.Errorf("SHOAL_ADMIN_PASSWORD %w", err))
 	}
 	if !o.noToken && len(o.hosts) > 0 {
-		errs = append(errs, errors.New("-host has no effect without -no-token; leave it out"))
+		errs = append(errs, errors.New("-host has no effect without -no-token; remove it"))
 	}
 	if o.listen == "" || o.operations == "" { // the empty address would mean all interfaces
-		errs = append(errs, errors.New("-listen or -ops is empty; give an address such as 127.0.0.1:7480"))
+		errs = append(errs, errors.New("-listen or -ops is empty; use an address such as 127.0.0.1:7480"))
 	}
 	if o.hops < 1 || o.hops > 16 {
-		errs = append(errs, fmt.Errorf("-hops is %d; give 1 to 16", o.hops))
+		errs = append(errs, fmt.Errorf("-hops is %d; it must be from 1 to 16", o.hops))
 	}
 	return errors.Join(errs...)
 }

@@ -183,7 +183,7 @@ func TestMistakeInTheRulesIsAMetric(t *testing.T) {
 	if err := os.WriteFile(path, []byte("rules:\n  api: 5/minuet\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	log.await(t, regexp.MustCompile(`(mistake) in the new rules`))
+	log.await(t, regexp.MustCompile(`the new rules are (invalid)`))
 	w, err := http.Get(metrics)
 	if err != nil {
 		t.Fatal(err)
@@ -239,19 +239,19 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"check", write(t, "rules: {api: 10000/month}")}, "it admits 20000 in its first period", ""},
 		{[]string{"check", write(t, "rules: {api: 9/month calendar; 9/hour; 9/day burst 2, b: 1/second}")}, "burst 2\nb: ", ""},
 		{[]string{"check", write(t, "rules: {api: 1/hour, api@gold: 5/hour}\nexceptions: {api: {acme: 9/hour}}")}, "api@gold: 5 per 1 hour\n  except for \"acme\": 9 per 1 hour\n", ""},
-		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {"2001:db8::1": mode off}}}`)}, `has the key "2001:db8::/64"`, ""},
-		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {"2001:db8::/96": mode off}}}`)}, `has the key "2001:db8::/64"`, ""},
-		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {"192.0.2.1:80": mode off}}}`)}, `has the key "192.0.2.1"`, ""},
-		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {Bearer abc: mode off}}}`)}, `has the key "abc"`, ""},
+		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {"2001:db8::1": mode off}}}`)}, `whose key is "2001:db8::/64"`, ""},
+		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {"2001:db8::/96": mode off}}}`)}, `whose key is "2001:db8::/64"`, ""},
+		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {"192.0.2.1:80": mode off}}}`)}, `whose key is "192.0.2.1"`, ""},
+		{[]string{"check", write(t, `{rules: {api: 5/minute}, exceptions: {api: {Bearer abc: mode off}}}`)}, `whose key is "abc"`, ""},
 		{[]string{"check", write(t, "rules: {edge/path=/login: 5/minute}")}, "warning: it can never match", ""},
 		{[]string{"check", write(t, "rules: {api: 2/second leaky burst 9}")}, "for up to 5 s", ""},
 		{[]string{"check", good, bad}, "api: ", "rules.yaml:2:"},
 		{[]string{"check", "missing.yaml"}, "", "missing.yaml"},
-		{[]string{"check"}, "", "write shoal check FILE"},
-		{[]string{"check", "-rules", good}, "", "write shoal check FILE"},
+		{[]string{"check"}, "", "use shoal check FILE"},
+		{[]string{"check", "-rules", good}, "", "use shoal check FILE"},
 		{nil, "Usage:", "invalid command line"},
 		{[]string{"chek", good}, "", `unknown argument "chek"`},
-		{[]string{"-hops", "0"}, "", "no rules; give -rules FILE\nSHOAL_API_TOKEN has 0 characters, but needs at least 32; generate one with openssl rand -hex 32, or give -no-token\n-hops is 0"},
+		{[]string{"-hops", "0"}, "", "no rules file; use -rules FILE\nSHOAL_API_TOKEN has 0 characters, but needs at least 32; generate one with openssl rand -hex 32, or use -no-token\n-hops is 0"},
 		{[]string{"-rules", good, "-host", "shoal"}, "", "-host has no effect"},
 		{[]string{"-no-token", "-rules", good, "-host", "shoal:7480"}, "", "without a port"},
 		{[]string{"-no-token", "-rules", bad}, "", "rules.yaml:2:"},

@@ -29,7 +29,7 @@ func clusterConfig(ctx context.Context) (config cluster.Config, release func(), 
 	os.Unsetenv(namespaceVariable) // ConfigFromEnv would warn of it
 	if !strings.Contains(location, "://") {
 		if namespace != "" {
-			return config, nil, fmt.Errorf("%s has no effect unless %s is a PostgreSQL URL; leave it out", namespaceVariable, snapshotsVariable)
+			return config, nil, fmt.Errorf("%s has no effect unless %s is a PostgreSQL URL; remove it", namespaceVariable, snapshotsVariable)
 		}
 		config, err = cluster.ConfigFromEnv()
 		return config, func() {}, err
@@ -55,7 +55,7 @@ func parseDatabaseURL(location string) (*pgx.ConnConfig, error) {
 	u, err := url.Parse(location)
 	isPostgreSQL := err == nil && (u.Scheme == "postgres" || u.Scheme == "postgresql")
 	if !isPostgreSQL { // err would show the password
-		return nil, fmt.Errorf("%s is no valid PostgreSQL URL; give a directory, or postgres://user:password@host/database with special characters percent-encoded", snapshotsVariable)
+		return nil, fmt.Errorf("%s is not a valid PostgreSQL URL; use a directory, or postgres://user:password@host/database with special characters percent-encoded", snapshotsVariable)
 	}
 	if !u.Query().Has("sslmode") { // by default, pgx would fall back to plain text
 		mode := "sslmode=" + cmp.Or(os.Getenv("PGSSLMODE"), "require")

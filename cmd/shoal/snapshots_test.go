@@ -7,7 +7,7 @@ import (
 
 func TestBadSnapshotSettings(t *testing.T) {
 	for _, tt := range []struct{ location, namespace, want string }{
-		{"mysql://ann:hunter2@db/app", "", "no valid PostgreSQL URL"},
+		{"mysql://ann:hunter2@db/app", "", "not a valid PostgreSQL URL"},
 		{"postgres://ann:hunter2%@db/app", "", "percent-encoded"},
 		{"postgres://ann:hunter2@db/app?sslmode=perhaps", "", "sslmode"},
 		{"postgres://ann:hunter2@db/app", "ä", "namespace"},

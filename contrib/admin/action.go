@@ -99,7 +99,7 @@ func (a *admin) do(act action) http.HandlerFunc {
 		}
 		attrs := []any{"operator", operator, "address", r.RemoteAddr, "action", name, "status", statusOf(err)}
 		attrs = append(attrs, p.record.attrs(form, outcome)...)
-		a.options.Log.LogAttrs(r.Context(), slog.LevelInfo, "an operator uses the limiter", bounded.Attrs(attrs...)...)
+		a.options.Log.LogAttrs(r.Context(), slog.LevelInfo, "an operator performed an admin action", bounded.Attrs(attrs...)...)
 		if !isBrowser {
 			writeJSON(w, statusOf(err), outcome)
 			return

@@ -52,7 +52,7 @@ func (a *admin) usedPlan(ctx context.Context, form url.Values) (target, bucket.U
 	}
 	slices.Sort(plans)
 	if plans = slices.Compact(plans); len(plans) > 1 {
-		return target{}, bucket.Usage{}, fmt.Errorf("rule: has several plans; give the customer's, one of %s; for the rule without a plan, also give its limits in the field text", strings.Join(plans, ", "))
+		return target{}, bucket.Usage{}, fmt.Errorf("rule: has several plans; use the customer's plan, one of %s; for the rule without a plan, also set the text field to its limits", strings.Join(plans, ", "))
 	}
 	return a.usedTarget(ctx, form)
 }

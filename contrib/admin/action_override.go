@@ -54,11 +54,11 @@ func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (
 		return p, err
 	}
 	if s.name == "" && change.Mode == bucket.Enforce {
-		return p, errors.New("mode: all rules together can only be off or shadow; to give them their own modes again, end that override")
+		return p, errors.New("mode: the kill switch must be off or shadow; to restore each rule's own mode, end that override")
 	}
-	question := fmt.Sprintf("Switch %s to the mode %v", s.text, change.Mode)
+	question := fmt.Sprintf("Switch %s to mode %v", s.text, change.Mode)
 	if s.name == "" {
-		question = fmt.Sprintf("Use the kill switch, and let ALL clients in, also blocked ones, with the mode %v", change.Mode)
+		question = fmt.Sprintf("Use the kill switch in mode %v and let ALL clients in, even blocked ones,", change.Mode)
 	}
 	return a.propose(ctx, form, question, s, cluster.OverrideInfo{Change: change.String(), By: operator})
 }
@@ -94,7 +94,7 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 	}
 	hasExceptions := func(r *bucket.Rule) bool { return len(exception.List(r)) > 0 }
 	if o.Rule != "" && o.Digest == "" && slices.ContainsFunc(s.rules, hasExceptions) {
-		p.Effects = append(p.Effects, "Exceptions in the rules file come first, for their keys.")
+		p.Effects = append(p.Effects, "Exceptions in the rules file take precedence for their keys.")
 	}
 	doubt := a.doubtAboutKey(ctx, s)
 	if doubt != "" {
@@ -173,7 +173,7 @@ func limitsOf(form url.Values) (change bucket.Change, err error) {
 		}
 	}
 	if change.HasMode {
-		return change, errors.New("limit: has a mode; give only limits, and change the mode separately")
+		return change, errors.New("limit: must not include a mode; change the mode separately")
 	}
 	for _, name := range slices.Sorted(maps.Keys(form)) {
 		text, isCount := strings.CutPrefix(name, countPrefix)
@@ -187,7 +187,7 @@ func limitsOf(form url.Values) (change bucket.Change, err error) {
 		change.Limits = append(change.Limits, l)
 	}
 	if len(change.Limits) == 0 {
-		return change, errors.New("limit: missing; give a new number for at least one limit of the rule")
+		return change, errors.New("limit: missing; enter a new number for at least one limit of the rule")
 	}
 	return change, nil
 }
@@ -196,7 +196,7 @@ func limitsOf(form url.Values) (change bucket.Change, err error) {
 func editedLimit(text, count, burst string) (l bucket.Limit, err error) {
 	change, err := bucket.ParseChange(text)
 	if err != nil || len(change.Limits) != 1 {
-		return l, errors.New("is not one limit")
+		return l, errors.New("must be a single limit")
 	}
 	l = change.Limits[0]
 	for field, value := range map[*int64]string{&l.Count: count, &l.Burst: burst} {
@@ -220,10 +220,10 @@ func parseUntil(text string, now time.Time) (until time.Time, err error) {
 	} else if d, err := time.ParseDuration(text); err == nil {
 		until = now.Add(d)
 	} else if until, err = time.Parse(time.RFC3339, text); err != nil {
-		return until, fmt.Errorf("until: %q is no end; give a last day such as %s, a time in RFC 3339, or a duration such as 24h", text, now.UTC().Format(time.DateOnly))
+		return until, fmt.Errorf("until: %q is not a valid end time; use a last day such as %s, a time in RFC 3339, or a duration such as 24h", text, now.UTC().Format(time.DateOnly))
 	}
 	if !until.After(now) || until.Sub(now) > cluster.MaxOverride {
-		return until, fmt.Errorf("until: %s must be in the future, and at most 90 days away; what should last belongs into the code or the rules file", dateText(until))
+		return until, fmt.Errorf("until: %s must be in the future, and at most 90 days away; a permanent change must be made in code or in the rules file", dateText(until))
 	}
 	return until, nil
 }

@@ -1,22 +1,22 @@
-// Package admin is a page and a small API for operators. It says whether the cluster is healthy,
-// why a customer is denied, and who uses the most. It gives tokens back, resets and blocks keys,
-// and changes limits and modes for a time.
+// Package admin provides a web page and a small API for operators. It shows whether the cluster is
+// healthy, why a customer is denied, and who uses the most. It gives tokens back, resets and blocks
+// keys, and temporarily changes limits and modes.
 //
 //	handler, err := admin.New(node, admin.Options{Password: credential.New(os.Getenv("ADMIN_PASSWORD"))})
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", handler))
 //
-// The page knows the limits that httpmw, grpcmw and outgoing have made on the node, and their key
-// functions. An operator enters the customer's API key or address, and the page makes the key as
-// the route does. For a key function of your own the operator must enter its result, unless you set
-// [Options.Find]. The page also knows how httpapi makes keys, but needs its rules in
+// The page knows the limits that httpmw, grpcmw and outgoing have created on the node, and their
+// key functions. An operator enters the customer's API key or address, and the page derives the key
+// as the route does. For a key function of your own the operator must enter its result, unless you
+// set [Options.Find]. The page also knows how httpapi derives keys, but needs its rules in
 // [Options.Rules].
 //
-// An operator can switch limits off, reset keys and read keys. So New demands a long
+// An operator can switch limits off, reset keys and read keys, so New requires a long
 // [Options.Password], or a function that checks the session or the certificate of the operator.
 // Wrong passwords are logged, but not slowed down, so nobody can lock the operators out. If
-// possible, serve the handler on a port that is not public. Each action is one record in the log,
-// with the operator, the note and the digest of the key.
+// possible, serve the handler on a port that is not public. Each action is logged with the
+// operator, the note and the digest of the key.
 //
 //	GET  /            the page, which works without scripts
 //	GET  /status      members, lost members and metrics
@@ -26,32 +26,32 @@
 //	GET  /overrides   the overrides in force, and those that have ended in the last week
 //	POST /peek        key, and optionally rule and tokens: the usage and the decision, without a charge
 //	POST /give        rule, key, tokens: gives used tokens back, under each limit of the rule
-//	POST /reset       rule, key: makes the buckets of the key full
+//	POST /reset       rule, key: refills the key's buckets
 //	POST /block       rule, key, until: denies the key under all plans of the rule
-//	POST /unblock     rule, key: ends the blocks of the key, also that by Node.Block
+//	POST /unblock     rule, key: ends the key's blocks, including one set by Node.Block
 //	POST /limit       rule, limit, until, and optionally key: changes the count and the burst of limits
 //	POST /mode        rule, mode, until, and optionally key: sets enforce, shadow or off; an empty rule is the kill switch
 //	POST /end         id: ends an override
 //
-// /block, /limit and /mode make a [cluster.Override]. rule is a name, which includes its plans, or
-// a plan such as api@gold. limit is a text such as "5000/month calendar"; it is refused unless it
-// stands for limits that the rule has, and the other limits stay. until is a last day in UTC
-// (2027-01-31), a time in RFC 3339, or a duration (24h). Each action takes a note of up to 200
+// /block, /limit and /mode create a [cluster.Override]. rule is a name, which includes its plans,
+// or a plan such as api@gold. limit is a string such as "5000/month calendar"; it is refused unless
+// it matches limits that the rule has, and the other limits are unchanged. until is a last day in
+// UTC (2027-01-31), a time in RFC 3339, or a duration (24h). Each action takes a note of up to 200
 // bytes, which says whose key it is, and why. A form with an unknown or repeated field is refused,
-// and so is an address with a query.
+// and so is a URL with a query string.
 //
 // /give and /reset need the customer's plan, unless [Options.Find] knows it.
 //
 // key is the customer's API key, address or the like. If a key function reads several parts of a
-// request, give each by its name on the page, such as "field:address". Or give the finished key as
-// exact, which a change of a bucket that all clients share requires; it may be empty. Among rules
-// with one name, text chooses one by its text in the program.
+// request, send each under its name on the page, such as "field:address". Alternatively, send the
+// final key, which may be empty, in the exact field. That field is required to change a bucket that
+// all clients share. If several rules have the same name, the text field selects one by its
+// definition in the program.
 //
-// Responses are JSON, or the page for a browser, which asks before a change. The response to a
-// change has Effects, which are computed from the rules before and after it, and the number of
-// Replicas that have it. Requests from pages of another origin are refused
-// (http.CrossOriginProtection). Keys are only in the bodies of requests, because proxies log
-// addresses.
+// Responses are JSON, or the page for a browser, which asks for confirmation before a change. The
+// response to a change has Effects, which are computed from the rules before and after it, and the
+// number of Replicas that have it. Requests from pages of another origin are refused
+// (http.CrossOriginProtection). Keys are sent only in request bodies, because proxies log URLs.
 //
 // The page shows the cluster as this replica sees it, and works without the other replicas. For
 // probes use Node.Ready.
@@ -75,14 +75,14 @@ import (
 
 // Options configures the handler. Either Password or Authorize is required.
 type Options struct {
-	// Rules returns further rules that operators can see and change: those that the service gives
-	// to the node itself, and those that RuleBy chooses. Rules is called for each request. Default:
-	// none.
+	// Rules returns additional rules that operators can see and change: those that the service
+	// passes directly to the node, and those that RuleBy chooses. Rules is called for each request.
+	// Default: none.
 	Rules func() []*bucket.Rule
-	// Find returns the buckets of a customer, for key functions of the service and for rules of
-	// single tenants. The page then has a field "customer", for an e-mail address or whatever Find
-	// accepts. The operator sees the error. What was entered begins the note of an override, which
-	// is listed and logged, so accept no credentials. Default: no such field.
+	// Find returns the buckets of a customer, for services with custom key functions or per-tenant
+	// rules. The page then has a field "customer", for an e-mail address or whatever Find accepts.
+	// An error is shown to the operator. The input becomes the start of an override's note, which
+	// is listed and logged, so Find should not accept credentials. Default: no such field.
 	Find func(ctx context.Context, customer string) ([]Bucket, error)
 	// Password is the password of all operators. A browser asks for it, and for a name for the log
 	// (RFC 7617). It must pass [credential.Secret.Check]; generate it with openssl rand -hex 32.
@@ -91,8 +91,8 @@ type Options struct {
 	// requests get 401. If an outer handler already checks the operator, Authorize may always
 	// return true.
 	Authorize func(*http.Request) bool
-	// Operator returns the name of the operator, for overrides and the log. Default: the name that
-	// the browser has asked for, or the common name of the client's certificate.
+	// Operator returns the name of the operator, for overrides and the log. Default: the user name
+	// entered in the browser, or the common name of the client's certificate.
 	Operator func(*http.Request) string
 	// Log receives a record for each action, without the key, and up to 10 records a minute for
 	// wrong passwords. Default: slog.Default().
@@ -109,8 +109,8 @@ type admin struct {
 	refusals *slog.Logger
 }
 
-// New returns the handler. The handler needs a path that ends with a slash, and http.StripPrefix.
-// The error names everything that is missing or wrong.
+// New returns the handler. Mount it with http.StripPrefix at a path that ends in a slash. The error
+// lists all missing or invalid options.
 func New(node *cluster.Node, o Options) (http.Handler, error) {
 	if err := check(node, o); err != nil {
 		return nil, err
@@ -158,7 +158,7 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 func check(node *cluster.Node, o Options) error {
 	var errs []error
 	if node == nil {
-		errs = append(errs, errors.New("admin: no node"))
+		errs = append(errs, errors.New("admin: node is nil; use the result of cluster.Start"))
 	}
 	switch err := o.Password.Check(); {
 	case o.Authorize != nil && !o.Password.IsZero():
@@ -179,7 +179,7 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
 		if !a.options.Authorize(r) {
 			if r.Header.Get("Authorization") != "" { // a browser first asks without a password
-				a.refusals.WarnContext(r.Context(), "the page for operators has refused a password or a token", "address", r.RemoteAddr)
+				a.refusals.WarnContext(r.Context(), "the admin page rejected a password or token", "address", r.RemoteAddr)
 			}
 			h.Set("WWW-Authenticate", `Basic realm="Shoal", charset="UTF-8"`)
 			http.Error(w, "for operators only", http.StatusUnauthorized)

@@ -161,7 +161,7 @@ func TestPasswordAndLog(t *testing.T) {
 		status int
 	}{{password, 200}, {"", 401}, {password[1:], 401}} {
 		status, log := ask("carol", tt.given)
-		if status != tt.status || strings.Contains(log, "refused a password") != (status == 401) || strings.Contains(log, password[1:]) {
+		if status != tt.status || strings.Contains(log, "rejected a password") != (status == 401) || strings.Contains(log, password[1:]) {
 			t.Errorf("%+v: %d, log %q", tt, status, log)
 		}
 		if status == 200 && (!strings.Contains(log, "operator=carol address=192.0.2.1:1234 action=mode status=200 rule=login digest=") || strings.Contains(log, "alice")) {
@@ -186,7 +186,7 @@ func TestWrongPasswordsLockNobodyOut(t *testing.T) {
 			}
 			time.Sleep(time.Second / 2)
 		}
-		if n := strings.Count(log.String(), "refused a password"); n != bounded.RecordsPerMinute {
+		if n := strings.Count(log.String(), "rejected a password"); n != bounded.RecordsPerMinute {
 			t.Errorf("%d records", n)
 		}
 	})
@@ -304,7 +304,7 @@ func TestActions(t *testing.T) {
 		{"/mode", form("key", strings.Repeat("x", 100_000)), 400, `invalid form`},
 		{"/reset", form("rule", "login", "key", "alice"), 200, `all its tokens`},
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "2"), 200, `"Allowed":true`},
-		{"/block", form("rule", "login", "key", "alice", "until", "soon"), 400, `is no end`},
+		{"/block", form("rule", "login", "key", "alice", "until", "soon"), 400, `is not a valid end time`},
 		{"/block", form("rule", "login", "key", "alice", "until", "-1s"), 400, `in the future`},
 		{"/block", form("rule", "login", "key", "alice", "until", "2161h"), 400, `at most 90 days`},
 		{"/block", form("rule", "login", "key", "alice", "until", "10m"), 200, `UTC. It took effect on 1 replica.`},
@@ -314,7 +314,7 @@ func TestActions(t *testing.T) {
 		{"/peek", form("rule", "login", "key", "alice"), 200, `"Allowed":true`},
 		{"/give", form("rule", "login", "key", "alice", "tokens", "-1"), 400, `above 0`},
 		{"/limit", form("rule", "login", "key", "", "limit", "9/hour", "until", "1h"), 404, `login needs key`},
-		{"/limit", form("rule", "login", "limit", "mode off", "until", "1h"), 400, `has a mode`},
+		{"/limit", form("rule", "login", "limit", "mode off", "until", "1h"), 400, `must not include a mode`},
 		{"/limit", form("rule", "login", "count:2/hour", "", "until", "1h"), 400, `limit: missing`},
 		{"/limit", form("rule", "login", "count:2/hour", "x", "until", "1h"), 400, `not a whole number`},
 		{"/mode", form("rule", "", "mode", "enforce", "until", "1h"), 400, `end that override`},
@@ -339,7 +339,7 @@ func TestActions(t *testing.T) {
 		t.Error("the mode has not changed")
 	}
 	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "enforce", "until", "1h", "confirmed", "yes"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
-	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login: from the mode shadow to enforce") || s.node.InForce(s.rules[0], "").Mode() != bucket.Enforce {
+	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login: from mode shadow to enforce") || s.node.InForce(s.rules[0], "").Mode() != bucket.Enforce {
 		t.Errorf("a browser: %d %s", w.Code, w.Body)
 	}
 	w = s.ask(http.MethodPost, "/peek", form("rule", "login", "key", "carol"), "Accept", "text/html")
@@ -381,7 +381,7 @@ func TestModeChangesAtOnce(t *testing.T) {
 
 func TestNewNamesEverythingThatIsMissing(t *testing.T) {
 	_, err := admin.New(nil, admin.Options{})
-	if err == nil || !strings.Contains(err.Error(), "no node") || !strings.Contains(err.Error(), "Options.Authorize") {
+	if err == nil || !strings.Contains(err.Error(), "node is nil") || !strings.Contains(err.Error(), "Options.Authorize") {
 		t.Error(err)
 	}
 	s := newServer(t)

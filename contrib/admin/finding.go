@@ -67,7 +67,7 @@ func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (foun
 		case err != nil && len(targets) == 1:
 			return nil, err
 		case errors.Is(err, bucket.ErrNotRateLimit):
-			f.Standing, f.Verdict = unused, "This rule limits running requests. It denies while too many of them run, which this page can't see."
+			f.Standing, f.Verdict = unused, "This rule limits concurrent requests. It denies requests while too many are running, which this page can't show."
 			if slices.ContainsFunc(f.Overrides, func(o override) bool { return o.Block }) {
 				f.Standing, f.Verdict = denied, "Denied: the key is blocked by an override."
 			}
@@ -102,7 +102,7 @@ func markPlans(found []finding) {
 		f.IsPlan = slices.ContainsFunc(found, isOtherPlan)
 		otherAllows := slices.ContainsFunc(found, func(o finding) bool { return isOtherPlan(o) && o.Decision != nil && o.Decision.Allowed })
 		if f.Standing == denied && otherAllows {
-			f.Standing, f.Verdict = unclear, "Only if the customer has this plan. "+f.Verdict
+			f.Standing, f.Verdict = unclear, "This applies only if the customer has this plan. "+f.Verdict
 		}
 	}
 }

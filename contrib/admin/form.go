@@ -20,18 +20,18 @@ func parseForm(r *http.Request) error {
 		return fmt.Errorf("invalid form: %w", err)
 	}
 	if r.URL.RawQuery != "" {
-		return errors.New("the address has a query; give all fields in the body")
+		return errors.New("the URL has a query string; send all fields in the body")
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.PostForm)) {
 		if !isFormField(name) {
-			return fmt.Errorf("%q is no field of an action; name a customer by key, by exact, or by %q and the name on the page", name, fieldPrefix)
+			return fmt.Errorf("unknown field %q; identify a customer by key, by exact, or by %q followed by the name on the page", name, fieldPrefix)
 		}
 		if n := len(r.PostForm[name]); n > 1 {
-			return fmt.Errorf("%s: has %d values; give one", name, n)
+			return fmt.Errorf("%s: has %d values; send only one", name, n)
 		}
 	}
 	if n := len(r.PostForm.Get("note")); n > maxNote {
-		return fmt.Errorf("note: has %d bytes; give at most %d", n, maxNote)
+		return fmt.Errorf("note: has %d bytes; use at most %d", n, maxNote)
 	}
 	return nil
 }

@@ -9,11 +9,11 @@ import (
 // A key that the page overlooked would make the change one for all keys.
 func TestMisplacedKeyChangesNothing(t *testing.T) {
 	s := newServer(t)
-	s.want(s.ask("POST", "/limit", form("rule", "login", "customer", "acme", "limit", "0/hour", "until", "1h")), "is no field")
+	s.want(s.ask("POST", "/limit", form("rule", "login", "customer", "acme", "limit", "0/hour", "until", "1h")), "unknown field")
 	s.want(s.ask("POST", "/mode?key=acme", form("rule", "login", "mode", "off", "until", "1h")), "in the body")
 	twice := form("rule", "login", "key", "acme", "until", "1h")
 	twice.Add("key", "globex")
-	s.want(s.ask("POST", "/block", twice), "give one")
+	s.want(s.ask("POST", "/block", twice), "send only one")
 	if all := s.node.Overrides(); len(all) > 0 {
 		t.Errorf("overrides: %v", all)
 	}

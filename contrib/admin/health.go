@@ -113,7 +113,7 @@ func decisionProblems(s *status) (problems []string) {
 		problems = append(problems, "Another replica is too slow: "+count(r.QueueFull, "request")+" found its queue full in the last 5 minutes.")
 	}
 	if s.Metrics.Buckets.Shared > 0 {
-		problems = append(problems, "The memory for buckets is full, so new keys share buckets and may be denied early. Raise MaxMemory, or find the client that invents keys.")
+		problems = append(problems, "The memory for buckets is full, so new keys share buckets and may be denied early. Raise MaxMemory, or find the client that is sending so many distinct keys.")
 	}
 	return problems
 }
@@ -135,10 +135,10 @@ func memberProblems(s *status) (problems []string) {
 // dataProblems returns what is wrong with the counts and the rules by which this replica decides.
 func dataProblems(s *status) (problems []string) {
 	if s.Recent.Losses > 0 {
-		problems = append(problems, "Counts were perhaps lost in the last 10 minutes, so some keys may have started with full buckets. The log says why.")
+		problems = append(problems, "Counts may have been lost in the last 10 minutes, so some keys may have started with full buckets. The log says why.")
 	}
 	if s.Metrics.RulesFailing {
-		problems = append(problems, "The latest rules don't load, so the previous ones stay in force. The log has the mistake.")
+		problems = append(problems, "The latest rules failed to load, so the previous ones stay in force. The log has the error.")
 	}
 	if unsaved := s.Metrics.Snapshots.Unsaved; unsaved > 0 {
 		problems = append(problems, "Snapshots have not been saved for "+timeText(unsaved)+". The log has the error.")
@@ -151,26 +151,26 @@ func notices(s *status) (texts []string) {
 	m := &s.Metrics
 	disagreeing := slices.DeleteFunc(slices.Clone(s.Members), func(m cluster.Member) bool { return m.Agrees || !m.Reachable })
 	if len(disagreeing) > 0 {
-		texts = append(texts, "Another view of the cluster at "+count(len(disagreeing), "member")+".")
+		texts = append(texts, "The view of the cluster differs on "+count(len(disagreeing), "member")+".")
 	}
 	if moving := s.Ownership.Sending + s.Ownership.Uncertain; moving > 0 {
 		texts = append(texts, count(moving, "partition")+" on the way to another replica. That usually takes milliseconds.")
 	}
 	if s.Recent.SnapshotErrors > 0 {
-		texts = append(texts, "The storage of the snapshots has failed in the last 5 minutes. The log has the error.")
+		texts = append(texts, "The snapshot storage has failed in the last 5 minutes. The log has the error.")
 	}
 	if m.CopyLag > maxCopyLag {
-		texts = append(texts, "The standbys are "+timeText(m.CopyLag)+" behind. A crash of this replica would lose the changes of that time.")
+		texts = append(texts, "The standbys are "+timeText(m.CopyLag)+" behind. A crash of this replica would lose the changes made in that time.")
 	}
 	if s.GossipHealth > maxGossipHealth {
-		texts = append(texts, "This replica answers gossip too late. It lacks CPU, or the network loses UDP packets.")
+		texts = append(texts, "This replica answers gossip too late. It is short of CPU, or the network is dropping UDP packets.")
 	}
 	hasCertificate := !m.CertificateExpires.IsZero()
 	if hasCertificate && time.Until(m.CertificateExpires) < certificateTime {
 		texts = append(texts, "The certificate of this replica is valid only until "+dateText(m.CertificateExpires)+".")
 	}
 	if m.Panics > 0 {
-		texts = append(texts, count(m.Panics, "panic")+" in the limiter since this replica started. This is a bug; the log has the stack.")
+		texts = append(texts, count(m.Panics, "panic")+" in the limiter since this replica started. This is a bug; the log has the stack trace.")
 	}
 	return texts
 }
@@ -192,7 +192,7 @@ func pastText(s *status) string {
 	add(int64(len(s.LostMembers)), "member", " crashed or cut off in the last hour")
 	add(degraded, "degraded decision", ", the last one "+timeText(s.Recent.DegradedEpisode.SinceLast)+" ago")
 	add(s.Metrics.ForgivenTokens, "token", " not charged")
-	add(s.Metrics.LostPartitions, "partition", " perhaps lost")
+	add(s.Metrics.LostPartitions, "partition", " possibly lost")
 	add(s.Traffic.ConnectionsRejected, "rejected connection", "")
 	if len(events) == 0 {
 		return ""

@@ -36,7 +36,7 @@ func TestSurvivedCrashIsHistory(t *testing.T) {
 				w := page.ask("GET", "/", nil)
 				page.want(w, healthy)
 				page.want(w, "1 member crashed or cut off in the last hour; 1 degraded decision")
-				page.wantNot(w, "perhaps lost")
+				page.wantNot(w, "possibly lost")
 			})
 		})
 	}

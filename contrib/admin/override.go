@@ -42,7 +42,7 @@ func misfitText(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	}
 	change, err := bucket.ParseChange(o.Change)
 	if err != nil && o.Change != "" {
-		return "No effect at this replica, whose release can't read the change."
+		return "No effect at this replica, whose version can't read the change."
 	}
 	unfit, _ := misfits(rules, change)
 	if len(unfit) == 0 {
@@ -89,7 +89,7 @@ func reaches(name string, rule *bucket.Rule) bool {
 }
 
 // sparedText says what the kill switch leaves alone.
-const sparedText = "It spares outgoing calls, concurrency limits and rules with policy deny. Switch those by name."
+const sparedText = "It doesn't affect outgoing calls, concurrency limits or rules with policy deny. Switch those rules individually."
 
 // killSwitch returns the kill switch that is in force, or nil.
 func (a *admin) killSwitch() *cluster.OverrideInfo {

@@ -41,7 +41,7 @@ func (a *admin) scopeOf(ctx context.Context, form url.Values) (scope, error) {
 
 func (a *admin) scopeOfKey(t target, name string) (scope, error) {
 	if t.Key == "" {
-		return scope{}, errors.New("an override can't name the empty key; change the limits of the rule instead, to 0 for a block")
+		return scope{}, errors.New("an override can't apply to the empty key; change the rule's limits instead, or set them to 0 to block all requests")
 	}
 	others := slices.DeleteFunc(a.rulesNamed(name), func(r *bucket.Rule) bool { return r.FullName() == t.Rule.FullName() })
 	return scope{name, t.Key, a.digest(t.Bucket), t.under(name), append([]*bucket.Rule{t.Rule}, others...)}, nil
@@ -98,7 +98,7 @@ func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effe
 		case change.String() == "": // a block, or the end of an override
 			continue
 		case !reaches(s.name, rule):
-			text = fmt.Sprintf("spared, and stays in the mode %v", after[i].Mode())
+			text = fmt.Sprintf("not affected, and stays in mode %v", after[i].Mode())
 		case err != nil:
 			text = "no effect, because it has no such limit"
 		case differences(before[i], wanted) != "":
@@ -126,9 +126,9 @@ func differences(before, after *bucket.Rule) string {
 		changed = append(changed, kept...)
 	}
 	if before.Mode() != after.Mode() {
-		text := fmt.Sprintf("from the mode %v to %v", before.Mode(), after.Mode())
+		text := fmt.Sprintf("from mode %v to %v", before.Mode(), after.Mode())
 		if after.Mode() != bucket.Enforce {
-			text += ", which denies no request"
+			text += ", which denies no requests"
 		}
 		changed = append(changed, text)
 	}
@@ -143,10 +143,10 @@ func hindrance(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 			continue
 		}
 		if o.Block && rule.Mode() != bucket.Enforce {
-			return fmt.Sprintf("%s is in the mode %v, and denies no request.", rule.FullName(), rule.Mode())
+			return fmt.Sprintf("%s is in mode %v and denies no requests.", rule.FullName(), rule.Mode())
 		}
 		if wanted, err := rule.Apply(changeOf(o)); err == nil && differences(rule, wanted) != "" {
-			return fmt.Sprintf("a stronger override comes first for %s.", rule.FullName())
+			return fmt.Sprintf("a stronger override takes precedence for %s.", rule.FullName())
 		}
 	}
 	return ""

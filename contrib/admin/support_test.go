@@ -169,7 +169,7 @@ func TestDenialsComeFirst(t *testing.T) {
 		if want := []string{`"search" open`, `"api@free" open`, `"api@gold"`}; !slices.Equal(order, want) {
 			s.Errorf("got %q, want %q", order, want)
 		}
-		s.want(page, `warn">Only if the customer has this plan. Denied: the limit of 1,000 per calendar month (quota) is used up.`)
+		s.want(page, `warn">This applies only if the customer has this plan. Denied: the limit of 1,000 per calendar month (quota) is used up.`)
 		s.wantNot(page, "Nothing is known")
 
 		mistyped := s.browse("/peek", form("key", "amce"))
@@ -299,18 +299,18 @@ func TestKillSwitchSaysWhatItSpares(t *testing.T) {
 	_, _ = client.Get("http://provider.example/")
 	off := form("rule", "", "mode", "off", "until", "1h")
 	for _, w := range []*httptest.ResponseRecorder{s.browse("/mode", off), s.ask("POST", "/mode", off)} {
-		s.want(w, "It spares outgoing calls")
-		s.want(w, "login: from the mode enforce to off")
+		s.want(w, "affect outgoing calls")
+		s.want(w, "login: from mode enforce to off")
 		s.wantNot(w, "stronger override")
 		for _, name := range []string{"slots", "sms", "provider"} {
-			s.want(w, name+": spared, and stays in the mode enforce.")
+			s.want(w, name+": not affected, and stays in mode enforce.")
 		}
 	}
 	s.want(s.ask("GET", "/", nil), degraded)
 	for _, name := range []string{"slots", "sms", "provider"} {
 		shadow := form("rule", name, "mode", "shadow", "until", "1h")
-		s.want(s.browse("/mode", shadow), name+": from the mode enforce to shadow")
-		s.want(s.ask("POST", "/mode", shadow), name+": from the mode enforce to shadow")
+		s.want(s.browse("/mode", shadow), name+": from mode enforce to shadow")
+		s.want(s.ask("POST", "/mode", shadow), name+": from mode enforce to shadow")
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
-// Bucket names the buckets of one key under a rule, for Options.Find.
+// Bucket identifies the buckets of one key under a rule, for Options.Find.
 type Bucket struct {
 	Rule *bucket.Rule
 	Key  string
@@ -279,24 +279,24 @@ func (a *admin) someTargets(ctx context.Context, form url.Values) ([]target, err
 	if len(sources) == 0 && form.Get("rule") != "" {
 		return nil, notFound(fmt.Sprintf("no rule has the name %q", form.Get("rule")))
 	}
-	return nil, notFound("no rule makes a key of this; " + cmp.Or(strings.Join(slices.Compact(sources), "; "), "check the customer"))
+	return nil, notFound("no rule can derive a key from this input; " + cmp.Or(strings.Join(slices.Compact(sources), "; "), "check the customer"))
 }
 
 // oneTarget returns the bucket that an action changes.
 func (a *admin) oneTarget(ctx context.Context, form url.Values) (target, error) {
 	if form.Get("rule") == "" {
-		return target{}, errors.New("rule: missing; give the name of a rule")
+		return target{}, errors.New("rule: missing; set it to the name of a rule")
 	}
 	targets, err := a.someTargets(ctx, form)
 	if err != nil {
 		return target{}, err
 	}
 	if slices.ContainsFunc(targets, func(t target) bool { return t.Key != targets[0].Key }) {
-		return target{}, errors.New("the rule has several key functions, which make different keys of this; look the customer up, and give one key as exact")
+		return target{}, errors.New("the rule has several key functions, which derive different keys from this input; look up the customer, and set exact to one of the keys")
 	}
 	t := targets[0]
 	if t.forEverybody && !hasExactKey(form) {
-		return target{}, fmt.Errorf("all clients share this bucket of %s; if you mean it, give %q as exact", t.Rule.Name(), t.Key)
+		return target{}, fmt.Errorf("all clients share this bucket of %s; to change it anyway, set exact to %q", t.Rule.Name(), t.Key)
 	}
 	return t, nil
 }

@@ -1,5 +1,5 @@
 // Package credential holds the token of package httpapi and the password of package admin, so that
-// no log and no error can show them.
+// they never appear in logs or errors.
 //
 //	Token: credential.New(os.Getenv("LIMITS_TOKEN")),
 //
@@ -7,9 +7,9 @@
 //
 //	openssl rand -hex 32
 //
-// Shoal doesn't slow down wrong guesses. Behind a proxy the guesser and the operator have the same
-// address, so that would let a stranger lock the operator out. The length of the secret is its only
-// defense.
+// Shoal doesn't slow down wrong guesses. Behind a proxy an attacker and the operator have the same
+// address, so throttling would let the attacker lock the operator out. The length of the secret is
+// its only defense.
 package credential
 
 import (
@@ -20,14 +20,14 @@ import (
 	"strings"
 )
 
-// Secret is a text that fmt, log/slog and encoding/json can't print, even in an unexported field.
-// The zero value is no secret. A Secret is safe for concurrent use.
+// Secret is a string that fmt, log/slog and encoding/json can't print, even in an unexported field.
+// The zero value holds no secret. A Secret is safe for concurrent use.
 type Secret struct {
 	text *string // package fmt prints only the address
 }
 
-// New returns a Secret, or the zero value for an empty text. It ignores white space around the
-// text, such as the last newline of a file.
+// New returns a Secret, or the zero value if text is empty. It ignores white space around the text,
+// such as the trailing newline of a file.
 func New(text string) Secret {
 	text = strings.TrimSpace(text)
 	if text == "" {
@@ -36,10 +36,10 @@ func New(text string) Secret {
 	return Secret{&text}
 }
 
-// IsZero reports whether there is no secret.
+// IsZero reports whether the Secret is empty.
 func (s Secret) IsZero() bool { return s.text == nil }
 
-// Reveal returns the text.
+// Reveal returns the secret as plain text.
 func (s Secret) Reveal() string {
 	if s.IsZero() {
 		return ""
@@ -47,7 +47,7 @@ func (s Secret) Reveal() string {
 	return *s.text
 }
 
-// Matches reports whether given is the secret, in a time that tells nothing about the secret's
+// Matches reports whether given is the secret. Its running time reveals nothing about the secret's
 // characters. Nothing matches the zero value.
 func (s Secret) Matches(given string) bool {
 	got, want := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(s.Reveal()))
@@ -67,8 +67,9 @@ const (
 var placeholder = regexp.MustCompile(`(?i)change.?me|replace|insert|example|placeholder|secret|password|token|openssl|random|` +
 	`^\$[{(]?\w+[})]?$|^<[\w-]+>$|^/(run|etc|var|mnt)/`)
 
-// Check returns an error if the secret has fewer than 32 characters, has others than visible ASCII,
-// is a placeholder, or follows a pattern. The error has the remedy, and no part of the secret.
+// Check returns an error if the secret has fewer than 32 characters, contains anything but visible
+// ASCII, is a placeholder, or follows a pattern. The error suggests a fix and includes no part of
+// the secret.
 func (s Secret) Check() error {
 	const remedy = "generate one with openssl rand -hex 32"
 	switch text := s.Reveal(); {

@@ -32,7 +32,7 @@ const (
 // ServerOptions returns the options for one gRPC server that serves nothing else. The server then
 // runs at most 1,024 calls, each for at most 15 s, with 16 KiB of headers and a request of 512 KiB.
 // Further calls get ResourceExhausted. It closes a connection that has had no call for 5 minutes.
-// The number of connections is up to the listener.
+// To limit the number of connections, use a listener that does so.
 func ServerOptions() []grpc.ServerOption {
 	calls := &budget{limit: maxCalls}
 	return []grpc.ServerOption{

@@ -44,10 +44,10 @@ const maxFileSize = 16 << 20
 // because there are no metrics for descriptors.
 //
 // A limit is a fixed window that begins at a multiple of its length since the Unix epoch. The name
-// of its rule is the same as for [Rules], such as "edge/path=%2Fapi%2F*/tenant". So the usage
-// stays after a change of the numbers. In a rules file it stays under "fixed aligned" with the same
-// period, for values that Rules doesn't respell. The end of a name with more than 256 bytes is
-// replaced by a digest.
+// of its rule is the same as for [Rules], such as "edge/path=%2Fapi%2F*/tenant". Usage is therefore
+// kept when a limit's numbers change. It also carries over to a rules file that uses "fixed
+// aligned" with the same period, for values that Rules doesn't normalize. The end of a name with
+// more than 256 bytes is replaced by a digest.
 type Config struct {
 	domains  map[string]*tree
 	rules    []*bucket.Rule
@@ -57,8 +57,8 @@ type Config struct {
 // ParseConfig reads the content of one file with one domain. name is the name of the file in
 // errors. All rules get the options, such as bucket.WithFailurePolicy.
 // bucket.WithMode(bucket.Shadow) is the global shadow mode of envoyproxy/ratelimit. The error joins
-// a *rules.Error, with its line, for each of the first 100 mistakes. What
-// envoyproxy/ratelimit ignores is no mistake; see Config.Warnings.
+// a *rules.Error, with its line, for each of the first 100 problems. Anything that
+// envoyproxy/ratelimit ignores is not an error; see Config.Warnings.
 func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Config, error) {
 	b := newBuilder(options)
 	b.read(name, data)
@@ -66,9 +66,9 @@ func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Confi
 }
 
 // LoadConfig reads all files that match a pattern of filepath.Glob, in the order of their names.
-// It skips directories. Several files may have parts of one domain. The errors are those of
-// ParseConfig and of package os. A pattern without a file is an error, and so is a file of over
-// 16 MiB.
+// It skips directories. A domain may be spread over several files. The errors are those of
+// ParseConfig and of package os. A pattern that matches no file is an error, and so is a file of
+// over 16 MiB.
 func LoadConfig(pattern string, options ...bucket.RuleOption) (*Config, error) {
 	paths, err := filepath.Glob(pattern)
 	if err != nil {

@@ -51,7 +51,7 @@ func (b *builder) read(name string, data []byte) {
 	}
 	b.otherFields(f.Other)
 	if f.Domain == "" {
-		b.fault(f.At, "no domain; write domain: and a name at the start of the file")
+		b.fault(f.At, "missing domain; add domain: and a name at the start of the file")
 		return
 	}
 	t := b.result.domains[f.Domain]
@@ -70,7 +70,7 @@ func (b *builder) descriptors(list []*descriptor, at position, t *tree, path str
 			d = &descriptor{At: at}
 		}
 		if depth == 0 {
-			b.fault(d.At, "more than %d levels of descriptors; write fewer", maxDepth)
+			b.fault(d.At, "more than %d levels of descriptors; use fewer", maxDepth)
 			return
 		}
 		b.otherFields(d.Other)
@@ -90,12 +90,12 @@ func (b *builder) descriptors(list []*descriptor, at position, t *tree, path str
 // child adds a child to t. After a fault the result is nil.
 func (b *builder) child(t *tree, d *descriptor) *tree {
 	if d.Key == "" {
-		b.fault(d.At, "no key; every descriptor needs a key")
+		b.fault(d.At, "missing key; every descriptor needs a key")
 		return nil
 	}
 	p := place{t, pair{d.Key, d.Value}}
 	if first, exists := b.places[p]; exists {
-		b.fault(d.At, "a second key %.50q with the value %.50q, after %s; keep one", d.Key, d.Value, first)
+		b.fault(d.At, "duplicate key %.50q with the value %.50q, first defined at %s; keep one", d.Key, d.Value, first)
 		return nil
 	}
 	b.places[p] = fmt.Sprintf("%s:%d", b.file, d.At.line)
@@ -105,7 +105,7 @@ func (b *builder) child(t *tree, d *descriptor) *tree {
 		t.wild = append(t.wild, w)
 		return w.child
 	case bool(d.ShareThreshold):
-		b.fault(d.At, "share_threshold needs a value with *; leave it out")
+		b.fault(d.At, "share_threshold needs a value with *; add a wildcard or remove share_threshold")
 		return nil
 	case d.Value == "":
 		return t.childAlone(d.Key)
@@ -124,7 +124,7 @@ func (b *builder) leaf(d *descriptor, path string) Match {
 	if !m.Unlimited {
 		m.Rule = b.rule(d, path)
 	} else if _, hasUnit := unitOf(limit.Unit); hasUnit {
-		b.fault(limit.At, "a unit for an unlimited descriptor; leave out unit or unlimited")
+		b.fault(limit.At, "an unlimited descriptor can't have a unit; remove unit or unlimited")
 	}
 	return m
 }
@@ -176,9 +176,9 @@ func (b *builder) replaces(limit *rateLimit) (names []string) {
 		b.otherFields(r.Other)
 		switch r.Name {
 		case "":
-			b.fault(r.At, "no name in replaces; give the name of another rate_limit")
+			b.fault(r.At, "missing name in replaces; use the name of another rate_limit")
 		case limit.Name:
-			b.fault(r.At, "a limit can't replace itself; give the name of another limit")
+			b.fault(r.At, "a limit can't replace itself; use the name of another limit")
 		default:
 			names = append(names, r.Name)
 		}

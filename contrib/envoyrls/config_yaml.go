@@ -90,11 +90,11 @@ func (r *report) decode(data []byte) (f file, ok bool) {
 		err = loader.Load(&first)
 	}
 	if errors.Is(err, io.EOF) {
-		r.fault(position{1, 1}, "the file is empty; write domain: and descriptors:")
+		r.fault(position{1, 1}, "the file is empty; add domain: and descriptors:")
 		return f, false
 	}
 	if err != nil {
-		r.yamlError("not YAML", err)
+		r.yamlError("invalid YAML", err)
 		return f, false
 	}
 	if err := loader.Load(&second); !errors.Is(err, io.EOF) && !isBlankDocument(&second) {
@@ -139,7 +139,7 @@ func (r *report) laterFieldsWin(content []*yaml.Node) (result []*yaml.Node) {
 			continue
 		}
 		if earlier := keys[key.Value]; earlier != nil {
-			r.warn(positionOf(key), "a second %.50q replaces that of line %d", key.Value, earlier.Line)
+			r.warn(positionOf(key), "duplicate %.50q replaces the one on line %d", key.Value, earlier.Line)
 			if i := slices.Index(result, earlier); i >= 0 {
 				result = slices.Delete(result, i, i+2)
 			}

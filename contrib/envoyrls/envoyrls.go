@@ -1,6 +1,7 @@
-// Package envoyrls answers Envoy's rate limit service protocol, v3, with a Shoal cluster. A program
-// with a [cluster.Node] replaces github.com/envoyproxy/ratelimit and its Redis. Envoy, Istio, Gloo
-// and all other clients of envoy.service.ratelimit.v3.RateLimitService only need another address.
+// Package envoyrls implements Envoy's rate limit service protocol, v3, with a Shoal cluster. A
+// program with a [cluster.Node] replaces github.com/envoyproxy/ratelimit and its Redis. Envoy,
+// Istio, Gloo and all other clients of envoy.service.ratelimit.v3.RateLimitService only need to be
+// pointed at the new address.
 //
 //	config, err := envoyrls.LoadConfig("/etc/ratelimit/config/*.yaml")
 //	service, err := envoyrls.New(node, config, envoyrls.Options{})
@@ -31,8 +32,8 @@
 // limit in a descriptor (an override) replaces the rule, if the source knows the domain.
 //
 // With [Rules], the decisions are those of package httpmw. A denied request costs nothing, and gets
-// Retry-After. A rule in the mode shadow adds nothing to the response. A descriptor's own
-// hits_addend above 1 is a cost that has arisen, and is charged in any case, with a debt if
+// Retry-After. A rule in shadow mode adds nothing to the response. A descriptor's own hits_addend
+// above 1 is a cost that has already been incurred, and is always charged, with a debt if
 // necessary, unless the descriptor has the entry ("shoal_cost", "in_advance").
 //
 // With a [Config], they are those of envoyproxy/ratelimit. All descriptors of a denied request are
@@ -41,7 +42,7 @@
 // # Envoy's deadline
 //
 // Set the filter's timeout to 15s. A decision usually takes a millisecond, but 10 s or more on a
-// replica that lacks CPU. If Envoy gives up earlier, as with its default of 20 ms, its
+// replica that is short of CPU. If Envoy gives up earlier, as with its default of 20 ms, its
 // failure_mode_deny decides, and by default an overload then switches the limit off.
 //
 // # Errors
@@ -50,7 +51,7 @@
 // always gives OVER_LIMIT, whatever the other descriptors contain. The errors are:
 //
 //	InvalidArgument     the request has no domain, no descriptors, over 1,024 descriptors or over 4,096 entries
-//	ResourceExhausted   the service works on 16,384 descriptors already; see also [ServerOptions]
+//	ResourceExhausted   the service is already processing 16,384 descriptors; see also [ServerOptions]
 //	Unavailable         the node is closed
 //	FailedPrecondition  the rule has a concurrency limit
 //	Canceled, DeadlineExceeded
@@ -90,7 +91,8 @@ type Match struct {
 	Unlimited bool     // the configuration has no limit on purpose; Rule is nil
 	Name      string   // the name of the limit for Replaces and for responses; default: the name of the bucket.Limit
 	Replaces  []string // the names of matches in the same request that this match replaces
-	// Quota: the descriptors with Quota deny the request only if all of them are over their limits.
+	// Quota reports whether the descriptor is in quota mode. Such descriptors deny the request only
+	// if all of them are over their limits.
 	Quota bool
 	// Metadata is added to the dynamic metadata of the response, if Options.Metadata is set and the
 	// descriptor is not over its limit.
@@ -102,26 +104,26 @@ type Match struct {
 
 // Options configures a Service. The zero value has useful defaults.
 type Options struct {
-	// RefundDenied is for a [Config]. It doesn't charge a denied request to those of its
-	// descriptors that are within their limits, like STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT of
-	// envoyproxy/ratelimit. Then a client that is over its own limit can't use up a limit that it
-	// shares with others. Leave it off if Envoy reports costs after the response
-	// (apply_on_stream_done). Default: all descriptors are charged.
+	// RefundDenied applies only to a [Config]. If it is set, a denied request isn't charged to
+	// those of its descriptors that are within their limits, like
+	// STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT of envoyproxy/ratelimit. Then a client that is over
+	// its own limit can't use up a limit that it shares with others. Leave it off if Envoy reports
+	// costs after the response (apply_on_stream_done). Default: all descriptors are charged.
 	RefundDenied bool
 	// Headers sets header fields for the response to the client. Headers gets the decision with the
 	// longest RetryAfter, or for an allowed request the decision with the fewest tokens left. Use
 	// httpmw.SetHeaders (RateLimit, RateLimit-Policy and Retry-After), [RateLimitHeaders] or your
 	// own function. Default: only Retry-After, with [Rules]. Envoy's enable_x_ratelimit_headers
-	// works in any case.
+	// works regardless of this option.
 	Headers func(h http.Header, rule *bucket.Rule, d bucket.Decision)
 	// Metadata adds dynamic metadata to each response: the domain, the descriptors and hitsAddend
 	// of the request, and the metadata of the matches in the field "metadata".
 	Metadata bool
-	// Override has the options for the rules of descriptors with their own limit, such as
+	// Override holds the options for the rules of descriptors with their own limit, such as
 	// bucket.WithFailurePolicy.
 	Override []bucket.RuleOption
 	// Log receives one warning for each unknown domain, for each list of keys without a rule, and
-	// for each problem of [Check]; at most 1,000 in all. Default: slog.Default().
+	// for each problem that [Check] finds; at most 1,000 in all. Default: slog.Default().
 	Log *slog.Logger
 }
 
@@ -138,18 +140,18 @@ type Service struct {
 	reported                         atomic.Pointer[ruleIndex] // its problems are in the log
 }
 
-// New returns a Service. The error names everything that is missing or wrong. Rules that
-// Envoy can't enforce are a warning in the log, as after a change of the file; see [Check].
+// New returns a Service. The error lists all missing or invalid arguments. Rules that Envoy can't
+// enforce are logged as warnings, now and whenever the file changes; see [Check].
 func New(limiter bucket.Limiter, source Source, options Options) (*Service, error) {
 	var errs []error
 	if limiter == nil {
-		errs = append(errs, errors.New("the limiter is nil; give a *cluster.Node"))
+		errs = append(errs, errors.New("limiter is nil; use a *cluster.Node"))
 	}
 	if source == nil {
-		errs = append(errs, errors.New("the source is nil; give Rules or a Config"))
+		errs = append(errs, errors.New("source is nil; use Rules or a Config"))
 	}
 	if _, err := bucket.NewRule("override", []bucket.Limit{window(1, units[0].per)}, options.Override...); err != nil {
-		errs = append(errs, fmt.Errorf("field Override: %w", err))
+		errs = append(errs, fmt.Errorf("invalid Override: %w", err))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("envoyrls: %w", err)
@@ -161,7 +163,7 @@ func New(limiter bucket.Limiter, source Source, options Options) (*Service, erro
 	return s, nil
 }
 
-// Use replaces the source for all further requests, for example after a change of the
+// Use replaces the source for all subsequent requests, for example after a change of the
 // configuration. source must not be nil. Rules with the same name keep their usage.
 func (s *Service) Use(source Source) { s.source.Store(&source) }
 

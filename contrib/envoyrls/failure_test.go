@@ -129,7 +129,7 @@ func TestMalformedRequests(t *testing.T) {
 
 func TestNewErrors(t *testing.T) {
 	_, err := envoyrls.New(nil, nil, envoyrls.Options{Override: []bucket.RuleOption{bucket.WithFailurePolicy(9)}})
-	for _, says := range []string{"envoyrls: the limiter is nil", "the source is nil", "field Override: ", "failure policy 9"} {
+	for _, says := range []string{"envoyrls: limiter is nil", "source is nil", "invalid Override: ", "failure policy 9"} {
 		if err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v, want %s", err, says)
 		}

@@ -21,8 +21,8 @@ import (
 // aren't UTF-8. Envoy would then let that client pass. The generated code also accepts any number
 // of descriptors.
 //
-// Register also registers gRPC's health service, which says SERVING once the node is ready. To keep
-// your own, register it first.
+// Register also registers gRPC's health service, which reports SERVING once the node is ready. To
+// keep your own, register it first.
 func Register(server grpc.ServiceRegistrar, s *Service) {
 	registerHealth(server, s.limiter)
 	desc := rls.RateLimitService_ServiceDesc
@@ -62,7 +62,7 @@ func decodeRequest(b []byte) (*rls.RateLimitRequest, error) {
 	request, entries := &rls.RateLimitRequest{}, 0
 	rest, err := eachField(b, fieldDescriptors, func(content []byte) error {
 		if len(request.Descriptors) == maxDescriptors {
-			return fmt.Errorf("too many descriptors; give at most %d", maxDescriptors)
+			return fmt.Errorf("too many descriptors; send at most %d", maxDescriptors)
 		}
 		d, err := decodeDescriptor(content, maxEntries-entries)
 		if err != nil {
@@ -82,7 +82,7 @@ func decodeDescriptor(b []byte, room int) (*common.RateLimitDescriptor, error) {
 	d := &common.RateLimitDescriptor{}
 	rest, err := eachField(b, fieldEntries, func(content []byte) error {
 		if len(d.Entries) == room {
-			return fmt.Errorf("too many entries; give at most %d in all descriptors together", maxEntries)
+			return fmt.Errorf("too many entries; send at most %d in all descriptors together", maxEntries)
 		}
 		key, keyErr := stringField(content, fieldKey)
 		value, valueErr := stringField(content, fieldValue)

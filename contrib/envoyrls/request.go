@@ -44,7 +44,7 @@ func (s *Service) parts(ctx context.Context, request *rls.RateLimitRequest) ([]p
 		return nil, status.Error(codes.InvalidArgument, "envoyrls: no domain; set the domain in the configuration of the filter")
 	}
 	if len(request.Descriptors) == 0 {
-		return nil, status.Error(codes.InvalidArgument, "envoyrls: no descriptors; give at least one")
+		return nil, status.Error(codes.InvalidArgument, "envoyrls: no descriptors; send at least one")
 	}
 	source := *s.source.Load()
 	s.reportRules(ctx, source)
@@ -92,7 +92,7 @@ func (s *Service) isKnownInAdvance(ctx context.Context, d *common.RateLimitDescr
 		if e.GetValue() == inAdvance {
 			return true
 		}
-		s.shared.Report(ctx, "the entry "+costKey+" has an unknown value, and no effect; write "+inAdvance, "")
+		s.shared.Report(ctx, "the entry "+costKey+" has an unknown value and is ignored; use "+inAdvance, "")
 	}
 	return false
 }

@@ -136,9 +136,9 @@ func (p *part) isStricterThan(other *part) bool {
 // validText replaces bytes that aren't UTF-8. With them, the response could not be encoded.
 func validText(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// RateLimitHeaders is for Options.Headers. RateLimitHeaders sets RateLimit-Limit,
-// RateLimit-Remaining, and RateLimit-Reset in seconds (draft-ietf-httpapi-ratelimit-headers-03), as
-// envoyproxy/ratelimit does if its custom headers are enabled.
+// RateLimitHeaders can be used as Options.Headers. It sets RateLimit-Limit, RateLimit-Remaining,
+// and RateLimit-Reset in seconds (draft-ietf-httpapi-ratelimit-headers-03), as envoyproxy/ratelimit
+// does if its custom headers are enabled.
 func RateLimitHeaders(h http.Header, _ *bucket.Rule, d bucket.Decision) {
 	h.Set("RateLimit-Limit", strconv.FormatInt(d.Limit.Count, 10))
 	h.Set("RateLimit-Remaining", strconv.FormatInt(max(0, d.Remaining), 10))

@@ -15,7 +15,7 @@ import (
 // Rules returns a Source for the rules of a rules file. set returns the current rules, as the
 // method Set of a rules.File does. Rules calls set for each descriptor.
 //
-// The name of a rule says for which descriptors the rule is:
+// The name of a rule determines which descriptors it matches:
 // <domain>/<key>[=<value>]/<key>[=<value>]... with one key for each entry:
 //
 //	rules:
@@ -24,27 +24,28 @@ import (
 //	  edge/tenant/path=%2Flogin: 5/minute         # each tenant has a bucket for /login
 //
 // A key with a value takes precedence over the key alone, at the first entry, then at the second,
-// and so on. The key for the limiter consists of the values of the keys alone. A single value is
-// the key itself; several values have a "/" between them. So a program that calls Node.Take with
-// the rule edge/remote_address and an IPv4 address or an IPv6 /64 as the key shares the limit with
-// Envoy.
+// and so on. The key for the limiter consists of the values of those keys that have no value in the
+// rule's name. A single value is the key itself; several values have a "/" between them. So a
+// program that calls Node.Take with the rule edge/remote_address and an IPv4 address or an IPv6 /64
+// as the key shares the limit with Envoy.
 //
 // In names, and in keys with several values, write %2F for "/", %3D for "=" and %25 for "%", and in
 // names %40 for "@". Rules without a "/" in their names are for other uses of the file.
 //
-// Values are compared as the other ways in compare them: an address without its port, and as a key
-// by its /64 for IPv6; a value of Authorization whatever its spaces and the case of its scheme; a
-// host without case and port; a path without case, query, parameters, escapes, dot segments and
-// extra slashes. A host has a key with "host", "authority" or "domain" in it. A path is a value
-// that begins with "/", and has a query or a key with "path", "uri" or "url" in it.
+// Values are normalized as in Shoal's other integrations. An address loses its port, and an IPv6
+// address is counted by its /64. In an Authorization value, spacing and the case of the scheme are
+// ignored. In a host, case and port are ignored. In a path, case, query, parameters, escapes, dot
+// segments and extra slashes are ignored. A value is a host if its key contains "host", "authority"
+// or "domain". A path is a value that begins with "/", and has a query or a key with "path", "uri"
+// or "url" in it.
 //
-// An entry with the key shoal_plan, at any place, chooses a plan of the matching rule, such as
+// An entry with the key shoal_plan, in any position, chooses a plan of the matching rule, such as
 // edge/tenant@gold. For an unknown plan the rule itself applies.
 //
-// The entry ("shoal_cost", "in_advance"), at any place, says that the descriptor's hits_addend is
-// known before the request. It is then charged only if the request passes.
+// The entry ("shoal_cost", "in_advance"), in any position, says that the descriptor's hits_addend
+// is known before the request. It is then charged only if the request passes.
 //
-// Envoy can't wait in a queue, and doesn't tell when a request ends. So a request that would have
+// Envoy can't wait in a queue, and doesn't report when a request ends. So a request that would have
 // to wait is over the limit, and one under a concurrency limit gets an error. The log warns of such
 // rules; see [Check].
 func Rules(set func() *rules.Set) Source { return &ruleSource{set: set} }
@@ -157,7 +158,7 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 		}
 	}
 	if t.leaf.Rule != nil {
-		return neverMatches("%q is for the same descriptors; keep one", t.leaf.Rule.Name())
+		return neverMatches("%q matches the same descriptors; keep one", t.leaf.Rule.Name())
 	}
 	t.leaf = Match{Rule: rule}
 	return problem

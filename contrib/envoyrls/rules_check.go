@@ -11,9 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
-// Check returns what is wrong with the rules for Envoy, by their full names: a rule can never match
-// a descriptor, or Envoy can't enforce it. Each error names the remedy. Check ignores rules without
-// a "/" in their names.
+// Check returns an error for each rule that can never match a descriptor or that Envoy can't
+// enforce, keyed by the rule's full name. Each error suggests a fix. Check ignores rules without a
+// "/" in their names.
 func Check(set *rules.Set) map[string]error { return newRuleIndex(set).problems }
 
 func neverMatches(format string, args ...any) error {
@@ -25,9 +25,9 @@ func checkLimits(rule *bucket.Rule) error {
 	isLeaky := func(l bucket.Limit) bool { return l.Algorithm == bucket.LeakyBucket }
 	switch {
 	case isConcurrent(rule):
-		return errors.New("its descriptors get an error, because Envoy doesn't tell when a request ends; use a rate")
+		return errors.New("its descriptors get an error, because Envoy doesn't report when a request ends; use a rate limit")
 	case slices.ContainsFunc(rule.Limits(), isLeaky):
-		return errors.New("a request that would have to wait is denied, because Envoy has no queue; leave out leaky")
+		return errors.New("a request that would have to wait is denied, because Envoy has no queue; remove leaky")
 	}
 	return nil
 }
@@ -49,17 +49,17 @@ func checkLevel(key, value string, hasValue bool) error {
 	case key == planKey:
 		return neverMatches("the entry %s chooses a plan; write @ and the plan at the end of the name", planKey)
 	case key == costKey:
-		return neverMatches("the entry %s only marks a cost; leave it out of the name", costKey)
+		return neverMatches("the entry %s only marks a cost; remove it from the name", costKey)
 	case strings.Contains(key, "*") || strings.Contains(value, "*"):
-		return neverMatches("* is no wildcard in a rules file; write the key %q without a value", key)
+		return neverMatches("* is not a wildcard in a rules file; write the key %q without a value", key)
 	case !hasValue:
 		return nil
 	case value == "":
 		return neverMatches("the value of %q is empty; write a slash in a value as %%2F, as in path=%%2Flogin", key)
 	case isPath(key, value) && strings.ContainsAny(value, "?#"):
-		return neverMatches("paths are compared without their queries; leave the query out")
+		return neverMatches("paths are compared without their queries; remove the query")
 	case key == "remote_address" && !isClient(value):
-		return neverMatches("%q is no IP address; for a network, write an exception", value)
+		return neverMatches("%q is not an IP address; for a network, write an exception", value)
 	}
 	return nil
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// Unmatched counts the descriptors that have found no rule, and so have passed without a limit.
+// Unmatched counts the descriptors that matched no rule and therefore passed without a limit.
 type Unmatched struct {
 	Domain     int64 // no rule has their domain
-	Descriptor int64 // the domain is known
+	Descriptor int64 // the domain is known, but no rule matches
 }
 
 // Unmatched returns the counts since New, for a metric.
@@ -31,7 +31,7 @@ func (s *Service) reportDomain(ctx context.Context, domain string) {
 func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
 	entries := withoutMarkers(d.GetEntries())
-	s.shared.Report(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with the mode off", bounded.Text(nameOfKeys(domain, entries)))
+	s.shared.Report(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with mode off", bounded.Text(nameOfKeys(domain, entries)))
 }
 
 // nameOfKeys returns the name of the rule for all descriptors with the keys of the entries.

@@ -21,8 +21,7 @@
 //
 // httpmw.ClientIP ignores the trusted proxies of the engine: give it your proxies' networks, or use
 // httpmw.TrustHops. Don't count by gin's Context.ClientIP unless you have called
-// Engine.SetTrustedProxies. By default gin believes X-Forwarded-For, so a client can choose its
-// key.
+// Engine.SetTrustedProxies. By default gin trusts X-Forwarded-For, so a client can choose its key.
 //
 // # Routes
 //
@@ -34,7 +33,8 @@
 // # Failed logins and other outcomes
 //
 // httpmw.OnlyStatus and httpmw.CostAfter use the status that is sent: the last one that was set
-// before the response began. A charge is lowered only if the limit has seen the outcome. It stays
+// before the response began. A charge is lowered only if the limit has seen the outcome. The full
+// charge is kept
 //
 //   - after a panic. Put gin.Recovery before the limit, as gin.Default does; otherwise the limit sees an
 //     ordinary 500
@@ -43,7 +43,7 @@
 //     or Context.Abort. Put a middleware that renders errors after the limit, so that the limit sees its
 //     status
 //
-// In the last two cases the log has a warning.
+// In the last two cases a warning is logged.
 //
 // [gin]: https://github.com/gin-gonic/gin
 package ginmw

@@ -10,7 +10,7 @@ import (
 
 // Value counts by the value that an earlier middleware has stored with c.Set(key, value), such as
 // the user. The value must be a string, an integer or a fmt.Stringer. A request without it gets
-// 400; see httpmw.FirstOf for a second choice.
+// 400; see httpmw.FirstOf for a fallback.
 func Value(key string) httpmw.Key {
 	return httpmw.ContextValue(valueKey(key))
 }
@@ -37,7 +37,7 @@ func Cost(f func(*gin.Context) (tokens int64, err error)) httpmw.CostFunc {
 // form, or the body with Context.ShouldBindBodyWith; the handler can then read them in the same
 // way.
 //
-// The result panics for a request that has not passed a [Middleware].
+// The returned function panics for a request that has not passed through a [Middleware].
 func Func[T any](f func(*gin.Context) T) func(*http.Request) T {
 	mustHave(f != nil)
 	return func(r *http.Request) T {
@@ -48,8 +48,8 @@ func Func[T any](f func(*gin.Context) T) func(*http.Request) T {
 }
 
 // Refused adapts f for the field Refused of httpmw.Responses. f writes the response to a request
-// that doesn't reach its handler. The headers about limits and the status of the refusal are
-// already set, and f need not call Abort.
+// that doesn't reach its handler. The rate limit headers and the status of the refusal are already
+// set, and f need not call Abort.
 func Refused(f func(*gin.Context, httpmw.Refusal)) func(http.ResponseWriter, *http.Request, httpmw.Refusal) {
 	mustHave(f != nil)
 	return func(w http.ResponseWriter, r *http.Request, why httpmw.Refusal) {

@@ -22,7 +22,7 @@ const noRoute = "(no route)"
 // part.
 func Middleware(limits *httpmw.Limits) gin.HandlerFunc {
 	if limits == nil {
-		panic("ginmw: Middleware needs limits; make them with httpmw.New")
+		panic("ginmw: limits is nil; use the result of httpmw.New")
 	}
 	limited := limits.Wrap(http.HandlerFunc(serveAdmitted))
 	return func(c *gin.Context) {
@@ -90,7 +90,7 @@ func (ctx *requestContext) Value(key any) any {
 func contextOf(r *http.Request) *requestContext {
 	ctx, ok := r.Context().Value(selfKey{}).(*requestContext)
 	if !ok {
-		panic("ginmw: a limit needs the gin.Context, but the request has not passed ginmw.Middleware")
+		panic("ginmw: a limit needs the gin.Context, but the request has not passed through ginmw.Middleware")
 	}
 	return ctx
 }

@@ -16,14 +16,14 @@ func checkAccess(o Options) (errs []error) {
 	case o.NoToken && !o.Token.IsZero():
 		errs = append(errs, errors.New("both Token and NoToken are set; choose one"))
 	case !o.NoToken && err != nil:
-		errs = append(errs, fmt.Errorf("the field Token %w, or set NoToken", err))
+		errs = append(errs, fmt.Errorf("Options.Token %w, or set NoToken", err))
 	}
 	if !o.NoToken && len(o.Hosts) > 0 {
-		errs = append(errs, errors.New("the field Hosts has no effect without NoToken; leave it out"))
+		errs = append(errs, errors.New("Options.Hosts has no effect without NoToken; remove it"))
 	}
 	for _, host := range o.Hosts {
 		if host == "" || strings.ContainsAny(host, ":/* ") {
-			errs = append(errs, fmt.Errorf("the field Hosts has %q; give a name such as shoal.internal, without a port", host))
+			errs = append(errs, fmt.Errorf("invalid name %q in Hosts; use a name such as shoal.internal, without a port", host))
 		}
 	}
 	return errs
@@ -48,7 +48,7 @@ func (a *api) admit(w http.ResponseWriter, r *http.Request) error {
 	if a.options.NoToken {
 		err := a.refuseWebPages(r)
 		if err != nil {
-			a.refusals.WarnContext(r.Context(), "the HTTP API has refused a request that a web page could have sent", "address", r.RemoteAddr, "error", err)
+			a.refusals.WarnContext(r.Context(), "the HTTP API rejected a request that a web page could have sent", "address", r.RemoteAddr, "error", err)
 		}
 		return err
 	}
@@ -57,7 +57,7 @@ func (a *api) admit(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	if token != "" {
-		a.refusals.WarnContext(r.Context(), "the HTTP API has refused a token", "address", r.RemoteAddr)
+		a.refusals.WarnContext(r.Context(), "the HTTP API rejected a token", "address", r.RemoteAddr)
 	}
 	w.Header().Set("WWW-Authenticate", `Bearer realm="Shoal"`)
 	return &problem{http.StatusUnauthorized, TokenHeader, "the token is missing or wrong"}
@@ -96,7 +96,7 @@ func (a *api) refuseWebPages(r *http.Request) error {
 	return nil
 }
 
-// isOwnHost reports whether no stranger's DNS decides where host leads.
+// isOwnHost reports whether host is safe from DNS rebinding.
 func (a *api) isOwnHost(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true

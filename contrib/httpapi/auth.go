@@ -22,7 +22,7 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 	}
 	header := r.PathValue("name")
 	if !isHeaderName(header) {
-		return &problem{http.StatusNotFound, "name", "not the name of a header; use letters, digits, - and _"}
+		return &problem{http.StatusNotFound, "name", "invalid header name; use letters, digits, - and _"}
 	}
 	key, err := a.authKey(r, header)
 	switch {
@@ -48,7 +48,7 @@ func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, ke
 	}
 	setHeaders(w.Header(), q, denial)
 	if denial != nil {
-		return &problem{status: statusOf(denial), detail: "the request is denied; the reason: " + q.Parts[denial.Place].Decision.Reason.String()}
+		return &problem{status: statusOf(denial), detail: "the request is denied; reason: " + q.Parts[denial.Place].Decision.Reason.String()}
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (a *api) clientKey(r *http.Request) (string, error) {
 		return keyOf(r, a.options.Client, "client")
 	}
 	if r.Header.Get("X-Forwarded-For") == "" { // all clients would share the bucket of the proxy's address
-		return "", invalid("X-Forwarded-For", "missing; let the proxy set it to the client's address")
+		return "", invalid("X-Forwarded-For", "missing; configure the proxy to set it to the client's address")
 	}
 	return keyOf(r, a.forwarded, "X-Forwarded-For")
 }
@@ -89,7 +89,7 @@ func keyOf(r *http.Request, source httpmw.Key, field string) (string, error) {
 	case err != nil, key == "": // the error may quote a credential, and the client sees this answer
 		return "", invalid(field, "missing, but the limit needs it")
 	case len(key) > maxAuthKeySize:
-		return "", invalid(field, "%d bytes; give at most %d", len(key), maxAuthKeySize)
+		return "", invalid(field, "%d bytes is too long; use at most %d", len(key), maxAuthKeySize)
 	}
 	return key, nil
 }

@@ -8,7 +8,7 @@
 //	...
 //	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
 //
-// Serve it on a port that isn't public. Whoever may call it may do everything: use up the tokens of
+// Serve it on a port that isn't public. Every caller has full access, and can use up the tokens of
 // any key, give them back, and end its block. A proxy's client reaches only /auth, which takes one
 // token.
 //
@@ -45,8 +45,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// TokenHeader is the header for Options.Token. It leaves Authorization to a proxy's client. Other
-// callers may send the token as "Authorization: Bearer".
+// TokenHeader is the header for Options.Token. It keeps the Authorization header free for a proxy's
+// client. Other callers may send the token as "Authorization: Bearer".
 const TokenHeader = "Shoal-Token"
 
 const maxHops = 16
@@ -59,16 +59,16 @@ type Options struct {
 	// Token is the secret that callers must send; see TokenHeader. It must pass
 	// [credential.Secret.Check]; generate it with openssl rand -hex 32.
 	Token credential.Secret
-	// NoToken lets every program call the handler: for a port on loopback, or behind your own
-	// authentication. What a web page could make a browser send gets 403: a Host other than an IP
-	// address, localhost or one of Hosts; /auth without X-Forwarded-For; and the JSON API with
-	// Origin or Sec-Fetch-Site.
+	// NoToken lets every program call the handler. Use it on a loopback port or behind your own
+	// authentication. Any request that a web page could make a browser send gets 403: a Host other
+	// than an IP address, localhost or one of Hosts; /auth without X-Forwarded-For; and the JSON
+	// API with Origin or Sec-Fetch-Site.
 	NoToken bool
-	// Hosts has the names, without ports, by which callers reach the handler under NoToken.
+	// Hosts lists the names, without ports, by which callers reach the handler when NoToken is set.
 	// Default: none.
 	Hosts []string
 	// Hops is the number of your own proxies that append to X-Forwarded-For, as in
-	// httpmw.TrustHops: 2 if a load balancer stands before the proxy. At most 16. Default: 1.
+	// httpmw.TrustHops: 2 if a load balancer is in front of the proxy. At most 16. Default: 1.
 	Hops int
 	// Client returns the key for /auth/{rule}, in place of Hops. Default: the client's address in
 	// X-Forwarded-For, which the proxy must set.
@@ -79,8 +79,8 @@ type Options struct {
 	Log *slog.Logger
 }
 
-// Rules returns a function for Options.Rule that has a fixed list of rules. It panics if two have
-// one name.
+// Rules returns a function for Options.Rule that serves a fixed list of rules. It panics if two
+// rules have the same name.
 func Rules(rules ...*bucket.Rule) func(name string) (*bucket.Rule, bool) {
 	byName := map[string]*bucket.Rule{}
 	for _, rule := range rules {
@@ -157,14 +157,14 @@ func noRoute(w http.ResponseWriter, r *http.Request) error {
 func check(node *cluster.Node, o Options) error {
 	var errs []error
 	if node == nil {
-		errs = append(errs, errors.New("the node is nil"))
+		errs = append(errs, errors.New("node is nil; use the result of cluster.Start"))
 	}
 	if o.Rule == nil {
-		errs = append(errs, errors.New("the field Rule is nil; give the method Rule of a rules.File, or httpapi.Rules(...)"))
+		errs = append(errs, errors.New("Options.Rule is nil; set it to the Rule method of a rules.File, or to httpapi.Rules(...)"))
 	}
 	switch {
 	case o.Hops < 0 || o.Hops > maxHops:
-		errs = append(errs, fmt.Errorf("the field Hops is %d; give 1 to %d", o.Hops, maxHops))
+		errs = append(errs, fmt.Errorf("Options.Hops is %d; it must be from 1 to %d", o.Hops, maxHops))
 	case o.Hops > 0 && o.Client != nil:
 		errs = append(errs, errors.New("both Hops and Client are set; choose one"))
 	}
@@ -178,7 +178,7 @@ func (a *api) rule(name string) (*bucket.Rule, error) {
 		return nil, &problem{http.StatusNotFound, "rule", fmt.Sprintf("the server has no rule %.100q", name)}
 	}
 	if _, concurrent := rule.Concurrent(); concurrent {
-		return nil, &problem{http.StatusUnprocessableEntity, "rule", "it limits concurrency, but this API never learns when a request ends; use a rate"}
+		return nil, &problem{http.StatusUnprocessableEntity, "rule", "it limits concurrency, but this API never learns when a request ends; use a rate limit"}
 	}
 	return rule, nil
 }

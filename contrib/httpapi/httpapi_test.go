@@ -434,7 +434,7 @@ func TestInvalidOptions(t *testing.T) {
 	for want, o := range map[string]httpapi.Options{
 		"Hosts has no effect":    {Rule: s.rule, Token: credential.New(token), Hosts: []string{"shoal"}},
 		"without a port":         {Rule: s.rule, NoToken: true, Hosts: []string{"shoal:7480"}},
-		"the field Rule is nil":  {NoToken: true},
+		"Options.Rule is nil":    {NoToken: true},
 		"Hops is 65":             {Rule: s.rule, NoToken: true, Hops: 65},
 		"both Hops and Client":   {Rule: s.rule, NoToken: true, Hops: 2, Client: httpmw.ClientIP()},
 		"Token has 0 characters": {Rule: s.rule},

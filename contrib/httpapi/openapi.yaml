@@ -4,8 +4,8 @@ info:
   version: "1"
   description: >-
     Rate limits that are shared by all replicas of a Shoal cluster. Rules come only from the server.
-    Bodies have at most 8 KiB. Times are in seconds. Answers may gain fields.
-    Whoever may call this API may charge, refund and reset any key.
+    Request bodies are limited to 8 KiB. Times are in seconds. Responses may gain new fields.
+    Any caller of this API can charge, refund and reset any key.
 security:
   - token: []
   - bearer: []
@@ -15,7 +15,7 @@ paths:
       operationId: take
       summary: Charge one or several keys if all have the tokens
       description: >-
-        Every answer but 200 means that the request must not be served, and that nothing is charged.
+        Any status other than 200 means that the request must not be served, and that nothing is charged.
         After 200, wait for delay seconds first.
       requestBody:
         required: true
@@ -43,10 +43,10 @@ paths:
   /adjust:
     post:
       operationId: adjust
-      summary: Charge a cost that has already arisen, or give tokens back
+      summary: Charge a cost that has already been incurred, or give tokens back
       description: >-
-        A positive cost is charged in full, so the key may have a debt afterwards. A rule with a log can't have
-        a debt, and gives 422. A negative cost gives tokens back, at most those that the key has used.
+        A positive cost is charged in full, so the key may have a debt afterwards. A rule with a sliding log can't have
+        a debt, and returns 422. A negative cost gives tokens back, at most those that the key has used.
         A repeated call counts again.
       requestBody:
         required: true
@@ -127,25 +127,25 @@ components:
     bearer: {type: http, scheme: bearer}
   responses:
     Decision:
-      description: The decision. /take also sends RateLimit, RateLimit-Policy, and Retry-After if a wait helps, but not in the mode shadow.
+      description: The decision. /take also sends RateLimit, RateLimit-Policy, and Retry-After if waiting would help, but not in shadow mode.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Decision"}
     Problem:
       description: >-
-        400: invalid input. 401: a missing or wrong token. 403: there is no token, and a web page could have sent
+        400: invalid input. 401: a missing or wrong token. 403: the server runs without a token, and a web page could have sent
         the request. 404: an unknown rule. 413: the body is too large.
-        415: the body isn't application/json. 422: the rule can't work this way. 429: over the limit, with
-        Retry-After if a wait helps. 503: no decision.
+        415: the body isn't application/json. 422: the rule doesn't support this operation. 429: over the limit, with
+        Retry-After if waiting would help. 503: no decision could be made.
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
   schemas:
     Rule: {type: string, minLength: 1, description: "The name of a rule of the server. It may end with a plan, as in api@gold."}
     Plan: {type: string, minLength: 1, description: "A plan of the rule, such as gold. All plans of a rule share the usage of a key."}
-    Key: {type: string, minLength: 1, maxLength: 1024, description: "Whose requests count together, in at most 1024 bytes. Give one of key, address and authorization."}
+    Key: {type: string, minLength: 1, maxLength: 1024, description: "The key that requests are counted by, at most 1024 bytes. Set exactly one of key, address and authorization."}
     Address: {type: string, description: "A client's IP address, with or without a port. The key is the address, or the /64 of an IPv6 address."}
-    Authorization: {type: string, minLength: 1, description: "The value of a client's header Authorization. All its spellings have one key."}
+    Authorization: {type: string, minLength: 1, description: "The value of a client's Authorization header. Equivalent spellings map to the same key."}
     Target:
       type: object
       additionalProperties: false
@@ -175,14 +175,14 @@ components:
         reason:
           type: string
           enum: [none, limit, penalty, block, shared bucket, failure policy]
-          description: Why the request is denied. In the mode shadow, why it would be.
+          description: Why the request is denied. In shadow mode, why it would have been denied.
         limit: {type: string, description: "The limit that has denied the request, or is nearest to a denial."}
-        remaining: {type: integer, format: int64, description: "The tokens left under that limit. Missing if the replica admitted the request by the rule's slack, without asking, or skipped this charge because another one is denied."}
-        retry_after: {type: number, nullable: true, description: "The time until the same request can pass: 0 if allowed, null if no wait helps."}
-        reset_after: {type: number, description: The time until that limit has all its tokens again. Missing if remaining is.}
-        delay: {type: number, description: "Under a leaky bucket, wait for so long before serving the request. Otherwise 0."}
+        remaining: {type: integer, format: int64, description: "The tokens left under that limit. Missing if the replica admitted the request using the rule's slack, without asking the owner, or skipped this charge because another one is denied."}
+        retry_after: {type: number, nullable: true, description: "The time until the same request can pass: 0 if allowed, null if it can never pass."}
+        reset_after: {type: number, description: The time until that limit has all its tokens again. Omitted whenever remaining is omitted.}
+        delay: {type: number, description: "Under a leaky bucket, wait this long before serving the request. Otherwise 0."}
         degraded: {type: boolean, description: Decided without the owner of the key.}
-        free: {type: boolean, description: "The request has passed free of charge, as in the mode off. Don't adjust its cost."}
+        free: {type: boolean, description: "The request has passed free of charge, for example because the rule is off. Don't adjust its cost."}
         charged: {type: integer, format: int64, description: The tokens that were charged.}
         charges:
           type: array

@@ -27,7 +27,7 @@ func (p *problem) Error() string {
 func writeError(w http.ResponseWriter, err error) {
 	status, field := http.StatusServiceUnavailable, "" // the context has ended, the node is closed, or the owner is silent
 	if errors.Is(err, bucket.ErrNoDebt) {
-		err = &problem{http.StatusUnprocessableEntity, "rule", "it has a log, which can't be charged afterwards; use another algorithm"}
+		err = &problem{http.StatusUnprocessableEntity, "rule", "it uses a sliding log, which can't be charged afterwards; use another algorithm"}
 	}
 	if p, ok := errors.AsType[*problem](err); ok {
 		status, field = p.status, p.field

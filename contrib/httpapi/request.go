@@ -115,10 +115,10 @@ func readObject(w http.ResponseWriter, r *http.Request) (object, error) {
 func (o object) text(field string) (string, error) {
 	var s string
 	if err := json.Unmarshal(o[field], &s); err != nil || s == "" {
-		return "", invalid(field, "expected a string that isn't empty")
+		return "", invalid(field, "expected a non-empty string")
 	}
 	if len(s) > maxKeySize {
-		return "", invalid(field, "%d bytes; give at most %d", len(s), maxKeySize)
+		return "", invalid(field, "%d bytes is too long; use at most %d", len(s), maxKeySize)
 	}
 	return s, nil
 }
@@ -160,7 +160,7 @@ func (o object) key() (string, error) {
 	given := slices.DeleteFunc([]string{"key", "address", "authorization"}, func(field string) bool { return o[field] == nil })
 	switch {
 	case len(given) > 1:
-		return "", invalid(given[1], "give only one of key, address and authorization")
+		return "", invalid(given[1], "set only one of key, address and authorization")
 	case o["address"] != nil:
 		return o.addressKey()
 	case o["authorization"] != nil:
@@ -187,7 +187,7 @@ func (o object) authorizationKey() (string, error) {
 	_ = json.Unmarshal(o["authorization"], &value) // another type leaves it empty
 	key := middleware.HeaderKey("Authorization", value)
 	if key == "" {
-		return "", invalid("authorization", "expected the value of the header Authorization, with valid base64 after Basic")
+		return "", invalid("authorization", "expected the value of the Authorization header, with valid base64 after Basic")
 	}
 	return key, nil
 }

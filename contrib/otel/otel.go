@@ -4,7 +4,7 @@
 //	...
 //	defer registration.Unregister()
 //
-// [Register] makes the instruments. The SDK reads the values at each export. The metrics are the
+// [Register] creates the instruments. The SDK reads the values at each export. The metrics are the
 // same as those of package prom: shoal.decisions is shoal_decisions_total in Prometheus. Every
 // value has the attribute shoal.replica with the name of the node, so that several nodes in one
 // process can share a meter. A key is never an attribute.
@@ -13,8 +13,8 @@
 // counters, as in Prometheus: name.bucket with cumulative counts and the inclusive upper bound as
 // the attribute le, name.sum and name.count.
 //
-// [Trace] adds the decision to the span of the caller: the rule, the outcome, the time to wait. A
-// decision has no span of its own, because a span costs more than a decision.
+// [Trace] adds the decision to the span of the caller: the rule, the outcome, and the time spent
+// waiting. A decision has no span of its own, because a span costs more than a decision.
 //
 //	limits := httpmw.New(otel.Trace(node), httpmw.ClientIP())
 //
@@ -35,14 +35,14 @@ import (
 // scope is the name of the instrumentation library.
 const scope = "github.com/shoal-dev/shoal/contrib/otel"
 
-// Source has the exported metrics. *cluster.Node is a Source.
+// Source provides the metrics to export. *cluster.Node implements Source.
 type Source interface {
 	Metrics() cluster.Metrics
 	Status() cluster.Status
 }
 
-// Register makes the instruments for the metrics of a node. Call Unregister of the result to end
-// the export. The error is an error of the meter.
+// Register creates the instruments for the metrics of a node. Call Unregister on the result to stop
+// exporting. Any error comes from the meter.
 func Register(provider metric.MeterProvider, node Source) (metric.Registration, error) {
 	r := instruments{meter: provider.Meter(scope)}
 	for _, m := range series.Table() {

@@ -11,11 +11,11 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// Trace returns a Limiter that decides by l, and sets attributes on the span of the context:
+// Trace returns a Limiter that wraps l and sets these attributes on the context's span:
 //
 //	shoal.rule         the name of the rule
 //	shoal.outcome      allowed, denied or would_deny
-//	shoal.wait         the seconds that the call took, with its wait for a turn or a slot
+//	shoal.wait         the seconds that the call took, including any wait for a turn or a slot
 //	shoal.path         who decided, such as local, forwarded or standby; see bucket.Path
 //	shoal.owner        the replica that owns the key, if l is a *cluster.Node
 //	shoal.degraded     true for a decision without the owner of the key

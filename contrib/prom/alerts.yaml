@@ -16,49 +16,49 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the decisions of {{ $labels.job }} are made without the owners of the keys"
-          description: Replicas don't reach each other in time. Look at shoal_peer_silent and shoal_peer_connected, and at the CPU of the replicas.
+          description: Replicas can't reach each other in time. Look at shoal_peer_silent and shoal_peer_connected, and at the CPU of the replicas.
       - alert: ShoalRuleOff
         expr: sum by (job, rule) (rate(shoal_decisions_total{path="off"}[5m])) > 0
         for: 15m
         labels: {severity: page}
         annotations:
-          summary: "The rule {{ $labels.rule }} of {{ $labels.job }} stays off"
+          summary: "The rule {{ $labels.rule }} of {{ $labels.job }} is still off"
           description: Its requests have been passing uncounted for more than 10 minutes. Look at the rule's mode and at the admin page.
       - alert: ShoalRulesFailing
         expr: count by (job) (shoal_rules_failing == 1)
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "The rules of {{ $labels.job }} don't load on {{ $value }} replicas"
-          description: The previous rules stay in force, but a replica that restarts can't read the file. The log has the mistake.
+          summary: "The rules of {{ $labels.job }} fail to load on {{ $value }} replicas"
+          description: The previous rules stay in force, but a replica that restarts can't read the file. The log has the error.
       - alert: ShoalMemberUnreachable
         expr: shoal_peer_reachable == 0
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.replica }} doesn't reach {{ $labels.peer }}"
-          description: Gossip reaches this member. So a firewall blocks the port for requests, or a single link is cut.
+          summary: "{{ $labels.replica }} can't reach {{ $labels.peer }}"
+          description: Gossip reaches this member, so a firewall blocks the port for requests, or a single link is cut.
       - alert: ShoalMemberLost
         expr: max by (job) (shoal_members_lost) > 0
         for: 2m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value }} replicas of {{ $labels.job }} have vanished within the last hour"
-          description: They have crashed, are cut off, or were killed before Close had ended. Their last charges, usually of 0.1 s, are perhaps lost.
+          description: They have crashed, are cut off, or were killed before Close returned. Their most recent charges, usually the last 0.1 s, may be lost.
       - alert: ShoalSplit
         expr: count by (job) (count by (job, link) (count by (job, link, replica) (shoal_link_missing)) > 1)
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} pairs of replicas of {{ $labels.job }} look for each other in vain"
-          description: The network is split, or some replicas have another Secret or Cluster. Each side admits up to the whole limit. shoal_link_missing has the addresses.
+          summary: "{{ $value }} pairs of replicas of {{ $labels.job }} are running but can't reach each other"
+          description: The network is split, or some replicas have a different Secret or Cluster. Each side admits up to the whole limit. shoal_link_missing has the addresses.
       - alert: ShoalViewsDiffer
         expr: >
           shoal_members_disagreeing > 0 and changes(shoal_members[2m]) == 0 and changes(shoal_table_hash[2m]) == 0
         for: 3m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} members have another view than {{ $labels.replica }}, although none joins or leaves"
+          summary: "{{ $value }} members have a different view from {{ $labels.replica }}, although no member is joining or leaving"
           description: Gossip doesn't reach all members, so partitions may not move. Look at the firewall and at the log.
       # A replica without seeds looks like a cluster of one. Two of them may be two clusters; three are a mistake.
       - alert: ShoalCountsAlone
@@ -69,7 +69,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.replica }} sees none of the other replicas of {{ $labels.job }}"
-          description: It admits up to the whole limit by itself. Its log says whether the seeds, the firewall, the Secret or the Cluster is wrong. Replicas that should count alone need a job each.
+          description: It admits up to the whole limit by itself. Its log says whether the seeds, the firewall, the Secret or the Cluster is wrong. Replicas that should count alone each need their own Prometheus job.
       - alert: ShoalNotReady
         expr: shoal_ready == 0
         for: 2m
@@ -91,7 +91,7 @@ groups:
           or increase(shoal_partitions_lost_total[10m]) > 0
         labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanize }} partitions of {{ $labels.replica }} have perhaps lost counts"
+          summary: "{{ $value | humanize }} partitions of {{ $labels.replica }} may have lost counts"
           description: Their keys have started with full buckets. Owner and standby failed together, or no replica had room; the log says which. If those replicas were only paused or cut off, the counts return with them. Set Zone or Snapshots, or raise MaxMemory.
       - alert: ShoalItemsUnreadable
         expr: >
@@ -108,7 +108,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.replica }} can't restore {{ $value | humanize }} snapshots"
-          description: Their counts are lost, unless a running replica has them. The files are damaged, or have another Secret, DigestKey or Cluster.
+          description: Their counts are lost, unless a running replica has them. The files are damaged, or have a different Secret, DigestKey or Cluster.
       - alert: ShoalForcedTakeOver
         expr: >
           (shoal_partitions_forced_total > 0 and shoal_uptime_seconds < 600)
@@ -139,7 +139,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value | humanize }} decisions per second of {{ $labels.replica }} are made by shared buckets"
-          description: The memory of the buckets is full, so new keys share buckets and may be denied early. A client sends very many keys, or MaxMemory is too small.
+          description: The memory for buckets is full, so new keys share buckets and may be denied early. A client is sending many distinct keys, or MaxMemory is too small.
       - alert: ShoalPanics
         expr: >
           (shoal_panics_total > 0 and shoal_uptime_seconds < 600)
@@ -147,25 +147,25 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.replica }} had {{ $value | humanize }} panics in the limiter"
-          description: This is a bug. The log has the stack; please report it.
+          description: This is a bug. The log has the stack trace; please report it.
       - alert: ShoalCertificateExpires
         expr: (shoal_certificate_expiry_seconds > 0) - time() < 7 * 86400
         labels: {severity: ticket}
         annotations:
           summary: "The certificate of {{ $labels.replica }} expires in {{ $value | humanizeDuration }}"
-          description: Then the other replicas reject the replica, and it counts alone.
+          description: Once it expires, the other replicas will reject this replica, and it will count alone.
       - alert: ShoalSnapshotsUnsaved
         expr: shoal_snapshots_unsaved_seconds > 60
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.replica }} hasn't saved its changes for {{ $value | humanizeDuration }}"
-          description: A restart of all replicas would forget the charges of this time. The log has the error.
+          description: A restart of all replicas would forget the charges made in that time. The log has the error.
       - alert: ShoalSnapshotErrors
         expr: increase(shoal_snapshots_errors_total[3m]) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.replica }} keeps getting errors from the storage of its snapshots"
+          summary: "{{ $labels.replica }} keeps getting errors from its snapshot storage"
           description: Some snapshots can't be loaded, saved or deleted. After a restart of all replicas, counts are missing until they are loaded. The log has the error.
       - alert: ShoalCopyLag
         expr: shoal_copy_lag_seconds > 2
@@ -173,7 +173,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The standbys of {{ $labels.replica }} are {{ $value | humanizeDuration }} behind"
-          description: A crash of the replica would lose the changes of this time. 0.1 s is normal.
+          description: A crash of the replica would lose the changes made in that time. 0.1 s is normal.
       - alert: ShoalSlowForwarding
         expr: histogram_quantile(0.99, sum by (job, le) (rate(shoal_forwarding_seconds_bucket[5m]))) > 0.1
         for: 10m
@@ -187,11 +187,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value | humanize }} requests per second of {{ $labels.replica }} find the queue to a peer full"
-          description: The peer is slower than the requests arrive. The failure policies of the rules decide.
+          description: Requests arrive faster than the peer can handle them. The failure policies of the rules decide.
       - alert: ShoalGossipUnhealthy
         expr: shoal_gossip_health > 2
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.replica }} answers gossip too late"
-          description: The replica lacks CPU, or the network loses UDP packets.
+          description: The replica is short of CPU, or the network is dropping UDP packets.

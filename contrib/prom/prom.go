@@ -8,14 +8,14 @@
 // name of the node, so that several nodes in one process can share a registry.
 //
 // All names begin with shoal_. docs/observability.md lists all metrics. A key is never a label. The
-// number of series is bounded: labels are 128 names of rules, the names and addresses of the
-// replicas, and words from short lists.
+// number of series is bounded: label values are limited to 128 rule names, the names and addresses
+// of the replicas, and a few constants.
 //
 // The directory of this package has a dashboard for Grafana, dashboard.json, and alerting rules for
 // Prometheus, alerts.yaml. Tests run all their queries on a real Prometheus with three replicas,
 // and the alerts over the metrics of deploys and failures.
 //
-// The client library of Prometheus imports package expvar. So http.DefaultServeMux serves
+// The client library of Prometheus imports package expvar, so http.DefaultServeMux serves
 // /debug/vars with the command line and memory statistics. Use another mux for public addresses.
 package prom
 
@@ -26,7 +26,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/internal/series"
 )
 
-// Source has the exported metrics. *cluster.Node is a Source.
+// Source provides the metrics to export. *cluster.Node implements Source.
 type Source interface {
 	Metrics() cluster.Metrics
 	Status() cluster.Status

@@ -13,16 +13,16 @@ import (
 // maxErrors is the largest number of mistakes in one error.
 const maxErrors = 100
 
-// Error is one mistake in a file.
+// Error describes one problem in a rules file.
 type Error struct {
 	File         string
 	Line, Column int    // the position, from 1; columns count characters; 0 if unknown
 	Rule         string // the name of the rule; "" outside of the rules
-	Problem      string // the mistake and a remedy
+	Problem      string // what is wrong and how to fix it
 	cause        error
 }
 
-// Error returns the mistake in one line, such as
+// Error returns the problem on one line, such as
 //
 //	rules.yaml:4:10: rule "login": part 2: policy "maybe"; give one of local share, allow and deny, once
 func (e *Error) Error() string {
@@ -40,7 +40,7 @@ func (e *Error) Error() string {
 	return b.String() + ": " + e.Problem
 }
 
-// Unwrap returns the error of package bucket or of the YAML library, or nil.
+// Unwrap returns the underlying error from package bucket or the YAML library, or nil.
 func (e *Error) Unwrap() error { return e.cause }
 
 // errorf adds a mistake at n. rule is "" outside of the rules.

@@ -19,43 +19,43 @@ import (
 func TestFaults(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		// The file.
-		{"", "f:1:1: the file is empty; write rules: and below the rules"},
-		{"# only\n", "f:1:1: the file is empty; write rules: and below the rules"},
-		{"~", "f:1:1: expected the field rules: with the rules, not a blank"},
-		{"- a", "f:1:1: expected the field rules: with the rules, not a list"},
-		{"rules", "f:1:1: expected the field rules: with the rules, not a text"},
-		{"{}", "f:1:1: no field rules; write rules: and below the rules"},
-		{"limits: 5", "f:1:1: unknown field \"limits\"; a file has only rules and exceptions\nf:1:1: no field rules; write rules: and below the rules"},
+		{"", "f:1:1: the file is empty; add rules: and list the rules under it"},
+		{"# only\n", "f:1:1: the file is empty; add rules: and list the rules under it"},
+		{"~", "f:1:1: expected a mapping with a rules field, not a blank"},
+		{"- a", "f:1:1: expected a mapping with a rules field, not a list"},
+		{"rules", "f:1:1: expected a mapping with a rules field, not a string"},
+		{"{}", "f:1:1: missing rules field; add rules: and list the rules under it"},
+		{"limits: 5", "f:1:1: unknown field \"limits\"; a file has only rules and exceptions\nf:1:1: missing rules field; add rules: and list the rules under it"},
 		{"rules:", "f:1:7: no rules; write the name and the limits of each rule, such as login: 5/second"},
 		{"rules: {}", "f:1:8: no rules; write the name and the limits of each rule, such as login: 5/second"},
 		{"rules: [a]", "f:1:8: no rules; write the name and the limits of each rule, such as login: 5/second"},
-		{"rules:\n  a: 1/day\nrules:\n  b: 1/day", `f:3:1: the same name as in line 1; keep one`},
-		{"rules:\n  a: 1/day\n---\nrules:\n  b: 1/day", "f:3:1: a second document; put all rules below one rules:"},
-		{"rules:\n  a: 1/day\n---\n[", "f:5:1: not YAML: while parsing a flow node: did not find expected node content"},
-		{"rules:\n  a: \"1/day\n  b: 1/day\n", "f:2:6: not YAML: while scanning a quoted scalar: found unexpected end of stream"},
-		{"rules:\n\ta: 1/day", "f:2:1: not YAML: while scanning for the next token: found character that cannot start any token"},
-		{"rules:\n  a: b: c", "f:2:7: not YAML: mapping values are not allowed in this context"},
-		{"rules:\n  é: '\xff'", "f:2:7: an invalid byte; write the file in UTF-8"},
-		{"rules: \x00", "f:1:8: an invalid byte; write the file in UTF-8"},
-		{"\xff\xfer\x00", "f:1:1: an invalid byte; write the file in UTF-8"},
-		{"rules:\n  a: *b", "f:2:6: not YAML: unknown anchor 'b' referenced"},
-		{"!x {rules: {a: 1/day}}", `f:1:1: a tag, "!x"; leave it out`},
-		{"rules: !x {a: 1/day}", `f:1:8: a tag, "!x"; leave it out`},
+		{"rules:\n  a: 1/day\nrules:\n  b: 1/day", `f:3:1: duplicate name, first used on line 1; keep one`},
+		{"rules:\n  a: 1/day\n---\nrules:\n  b: 1/day", "f:3:1: unexpected second document; put all rules under a single rules: field"},
+		{"rules:\n  a: 1/day\n---\n[", "f:5:1: invalid YAML: while parsing a flow node: did not find expected node content"},
+		{"rules:\n  a: \"1/day\n  b: 1/day\n", "f:2:6: invalid YAML: while scanning a quoted scalar: found unexpected end of stream"},
+		{"rules:\n\ta: 1/day", "f:2:1: invalid YAML: while scanning for the next token: found character that cannot start any token"},
+		{"rules:\n  a: b: c", "f:2:7: invalid YAML: mapping values are not allowed in this context"},
+		{"rules:\n  é: '\xff'", "f:2:7: invalid byte; save the file as UTF-8"},
+		{"rules: \x00", "f:1:8: invalid byte; save the file as UTF-8"},
+		{"\xff\xfer\x00", "f:1:1: invalid byte; save the file as UTF-8"},
+		{"rules:\n  a: *b", "f:2:6: invalid YAML: unknown anchor 'b' referenced"},
+		{"!x {rules: {a: 1/day}}", `f:1:1: unsupported tag "!x"; remove it`},
+		{"rules: !x {a: 1/day}", `f:1:8: unsupported tag "!x"; remove it`},
 
 		// A rule.
-		{"rules:\n  a: 1/day\n  b: 1/day\n  a: 2/day", `f:4:3: the same name as in line 2; keep one`},
-		{"rules:\n  a:\n  b: 1/day", `f:2:5: rule "a": no value; write a name and a text, such as login: 5/second`},
-		{"rules:\n  '': 1/day", "f:2:3: no value; write a name and a text, such as login: 5/second"},
-		{"rules:\n  ? [a]\n  : 1/day", "f:2:5: expected a text, not a list; …"},
-		{"rules:\n  a: [1/day]", `f:2:6: rule "a": expected a text, not a list; …`},
-		{"rules:\n  a: {limits: 1/day}", `f:2:6: rule "a": expected a text, not a mapping; write a name and a text, such as login: 5/second; policy deny`},
+		{"rules:\n  a: 1/day\n  b: 1/day\n  a: 2/day", `f:4:3: duplicate name, first used on line 2; keep one`},
+		{"rules:\n  a:\n  b: 1/day", `f:2:5: rule "a": missing value; write a name and its limits, such as login: 5/second`},
+		{"rules:\n  '': 1/day", "f:2:3: missing value; write a name and its limits, such as login: 5/second"},
+		{"rules:\n  ? [a]\n  : 1/day", "f:2:5: expected a string, not a list; …"},
+		{"rules:\n  a: [1/day]", `f:2:6: rule "a": expected a string, not a list; …`},
+		{"rules:\n  a: {limits: 1/day}", `f:2:6: rule "a": expected a string, not a mapping; write a name and its limits, such as login: 5/second; policy deny`},
 		{"rules:\n  a: 5", `f:2:6: rule "a": part 1: rate string "5": at offset 1: expected /, per or concurrent after the count, not the end`},
 		{"rules:\n  a: 5/sec; 6/hour; x", `f:2:6: rule "a": part 1: rate string "5/sec": at offset 2: expected second, minute, hour, day, week, month or year, not "sec"; write 5/second` +
 			"\n" + `f:2:6: rule "a": part 3: rate string "x": at offset 0: expected a count, as in 10/minute, not "x"`},
 		{"rules:\n  a: policy deny", `f:2:6: rule "a": 0 limits; a rule has 1 to 8`},
 		{"rules:\n  a: 1/day fixed burst 2; 2/day token aligned", `f:2:6: rule "a": limit 1: field Burst is 2; a fixed window holds Count, so leave it 0; limit 2: field Aligned is set; …`},
 		{"rules:\n  " + strings.Repeat("a", 257) + ": 1/days!", `f:2:3: rule "` + strings.Repeat("a", 50) + `…": the name has 257 bytes; give at most 256`},
-		{"x: &x 1/day\nrules:\n  a: *x", "f:1:1: unknown field \"x\"; a file has only rules and exceptions\nf:3:6: rule \"a\": an alias, \"*x\"; write its value instead"},
+		{"x: &x 1/day\nrules:\n  a: *x", "f:1:1: unknown field \"x\"; a file has only rules and exceptions\nf:3:6: rule \"a\": unsupported alias \"*x\"; write its value instead"},
 
 		// Several mistakes, in the order of the file.
 		{"rules:\n  a: 1\n  b: 1/day; mode y\n  c: 1/day", `f:2:6: rule "a": part 1: rate string "1": at offset 1: expected /, per or concurrent after the count, not the end` +
@@ -121,8 +121,8 @@ func TestExpandingDocuments(t *testing.T) {
 func TestSizeIsBounded(t *testing.T) {
 	text := []byte("rules:\n  a: 5/second\n" + strings.Repeat("#\n", 1<<20))
 	for size, want := range map[int]string{
-		len(text):         "f: the file is over 1 MiB; split it, or leave out comments",
-		rules.MaxSize + 1: "f: the file is over 1 MiB; split it, or leave out comments",
+		len(text):         "f: the file is over 1 MiB; split it, or remove comments",
+		rules.MaxSize + 1: "f: the file is over 1 MiB; split it, or remove comments",
 		rules.MaxSize:     "<nil>",
 	} {
 		if _, err := rules.Parse("f", text[:size]); fmt.Sprint(err) != want {
@@ -130,14 +130,14 @@ func TestSizeIsBounded(t *testing.T) {
 		}
 	}
 	path := write(t, string(text))
-	if _, err := rules.Load(path); fmt.Sprint(err) != path+": the file is over 1 MiB; split it, or leave out comments" {
+	if _, err := rules.Load(path); fmt.Sprint(err) != path+": the file is over 1 MiB; split it, or remove comments" {
 		t.Error(err)
 	}
 }
 
 func TestLoadNeedsARegularFile(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := rules.Load(dir); fmt.Sprint(err) != "rules: "+dir+" is not a regular file; give the path of a file" {
+	if _, err := rules.Load(dir); fmt.Sprint(err) != "rules: "+dir+" is not a regular file" {
 		t.Error(err)
 	}
 	if _, err := rules.Load(filepath.Join(dir, "no")); !errors.Is(err, fs.ErrNotExist) || !strings.HasPrefix(err.Error(), "rules: ") {

@@ -102,16 +102,16 @@ func TestUsageStaysWhenAnExceptionComesAndGoes(t *testing.T) {
 func TestFaultyExceptions(t *testing.T) {
 	for text, says := range map[string]string{
 		"[api]":                                                   "expected exceptions, not a list",
-		"{web: {acme: mode off}}":                                 "the file lacks",
+		"{web: {acme: mode off}}":                                 "an unknown rule",
 		"{api: mode off}":                                         "a key and its change",
 		"{api: {acme: 5/day}}":                                    "none of its limits",
 		"{api@trial: {acme: 5/month calendar}}":                   "none of its limits",
 		"{api: {acme: policy deny}}":                              "only limits and a mode",
 		"{api: {acme: mode off, 10.0.0.0/8: mode off}}":           "both names and addresses",
 		"{api: {10.0.0.1: mode off}, api@gold: {acme: mode off}}": "both names and addresses",
-		"{api: {acme: }}":                                         "no value",
-		"{api: {10.1.2.3/8: mode off}}":                           "write 10.0.0.0/8",
-		"{api: {acme: mode off, acme: mode shadow}}":              "the same name",
+		"{api: {acme: }}":                                         "missing value",
+		"{api: {10.1.2.3/8: mode off}}":                           "use 10.0.0.0/8",
+		"{api: {acme: mode off, acme: mode shadow}}":              "duplicate name",
 	} {
 		if _, err := rules.Parse("rules.yaml", []byte(plans+"exceptions: "+text)); err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "rules.yaml:6:") {
 			t.Errorf("%s: %v", text, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// ErrClosed: Reload was called after Close.
+// ErrClosed is returned when Reload is called after Close.
 var ErrClosed = errors.New("rules: the file is closed")
 
 const defaultInterval = 2 * time.Second
@@ -20,11 +20,11 @@ const defaultInterval = 2 * time.Second
 // Options configures a File. The zero value has useful defaults.
 type Options struct {
 	// Interval is the time between two checks of the file. A change is in force after the second
-	// check that finds the change. Default: 2 s. Below 0 the file is read only by Reload, for
-	// example after SIGHUP.
+	// check that finds the change. Default: 2 s. If Interval is negative, the file is read only by
+	// Reload, for example after SIGHUP.
 	Interval time.Duration
-	// Require has the names of the rules that the program needs. A file without one of these rules
-	// is a mistake. The file may have more rules.
+	// Require lists the names of the rules that the program needs. A file without one of these
+	// rules is invalid. The file may have more rules.
 	Require []string
 	// Log receives a message for each change of the file. Default: no log.
 	Log *slog.Logger
@@ -33,7 +33,7 @@ type Options struct {
 	OnChange func(*Set)
 }
 
-// File has the rules of the last correct content of a file. A File is safe for concurrent use.
+// File holds the rules from the last valid version of a file. A File is safe for concurrent use.
 type File struct {
 	path    string
 	options Options
@@ -51,8 +51,8 @@ type state struct {
 	err error // the mistake in a newer content of the file, or nil
 }
 
-// Open reads a file and follows its changes until Close. The errors are those of Load, with an
-// *Error for each missing rule of Options.Require.
+// Open reads a file and watches it for changes until Close is called. The errors are those of Load,
+// with an *Error for each missing rule of Options.Require.
 func Open(path string, options Options) (*File, error) {
 	if options.Interval == 0 {
 		options.Interval = defaultInterval
@@ -78,17 +78,17 @@ func Open(path string, options Options) (*File, error) {
 	return f, nil
 }
 
-// Rule returns the current rule with the name. Call Rule for each request, because a change of the
-// file gives another *bucket.Rule. ok is false if the file has no such rule, which is impossible
-// for the names in Options.Require. Rule costs one access to a map.
+// Rule returns the current rule with the given name. Call Rule for each request, because a change
+// of the file can produce a new *bucket.Rule. ok is false if the file has no such rule, which is
+// impossible for the names in Options.Require. Rule costs one map lookup.
 func (f *File) Rule(name string) (rule *bucket.Rule, ok bool) { return f.Set().Rule(name) }
 
 // Set returns all current rules.
 func (f *File) Set() *Set { return f.state.Load().set }
 
-// Err returns the mistake in the newest content of the file, or nil if its rules are in force. Set
-// cluster.Config.RulesError to this method, so that a mistake shows in the metrics and on the admin
-// page.
+// Err returns the error in the latest version of the file, or nil if its rules are in force. Set
+// cluster.Config.RulesError to this method, so that the error appears in the metrics and on the
+// admin page.
 func (f *File) Err() error { return f.state.Load().err }
 
 // Reload reads the file at once. The errors are those of Err, and ErrClosed.
@@ -102,8 +102,8 @@ func (f *File) Reload() error {
 	}
 }
 
-// Close ends the checks of the file. The rules stay in force. Close may be called more than once,
-// and always returns nil.
+// Close stops watching the file. The rules stay in force. Close may be called more than once, and
+// always returns nil.
 func (f *File) Close() error {
 	f.close()
 	<-f.closed
@@ -122,7 +122,7 @@ func (f *File) parse(found content) (*Set, error) {
 	var errs []error
 	for _, name := range f.options.Require {
 		if _, ok := set.Rule(name); !ok {
-			errs = append(errs, &Error{File: f.path, Rule: name, Problem: "missing, but the program needs the rule; add the rule below rules:"})
+			errs = append(errs, &Error{File: f.path, Rule: name, Problem: "missing, but the program needs the rule; add the rule under rules:"})
 		}
 	}
 	return set, errors.Join(errs...)

@@ -98,7 +98,7 @@ func TestMistakeInANewContent(t *testing.T) {
 	a := rule(t, f, "a")
 	for _, tt := range []struct{ text, want string }{
 		{"rules: {a: 2/day, b: x}", path + `:1:22: rule "b": part 1: `},
-		{"rules: {c: 2/day}", path + `: rule "a": missing, but the program needs the rule; add the rule below rules:`},
+		{"rules: {c: 2/day}", path + `: rule "a": missing, but the program needs the rule; add the rule under rules:`},
 		{"", path + ":1:1: the file is empty"},
 	} {
 		rewrite(t, path, tt.text)
@@ -146,7 +146,7 @@ func TestOpenErrors(t *testing.T) {
 	}
 	path := write(t, "rules: {a: 1/day}")
 	_, err := rules.Open(path, rules.Options{Require: []string{"a", "b", "c"}})
-	if want := fmt.Sprintf("%[1]s: rule \"b\": %[2]s\n%[1]s: rule \"c\": %[2]s", path, "missing, but the program needs the rule; add the rule below rules:"); fmt.Sprint(err) != want {
+	if want := fmt.Sprintf("%[1]s: rule \"b\": %[2]s\n%[1]s: rule \"c\": %[2]s", path, "missing, but the program needs the rule; add the rule under rules:"); fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }

@@ -53,7 +53,7 @@ func (w *watch) update(found content) {
 	set, err := f.parse(found)
 	if err != nil {
 		f.state.Store(&state{set: old, err: notInForce(err)})
-		log.Error("mistake in the new rules; the previous rules stay in force", "error", err)
+		log.Error("the new rules are invalid; the previous rules stay in force", "error", err)
 		return
 	}
 	changed := set.keep(old)

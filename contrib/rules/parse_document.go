@@ -19,11 +19,11 @@ type parser struct {
 // document returns the root of the only document in the file. After a mistake the result is nil.
 func (p *parser) document(data []byte) *yaml.Node {
 	if len(data) > MaxSize {
-		p.add(&Error{Problem: "the file is over 1 MiB; split it, or leave out comments"})
+		p.add(&Error{Problem: "the file is over 1 MiB; split it, or remove comments"})
 		return nil
 	}
 	if line, column, ok := unreadable(data); ok {
-		p.add(&Error{Line: line, Column: column, Problem: "an invalid byte; write the file in UTF-8"})
+		p.add(&Error{Line: line, Column: column, Problem: "invalid byte; save the file as UTF-8"})
 		return nil
 	}
 	loader, err := yaml.NewLoader(bytes.NewReader(data), yaml.WithUniqueKeys(false)) // fields reports such keys with both lines
@@ -34,7 +34,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	var doc, next yaml.Node
 	switch err := loader.Load(&doc); {
 	case errors.Is(err, io.EOF):
-		p.add(&Error{Line: 1, Column: 1, Problem: "the file is empty; write rules: and below the rules"})
+		p.add(&Error{Line: 1, Column: 1, Problem: "the file is empty; add rules: and list the rules under it"})
 		return nil
 	case err != nil:
 		p.syntax(err)
@@ -42,7 +42,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	}
 	switch err := loader.Load(&next); {
 	case err == nil:
-		p.errorf(&next, "", "a second document; put all rules below one rules:")
+		p.errorf(&next, "", "unexpected second document; put all rules under a single rules: field")
 	case !errors.Is(err, io.EOF):
 		p.syntax(err)
 	}
@@ -64,7 +64,7 @@ func (p *parser) syntax(err error) {
 			f.Line, f.Column = c.Line, c.Column
 		}
 	}
-	f.Problem = "not YAML: " + f.Problem
+	f.Problem = "invalid YAML: " + f.Problem
 	p.add(f)
 }
 

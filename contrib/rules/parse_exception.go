@@ -21,7 +21,7 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 	for f := range p.fields(n) {
 		rules := slices.DeleteFunc(slices.Collect(set.All()), func(r *bucket.Rule) bool { return r.Name() != f.name && r.FullName() != f.name })
 		if len(rules) == 0 {
-			p.errorf(f.key, f.name, "exceptions for a rule that the file lacks; give a name from below rules:")
+			p.errorf(f.key, f.name, "exceptions for an unknown rule; use a name listed under rules:")
 			continue
 		}
 		if !p.isMapping(f.value, f.name, "a key and its change, such as acme: 100/minute") {
@@ -32,7 +32,7 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 			if first, ok := byAddress[rules[0].Name()]; !ok {
 				byAddress[rules[0].Name()] = isNetwork
 			} else if first != isNetwork {
-				p.errorf(key.key, f.name, "exceptions for both names and addresses, so a user who is named like an address would get its exception; count addresses under a rule with another name")
+				p.errorf(key.key, f.name, "exceptions for both names and addresses, so a user whose name looks like an address would get its exception; count addresses under a rule with another name")
 			}
 			if change, ok := p.change(key, f.name, rules); ok {
 				byName[f.name] = append(byName[f.name], exception.Exception{Key: key.name, Change: change})
@@ -59,7 +59,7 @@ func (p *parser) isMapping(n *yaml.Node, rule, content string) bool {
 // change reads one exception. It must fit one of the rules.
 func (p *parser) change(f field, name string, rules []*bucket.Rule) (_ bucket.Change, ok bool) {
 	if network, err := netip.ParsePrefix(f.name); err == nil && network != network.Masked() {
-		p.errorf(f.key, name, "the network %v has bits beyond its length; write %v, or the address alone", network, network.Masked())
+		p.errorf(f.key, name, "the network %v has host bits set; use %v, or the address alone", network, network.Masked())
 	}
 	text, ok := p.text(f.value, name)
 	if !ok {

@@ -11,9 +11,9 @@ import (
 func (p *parser) plain(n *yaml.Node, rule string) bool {
 	switch {
 	case n.Kind == yaml.AliasNode:
-		p.errorf(n, rule, "an alias, %q; write its value instead", "*"+shorten(n.Value))
+		p.errorf(n, rule, "unsupported alias %q; write its value instead", "*"+shorten(n.Value))
 	case n.Style&yaml.TaggedStyle != 0:
-		p.errorf(n, rule, "a tag, %q; leave it out", shorten(n.Tag))
+		p.errorf(n, rule, "unsupported tag %q; remove it", shorten(n.Tag))
 	default:
 		return true
 	}
@@ -26,10 +26,10 @@ func (p *parser) text(n *yaml.Node, rule string) (text string, ok bool) {
 	case !p.plain(n, rule):
 		return "", false
 	case n.Kind != yaml.ScalarNode:
-		p.errorf(n, rule, "expected a text, not a %s; write a name and a text, such as login: 5/second; policy deny", kindName(n))
+		p.errorf(n, rule, "expected a string, not a %s; write a name and its limits, such as login: 5/second; policy deny", kindName(n))
 		return "", false
 	case n.ShortTag() == "!!null" || n.Value == "":
-		p.errorf(n, rule, "no value; write a name and a text, such as login: 5/second")
+		p.errorf(n, rule, "missing value; write a name and its limits, such as login: 5/second")
 		return "", false
 	}
 	return n.Value, true
@@ -45,7 +45,7 @@ func kindName(n *yaml.Node) string {
 	case n.ShortTag() == "!!null":
 		return "blank"
 	}
-	return "text"
+	return "string"
 }
 
 // field is one entry of a mapping.
@@ -65,7 +65,7 @@ func (p *parser) fields(n *yaml.Node) iter.Seq[field] {
 				continue
 			}
 			if first := lines[f.name]; first > 0 {
-				p.errorf(f.key, "", "the same name as in line %d; keep one", first) // the name may be a customer's key
+				p.errorf(f.key, "", "duplicate name, first used on line %d; keep one", first) // the name may be a customer's key
 				continue
 			}
 			lines[f.name] = f.key.Line

@@ -12,7 +12,7 @@ func (p *parser) rules(root *yaml.Node, set *Set) {
 		return
 	}
 	if root.Kind != yaml.MappingNode {
-		p.errorf(root, "", "expected the field rules: with the rules, not a %s", kindName(root))
+		p.errorf(root, "", "expected a mapping with a rules field, not a %s", kindName(root))
 		return
 	}
 	var rules, exceptions *yaml.Node
@@ -28,7 +28,7 @@ func (p *parser) rules(root *yaml.Node, set *Set) {
 		}
 	}
 	if rules == nil {
-		p.errorf(root, "", "no field rules; write rules: and below the rules")
+		p.errorf(root, "", "missing rules field; add rules: and list the rules under it")
 	}
 	if exceptions != nil && p.count == 0 { // an exception for a faulty rule would be a mistake too
 		p.exceptions(exceptions, set)

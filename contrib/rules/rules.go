@@ -1,4 +1,4 @@
-// Package rules reads rules from a YAML file, and follows the changes of the file.
+// Package rules reads rules from a YAML file and reloads them when the file changes.
 //
 //	file, err := rules.Open("/etc/shop/rules.yaml", rules.Options{Log: logger, Require: []string{"login"}})
 //	...
@@ -7,12 +7,12 @@
 //	rule, _ := file.Rule("login") // again for each request
 //	decision, err := node.Take(ctx, rule, user, 1)
 //
-// Each rule is a name and a text, as for [bucket.ParseRule]:
+// Each rule is a name and a definition in the syntax of [bucket.ParseRule]:
 //
 //	rules:
 //	  api: 100/second burst 200; slack 20
 //	  webhook: 5 per 100ms; penalty 20/hour fixed; policy allow
-//	  login: >                # a text of several lines
+//	  login: >                # a multi-line definition
 //	    5/second; daily = 100/day calendar;
 //	    policy deny; mode shadow
 //
@@ -32,42 +32,42 @@
 //	    10.0.0.0/8: mode off
 //
 // An exception changes a rule for one key, as [bucket.ParseChange] describes. The node applies it,
-// so the program needs no code for it. The usage stays when an exception comes or goes. Exceptions
-// under a name hold for each of its plans that they fit, and those under a plan are stronger.
+// so the program needs no code for it. Usage is kept when an exception is added or removed.
+// Exceptions listed under a rule's name apply to each of its plans that they fit, and those listed
+// under a plan take precedence.
 //
 // The key is the whole key of the limiter, as the admin page shows it. So a hashed credential must
-// be given as its hash, and a key that the middleware has combined of several parts, as with
-// PerRoute or FirstOf, in that form. The middleware logs a warning about an exception that its key
-// function can never match.
+// be given as its hash, and a key that the middleware builds from several parts, as with PerRoute
+// or FirstOf, must be given in its combined form. The middleware logs a warning about an exception
+// that its key function can never match.
 //
-// A network matches the keys that read as an address or a smaller network in it, and the smallest
-// network is strongest. The mode and each limit are resolved separately, so a limit inside a
-// network that is off also needs "mode enforce". So give networks only to rules that count by the
-// address alone: a user who is called "10.0.0.1" would match too. A rule with exceptions for both
-// names and addresses is a mistake. The middleware counts IPv6 clients by their /64, so give at
-// least that.
+// A network matches the keys that parse as an address or a subnet within it, and the most specific
+// network wins. The mode and each limit are resolved separately, so a limit inside a network that
+// is off also needs "mode enforce". Use networks only with rules that count by the address alone: a
+// user who is called "10.0.0.1" would match too. A rule with exceptions for both names and
+// addresses is invalid. The middleware counts IPv6 clients by their /64, so use a /64 or a larger
+// network.
 //
-// # Mistakes
+// # Errors
 //
-// The rules of a file are accepted all together or not at all. The error has an [*Error] for each
-// mistake, with the line, the column and a remedy. Mistakes are unknown fields, names that are used
+// A file is accepted or rejected as a whole. The error contains an [*Error] for each problem, with
+// its line, its column and a suggested fix. Problems include unknown fields, names that are used
 // twice, invalid limits, and a file without rules. A file has one document of at most MaxSize
 // bytes, without aliases and tags.
 //
 // # Changes
 //
-// [Open] compares the file every 2 seconds. A change counts when two checks have found the same
-// content, so a half-written file counts only if its writer pauses for 2 seconds. To be safe,
-// rename a complete file. The package needs no notifications of the operating system. So the
-// symbolic links of a Kubernetes ConfigMap, network drives and all editors work.
+// [Open] polls the file every 2 seconds. A change is applied when two checks have found the same
+// content, so a half-written file is loaded only if its writer pauses for 2 seconds. To be safe,
+// write a temporary file and rename it. The package doesn't rely on file system notifications, so
+// the symbolic links of a Kubernetes ConfigMap, network drives and all editors work.
 //
-// If the new content has a mistake, the previous rules stay in force. The mistake is logged, and
-// [File.Err] returns the mistake until the file is correct. A file also needs all rules in
-// Options.Require.
+// If the new content is invalid, the previous rules stay in force. The error is logged, and
+// [File.Err] returns it until the file is fixed. A file also needs all rules in Options.Require.
 //
 // The replicas read their own copies of the file, and may do so at different times. A limit with
-// changed numbers keeps the usage. An unchanged rule keeps its *bucket.Rule. A change of the file
-// ends no cluster.Override.
+// changed numbers keeps the usage. An unchanged rule keeps its *bucket.Rule. Changing the file
+// doesn't end any cluster.Override.
 //
 // The YAML library is go.yaml.in/yaml/v4, which has no dependencies.
 package rules
@@ -82,18 +82,18 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// MaxSize is the largest size of a file in bytes, as for a Kubernetes ConfigMap. The size is enough
+// MaxSize is the maximum size of a file in bytes, as for a Kubernetes ConfigMap. The size is enough
 // for ten thousand rules.
 const MaxSize = 1 << 20
 
-// Set has the rules of one file. A Set is safe for concurrent use.
+// Set holds the rules of one file. A Set is safe for concurrent use.
 type Set struct {
 	names []string
 	rules map[string]*bucket.Rule
 }
 
 // Parse reads the content of a file. name is the name of the file in errors. The error joins an
-// *Error for each of the first 100 mistakes.
+// *Error for each of the first 100 problems.
 func Parse(name string, data []byte) (*Set, error) {
 	p := &parser{file: name}
 	set := &Set{rules: map[string]*bucket.Rule{}}
@@ -122,7 +122,7 @@ func read(path string) ([]byte, error) {
 		return nil, fmt.Errorf("rules: %w", err)
 	}
 	if !info.Mode().IsRegular() { // the read of a pipe could block
-		return nil, fmt.Errorf("rules: %s is not a regular file; give the path of a file", path)
+		return nil, fmt.Errorf("rules: %s is not a regular file", path)
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -136,8 +136,8 @@ func read(path string) ([]byte, error) {
 	return data, nil
 }
 
-// Rule returns the rule with the name, such as "api" or "api@gold". ok is false if the file has no
-// such rule.
+// Rule returns the rule with the given name, such as "api" or "api@gold". ok is false if the file
+// has no such rule.
 func (s *Set) Rule(name string) (rule *bucket.Rule, ok bool) {
 	rule, ok = s.rules[name]
 	return rule, ok

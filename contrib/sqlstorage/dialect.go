@@ -6,8 +6,8 @@ type Dialect int
 const (
 	// PostgreSQL is for the drivers pgx and lib/pq.
 	PostgreSQL Dialect = iota + 1
-	// MySQL is also for MariaDB. A row can have 4 MiB, so leave max_allowed_packet at 16 MiB or
-	// more.
+	// MySQL is for MySQL and MariaDB. A row can be as large as 4 MiB, so leave max_allowed_packet
+	// at 16 MiB or more.
 	MySQL
 )
 

@@ -1,11 +1,12 @@
 // Package sqlstorage keeps a cluster's snapshots in PostgreSQL, MySQL or MariaDB, so that
-// quotas survive a restart of all replicas. It uses the *sql.DB that the service has anyway, and
+// quotas survive a restart of all replicas. It uses the *sql.DB that the service already has, and
 // imports no driver.
 //
 //	config.Snapshots, err = sqlstorage.Open(ctx, db, sqlstorage.PostgreSQL, "api-"+environment)
 //
 // No request waits for the database. While its counts change, a replica usually inserts one row and
-// deletes one every 3 s. Close the node before the database, because it saves its last changes.
+// deletes one every 3 s. Close the node before the database, because the node saves its last
+// changes when it closes.
 package sqlstorage
 
 import (
@@ -32,12 +33,13 @@ var validNamespace = regexp.MustCompile(`^[ -~]{1,128}$`)
 
 // Open returns a storage in the table shoal_snapshots. Clusters can share the table if each has its
 // own namespace, of 1 to 128 printable ASCII characters. The storage is safe for concurrent use,
-// and takes at most four connections of db at a time.
+// and uses at most four connections of db at a time.
 //
-// Open creates the table if it is missing. If it may not, the error has the statement to run.
+// Open creates the table if it is missing. If it lacks permission, the error includes the statement
+// to run.
 //
-// It is no error if Open gets no connection or no answer within 5 s, so that a service can start
-// during an outage. Then the first use sets up the table, and the node logs what fails.
+// Open does not return an error if it gets no connection or no answer within 5 s, so that a service
+// can start during an outage. Then the first use sets up the table, and the node logs any failure.
 func Open(ctx context.Context, db *sql.DB, dialect Dialect, namespace string) (cluster.Storage, error) {
 	if err := validate(db, dialect, namespace); err != nil {
 		return nil, err
@@ -62,13 +64,13 @@ func Open(ctx context.Context, db *sql.DB, dialect Dialect, namespace string) (c
 func validate(db *sql.DB, dialect Dialect, namespace string) error {
 	var errs []error
 	if db == nil {
-		errs = append(errs, errors.New("sqlstorage: db is nil; give the result of sql.Open"))
+		errs = append(errs, errors.New("sqlstorage: db is nil; use the result of sql.Open"))
 	}
 	if dialect.Schema() == "" {
-		errs = append(errs, errors.New("sqlstorage: the dialect is unknown; give PostgreSQL or MySQL"))
+		errs = append(errs, errors.New("sqlstorage: unknown dialect; use PostgreSQL or MySQL"))
 	}
 	if !validNamespace.MatchString(namespace) {
-		errs = append(errs, fmt.Errorf("sqlstorage: the namespace is %q; give 1 to 128 printable ASCII characters, such as api-production", namespace))
+		errs = append(errs, fmt.Errorf("sqlstorage: invalid namespace %q; use 1 to 128 printable ASCII characters, such as api-production", namespace))
 	}
 	return errors.Join(errs...)
 }

@@ -72,7 +72,7 @@ var scenarios = []scenario{
 	{name: "a limit of 0", rules: "rules: {site/user: 0/minute}", run: func(w *world) { w.expect(ann, "no no") }},
 	{
 		name: "a queue", rules: "rules: {site/user: 1/minute leaky burst 3}",
-		refusals: map[string]string{"Envoy": "leave out leaky"},
+		refusals: map[string]string{"Envoy": "remove leaky"},
 		run:      func(w *world) { w.expectAtOnce(ann, "no:60 ok ok+1m0s ok+2m0s") },
 	},
 	{
@@ -104,7 +104,7 @@ var scenarios = []scenario{
 	{name: "the mode off", rules: "rules: {site/user: 2/hour; mode off}", run: func(w *world) { w.expectNoSign(ann, 4) }},
 	{
 		name: "a queue in the mode shadow", rules: "rules: {site/user: 1/minute leaky burst 3; mode shadow}",
-		refusals: map[string]string{"Envoy": "leave out leaky"},
+		refusals: map[string]string{"Envoy": "remove leaky"},
 		run:      func(w *world) { w.expectNoSign(ann, 5) },
 	},
 	{name: "a block", rules: "rules: {site/user: 9/day}", run: func(w *world) {

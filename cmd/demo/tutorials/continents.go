@@ -77,7 +77,7 @@ func authenticate(next http.Handler) http.Handler {
 		got, want := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(Password))
 		if user == "" || subtle.ConstantTimeCompare(got[:], want[:]) == 0 {
 			w.Header().Set("WWW-Authenticate", `Basic realm="continents"`)
-			http.Error(w, "Give a user name and the password.", http.StatusUnauthorized)
+			http.Error(w, "A user name and password are required.", http.StatusUnauthorized)
 			return
 		}
 		next.ServeHTTP(w, r)

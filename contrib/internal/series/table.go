@@ -47,10 +47,10 @@ func decisions() []Metric {
 			Histogram: func(m *Sample) cluster.Histogram { return m.Forwarding },
 		},
 		gauge("shoal.scheduling.delay", "s", "How long goroutines have recently waited for a processor. Timeouts grow to ten times that.", func(m *Sample) float64 { return m.SchedulingDelay.Seconds() }),
-		gauge("shoal.rules.failing", "", "1 if the latest rules have failed to load, by Config.RulesError.", func(m *Sample) float64 { return flag(m.RulesFailing) }),
+		gauge("shoal.rules.failing", "", "1 if the latest rules have failed to load, according to Config.RulesError.", func(m *Sample) float64 { return flag(m.RulesFailing) }),
 		gauge("shoal.tokens.unreported", "{token}", "Tokens that this replica admitted without the owner, and has not reported yet.", func(m *Sample) float64 { return float64(m.Status.Ownership.Unreported) }),
 		counter("shoal.tokens.reported", "{token}", "Tokens that other replicas admitted without this owner, and reported.", func(m *Sample) int64 { return m.Status.Ownership.Reported }),
-		counter("shoal.tokens.owed", "{token}", "Tokens that were charged although the bucket lacked them.", func(m *Sample) int64 { return m.Status.Ownership.Owed }),
+		counter("shoal.tokens.owed", "{token}", "Tokens that were charged although the bucket didn't have them.", func(m *Sample) int64 { return m.Status.Ownership.Owed }),
 		counter("shoal.refunds.ignored", "{token}", "Tokens whose refund may have had no effect, because of a failure or a queue.", func(m *Sample) int64 { return m.IgnoredRefunds }),
 		gauge("shoal.slack.keys", "{key}", "Keys that have unconfirmed tokens here, or are near their limit under a rule with slack. Beyond 65536, requests wait for the owner.", func(m *Sample) float64 { return float64(m.Status.Slack.Keys) }),
 		gauge("shoal.slack.unconfirmed", "{token}", "Tokens that this replica admitted by slack, and that their owners have not confirmed yet.", func(m *Sample) float64 { return float64(m.Status.Slack.Unconfirmed) }),
@@ -61,9 +61,9 @@ func decisions() []Metric {
 
 func buckets() []Metric {
 	return []Metric{
-		ofStores("shoal.buckets", "{bucket}", Gauge, "Buckets in memory, with the copies for other replicas. Full buckets need no memory.", func(b *cluster.BucketMetrics) int64 { return int64(b.Buckets) }),
+		ofStores("shoal.buckets", "{bucket}", Gauge, "Buckets in memory, including the copies for other replicas. Full buckets need no memory.", func(b *cluster.BucketMetrics) int64 { return int64(b.Buckets) }),
 		ofStores("shoal.memory", "By", Gauge, "Memory used by buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.Bytes) }),
-		ofStores("shoal.memory.limit", "By", Gauge, "Limit for the memory of the buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.MaxBytes) }),
+		ofStores("shoal.memory.limit", "By", Gauge, "Memory limit for buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.MaxBytes) }),
 		ofStores("shoal.buckets.shared", "{bucket}", Gauge, "Buckets that several keys share because the memory is full.", func(b *cluster.BucketMetrics) int64 { return int64(b.Shared) }),
 		ofStores("shoal.buckets.shared.decisions", "{decision}", Counter, "Decisions by shared buckets. Such a decision may deny a key early.", func(b *cluster.BucketMetrics) int64 { return b.SharedDecisions }),
 	}
@@ -94,18 +94,18 @@ func members() []Metric {
 		gauge("shoal.members.lost", "{member}", "Members that vanished within the last hour without leaving, and aren't back. They have crashed or are cut off.", func(m *Sample) float64 { return float64(len(m.Status.LostMembers)) }),
 		{
 			Name: "shoal.link.missing", Kind: Gauge, Labels: []string{"link"}, Values: missingLinks,
-			Help: "1 for each lost member, and each seed that this replica can't join. If both ends report a link, they run but count separately.",
+			Help: "1 for each lost member, and each seed that this replica can't join. If both ends report a link, both are running but count separately.",
 		},
 		gauge("shoal.members.disagreeing", "{member}", "Members whose view differs from this replica's.", func(m *Sample) float64 { return float64(disagreeing(m.Status.Members)) }),
 		gauge("shoal.table.hash", "", "First 52 bits of a hash of the assigned owners. Replicas with the same view have the same value.", func(m *Sample) float64 { return float64(m.Status.TableHash >> (64 - hashBits)) }),
-		gauge("shoal.gossip.health", "", "Score of this replica by memberlist, from 0 (healthy) to 7.", func(m *Sample) float64 { return float64(m.Status.GossipHealth) }),
+		gauge("shoal.gossip.health", "", "This replica's memberlist health score, from 0 (healthy) to 7.", func(m *Sample) float64 { return float64(m.Status.GossipHealth) }),
 		counter("shoal.suspensions", "{suspension}", "Times that this process was paused for more than a second.", func(m *Sample) int64 { return m.Status.Ownership.Suspensions }),
 		counter("shoal.snapshots.saved", "By", "Bytes of saved snapshots.", func(m *Sample) int64 { return m.Snapshots.SavedBytes }),
 		gauge("shoal.snapshots.unsaved", "s", "How long saving snapshots has been failing, or 0.", func(m *Sample) float64 { return m.Snapshots.Unsaved.Seconds() }),
 		counter("shoal.snapshots.errors", "{error}", "Failed calls to the snapshot storage.", func(m *Sample) int64 { return m.Snapshots.Errors }),
 		counter("shoal.snapshots.unusable", "{snapshot}", "Snapshots that could not be restored.", func(m *Sample) int64 { return m.Snapshots.Unusable }),
 		counter("shoal.panics", "{panic}", "Panics in the limiter.", func(m *Sample) int64 { return m.Panics }),
-		gauge("shoal.certificate.expiry", "s", "Unix time at which the certificate in Config.TLS expires, or 0 without.", func(m *Sample) float64 {
+		gauge("shoal.certificate.expiry", "s", "Unix time at which the certificate in Config.TLS expires, or 0 if there is none.", func(m *Sample) float64 {
 			return max(0, float64(m.CertificateExpires.Unix())) // the zero time is before 1970
 		}),
 	}
@@ -143,8 +143,8 @@ func peers() []Metric {
 		counter("shoal.silences", "{silence}", "Times that a connected peer did not answer in time.", func(m *Sample) int64 { return m.Status.Traffic.Silences }),
 		ofPeers("shoal.peer.reachable", "", "1 if the peer answers this replica.", func(p cluster.Member) float64 { return flag(p.Reachable) }),
 		ofPeers("shoal.peer.connected", "", "1 if the peer is connected.", func(p cluster.Member) float64 { return flag(p.Connected) }),
-		ofPeers("shoal.peer.silent", "", "1 if the peer owes an answer. Requests to the peer fail at once.", func(p cluster.Member) float64 { return flag(p.Silent) }),
-		ofPeers("shoal.peer.queue", "{request}", "Requests that wait to be sent to the peer.", func(p cluster.Member) float64 { return float64(p.Queued) }),
+		ofPeers("shoal.peer.silent", "", "1 if an answer from the peer is overdue. Requests to the peer fail at once.", func(p cluster.Member) float64 { return flag(p.Silent) }),
+		ofPeers("shoal.peer.queue", "{request}", "Requests waiting to be sent to the peer.", func(p cluster.Member) float64 { return float64(p.Queued) }),
 		ofPeers("shoal.peer.unanswered", "{frame}", "Frames without an answer from the peer.", func(p cluster.Member) float64 { return float64(p.Unanswered) }),
 	}
 }
@@ -153,7 +153,7 @@ func partitions() []Metric {
 	return []Metric{
 		{
 			Name: "shoal.partitions", Unit: "{partition}", Kind: Gauge, Labels: []string{"state"},
-			Help: "Partitions of 1024 that this replica owns, is sending to another replica, or may have the latest copy of.",
+			Help: "Partitions, out of 1024, that this replica owns, is sending to another replica, or may have the latest copy of.",
 			Values: func(m *Sample, add Add) {
 				add(float64(m.Status.Ownership.Owned), "owned")
 				add(float64(m.Status.Ownership.Sending), "sending")
@@ -169,13 +169,13 @@ func partitions() []Metric {
 				add(float64(m.Status.Ownership.Declined), "no_room")
 			},
 		},
-		gauge("shoal.partitions.without.standby", "{partition}", "Owned partitions of which no other replica has a whole copy. A crash of this replica would lose them.", func(m *Sample) float64 { return float64(m.WithoutStandby) }),
-		counter("shoal.partitions.lost", "{partition}", "Partitions that perhaps lost counts, because no current copy was within reach or the memory was full. They stay counted if a paused or cut-off replica brings the counts back.", func(m *Sample) int64 { return m.LostPartitions }),
+		gauge("shoal.partitions.without.standby", "{partition}", "Owned partitions of which no other replica has a complete copy. A crash of this replica would lose them.", func(m *Sample) float64 { return float64(m.WithoutStandby) }),
+		counter("shoal.partitions.lost", "{partition}", "Partitions that may have lost counts, because no current copy was reachable or the memory was full. They stay counted if a paused or cut-off replica brings the counts back.", func(m *Sample) int64 { return m.LostPartitions }),
 		counter("shoal.items.unreadable", "{item}", "Items from other replicas or snapshots that this replica could not read and skipped, such as buckets with an unknown time zone.", func(m *Sample) int64 { return m.UnreadableItems }),
 		counter("shoal.partitions.forced", "{partition}", "Partitions that were taken over without the consent of a silent member.", func(m *Sample) int64 { return m.Status.Ownership.Forced }),
 		counter("shoal.partitions.merged", "{partition}", "Partitions that had two owners after a network split.", func(m *Sample) int64 { return m.Status.Ownership.Merged }),
 		gauge("shoal.copy.lag", "s", "Age of the oldest change that the standby has not acknowledged.", func(m *Sample) float64 { return m.CopyLag.Seconds() }),
-		counter("shoal.copy.sent", "By", "Copies that were sent to standbys.", func(m *Sample) int64 { return m.Status.Ownership.CopiedBytes }),
+		counter("shoal.copy.sent", "By", "Bytes of copies sent to standbys.", func(m *Sample) int64 { return m.Status.Ownership.CopiedBytes }),
 		counter("shoal.copy.errors", "{call}", "Copies that a standby did not acknowledge.", func(m *Sample) int64 { return m.Status.Ownership.CopyErrors }),
 	}
 }

@@ -115,7 +115,7 @@ func TestSupportTeam(t *testing.T) {
 
 	// Who uses the most, and how near the quota are they? Each replica has seen a third.
 	p.do(chromedp.Navigate(pageOf(1, "bob")))
-	p.shows("#top", "One replica sees a sample")
+	p.shows("#top", "Keys are ranked by a sample")
 	p.shows("#top .used li", "globex")
 	p.shows("#top .used li", "86,400 of 100,000 per calendar month")
 	p.shows("#top .used li .tag.warn", "86 %")

@@ -177,7 +177,7 @@ func (p page) wantNoneOver() {
 	for range 10 {
 		p.waitForSeconds(3)
 		p.checkGuarantee("without a change")
-		if strings.HasPrefix(p.text("#reason"), "Each answer is checked again") {
+		if strings.HasPrefix(p.text("#reason"), "The demo checks every decision") {
 			return // checkGuarantee has checked the number
 		}
 		p.click("#again")

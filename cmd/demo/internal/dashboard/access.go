@@ -38,7 +38,7 @@ func checkHost(next http.Handler) http.Handler {
 func OnlyLocal(next http.Handler) http.Handler {
 	return checkHost(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLocal(r) {
-			writeError(w, http.StatusForbidden, "this page is open only to the host of the demo")
+			writeError(w, http.StatusForbidden, "this page is open only to the host that runs the demo")
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -55,7 +55,7 @@ func isLocal(r *http.Request) bool {
 func command(run func(r *http.Request, body []byte) (any, error)) http.Handler {
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLocal(r) {
-			writeError(w, http.StatusForbidden, "commands are accepted only from the host of the demo")
+			writeError(w, http.StatusForbidden, "commands are accepted only from the host that runs the demo")
 			return
 		}
 		if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
@@ -64,7 +64,7 @@ func command(run func(r *http.Request, body []byte) (any, error)) http.Handler {
 		}
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxCommand))
 		if err != nil {
-			writeError(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("a command has at most %d bytes", maxCommand))
+			writeError(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("a command must be at most %d bytes", maxCommand))
 			return
 		}
 		answer, err := run(r, body)

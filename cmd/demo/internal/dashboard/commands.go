@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
-var errClosed = errors.New("the demo is ending")
+var errClosed = errors.New("the demo is shutting down")
 
 // target is the body of a command for one replica or one zone.
 type target struct {

@@ -97,7 +97,7 @@ func TestCommands(t *testing.T) {
 			{"/api/heal", "", 200, "split ended"},
 			{"/api/load", "", 400, "can't be read"},
 			{"/api/load", `{"users":1,"rate":1,"limit":"x"}`, 400, "limit: "},
-			{"/api/count", "", 200, "the counts begin at zero"},
+			{"/api/count", "", 200, "the counters were reset"},
 			{"/api/load", strings.Repeat(" ", maxCommand+1), 413, "at most 4096 bytes"},
 			{"/api/nothing", "", 405, ""}, // GET has a route for all paths
 		} {
@@ -109,7 +109,7 @@ func TestCommands(t *testing.T) {
 			t.Error(got)
 		}
 		d.Close()
-		if status, body := post(d, "/api/start", "{}", nil); status != 503 || !strings.Contains(body, "the demo is ending") {
+		if status, body := post(d, "/api/start", "{}", nil); status != 503 || !strings.Contains(body, "the demo is shutting down") {
 			t.Errorf("after Close: %d %s", status, body)
 		}
 	})

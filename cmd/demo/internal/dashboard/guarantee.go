@@ -198,13 +198,13 @@ func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
 		add(inSplits, fmt.Sprintf("%s for %s, so two replicas could decide for the same user.", g.splitCause, short(length)))
 	}
 	if lost := promise.Crash.Forgotten(promise.Facts{Uncopied: g.lostCharges}); lost > 0 {
-		add(lost, "A killed replica can lose the counts of its last moment.")
+		add(lost, "A killed replica can lose its most recent counts.")
 	}
 	if silent := g.silentEarlier + g.overInSilence(); silent > 0 {
 		add(silent, "While an owner didn't answer, other replicas decided in its place.")
 	}
 	if g.allowances > 0 {
-		add(g.allowances, "Replicas that started or ended had their own part of the slack.")
+		add(g.allowances, "Replicas that started or stopped had their own share of the slack.")
 	}
 	return most, reasons
 }

@@ -49,6 +49,6 @@ func (d *Dashboard) countAgain(*http.Request, []byte) (any, error) {
 	return d.exclusive(func() (string, error) {
 		l := d.load.Load()
 		l.countFrom(l, d.now())
-		return "the counts begin at zero", nil
+		return "the counters were reset", nil
 	})
 }

@@ -41,7 +41,7 @@ func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 	case err != nil:
 		return l, b, fmt.Errorf("limit: %w", err)
 	case len(limits) != 1:
-		return l, b, fmt.Errorf("limit: %q has %d limits; give one", f.Limit, len(limits))
+		return l, b, fmt.Errorf("limit: %q has %d limits; use only one", f.Limit, len(limits))
 	case limits[0].Count > maxLimit || limits[0].Burst > maxLimit:
 		return l, b, fmt.Errorf("limit: %q is above %d", f.Limit, maxLimit)
 	}
@@ -59,7 +59,7 @@ func (f loadForm) rule(name string, l bucket.Limit) (*bucket.Rule, error) {
 	}
 	slack := l.Capacity() / 2
 	if slack == 0 {
-		return nil, fmt.Errorf("slack: %q has a burst of 1; give a larger limit, or turn slack off", f.Limit)
+		return nil, fmt.Errorf("slack: %q has a burst of 1; use a larger limit, or turn slack off", f.Limit)
 	}
 	rule, err := bucket.NewRule(name, []bucket.Limit{l}, bucket.WithSlack(slack))
 	if err != nil {

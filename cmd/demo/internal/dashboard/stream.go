@@ -47,7 +47,7 @@ func (l *latest) get() (update []byte, version int64, changed <-chan struct{}) {
 func (d *Dashboard) stream(w http.ResponseWriter, r *http.Request) {
 	if d.browsers.Add(1) > maxStreams {
 		d.browsers.Add(-1)
-		writeError(w, http.StatusServiceUnavailable, fmt.Sprintf("%d browsers show this page already", maxStreams))
+		writeError(w, http.StatusServiceUnavailable, fmt.Sprintf("this page is already open in %d browsers", maxStreams))
 		return
 	}
 	defer d.browsers.Add(-1)

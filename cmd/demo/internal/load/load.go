@@ -45,7 +45,7 @@ const (
 var ErrOver = errors.New("admitted over the limit")
 
 // ErrUnchecked: the limit is unknown.
-var ErrUnchecked = errors.New("nothing was checked, because no answer has a RateLimit-Policy; give -limit")
+var ErrUnchecked = errors.New("nothing was checked, because no answer has a RateLimit-Policy; set -limit")
 
 // Config describes a load.
 type Config struct {
@@ -123,7 +123,7 @@ func newClient(anyHost bool) *http.Client {
 	if !anyHost {
 		dialer.Control = func(_, address string, _ syscall.RawConn) error {
 			if a, err := netip.ParseAddrPort(address); err != nil || !a.Addr().IsLoopback() {
-				return fmt.Errorf("%s is another host; give -any-host if you may test that host", address)
+				return fmt.Errorf("%s is another host; use -any-host if you are allowed to test that host", address)
 			}
 			return nil
 		}

@@ -17,7 +17,7 @@ let lastTime = 0; // of an update, in milliseconds
 
 const stream = new EventSource("api/stream");
 const on = (name, show) => stream.addEventListener(name, e => show(JSON.parse(e.data)));
-stream.addEventListener("error", () => setText($("summary"), "The demo doesn't answer. The page tries again."));
+stream.addEventListener("error", () => setText($("summary"), "The demo isn't responding. Reconnecting …"));
 on("chart", points => points.forEach(p => series.add(p)));
 on("events", list => chart.mark(events.add(list)));
 on("update", s => {

@@ -9,7 +9,7 @@ export async function command(name, body = {}) {
     const answer = await response.json();
     errorBox.textContent = response.ok ? "" : answer.error;
   } catch {
-    errorBox.textContent = "The demo doesn't answer.";
+    errorBox.textContent = "The demo isn't responding.";
   }
   return errorBox.textContent;
 }

@@ -56,8 +56,8 @@ function showVerdict(load) {
   setText($("allowed"), format(load.allowed));
   $("plusSlack").hidden = !load.slack;
   const reasons = [...load.reasons ?? []];
-  if (!load.bound) reasons.push("Each answer is checked again, for every user and all replicas together.");
-  else if (load.over) reasons.push(`The bound is ${format(load.bound)}.`);
+  if (!load.bound) reasons.push("The demo checks every decision independently, for each user across all replicas.");
+  else if (load.over) reasons.push(`In this situation, Shoal guarantees that no more than ${format(load.bound)} can be over the limit.`);
   else reasons.push("This time it made no difference.");
   setText($("reason"), reasons.join(" "));
   $("verdict").classList.toggle("over", load.over > 0 && load.over <= load.bound);

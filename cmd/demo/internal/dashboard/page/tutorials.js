@@ -21,7 +21,7 @@ async function send(path, options, answer) {
     answer.className = response.ok ? "answer" : "answer denied";
     answer.textContent = `${response.status} from ${response.headers.get("X-Served-By")}: ${text.replace(/\s+/g, " ").trim()}`;
   } catch {
-    answer.textContent = "The demo doesn't answer.";
+    answer.textContent = "The demo isn't responding.";
   }
 }
 
