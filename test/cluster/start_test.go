@@ -268,11 +268,11 @@ func TestBrokenReplicasKeepNoNewOneFromGettingReady(t *testing.T) {
 	}
 	for name, fault := range faults {
 		for _, tt := range []struct {
-			broken int
-			after  time.Duration // the start of the new replica
-		}{{3, 0}, {3, 5 * time.Millisecond}, {3, 300 * time.Millisecond}, {2, 0}, {1, 0}} {
-			t.Run(fmt.Sprintf("%d of 3 %s after %v", tt.broken, name, tt.after), func(t *testing.T) {
-				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+			broken, of int
+			after      time.Duration // the start of the new replica
+		}{{3, 3, 0}, {3, 3, 5 * time.Millisecond}, {3, 3, 300 * time.Millisecond}, {2, 3, 0}, {1, 3, 0}, {6, 6, 0}} {
+			t.Run(fmt.Sprintf("%d of %d %s after %v", tt.broken, tt.of, name, tt.after), func(t *testing.T) {
+				sim.RunReplicas(t, tt.of, func(s *sim.Cluster) {
 					old := s.Others()
 					for _, r := range old {
 						s.Seeds = append(s.Seeds, r.Address())

@@ -3,6 +3,8 @@ package membership
 import (
 	"slices"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/lag"
 )
 
 // This file decides when a new replica may stop looking for its cluster, and begin to own
@@ -10,6 +12,11 @@ import (
 
 // formTime is how long a replica with seeds looks for a cluster. Then the replica is a cluster.
 const formTime = 3 * time.Second
+
+// maxSearchTime ends the wait for seeds that accept a connection, but don't answer. A's first search
+// picks frozen seeds, and waits for them for lag.MaxSilence. Its second search tries the rest, and
+// would wait just as long again.
+const maxSearchTime = lag.MaxSilence + formTime
 
 // Formed reports whether the local replica knows enough of the cluster to own partitions: it has no
 // seeds, has met an established member, or has searched enough. No call of changed follows when the
@@ -49,7 +56,8 @@ func (m *Membership) hasSearchedEnough() bool {
 	// Load hasLooked before triedAll. In the other order, triedAll could stem from a search whose
 	// lookup failed and so had no seeds to try, and hasLooked from the next, which left seeds out.
 	hasLooked := m.hasLooked.Load()
-	if !m.triedAll.Load() || !m.isRosterCurrent() {
+	awaitsSeeds := !m.triedAll.Load() && m.age() < maxSearchTime
+	if awaitsSeeds || !m.isRosterCurrent() {
 		return false
 	}
 	return hasLooked && m.met.Load() || m.age() >= formTime || m.isLeaving()
