@@ -9,7 +9,7 @@ import (
 // defaultMaxRules is the default of Cache.MaxRules.
 const defaultMaxRules = 1 << 17
 
-// Cache makes rules from texts that are known only at a request, such as a tenant's limit in a
+// Cache makes rules from texts that are known only at request time, such as a tenant's limit in a
 // database. It parses each text once, so call Rule for every request:
 //
 //	var rules bucket.Cache
@@ -28,7 +28,8 @@ type Cache struct {
 
 type ruleText struct{ name, text string }
 
-// Rule is ParseRule, but usually returns the same Rule for the same arguments without allocating.
+// Rule is like ParseRule, but usually returns the same Rule for the same arguments without
+// allocating.
 func (c *Cache) Rule(name, text string) (*Rule, error) {
 	c.mu.RLock()
 	rule := c.rules[ruleText{name, text}]

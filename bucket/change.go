@@ -11,10 +11,10 @@ import (
 // its mode, and the count and burst of limits that it has. It can't change a period or an
 // algorithm, so no key loses its usage.
 type Change struct {
-	// Limits have the new Count and Burst. Their other fields say which limit of the rule they
-	// stand for. Name, FirstDay and Zone may be left out, if that leaves no doubt.
+	// Limits holds the new Count and Burst values. The other fields identify the limit to change.
+	// Name, FirstDay and Zone may be omitted if the match is unambiguous.
 	Limits []Limit
-	// Mode counts only if HasMode is set.
+	// Mode is used only if HasMode is set.
 	Mode    Mode
 	HasMode bool
 }
@@ -27,12 +27,12 @@ func ParseChange(text string) (Change, error) {
 		return Change{}, fmt.Errorf("bucket: change %q: %w", shorten(text, 100), err)
 	}
 	if len(p.penalties) > 0 || p.hasPolicy || p.hasSlack || p.hasPriority {
-		return Change{}, fmt.Errorf("bucket: change %q: give only limits and a mode; penalties, policy, slack and priority belong to the rule", shorten(text, 100))
+		return Change{}, fmt.Errorf("bucket: change %q: only limits and a mode can be changed; penalties, policy, slack and priority belong to the rule", shorten(text, 100))
 	}
 	return Change{Limits: p.limits, Mode: p.mode, HasMode: p.hasMode}, nil
 }
 
-// String returns the text for ParseChange.
+// String returns the change in the form that ParseChange accepts.
 func (c Change) String() string {
 	var parts []string
 	for _, l := range c.Limits {
@@ -44,9 +44,9 @@ func (c Change) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// Apply returns the rule with a change. Both rules share their buckets. If the new limits are too
-// small for the slack, the result is exact. The error says why the change doesn't fit the rule, and
-// names the limits that it has.
+// Apply returns a copy of the rule with the change applied. Both rules share their buckets. If the
+// new limits are too small for the slack, the result has no slack. The error says why the change
+// doesn't fit the rule, and names the limits that it has.
 func (r *Rule) Apply(c Change) (*Rule, error) {
 	next := *r
 	next.limits = slices.Clone(r.limits)
@@ -93,9 +93,9 @@ func (r *Rule) placeOf(l Limit) (int, error) {
 	}
 	has := Change{Limits: r.Limits()}
 	if len(places) > 1 {
-		return 0, fmt.Errorf("%s could mean several limits; give its name, as in %v", l.namedText(), has)
+		return 0, fmt.Errorf("%s could mean several limits; add its name, as in %v", l.namedText(), has)
 	}
-	return 0, fmt.Errorf("%s is none of its limits; change only the count and the burst of %v", l.namedText(), has)
+	return 0, fmt.Errorf("%s is not one of its limits; change only the count and the burst of %v", l.namedText(), has)
 }
 
 // standsFor reports whether l differs from a limit of a rule only in its numbers, and in what it

@@ -6,29 +6,32 @@ import (
 	"time"
 )
 
-// Never is the RetryAfter of a request that can't pass after any time: the cost exceeds the
-// capacity of a limit, less what LowPriority leaves to others, or the Count of a limit is 0.
+// Never is the RetryAfter of a request that can never pass: the cost exceeds the capacity of a
+// limit, minus what LowPriority reserves for other requests, or the Count of a limit is 0.
 const Never = time.Duration(math.MaxInt64)
 
 // Decision is the answer to one request.
 type Decision struct {
-	// Allowed means: go on with the request. All limits of the rule were charged. A denied
-	// request charges no limit. A denial by a limit takes 1 token from each penalty of the rule.
+	// Allowed reports whether the request may proceed. If so, all limits of the rule were charged.
+	// A denied request charges no limit. A denial by a limit takes 1 token from each penalty of the
+	// rule.
 	Allowed bool
-	// Degraded means: the owner of the key took no part. The standby decided by its copy, or the
-	// FailurePolicy of the rule decided.
+	// Degraded reports whether the decision was made without the key's owner. Either the standby
+	// decided from its copy, or the FailurePolicy of the rule decided.
 	Degraded bool
-	// BySlack means: this replica admitted the request by the slack of the rule, without asking
-	// the owner. It doesn't know the state of the key, so Remaining and ResetAfter are 0 and mean
-	// nothing, and Limit is the limit with the smallest capacity. See WithSlack.
+	// BySlack reports whether this replica admitted the request from the rule's slack, without
+	// asking the owner. In that case it doesn't know the state of the key, so Remaining and
+	// ResetAfter are 0 and are meaningless, and Limit is the limit with the smallest capacity. See
+	// WithSlack.
 	BySlack bool
-	// Skipped means: TakeAll didn't ask about this key, because another one has denied the request.
-	// Allowed is true, nothing was charged, and the other fields mean nothing. See Decisions.
+	// Skipped reports whether TakeAll skipped this key because another key had denied the request.
+	// If so, Allowed is true, nothing was charged, and the other fields are meaningless. See
+	// Decisions.
 	Skipped bool
-	// WouldDeny means: the rule is in the mode Shadow, and in the mode Enforce the request would
-	// be denied. Limit, Remaining and RetryAfter describe the denial.
+	// WouldDeny reports whether the rule is in Shadow mode, and in Enforce mode the request would
+	// be denied. If so, Limit, Remaining and RetryAfter describe the denial.
 	WouldDeny bool
-	// Reason says why the request was denied, or would be denied in the mode Enforce.
+	// Reason says why the request was denied, or would be denied in Enforce mode.
 	Reason Reason
 	// Path says who decided, for logs and traces.
 	Path Path
@@ -46,7 +49,7 @@ type Decision struct {
 	// ResetAfter is the time until Limit has all its tokens again.
 	ResetAfter time.Duration
 	// Delay is the time that the caller must still wait, for its turn in the queue of a
-	// LeakyBucket. With all other algorithms Delay is 0, and so it is after Limiter.Wait, which has
+	// LeakyBucket. With all other algorithms Delay is 0, as it is after Limiter.Wait, which has
 	// waited already.
 	Delay time.Duration
 	// Receipt is the argument for Limiter.Settle and Limiter.Refund. It is zero after a denial and
@@ -64,12 +67,12 @@ type Charge struct {
 
 // Decisions is the result of Limiter.TakeAll: one Decision for each Charge, in the same order.
 //
-// Call [Decisions.Allowed] to learn whether the request may go on. A single element can't tell: its
-// Allowed field only says that this key didn't deny the request.
+// Call [Decisions.Allowed] to learn whether the request may proceed. A single element can't tell:
+// its Allowed field only says that this key didn't deny the request.
 type Decisions []Decision
 
-// Allowed reports whether the request may go on, which it may if no key denied it. All charges were
-// made then, and otherwise none. A request without charges is allowed.
+// Allowed reports whether the request may proceed, that is, whether no key denied it. If so, all
+// charges were made; otherwise none were. A request without charges is allowed.
 func (ds Decisions) Allowed() bool {
 	return !slices.ContainsFunc(ds, func(d Decision) bool { return !d.Allowed })
 }

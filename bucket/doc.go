@@ -14,7 +14,7 @@
 // # Which call to use
 //
 // A [Limiter] makes the decisions. Its documentation says which method fits a refund, a cost that
-// is known afterwards, several keys, and a look without a charge.
+// is known afterwards, several keys, and reading a key without charging it.
 //
 // # Syntax
 //
@@ -38,5 +38,5 @@
 //	1000/minute; slack 100
 //	1000/minute; low priority 20%
 //
-// In flags, JSON and YAML the name of the rule stands in front, as in "login: 5/second".
+// In flags, JSON and YAML the name of the rule comes first, as in "login: 5/second".
 package bucket

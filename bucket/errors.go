@@ -4,38 +4,39 @@ import "errors"
 
 // Errors that a [Limiter] returns for an invalid call. They may be wrapped, so use errors.Is.
 var (
-	// ErrNilRule means that the rule is nil or the zero Rule.
+	// ErrNilRule is returned when the rule is nil or the zero Rule.
 	ErrNilRule = errors.New("bucket: rule is nil or empty; create one with bucket.NewRule")
-	// ErrBadCost means that the number of tokens is negative.
+	// ErrBadCost is returned when the number of tokens is negative.
 	ErrBadCost = errors.New("bucket: tokens must be at least 0")
-	// ErrNotRateLimit means that a method for tokens, such as Take, was given a concurrency limit.
+	// ErrNotRateLimit is returned when a method for tokens, such as Take, was given a concurrency
+	// limit.
 	ErrNotRateLimit = errors.New("bucket: rule is a concurrency limit; use Acquire")
-	// ErrNotConcurrencyLimit means that Acquire or AcquireWait was given a rate limit.
+	// ErrNotConcurrencyLimit is returned when Acquire or AcquireWait was given a rate limit.
 	ErrNotConcurrencyLimit = errors.New("bucket: rule is not a concurrency limit; use Take")
-	// ErrBadReceipt means that the receipt is zero, or comes from another limiter.
+	// ErrBadReceipt is returned when the receipt is zero, or comes from another limiter.
 	ErrBadReceipt = errors.New("bucket: receipt is not from an allowed Take on this limiter; without a receipt, use Adjust")
-	// ErrNoDebt means that Settle or Adjust tried to raise a charge under a SlidingLog.
+	// ErrNoDebt is returned when Settle or Adjust tried to raise a charge under a SlidingLog.
 	ErrNoDebt = errors.New("bucket: a sliding log can't have a debt; use another algorithm, or charge the highest cost first")
 )
 
 // Errors that a [Limiter] returns if it can't complete a valid call. They may be wrapped too.
 var (
-	// ErrNever is returned by Wait and AcquireWait if no wait would help: the request costs more
+	// ErrNever is returned by Wait and AcquireWait when no wait would help: the request costs more
 	// than the capacity of a limit, or a limit is 0.
 	ErrNever = errors.New("bucket: the request can never pass")
-	// ErrQueueFull is returned by Wait if the turn is more than an hour away, and by AcquireWait if
-	// 10,000 callers on this replica already wait for the key.
+	// ErrQueueFull is returned by Wait when the request's turn is more than an hour away, and by
+	// AcquireWait when 10,000 callers on this replica already wait for the key.
 	ErrQueueFull = errors.New("bucket: the queue for this key is full")
-	// ErrNoOwner means that the replica that owns the key could not be reached in time. Take never
-	// returns it, because the rule's FailurePolicy decides instead.
+	// ErrNoOwner is returned when the replica that owns the key could not be reached in time. Take
+	// never returns it, because the rule's FailurePolicy decides instead.
 	ErrNoOwner = errors.New("bucket: the owner of the key could not be reached")
-	// ErrNoMemory is returned by Block if the owner of the key has no memory left for the block.
+	// ErrNoMemory is returned by Block when the owner of the key has no memory left for the block.
 	// See cluster.Config.MaxMemory.
 	ErrNoMemory = errors.New("bucket: the owner of the key has no memory left for a block")
 	// ErrNotRestored is returned by Usage while this replica or the key's owner hasn't read
-	// cluster.Config.Snapshots, or can't use a snapshot. It ends when the storage answers, or
-	// within two minutes after that snapshot is deleted.
+	// cluster.Config.Snapshots, or can't use a snapshot. The error stops when the storage answers,
+	// or within two minutes after that snapshot is deleted.
 	ErrNotRestored = errors.New("bucket: usage is unknown until snapshots are restored; see the logs of the replicas")
-	// ErrClosed means that the limiter was closed.
+	// ErrClosed is returned when the limiter was closed.
 	ErrClosed = errors.New("bucket: limiter is closed")
 )

@@ -27,11 +27,11 @@ func WithFailurePolicy(p FailurePolicy) RuleOption {
 // String returns the policy in lower case.
 func (p FailurePolicy) String() string { return failurePolicies.string(p) }
 
-// MarshalText implements encoding.TextMarshaler, by String.
+// MarshalText implements encoding.TextMarshaler. The text is the same as that of String.
 func (p FailurePolicy) MarshalText() ([]byte, error) { return failurePolicies.marshal(p) }
 
-// UnmarshalText implements encoding.TextUnmarshaler, for "local share", "allow" and "deny".
+// UnmarshalText implements encoding.TextUnmarshaler. It accepts "local share", "allow" and "deny".
 func (p *FailurePolicy) UnmarshalText(text []byte) error { return failurePolicies.unmarshal(text, p) }
 
-// Set is UnmarshalText for package flag.
+// Set implements flag.Value. It is equivalent to UnmarshalText.
 func (p *FailurePolicy) Set(s string) error { return p.UnmarshalText([]byte(s)) }

@@ -12,12 +12,12 @@ type Algorithm uint8
 
 // The algorithms.
 const (
-	// TokenBucket holds up to Burst tokens. Count tokens come back in each Per, evenly. In every
-	// interval of length t at most Burst + t·Count/Per tokens pass.
+	// TokenBucket holds up to Burst tokens. It refills at a steady rate of Count tokens every Per.
+	// In every interval of length t at most Burst + t·Count/Per tokens pass.
 	TokenBucket Algorithm = iota
-	// LeakyBucket is a queue for up to Burst tokens. Count tokens leave the queue in each Per,
-	// evenly. If the queue has room, a request is allowed, and Decision.Delay says how long
-	// the request waits for its turn.
+	// LeakyBucket is a queue for up to Burst tokens. It drains at a steady rate of Count tokens
+	// every Per. If the queue has room, a request is allowed, and Decision.Delay says how long the
+	// request waits for its turn.
 	LeakyBucket
 	// FixedWindow allows Count tokens in a window of length Per. The first request of a key
 	// begins the window, unless Aligned or Calendar is set. Around the end of a window up to
@@ -31,8 +31,8 @@ const (
 	// of length Per. Count is at most 1024, and each token takes 9 bytes of memory for the time
 	// Per. A SlidingLog never has a debt: a charge without room in the log is forgotten.
 	SlidingLog
-	// Concurrent allows Count requests to run at the same time. A Concurrent limit stands alone
-	// in its rule.
+	// Concurrent allows Count requests to run at the same time. A Concurrent limit must be the only
+	// limit in its rule.
 	Concurrent
 )
 
@@ -40,7 +40,7 @@ var algorithms = enum[Algorithm]{"algorithm", []string{
 	TokenBucket: "token", LeakyBucket: "leaky", FixedWindow: "fixed", SlidingWindow: "sliding", SlidingLog: "log", Concurrent: "concurrent",
 }}
 
-// String returns the word for the algorithm in the syntax.
+// String returns the algorithm's keyword in the rule syntax.
 func (a Algorithm) String() string { return algorithms.string(a) }
 
 // isBucket reports whether a limit with the algorithm can have a Burst.
@@ -61,11 +61,11 @@ type Limit struct {
 	// Name appears in HTTP headers, and identifies the limit within its rule. At most 64 bytes of
 	// printable ASCII. Default: the text of the limit, such as "10 per 1 minute".
 	Name string
-	// Count is the number of tokens for each Per. 0 denies every request. The Count of a
-	// Concurrent limit is the number of requests at the same time. Then all other fields but Name
+	// Count is the number of tokens for each Per. 0 denies every request. The Count of a Concurrent
+	// limit is the number of requests that may run at the same time. Then all other fields but Name
 	// and Algorithm have no meaning, and must be unset.
 	Count int64
-	// Per is the period, above 0. The longest window lasts 73 years.
+	// Per is the period, which must be positive. The longest window lasts 73 years.
 	Per time.Duration
 	// Burst is the capacity of a TokenBucket or LeakyBucket in tokens. After a pause, a key can
 	// take Burst tokens at once. An empty bucket must become full within 146 years.
@@ -87,7 +87,7 @@ type Limit struct {
 	Zone string
 }
 
-// Capacity returns the largest number of tokens for one request: Burst or Count.
+// Capacity returns the largest number of tokens that one request can take: Burst or Count.
 func (l Limit) Capacity() int64 {
 	if l.Burst == 0 || l.Count == 0 {
 		return l.Count

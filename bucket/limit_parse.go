@@ -23,11 +23,10 @@ func (e *ParseError) Error() string {
 	return fmt.Sprintf("rate string %q: at offset %d: %s", shorten(e.Text, 100), e.Offset, e.Problem)
 }
 
-// ParseLimits reads limits, separated by comma, semicolon or bar. The syntax is Flask-Limiter's
-// with more words: see the documentation of the package. Units are second, minute, hour, day,
-// week, month (30 days) and year (12 such months). Additional spaces have no meaning, and
-// neither has case, except in time zones and in durations such as 100ms.
-// The error wraps a *ParseError.
+// ParseLimits reads limits, separated by comma, semicolon or bar. The syntax is an extension of
+// Flask-Limiter's; see the package documentation. Units are second, minute, hour, day, week, month
+// (30 days) and year (12 such months). Extra spaces are ignored, and so is case, except in time
+// zones and in durations such as 100ms. The error wraps a *ParseError.
 func ParseLimits(s string) ([]Limit, error) {
 	var limits []Limit
 	offset := 0
@@ -91,7 +90,7 @@ func parseLimit(text string) (Limit, *ParseError) {
 }
 
 // aboutNames is the remedy for a name in the wrong place.
-const aboutNames = "; the rule's name is given apart, as the first argument of ParseRule, and a limit's own is followed by =, as in daily = 100/day"
+const aboutNames = "; pass the rule's name as the first argument of ParseRule; to name a limit, use =, as in daily = 100/day"
 
 func (p *limitParser) count() int64 {
 	count, ok := p.number()
@@ -107,7 +106,7 @@ func (p *limitParser) count() int64 {
 		case isRulePart(strings.ToLower(word)): // ParseRule reads the word itself
 			hint = "; only ParseRule reads " + word
 		case isLimitWord(word):
-			hint = "; " + word + " belongs behind the unit, without a separator"
+			hint = "; " + word + " must follow the unit, without a separator"
 		}
 		p.expected(start, "a count, as in 10/minute", hint)
 	}
@@ -207,7 +206,7 @@ func (p *limitParser) words(l *Limit) {
 		case isRulePart(word) || word == "" && unicode.IsDigit(rune(p.text[start])):
 			p.fail(start, "unexpected %s; write a semicolon before %[1]s", p.quote(start))
 		default:
-			p.fail(start, "unexpected %s; after the unit may come token, leaky, fixed, sliding or log, burst and a number, aligned, calendar, from and a day, in and a time zone, or a separator", p.quote(start))
+			p.fail(start, "unexpected %s; the unit may be followed by token, leaky, fixed, sliding or log, burst and a number, aligned, calendar, from and a day, in and a time zone, or a separator", p.quote(start))
 		}
 	}
 	if l.Calendar && !chosen {
@@ -229,7 +228,7 @@ func (p *limitParser) zone() string {
 	start := p.next()
 	zone := p.word()
 	if zone == "" || !isZone(zone) {
-		p.fail(start, "%s is not a known time zone; after in comes an IANA name, as Europe/Berlin or UTC", p.quote(start))
+		p.fail(start, "%s is not a known time zone; use an IANA name such as Europe/Berlin or UTC", p.quote(start))
 	}
 	return zone
 }

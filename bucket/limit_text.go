@@ -90,12 +90,12 @@ func (l *Limit) UnmarshalText(text []byte) error {
 		return err
 	}
 	if len(limits) != 1 {
-		return fmt.Errorf("bucket: %q has %d limits; give one", shorten(string(text), 100), len(limits))
+		return fmt.Errorf("bucket: %q has %d limits; it must have exactly one", shorten(string(text), 100), len(limits))
 	}
 	*l = limits[0]
 	l.Name = name
 	return nil
 }
 
-// Set is UnmarshalText for package flag.
+// Set implements flag.Value. It is equivalent to UnmarshalText.
 func (l *Limit) Set(s string) error { return l.UnmarshalText([]byte(s)) }

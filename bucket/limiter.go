@@ -7,9 +7,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
-// Limiter decides about requests. A *cluster.Node is a Limiter, and package buckettest has a fake
-// for tests. The methods of cluster.Node have the details, and say which of this package's errors
-// they return. A Limiter is safe for concurrent use.
+// Limiter decides whether requests are allowed. A *cluster.Node is a Limiter, and package
+// buckettest has a fake for tests. The methods of cluster.Node have the details, and say which of
+// this package's errors they return. A Limiter is safe for concurrent use.
 //
 //	to charge a request                          Take
 //	to charge several keys, all or none          TakeAll
@@ -20,8 +20,8 @@ import (
 //
 // Limiter will gain methods, so it has an unexported one. To wrap a limiter, embed the interface,
 // and override the methods of interest. The embedded value must not be nil; for a fake, embed that
-// of package buckettest. No method calls another one of the wrapper: to see every charge of a
-// middleware, override TakeAll as well as Take.
+// of package buckettest. The embedded limiter never calls the wrapper's methods: to see every
+// charge of a middleware, override TakeAll as well as Take.
 //
 //	type logged struct{ bucket.Limiter }
 //
@@ -40,12 +40,12 @@ type Limiter interface {
 	TakeAll(ctx context.Context, charges []Charge) (Decisions, error)
 	// Peek returns the decision that Take would return now, and charges nothing.
 	Peek(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
-	// Wait charges tokens to key, and returns when it's the turn of the request.
+	// Wait charges tokens to key, and blocks until it is the request's turn.
 	Wait(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
 
 	// Acquire counts a running request under a concurrency limit, until release is called.
 	Acquire(ctx context.Context, rule *Rule, key string) (release func(), d Decision, err error)
-	// AcquireWait is Acquire, but waits for a free slot.
+	// AcquireWait is like Acquire, but waits for a free slot.
 	AcquireWait(ctx context.Context, rule *Rule, key string) (release func(), d Decision, err error)
 
 	// Settle replaces the charge of a receipt by its true cost, which may be higher or lower.
@@ -63,7 +63,7 @@ type Limiter interface {
 	// Block denies every request for key for the given time.
 	Block(ctx context.Context, rule *Rule, key string, d time.Duration) error
 
-	// InForce returns the rule that decides for key in place of the given one. An operator's
+	// InForce returns the rule that applies to key in place of the given one. An operator's
 	// override or an exception in a rules file may have changed it.
 	InForce(rule *Rule, key string) *Rule
 

@@ -30,11 +30,11 @@ func (r *Rule) Mode() Mode { return r.mode }
 // String returns the mode in lower case.
 func (m Mode) String() string { return modes.string(m) }
 
-// MarshalText implements encoding.TextMarshaler, by String.
+// MarshalText implements encoding.TextMarshaler. The text is the same as that of String.
 func (m Mode) MarshalText() ([]byte, error) { return modes.marshal(m) }
 
-// UnmarshalText implements encoding.TextUnmarshaler, for "enforce", "shadow" and "off".
+// UnmarshalText implements encoding.TextUnmarshaler. It accepts "enforce", "shadow" and "off".
 func (m *Mode) UnmarshalText(text []byte) error { return modes.unmarshal(text, m) }
 
-// Set is UnmarshalText for package flag.
+// Set implements flag.Value. It is equivalent to UnmarshalText.
 func (m *Mode) Set(s string) error { return m.UnmarshalText([]byte(s)) }

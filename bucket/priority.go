@@ -2,15 +2,15 @@ package bucket
 
 import "fmt"
 
-// LowPriority returns the rule for requests that yield to others: such a request is denied if less
-// than the given percentage of a limit's tokens, rounded down, would be left. Both rules share
-// their buckets. Requests of low priority never use slack. In the text of a rule: "100/minute; low
-// priority 20%".
+// LowPriority returns a variant of the rule for requests that yield to others: such a request is
+// denied if less than the given percentage of a limit's tokens, rounded down, would be left. Both
+// rules share their buckets. Low-priority requests never use slack. In the text of a rule:
+// "100/minute; low priority 20%".
 //
 //	exports := api.LowPriority(20) // leaves 20 % to the users who wait
 //
-// LowPriority panics if the percentage is not between 0 and 100, and for a rule that limits running
-// requests.
+// LowPriority panics if the percentage is not between 0 and 100, or if the rule is a concurrency
+// limit.
 func (r *Rule) LowPriority(percent int) *Rule {
 	low := *r
 	result, err := low.complete([]RuleOption{withLowPriority(percent)})
@@ -20,7 +20,7 @@ func (r *Rule) LowPriority(percent int) *Rule {
 	return result
 }
 
-// IsLowPriority reports whether the rule leaves more than 0 percent of the tokens to others.
+// IsLowPriority reports whether the rule reserves a percentage of its tokens for other requests.
 func (r *Rule) IsLowPriority() bool { return r.kept > 0 }
 
 func withLowPriority(percent int) RuleOption {
@@ -33,10 +33,10 @@ func withLowPriority(percent int) RuleOption {
 // checkPriority explains why the rule can't have its priority.
 func (r *Rule) checkPriority() error {
 	if r.kept < 0 || r.kept > 100 {
-		return fmt.Errorf("low priority %d%%; give 0 to 100 percent", r.kept)
+		return fmt.Errorf("low priority %d%%; it must be between 0 and 100 percent", r.kept)
 	}
 	if _, concurrent := r.Concurrent(); concurrent && r.IsLowPriority() {
-		return fmt.Errorf("low priority %d%%; running requests have no priority, so give those of low priority a rule of their own", r.kept)
+		return fmt.Errorf("low priority %d%%; a concurrency limit has no priorities, so use a separate rule for low-priority requests", r.kept)
 	}
 	return nil
 }

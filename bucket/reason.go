@@ -7,16 +7,17 @@ type Reason uint8
 const (
 	// NotDenied is the Reason of a request within its limits.
 	NotDenied Reason = iota
-	// ByLimit: the key lacks the tokens, or the slot, under Decision.Limit.
+	// ByLimit means that the key lacks the tokens, or the slot, under Decision.Limit.
 	ByLimit
-	// ByPenalty: the key was denied too often. Decision.Limit is the penalty.
+	// ByPenalty means that the key was denied too often. Decision.Limit is the penalty.
 	ByPenalty
-	// ByBlock: the key is blocked for Decision.RetryAfter, whatever tokens it has.
+	// ByBlock means that the key is blocked for Decision.RetryAfter, whatever tokens it has.
 	ByBlock
-	// BySharedBucket: the memory has no room for the key, and the bucket that it shares with other
-	// keys lacks the tokens. The key itself may have used none.
+	// BySharedBucket means that the memory has no room for the key, and the bucket that it shares
+	// with other keys lacks the tokens. The key itself may have used none.
 	BySharedBucket
-	// ByPolicy: no replica that knows the key answered, and the FailurePolicy denied the request.
+	// ByPolicy means that no replica that knows the key answered, and the FailurePolicy denied the
+	// request.
 	ByPolicy
 )
 
@@ -27,8 +28,8 @@ var reasons = enum[Reason]{"reason", []string{
 // String returns the reason in lower case, such as "limit" or "shared bucket".
 func (r Reason) String() string { return reasons.string(r) }
 
-// MarshalText implements encoding.TextMarshaler, by String.
+// MarshalText implements encoding.TextMarshaler. The text is the same as that of String.
 func (r Reason) MarshalText() ([]byte, error) { return reasons.marshal(r) }
 
-// UnmarshalText implements encoding.TextUnmarshaler, for the texts of String.
+// UnmarshalText implements encoding.TextUnmarshaler. It accepts the texts that String returns.
 func (r *Reason) UnmarshalText(text []byte) error { return reasons.unmarshal(text, r) }

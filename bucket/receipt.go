@@ -10,8 +10,8 @@ import "github.com/shoal-dev/shoal/internal/opaque"
 // call would change the charge by the same difference again. Settle returns a Receipt for further
 // changes.
 //
-// Some requests pass free of charge: in the mode Off, over a limit in the mode Shadow, and by the
-// failure policy Allow. With such a Receipt, Settle and Refund charge and refund nothing.
+// Some requests pass free of charge: in Off mode, over a limit in Shadow mode, and by the failure
+// policy Allow. With such a Receipt, Settle and Refund charge and refund nothing.
 type Receipt struct {
 	//lint:ignore U1000 package opaque reaches it through a promoted method
 	receipt

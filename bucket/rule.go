@@ -49,7 +49,7 @@ type Rule struct {
 //lint:ignore U1000 it keeps the embedded field unexported
 type compiledRule = opaque.InRule[Limit]
 
-// RuleOption sets one setting of a new rule. The functions named With make the options.
+// RuleOption configures a new rule. The With functions return options.
 type RuleOption interface{ apply(*Rule) error }
 
 type ruleOption func(*Rule) error
@@ -57,8 +57,9 @@ type ruleOption func(*Rule) error
 func (o ruleOption) apply(r *Rule) error { return o(r) }
 
 // WithPenalty adds a penalty: a limit for denials. If a limit of the rule denies a request, the
-// request takes 1 token from the penalty, whatever its cost. Without tokens the penalty denies
-// every request. A denial by a penalty takes no token, so the penalty ends after some time.
+// request takes 1 token from the penalty, whatever its cost. Once the penalty has no tokens left,
+// it denies every request. A denial by a penalty takes no token, so the penalty ends after some
+// time.
 //
 // For example, "5/second; penalty 20/hour fixed" means: after 20 denials in an hour, a key is
 // denied for the rest of the hour.
@@ -67,8 +68,8 @@ func (o ruleOption) apply(r *Rule) error { return o(r) }
 // TokenBucket whose burst is at least a second of its rate, or a fault can lock out a client that
 // stayed within its limit.
 //
-// Callers that wait in Limiter.Wait, and requests of LowPriority take no tokens from a penalty. A
-// rule can have several penalties. Refunds don't fill a penalty, but Limiter.Reset does.
+// Callers that wait in Limiter.Wait and low-priority requests take no tokens from a penalty. A rule
+// can have several penalties. Refunds don't fill a penalty, but Limiter.Reset does.
 func WithPenalty(l Limit) RuleOption {
 	return ruleOption(func(r *Rule) error {
 		r.limits = append(r.limits, l)
@@ -77,8 +78,8 @@ func WithPenalty(l Limit) RuleOption {
 	})
 }
 
-// NewRule makes a rule. The name has 1 to 256 bytes, and an @ only before a plan. The error lists
-// all problems.
+// NewRule returns a new rule. The name must be 1 to 256 bytes long, and may contain an @ only
+// before a plan. The error lists all problems.
 func NewRule(name string, limits []Limit, opts ...RuleOption) (*Rule, error) {
 	r := &Rule{fullName: name, limits: slices.Clone(limits)}
 	r.name, _, _ = strings.Cut(name, "@")
@@ -89,17 +90,17 @@ func NewRule(name string, limits []Limit, opts ...RuleOption) (*Rule, error) {
 func (r *Rule) complete(opts []RuleOption) (*Rule, error) {
 	var errs []error
 	if r.name == "" {
-		errs = append(errs, errors.New("the name is empty; buckets belong to the name of their rule"))
+		errs = append(errs, errors.New("the name is empty; a rule needs a name to identify its buckets"))
 	}
 	if len(r.fullName) > maxRuleName {
-		errs = append(errs, fmt.Errorf("the name has %d bytes; give at most %d", len(r.fullName), maxRuleName))
+		errs = append(errs, fmt.Errorf("the name has %d bytes; the maximum is %d", len(r.fullName), maxRuleName))
 	}
 	if hasPlan := r.name != r.fullName; hasPlan && (r.Plan() == "" || strings.Contains(r.Plan(), "@")) {
 		errs = append(errs, errors.New("an @ must be followed by the name of a plan, once, as in api@gold"))
 	}
 	for _, opt := range opts {
 		if opt == nil {
-			errs = append(errs, errors.New("an option is nil; leave it out"))
+			errs = append(errs, errors.New("an option is nil; remove it"))
 			continue
 		}
 		errs = append(errs, opt.apply(r))
@@ -110,7 +111,7 @@ func (r *Rule) complete(opts []RuleOption) (*Rule, error) {
 	return r, nil
 }
 
-// MustRule is ParseRule for rules in the source code of a program. An error causes a panic.
+// MustRule is like ParseRule, but panics on an error. It is meant for rules in source code.
 func MustRule(name, text string, opts ...RuleOption) *Rule {
 	r, err := ParseRule(name, text, opts...)
 	if err != nil {
@@ -137,8 +138,8 @@ func (r *Rule) Penalties() []Limit { return slices.Clone(r.limits[r.firstPenalty
 // FailurePolicy returns the failure policy.
 func (r *Rule) FailurePolicy() FailurePolicy { return r.policy }
 
-// Capacity returns the largest number of tokens for one request: the smallest capacity of all
-// limits. A request of LowPriority gets only a part of that.
+// Capacity returns the largest number of tokens that one request can take: the smallest capacity of
+// all limits. A low-priority request gets only a part of that.
 func (r *Rule) Capacity() int64 {
 	least := r.limits[0].Capacity()
 	for _, l := range r.limits[:r.firstPenalty()] {

@@ -19,10 +19,10 @@ func (r *Rule) compile() (errs []error) {
 	data.Compiled, data.Limits, data.Memo = nil, r.limits, new(opaque.Memo)
 	data.NameHash = [2]uint64{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}
 	if r.firstPenalty() == 0 {
-		return []error{fmt.Errorf("0 limits; a rule has 1 to %d", MaxLimits)}
+		return []error{fmt.Errorf("0 limits; a rule must have 1 to %d", MaxLimits)}
 	}
 	if len(r.limits) > MaxLimits {
-		return []error{fmt.Errorf("%d limits; a rule has 1 to %d, penalties included", len(r.limits), MaxLimits)}
+		return []error{fmt.Errorf("%d limits; a rule must have 1 to %d, penalties included", len(r.limits), MaxLimits)}
 	}
 	if err := r.checkPriority(); err != nil {
 		return []error{err}
@@ -72,10 +72,10 @@ func (r *Rule) explain(err error) (errs []error) {
 			errs = append(errs, fmt.Errorf("limit %d: %s", i+1, problem))
 		}
 		if l.Count == 0 && i >= r.firstPenalty() {
-			errs = append(errs, fmt.Errorf("limit %d: field Count is 0; a penalty of 0 would deny every request, so give at least 1", i+1))
+			errs = append(errs, fmt.Errorf("limit %d: field Count is 0; a penalty of 0 would deny every request, so it must be at least 1", i+1))
 		}
 		if l.Algorithm == Concurrent && len(r.limits) > 1 {
-			errs = append(errs, fmt.Errorf("limit %d: field Algorithm is Concurrent, which stands alone; put the other limits into a second rule", i+1))
+			errs = append(errs, fmt.Errorf("limit %d: field Algorithm is Concurrent, which must be the only limit in its rule; put the other limits into a second rule", i+1))
 		}
 		if err := r.checkIdentity(i); err != nil {
 			errs = append(errs, err)

@@ -8,10 +8,10 @@ import (
 	"unicode"
 )
 
-// ParseRule makes a rule of a text with limits and settings, such as
-// "5/second; penalty 20/hour; policy deny; mode shadow". Limits are written as for ParseLimits,
-// with optional names, as in "daily = 100/day". Go's quotes protect the characters " \ : = , ; | in
-// a name. The order of the parts is free. The error lists every invalid part, or else all problems
+// ParseRule parses a rule from a text with limits and settings, such as "5/second; penalty 20/hour;
+// policy deny; mode shadow". Limits are written as for ParseLimits, with optional names, as in
+// "daily = 100/day". A name that contains any of the characters " \ : = , ; | must be quoted as in
+// Go. The parts may appear in any order. The error lists every invalid part, or else all problems
 // that NewRule finds.
 func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
 	p, errs := parseParts(text)
@@ -52,28 +52,28 @@ func (p *ruleParser) parse(part string) error {
 	case "policy":
 		policy, err := failurePolicies.parse(rest)
 		if err != nil || p.hasPolicy {
-			return fmt.Errorf("policy %q; give one of local share, allow and deny, once", shorten(rest, 20))
+			return fmt.Errorf("invalid or repeated policy %q; use local share, allow or deny", shorten(rest, 20))
 		}
 		p.hasPolicy = true
 		p.opts = append(p.opts, WithFailurePolicy(policy))
 	case "mode":
 		mode, err := modes.parse(rest)
 		if err != nil || p.hasMode {
-			return fmt.Errorf("mode %q; give one of enforce, shadow and off, once", shorten(rest, 20))
+			return fmt.Errorf("invalid or repeated mode %q; use enforce, shadow or off", shorten(rest, 20))
 		}
 		p.mode, p.hasMode = mode, true
 		p.opts = append(p.opts, WithMode(mode))
 	case "slack":
 		tokens, err := strconv.ParseInt(rest, 10, 64)
 		if err != nil || p.hasSlack {
-			return fmt.Errorf("slack %q; give a number of tokens, once, as in 1000/minute; slack 100", shorten(rest, 20))
+			return fmt.Errorf("invalid or repeated slack %q; use a number of tokens, as in 1000/minute; slack 100", shorten(rest, 20))
 		}
 		p.hasSlack = true
 		p.opts = append(p.opts, WithSlack(tokens))
 	case "low priority":
 		percent, err := strconv.Atoi(strings.TrimSpace(strings.TrimSuffix(rest, "%")))
 		if err != nil || p.hasPriority {
-			return fmt.Errorf("low priority %q; give the percentage that is left to others, once, as in 100/minute; low priority 20%%", shorten(rest, 20))
+			return fmt.Errorf("invalid or repeated low priority %q; use the percentage to reserve for other requests, as in 100/minute; low priority 20%%", shorten(rest, 20))
 		}
 		p.hasPriority = true
 		p.opts = append(p.opts, withLowPriority(percent))
@@ -139,7 +139,7 @@ func cutName(s, mark string) (name, rest string, err error) {
 	}
 	quoted, err := strconv.QuotedPrefix(s)
 	if err != nil {
-		return "", "", fmt.Errorf("the quoted name at %q has no end, or is not quoted as in Go", shorten(s, 20))
+		return "", "", fmt.Errorf("the quoted name at %q is unterminated, or is not a valid Go string literal", shorten(s, 20))
 	}
 	rest, found := strings.CutPrefix(strings.TrimSpace(s[len(quoted):]), mark)
 	if !found {
@@ -167,8 +167,8 @@ func (r *Rule) String() string {
 	return quoteName(r.FullName()) + ": " + r.Text()
 }
 
-// Text returns the limits and all settings, without the name. ParseRule makes an equal rule of it,
-// but without the exceptions that a rules file gives to single keys.
+// Text returns the limits and all settings, without the name. ParseRule turns the text back into an
+// equal rule, but without the exceptions that a rules file gives to single keys.
 func (r *Rule) Text() string {
 	parts := make([]string, 0, len(r.limits)+2)
 	for i, l := range r.limits {
@@ -237,5 +237,5 @@ func (r *Rule) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Set is UnmarshalText for package flag.
+// Set implements flag.Value. It is equivalent to UnmarshalText.
 func (r *Rule) Set(s string) error { return r.UnmarshalText([]byte(s)) }

@@ -34,34 +34,34 @@ func TestRuleTextErrors(t *testing.T) {
 		"":                                          "no name",
 		"5/second":                                  "no name",
 		`"": 5/second`:                              "no name",
-		`"login: 5/second`:                          "has no end",
+		`"login: 5/second`:                          "is unterminated",
 		`"login" 5/second`:                          "must be followed by :",
-		"login: 5/second; low priority":             "give the percentage that is left to others",
-		"login: 5/second; low priority 101%":        "give 0 to 100 percent",
-		"login: 2 concurrent; low priority 5%":      "running requests have no priority",
+		"login: 5/second; low priority":             "use the percentage to reserve for other requests",
+		"login: 5/second; low priority 101%":        "it must be between 0 and 100 percent",
+		"login: 2 concurrent; low priority 5%":      "a concurrency limit has no priorities",
 		"login:":                                    `part 1: rate string ""`,
 		"login: 5/second; 6/day; 7":                 `part 3: rate string "7": at offset 1`,
 		"login: 5/second;; 7/day":                   "part 2:",
 		"login: policy deny":                        "0 limits",
-		"login: 5/second; policy no":                `part 2: policy "no"; give one of local share, allow and deny, once`,
-		"login: 5/second; policy deny; policy deny": "part 3: policy",
-		"login: 5/second; mode on":                  `part 2: mode "on"; give one of enforce, shadow and off, once`,
-		"login: 5/second; mode off; mode off":       "part 3: mode",
+		"login: 5/second; policy no":                `part 2: invalid or repeated policy "no"; use local share, allow or deny`,
+		"login: 5/second; policy deny; policy deny": "part 3: invalid or repeated policy",
+		"login: 5/second; mode on":                  `part 2: invalid or repeated mode "on"; use enforce, shadow or off`,
+		"login: 5/second; mode off; mode off":       "part 3: invalid or repeated mode",
 		"login: 5/second; penalty":                  `part 2: rate string ""`,
 		"login: 5/second; penalty 0/hour":           "limit 2: field Count is 0; a penalty of 0",
 		`login: "a" 5/second`:                       "must be followed by =",
-		`login: penalty "a`:                         "has no end",
+		`login: penalty "a`:                         "is unterminated",
 		"login: 5/s":                                "offset 2: expected second, minute, hour, day, week, month or year, not \"s\"; write 5/second",
-		"login: 5/month calendar from 32":           "field FirstDay is 32; give a day of the month, 1 to 31",
+		"login: 5/month calendar from 32":           "field FirstDay is 32; it must be a day of the month, 1 to 31",
 		"login: 5/month from 17":                    "field FirstDay is set; only a limit with Calendar",
 		"login: 5/week calendar from 2":             "field FirstDay is set; only a limit with Calendar",
 		"login: 5/7h calendar":                      "field Per is 7h",
 		"login: 5/100ms often":                      `offset 8: unexpected "often"`,
 		"login: a = 5/hour; a = 6/hour":             `both named "a"`,
-		"login: 2 concurrent; penalty 5/minute":     "limit 1: field Algorithm is Concurrent, which stands alone",
+		"login: 2 concurrent; penalty 5/minute":     "limit 1: field Algorithm is Concurrent, which must be the only limit",
 		"login: 5/second; penalty 2 concurrent":     "limit 2: field Algorithm is Concurrent",
 		strings.Repeat("x", 257) + ": 5/second":     "257 bytes",
-		"login: 1/day,1/day,1/day,1/day,1/day,1/day,1/day,1/day; penalty 1/day": "9 limits; a rule has 1 to 8, penalties included",
+		"login: 1/day,1/day,1/day,1/day,1/day,1/day,1/day,1/day; penalty 1/day": "9 limits; a rule must have 1 to 8, penalties included",
 	} {
 		var r bucket.Rule
 		if err := r.UnmarshalText([]byte(text)); err == nil || !strings.Contains(err.Error(), says) || !strings.HasPrefix(err.Error(), "bucket: rule ") || r.Name() != "" {
@@ -72,7 +72,7 @@ func TestRuleTextErrors(t *testing.T) {
 
 // The name of the rule is no part of the text for ParseRule.
 func TestParseRuleExplainsNames(t *testing.T) {
-	const remedy = "the rule's name is given apart, as the first argument of ParseRule, and a limit's own is followed by =, as in daily = 100/day"
+	const remedy = "pass the rule's name as the first argument of ParseRule; to name a limit, use =, as in daily = 100/day"
 	for text, says := range map[string]string{
 		"login: 5/second":                       `part 1: rate string "login: 5/second": at offset 0: expected a count, as in 10/minute, not "login:"; ` + remedy,
 		"5/second; daily: 100/day":              `part 2: rate string "daily: 100/day"`,

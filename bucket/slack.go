@@ -6,13 +6,14 @@ import (
 )
 
 // WithSlack lets most requests pass without waiting for another replica. All replicas together may
-// admit up to so many tokens of a key before its owner knows, and report them afterwards. In the
-// text of a rule: "1000/minute; slack 100".
+// admit up to the given number of tokens for a key before its owner knows, and report them
+// afterwards. In the text of a rule: "1000/minute; slack 100".
 //
 // While the replicas stay the same, a key gets at most slack tokens more than its limit; each
-// replica that starts or ends can add its part. The key pays them back. A request that would leave
-// more than slack tokens is never denied. Near the limit the owner decides each request. A decision
-// without the owner has Decision.BySlack set.
+// replica that starts or stops can add its share of the slack to that. The key pays the excess
+// back. A request can be denied early only if it would leave the key with no more tokens than the
+// slack. Near the limit the owner decides each request. A decision without the owner has
+// Decision.BySlack set.
 //
 // The slack is at most half of the rule's Capacity, and should be at least the number of replicas
 // times the cost of a request. 0 makes the rule exact, which is the default. Only rules of token
@@ -33,7 +34,7 @@ func (r *Rule) checkSlack() (errs []error) {
 		return nil
 	}
 	if r.slack < 0 {
-		return []error{fmt.Errorf("slack %d; give a number of tokens, or 0 for an exact rule", r.slack)}
+		return []error{fmt.Errorf("invalid slack %d; use a positive number of tokens, or 0 for an exact rule", r.slack)}
 	}
 	for i, l := range r.Limits() {
 		if reason := whyNoSlack(l.Algorithm); reason != "" {
@@ -44,7 +45,7 @@ func (r *Rule) checkSlack() (errs []error) {
 		errs = append(errs, errors.New("a rule with a penalty can't have slack: a replica that doesn't ask the owner would admit a key during its penalty"))
 	}
 	if most := r.Capacity() / 2; len(errs) == 0 && r.slack > most {
-		errs = append(errs, fmt.Errorf("slack %d is more than half of the smallest burst, so a debt could outlast the refill; give at most %d", r.slack, most))
+		errs = append(errs, fmt.Errorf("slack %d is more than half of the smallest burst, so a debt could outlast the refill; it must be at most %d", r.slack, most))
 	}
 	return errs
 }
@@ -53,7 +54,7 @@ func (r *Rule) checkSlack() (errs []error) {
 func whyNoSlack(a Algorithm) string {
 	switch a {
 	case SlidingLog:
-		return "a log can't have a debt, so late charges would be lost; use a token bucket or a sliding window"
+		return "a sliding log can't have a debt, so late charges would be lost; use a token bucket or a sliding window"
 	case LeakyBucket:
 		return "only the owner can give a request its turn in a queue; use a token bucket"
 	case Concurrent:

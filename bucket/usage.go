@@ -5,15 +5,16 @@ import "time"
 // Usage is the state of one key under a rule, for a customer's usage page or for an operator. See
 // Limiter.Usage.
 type Usage struct {
-	// Limits and Penalties have the order of the rule. The tokens of a penalty are denials.
+	// Limits and Penalties are in the same order as in the rule. The tokens of a penalty are
+	// denials.
 	Limits, Penalties []LimitUsage
 	// BlockedFor is the time until the block of the key ends, or 0 without a block.
 	BlockedFor time.Duration
-	// Shared means: the owner's memory has no room for the key, so the numbers are those of a
-	// bucket that it shares with other keys.
+	// Shared reports whether the owner's memory has no room for the key, so the numbers are those
+	// of a bucket that it shares with other keys.
 	Shared bool
-	// Degraded means: the owner didn't answer, so the numbers come from the standby's copy. They
-	// may lack the latest charges.
+	// Degraded reports whether the owner didn't answer, so the numbers come from the standby's
+	// copy. They may lack the latest charges.
 	Degraded bool
 }
 

@@ -10,17 +10,17 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Acquire starts a request of key if the rule's concurrency limit has a free slot, counted over
+// Acquire starts a request for key if the rule's concurrency limit has a free slot, counted over
 // all replicas. Call release at the end of the request. release is never nil, and may be called
-// more than once. release returns when the owner of the key knows that the slot is free, or
-// after Config.RequestTimeout. After Close it returns at once.
+// more than once. release returns when the owner of the key knows that the slot is free, or after
+// Config.RequestTimeout. After Close it returns at once.
 //
-// Acquire doesn't wait for a free slot; see AcquireWait. A full limit gives no RetryAfter, since
-// the end of running requests is unknown. If the owner of the key doesn't answer within
-// Config.RequestTimeout, as after its crash, the failure policy decides: each replica may then run
-// its share of the limit, at least one request, unless the rule has "policy deny". If ctx ends
-// earlier, the error is that of ctx, and no slot is taken. The slots of a crashed replica are free
-// after 3 s. The other errors are those of Take, and bucket.ErrNotConcurrencyLimit.
+// Acquire doesn't wait for a free slot; see AcquireWait. A denial for lack of a slot has no
+// RetryAfter, since it is unknown when running requests will end. If the owner of the key doesn't
+// answer within Config.RequestTimeout, as after its crash, the failure policy decides: each replica
+// may then run its share of the limit, at least one request, unless the rule has "policy deny". If
+// ctx ends earlier, the error is that of ctx, and no slot is taken. The slots of a crashed replica
+// are free after 3 s. The other errors are those of Take, and bucket.ErrNotConcurrencyLimit.
 func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	release = func() {}
 	if err := n.check(ctx, rule, 1); err != nil {
@@ -105,19 +105,19 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 	return a, release
 }
 
-// AcquireWait waits for a free slot of the rule's concurrency limit, and starts a request of key.
+// AcquireWait waits for a free slot of the rule's concurrency limit, and starts a request for key.
 // Callers of all replicas get the slots in the order of the calls. Call release at the end of the
-// request. release is never nil, and may be called more than once, also after an error.
-// Acquire gets only slots for which nobody waits. The Decision is Allowed unless there is an error.
+// request. release is never nil, and may be called more than once, even after an error. Acquire
+// gets only slots for which nobody waits. The Decision is Allowed unless there is an error.
 //
 // The owner of the key wakes the next caller, usually within a few milliseconds. A slot of a
 // crashed replica is free after 3 s. While no replica owns the key, callers wait for the next
-// owner, and no failure policy applies. In the modes Shadow and Off nobody waits. A changed limit
-// or mode reaches waiting callers within a second.
+// owner, and no failure policy applies. In Shadow and Off modes, nobody waits. A changed limit or
+// mode reaches waiting callers within a second.
 //
-// A caller whose ctx ends leaves the queue at once, and gets the error of ctx. The end of running
-// requests is unknown, so a deadline can't be checked earlier. AcquireWait returns bucket.ErrNever
-// if the limit is 0 or becomes 0, as for a key that an Override blocks, and at once
+// A caller whose ctx ends leaves the queue at once, and gets the error of ctx. It is unknown when
+// running requests will end, so a deadline can't be checked in advance. AcquireWait returns
+// bucket.ErrNever if the limit is 0 or becomes 0, as for a key that an Override blocks, and at once
 // bucket.ErrQueueFull if 10,000 callers of this replica wait for the same key. Close ends all waits
 // with bucket.ErrClosed. The other errors are those of Acquire.
 func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {

@@ -13,9 +13,9 @@ import (
 const maxBlock = 366 * 24 * time.Hour
 
 // Block denies every request for key while the rule is enforced, on all replicas, for up to a year.
-// Of several blocks the longest counts. A duration of 0 ends the block, and so does Reset. Tokens
-// are neither charged nor refunded. Requests that wait for their turn wait for the end of the
-// block. Under a rule with slack, the other replicas may still admit up to the slack.
+// If there are several blocks, the longest applies. A duration of 0 ends the block, and so does
+// Reset. Tokens are neither charged nor refunded. Requests that wait for their turn wait for the
+// end of the block. Under a rule with slack, the other replicas may still admit up to the slack.
 //
 // Block is meant for programs, and scales to many keys, but its blocks can't be listed. Operators
 // block a key with an Override.
@@ -23,7 +23,7 @@ const maxBlock = 366 * 24 * time.Hour
 // The errors are those of Reset, bucket.ErrNoMemory, and an error for a duration out of range.
 func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {
 	if d < 0 || d > maxBlock {
-		return fmt.Errorf("cluster: a block of %v; give 0 to %v", d, maxBlock)
+		return fmt.Errorf("cluster: invalid block duration %v; it must be between 0 and %v", d, maxBlock)
 	}
 	v, err := n.change(ctx, rule, key, store.Request{Op: store.Block, BlockFor: d})
 	if err == nil && !v.Allowed {

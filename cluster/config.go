@@ -35,10 +35,10 @@ type Config struct {
 	// "shoal".
 	Cluster string
 
-	// Bind is the address for other replicas, for example "0.0.0.0:7946". Firewalls must let TCP
-	// and UDP pass to the port. Port 0 takes any free port. An empty Bind starts a standalone
+	// Bind is the address for other replicas, for example "0.0.0.0:7946". Firewalls must allow TCP
+	// and UDP traffic to the port. Port 0 takes any free port. An empty Bind starts a standalone
 	// replica; Seeds, Secret and TLS must be empty then. The host is an IP, localhost or empty,
-	// because Start waits for no name server. Advertise takes names.
+	// because Start doesn't resolve host names. Advertise accepts them.
 	Bind string
 	// Advertise is the address at which other replicas reach this replica, if the address differs
 	// from Bind: an IP or a host name, with or without a port, or a colon and a port. Default:
@@ -47,14 +47,14 @@ type Config struct {
 	Advertise string
 	// Seeds are addresses of some replicas: host:port, or a host alone for the port of Bind. This
 	// replica's address may be among them. A DNS name stands for all its addresses, and is resolved
-	// again and again. So a headless service of Kubernetes is enough to find every replica, in
-	// whatever order the replicas start. A name such as _gossip._tcp.api.internal stands for its
-	// SRV records.
+	// repeatedly. So a headless service of Kubernetes is enough to find every replica, in whatever
+	// order the replicas start. A name such as _gossip._tcp.api.internal stands for its SRV
+	// records.
 	Seeds []string
 	// Discover returns further addresses of replicas, in the form of Seeds, for example from the
-	// API of a cloud. Discover is called again and again, and must return when ctx ends: after 2 s,
-	// or at Close. Addresses count even if there is also an error, up to 1,024 of them. A panic is
-	// an error.
+	// API of a cloud. Discover is called repeatedly, and must return when ctx ends: after 2 s, or
+	// at Close. Up to 1,024 addresses are used, even if it also returns an error. A panic is
+	// treated as an error.
 	Discover func(ctx context.Context) (addresses []string, err error) `json:"-"`
 
 	// Secret is shared by all replicas: at least 16 random bytes. An empty Secret means none. Only
@@ -63,9 +63,9 @@ type Config struct {
 	// Secret, Start accepts only loopback addresses, unless Insecure is set.
 	// Replicas with different secrets form different clusters.
 	Secret []byte `json:"-"`
-	// AcceptSecrets are accepted from other replicas besides Secret, while the secret changes:
-	// first the next secret, until all replicas accept the next secret, then the previous
-	// secret, until all replicas use the next. AcceptSecrets needs DigestKey.
+	// AcceptSecrets are accepted from other replicas besides Secret, while the secret is rotated.
+	// First list the new secret, until all replicas accept it; then list the old one, until all
+	// replicas use the new one. AcceptSecrets requires DigestKey.
 	AcceptSecrets [][]byte `json:"-"`
 	// DigestKey is the key of the digests that stand for keys between replicas: at least 16
 	// secret random bytes, equal on all replicas. Default: Secret, or else a key derived from
@@ -73,13 +73,13 @@ type Config struct {
 	// Snapshots. Before Secret changes, set DigestKey to the first Secret, and keep this value
 	// forever.
 	DigestKey []byte `json:"-"`
-	// TLS replaces the certificates that the replicas make themselves. Secret is still required:
-	// a replica needs both. Each replica needs a certificate for ServerName that an authority in
+	// TLS replaces the certificates that the replicas make themselves. Secret is still required: a
+	// replica needs both. Each replica needs a certificate for ServerName that an authority in
 	// RootCAs has signed, for both client and server authentication. Required fields are
 	// Certificates or GetCertificate, RootCAs and ServerName. GetConfigForClient may return another
 	// such configuration for each connection, also for outgoing connections (then Conn is nil). TLS
-	// 1.3 and a verified certificate on both sides are always required. Connections are renewed
-	// every 10 minutes at the latest, so an expired or revoked certificate stops working.
+	// 1.3 and a verified certificate on both sides are always required. Connections are renewed at
+	// least every 10 minutes, so an expired or revoked certificate stops working.
 	TLS *tls.Config `json:"-"`
 	// Insecure allows a Bind beyond loopback without a Secret. Then every program that reaches
 	// the port can join the cluster and take part in decisions.
@@ -98,19 +98,19 @@ type Config struct {
 	// AskOnly.
 	AskOnly bool
 
-	// RequestTimeout is the longest time that a caller of Take waits for other replicas, from
-	// 5 ms to 10 s. Then the failure policy of the rule decides. After half of the time the standby
-	// is asked too. Give at least three times the longest round trip between two replicas; the log
-	// warns if round trips take more than half of it. With a longer time, gossip waits longer for
-	// its probes, and a takeover takes longer in proportion. Default: 250 ms, which outlasts the
-	// pauses of a process with a CPU limit. While this process is short of CPU, the time grows up
-	// to 10 s; see Metrics.SchedulingDelay.
+	// RequestTimeout is the longest time that a caller of Take waits for other replicas, from 5 ms
+	// to 10 s. Then the failure policy of the rule decides. After half of the time the standby is
+	// asked too. Set it to at least three times the longest round trip between two replicas; the
+	// log warns if round trips take more than half of it. With a longer time, gossip waits longer
+	// for its probes, and a takeover takes longer in proportion. Default: 250 ms, which outlasts
+	// the pauses of a process with a CPU limit. While this process is short of CPU, the time grows
+	// up to 10 s; see Metrics.SchedulingDelay.
 	RequestTimeout time.Duration
 
 	// MaxMemory bounds the memory of buckets and copies in bytes, at least 1 MiB. A bucket that
-	// isn't full takes 40 to 60 bytes at its owner and as many at its standby; a SlidingLog takes
-	// 9 more for each token. One rule gets at most 3/4 of it for new keys. Further new keys of that
-	// rule share buckets, and may be denied early; other keys and small rules notice nothing. The
+	// isn't full takes 40 to 60 bytes at its owner and as many at its standby; a SlidingLog takes 9
+	// more for each token. One rule gets at most 3/4 of it for new keys. Further new keys of that
+	// rule share buckets, and may be denied early; other keys and small rules are not affected. The
 	// garbage collector needs as much again, unless GOMEMLIMIT is set. Default: 128 MiB, for about
 	// two million buckets of one rule.
 	MaxMemory int64
@@ -136,11 +136,11 @@ type Config struct {
 	// Default: nil, the rules never fail.
 	RulesError func() error `json:"-"`
 
-	// Log receives events of the cluster, never keys or secrets. Equal messages are limited to 10
-	// at once and then 1 per second. One goroutine calls the handler, and nothing waits for it but
-	// Start and Close, for 1 s. If the handler is 256 records behind, further ones are dropped.
+	// Log receives events of the cluster, never keys or secrets. Identical messages are limited to
+	// 10 at once and then 1 per second. One goroutine calls the handler, and nothing waits for it
+	// but Start and Close, for 1 s. If the handler is 256 records behind, further ones are dropped.
 	// Default: warnings and errors go to slog.Default(), and a healthy start, deploy and stop have
-	// none. For no log at all, give slog.New(slog.DiscardHandler).
+	// none. To disable logging, use slog.New(slog.DiscardHandler).
 	Log *slog.Logger
 	// Network opens sockets. Default: the operating system.
 	Network Network
@@ -177,10 +177,10 @@ func (c Config) String() string {
 		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotMinPeriod, c.TopKeys)
 }
 
-// Format writes String for every verb of package fmt.
+// Format implements fmt.Formatter. It writes the result of String for every verb.
 func (c Config) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, c.String()) }
 
-// LogValue is String, for log/slog.
+// LogValue implements slog.LogValuer. It returns the result of String.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 func isSet(secret []byte) string {
@@ -269,16 +269,16 @@ func (c Config) validateValues(f *fieldErrors) {
 		f.add("Zone", "%q has an unexpanded variable, so all replicas would have the same zone; set the missing environment variable", c.Zone)
 	}
 	if c.AskOnly && c.Snapshots != nil {
-		f.add("Snapshots", "has nothing to save, because a replica with AskOnly holds no buckets; leave one of the two out")
+		f.add("Snapshots", "has nothing to save, because a replica with AskOnly holds no buckets; remove one of the two")
 	}
 	if c.MaxMemory < minMaxMemory || c.MaxMemory > math.MaxInt {
-		f.add("MaxMemory", "is %d bytes; give at least %d (1 MiB), or 0 for %d", c.MaxMemory, minMaxMemory, defaultMaxMemory)
+		f.add("MaxMemory", "is %d bytes; it must be at least %d (1 MiB), or 0 for %d", c.MaxMemory, minMaxMemory, defaultMaxMemory)
 	}
 	if c.RequestTimeout < minRequestTimeout || c.RequestTimeout > maxRequestTimeout {
 		f.add("RequestTimeout", "%v is not between %v and %v", c.RequestTimeout, minRequestTimeout, maxRequestTimeout)
 	}
 	if c.SnapshotMinPeriod < 0 {
-		f.add("SnapshotMinPeriod", "is %v; give 0 for %v, or a longer time", c.SnapshotMinPeriod, defaultSnapshotMinPeriod)
+		f.add("SnapshotMinPeriod", "is %v; it must be positive, or 0 for the default of %v", c.SnapshotMinPeriod, defaultSnapshotMinPeriod)
 	}
 	if c.TopKeys < 0 || c.TopKeys > maxTopKeys {
 		f.add("TopKeys", "%d is not between 0 and %d", c.TopKeys, maxTopKeys)
@@ -303,7 +303,7 @@ func (c Config) validateSecrets(f *fieldErrors) {
 	isRotating := len(c.AcceptSecrets) > 0
 	switch {
 	case isRotating && c.Secret == nil:
-		f.add("AcceptSecrets", "has no Secret to follow; give the first Secret to all replicas at once")
+		f.add("AcceptSecrets", "requires a Secret; set the first Secret on all replicas at once")
 	case isRotating && c.DigestKey == nil:
 		f.add("DigestKey", "is required while the secret changes, or every key would get a new bucket; set DigestKey to the Secret before the change, and keep the value")
 	}
@@ -325,7 +325,7 @@ func (c Config) validateStandalone(f *fieldErrors) {
 	const joins, protects = "a standalone replica can't join a cluster", "protects connections between replicas, and a standalone replica has none"
 	forbid := func(field string, isSet bool, reason string) {
 		if isSet {
-			f.add(field, `%s; set Bind as well, for example to "0.0.0.0:7946", or leave the field out`, reason)
+			f.add(field, `%s; set Bind as well, for example to "0.0.0.0:7946", or remove the field`, reason)
 		}
 	}
 	forbid("Seeds", len(c.Seeds) > 0, joins)

@@ -94,10 +94,10 @@ func (c Config) validateExposure(f *fieldErrors) {
 		return
 	}
 	if checkAddress(c.Bind) == nil && !isLoopback(c.Bind) {
-		f.add("Bind", "%s is reachable from other hosts; set Secret to the same random bytes on all replicas, or set Insecure if the network itself keeps strangers out, or bind to loopback", c.Bind)
+		f.add("Bind", "%s is reachable from other hosts; set Secret to the same random bytes on all replicas, or set Insecure if the network itself keeps untrusted hosts out, or bind to loopback", c.Bind)
 	}
 	if checkAdvertise(c.Advertise) == nil && c.advertisesToOthers() {
-		f.add("Advertise", "sends other hosts to %s; set Secret, or set Insecure if the network itself keeps strangers out", c.Advertise)
+		f.add("Advertise", "sends other hosts to %s; set Secret, or set Insecure if the network itself keeps untrusted hosts out", c.Advertise)
 	}
 }
 
@@ -121,7 +121,7 @@ func checkBind(address string) error {
 	}
 	host, port, _ := net.SplitHostPort(address)
 	if _, err := netip.ParseAddr(host); err != nil && host != "" {
-		return fmt.Errorf(`%s is a name, and a replica waits for no name server; give an IP, or give ":%s" and set Advertise to the name`, host, port)
+		return fmt.Errorf(`%s is a host name, which Start doesn't resolve; use an IP address, or use ":%s" and set Advertise to the name`, host, port)
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func checkAdvertise(address string) error {
 	host, _, _ := net.SplitHostPort(address)
 	ip, _ := netip.ParseAddr(host)
 	if ip.Unmap().IsUnspecified() || ip.Zone() != "" {
-		return fmt.Errorf("no replica can be reached at %s; leave the field out, and the replica finds its address", host)
+		return fmt.Errorf("no replica can be reached at %s; remove the field to let the replica detect its address", host)
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func checkSeed(address string) error {
 	host, port, _ := net.SplitHostPort(address)
 	lacksPort := port == "0" && !strings.HasPrefix(host, "_") // SRV records have their own ports
 	if host == "" || lacksPort {
-		return fmt.Errorf("no replica can be reached at %q; give host:port, or a host alone if Bind has a port", address)
+		return fmt.Errorf("no replica can be reached at %q; use host:port, or a host alone if Bind has a port", address)
 	}
 	return nil
 }

@@ -41,9 +41,10 @@ import (
 // SHOAL_SECRET_FILE, SHOAL_ACCEPT_SECRETS_FILE and SHOAL_DIGEST_KEY_FILE name a file that has the
 // value instead. White space around a value is ignored.
 //
-// The error names every variable with a wrong value, and never has a secret. The program may set
-// further fields, so only [Start] checks whether the fields fit together. An unknown variable that
-// begins with SHOAL_ gets a warning in [slog.Default], unless Kubernetes sets it for a Service.
+// The error names every variable with an invalid value, and never contains a secret. The program
+// may set further fields, so only [Start] checks whether the fields fit together. An unknown
+// variable that begins with SHOAL_ gets a warning in [slog.Default], unless Kubernetes sets it for
+// a Service.
 func ConfigFromEnv() (Config, error) {
 	var c Config
 	env := environment{known: map[string]bool{}}
@@ -134,7 +135,7 @@ func (e *environment) secret(name string) []byte {
 	}
 	contents = bytes.TrimSpace(contents)
 	if len(contents) == 0 {
-		e.fail(fileName, path+" is empty; write the secret to it, or leave the variable out")
+		e.fail(fileName, path+" is empty; write the secret to it, or unset the variable")
 		return nil
 	}
 	return contents
@@ -196,7 +197,7 @@ func parseText(text string) (string, error) { return text, nil }
 
 func parseDir(text string) (Storage, error) {
 	if strings.Contains(text, "://") {
-		return nil, errors.New("is a URL; give a directory, or set Config.Snapshots to a Storage, such as that of package contrib/sqlstorage")
+		return nil, errors.New("is a URL; use a directory, or set Config.Snapshots to a Storage, such as that of package contrib/sqlstorage")
 	}
 	return Dir(text), nil
 }

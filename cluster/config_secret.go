@@ -13,7 +13,7 @@ const (
 
 // checkSecret returns an error if strangers can guess a secret.
 func checkSecret(secret []byte) error {
-	const remedy = "give at least 16 random bytes, for example from openssl rand -hex 32"
+	const remedy = "use at least 16 random bytes, for example from openssl rand -hex 32"
 	if len(secret) < minSecretBytes {
 		return fmt.Errorf("has %d bytes; %s", len(secret), remedy)
 	}

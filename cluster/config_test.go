@@ -21,7 +21,7 @@ import (
 func TestConfigFaults(t *testing.T) {
 	long := strings.Repeat("x", 65)
 	const reachable = "reachable from other hosts; set Secret"
-	const standalone = "a standalone replica has none; set Bind as well, for example to \"0.0.0.0:7946\", or leave the field out"
+	const standalone = "a standalone replica has none; set Bind as well, for example to \"0.0.0.0:7946\", or remove the field"
 	for _, tt := range []struct {
 		config Config
 		want   []string // of the faults, in order: the field and a part of the remedy
@@ -35,7 +35,7 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Cluster: "/shop"}, []string{"Cluster", "set the missing environment variable"}},
 		{Config{Cluster: "$(POD_NAMESPACE)/shop"}, []string{"Cluster", "set the missing environment variable"}},
 		{Config{Cluster: "a\nb"}, []string{"Cluster", "printable ASCII"}},
-		{Config{DigestKey: []byte("fifteen bytes..")}, []string{"DigestKey", "has 15 bytes; give at least 16 random bytes"}},
+		{Config{DigestKey: []byte("fifteen bytes..")}, []string{"DigestKey", "has 15 bytes; use at least 16 random bytes"}},
 		{Config{MaxMemory: 1<<20 - 1}, []string{"MaxMemory", "1048576"}},
 		{Config{MaxMemory: -1}, []string{"MaxMemory", "0 for 134217728"}},
 		{Config{RequestTimeout: 5*time.Millisecond - 1}, []string{"RequestTimeout", "between 5ms and 10s"}},
@@ -66,12 +66,12 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Bind: "[::]:7946"}, []string{"Bind", "bind to loopback"}},
 		{Config{Bind: "10.0.0.1:7946"}, []string{"Bind", reachable}},
 		{Config{Bind: "[fe80::1%eth0]:7946"}, []string{"Bind", reachable}},
-		{Config{Bind: "host.internal:7946"}, []string{"Bind", "waits for no name server", "Bind", reachable}},
-		{Config{Bind: "host.internal:7946", Insecure: true}, []string{"Bind", `give an IP, or give ":7946" and set Advertise`}},
+		{Config{Bind: "host.internal:7946"}, []string{"Bind", "Start doesn't resolve", "Bind", reachable}},
+		{Config{Bind: "host.internal:7946", Insecure: true}, []string{"Bind", `use an IP address, or use ":7946" and set Advertise`}},
 		{Config{Bind: "127.0.0.1:99999"}, []string{"Bind", "a number from 0 to 65535"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "10.0.0.1"}, []string{"Advertise", "sends other hosts to 10.0.0.1:0; set Secret"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "host:7946"}, []string{"Advertise", "sends other hosts to host:7946"}},
-		{Config{Bind: "127.0.0.1:0", Advertise: "0.0.0.0:7946"}, []string{"Advertise", "leave the field out"}},
+		{Config{Bind: "127.0.0.1:0", Advertise: "0.0.0.0:7946"}, []string{"Advertise", "remove the field"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "::ffff:0.0.0.0"}, []string{"Advertise", "no replica can be reached"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "fe80::1%eth0"}, []string{"Advertise", "no replica can be reached"}},
 		{Config{Bind: "127.0.0.1:0", Advertise: "::"}, []string{"Advertise", "no replica can be reached at ::"}},
@@ -83,9 +83,9 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Bind: "127.0.0.1:7946", Seeds: []string{""}}, []string{"Seeds[0]", "is not host:port"}},
 		{Config{Bind: "127.0.0.1:0", Seeds: []string{"a:1", "a"}}, []string{"Seeds[1]", "a host alone if Bind has a port"}},
 
-		{Config{Bind: "127.0.0.1:0", AcceptSecrets: [][]byte{[]byte("16 random bytes.")}}, []string{"AcceptSecrets", "has no Secret to follow"}},
+		{Config{Bind: "127.0.0.1:0", AcceptSecrets: [][]byte{[]byte("16 random bytes.")}}, []string{"AcceptSecrets", "requires a Secret"}},
 		{Config{Bind: "127.0.0.1:0", Secret: []byte("16 random bytes."), AcceptSecrets: [][]byte{[]byte("16 random bytes.")}}, []string{"DigestKey", "set DigestKey to the Secret before the change"}},
-		{Config{Bind: "127.0.0.1:0", Secret: []byte("16 random bytes."), DigestKey: []byte("16 random bytes."), AcceptSecrets: [][]byte{[]byte("16 random bytes."), {1}}}, []string{"AcceptSecrets[1]", "has 1 bytes; give at least 16"}},
+		{Config{Bind: "127.0.0.1:0", Secret: []byte("16 random bytes."), DigestKey: []byte("16 random bytes."), AcceptSecrets: [][]byte{[]byte("16 random bytes."), {1}}}, []string{"AcceptSecrets[1]", "has 1 bytes; use at least 16"}},
 		{Config{Cluster: "", Bind: "0.0.0.0:7946", Insecure: true}, []string{"Cluster", "name the service and its environment"}},
 
 		{Config{Secret: []byte("16 random bytes.")}, []string{"Secret", standalone}},

@@ -12,7 +12,7 @@
 //		// refuse the request; decision.RetryAfter says when to try again
 //	}
 //
-// To limit HTTP or gRPC requests, give the node to package httpmw or grpcmw.
+// To limit HTTP or gRPC requests, pass the node to package httpmw or grpcmw.
 //
 // # Which call to use
 //

@@ -16,12 +16,12 @@ import (
 //
 //	grpclog.SetLoggerV2(cluster.GRPCLogger(slog.Default()))
 //
-// gRPC has one logger for the whole process, so a node doesn't replace the logger. By default
-// gRPC writes its errors to standard error. Config.Log has the important events in any case.
+// gRPC has one logger for the whole process, so a node doesn't replace the logger. By default gRPC
+// writes its errors to standard error. Config.Log receives the important events in any case.
 //
-// Errors of gRPC become warnings, warnings become information, and information becomes debug
-// messages, since a broken connection is normal in a cluster. Equal messages are limited like
-// those of Config.Log.
+// gRPC's errors are logged at level Warn, its warnings at Info, and its other messages at Debug,
+// since a broken connection is normal in a cluster. Identical messages are limited like those of
+// Config.Log.
 func GRPCLogger(l *slog.Logger) grpclog.LoggerV2 {
 	return grpclog.NewLoggerV2(grpcLog{throttled(l)}, io.Discard, io.Discard) // the first writer gets all levels
 }

@@ -118,7 +118,7 @@ func (n *Node) awaitView(ctx context.Context) {
 func (n *Node) call(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error) {
 	m := n.member(to)
 	if m == nil || m.Peer == nil {
-		return nil, fmt.Errorf("cluster: incarnation %x is no member", to)
+		return nil, fmt.Errorf("cluster: incarnation %x is not a member", to)
 	}
 	ctx, cancel := n.lag.WithTimeout(ctx, max(timeout, m.Peer.Grace()))
 	defer cancel()

@@ -19,8 +19,8 @@ import (
 // This file finds the rule that decides for a key, from the caller's rule, its exceptions and the
 // overrides.
 
-// InForce returns the rule that decides for key in place of the given one: the same rule, unless an
-// Override or an exception of a rules file changes it. It doesn't tell of a block; Usage does.
+// InForce returns the rule that applies to key in place of the given one: the same rule, unless an
+// Override or an exception of a rules file changes it. It doesn't report blocks; Usage does.
 func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 	if isEmpty(rule) {
 		return rule

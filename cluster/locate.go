@@ -9,7 +9,7 @@ import (
 
 // Location says which replicas have the buckets of a key, as far as this replica knows.
 type Location struct {
-	// Partition is the place of the key's partition in Status.Partitions.
+	// Partition is the index of the key's partition in Status.Partitions.
 	Partition int
 	// Owner decides for the key now. Assigned will be the owner when all transfers have ended, and
 	// Standby keeps a copy for Assigned. Each is the name of a replica, or "" if there is none.
@@ -18,8 +18,8 @@ type Location struct {
 	Digest string
 }
 
-// Locate says where the buckets of a key are, for debugging and tests. It asks no other replica.
-// Without a rule, the Location is zero.
+// Locate reports where the buckets of a key are, for debugging and tests. It asks no other replica.
+// If rule is nil, the Location is zero.
 func (n *Node) Locate(rule *bucket.Rule, key string) Location {
 	if isEmpty(rule) {
 		return Location{}

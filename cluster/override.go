@@ -19,7 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// MaxOverride is the longest time for which an Override can hold.
+// MaxOverride is the longest time for which an Override can last.
 const MaxOverride = 90 * bucket.Day
 
 const (
@@ -29,22 +29,24 @@ const (
 	confirmTime = 2 * time.Second
 )
 
-// Errors of Override and EndOverride.
+// Errors returned by Override and EndOverride.
 var (
-	// ErrTooManyOverrides: 1,000 overrides for single keys are in force, or 1,000 for whole rules.
+	// ErrTooManyOverrides is returned when 1,000 overrides for single keys are in force, or 1,000
+	// for whole rules.
 	ErrTooManyOverrides = overrides.ErrFull
-	// ErrUnknownOverride: this replica knows no override with the ID.
+	// ErrUnknownOverride is returned when this replica knows no override with the ID.
 	ErrUnknownOverride = overrides.ErrUnknown
 )
 
-// Override is an operator's change of a rule, on all replicas and for a limited time. Deploys don't
-// end it. With Config.Snapshots it outlives a restart of all replicas. What should last belongs
-// into the code or the rules file.
+// Override is an operator's change to a rule, on all replicas and for a limited time. Deploys don't
+// end it. With Config.Snapshots it outlives a restart of all replicas. Permanent changes must be
+// made in code or in the rules file.
 //
-// The mode, a block and each limit are resolved separately. The strongest override that sets one
-// counts: that for all rules, for the key under its plan, for the key, an exception of the rules
-// file, for the plan, for the name. Among equals, the later one counts. While an override doesn't
-// fit a replica's rule, it has no effect there; to find that out, try bucket.Rule.Apply.
+// The mode, a block and each limit are resolved separately. The order of precedence, from highest
+// to lowest, is: an override for all rules, one for the key under its plan, one for the key, an
+// exception in the rules file, an override for the plan, and one for the rule name. At the same
+// level, the later override wins. While an override doesn't fit a replica's rule, it has no effect
+// there; to find that out, try bucket.Rule.Apply.
 type Override struct {
 	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". ""
 	// stands for all rules: that is the kill switch, whose Change must be "mode off" or "mode
@@ -60,7 +62,8 @@ type Override struct {
 	// Block denies every request for the key while the rule is enforced. Reset doesn't end such a
 	// block.
 	Block bool
-	// Until is the end, at most MaxOverride away. Each replica goes by its own wall clock.
+	// Until is when the override expires, at most MaxOverride from now. Each replica goes by its
+	// own wall clock.
 	Until time.Time
 	// By names the author, and is required. Note says whose key it is, and why. Each has at most
 	// 200 bytes.
@@ -103,7 +106,7 @@ type OverrideInfo struct {
 // The others get it as soon as they can be reached, and so do replicas that join later.
 //
 // The errors are bucket.ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The
-// kill switch always has room.
+// kill switch never fails with ErrTooManyOverrides.
 func (n *Node) Override(ctx context.Context, o Override) (OverrideResult, error) {
 	if n.life.phase().hasStopped() {
 		return OverrideResult{}, bucket.ErrClosed
@@ -127,9 +130,9 @@ func (n *Node) Override(ctx context.Context, o Override) (OverrideResult, error)
 	return OverrideResult{ID: id, Replicas: n.awaitOverrides(ctx)}, nil
 }
 
-// EndOverride ends an override early, for good. by names who does it. It waits like Override. The
-// errors are bucket.ErrClosed, ErrUnknownOverride, and one for an invalid name. An override that
-// has ended already is no error.
+// EndOverride ends an override early and permanently. by names the operator. It waits like
+// Override. The errors are bucket.ErrClosed, ErrUnknownOverride, and one for an invalid name.
+// Ending an override that has already ended is not an error.
 func (n *Node) EndOverride(ctx context.Context, id, by string) (OverrideResult, error) {
 	if n.life.phase().hasStopped() {
 		return OverrideResult{}, bucket.ErrClosed
@@ -182,13 +185,13 @@ func (o Override) check(now time.Time) (change bucket.Change, err error) {
 	}
 	if o.Rule == "" {
 		isKillSwitch := o.Key == "" && len(change.Limits) == 0 && change.Mode != bucket.Enforce
-		require(isKillSwitch || err != nil, `field Rule is empty, which means all rules; then give only the Change "mode off" or "mode shadow"`)
+		require(isKillSwitch || err != nil, `field Rule is empty, which means all rules; in that case Change must be "mode off" or "mode shadow"`)
 	} else {
-		require(namedRule(o.Rule) != nil, "field Rule is no name of a rule or a plan, such as api or api@gold")
+		require(namedRule(o.Rule) != nil, "field Rule is not a valid rule or plan name, such as api or api@gold")
 	}
 	require(!o.Block || o.Key != "", "field Block needs a Key; to deny all keys, change a limit to 0")
 	require(o.Until.After(now) && !o.Until.After(now.Add(MaxOverride)), "field Until must be in the future, and at most 90 days away, not %s", o.Until.Format(time.RFC3339))
-	require(len(o.Note) <= maxNoteBytes, "field Note has %d bytes; give at most %d", len(o.Note), maxNoteBytes)
+	require(len(o.Note) <= maxNoteBytes, "field Note has %d bytes; the maximum is %d", len(o.Note), maxNoteBytes)
 	if err := errors.Join(append(errs, checkAuthor(o.By))...); err != nil {
 		return change, fmt.Errorf("cluster: override: %w", err)
 	}

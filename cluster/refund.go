@@ -14,11 +14,12 @@ import (
 // The rules of refunds are in internal/reports/refund.go.
 
 // Refund gives the tokens of a decision back, except those that have come back by themselves: a
-// window that has ended returns nothing, and a token bucket the share 1 - age/T of the charge,
-// where T is its time from empty to full. Use a Receipt once; that of a denial refunds nothing.
+// window that has ended returns nothing, and a token bucket returns the fraction 1 - age/T of the
+// charge, where T is its time from empty to full. Use a Receipt once; the Receipt of a denial
+// refunds nothing.
 //
 // If the owner of the key doesn't answer, it or the next owner gets the refund later. Cached
-// denials can outlast a refund by 0.5 s. Otherwise the documentation of Settle applies.
+// denials can outlast a refund by 0.5 s. In all other respects Refund behaves like Settle.
 func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
 	if receipt.Tokens() == 0 {
 		return nil

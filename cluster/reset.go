@@ -9,13 +9,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Reset makes every bucket of key full, under all limits and penalties of the rule, and ends a
-// block by Block.
+// Reset makes every bucket of key full, under all limits and penalties of the rule, and ends any
+// block set by Block.
 //
-// Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges
-// that were made without the owner or by slack, and are reported after the Reset, still count.
-// Reset returns within a second, or Config.RequestTimeout if that is longer. An error that wraps
-// bucket.ErrNoOwner says that the reset may be lost; try again. The other errors are
+// Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges that
+// were made without the owner or by slack, and are reported after the Reset, still count. Reset
+// returns within a second, or Config.RequestTimeout if that is longer. An error that wraps
+// bucket.ErrNoOwner means that the reset may be lost; try again. The other errors are
 // bucket.ErrClosed and those of Take.
 func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 	deadline := time.Now().Add(n.lag.Stretch(changeTime))

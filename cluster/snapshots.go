@@ -14,22 +14,22 @@ import (
 )
 
 // Storage keeps the snapshots of Config.Snapshots as named blobs: files in a [Dir], rows in a
-// database (package contrib/sqlstorage), or objects of an object storage. All replicas of one
-// cluster may share a Storage. The names have up to 64 letters, digits and dashes.
-// All methods must return when ctx ends, and be safe for concurrent use.
+// database (package contrib/sqlstorage), or objects in an object store. All replicas of one cluster
+// may share a Storage. The names have up to 64 letters, digits and dashes. All methods must return
+// when ctx ends, and be safe for concurrent use.
 //
-// An error fails no decision. Shoal tries again later, and reports the error in Config.Log and
-// Metrics. Close returns an error if changes remain unsaved.
+// A storage error never makes a decision fail. Shoal tries again later, and reports the error in
+// Config.Log and Metrics. Close returns an error if changes remain unsaved.
 type Storage interface {
-	// Save stores or replaces a blob: whole, or not at all.
+	// Save stores or replaces a blob atomically.
 	Save(ctx context.Context, name string, data []byte) error
-	// Load returns a blob. The error of a missing blob is fs.ErrNotExist, or wraps fs.ErrNotExist.
-	// An error that wraps fs.ErrInvalid says that the blob is no snapshot, for example because it
+	// Load returns a blob. If the blob doesn't exist, the error must be or wrap fs.ErrNotExist. An
+	// error that wraps fs.ErrInvalid means that the blob is not a snapshot, for example because it
 	// is too large.
 	Load(ctx context.Context, name string) ([]byte, error)
-	// List returns the names of all blobs. Names of foreign blobs do no harm.
+	// List returns the names of all blobs. It may include blobs that Shoal didn't save.
 	List(ctx context.Context) ([]string, error)
-	// Delete removes a blob. Missing blobs are no error.
+	// Delete removes a blob. It is not an error if the blob doesn't exist.
 	Delete(ctx context.Context, name string) error
 }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Dir keeps blobs as files in a directory. Save makes the directory if necessary. Others may
+// Dir keeps blobs as files in a directory. Save creates the directory if necessary. Others may
 // write to the directory, too: Dir follows no link out of it, and reads only regular files.
 type Dir string
 
@@ -28,7 +28,7 @@ const (
 	defaultSnapshotBound = 1 << 30
 )
 
-// Save writes a file. After a crash of the machine the file is whole, or missing.
+// Save writes a file. After a crash of the machine the file is either complete or missing.
 func (d Dir) Save(_ context.Context, name string, data []byte) error {
 	path, err := d.path(name)
 	if err != nil {
@@ -65,7 +65,7 @@ func (d Dir) sync() error {
 	return dir.Close()
 }
 
-// Load reads a file. If it is no regular file, or far too large for a snapshot, the error wraps
+// Load reads a file. If it is not a regular file, or far too large for a snapshot, the error wraps
 // fs.ErrInvalid.
 func (d Dir) Load(ctx context.Context, name string) ([]byte, error) {
 	return boundedDir{d, defaultSnapshotBound}.Load(ctx, name)
@@ -110,8 +110,7 @@ func (d boundedDir) Load(_ context.Context, name string) ([]byte, error) {
 	return data, nil
 }
 
-// List returns the names of all files, and removes files of crashed processes that are not
-// complete.
+// List returns the names of all files, and removes incomplete files left by crashed processes.
 func (d Dir) List(context.Context) (names []string, err error) {
 	files, err := os.ReadDir(string(d))
 	if errors.Is(err, fs.ErrNotExist) {

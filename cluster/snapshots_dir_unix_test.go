@@ -57,7 +57,7 @@ func TestPlantedFiles(t *testing.T) {
 				}
 			}
 			// Only a small regular file is read at all.
-			if wasRead := strings.Contains(log.String(), "is no snapshot"); wasRead != (name == "a hard link") || !strings.Contains(log.String(), snapshot) {
+			if wasRead := strings.Contains(log.String(), "is not a snapshot"); wasRead != (name == "a hard link") || !strings.Contains(log.String(), snapshot) {
 				t.Errorf("the log:\n%s", &log)
 			}
 			files, _ := filepath.Glob(outside + "*")

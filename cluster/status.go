@@ -7,7 +7,8 @@ import (
 )
 
 // Status describes a replica and its view of the cluster, for status pages and for debugging.
-// Counts begin at Start; other values are of this moment. No key and no secret is in a Status.
+// Counts begin at Start; other values describe the current state. A Status contains no keys or
+// secrets.
 //
 // Status is meant for debugging; build dashboards and alerts on [Metrics].
 type Status struct {
@@ -17,26 +18,25 @@ type Status struct {
 	Cluster string
 	// Address is the host:port for the Seeds of other replicas, or "" for a standalone node.
 	Address string
-	// Members has the living replicas, sorted by name, with this replica.
+	// Members lists the live replicas, sorted by name, including this one.
 	Members []Member
-	// LostMembers has the addresses of the members that vanished within the last hour without a
-	// call of Close, and aren't back. They have crashed, or they are cut off and count separately.
+	// LostMembers lists the addresses of the members that vanished within the last hour without
+	// calling Close, and aren't back. They have crashed, or they are cut off and count separately.
 	LostMembers []string
-	// UnreplacedMembers has those of LostMembers after whose loss no other member has joined.
+	// UnreplacedMembers lists the LostMembers that were not followed by a new member joining.
 	UnreplacedMembers []string
-	// MissingSeeds has the addresses of the seeds that aren't members, and didn't accept the last
+	// MissingSeeds lists the addresses of the seeds that aren't members, and didn't accept the last
 	// attempt to join them.
 	MissingSeeds []string
-	// MaybeCutOff has those of LostMembers and MissingSeeds that may be beyond a network split. It
-	// lacks addresses at which nothing listens, and members after whose loss another one has
-	// joined.
+	// MaybeCutOff lists the LostMembers and MissingSeeds that may be on the other side of a network
+	// split. It omits addresses at which nothing listens, and members that have been replaced.
 	MaybeCutOff []string
 	// JoinProblem says why this replica has not found its cluster, such as a seed that doesn't
 	// answer or has another Secret. It is "" once the replica has met another one, and if there is
 	// nobody to look for.
 	JoinProblem string
-	// OneWay means that this replica reaches others, but none of them is connected to it. If that
-	// lasts, its port is closed, or it advertises a wrong address.
+	// OneWay reports whether this replica reaches others, but none of them is connected to it. If
+	// that lasts, its port is closed, or it advertises a wrong address.
 	OneWay bool
 	// TableHash is equal on two replicas if both assign every partition to the same owner. It is 0
 	// for a standalone node.
@@ -53,7 +53,7 @@ type Status struct {
 }
 
 // Partitions returns all 1024 partitions, in the order of their numbers. That costs more than the
-// rest of a Status, so they are read only now.
+// rest of a Status, so they are read only when this method is called.
 func (s Status) Partitions() (partitions []Partition) {
 	if s.node == nil {
 		return nil
@@ -106,8 +106,8 @@ type OwnershipStatus struct {
 	// Suspensions counts how often this process was paused for more than a second.
 	Suspensions             int64
 	CopiedBytes, CopyErrors int64
-	// Unreported counts the admitted tokens without a report to the owner yet. Reported counts the
-	// tokens in received reports.
+	// Unreported counts the admitted tokens that haven't been reported to the owner yet. Reported
+	// counts the tokens in received reports.
 	Unreported, Reported int64
 	// Owed counts the debts of buckets: charges above the available tokens, by Wait, by Settle, and
 	// by reports. Later requests wait for the tokens.
@@ -116,22 +116,23 @@ type OwnershipStatus struct {
 
 // TrafficStatus describes the connections to other replicas.
 type TrafficStatus struct {
-	// Frames has the numbers of requests for each frame that was sent to another replica.
+	// Frames records the number of requests in each frame that was sent to another replica.
 	Frames Histogram
 	// QueueFull counts requests that found the queue to a peer full. StreamsLost counts streams
 	// that broke or could not be opened. Silences counts how often a connected peer did not
 	// answer in time.
 	QueueFull, StreamsLost, Silences int64
 	// DatagramsDropped counts gossip that did not come from a replica of this cluster, or came more
-	// than 12 s late. ConnectionsRejected counts connections of programs that are no such replica.
+	// than 12 s late. ConnectionsRejected counts connections from programs that are not replicas of
+	// this cluster.
 	DatagramsDropped, ConnectionsRejected int64
 }
 
 // SlackStatus describes this replica's part in rules with slack. Metrics.Decisions counts the
 // requests under bucket.PathSlack.
 type SlackStatus struct {
-	// Keys have unconfirmed tokens here, or are near their limit or blocked. Near MaxKeys, the
-	// requests of further keys wait for their owners.
+	// Keys is the number of keys that have unconfirmed tokens here, or are near their limit or
+	// blocked. Near MaxKeys, the requests of further keys wait for their owners.
 	Keys, MaxKeys int
 	// Unconfirmed is the number of admitted tokens that their owners haven't confirmed yet. A crash
 	// of this replica loses them.

@@ -10,8 +10,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// RecentStatus counts what has happened in the last minutes, so that a status page can judge as the
-// alerts in contrib/prom do. A period may be up to a minute longer than it says here.
+// RecentStatus counts what has happened in the last minutes, so that a status page can apply the
+// same criteria as the alerts in contrib/prom. A period may be up to a minute longer than it says
+// here.
 type RecentStatus struct {
 	// Decisions counts the decisions of the last 5 minutes. Degraded counts those of them with
 	// bucket.PathStandby or bucket.PathPolicy, and Off those with bucket.PathOff.

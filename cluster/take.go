@@ -17,8 +17,8 @@ import (
 // A request usually costs 1 token. A request for 0 tokens is decided and charges nothing.
 //
 // Under a rule with slack, most requests are admitted at once; see bucket.WithSlack. A denied
-// request costs no tokens, and its denial may be cached for up to 0.5 s. In a flood on a denied
-// key, a request first waits for the answers to equal ones.
+// request costs no tokens, and its denial may be cached for up to 0.5 s. When a denied key is
+// flooded, a request first waits for the answers to identical pending requests.
 //
 // Take waits for the owner of the key for up to Config.RequestTimeout. If no replica that knows the
 // key answers in that time, the failure policy of the rule decides, unless this replica remembers
@@ -34,14 +34,14 @@ func (n *Node) Take(ctx context.Context, rule *bucket.Rule, key string, tokens i
 }
 
 // TakeAtMost charges as many tokens to key as every limit of the rule has, but at most the given
-// number. Receipt.Tokens of the Decision says how many tokens the caller can use. Without a single
-// token the request is denied. Otherwise the documentation of Take applies.
+// number. Receipt.Tokens of the Decision says how many tokens the caller can use. If no token is
+// left, the request is denied. In all other respects it behaves like Take.
 func (n *Node) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, AtMost: true})
 }
 
-// Peek returns the decision that Take would return now, without a Receipt. Peek charges
-// nothing, neither limits nor penalties. Otherwise the documentation of Take applies.
+// Peek returns the decision that Take would return now, without a Receipt. Peek charges nothing,
+// neither limits nor penalties. In all other respects it behaves like Take.
 func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Peek, Tokens: tokens})
 }

@@ -5,13 +5,13 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
 )
 
-// TopKeys has the keys that stand out under the rules with one name, as this replica has seen them.
-// That is a sample: the requests at other replicas don't count. For the real figures of a key, call
-// Node.Usage.
+// TopKeys lists the most used and most denied keys under the rules with one name, as this replica
+// has seen them. That is a sample: the requests at other replicas don't count. For the real figures
+// of a key, call Node.Usage.
 type TopKeys struct {
 	Rule string // the name, without a plan
 	// Used counts the tokens that were charged, with the corrections of Settle, Refund and Adjust.
-	// Denied counts the denials, also those in the mode Shadow. Both are in descending order.
+	// Denied counts the denials, including those in Shadow mode. Both are in descending order.
 	Used, Denied []TopKey
 }
 
@@ -25,9 +25,9 @@ type TopKey struct {
 	Count, Uncertain int64
 }
 
-// TopKeys returns up to Config.TopKeys keys in each list, for the first 64 names of rules that this
-// replica has seen, sorted by name. Keys may be personal data; no log and no other replica has
-// their text.
+// TopKeys returns up to Config.TopKeys keys in each list, for the first 64 rule names that this
+// replica has seen, sorted by name. Keys may be personal data; they are never logged or sent to
+// other replicas.
 func (n *Node) TopKeys() (all []TopKeys) {
 	convert := func(keys []stats.TopKey[*bucket.Rule]) (converted []TopKey) {
 		for _, k := range keys {

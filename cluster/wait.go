@@ -21,8 +21,8 @@ const maxHeadroom = 250 * time.Millisecond
 // of a block.
 const pollInterval = time.Second
 
-// Wait charges tokens to key, and returns when it's the turn of the request. The owner gives turns
-// in the order in which the requests of all replicas arrive. The tokens are charged at once, so the
+// Wait charges tokens to key, and blocks until it is the request's turn. The owner gives turns in
+// the order in which the requests of all replicas arrive. The tokens are charged at once, so the
 // bucket has a debt while requests wait. The Decision shows the key at that time, and has no Delay.
 //
 // A turn is given to one caller only. If ctx ends before the turn, its tokens come back as soon as
@@ -34,13 +34,13 @@ const pollInterval = time.Second
 // ctx is too early (context.DeadlineExceeded), or if the turn is more than an hour away
 // (bucket.ErrQueueFull). The Decision then says why and for how long the request is denied, except
 // for a turn in the queue of a LeakyBucket. Close ends all waits with bucket.ErrClosed. The other
-// errors are those of Take. A turn must leave a tenth of the time to the deadline, or 250 ms if
-// that is less.
+// errors are those of Take. The turn must precede the deadline by a tenth of the remaining time, or
+// by 250 ms if that is less.
 //
 // Wait asks again when tokens are back, and promises no order, in three cases: under a SlidingLog,
-// which can't have a debt; for a rule of LowPriority, so that others have their turns first; and
-// until the next window of a limit, if another limit of the rule has a smaller burst. In the modes
-// Shadow and Off nobody waits.
+// which can't have a debt; for a low-priority rule, so that others have their turns first; and
+// until the next window of a limit, if another limit of the rule has a smaller burst. In Shadow and
+// Off modes, nobody waits.
 func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	if err := n.checkRate(ctx, rule, tokens); err != nil {
 		return bucket.Decision{}, err
@@ -176,11 +176,11 @@ func checkWait(ctx context.Context, wait time.Duration) error {
 	case ok && time.Until(deadline) < wait:
 		return tooLate(wait)
 	case wait > maxWait:
-		return fmt.Errorf("%w: %v to wait, of at most %v", bucket.ErrQueueFull, wait, maxWait)
+		return fmt.Errorf("%w: the wait would be %v, and the maximum is %v", bucket.ErrQueueFull, wait, maxWait)
 	}
 	return ctx.Err()
 }
 
 func tooLate(wait time.Duration) error {
-	return fmt.Errorf("cluster: %v to wait: %w", wait, context.DeadlineExceeded)
+	return fmt.Errorf("cluster: the wait would be %v: %w", wait, context.DeadlineExceeded)
 }

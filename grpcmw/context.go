@@ -25,6 +25,7 @@ func FromContext(ctx context.Context) (nearest Decided) {
 }
 
 // SetCost sets the true cost of the call with this context, in tokens. The cost counts under all
-// limits with the option [CostByHandler], and replaces their first charge. The last call of SetCost
-// before the handler returns is valid. SetCost is for handlers, and safe for concurrent use.
+// limits with the [CostByHandler] option, and replaces their advance charge. The last call of
+// SetCost before the handler returns takes effect. SetCost is for handlers, and safe for concurrent
+// use.
 func SetCost(ctx context.Context, tokens int64) { middleware.SetCost[*Call](ctx, tokens) }

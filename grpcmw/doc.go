@@ -8,22 +8,22 @@
 //		grpc.ChainUnaryInterceptor(limits.Unary()),
 //		grpc.ChainStreamInterceptor(limits.Stream()))
 //
-// A service makes one [Limits] with [New], and says there who decides (a cluster.Node) and under
-// which key a call is counted: see [ClientIP], [Metadata], [Bearer] and [ContextValue]; [All] and
-// [FirstOf] combine keys. The words are those of package httpmw.
+// A service creates one [Limits] with [New], passing the limiter (a cluster.Node) and the key under
+// which a call is counted: see [ClientIP], [Metadata], [Bearer] and [ContextValue]; [All] and
+// [FirstOf] combine keys. The API mirrors that of package httpmw.
 //
 // # Methods
 //
 // A limit counts all methods of the server together. [Only] limits some methods, and [Except]
-// exempts some methods. So probes and tools are never denied with
+// exempts some methods. For example, to exempt health checks and reflection:
 //
 //	grpcmw.New(node, key, grpcmw.Except("/grpc.health.v1.Health/", "/grpc.reflection.v1.ServerReflection/"))
 //
 // New panics if the program doesn't contain such a service.
 //
-// [PerMethod] gives each method a bucket of its own. [Limits.SharedPenalty]
-// denies a key on all methods after too many denials. A denied call charges no limit. To limit a
-// part of a handler, call Take of the node there.
+// [PerMethod] gives each method a bucket of its own. [Limits.SharedPenalty] denies a key on all
+// methods after too many denials. A denied call charges no limit. To limit a part of a handler,
+// call the node's Take method there.
 //
 // # Status and metadata
 //
@@ -58,19 +58,18 @@
 // # Streams
 //
 // A stream is one call, with any number of messages. [PerMessage] counts the messages that a stream
-// receives. With [Wait], a message over the limit waits instead of a denial, and gRPC's flow
+// receives. With [Wait], a message over the limit waits instead of being denied, and gRPC's flow
 // control slows the client down.
 //
 // # Costs
 //
 // [Cost] and [CostBy] set the cost of a call in advance. [OnlyStatus] charges only some results,
 // for example failed logins. [CostAfter] computes the true cost from the status and the response.
-// With [CostByHandler] the handler tells the true cost. The package httpmw explains when to use
+// With [CostByHandler] the handler reports the true cost. The package httpmw explains when to use
 // [PeekFirst].
 //
 // # Running calls and modes
 //
-// Under a limit on running calls, such as "2 concurrent", a call has a slot until its handler
-// returns or panics. A rule in the mode bucket.Shadow or bucket.Off denies nothing, and sets
-// no metadata.
+// Under a concurrency limit, such as "2 concurrent", a call has a slot until its handler returns or
+// panics. A rule in bucket.Shadow or bucket.Off mode denies nothing, and sets no metadata.
 package grpcmw

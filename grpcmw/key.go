@@ -12,13 +12,14 @@ import (
 )
 
 var (
-	// ErrNoKey: the call does not identify its client. The key functions of this package
-	// return errors that wrap ErrNoKey. These errors name the missing part, and never quote the
-	// call.
+	// ErrNoKey is returned when the call does not identify its client. The key functions of this
+	// package return errors that wrap ErrNoKey. These errors name the missing part, and never quote
+	// the call.
 	ErrNoKey = middleware.ErrNoKey
 
-	// ErrExempt: the call is not limited. The handler is called, nothing is charged, and no
-	// metadata is set. A [KeyFunc] or [CostFunc] may return ErrExempt; see [Exempt].
+	// ErrExempt is returned when a call is exempt from the limit. The handler is called, nothing is
+	// charged, and no metadata is set. A [KeyFunc] or [CostFunc] may return ErrExempt; see
+	// [Exempt].
 	ErrExempt = middleware.ErrExempt
 )
 
@@ -52,22 +53,23 @@ func Cookie(name string) Key {
 	return builtin(middleware.Cookie(name, func(c *Call) []string { return metadata.ValueFromIncomingContext(c, "cookie") }))
 }
 
-// Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the metadata
-// authorization; see [Hashed]. Bearer doesn't check the token, so put the limit behind the
-// interceptor that does. A client with many valid tokens has a bucket for each token. To count
-// users, use [ContextValue].
+// Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the authorization
+// metadata; see [Hashed]. Bearer doesn't check the token, so put the limit behind the interceptor
+// that does. A client with many valid tokens has a bucket for each token. To count users, use
+// [ContextValue].
 func Bearer() Key { return byMetadata("authorization", middleware.Bearer[*Call]) }
 
-// BasicUser counts by the user name of Basic authentication (RFC 7617) in the metadata
-// authorization. BasicUser doesn't check the password, so put the limit behind the interceptor that
+// BasicUser counts by the user name of Basic authentication (RFC 7617) in the authorization
+// metadata. BasicUser doesn't check the password, so put the limit behind the interceptor that
 // does: otherwise every client can use up the tokens of any user.
 //
-// If your service takes "alice", "Alice" and "ALICE " for one user, write IgnoreCase(BasicUser()).
+// If your service treats "alice", "Alice" and "ALICE " as the same user, write
+// IgnoreCase(BasicUser()).
 func BasicUser() Key { return byMetadata("authorization", middleware.BasicUser[*Call]) }
 
 // ContextValue counts by a value that an earlier interceptor has put into the context under key: a
-// user, a tenant, a plan. The value must be a string, an integer or a fmt.Stringer. A call with an
-// empty or other value has no key. ContextValue panics if key is nil.
+// user, a tenant, a plan. The value must be a string, an integer or a fmt.Stringer. A call whose
+// value is empty or of another type has no key. ContextValue panics if key is nil.
 func ContextValue(key any) Key {
 	if key == nil {
 		panic("grpcmw: ContextValue needs a key")
@@ -118,11 +120,11 @@ func Const(key string) Key {
 
 // All combines keys: All(Method(), ClientIP()) gives each client a bucket for each method. Two
 // calls have the same key only if every function returns the same key for both. The functions are
-// called in their order. The first error is the error of All, including [ErrExempt].
+// called in order. All returns the first error, including [ErrExempt].
 //
 // A combined key is a text such as "/shop.Orders/List|203.0.113.7", with "\" before each "|" and
-// "\" inside a part. Keys of more than 256 bytes are replaced by a digest. All panics without a
-// function or if a function is nil.
+// "\" inside a part. Keys of more than 256 bytes are replaced by a digest. All panics if it is
+// given no functions or a nil function.
 func All(keys ...Key) Key {
 	return builtin(middleware.All(mustKeys("All", keys...)...))
 }
@@ -138,14 +140,14 @@ func All(keys ...Key) Key {
 // After an error FirstOf calls the next function, except after [ErrExempt] and after repeated
 // metadata. If no function has a key, FirstOf returns the last error. Other errors are not logged.
 //
-// The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
-// address into the metadata x-user doesn't reach the bucket of that address. Keys of more than 256
-// bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
+// The key begins with the index of the function, as in "1:203.0.113.7". So a client that writes an
+// address into the x-user metadata doesn't reach the bucket of that address. Keys of more than 256
+// bytes are replaced by a digest. FirstOf panics if it is given no functions or a nil function.
 func FirstOf(keys ...Key) Key {
 	return builtin(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
 }
 
-// Exempt exempts every call from the limit, by the error [ErrExempt]. Exempt is for the end of
+// Exempt exempts every call from the limit by returning [ErrExempt]. Use it as the last argument of
 // [FirstOf].
 func Exempt() Key {
 	return builtin(middleware.Exempt[*Call]())
@@ -170,10 +172,10 @@ func IgnoreCase(key Key) Key {
 	return builtin(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
 }
 
-// Normalize counts by f of the key. Give it the function with which the service finds the account
-// for a name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an
-// e-mail address with a "+tag". An empty result means that there is no key. f must be safe for
-// concurrent use. Normalize panics if key or f is nil.
+// Normalize counts by the result of applying f to the key. Pass the function that the service uses
+// to find the account for a name, so that all spellings of the name share a bucket: Unicode forms,
+// "007" and "7", an e-mail address with a "+tag". An empty result means that there is no key. f
+// must be safe for concurrent use. Normalize panics if key or f is nil.
 func Normalize(key Key, f func(string) string) Key {
 	if f == nil {
 		panic("grpcmw: Normalize needs a function")

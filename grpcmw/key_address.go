@@ -17,7 +17,7 @@ import (
 var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
 
 // ClientIP counts by the address of the client: an IPv4 address, or the /64 prefix of an IPv6
-// address. The metadata x-forwarded-for is trusted only on connections from the trusted prefixes,
+// address. The x-forwarded-for metadata is trusted only on connections from the trusted prefixes,
 // as [httpmw.Address] explains.
 //
 // A connection without an IP address, for example over a Unix socket, has no key. If the addresses
@@ -27,19 +27,19 @@ func ClientIP(trusted ...netip.Prefix) Key {
 }
 
 // TrustHops counts by the address of the client, as [ClientIP] does, behind n proxies whose
-// addresses are unknown. Each of them must append to x-forwarded-for. Calls must not reach the
-// server around the proxies. If n is too large, a client can choose its address. If n is too small,
-// all clients share the bucket of a proxy.
+// addresses are unknown. Each of them must append to x-forwarded-for. Calls must not be able to
+// bypass the proxies. If n is too large, a client can choose its address. If n is too small, all
+// clients share the bucket of a proxy.
 func TrustHops(n int) Key {
 	if n < 1 {
-		panic(fmt.Sprintf("grpcmw: TrustHops: %d hops; give at least 1, or use ClientIP() without proxies", n))
+		panic(fmt.Sprintf("grpcmw: TrustHops: %d hops; n must be at least 1; without proxies, use ClientIP()", n))
 	}
 	return mustAddress("TrustHops", AddressConfig{TrustedHops: n})
 }
 
 // TrustHeader counts by the address of the client, as [ClientIP] does, in a header that the
 // platform overwrites in every call, such as x-envoy-external-address or cf-connecting-ip. Calls
-// must not reach the server around the platform, since a client could write the header.
+// must not be able to bypass the platform, since a client could write the header.
 func TrustHeader(name string) Key {
 	if name == "" {
 		panic("grpcmw: TrustHeader needs the name of a header")
@@ -69,7 +69,7 @@ type Address struct {
 func NewAddress(cfg AddressConfig) (*Address, error) {
 	finder, err := clientaddr.New(clientaddr.Config(cfg))
 	if strings.Trim(finder.Header(), "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
-		err = errors.Join(err, fmt.Errorf("field Header: %q is not a valid name of metadata", cfg.Header))
+		err = errors.Join(err, fmt.Errorf("field Header: %q is not a valid metadata key", cfg.Header))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("grpcmw: AddressConfig: %w", err)

@@ -132,7 +132,7 @@ func (o okay) GRPCStatus() *status.Status { return o.s }
 
 // A call without a key or a cost is refused, and the first such call is logged.
 func TestCallsThatCantBeCharged(t *testing.T) {
-	const noKey, noCost = "the call does not identify its client", "the call does not say how much it asks for"
+	const noKey, noCost = "the call does not identify its client", "the cost of the call can't be determined"
 	fails := func(err error) grpcmw.KeyFunc {
 		return func(*grpcmw.Call) (string, error) { return "", err }
 	}

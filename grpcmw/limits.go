@@ -20,8 +20,8 @@ type Call struct {
 	Request any
 }
 
-// Limits has the limits of a server, and everything that the limits share: the limiter, the key,
-// the log. A Limits never changes. Its methods return a new Limits with one limit more. A Limits is
+// Limits holds the limits of a server, and everything that the limits share: the limiter, the key,
+// the log. A Limits never changes. Its methods return a new Limits with one more limit. A Limits is
 // safe for concurrent use.
 type Limits struct {
 	service  *service
@@ -36,59 +36,60 @@ type service struct {
 	limiter bucket.Limiter
 }
 
-// New returns a Limits without a limit, from which a service makes all its limits. l decides, and
-// is usually a *cluster.Node. key says on whose behalf a call is counted. Options given to New are
-// valid for all limits.
+// New returns an empty Limits, from which a service derives all its limits. l makes the decisions,
+// and is usually a *cluster.Node. key says on whose behalf a call is counted. Options given to New
+// apply to all limits.
 //
-// New and the methods of Limits panic if an argument is wrong, as grpc.Server.RegisterService does.
-// The message names every error, with a remedy.
+// New and the methods of Limits panic if an argument is invalid, as grpc.Server.RegisterService
+// does. The message names every error, with a remedy.
 func New(l bucket.Limiter, key Key, opts ...Option) *Limits {
 	limits := &Limits{service: &service{Service: middleware.NewService("grpcmw", l), limiter: l}}
 	limits.base.Cost = 1
 	var errs []error
 	if l == nil {
-		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))
+		errs = append(errs, errors.New("the limiter is nil; pass a *cluster.Node to New"))
 	}
 	errs = append(errs, setKey(&limits.base, key))
 	mustBeValid("New", append(errs, limits.apply(&limits.base, opts)...))
 	return limits
 }
 
-// Rule makes a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name
-// identifies the buckets: all methods, servers and replicas with this name share the limit. The
-// text is explained at bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and
-// then [Limits.With].
+// Rule parses a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name
+// identifies the buckets: all methods, servers and replicas with this name share the limit. See
+// bucket.ParseRule for the syntax. If the text comes from a user, call bucket.ParseRule and then
+// [Limits.With].
 //
-// All limits of a Limits are charged together, or none if a limit denies the call. Make limits when
-// the service starts, not for each call.
+// All limits of a Limits are charged together, or none if a limit denies the call. Create limits
+// when the service starts, not for each call.
 func (l *Limits) Rule(name, text string, opts ...Option) *Limits {
 	return l.parse("Rule", name, text, false, opts)
 }
 
-// With adds a rule that is already made.
+// With adds an existing rule.
 func (l *Limits) With(rule *bucket.Rule, opts ...Option) *Limits {
 	if rule == nil || rule.Name() == "" { // the zero Rule is a flag that nobody has set
-		mustBeValid("With", []error{errors.New("no rule, or an empty rule; make a rule with bucket.ParseRule")})
+		mustBeValid("With", []error{errors.New("the rule is nil or empty; create one with bucket.ParseRule")})
 	}
 	return l.add("With", middleware.Limit[*Call]{Rule: rule}, opts)
 }
 
-// RuleBy adds the limits of a rule that f chooses for each call, for example by the user's plan. A
-// call with the rule nil is not limited. Limits keeps no rules, so they may come and go, and each
-// tenant may have its own. f must be safe for concurrent use. If a rule doesn't fit the options,
-// for which Rule would panic, the log has a warning: a log is charged only what it has left, and a
-// penalty in the text miscounts.
+// RuleBy adds the limits of a rule that f chooses for each call, for example by the user's plan. If
+// f returns nil, the call is not limited. Limits keeps no rules, so they may come and go, and each
+// tenant may have its own. f must be safe for concurrent use. If a rule conflicts with the options
+// in a way that would make Rule panic, a warning is logged instead. A sliding log is then charged
+// only the tokens that it has left, and a penalty in the rule's text may count requests that turn
+// out to be free.
 func (l *Limits) RuleBy(f func(*Call) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
-		mustBeValid("RuleBy", []error{errors.New("no function; call Rule for a rule that is always the same")})
+		mustBeValid("RuleBy", []error{errors.New("the function is nil; use Rule for a rule that is always the same")})
 	}
 	return l.add("RuleBy", middleware.Limit[*Call]{RuleBy: f}, opts)
 }
 
 // SharedPenalty adds a penalty that several rules share. Each denial of a call or a message by
-// another limit takes one token. Without tokens, all calls of a key are denied. For example, after
-// SharedPenalty("abuse", "20/hour fixed") a key with 20 denials in an hour is denied for the rest
-// of the hour. Denials by the penalty itself don't count.
+// another limit takes one token. Once the penalty has no tokens left, all calls of a key are
+// denied. For example, after SharedPenalty("abuse", "20/hour fixed") a key with 20 denials in an
+// hour is denied for the rest of the hour. Denials by the penalty itself don't count.
 func (l *Limits) SharedPenalty(name, text string, opts ...Option) *Limits {
 	return l.parse("SharedPenalty", name, text, true, opts)
 }
@@ -122,7 +123,7 @@ func (l *Limits) add(method string, more middleware.Limit[*Call], opts []Option)
 func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 	for _, o := range opts {
 		if o == nil {
-			errs = append(errs, errors.New("an option is nil; leave it out"))
+			errs = append(errs, errors.New("an option is nil; remove it"))
 			continue
 		}
 		errs = append(errs, o.apply(l, c))

@@ -36,21 +36,21 @@ func (c *limit) validate() []error {
 		return errs
 	}
 	if c.ByResponse() {
-		errs = append(errs, errors.New("a message is charged before its handler knows the cost; leave PerMessage or the cost by the response out"))
+		errs = append(errs, errors.New("a message is charged before its handler knows the cost; don't combine PerMessage with CostAfter, CostByHandler or OnlyStatus"))
 	}
 	if c.IsPenalty {
-		errs = append(errs, errors.New("a penalty counts the denials of calls and messages; leave PerMessage out"))
+		errs = append(errs, errors.New("a penalty counts the denials of calls and messages; remove PerMessage"))
 	}
 	if c.Rule != nil {
 		if _, concurrent := c.Rule.Concurrent(); concurrent {
-			errs = append(errs, fmt.Errorf("rule %q limits running calls, but messages don't run; give messages a limit such as 10/second", c.Rule.Name()))
+			errs = append(errs, fmt.Errorf("rule %q is a concurrency limit, which can't count messages; use a rate limit such as 10/second", c.Rule.Name()))
 		}
 	}
 	return errs
 }
 
 // PerMethod gives each method a bucket of its own, as All(Method(), key) does. So one limit can be
-// the default of many methods.
+// the default for many methods.
 func PerMethod() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PerRoute = true
@@ -68,7 +68,7 @@ func Cost(tokens int64) Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.Cost, c.HasCost = tokens, true
 		if tokens < 0 {
-			return fmt.Errorf("Cost is %d; give at least 0", tokens)
+			return fmt.Errorf("Cost is %d; it must be at least 0", tokens)
 		}
 		return nil
 	})
@@ -79,28 +79,29 @@ func CostBy(f CostFunc) Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.CostBy = f
 		if f == nil {
-			return errors.New("CostBy has no function; leave it out for a cost of 1")
+			return errors.New("CostBy has no function; remove the option for a cost of 1")
 		}
 		return nil
 	})
 }
 
-// CostAfter charges the true cost of each call, which f returns by the status and the response, in
-// tokens. The response is nil after an error, and for a stream. Before the handler is called, the
-// call is charged as without CostAfter: one token, or the cost by [Cost] or [CostBy]. When the
-// handler has returned, the true cost replaces this charge, up or down. A higher cost may leave a
-// debt, and later calls are denied until the debt is paid.
+// CostAfter charges the true cost of each call, which f computes from the status and the response,
+// in tokens. The response is nil after an error, and for a stream. Before the handler is called,
+// the call is charged as without CostAfter: one token, or the cost from [Cost] or [CostBy]. When
+// the handler has returned, the true cost replaces this charge, up or down. A higher cost may leave
+// a debt, and later calls are denied until the debt is paid.
 //
 // If the limit doesn't see how the call has ended, f can only raise the charge. That is so after a
 // panic (the status is INTERNAL), after CANCELLED and DEADLINE_EXCEEDED, after any result once the
-// context has ended, and after an error that is no status, because an outer interceptor may still
-// translate it.
+// context has ended, and after an error that is not a gRPC status, because an outer interceptor may
+// still translate it.
 //
-// The first charges of running calls can deny other calls. [PeekFirst] is the opposite choice.
+// The advance charges of running calls can deny other calls. [PeekFirst] makes the opposite
+// trade-off.
 func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
-			return errors.New("CostAfter has no function; leave it out to charge each call in advance")
+			return errors.New("CostAfter has no function; remove the option to charge each call in advance")
 		}
 		c.CostAfter = func(status int, response any) int64 { return f(codes.Code(status), response) }
 		return nil
@@ -111,9 +112,9 @@ func CostAfter(f func(status codes.Code, response any) (tokens int64)) Option {
 // of a language model, or the rows of a query. As with [CostAfter], the call is charged in advance,
 // and the true cost replaces this charge when the handler has returned.
 //
-// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [PeekFirst].
-// Give one, because a client may hang up before the cost is known. A cost of 0 after that is
-// ignored.
+// If SetCost isn't called, the estimate from [Cost] or [CostBy] is charged, even with [PeekFirst].
+// Provide an estimate, because a client may hang up before the cost is known. A cost of 0 that is
+// set after the client has hung up is ignored.
 func CostByHandler() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.CostByHandler = true
@@ -122,12 +123,12 @@ func CostByHandler() Option {
 }
 
 // OnlyStatus charges only calls with one of the statuses. Other calls get their tokens back, as
-// [CostAfter] explains. For example, count failed logins by
+// [CostAfter] explains. For example, to count failed logins:
 //
 //	limits.Rule("login", "5/minute", grpcmw.OnlyStatus(codes.Unauthenticated))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
-// guesses, and no more. A call that is denied only by the first charges of running calls queues
+// guesses, and no more. A call that is denied only by the advance charges of running calls queues
 // behind them, on any replica, for at most 5 seconds.
 //
 // A call stays charged if the limit doesn't see how it has ended; see [CostAfter].
@@ -149,7 +150,7 @@ func OnlyStatus(statuses ...codes.Code) Option {
 // token is left, and charged when the result is known. So parallel calls that cost nothing never
 // deny each other. But all calls that run at the same time pass, whatever they cost. Don't use
 // PeekFirst for logins: a client could try many passwords at once. The limiter's metrics don't
-// count a look, and so miss these denials.
+// count peeks, and so miss these denials.
 func PeekFirst() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PeekFirst = true
@@ -157,13 +158,13 @@ func PeekFirst() Option {
 	})
 }
 
-// SkipIf exempts the calls or messages for which skip returns true. With several SkipIf, one true
-// result is enough.
+// SkipIf exempts the calls or messages for which skip returns true. If there are several SkipIf
+// options, it is enough that one returns true.
 func SkipIf(skip func(*Call) bool) Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.Skips = append(slices.Clip(c.Skips), skip)
 		if skip == nil {
-			return errors.New("SkipIf has no function; leave it out to skip nothing")
+			return errors.New("SkipIf has no function; remove the option to skip nothing")
 		}
 		return nil
 	})
@@ -200,13 +201,13 @@ func (s *service) wait(ctx context.Context, rule *bucket.Rule, key string, token
 	return d, err
 }
 
-// Log sets the log for mistakes that show only at a call, for example a key function that fails.
-// Each mistake is logged once, at the level Warn. Denials are logged at the level Debug, without
-// their keys. The default is slog.Default(). Give Log to [New].
+// Log sets the logger for mistakes that show up only during a call, for example a key function that
+// fails. Each mistake is logged once, at level Warn. Denials are logged at level Debug, without
+// their keys. The default is slog.Default(). Pass Log to [New].
 func Log(log *slog.Logger) Option {
 	return option(func(l *Limits, _ *limit) error {
 		if log == nil {
-			return errors.New("Log has no logger; leave it out for slog.Default()")
+			return errors.New("Log has no logger; remove the option to use slog.Default()")
 		}
 		l.service.SetLog(log)
 		return nil

@@ -28,7 +28,7 @@ func skipNames(function string, named bool, names []string) Option {
 	return option(func(l *Limits, c *limit) error {
 		var errs []error
 		if len(names) == 0 {
-			errs = append(errs, fmt.Errorf("%s names no method; leave it out, or name a method such as /package.Service/Method", function))
+			errs = append(errs, fmt.Errorf("%s names no method; remove the option, or name a method such as /package.Service/Method", function))
 		}
 		for _, name := range names {
 			if err := checkName(name); err != nil {

@@ -93,19 +93,19 @@ func TestFaults(t *testing.T) {
 		construct func()
 		words     []string
 	}{
-		"nothing":          {func() { grpcmw.New(nil, nil, nil) }, []string{"New: ", "no limiter", "no key function", "an option is nil"}},
+		"nothing":          {func() { grpcmw.New(nil, nil, nil) }, []string{"New: ", "the limiter is nil", "the key is nil", "an option is nil"}},
 		"a text":           {func() { limits.Rule("x", "often") }, []string{"Rule: ", "often"}},
 		"a penalty's text": {func() { limits.SharedPenalty("x", "often") }, []string{"SharedPenalty: ", "often"}},
 		"no rule":          {func() { limits.With(nil) }, []string{"bucket.ParseRule"}},
-		"no function":      {func() { limits.RuleBy(nil) }, []string{"no function"}},
+		"no function":      {func() { limits.RuleBy(nil) }, []string{"the function is nil"}},
 		"nil functions": {func() {
 			limits.Rule("x", "1/second", grpcmw.CostBy(nil), grpcmw.CostAfter(nil), grpcmw.SkipIf(nil), grpcmw.Log(nil), grpcmw.KeyFunc(nil))
-		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "no key function"}},
+		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "the key is nil"}},
 		"nothing named":         {func() { limits.Rule("x", "1/second", grpcmw.Only(), grpcmw.Except(), grpcmw.OnlyStatus()) }, []string{"Only names no", "Except names no", "OnlyStatus has no"}},
 		"a negative cost":       {func() { limits.Rule("x", "1/second", grpcmw.Cost(-1)) }, []string{"Cost is -1"}},
 		"two limits, one name":  {func() { limits.Rule("api", "11/minute") }, []string{"one name"}},
-		"slots for messages":    {func() { limits.Rule("x", "2 concurrent", grpcmw.PerMessage()) }, []string{`rule "x"`, "messages don't run"}},
-		"waiting for slots":     {func() { limits.Rule("x", "2 concurrent", grpcmw.Wait()) }, []string{`rule "x"`, "don't wait"}},
+		"slots for messages":    {func() { limits.Rule("x", "2 concurrent", grpcmw.PerMessage()) }, []string{`rule "x"`, "can't count messages"}},
+		"waiting for slots":     {func() { limits.Rule("x", "2 concurrent", grpcmw.Wait()) }, []string{`rule "x"`, "doesn't support Wait"}},
 		"a late cost":           {func() { limits.Rule("x", "1/second", grpcmw.PerMessage(), grpcmw.CostByHandler()) }, []string{"PerMessage"}},
 		"a penalty of messages": {func() { limits.SharedPenalty("x", "1/second", grpcmw.PerMessage()) }, []string{"PerMessage"}},
 		"names": {func() { limits.Rule("x", "1/second", grpcmw.Only("", "/", "//", "//y", "/x", "x/y", "/x/y/")) },

@@ -37,7 +37,7 @@ func undecidedStatus(err error) error {
 		return bad.Err
 	}
 	if bad.ByCost {
-		return status.Error(codes.InvalidArgument, "the call does not say how much it asks for")
+		return status.Error(codes.InvalidArgument, "the cost of the call can't be determined")
 	}
 	return status.Error(codes.InvalidArgument, middleware.WithMissing("the call does not identify its client", err))
 }

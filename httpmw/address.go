@@ -15,7 +15,7 @@ import (
 var errNoAddress = fmt.Errorf("%w: the connection has no IP address", ErrNoKey)
 
 // ClientIP counts by the address of the client: an IPv4 address, or the /64 prefix of an IPv6
-// address. The header X-Forwarded-For is trusted only on connections from the trusted prefixes, as
+// address. The X-Forwarded-For header is trusted only on connections from the trusted prefixes, as
 // [Address] explains. Without trusted prefixes no header is read, since a client can write any
 // header.
 //
@@ -29,19 +29,19 @@ func ClientIP(trusted ...netip.Prefix) Key {
 // is 1. Behind the external ones of Google Cloud it is 2, because they append their own address,
 // too.
 //
-// Requests must not reach the service around the proxies. If n is too large, a client can choose
-// its address. If n is too small, all clients share the bucket of a proxy.
+// Requests must not be able to bypass the proxies. If n is too large, a client can choose its
+// address. If n is too small, all clients share the bucket of a proxy.
 func TrustHops(n int) Key {
 	if n < 1 {
-		panic(fmt.Sprintf("httpmw: TrustHops: %d hops; give at least 1, or use ClientIP() without proxies", n))
+		panic(fmt.Sprintf("httpmw: TrustHops: %d hops; n must be at least 1; without proxies, use ClientIP()", n))
 	}
 	return mustAddress("TrustHops", AddressConfig{TrustedHops: n})
 }
 
 // TrustHeader counts by the address of the client, as [ClientIP] does, in a header that the
 // platform overwrites in every request: Fly-Client-IP, CF-Connecting-IP, True-Client-IP,
-// X-Azure-ClientIP, DO-Connecting-IP. Requests must not reach the service around the platform,
-// since a client could write the header.
+// X-Azure-ClientIP, DO-Connecting-IP. Requests must not be able to bypass the platform, since a
+// client could write the header.
 func TrustHeader(name string) Key {
 	if name == "" {
 		panic("httpmw: TrustHeader needs the name of a header")
@@ -57,7 +57,7 @@ func mustAddress(function string, cfg AddressConfig) Key {
 
 // AddressConfig says how to find the client of a request. The zero value trusts no header.
 type AddressConfig struct {
-	// TrustedProxies has the addresses from which the service's own proxies connect. Header is
+	// TrustedProxies lists the addresses from which the service's own proxies connect. Header is
 	// trusted only on connections from these addresses. If TrustedProxies is empty, the client is
 	// the other end of the connection.
 	TrustedProxies []netip.Prefix
@@ -92,10 +92,11 @@ type AddressConfig struct {
 // sends is to the left of its real address. If the header isn't a list, its only address is the
 // client.
 //
-// If an element can't be read, the request counts under the address of the last proxy before. So
-// every request counts, and all such requests share a bucket. Unreadable are a missing or empty
-// element or header, a host name, "unknown", the obfuscated identifiers of RFC 7239, and several
-// lines of a header that isn't a list. At most 64 addresses are read.
+// If an element can't be read, the request counts under the address of the last trusted proxy that
+// was read. So every request counts, and all such requests share a bucket. The following are
+// unreadable: a missing or empty element or header, a host name, "unknown", the obfuscated
+// identifiers of RFC 7239, and several lines of a header that isn't a list. At most 64 addresses
+// are read.
 //
 // All spellings of an address are equal. IPv4 addresses can be written as IPv6 addresses: mapped
 // (::ffff:203.0.113.7), by a translator (NAT64) or by a tunnel (6to4, Teredo). Tunnels of one kind

@@ -4,15 +4,15 @@
 //
 //	mux.Handle("POST /search", limits.Rule("search", "5/minute").Wrap(search))
 //
-// A service makes one [Limits] with [New], and says there who decides (a cluster.Node) and under
-// which key a request is counted. The key has no default, because no default is safe everywhere.
-// Behind a proxy, the address of the connection is the proxy's, and a client can write any header.
-// See [ClientIP] and [Header]; [All] and [FirstOf] combine keys.
+// A service creates one [Limits] with [New], passing the limiter (a cluster.Node) and the key under
+// which a request is counted. The key has no default, because no default is safe everywhere. Behind
+// a proxy, the address of the connection is the proxy's, and a client can write any header. See
+// [ClientIP] and [Header]; [All] and [FirstOf] combine keys.
 //
 // # Groups of routes
 //
-// Each method of a Limits returns a new Limits with one limit more. So the limits of a route are
-// what its line says:
+// Each method of a Limits returns a new Limits with one more limit. So the line that registers a
+// route shows all its limits:
 //
 //	api := limits.Rule("api", "1000/hour")                                         // a group
 //	mux.Handle("GET /list", api.Wrap(list))                                         // the group's limit
@@ -20,7 +20,7 @@
 //	mux.Handle("GET /report", limits.Rule("report", "9/hour").Wrap(report))        // in place of the group's limit
 //	mux.Handle("GET /health", health)                                               // no limit
 //
-// All routes with the same limit share its buckets, unless the limit has the option [PerRoute]. A
+// All routes with the same limit share its buckets, unless the limit has the [PerRoute] option. A
 // limit around a mux counts all its routes, and also requests without a route; [Except] leaves
 // routes out. [Limits.SharedPenalty] denies a key on all routes of a group after too many denials.
 //
@@ -28,7 +28,7 @@
 // a Wrap is around another, as with the middleware of a router, the outer one charges and then
 // refunds. That is slower, holds the tokens for a moment, and can fail when a replica does. The
 // same holds for queues, which come last. A limit that is around a handler twice is charged once,
-// with the options of the outer limit, and the log has a warning.
+// with the options of the outer limit, and a warning is logged.
 //
 // # Responses
 //
@@ -39,10 +39,11 @@
 //	RateLimit: "10 per 1 minute";r=9;t=6
 //
 // RateLimit-Policy lists the limits of the route. RateLimit has the remaining tokens of each rule,
-// and the seconds until there are more. Under a log or a queue, an allowed request has the time
-// until all tokens are back, and under a sliding window none. The limit that has denied the request
-// comes first, or else the limit with the fewest tokens left. Fields of other services behind a
-// reverse proxy are merged. A request that slack has admitted has only RateLimit-Policy.
+// and the seconds until there are more. For an allowed request under a sliding log or a leaky
+// bucket, it has the time until all tokens are back; under a sliding window it has no time. The
+// limit that has denied the request comes first, or else the limit with the fewest tokens left.
+// Fields of other services behind a reverse proxy are merged. A request that slack has admitted has
+// only RateLimit-Policy.
 //
 // A request that doesn't reach its handler is refused, with one of these statuses:
 //
@@ -55,23 +56,23 @@
 // A refusal has a problem document (RFC 9457) and Cache-Control: no-store. With status 429 the
 // document names the limit, and Retry-After has the seconds, rounded up, after which the same
 // request can pass. Retry-After is missing if no wait is known to help. [Responses] changes the
-// form and the words of all responses.
+// format and the wording of all responses.
 //
 // If a penalty has denied the request, the type of the document is abnormal-usage-detected.
 // RateLimit-Policy doesn't list penalties, because they count denials, and the draft has no unit
 // for denials.
 //
-// A rule in the mode bucket.Shadow or bucket.Off changes nothing for a client. It denies and delays
+// A rule in bucket.Shadow or bucket.Off mode changes nothing for a client. It denies and delays
 // nothing, and sets no headers. A request without a key passes, too.
 //
 // # CORS
 //
-// A browser sends a request with the method OPTIONS by itself, a preflight, before some requests to
+// A browser sends a request with the OPTIONS method by itself, a preflight, before some requests to
 // another origin. Put the layer that answers preflights around the limits:
 //
 //	handler := cors(limits.Rule("app", "100/minute").Wrap(mux))
 //
-// All other requests with the method OPTIONS are charged, because many handlers do their work for
+// All other requests with the OPTIONS method are charged, because many handlers do their work for
 // every method. [Responses.Expose] lets scripts from other origins read the headers about limits.
 // If there is no such layer, see [SkipPreflights].
 //
@@ -90,24 +91,24 @@
 // [OnlyStatus] charges only some responses, and [CostAfter] charges the true cost. There are two
 // ways:
 //
-//	                    beyond the limit pass          a request that costs nothing is denied
+//	                    what can exceed the limit      when a free request is denied
 //	charge in advance   no requests                    if others hold all tokens; OnlyStatus waits 5 seconds
 //	[PeekFirst]         all requests that run at once  only if no token is left
 //
-// To charge in advance is the default, and right for failed logins: a client that tries a thousand
-// passwords at once gets no guess more than the limit allows. PeekFirst is right if nobody gains by
-// parallel requests, for example to count requests for pages that don't exist.
+// Charging in advance is the default, and right for failed logins: a client that tries a thousand
+// passwords at once gets no more guesses than the limit allows. PeekFirst is right if nobody gains
+// by parallel requests, for example to count requests for pages that don't exist.
 //
 // A charge is lowered only if the limit has seen how the request has ended. So the charge stays
 //
 //   - after a panic, and after the status 499 or 504
 //   - after any status, if the client has hung up or the context has ended, as after http.TimeoutHandler gave up
 //   - if the handler writes nothing, hijacks the connection before it calls WriteHeader, or has the
-//     status of a call in the body; the log has a warning then
+//     status of a call in the body; a warning is logged then
 //
-// The limit looks when the response begins, so a later panic changes nothing. A cost from [SetCost]
-// counts however the request ends. Handlers write nothing behind the middleware adaptor of Fiber,
-// and when they return an error to echo. See "Other routers" in docs/http.md.
+// The limit checks the outcome when the response begins, so a later panic changes nothing. A cost
+// from [SetCost] counts however the request ends. Handlers write nothing behind the middleware
+// adaptor of Fiber, and when they return an error to echo. See "Other routers" in docs/http.md.
 //
 // # gRPC and Connect
 //
@@ -117,20 +118,20 @@
 //
 // The limits read the status of a call from Grpc-Status in its header or trailers, and translate it
 // as the Connect protocol does: OnlyStatus(401) counts UNAUTHENTICATED. They read no body, which is
-// where gRPC-Web and the streams of Connect have the status. So a good login in these protocols
-// stays charged. To avoid that, let the handler tell the cost; see [CostByHandler].
+// where gRPC-Web and the streams of Connect have the status. So a successful login in these
+// protocols stays charged. To avoid that, let the handler report the cost; see [CostByHandler].
 //
 // # Queues and running requests
 //
 // Under a leaky bucket, an allowed request waits for its turn before the handler is called. If the
 // client hangs up earlier, the request leaves the queue, but stays charged under its other limits.
-// Over HTTP/1.1, net/http notices that only if the request has no body. A turn that others wait
-// behind stays unused, so give each client a rate limit before a shared queue; a limit on running
-// requests isn't enough.
+// Over HTTP/1.1, net/http notices that only if the request has no body. An abandoned turn stays
+// unused if other requests are queued behind it, so give each client a rate limit before a shared
+// queue; a concurrency limit isn't enough.
 //
-// Under a limit on running requests, such as "2 concurrent", a request counts until its handler
-// returns or panics. A client that hangs up ends only the context; a handler that ignores the
-// context still counts. Work that outlives the handler doesn't count:
+// Under a concurrency limit, such as "2 concurrent", a request counts until its handler returns or
+// panics. A client that hangs up ends only the context; a handler that ignores the context still
+// counts. Work that outlives the handler doesn't count:
 //
 //   - a goroutine that the handler has started
 //   - a handler that http.TimeoutHandler has given up; put http.TimeoutHandler outside

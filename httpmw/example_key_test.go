@@ -58,7 +58,7 @@ func ExampleNewAddress() {
 
 	// Output:
 	// 2001:db8:1::/56 <nil>
-	// httpmw: AddressConfig: Header "CF-Connecting-IP" is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or leave Header out
+	// httpmw: AddressConfig: Header "CF-Connecting-IP" is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or remove Header
 }
 
 func ExampleAddress_In() {

@@ -51,7 +51,7 @@ func addQuotas(h http.Header, rule *bucket.Rule) {
 	h.Set(fieldPolicy, strings.Join(list, ", "))
 }
 
-// XFields has the names of the header fields that services used before the draft. An empty name
+// XFields holds the names of the header fields that services used before the draft. An empty name
 // leaves the field out. The fields describe one limit: the limit that has denied the request, or
 // else the limit with the fewest tokens left.
 type XFields struct {

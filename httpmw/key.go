@@ -11,14 +11,15 @@ import (
 )
 
 var (
-	// ErrNoKey: the request does not identify its client. The key functions of this
-	// package return errors that wrap ErrNoKey. These errors name the missing part, and never
-	// quote the request. The refusal names a missing header, cookie or credential; the text of
-	// other errors is only in the log.
+	// ErrNoKey is returned when the request does not identify its client. The key functions of this
+	// package return errors that wrap ErrNoKey. These errors name the missing part, and never quote
+	// the request. The refusal names a missing header, cookie or credential; the text of other
+	// errors is only in the log.
 	ErrNoKey = middleware.ErrNoKey
 
-	// ErrExempt: the request is not limited. The handler is called, nothing is charged, and no
-	// header is set. A [KeyFunc] or [CostFunc] may return ErrExempt; see [Exempt].
+	// ErrExempt is returned when a request is exempt from the limit. The handler is called, nothing
+	// is charged, and no header is set. A [KeyFunc] or [CostFunc] may return ErrExempt; see
+	// [Exempt].
 	ErrExempt = middleware.ErrExempt
 )
 
@@ -50,9 +51,9 @@ func Cookie(name string) Key {
 	return builtin(middleware.Cookie(name, func(r *http.Request) []string { return r.Header["Cookie"] }))
 }
 
-// Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the header
-// Authorization; see [Hashed]. Bearer doesn't check the token, so put the limit behind the layer
-// that does.
+// Bearer counts by a digest of the bearer token (RFC 6750, section 2.1) in the Authorization
+// header; see [Hashed]. Bearer doesn't check the token, so put the limit behind the layer that
+// does.
 //
 // The signature of a JWT doesn't count, because a client can write a valid signature in several
 // ways. A client with many valid tokens has a bucket for each token. To count users, let the layer
@@ -65,8 +66,9 @@ func Bearer() Key {
 // password, so put the limit behind the layer that does: otherwise every client can use up the
 // tokens of any user.
 //
-// If your service takes "alice", "Alice" and "ALICE " for one user, write IgnoreCase(BasicUser()).
-// Otherwise each spelling gets its own bucket, and its own guesses.
+// If your service treats "alice", "Alice" and "ALICE " as the same user, write
+// IgnoreCase(BasicUser()). Otherwise each spelling gets its own bucket, and an attacker gets more
+// password guesses.
 func BasicUser() Key {
 	return builtin(middleware.BasicUser(authorization))
 }
@@ -122,7 +124,7 @@ func Method() Key {
 
 // ContextValue counts by a value that an outer middleware has put into the request's context under
 // key: a user, a tenant, a plan. The value must be a string, an integer or a fmt.Stringer. A
-// request with an empty or other value has no key. ContextValue panics if key is nil.
+// request whose value is empty or of another type has no key. ContextValue panics if key is nil.
 func ContextValue(key any) Key {
 	if key == nil {
 		panic("httpmw: ContextValue needs a key")

@@ -8,11 +8,11 @@ import (
 
 // All combines keys: All(Route(), ClientIP()) gives each client a bucket for each route. Two
 // requests have the same key only if every function returns the same key for both. The functions
-// are called in their order. The first error is the error of All, including [ErrExempt].
+// are called in order. All returns the first error, including [ErrExempt].
 //
 // A combined key is a text such as "GET /users/{id}|203.0.113.7", with "\" before each "|" and "\"
-// inside a part. Keys of more than 256 bytes are replaced by a digest. All panics without a
-// function or if a function is nil.
+// inside a part. Keys of more than 256 bytes are replaced by a digest. All panics if it is given no
+// functions or a nil function.
 func All(keys ...Key) Key {
 	return builtin(middleware.All(mustKeys("All", keys...)...))
 }
@@ -28,15 +28,15 @@ func All(keys ...Key) Key {
 // After an error FirstOf calls the next function, except after [ErrExempt]. If no function has a
 // key, FirstOf returns the last error. Other errors are not logged.
 //
-// The key begins with the place of the function, as in "1:203.0.113.7". So a client that writes an
-// address into the header X-User doesn't reach the bucket of that address. Keys of more than 256
-// bytes are replaced by a digest. FirstOf panics without a function or if a function is nil.
+// The key begins with the index of the function, as in "1:203.0.113.7". So a client that writes an
+// address into the X-User header doesn't reach the bucket of that address. Keys of more than 256
+// bytes are replaced by a digest. FirstOf panics if it is given no functions or a nil function.
 func FirstOf(keys ...Key) Key {
 	return builtin(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
 }
 
-// Exempt exempts every request from the limit, by the error [ErrExempt]. Exempt is for the end of
-// [FirstOf].
+// Exempt exempts every request from the limit by returning [ErrExempt]. Use it as the last argument
+// of [FirstOf].
 func Exempt() Key {
 	return builtin(middleware.Exempt[*http.Request]())
 }
@@ -60,10 +60,10 @@ func IgnoreCase(key Key) Key {
 	return builtin(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
 }
 
-// Normalize counts by f of the key. Give it the function with which the service finds the account
-// for a name, so that all spellings of the name share a bucket: Unicode forms, "007" and "7", an
-// e-mail address with a "+tag". An empty result means that there is no key. f must be safe for
-// concurrent use. Normalize panics if key or f is nil.
+// Normalize counts by the result of applying f to the key. Pass the function that the service uses
+// to find the account for a name, so that all spellings of the name share a bucket: Unicode forms,
+// "007" and "7", an e-mail address with a "+tag". An empty result means that there is no key. f
+// must be safe for concurrent use. Normalize panics if key or f is nil.
 func Normalize(key Key, f func(string) string) Key {
 	if f == nil {
 		panic("httpmw: Normalize needs a function")

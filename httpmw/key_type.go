@@ -24,8 +24,8 @@ type Key interface {
 	describe() middleware.Key[*http.Request]
 }
 
-// KeyFunc makes a [Key] of a function, as http.HandlerFunc makes a Handler. The function must be
-// safe for concurrent use.
+// KeyFunc adapts a function to a [Key], as http.HandlerFunc adapts one to a Handler. The function
+// must be safe for concurrent use.
 type KeyFunc func(*http.Request) (key string, err error)
 
 // Key returns f(r).
@@ -52,7 +52,7 @@ func describe(key Key) middleware.Key[*http.Request] {
 func setKey(c *limit, key Key) error {
 	c.Key = describe(key)
 	if c.Key.Of == nil {
-		return errors.New("no key function; give one such as ClientIP()")
+		return errors.New("the key is nil; use a key function such as ClientIP()")
 	}
 	return nil
 }

@@ -13,9 +13,9 @@ import (
 // limit says under which rule and key requests are charged, and how much.
 type limit = middleware.Limit[*http.Request]
 
-// Limits has the limits of some routes, and everything that the limits of a service share: the
+// Limits holds the limits of some routes, and everything that the limits of a service share: the
 // limiter, the key, the form of the responses, the log. A Limits never changes. Its methods return
-// a new Limits with one limit more. A Limits is safe for concurrent use.
+// a new Limits with one more limit. A Limits is safe for concurrent use.
 type Limits struct {
 	service   *middleware.Service
 	responses Responses
@@ -23,32 +23,32 @@ type Limits struct {
 	limits    []limit // the first limit is the outermost group's
 }
 
-// New returns a Limits without a limit, from which a service makes all its limits. l decides, and
-// is usually a *cluster.Node. key says on whose behalf a request is counted. Options given to New
-// are valid for all limits.
+// New returns an empty Limits, from which a service derives all its limits. l makes the decisions,
+// and is usually a *cluster.Node. key says on whose behalf a request is counted. Options given to
+// New apply to all limits.
 //
-// New and the methods of Limits panic if an argument is wrong, as http.ServeMux.Handle does. The
+// New and the methods of Limits panic if an argument is invalid, as http.ServeMux.Handle does. The
 // message names every error, with a remedy.
 func New(l bucket.Limiter, key Key, opts ...Option) *Limits {
 	limits := &Limits{service: middleware.NewService("httpmw", l), base: limit{Cost: 1}}
 	var errs []error
 	if l == nil {
-		errs = append(errs, errors.New("no limiter; give New a *cluster.Node"))
+		errs = append(errs, errors.New("the limiter is nil; pass a *cluster.Node to New"))
 	}
 	errs = append(errs, setKey(&limits.base, key))
 	mustBeValid("New", append(errs, limits.apply(&limits.base, opts)...))
 	return limits
 }
 
-// Rule makes a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name
-// identifies the buckets: all routes and all replicas with this name share the limit. The text is
-// explained at bucket.ParseRule. If the text comes from a user, call bucket.ParseRule and then
+// Rule parses a rule and adds it, for example Rule("search", "5/minute; 100/day"). The name
+// identifies the buckets: all routes and all replicas with this name share the limit. See
+// bucket.ParseRule for the syntax. If the text comes from a user, call bucket.ParseRule and then
 // [Limits.With].
 //
 // So one name must have one text and one key function. Two texts cause a panic, or a warning in the
 // log if they come from different calls of New on one node. Two key functions cause a warning.
 //
-// All limits of a Limits are charged together, or none if a limit denies the request. Make limits
+// All limits of a Limits are charged together, or none if a limit denies the request. Create limits
 // when the service starts, not for each request.
 func (l *Limits) Rule(name, text string, opts ...Option) *Limits {
 	rule, err := bucket.ParseRule(name, text)
@@ -58,30 +58,32 @@ func (l *Limits) Rule(name, text string, opts ...Option) *Limits {
 	return l.add("Rule", limit{Rule: rule}, opts)
 }
 
-// With adds a rule that is already made.
+// With adds an existing rule.
 func (l *Limits) With(rule *bucket.Rule, opts ...Option) *Limits {
 	if rule == nil || rule.Name() == "" { // the zero Rule is a flag that nobody has set
-		mustBeValid("With", []error{errors.New("no rule, or an empty rule; make a rule with bucket.ParseRule")})
+		mustBeValid("With", []error{errors.New("the rule is nil or empty; create one with bucket.ParseRule")})
 	}
 	return l.add("With", limit{Rule: rule}, opts)
 }
 
 // RuleBy adds the limits of a rule that f chooses for each request, for example by the user's plan.
-// A request with the rule nil is not limited. Limits keeps no rules, so they may come and go, and
-// each tenant may have its own. f must be safe for concurrent use. If a rule doesn't fit the
-// options, for which Rule would panic, the log has a warning: a log is charged only what it has
-// left, and a penalty in the text miscounts.
+// If f returns nil, the request is not limited. Limits keeps no rules, so they may come and go, and
+// each tenant may have its own. f must be safe for concurrent use. If a rule conflicts with the
+// options in a way that would make Rule panic, a warning is logged instead. A sliding log is then
+// charged only the tokens that it has left, and a penalty in the rule's text may count requests
+// that turn out to be free.
 func (l *Limits) RuleBy(f func(*http.Request) *bucket.Rule, opts ...Option) *Limits {
 	if f == nil {
-		mustBeValid("RuleBy", []error{errors.New("no function; call Rule for a rule that is always the same")})
+		mustBeValid("RuleBy", []error{errors.New("the function is nil; use Rule for a rule that is always the same")})
 	}
 	return l.add("RuleBy", limit{RuleBy: f}, opts)
 }
 
 // SharedPenalty adds a penalty that several rules share. Each denial by another limit takes one
-// token, on any route whose limits contain the penalty. Without tokens, a key is denied on all
-// these routes. For example, after SharedPenalty("abuse", "20/hour fixed") a key with 20 denials in
-// an hour is denied for the rest of the hour. Denials by the penalty itself don't count.
+// token, on any route whose limits contain the penalty. Once the penalty has no tokens left, a key
+// is denied on all these routes. For example, after SharedPenalty("abuse", "20/hour fixed") a key
+// with 20 denials in an hour is denied for the rest of the hour. Denials by the penalty itself
+// don't count.
 //
 // A shared penalty costs one more call to the limiter for each request. If only one rule counts,
 // and its cost doesn't depend on the response, write the penalty into the text of the rule, which
@@ -111,7 +113,7 @@ func (l *Limits) add(method string, more limit, opts []Option) *Limits {
 func (l *Limits) apply(c *limit, opts []Option) (errs []error) {
 	for _, o := range opts {
 		if o == nil {
-			errs = append(errs, errors.New("an option is nil; leave it out"))
+			errs = append(errs, errors.New("an option is nil; remove it"))
 			continue
 		}
 		errs = append(errs, o.apply(l, c))

@@ -145,18 +145,18 @@ func TestMistakesAtConstruction(t *testing.T) {
 		{func() { limits.SharedPenalty("known", "2/hour") }, []string{"choose another name"}},
 		{func() { limits.Rule("text", "10/m") }, []string{"write 10/minute"}},
 		{func() { limits.Rule("", "10/minute") }, []string{"name is empty"}},
-		{func() { limits.With(nil) }, []string{"no rule"}},
-		{func() { limits.With(new(bucket.Rule)) }, []string{"empty rule"}},
-		{func() { limits.RuleBy(nil) }, []string{"no function"}},
+		{func() { limits.With(nil) }, []string{"the rule is nil"}},
+		{func() { limits.With(new(bucket.Rule)) }, []string{"the rule is nil or empty"}},
+		{func() { limits.RuleBy(nil) }, []string{"the function is nil"}},
 		{func() { limits.Wrap(nil) }, []string{"handler is nil"}},
 		{func() { limits.Rule("cost", "10/minute", httpmw.Cost(11)) }, []string{"Cost is 11", "more than 10 tokens"}},
 		{func() { limits.Rule("cost", "10/minute", httpmw.Cost(-1), nil) }, []string{"Cost is -1", "an option is nil"}},
-		{func() { limits.SharedPenalty("cost", "2/hour", httpmw.Cost(2)) }, []string{"leave the cost out"}},
+		{func() { limits.SharedPenalty("cost", "2/hour", httpmw.Cost(2)) }, []string{"remove the cost option"}},
 		{func() { limits.SharedPenalty("text", "often") }, []string{"SharedPenalty: ", "often"}},
 		{func() {
 			limits.Rule("nil", "1/second", httpmw.CostBy(nil), httpmw.CostAfter(nil), httpmw.SkipIf(nil), httpmw.Log(nil), httpmw.KeyFunc(nil), httpmw.OnlyStatus())
-		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "no key function", "OnlyStatus has no"}},
-		{func() { httpmw.New(nil, nil) }, []string{"no limiter", "no key function"}},
+		}, []string{"CostBy has no", "CostAfter has no", "SkipIf has no", "Log has no", "the key is nil", "OnlyStatus has no"}},
+		{func() { httpmw.New(nil, nil) }, []string{"the limiter is nil", "the key is nil"}},
 		{func() { httpmw.New(node, everybody, httpmw.Responses{Draft: 9}) }, []string{"Responses.Draft is 9"}},
 		{func() {
 			httpmw.New(node, everybody, httpmw.Responses{ByAccept: true, Refused: func(http.ResponseWriter, *http.Request, httpmw.Refusal) {}})

@@ -21,8 +21,8 @@ type option func(l *Limits, c *limit) error
 func (o option) apply(l *Limits, c *limit) error { return o(l, c) }
 
 // PerRoute gives each route a bucket of its own, as All(Route(), key) does. So one limit can be the
-// default of many routes. Put the limit around each handler: around an inner mux, all its routes
-// have the pattern of the outer mux. Routes with equal patterns share a bucket, also below
+// default for many routes. Put the limit around each handler: around an inner mux, all its routes
+// have the pattern of the outer mux. Routes with equal patterns share a bucket, even under
 // different prefixes of http.StripPrefix.
 func PerRoute() Option {
 	return option(func(_ *Limits, c *limit) error {
@@ -41,7 +41,7 @@ func Cost(tokens int64) Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.Cost, c.HasCost = tokens, true
 		if tokens < 0 {
-			return fmt.Errorf("Cost is %d; give at least 0", tokens)
+			return fmt.Errorf("Cost is %d; it must be at least 0", tokens)
 		}
 		return nil
 	})
@@ -52,18 +52,18 @@ func CostBy(f CostFunc) Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.CostBy = f
 		if f == nil {
-			return errors.New("CostBy has no function; leave it out for a cost of 1")
+			return errors.New("CostBy has no function; remove the option for a cost of 1")
 		}
 		return nil
 	})
 }
 
-// ErrNoLength: the request doesn't say how long its body is.
+// ErrNoLength is returned when the request doesn't say how long its body is.
 var ErrNoLength = errors.New("httpmw: no Content-Length")
 
-// ContentLength is a [CostFunc]: one token for each started unit of the request's body in bytes.
-// For example, ContentLength(1024) counts kilobytes. A request with a body of unknown length gets
-// the status 411, since a client could send any amount.
+// ContentLength is a [CostFunc]: it charges one token for every unit bytes of the request body,
+// rounded up. For example, ContentLength(1024) counts kilobytes. A request with a body of unknown
+// length gets the status 411, since a client could send any amount.
 func ContentLength(unit int64) CostFunc {
 	if unit < 1 {
 		panic("httpmw: ContentLength needs a unit of at least 1 byte")
@@ -76,10 +76,10 @@ func ContentLength(unit int64) CostFunc {
 	}
 }
 
-// CostAfter charges the true cost of each request, which f returns by the status and the header of
-// the response, in tokens. Before the handler is called, the request is charged as without
-// CostAfter: one token, or the cost by [Cost] or [CostBy]. When the handler sends the header of the
-// response, the true cost replaces this charge, up or down. A higher cost may leave a debt, and
+// CostAfter charges the true cost of each request, which f computes from the status and the header
+// of the response, in tokens. Before the handler is called, the request is charged as without
+// CostAfter: one token, or the cost from [Cost] or [CostBy]. When the handler sends the header of
+// the response, the true cost replaces this charge, up or down. A higher cost may leave a debt, and
 // later requests are denied until the debt is paid.
 //
 // The client receives the response after the true cost is charged. Calls of gRPC and Connect have
@@ -90,12 +90,12 @@ func ContentLength(unit int64) CostFunc {
 // requests" in the package documentation. The status is then 500 after a panic, 101 for a hijacked
 // connection, and 200 if the handler has written nothing, or has the status of a call in the body.
 //
-// The first charges of running requests can deny other requests. [PeekFirst] is the opposite
-// choice.
+// The advance charges of running requests can deny other requests. [PeekFirst] makes the opposite
+// trade-off.
 func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 	return option(func(_ *Limits, c *limit) error {
 		if f == nil {
-			return errors.New("CostAfter has no function; leave it out to charge each request in advance")
+			return errors.New("CostAfter has no function; remove the option to charge each request in advance")
 		}
 		c.CostAfter = func(status int, header any) int64 { return f(status, header.(http.Header)) }
 		return nil
@@ -106,9 +106,9 @@ func CostAfter(f func(status int, header http.Header) (tokens int64)) Option {
 // of a language model, or the rows of a query. As with [CostAfter], the request is charged in
 // advance, and the true cost replaces this charge.
 //
-// Without a call of SetCost, the estimate from [Cost] or [CostBy] counts, also under [PeekFirst].
-// Give one, because a client may hang up before the cost is known. A cost of 0 after that is
-// ignored.
+// If SetCost isn't called, the estimate from [Cost] or [CostBy] is charged, even with [PeekFirst].
+// Provide an estimate, because a client may hang up before the cost is known. A cost of 0 that is
+// set after the client has hung up is ignored.
 //
 // If the handler sets the cost before the response begins, the header fields show the final state.
 // A cost that is set later, for example at the end of a stream, is charged when the handler
@@ -121,12 +121,12 @@ func CostByHandler() Option {
 }
 
 // OnlyStatus charges only requests whose response has one of the statuses. Other requests get their
-// tokens back, as [CostAfter] explains. For example, count failed logins by
+// tokens back, as [CostAfter] explains. For example, to count failed logins:
 //
 //	limits.Rule("login", "5/minute", httpmw.OnlyStatus(http.StatusUnauthorized))
 //
 // Every login takes its token in advance. So a client that tries many passwords at once gets 5
-// guesses, and no more. A request that is denied only by the first charges of running requests
+// guesses, and no more. A request that is denied only by the advance charges of running requests
 // queues behind them, on any replica, for at most 5 seconds.
 //
 // A request stays charged if the limit doesn't see how it has ended; see "Failed requests" in the
@@ -150,7 +150,7 @@ func OnlyStatus(statuses ...int) Option {
 // token is left, and charged when the response is known. So parallel requests that cost nothing
 // never deny each other. But all requests that run at the same time pass, whatever they cost. Don't
 // use PeekFirst for logins: a client could try many passwords at once. The limiter's metrics don't
-// count a look, and so miss these denials.
+// count peeks, and so miss these denials.
 func PeekFirst() Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.PeekFirst = true
@@ -158,13 +158,13 @@ func PeekFirst() Option {
 	})
 }
 
-// SkipIf exempts the requests for which skip returns true. With several SkipIf, one true result is
-// enough.
+// SkipIf exempts the requests for which skip returns true. If there are several SkipIf options, it
+// is enough that one returns true.
 func SkipIf(skip func(*http.Request) bool) Option {
 	return option(func(_ *Limits, c *limit) error {
 		c.Skips = append(slices.Clip(c.Skips), skip)
 		if skip == nil {
-			return errors.New("SkipIf has no function; leave it out to skip nothing")
+			return errors.New("SkipIf has no function; remove the option to skip nothing")
 		}
 		return nil
 	})
@@ -175,18 +175,18 @@ func SkipIf(skip func(*http.Request) bool) Option {
 // package documentation.
 //
 // SkipPreflights opens a hole: any client can send such requests, without a limit. So a handler
-// must do nothing for the method OPTIONS. With http.ServeMux, write a method into each pattern.
+// must do nothing for the OPTIONS method. With http.ServeMux, write a method into each pattern.
 func SkipPreflights() Option {
 	return SkipIf(func(r *http.Request) bool { return middleware.IsPreflight(r.Method, r.Header) })
 }
 
-// Log sets the log for mistakes that show only at a request, for example a key function that fails.
-// Each mistake is logged once, at the level Warn. Denials are logged at the level Debug, without
-// their keys. The default is slog.Default(). Give Log to [New].
+// Log sets the logger for mistakes that show up only at request time, for example a key function
+// that fails. Each mistake is logged once, at level Warn. Denials are logged at level Debug,
+// without their keys. The default is slog.Default(). Pass Log to [New].
 func Log(log *slog.Logger) Option {
 	return option(func(l *Limits, _ *limit) error {
 		if log == nil {
-			return errors.New("Log has no logger; leave it out for slog.Default()")
+			return errors.New("Log has no logger; remove the option to use slog.Default()")
 		}
 		l.service.SetLog(log)
 		return nil

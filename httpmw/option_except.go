@@ -10,9 +10,9 @@ import (
 )
 
 // Except exempts routes from a limit around a mux. Each pattern must be written as in its
-// registration, and be registered before. The pattern "" stands for requests without a handler,
-// which get 404 or 405. As every option, Except changes one limit. Give Except to a penalty, too,
-// or to [New] for all limits.
+// registration, and must already be registered. The pattern "" stands for requests without a
+// handler, which get 404 or 405. Like every option, Except changes one limit. Pass Except to a
+// penalty, too, or to [New] for all limits.
 func Except(mux *http.ServeMux, patterns ...string) Option {
 	if mux == nil {
 		return option(func(*Limits, *limit) error { return errors.New("Except has no mux; use SkipIf with other routers") })
@@ -58,7 +58,7 @@ func checkPattern(mux *http.ServeMux, pattern string) error {
 	if len(served) > 0 {
 		return fmt.Errorf("Except: no route has the pattern %q; the mux serves such requests by %q, so write that", pattern, served)
 	}
-	return fmt.Errorf("Except: no route has the pattern %q; register the routes first, and write the pattern as there", pattern)
+	return fmt.Errorf("Except: no route has the pattern %q; register the routes first, and use the pattern exactly as registered", pattern)
 }
 
 // sample is a path segment that no route names.

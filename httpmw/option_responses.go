@@ -20,7 +20,7 @@ type Responses struct {
 	// Draft is the version of draft-ietf-httpapi-ratelimit-headers. Default: Draft11.
 	Draft Draft
 
-	// X has the names of further header fields, such as those of XRateLimit: X-RateLimit-Limit,
+	// X holds the names of further header fields, such as those of XRateLimit: X-RateLimit-Limit,
 	// X-RateLimit-Remaining and X-RateLimit-Reset. Default: none.
 	X XFields
 
@@ -30,10 +30,10 @@ type Responses struct {
 	Expose bool
 
 	// RetryDate sends Retry-After as a date by the clock of this replica, not in seconds. Seconds
-	// are right whatever the clocks show.
+	// have the advantage that clock skew doesn't affect them.
 	RetryDate bool
 
-	// ByAccept writes refusals in HTML or plain text if the client's header Accept prefers them to
+	// ByAccept writes refusals in HTML or plain text if the client's Accept header prefers them to
 	// application/problem+json.
 	ByAccept bool
 
@@ -77,7 +77,7 @@ func (rs Responses) shapesBody() bool { return rs.Message != nil || rs.ByAccept 
 
 // SetHeaders sets the same headers as [Limits.Wrap], for a handler that calls Take itself:
 // RateLimit, RateLimit-Policy, and Retry-After for a denial. Fields for decisions under other rules
-// stay in the lists. Unless the rule is in the mode bucket.Enforce, SetHeaders does nothing.
+// stay in the lists. Unless the rule is in bucket.Enforce mode, SetHeaders does nothing.
 func SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
 	Responses{}.SetHeaders(h, rule, d)
 }
@@ -95,7 +95,7 @@ func (rs *Responses) validate() error {
 		errs = append(errs, fmt.Errorf("Responses.Draft is %d; choose Draft11, Draft6 or NoDraft", rs.Draft))
 	}
 	if rs.Refused != nil && rs.shapesBody() {
-		errs = append(errs, errors.New("Responses.Refused would never use Message or ByAccept; leave one or the other out"))
+		errs = append(errs, errors.New("Responses.Refused would never use Message or ByAccept; remove one or the other"))
 	}
 	return errors.Join(append(errs, rs.X.validate())...)
 }

@@ -50,7 +50,7 @@ func TestCostBy(t *testing.T) {
 		if unlimited := x.cost == "exempt" || x.cost == "-1" || x.cost == "many"; unlimited == (w.Header().Get("RateLimit") != "") {
 			t.Errorf("request %d: %v", i, w.Header())
 		}
-		if unknown := x.cost == "-1" || x.cost == "many"; unknown && !strings.Contains(w.Body.String(), "how much it asks for") {
+		if unknown := x.cost == "-1" || x.cost == "many"; unknown && !strings.Contains(w.Body.String(), "the cost of the request can't be determined") {
 			t.Errorf("request %d: %s", i, w.Body)
 		}
 		if never := x.cost == "11"; never && w.Header().Get("Retry-After") != "" {

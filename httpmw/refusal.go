@@ -35,7 +35,7 @@ func (f Refusal) RetryAfter() (time.Duration, bool) {
 	return ratelimitfields.UntilMore(&f.Decision)
 }
 
-// Penalized reports whether a penalty has denied the request, because of too many denials before.
+// Penalized reports whether a penalty has denied the request, because of too many earlier denials.
 func (f Refusal) Penalized() bool { return f.penalized }
 
 // deny refuses a request that at least one limit has denied.

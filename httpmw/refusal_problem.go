@@ -43,9 +43,9 @@ func newProblem(why Refusal) problem {
 	case why.Err == nil:
 		p.Detail = fmt.Sprintf("the request costs more than the limit %q ever allows, which is %d; the request can never pass, so ask for less", limit, limit.Capacity())
 	case why.Status == http.StatusLengthRequired:
-		p.Detail = "the request must say how long its body is, in the header Content-Length"
+		p.Detail = "the request must have a Content-Length header"
 	case middleware.IsCostError(why.Err):
-		p.Detail = "the request does not say how much it asks for"
+		p.Detail = "the cost of the request can't be determined"
 	default:
 		p.Detail = middleware.WithMissing("the request does not identify its client", why.Err)
 	}

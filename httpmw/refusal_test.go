@@ -199,11 +199,11 @@ func TestStatusByFailurePolicy(t *testing.T) {
 // A refusal names what the client can add to its request, and nothing about the service.
 func TestRefusalNamesTheMissingPart(t *testing.T) {
 	for want, key := range map[string]httpmw.Key{
-		": header X-User missing":                     userKey,
-		": header X-Api-Key missing":                  httpmw.All(httpmw.Method(), httpmw.Hashed(httpmw.Header("x-api-key"))),
-		": cookie session missing":                    httpmw.Cookie("session"),
-		": bearer token missing":                      httpmw.FirstOf(userKey, httpmw.Bearer()),
-		": user name of Basic authentication missing": httpmw.BasicUser(),
+		": header X-User missing":                  userKey,
+		": header X-Api-Key missing":               httpmw.All(httpmw.Method(), httpmw.Hashed(httpmw.Header("x-api-key"))),
+		": cookie session missing":                 httpmw.Cookie("session"),
+		": bearer token missing":                   httpmw.FirstOf(userKey, httpmw.Bearer()),
+		": Basic authentication user name missing": httpmw.BasicUser(),
 		"": httpmw.Route(),
 	} {
 		h := httpmw.New(unreachable(t), key).Rule("rule", "1/hour").Wrap(unserved(t))

@@ -32,7 +32,8 @@ const Partitions = 1 << partitionBits
 const partitionBits = 10
 
 // Partition returns the partition of a key: the 10 most significant bits of hi, the high half of
-// the key's digest. The digest must be keyed. Otherwise strangers could choose keys of one owner.
+// the key's digest. The digest must be keyed. Otherwise an attacker could choose keys that all have
+// the same owner.
 func Partition(hi uint64) int {
 	return int(hi >> (64 - partitionBits))
 }

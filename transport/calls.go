@@ -57,7 +57,7 @@ func readCall(b []byte, frameKind uint8) (version, kind uint8, payload []byte, e
 //
 // Call waits as long as ctx allows, also for a silent peer. Unless the payload is too big, the
 // error wraps ErrClosed, ErrUnavailable, ErrDeadline or the error of ctx, or has the text of the
-// Handler's error. Then the Handler may have handled the call or not.
+// Handler's error. Then the Handler may or may not have handled the call.
 func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
 	if len(payload) > maxCall {
 		return nil, fmt.Errorf("%w: %d bytes of at most %d", errTooBig, len(payload), maxCall)

@@ -16,8 +16,8 @@ type Meter struct {
 
 // Traffic has the counts of a Meter.
 type Traffic struct {
-	// Frames counts frames by their number of requests: 1, 2, 3 to 4, 5 to 8, and so on by
-	// powers of two. The last class has no end.
+	// Frames counts frames by their number of requests: 1, 2, 3 to 4, 5 to 8, and so on by powers
+	// of two. The last class has no upper bound.
 	Frames   [frameSizes]int64
 	Requests int64 // requests in all frames
 	Full     int64 // requests that found the queue full

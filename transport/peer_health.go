@@ -11,15 +11,15 @@ import (
 type State uint8
 
 const (
-	// Connecting: the first attempt to connect hasn't ended. Requests wait for it.
+	// Connecting means that the first attempt to connect hasn't ended. Requests wait for it.
 	Connecting State = iota
-	// Healthy: the peer is connected, and answers within PeerConfig.Silence.
+	// Healthy means that the peer is connected, and answers within PeerConfig.Silence.
 	Healthy
-	// Silent: the peer has owed an answer for longer, so requests fail at once.
+	// Silent means that the peer has owed an answer for longer, so requests fail at once.
 	Silent
-	// Unresponsive: the peer has owed an answer for three times as long.
+	// Unresponsive means that the peer has owed an answer for three times as long.
 	Unresponsive
-	// Disconnected: the last attempt to connect has failed, or the stream has broken.
+	// Disconnected means that the last attempt to connect has failed, or the stream has broken.
 	Disconnected
 )
 
@@ -30,8 +30,8 @@ type Health struct {
 	// PeerConfig.Now. It is 0 if the peer owes nothing, and while it is Connecting. A silence
 	// begins only after Peer.Grace, unless the peer is cut off.
 	SilentSince clock.Instant
-	// IsCutOff says that the peer is more than slow: its port is closed or out of reach, or it has
-	// been silent for lag.MaxSilence.
+	// IsCutOff reports whether the peer is more than slow: its port is closed or out of reach, or
+	// it has been silent for lag.MaxSilence.
 	IsCutOff     bool
 	WasConnected bool // now or at any time before
 	Queued       int  // requests that wait to be sent
@@ -66,9 +66,9 @@ func (p *Peer) Health() Health {
 	return h
 }
 
-// Grace returns the length of a silence that is no surprise, because this process or the peer has
-// been slow lately. It is usually 0, and at most lag.MaxTimeout. Work in the background should wait
-// at least that long: repeating it would only add to the overload.
+// Grace returns how long a silence is to be expected, because this process or the peer has been
+// slow lately. It is usually 0, and at most lag.MaxTimeout. Work in the background should wait at
+// least that long: repeating it would only add to the overload.
 func (p *Peer) Grace() time.Duration {
 	const margin = 4
 	return max(p.config.Lag.Grace(), min(margin*p.delay.Get(), lag.MaxTimeout))

@@ -40,6 +40,6 @@ func (p *Peer) warnIfSlow() {
 		return
 	}
 	s.isLogged = true
-	p.config.Log.Warn("round trips to a replica take more than half of Config.RequestTimeout, so decisions are degraded; unless that replica lacks CPU, raise it to three times the round trip",
+	p.config.Log.Warn("round trips to a replica take more than half of Config.RequestTimeout, so decisions are degraded; unless that replica lacks CPU, raise the timeout to three times the round trip",
 		"replica", p.config.Name, "round_trip", s.fastest.Round(time.Millisecond), "RequestTimeout", p.config.Timeout)
 }

@@ -28,7 +28,7 @@
 //
 // Each request has an expiry, and Ask never returns later. Clocks of two replicas are never
 // compared: a frame says how much time is left, and the server estimates how long the frame was
-// delayed (delay.go). The server decides nothing if the time is over.
+// delayed (delay.go). The server decides nothing if the request has expired.
 //
 // A peer is silent if a frame is unanswered for PeerConfig.Silence. Then requests fail at once,
 // until the peer sends something. Nothing is sent while no caller asks, apart from gRPC's ping
@@ -42,14 +42,14 @@ package transport
 
 import "errors"
 
-// Errors of Peer.Ask and Peer.Call.
+// Errors returned by Peer.Ask and Peer.Call.
 var (
-	// ErrUnavailable: the peer can't be reached, or is silent.
+	// ErrUnavailable is returned when the peer can't be reached, or is silent.
 	ErrUnavailable = errors.New("transport: peer unavailable")
-	// ErrDeadline: the time was over before the answer came.
+	// ErrDeadline is returned when the deadline passes before the answer arrives.
 	ErrDeadline = errors.New("transport: deadline passed")
-	// ErrFull: too many requests wait for this peer.
+	// ErrFull is returned when too many requests wait for this peer.
 	ErrFull = errors.New("transport: queue full")
-	// ErrClosed: the Peer is closed.
+	// ErrClosed is returned when the Peer is closed.
 	ErrClosed = errors.New("transport: closed")
 )

@@ -1,4 +1,4 @@
-// Package buckettest has a fake limiter for the tests of a service.
+// Package buckettest provides a fake limiter for testing a service.
 //
 //	limiter := buckettest.New(t)
 //	handler := newHandler(limiter) // the code under test calls httpmw.New(limiter, key)
@@ -7,7 +7,7 @@
 //	// now the handler answers 429, with Retry-After: 60
 //
 // The middleware sets the same headers as in production. To test the limits themselves, use a
-// cluster.Node with the zero Config in a bubble of testing/synctest: a day then takes no time. The
+// cluster.Node with the zero Config in a testing/synctest bubble, where a day takes no time. The
 // page docs/testing.md shows both.
 package buckettest
 
@@ -29,13 +29,13 @@ type T interface {
 }
 
 // Limiter is a bucket.Limiter that counts charges, and denies only what the test tells it to deny,
-// what the code under test has blocked, and what no full bucket could pay. Its tokens never come
-// back by themselves. It is safe for concurrent use.
+// what the code under test has blocked, and what costs more than a full bucket holds. Its tokens
+// never come back by themselves. It is safe for concurrent use.
 //
 // A Limiter fails the test if a call is wrong: a nil rule, a negative cost, a rule of the wrong
 // kind, a foreign receipt, or a receipt that is used twice. At the end of the test it also reports
-// each rule or limit that the test has named and the code under test has not. So a typing error
-// can't make a test pass.
+// each rule or limit that the test has named and the code under test has not. So a typo can't make
+// a test pass.
 //
 // A Limiter returns the same errors as a node, such as bucket.ErrNever. To simulate trouble in a
 // cluster, such as bucket.ErrNoOwner, embed the Limiter and override a method.
@@ -91,15 +91,15 @@ func (l *Limiter) Deny(rule string, retryAfter time.Duration) {
 	l.deny(denial{name{rule: rule}, nil, retryAfter})
 }
 
-// DenyKey is Deny for one key, as the limiter gets it: a key function such as httpmw.Bearer makes a
-// digest of the value. The test fails if no request has that key.
+// DenyKey is like Deny, but for one key, in the form that the limiter receives: a key function such
+// as httpmw.Bearer makes a digest of the value. The test fails if no request has that key.
 func (l *Limiter) DenyKey(rule, key string, retryAfter time.Duration) {
 	l.deny(denial{name{rule: rule}, &key, retryAfter})
 }
 
-// DenyLimit is Deny by one limit or penalty of the rule. limit is its bucket.Limit.String: a name
-// such as "quota", or a text such as "10 per 1 minute". A rule with the same name but without that
-// limit is not denied.
+// DenyLimit is like Deny, but attributes the denial to one limit or penalty of the rule. limit is
+// its bucket.Limit.String: a name such as "quota", or a text such as "10 per 1 minute". A rule with
+// the same name but without that limit is not denied.
 func (l *Limiter) DenyLimit(rule, limit string, retryAfter time.Duration) {
 	l.deny(denial{name{rule, limit}, nil, retryAfter})
 }

@@ -24,7 +24,7 @@ func (l *Limiter) Take(ctx context.Context, rule *bucket.Rule, key string, token
 	return decisions[0], nil
 }
 
-// TakeAtMost is Take, for at most the capacity of the rule.
+// TakeAtMost is like Take, but charges at most the capacity of the rule.
 func (l *Limiter) TakeAtMost(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	if rule.String() != "" && rule.Mode() == bucket.Enforce {
 		tokens = min(tokens, max(1, rule.Capacity()))
@@ -79,8 +79,8 @@ func waitError(canNeverPass bool) error {
 	return fmt.Errorf("buckettest: the request is denied, and a fake doesn't wait: %w", context.DeadlineExceeded)
 }
 
-// Wait is Take, and never waits. If the request can never pass, the error is bucket.ErrNever. After
-// any other denial it wraps context.DeadlineExceeded, as if the turn came after the deadline.
+// Wait is like Take, and never waits. If the request can never pass, the error is bucket.ErrNever.
+// After any other denial it wraps context.DeadlineExceeded, as if the turn came after the deadline.
 func (l *Limiter) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	d, err := l.Take(ctx, rule, key, tokens)
 	if err == nil && !d.Allowed {
@@ -110,7 +110,7 @@ func (l *Limiter) Acquire(ctx context.Context, rule *bucket.Rule, key string) (r
 	}), d, nil
 }
 
-// AcquireWait is Acquire, and never waits. A denial comes with an error, as in Wait.
+// AcquireWait is like Acquire, and never waits. A denial comes with an error, as in Wait.
 func (l *Limiter) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	release, d, err = l.Acquire(ctx, rule, key)
 	if err == nil && !d.Allowed {
@@ -133,7 +133,7 @@ func (l *Limiter) Settle(_ context.Context, receipt bucket.Receipt, tokens int64
 	}
 	key, isUnused := l.receipts[number]
 	if !isUnused {
-		return bucket.Decision{}, l.fail("rule %q: a receipt is used twice; go on with the receipt that Settle returns", rule.Name())
+		return bucket.Decision{}, l.fail("rule %q: a receipt is used twice; use the receipt that Settle returns", rule.Name())
 	}
 	delete(l.receipts, number)
 	if earlier.Free {
@@ -210,8 +210,8 @@ func (l *Limiter) Reset(ctx context.Context, rule *bucket.Rule, key string) erro
 	return nil
 }
 
-// Block denies key for the time d, by the clock of package time. Of several blocks the longest
-// counts, and a time of 0 ends the block.
+// Block denies key for the duration d, as measured by package time. If there are several blocks,
+// the longest applies, and a duration of 0 ends the block.
 func (l *Limiter) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -219,7 +219,7 @@ func (l *Limiter) Block(ctx context.Context, rule *bucket.Rule, key string, d ti
 		return err
 	}
 	if d < 0 || d > 366*bucket.Day {
-		return l.fail("rule %q: a block of %v; give 0 to a year", rule.Name(), d)
+		return l.fail("rule %q: invalid block duration %v; it must be between 0 and a year", rule.Name(), d)
 	}
 	if d == 0 || d > l.blockedFor(rule, key) {
 		l.blocked[account{rule.Name(), key}] = time.Now().Add(d)
@@ -227,7 +227,7 @@ func (l *Limiter) Block(ctx context.Context, rule *bucket.Rule, key string, d ti
 	return nil
 }
 
-// InForce returns the rule, because a fake has no operators.
+// InForce returns the rule unchanged, because the fake has no overrides.
 func (l *Limiter) InForce(rule *bucket.Rule, _ string) *bucket.Rule { return rule }
 
 // For all methods below, l.mu is held.

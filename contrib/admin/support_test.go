@@ -58,7 +58,7 @@ func TestNoChangeRefillsAKey(t *testing.T) {
 	withPlans(t, func(s *server) {
 		s.use(s.rules[2], "tom", 5)
 		w := s.ask("POST", "/limit", form("rule", "api@trial", "limit", "5/day", "until", "1h"))
-		s.want(w, "is none of its limits; change only the count and the burst of 5 per 1 hour")
+		s.want(w, "is not one of its limits; change only the count and the burst of 5 per 1 hour")
 		if w.Code != 400 || len(s.node.Overrides()) > 0 {
 			s.Errorf("status %d, overrides %v", w.Code, s.node.Overrides())
 		}

@@ -24,7 +24,7 @@ type Error struct {
 
 // Error returns the problem on one line, such as
 //
-//	rules.yaml:4:10: rule "login": part 2: policy "maybe"; give one of local share, allow and deny, once
+//	rules.yaml:4:10: rule "login": part 2: invalid or repeated policy "maybe"; use local share, allow or deny
 func (e *Error) Error() string {
 	var b strings.Builder
 	b.WriteString(e.File)

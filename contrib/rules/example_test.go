@@ -109,5 +109,5 @@ rules:
 	fmt.Println(err)
 	// Output:
 	// rules.yaml:3:10: rule "login": part 2: rate string "100/our": at offset 4: expected second, minute, hour, day, week, month or year, not "our"
-	// rules.yaml:4:8: rule "api": part 2: policy "refuse"; give one of local share, allow and deny, once
+	// rules.yaml:4:8: rule "api": part 2: invalid or repeated policy "refuse"; use local share, allow or deny
 }

@@ -39,7 +39,7 @@ func newCalendar(s Spec) (calendar, error) {
 		return calendar{}, fmt.Errorf("limit: no window of %v begins on day %d", unit, s.FirstDay)
 	}
 	if len(s.Zone) > maxZone || s.Zone == "UTC" || s.Zone == "Local" { // UTC has the name ""
-		return calendar{}, fmt.Errorf("limit: impossible name of a time zone: %q", s.Zone)
+		return calendar{}, fmt.Errorf("limit: invalid time zone name: %q", s.Zone)
 	}
 	zone, err := loadZone(s.Zone)
 	if err != nil {

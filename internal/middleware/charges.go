@@ -135,7 +135,7 @@ func (q *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
 func (q *Request[R]) fillLog(p *Part[R], tokens int64) (bucket.Decision, error) {
 	d, err := q.service.limiter.TakeAtMost(context.WithoutCancel(q.Context), p.Rule, p.Key, tokens)
 	if err == nil && d.Receipt.Tokens() < tokens {
-		q.service.Report(q, "a part of a cost isn't charged, because a log has no debt; choose another algorithm, such as sliding", p.Rule.Name())
+		q.service.Report(q, "a part of a cost isn't charged, because a sliding log can't have a debt; choose another algorithm, such as sliding", p.Rule.Name())
 		return q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1)
 	}
 	d.Receipt = bucket.Receipt{}

@@ -23,7 +23,7 @@ func (q *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
 	q.service.checkedExceptions.Store(use, &exceptions[0])
 	for _, e := range exceptions {
 		if !key.canMake(e.Key) { // the log doesn't get this key, which may be a credential
-			q.service.Report(q, "an exception has no effect, because the key function never makes its key; look the client up on the admin page, and write the key that it shows",
+			q.service.Report(q, "an exception has no effect, because the key function never returns its key; look the client up on the admin page, and write the key that it shows",
 				rule.Name(), "function", key.Source.Text, "exception", e.Change.String())
 			return
 		}

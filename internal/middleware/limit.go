@@ -52,28 +52,28 @@ func (c *Limit[R]) Validate() (errs []error) {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	check(!c.HasCost || c.CostBy == nil, "Cost and CostBy; leave one out")
+	check(!c.HasCost || c.CostBy == nil, "Cost and CostBy are mutually exclusive; remove one")
 	ways := 0 // to know the true cost
 	for _, has := range []bool{c.CostAfter != nil, c.CostByHandler, c.Statuses != nil} {
 		if has {
 			ways++
 		}
 	}
-	check(ways < 2, "CostAfter, CostByHandler and OnlyStatus exclude each other; leave one out")
-	check(!c.PeekFirst || ways > 0, "PeekFirst charges nothing without a cost by the response; add CostAfter or OnlyStatus, or leave PeekFirst out")
+	check(ways < 2, "CostAfter, CostByHandler and OnlyStatus are mutually exclusive; remove one")
+	check(!c.PeekFirst || ways > 0, "PeekFirst charges nothing unless the cost depends on the response; add CostAfter or OnlyStatus, or remove PeekFirst")
 	hasCost := c.HasCost || c.CostBy != nil || ways > 0
-	check(!c.IsPenalty || !hasCost, "a penalty counts denials, and each denial costs one token; leave the cost out")
+	check(!c.IsPenalty || !hasCost, "a penalty counts denials, and each denial costs one token; remove the cost option")
 	onlyLooks := c.PeekFirst || c.IsPenalty
-	check(c.Wait == nil || !onlyLooks, "Wait has no effect on a penalty or with PeekFirst; leave one out")
+	check(c.Wait == nil || !onlyLooks, "Wait has no effect on a penalty or with PeekFirst; remove one")
 	if c.Rule == nil {
 		return errs
 	}
 	name, capacity := c.Rule.Name(), c.Rule.Capacity()
 	check(capacity == 0 || c.Cost <= capacity, "Cost is %d, but rule %q never has more than %d tokens; raise its burst, or lower the cost", c.Cost, name, capacity)
 	if isConcurrent(c.Rule) {
-		check(!hasCost, "rule %q limits running requests, and each request costs one slot; leave the cost out", name)
-		check(c.Wait == nil, "rule %q limits running requests, which don't wait; leave Wait out", name)
-		check(!c.IsPenalty, "rule %q limits running requests; give the penalty a limit such as 20/hour", name)
+		check(!hasCost, "rule %q is a concurrency limit, so each request costs one slot; remove the cost option", name)
+		check(c.Wait == nil, "rule %q is a concurrency limit, which doesn't support Wait; remove Wait", name)
+		check(!c.IsPenalty, "rule %q is a concurrency limit; a penalty must be a rate limit such as 20/hour", name)
 	}
 	return append(errs, c.misfits(c.Rule)...)
 }
@@ -87,7 +87,7 @@ func (c *Limit[R]) misfits(rule *bucket.Rule) (errs []error) {
 		errs = append(errs, fmt.Errorf("the penalty in the text of rule %q would count requests that cost nothing in the end; use the method SharedPenalty", rule.Name()))
 	}
 	if mayRaise := c.CostAfter != nil || c.CostByHandler || c.PeekFirst; mayRaise && !canOwe(rule) {
-		errs = append(errs, fmt.Errorf("rule %q can't charge a whole cost after the response, because a log has no debt; choose another algorithm, such as sliding", rule.Name()))
+		errs = append(errs, fmt.Errorf("rule %q can't charge a whole cost after the response, because a sliding log can't have a debt; choose another algorithm, such as sliding", rule.Name()))
 	}
 	return errs
 }
@@ -126,7 +126,7 @@ func (c *Limit[R]) tokens(r R) (int64, error) {
 	}
 	n, err := c.CostBy(r)
 	if err == nil && n < 0 {
-		err = fmt.Errorf("the cost is %d; give at least 0", n)
+		err = fmt.Errorf("the cost is %d; it must be at least 0", n)
 	}
 	return n, err
 }

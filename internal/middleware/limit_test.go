@@ -22,18 +22,18 @@ func TestValidate(t *testing.T) {
 		{"5/minute log", []option{only(wrong)}, ""},
 		{"10/minute", []option{cost(11)}, `Cost is 11, but rule "api" never has more than 10 tokens`},
 		{"10/minute", []option{cost(1), costOfCall}, "Cost and CostBy"},
-		{"10/minute", []option{only(wrong), costAfter(1)}, "exclude each other"},
-		{"10/minute", []option{byHandler, costAfter(1)}, "exclude each other"},
+		{"10/minute", []option{only(wrong), costAfter(1)}, "mutually exclusive"},
+		{"10/minute", []option{byHandler, costAfter(1)}, "mutually exclusive"},
 		{"10/minute", []option{peekFirst}, "add CostAfter or OnlyStatus"},
 		{"10/minute", []option{penalty, cost(2)}, "each denial costs one token"},
 		{"10/minute", []option{penalty, waits}, "Wait has no effect"},
 		{"2 concurrent", []option{cost(2)}, "costs one slot"},
-		{"2 concurrent", []option{waits}, "don't wait"},
-		{"2 concurrent", []option{penalty}, "give the penalty a limit"},
+		{"2 concurrent", []option{waits}, "doesn't support Wait"},
+		{"2 concurrent", []option{penalty}, "a penalty must be a rate limit"},
 		{"5/minute; penalty 1/hour", []option{only(wrong)}, "use the method SharedPenalty"},
-		{"5/minute log", []option{costAfter(1)}, "a log has no debt"},
-		{"5/minute log", []option{byHandler}, "a log has no debt"},
-		{"5/minute log", []option{only(wrong), peekFirst}, "a log has no debt"},
+		{"5/minute log", []option{costAfter(1)}, "a sliding log can't have a debt"},
+		{"5/minute log", []option{byHandler}, "a sliding log can't have a debt"},
+		{"5/minute log", []option{only(wrong), peekFirst}, "a sliding log can't have a debt"},
 	} {
 		l := newLimit("api", x.text, x.opts...)
 		if errs := l.Validate(); len(errs) != min(len(x.want), 1) || !strings.Contains(fmt.Sprint(errs), x.want) {
@@ -68,9 +68,9 @@ func TestChosenRulesThatDontFit(t *testing.T) {
 		allowed int
 		log     string
 	}{
-		"PeekFirst":  {"4/minute log", []option{only(ok), peekFirst}, 4, "a log has no debt"},
-		"CostAfter":  {"4/minute log", []option{costAfter(2)}, 2, "a log has no debt"},
-		"by handler": {"4/minute log", []option{byHandler}, 2, "a log has no debt"},
+		"PeekFirst":  {"4/minute log", []option{only(ok), peekFirst}, 4, "a sliding log can't have a debt"},
+		"CostAfter":  {"4/minute log", []option{costAfter(2)}, 2, "a sliding log can't have a debt"},
+		"by handler": {"4/minute log", []option{byHandler}, 2, "a sliding log can't have a debt"},
 		"a penalty":  {"4/minute; penalty 9/hour", []option{only(ok)}, 4, "use the method SharedPenalty"},
 	} {
 		simulate(t, name, func(s *service) {

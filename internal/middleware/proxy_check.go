@@ -9,7 +9,7 @@ import (
 
 // Warnings about clients that are counted under the address of their proxy.
 const (
-	untrustedProxy = "a request comes through a proxy that isn't trusted, so all its clients share one bucket; give its network to ClientIP, or use TrustHops"
+	untrustedProxy = "a request comes through a proxy that isn't trusted, so all its clients share one bucket; pass its network to ClientIP, or use TrustHops"
 	missingHeader  = "no request has had an address in the trusted header yet, so all clients of the proxy share one bucket; check the header's name, and that the proxy sets it"
 )
 

@@ -229,10 +229,10 @@ func (q *Request[R]) newPart(limit *Limit[R], r R) (*Part[R], error) {
 // refused, and nil if the rule in force refuses nobody.
 func (s *Service) Unchargeable(ctx context.Context, inForce *bucket.Rule, err error) error {
 	if inForce.Mode() != bucket.Enforce {
-		s.Report(ctx, "a request can't be charged, and would be refused in the mode enforce", inForce.Name(), "error", err)
+		s.Report(ctx, "a request can't be charged, and would be refused in enforce mode", inForce.Name(), "error", err)
 		return nil
 	}
-	s.Report(ctx, "a request can't be charged, and is refused; check the functions for key and cost, or give such requests a key with FirstOf", inForce.Name(), "error", err)
+	s.Report(ctx, "a request can't be charged, and is refused; check the key and cost functions, or give such requests a key with FirstOf", inForce.Name(), "error", err)
 	return err
 }
 
@@ -259,7 +259,7 @@ func (q *Request[R]) hasCharged(p *Part[R]) bool {
 				continue
 			}
 			if other.Rule == p.Rule || haveSameLimits(other.Rule, p.Rule) {
-				q.service.Report(q, "a limit is applied twice, and only the first counts, with its cost and options; leave one out", name)
+				q.service.Report(q, "a limit is applied twice, and only the first counts, with its cost and options; remove one", name)
 				return true
 			}
 			q.service.Report(q, differentLimits, name, "first", other.Rule.Text(), "second", p.Rule.Text())

@@ -106,7 +106,7 @@ func Bearer[R any](authorization func(R) string) Key[R] {
 // BasicUser counts by the user name of Basic authentication. authorization returns the header
 // Authorization.
 func BasicUser[R any](authorization func(R) string) Key[R] {
-	return Plain("user name", Missing("user name of Basic authentication missing"), func(r R) string {
+	return Plain("user name", Missing("Basic authentication user name missing"), func(r R) string {
 		user, _, _ := (&http.Request{Header: http.Header{"Authorization": {credentials(authorization(r))}}}).BasicAuth()
 		return user
 	})

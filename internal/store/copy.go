@@ -110,7 +110,7 @@ func (r *record) isValid(partition int, made int64) bool {
 
 var (
 	errCopy   = errors.New("store: malformed copy")
-	errBucket = errors.New("store: impossible bucket")
+	errBucket = errors.New("store: invalid bucket")
 )
 
 // copiedSpec is a Spec in a copy: a limit, or the reason why this replica can't read it.

@@ -48,7 +48,7 @@ func TestOnlyTCPPasses(t *testing.T) {
 			}
 			s.Settle()
 		}
-		if log := s.Any().Log; !log.Has("let UDP pass to the same port") || !log.Has("port=7946") {
+		if log := s.Any().Log; !log.Has("allow UDP traffic to the same port") || !log.Has("port=7946") {
 			s.Error("the log doesn't name the port")
 		}
 	})

@@ -90,7 +90,7 @@ type handler struct {
 	m *Membership
 }
 
-var errNotMember = errors.New("cluster: the sender is no member")
+var errNotMember = errors.New("cluster: the sender is not a member")
 
 // awaitTime is less than the time for which callers wait.
 const awaitTime = 900 * time.Millisecond

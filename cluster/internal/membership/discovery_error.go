@@ -11,7 +11,7 @@ import (
 var (
 	errForeignSeed = errors.New("a seed answers, but has another Secret or Cluster")
 	errRefused     = errors.New("nothing listens at the address of a seed; compare Seeds with the Bind of the other replicas")
-	errSilentSeed  = errors.New("a seed doesn't answer; check the address in Seeds, and that firewalls let TCP and UDP pass to the port")
+	errSilentSeed  = errors.New("a seed doesn't answer; check the address in Seeds, and that firewalls allow TCP and UDP traffic to the port")
 	errNoAddress   = errors.New("a seed has no address; check the names in Seeds, and Discover")
 )
 
@@ -78,7 +78,7 @@ func (d *discovery) warnIfAlone(addresses []string) {
 func (d *discovery) warnIfRejected() {
 	isRejected := d.m.met.Load() && d.m.IsRejected()
 	if isRejected && !d.wasRejected {
-		d.m.config.Log.Warn("most seeds that answer have another Secret or Cluster, so a replica that isn't ready yet stays so", "rejecting", d.m.seeds.with(rejects))
+		d.m.config.Log.Warn("most seeds that answer have another Secret or Cluster, so this replica won't become ready if it isn't already", "rejecting", d.m.seeds.with(rejects))
 	}
 	d.wasRejected = isRejected
 }

@@ -214,7 +214,7 @@ func (r *replicas) NotifyJoin(n *memberlist.Node) {
 	name, id, nameErr := port.ParseNodeName(n.Name)
 	data, dataErr := decodeMetadata(n.Meta)
 	if err := errors.Join(nameErr, dataErr); err != nil {
-		r.log.Warn("ignoring a member of the gossip with an unknown format", "member", n.Name, "address", n.Address(), "error", err)
+		r.log.Warn("ignoring a gossip member with an unknown format", "member", n.Name, "address", n.Address(), "error", err)
 		return
 	}
 	if name == unnamed {

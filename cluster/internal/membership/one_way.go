@@ -56,6 +56,6 @@ func (d *discovery) warnIfOneWay() {
 		return
 	}
 	m.wasOneWay.Store(true)
-	m.config.Log.Warn("this replica reaches others, but none of them connects to it; let TCP and UDP pass to its address, or correct Config.Advertise",
+	m.config.Log.Warn("this replica reaches others, but none of them connects to it; allow TCP and UDP traffic to its address, or correct Config.Advertise",
 		"address", m.Self().Address)
 }

@@ -22,7 +22,7 @@ const (
 
 var (
 	errNoReceiver = errors.New("no member answers")
-	errReplaced   = errors.New("a later replica has taken the name")
+	errReplaced   = errors.New("a newer replica has taken the name")
 )
 
 // HandOver waits until the cluster no longer needs this replica. View.Leaving must be set before,

@@ -76,7 +76,7 @@ func (o *Ownership) logLosses() {
 		slices.Sort(partitions)
 		message := "partitions have lost their counts, so some keys start with full buckets and without their blocks"
 		if errors.Is(reason, partition.ErrRetiredCopy) {
-			message = "partitions have lost their counts since their last move, and go on with those from before"
+			message = "partitions have lost their counts since their last move, and continue with older counts"
 		}
 		o.Log.Warn(message, "reason", reason.Error(), "partitions", len(partitions), "first", partitions[:min(len(partitions), 10)])
 	}
@@ -106,7 +106,7 @@ func (o *Ownership) skipUnreadableLocked(err error) error {
 	if now, total := o.Now(), o.losses.unreadable; now >= o.losses.nextWarning {
 		o.losses.nextWarning = now.Add(warningInterval)
 		o.Go("logging unreadable items", func() {
-			o.Log.Warn("items from another replica or a snapshot can't be read, so their keys may lose their counts; give all replicas the same time zone database and the same release",
+			o.Log.Warn("items from another replica or a snapshot can't be read, so their keys may lose their counts; use the same time zone database and the same release on all replicas",
 				"cause", skipped.Cause, "total", total)
 		})
 	}

@@ -21,7 +21,7 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 	for ; ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
 		now := o.Now()
 		if o.Suspended(now) {
-			o.Log.Warn("this process was paused, and asks who owns its partitions", "time", now.Sub(o.lastPulse()))
+			o.Log.Warn("this process was paused, and is checking whether it still owns its partitions", "time", now.Sub(o.lastPulse()))
 			o.resume()
 			continue
 		}

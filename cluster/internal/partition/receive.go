@@ -7,7 +7,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-var errDeparted = errors.New("the sender is no member any more")
+var errDeparted = errors.New("the sender is no longer a member")
 
 // Receive handles a message, and appends its answer, if it has one, to a batch for the sender.
 // isDue says that the caller should call Due soon. The only error is that the sender has departed.

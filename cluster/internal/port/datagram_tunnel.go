@@ -77,7 +77,7 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 	})
 	if tunneled == warnAfter {
 		_, port, _ := net.SplitHostPort(p.Addr().String())
-		p.config.Log.Warn("a member reaches this replica over TCP, but not over UDP; let UDP pass to the same port, or gossip takes more time and CPU",
+		p.config.Log.Warn("a member reaches this replica over TCP, but not over UDP; allow UDP traffic to the same port, or gossip takes more time and CPU",
 			"port", port, "member", from.String())
 	}
 	select {

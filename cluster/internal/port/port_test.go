@@ -305,7 +305,7 @@ func TestTunnel(t *testing.T) {
 				b.send(a)
 				tunnel(TunnelBothWays)
 			}
-			if n := strings.Count(s.log.String(), "let UDP pass"); n != int(loss) || n > 0 && !strings.Contains(s.log.String(), "port=7946") {
+			if n := strings.Count(s.log.String(), "allow UDP traffic"); n != int(loss) || n > 0 && !strings.Contains(s.log.String(), "port=7946") {
 				s.Errorf("loss %v, log:\n%s", loss, &s.log)
 			}
 		}

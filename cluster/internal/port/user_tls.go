@@ -61,7 +61,7 @@ func strictTLS(c *tls.Config) *tls.Config {
 // of gRPC.
 func recoverUser(err *error) {
 	if p := recover(); p != nil {
-		*err = fmt.Errorf("cluster: Config.TLS: a function panics: %v", p)
+		*err = fmt.Errorf("cluster: Config.TLS: a callback panicked: %v", p)
 	}
 }
 
@@ -151,16 +151,16 @@ func checkFields(c *tls.Config) (errs []error) {
 		fail("has no certificate; set Certificates or GetCertificate")
 	}
 	if c.RootCAs == nil {
-		fail("has no RootCAs; set RootCAs to the authorities that sign the certificates of replicas, or any public certificate would do")
+		fail("has no RootCAs; set RootCAs to the authorities that sign the certificates of replicas, or any public certificate would be accepted")
 	}
 	if c.ServerName == "" {
 		fail("has no ServerName; set ServerName to the name that the certificates of all replicas have, for example \"limiter.internal\"")
 	}
 	if c.InsecureSkipVerify {
-		fail("has InsecureSkipVerify, which admits every program; leave the field out, VerifyConnection is called as well")
+		fail("has InsecureSkipVerify, which accepts any certificate; remove the field, and use VerifyConnection for additional checks")
 	}
 	if c.MaxVersion != 0 && c.MaxVersion < tls.VersionTLS13 {
-		fail("has a MaxVersion below TLS 1.3; leave the field out")
+		fail("has a MaxVersion below TLS 1.3; remove the field")
 	}
 	return errs
 }

@@ -77,10 +77,10 @@ func TestCheckTLS(t *testing.T) {
 			c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, noFile }
 		}), []string{"GetCertificate: no file"}},
 		"a panic in GetConfigForClient": {&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { panic("broken") }},
-			[]string{"panics: broken"}},
+			[]string{"panicked: broken"}},
 		"a panic in GetCertificate": {valid(func(c *tls.Config) {
 			c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { panic("broken") }
-		}), []string{"panics: broken"}},
+		}), []string{"panicked: broken"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			faults := CheckTLS(tt.config)

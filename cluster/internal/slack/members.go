@@ -60,6 +60,6 @@ func (t *Table) Check(rule string, slack int64) {
 		return
 	}
 	t.warnings.count.Add(1)
-	t.config.Log.Warn("the slack of a rule is smaller than the number of replicas, so many requests still wait for the owner; give at least one token for each replica",
+	t.config.Log.Warn("the slack of a rule is smaller than the number of replicas, so many requests still wait for the owner; raise it to at least one token per replica",
 		"rule", rule, "slack", slack, "replicas", replicas)
 }

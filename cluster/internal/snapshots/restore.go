@@ -231,7 +231,7 @@ func (s *Saver) load(ctx context.Context) {
 	wasFailing := l.failing
 	l.failing = err != nil
 	if err != nil && !wasFailing && !isStopped(ctx) {
-		s.Log.Error("snapshots can't be loaded, so some limits have full buckets for now; requests go on, and the replica tries again", "error", err)
+		s.Log.Error("snapshots can't be loaded, so some limits have full buckets for now; requests are still served, and the replica will retry", "error", err)
 	}
 }
 

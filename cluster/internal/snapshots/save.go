@@ -189,7 +189,7 @@ func (s *Saver) report(err error) {
 	switch {
 	case err != nil && !s.isFailing():
 		s.unsavedSince.Store(new(time.Now()))
-		s.Log.Error("snapshots can't be saved, so a restart of all replicas may forget charges; requests go on, and the replica tries again", "error", err)
+		s.Log.Error("snapshots can't be saved, so a restart of all replicas may forget charges; requests are still served, and the replica will retry", "error", err)
 	case err == nil && s.isFailing():
 		s.unsavedSince.Store(nil)
 		s.Log.Info("snapshots can be saved again")

@@ -30,7 +30,7 @@ const (
 )
 
 var (
-	errForeign  = errors.New("the file is no snapshot")
+	errForeign  = errors.New("the file is not a snapshot")
 	errVersion  = errors.New("another version of Shoal saved the snapshot")
 	errDamaged  = errors.New("the snapshot is damaged or renamed")
 	errOtherKey = errors.New("the snapshot was saved with another Cluster, Secret or DigestKey")

@@ -384,7 +384,7 @@ func TestUnusableSnapshots(t *testing.T) {
 			check("k", good[:length], "snapshot")
 		}
 		check("x", good, "another Cluster, Secret")
-		check("k", []byte("photo of a cat"), "no snapshot")
+		check("k", []byte("photo of a cat"), "not a snapshot")
 		check("k", []byte(magic+"9 and so on"), "another version")
 
 		d.files[name], d.files["holiday.jpg"] = good, nil

@@ -13,7 +13,7 @@ import (
 const perSubject = 2
 
 // ErrBusy says that a call wasn't made.
-var ErrBusy = errors.New("too many earlier calls have ignored their context, and still run")
+var ErrBusy = errors.New("too many earlier calls have ignored their context, and are still running")
 
 // Calls bounds the calls that run, including those that were given up. It is safe for concurrent
 // use.

@@ -78,13 +78,13 @@ func (f *Finder) validate() error {
 		}
 	}
 	if f.cfg.TrustedHops < 0 || f.cfg.TrustedHops > maxHops {
-		errs = append(errs, fmt.Errorf("TrustedHops %d is not between 0 and %d; give the number of proxies in front of the service", f.cfg.TrustedHops, maxHops))
+		errs = append(errs, fmt.Errorf("TrustedHops %d is not between 0 and %d; set it to the number of proxies in front of the service", f.cfg.TrustedHops, maxHops))
 	}
 	if f.cfg.TrustedHops > 0 && len(f.cfg.TrustedProxies) > 0 {
-		errs = append(errs, errors.New("TrustedHops and TrustedProxies; leave one out, since the hops are trusted whatever their addresses are"))
+		errs = append(errs, errors.New("TrustedHops and TrustedProxies are both set; remove one, since the hops are trusted whatever their addresses are"))
 	}
 	if f.cfg.Header != "" && !f.TrustsAny() {
-		errs = append(errs, fmt.Errorf("Header %q is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or leave Header out", f.cfg.Header))
+		errs = append(errs, fmt.Errorf("Header %q is never used without trusted proxies; list the proxies in TrustedProxies, set TrustedHops, or remove Header", f.cfg.Header))
 	}
 	if f.cfg.PrefixV4 < 1 || f.cfg.PrefixV4 > 32 {
 		errs = append(errs, fmt.Errorf("PrefixV4 %d is not between 1 and 32", f.cfg.PrefixV4))

@@ -232,7 +232,7 @@ func TestConfigFaults(t *testing.T) {
 		{Config{TrustedProxies: append(ten, netip.Prefix{})}, []string{"TrustedProxies[1] is not a valid prefix"}},
 		{Config{TrustedProxies: prefixes("0.0.0.0/0", "::/0", "::ffff:0:0/96")}, []string{"[0], 0.0.0.0/0, trusts every client", "[1], ::/0, trusts every client", "[2], ::ffff:0.0.0.0/96, trusts every client"}},
 		{Config{Header: "Forwarded"}, []string{`Header "Forwarded" is never used`}},
-		{Config{TrustedHops: 65, TrustedProxies: ten}, []string{"TrustedHops 65", "leave one out"}},
+		{Config{TrustedHops: 65, TrustedProxies: ten}, []string{"TrustedHops 65", "remove one"}},
 		{Config{PrefixV4: 33, PrefixV6: 129}, []string{"PrefixV4 33", "PrefixV6 129"}},
 		{Config{PrefixV4: -1, PrefixV6: -1, Header: "\n"}, []string{"PrefixV4 -1", "PrefixV6 -1", "is never used"}},
 	} {
