@@ -163,10 +163,10 @@ func allMethods(t *testing.T, n *Node) (calls []func()) {
 
 // arguments chooses for each parameter of a function the value with its type.
 func arguments(t *testing.T, function reflect.Type, values ...any) (args []reflect.Value) {
-	for i := range function.NumIn() {
-		j := slices.IndexFunc(values, func(v any) bool { return reflect.TypeOf(v).AssignableTo(function.In(i)) })
+	for in := range function.Ins() {
+		j := slices.IndexFunc(values, func(v any) bool { return reflect.TypeOf(v).AssignableTo(in) })
 		if j < 0 {
-			t.Errorf("no value of type %v for %v", function.In(i), function)
+			t.Errorf("no value of type %v for %v", in, function)
 			return nil
 		}
 		args = append(args, reflect.ValueOf(values[j]))

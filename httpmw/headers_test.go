@@ -1,6 +1,7 @@
 package httpmw_test
 
 import (
+	"maps"
 	"math"
 	"net/http"
 	"reflect"
@@ -203,9 +204,7 @@ func TestHeadersOfTheHandlerStay(t *testing.T) {
 		"X-Content-Type-Options": {"something"},
 	}
 	next := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		for name, values := range own {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), own)
 		w.WriteHeader(http.StatusAccepted)
 	})
 	w := send(newLimit(newNode(t), newRule(t, bucket.Limit{Count: 1, Per: time.Minute}), everybody)(next), "POST", "/")

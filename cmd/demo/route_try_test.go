@@ -167,12 +167,12 @@ func TestTryRule(t *testing.T) {
 	if err != nil || r.Name() != "/try 10 per 1 minute; 5 per 1 hour" {
 		t.Errorf("%v, %v", r, err)
 	}
-	long := ""
+	var long strings.Builder
 	for i := range 7 {
-		long += fmt.Sprintf("1000000000000000000/%d hour;", 1000+i)
+		fmt.Fprintf(&long, "1000000000000000000/%d hour;", 1000+i)
 	}
-	one, err1 := tryRule(long + "1/hour")
-	two, err2 := tryRule(long + "2/hour")
+	one, err1 := tryRule(long.String() + "1/hour")
+	two, err2 := tryRule(long.String() + "2/hour")
 	if err1 != nil || err2 != nil || one.Name() == two.Name() {
 		t.Errorf("%v, %v; %v, %v", one, err1, two, err2)
 	}

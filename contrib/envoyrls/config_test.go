@@ -143,15 +143,16 @@ descriptors:
 	if got, want := ruleTexts(c), "d/a: 5 per 1 minute fixed aligned\nd/b: 5 per 1 minute fixed aligned\n"; got != want {
 		t.Errorf("got %s", got)
 	}
-	bomb := "domain: d\ndescriptors:\n  - key: a\n    descriptors: &a0 [{key: k}]\n"
+	var bomb strings.Builder
+	bomb.WriteString("domain: d\ndescriptors:\n  - key: a\n    descriptors: &a0 [{key: k}]\n")
 	for i := range 20 {
 		n, last := string(rune('b'+i)), string(rune('a'+i))
 		if last == "a" {
 			last = "a0"
 		}
-		bomb += "  - {key: " + n + ", descriptors: &" + n + " [{key: x, descriptors: *" + last + "}, {key: y, descriptors: *" + last + "}]}\n"
+		bomb.WriteString("  - {key: " + n + ", descriptors: &" + n + " [{key: x, descriptors: *" + last + "}, {key: y, descriptors: *" + last + "}]}\n")
 	}
-	_, err := envoyrls.ParseConfig("c", []byte(bomb))
+	_, err := envoyrls.ParseConfig("c", []byte(bomb.String()))
 	if err == nil || !strings.Contains(err.Error(), "excessive aliasing") {
 		t.Errorf("%v", err)
 	}

@@ -39,12 +39,12 @@ func TestSpanOfARequest(t *testing.T) {
 		"shoal.rule=api shoal.outcome=allowed shoal.degraded=false shoal.remaining=0",
 		"shoal.rule=api shoal.outcome=denied shoal.degraded=false shoal.remaining=0 shoal.retry_after",
 	} {
-		got := ""
+		var got strings.Builder
 		for _, a := range spans[i].Attributes() {
-			got += fmt.Sprintf("%s=%s ", a.Key, a.Value.String())
+			fmt.Fprintf(&got, "%s=%s ", a.Key, a.Value.String())
 		}
-		if !strings.HasPrefix(got, want) || strings.Contains(got, secretKey) {
-			t.Errorf("span %d has %s, want %s", i, got, want)
+		if !strings.HasPrefix(got.String(), want) || strings.Contains(got.String(), secretKey) {
+			t.Errorf("span %d has %s, want %s", i, got.String(), want)
 		}
 	}
 }

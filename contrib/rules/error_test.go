@@ -107,11 +107,12 @@ func TestErrorsAreBounded(t *testing.T) {
 }
 
 func TestExpandingDocuments(t *testing.T) {
-	bomb := "a: &a [x, x]\n"
+	var bomb strings.Builder
+	bomb.WriteString("a: &a [x, x]\n")
 	for c := 'b'; c <= 'z'; c++ {
-		bomb += fmt.Sprintf("%c: &%c [*%c, *%c, *%c]\n", c, c, c-1, c-1, c-1)
+		fmt.Fprintf(&bomb, "%c: &%c [*%c, *%c, *%c]\n", c, c, c-1, c-1, c-1)
 	}
-	for _, text := range []string{bomb + "rules: *z", "rules: &r\n  a: *r\n", strings.Repeat("[", 20000), strings.Repeat("rules: {", 5000)} {
+	for _, text := range []string{bomb.String() + "rules: *z", "rules: &r\n  a: *r\n", strings.Repeat("[", 20000), strings.Repeat("rules: {", 5000)} {
 		if _, err := rules.Parse("f", []byte(text)); err == nil {
 			t.Errorf("%.40q: no error", text)
 		}

@@ -33,14 +33,15 @@ func FuzzParse(f *testing.F) {
 		if len(set.Names()) == 0 {
 			t.Fatal("no error and no rules")
 		}
-		again := "rules:\n"
+		var again strings.Builder
+		again.WriteString("rules:\n")
 		for rule := range set.All() {
 			// YAML has all escapes that Go uses for valid UTF-8. Only after "?" may a key be longer
 			// than 1,024 characters.
-			again += fmt.Sprintf("  ? %+q\n  : %+q\n", rule.FullName(), rule.Text())
+			fmt.Fprintf(&again, "  ? %+q\n  : %+q\n", rule.FullName(), rule.Text())
 		}
-		if set2, err := rules.Parse("f", []byte(again)); err != nil || lines(set2) != lines(set) {
-			t.Errorf("%s\nread again: %v", again, err)
+		if set2, err := rules.Parse("f", []byte(again.String())); err != nil || lines(set2) != lines(set) {
+			t.Errorf("%s\nread again: %v", again.String(), err)
 		}
 	})
 }

@@ -157,13 +157,13 @@ func newPair(s *sim.Cluster) *pair {
 func (p *pair) play(s step) {
 	p.requests(s.calm)
 	var begun []func()
-	names := ""
+	var names strings.Builder
 	for i, c := range s.changes {
 		if c.crash {
 			time.Sleep(sim.CopyTime)
 			p.receipts, p.crashed = nil, true
 		}
-		names += " " + c.name
+		names.WriteString(" " + c.name)
 		replicas := slices.SortedFunc(slices.Values(p.Replicas), func(a, b *sim.Replica) int { return strings.Compare(a.Name(), b.Name()) })
 		begun = append(begun, c.begin(p.Cluster, replicas[s.victims[i]%len(replicas)]))
 	}
@@ -182,7 +182,7 @@ func (p *pair) play(s step) {
 		case <-done:
 			return
 		default:
-			p.request(names)
+			p.request(names.String())
 		}
 	}
 }

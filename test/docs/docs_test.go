@@ -65,12 +65,12 @@ func TestDocsHaveTestedCode(t *testing.T) {
 		code = regexp.MustCompile(`(?m)(^|\s)//.*`).ReplaceAllString(code, "")
 		return strings.Join(strings.Fields(code), " ")
 	}
-	examples := ""
+	var examples strings.Builder
 	for _, text := range readFiles(t, `/example\w*_test\.go$|^cmd/hello/main\.go$`) {
-		examples += words(text)
+		examples.WriteString(words(text))
 	}
 	inDocs(t, "(?ms)^ *```go\n(.*?)^ *```$", 10, func(page, code string) {
-		if !strings.Contains(examples, words(code)) {
+		if !strings.Contains(examples.String(), words(code)) {
 			t.Errorf("%s: no example has this code:\n%s", page, code)
 		}
 	})

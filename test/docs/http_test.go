@@ -19,13 +19,14 @@ func TestGuideShowsTheRealRefusal(t *testing.T) {
 			w = httptest.NewRecorder()
 			handler.ServeHTTP(w, httptest.NewRequest("GET", "/search", nil))
 		}
-		want := fmt.Sprintln("HTTP/1.1", w.Result().Status)
+		var want strings.Builder
+		fmt.Fprintln(&want, "HTTP/1.1", w.Result().Status)
 		for _, name := range []string{"Content-Type", "RateLimit-Policy", "RateLimit", "Retry-After"} {
-			want += fmt.Sprintln(name+":", w.Header().Get(name))
+			fmt.Fprintln(&want, name+":", w.Header().Get(name))
 		}
-		want += "\n" + w.Body.String()
-		if !strings.Contains(readFiles(s.T, `^docs/http\.md$`)["docs/http.md"], want) {
-			s.Errorf("docs/http.md must show this response:\n%s", want)
+		want.WriteString("\n" + w.Body.String())
+		if !strings.Contains(readFiles(s.T, `^docs/http\.md$`)["docs/http.md"], want.String()) {
+			s.Errorf("docs/http.md must show this response:\n%s", want.String())
 		}
 	})
 }

@@ -9,9 +9,9 @@ import (
 // Each row in the tables of docs/internals/threats.md names existing tests. A row begins with a
 // sentence.
 func TestThreatsHaveTests(t *testing.T) {
-	tests := ""
+	var tests strings.Builder
 	for _, text := range readFiles(t, `_test\.go$`) {
-		tests += text
+		tests.WriteString(text)
 	}
 	const doc = "docs/internals/threats.md"
 	rows := regexp.MustCompile(`(?m)^\| (.*?\.) \|.*\| *(.*?) *\|$`).FindAllStringSubmatch(readFiles(t, doc)[doc], -1)
@@ -20,7 +20,7 @@ func TestThreatsHaveTests(t *testing.T) {
 	}
 	for _, row := range rows {
 		for name := range strings.SplitSeq(row[2], ", ") {
-			if !strings.Contains(tests, "\nfunc "+strings.Trim(name, "`")+"(") {
+			if !strings.Contains(tests.String(), "\nfunc "+strings.Trim(name, "`")+"(") {
 				t.Errorf("%s: there is no test %s", row[1], name)
 			}
 		}

@@ -99,11 +99,12 @@ type row struct {
 }
 
 func (r row) String() string {
-	line := fmt.Sprintf("%-18s%9d%9d", r.story, r.replicas, r.served)
+	var line strings.Builder
+	fmt.Fprintf(&line, "%-18s%9d%9d", r.story, r.replicas, r.served)
 	for _, figure := range r.figures {
-		line += fmt.Sprintf("%9d", figure)
+		fmt.Fprintf(&line, "%9d", figure)
 	}
-	return line + "  " + r.run
+	return line.String() + "  " + r.run
 }
 
 // withRareCosts writes 1 for the costs that these runs haven't met, but the budget knows of.

@@ -165,8 +165,8 @@ func (s sizer) fields(v reflect.Value) (bytes int) {
 	if t.PkgPath() != "" && (!isOurs || strings.HasPrefix(path, "test/")) {
 		return 0
 	}
-	for i := range v.NumField() {
-		bytes += s.reachable(v.Field(i))
+	for _, field := range v.Fields() {
+		bytes += s.reachable(field)
 	}
 	return bytes
 }

@@ -65,11 +65,12 @@ func (s Schedule) Test() string {
 func (s Schedule) String() string {
 	var bursts []string
 	for _, burst := range s.Bursts {
-		text := "{\n"
+		var text strings.Builder
+		text.WriteString("{\n")
 		for _, e := range burst {
-			text += "\t" + e.String() + ",\n"
+			text.WriteString("\t" + e.String() + ",\n")
 		}
-		bursts = append(bursts, text+"}")
+		bursts = append(bursts, text.String()+"}")
 	}
 	return fmt.Sprintf("sim.Schedule{Seed: %d, Setup: sim.Setup%s, Bursts: []sim.Burst{%s}}", s.Seed, literal(s.Setup), strings.Join(bursts, ", "))
 }

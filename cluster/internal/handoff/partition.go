@@ -126,10 +126,8 @@ func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
 
 // completeClaim begins the ownership if all members have consented.
 func (p *Partition) completeClaim(v *replica.View) {
-	for _, m := range v.Members {
-		if p.Awaits(m) {
-			return
-		}
+	if slices.ContainsFunc(v.Members, p.Awaits) {
+		return
 	}
 	p.own(p.claim.version)
 }

@@ -259,7 +259,8 @@ func (m *member) take(tokens int64) {
 func (n *network) printState() {
 	for _, m := range n.living() {
 		s, summary := m.table.Status(0), m.table.Summary(n.now)
-		line := fmt.Sprintf("%s: %v, used=%d", m.name, s.Role, m.used)
+		var line strings.Builder
+		fmt.Fprintf(&line, "%s: %v, used=%d", m.name, s.Role, m.used)
 		for _, detail := range []struct {
 			applies bool
 			text    string
@@ -270,9 +271,9 @@ func (n *network) printState() {
 			{!m.table.IsSettled(), "not settled"},
 		} {
 			if detail.applies {
-				line += ", " + detail.text
+				line.WriteString(", " + detail.text)
 			}
 		}
-		n.printf("%s", line)
+		n.printf("%s", line.String())
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -159,11 +160,12 @@ func (v *Verdict) report(k key, s Span, format string, args ...any) {
 		}
 		counts[kind]++
 	}
-	text := fmt.Sprintf("key %d, %v: %s; from %.3f s to %.3f s", k.number, k.limit, fmt.Sprintf(format, args...), s.From.Seconds(), s.To.Seconds())
+	var text strings.Builder
+	fmt.Fprintf(&text, "key %d, %v: %s; from %.3f s to %.3f s", k.number, k.limit, fmt.Sprintf(format, args...), s.From.Seconds(), s.To.Seconds())
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
-		text += fmt.Sprintf(", %d %s", counts[kind], kind)
+		fmt.Fprintf(&text, ", %d %s", counts[kind], kind)
 	}
-	v.Violations = append(v.Violations, text)
+	v.Violations = append(v.Violations, text.String())
 }
 
 // key is the part of a run that concerns one key.
