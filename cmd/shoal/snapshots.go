@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -27,7 +28,7 @@ func clusterConfig(ctx context.Context) (config cluster.Config, release func(), 
 	location := strings.TrimSpace(os.Getenv(snapshotsVariable))
 	namespace := strings.TrimSpace(os.Getenv(namespaceVariable))
 	os.Unsetenv(namespaceVariable) // ConfigFromEnv would warn of it
-	if !strings.Contains(location, "://") {
+	if !looksLikeDatabase(location) {
 		if namespace != "" {
 			return config, nil, fmt.Errorf("%s has no effect unless %s is a PostgreSQL URL; remove it", namespaceVariable, snapshotsVariable)
 		}
@@ -51,10 +52,16 @@ func clusterConfig(ctx context.Context) (config cluster.Config, release func(), 
 	return config, func() { _ = db.Close() }, nil
 }
 
+// looksLikeDatabase reports whether location is a URL, or a connection string of libpq or MySQL.
+func looksLikeDatabase(location string) bool {
+	return regexp.MustCompile(`://|^\w+=|@tcp\(`).MatchString(location)
+}
+
 func parseDatabaseURL(location string) (*pgx.ConnConfig, error) {
 	u, err := url.Parse(location)
 	isPostgreSQL := err == nil && (u.Scheme == "postgres" || u.Scheme == "postgresql")
-	if !isPostgreSQL { // err would show the password
+	hasSlashInPassword := isPostgreSQL && strings.Contains(u.EscapedPath(), "@")
+	if !isPostgreSQL || hasSlashInPassword { // the errors of url and pgx would show the password
 		return nil, fmt.Errorf("%s is not a valid PostgreSQL URL; use a directory, or postgres://user:password@host/database with special characters percent-encoded", snapshotsVariable)
 	}
 	if !u.Query().Has("sslmode") { // by default, pgx would fall back to plain text

@@ -12,6 +12,9 @@ func TestBadSnapshotSettings(t *testing.T) {
 		{"postgres://ann:hunter2@db/app?sslmode=perhaps", "", "sslmode"},
 		{"postgres://ann:hunter2@db/app", "ä", "namespace"},
 		{"postgres://ann@db/app?password=hunter2&sslmode=perhaps", "", "sslmode"},
+		{"postgres://ann:12/hunter2@db/app", "", "percent-encoded"},
+		{"host=db user=ann password=hunter2", "", "not a valid PostgreSQL URL"},
+		{"ann:hunter2@tcp(db)/app", "", "not a valid PostgreSQL URL"},
 		{"/var/lib/shoal", "api", "has no effect"},
 	} {
 		t.Setenv(snapshotsVariable, tt.location)
