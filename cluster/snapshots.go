@@ -41,7 +41,7 @@ const restoreTime = 30 * time.Second
 // If the storage then has another key, the saved buckets count, and the charges so far are lost.
 func (n *Node) findSnapshotKeys(storage Storage) func(context.Context) ([][]byte, error) {
 	c := n.config
-	if !c.storesSecret() {
+	if !c.isStandalone() || c.DigestKey != nil {
 		keys := c.snapshotKeys()
 		return func(context.Context) ([][]byte, error) { return keys, nil }
 	}
@@ -61,9 +61,6 @@ func (n *Node) findSnapshotKeys(storage Storage) func(context.Context) ([][]byte
 		return found.snapshotKeys(), nil
 	}
 }
-
-// storesSecret reports whether the digest key is kept in the storage.
-func (c Config) storesSecret() bool { return c.isStandalone() && c.DigestKey == nil }
 
 // snapshotKeys returns the keys of the snapshots: for Secret, and then for each of AcceptSecrets.
 // So a retired secret can neither read nor forge a snapshot. The keys also depend on the digest
@@ -88,7 +85,7 @@ func (n *Node) restore(ctx context.Context, self replica.Incarnation) error {
 	}
 	c := snapshots.Config{
 		Storage: storage, Keys: n.findSnapshotKeys(storage), Self: self, Buckets: n.ownership, Overrides: savedOverrides{n},
-		Changed: n.ownership.Changed(), Clock: n.clock, Log: n.config.Log, StoresSecret: n.config.storesSecret(),
+		Changed: n.ownership.Changed(), Clock: n.clock, Log: n.config.Log,
 		IsMember: func(i replica.Incarnation) bool { return n.member(i) != nil },
 	}
 	if n.config.isStandalone() {

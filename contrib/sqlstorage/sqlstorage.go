@@ -106,6 +106,7 @@ func (s *storage) Load(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (s *storage) List(ctx context.Context) ([]string, error) {
+	s.hasTable.Store(false) // a node lists to find what is lost, so a dropped table must look empty
 	return query[string](ctx, s, s.statements.list, s.namespace)
 }
 

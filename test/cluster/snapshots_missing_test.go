@@ -56,6 +56,23 @@ func TestLostBlobsAreSavedAgain(t *testing.T) {
 	}
 }
 
+// The replica crashes before its check has noticed the loss. If it had saved a snapshot without its
+// secret, the next one would refuse to start.
+func TestNoSnapshotIsSavedWithoutItsSecret(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		m := &mount{disk: newDisk()}
+		r := startSaved(s, m)
+		for range 2 {
+			time.Sleep(saveTime)
+			m.lose("secret")
+			r.MustTake(monthly, "alice", 30)
+		}
+		time.Sleep(saveTime)
+		m.gone.Store(true)
+		wantLeft(s, startSaved(s, m.disk), monthly, "alice", 40)
+	})
+}
+
 // lose deletes the blobs whose names match a pattern, and returns their number.
 func (d *disk) lose(pattern string) int {
 	d.mu.Lock()

@@ -15,13 +15,9 @@ import (
 // replicas, because they delete only one that hasn't changed for restoredTime.
 const checkInterval = restoredTime / 2
 
-// neededBlobs returns the names of all that a restart needs from this replica.
+// neededBlobs returns the names of the snapshots that a restart needs from this replica.
 func (s *Saver) neededBlobs() []string {
-	needed := slices.Concat(s.saving.present.parts, s.saving.present.changes, s.saving.overridesBlobs)
-	if s.StoresSecret {
-		needed = append(needed, secretName)
-	}
-	return needed
+	return slices.Concat(s.saving.present.parts, s.saving.present.changes, s.saving.overridesBlobs)
 }
 
 // checkSaved looks for the blobs of the last save, if that is due.
@@ -63,8 +59,6 @@ func (s *Saver) forgetMissing() {
 	present := &s.saving.present
 	for _, name := range s.missing.take() {
 		switch {
-		case name == secretName:
-			s.keys.Store(nil)
 		case slices.Contains(s.saving.overridesBlobs, name):
 			s.saving.overrides = nil
 		case slices.Contains(present.parts, name), slices.Contains(present.changes, name):

@@ -104,6 +104,11 @@ func (s *Saver) awaitSaves(ctx context.Context) {
 // save saves all changes, and returns the first error.
 func (s *Saver) save(ctx context.Context) error {
 	s.forgetMissing()
+	if s.Buckets.HasUnsaved() {
+		// The storage of the standalone replica A loses its secret. If A saved buckets without it,
+		// the next start would make up a new secret, and refuse them. Keys puts it back.
+		s.keys.Store(nil)
+	}
 	keys, err := s.keyring(ctx)
 	if err != nil {
 		return err

@@ -44,11 +44,9 @@ const (
 // Config connects a Saver with its replica.
 type Config struct {
 	Storage Storage
-	// Keys returns keys of 32 bytes. The first seals the snapshots, and all open them. Until a call
-	// succeeds the Saver asks again, also from several goroutines at a time.
+	// Keys returns keys of 32 bytes. The first seals the snapshots, and all open them. The Saver
+	// asks again before each save, also from several goroutines at a time.
 	Keys func(context.Context) ([][]byte, error)
-	// StoresSecret: Keys calls Secret. If that blob goes missing, the Saver calls Keys again.
-	StoresSecret bool
 
 	IsMember  func(replica.Incarnation) bool
 	Self      replica.Incarnation

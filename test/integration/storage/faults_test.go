@@ -37,7 +37,13 @@ func startAndTake(t *testing.T, config cluster.Config) (node *cluster.Node, left
 
 // A migration drops the table under a running replica.
 func testDroppedTable(t *testing.T, db *sql.DB, dialect sqlstorage.Dialect) {
-	startAndTake(t, cluster.Config{Snapshots: open(t, db, dialect)})
+	s := open(t, db, dialect)
+	execute(t, db, dropTable)
+	if names, err := s.List(t.Context()); len(names) > 0 || err != nil {
+		t.Errorf("a dropped table lists %v, %v", names, err)
+	}
+
+	startAndTake(t, cluster.Config{Snapshots: s})
 	execute(t, db, dropTable)
 	program.AwaitTrue(t, "the secret and a snapshot", func() bool {
 		var secrets, all int
