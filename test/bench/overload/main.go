@@ -26,7 +26,7 @@
 //	batch    one replica runs a batch job beside 20 requests a second, and the others share 20
 //	loop     the same, while the job wants 2,000 checks a second, first enforced and then switched off
 //
-// In the last two, each replica has one processor and no CPU limit.
+// In the last two, each replica has one processor and no CPU limit, and the services take turns.
 //
 // In each story, keys that are used up or blocked send 10 requests a second. Afterwards the usage
 // of each quota is compared with the requests that the handlers have served. A figure in the table
@@ -73,7 +73,7 @@ func main() {
 	child.Main(new(Replica))
 	p := defaultPlan()
 	names := flag.String("stories", "flood,spike,deploy,kill,hotspot,attack,freeze,rush,query,batch,loop", "the stories to play")
-	limiters := flag.String("limiters", shoal+","+redisRate, "the limiters, which run at the same time")
+	limiters := flag.String("limiters", shoal+","+redisRate, "the limiters to compare")
 	runs := flag.Int("runs", 3, "runs of each story")
 	flag.IntVar(&p.replicas, "replicas", p.replicas, "replicas of each service, at least 2")
 	flag.IntVar(&p.millicores, "millicores", p.millicores, "the CPU limit of a replica")
@@ -96,7 +96,7 @@ func main() {
 	}
 }
 
-// compare plays a story with all limiters at the same time, and prints a table.
+// compare plays a story with all limiters, and prints a table.
 func compare(ctx context.Context, p plan, name string, limiters []string, runs int) error {
 	story := stories()[name]
 	switch {
@@ -109,15 +109,19 @@ func compare(ctx context.Context, p plan, name string, limiters []string, runs i
 	case runs < 1:
 		return errors.New("-runs must be at least 1")
 	}
+	p = p.forStory(name)
 	work := calibrate()
 	results, errs := make([][]result, len(limiters)), make([]error, len(limiters))
 	for range runs {
 		var services sync.WaitGroup
 		for i, limiter := range limiters {
 			services.Go(func() {
-				r, err := play(ctx, p.forStory(name), limiter, work, story)
+				r, err := play(ctx, p, limiter, work, story)
 				results[i], errs[i] = append(results[i], r), err
 			})
+			if p.millicores == 0 { // without CPU limits, the services would compete for the cores
+				services.Wait()
+			}
 		}
 		services.Wait()
 		if err := errors.Join(errs...); err != nil {
