@@ -126,10 +126,9 @@ func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
 
 // completeClaim begins the ownership if all members have consented.
 func (p *Partition) completeClaim(v *replica.View) {
-	if slices.ContainsFunc(v.Members, p.Awaits) {
-		return
+	if !slices.ContainsFunc(v.Members, p.Awaits) {
+		p.own(p.claim.version)
 	}
-	p.own(p.claim.version)
 }
 
 // own begins an ownership. Older transfers are rejected from now on.

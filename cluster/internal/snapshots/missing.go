@@ -32,13 +32,6 @@ func (s *Saver) checkSaved(ctx context.Context) {
 	}
 }
 
-// checkLast is the check of Finish. If it fails, the last changes must still be saved.
-func (s *Saver) checkLast(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, awaitTime)
-	defer cancel()
-	_ = s.findMissing(ctx, s.neededBlobs())
-}
-
 // findMissing tells the next save which of the needed blobs the storage lacks.
 func (s *Saver) findMissing(ctx context.Context, needed []string) error {
 	all, err := call(ctx, s, &s.loads, "list", s.Storage.List)

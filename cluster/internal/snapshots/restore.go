@@ -141,22 +141,19 @@ func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
 
 // awaitChores sleeps until Tidy has something to do. The result is false if ctx has ended.
 func (s *Saver) awaitChores(ctx context.Context) bool {
-	var waits []time.Duration
+	wait := maxAge // until a signal comes
 	switch {
 	case s.loading.failing:
-		return idle.WaitAtMost(ctx, s.chores, saveInterval)
+		wait = saveInterval
 	case !s.loading.retireAt.IsZero():
-		waits = append(waits, time.Until(s.loading.retireAt))
+		wait = time.Until(s.loading.retireAt)
 	case len(s.loading.unusable) > 0:
-		waits = append(waits, restoredTime)
+		wait = restoredTime
 	}
 	if s.unchecked.Load() != nil {
-		waits = append(waits, time.Until(s.checkAt))
+		wait = min(wait, time.Until(s.checkAt))
 	}
-	if len(waits) == 0 {
-		return idle.Wait(ctx, s.chores)
-	}
-	return idle.WaitAtMost(ctx, s.chores, slices.Min(waits))
+	return idle.WaitAtMost(ctx, s.chores, wait)
 }
 
 // isOrphan reports whether the writer of a snapshot is gone. A member deletes its own snapshots.

@@ -73,7 +73,9 @@ func (s *Saver) Finish() error {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
 	s.awaitSaves(ctx)
-	s.checkLast(ctx)
+	checking, stop := context.WithTimeout(ctx, awaitTime)
+	defer stop()
+	_ = s.findMissing(checking, s.neededBlobs()) // if it fails, the last changes must still be saved
 	s.endSeries()
 	err := s.save(ctx)
 	for range lastAttempts - 1 {
