@@ -195,7 +195,7 @@ func TestTransportErrors(t *testing.T) {
 			{&outgoing.Transport{Limiter: node, Rule: once, Requests: once}, nil, "Rule and Requests have the same name"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Requests: bucket.MustRule("requests", "9/day")}, nil, "Requests requires Concurrent"},
 			{&outgoing.Transport{Limiter: node, Rule: once}, nil, ""},
-			{&outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: not sent: cluster: 1m0s to wait"},
+			{&outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: not sent: cluster: the wait would be 1m0s"},
 		} {
 			tt.transport.Base = p
 			open, began := 1, time.Now()
