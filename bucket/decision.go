@@ -62,7 +62,7 @@ type Decision struct {
 type Charge struct {
 	Rule   *Rule
 	Key    string
-	Tokens int64 // at least 0
+	Tokens int64 // usually 1; 0 charges nothing
 }
 
 // Decisions is the result of Limiter.TakeAll: one Decision for each Charge, in the same order.

@@ -100,7 +100,7 @@ func (p *limitParser) count() int64 {
 		case strings.Contains(p.text, ":"):
 			hint = aboutNames
 		case start == len(p.text):
-			hint = "; remove the separator without a limit"
+			hint = "; add the missing limit, or remove any extra separator"
 		case strings.EqualFold(word, "concurrent"):
 			hint = "; write the count first, as in 2 concurrent"
 		case isRulePart(strings.ToLower(word)): // ParseRule reads the word itself

@@ -105,6 +105,9 @@ type OverrideInfo struct {
 // until ctx ends, or for 2 s. The result says how many replicas have it, including this one.
 // The others get it as soon as they can be reached, and so do replicas that join later.
 //
+// An unknown rule, or a limit with a period that the rule lacks, is not an error and has no effect.
+// Use InForce to check the result.
+//
 // The errors are bucket.ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The
 // kill switch never fails with ErrTooManyOverrides.
 func (n *Node) Override(ctx context.Context, o Override) (OverrideResult, error) {

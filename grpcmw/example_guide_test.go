@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"strings"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthgrpc "google.golang.org/grpc/health/grpc_health_v1"
@@ -60,7 +60,7 @@ func Example_customRefusal() {
 
 	reword := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		response, err := next(ctx, request)
-		if status.Code(err) == codes.ResourceExhausted {
+		if strings.HasPrefix(status.Convert(err).Message(), "rate limit exceeded") {
 			refusal := status.Convert(err).Proto() // keeps the details
 			refusal.Message = "please slow down"
 			return nil, status.ErrorProto(refusal)
