@@ -97,7 +97,7 @@ func TestParseLimitsErrors(t *testing.T) {
 		{"10/hr", 3, "; write 10/hour"}, {"10/secs", 3, "; write 10/second"}, {"10/yr", 3, "; write 10/year"}, {"10/ms", 3, "; write 10/1ms"}, {"5 per 100MS", 9, "; write 5 per 100ms"}, {"10/wks", 3, "; write 10/week"},
 
 		{"1/second 2/minute", 9, `write a semicolon before "2/minute"`}, {"5/second penalty 20/hour", 9, `write a semicolon before "penalty"`},
-		{"10/minute;", 10, "remove the separator"}, {"10/minute, burst 20", 11, "; burst must follow the unit, without a separator"}, {"10/minute; Fixed", 11, "Fixed must follow the unit"},
+		{"10/minute;", 10, "remove any extra separator"}, {"10/minute, burst 20", 11, "; burst must follow the unit, without a separator"}, {"10/minute; Fixed", 11, "Fixed must follow the unit"},
 		{"concurrent 2", 0, "as in 2 concurrent"}, {"5/second; penalty 20/hour", 10, "only ParseRule reads penalty"},
 		{"1/second/minute", 8, words}, {"1/second:", 8, words}, {"10/second bust 20", 10, words}, {"10/second fixed leaky", 16, words},
 		{"5/second concurrent", 9, words}, {"10/second burst", 15, "a number above 0 after burst, not the end"}, {"10/second burst 0", 16, "a number above 0"}, {"2 concurrent burst 3", 13, "unexpected"}, {"2 concurrently", 12, "unexpected"},
