@@ -10,12 +10,12 @@ require (
 	github.com/shoal-dev/shoal/contrib/envoyrls v0.0.0
 	github.com/shoal-dev/shoal/contrib/prom v0.0.0
 	github.com/shoal-dev/shoal/contrib/rules v0.0.0
-	google.golang.org/grpc v1.85.0
+	google.golang.org/grpc v1.85.1
 )
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect
-	github.com/buraksezer/consistent v1.0.0 // indirect
+	github.com/buraksezer/consistent v1.1.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/cncf/xds/go v0.0.0-20260202195803-dba9d589def2 // indirect
 	github.com/dchest/siphash v1.2.3 // indirect

@@ -9,12 +9,12 @@ require (
 	github.com/shoal-dev/shoal/contrib/envoyrls v0.0.0
 	github.com/shoal-dev/shoal/contrib/ginmw v0.0.0
 	github.com/shoal-dev/shoal/contrib/rules v0.0.0
-	google.golang.org/grpc v1.85.0
+	google.golang.org/grpc v1.85.1
 	google.golang.org/protobuf v1.36.12
 )
 
 require (
-	github.com/buraksezer/consistent v1.0.0 // indirect
+	github.com/buraksezer/consistent v1.1.0 // indirect
 	github.com/bytedance/gopkg v0.1.3 // indirect
 	github.com/bytedance/sonic v1.15.0 // indirect
 	github.com/bytedance/sonic/loader v0.5.0 // indirect
