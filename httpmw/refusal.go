@@ -71,7 +71,7 @@ func (q *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
 		w.Header().Set("Cache-Control", "no-store")
 		rs.Refused(answer.writer(), r, why)
 		if answer.committed || protocol == plainHTTP {
-			answer.writeHeader()
+			answer.begin()
 			return
 		}
 	}
