@@ -35,7 +35,7 @@ func ExampleOnlyStatus() {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	limits := grpcmw.New(node, grpcmw.ClientIP()).Rule("login", "2/hour", grpcmw.OnlyStatus(codes.Unauthenticated))
+	limits := grpcmw.New(node, grpcmw.ClientIP()).Rule("login", "2/hour; policy deny", grpcmw.OnlyStatus(codes.Unauthenticated))
 	server := grpc.NewServer(grpc.ChainUnaryInterceptor(limits.Unary()))
 	testgrpc.RegisterTestServiceServer(server, login{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

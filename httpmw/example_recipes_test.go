@@ -82,7 +82,7 @@ func Example_recipes() {
 
 	// Count by a hash of the API key instead. A request without the header gets 400.
 	// Your authentication must run first, or each invented API key gets its own limit.
-	// All routes with the limit named "api" share the tokens. With chi: router.Use(api.Wrap)
+	// All routes with the limit named "api" share the tokens. With chi: router.With(api.Wrap).Get(...)
 	byAPIKey := httpmw.Hashed(httpmw.Header("X-API-Key"))
 	api := limits.Rule("api", "10/second; 10000/day calendar", byAPIKey)
 	mux.Handle("GET /search", api.Wrap(search))
@@ -94,7 +94,8 @@ func Example_recipes() {
 	mux.Handle("GET /export", limits.Rule("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
 
 	// Only failed logins count. A login in progress counts until it succeeds.
-	mux.Handle("POST /login", limits.Rule("login", "5/minute", httpmw.OnlyStatus(401)).Wrap(login))
+	// "policy deny" fails closed, and the kill switch spares the rule unless you name it.
+	mux.Handle("POST /login", limits.Rule("login", "5/minute; policy deny", httpmw.OnlyStatus(401)).Wrap(login))
 
 	// Without HTTP, with the package github.com/shoal-dev/shoal/bucket:
 	perUser := bucket.MustRule("per user", "1000/hour")
