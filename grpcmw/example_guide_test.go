@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"log"
 	"net"
-	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthgrpc "google.golang.org/grpc/health/grpc_health_v1"
@@ -49,26 +49,26 @@ func Example_server() {
 	// health: OK
 }
 
-// An outer interceptor changes the message of a refusal, and keeps its details.
-func Example_customRefusal() {
+// A service changes the message of a refusal, and keeps its details.
+func ExampleRefused() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	limits := grpcmw.New(node, grpcmw.ClientIP()).Rule("api", "1/hour")
 
-	reword := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		response, err := next(ctx, request)
-		if strings.HasPrefix(status.Convert(err).Message(), "rate limit exceeded") {
-			refusal := status.Convert(err).Proto() // keeps the details
-			refusal.Message = "please slow down"
-			return nil, status.ErrorProto(refusal)
+	reword := func(_ *grpcmw.Call, refusal grpcmw.Refusal) error {
+		if refusal.Status.Code() != codes.ResourceExhausted {
+			return nil // keep the default
 		}
-		return response, err
+		reworded := refusal.Status.Proto() // a copy, with the details
+		reworded.Message = "please slow down"
+		return status.ErrorProto(reworded)
 	}
+	limits := grpcmw.New(node, grpcmw.ClientIP(), grpcmw.Refused(reword)).Rule("api", "1/hour")
+
 	server := grpc.NewServer(
-		grpc.ChainUnaryInterceptor(reword, limits.Unary()),
+		grpc.ChainUnaryInterceptor(limits.Unary()),
 		grpc.ChainStreamInterceptor(limits.Stream()),
 	)
 

@@ -38,7 +38,8 @@ func ExamplePerMessage() {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	limits := grpcmw.New(node, grpcmw.ClientIP()).Rule("messages", "2/minute", grpcmw.PerMessage())
+	limits := grpcmw.New(node, grpcmw.ClientIP()).
+		Rule("messages", "2/minute", grpcmw.PerMessage(), grpcmw.Only("/grpc.testing.TestService/FullDuplexCall"))
 	server := grpc.NewServer(grpc.ChainStreamInterceptor(limits.Stream()))
 	testgrpc.RegisterTestServiceServer(server, echo{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

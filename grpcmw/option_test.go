@@ -112,12 +112,22 @@ func TestFaults(t *testing.T) {
 			[]string{`"" names`, `"/" names`, `"//" names`, `"//y" names`, `"/x" names`, `"x/y" names`, `"/x/y/" names`, "/package.Service/Method"}},
 		"an unknown service": {func() { limits.Rule("x", "1/second", grpcmw.Except("/grpc.testing.TestServices/")) }, []string{"defines the service grpc.testing.TestServices", "SkipIf"}},
 		"an unknown method":  {func() { limits.Rule("x", "1/second", grpcmw.Only(testService+"Unary")) }, []string{"only the methods EmptyCall, UnaryCall"}},
-		"keys":               {func() { grpcmw.All(everybody, nil) }, []string{"All: key function 1 is nil"}},
-		"no hops":            {func() { grpcmw.TrustHops(0) }, []string{"0 hops"}},
-		"too many hops":      {func() { grpcmw.TrustHops(1000) }, []string{"TrustHops"}},
-		"no names":           {func() { grpcmw.TrustHeader("") }, []string{"the name of a header"}},
-		"no metadata":        {func() { grpcmw.Metadata("") }, []string{"a name"}},
-		"no constant":        {func() { grpcmw.Const("") }, []string{"a key"}},
+		"two Only options": {func() {
+			limits.Rule("x", "1/second", grpcmw.Only(testService+"UnaryCall"), grpcmw.Only(testService+"EmptyCall"))
+		}, []string{"limits no method", "one Only"}},
+		"Only within Except": {func() {
+			grpcmw.New(newNode(t), everybody, grpcmw.Except(testService)).Rule("x", "1/second", grpcmw.Only(testService+"UnaryCall"))
+		}, []string{"limits no method", "given to New"}},
+		"an HTTP status":   {func() { limits.Rule("x", "1/second", grpcmw.OnlyStatus(codes.NotFound, 401)) }, []string{"401", "codes.Unauthenticated"}},
+		"a free status":    {func() { limits.Rule("x", "1/second", grpcmw.Cost(0), grpcmw.OnlyStatus(codes.NotFound)) }, []string{"Cost(0)", "remove Cost"}},
+		"no refusal":       {func() { grpcmw.New(newNode(t), everybody, grpcmw.Refused(nil)) }, []string{"Refused has no"}},
+		"a rule's refusal": {func() { limits.Rule("x", "1/second", grpcmw.Refused(describeRefusal)) }, []string{"pass it to New"}},
+		"keys":             {func() { grpcmw.All(everybody, nil) }, []string{"All: key function 1 is nil"}},
+		"no hops":          {func() { grpcmw.TrustHops(0) }, []string{"0 hops"}},
+		"too many hops":    {func() { grpcmw.TrustHops(1000) }, []string{"TrustHops"}},
+		"no names":         {func() { grpcmw.TrustHeader("") }, []string{"the name of a header"}},
+		"no metadata":      {func() { grpcmw.Metadata("") }, []string{"a name"}},
+		"no constant":      {func() { grpcmw.Const("") }, []string{"a key"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {

@@ -26,7 +26,7 @@ func (q *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	c.Context = q
 	denial, err := q.Admit(ctx, q.limits.service.Service, limits, c)
 	if err != nil {
-		return undecidedStatus(err)
+		return q.limits.service.refuse(c, Refusal{Err: err}, undecidedStatus(err))
 	}
 	if denial == nil {
 		return nil
@@ -38,7 +38,8 @@ func (q *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	fields := q.fields()
 	q.addDenial(fields, p)
 	_ = grpc.SetTrailer(c, fields) // fails only in a test without a server
-	return q.deniedStatus(denial)
+	why := Refusal{Decided: decidedOf(p), penalized: denial.Penalized}
+	return q.limits.service.refuse(c, why, q.deniedStatus(denial))
 }
 
 // finish settles the charges by the result of the handler, and frees the slots.

@@ -138,6 +138,8 @@ func TestUntrustedProxyIsLoggedOnce(t *testing.T) {
 		warnings        int
 	}{
 		{"no trust", httpmw.ClientIP(), "10.0.0.1", "203.0.113.7", 1},
+		{"the shared address space", httpmw.ClientIP(), "100.64.3.1", "203.0.113.7", 1},
+		{"a link-local proxy", httpmw.ClientIP(), "169.254.1.1", "203.0.113.7", 1},
 		{"a sidecar", httpmw.ClientIP(), "[::1]", "203.0.113.7", 1},
 		{"the wrong network", httpmw.ClientIP(ingress), "10.0.1.1", "203.0.113.7", 1},
 		{"a private client behind a trusted proxy", httpmw.ClientIP(ingress), "10.0.0.1", "192.168.0.7", 0},

@@ -32,7 +32,7 @@ func All(keys ...Key) Key {
 // address into the X-User header doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics if it is given no functions or a nil function.
 func FirstOf(keys ...Key) Key {
-	return builtin(middleware.FirstOf(mustKeys("FirstOf", keys...)...))
+	return builtin(middleware.FirstOf((*http.Request).Context, mustKeys("FirstOf", keys...)...))
 }
 
 // Exempt exempts every request from the limit by returning [ErrExempt]. Use it as the last argument

@@ -1,10 +1,13 @@
 package httpmw_test
 
 import (
+	"context"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -60,5 +63,66 @@ func TestSettingsWithoutEffect(t *testing.T) {
 				t.Errorf("the log has %q; want %q once, without a key", got, tt.want)
 			}
 		})
+	}
+}
+
+func TestWrapWithoutARuleWarnsOnce(t *testing.T) {
+	var log strings.Builder
+	limits := httpmw.New(newNode(t), everybody, logTo(&log))
+	limits.Rule("api", "1/hour") // the mistake: the result is dropped
+	var runs atomic.Int64
+	for range 3 {
+		send(limits.Wrap(counted(&runs, silent())), "GET", "/")
+	}
+	wantOneWarning(t, log.String(), "Rule returns a copy")
+	if got := runs.Load(); got != 3 {
+		t.Errorf("the handler ran %d times, want 3", got)
+	}
+}
+
+// Users whose context value can't be a key share the fallback's bucket.
+func TestFirstOfWarnsOfAWrongType(t *testing.T) {
+	type user struct{ name string }
+	type contextKey struct{}
+	byUser := httpmw.ContextValue(contextKey{})
+	for _, key := range []httpmw.Key{byUser, httpmw.Hashed(byUser), httpmw.All(everybody, byUser), httpmw.FirstOf(userKey, byUser)} {
+		var log strings.Builder
+		var runs atomic.Int64
+		h := httpmw.New(newNode(t), httpmw.FirstOf(key, httpmw.ClientIP()), logTo(&log)).Rule("api", "2/hour").Wrap(counted(&runs, silent()))
+		for _, value := range []any{nil, (*user)(nil), &user{"ann"}, &user{"bob"}} {
+			ctx := context.WithValue(t.Context(), contextKey{}, value)
+			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		}
+		wantOneWarning(t, log.String(), "is a *httpmw_test.user")
+		if got := runs.Load(); got != 2 {
+			t.Errorf("the handler ran %d times, want 2", got)
+		}
+	}
+}
+
+// The warning about a proxy on a Unix socket names a remedy that works.
+func TestProxyOnAUnixSocket(t *testing.T) {
+	remedy, err := httpmw.NewAddress(httpmw.AddressConfig{TrustUnix: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	for want, key := range map[int]httpmw.Key{400: httpmw.TrustHops(1), 200: remedy} {
+		ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.UnixAddr{Net: "unix"})
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil)
+		r.RemoteAddr = "@"
+		r.Header.Set("X-Forwarded-For", "203.0.113.7")
+		httpmw.New(newNode(t), key, logTo(&log)).Rule("api", "1/hour").Wrap(silent()).ServeHTTP(w, r)
+		if w.Code != want {
+			t.Errorf("status = %d, want %d", w.Code, want)
+		}
+	}
+	wantOneWarning(t, log.String(), "TrustUnix")
+}
+
+func wantOneWarning(t *testing.T, log, want string) {
+	t.Helper()
+	if strings.Count(log, "\n") != 1 || !strings.Contains(log, want) {
+		t.Errorf("the log has %q, want one warning with %q", log, want)
 	}
 }

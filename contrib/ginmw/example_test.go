@@ -32,7 +32,7 @@ func Example() {
 	limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Responses{Refused: tooMany})
 
 	// Only failed logins count.
-	router.POST("/login", ginmw.Middleware(limits.Rule("login", "1/minute", httpmw.OnlyStatus(401))), login)
+	router.POST("/login", ginmw.Middleware(limits.Rule("login", "1/minute; policy deny", httpmw.OnlyStatus(401))), login)
 
 	// Count by the user that authenticate has stored with c.Set("user", ...).
 	byUser := ginmw.Value("user")

@@ -42,12 +42,12 @@ func TestAll(t *testing.T) {
 
 // The place of the function keeps a client from the bucket of an address that it gives as its name.
 func TestFirstOf(t *testing.T) {
-	wantKey(t, FirstOf(byUser, uncalled(t)), call{user: "1:a"}, "0:1:a")
-	wantKey(t, FirstOf(byUser, byAddress), call{address: "a"}, "1:a")
-	wantKey(t, FirstOf(says("", nil), says("half", errDown), byUser), call{user: "c"}, "2:c")
-	wantError(t, FirstOf(says("", errDown), says("", nil)), call{}, ErrNoKey)
-	wantError(t, FirstOf(byUser, Exempt[call]()), call{}, ErrExempt)
-	wantError(t, FirstOf(Hashed(All(everybody, Exempt[call]())), uncalled(t)), call{}, ErrExempt)
+	wantKey(t, firstOf(byUser, uncalled(t)), call{user: "1:a"}, "0:1:a")
+	wantKey(t, firstOf(byUser, byAddress), call{address: "a"}, "1:a")
+	wantKey(t, firstOf(says("", nil), says("half", errDown), byUser), call{user: "c"}, "2:c")
+	wantError(t, firstOf(says("", errDown), says("", nil)), call{}, ErrNoKey)
+	wantError(t, firstOf(byUser, Exempt[call]()), call{}, ErrExempt)
+	wantError(t, firstOf(Hashed(All(everybody, Exempt[call]())), uncalled(t)), call{}, ErrExempt)
 }
 
 // Two calls have the same key only if all parts are the same. The random parts contain all
@@ -69,15 +69,15 @@ func TestCombinedKeysAreUnique(t *testing.T) {
 			}
 		}
 		check(All(byUser, byAddress), a == b)
-		check(FirstOf(byUser, byAddress), a.user == b.user && (a.user != "" || a.address == b.address))
+		check(firstOf(byUser, byAddress), a.user == b.user && (a.user != "" || a.address == b.address))
 	})
 }
 
 // Long keys become a digest, which keeps their parts apart, and is no other key.
 func TestLongKeys(t *testing.T) {
 	long := strings.Repeat("a", 300)
-	wantKey(t, FirstOf(byUser), call{user: long}, "0#"+digest(long))
-	wantKey(t, FirstOf(byUser), call{user: "#" + digest(long)}, "0:#"+digest(long))
+	wantKey(t, firstOf(byUser), call{user: long}, "0#"+digest(long))
+	wantKey(t, firstOf(byUser), call{user: "#" + digest(long)}, "0:#"+digest(long))
 	a, _ := All(byUser, byAddress).Of(call{user: long + "a", address: "bc"})
 	b, _ := All(byUser, byAddress).Of(call{user: long + "ab", address: "c"})
 	if a == b || len(a) != 32 {

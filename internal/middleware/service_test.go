@@ -43,7 +43,7 @@ func TestWarningsAboutSharedBuckets(t *testing.T) {
 		"another failure policy": {byUser, byUser, "100/hour; policy deny", differentLimits},
 		"another key":            {byUser, byAddress, "100/hour", differentKeys},
 		"hashed and plain":       {byUser, Hashed(byUser), "100/hour", differentKeys},
-		"two orders":             {FirstOf(byUser, byAddress), FirstOf(byAddress, byUser), "100/hour", differentKeys},
+		"two orders":             {firstOf(byUser, byAddress), firstOf(byAddress, byUser), "100/hour", differentKeys},
 	} {
 		simulate(t, name, func(s *service) {
 			first := s.Register(bucket.MustRule("api", "100/hour"), x.first.Source)
