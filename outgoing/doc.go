@@ -14,7 +14,7 @@
 //     MaxTries, that call waits as the provider asks, up to MaxPause, and tries again.
 //  3. With Pause, a refusal pauses its key on all replicas, for the time that the provider asked
 //     for and at most MaxPause.
-//  4. A failed call gets the tokens of its Cost back, unless the provider may have worked on it.
+//  4. With Requests, a failed call gets its Cost back, unless the provider may have worked on it.
 //
 // # Pacing
 //
@@ -52,8 +52,8 @@
 // Cost, and set Requests and Concurrent. [WithSettle] replaces the estimate with the true cost.
 //
 // A failed call keeps its charge after status 400 or 504, INVALID_ARGUMENT, a timeout, a
-// cancellation or a broken connection. Other failures get their Cost back, but still count as a
-// request, so errors don't raise the pace. Only a call that got no connection is free.
+// cancellation or a broken connection. Other failures get their Cost back only if Requests is set,
+// which still counts them and so limits their pace. Only a call that got no connection is free.
 //
 // A call checks both Rule and Requests, and then waits for the scarcer one first. So a call that
 // one of them rejects is usually not charged to the other. If it was charged, it is refunded as far
