@@ -1,6 +1,6 @@
 // Package fiber2 is rate limiting middleware for Fiber v2. Copy this file into your service:
 //
-//	app.Use(Limit(node, bucket.MustRule("api", "100/minute"), (*fiber.Ctx).IP))
+//	app.Use(Limit(node, bucket.MustRule("api", "100/minute"), Address(httpmw.ClientIP())))
 //
 // A key function can also return the user that your authentication has stored in c.Locals. The
 // middleware clones each key, because Fiber reuses the memory of its strings.
@@ -17,6 +17,16 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
+// Address counts by the client's address. key is httpmw.ClientIP, TrustHops or TrustHeader. Don't
+// use c.IP instead: a client can forge X-Forwarded-For, or vary its IPv6 address.
+func Address(key httpmw.Key) func(*fiber.Ctx) string {
+	return func(c *fiber.Ctx) string {
+		r := &http.Request{RemoteAddr: c.Context().RemoteAddr().String(), Header: c.GetReqHeaders()}
+		address, _ := key.Key(r) // requests without an address share a bucket
+		return address
+	}
+}
+
 // Limit charges one token for each request.
 func Limit(limiter bucket.Limiter, rule *bucket.Rule, key func(*fiber.Ctx) string) fiber.Handler {
 	return func(c *fiber.Ctx) error {
@@ -28,7 +38,7 @@ func Limit(limiter bucket.Limiter, rule *bucket.Rule, key func(*fiber.Ctx) strin
 	}
 }
 
-// LimitFailures is like Limit, but refunds the requests that succeed. Use it for logins.
+// LimitFailures is like Limit, but refunds responses with a status below 400. Use it for logins.
 func LimitFailures(limiter bucket.Limiter, rule *bucket.Rule, key func(*fiber.Ctx) string) fiber.Handler {
 	return func(c *fiber.Ctx) error {
 		ctx := c.UserContext()

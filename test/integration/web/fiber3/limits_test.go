@@ -3,14 +3,19 @@ package fiber3
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
+	"strings"
 	"testing"
 
 	"github.com/gofiber/fiber/v3"
+	"github.com/valyala/fasthttp"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/httpmw"
 )
 
 // Behind each middleware, a handler still has its route parameters and its user.
@@ -48,7 +53,7 @@ func TestLimits(t *testing.T) {
 		return c.Next()
 	})
 	app.Get("/rate/:id", Limit(node, bucket.MustRule("rate", "1/hour"), user), handler)
-	app.Get("/address/:id", Limit(node, bucket.MustRule("address", "1/hour"), fiber.Ctx.IP), handler)
+	app.Get("/address/:id", Limit(node, bucket.MustRule("address", "1/hour"), Address(httpmw.ClientIP())), handler)
 	app.Get("/login/:id", LimitFailures(node, bucket.MustRule("login", "2/hour"), user), handler)
 	app.Get("/slots/:id", LimitConcurrency(node, bucket.MustRule("slots", "1 concurrent"), user), handler)
 
@@ -67,5 +72,52 @@ func TestLimits(t *testing.T) {
 		if header.Get("RateLimit") == "" || (header.Get("Retry-After") != "") != (got == denied) {
 			t.Errorf("%s: got %q with the header %v", tt.target, got, header)
 		}
+	}
+}
+
+// Each case sends 100 requests under a limit of 5.
+func TestAddress(t *testing.T) {
+	proxies := netip.MustParsePrefix("10.0.0.0/8")
+	for name, tt := range map[string]struct {
+		key       httpmw.Key
+		peer      string   // # is the number of the request
+		forwarded []string // the lines of X-Forwarded-For
+		runs      int
+	}{
+		"a forged header":                {httpmw.ClientIP(), "203.0.113.7", []string{"198.51.100.#"}, 5},
+		"a forged header behind a proxy": {httpmw.ClientIP(proxies), "10.0.0.1", []string{"198.51.100.#, 203.0.113.7"}, 5},
+		"a forged line behind a proxy":   {httpmw.TrustHops(1), "10.0.0.1", []string{"198.51.100.#", "203.0.113.7"}, 5},
+		"an undeclared proxy":            {httpmw.ClientIP(), "10.0.0.1", []string{"198.51.100.#"}, 5},
+		"one IPv6 network":               {httpmw.ClientIP(), "2001:db8::#", nil, 5},
+		"no address":                     {httpmw.ClientIP(), "", nil, 5},
+		"many clients":                   {httpmw.ClientIP(), "203.0.113.#", nil, 100},
+		"many clients behind a proxy":    {httpmw.TrustHops(1), "10.0.0.1", []string{"203.0.113.#"}, 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			node, err := cluster.Start(t.Context(), cluster.Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer node.Close()
+			runs := 0
+			app := fiber.New(fiber.Config{ProxyHeader: fiber.HeaderXForwardedFor, TrustProxy: true, TrustProxyConfig: fiber.TrustProxyConfig{Private: true}})
+			app.Get("/", Limit(node, bucket.MustRule("api", "5/hour"), Address(tt.key)), func(fiber.Ctx) error {
+				runs++
+				return nil
+			})
+			handle := app.Handler()
+			for i := range 100 {
+				numbered := strings.NewReplacer("#", fmt.Sprint(i)).Replace
+				var c fasthttp.RequestCtx
+				c.Init(new(fasthttp.Request), &net.TCPAddr{IP: net.ParseIP(numbered(tt.peer)), Port: 4000 + i}, nil)
+				for _, line := range tt.forwarded {
+					c.Request.Header.Add(fiber.HeaderXForwardedFor, numbered(line))
+				}
+				handle(&c)
+			}
+			if runs != tt.runs {
+				t.Errorf("runs of the handler = %d, want %d", runs, tt.runs)
+			}
+		})
 	}
 }
