@@ -3,11 +3,13 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"net"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -197,6 +199,66 @@ func TestLogNamesAClosedPort(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		wantLogged(s, s.Replicas[0], `WARN msg="lost a replica before any connection.* address=10.0.0.3:7947`)
 	})
+}
+
+// The members find a newcomer among their seeds and connect to it, but its own connections fail.
+func TestLogNamesFailingDialsOnce(t *testing.T) {
+	sim.Long(t)
+	for name, wrap := range map[string]func(cluster.Network) cluster.Network{
+		"closed by a mesh": func(n cluster.Network) cluster.Network {
+			return meshProxy{failingDials{Network: n, until: time.Now().Add(time.Hour), err: syscall.ECONNREFUSED}}
+		},
+		"dropped": func(n cluster.Network) cluster.Network { return hangingDials{n} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				s.Seeds = []string{"10.0.0.1", "10.0.0.4"}
+				s.Start(3)
+				s.Settle()
+				newcomer := s.Start(1, func(c *cluster.Config) { c.Network = wrap(c.Network) })[0]
+				time.Sleep(45 * time.Second)
+				if !newcomer.Ready() {
+					s.Error("Ready() = false, want true")
+				}
+				const warning = `WARN msg="this replica can't reach any member`
+				if got := strings.Count(newcomer.Log.String(), warning); got != 1 {
+					s.Errorf("the log has %s %d times, want once", warning, got)
+				}
+				for _, r := range s.Others(newcomer) {
+					if r.Log.Has(warning) {
+						s.Errorf("the log of %s has %s, want it only at the newcomer", r.Name(), warning)
+					}
+				}
+			})
+		})
+	}
+}
+
+// hangingDials gets no answer to any dial.
+type hangingDials struct{ cluster.Network }
+
+func (hangingDials) Dial(ctx context.Context, _ string) (net.Conn, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// The stream from a silent member stays open, but the fault isn't in this replica's connections.
+func TestSilentMemberIsNoFailingDial(t *testing.T) {
+	sim.Long(t)
+	for name, silence := range map[string]func(*sim.Cluster, *sim.Replica){
+		"crashed": (*sim.Cluster).Crash,
+		"frozen":  func(s *sim.Cluster, r *sim.Replica) { r.Pause(); s.Cleanup(r.Resume) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+				silence(s, s.Replicas[1])
+				time.Sleep(time.Minute)
+				if r := s.Replicas[0]; r.Log.Has("can't reach any member") {
+					s.Errorf("warnings() = %q, want none about outgoing connections", warnings(r))
+				}
+			})
+		})
+	}
 }
 
 func TestLogNamesFullMemoryOnce(t *testing.T) {

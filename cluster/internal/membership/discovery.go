@@ -45,6 +45,9 @@ type discovery struct {
 
 	oneWaySince clock.Instant // the first of the latest searches that have all found OneWay, or 0
 	lastReached clock.Instant // the latest search at which a replica has answered
+
+	inboundOnlySince clock.Instant // like oneWaySince, for isInboundOnly
+	wasInboundOnly   bool          // for oneWayTime, and at each search since
 }
 
 // discover searches for missing replicas until Close.
@@ -67,9 +70,9 @@ func (m *Membership) discover() {
 }
 
 // nextPause returns the pause after a search. A search is complete if every seed is a member or
-// every join gets an answer, all members have the same view, and the replica isn't OneWay. Behind
-// NAT, a seed answers although no member advertises the address. Such a seed is joined in later
-// searches too, because a load balancer may lead to another replica each time.
+// every join gets an answer, all members have the same view, and connections work both ways.
+// Behind NAT, a seed answers although no member advertises the address. Such a seed is joined in
+// later searches too, because a load balancer may lead to another replica each time.
 //
 //	not Formed                           doubles up to 1 s
 //	no other replica met, first minute   the same
@@ -114,9 +117,11 @@ func (d *discovery) search() (complete bool) {
 	d.warnIfAlone(seeds)
 	d.warnIfRejected()
 	d.warnIfOneWay()
+	d.warnIfInboundOnly()
 	reachesSeeds := len(missing) == 0 || len(joinErrs) == 0
 	hasCluster := d.m.met.Load() || d.m.isFirst()
-	return reachesSeeds && hasCluster && len(disagreeing) == 0 && d.oneWaySince == 0
+	isTwoWay := d.oneWaySince == 0 && d.inboundOnlySince == 0
+	return reachesSeeds && hasCluster && len(disagreeing) == 0 && isTwoWay
 }
 
 // widen adds all untried seeds to the chosen addresses, if the first search has found no cluster.

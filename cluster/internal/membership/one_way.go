@@ -1,8 +1,12 @@
 package membership
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
-// This file detects a replica that can connect to others, but can't be reached by them.
+// This file detects a replica that can connect to others, but can't be reached by them, and the
+// reverse.
 //
 // A is behind a firewall, or advertises a wrong address. Gossip doesn't show that: A's own probes
 // succeed, and A refutes each rumor of its death. Yet no request for A's keys can reach it. Every
@@ -58,4 +62,29 @@ func (d *discovery) warnIfOneWay() {
 	m.wasOneWay.Store(true)
 	m.config.Log.Warn("this replica reaches others, but none of them connects to it; allow TCP and UDP traffic to its address, or correct Config.Advertise",
 		"address", m.Self().Address)
+}
+
+// isInboundOnly reports whether others are connected to the local replica, which has no connection
+// to any member. That doesn't delay readiness, because members that have crashed look the same.
+func (m *Membership) isInboundOnly() bool {
+	members := m.Roster().Members
+	isConnected := func(member *Member) bool { return member.Peer != nil && member.Peer.Health().IsConnected() }
+	return m.server.HasPeers() && len(members) > 1 && !slices.ContainsFunc(members, isConnected)
+}
+
+// warnIfInboundOnly warns once, after the local replica has reached no member for oneWayTime.
+func (d *discovery) warnIfInboundOnly() {
+	if !d.m.isInboundOnly() {
+		d.inboundOnlySince, d.wasInboundOnly = 0, false
+		return
+	}
+	now := d.m.config.Now()
+	if d.inboundOnlySince == 0 {
+		d.inboundOnlySince = now
+	}
+	if now.Sub(d.inboundOnlySince) < oneWayTime || d.wasInboundOnly {
+		return
+	}
+	d.wasInboundOnly = true
+	d.m.config.Log.Warn("this replica can't reach any member, although members connect to it, so limits may admit more; allow outgoing TCP traffic to their port, and exclude the port from a service mesh")
 }
