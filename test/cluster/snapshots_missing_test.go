@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"maps"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -71,6 +72,44 @@ func TestNoSnapshotIsSavedWithoutItsSecret(t *testing.T) {
 		m.gone.Store(true)
 		wantLeft(s, startSaved(s, m.disk), monthly, "alice", 40)
 	})
+}
+
+func TestIdleCloseSavesALostSecret(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		d := newDisk()
+		r := startSaved(s, d)
+		r.MustTake(monthly, "alice", 60)
+		time.Sleep(saveTime)
+		d.lose("secret")
+		s.Leave(r)
+		wantLeft(s, startSaved(s, d), monthly, "alice", 40)
+	})
+}
+
+// A second process finds an empty storage, and saves a new secret.
+func TestReplacedSecretIsLogged(t *testing.T) {
+	for name, charges := range map[string]int{"idle": 0, "busy": 3} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(s *sim.Cluster) {
+				d := newDisk()
+				s.Leave(startSaved(s, d)) // taking over this secret is no error
+				r := startSaved(s, d)
+				r.MustTake(monthly, "alice", 60)
+				time.Sleep(saveTime)
+				d.lose(".")
+				startSaved(s, d)
+				for range charges {
+					r.MustTake(monthly, "bob", 1)
+					time.Sleep(saveTime)
+				}
+				s.Leave(r)
+				const want = `ERROR msg="shoal-secret in the storage was replaced`
+				if got := warnings(r); len(got) != 1 || !strings.Contains(got[0], want) {
+					s.Errorf("warnings() = %q, want only %s", got, want)
+				}
+			})
+		})
+	}
 }
 
 // lose deletes the blobs whose names match a pattern, and returns their number.
