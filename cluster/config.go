@@ -233,6 +233,7 @@ func (f *fieldErrors) add(field, format string, args ...any) {
 }
 
 // validate reports all errors, each with its field and a remedy. The defaults are in place.
+// ConfigFromEnv reports only those of validateValues, so the other remedies name their variables.
 func (c Config) validate() error {
 	var f fieldErrors
 	c.validateValues(&f)
@@ -303,13 +304,13 @@ func (c Config) validateSecrets(f *fieldErrors) {
 	isRotating := len(c.AcceptSecrets) > 0
 	switch {
 	case isRotating && c.Secret == nil:
-		f.add("AcceptSecrets", "requires a Secret; set the first Secret on all replicas at once")
+		f.add("AcceptSecrets", "requires a Secret; set the first Secret (SHOAL_SECRET) on all replicas at once")
 	case isRotating && c.DigestKey == nil:
-		f.add("DigestKey", "is required while the secret changes, or every key would get a new bucket; set DigestKey to the Secret before the change, and keep the value")
+		f.add("DigestKey", "is required while the secret changes, or every key would get a new bucket; set DigestKey (SHOAL_DIGEST_KEY) to the Secret before the change, and keep the value")
 	}
 	if c.TLS != nil {
 		if c.Secret == nil {
-			f.add("Secret", "is required with TLS, because datagrams have no certificates; set Secret to the same random bytes on all replicas")
+			f.add("Secret", "is required with TLS, because datagrams have no certificates; set Secret (SHOAL_SECRET) to the same random bytes on all replicas")
 		}
 		for _, err := range port.CheckTLS(c.TLS) {
 			f.add("TLS", "%v", err)
@@ -325,7 +326,7 @@ func (c Config) validateStandalone(f *fieldErrors) {
 	const joins, protects = "a standalone replica can't join a cluster", "protects connections between replicas, and a standalone replica has none"
 	forbid := func(field string, isSet bool, reason string) {
 		if isSet {
-			f.add(field, `%s; set Bind as well, for example to "0.0.0.0:7946", or remove the field`, reason)
+			f.add(field, `%s; set Bind (SHOAL_BIND) as well, for example to "0.0.0.0:7946", or remove the field`, reason)
 		}
 	}
 	forbid("Seeds", len(c.Seeds) > 0, joins)

@@ -88,16 +88,16 @@ func (c Config) validateAddresses(f *fieldErrors) {
 // validateExposure reports what a replica lacks if other hosts can reach it.
 func (c Config) validateExposure(f *fieldErrors) {
 	if c.Cluster == "" {
-		f.add("Cluster", "is required because other hosts can reach %s, and two services with one name would share their limits; name the service and its environment, for example \"billing/production\"", c.Bind)
+		f.add("Cluster", "is required because other hosts can reach %s, and two services with one name would share their limits; name the service and its environment in Cluster (SHOAL_CLUSTER), for example \"billing/production\"", c.Bind)
 	}
 	if c.Secret != nil || c.Insecure {
 		return
 	}
 	if checkAddress(c.Bind) == nil && !isLoopback(c.Bind) {
-		f.add("Bind", "%s is reachable from other hosts; set Secret to the same random bytes on all replicas, or set Insecure if the network itself keeps untrusted hosts out, or bind to loopback", c.Bind)
+		f.add("Bind", "%s is reachable from other hosts; set Secret (SHOAL_SECRET) to the same random bytes on all replicas, or set Insecure (SHOAL_INSECURE) if the network itself keeps untrusted hosts out, or bind to loopback", c.Bind)
 	}
 	if checkAdvertise(c.Advertise) == nil && c.advertisesToOthers() {
-		f.add("Advertise", "sends other hosts to %s; set Secret, or set Insecure if the network itself keeps untrusted hosts out", c.Advertise)
+		f.add("Advertise", "sends other hosts to %s; set Secret (SHOAL_SECRET), or set Insecure (SHOAL_INSECURE) if the network itself keeps untrusted hosts out", c.Advertise)
 	}
 }
 

@@ -135,6 +135,30 @@ func TestAllWrongVariablesAreReported(t *testing.T) {
 	}
 }
 
+// Only Start finds that a setting is missing, and an operator may know only the variables.
+func TestStartNamesMissingVariables(t *testing.T) {
+	const local = "SHOAL_BIND=127.0.0.1:0"
+	for _, tt := range []struct{ env, want []string }{
+		{[]string{"SHOAL_BIND=:7948"}, []string{"SHOAL_CLUSTER", "SHOAL_SECRET", "SHOAL_INSECURE"}},
+		{[]string{local, "SHOAL_ADVERTISE=10.0.0.1"}, []string{"SHOAL_CLUSTER", "SHOAL_SECRET", "SHOAL_INSECURE"}},
+		{[]string{"SHOAL_SEEDS=10.0.0.1"}, []string{"SHOAL_BIND"}},
+		{[]string{local, "SHOAL_ACCEPT_SECRETS=" + envSecret}, []string{"SHOAL_SECRET"}},
+		{[]string{local, "SHOAL_ACCEPT_SECRETS=" + envSecret, "SHOAL_SECRET=" + envSecret2}, []string{"SHOAL_DIGEST_KEY"}},
+	} {
+		setEnv(t, tt.env...)
+		c, err := ConfigFromEnv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = Start(t.Context(), c)
+		for _, variable := range tt.want {
+			if !strings.Contains(fmt.Sprint(err), variable) {
+				t.Errorf("Start(%q) = %v, want an error that names %s", tt.env, err, variable)
+			}
+		}
+	}
+}
+
 func TestMisspelledVariables(t *testing.T) {
 	for name, want := range map[string]string{
 		"SHOAL_SEED": "did you mean SHOAL_SEEDS?", "SHOAL_SECRETS": "did you mean SHOAL_SECRET?",

@@ -21,7 +21,7 @@ import (
 func TestConfigFaults(t *testing.T) {
 	long := strings.Repeat("x", 65)
 	const reachable = "reachable from other hosts; set Secret"
-	const standalone = "a standalone replica has none; set Bind as well, for example to \"0.0.0.0:7946\", or remove the field"
+	const standalone = "a standalone replica has none; set Bind (SHOAL_BIND) as well, for example to \"0.0.0.0:7946\", or remove the field"
 	for _, tt := range []struct {
 		config Config
 		want   []string // of the faults, in order: the field and a part of the remedy
@@ -41,7 +41,7 @@ func TestConfigFaults(t *testing.T) {
 		{Config{RequestTimeout: 5*time.Millisecond - 1}, []string{"RequestTimeout", "between 5ms and 10s"}},
 		{Config{RequestTimeout: 10*time.Second + 1}, []string{"RequestTimeout", "between 5ms and 10s"}},
 		{Config{RequestTimeout: -time.Second}, []string{"RequestTimeout", "between 5ms and 10s"}},
-		{Config{Seeds: []string{"10.0.0.1:7946"}}, []string{"Seeds", "set Bind as well"}},
+		{Config{Seeds: []string{"10.0.0.1:7946"}}, []string{"Seeds", "set Bind (SHOAL_BIND) as well"}},
 
 		{Config{Bind: "7946"}, []string{"Bind", "is not host:port"}},
 		{Config{Bind: "127.0.0.1"}, []string{"Bind", "is not host:port"}},
@@ -60,7 +60,7 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Bind: "127.0.0.1:-1"}, []string{"Bind", "a number from 0 to 65535"}},
 		{Config{Bind: "127.0.0.1,127.0.0.2:7946"}, []string{"Bind", "is neither a name nor an IP"}},
 		{Config{Bind: "0.0.0.0:7946"}, []string{"Bind", reachable}},
-		{Config{Bind: ":7946"}, []string{"Bind", "or set Insecure if"}},
+		{Config{Bind: ":7946"}, []string{"Bind", "or set Insecure (SHOAL_INSECURE) if"}},
 		{Config{Bind: "127.0.0.1:7946", Advertise: "192.0.2.1:7946"}, []string{"Advertise", "set Secret"}},
 		{Config{Bind: "127.0.0.1:7946", Secret: []byte("fifteen bytes..")}, []string{"Secret", "at least 16"}},
 		{Config{Bind: "[::]:7946"}, []string{"Bind", "bind to loopback"}},
@@ -84,7 +84,7 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Bind: "127.0.0.1:0", Seeds: []string{"a:1", "a"}}, []string{"Seeds[1]", "a host alone if Bind has a port"}},
 
 		{Config{Bind: "127.0.0.1:0", AcceptSecrets: [][]byte{[]byte("16 random bytes.")}}, []string{"AcceptSecrets", "requires a Secret"}},
-		{Config{Bind: "127.0.0.1:0", Secret: []byte("16 random bytes."), AcceptSecrets: [][]byte{[]byte("16 random bytes.")}}, []string{"DigestKey", "set DigestKey to the Secret before the change"}},
+		{Config{Bind: "127.0.0.1:0", Secret: []byte("16 random bytes."), AcceptSecrets: [][]byte{[]byte("16 random bytes.")}}, []string{"DigestKey", "set DigestKey (SHOAL_DIGEST_KEY) to the Secret before the change"}},
 		{Config{Bind: "127.0.0.1:0", Secret: []byte("16 random bytes."), DigestKey: []byte("16 random bytes."), AcceptSecrets: [][]byte{[]byte("16 random bytes."), {1}}}, []string{"AcceptSecrets[1]", "has 1 bytes; use at least 16"}},
 		{Config{Cluster: "", Bind: "0.0.0.0:7946", Insecure: true}, []string{"Cluster", "name the service and its environment"}},
 

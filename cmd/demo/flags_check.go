@@ -90,8 +90,9 @@ func replaceFields(text string) string {
 		"cluster: Config.Advertise:", "-advertise:",
 		"cluster: Config.Seeds", "-seeds",
 		"cluster: Config.RequestTimeout:", "-request-timeout:",
-		"set Secret to the same random bytes on all replicas, or set Insecure", "use -secret-file with the same random bytes on all replicas, or use -insecure",
+		"set Secret (SHOAL_SECRET) to the same random bytes on all replicas, or set Insecure", "use -secret-file with the same random bytes on all replicas, or use -insecure",
 		"cluster: Config.Secret:", "-secret-file:",
+		"in Cluster", "in -cluster",
 		"set Bind", "set -bind",
 		"set Advertise", "set -advertise",
 	).Replace(text)
