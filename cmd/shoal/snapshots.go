@@ -60,8 +60,10 @@ func looksLikeDatabase(location string) bool {
 func parseDatabaseURL(location string) (*pgx.ConnConfig, error) {
 	u, err := url.Parse(location)
 	isPostgreSQL := err == nil && (u.Scheme == "postgres" || u.Scheme == "postgresql")
-	hasSlashInPassword := isPostgreSQL && strings.Contains(u.EscapedPath(), "@")
-	if !isPostgreSQL || hasSlashInPassword { // the errors of url and pgx would show the password
+	// After an unescaped #, / or ? in a password, url and pgx disagree about the parts of the URL,
+	// or take the rest of the password for another part.
+	isAmbiguous := regexp.MustCompile(`#|://.*[/?].*@`).MatchString(location)
+	if !isPostgreSQL || isAmbiguous { // the errors of url and pgx would show the password
 		return nil, fmt.Errorf("%s is not a valid PostgreSQL URL; use a directory, or postgres://user:password@host/database with special characters percent-encoded", snapshotsVariable)
 	}
 	if !u.Query().Has("sslmode") { // by default, pgx would fall back to plain text

@@ -13,6 +13,11 @@ func TestBadSnapshotSettings(t *testing.T) {
 		{"postgres://ann:hunter2@db/app", "ä", "namespace"},
 		{"postgres://ann@db/app?password=hunter2&sslmode=perhaps", "", "sslmode"},
 		{"postgres://ann:12/hunter2@db/app", "", "percent-encoded"},
+		{"postgres://ann:12#hunter2@db/app", "", "percent-encoded"},
+		{"postgres://ann:12?hunter2@db/app", "", "percent-encoded"},
+		{"postgres://ann:?a/hunter2@db/app", "", "percent-encoded"},
+		{"postgres://ann:a@hunter2?b=c@db/app", "", "percent-encoded"},
+		{"postgres://ann@db/app?password=a#hunter2&sslmode=verify-full", "", "percent-encoded"},
 		{"host=db user=ann password=hunter2", "", "not a valid PostgreSQL URL"},
 		{"ann:hunter2@tcp(db)/app", "", "not a valid PostgreSQL URL"},
 		{"/var/lib/shoal", "api", "has no effect"},
@@ -23,6 +28,17 @@ func TestBadSnapshotSettings(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v, want %q and no password", tt.location, err, tt.want)
 		}
+	}
+}
+
+func TestEncodedPassword(t *testing.T) {
+	const location, want = "postgres://ann:%23%3F%2F%40@db/app", "#?/@"
+	config, err := parseDatabaseURL(location)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if config.Password != want {
+		t.Errorf("parseDatabaseURL(%q).Password = %q, want %q", location, config.Password, want)
 	}
 }
 
