@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,5 +27,31 @@ func TestTicksAreNotInStep(t *testing.T) {
 	}
 	if len(days) < 3 {
 		t.Errorf("ten timers have their first ticks on the days %v", days)
+	}
+}
+
+func TestParseStat(t *testing.T) {
+	const stat = `cpu  10 0 10 100 5 0 0 0 0 0
+cpu0 1 2 3 400 5 6 7 8 0 0
+cpu2 100 0 0 1 0 0 0 0 50 0
+intr 12 0 0
+cpufreq
+`
+	every := func(int) bool { return true }
+	for _, tt := range []struct {
+		counts func(int) bool
+		want   time.Duration
+	}{
+		{every, 1270 * time.Millisecond},
+		{func(cpu int) bool { return cpu == 2 }, time.Second},
+	} {
+		if busy, err := parseStat(strings.NewReader(stat), tt.counts); err != nil || busy != tt.want {
+			t.Errorf("got %v, %v, want %v", busy, err, tt.want)
+		}
+	}
+	for _, faulty := range []string{"", "cpu 1 2 3 4 5 6 7 8\n", "cpux 1 2 3 4 5 6 7 8\n", "cpu0 1 2 3 4 5 6 7 x\n"} {
+		if busy, err := parseStat(strings.NewReader(faulty), every); err == nil {
+			t.Errorf("%q gives %v", faulty, busy)
+		}
 	}
 }
