@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/buraksezer/consistent"
 	"github.com/cespare/xxhash/v2"
@@ -28,6 +29,10 @@ const (
 type hasher struct{}
 
 func (hasher) Sum64(b []byte) uint64 { return xxhash.Sum64(b) }
+
+// pointKey returns the bytes whose hash is a member's point number n. The library's default has
+// the same bytes, but could change when a user upgrades the library.
+func pointKey(name string, n int) []byte { return []byte(strconv.Itoa(n) + ":" + name) }
 
 // Builder builds one table after another. It keeps the library's circle, because a new one takes
 // quadratic time. The zero Builder is ready for use. It isn't safe for concurrent use.
@@ -86,6 +91,7 @@ func newCircle(members []member, load float64) *consistent.Consistent {
 		Hasher:            hasher{},
 		PartitionCount:    Partitions,
 		ReplicationFactor: pointsPerMember,
+		ReplicaKey:        pointKey,
 		Load:              load,
 	})
 }

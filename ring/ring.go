@@ -8,9 +8,9 @@
 // one member. Package cluster/internal/ownership moves partitions to their assigned owners.
 //
 // The algorithm is consistent hashing with bounded loads (Mirrokni, Thorup and Zadimoghaddam,
-// arXiv 1608.01350), implemented by github.com/buraksezer/consistent v1.0.0. Each member has 20
-// points on a circle. Each partition goes clockwise from its own point to the first member with
-// room. A member has room for ceil(1.25 × 1024/N) partitions.
+// arXiv 1608.01350), implemented by github.com/buraksezer/consistent. Each member has 20 points on
+// a circle. Each partition goes clockwise from its own point to the first member with room.
+// A member has room for ceil(1.25 × 1024/N) partitions.
 //
 // A table is a pure function of the set of names. Replicas that know the same members have the same
 // table, without a message and in whatever order the members joined.

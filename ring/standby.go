@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
-	"strconv"
 )
 
 // Standby returns the name of the standby of partition p: its owner in the table without the whole
@@ -62,8 +61,7 @@ func pointsOf(members []member) []point {
 	points := make([]point, 0, len(members)*pointsPerMember)
 	for i, m := range members {
 		for n := range pointsPerMember {
-			name := strconv.Itoa(n) + ":" + m.String()
-			points = append(points, point{hasher{}.Sum64([]byte(name)), uint16(i)})
+			points = append(points, point{hasher{}.Sum64(pointKey(m.String(), n)), uint16(i)})
 		}
 	}
 	slices.SortFunc(points, byHash)
