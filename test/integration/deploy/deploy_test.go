@@ -110,7 +110,7 @@ func checkKinds(t *testing.T, file string, want ...string) {
 func TestDockerfilesHaveTheGoVersion(t *testing.T) {
 	version := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(read(t, "../go.mod"))[1]
 	want := "\nFROM golang:" + string(version) + " "
-	for _, name := range []string{"Dockerfile", "Dockerfile.sidecar"} {
+	for _, name := range []string{"Dockerfile", "Dockerfile.sidecar", "Dockerfile.release"} {
 		if !strings.Contains(string(read(t, name)), want) {
 			t.Errorf("%s lacks %q", name, want)
 		}
