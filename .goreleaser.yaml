@@ -7,7 +7,7 @@ builds:
   - dir: cmd/shoal
     env: [CGO_ENABLED=0]
     flags: [-trimpath]
-    ldflags: [-s -w]
+    ldflags: ["-s -w -X main.releaseVersion={{ .Version }}"]
     goos: [linux]
     goarch: [amd64, arm64]
     mod_timestamp: "{{ .CommitTimestamp }}"

@@ -62,6 +62,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
+	if o.showVersion {
+		_, err := fmt.Fprintln(stdout, version())
+		return err
+	}
 	return serve(ctx, o, stderr)
 }
 
@@ -70,7 +74,7 @@ type options struct {
 	rules                     string
 	listen, operations, envoy string
 	token, adminPassword      credential.Secret
-	noToken                   bool
+	noToken, showVersion      bool
 	hosts                     []string
 	hops                      int
 }
@@ -93,6 +97,7 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 		return nil
 	})
 	flags.IntVar(&o.hops, "hops", 1, "the `number` of your own proxies that append to X-Forwarded-For")
+	flags.BoolVar(&o.showVersion, "version", false, "print the version and exit")
 	if err := flags.Parse(args); errors.Is(err, flag.ErrHelp) {
 		return o, err
 	} else if err != nil {
@@ -104,6 +109,9 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	}
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("unknown argument %q; see shoal -help", flags.Arg(0))
+	}
+	if o.showVersion {
+		return o, nil
 	}
 	return o, o.check()
 }

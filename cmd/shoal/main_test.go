@@ -249,6 +249,7 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"check", "missing.yaml"}, "", "missing.yaml"},
 		{[]string{"check"}, "", "use shoal check FILE"},
 		{[]string{"check", "-rules", good}, "", "use shoal check FILE"},
+		{[]string{"-version"}, "(devel)\n", ""},
 		{nil, "Usage:", "invalid command line"},
 		{[]string{"chek", good}, "", `unknown argument "chek"`},
 		{[]string{"-hops", "0"}, "", "no rules file; use -rules FILE\nSHOAL_API_TOKEN has 0 characters, but needs at least 32; generate one with openssl rand -hex 32, or use -no-token\n-hops is 0"},
