@@ -3,6 +3,15 @@ version: 2
 project_name: shoal
 dist: dist/sidecar
 
+before:
+  hooks:
+    # The license notices of the linked modules, and the source of those under the MPL.
+    - >-
+      go run github.com/google/go-licenses/v2@v2.0.1 save ./cmd/shoal
+      --ignore github.com/shoal-dev/shoal --save_path dist/licenses --force
+    # go-licenses omits Go's runtime and standard library.
+    - sh -c 'mkdir dist/licenses/go && cp "$(go env GOROOT)/LICENSE" dist/licenses/go'
+
 builds:
   - dir: cmd/shoal
     env: [CGO_ENABLED=0]
@@ -13,15 +22,17 @@ builds:
     mod_timestamp: "{{ .CommitTimestamp }}"
 
 archives:
-  - files: [LICENSE]
+  - files: [LICENSE, {src: dist/licenses, dst: licenses}]
 
 dockers:
   - goarch: amd64
     dockerfile: deploy/Dockerfile.release
+    extra_files: [LICENSE, dist/licenses]
     image_templates: ["ghcr.io/shoal-dev/shoal:{{ .Version }}-amd64"]
     build_flag_templates: [--platform=linux/amd64]
   - goarch: arm64
     dockerfile: deploy/Dockerfile.release
+    extra_files: [LICENSE, dist/licenses]
     image_templates: ["ghcr.io/shoal-dev/shoal:{{ .Version }}-arm64"]
     build_flag_templates: [--platform=linux/arm64]
 
