@@ -1,6 +1,6 @@
 # Three nginx pods that share their limits through sidecars, for Kubernetes 1.30 or later.
 # See docs/sidecar.md.
-# Build the image with Dockerfile.sidecar, push it to your registry, and replace the name "shoal" below. Then:
+# Replace the image "shoal" below with that of a release, or with your build of Dockerfile.sidecar. Then:
 #
 #   kubectl create secret generic shoal --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
 #   kubectl apply -f deploy/sidecar.yaml
