@@ -21,7 +21,9 @@ import (
 // use c.IP instead: a client can forge X-Forwarded-For, or vary its IPv6 address.
 func Address(key httpmw.Key) func(*fiber.Ctx) string {
 	return func(c *fiber.Ctx) string {
-		r := &http.Request{RemoteAddr: c.Context().RemoteAddr().String(), Header: c.GetReqHeaders()}
+		r := &http.Request{RemoteAddr: c.Context().RemoteAddr().String(), Header: http.Header{}}
+		//lint:ignore SA1019 the fasthttp version that Fiber v2 requires has no Header.All
+		c.Request().Header.VisitAll(func(name, value []byte) { r.Header.Add(string(name), string(value)) })
 		address, _ := key.Key(r) // requests without an address share a bucket
 		return address
 	}

@@ -110,8 +110,9 @@ func TestAddress(t *testing.T) {
 				numbered := strings.NewReplacer("#", fmt.Sprint(i)).Replace
 				var c fasthttp.RequestCtx
 				c.Init(new(fasthttp.Request), &net.TCPAddr{IP: net.ParseIP(numbered(tt.peer)), Port: 4000 + i}, nil)
+				c.Request.Header.DisableNormalizing() // as with Config.DisableHeaderNormalizing
 				for _, line := range tt.forwarded {
-					c.Request.Header.Add(fiber.HeaderXForwardedFor, numbered(line))
+					c.Request.Header.Add("x-forwarded-for", numbered(line))
 				}
 				handle(&c)
 			}

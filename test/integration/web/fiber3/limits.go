@@ -21,7 +21,10 @@ import (
 // use c.IP instead: a client can forge X-Forwarded-For, or vary its IPv6 address.
 func Address(key httpmw.Key) func(fiber.Ctx) string {
 	return func(c fiber.Ctx) string {
-		r := &http.Request{RemoteAddr: c.RequestCtx().RemoteAddr().String(), Header: c.GetReqHeaders()}
+		r := &http.Request{RemoteAddr: c.RequestCtx().RemoteAddr().String(), Header: http.Header{}}
+		for name, value := range c.Request().Header.All() {
+			r.Header.Add(string(name), string(value))
+		}
 		address, _ := key.Key(r) // requests without an address share a bucket
 		return address
 	}
