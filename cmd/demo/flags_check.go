@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/errno"
 )
 
 // usageError is an error in the command line.
@@ -36,7 +37,7 @@ func checkAddress(address string) (int, error) {
 // listen opens the port that a flag gives to a part of the program.
 func listen(flag, user, address string) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errno.Is(err, syscall.EADDRINUSE) {
 		_, port, _ := net.SplitHostPort(address)
 		return nil, fmt.Errorf("%s: %s needs port %s, which is in use; choose another %s, or port 0", flag, user, port, flag)
 	}

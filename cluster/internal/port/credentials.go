@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/shoal-dev/shoal/internal/bounded"
+	"github.com/shoal-dev/shoal/internal/errno"
 )
 
 // The protocols of a connection, as TLS negotiates them (ALPN, RFC 7301).
@@ -72,7 +73,7 @@ func (p *Port) noteRejection(from net.Addr, err error) {
 	// A health check hangs up, and so does a member that wants the previous replica at this
 	// address.
 	for _, hangUp := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
-		if errors.Is(err, hangUp) {
+		if errno.Is(err, hangUp) {
 			return
 		}
 	}

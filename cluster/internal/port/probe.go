@@ -8,6 +8,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/errno"
 )
 
 // Probed is what a probe has found at the port of another replica.
@@ -37,9 +39,9 @@ const probeTime = 2 * time.Second
 func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, dialTime time.Duration) Probed {
 	raw, err := p.dialWithin(ctx, address, dialTime)
 	switch {
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errno.Is(err, syscall.ECONNREFUSED):
 		return Closed
-	case errors.Is(err, syscall.EMFILE):
+	case errno.Is(err, syscall.EMFILE):
 		return Unknown
 	case err != nil:
 		return Unreachable

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -25,7 +24,7 @@ func (h *Host) Open(bind string) (net.Listener, net.PacketConn, error) {
 			return l, &packetConn{PacketConn: u, host: h, closed: make(chan struct{})}, nil
 		}
 		_ = l.Close()
-		if !errors.Is(err, syscall.EADDRINUSE) || try == tries {
+		if try == tries {
 			return nil, nil, err
 		}
 	}
