@@ -3,14 +3,12 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log"
-	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -19,78 +17,38 @@ import (
 )
 
 // All replicas of this service together allow each client one request per minute.
-var (
-	listen = flag.String("listen", "127.0.0.1:8000", "the address for clients")
-	seeds  = flag.String("seeds", "", "gossip addresses of other replicas; none for the first replica")
-)
-
-func main() {
-	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+func Example() {
+	ctx := context.Background()
 	node, err := cluster.Start(ctx, cluster.Config{
 		Bind:  "127.0.0.1:0", // the address for gossip; port 0 is any free port
-		Seeds: strings.Fields(*seeds),
+		Seeds: nil,           // the gossip addresses of other replicas; none for the first replica
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	log.Print("gossip address: ", node.Status().Address)
+	defer node.Close() // hands this replica's counts to the others
+	if err := node.WaitReady(ctx); err != nil {
+		log.Fatal(err)
+	}
 
 	limits := httpmw.New(node, httpmw.ClientIP())
 	hello := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, "Hello, World!")
 	})
-	server := &http.Server{Addr: *listen, Handler: limits.Rule("hello", "1/minute").Wrap(hello)}
-	failed := make(chan error, 1)
-	go func() {
-		node.WaitReady(ctx)
-		failed <- server.ListenAndServe()
-	}()
+	server := httptest.NewServer(limits.Rule("hello", "1/minute").Wrap(hello))
+	defer server.Close()
 
-	select {
-	case err = <-failed: // for example, the port is in use
-	case <-ctx.Done(): // SIGTERM or Ctrl-C
-		within, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		err = server.Shutdown(within)
-	}
-	if err := errors.Join(err, node.Close()); err != nil {
-		log.Fatal(err)
-	}
-}
-
-// A client sends two requests to the service. Then SIGTERM ends the service.
-func Example() {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		log.Fatal(err)
-	}
-	*listen = free.Addr().String()
-	free.Close()
-	go func() {
-		for range 2 {
-			fmt.Println(get("http://" + *listen))
+	for range 2 {
+		response, err := http.Get(server.URL)
+		if err != nil {
+			log.Fatal(err)
 		}
-		self, _ := os.FindProcess(os.Getpid())
-		self.Signal(syscall.SIGTERM)
-	}()
-	main()
+		response.Body.Close()
+		fmt.Println(response.Status)
+	}
 	// Output:
 	// 200 OK
 	// 429 Too Many Requests
-}
-
-// get returns the status of an answer, and waits until the server listens.
-func get(url string) string {
-	for {
-		response, err := http.Get(url)
-		if err == nil {
-			response.Body.Close()
-			return response.Status
-		}
-		time.Sleep(time.Millisecond)
-	}
 }
 
 // A service should open its port when its replica is ready.
