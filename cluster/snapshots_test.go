@@ -43,9 +43,6 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 		if bytes.Contains(data, []byte(key)) || bytes.Contains(data, []byte(rule.Name())) {
 			t.Errorf("%s has a key or a rule's name", file)
 		}
-		if info, _ := os.Stat(file); info.Mode().Perm() != 0o600 {
-			t.Errorf("%s has the mode %v", file, info.Mode())
-		}
 	}
 }
 

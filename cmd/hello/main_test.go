@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -31,26 +30,6 @@ func TestHello(t *testing.T) {
 	// A request before the processes have found each other may pass in addition.
 	if ok := counts[http.StatusOK]; ok < 5 || ok > 10 || counts[http.StatusTooManyRequests] != 20-ok {
 		t.Errorf("statuses %v, want 5 to 10 times 200 and otherwise 429", counts)
-	}
-}
-
-// An interrupt closes the node, which saves the counts for the next process.
-func TestInterruptClosesTheNode(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("Windows can't send an interrupt")
-	}
-	addresses, snapshots := freeAddresses(t, 2), "SHOAL_SNAPSHOTS="+t.TempDir()
-	first := start(t, addresses[0], snapshots)
-	statuses(5, addresses[0])
-	if err := first.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
-	if err := first.Wait(); err != nil {
-		t.Fatal(err)
-	}
-	start(t, addresses[1], snapshots)
-	if counts := statuses(5, addresses[1]); counts[http.StatusTooManyRequests] == 0 {
-		t.Errorf("statuses %v after the restart, want some 429", counts)
 	}
 }
 

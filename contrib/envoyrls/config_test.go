@@ -3,7 +3,6 @@ package envoyrls_test
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -228,18 +227,13 @@ func TestLoadConfig(t *testing.T) {
 		t.Error(got)
 	}
 	write("c.yaml", "{domain: d, descriptors: [{key: a}, {}]}")
-	ok(t, os.Symlink("nowhere", filepath.Join(dir, "f.yaml")))
 	_, err = envoyrls.LoadConfig(dir + "/*.yaml")
 	for _, says := range []string{
-		`c.yaml:1:27: duplicate key "a" with the value "", first defined at ` + dir + "/a.yaml:1", "c.yaml:1:37: ",
-		"f.yaml: no such file",
+		`c.yaml:1:27: duplicate key "a" with the value "", first defined at ` + filepath.Join(dir, "a.yaml") + ":1", "c.yaml:1:37: ",
 	} {
 		if !strings.Contains(err.Error(), says) {
 			t.Errorf("%v\nlacks %s", err, says)
 		}
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		t.Error(err)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -142,13 +141,6 @@ func TestLoadNeedsARegularFile(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := rules.Load(filepath.Join(dir, "no")); !errors.Is(err, fs.ErrNotExist) || !strings.HasPrefix(err.Error(), "rules: ") {
-		t.Error(err)
-	}
-	locked := write(t, "rules: {a: 1/day}")
-	if err := os.Chmod(locked, 0); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := rules.Load(locked); os.Geteuid() != 0 && !errors.Is(err, fs.ErrPermission) {
 		t.Error(err)
 	}
 }

@@ -82,7 +82,7 @@ func ExampleFile_Reload() {
 	defer file.Close()
 
 	write("rules:\n  search: 20/second\n  export: 5/sec\n")
-	fmt.Println(strings.ReplaceAll(file.Reload().Error(), dir+"/", ""))
+	fmt.Println(strings.ReplaceAll(file.Reload().Error(), path, "rules.yaml"))
 	rule, _ := file.Rule("search")
 	fmt.Println(rule)
 

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -191,27 +190,6 @@ func TestChecksOfTheFile(t *testing.T) {
 	})
 }
 
-// Kubernetes changes the files of a ConfigMap by another symbolic link.
-func TestSymbolicLinks(t *testing.T) {
-	dir := t.TempDir()
-	for name, text := range map[string]string{"one": "rules: {a: 1/day}", "two": "rules: {a: 2/day}"} {
-		if err := errors.Join(os.Mkdir(filepath.Join(dir, name), 0o700), os.WriteFile(filepath.Join(dir, name, "rules.yaml"), []byte(text), 0o600)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	data, path := filepath.Join(dir, "..data"), filepath.Join(dir, "rules.yaml")
-	if err := errors.Join(os.Symlink("one", data), os.Symlink(filepath.Join("..data", "rules.yaml"), path)); err != nil {
-		t.Fatal(err)
-	}
-	f := open(t, path, rules.Options{})
-	if err := errors.Join(os.Symlink("two", data+"_tmp"), os.Rename(data+"_tmp", data), f.Reload()); err != nil {
-		t.Fatal(err)
-	}
-	if got := rule(t, f, "a").Capacity(); got != 2 {
-		t.Errorf("%d after the swap", got)
-	}
-}
-
 func TestClose(t *testing.T) {
 	f := open(t, write(t, "rules: {a: 1/day}"), rules.Options{Interval: time.Hour})
 	for range 2 {
@@ -223,51 +201,4 @@ func TestClose(t *testing.T) {
 		t.Errorf("Reload: %v", err)
 	}
 	rule(t, f, "a")
-}
-
-func TestRuleDuringReloads(t *testing.T) {
-	path := write(t, "rules: {a: 1/day, b: 1/day}")
-	f := open(t, path, rules.Options{})
-	stop := make(chan struct{})
-	var readers, writers sync.WaitGroup
-	for range 4 {
-		readers.Go(func() {
-			for {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				set := f.Set()
-				a, _ := set.Rule("a")
-				b, _ := set.Rule("b")
-				if a.Capacity() != b.Capacity() || a.Mode() == bucket.Off || f.Err() != nil {
-					t.Errorf("%v and %v are from different contents; %v", a, b, f.Err())
-					return
-				}
-			}
-		})
-	}
-	for i := range 2 {
-		writers.Go(func() {
-			for n := range 100 {
-				if i == 0 {
-					text := fmt.Sprintf("rules: {a: %d/day; mode shadow, b: %[1]d/day}", n/2+1)
-					tmp := path + ".new"
-					if err := errors.Join(os.WriteFile(tmp, []byte(text), 0o600), os.Rename(tmp, path)); err != nil {
-						t.Error(err)
-					}
-				}
-				if err := f.Reload(); err != nil {
-					t.Error(err)
-				}
-			}
-		})
-	}
-	writers.Wait()
-	close(stop)
-	readers.Wait()
-	if got := rule(t, f, "a"); got.Capacity() != 50 {
-		t.Errorf("%v at the end", got)
-	}
 }

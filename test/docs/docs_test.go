@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 func readFiles(t *testing.T, pattern string) map[string]string {
 	t.Helper()
 	files, paths := map[string]string{}, regexp.MustCompile(pattern)
-	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+	err := fs.WalkDir(os.DirFS("."), ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !paths.MatchString(path) {
 			return err
 		}
