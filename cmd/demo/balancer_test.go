@@ -56,15 +56,11 @@ func TestBalancerWithEndedReplica(t *testing.T) {
 	if served := ask(12); served["0"] != 4 || served["1"] != 4 || served["2"] != 4 {
 		t.Errorf("12 requests were served by %v, want 4 each", served)
 	}
-	// A POST on a broken connection isn't repeated. So close all idle connections first.
-	b.replicas.close()
-	replicas[1].Close()
+	b.replicas.set([]string{replicas[0].Listener.Addr().String(), closedAddress, replicas[2].Listener.Addr().String()})
 	if served := ask(12); len(served) != 2 || served["1"] != 0 {
 		t.Errorf("without replica 1 the requests were served by %v", served)
 	}
-	b.replicas.close()
-	replicas[0].Close()
-	replicas[2].Close()
+	b.replicas.set([]string{closedAddress, closedAddress, closedAddress})
 	a := c.get(b.url() + "/")
 	wantStatus(t, a, 502)
 	if a.servedBy() != "balancer" || a.header.Get("Content-Type") != "application/problem+json" {
@@ -159,13 +155,7 @@ func TestBalancerClose(t *testing.T) {
 	}()
 	<-arrived
 	go func() { closed <- b.close(t.Context()) }()
-	eventually(t, "the balancer accepts no connection", func() bool {
-		conn, err := net.Dial("tcp", b.server.address())
-		if err == nil {
-			conn.Close()
-		}
-		return err != nil
-	})
+	<-b.server.ended
 	close(release)
 	if a := <-answered; a.status != 200 || a.body != "late" {
 		t.Errorf("the running request got %d %q", a.status, a.body)

@@ -16,6 +16,9 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
+// closedAddress refuses connections. A freed port might not, because another test can take it.
+const closedAddress = "127.0.0.1:1"
+
 // patience is much longer than anything in these tests takes, also on a busy machine.
 const patience = time.Minute
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"regexp"
 	"strings"
@@ -103,10 +104,28 @@ func TestRunDemo(t *testing.T) {
 	load := startProcess(t, "load", "-target", front, "-rate", "200", "-keys", "3", "-limit", "20/second", "-duration", "300ms")
 	load.waitFor(`admitted over the limit: 0`)
 	load.stop()
+
+	idle := idleConnection(t, strings.TrimPrefix(front, "http://"))
 	p.stop()
-	if _, err := net.DialTimeout("tcp", strings.TrimPrefix(front, "http://"), time.Second); err == nil {
-		t.Error("the balancer still listens")
+	if _, err := io.ReadAll(idle); err != nil {
+		t.Errorf("ReadAll(idle connection) = %v, want the balancer to close the connection", err)
 	}
+}
+
+// idleConnection returns a connection on which a server has answered one request.
+func idleConnection(t *testing.T, address string) net.Conn {
+	t.Helper()
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	_ = conn.SetDeadline(time.Now().Add(patience))
+	fmt.Fprintf(conn, "GET /healthz HTTP/1.1\r\nHost: %s\r\n\r\n", address)
+	if _, err := conn.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	return conn
 }
 
 func TestDefaultPortIsTaken(t *testing.T) {
@@ -162,12 +181,6 @@ func TestErrors(t *testing.T) {
 	defer taken.Close()
 	used := taken.Addr().String()
 	_, usedPort, _ := net.SplitHostPort(used)
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed := gone.Addr().String()
-	gone.Close()
 	for _, tt := range []struct {
 		args string
 		code int
@@ -186,8 +199,7 @@ func TestErrors(t *testing.T) {
 		{"replica more", 2, `unexpected argument "more"`},
 		{"replica -http nonsense", 2, `-http: "nonsense" is not host:port`},
 		{"replica -http " + used, 1, "-http: the replica needs port " + usedPort + ", which is in use; choose another -http"},
-		{"replica -http 127.0.0.1:0 -bind " + used, 1, "address already in use"},
-		{"replica -http 127.0.0.1:0 -bind " + used, 1, "address already in use"},
+		{"replica -http 127.0.0.1:0 -bind " + used, 1, "listen tcp " + used + ": bind: "},
 		{"replica -bind nonsense", 2, `-bind: "nonsense" is not host:port`},
 		{"replica -bind 0.0.0.0:0", 2, "use -secret-file"},
 		{"replica -bind 0.0.0.0:0", 2, "-bind: 0.0.0.0:0 is reachable"},
@@ -221,7 +233,7 @@ func TestErrors(t *testing.T) {
 		{"load -route test", 2, `-route "test" doesn't begin with a slash`},
 		{"load -route /test -keys 2", 2, "-keys 2: -route has no {key}"},
 		{"load -route /try?limit={limit}", 2, "set -limit as well"},
-		{"load -duration 1s -target http://" + closed, 1, "no answer from http://" + closed},
+		{"load -duration 1s -target http://" + closedAddress, 1, "no answer from http://" + closedAddress},
 		{"load more", 2, `unexpected argument "more"`},
 	} {
 		var stdout, stderr output

@@ -46,13 +46,7 @@ func TestOpenErrors(t *testing.T) {
 }
 
 func TestUnreachableDatabase(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := l.Addr().String()
-	l.Close()
-	db, err := Open("user:hunter2@tcp("+address+")/world", slog.New(slog.DiscardHandler))
+	db, err := Open("user:hunter2@tcp(127.0.0.1:1)/world", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -134,10 +134,13 @@ func TestKill(t *testing.T) {
 	if _, err := atA.Read(make([]byte, 1)); err == nil || err == io.EOF {
 		t.Errorf("the peer got no reset: %v", err)
 	}
-	if _, err := a.Dial(t.Context(), l.Addr().String()); err == nil {
-		t.Error("the killed host listens")
+	if err := l.(*listener).Listener.Close(); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("Close(socket of the killed host) = %v, want net.ErrClosed", err)
 	}
-	if _, err := b.Dial(t.Context(), l.Addr().String()); err == nil {
+	living, err := a.listen("127.0.0.1:0")
+	check(t, err)
+	defer living.Close()
+	if _, err := b.Dial(t.Context(), living.Addr().String()); err == nil {
 		t.Error("the killed host dials")
 	}
 	if _, err := b.listen("127.0.0.1:0"); !errors.Is(err, net.ErrClosed) {
