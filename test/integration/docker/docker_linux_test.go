@@ -1,7 +1,7 @@
 //go:build root
 
 // Package docker runs the Dockerfiles and compose.yaml of deploy with a real Docker. It needs root,
-// dockerd, docker-compose and haproxy. Each test starts its own dockerd in a sandbox, and pulls no
+// dockerd, Docker Compose and haproxy. Each test starts its own dockerd in a sandbox, and pulls no
 // image.
 package docker
 
@@ -135,9 +135,14 @@ func docker(t *testing.T, args ...string) string {
 	return program.Must(t, exec.Command("docker", args...))
 }
 
+// compose runs Compose 2, which is a plugin of docker, or else the older docker-compose.
 func compose(t *testing.T, args ...string) string {
 	t.Helper()
-	return program.Must(t, exec.Command("docker-compose", append([]string{"-p", "shoal", "-f", "deploy/compose.yaml"}, args...)...))
+	args = append([]string{"-p", "shoal", "-f", "deploy/compose.yaml"}, args...)
+	if exec.Command("docker", "compose", "version").Run() == nil {
+		return docker(t, append([]string{"compose"}, args...)...)
+	}
+	return program.Must(t, exec.Command("docker-compose", args...))
 }
 
 // someReplica returns the id of a container.
