@@ -1,6 +1,5 @@
 # Looks for known vulnerabilities in what Shoal is built from, every week and with each
-# change of go.mod, for maintainers. This file itself was written without a place to try
-# it: the database of vulnerabilities could not be reached from there.
+# change of go.mod.
 name: govulncheck
 on:
   schedule:
