@@ -17,7 +17,10 @@ jobs:
         with:
           go-version: "1.26.x"
           cache-dependency-path: "**/go.sum"
-      - run: bash .ci/nightly
+      # All steps except kubernetes; see ci.yml.
+      - run: >-
+          bash .ci/nightly simulator stories clusters hosts bench bugs race arm64 handoff ownership
+          properties slack fuzz losses database idle join large deploy soak
   newest-go:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
