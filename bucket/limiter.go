@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/middleware/catalog"
+	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
 // Limiter decides whether requests are allowed. A *cluster.Node is a Limiter, and package

@@ -10,9 +10,9 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/killswitch"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/pb"
+	"github.com/shoal-dev/shoal/internal/spent"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -32,14 +32,14 @@ func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 type subject struct {
 	rule      *bucket.Rule
 	digest    store.Digest         // of the key's buckets
-	holder    store.Digest         // of the key whose overrides count; see package ledger
+	holder    store.Digest         // of the key whose overrides count; see package spent
 	exception *exception.Exception // or nil
 }
 
 func (n *Node) subject(rule *bucket.Rule, key string) subject {
 	s := subject{rule: rule, digest: n.digest(rule, key)}
 	s.holder = s.digest
-	if holder, isLedger := ledger.Holder(key); isLedger {
+	if holder, isSpentKey := spent.Holder(key); isSpentKey {
 		key, s.holder = holder, n.digest(rule, holder)
 	}
 	s.exception = exception.Find(rule, key)

@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/killswitch"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // override changes a rule for all keys, and doesn't wait for other replicas.
@@ -71,7 +71,7 @@ func TestStrongestOverrideCounts(t *testing.T) {
 		}
 		want := fmt.Sprint("1/second; ", hourly, "/hour; ", daily, "/day")
 		wantInForce(t, n, rule, "acme", want)
-		wantInForce(t, n, rule, ledger.Key("acme"), want)
+		wantInForce(t, n, rule, spent.Key("acme"), want)
 		wantInForce(t, n, rule.LowPriority(10), "acme", want+"; low priority 10%")
 		mustOverride(t, n, Override{Change: "mode off"})
 		mustOverride(t, n, Override{Rule: "api@gold", Key: "acme", Change: "mode enforce"})
@@ -197,7 +197,7 @@ func TestPlansInMetricsAndTopKeys(t *testing.T) {
 	take(t, n, free, "acme", 1, false, 0)
 	take(t, n, free, "bob", 1, true, 4)
 	_, _ = n.Adjust(t.Context(), gold, "carol", 7)
-	_, _ = n.Adjust(t.Context(), gold, ledger.Key("carol"), 99)
+	_, _ = n.Adjust(t.Context(), gold, spent.Key("carol"), 99)
 	want := []TopKeys{{"api", []TopKey{{free, "acme", false, 50, 0}, {gold, "carol", false, 7, 0}}, []TopKey{{free, "acme", false, 1, 0}}}}
 	if got := n.TopKeys(); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%v, want %v", got, want)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+	"github.com/shoal-dev/shoal/internal/spent"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -26,6 +26,6 @@ func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 	// silence doesn't undo the reset: a stale ledger only keeps parallel logins from queueing.
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	_, _ = n.change(ctx, rule, ledger.Key(key), store.Request{Op: store.Reset})
+	_, _ = n.change(ctx, rule, spent.Key(key), store.Request{Op: store.Reset})
 	return nil
 }

@@ -43,7 +43,7 @@ func (n *Node) TopKeys() (all []TopKeys) {
 
 // rank counts tokens or denials for the top keys.
 func (n *Node) rank(s subject, key string, kind stats.Kind, count int64) {
-	if isLedger := s.holder != s.digest; n.topKeys.Size > 0 && !isLedger {
+	if isSpentKey := s.holder != s.digest; n.topKeys.Size > 0 && !isSpentKey {
 		n.topKeys.Add(s.rule.Name(), kind, s.digest, stats.TopKey[*bucket.Rule]{Rule: s.rule, Key: key, Count: count}, n.now())
 	}
 }

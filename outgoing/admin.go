@@ -2,8 +2,8 @@ package outgoing
 
 import (
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/killswitch"
-	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
 // registered returns the limits with rules that the kill switch spares. It lists them for the admin

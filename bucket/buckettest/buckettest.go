@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/middleware/catalog"
+	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
 // T is the part of testing.TB that a Limiter needs.

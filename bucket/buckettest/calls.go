@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
 	"github.com/shoal-dev/shoal/internal/opaque"
+	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // This file has the methods of bucket.Limiter.
@@ -307,7 +307,7 @@ func (l *Limiter) denialOf(rule *bucket.Rule, key string, tokens int64) (_ bucke
 	}
 	l.asked[account{rule.Name(), key}] = true
 	for _, d := range slices.Backward(l.denials) {
-		isForKey := d.key == nil || key == *d.key || key == ledger.Key(*d.key) // or OnlyStatus would wait for a refund
+		isForKey := d.key == nil || key == *d.key || key == spent.Key(*d.key) // or OnlyStatus would wait for a refund
 		if d.rule != rule.Name() || !isForKey {
 			continue
 		}

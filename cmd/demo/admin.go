@@ -13,7 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/internal/dashboard"
 	"github.com/shoal-dev/shoal/contrib/admin"
-	"github.com/shoal-dev/shoal/internal/middleware/catalog"
+	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
 // adminPath is the path of the admin page at the load balancer.

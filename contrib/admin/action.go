@@ -13,7 +13,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/bounded"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // action checks a form, and returns what it would do.
@@ -115,7 +115,7 @@ func (a *admin) do(act action) http.HandlerFunc {
 // may reach different replicas, so a limit counts them. As a ledger, the key stays out of the top
 // keys. The policy makes the kill switch spare the limit.
 func (a *admin) confirmOnce(ctx context.Context, id string) error {
-	rule, key := bucket.MustRule("shoal confirmations", "2/day fixed; policy deny"), ledger.Key(id)
+	rule, key := bucket.MustRule("shoal confirmations", "2/day fixed; policy deny"), spent.Key(id)
 	d, err := a.node.Adjust(ctx, rule, key, 1)
 	isCounted := err == nil && !d.Degraded
 	if isCounted && d.Remaining == 0 {

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/middleware"
-	"github.com/shoal-dev/shoal/internal/middleware/catalog"
 )
 
 // Bucket identifies the buckets of one key under a rule, for Options.Find.

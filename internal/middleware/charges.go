@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // RemoteCharge is a part of a request that another program serves: a proxy, or a caller of the JSON
@@ -52,7 +52,7 @@ func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Wait
 	q := &Remote{Context: ctx, service: s, waiter: waiter}
 	for _, c := range charges {
 		limit := &Limit[struct{}]{PeekFirst: c.Timing == Later, hasArisen: c.Timing == Arisen}
-		q.Parts = append(q.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: ledger.Escape(c.Key), tokens: c.Tokens})
+		q.Parts = append(q.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: spent.Escape(c.Key), tokens: c.Tokens})
 	}
 	denial, err := q.admit()
 	return q, denial, err
@@ -63,22 +63,22 @@ func (q *Request[R]) Cancel() { q.giveBack() }
 
 // Peek is that of the limiter, for the key of a client.
 func (s *Service) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return s.limiter.Peek(ctx, rule, ledger.Escape(key), tokens)
+	return s.limiter.Peek(ctx, rule, spent.Escape(key), tokens)
 }
 
 // Adjust is that of the limiter, for the key of a client.
 func (s *Service) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	return s.limiter.Adjust(ctx, rule, ledger.Escape(key), tokens)
+	return s.limiter.Adjust(ctx, rule, spent.Escape(key), tokens)
 }
 
 // Usage is that of the limiter, for the key of a client.
 func (s *Service) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket.Usage, error) {
-	return s.limiter.Usage(ctx, rule, ledger.Escape(key))
+	return s.limiter.Usage(ctx, rule, spent.Escape(key))
 }
 
 // Reset is that of the limiter, for the key of a client.
 func (s *Service) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
-	return s.limiter.Reset(ctx, rule, ledger.Escape(key))
+	return s.limiter.Reset(ctx, rule, spent.Escape(key))
 }
 
 // chargeArisen decides the parts whose costs have arisen. A denial of one doesn't spare the others.

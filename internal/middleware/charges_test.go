@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // Each row begins with a key that has 4 of 10 tokens left.
@@ -43,7 +43,7 @@ func TestTimings(t *testing.T) {
 // No call of a remote program reaches the ledger of another key.
 func TestRemoteKeysAreEscaped(t *testing.T) {
 	simulate(t, "ledger", func(s *service) {
-		ctx, l, key := s.t.Context(), newLimit("api", "10/hour"), ledger.Key("ann")
+		ctx, l, key := s.t.Context(), newLimit("api", "10/hour"), spent.Key("ann")
 		if _, err := s.node.Adjust(ctx, l.Rule, key, 6); err != nil {
 			s.t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/middleware/ledger"
+	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // Under OnlyStatus a request is charged an estimate in advance, so that parallel guesses
@@ -40,9 +40,9 @@ const (
 	longRun = maxQueueTime / 2
 )
 
-// hasLedger reports whether p is charged in advance under OnlyStatus. Under CostAfter most requests
+// hasSpentBucket reports whether p is charged in advance under OnlyStatus. Under CostAfter most requests
 // cost something, and a ledger would double their messages and their memory.
-func (p *Part[R]) hasLedger() bool { return p.Limit.Statuses != nil && !p.Limit.PeekFirst }
+func (p *Part[R]) hasSpentBucket() bool { return p.Limit.Statuses != nil && !p.Limit.PeekFirst }
 
 // decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
 func (q *Request[R]) decideOrQueue() error {
@@ -80,7 +80,7 @@ func (q *Request[R]) decideOrQueue() error {
 		}
 		if sleep(ctx, pollInterval) != nil {
 			if time.Since(lastChance) > longRun {
-				q.closeLedger(p)
+				q.drainSpentBucket(p)
 			}
 			break
 		}
@@ -94,10 +94,10 @@ func (q *Request[R]) heldByRunning() (first *Part[R]) {
 		if !p.IsDenied() {
 			continue
 		}
-		if !p.hasLedger() || !isLackOfTokens(&p.Decision) {
+		if !p.hasSpentBucket() || !isLackOfTokens(&p.Decision) {
 			return nil
 		}
-		d, err := q.service.limiter.Peek(q.Context, p.Rule, ledger.Key(p.Key), p.tokens)
+		d, err := q.service.limiter.Peek(q.Context, p.Rule, spent.Key(p.Key), p.tokens)
 		if err != nil || !d.Allowed || d.Degraded {
 			return nil
 		}
@@ -120,38 +120,38 @@ func (q *Request[R]) decideAgain() error {
 	return q.decide()
 }
 
-// closeLedger uses up the ledger of p after a long wait in vain, so that later requests don't wait.
+// drainSpentBucket uses up the ledger of p after a long wait in vain, so that later requests don't wait.
 // The tokens were spent without the ledger: by another route, or on a replica that has crashed.
-func (q *Request[R]) closeLedger(p *Part[R]) {
-	if d, err := q.service.limiter.Peek(q.Context, p.Rule, ledger.Key(p.Key), 0); err == nil && d.Remaining > 0 {
-		q.chargeLedger(p, d.Remaining)
+func (q *Request[R]) drainSpentBucket(p *Part[R]) {
+	if d, err := q.service.limiter.Peek(q.Context, p.Rule, spent.Key(p.Key), 0); err == nil && d.Remaining > 0 {
+		q.chargeSpentBucket(p, d.Remaining)
 	}
 }
 
-// reopenLedger undoes closeLedger, if the tokens were not spent but held by slow requests. It
+// restoreSpentBucket undoes drainSpentBucket, if the tokens were not spent but held by slow requests. It
 // follows the settlement of p, and gives the ledger as many tokens as the key's bucket has.
-func (q *Request[R]) reopenLedger(p *Part[R]) {
+func (q *Request[R]) restoreSpentBucket(p *Part[R]) {
 	if p.settled == nil || q.stalled.Load() { // the response doesn't wait twice for a silent replica
 		return
 	}
 	ctx := context.WithoutCancel(q.Context)
-	d, err := q.service.limiter.Peek(ctx, p.Rule, ledger.Key(p.Key), 0)
+	d, err := q.service.limiter.Peek(ctx, p.Rule, spent.Key(p.Key), 0)
 	q.noteSilence(d, err)
 	missing := p.settled.Remaining - d.Remaining
 	if missing > 0 && !q.stalled.Load() {
-		q.noteSilence(q.service.limiter.Adjust(ctx, p.Rule, ledger.Key(p.Key), -missing))
+		q.noteSilence(q.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), -missing))
 	}
 }
 
-// chargeLedger adds a final cost to the ledger of p. An error is harmless; see closeLedger.
-func (q *Request[R]) chargeLedger(p *Part[R], cost int64) {
+// chargeSpentBucket adds a final cost to the ledger of p. An error is harmless; see drainSpentBucket.
+func (q *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
 	ctx := context.WithoutCancel(q.Context)
 	var d bucket.Decision
 	var err error
 	if canOwe(q.InForce(p)) {
-		d, err = q.service.limiter.Adjust(ctx, p.Rule, ledger.Key(p.Key), cost)
+		d, err = q.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), cost)
 	} else {
-		d, err = q.service.limiter.Take(ctx, p.Rule, ledger.Key(p.Key), cost)
+		d, err = q.service.limiter.Take(ctx, p.Rule, spent.Key(p.Key), cost)
 	}
 	q.noteSilence(d, err)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/bounded"
-	"github.com/shoal-dev/shoal/internal/middleware/catalog"
+	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
 // Within a service, one name has one text.

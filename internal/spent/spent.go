@@ -1,6 +1,6 @@
-// Package ledger names the second bucket in which the middlewares count the final costs of a key.
+// Package spent names the second bucket in which the middlewares count the final costs of a key.
 // internal/middleware/queue.go explains its use.
-package ledger
+package spent
 
 import "strings"
 
@@ -11,7 +11,9 @@ const reserved = "\x00ledger\x00"
 func Key(key string) string { return reserved + "of " + key }
 
 // Holder reverses Key. A ledger has the overrides and exceptions of its holder.
-func Holder(key string) (holder string, isLedger bool) { return strings.CutPrefix(key, reserved+"of ") }
+func Holder(key string) (holder string, isSpentKey bool) {
+	return strings.CutPrefix(key, reserved+"of ")
+}
 
 // Escape returns a client's key in a form that names no ledger. Different keys have different
 // results, and only keys with the reserved prefix change.

@@ -1,4 +1,4 @@
-package ledger
+package spent
 
 import (
 	"strings"
@@ -16,14 +16,14 @@ func drawKey(t *rapid.T) string {
 func TestNoClientNamesALedger(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawKey(t), drawKey(t)
-		if holder, isLedger := Holder(Escape(a)); isLedger {
+		if holder, isSpentKey := Holder(Escape(a)); isSpentKey {
 			t.Errorf("the key %q names the ledger of %q", a, holder)
 		}
 		if a != b && Escape(a) == Escape(b) {
 			t.Errorf("the keys %q and %q share a bucket", a, b)
 		}
-		if holder, isLedger := Holder(Key(a)); !isLedger || holder != a {
-			t.Errorf("the ledger of %q has the holder %q, %v", a, holder, isLedger)
+		if holder, isSpentKey := Holder(Key(a)); !isSpentKey || holder != a {
+			t.Errorf("the ledger of %q has the holder %q, %v", a, holder, isSpentKey)
 		}
 	})
 }
