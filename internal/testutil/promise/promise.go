@@ -55,10 +55,6 @@ func Takeover(timeout time.Duration, survivors, all, workers int) (_ time.Durati
 // MaxDebt is the largest debt that a report leaves, in bursts.
 const MaxDebt = 3
 
-// MaxUnreported returns how many degraded charges a replica with some MaxMemory has room for, until
-// their owners have them. Each of their keys counts as one too.
-func MaxUnreported(maxMemory int64) int64 { return 800 * maxMemory >> 20 }
-
 // Situation is a row of the table.
 type Situation uint8
 
