@@ -7,16 +7,16 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
-// maxWarnTime is how long before the end of a certificate the log has a warning. A certificate with
+// maxWarningPeriod is how long before the end of a certificate the log has a warning. A certificate with
 // a short life gets the warning when a quarter of its life is left: automatic renewals come
 // earlier.
-const maxWarnTime = 14 * 24 * time.Hour
+const maxWarningPeriod = 14 * 24 * time.Hour
 
 // watchCertificate warns before the user's certificate expires.
 func (n *Node) watchCertificate() {
 	for n.ctx.Err() == nil {
 		begin, end, err := port.Validity(n.config.TLS)
-		warn := min(end.Sub(begin)/4, maxWarnTime)
+		warn := min(end.Sub(begin)/4, maxWarningPeriod)
 		left := time.Until(end)
 		switch {
 		case err != nil:

@@ -15,7 +15,7 @@ import (
 const (
 	maxQueuedRecords = 256
 	maxLogText       = 4096        // bytes of a message or a value; enough for the stack of a panic
-	flushTime        = time.Second // that Close gives the handler for the last records
+	flushTimeout     = time.Second // that Close gives the handler for the last records
 )
 
 // logQueue has the records that wait for their handlers. Its goroutine runs while there are any.
@@ -74,7 +74,7 @@ func (r queuedRecord) write() {
 	_ = r.handler.Handle(context.Background(), r.Record)
 }
 
-// flush waits until the queue is empty, for flushTime at most.
+// flush waits until the queue is empty, for flushTimeout at most.
 func (q *logQueue) flush() {
 	q.mu.Lock()
 	emptied := q.emptied
@@ -84,7 +84,7 @@ func (q *logQueue) flush() {
 	}
 	select {
 	case <-emptied:
-	case <-time.After(flushTime):
+	case <-time.After(flushTimeout):
 	}
 }
 

@@ -25,8 +25,8 @@ const MaxOverride = 90 * bucket.Day
 const (
 	maxChangeBytes = 512
 	maxNoteBytes   = 200 // of a note or an author
-	// confirmTime bounds the wait for the members after a change, and each call about overrides.
-	confirmTime = 2 * time.Second
+	// confirmTimeout bounds the wait for the members after a change, and each call about overrides.
+	confirmTimeout = 2 * time.Second
 )
 
 // Errors returned by Override and EndOverride.
@@ -247,7 +247,7 @@ func encodeDigest(d store.Digest) []byte {
 // awaitOverrides waits until all members have the overrides of this replica, and returns how many
 // replicas have them.
 func (n *Node) awaitOverrides(ctx context.Context) (replicas int) {
-	ctx, cancel := n.lag.WithTimeout(ctx, confirmTime)
+	ctx, cancel := n.lag.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	for version := n.overrides.Version(); ; {
 		others := n.otherMembers()
@@ -265,7 +265,7 @@ func (n *Node) newOverrides() *overrides.Table {
 	return overrides.New(overrides.Config{
 		Members: n.otherMembers,
 		Call: func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
-			return n.call(ctx, to, overridesKind, payload, confirmTime)
+			return n.call(ctx, to, overridesKind, payload, confirmTimeout)
 		},
 		Changed: n.overridesChanged, Wall: n.clock.Wall, Go: n.background, Log: n.config.Log,
 	})

@@ -89,7 +89,7 @@ func checkPhase(t *testing.T, n *Node, p phase) {
 	if err := n.Close(); err != nil {
 		t.Errorf("Close: %v", err)
 	}
-	if took := time.Since(began); took > promise.CloseTime {
+	if took := time.Since(began); took > promise.CloseTimeout {
 		t.Errorf("the calls and Close took %v", took)
 	}
 	if got := n.life.phase(); got != closed || n.Ready() {

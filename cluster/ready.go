@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// stableTime is how long the view must be unchanged before the replica is ready.
-const stableTime = 500 * time.Millisecond
+// minStablePeriod is how long the view must be unchanged before the replica is ready.
+const minStablePeriod = 500 * time.Millisecond
 
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
 // joined the cluster and received its share of the counts, or has found no other replica for 3 s.
@@ -43,7 +43,7 @@ func (n *Node) isReplaced(v *membership.Roster) bool {
 // hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the
 // view is stable.
 func (n *Node) hasJoined(v *membership.Roster) bool {
-	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= stableTime
+	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= minStablePeriod
 	return n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay() && !n.members.IsRejected()
 }
 

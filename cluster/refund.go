@@ -32,7 +32,7 @@ func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
 func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error) {
 	s.rule = s.ruleOfCharge()
 	q := n.questionFor(s)
-	mayBeUnreported := s.earlier.Degraded && q.request.Receipt.Age < transport.ReportTime
+	mayBeUnreported := s.earlier.Degraded && q.request.Receipt.Age < transport.MaxReportDelay
 	switch {
 	case n.life.phase().hasStopped():
 		n.ignoredRefunds.Add(q.tokensToRefund())
@@ -100,7 +100,7 @@ func (q question) refundSlack(ctx context.Context, report *slack.Report) store.V
 	// return nothing. So date the charge by its report.
 	dateCharge := func(o slack.Outcome) { q.request.Receipt.Age = q.made.Sub(o.Time) }
 
-	ctx, cancel := n.lag.WithTimeout(ctx, n.config.RequestTimeout-returnTime) // for both steps
+	ctx, cancel := n.lag.WithTimeout(ctx, n.config.RequestTimeout-deadlineMargin) // for both steps
 	defer cancel()
 	if outcome, ok := n.slack.Await(ctx, report); ok && !outcome.Degraded {
 		dateCharge(outcome)

@@ -31,11 +31,11 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r stor
 	return a.verdict, err
 }
 
-// changeTime is the time for a block or a reset. It is longer than a caller of Take
+// changeTimeout is the time for a block or a reset. It is longer than a caller of Take
 // waits, because no failure policy can replace the owner's answer.
-const changeTime = time.Second
+const changeTimeout = time.Second
 
-// retry asks again until a replica decides, for up to changeTime after the question was made. Every
+// retry asks again until a replica decides, for up to changeTimeout after the question was made. Every
 // retry has the same ID. So if the owner has reset the key and only its answer was lost, the retry
 // doesn't erase the charges made in between.
 func (q *question) retry(ctx context.Context) (answer, error) {
@@ -47,11 +47,11 @@ func (q *question) retry(ctx context.Context) (answer, error) {
 		if a := q.attemptChange(ctx); a.result == decided {
 			return a, nil
 		}
-		timeLeft := n.lag.Stretch(changeTime) - n.now().Sub(q.made)
-		if timeLeft < maxPause+n.config.RequestTimeout {
+		timeLeft := n.lag.Stretch(changeTimeout) - n.now().Sub(q.made)
+		if timeLeft < maxBackoff+n.config.RequestTimeout {
 			return answer{}, bucket.ErrNoOwner // another attempt could end too late
 		}
-		if !idle.Sleep(ctx, maxPause) {
+		if !idle.Sleep(ctx, maxBackoff) {
 			return answer{}, fmt.Errorf("%w: %w", bucket.ErrNoOwner, ctx.Err())
 		}
 	}

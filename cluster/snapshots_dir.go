@@ -19,8 +19,8 @@ type Dir string
 const (
 	// partSuffix marks files that are not complete.
 	partSuffix = ".shoal-part"
-	// partTime is the time after which no process writes to an incomplete file any more.
-	partTime = time.Hour
+	// partFileTTL is the time after which no process writes to an incomplete file any more.
+	partFileTTL = time.Hour
 
 	// The bound for the size of a file is an eighth of Config.MaxMemory, but at least
 	// minSnapshotBound. A Dir inside another Storage knows no Config, and has defaultSnapshotBound.
@@ -119,7 +119,7 @@ func (d Dir) List(context.Context) (names []string, err error) {
 	for _, file := range files {
 		if !strings.HasSuffix(file.Name(), partSuffix) {
 			names = append(names, file.Name())
-		} else if info, err := file.Info(); err == nil && time.Since(info.ModTime()) > partTime {
+		} else if info, err := file.Info(); err == nil && time.Since(info.ModTime()) > partFileTTL {
 			_ = os.Remove(filepath.Join(string(d), file.Name())) // another replica may have removed the file
 		}
 	}

@@ -89,7 +89,7 @@ func TestDirRemovesPartsOfFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	longAgo := time.Now().Add(-2 * partTime)
+	longAgo := time.Now().Add(-2 * partFileTTL)
 	if err := os.Chtimes(filepath.Join(string(dir), "old"+partSuffix), longAgo, longAgo); err != nil {
 		t.Fatal(err)
 	}

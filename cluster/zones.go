@@ -8,14 +8,14 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
-// zonesTime is how long zones may be unequal without a warning, as during a deploy.
-const zonesTime = time.Minute
+// zoneWarningDelay is how long zones may be unequal without a warning, as during a deploy.
+const zoneWarningDelay = time.Minute
 
 // watchZones warns if one zone has more than twice as many replicas as all others together. Those
 // others then keep the copies of the whole zone, and need at least twice the usual memory.
 func (n *Node) watchZones() {
 	for idle.Wait(n.ctx, n.placed) {
-		if !idle.Sleep(n.ctx, zonesTime) {
+		if !idle.Sleep(n.ctx, zoneWarningDelay) {
 			return
 		}
 		if len(n.placed) > 0 { // the members have changed again

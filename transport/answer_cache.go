@@ -40,9 +40,9 @@ const (
 
 	// maxPairs bounds the memory, to 128 MB in the worst case.
 	maxPairs = 1024
-	// ReportTime is how long after a decision a report about the same request is expected. Older
+	// MaxReportDelay is how long after a decision a report about the same request is expected. Older
 	// answers don't move with their partition, and may be evicted.
-	ReportTime = time.Minute
+	MaxReportDelay = time.Minute
 	// maxAppend bounds the answers that Append adds. Each takes less than 100 bytes.
 	maxAppend = 10_000
 )
@@ -97,7 +97,7 @@ func (a *AnswerCache) evict(now clock.Instant) {
 	var oldest pair
 	used := clock.Never
 	for p, h := range a.pairs {
-		if now.Sub(h.used) > ReportTime {
+		if now.Sub(h.used) > MaxReportDelay {
 			a.drop(p)
 		} else if h.used < used {
 			oldest, used = p, h.used
@@ -321,7 +321,7 @@ func (h *pairAnswers) about(partition int, now clock.Instant) (answers []remembe
 			if isDuplicate := r.counter%h.size()/pageSize != uint64(number); isDuplicate {
 				continue // see grow
 			}
-			if now <= r.decided.Add(ReportTime) {
+			if now <= r.decided.Add(MaxReportDelay) {
 				answers = append(answers, *r)
 			}
 		}

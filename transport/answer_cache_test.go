@@ -54,8 +54,8 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 	var owner, next, third AnswerCache
 	const merged = clock.Instant(100 * time.Second)
 	remember(&owner, 1, 10, 0)
-	remember(&owner, 11, 10, clock.Instant(2*ReportTime))
-	b := owner.Append([]byte("kept")[:0], 1, clock.Instant(2*ReportTime))
+	remember(&owner, 11, 10, clock.Instant(2*MaxReportDelay))
+	b := owner.Append([]byte("kept")[:0], 1, clock.Instant(2*MaxReportDelay))
 	if err := next.Merge(1, b, merged); err != nil {
 		t.Fatal(err)
 	}
@@ -65,13 +65,13 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 			t.Errorf("request %d: %d tokens, known %v", i, tokens, known)
 		}
 	}
-	if err := third.Merge(1, next.Append(nil, 1, merged.Add(ReportTime)), 0); err != nil {
+	if err := third.Merge(1, next.Append(nil, 1, merged.Add(MaxReportDelay)), 0); err != nil {
 		t.Fatal(err)
 	}
 	if _, known := third.Find(id(19)); !known {
 		t.Error("an answer was dropped too early")
 	}
-	if b := next.Append(nil, 1, merged.Add(ReportTime+1)); len(b) > 0 {
+	if b := next.Append(nil, 1, merged.Add(MaxReportDelay+1)); len(b) > 0 {
 		t.Errorf("%d bytes of old answers", len(b))
 	}
 	if err := next.Merge(1, b[:len(b)-1], 0); err == nil {
@@ -102,13 +102,13 @@ func TestUnusedPairsAreDropped(t *testing.T) {
 		return known
 	}
 	ask(1, 0)
-	ask(2, clock.Instant(ReportTime))
-	ask(3, clock.Instant(ReportTime+1))
+	ask(2, clock.Instant(MaxReportDelay))
+	ask(3, clock.Instant(MaxReportDelay+1))
 	if known(1) || !known(2) || !known(3) {
 		t.Errorf("asker 1: %v, 2: %v, 3: %v", known(1), known(2), known(3))
 	}
 	for i := range 2 * maxPairs {
-		ask(10+i, clock.Instant(ReportTime).Add(time.Duration(2+i)))
+		ask(10+i, clock.Instant(MaxReportDelay).Add(time.Duration(2+i)))
 	}
 	if n := len(a.pairs); n != maxPairs || known(2) || known(9+maxPairs) || !known(10+maxPairs) {
 		t.Errorf("%d pairs", n)
@@ -120,7 +120,7 @@ func TestUnusedPairsAreDropped(t *testing.T) {
 func TestTransfersDontKeepPairsAlive(t *testing.T) {
 	var owner, next AnswerCache
 	remember(&owner, 1, 1, 0)
-	moved := clock.Instant(ReportTime - time.Second)
+	moved := clock.Instant(MaxReportDelay - time.Second)
 	if err := next.Merge(1, owner.Append(nil, 1, moved), moved); err != nil {
 		t.Fatal(err)
 	}

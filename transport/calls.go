@@ -25,10 +25,10 @@ const (
 	callHeader   = 3 // version, kind of the frame, kind of the call
 	maxCallFrame = envelopeBytes + callHeader + maxCall
 
-	// An unused connection for calls closes after callsIdle. A connection opens within callsTime,
+	// An unused connection for calls closes after callsIdle. A connection opens within callsDialTimeout,
 	// but a call may wait less.
-	callsIdle = time.Minute
-	callsTime = 3 * time.Second
+	callsIdle        = time.Minute
+	callsDialTimeout = 3 * time.Second
 	// A connection on which no call was answered for callsSilence is opened again.
 	callsSilence = 5 * time.Second
 	// An unused stream closes after callStreamIdle. Only then the connection counts as unused.
@@ -178,7 +178,7 @@ func (p *Peer) callsConn() (*connection, error) {
 		if p.config.IsDistant {
 			idle = 0
 		}
-		p.calls = p.newConn(callsTime, idle, maxCallFrame)
+		p.calls = p.newConn(callsDialTimeout, idle, maxCallFrame)
 	}
 	return p.calls, nil
 }

@@ -7,9 +7,9 @@ import (
 )
 
 // A warning needs slowCount slow round trips in a row, whose frames were sent over at least
-// slowTime. A single pause of the peer doesn't qualify, because it delays only the frames of one
+// minSlowPeriod. A single pause of the peer doesn't qualify, because it delays only the frames of one
 // moment.
-const slowCount, slowTime = 5, 2 * time.Second
+const slowCount, minSlowPeriod = 5, 2 * time.Second
 
 // slowTrips describes the latest round trips, if they were all slow.
 type slowTrips struct {
@@ -35,7 +35,7 @@ func (s *slowTrips) add(sent, now clock.Instant, limit time.Duration) {
 // warnIfSlow warns once for each series of slow round trips.
 func (p *Peer) warnIfSlow() {
 	s := &p.slow
-	isSeries := s.count >= slowCount && s.last.Sub(s.first) >= slowTime
+	isSeries := s.count >= slowCount && s.last.Sub(s.first) >= minSlowPeriod
 	if !isSeries || s.isLogged {
 		return
 	}

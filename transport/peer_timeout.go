@@ -10,9 +10,9 @@ const (
 	// grain is the accuracy of timeouts. Requests end up to a grain early, and not late.
 	grain = time.Millisecond
 
-	// hangUpTime is the silence after which the stream is closed and opened again. TCP may wait
+	// hangUpTimeout is the silence after which the stream is closed and opened again. TCP may wait
 	// far longer before it tries again over a repaired link.
-	hangUpTime = 2 * time.Second
+	hangUpTimeout = 2 * time.Second
 )
 
 // wakeAt makes watch look at the time at, or earlier. p.mu is held.
@@ -87,7 +87,7 @@ func (p *Peer) checkSilence(now clock.Instant) {
 		return
 	}
 	silentAt := p.heard.Add(p.config.Lag.Stretch(p.config.Silence))
-	hangUpAt := p.heard.Add(max(hangUpTime, p.config.Silence, 2*p.Grace()))
+	hangUpAt := p.heard.Add(max(hangUpTimeout, p.config.Silence, 2*p.Grace()))
 	switch {
 	case now < silentAt:
 		p.wake = min(p.wake, silentAt.Add(grain))

@@ -180,7 +180,7 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		s.serve(2, &echo{s: s})
 		peer := s.dial(1, 2)
-		conn := peer.newConn(dialTime, 0, 1000)
+		conn := peer.newConn(dialTimeout, 0, 1000)
 		defer conn.Close()
 		ctx, cancel := context.WithCancel(s.Context())
 		defer cancel()

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// formTime is the longest time until the replicas are one cluster. About 0.7 s is normal.
-	formTime  = 30 * time.Second
-	maxProbes = 10_000
+	// formTimeout is the longest time until the replicas are one cluster. About 0.7 s is normal.
+	formTimeout = 30 * time.Second
+	maxProbes   = 10_000
 )
 
 func (d *demo) waitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, formTime, fmt.Errorf("the replicas have not found each other within %v; -v shows more", formTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, formTimeout, fmt.Errorf("the replicas have not found each other within %v; -v shows more", formTimeout))
 	defer cancel()
 	if err := poll(ctx, d.settled); err != nil {
 		return err

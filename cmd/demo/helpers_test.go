@@ -19,8 +19,8 @@ import (
 // closedAddress refuses connections. A freed port might not, because another test can take it.
 const closedAddress = "127.0.0.1:1"
 
-// patience is much longer than anything in these tests takes, also on a busy machine.
-const patience = time.Minute
+// waitTimeout is much longer than anything in these tests takes, also on a busy machine.
+const waitTimeout = time.Minute
 
 // longTimeout is a cluster.Config.RequestTimeout with which the owner decides also on a very busy
 // machine.
@@ -29,14 +29,14 @@ const longTimeout = 10 * time.Second
 // newDemo starts three replicas and a load balancer, and waits until they are ready.
 func newDemo(t *testing.T) *demo {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	d, err := startDemo(ctx, demoConfig{replicas: 3, listen: "127.0.0.1:0", timeout: longTimeout, log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := d.close(ctx); err != nil {
 			t.Errorf("close: %v", err)
@@ -93,7 +93,7 @@ func newClient(t *testing.T, ip string) client {
 	}
 	transport := &http.Transport{DialContext: d.DialContext, MaxIdleConnsPerHost: 50}
 	t.Cleanup(transport.CloseIdleConnections)
-	return client{t, &http.Client{Transport: transport, Timeout: patience}}
+	return client{t, &http.Client{Transport: transport, Timeout: waitTimeout}}
 }
 
 // get sends a GET request. Headers have the form "Name: value".
@@ -140,9 +140,9 @@ func wantStatus(t *testing.T, a answer, status int) {
 // eventually waits until done returns true.
 func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if poll(ctx, done) != nil {
-		t.Fatalf("after %v this is still not true: %s", patience, what)
+		t.Fatalf("after %v this is still not true: %s", waitTimeout, what)
 	}
 }

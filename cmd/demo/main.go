@@ -137,13 +137,13 @@ func serveUntilDone(ctx context.Context, s service, stdout io.Writer) error {
 	return errors.Join(err, s.close(closing))
 }
 
-// closeTime is the longest time for close: the longest linger, the longest request, and 10 s for
+// closeTimeout is the longest time for close: the longest linger, the longest request, and 10 s for
 // cluster.Node.Close.
-const closeTime = maxLinger + drainTime + 10*time.Second
+const closeTimeout = maxLinger + drainTimeout + 10*time.Second
 
 // closeContext returns a context for close. ctx may be done.
 func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.WithoutCancel(ctx), closeTime)
+	return context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 }
 
 // poll calls done every few milliseconds until the result is true.

@@ -53,7 +53,7 @@ func startProcess(t *testing.T, args ...string) *process {
 func (p *process) waitFor(pattern string) (match []string) {
 	p.t.Helper()
 	re := regexp.MustCompile(pattern)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	err := poll(ctx, func() bool { match = re.FindStringSubmatch(p.stdout.String()); return match != nil })
 	if err != nil {
@@ -71,7 +71,7 @@ func (p *process) stop() {
 		if code != 0 {
 			p.t.Errorf("exit %d: %s", code, p.stderr.String())
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		p.t.Errorf("the program runs on")
 	}
 }
@@ -120,7 +120,7 @@ func idleConnection(t *testing.T, address string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 	fmt.Fprintf(conn, "GET /healthz HTTP/1.1\r\nHost: %s\r\n\r\n", address)
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)

@@ -12,9 +12,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// drainTime is the time for the running requests at the end. net/http closes new connections
+// drainTimeout is the time for the running requests at the end. net/http closes new connections
 // without a request after 5 s.
-const drainTime = maxDuration + time.Second
+const drainTimeout = maxDuration + time.Second
 
 // server is an HTTP server with one listener.
 type server struct {
@@ -38,7 +38,7 @@ func serve(l net.Listener, h http.Handler, log *slog.Logger) *server {
 
 // close waits for the answers to running requests.
 func (s *server) close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, drainTime)
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	err := s.http.Shutdown(ctx)
 	if err != nil {

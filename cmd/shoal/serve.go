@@ -29,8 +29,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// drainTime is the time for the requests that are under way at the end.
-const drainTime = 5 * time.Second
+// drainTimeout is the time for the requests that are under way at the end.
+const drainTimeout = 5 * time.Second
 
 // serve runs the sidecar until ctx ends or a server fails.
 func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
@@ -156,7 +156,7 @@ func httpServer(flag, address string, connections int, s *http.Server) server {
 // runServers serves until ctx ends or a server fails, and then stops all servers.
 func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
 	defer func() {
-		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
+		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 		defer cancel()
 		for _, s := range servers {
 			s.stop(drain)

@@ -12,16 +12,16 @@ import (
 
 // The thresholds of contrib/prom/alerts.yaml.
 const (
-	maxDegradedShare  = 0.01
-	degradedAlertTime = 6 * time.Minute
-	offAlertTime      = 15 * time.Minute
-	maxCopyLag        = 2 * time.Second
-	maxGossipHealth   = 2
-	certificateTime   = 7 * 24 * time.Hour
+	maxDegradedShare         = 0.01
+	degradedAlertDelay       = 6 * time.Minute
+	offAlertDelay            = 15 * time.Minute
+	maxCopyLag               = 2 * time.Second
+	maxGossipHealth          = 2
+	certificateWarningPeriod = 7 * 24 * time.Hour
 )
 
-// presentTime is how long a decision counts as the present.
-const presentTime = 10 * time.Second
+// recentPeriod is how long a decision counts as the present.
+const recentPeriod = 10 * time.Second
 
 // maxSchedulingDelay is more than the usual pause under a CPU limit, which is up to 100 ms.
 const maxSchedulingDelay = 200 * time.Millisecond
@@ -89,10 +89,10 @@ func failures(s *status) (problems []string) {
 }
 
 // isPresent reports whether an episode goes on, or has been so long that its alert may still fire.
-func isPresent(e cluster.Episode, alertTime time.Duration) bool {
+func isPresent(e cluster.Episode, alertDelay time.Duration) bool {
 	const alertRange = 5 * time.Minute
-	mayAlert := e.SinceFirst >= alertTime && e.SinceLast <= alertRange
-	return e.SinceLast < presentTime || mayAlert
+	mayAlert := e.SinceFirst >= alertDelay && e.SinceLast <= alertRange
+	return e.SinceLast < recentPeriod || mayAlert
 }
 
 // decisionProblems returns the reasons why decisions are inexact or slow.
@@ -102,11 +102,11 @@ func decisionProblems(s *status) (problems []string) {
 	}
 	r := s.Recent
 	areManyDegraded := float64(r.Degraded) > maxDegradedShare*float64(r.Decisions)
-	if areManyDegraded && isPresent(r.DegradedEpisode, degradedAlertTime) {
+	if areManyDegraded && isPresent(r.DegradedEpisode, degradedAlertDelay) {
 		problems = append(problems, fmt.Sprintf("Limits are inexact: %s of %s in the last 5 minutes were made without the owner of the key.",
 			number(r.Degraded), count(r.Decisions, "decision")))
 	}
-	if r.Off > 0 && isPresent(r.OffEpisode, offAlertTime) {
+	if r.Off > 0 && isPresent(r.OffEpisode, offAlertDelay) {
 		problems = append(problems, "A rule that is off has let "+count(r.Off, "request")+" pass in the last 5 minutes.")
 	}
 	if r.QueueFull > 0 {
@@ -166,7 +166,7 @@ func notices(s *status) (texts []string) {
 		texts = append(texts, "This replica answers gossip too late. It is short of CPU, or the network is dropping UDP packets.")
 	}
 	hasCertificate := !m.CertificateExpires.IsZero()
-	if hasCertificate && time.Until(m.CertificateExpires) < certificateTime {
+	if hasCertificate && time.Until(m.CertificateExpires) < certificateWarningPeriod {
 		texts = append(texts, "The certificate of this replica is valid only until "+dateText(m.CertificateExpires)+".")
 	}
 	if m.Panics > 0 {

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	topKeysOnPage = 10          // in each list
-	topKeysTime   = time.Second // for reading the usage of all keys
-	topKeysAtOnce = 16          // whose usage is being read
-	nearPercent   = 80          // of a limit, from which a key is near it
+	topKeysOnPage  = 10          // in each list
+	topKeysTimeout = time.Second // for reading the usage of all keys
+	topKeysAtOnce  = 16          // whose usage is being read
+	nearPercent    = 80          // of a limit, from which a key is near it
 )
 
 // topKeys is a cluster.TopKeys in responses.
@@ -38,7 +38,7 @@ type topKey struct {
 
 // top returns up to n keys in each list.
 func (a *admin) top(ctx context.Context, n int) []topKeys {
-	ctx, cancel := context.WithTimeout(ctx, topKeysTime)
+	ctx, cancel := context.WithTimeout(ctx, topKeysTimeout)
 	defer cancel()
 	var reads sync.WaitGroup
 	defer reads.Wait()

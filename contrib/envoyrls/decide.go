@@ -12,8 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// returnTime is the part of Envoy's deadline that is reserved for the way back.
-const returnTime = 2 * time.Millisecond
+// deadlineMargin is the part of Envoy's deadline that is reserved for the way back.
+const deadlineMargin = 2 * time.Millisecond
 
 // decideAll decides all parts, and reports whether the request is over the limit. An error in one
 // part never hides the denial of another, because Envoy lets a request pass after an error. The
@@ -24,7 +24,7 @@ func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err e
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-returnTime))
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-deadlineMargin))
 		defer cancel()
 	}
 	finish := func() { s.pending.giveBack(len(parts)) }

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// openTime is how long Open waits for the database.
-	openTime = 5 * time.Second
+	// openTimeout is how long Open waits for the database.
+	openTimeout = 5 * time.Second
 	// maxConnections leaves the rest of the pool to the service.
 	maxConnections = 4
 )
@@ -50,7 +50,7 @@ func Open(ctx context.Context, db *sql.DB, dialect Dialect, namespace string) (c
 		statements: dialect.statements(),
 		turns:      make(chan struct{}, maxConnections),
 	}
-	within, cancel := context.WithTimeout(ctx, openTime)
+	within, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	if err := s.inTurn(within, s.ensureTable); errors.Is(err, errNoTable) {
 		return nil, fmt.Errorf("sqlstorage: %w", err)

@@ -12,9 +12,9 @@ const (
 	// writeTimeout is the time for each write to a connection. A time for the whole response would
 	// include the wait in the queue of a leaky bucket.
 	writeTimeout = 10 * time.Second
-	// evictionTime is how long a listener waits for an evicted connection to end, before it evicts
+	// evictionTimeout is how long a listener waits for an evicted connection to end, before it evicts
 	// another.
-	evictionTime = 100 * time.Millisecond
+	evictionTimeout = 100 * time.Millisecond
 )
 
 // Connections returns most, or the n-th part of the files that the process may open if that is
@@ -81,7 +81,7 @@ func (l *listener) takePlace() bool {
 			return true
 		case <-l.closed:
 			return false
-		case <-time.After(evictionTime):
+		case <-time.After(evictionTimeout):
 		}
 	}
 }

@@ -132,7 +132,7 @@ func TestEvictionGoesOnPastAHungHandler(t *testing.T) {
 		}), time.Now()
 		dial("PUT / HTTP/1.1\r\nHost: a\r\n\r\n")
 		dial("")
-		if got := status(dial(get)); got != http.StatusOK || time.Since(began) != evictionTime {
+		if got := status(dial(get)); got != http.StatusOK || time.Since(began) != evictionTimeout {
 			t.Errorf("%d after %v", got, time.Since(began))
 		}
 	})

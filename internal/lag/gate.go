@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// groupTime is how long the handlers of one group may keep the processors for themselves. It is
+// groupTimeout is how long the handlers of one group may keep the processors for themselves. It is
 // longer than the pause under a CPU limit, which is up to 100 ms.
-const groupTime = 150 * time.Millisecond
+const groupTimeout = 150 * time.Millisecond
 
 // A Gate keeps the backlog of a starved process out of Go's run queue, which has no priorities.
 //
@@ -90,7 +90,7 @@ func (g *Gate) release() {
 		took := time.Since(began)
 		otherWork := g.Monitor.Yield()
 		switch {
-		case took > groupTime+otherWork:
+		case took > groupTimeout+otherWork:
 			g.size = n / 2
 		case n >= g.size:
 			g.size = n + 1 + n/2

@@ -26,8 +26,8 @@ import (
 // Node.Reset resets the ledger with its key.
 
 const (
-	// maxQueueTime is the longest time for which a request queues.
-	maxQueueTime = 5 * time.Second
+	// queueTimeout is the longest time for which a request queues.
+	queueTimeout = 5 * time.Second
 	// maxQueued is the number of requests in all queues of a service. Further ones are denied at
 	// once. A queue grows only while it is shorter than the free room, so one key takes at most
 	// half.
@@ -37,7 +37,7 @@ const (
 	pollInterval = 10 * time.Millisecond
 	// longRun is the time without a refund after which the tokens of a key seem to be spent,
 	// although the ledger has them. A request that has run for so long corrects the ledger again.
-	longRun = maxQueueTime / 2
+	longRun = queueTimeout / 2
 )
 
 // hasSpentBucket reports whether p is charged in advance under OnlyStatus. Under CostAfter most requests
@@ -53,7 +53,7 @@ func (q *Request[R]) decideOrQueue() error {
 	if p == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(q.Context, maxQueueTime)
+	ctx, cancel := context.WithTimeout(q.Context, queueTimeout)
 	defer cancel()
 	q.giveBack()
 	leave, ok := q.service.queues.enter(ctx, queueKey{p.Rule.Name(), p.Key})

@@ -9,8 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// RetiredTime is how long the store keeps a retired copy.
-const RetiredTime = 5 * time.Minute
+// RetiredTTL is how long the store keeps a retired copy.
+const RetiredTTL = 5 * time.Minute
 
 // retiredCopies are the copies of partitions that have moved elsewhere. They stay encoded, so no
 // request sees them, and they take only memory that no bucket needs.
@@ -26,7 +26,7 @@ type retiredCopy struct {
 	expiry  clock.Instant
 }
 
-// Retire keeps a copy of a partition whose buckets were removed, for RetiredTime after it was made,
+// Retire keeps a copy of a partition whose buckets were removed, for RetiredTTL after it was made,
 // or until buckets need its memory. It replaces an earlier one.
 func (s *Store) Retire(partition int, copy []byte, made, now clock.Instant) {
 	sh := s.shard(partition)
@@ -35,7 +35,7 @@ func (s *Store) Retire(partition int, copy []byte, made, now clock.Instant) {
 	if len(copy) > 0 {
 		s.resize(sh, int64(now)) // frees the slots of those buckets
 	}
-	s.retired.put(partition, retiredCopy{slices.Clone(copy), made.Add(RetiredTime)})
+	s.retired.put(partition, retiredCopy{slices.Clone(copy), made.Add(RetiredTTL)})
 	s.evictRetired()
 	signal(s.filled)
 }

@@ -57,7 +57,7 @@ const (
 	maxKeys     = 10_000_000
 	maxRate     = 1_000_000
 	maxReplicas = 100
-	minTime     = 10 * time.Millisecond
+	minDuration = 10 * time.Millisecond
 
 	// overhead is about the time that a system takes to start and to stop.
 	overhead = time.Second
@@ -111,8 +111,8 @@ func (p plan) validate() error {
 	switch {
 	case p.rounds < 1:
 		return fmt.Errorf("-rounds: %d is below 1", p.rounds)
-	case p.time < minTime:
-		return fmt.Errorf("-time: %v is below %v, the unit in which the system counts CPU time", p.time, minTime)
+	case p.time < minDuration:
+		return fmt.Errorf("-time: %v is below %v, the unit in which the system counts CPU time", p.time, minDuration)
 	case p.handler < 0 || p.handler > 0 && len(p.rates) == 0:
 		return fmt.Errorf("-handler: %d must be at least 0, and needs -rates", p.handler)
 	case p.millicores != 0 && p.millicores < 10:

@@ -38,8 +38,8 @@ type Connection struct {
 	Keys      int
 }
 
-// connectTime is the longest time until a system decides.
-const connectTime = 30 * time.Second
+// connectTimeout is the longest time until a system decides.
+const connectTimeout = 30 * time.Second
 
 // Connect connects to the owner or to the other replicas.
 func (c *Child) Connect(to Connection, _ *child.None) error {
@@ -47,7 +47,7 @@ func (c *Child) Connect(to Connection, _ *child.None) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(context.Background(), connectTime, fmt.Errorf("no decision for %v", connectTime))
+	ctx, cancel := context.WithTimeoutCause(context.Background(), connectTimeout, fmt.Errorf("no decision for %v", connectTimeout))
 	defer cancel()
 	c.keys = to.Keys
 	if s, ok := e.system.(joiner); ok && to.Replicas > 0 {

@@ -299,5 +299,5 @@ func (b *billing) restartAll(delay time.Duration) {
 	b.Start(len(old), saved(b.disk))
 	time.Sleep(delay)
 	b.disk.gone.Store(false)
-	time.Sleep(saveTime)
+	time.Sleep(maxSaveDelay)
 }

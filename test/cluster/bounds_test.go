@@ -103,7 +103,7 @@ func TestFloodStaysInItsPartAfterAMove(t *testing.T) {
 				}
 			}
 			if i%1000 == 0 {
-				time.Sleep(sim.CopyTime)
+				time.Sleep(sim.CopyDelay)
 			}
 		}
 		if s.Replicas[0].Metrics().Buckets.Shared == 0 {

@@ -158,14 +158,14 @@ func TestRetiredCopyUndoesNoReset(t *testing.T) {
 				bar(s, keys)
 				release := s.Start(2, tt.options...)
 				s.Settle()
-				time.Sleep(saveTime)
+				time.Sleep(maxSaveDelay)
 				for _, key := range keys {
 					s.Any().MustReset(barredQuota, key)
 				}
-				time.Sleep(saveTime)
+				time.Sleep(maxSaveDelay)
 				tt.happen(s, release)
 				s.Settle()
-				time.Sleep(saveTime)
+				time.Sleep(maxSaveDelay)
 				if barred := countBarred(s, keys); barred > 0 {
 					s.Errorf("%d of %d resets are undone", barred, len(keys))
 				}
@@ -194,14 +194,14 @@ func TestSnapshotOfABrokenReleaseUndoesNoLaterReset(t *testing.T) {
 			s.Kill(r)
 		}
 		s.Settle()
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 
 		for _, key := range keys {
 			s.Any().MustReset(barredQuota, key)
 		}
 		s.Start(1, saved(shared))
 		s.Settle()
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		if barred := countBarred(s, keys); barred > 0 {
 			s.Errorf("%d of %d resets are undone", barred, len(keys))
 		}

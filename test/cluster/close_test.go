@@ -30,7 +30,7 @@ func TestCloseReturnsWhileRequestsGoOn(t *testing.T) {
 		s.Kill(owner)
 		began := time.Now()
 		_ = leaver.Close() // nobody is left to take the partitions
-		if took := time.Since(began); took > promise.CloseTime {
+		if took := time.Since(began); took > promise.CloseTimeout {
 			s.Errorf("Close took %v", took)
 		}
 	})

@@ -16,7 +16,7 @@ func exhaust(r *sim.Replica, rule *bucket.Rule, n int) (questions []question) {
 		questions = append(questions, question{rule, r.KeyOf(rule, i)})
 		r.MustTake(rule, questions[i].key, 20)
 	}
-	time.Sleep(3 * sim.CopyTime)
+	time.Sleep(3 * sim.CopyDelay)
 	return questions
 }
 
@@ -31,7 +31,7 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 				questions := exhaust(owner, rule, 4)
 				s.Net.SetLatency(oneWay)
 				s.Kill(owner)
-				time.Sleep(sim.CopyTime)
+				time.Sleep(sim.CopyDelay)
 				l := startLoad(s, 15*time.Millisecond, questions...)
 				s.Settle()
 				if passed := l.end().where(allowed); len(passed) > 0 {
@@ -98,7 +98,7 @@ func TestRequestsNoticeACrash(t *testing.T) {
 		s.Crash(owner)
 		l := startLoad(s, 10*time.Millisecond, question{rule, key})
 		time.Sleep(time.Second)
-		waited := l.end().where(func(a *answer) bool { return a.returned.Sub(a.sent) > sim.SlowTime })
+		waited := l.end().where(func(a *answer) bool { return a.returned.Sub(a.sent) > sim.HedgeDelay })
 		if len(waited) == 0 {
 			s.Fatal("no request has waited")
 		}

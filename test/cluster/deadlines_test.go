@@ -95,13 +95,13 @@ func TestNoDeadlineOpensTheMiddleware(t *testing.T) {
 						}
 						cancel()
 					}
-					time.Sleep(sim.DenialTime)
+					time.Sleep(sim.DenialTTL)
 					canceled, hangUp := context.WithCancel(s.Context())
 					time.AfterFunc(time.Millisecond, hangUp)
 					if send(canceled) {
 						s.Errorf("%s, %s: served after a hang-up", text, way)
 					}
-					time.Sleep(sim.DenialTime) // the next way finds no cached denial
+					time.Sleep(sim.DenialTTL) // the next way finds no cached denial
 				}
 			}
 		}

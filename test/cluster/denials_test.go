@@ -58,13 +58,13 @@ func TestRefundsEndDenials(t *testing.T) {
 				}
 				refill(first.Receipt)
 				if next == other {
-					time.Sleep(sim.DenialTime)
+					time.Sleep(sim.DenialTTL)
 				}
 				if d := next.MustTake(rule, key, 1); !d.Allowed {
 					t.Errorf("%s: %+v", next.Name(), d)
 				}
 				owner.MustReset(rule, key)
-				time.Sleep(sim.DenialTime)
+				time.Sleep(sim.DenialTTL)
 			}
 		}
 	})

@@ -160,7 +160,7 @@ func (p *pair) play(s step) {
 	var names strings.Builder
 	for i, c := range s.changes {
 		if c.crash {
-			time.Sleep(sim.CopyTime)
+			time.Sleep(sim.CopyDelay)
 			p.receipts, p.crashed = nil, true
 		}
 		names.WriteString(" " + c.name)
@@ -227,7 +227,7 @@ func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens in
 		p.denied++
 	}
 	last := p.refilled[rule.Name()+key]
-	refilled := last.by != asker && time.Since(last.at) <= sim.DenialTime
+	refilled := last.by != asker && time.Since(last.at) <= sim.DenialTTL
 	if refilled && !many.Allowed && one.Allowed {
 		return
 	}
@@ -239,7 +239,7 @@ func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens in
 	many.Path = one.Path
 	if p.crashed {
 		many.Degraded = false
-	} else if took := time.Since(began); took > sim.SlowTime {
+	} else if took := time.Since(began); took > sim.HedgeDelay {
 		p.Errorf("%s by %v took %v during%s", key, rule, took, p.during)
 	}
 	if !many.Allowed && !one.Allowed && (refilled || many.RetryAfter <= one.RetryAfter) {

@@ -24,7 +24,7 @@ func TestCrashLoopAtFirstStart(t *testing.T) {
 		looping := s.Start(replicas)[replicas-1]
 		time.Sleep(250 * time.Millisecond)
 		s.Crash(looping)
-		for crashed := time.Now(); time.Since(crashed) < promise.TakeoverTime; {
+		for crashed := time.Now(); time.Since(crashed) < promise.MaxTakeoverDelay; {
 			time.Sleep(400 * time.Millisecond)
 			s.Host(replicas).Restart()
 			looping = s.Replace(looping, s.Host(replicas))

@@ -112,7 +112,7 @@ func TestLongFreezeEndsInATakeover(t *testing.T) {
 		rule, asker, frozen := bucket.MustRule("api", "10/month calendar; policy deny"), s.Replicas[0], s.Replicas[1]
 		key := frozen.KeyOf(rule, 0)
 		frozen.Pause()
-		time.Sleep(lag.MaxSilence + 2*promise.TakeoverTime)
+		time.Sleep(lag.MaxSilence + 2*promise.MaxTakeoverDelay)
 		if d := asker.MustTake(rule, key, 10); !d.Allowed || d.Degraded {
 			t.Errorf("after the takeover: %+v", d)
 		}

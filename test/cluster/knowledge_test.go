@@ -32,7 +32,7 @@ func TestWhatIsKnownIsUsed(t *testing.T) {
 						asker.MustTake(q.rule, q.key, 1)
 					}
 				}
-				time.Sleep(2 * sim.DenialTime)
+				time.Sleep(2 * sim.DenialTTL)
 				hush(s, s.Replicas[tt.silent])
 				for q, reason := range reasons {
 					if d := asker.MustTake(q.rule, q.key, 1); d.Allowed || !d.Degraded || d.Reason != reason {

@@ -32,7 +32,7 @@ func TestLeave(t *testing.T) {
 				for i := range 200 {
 					s.Any().MustTake(rule, fmt.Sprint("key ", i), 10)
 				}
-				time.Sleep(sim.CopyTime)
+				time.Sleep(sim.CopyDelay)
 				silent := s.Replicas[4]
 				tt.trouble(s, silent)
 				time.Sleep(time.Second)
@@ -118,7 +118,7 @@ func TestLastReplicaWarnsOfLostMembers(t *testing.T) {
 	}{
 		{"cut off", func(s *sim.Cluster, last *sim.Replica) {
 			s.Net.Partition(sim.Hosts([]*sim.Replica{last}), sim.Hosts(s.Others(last)))
-			s.SettleWithin(sim.SettleTime, last)
+			s.SettleWithin(sim.SettlePeriod, last)
 		}, true},
 		{"the others have left", func(s *sim.Cluster, last *sim.Replica) {
 			for _, r := range s.Others(last) {
@@ -250,7 +250,7 @@ func TestReplacedLeaverStopsWaiting(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
 				leaver := s.Start(2, saved(newDisk()))[0]
 				s.Settle()
-				time.Sleep(saveTime)
+				time.Sleep(maxSaveDelay)
 				s.Remove(leaver)
 				time.AfterFunc(500*time.Millisecond, func() { s.Replace(leaver, s.Host(9)) })
 				if !closesFirst {

@@ -13,13 +13,13 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// logins is a login route on each replica of a cluster. Checking a password takes loginTime.
+// logins is a login route on each replica of a cluster. Checking a password takes loginDuration.
 type logins struct {
 	handlers []http.Handler
 	guesses  atomic.Int64
 }
 
-const loginTime = 300 * time.Millisecond
+const loginDuration = 300 * time.Millisecond
 
 func newLogins(replicas []*sim.Replica, limit func(*httpmw.Limits) *httpmw.Limits) *logins {
 	l := new(logins)
@@ -30,7 +30,7 @@ func newLogins(replicas []*sim.Replica, limit func(*httpmw.Limits) *httpmw.Limit
 }
 
 func (l *logins) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	time.Sleep(loginTime)
+	time.Sleep(loginDuration)
 	if r.URL.Path != "/right" {
 		l.guesses.Add(1)
 		w.WriteHeader(http.StatusUnauthorized)
@@ -74,7 +74,7 @@ func TestParallelLogins(t *testing.T) {
 						replica = min(i%12/5, 1)
 						time.Sleep(time.Duration(replica) * 20 * time.Millisecond)
 					}
-					if status, took := l.try(replica, client, "right"); status != 200 || took > 4*loginTime {
+					if status, took := l.try(replica, client, "right"); status != 200 || took > 4*loginDuration {
 						s.Errorf("%s: a good login got %d after %v", name, status, took)
 					}
 				})

@@ -68,11 +68,11 @@ func TestBucketsOutliveTheirOwner(t *testing.T) {
 						refunds = append(refunds, u.take(key, s.Any()))
 					}
 				}
-				time.Sleep(sim.CopyTime) // so the standby has the charges before the refunds
+				time.Sleep(sim.CopyDelay) // so the standby has the charges before the refunds
 				for _, refund := range refunds {
 					refund()
 				}
-				time.Sleep(sim.CopyTime)
+				time.Sleep(sim.CopyDelay)
 				tt.change(s)
 				s.Settle()
 				for key, u := range keys {

@@ -69,7 +69,7 @@ func TestOldSnapshotRevivesNoOverride(t *testing.T) {
 		r := s.Start(1, saved(volume))[0]
 		s.Settle()
 		id, _ := switchOff(s, r, bucket.Month)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		volume.mu.Lock()
 		parked := &disk{files: maps.Clone(volume.files)}
 		volume.mu.Unlock()

@@ -92,7 +92,7 @@ func TestRepeatedDenialShowsNoOldFigure(t *testing.T) {
 			asker.MustTake(rule, key, 10)
 			spender.MustTake(rule, key, 9)
 			if spender != asker {
-				time.Sleep(sim.DenialTime)
+				time.Sleep(sim.DenialTTL)
 			}
 			if d := asker.MustTake(rule, key, 10); d.Allowed || d.Remaining != 0 {
 				t.Errorf("after a charge at %s: %+v", spender.Name(), d)

@@ -67,8 +67,8 @@ func TestCraftedKeys(t *testing.T) {
 			c.Name = map[string]string{"node-4": "node-1", "node-5": "node-2", "node-6": "node-3"}[c.Name]
 			c.DigestKey = c.Secret
 		})
-		s.SettleWithin(sim.SettleTime, victims...)
-		s.SettleWithin(sim.SettleTime, models...)
+		s.SettleWithin(sim.SettlePeriod, victims...)
+		s.SettleWithin(sim.SettlePeriod, models...)
 		rule, count, owned := bucket.MustRule("api", "1/hour"), 0, map[string]int{}
 		for i := 0; count < 3000; i++ {
 			if key := fmt.Sprint(i); models[0].Locate(rule, key).Assigned == "node-1" {

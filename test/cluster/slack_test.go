@@ -186,7 +186,7 @@ func TestSlackUnderBlocksAndShortDeadlines(t *testing.T) {
 			}
 		}
 		owner.MustReset(rule, blocked)
-		time.Sleep(sim.DenialTime)
+		time.Sleep(sim.DenialTTL)
 		if first, second := asker.MustTake(rule, blocked, 1), asker.MustTake(rule, blocked, 1); first.BySlack || !second.BySlack {
 			s.Errorf("after a reset: %+v, then %+v", first, second)
 		}

@@ -90,7 +90,7 @@ func TestNewOwnerKnowsTheSlotsOfWorkers(t *testing.T) {
 				}
 				time.Sleep(wait)
 				s.Kill(owner)
-				for killed := time.Now(); time.Since(killed) < sim.SettleTime; time.Sleep(2 * time.Millisecond) {
+				for killed := time.Now(); time.Since(killed) < sim.SettlePeriod; time.Sleep(2 * time.Millisecond) {
 					release, d, err := rival.Acquire(s.Context(), rule, key)
 					release()
 					if d.Degraded {

@@ -35,7 +35,7 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 					time.Sleep(5 * time.Second)
 					// After half of the time the standby is asked, too. Until its copy shows the
 					// key as exhausted, it admits what the owner denies, and such a charge stays.
-					doubtful := int64(replicas) * int64(sim.CopyTime/(10*time.Millisecond))
+					doubtful := int64(replicas) * int64(sim.CopyDelay/(10*time.Millisecond))
 					for _, q := range questions {
 						passed, charged := len(all.where(about(q), allowed)), charged(s, q)
 						if passed != 50 || charged < 50 || charged > 50+doubtful {

@@ -38,7 +38,7 @@ func TestWritesFollowTheChanges(t *testing.T) {
 		for i := range keys {
 			r.MustTake(rule, fmt.Sprint(i), 1)
 		}
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		before, used := r.Metrics().Snapshots.SavedBytes, map[string]int64{}
 		for range minutes * 600 {
 			key := fmt.Sprint(s.Random.IntN(keys))
@@ -49,7 +49,7 @@ func TestWritesFollowTheChanges(t *testing.T) {
 		if t.Logf("%.1f MB a minute; all buckets take %.1f MB", float64(perMinute)/1e6, float64(before)/1e6); perMinute > 10e6 {
 			t.Fail()
 		}
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		m.gone.Store(true)
 		r = startSaved(s, m.disk)
 		for key, tokens := range used {
@@ -89,7 +89,7 @@ func TestChangesOutliveACrashOfAll(t *testing.T) {
 					changes[i%len(changes)](i)
 					time.Sleep(time.Second / 8) // all within one series
 				}
-				time.Sleep(saveTime)
+				time.Sleep(maxSaveDelay)
 				if changes, _ := changesOn(shared); len(changes) < len(mounts) {
 					s.Fatalf("only %d snapshots have changes", len(changes))
 				}
@@ -130,7 +130,7 @@ func TestMissingWholeSnapshotIsSavedAgain(t *testing.T) {
 			_ = m.Delete(s.Context(), name)
 		}
 		r.MustTake(monthly, "key 0", 1)
-		time.Sleep(2 * saveTime)
+		time.Sleep(2 * maxSaveDelay)
 		m.gone.Store(true)
 		wantLeft(s, startSaved(s, m.disk), monthly, "key 0", 98)
 	})
@@ -155,7 +155,7 @@ func TestLeaverLeavesNoSnapshots(t *testing.T) {
 					for _, key := range keysOf(200) {
 						s.Any().MustTake(monthly, key, 10)
 					}
-					time.Sleep(saveTime)
+					time.Sleep(maxSaveDelay)
 				}
 				if hasRestarted {
 					endAll(s, nil, false)
@@ -195,7 +195,7 @@ func TestFewCallsOfTheStorage(t *testing.T) {
 		takeEach(s, keys, 1)
 		s.Start(2, saved(counted))
 		s.Settle()
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 
 		mu.Lock()
 		clear(calls)

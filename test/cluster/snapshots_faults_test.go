@@ -45,7 +45,7 @@ func chargeManyKeys(r *sim.Replica, rule *bucket.Rule) {
 	for _, key := range keysOf(manyKeys) {
 		r.MustTake(rule, key, 1)
 	}
-	time.Sleep(2 * saveTime)
+	time.Sleep(2 * maxSaveDelay)
 }
 
 // In a deploy, the new process has deleted the whole snapshots of the old one, which still gets a
@@ -81,7 +81,7 @@ func TestLeaverWithSlowVolumeLeavesNoSnapshots(t *testing.T) {
 				s.Settle()
 				chargeManyKeys(stays, monthly)
 				for range 2 {
-					time.Sleep(saveTime)
+					time.Sleep(maxSaveDelay)
 					for _, key := range keysOf(100) {
 						stays.MustTake(monthly, key, 1)
 					}
@@ -145,9 +145,9 @@ func TestBucketOfAFormerLimitIsNotRestored(t *testing.T) {
 		time.Sleep(time.Minute)
 		r.MustTake(short, "alice", 1)
 		r.MustReset(short, "alice")
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		r.MustTake(long, "bob", 1) // so that a save is due
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		m.gone.Store(true)
 		wantLeft(s, startSaved(s, m.disk), long, "alice", 100)
 	})
@@ -232,7 +232,7 @@ func (v *volumes) event() (name string) {
 		v.Kill(r)
 		return "a crash"
 	case n == 2:
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		v.restartAll(true)
 		return "a crash of all"
 	case n == 3:
@@ -275,7 +275,7 @@ func TestSnapshotsUnderRandomEvents(t *testing.T) {
 					v.use()
 					events = append(events, v.event())
 					s.Settle()
-					time.Sleep(saveTime)
+					time.Sleep(maxSaveDelay)
 					for key, want := range v.left {
 						if left := s.Any().Left(monthly, key); left != want {
 							s.Fatalf("after %q, %s has %d tokens left, want %d", events, key, left, want)
@@ -311,7 +311,7 @@ func TestSecondProcessDeletesNothingThatACrashNeeds(t *testing.T) {
 					if slices.Contains(charges, second) {
 						busy.MustTake(monthly, "key 0", 1)
 					}
-					if slices.Contains(charges, second-int(saveTime.Seconds())) {
+					if slices.Contains(charges, second-int(maxSaveDelay.Seconds())) {
 						want--
 					}
 					if second >= deletion {
@@ -342,7 +342,7 @@ func TestSplitWithOneStorageLosesNoChanges(t *testing.T) {
 				v.start()
 				crash := time.Now().Add(look + 1500*time.Millisecond)
 				s.Settle()
-				time.Sleep(saveTime)
+				time.Sleep(maxSaveDelay)
 				s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))
 				time.Sleep(time.Until(crash) - 30*time.Second)
 				for _, key := range keysOf(20) {
@@ -372,7 +372,7 @@ func TestDamagedSnapshotOfASeries(t *testing.T) {
 			for _, key := range some {
 				r.MustTake(monthly, key, 1)
 			}
-			time.Sleep(2 * saveTime)
+			time.Sleep(2 * maxSaveDelay)
 		}
 		changes, _ := changesOn(d)
 		firstPart := changes[0][:strings.LastIndex(changes[0], "-")]

@@ -19,7 +19,7 @@ func TestLostBlobsAreSavedAgain(t *testing.T) {
 		"Close": func(s *sim.Cluster, r *sim.Replica) { s.Leave(r) },
 		"crash": func(_ *sim.Cluster, r *sim.Replica) {
 			r.MustTake(monthly, "the only change", 1)
-			time.Sleep(30*time.Second + saveTime)
+			time.Sleep(30*time.Second + maxSaveDelay)
 		},
 	}
 	for loss, pattern := range losses {
@@ -35,9 +35,9 @@ func TestLostBlobsAreSavedAgain(t *testing.T) {
 					for _, key := range keysOf(4000) {
 						r.MustTake(monthly, key, 1)
 					}
-					time.Sleep(saveTime)
+					time.Sleep(maxSaveDelay)
 					r.MustTake(monthly, "alice", 60)
-					time.Sleep(saveTime)
+					time.Sleep(maxSaveDelay)
 
 					if m.lose(pattern) == 0 {
 						s.Fatal("there is no such blob")
@@ -64,11 +64,11 @@ func TestNoSnapshotIsSavedWithoutItsSecret(t *testing.T) {
 		m := &mount{disk: newDisk()}
 		r := startSaved(s, m)
 		for range 2 {
-			time.Sleep(saveTime)
+			time.Sleep(maxSaveDelay)
 			m.lose("secret")
 			r.MustTake(monthly, "alice", 30)
 		}
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		m.gone.Store(true)
 		wantLeft(s, startSaved(s, m.disk), monthly, "alice", 40)
 	})
@@ -79,7 +79,7 @@ func TestIdleCloseSavesALostSecret(t *testing.T) {
 		d := newDisk()
 		r := startSaved(s, d)
 		r.MustTake(monthly, "alice", 60)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		d.lose("secret")
 		s.Leave(r)
 		wantLeft(s, startSaved(s, d), monthly, "alice", 40)
@@ -95,12 +95,12 @@ func TestReplacedSecretIsLogged(t *testing.T) {
 				s.Leave(startSaved(s, d)) // taking over this secret is no error
 				r := startSaved(s, d)
 				r.MustTake(monthly, "alice", 60)
-				time.Sleep(saveTime)
+				time.Sleep(maxSaveDelay)
 				d.lose(".")
 				startSaved(s, d)
 				for range charges {
 					r.MustTake(monthly, "bob", 1)
-					time.Sleep(saveTime)
+					time.Sleep(maxSaveDelay)
 				}
 				s.Leave(r)
 				const want = `ERROR msg="shoal-secret in the storage was replaced`

@@ -39,7 +39,7 @@ func TestStorageIsAwayAtTheStart(t *testing.T) {
 		s.Settle()
 		takeEach(s, meanwhile, 30)
 		shared.gone.Store(false)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		wantEach(s, before, 40)
 		s.Any().MustReset(monthly, before[0])
 		endAll(s, nil, false)
@@ -60,7 +60,7 @@ func TestStorageOfStandaloneReplicaIsAwayAtTheStart(t *testing.T) {
 			dir.gone.Store(run < 2)
 			r := startSaved(s, dir)
 			dir.gone.Store(false)
-			time.Sleep(saveTime)
+			time.Sleep(maxSaveDelay)
 			wantLeft(s, r, monthly, "alice", 100-10*run)
 			r.MustTake(monthly, "alice", 10)
 			s.Leave(r)
@@ -94,7 +94,7 @@ func TestSnapshotsOfFormerOwner(t *testing.T) {
 		former := s.Start(1, saved(old))[0]
 		s.Settle()
 		takeEach(s, keys, 60)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		old.gone.Store(true)
 		s.Start(1, saved(latest))
 		s.Settle()
@@ -122,12 +122,12 @@ func TestSnapshotOfTheWindowBefore(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		dir, hourly := newDisk(), bucket.MustRule("hourly", "100/hour fixed")
 		former, next := startSaved(s, dir), startSaved(s, dir)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		former.MustTake(hourly, "alice", 90)
 		s.Leave(former)
 		time.Sleep(time.Hour)
 		next.MustTake(hourly, "alice", 10)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		wantLeft(s, next, hourly, "alice", 90)
 	})
 }
@@ -159,12 +159,12 @@ func TestLaterSnapshotKeepsCharges(t *testing.T) {
 		dir, steady := newDisk(), bucket.MustRule("steady", "100/720h")
 		former := startSaved(s, dir)
 		former.MustTake(steady, "alice", 20)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		next := startSaved(s, dir)
 		former.MustTake(steady, "alice", 10)
 		s.Leave(former)
 		next.MustTake(steady, "alice", 50)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		wantLeft(s, next, steady, "alice", 30)
 	})
 }
@@ -210,16 +210,16 @@ func TestStorageIsAwayAtATakeover(t *testing.T) {
 		survivor := s.Start(3, saved(shared))[0]
 		s.Settle()
 		takeEach(s, keys, 60)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		shared.gone.Store(true)
 		for _, r := range s.Others(survivor) {
 			s.Kill(r)
 		}
 		s.Settle()
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		wantUsageEverywhere(s, keys, 0, bucket.ErrNotRestored)
 		shared.gone.Store(false)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		wantUsageEverywhere(s, keys, 60, nil)
 		if lost := survivor.Metrics().LostPartitions; lost > 0 || survivor.Log.Has("lost their counts") {
 			s.Errorf("%d partitions are counted as lost", lost)
@@ -236,7 +236,7 @@ func TestLossIsCountedWithoutStorage(t *testing.T) {
 			s.Kill(r)
 		}
 		s.Settle()
-		time.Sleep(time.Minute + saveTime)
+		time.Sleep(time.Minute + maxSaveDelay)
 		if survivor.Metrics().LostPartitions == 0 || !survivor.Log.Has("lost their counts") {
 			s.Error("no loss is counted and logged")
 		}
@@ -255,12 +255,12 @@ func TestShortVisitKeepsTheSnapshotsOfMembers(t *testing.T) {
 				}
 				s.Settle()
 				takeEach(s, keys, 60)
-				time.Sleep(2 * saveTime)
+				time.Sleep(2 * maxSaveDelay)
 
 				visitor := s.Start(1, saved(shared))[0]
 				time.Sleep(visit)
 				s.Leave(visitor)
-				time.Sleep(2 * saveTime)
+				time.Sleep(2 * maxSaveDelay)
 				endAll(s, mounts, true)
 
 				s.Start(1, saved(shared))

@@ -181,7 +181,7 @@ func TestTroubleWithOneName(t *testing.T) {
 							r.MustTake(monthly, key, 1)
 						}
 					}
-					time.Sleep(saveTime)
+					time.Sleep(maxSaveDelay)
 					storage.gone.Store(true) // like kill -9
 					_ = r.Close()
 					if files := shared.count(); files > tt.maxFiles {
@@ -217,10 +217,10 @@ func TestSnapshotsFollowTheSecret(t *testing.T) {
 			r := s.Start(1, secrets(shared, step[0], step[1]))[0]
 			s.Settle()
 			takeEach(s, keys, 1)
-			time.Sleep(saveTime) // snapshots that the successor hasn't seen
+			time.Sleep(maxSaveDelay) // snapshots that the successor hasn't seen
 			s.Leave(former)
 			if step[1] == leaked {
-				time.Sleep(3*time.Minute + saveTime)
+				time.Sleep(3*time.Minute + maxSaveDelay)
 			}
 			if found := warnings(r); found != nil {
 				s.Errorf("%q", found)

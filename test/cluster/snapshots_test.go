@@ -19,8 +19,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// saveTime is the time within which a change is in a snapshot.
-const saveTime = 5 * time.Second
+// maxSaveDelay is the time within which a change is in a snapshot.
+const maxSaveDelay = 5 * time.Second
 
 // disk is a cluster.Storage in memory.
 type disk struct {
@@ -189,7 +189,7 @@ func TestQuotasOutliveRestartOfAll(t *testing.T) {
 						s.Any().MustTake(monthly, key, int64(i+1)*10)
 					}
 					if kill {
-						time.Sleep(saveTime)
+						time.Sleep(maxSaveDelay)
 					}
 					endAll(s, mounts, kill)
 				}
@@ -233,7 +233,7 @@ func TestTwoStandaloneProcessesWithOneDir(t *testing.T) {
 		dir := cluster.Dir(t.TempDir())
 		former := startSaved(s, dir)
 		former.MustTake(monthly, "alice", 20)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 
 		next := startSaved(s, dir)
 		wantLeft(s, next, monthly, "alice", 80)
@@ -241,7 +241,7 @@ func TestTwoStandaloneProcessesWithOneDir(t *testing.T) {
 		former.MustTake(monthly, "bob", 50)
 		s.Leave(former)
 		next.MustTake(monthly, "alice", 10)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		wantLeft(s, next, monthly, "alice", 60)
 		wantLeft(s, next, monthly, "bob", 50)
 
@@ -260,19 +260,19 @@ func TestSnapshotsInRollingRestart(t *testing.T) {
 		s.Settle()
 		s.Any().MustTake(monthly, "alice", 60)
 		s.Any().MustTake(monthly, "bob", 60)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		for i := range 4 {
 			r := s.Replicas[0]
 			if i%2 == 0 {
 				s.Leave(r)
 			} else {
 				s.Kill(r)
-				time.Sleep(sim.SettleTime)
+				time.Sleep(sim.SettlePeriod)
 			}
 			s.Any().MustReset(monthly, "bob")
 			s.Start(1, saved(shared))
 			s.Settle()
-			time.Sleep(saveTime)
+			time.Sleep(maxSaveDelay)
 			for _, r := range s.Replicas {
 				wantLeft(s, r, monthly, "alice", 40)
 				wantLeft(s, r, monthly, "bob", 100)
@@ -290,7 +290,7 @@ func TestOverridesOutliveRestartOfAll(t *testing.T) {
 		if err := operator.Change(s.Any().Node, nil, "mode off"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		for range 3 {
 			endAll(s, nil, false)
 			s.Start(1, saved(shared))

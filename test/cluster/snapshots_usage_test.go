@@ -45,7 +45,7 @@ func TestUsageFailsUntilTheStorageIsRead(t *testing.T) {
 		wantUsageEverywhere(s, keys, 0, bucket.ErrNotRestored)
 
 		storage.gone.Store(false)
-		time.Sleep(saveTime)
+		time.Sleep(maxSaveDelay)
 		wantUsageEverywhere(s, keys, 60, nil)
 
 		storage.gone.Store(true) // a later outage hides nothing

@@ -39,7 +39,7 @@ func TestBytesWrittenPerDay(t *testing.T) {
 					s.Start(3, saved(shared))
 					s.Settle()
 				}
-				time.Sleep(saveTime)
+				time.Sleep(maxSaveDelay)
 
 				const duration = 4 * time.Minute
 				before, began := savedBytes(s), time.Now()

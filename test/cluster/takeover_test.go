@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// takeoverTime includes the probe of a port that doesn't answer, as after a power loss.
-const takeoverTime = promise.TakeoverTime + 400*time.Millisecond
+// maxTakeoverDelay includes the probe of a port that doesn't answer, as after a power loss.
+const maxTakeoverDelay = promise.MaxTakeoverDelay + 400*time.Millisecond
 
 // A takeover ends in time, whatever else joins, crashes in a loop or vanishes. The new owners know
 // the counts, and the requests that run at a worker.
@@ -57,7 +57,7 @@ func TestTakeover(t *testing.T) {
 					die(s, owner)
 					var wg sync.WaitGroup
 					for _, job := range jobs {
-						wg.Go(func() { checkSlotStaysTaken(s, survivors[0], job, takeoverTime) })
+						wg.Go(func() { checkSlotStaysTaken(s, survivors[0], job, maxTakeoverDelay) })
 					}
 					wg.Go(func() { checkTakenOver(s, survivors, usedUp) })
 					tt.meanwhile(s, owner)
@@ -111,7 +111,7 @@ func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job question, takeo
 // checkTakenOver waits for the time of a takeover. Then each asker must get an owner's denial for
 // each key.
 func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []question) {
-	time.Sleep(takeoverTime)
+	time.Sleep(maxTakeoverDelay)
 	var wg sync.WaitGroup
 	for _, asker := range askers {
 		for _, q := range usedUp {

@@ -89,7 +89,7 @@ func TestAYearOfQuotas(t *testing.T) {
 			s.Start(3, storage)
 			s.Settle()
 			s.Seeds = nil
-			time.Sleep(saveTime)
+			time.Sleep(maxSaveDelay)
 			serve()
 			switch round % 4 {
 			case 1: // a deploy

@@ -55,7 +55,7 @@ func (t *trial) chargeOf(c *call) *charge {
 // isInDoubt reports whether a call was under way during a fault, so that it may end up free,
 // charged twice, or without its refund. The budgets bound how many do.
 func (t *trial) isInDoubt(c *call) bool {
-	underWay := span{c.from, c.to + t.reportTime()}
+	underWay := span{c.from, c.to + t.maxReportDelay()}
 	switch {
 	case c.Degraded, c.settles != nil && t.isInDoubt(c.settles):
 		return true
@@ -79,14 +79,14 @@ func (t *trial) mostTokens(ch *charge) int64 {
 	return 2 * ch.tokens
 }
 
-// reportTime returns the time in which the owner hears of a charge that it hasn't decided. With
+// maxReportDelay returns the time in which the owner hears of a charge that it hasn't decided. With
 // slack, it grows with the cluster.
-func (t *trial) reportTime() time.Duration {
-	usual := changeTime + t.setup.timeout()
+func (t *trial) maxReportDelay() time.Duration {
+	usual := changeTimeout + t.setup.timeout()
 	if t.rule.Slack() == 0 {
 		return usual
 	}
-	return usual + changeTime*time.Duration(len(t.servers(span{0, forever})))/10
+	return usual + changeTimeout*time.Duration(len(t.servers(span{0, forever})))/10
 }
 
 // arrival returns the time by which the owner has the charge of a call, if it gets it at all.
@@ -94,7 +94,7 @@ func (t *trial) arrival(c *call) time.Duration {
 	if c.isExact() {
 		return c.to
 	}
-	return t.after(c, c.to, t.reportTime())
+	return t.after(c, c.to, t.maxReportDelay())
 }
 
 // forgottenAt returns the time from which the price of a fault includes the charge of a call.
@@ -120,7 +120,7 @@ func (t *trial) chargedInVain(ch *charge) span {
 	hasAsked := ch.length() > 0 || ch.Allowed
 	// The other key refuses it for the first time at this replica, or in a race for the last token.
 	needsRefund := ch.other != nil && (ch.Allowed || ch.err != nil) && !t.wasDeniedBefore(ch.other)
-	refunded := ch.to + t.reportTime()
+	refunded := ch.to + t.maxReportDelay()
 	switch {
 	case ch.isInDoubt && hasAsked:
 		return span{ch.from, forever}

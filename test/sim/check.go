@@ -122,7 +122,7 @@ func (t *trial) checkAdmission(c *call, l bucket.Limit) {
 
 // remembered returns the time whose charges a denial may rest on.
 func (t *trial) remembered(denial *call) span {
-	return span{denial.from - promise.DenialTime - t.setup.timeout(), denial.to}
+	return span{denial.from - promise.DenialTTL - t.setup.timeout(), denial.to}
 }
 
 // checkDenial checks a denial by the owner: the key must lack the tokens until its RetryAfter.

@@ -24,14 +24,14 @@ const (
 
 	// RequestTimeout is the default of cluster.Config.RequestTimeout.
 	RequestTimeout = 250 * time.Millisecond
-	// SlowTime is the time after which an asker takes the owner for silent, or a bit less.
-	SlowTime = RequestTimeout * 2 / 5
-	// DenialTime is the longest time for which a replica repeats a denial of the owner.
-	DenialTime = 500 * time.Millisecond
-	// CopyTime is the time after which the standby has a change.
-	CopyTime = 110 * time.Millisecond
-	// SettleTime is long enough for any change of the members, a crash included.
-	SettleTime = 15 * time.Second
+	// HedgeDelay is the time after which an asker takes the owner for silent, or a bit less.
+	HedgeDelay = RequestTimeout * 2 / 5
+	// DenialTTL is the longest time for which a replica repeats a denial of the owner.
+	DenialTTL = 500 * time.Millisecond
+	// CopyDelay is the time after which the standby has a change.
+	CopyDelay = 110 * time.Millisecond
+	// SettlePeriod is long enough for any change of the members, a crash included.
+	SettlePeriod = 15 * time.Second
 )
 
 // Cluster is a cluster with simulated time, on a network in memory. The clock stands still while a
@@ -277,7 +277,7 @@ func Hosts(replicas []*Replica) (hosts []*simnet.Host) {
 // Settle waits until the cluster has settled, and returns how long that took.
 func (s *Cluster) Settle() time.Duration {
 	s.Helper()
-	return s.SettleWithin(SettleTime, s.Replicas...)
+	return s.SettleWithin(SettlePeriod, s.Replicas...)
 }
 
 // SettleWithin waits until some replicas are ready, see exactly each other, and together own

@@ -80,12 +80,12 @@ func crash(r *round, e Event, stop func(*simnet.Host)) {
 
 // crashInALoop kills a replica, and then each of its successors before it is ready.
 func crashInALoop(r *round, e Event) {
-	const lifetime, restartTime = 100 * time.Millisecond, time.Second
+	const lifetime, restartDelay = 100 * time.Millisecond, time.Second
 	stopAndRestart(r, e, func(r *round, e Event) {
 		defer r.repair(r.record(e, promise.Crash))
 		r.killAll(r.find(e.Nodes...))
 		for began := r.now(); r.now()-began < e.For; {
-			time.Sleep(restartTime)
+			time.Sleep(restartDelay)
 			r.start(server, e.Nodes...)
 			time.Sleep(lifetime)
 			r.killAll(r.find(e.Nodes...))

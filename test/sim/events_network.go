@@ -59,13 +59,13 @@ func forgetStreams(r *round, e Event) {
 	concurrently(r.living(), r.useConnections) // a connection without traffic would fall silent only after the episode
 }
 
-// hangUpTime is the time in which a replica gives a silent connection up, if it tries to use it.
-const hangUpTime = 8 * time.Second
+// hangUpTimeout is the time in which a replica gives a silent connection up, if it tries to use it.
+const hangUpTimeout = 8 * time.Second
 
-// useConnections makes a replica send requests and copies to all members, for hangUpTime.
+// useConnections makes a replica send requests and copies to all members, for hangUpTimeout.
 func (r *round) useConnections(p *process) {
 	rule := bucket.MustRule("traffic", "1000/second")
-	for i, began := 0, r.now(); r.now()-began < hangUpTime; i++ {
+	for i, began := 0, r.now(); r.now()-began < hangUpTimeout; i++ {
 		if slices.Contains(r.serving(), p) {
 			_, _ = p.Take(r.sim.Context(), rule, fmt.Sprint(i), 1) // these keys have no promise
 		}

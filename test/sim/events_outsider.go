@@ -9,8 +9,8 @@ import (
 
 // An outsider is a replica that should belong to the cluster, but has a wrong configuration.
 
-// outsiderTime is longer than a replica looks for its cluster.
-const outsiderTime = 6 * time.Second
+// outsiderPeriod is longer than a replica looks for its cluster.
+const outsiderPeriod = 6 * time.Second
 
 func drawOutsider(d *drawing) (Event, bool) { return Event{Nodes: d.unused(1)}, true }
 
@@ -25,9 +25,9 @@ func visitAsOutsider(mistake Option) func(*round, Event) {
 		p := &process{number: e.Nodes[0], mount: newPrivateMount()}
 		r.record(e, promise.Healthy)
 		outsider := r.sim.StartOn(r.newHost(p.number), func(c *cluster.Config) { r.configure(c, p) }, mistake)
-		time.Sleep(outsiderTime)
+		time.Sleep(outsiderPeriod)
 		if !outsider.Log.Has("level=WARN") && r.hasFault((*fault).isNetwork) {
-			time.Sleep(outsiderTime) // each search waits for the seeds that are silent
+			time.Sleep(outsiderPeriod) // each search waits for the seeds that are silent
 		}
 		if !outsider.Log.Has("level=WARN") {
 			r.violate(Silent, "a replica with a %s has logged no warning", e.Kind)

@@ -75,11 +75,11 @@ func drawMidnight(d *drawing) (Event, bool) {
 func awaitMidnight(_ *round, e Event) { time.Sleep(e.For) }
 
 // setMidnight sets all clocks so that a day ends with the burst's event "midnight". The burst
-// begins after leadTime.
+// begins after leadPeriod.
 func (r *round) setMidnight(burst Burst) {
 	for _, e := range burst {
 		if e.Kind == midnight {
-			left := leadTime + e.At + e.For
+			left := leadPeriod + e.At + e.For
 			wall := r.living()[0].Clock.Wall().Add(left)
 			r.stepAllClocks(wall.Round(24 * time.Hour).Sub(wall))
 			r.midnight = r.now() + left

@@ -36,7 +36,7 @@ func (h *history) newTrial(k *key) *trial {
 }
 
 func (t *trial) hitsAHolder(o *outage) bool {
-	during := span{o.from - t.setup.stretch(moveTime), o.to} // the key may still be moving
+	during := span{o.from - t.setup.stretch(movePeriod), o.to} // the key may still be moving
 	holders := t.holders(t.key, func(v *view) bool {
 		// A replica that is cut off takes itself for the owner of every key.
 		return v.overlaps(during) && (!o.hits(v.seenBy) || v.from < o.from)
@@ -49,7 +49,7 @@ func (t *trial) losesCopies(o *outage) bool {
 	if !o.crashes() || len(o.Nodes) == 1 {
 		return o.situation == promise.CopiesLost
 	}
-	before := span{o.from - t.setup.stretch(moveTime), o.from}
+	before := span{o.from - t.setup.stretch(movePeriod), o.from}
 	holders := t.holders(t.key, func(v *view) bool { return v.overlaps(before) })
 	return len(filter(holders, o.hits)) > 1
 }
@@ -101,7 +101,7 @@ func (t *trial) savedBy(x *exposure) time.Duration {
 	case x.is(closeAll):
 		return x.from
 	}
-	return x.from - promise.SaveTime
+	return x.from - promise.MaxSaveDelay
 }
 
 // describe names the outages that have touched a call or the key before it.

@@ -86,7 +86,7 @@ func (f *fault) maySplit() bool {
 		return f.lasted.length() >= 30*time.Second // until then a frozen member stays
 	}
 	if f.is(split, flapping) || f.isLink() {
-		return f.lasted.length() >= promise.SplitTime
+		return f.lasted.length() >= promise.SplitTimeout
 	}
-	return 4*f.By >= promise.SplitTime // two round trips
+	return 4*f.By >= promise.SplitTimeout // two round trips
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
-// changeTime is the time that Settle, Refund, Reset and Block may take.
-const changeTime = time.Second
+// changeTimeout is the time that Settle, Refund, Reset and Block may take.
+const changeTimeout = time.Second
 
 // key is a key of the load, with all calls for it.
 type key struct {
@@ -149,7 +149,7 @@ func (r *round) prepareKeys() {
 	}
 	time.Sleep(2 * r.copyTime())
 	if r.setup.Disks != "" {
-		time.Sleep(promise.SaveTime)
+		time.Sleep(promise.MaxSaveDelay)
 	}
 }
 
@@ -280,7 +280,7 @@ func (c *client) take(cost int64) *call { return c.decide(takeMethod, c.asker.Ta
 
 // change makes a call that returns no decision.
 func (c *client) change(name string, tokens int64, method func(ctx context.Context) error) *call {
-	return c.do(call{method: name, tokens: tokens, patience: max(changeTime, c.timeout())}, func(ctx context.Context, made *call) {
+	return c.do(call{method: name, tokens: tokens, patience: max(changeTimeout, c.timeout())}, func(ctx context.Context, made *call) {
 		made.Allowed, made.err = true, method(ctx)
 	})
 }

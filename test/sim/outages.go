@@ -26,12 +26,12 @@ const (
 func (t Tier) String() string { return [...]string{"no fault", "one fault", "overlapping faults"}[t] }
 
 const (
-	// moveTime is the time in which partitions and copies follow a join or a leave.
-	moveTime = 3 * time.Second
-	// reconnectTime is the time in which replicas connect again after a silence.
-	reconnectTime = 4 * time.Second
-	// readyTime is the time in which a new replica becomes ready.
-	readyTime = time.Second
+	// movePeriod is the time in which partitions and copies follow a join or a leave.
+	movePeriod = 3 * time.Second
+	// reconnectDelay is the time in which replicas connect again after a silence.
+	reconnectDelay = 4 * time.Second
+	// readyDelay is the time in which a new replica becomes ready.
+	readyDelay = time.Second
 )
 
 // outage is a fault or a change of the members, with the time to recover from it.
@@ -90,12 +90,12 @@ func (h *history) situationOf(f *fault) promise.Situation {
 func (h *history) recoveredAt(o *outage) time.Duration {
 	switch {
 	case o.situation == promise.MembersChange:
-		return o.lasted.to + h.setup.stretch(moveTime)
+		return o.lasted.to + h.setup.stretch(movePeriod)
 	case o.isNetwork() && !o.splits():
-		return o.lasted.to + h.setup.stretch(reconnectTime)
+		return o.lasted.to + h.setup.stretch(reconnectDelay)
 	}
 	// Keys get no owner until a replica is up.
-	recovery := span{o.lasted.to + h.setup.stretch(readyTime), o.lasted.to + h.settleTime()}
+	recovery := span{o.lasted.to + h.setup.stretch(readyDelay), o.lasted.to + h.settlePeriod()}
 	for len(h.upDuring(recovery)) == 0 && recovery.from < h.now() {
 		recovery = span{recovery.from + time.Second, recovery.to + time.Second}
 	}
@@ -156,7 +156,7 @@ func (h *history) servers(s span) []*process {
 // upDuring returns the servers that have had the time to become ready before s, and outlast it.
 func (h *history) upDuring(s span) []*process {
 	return filter(h.servers(s), func(p *process) bool {
-		isReady := p.life.from < h.loadBegan || p.life.from+h.setup.stretch(readyTime) <= s.from
+		isReady := p.life.from < h.loadBegan || p.life.from+h.setup.stretch(readyDelay) <= s.from
 		return isReady && p.staysUntil() > s.to
 	})
 }

@@ -17,9 +17,9 @@ import (
 // During each burst of events, operators make and end overrides at any replica.
 
 const (
-	// agreeTime is the time after the cluster has settled in which the replicas must agree about
+	// agreeTimeout is the time after the cluster has settled in which the replicas must agree about
 	// the overrides.
-	agreeTime = time.Second
+	agreeTimeout = time.Second
 	// overridden is the name of the operators' rule.
 	overridden = "overridden"
 	// operatorActions bounds the actions in one round.
@@ -102,7 +102,7 @@ func (r *round) checkOverrides() {
 		tables[fmt.Sprint(lasting)] = true
 	}
 	if len(tables) > 1 {
-		r.violate(Overridden, "%v after the cluster has settled, the replicas have these overrides: %v", agreeTime, slices.Collect(maps.Keys(tables)))
+		r.violate(Overridden, "%v after the cluster has settled, the replicas have these overrides: %v", agreeTimeout, slices.Collect(maps.Keys(tables)))
 	}
 	maps.Copy(r.ended, ended)
 }

@@ -105,12 +105,12 @@ func (s Setup) stretch(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * float64(s.timeout()) / float64(RequestTimeout))
 }
 
-// closeTime returns the longest time of Close.
-func (s Setup) closeTime() time.Duration {
+// closeTimeout returns the longest time of Close.
+func (s Setup) closeTimeout() time.Duration {
 	if s.Disks == "" {
-		return promise.CloseTime
+		return promise.CloseTimeout
 	}
-	return promise.CloseTime + promise.FinalSaveTime
+	return promise.CloseTimeout + promise.FinalSaveTimeout
 }
 
 // lightFactor is the factor of Setup.Light.

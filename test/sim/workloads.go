@@ -255,7 +255,7 @@ func blockAndReset(c *client) {
 	block(c)
 	c.take(1)
 	c.change(resetMethod, 0, func(ctx context.Context) error { return c.asker.Reset(ctx, c.key.rule, c.key.name) })
-	time.Sleep(promise.DenialTime + c.timeout())
+	time.Sleep(promise.DenialTTL + c.timeout())
 	c.take(5)
 }
 

@@ -241,7 +241,7 @@ func (w *world) serving() []*process {
 // longer than Close may take. The caller holds the lock.
 func (w *world) takesRequests(p *process) bool {
 	if p.state == leaving && w.setup.Undrained {
-		return !p.paused && w.now()-p.closing < w.setup.closeTime()+time.Second
+		return !p.paused && w.now()-p.closing < w.setup.closeTimeout()+time.Second
 	}
 	return p.state == running && !p.paused
 }
@@ -276,7 +276,7 @@ func (w *world) close(p *process) {
 	w.change(func() { p.state, p.closing = max(p.state, leaving), min(p.closing, w.now()) })
 	err := p.Close()
 	// After it has left, Close only saves the snapshots and waits for its goroutines.
-	afterLeaving := w.setup.closeTime() - promise.CloseTime + time.Second/2
+	afterLeaving := w.setup.closeTimeout() - promise.CloseTimeout + time.Second/2
 	w.change(func() { p.closeErr, p.disconnected = err, max(p.closing, w.now()-afterLeaving) })
 	w.noteEnd(p)
 	p.Host.Resume() // a pause may have begun meanwhile, and would hold the last goroutines of memberlist
@@ -360,7 +360,7 @@ func (w *world) unsettled() string {
 
 // copyTime returns the time after which the standby has a change. A copy waits for the answer to
 // the last one.
-func (w *world) copyTime() time.Duration { return CopyTime + 4*w.setup.Distance }
+func (w *world) copyTime() time.Duration { return CopyDelay + 4*w.setup.Distance }
 
 // logs returns the logs of all processes so far.
 func (w *world) logs() map[*process]string {

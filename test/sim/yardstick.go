@@ -133,7 +133,7 @@ func (t *trial) leastOf(l bucket.Limit, c *call, counts func(*charge) bool) int6
 		case ch.index < c.index && counts(ch):
 			charges = append(charges, tokensAt{ch.tokens, ch.made.from})
 		case t.mayRefundOthers(l, ch):
-			charges = append(charges, tokensAt{-ch.tokens, min(c.to, t.after(ch.call, ch.to, t.reportTime()))})
+			charges = append(charges, tokensAt{-ch.tokens, min(c.to, t.after(ch.call, ch.to, t.maxReportDelay()))})
 		}
 	}
 	least := used(l, charges, c.decided.to, t.backAtMost)

@@ -42,7 +42,7 @@ func TestAdvertisedAddressIsReachable(t *testing.T) {
 			c.Bind, c.Advertise = "10.0.0.2:7946", host+":7946"
 			m := start(t, c)
 			first := m.Self().Address
-			time.Sleep(formTime)
+			time.Sleep(formTimeout)
 			if first != c.Bind || m.Self().Address != c.Bind {
 				t.Errorf("%s: %s, and then %s", host, first, m.Self().Address)
 			}
@@ -64,7 +64,7 @@ func TestSearchGoesOnAfterAnotherAddress(t *testing.T) {
 		b.Start(silentHandler{}, func(*Roster) {})
 		time.Sleep(time.Second)
 		a := start(t, seed)
-		within(t, formTime-time.Second, "both have met", func() bool { return agree([]*Membership{a, b}, 2) })
+		within(t, formTimeout-time.Second, "both have met", func() bool { return agree([]*Membership{a, b}, 2) })
 	})
 }
 

@@ -56,8 +56,8 @@ func (p pings) AckPayload() []byte {
 	return v.hashes().encode()
 }
 
-// spreadTime is enough for news to reach all members. Until then different views are normal.
-const spreadTime = 2 * time.Second
+// spreadPeriod is enough for news to reach all members. Until then different views are normal.
+const spreadPeriod = 2 * time.Second
 
 // NotifyPingComplete notes the hashes of the node that has answered a probe. Only the name of
 // the node may be read.
@@ -67,7 +67,7 @@ func (p pings) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload 
 	if !ok || v == nil {
 		return
 	}
-	if p.m.config.Now().Sub(v.made) < spreadTime {
+	if p.m.config.Now().Sub(v.made) < spreadPeriod {
 		return
 	}
 	_, id, _ := port.ParseNodeName(to.Name)
@@ -92,8 +92,8 @@ type handler struct {
 
 var errNotMember = errors.New("cluster: the sender is not a member")
 
-// awaitTime is less than the time for which callers wait.
-const awaitTime = 900 * time.Millisecond
+// awaitViewTimeout is less than the time for which callers wait.
+const awaitViewTimeout = 900 * time.Millisecond
 
 // Call answers a call of a member.
 //
@@ -101,7 +101,7 @@ const awaitTime = 900 * time.Millisecond
 // partitions from a stranger, and if A refused it, B would retry at once. So the call waits a
 // moment for gossip to catch up.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
-	limited, cancel := context.WithTimeout(ctx, awaitTime)
+	limited, cancel := context.WithTimeout(ctx, awaitViewTimeout)
 	defer cancel()
 	sender, err := h.m.known.await(limited, replica.Incarnation(from))
 	switch {
@@ -123,8 +123,8 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 	return h.Handler.Call(ctx, from, kind, payload)
 }
 
-// answerTime is how long Understood waits for an answer.
-const answerTime = time.Second
+// answerTimeout is how long Understood waits for an answer.
+const answerTimeout = time.Second
 
 // Understood waits until each member that answers has had the same view as the local replica, for 2
 // s at most. The error is that of ctx.
@@ -136,14 +136,14 @@ const answerTime = time.Second
 // a call to every member. That is enough: a later newcomer is asked, and if it agrees, it knows the
 // others.
 func (m *Membership) Understood(ctx context.Context) error {
-	const firstPause, maxPause = 20 * time.Millisecond, 160 * time.Millisecond
-	limited, cancel := m.config.Lag.WithTimeout(ctx, spreadTime)
+	const minBackoff, maxBackoff = 20 * time.Millisecond, 160 * time.Millisecond
+	limited, cancel := m.config.Lag.WithTimeout(ctx, spreadPeriod)
 	defer cancel()
 	agreed := map[replica.Incarnation]bool{}
 	unconfirmed := func(v *Roster) []*Member {
 		return slices.DeleteFunc(slices.Clone(v.Members), func(member *Member) bool { return agreed[member.ID] })
 	}
-	for pause := firstPause; limited.Err() == nil; pause = min(2*pause, maxPause) {
+	for backoff := minBackoff; limited.Err() == nil; backoff = min(2*backoff, maxBackoff) {
 		if v := m.Roster(); v.Tried() { // until its first connection, a member would pass for silent
 			for _, member := range m.agreeing(limited, v, unconfirmed(v)) {
 				agreed[member.ID] = true
@@ -152,14 +152,14 @@ func (m *Membership) Understood(ctx context.Context) error {
 		if len(unconfirmed(m.Roster())) == 0 {
 			return nil
 		}
-		idle.Sleep(limited, pause)
+		idle.Sleep(limited, backoff)
 	}
 	return ctx.Err()
 }
 
 // agreeing asks some members at once, and returns those that have the view v.
 func (m *Membership) agreeing(ctx context.Context, v *Roster, asked []*Member) (members []*Member) {
-	ctx, cancel := m.config.Lag.WithTimeout(ctx, answerTime)
+	ctx, cancel := m.config.Lag.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	forAll(m, "asking for a view", asked, func(member *Member) {

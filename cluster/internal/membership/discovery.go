@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	resolveTime  = 2 * time.Second // for each of Config.Discover, the seeds, and Config.Advertise
-	maxSeeds     = 1024            // addresses from Config.Discover and DNS; a replica that is alone tries all at once
-	maxDiscovers = 2               // calls of a Config.Discover that hangs
-	maxJoins     = 4               // missing seeds in one search
-	maxLostJoins = 2               // lost addresses in one search; some belong to replicas that have ended
+	resolveTimeout = 2 * time.Second // for each of Config.Discover, the seeds, and Config.Advertise
+	maxSeeds       = 1024            // addresses from Config.Discover and DNS; a replica that is alone tries all at once
+	maxDiscovers   = 2               // calls of a Config.Discover that hangs
+	maxJoins       = 4               // missing seeds in one search
+	maxLostJoins   = 2               // lost addresses in one search; some belong to replicas that have ended
 )
 
 // The pauses between two searches, see nextPause.
 const (
-	firstPause  = 100 * time.Millisecond
-	alonePause  = time.Second
-	aloneTime   = time.Minute
-	searchPause = 5 * time.Second
-	idlePause   = 30 * time.Second
+	firstPause       = 100 * time.Millisecond
+	alonePause       = time.Second
+	fastSearchPeriod = time.Minute
+	searchPause      = 5 * time.Second
+	idlePause        = 30 * time.Second
 )
 
 // discovery joins the replicas that gossip doesn't know to be alive. memberlist alone never heals a
@@ -47,7 +47,7 @@ type discovery struct {
 	lastReached clock.Instant // the latest search at which a replica has answered
 
 	inboundOnlySince clock.Instant // like oneWaySince, for isInboundOnly
-	wasInboundOnly   bool          // for oneWayTime, and at each search since
+	wasInboundOnly   bool          // for oneWayWarningDelay, and at each search since
 }
 
 // discover searches for missing replicas until Close.
@@ -80,7 +80,7 @@ func (m *Membership) discover() {
 //	complete                             doubles from 5 s up to 30 s
 func (d *discovery) nextPause(last time.Duration, complete bool) time.Duration {
 	switch {
-	case !d.m.Formed(), !d.m.met.Load() && d.m.age() < aloneTime:
+	case !d.m.Formed(), !d.m.met.Load() && d.m.age() < fastSearchPeriod:
 		return min(2*last, alonePause)
 	case complete:
 		return min(max(2*last, searchPause), idlePause)
@@ -161,7 +161,7 @@ func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
 func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err error) {
 	seeds := m.config.Seeds
 	if m.config.Discover != nil {
-		limited, cancel := context.WithTimeout(ctx, resolveTime)
+		limited, cancel := context.WithTimeout(ctx, resolveTimeout)
 		defer cancel()
 		found := usercode.Call(limited, &m.discovers, "", m.config.Discover)
 		seeds, err = slices.Concat(seeds, found.Value[:min(len(found.Value), maxSeeds)]), found.Err
@@ -206,7 +206,7 @@ func (d *discovery) disagreeing() (join []string) {
 func (d *discovery) join(addresses []string) (errs []error) {
 	var reached atomic.Bool
 	failures := make(chan error, len(addresses))
-	isStarting := d.m.age() < formTime || !d.m.Formed()
+	isStarting := d.m.age() < formTimeout || !d.m.Formed()
 	forAll(d.m, "joining", addresses, func(address string) {
 		err := d.m.join(address)
 		d.m.closedPorts.note(address, err)

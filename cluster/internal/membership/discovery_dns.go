@@ -16,7 +16,7 @@ import (
 // services (SRV records, RFC 2782). So a headless service of Kubernetes names every replica.
 // Addresses count even if there is also an error.
 func resolve(ctx context.Context, seeds []string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, resolveTime)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	return resolveAll(ctx, seeds, resolveSeed)
 }
@@ -65,7 +65,7 @@ func lookupIPs(ctx context.Context, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolveTime)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	for i, ip := range ips {

@@ -122,7 +122,7 @@ func TestSlowDiscover(t *testing.T) {
 			return nil, ctx.Err()
 		}
 		b := start(t, c)
-		within(t, formTime, "b has its address", func() bool { return b.Self().Address == "10.0.0.9:7000" })
+		within(t, formTimeout, "b has its address", func() bool { return b.Self().Address == "10.0.0.9:7000" })
 		within(t, time.Second/2, "b has met a", func() bool { return a.Roster().names() == "a b" })
 	})
 }

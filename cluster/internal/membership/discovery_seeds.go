@@ -20,10 +20,10 @@ const (
 	rejects // it has another Secret or Cluster
 )
 
-// rejectionTime is how long a seed's rejection still counts while that seed is silent. One timeout
+// rejectionTTL is how long a seed's rejection still counts while that seed is silent. One timeout
 // must not let a replica with a wrong Secret become ready, but a seed that is gone must not keep it
 // waiting forever.
-const rejectionTime = time.Minute
+const rejectionTTL = time.Minute
 
 // seedAnswers has the answer of each seed, by its address. It is safe for concurrent use.
 type seedAnswers struct {
@@ -66,7 +66,7 @@ func (s *seedAnswers) note(address string, err error, now clock.Instant) {
 	defer s.mu.Unlock()
 	last, isSeed := s.byAddress[address]
 	isSilent := err != nil && errors.Is(classify(err), errSilentSeed)
-	stillRejects := isSilent && last.answer == rejects && now.Sub(last.time) < rejectionTime
+	stillRejects := isSilent && last.answer == rejects && now.Sub(last.time) < rejectionTTL
 	if isSeed && !stillRejects {
 		s.byAddress[address] = seedState{answer, now}
 	}

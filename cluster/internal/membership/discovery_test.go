@@ -86,7 +86,7 @@ func TestPausesOfDiscovery(t *testing.T) {
 	}
 	const ms, s = time.Millisecond, time.Second
 	expect(false, 200*ms, 400*ms, 800*ms, s, s)
-	now = aloneTime
+	now = fastSearchPeriod
 	expect(false, 5*s, 5*s)
 	d.m.met.Store(true)
 	expect(true, 10*s, 20*s, 30*s, 30*s)

@@ -10,13 +10,13 @@ import (
 // This file decides when a new replica may stop looking for its cluster, and begin to own
 // partitions. Too early, and it counts apart from the others.
 
-// formTime is how long a replica with seeds looks for a cluster. Then the replica is a cluster.
-const formTime = 3 * time.Second
+// formTimeout is how long a replica with seeds looks for a cluster. Then the replica is a cluster.
+const formTimeout = 3 * time.Second
 
-// maxSearchTime ends the wait for seeds that accept a connection, but don't answer. A's first search
+// searchTimeout ends the wait for seeds that accept a connection, but don't answer. A's first search
 // picks frozen seeds, and waits for them for lag.MaxSilence. Its second search tries the rest, and
 // would wait just as long again.
-const maxSearchTime = lag.MaxSilence + formTime
+const searchTimeout = lag.MaxSilence + formTimeout
 
 // Formed reports whether the local replica knows enough of the cluster to own partitions: it has no
 // seeds, has met an established member, or has searched enough. No call of changed follows when the
@@ -42,25 +42,25 @@ func (m *Membership) hasMetEstablished() bool {
 	return m.met.Load() && slices.ContainsFunc(m.Roster().Members, m.isEstablished)
 }
 
-// isEstablished reports whether a member can hold buckets, and has started at least formTime before
+// isEstablished reports whether a member can hold buckets, and has started at least formTimeout before
 // the local replica.
 func (m *Membership) isEstablished(member *Member) bool {
 	started := m.known.ownMetadata().generation
-	return !member.AskOnly && member.generation+uint64(formTime.Milliseconds()) <= started
+	return !member.AskOnly && member.generation+uint64(formTimeout.Milliseconds()) <= started
 }
 
 // hasSearchedEnough reports whether all seeds were tried, and the roster shows the result. A
-// replica that has found nobody, or knows no seeds yet, waits for formTime, because the others may
+// replica that has found nobody, or knows no seeds yet, waits for formTimeout, because the others may
 // start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
 	// Load hasLooked before triedAll. In the other order, triedAll could stem from a search whose
 	// lookup failed and so had no seeds to try, and hasLooked from the next, which left seeds out.
 	hasLooked := m.hasLooked.Load()
-	awaitsSeeds := !m.triedAll.Load() && m.age() < maxSearchTime
+	awaitsSeeds := !m.triedAll.Load() && m.age() < searchTimeout
 	if awaitsSeeds || !m.isRosterCurrent() {
 		return false
 	}
-	return hasLooked && m.met.Load() || m.age() >= formTime || m.isLeaving()
+	return hasLooked && m.met.Load() || m.age() >= formTimeout || m.isLeaving()
 }
 
 // isRosterCurrent reports whether the roster has all members that gossip knows.

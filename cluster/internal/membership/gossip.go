@@ -117,9 +117,9 @@ func (m *Membership) replaceFormer() {
 // partition to the local replica, unless all members are leaving.
 func (m *Membership) Announce() { m.tell(func(d *metadata) { d.leaving = true }) }
 
-// leaveTime is enough for three rounds of gossip. Then nearly every member has heard the
+// leaveTimeout is enough for three rounds of gossip. Then nearly every member has heard the
 // leave message, and the members tell the rest.
-const leaveTime = 3 * gossipInterval
+const leaveTimeout = 3 * gossipInterval
 
 // Leave broadcasts a leave message, so that the members needn't detect a failure. The local replica
 // answers requests on the open connections until Close.
@@ -132,7 +132,7 @@ func (m *Membership) Leave() {
 	// Close the port first. To the members a leave message is only a suspicion, and they would keep
 	// this replica for as long as its port is open; see liveness.go.
 	_ = m.port.Close()
-	_ = m.gossip.Leave(leaveTime) // the error means that the news is still spreading
+	_ = m.gossip.Leave(leaveTimeout) // the error means that the news is still spreading
 }
 
 // Lost returns the addresses of the members that have gone within the last hour, without a

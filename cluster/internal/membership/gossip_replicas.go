@@ -17,9 +17,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// formerTime is how long a replica is remembered after its end. Gossip may be wrong: until then
+// formerMemberTTL is how long a replica is remembered after its end. Gossip may be wrong: until then
 // discovery tries to join the replica again.
-const formerTime = time.Hour
+const formerMemberTTL = time.Hour
 
 // replicas keeps the news of all replicas. memberlist calls the methods of the interfaces
 // Delegate and EventDelegate under a lock of memberlist, so no method may block.
@@ -95,7 +95,7 @@ func (r *replicas) addresses() (alive, lost map[string]bool) {
 	for _, known := range r.byID {
 		if known.ended == 0 {
 			alive[known.address] = true
-		} else if !known.leaving && !known.askOnly && r.now().Sub(known.ended) <= formerTime {
+		} else if !known.leaving && !known.askOnly && r.now().Sub(known.ended) <= formerMemberTTL {
 			lost[known.address] = true
 		}
 	}
@@ -249,7 +249,7 @@ func (r *replicas) NotifyLeave(n *memberlist.Node) {
 	known.ended = max(now, 1)
 	r.byID[id] = known
 	maps.DeleteFunc(r.byID, func(_ replica.Incarnation, known peerNews) bool {
-		return known.ended != 0 && now.Sub(known.ended) > formerTime
+		return known.ended != 0 && now.Sub(known.ended) > formerMemberTTL
 	})
 	r.changes.Send()
 }

@@ -37,8 +37,8 @@ func (p gossipPort) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 const (
 	// tunnelKind is the kind of a call with a message of memberlist.
 	tunnelKind = uint8(pb.CallKind_CALL_GOSSIP)
-	// tunnelTime is enough for a new connection. A later message would be useless.
-	tunnelTime = time.Second
+	// tunnelTimeout is enough for a new connection. A later message would be useless.
+	tunnelTimeout = time.Second
 )
 
 // tunnel sends a message as a call, if datagrams may get lost. Like a datagram, the call may fail.
@@ -54,7 +54,7 @@ func (m *Membership) tunnel(message []byte, node string) {
 	}
 	payload := pb.Append(nil, &pb.TunneledGossip{Message: message, BothWays: state == port.TunnelBothWays})
 	m.config.Go("tunneling gossip", func() {
-		ctx, cancel := m.config.Lag.WithTimeout(m.ctx, tunnelTime)
+		ctx, cancel := m.config.Lag.WithTimeout(m.ctx, tunnelTimeout)
 		defer cancel()
 		_, _ = member.Peer.Call(ctx, tunnelKind, payload)
 	})

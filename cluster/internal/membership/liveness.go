@@ -126,7 +126,7 @@ const resumeKind = uint8(pb.CallKind_CALL_RESUME)
 // B wouldn't do: B may run on the same machine and have slept through the same pause, while C has
 // removed them both.
 func (m *Membership) HasStayedMember() bool {
-	ctx, giveUp := m.config.Lag.WithTimeout(m.ctx, max(answerTime, m.Roster().Grace()))
+	ctx, giveUp := m.config.Lag.WithTimeout(m.ctx, max(answerTimeout, m.Roster().Grace()))
 	defer giveUp()
 	forAll(m, "probing", m.Roster().Members, func(member *Member) {
 		if member.Peer == nil || member.AskOnly {

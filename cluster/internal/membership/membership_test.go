@@ -148,7 +148,7 @@ func TestReplicaAlone(t *testing.T) {
 		c.Seeds = []string{"10.0.0.9:7946"}
 		c.Log = slog.New(slog.NewTextHandler(&log, nil))
 		alone := start(t, c)
-		time.Sleep(formTime - time.Millisecond)
+		time.Sleep(formTimeout - time.Millisecond)
 		if alone.Formed() {
 			t.Error("formed too early")
 		}
@@ -333,7 +333,7 @@ func TestLeave(t *testing.T) {
 			t.Error(err)
 		}
 		began := time.Now()
-		if leaving.Leave(); time.Since(began) > leaveTime {
+		if leaving.Leave(); time.Since(began) > leaveTimeout {
 			t.Errorf("left after %v", time.Since(began))
 		}
 		within(t, 100*time.Millisecond, "all have heard the leave message", func() bool { return agree(all[:3], 3) })
@@ -363,7 +363,7 @@ func TestPeersOutliveViews(t *testing.T) {
 		c.Leave()
 		c.Close()
 		within(t, time.Second, "c has left", func() bool { return a.Roster().names() == "a b" })
-		time.Sleep(mistakeTime + 2*retireTime)
+		time.Sleep(peerGracePeriod + 2*peerCloseDelay)
 		if peerOf(b) != peerB || !peerB.Health().IsReachable() {
 			t.Error("b has another peer")
 		}

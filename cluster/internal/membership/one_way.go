@@ -14,16 +14,16 @@ import (
 // incoming one.
 
 const (
-	// oneWayTime is far more than a member needs to hear of a replica and to connect.
-	oneWayTime = 10 * time.Second
-	// desertedTime is far more than discovery needs to find a lost member again. After it nobody is
+	// oneWayWarningDelay is far more than a member needs to hear of a replica and to connect.
+	oneWayWarningDelay = 10 * time.Second
+	// desertedTimeout is far more than discovery needs to find a lost member again. After it nobody is
 	// left who could connect, and the last replica must be able to get ready.
-	desertedTime = 30 * time.Second
+	desertedTimeout = 30 * time.Second
 )
 
 // OneWay reports whether the local replica reaches others, but none of them is connected to it.
 // That is normal for a moment after a join. If it has lasted, the result stays true until a replica
-// connects or none has answered for desertedTime, because the members come and go meanwhile.
+// connects or none has answered for desertedTimeout, because the members come and go meanwhile.
 func (m *Membership) OneWay() bool {
 	return !m.server.HasPeers() && (m.wasOneWay.Load() || m.expectsPeers())
 }
@@ -42,13 +42,13 @@ func (m *Membership) expectsPeers() bool {
 	return false
 }
 
-// warnIfOneWay warns once, after nobody has connected for oneWayTime.
+// warnIfOneWay warns once, after nobody has connected for oneWayWarningDelay.
 func (d *discovery) warnIfOneWay() {
 	m, now := d.m, d.m.config.Now()
 	if m.expectsPeers() {
 		d.lastReached = now
 	}
-	if !m.OneWay() || now.Sub(d.lastReached) > desertedTime {
+	if !m.OneWay() || now.Sub(d.lastReached) > desertedTimeout {
 		d.oneWaySince = 0
 		m.wasOneWay.Store(false)
 		return
@@ -56,7 +56,7 @@ func (d *discovery) warnIfOneWay() {
 	if d.oneWaySince == 0 {
 		d.oneWaySince = now
 	}
-	if now.Sub(d.oneWaySince) < oneWayTime || m.wasOneWay.Load() {
+	if now.Sub(d.oneWaySince) < oneWayWarningDelay || m.wasOneWay.Load() {
 		return
 	}
 	m.wasOneWay.Store(true)
@@ -72,7 +72,7 @@ func (m *Membership) isInboundOnly() bool {
 	return m.server.HasPeers() && len(members) > 1 && !slices.ContainsFunc(members, isConnected)
 }
 
-// warnIfInboundOnly warns once, after the local replica has reached no member for oneWayTime.
+// warnIfInboundOnly warns once, after the local replica has reached no member for oneWayWarningDelay.
 func (d *discovery) warnIfInboundOnly() {
 	if !d.m.isInboundOnly() {
 		d.inboundOnlySince, d.wasInboundOnly = 0, false
@@ -82,7 +82,7 @@ func (d *discovery) warnIfInboundOnly() {
 	if d.inboundOnlySince == 0 {
 		d.inboundOnlySince = now
 	}
-	if now.Sub(d.inboundOnlySince) < oneWayTime || d.wasInboundOnly {
+	if now.Sub(d.inboundOnlySince) < oneWayWarningDelay || d.wasInboundOnly {
 		return
 	}
 	d.wasInboundOnly = true

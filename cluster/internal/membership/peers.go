@@ -12,10 +12,10 @@ const (
 	// next answer.
 	minSilence, maxSilence = 100 * time.Millisecond, time.Second
 
-	// The peer of a former member stays open for retireTime, because requests may be under way.
-	// A peer that is still alive stays open for mistakeTime, because gossip may be wrong.
-	retireTime  = time.Second
-	mistakeTime = 30 * time.Second
+	// The peer of a former member stays open for peerCloseDelay, because requests may be under way.
+	// A peer that is still alive stays open for peerGracePeriod, because gossip may be wrong.
+	peerCloseDelay  = time.Second
+	peerGracePeriod = 30 * time.Second
 )
 
 // peer returns the open peer of a member, or a new peer. m.mu is held.
@@ -48,10 +48,10 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 
 // retire closes the peer of a former member, unless the member returns.
 func (m *Membership) retire(former *Member) {
-	end := m.config.Now().Add(mistakeTime)
-	idle.Sleep(m.ctx, max(retireTime, m.config.Timeout))
+	end := m.config.Now().Add(peerGracePeriod)
+	idle.Sleep(m.ctx, max(peerCloseDelay, m.config.Timeout))
 	for former.Peer.Health().IsReachable() && m.config.Now() < end && m.ctx.Err() == nil {
-		idle.Sleep(m.ctx, retireTime)
+		idle.Sleep(m.ctx, peerCloseDelay)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -25,11 +25,11 @@ import (
 // whenever a holder has gone, and throughout the longer probation of a crash loop.
 
 const (
-	// probationTime is enough for gossip to spread a change, and for the claims that follow.
-	probationTime = 700 * time.Millisecond
-	// loopProbationTime is for a crash loop, in which a newcomer has crashed too. It is enough for
+	// probationPeriod is enough for gossip to spread a change, and for the claims that follow.
+	probationPeriod = 700 * time.Millisecond
+	// loopProbationPeriod is for a crash loop, in which a newcomer has crashed too. It is enough for
 	// a whole takeover.
-	loopProbationTime = 3 * time.Second
+	loopProbationPeriod = 3 * time.Second
 	// crashMemory is the time after a crash in which newcomers are on probation.
 	crashMemory = 10 * time.Second
 )
@@ -89,7 +89,7 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	}
 	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !has(next, member.ID) })
 	forAll(m, "probing", newcomers, func(member *Member) {
-		shouldAsk := hasLostHolder || now.Sub(member.seen) >= probationTime
+		shouldAsk := hasLostHolder || now.Sub(member.seen) >= probationPeriod
 		hasBuckets := shouldAsk && m.hasBuckets(last.byID[member.ID])
 		member.onProbation = !hasBuckets
 	})
@@ -103,9 +103,9 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 // one.
 func (m *Member) probationLength() time.Duration {
 	if m.joinedInLoop && !m.Leaving {
-		return loopProbationTime
+		return loopProbationPeriod
 	}
-	return probationTime
+	return probationPeriod
 }
 
 // isPredecessor reports whether a crashed member may be from before a restart, and not have started
@@ -118,7 +118,7 @@ func (m *Membership) isPredecessor(crashed *Member) bool {
 // established member.
 func (m *Membership) isNewCluster(last *Roster, next []*Member) bool {
 	isSurvivor := func(member *Member) bool { return m.isEstablished(member) && last.byID[member.ID].Reachable() }
-	return m.age() < formTime && !slices.ContainsFunc(next, isSurvivor) && !m.config.HasBuckets()
+	return m.age() < formTimeout && !slices.ContainsFunc(next, isSurvivor) && !m.config.HasBuckets()
 }
 
 // holdingsKind is the kind of a call that asks for Config.HasBuckets.

@@ -41,17 +41,17 @@ const (
 	// absentProbes is the number of probe intervals for which an absent member has been silent.
 	// memberlist takes as long in a healthy cluster.
 	absentProbes = 5
-	// rollCallTime is how long the roll call goes on after gossip has recovered, whose suspicions
+	// rollCallPeriod is how long the roll call goes on after gossip has recovered, whose suspicions
 	// run until then.
-	rollCallTime = 10 * time.Second
-	// newcomerTime is how long a new member is told who is absent. It is enough for several roll
+	rollCallPeriod = 10 * time.Second
+	// newcomerPeriod is how long a new member is told who is absent. It is enough for several roll
 	// calls.
-	newcomerTime = 3 * time.Second
+	newcomerPeriod = 3 * time.Second
 	// confirmers is the number of living nodes with which a suspicion takes the shortest time: one
 	// has it, and two confirm it.
 	confirmers = 3
-	// countedTime is how long memberlist may still count a node that has ended.
-	countedTime = time.Minute
+	// endedNodeTTL is how long memberlist may still count a node that has ended.
+	endedNodeTTL = time.Minute
 )
 
 // The kinds of calls about a silent member.
@@ -69,7 +69,7 @@ func (m *Membership) callRoll() {
 		holders, hasExtras := m.roll(roster), m.hasExtras()
 		isConfused := hasExtras && m.Health() > 0
 		if len(holders) > 0 && (isConfused || m.lacksConfirmers(roster.countHolders(), began)) {
-			until = began.Add(rollCallTime)
+			until = began.Add(rollCallPeriod)
 		}
 		switch {
 		case began < until || m.hasAbsent():
@@ -150,7 +150,7 @@ func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 	if m.config.AskOnly {
 		return false // or hundreds of such replicas would ping a small cluster all the time
 	}
-	return holders <= confirmers && m.known.countSince(now.Add(-countedTime)) > holders
+	return holders <= confirmers && m.known.countSince(now.Add(-endedNodeTTL)) > holders
 }
 
 // pingAll probes all holders. For each one that doesn't answer, it returns when the silence began.
@@ -246,7 +246,7 @@ func (m *Membership) tellNewcomers(silent map[replica.Incarnation]clock.Instant)
 		switch {
 		case news.isAbsent:
 			absent = append(absent, id)
-		case !isSilent && m.config.Now().Sub(news.seen) < newcomerTime:
+		case !isSilent && m.config.Now().Sub(news.seen) < newcomerPeriod:
 			newcomers = append(newcomers, roster.byID[id])
 		}
 	}

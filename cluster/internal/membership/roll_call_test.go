@@ -57,7 +57,7 @@ func letWorkersVanish(t *testing.T, net *simnet.Net, count int) {
 		start(t, c)
 		defer net.Host(ip).Kill()
 	}
-	time.Sleep(formTime)
+	time.Sleep(formTimeout)
 }
 
 func TestReportOfAbsence(t *testing.T) {
@@ -66,7 +66,7 @@ func TestReportOfAbsence(t *testing.T) {
 		a, b := all[0], all[1]
 		report := func() {
 			a.reportAbsent(all[3].Self().ID, []*Member{a.Roster().ByID(b.Self().ID)})
-			time.Sleep(2*quietTime + 2*b.probeInterval()) // b probes the port
+			time.Sleep(2*debounceDelay + 2*b.probeInterval()) // b probes the port
 		}
 		time.Sleep(time.Second)
 		before := b.Roster()

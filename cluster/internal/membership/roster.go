@@ -229,17 +229,17 @@ func (r *Roster) Partitions(m *Member) int {
 	return r.Table.Owned(i)
 }
 
-// calmTime is how long a roster must last without a lost member before it counts as the whole
+// calmPeriod is how long a roster must last without a lost member before it counts as the whole
 // cluster.
-const calmTime = time.Minute
+const calmPeriod = time.Minute
 
 // Size returns the number of replicas that may be running, by which a local share divides a limit.
 //
 // If A is cut off from nine others, its roster shrinks to one member, but the nine still admit
-// requests. A's share must stay a tenth. So the number falls only after calmTime without a lost
+// requests. A's share must stay a tenth. So the number falls only after calmPeriod without a lost
 // member.
 func (r *Roster) Size(now clock.Instant) int {
-	if isCalm := !r.hasLost && now.Sub(r.made) >= calmTime; isCalm {
+	if isCalm := !r.hasLost && now.Sub(r.made) >= calmPeriod; isCalm {
 		return len(r.Members)
 	}
 	return max(r.largest, len(r.Members))

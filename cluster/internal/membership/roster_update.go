@@ -10,11 +10,11 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
-// Gossip reports changes in bursts. A new view is made after quietTime without a change, and at
-// the latest burstTime after the first change.
+// Gossip reports changes in bursts. A new view is made after debounceDelay without a change, and at
+// the latest maxDebounceDelay after the first change.
 const (
-	quietTime = 50 * time.Millisecond
-	burstTime = 500 * time.Millisecond
+	debounceDelay    = 50 * time.Millisecond
+	maxDebounceDelay = 500 * time.Millisecond
 )
 
 // follow makes a new view after every change that gossip reports.
@@ -33,19 +33,19 @@ func (m *Membership) follow() {
 // awaitChange waits until the next view may differ. The result is false after Close.
 func (m *Membership) awaitChange() bool {
 	if slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.onProbation }) {
-		return idle.WaitAtMost(m.ctx, m.known.changes, quietTime)
+		return idle.WaitAtMost(m.ctx, m.known.changes, debounceDelay)
 	}
 	return idle.Wait(m.ctx, m.known.changes)
 }
 
 // debounce waits for the end of a burst of changes.
 func debounce(ctx context.Context, changes <-chan struct{}) {
-	end := time.After(burstTime)
+	end := time.After(maxDebounceDelay)
 	for {
 		select {
 		case <-changes:
 			continue
-		case <-time.After(quietTime):
+		case <-time.After(debounceDelay):
 		case <-end:
 		case <-ctx.Done():
 		}

@@ -14,8 +14,8 @@ import (
 // the table of the receiver. So both are equal afterwards, also after a network split.
 
 const (
-	retryTime = 250 * time.Millisecond // after a failed call
-	clockTime = time.Minute            // the longest time until a step of the wall clock ends an override
+	retryDelay         = 250 * time.Millisecond // after a failed call
+	clockCheckInterval = time.Minute            // the longest time until a step of the wall clock ends an override
 )
 
 // member is what a Table knows about another replica.
@@ -46,7 +46,7 @@ func (t *Table) untilNextEnd() (pause time.Duration, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.tidy()
-	pause = clockTime
+	pause = clockCheckInterval
 	for _, e := range t.entries {
 		if e.IsInForce() {
 			pause, ok = min(pause, time.Unix(0, e.Until).Sub(t.config.Wall())), true
@@ -82,7 +82,7 @@ func (t *Table) exchange(ctx context.Context, id replica.Incarnation) {
 	if err == nil {
 		_, _ = t.Merge(answer) // what is unreadable counts when the member sends it in a call of its own
 	} else {
-		idle.Sleep(ctx, retryTime)
+		idle.Sleep(ctx, retryDelay)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -34,7 +34,7 @@ import (
 const (
 	MaxPerScope = 1000 // overrides in force, of each scope
 	maxEnded    = 1000 // overrides that have ended
-	endedTime   = 7 * 24 * time.Hour
+	endedTTL    = 7 * 24 * time.Hour
 	maxBytes    = 2048 // of one override
 )
 
@@ -156,7 +156,7 @@ func (t *Table) List() []Entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.tidy()
-	since := t.config.Wall().Add(-endedTime).UnixNano()
+	since := t.config.Wall().Add(-endedTTL).UnixNano()
 	return t.sorted(func(e Entry) bool { return e.Ended == 0 || e.Ended > since })
 }
 
@@ -255,7 +255,7 @@ func (t *Table) tidy() {
 			t.version++
 			t.Wake()
 		}
-		if e.Until <= now-int64(endedTime) {
+		if e.Until <= now-int64(endedTTL) {
 			delete(t.entries, id)
 		}
 	}

@@ -15,10 +15,10 @@ import (
 const CallKind = uint8(pb.CallKind_CALL_PARTITIONS)
 
 const (
-	// A call may take callTime and byteTime for each byte. A shorter time doesn't help, because TCP
+	// A call may take callTimeout and timeoutPerByte for each byte. A shorter time doesn't help, because TCP
 	// repeats what is lost. With a time below the round trip no call would ever succeed.
-	callTime = 2 * time.Second
-	byteTime = time.Microsecond
+	callTimeout    = 2 * time.Second
+	timeoutPerByte = time.Microsecond
 	// maxAnswers is the length of a full batch of answers.
 	maxAnswers = 256 << 10
 )
@@ -26,7 +26,7 @@ const (
 // send sends a batch and handles the answers.
 func (o *Ownership) send(ctx context.Context, to replica.Incarnation, batch []byte) error {
 	began := o.Now()
-	answers, err := o.Call(ctx, to, CallKind, batch, callTime+time.Duration(len(batch))*byteTime)
+	answers, err := o.Call(ctx, to, CallKind, batch, callTimeout+time.Duration(len(batch))*timeoutPerByte)
 	if err == nil {
 		_, err = o.receiveBatch(to, answers)
 	}

@@ -110,7 +110,7 @@ func TestDebtIsBounded(t *testing.T) {
 }
 
 // What has come back to an idle bucket since the charge is not charged. The time of the report on
-// the way, up to callTime, doesn't count.
+// the way, up to callTimeout, doesn't count.
 func TestLateReportOfIdleKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)
@@ -240,7 +240,7 @@ func TestStandbyWithFailingCalls(t *testing.T) {
 		third := g.all[slices.IndexFunc(g.all, func(m *member) bool { return m != owner && m != standby })]
 		g.block(owner, standby)
 		g.take(owner, twentyPerDay, "k", 5)
-		time.Sleep(callTime + time.Second)
+		time.Sleep(callTimeout + time.Second)
 		if used := usedOf(third, "k"); used != 5 {
 			t.Errorf("%d tokens are charged at the third replica, want 5", used)
 		}
@@ -383,7 +383,7 @@ func TestLeaveWithBlockedMember(t *testing.T) {
 		time.Sleep(time.Second)
 		start := time.Now()
 		g.leave(g.all[0])
-		if took := time.Since(start); took > partition.SubstituteTime+time.Second {
+		if took := time.Since(start); took > partition.SubstituteDelay+time.Second {
 			t.Errorf("leaving takes %v", took)
 		}
 		for _, m := range g.all[1:3] {

@@ -14,10 +14,10 @@ import (
 
 const (
 	leaveInterval = 10 * time.Millisecond
-	// aloneTime is how long a leaving replica looks for a member with a sign of life.
-	aloneTime = time.Second
-	// passOnTime bounds PassOnRetired.
-	passOnTime = time.Second
+	// aloneTimeout is how long a leaving replica looks for a member with a sign of life.
+	aloneTimeout = time.Second
+	// passOnTimeout bounds PassOnRetired.
+	passOnTimeout = time.Second
 )
 
 var (
@@ -44,7 +44,7 @@ func (o *Ownership) HandOver(ctx context.Context) error {
 			heard = now
 		}
 		err := context.Cause(ctx)
-		if now.Sub(heard) > aloneTime {
+		if now.Sub(heard) > aloneTimeout {
 			err = errNoReceiver
 		}
 		if latest.IsReplaced { // the members ignore this replica, so what they have confirmed before is final
@@ -76,7 +76,7 @@ func (o *Ownership) unfinished(now clock.Instant) partition.Unfinished {
 // PassOnRetired gives an old member the copies that this replica still has after HandOver, in case
 // a new release crashes with all newer ones. It tries once, because nothing else depends on them.
 func (o *Ownership) PassOnRetired(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, passOnTime)
+	ctx, cancel := context.WithTimeout(ctx, passOnTimeout)
 	defer cancel()
 	o.mu.Lock()
 	to := o.table.OldMember(o.Now())

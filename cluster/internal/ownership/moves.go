@@ -20,9 +20,9 @@ const (
 	// maxMoves is the length of a full batch. It is short, because requests for its partitions wait
 	// for all of it.
 	maxMoves = 64 << 10
-	// After a long batch the sender pauses for pauseTime for each byte, so that requests notice
+	// After a long batch the sender pauses for delayPerByte for each byte, so that requests notice
 	// little: 2 MB/s.
-	pauseTime = 500 * time.Nanosecond
+	delayPerByte = 500 * time.Nanosecond
 )
 
 // moveLoop sleeps while no partition is active.
@@ -92,7 +92,7 @@ func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int)
 		return
 	}
 	if len(batch) > maxMoves/2 && !o.View().Leaving {
-		idle.Sleep(ctx, time.Duration(len(batch))*pauseTime)
+		idle.Sleep(ctx, time.Duration(len(batch))*delayPerByte)
 	}
 	if len(batch) > maxMoves {
 		o.moves.Send() // for the partitions that are left

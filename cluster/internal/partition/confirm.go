@@ -18,9 +18,9 @@ import (
 // The history tells the replica whether its copy and its siblings are still needed. A leaver that
 // can't reach the owner gives them to a substitute instead, like the hinted handoff of Dynamo.
 
-// SubstituteTime is how long a leaver waits for a silent owner. Until then its copy can still
+// SubstituteDelay is how long a leaver waits for a silent owner. Until then its copy can still
 // decide requests, and gossip has usually found out whether the owner has crashed.
-const SubstituteTime = 3 * time.Second
+const SubstituteDelay = 3 * time.Second
 
 // asking is the progress of the questions to the owner.
 type asking struct {
@@ -45,7 +45,7 @@ func (p *partition) shouldAsk() bool {
 // confirmer returns the replica that should get what this replica has: the owner, or a substitute.
 func (p *partition) confirmer() replica.Incarnation {
 	owner := p.Owner(p.number)
-	hasWaited := p.view.Leaving && p.now.Sub(p.asking.since) >= SubstituteTime
+	hasWaited := p.view.Leaving && p.now.Sub(p.asking.since) >= SubstituteDelay
 	// Only the owner can charge reports. But if the leaver L waits for the frozen owner A because
 	// of them, and A never returns, the last copy ends with L. So the copy goes to a substitute
 	// first.

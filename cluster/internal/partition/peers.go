@@ -43,7 +43,7 @@ func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 		return false
 	}
 	t.RememberView(&v)
-	t.expiry.Store(int64(now.Add(routeTime)))
+	t.expiry.Store(int64(now.Add(routeTTL)))
 	t.observed = nil
 	allHadOwners := true
 	for i := range t.partitions {
@@ -67,8 +67,8 @@ func (s *shared) isReplaced() bool {
 	return !slices.Contains(s.view.Members, s.Self) && !slices.Contains(s.view.AskOnly, s.Self)
 }
 
-// departedTime is the time for which messages of a departed replica may still arrive.
-const departedTime = 10 * time.Minute
+// departedTTL is the time for which messages of a departed replica may still arrive.
+const departedTTL = 10 * time.Minute
 
 func (t *Table) noteDepartures(last, next *replica.View) {
 	if last != nil {
@@ -87,7 +87,7 @@ func (t *Table) noteDepartures(last, next *replica.View) {
 		delete(t.departed, m)
 	}
 	for m, since := range t.departed {
-		if t.now.Sub(since) > departedTime {
+		if t.now.Sub(since) > departedTTL {
 			t.forgetReplica(m)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 // may arrive before B's, with more IDs than A can remember, and the refunds would be lost in full
 // buckets. So C holds its refunds back until A, or the next owner, has had time for all charges.
 
-// holdTime is the time after an owner's silence in which all replicas report their charges.
-const holdTime = time.Second
+// refundHoldPeriod is the time after an owner's silence in which all replicas report their charges.
+const refundHoldPeriod = time.Second
 
 // heldRefunds are the refunds that wait for one owner.
 type heldRefunds struct {
@@ -31,7 +31,7 @@ func (t *Table) mustHold(c PendingCharge) bool {
 func (t *Table) hold(c PendingCharge) {
 	owner := t.Owner(c.Digest.Partition())
 	if t.held[owner] == nil {
-		t.held[owner] = &heldRefunds{until: c.Time.Add(holdTime)}
+		t.held[owner] = &heldRefunds{until: c.Time.Add(refundHoldPeriod)}
 	}
 	t.held[owner].refunds = append(t.held[owner].refunds, c)
 	t.noted++
@@ -41,7 +41,7 @@ func (t *Table) hold(c PendingCharge) {
 func (t *Table) releaseRefunds() {
 	for owner, held := range t.held {
 		if t.healthOf(owner).isSilent() {
-			held.until = t.now.Add(holdTime)
+			held.until = t.now.Add(refundHoldPeriod)
 		}
 		if t.now < held.until {
 			continue

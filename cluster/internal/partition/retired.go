@@ -88,7 +88,7 @@ func (t *Table) OldMember(now clock.Instant) replica.Incarnation {
 	if len(members) == 0 {
 		return 0
 	}
-	isOld := func(m replica.Incarnation) bool { return !t.hasJoinedWithin(m, store.RetiredTime) }
+	isOld := func(m replica.Incarnation) bool { return !t.hasJoinedWithin(m, store.RetiredTTL) }
 	if slices.ContainsFunc(members, isOld) {
 		old := prefer(members, isOld)
 		return old[uint64(t.Self)%uint64(len(old))] // spreads the copies of many leavers

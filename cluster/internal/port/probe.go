@@ -28,16 +28,16 @@ const (
 	Unknown
 )
 
-// probeTime is how long a probe waits for the handshake.
-const probeTime = 2 * time.Second
+// probeTimeout is how long a probe waits for the handshake.
+const probeTimeout = 2 * time.Second
 
-// Probe finds out whether an incarnation still exists at an address. It waits up to dialTime for
+// Probe finds out whether an incarnation still exists at an address. It waits up to dialTimeout for
 // the kernel, and then up to 2 s for the process.
 //
 // An accepted connection alone proves nothing: the proxy of a service mesh accepts every
 // connection, and closes it if the replica behind it has crashed.
-func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, dialTime time.Duration) Probed {
-	raw, err := p.dialWithin(ctx, address, dialTime)
+func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, dialTimeout time.Duration) Probed {
+	raw, err := p.dialWithin(ctx, address, dialTimeout)
 	switch {
 	case errno.Is(err, syscall.ECONNREFUSED):
 		return Closed
@@ -46,7 +46,7 @@ func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, di
 	case err != nil:
 		return Unreachable
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
@@ -60,7 +60,7 @@ func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, di
 	switch {
 	case err == nil:
 		return Answered
-	case time.Since(began) >= probeTime || ctx.Err() != nil:
+	case time.Since(began) >= probeTimeout || ctx.Err() != nil:
 		return Accepted // also if this process was so slow that the other end has hung up
 	}
 	return Closed

@@ -23,8 +23,8 @@ const (
 	maxBatch = 512
 	// maxUrgent bounds the queue of urgent keys. Further reports wait for their beat.
 	maxUrgent = 1024
-	// flushPause is the time between two looks of Flush.
-	flushPause = time.Millisecond
+	// flushPollInterval is the time between two looks of Flush.
+	flushPollInterval = time.Millisecond
 )
 
 // batches are reports by owner.
@@ -131,7 +131,7 @@ func (t *Table) Flush(ctx context.Context) {
 		due := batches{}
 		t.collect(due, func(r *Report) bool { return r.tokens > 0 })
 		t.send(due)
-		if !idle.Sleep(ctx, flushPause) {
+		if !idle.Sleep(ctx, flushPollInterval) {
 			return
 		}
 	}

@@ -169,7 +169,7 @@ func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 			next, _ := decodeUsages(payload)
 			return next
 		}
-		time.Sleep(t.retryPause(began))
+		time.Sleep(t.retryBackoff(began))
 	}
 	return nil
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// retryPause returns the pause before a message is sent again, for example while the ownership
+// retryBackoff returns the pause before a message is sent again, for example while the ownership
 // moves: an eighth of the time since the first try.
-func (t *Table) retryPause(firstTry clock.Instant) time.Duration {
+func (t *Table) retryBackoff(firstTry clock.Instant) time.Duration {
 	return max(2*time.Millisecond, t.Now().Sub(firstTry)/8)
 }
 
@@ -101,7 +101,7 @@ func (t *Table) endCall(k *key, a answer) {
 	if !a.Decided || isVoid {
 		k.callers = append(callers, k.callers...)
 		if len(k.callers) > 0 {
-			pause := t.retryPause(k.callers[0].asked)
+			pause := t.retryBackoff(k.callers[0].asked)
 			t.Go("slots", func() { t.askLater(k, pause) })
 		}
 		return

@@ -22,8 +22,8 @@ import (
 // to open a connection to a slow replica. A longer silence counts as a network split.
 const CensusTimeouts = 4
 
-// gatherTime is how long a count waits for further partitions.
-const gatherTime = 20 * time.Millisecond
+// gatherDelay is how long a count waits for further partitions.
+const gatherDelay = 20 * time.Millisecond
 
 // census is the state of those questions. Table.mu guards it.
 type census struct {
@@ -65,7 +65,7 @@ func (t *Table) Count(partition int, at []replica.Incarnation) {
 // runCount doesn't wait for earlier counts, because a replica that has vanished makes each take its
 // whole time.
 func (t *Table) runCount() {
-	time.Sleep(gatherTime)
+	time.Sleep(gatherDelay)
 	partitions, at := t.beginCount()
 	defer t.endCount(partitions)
 	question := pb.Append(nil, &pb.Partitions{Numbers: partitions})

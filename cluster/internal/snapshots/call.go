@@ -9,8 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/usercode"
 )
 
-// callTime bounds each call of a Storage.
-const callTime = 10 * time.Second
+// callTimeout bounds each call of a Storage.
+const callTimeout = 10 * time.Second
 
 // These bound the calls of a Storage that hangs, as a network drive does. Each is more than the
 // usual calls at the same time. Only saves hold much memory. At the end, Tidy and Finish delete
@@ -19,7 +19,7 @@ const maxSaves, maxLoads, maxDeletes = 20, 12, 3*deletesAtOnce + 4
 
 // call runs f, which calls the user's Storage, and counts errors.
 func call[T any](ctx context.Context, s *Saver, calls *usercode.Calls, subject string, f func(context.Context) (T, error)) (T, error) {
-	within, cancel := context.WithTimeout(ctx, callTime)
+	within, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r := usercode.Call(within, calls, subject, f)
 	if r.Err != nil && !isStopped(ctx) {

@@ -39,7 +39,7 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	if len(names) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*deleteAttempts*callTime) // Tidy has more to do
+	ctx, cancel := context.WithTimeout(ctx, 2*deleteAttempts*callTimeout) // Tidy has more to do
 	defer cancel()
 	left, err := s.delete(ctx, names)
 	for range deleteAttempts - 1 {
@@ -75,7 +75,7 @@ func (s *Saver) warnOf(left []string, err error) {
 
 // deleteLast deletes the discarded snapshots at the end. The next start deletes what is left.
 func (s *Saver) deleteLast(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, lastDeleteTime)
+	ctx, cancel := context.WithTimeout(ctx, lastDeleteTimeout)
 	defer cancel()
 	if left, err := s.delete(ctx, s.obsolete.take()); len(left) > 0 {
 		s.warnOf(left, cmp.Or(err, ctx.Err()))

@@ -12,8 +12,8 @@ import (
 // checkInterval, and Finish makes a last one.
 
 // checkInterval is the shortest time between two checks. In between a series is safe from other
-// replicas, because they delete only one that hasn't changed for restoredTime.
-const checkInterval = restoredTime / 2
+// replicas, because they delete only one that hasn't changed for orphanCheckInterval.
+const checkInterval = orphanCheckInterval / 2
 
 // neededBlobs returns the names of the snapshots that a restart needs from this replica.
 func (s *Saver) neededBlobs() []string {

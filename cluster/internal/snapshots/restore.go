@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// reloadTime is how long a failing storage may keep a loss from being counted.
-	reloadTime = time.Minute
+	// reloadGracePeriod is how long a failing storage may keep a loss from being counted.
+	reloadGracePeriod = time.Minute
 )
 
 // loading is what a replica knows of the snapshots of other processes.
@@ -26,8 +26,8 @@ type loading struct {
 	restored   map[snapshotName][]string // loaded, and not discarded yet; with the files that have the right seal
 	superseded map[snapshotName]bool     // at the start; see retireSuperseded
 	orphans    map[snapshotName]bool     // see askAboutOrphans
-	retireAt   time.Time                 // restoredTime after the last load; zero if nothing is due
-	giveUpAt   time.Time                 // reloadTime after the last Reload
+	retireAt   time.Time                 // orphanCheckInterval after the last load; zero if nothing is due
+	giveUpAt   time.Time                 // reloadGracePeriod after the last Reload
 	listedAt   time.Time
 	failing    bool
 }
@@ -123,16 +123,16 @@ func (s *Saver) Tidy(ctx context.Context) {
 }
 
 // loadLate loads what is due, and reports whether the last Reload has ended. A storage or a single
-// snapshot may fail for ever, so a Reload also ends after reloadTime.
+// snapshot may fail for ever, so a Reload also ends after reloadGracePeriod.
 func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
 	l := &s.loading
-	if len(l.unusable) > 0 && time.Since(l.listedAt) >= restoredTime {
+	if len(l.unusable) > 0 && time.Since(l.listedAt) >= orphanCheckInterval {
 		s.mustList.Store(true) // an operator may have deleted them
 	}
 	if s.mustReload.Load() {
 		s.isRestored.Store(false) // first, so that IsRestored is never true in between
 		s.mustReload.Store(false)
-		l.listed, l.giveUpAt = nil, time.Now().Add(reloadTime)
+		l.listed, l.giveUpAt = nil, time.Now().Add(reloadGracePeriod)
 		s.mustList.Store(true)
 	}
 	s.load(ctx)
@@ -148,7 +148,7 @@ func (s *Saver) awaitChores(ctx context.Context) bool {
 	case !s.loading.retireAt.IsZero():
 		wait = time.Until(s.loading.retireAt)
 	case len(s.loading.unusable) > 0:
-		wait = restoredTime
+		wait = orphanCheckInterval
 	}
 	if s.unchecked.Load() != nil {
 		wait = min(wait, time.Until(s.checkAt))
@@ -162,7 +162,7 @@ func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.self) }
 // retireDelivered discards the orphans whose buckets the owners have saved again.
 func (s *Saver) retireDelivered(ctx context.Context) {
 	l := &s.loading
-	l.retireAt = time.Now().Add(restoredTime)
+	l.retireAt = time.Now().Add(orphanCheckInterval)
 	if !s.areOrphansDelivered() {
 		return
 	}

@@ -36,9 +36,9 @@ const (
 	// saveInterval is the time from a change to its snapshot. A crash of all replicas loses the
 	// charges of this time, and of the time to save: less than 5 s.
 	saveInterval = 3 * time.Second
-	// restoredTime is the time between two looks for restored snapshots that the owners have saved
+	// orphanCheckInterval is the time between two looks for restored snapshots that the owners have saved
 	// again.
-	restoredTime = time.Minute
+	orphanCheckInterval = time.Minute
 )
 
 // Config connects a Saver with its replica.

@@ -328,7 +328,7 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 		p.Lock()
 		p.from = map[int]string{needed: names[needed]}
 		p.Unlock()
-		time.Sleep(3 * restoredTime)
+		time.Sleep(3 * orphanCheckInterval)
 		if left, _ := d.List(t.Context()); !slices.Equal(left, names[delivered+1:]) {
 			t.Errorf("%q are left of %q", left, names)
 		}
@@ -347,7 +347,7 @@ func TestReloadEnds(t *testing.T) {
 		p.Reload()
 		time.Sleep(saveInterval)
 		member.set(1, "b")
-		time.Sleep(3 * restoredTime)
+		time.Sleep(3 * orphanCheckInterval)
 		if p.end(); p.texts[1] != "a" {
 			t.Errorf("restored %q", p.texts[1])
 		}
@@ -483,7 +483,7 @@ func TestRestoredSnapshotsStayUntilSavedAgain(t *testing.T) {
 			time.Sleep(time.Hour)
 		},
 		"the writer has just left": func(_ *process, d *disk) {
-			time.Sleep(restoredTime - time.Second)
+			time.Sleep(orphanCheckInterval - time.Second)
 			d.Lock()
 			d.member = 0
 			d.Unlock()

@@ -24,28 +24,28 @@ const Unbounded = math.MaxInt64
 
 // The times that the checks allow.
 const (
-	// CopyTime is the usual time until the standby has a change.
-	CopyTime = 100 * time.Millisecond
-	// TakeoverTime is the longest time from a crash until the partitions have an owner again. See
+	// CopyDelay is the usual time until the standby has a change.
+	CopyDelay = 100 * time.Millisecond
+	// MaxTakeoverDelay is the longest time from a crash until the partitions have an owner again. See
 	// [Takeover].
-	TakeoverTime = 3 * time.Second
-	// SaveTime is the time within which a change is in a snapshot.
-	SaveTime = 5 * time.Second
-	// DenialTime is the longest time for which a replica repeats a denial of the owner.
-	DenialTime = 500 * time.Millisecond
-	// SplitTime is the silence from which the others may go on without a replica, as in a split.
-	SplitTime = 700 * time.Millisecond
-	// CloseTime is the longest time of Close. Snapshots may take FinalSaveTime more.
-	CloseTime, FinalSaveTime = 11 * time.Second, 10 * time.Second
-	// SlowCloseTime is how much longer Close waits for a slow member.
-	SlowCloseTime = 10 * time.Second
+	MaxTakeoverDelay = 3 * time.Second
+	// MaxSaveDelay is the time within which a change is in a snapshot.
+	MaxSaveDelay = 5 * time.Second
+	// DenialTTL is the longest time for which a replica repeats a denial of the owner.
+	DenialTTL = 500 * time.Millisecond
+	// SplitTimeout is the silence from which the others may go on without a replica, as in a split.
+	SplitTimeout = 700 * time.Millisecond
+	// CloseTimeout is the longest time of Close. Snapshots may take FinalSaveTimeout more.
+	CloseTimeout, FinalSaveTimeout = 11 * time.Second, 10 * time.Second
+	// SlowCloseGracePeriod is how much longer Close waits for a slow member.
+	SlowCloseGracePeriod = 10 * time.Second
 )
 
 // Takeover returns the longest time of a takeover with a RequestTimeout, if so many of all replicas
 // survive. Replicas with AskOnly count only as workers. If too few survive, no time is promised.
 func Takeover(timeout time.Duration, survivors, all, workers int) (_ time.Duration, isPromised bool) {
 	const usualTimeout = 250 * time.Millisecond
-	took := TakeoverTime
+	took := MaxTakeoverDelay
 	if all+workers > 20 {
 		took += time.Second // memberlist suspects a node for longer, with the logarithm of their number
 	}
@@ -85,7 +85,7 @@ type Facts struct {
 	Uncopied int64
 
 	// Snapshots says that snapshots could be written and read. Unsaved are the tokens that were
-	// admitted within SaveTime before the copies were lost.
+	// admitted within MaxSaveDelay before the copies were lost.
 	Snapshots bool
 	Unsaved   int64
 

@@ -71,7 +71,7 @@ type shoalLimiter struct {
 }
 
 func newShoal(s Settings) (limiter, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), stateTime)
+	ctx, cancel := context.WithTimeout(context.Background(), stateTimeout)
 	defer cancel()
 	node, err := cluster.Start(ctx, cluster.Config{
 		Bind: s.Bind, Seeds: s.Seeds, Secret: []byte("5d1c9b07e2a84f63b8d0c7a1f94e2356"),

@@ -103,9 +103,9 @@ func compute(work int) {
 	}
 }
 
-const handlerTime = 3 * time.Millisecond
+const handlerDuration = 3 * time.Millisecond
 
-// calibrate returns the work for which compute takes handlerTime on this machine.
+// calibrate returns the work for which compute takes handlerDuration on this machine.
 func calibrate() (work int) {
 	const sample = 1000
 	fastest := time.Hour
@@ -114,5 +114,5 @@ func calibrate() (work int) {
 		compute(sample)
 		fastest = min(fastest, time.Since(began))
 	}
-	return int(sample * handlerTime / fastest)
+	return int(sample * handlerDuration / fastest)
 }

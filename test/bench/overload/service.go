@@ -17,8 +17,8 @@ import (
 	"github.com/shoal-dev/shoal/test/processes/child"
 )
 
-// stateTime bounds the wait for a state of the replicas.
-const stateTime = 3 * time.Minute
+// stateTimeout bounds the wait for a state of the replicas.
+const stateTimeout = 3 * time.Minute
 
 // service is the replicas with one limiter, and their load balancer.
 type service struct {
@@ -155,7 +155,7 @@ func (s *service) children() (all []*child.Process) {
 
 // awaitCalm waits until the replicas know each other, and have had nothing to send for a second.
 func (s *service) awaitCalm() (states []State, err error) {
-	ctx, cancel := context.WithTimeoutCause(s.ctx, stateTime, errors.New("the replicas don't calm down"))
+	ctx, cancel := context.WithTimeoutCause(s.ctx, stateTimeout, errors.New("the replicas don't calm down"))
 	defer cancel()
 	isBusy := func(state State) bool { return state.IsBusy || state.Members != 0 && state.Members != len(s.ready) }
 	for lastBusy := time.Now(); time.Since(lastBusy) < time.Second; sleep(ctx, 200*time.Millisecond) {

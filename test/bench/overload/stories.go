@@ -34,7 +34,7 @@ func (p plan) forStory(name string) plan {
 }
 
 // capacity returns the requests a second that all handlers together have the CPU for.
-func (p plan) capacity() int { return p.replicas * p.millicores / int(handlerTime.Milliseconds()) }
+func (p plan) capacity() int { return p.replicas * p.millicores / int(handlerDuration.Milliseconds()) }
 
 func flood(s *service, l *load) error {
 	l.retry(&l.paying, s.clients, s.anyURL)

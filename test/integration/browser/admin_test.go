@@ -29,7 +29,7 @@ func (p page) submit(selector string) {
 	p.t.Helper()
 	evaluate[bool](p, "window.isOld = true")
 	p.click(selector)
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
 	defer cancel()
 	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) { // the question fails while the page is replaced
 		if isNew, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`!window.isOld && document.readyState == "complete"`)); err == nil && isNew {

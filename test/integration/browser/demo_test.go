@@ -18,8 +18,8 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// patience is much longer than anything in these tests takes, also on a busy machine.
-const patience = time.Minute
+// waitTimeout is much longer than anything in these tests takes, also on a busy machine.
+const waitTimeout = time.Minute
 
 // startDemo builds and starts the demo, and returns the URL of the dashboard. At the end of the
 // test the demo must end without an error.
@@ -51,7 +51,7 @@ func openDashboard(t *testing.T, url string, width, height int64, scheme string)
 
 func (p page) do(steps ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		p.t.Fatal(err)
@@ -61,10 +61,10 @@ func (p page) do(steps ...chromedp.Action[chromedp.Void]) {
 // waitFor waits until a JavaScript expression is true.
 func (p page) waitFor(expression string) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
 	defer cancel()
-	if _, err := chromedp.Run(ctx, chromedp.Poll[bool]("!!("+expression+")", chromedp.WithPollingInterval(50*time.Millisecond), chromedp.WithPollingTimeout(patience))); err != nil {
-		p.t.Fatalf("after %v this is still not true: %s: %v\n%s", patience, expression, err, p.text("body"))
+	if _, err := chromedp.Run(ctx, chromedp.Poll[bool]("!!("+expression+")", chromedp.WithPollingInterval(50*time.Millisecond), chromedp.WithPollingTimeout(waitTimeout))); err != nil {
+		p.t.Fatalf("after %v this is still not true: %s: %v\n%s", waitTimeout, expression, err, p.text("body"))
 	}
 }
 

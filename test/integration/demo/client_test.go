@@ -26,7 +26,7 @@ type response struct {
 
 // send sends a request. header has names and values in turn.
 func send(ctx context.Context, client *http.Client, method, url, body string, header ...string) response {
-	ctx, cancel := context.WithTimeout(ctx, program.Patience)
+	ctx, cancel := context.WithTimeout(ctx, program.WaitTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {

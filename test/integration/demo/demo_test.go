@@ -133,7 +133,7 @@ func testDashboard(t *testing.T, page, front string) {
 // awaitEvent waits until the dashboard's stream of events has a text.
 func awaitEvent(t *testing.T, page, text string) {
 	t.Helper()
-	stream, err := (&http.Client{Timeout: program.Patience}).Get(page + "api/stream")
+	stream, err := (&http.Client{Timeout: program.WaitTimeout}).Get(page + "api/stream")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func testExitCodes(t *testing.T, path, front string) {
 		"load -target http://elsewhere.example": 2,
 		"load -rate 0":                          2,
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), program.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), program.WaitTimeout)
 		cmd := exec.CommandContext(ctx, path, strings.Fields(args)...)
 		var stderr strings.Builder
 		cmd.Stderr = &stderr

@@ -36,7 +36,7 @@ func apply(t *testing.T, workload string, manifest ...string) app {
 	a.createSecret("shoal")
 	a.kubectl(append([]string{"apply", "--validate=strict"}, manifest...)...)
 	a.service = "http://" + a.kubectl("get", "service", "shoal", "-o", "jsonpath={.spec.clusterIP}")
-	a.kubectl("wait", "--for=jsonpath={.status.readyReplicas}=3", workload, "--timeout="+program.Patience.String())
+	a.kubectl("wait", "--for=jsonpath={.status.readyReplicas}=3", workload, "--timeout="+program.WaitTimeout.String())
 	return a
 }
 

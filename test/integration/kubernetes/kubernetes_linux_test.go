@@ -69,7 +69,7 @@ func TestKubernetes(t *testing.T) {
 
 func (a app) restart() {
 	a.kubectl("rollout", "restart", a.workload)
-	a.kubectl("rollout", "status", a.workload, "--timeout="+program.Patience.String())
+	a.kubectl("rollout", "status", a.workload, "--timeout="+program.WaitTimeout.String())
 }
 
 // kill ends a replica like kill -9, and waits until Kubernetes has started it again.
@@ -77,14 +77,14 @@ func (a app) kill() {
 	pod := a.pods()[0]
 	status := pod.Status.ContainerStatuses[0]
 	program.Must(a, exec.Command("ctr", "-n", "k8s.io", "tasks", "kill", "-s", "KILL", strings.TrimPrefix(status.ContainerID, "containerd://")))
-	a.kubectl("wait", "pod/"+pod.Name, fmt.Sprint("--for=jsonpath={.status.containerStatuses[0].restartCount}=", status.RestartCount+1), "--timeout="+program.Patience.String())
+	a.kubectl("wait", "pod/"+pod.Name, fmt.Sprint("--for=jsonpath={.status.containerStatuses[0].restartCount}=", status.RestartCount+1), "--timeout="+program.WaitTimeout.String())
 }
 
 // crashAllPods replaces all pods with ones that exit at their start.
 func (a app) crashAllPods() {
 	a.kubectl("scale", a.workload, "--replicas=0")
 	a.kubectl("patch", a.workload, "--type=json", "-p", `[{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "-bad-flag"}]`)
-	a.kubectl("rollout", "status", a.workload, "--timeout="+program.Patience.String())
+	a.kubectl("rollout", "status", a.workload, "--timeout="+program.WaitTimeout.String())
 	a.kubectl("scale", a.workload, "--replicas=3")
 	hasNotCrashed := func(pod core.Pod) bool {
 		statuses := pod.Status.ContainerStatuses
@@ -129,7 +129,7 @@ func (a app) deployWrongSecret() {
 	a.createSecret("wrong")
 	a.kubectl("patch", a.workload, "-p", `{"spec": {"progressDeadlineSeconds": 20,
 		"template": {"spec": {"volumes": [{"name": "secret", "secret": {"secretName": "wrong"}}]}}}}`)
-	a.kubectl("wait", a.workload, "--for=condition=Progressing=false", "--timeout="+program.Patience.String())
+	a.kubectl("wait", a.workload, "--for=condition=Progressing=false", "--timeout="+program.WaitTimeout.String())
 	pods := a.pods()
 	for _, pod := range pods {
 		isOld := slices.ContainsFunc(old, func(o core.Pod) bool { return o.Name == pod.Name })
@@ -155,7 +155,7 @@ func (a app) runJob() {
 	check(a.T, err)
 	a.send(`{"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "job"},
 		"spec": {"backoffLimit": 0, "template": {"spec": `+string(text)+`}}}`, "create", "-f", "-")
-	a.kubectl("wait", "job/job", "--for=jsonpath={.status.ready}=1", "--timeout="+program.Patience.String())
+	a.kubectl("wait", "job/job", "--for=jsonpath={.status.ready}=1", "--timeout="+program.WaitTimeout.String())
 	status := strings.Fields(a.kubectl("get", "pods", "-l", "job-name=job", "-o",
 		"jsonpath={.items[0].status.podIP} {.items[0].status.containerStatuses[0].containerID}"))
 

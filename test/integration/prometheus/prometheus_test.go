@@ -223,7 +223,7 @@ func (s *server) checkRules(t *testing.T) {
 
 func (s *server) get(t *testing.T, path string, answer any) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), program.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), program.WaitTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
 	if err != nil {

@@ -37,7 +37,7 @@ func TestRestartedSidecarAdmitsNothingUsedUp(t *testing.T) {
 	}
 	must(t, stop())
 	startSidecar(0)
-	for deadline := time.Now().Add(program.Patience); time.Now().Before(deadline); time.Sleep(time.Millisecond) { // AwaitPort would be too late
+	for deadline := time.Now().Add(program.WaitTimeout); time.Now().Before(deadline); time.Sleep(time.Millisecond) { // AwaitPort would be too late
 		if conn, err := net.Dial("tcp", apis[0]); err == nil {
 			conn.Close()
 			break

@@ -121,7 +121,7 @@ func (v visit) observe(t *testing.T, url string) string {
 	conn, err := net.Dial("tcp", address)
 	must(t, err)
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(program.Patience))
+	conn.SetDeadline(time.Now().Add(program.WaitTimeout))
 	head := append([]string{v.line + " HTTP/1.1", "Host: shop.example:" + port}, v.headers...)
 	fmt.Fprint(conn, strings.Join(head, "\r\n"), "\r\n\r\n", v.body)
 	response, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: strings.Fields(v.line)[0]})

@@ -51,15 +51,15 @@ func (r *Replica) Close(none child.None, result *child.None) error {
 	return r.Server.Close(none, result)
 }
 
-// pulse is the time between two looks at the clock.
-const pulse = 5 * time.Millisecond
+// clockCheckInterval is the time between two looks at the clock.
+const clockCheckInterval = 5 * time.Millisecond
 
 // watch notes in the journal when the process was paused. It runs as long as the process.
 func watch(j *journal) {
 	for {
-		due := clock() + pulse
-		time.Sleep(pulse)
-		if clock()-due > pulse/2 {
+		due := clock() + clockCheckInterval
+		time.Sleep(clockCheckInterval)
+		if clock()-due > clockCheckInterval/2 {
 			j.stall(due)
 		}
 	}

@@ -27,7 +27,7 @@ func (l *testbed) restartAll() {
 		before, err := replica.ChargeAll(quotas, 10, l.processes()...)
 		l.check(err)
 		if s.kill {
-			time.Sleep(promise.SaveTime)
+			time.Sleep(promise.MaxSaveDelay)
 		} else {
 			l.check(child.DoAll(l.processes(), "Close", child.Same(child.None{})))
 		}

@@ -28,7 +28,7 @@ import (
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
-const settleTime = 6 * time.Second // replicas check the new view for some seconds
+const settleDelay = 6 * time.Second // replicas check the new view for some seconds
 
 // maxDifference is the bound for Shoal above memberlist, in percent of a core. An idle replica
 // wakes four times a second to notice pauses, and on a virtual machine each time costs up to
@@ -87,7 +87,7 @@ func measure(start string, n int, during time.Duration) (percent float64, err er
 			seeds = []string{address}
 		}
 	}
-	time.Sleep(settleTime)
+	time.Sleep(settleDelay)
 	before, err := cpuTime(all)
 	if err != nil {
 		return 0, err

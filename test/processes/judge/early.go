@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// reportTime is the longest time until a report arrives at an owner that can be reached.
-	reportTime = time.Second
-	// travelTime is the longest time for which a bucket is on its way between owners, and doesn't
+	// maxReportDelay is the longest time until a report arrives at an owner that can be reached.
+	maxReportDelay = time.Second
+	// maxTravelDelay is the longest time for which a bucket is on its way between owners, and doesn't
 	// refill. In a rolling restart of five replicas a bucket moves up to ten times.
-	travelTime = 200 * time.Millisecond
+	maxTravelDelay = 200 * time.Millisecond
 )
 
 // judgeEarly checks that each denial of an owner has a reason. The table permits early denials only
@@ -24,7 +24,7 @@ func (v *Verdict) judgeEarly(k key) {
 	slices.SortFunc(charges, func(a, b Span) int { return cmp.Compare(b.To, a.To) })
 	var travel time.Duration
 	for _, f := range k.run.Faults {
-		travel += travelTime + stalled(f.Span, k.starved)
+		travel += maxTravelDelay + stalled(f.Span, k.starved)
 	}
 	var most int64
 	var worst Request
@@ -57,9 +57,9 @@ func (k key) charges() (charges []Span) {
 		if r.Outcome != Denied {
 			tokens++ // by a report
 		}
-		late := Span{r.From, r.To + reportTime}
+		late := Span{r.From, r.To + maxReportDelay}
 		if i := slices.IndexFunc(k.silences, r.touches); i >= 0 {
-			late.To = max(r.To, k.silences[i].To) + reportTime
+			late.To = max(r.To, k.silences[i].To) + maxReportDelay
 			tokens = min(tokens, (1+promise.MaxDebt)*k.limit.Capacity()-owed[i])
 			owed[i] += tokens
 		}
@@ -72,7 +72,7 @@ func (k key) charges() (charges []Span) {
 
 func (k key) underWayInCrash(r Request) bool {
 	return slices.ContainsFunc(k.run.Faults, func(f Fault) bool {
-		return f.Situation == promise.Crash && r.touches(Span{f.From, f.From + messageTime})
+		return f.Situation == promise.Crash && r.touches(Span{f.From, f.From + maxMessageDelay})
 	})
 }
 

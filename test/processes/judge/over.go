@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
-// messageTime is the longest time for a message, or for a signal, on a machine without stalls.
-const messageTime = 25 * time.Millisecond
+// maxMessageDelay is the longest time for a message, or for a signal, on a machine without stalls.
+const maxMessageDelay = 25 * time.Millisecond
 
 // judgeOver checks the admissions of the owners alone, and then all admissions.
 func (v *Verdict) judgeOver(k key) {
@@ -73,7 +73,7 @@ func (k key) freedByRefunds(excess Span) int64 {
 	isLateDenial := func(r Request) bool { return r.Outcome == Denied && r.length() >= minStall }
 	var tokens float64
 	for _, s := range k.starved {
-		if hasEffect := excess.touches(Span{s.From, s.To + reportTime + fillTime}); !hasEffect {
+		if hasEffect := excess.touches(Span{s.From, s.To + maxReportDelay + fillTime}); !hasEffect {
 			continue
 		}
 		refunds := k.where(func(r Request) bool { return isLateDenial(r) && r.touches(s) })
@@ -85,8 +85,8 @@ func (k key) freedByRefunds(excess Span) int64 {
 
 // uncopied returns the admissions that the standby may lack after a crash.
 func (k key) uncopied(crash time.Duration) int64 {
-	delay := messageTime + stalled(Span{crash - promise.CopyTime - messageTime, crash}, k.run.Stalls)
-	lastMoment := Span{crash - promise.CopyTime - delay, crash + messageTime}
+	delay := maxMessageDelay + stalled(Span{crash - promise.CopyDelay - maxMessageDelay, crash}, k.run.Stalls)
+	lastMoment := Span{crash - promise.CopyDelay - delay, crash + maxMessageDelay}
 	return int64(len(k.where(func(r Request) bool { return r.Outcome == Allowed && r.touches(lastMoment) })))
 }
 

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// Patience is the longest wait for a state. It is much longer than a busy machine needs.
-	Patience = 3 * time.Minute
-	pollTime = 20 * time.Millisecond
+	// WaitTimeout is the longest wait for a state. It is much longer than a busy machine needs.
+	WaitTimeout  = 3 * time.Minute
+	pollInterval = 20 * time.Millisecond
 )
 
 // Start starts a process with a node, and returns the address for Config.Seeds. The end of ctx
@@ -47,7 +47,7 @@ func States(ps ...*child.Process) ([]State, error) {
 
 // Await waits until check, such as Settled, returns nil for the states of the replicas.
 func Await(check func([]State) error, ps ...*child.Process) error {
-	pause := pollTime * time.Duration(1+len(ps)*len(ps)/20) // each state lists all members
+	pause := pollInterval * time.Duration(1+len(ps)*len(ps)/20) // each state lists all members
 	for began := time.Now(); ; time.Sleep(pause) {
 		states, err := States(ps...)
 		if err != nil {
@@ -57,8 +57,8 @@ func Await(check func([]State) error, ps ...*child.Process) error {
 		if err == nil {
 			return nil
 		}
-		if time.Since(began) > Patience {
-			return fmt.Errorf("after %v: %w", Patience, err)
+		if time.Since(began) > WaitTimeout {
+			return fmt.Errorf("after %v: %w", WaitTimeout, err)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func Settled(states []State) error {
 	for _, s := range states {
 		o := s.Status.Ownership
 		moving := o.Sending+o.Uncertain > 0
-		if !s.Ready || moving || s.CopyLag > 2*promise.CopyTime {
+		if !s.Ready || moving || s.CopyLag > 2*promise.CopyDelay {
 			return fmt.Errorf("%s has not settled: ready %t, %+v", s.Status.Name, s.Ready, o)
 		}
 		owned += o.Owned

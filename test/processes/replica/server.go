@@ -140,11 +140,11 @@ func (k Keys) askOwners(ask operation, tokens int64, decided func(i int, d bucke
 // AskOwner calls ask until the decision is the owner's. On a busy machine an owner is sometimes
 // late.
 func AskOwner(ask func() (bucket.Decision, error)) (bucket.Decision, error) {
-	for began := time.Now(); time.Since(began) < Patience; time.Sleep(pollTime) {
+	for began := time.Now(); time.Since(began) < WaitTimeout; time.Sleep(pollInterval) {
 		d, err := ask()
 		if err != nil || !d.Degraded {
 			return d, err
 		}
 	}
-	return bucket.Decision{}, fmt.Errorf("no owner has answered for %v", Patience)
+	return bucket.Decision{}, fmt.Errorf("no owner has answered for %v", WaitTimeout)
 }

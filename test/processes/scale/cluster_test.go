@@ -21,9 +21,9 @@ import (
 var maxNodes = flag.Int("nodes", 10, "`number` of nodes in the largest cluster")
 
 const (
-	agreeTime  = 5 * time.Second  // the longest time until all nodes assign the partitions alike
-	settleTime = 10 * time.Second // the longest time until all partitions and copies have arrived
-	restTime   = 10 * time.Second // for measuring the traffic without requests
+	agreeTimeout  = 5 * time.Second  // the longest time until all nodes assign the partitions alike
+	settleTimeout = 10 * time.Second // the longest time until all partitions and copies have arrived
+	restPeriod    = 10 * time.Second // for measuring the traffic without requests
 )
 
 // testCluster has many nodes on a simulated network.
@@ -99,7 +99,7 @@ func (c *testCluster) kill(n int) {
 func (c *testCluster) settle(change string) {
 	c.Helper()
 	began, cpu, sent := time.Now(), cpuTime(), c.meter.read()
-	agreed := c.waitFor("agree on the assignment", began, agreeTime, func() bool {
+	agreed := c.waitFor("agree on the assignment", began, agreeTimeout, func() bool {
 		hash := c.nodes[0].Status().TableHash
 		return !slices.ContainsFunc(c.nodes, func(n *cluster.Node) bool {
 			s := n.Status()
@@ -107,7 +107,7 @@ func (c *testCluster) settle(change string) {
 		})
 	})
 	owned, forced := 0, int64(0)
-	placed := c.waitFor("own their partitions", began, settleTime, func() bool {
+	placed := c.waitFor("own their partitions", began, settleTimeout, func() bool {
 		owned, forced = 0, 0
 		for _, n := range c.nodes {
 			if !n.Ready() {
@@ -118,7 +118,7 @@ func (c *testCluster) settle(change string) {
 		}
 		return owned == ring.Partitions
 	})
-	copied := c.waitFor("have their copies", began, settleTime, func() bool {
+	copied := c.waitFor("have their copies", began, settleTimeout, func() bool {
 		all := map[int]bool{}
 		for _, n := range c.nodes {
 			for _, p := range copies(n) {
@@ -153,11 +153,11 @@ func (c *testCluster) rest() {
 	c.Helper()
 	time.Sleep(2 * time.Second) // until the gossip about the last change has ended
 	began, cpu := c.meter.read(), cpuTime()
-	time.Sleep(restTime)
+	time.Sleep(restPeriod)
 	t := c.meter.read().since(began)
-	perNode := func(count int64) float64 { return float64(count) / float64(len(c.nodes)) / restTime.Seconds() }
+	perNode := func(count int64) float64 { return float64(count) / float64(len(c.nodes)) / restPeriod.Seconds() }
 	c.Logf("without requests, %3d nodes: each sends %6.1f packets and %8.0f bytes over UDP per second, and %6.1f writes and %8.0f bytes over TCP; %.1f ms of CPU per second",
-		len(c.nodes), perNode(t.packets), perNode(t.packetBytes), perNode(t.writes), perNode(t.streamBytes), 1000*(cpuTime()-cpu).Seconds()/float64(len(c.nodes))/restTime.Seconds())
+		len(c.nodes), perNode(t.packets), perNode(t.packetBytes), perNode(t.writes), perNode(t.streamBytes), 1000*(cpuTime()-cpu).Seconds()/float64(len(c.nodes))/restPeriod.Seconds())
 }
 
 func processMemory() uint64 {

@@ -14,9 +14,9 @@ const (
 	replicas = 5
 	staying  = 3 // replicas that run the whole time; they come first
 
-	// fillTime is the time in which calls of a hung storage reach their bounds. The storage hangs
+	// fillPeriod is the time in which calls of a hung storage reach their bounds. The storage hangs
 	// that much before the second half.
-	fillTime = 30 * time.Second
+	fillPeriod = 30 * time.Second
 )
 
 // soak is one run of the test.
@@ -51,7 +51,7 @@ func (s *soak) run(ctx context.Context) error {
 	}
 	fmt.Fprintf(s.out, "%d replicas have started; the test takes %v\n", replicas, s.duration)
 	s.began = time.Now()
-	if err := s.measureUntil(ctx, s.duration/2-fillTime); err != nil {
+	if err := s.measureUntil(ctx, s.duration/2-fillPeriod); err != nil {
 		return err
 	}
 	if err := s.tellStaying("HangStorage"); err != nil {

@@ -80,8 +80,8 @@ func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
 	})
 }
 
-// freezeTime is long enough for gossip to give up a replica that has crashed.
-const freezeTime = 8 * time.Second
+// freezePeriod is long enough for gossip to give up a replica that has crashed.
+const freezePeriod = 8 * time.Second
 
 func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
 	var t target
@@ -96,7 +96,7 @@ func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
 		d.replicas.Store(new(d.cluster.Replicas())) // the load avoids it from now on
 		d.running.Go(func() {
 			select {
-			case <-time.After(freezeTime):
+			case <-time.After(freezePeriod):
 			case <-d.ctx.Done():
 			}
 			isStillFrozen := slices.ContainsFunc(d.cluster.Replicas(), func(r Replica) bool {
@@ -151,7 +151,7 @@ func (d *Dashboard) crash(subject string, names []string) (string, error) {
 		return "", err
 	}
 	c := d.load.Load().count.Load()
-	c.guarantee.crashed(d.now(), c.allowed.Load(), promise.CopyTime+lag)
+	c.guarantee.crashed(d.now(), c.allowed.Load(), promise.CopyDelay+lag)
 	c.guarantee.replicasChanged(promise.Facts{Starts: len(names), Vanished: len(names), Replicas: len(d.cluster.Replicas())})
 	d.effects.expect(d.now(), "the others have taken over from "+subject, func(o observation) bool {
 		forgotten, restarted := !slices.ContainsFunc(names, o.knows), slices.ContainsFunc(names, o.has)

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// crashTime is the time after a crash in which a takeover needs no other explanation.
-	crashTime = 3 * promise.TakeoverTime
+	// crashPeriod is the time after a crash in which a takeover needs no other explanation.
+	crashPeriod = 3 * promise.MaxTakeoverDelay
 	// silenceGap is the time without degraded admissions that ends a silence.
 	silenceGap = time.Second
 	// maxSamples are the observations of a minute. An older change is always copied.
@@ -153,7 +153,7 @@ func (g *guarantee) healed() {
 func (g *guarantee) forced(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if afterCrash := g.lastCrash > 0 && now-g.lastCrash < crashTime; !afterCrash && g.splitSince == 0 {
+	if afterCrash := g.lastCrash > 0 && now-g.lastCrash < crashPeriod; !afterCrash && g.splitSince == 0 {
 		g.startSplit(now, "A replica was silent")
 		g.connected = true
 	}

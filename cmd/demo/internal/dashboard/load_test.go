@@ -19,7 +19,7 @@ func TestGuarantee(t *testing.T) {
 		reason string
 	}{
 		{"nothing", func(g *guarantee) {}, 0, ""},
-		{"a crash", func(g *guarantee) { g.crashed(5*second, 52, promise.CopyTime) }, 52 - 40, "killed"},
+		{"a crash", func(g *guarantee) { g.crashed(5*second, 52, promise.CopyDelay) }, 52 - 40, "killed"},
 		{"a crash before a new standby had its copy", func(g *guarantee) { g.crashed(5*second, 52, 4*second) }, 52 - 10, "killed"},
 		{"a crash after a longer lag", func(g *guarantee) { g.crashed(5*second, 52, time.Minute) }, 52, "killed"},
 		{"a split that lasts", func(g *guarantee) { g.split(5 * second) }, 2 * (20 + 50), "split for 5.0 s"},
@@ -39,10 +39,10 @@ func TestGuarantee(t *testing.T) {
 			}
 		}, 2 * (40 + 20), "split for 2.0 s"},
 		{"a silent owner", func(g *guarantee) { g.forced(5 * second); g.observe(6*second, 0, true) }, 2 * (20 + 10), "silent for 1.0 s"},
-		{"a silent owner that has crashed", func(g *guarantee) { g.crashed(4*second, 33, promise.CopyTime); g.forced(5 * second) }, 3, "killed"},
+		{"a silent owner that has crashed", func(g *guarantee) { g.crashed(4*second, 33, promise.CopyDelay); g.forced(5 * second) }, 3, "killed"},
 		{"a silent owner on the other side of a split", func(g *guarantee) { g.split(10 * second); g.forced(10 * second) }, 2 * 20, "split"},
 		{"a degraded admission", func(g *guarantee) { g.degraded(second) }, 1, "in its place"},
-		{"a standby after a crash", func(g *guarantee) { g.crashed(second, 3, promise.CopyTime); g.degraded(2 * second) }, 3 + 1, "in its place"},
+		{"a standby after a crash", func(g *guarantee) { g.crashed(second, 3, promise.CopyDelay); g.degraded(2 * second) }, 3 + 1, "in its place"},
 		{"two silences with more admissions than the table permits", func(g *guarantee) {
 			for _, at := range []time.Duration{2, 3, 7} {
 				for range 100 {
@@ -69,7 +69,7 @@ func TestGuaranteeGoesOn(t *testing.T) {
 	bound := loadtest.Bound{Count: 10, Per: second, Burst: 20}
 	last := newGuarantee(bound, 2)
 	last.observe(second, 10, true)
-	last.crashed(2*second, 30, promise.CopyTime)
+	last.crashed(2*second, 30, promise.CopyDelay)
 	g := newGuarantee(bound, 2)
 	g.goOn(last, 3*second)
 	g.forced(4 * second)

@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// Patience is much longer than any step of these tests takes, even on a busy machine.
-const Patience = 2 * time.Minute
+// WaitTimeout is much longer than any step of these tests takes, even on a busy machine.
+const WaitTimeout = 2 * time.Minute
 
-// Await waits until check returns nil. After Patience it ends the test with the last error.
+// Await waits until check returns nil. After WaitTimeout it ends the test with the last error.
 func Await(t testing.TB, check func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(Patience); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(WaitTimeout); ; time.Sleep(100 * time.Millisecond) {
 		err := check()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("after %v: %v", Patience, err)
+			t.Fatalf("after %v: %v", WaitTimeout, err)
 		}
 	}
 }

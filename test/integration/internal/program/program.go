@@ -123,8 +123,8 @@ func (p *Process) Stop(signal os.Signal) error {
 	select {
 	case <-p.ended:
 		return p.err
-	case <-time.After(Patience):
-		return fmt.Errorf("%s still runs %v after the signal %q", p.cmd, Patience, signal)
+	case <-time.After(WaitTimeout):
+		return fmt.Errorf("%s still runs %v after the signal %q", p.cmd, WaitTimeout, signal)
 	}
 }
 

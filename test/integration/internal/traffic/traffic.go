@@ -87,7 +87,7 @@ func Exhaust(t *testing.T, base string) *Traffic {
 	tr := &Traffic{t: t, base: base, name: rand.Text(), began: time.Now()}
 	tr.run = judge.Run{Limits: slices.Repeat(bucket.MustRule("try", limit).Limits(), keys), Replicas: maxReplicas}
 	tr.askUntilDenied()
-	time.Sleep(10 * promise.CopyTime) // a crash may forget nothing of these charges
+	time.Sleep(10 * promise.CopyDelay) // a crash may forget nothing of these charges
 	return tr
 }
 
