@@ -19,7 +19,7 @@ import (
 //	"renewing slots"            tells the owners which requests still run
 //	"keeping recent totals"     notes the totals for Status.Recent once a minute
 //	"saving snapshots"          saves changes, and once more after the end of n.ctx
-//	"tidying snapshots"         loads late snapshots, and deletes obsolete ones
+//	"maintaining snapshots"     loads late snapshots, and deletes obsolete ones
 //	"watching the certificate"  warns before the certificate in Config.TLS expires
 //	"watching the zones"        warns if they are very unequal
 //	"looking for the cluster"   passes the first view to package ownership, and ends
@@ -68,7 +68,7 @@ func (n *Node) startLoops() {
 	n.background("keeping recent totals", n.keepRecentTotals)
 	if n.snapshots != nil {
 		n.background("saving snapshots", n.saveSnapshots)
-		n.background("tidying snapshots", func() { n.snapshots.Tidy(n.ctx) })
+		n.background("maintaining snapshots", func() { n.snapshots.Maintain(n.ctx) })
 	}
 	if n.config.TLS != nil {
 		n.background("watching the certificate", n.watchCertificate)

@@ -22,7 +22,7 @@ type TopKey struct {
 	Truncated bool         // the key is longer
 	// Count is halved every day in Used, and every hour in Denied. Up to Uncertain of it may belong
 	// to other keys.
-	Count, Uncertain int64
+	Count, MaxOvercount int64
 }
 
 // TopKeys returns up to Config.TopKeys keys in each list, for the first 64 rule names that this

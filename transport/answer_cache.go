@@ -54,13 +54,13 @@ type pairAnswers struct {
 	growth atomic.Int64  // in answers
 
 	mu    sync.Mutex
-	pages []*[pageSize]remembered // each is made at its first use
+	pages []*[pageSize]cachedAnswer // each is made at its first use
 	// evictedRefund is the highest counter of an evicted refund that came as a request.
 	evictedRefund uint64
 }
 
-// remembered is the answer to one request.
-type remembered struct {
+// cachedAnswer is the answer to one request.
+type cachedAnswer struct {
 	counter   uint64 // 0 means an empty place
 	tokens    int64  // that were charged. They stay after Cancel, so that no report charges them again
 	decided   clock.Instant
@@ -81,7 +81,7 @@ func (a *AnswerCache) answersOf(p pair, now clock.Instant) *pairAnswers {
 	h := a.pairs[p]
 	if h == nil {
 		a.evict(now)
-		h = &pairAnswers{pages: make([]*[pageSize]remembered, answersPerPair/pageSize)}
+		h = &pairAnswers{pages: make([]*[pageSize]cachedAnswer, answersPerPair/pageSize)}
 		a.pairs[p] = h
 	}
 	h.used = max(h.used, now)
@@ -147,7 +147,7 @@ func (a *AnswerCache) grow(h *pairAnswers, counter uint64, timeLeft time.Duratio
 }
 
 // find returns the answer to the request with a counter, or nil. h.mu is held.
-func (h *pairAnswers) find(counter uint64) *remembered {
+func (h *pairAnswers) find(counter uint64) *cachedAnswer {
 	place := counter % h.size()
 	page := h.pages[place/pageSize]
 	if page == nil || counter == 0 || page[place%pageSize].counter != counter {
@@ -161,29 +161,29 @@ func (h *pairAnswers) find(counter uint64) *remembered {
 // One request can have two answers: the owner B denies it too late, while the standby C admits it
 // and reports the charge. The answer with the larger charge stays, because B's bucket now has that
 // charge, and a second report must not add it again.
-func (h *pairAnswers) remember(r *remembered) {
-	known := h.place(r.counter)
-	isLater := r.counter > known.counter
-	isLarger := r.counter == known.counter && r.tokens > known.tokens
+func (h *pairAnswers) remember(cached *cachedAnswer) {
+	known := h.place(cached.counter)
+	isLater := cached.counter > known.counter
+	isLarger := cached.counter == known.counter && cached.tokens > known.tokens
 	if isLater || isLarger {
 		h.noteEviction(known)
-		*known = *r
+		*known = *cached
 	}
 }
 
 // noteEviction must precede the overwriting of an answer. h.mu is held.
-func (h *pairAnswers) noteEviction(r *remembered) {
-	if isRefundRequest := r.tokens < 0 && !r.answer.isDegraded(); isRefundRequest {
-		h.evictedRefund = max(h.evictedRefund, r.counter)
+func (h *pairAnswers) noteEviction(cached *cachedAnswer) {
+	if isRefundRequest := cached.tokens < 0 && !cached.answer.isDegraded(); isRefundRequest {
+		h.evictedRefund = max(h.evictedRefund, cached.counter)
 	}
 }
 
 // place returns the place for the answer to a request. h.mu is held.
-func (h *pairAnswers) place(counter uint64) *remembered {
+func (h *pairAnswers) place(counter uint64) *cachedAnswer {
 	i := counter % h.size()
 	page := &h.pages[i/pageSize]
 	if *page == nil {
-		*page = new([pageSize]remembered)
+		*page = new([pageSize]cachedAnswer)
 	}
 	return &(*page)[i%pageSize]
 }
@@ -213,7 +213,7 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 	}
 	missing := max(0, kept-charge.Tokens)
 	h.noteEviction(known)
-	*known = remembered{counter: id.Counter, tokens: tokens - missing, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
+	*known = cachedAnswer{counter: id.Counter, tokens: tokens - missing, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
 	return charge, true
 }
 
@@ -236,8 +236,8 @@ func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if r := h.find(id.Counter); r != nil {
-		return r.tokens, true
+	if cached := h.find(id.Counter); cached != nil {
+		return cached.tokens, true
 	}
 	return 0, false
 }
@@ -245,14 +245,14 @@ func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 // Remember keeps the answer to a request that was decided or charged outside of the Server. The
 // result is the earlier charge of the request, or 0. From now on the Server repeats the answer.
 func (a *AnswerCache) Remember(id ID, partition int, tokens int64, v *store.Verdict, now clock.Instant) (earlier int64) {
-	r := remembered{counter: id.Counter, tokens: tokens, decided: now, partition: uint16(partition)}
-	r.answer.encode(&Answer{Verdict: *v})
+	cached := cachedAnswer{counter: id.Counter, tokens: tokens, decided: now, partition: uint16(partition)}
+	cached.answer.encode(&Answer{Verdict: *v})
 	h := a.lock(pair{id.Asker, id.First}, now)
 	defer h.mu.Unlock()
 	if known := h.find(id.Counter); known != nil {
 		earlier = known.tokens
 	}
-	h.remember(&r)
+	h.remember(&cached)
 	return earlier
 }
 
@@ -278,27 +278,27 @@ func (a *AnswerCache) Once(id ID, r *store.Request, now clock.Instant, v *store.
 	if !decide() {
 		return false
 	}
-	decided := remembered{counter: id.Counter, tokens: v.Charged, decided: now, partition: uint16(r.Digest.Partition())}
+	decided := cachedAnswer{counter: id.Counter, tokens: v.Charged, decided: now, partition: uint16(r.Digest.Partition())}
 	decided.answer.encode(&Answer{Verdict: *v})
 	h.remember(&decided)
 	return true
 }
 
 // Append appends the answers about a partition that the next owner may need to b, as
-// RememberedAnswers of up to 1 MiB. The result has every charge that was made before the call.
+// CachedAnswers of up to 1 MiB. The result has every charge that was made before the call.
 func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte {
 	a.mu.Lock()
 	pairs := maps.Clone(a.pairs)
 	a.mu.Unlock()
-	var list pb.RememberedAnswers
+	var list pb.CachedAnswers
 	for p, h := range pairs {
-		for _, r := range h.about(partition, now) {
+		for _, cached := range h.about(partition, now) {
 			if len(list.Answers) == maxAppend {
 				break
 			}
-			list.Answers = append(list.Answers, &pb.RememberedAnswer{
-				Id:     &pb.RequestID{Asker: p.asker, First: p.first, Counter: r.counter},
-				Tokens: r.tokens, Decided: int64(r.decided.Sub(now)), Answer: r.answer[:], FrameVersion: Oldest,
+			list.Answers = append(list.Answers, &pb.CachedAnswer{
+				Id:     &pb.RequestID{Asker: p.asker, First: p.first, Counter: cached.counter},
+				Tokens: cached.tokens, Decided: int64(cached.decided.Sub(now)), Answer: cached.answer[:], FrameVersion: Oldest,
 			})
 		}
 	}
@@ -306,7 +306,7 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 }
 
 // about returns the answers about a partition for which a report may still come.
-func (h *pairAnswers) about(partition int, now clock.Instant) (answers []remembered) {
+func (h *pairAnswers) about(partition int, now clock.Instant) (answers []cachedAnswer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for number, page := range h.pages {
@@ -314,15 +314,15 @@ func (h *pairAnswers) about(partition int, now clock.Instant) (answers []remembe
 			continue
 		}
 		for i := range page {
-			r := &page[i]
-			if r.counter == 0 || int(r.partition) != partition {
+			cached := &page[i]
+			if cached.counter == 0 || int(cached.partition) != partition {
 				continue
 			}
-			if isDuplicate := r.counter%h.size()/pageSize != uint64(number); isDuplicate {
+			if isDuplicate := cached.counter%h.size()/pageSize != uint64(number); isDuplicate {
 				continue // see grow
 			}
-			if now <= r.decided.Add(MaxReportDelay) {
-				answers = append(answers, *r)
+			if now <= cached.decided.Add(MaxReportDelay) {
+				answers = append(answers, *cached)
 			}
 		}
 	}
@@ -332,19 +332,19 @@ func (h *pairAnswers) about(partition int, now clock.Instant) (answers []remembe
 // Merge adds the result of Append at the previous owner. It skips unreadable answers, and the error
 // is an unreadable.Items.
 func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
-	var list pb.RememberedAnswers
+	var list pb.CachedAnswers
 	skipped := pb.ReadList(b, &list)
 	for _, w := range list.Answers {
 		if w.FrameVersion > Latest {
 			skipped.Add(fmt.Errorf("transport: a remembered answer has version %d, but this release reads up to %d", w.FrameVersion, Latest))
 			continue
 		}
-		r := remembered{counter: w.Id.GetCounter(), tokens: w.Tokens, decided: now.Add(time.Duration(w.Decided)), partition: uint16(partition)}
-		copy(r.answer[:], w.Answer)
+		cached := cachedAnswer{counter: w.Id.GetCounter(), tokens: w.Tokens, decided: now.Add(time.Duration(w.Decided)), partition: uint16(partition)}
+		copy(cached.answer[:], w.Answer)
 		// Date the pair by its answer, and not by the transfer. Otherwise the pair of a replica
 		// that has left would look fresh after every transfer, and wouldn't be evicted.
-		h := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, min(r.decided, now))
-		h.remember(&r)
+		h := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, min(cached.decided, now))
+		h.remember(&cached)
 		h.mu.Unlock()
 	}
 	return skipped.Err()

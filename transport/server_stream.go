@@ -119,7 +119,7 @@ func (s *Server) decide(h *pairAnswers, c *Exchange, now, expire clock.Instant, 
 	e.encode(&c.Answer)
 	if !c.NotOwner {
 		s.answers.grow(h, c.ID.Counter, expire.Sub(now), now)
-		h.remember(&remembered{
+		h.remember(&cachedAnswer{
 			counter: c.ID.Counter, tokens: c.Verdict.Charged, decided: now, answer: *e,
 			partition: uint16(c.Request.Digest.Partition()),
 		})

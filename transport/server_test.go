@@ -223,7 +223,7 @@ func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
 				_, isKnown := server.answers.Find(id)
 				return !isKnown
 			})
-			var moved pb.RememberedAnswers
+			var moved pb.CachedAnswers
 			pb.ReadList(server.answers.Append(nil, s.request(1).Digest.Partition(), s.now()), &moved)
 			if len(known) != want || len(moved.Answers) != want {
 				t.Errorf("timeout %v: %d answers are known and %d move, want %d", timeout, len(known), len(moved.Answers), want)

@@ -35,7 +35,7 @@ func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) 
 	if err != nil {
 		return proposal{}, err
 	}
-	if unfit, err := misfits(s.rules, change); len(unfit) == len(s.rules) {
+	if unfit, err := incompatibleRules(s.rules, change); len(unfit) == len(s.rules) {
 		return proposal{}, fmt.Errorf("limit: %w", err)
 	}
 	return a.propose(ctx, form, "Change the limits of "+s.text, s, cluster.OverrideInfo{Change: change.String(), By: operator})

@@ -111,7 +111,7 @@ func markPlans(found []finding) {
 func (a *admin) inspect(ctx context.Context, t target, tokens int64) (finding, error) {
 	f := finding{Rule: t.Rule.FullName(), Text: t.Rule.Text(), Key: t.Key, ForEverybody: t.forEverybody, name: t.Rule.Name()}
 	for _, o := range a.overridesOf(t.Rule, a.digest(t.Bucket)) {
-		f.Overrides = append(f.Overrides, override{o, misfitText(o, []*bucket.Rule{t.Rule})})
+		f.Overrides = append(f.Overrides, override{o, overrideWarning(o, []*bucket.Rule{t.Rule})})
 	}
 	for _, change := range exception.Find(t.Rule, t.Key).Changes() {
 		f.Exceptions = append(f.Exceptions, changeText(change))

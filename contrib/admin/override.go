@@ -15,25 +15,25 @@ import (
 // override is a cluster.OverrideInfo in responses.
 type override struct {
 	cluster.OverrideInfo
-	// Misfit says where and why an override in force has no effect at this replica.
-	Misfit string `json:",omitempty"`
+	// Warning says where and why an override in force has no effect at this replica.
+	Warning string `json:",omitempty"`
 }
 
 // overrides returns the overrides in force and those of the last week, the latest first.
 func (a *admin) overrides() []override {
 	all, known := []override{}, a.allRules()
 	for _, o := range slices.Backward(a.node.Overrides()) {
-		misfit := misfitText(o, under(known, o.Rule))
-		if misfit != "" && o.Digest != "" {
-			misfit += " The customer may have another rule; look them up."
+		warning := overrideWarning(o, under(known, o.Rule))
+		if warning != "" && o.Digest != "" {
+			warning += " The customer may have another rule; look them up."
 		}
-		all = append(all, override{o, misfit})
+		all = append(all, override{o, warning})
 	}
 	return all
 }
 
-// misfitText says which of its rules an override in force doesn't fit, or is "".
-func misfitText(o cluster.OverrideInfo, rules []*bucket.Rule) string {
+// overrideWarning says which of its rules an override in force doesn't fit, or is "".
+func overrideWarning(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	if !o.Ended.IsZero() || o.Rule == "" {
 		return ""
 	}
@@ -44,15 +44,15 @@ func misfitText(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	if err != nil && o.Change != "" {
 		return "No effect at this replica, whose version can't read the change."
 	}
-	unfit, _ := misfits(rules, change)
+	unfit, _ := incompatibleRules(rules, change)
 	if len(unfit) == 0 {
 		return ""
 	}
 	return "No effect at this replica under " + strings.Join(unfit, ", ") + ", whose limits it doesn't fit."
 }
 
-// misfits returns the names of the rules that a change doesn't fit, and the reasons.
-func misfits(rules []*bucket.Rule, change bucket.Change) (names []string, reasons error) {
+// incompatibleRules returns the names of the rules that a change doesn't fit, and the reasons.
+func incompatibleRules(rules []*bucket.Rule, change bucket.Change) (names []string, reasons error) {
 	for _, rule := range rules {
 		if _, err := rule.Apply(change); err != nil {
 			names, reasons = append(names, rule.FullName()), errors.Join(reasons, err)

@@ -138,7 +138,7 @@ func TestGiveTokensBack(t *testing.T) {
 func TestOverrideThatDoesNotFit(t *testing.T) {
 	withPlans(t, func(s *server) {
 		s.ask("POST", "/limit", form("rule", "api@trial", "limit", "9/hour", "until", "1h"))
-		s.wantNot(s.ask("GET", "/overrides", nil), "Misfit")
+		s.wantNot(s.ask("GET", "/overrides", nil), "Warning")
 		s.rules[2] = bucket.MustRule("api@trial", "5/day")
 		s.want(s.ask("GET", "/", nil), "No effect at this replica under api@trial")
 		s.want(s.ask("POST", "/peek", form("key", "tom")), "No effect at this replica under api@trial")

@@ -132,9 +132,9 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 	if err != nil {
 		return nil, err
 	}
-	derived, misfit := a.derive(ctx, form)
-	if misfit != nil && form.Get("key") == "" { // "key" stands for any field, so it needn't fit every source
-		return nil, misfit
+	derived, deriveErr := a.derive(ctx, form)
+	if deriveErr != nil && form.Get("key") == "" { // "key" stands for any field, so it needn't fit every source
+		return nil, deriveErr
 	}
 	derived = slices.DeleteFunc(derived, func(t target) bool {
 		return slices.ContainsFunc(own, func(o target) bool {
@@ -154,26 +154,26 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 		}
 	}
 	if len(found) == 0 {
-		return nil, misfit
+		return nil, deriveErr
 	}
 	return found, nil
 }
 
 // derive makes the keys for the customer in a form, as the routes do. A key is "" if the form lacks
 // its fields. The error is that of a source which the form doesn't fit.
-func (a *admin) derive(ctx context.Context, form url.Values) (found []target, misfit error) {
+func (a *admin) derive(ctx context.Context, form url.Values) (found []target, deriveErr error) {
 	for _, e := range a.entries() {
 		if !matches(form, e.Rule) {
 			continue
 		}
 		key, err := a.keyFor(ctx, e, form)
 		if isAbsent := errors.Is(err, middleware.ErrNoKey) || errors.Is(err, middleware.ErrExempt); !isAbsent {
-			misfit = cmp.Or(misfit, err)
+			deriveErr = cmp.Or(deriveErr, err)
 		}
 		anybody, _ := e.Source.Key(nil)
 		found = append(found, target{Bucket{e.Rule, key}, anybody != "" && anybody == cmp.Or(form.Get(exactField), key)})
 	}
-	return found, misfit
+	return found, deriveErr
 }
 
 // find returns the buckets that Options.Find has for the customer in a form, and that the form

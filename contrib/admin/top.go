@@ -28,9 +28,9 @@ type topKeys struct {
 
 // topKey is a cluster.TopKey in responses, with its usage on all replicas.
 type topKey struct {
-	Rule, Text, Key  string
-	Truncated        bool `json:",omitempty"`
-	Count, Uncertain int64
+	Rule, Text, Key     string
+	Truncated           bool `json:",omitempty"`
+	Count, MaxOvercount int64
 	// Usage is that of the limit with the longest period. It is missing if it could not be read in
 	// time.
 	Usage *bucket.LimitUsage `json:",omitempty"`
@@ -47,7 +47,7 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 		converted := []*topKey{}
 		for _, k := range keys[:min(n, len(keys))] {
 			rule := withoutPriority(k.Rule)
-			key := &topKey{Rule: rule.FullName(), Text: rule.Text(), Key: k.Key, Truncated: k.Truncated, Count: k.Count, Uncertain: k.Uncertain}
+			key := &topKey{Rule: rule.FullName(), Text: rule.Text(), Key: k.Key, Truncated: k.Truncated, Count: k.Count, MaxOvercount: k.MaxOvercount}
 			converted = append(converted, key)
 			slots <- struct{}{}
 			reads.Go(func() {

@@ -12,9 +12,9 @@ import (
 type LateCharge struct {
 	Rule   *limit.Rule
 	Digest Digest
-	// Alone has a bucket with only these charges for each limit. It tells which tokens haven't come
+	// Deltas has a bucket with only these charges for each limit. It tells which tokens haven't come
 	// back since.
-	Alone []limit.State
+	Deltas []limit.State
 	// Known is the number of these tokens that the store has been charged already.
 	Known int64
 	// MaxBursts bounds the consumption under each limit, in bursts.
@@ -45,12 +45,12 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 			current.FullAt = min(t.Now, cmp.Or(b.before.FullAt, sh.lastWindowEnd))
 		}
 		used := current.Used(t)
-		owed := max(0, b.part.Used(c.Alone[i], t)-c.Known) // in doubt, the known tokens are the newest
+		owed := max(0, b.part.Used(c.Deltas[i], t)-c.Known) // in doubt, the known tokens are the newest
 		tokens := min(owed, max(0, bursts(c.MaxBursts, current.Part)-used))
 		if current.IsUnder(b.part) {
-			b.set(limit.Bucket{Part: b.part, State: b.part.AddLate(current.State, c.Alone[i], tokens, t)})
+			b.set(limit.Bucket{Part: b.part, State: b.part.AddLate(current.State, c.Deltas[i], tokens, t)})
 		} else {
-			b.set(current.Charge(tokens, t)) // a former limit can't read the times in c.Alone
+			b.set(current.Charge(tokens, t)) // a former limit can't read the times in c.Deltas
 		}
 		forgiven = max(forgiven, owed-(b.after.Used(t)-used))
 	}

@@ -15,7 +15,7 @@ import (
 func lateCharge(rule *limit.Rule, tokens int64) store.LateCharge {
 	c := store.LateCharge{Rule: rule, Digest: digest("alice"), MaxBursts: 4}
 	for _, part := range rule.Parts[:len(rule.Parts)-rule.Penalties] {
-		c.Alone = append(c.Alone, part.Charge(limit.State{}, tokens, limit.Time{}))
+		c.Deltas = append(c.Deltas, part.Charge(limit.State{}, tokens, limit.Time{}))
 	}
 	return c
 }
@@ -70,8 +70,8 @@ func TestLateChargesLeaveNoDebt(t *testing.T) {
 				for range rapid.IntRange(1, 3*count).Draw(rt, "requests") {
 					now += per / (count * 9 / 10)
 					if asker >= 0 {
-						alone := &unreported[asker].Alone[0]
-						*alone = rule.Parts[0].Charge(*alone, 1, s.Time(clock.Instant(now)))
+						delta := &unreported[asker].Deltas[0]
+						*delta = rule.Parts[0].Charge(*delta, 1, s.Time(clock.Instant(now)))
 					} else if v := take(t, s, rule, "alice", 1, now); !v.Allowed {
 						rt.Fatalf("%+v: denied after %v: %+v", spec, time.Duration(now), v)
 					}

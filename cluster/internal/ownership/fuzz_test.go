@@ -78,12 +78,12 @@ func FuzzOwnershipMessages(f *testing.F) {
 		other := store.New(store.Config{})
 		other.DecideCopy(&store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: 3}, 1, new(store.Verdict))
 		position, buckets := &pb.Position{Version: &pb.Version{Counter: 9, Incarnation: 2}, Seq: 1}, other.AppendCopy(nil, int(i), 1)
-		note := &reports.Note{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Alone: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.RequestCharge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
-		note.Refused = []reports.Refund{{RequestCharge: reports.RequestCharge{ID: transport.ID{Asker: 2, First: 3, Counter: 1}, Tokens: 1}}}
+		entry := &reports.Entry{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Deltas: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.RequestCharge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
+		entry.Refused = []reports.Refund{{RequestCharge: reports.RequestCharge{ID: transport.ID{Asker: 2, First: 3, Counter: 1}, Tokens: 1}}}
 		full := &pb.PartitionMessage{
 			Partition: i, Owner: 2, Version: position.Version,
 			Copy:     &pb.Copy{Position: position, Whole: true, LastReports: map[uint64]uint64{1: 1}, Buckets: buckets},
-			Reports:  []*pb.Report{reports.Report{Number: 1, Notes: []*reports.Note{note}}.Encode(1)},
+			Reports:  []*pb.Report{reports.Report{Number: 1, Entries: []*reports.Entry{entry}}.Encode(1)},
 			Siblings: []*pb.Sibling{{Copy: &pb.Copy{Position: position, Past: []*pb.Position{position}, Buckets: buckets}}},
 		}
 		f.Add(pb.Append(nil, &pb.SavedPartitions{Partitions: []*pb.SavedPartition{{Partition: i, Copy: full.Copy}}}))

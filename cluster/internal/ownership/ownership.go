@@ -99,7 +99,7 @@ func New(c Config) *Ownership {
 		calling: map[replica.Incarnation]bool{},
 	}
 	o.table = partition.NewTable(partition.Config{
-		Self: c.Self, Partitions: ring.Partitions, MaxNoted: o.charges.max, Checks: c.Checks,
+		Self: c.Self, Partitions: ring.Partitions, MaxLedgerSize: o.charges.max, Checks: c.Checks,
 		Store: contents{o}, SilentSince: c.SilentSince, IsCutOff: c.IsCutOff,
 		Charges: o.charges.take, CopiesDue: o.copies.Send, ConnectTime: c.ConnectTime,
 	})

@@ -91,9 +91,9 @@ var damages = map[string]damage{
 	"impossible numbers":   {cause: "Count:0", apply: changeLimit(func(b []byte) { b[2] = 0 })},
 	"an impossible charge": {cause: "-3 tokens", inReports: true, apply: func(m *pb.PartitionMessage) {
 		for _, r := range m.Reports {
-			for _, n := range r.Notes {
-				if string(n.Rule) == victimRule.Encoded {
-					n.Tokens = -3
+			for _, e := range r.Entries {
+				if string(e.Rule) == victimRule.Encoded {
+					e.Tokens = -3
 				}
 			}
 		}
@@ -105,8 +105,8 @@ var damages = map[string]damage{
 	"a broken message": {cause: "invalid wire-format", costsPartition: true, isOnce: true, apply: func(m *pb.PartitionMessage) {
 		m.ProtoReflect().SetUnknown(brokenField)
 	}},
-	"a later answer":  {cause: "version 99", inAnswers: true, apply: addAnswers(func(a *pb.RememberedAnswer) { a.FrameVersion = 99 })},
-	"a broken answer": {cause: "invalid wire-format", inAnswers: true, apply: addAnswers(func(a *pb.RememberedAnswer) { a.ProtoReflect().SetUnknown(brokenField) })},
+	"a later answer":  {cause: "version 99", inAnswers: true, apply: addAnswers(func(a *pb.CachedAnswer) { a.FrameVersion = 99 })},
+	"a broken answer": {cause: "invalid wire-format", inAnswers: true, apply: addAnswers(func(a *pb.CachedAnswer) { a.ProtoReflect().SetUnknown(brokenField) })},
 	"a broken usage":  {cause: "invalid wire-format", inSlots: true, apply: addUsages},
 }
 
@@ -117,8 +117,8 @@ func eachPacked(m *pb.PartitionMessage, f func([]byte)) {
 		packed = append(packed, s.Copy.GetBuckets())
 	}
 	for _, r := range m.Reports {
-		for _, n := range r.Notes {
-			packed = append(packed, n.Rule)
+		for _, e := range r.Entries {
+			packed = append(packed, e.Rule)
 		}
 	}
 	for _, b := range packed {
@@ -144,11 +144,11 @@ func changeLimit(change func([]byte)) func(*pb.PartitionMessage) {
 const stranger = 77
 
 // addAnswers adds the answers to the requests 1 to 3, and damages the second.
-func addAnswers(change func(*pb.RememberedAnswer)) func(*pb.PartitionMessage) {
+func addAnswers(change func(*pb.CachedAnswer)) func(*pb.PartitionMessage) {
 	return func(m *pb.PartitionMessage) {
-		var list pb.RememberedAnswers
+		var list pb.CachedAnswers
 		for i := range uint64(3) {
-			list.Answers = append(list.Answers, &pb.RememberedAnswer{Id: &pb.RequestID{Asker: stranger, Counter: i + 1}, Tokens: 1, FrameVersion: transport.Oldest})
+			list.Answers = append(list.Answers, &pb.CachedAnswer{Id: &pb.RequestID{Asker: stranger, Counter: i + 1}, Tokens: 1, FrameVersion: transport.Oldest})
 		}
 		change(list.Answers[1])
 		m.Answers = pb.Append(nil, &list)

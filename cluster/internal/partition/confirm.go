@@ -39,7 +39,7 @@ func (a *asking) backOff(now clock.Instant) { a.next = now.Add(min(now.Sub(a.sin
 func (p *partition) needsConfirmation() bool { return p.retention != released || len(p.siblings) > 0 }
 
 func (p *partition) shouldAsk() bool {
-	return p.notes.IsWaiting() || p.needsConfirmation() && p.now >= p.asking.next
+	return p.ledger.IsWaiting() || p.needsConfirmation() && p.now >= p.asking.next
 }
 
 // confirmer returns the replica that should get what this replica has: the owner, or a substitute.
@@ -49,7 +49,7 @@ func (p *partition) confirmer() replica.Incarnation {
 	// Only the owner can charge reports. But if the leaver L waits for the frozen owner A because
 	// of them, and A never returns, the last copy ends with L. So the copy goes to a substitute
 	// first.
-	hasOnlyReports := p.notes.IsWaiting() && !p.needsConfirmation()
+	hasOnlyReports := p.ledger.IsWaiting() && !p.needsConfirmation()
 	if !hasWaited || hasOnlyReports {
 		return owner
 	}
@@ -68,10 +68,10 @@ func (p *partition) askForConfirmation(to replica.Incarnation) Message {
 		p.asking.given = p.siblingHistory()
 		return m
 	}
-	if p.notes.Written == p.notes.Acknowledged { // one report is under way at a time
-		p.notes.Write()
+	if p.ledger.Written == p.ledger.Acknowledged { // one report is under way at a time
+		p.ledger.Write()
 	}
-	m.reports = p.notes.Reports
+	m.reports = p.ledger.Reports
 	if p.asking.lacksSiblings {
 		// Siblings are large, and the owner usually has their charges, for example from a shared
 		// storage. So they are sent only after its answer has shown that it lacks them.
@@ -127,7 +127,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 		return // a late answer from a former owner
 	}
 	p.hadOwner = true
-	p.notes.Acknowledge(m.lastReports[p.Self])
+	p.ledger.Acknowledge(m.lastReports[p.Self])
 	p.asking.answered = p.now
 
 	// What the owner lacks becomes a sibling, and goes with the next question.
@@ -228,7 +228,7 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 		switch p := &t.partitions[i]; {
 		case !t.view.Leaving, p.isNeeded():
 			u.Needed++
-		case p.notes.IsWaiting():
+		case p.ledger.IsWaiting():
 			u.Unreported++
 		case p.needsConfirmation():
 			u.Unsafe++

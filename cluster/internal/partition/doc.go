@@ -72,7 +72,7 @@
 //
 //	fact         says                                        kept true by
 //	ancestry     which charges of owners they contain        install, merge, takeOver
-//	lastReports  which reports they contain                  install, merge, chargeReport, adoptNotes, copyWithNotes
+//	lastReports  which reports they contain                  install, merge, chargeReport, adoptLedger, copyWithLedger
 //	chargedIDs   which of the last requests they contain     install, NoteDecision, remember
 //	notes        which charges of this replica count on top  noteCharge; recharge after each overwrite
 //

@@ -48,8 +48,8 @@ func (s *state) deliverAll(o, i int) {
 	if s.replicas[i].role != other || !rules.reports {
 		return
 	}
-	s.on(i, func(p *partition, _ *modelBuckets) { p.notes.Write() })
-	if reports := s.replicas[i].load(i).notes.Reports; len(reports) > 0 {
+	s.on(i, func(p *partition, _ *modelBuckets) { p.ledger.Write() })
+	if reports := s.replicas[i].load(i).ledger.Reports; len(reports) > 0 {
 		s.deliver(o, i, reports, true)
 	}
 }
@@ -124,7 +124,7 @@ func (s *state) checkCharged() error {
 		return nil
 	}
 	for i, r := range s.replicas {
-		if r.role == other && rules.reports && (r.fresh != (noteState{}) || r.written > r.confirmed) {
+		if r.role == other && rules.reports && (r.fresh != (entryState{}) || r.written > r.confirmed) {
 			return fmt.Errorf("replica %d waits for ever with a report", i)
 		}
 	}

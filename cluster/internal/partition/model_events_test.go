@@ -101,7 +101,7 @@ func (s state) ask(visit visit, x int) {
 	case s.waits(x):
 	case s.phase[x] != unasked || x > 0 && s.phase[x-1] == unasked || running.kinds[x] != take && s.phase[0] != answeredYes:
 		return
-	case running.kinds[x] == refund && s.noted != 0: // the model has no refunds by report
+	case running.kinds[x] == refund && s.recordedBy != 0: // the model has no refunds by report
 		return
 	case s.owner() < 0:
 		s.phase[x] = askedOwner
@@ -141,10 +141,10 @@ func (s state) giveUp(visit visit, x int) {
 }
 
 // answerYes ends an operation. noted is the replica that admitted it without the owner, or -1.
-func (s *state) answerYes(x, noted int) {
+func (s *state) answerYes(x, recorded int) {
 	s.phase[x] = answeredYes
 	if x == 0 {
-		s.noted = int8(noted + 1)
+		s.recordedBy = int8(recorded + 1)
 	}
 }
 
@@ -169,7 +169,7 @@ func (s state) arrive(visit visit, x, i int) {
 }
 
 // answer lets the answer arrive, or be lost.
-func (s state) answer(visit visit, x int, yes bool, noted int, e event) {
+func (s state) answer(visit visit, x int, yes bool, recorded int, e event) {
 	e.text += " (answer lost)"
 	visit(e, s)
 	if !s.waits(x) {
@@ -177,7 +177,7 @@ func (s state) answer(visit visit, x int, yes bool, noted int, e event) {
 	}
 	s.phase[x] = answeredNo
 	if yes {
-		s.answerYes(x, noted)
+		s.answerYes(x, recorded)
 	}
 	e.text = e.text[:len(e.text)-len(" (answer lost)")]
 	visit(e, s)
@@ -201,11 +201,11 @@ func (s state) report(visit visit, i int) {
 	if r.role != other || !rules.reports {
 		return
 	}
-	reports := r.load(i).notes.Reports
+	reports := r.load(i).ledger.Reports
 	waiting := r.written > r.confirmed
-	if !waiting && r.fresh != (noteState{}) {
+	if !waiting && r.fresh != (entryState{}) {
 		t := s
-		t.on(i, func(p *partition, _ *modelBuckets) { p.notes.Write() })
+		t.on(i, func(p *partition, _ *modelBuckets) { p.ledger.Write() })
 		visit(at(i, "writes a report", -1), t)
 	}
 	for o := range replicas {

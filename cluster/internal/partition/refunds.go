@@ -34,7 +34,7 @@ func (t *Table) hold(c PendingCharge) {
 		t.held[owner] = &heldRefunds{until: c.Time.Add(refundHoldPeriod)}
 	}
 	t.held[owner].refunds = append(t.held[owner].refunds, c)
-	t.noted++
+	t.ledgerSize++
 }
 
 // releaseRefunds moves the refunds that have waited long enough into the notes.
@@ -47,7 +47,7 @@ func (t *Table) releaseRefunds() {
 			continue
 		}
 		delete(t.held, owner)
-		t.noted -= len(held.refunds)
+		t.ledgerSize -= len(held.refunds)
 		for _, c := range held.refunds {
 			c.Time = t.now
 			t.noteCharge(c)
@@ -57,7 +57,7 @@ func (t *Table) releaseRefunds() {
 
 // makeRoomFor reports whether the notes have room for c. Held refunds give way to a charge.
 func (t *Table) makeRoomFor(c PendingCharge) bool {
-	isFull := func() bool { return t.noted+len(t.postponed) >= t.MaxNoted }
+	isFull := func() bool { return t.ledgerSize+len(t.postponed) >= t.MaxLedgerSize }
 	if c.Refund != nil {
 		return !isFull()
 	}
@@ -65,7 +65,7 @@ func (t *Table) makeRoomFor(c PendingCharge) bool {
 		for isFull() && len(held.refunds) > 0 {
 			t.counts.Dropped.Add(held.refunds[0])
 			held.refunds = held.refunds[1:]
-			t.noted--
+			t.ledgerSize--
 		}
 	}
 	return !isFull()

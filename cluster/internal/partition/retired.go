@@ -38,7 +38,7 @@ func (p *partition) retiringCopy() *sibling {
 	if p.isBlank() || p.incomplete {
 		return nil
 	}
-	c := p.copyWithNotes()
+	c := p.copyWithLedger()
 	return &sibling{bucketCopy: bucketCopy{ancestry: c.ancestry, lastReports: c.lastReports, buckets: c.buckets}, time: p.now}
 }
 

@@ -12,9 +12,9 @@ import (
 // The owner's half, which charges each report once, is in partition/reports.go.
 // A Ledger is not safe for concurrent use.
 type Ledger struct {
-	Fresh        map[store.Digest]*Note // in no report yet
-	Reports      []Report               // in order; only the first can be acknowledged
-	Written      uint64                 // the number of the last report
+	Fresh        map[store.Digest]*Entry // in no report yet
+	Reports      []Report                // in order; only the first can be acknowledged
+	Written      uint64                  // the number of the last report
 	Acknowledged uint64
 	size         int
 }
@@ -22,39 +22,39 @@ type Ledger struct {
 // Size returns the memory of all notes, in units of about 128 bytes.
 func (l *Ledger) Size() int { return l.size }
 
-// NewNote returns a note with one charge.
-func NewNote(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) *Note {
-	n := &Note{Digest: d}
-	n.add(rule, c, t)
-	return n
+// NewEntry returns a note with one charge.
+func NewEntry(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) *Entry {
+	e := &Entry{Digest: d}
+	e.add(rule, c, t)
+	return e
 }
 
 // Add adds a charge to the fresh note of a key.
 func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) {
-	l.change(d, func(n *Note) { n.add(rule, c, t) })
+	l.change(d, func(e *Entry) { e.add(rule, c, t) })
 }
 
 // AddRefund adds a refund to the fresh note of a key.
 func (l *Ledger) AddRefund(rule *limit.Rule, d store.Digest, r Refund, t limit.Time) {
-	l.change(d, func(n *Note) {
-		n.add(rule, RequestCharge{}, t)
-		n.addRefund(r)
+	l.change(d, func(e *Entry) {
+		e.add(rule, RequestCharge{}, t)
+		e.addRefund(r)
 	})
 }
 
-func (l *Ledger) change(d store.Digest, change func(*Note)) {
+func (l *Ledger) change(d store.Digest, change func(*Entry)) {
 	if l.Fresh == nil {
-		l.Fresh = map[store.Digest]*Note{}
+		l.Fresh = map[store.Digest]*Entry{}
 	}
-	n := l.Fresh[d]
-	if n == nil {
-		n = &Note{Digest: d}
-		l.Fresh[d] = n
+	e := l.Fresh[d]
+	if e == nil {
+		e = &Entry{Digest: d}
+		l.Fresh[d] = e
 	} else {
-		l.size -= n.size()
+		l.size -= e.size()
 	}
-	change(n)
-	l.size += n.size()
+	change(e)
+	l.size += e.size()
 }
 
 // IsEmpty reports whether the Ledger has no note.
@@ -69,7 +69,7 @@ func (l *Ledger) Write() {
 		return
 	}
 	l.Written++
-	l.Reports = append(l.Reports, Report{Number: l.Written, Notes: slices.Collect(maps.Values(l.Fresh))})
+	l.Reports = append(l.Reports, Report{Number: l.Written, Entries: slices.Collect(maps.Values(l.Fresh))})
 	l.Fresh = nil
 }
 
@@ -91,33 +91,33 @@ func (l *Ledger) Clear() { *l = Ledger{Written: l.Written, Acknowledged: l.Writt
 
 func (l *Ledger) dropBefore(number uint64) {
 	for len(l.Reports) > 0 && l.Reports[0].Number < number {
-		for _, n := range l.Reports[0].Notes {
-			l.size -= n.size()
+		for _, e := range l.Reports[0].Entries {
+			l.size -= e.size()
 		}
 		l.Reports = l.Reports[1:]
 	}
 }
 
-// Notes returns the notes of all reports, and the fresh notes.
-func (l *Ledger) Notes() []*Note { return l.NotesAfter(0) }
+// Entries returns the notes of all reports, and the fresh notes.
+func (l *Ledger) Entries() []*Entry { return l.EntriesAfter(0) }
 
 // Unreported returns the tokens that the owner hasn't acknowledged.
 func (l *Ledger) Unreported() (tokens int64) {
-	for _, n := range l.NotesAfter(l.Acknowledged) {
-		tokens += n.Tokens
+	for _, e := range l.EntriesAfter(l.Acknowledged) {
+		tokens += e.Tokens
 	}
 	return tokens
 }
 
-// NotesAfter returns the notes of the reports after a number, and the fresh notes.
-func (l *Ledger) NotesAfter(number uint64) (notes []*Note) {
+// EntriesAfter returns the notes of the reports after a number, and the fresh notes.
+func (l *Ledger) EntriesAfter(number uint64) (entries []*Entry) {
 	for _, r := range l.Reports {
 		if r.Number > number {
-			notes = append(notes, r.Notes...)
+			entries = append(entries, r.Entries...)
 		}
 	}
-	for _, n := range l.Fresh {
-		notes = append(notes, n)
+	for _, e := range l.Fresh {
+		entries = append(entries, e)
 	}
-	return notes
+	return entries
 }

@@ -62,13 +62,13 @@ func (r Refund) Redeem(answers *transport.AnswerCache, partition int, now clock.
 	return charge, true
 }
 
-func (n *Note) addRefund(r Refund) {
+func (e *Entry) addRefund(r Refund) {
 	if r.HasReceipt {
-		n.Refunds = append(n.Refunds, r)
+		e.Refunds = append(e.Refunds, r)
 	} else {
-		n.Refused = appendNewest(n.Refused, r)
+		e.Refused = appendNewest(e.Refused, r)
 	}
 }
 
 // AllRefunds returns the refunds with and without a receipt.
-func (n *Note) AllRefunds() []Refund { return slices.Concat(n.Refused, n.Refunds) }
+func (e *Entry) AllRefunds() []Refund { return slices.Concat(e.Refused, e.Refunds) }

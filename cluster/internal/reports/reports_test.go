@@ -25,9 +25,9 @@ func TestOwed(t *testing.T) {
 	for counter := range uint64(4) { // the first has no id
 		l.Add(rule, store.Digest{}, RequestCharge{transport.ID{Counter: counter}, 5}, limit.Time{})
 	}
-	n := l.Notes()[0]
+	e := l.Entries()[0]
 	charged := map[uint64]int64{1: 0, 2: 3, 3: 9} // denied, admitted in part, admitted with more
-	if owed := n.Owed(func(c RequestCharge) int64 { return charged[c.ID.Counter] }); owed != 5+5+2+0 {
+	if owed := e.Owed(func(c RequestCharge) int64 { return charged[c.ID.Counter] }); owed != 5+5+2+0 {
 		t.Errorf("%d tokens are owed, want 12", owed)
 	}
 }
@@ -35,10 +35,10 @@ func TestOwed(t *testing.T) {
 func TestLedger(t *testing.T) {
 	var l Ledger
 	rule := ruleOf(t, limit.Spec{Count: 100, Per: 1e9, Burst: 100})
-	check := func(step string, notes int, unreported int64) {
+	check := func(step string, entries int, unreported int64) {
 		t.Helper()
-		if len(l.Notes()) != notes || l.Size() != notes || l.Unreported() != unreported || l.IsWaiting() != (unreported > 0) {
-			t.Errorf("after %s: %+v, want %d notes and %d unreported tokens", step, l, notes, unreported)
+		if len(l.Entries()) != entries || l.Size() != entries || l.Unreported() != unreported || l.IsWaiting() != (unreported > 0) {
+			t.Errorf("after %s: %+v, want %d notes and %d unreported tokens", step, l, entries, unreported)
 		}
 	}
 	for range 2 {
@@ -60,8 +60,8 @@ func TestNoteKeepsOnlyTheNewestIDs(t *testing.T) {
 	for i := range uint64(10_000) {
 		l.Add(rule, store.Digest{}, RequestCharge{transport.ID{First: 1, Counter: i}, 1}, limit.Time{})
 	}
-	if n := l.Notes()[0]; len(n.Charges) > 2*maxCharges || n.Tokens != 10_000 || l.Size() != len(n.Charges)+1 {
-		t.Errorf("%d charges, %d tokens, size %d", len(n.Charges), n.Tokens, l.Size())
+	if e := l.Entries()[0]; len(e.Charges) > 2*maxCharges || e.Tokens != 10_000 || l.Size() != len(e.Charges)+1 {
+		t.Errorf("%d charges, %d tokens, size %d", len(e.Charges), e.Tokens, l.Size())
 	}
 }
 
@@ -77,9 +77,9 @@ func TestEveryNoteCanBeRead(t *testing.T) {
 				rule = ruleOf(t, limit.Spec{Kind: limit.Kind(random.IntN(int(limit.Concurrent))), Count: count, Per: 1 + anySize(50), Burst: count})
 			}
 			l.Add(rule, store.Digest{}, RequestCharge{Tokens: anySize(63)}, limit.Time{Now: now})
-			sent := l.Notes()[0]
-			if _, err := Decode(Report{Notes: []*Note{sent}}.Encode(clock.Instant(now+anySize(40))), 1, clock.Instant(anySize(50))); err != nil {
-				t.Fatalf("%+v under %+v: %v", sent.Alone, rule.Parts[0].Spec, err)
+			sent := l.Entries()[0]
+			if _, err := Decode(Report{Entries: []*Entry{sent}}.Encode(clock.Instant(now+anySize(40))), 1, clock.Instant(anySize(50))); err != nil {
+				t.Fatalf("%+v under %+v: %v", sent.Deltas, rule.Parts[0].Spec, err)
 			}
 		}
 	}

@@ -13,8 +13,8 @@ import (
 const callTimeout = 10 * time.Second
 
 // These bound the calls of a Storage that hangs, as a network drive does. Each is more than the
-// usual calls at the same time. Only saves hold much memory. At the end, Tidy and Finish delete
-// while Tidy's last calls still run.
+// usual calls at the same time. Only saves hold much memory. At the end, Maintain and Finish delete
+// while Maintain's last calls still run.
 const maxSaves, maxLoads, maxDeletes = 20, 12, 3*deletesAtOnce + 4
 
 // call runs f, which calls the user's Storage, and counts errors.

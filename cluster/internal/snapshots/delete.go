@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
-// A snapshot is discarded, and then deleted by Tidy, only when its buckets are in another one:
+// A snapshot is discarded, and then deleted by Maintain, only when its buckets are in another one:
 //
 //   - An own snapshot: one save after the save that replaces it, or after the last save. By then the next owners
 //     have saved the partitions that moved (save.go).
@@ -24,7 +24,7 @@ const (
 	maxLeftovers   = 256
 )
 
-// discard lets Tidy delete snapshots.
+// discard lets Maintain delete snapshots.
 func (s *Saver) discard(names ...string) {
 	if len(names) > 0 {
 		s.obsolete.add(names...)
@@ -39,7 +39,7 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	if len(names) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*deleteAttempts*callTimeout) // Tidy has more to do
+	ctx, cancel := context.WithTimeout(ctx, 2*deleteAttempts*callTimeout) // Maintain has more to do
 	defer cancel()
 	left, err := s.delete(ctx, names)
 	for range deleteAttempts - 1 {

@@ -33,7 +33,7 @@ type loading struct {
 }
 
 // Restore loads all snapshots. Call it before the replica owns a partition. An error of the storage
-// is only logged, because the service must start, and Tidy tries again. Restore fails only if the
+// is only logged, because the service must start, and Maintain tries again. Restore fails only if the
 // configuration doesn't fit the snapshots.
 func (s *Saver) Restore(ctx context.Context) error {
 	s.load(ctx)
@@ -97,8 +97,8 @@ func (s *Saver) Leave() {
 	s.chores.Send()
 }
 
-// Tidy loads late snapshots and deletes obsolete ones until ctx ends.
-func (s *Saver) Tidy(ctx context.Context) {
+// Maintain loads late snapshots and deletes obsolete ones until ctx ends.
+func (s *Saver) Maintain(ctx context.Context) {
 	for {
 		s.deleteObsolete(ctx)
 		if !s.awaitChores(ctx) {
@@ -139,7 +139,7 @@ func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
 	return !l.failing || time.Now().After(l.giveUpAt)
 }
 
-// awaitChores sleeps until Tidy has something to do. The result is false if ctx has ended.
+// awaitChores sleeps until Maintain has something to do. The result is false if ctx has ended.
 func (s *Saver) awaitChores(ctx context.Context) bool {
 	wait := maxAge // until a signal comes
 	switch {

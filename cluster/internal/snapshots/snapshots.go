@@ -3,7 +3,7 @@
 //
 //	s := snapshots.New(snapshots.Config{Storage: storage, Keys: keys, Buckets: ownership, ...})
 //	err := s.Restore(ctx) // before the first request
-//	go s.Tidy(ctx)        // loads and deletes snapshots until ctx ends
+//	go s.Maintain(ctx)        // loads and deletes snapshots until ctx ends
 //	s.Run(ctx)            // saves changes until ctx ends
 //	err = s.Finish()      // saves the last changes
 //
@@ -98,10 +98,10 @@ type Saver struct {
 	saves, loads, deletes usercode.Calls
 
 	saving    saving   // belongs to Run and Finish
-	loading   loading  // belongs to Restore and Tidy
-	leftovers []string // snapshots whose deletion has failed; belongs to Tidy
+	loading   loading  // belongs to Restore and Maintain
+	leftovers []string // snapshots whose deletion has failed; belongs to Maintain
 
-	wake, chores idle.Signal // wake Run and Tidy
+	wake, chores idle.Signal // wake Run and Maintain
 	urgent       idle.Signal // makes Run save at once
 	mustList     atomic.Bool // the storage may have new snapshots
 	mustReload   atomic.Bool // see Reload
@@ -113,7 +113,7 @@ type Saver struct {
 	merged       nameList    // snapshots whose overrides are in Overrides, and not yet in a snapshot of this replica
 
 	unchecked atomic.Pointer[[]string] // the needed blobs, from a save until its check
-	checkAt   time.Time                // the earliest time of the next check; belongs to Tidy
+	checkAt   time.Time                // the earliest time of the next check; belongs to Maintain
 	missing   nameList                 // what the checks haven't found
 
 	unsavedSince            atomic.Pointer[time.Time] // nil unless the last save has failed
@@ -127,7 +127,7 @@ type Metrics struct {
 	Unsaved                      time.Duration
 }
 
-// New returns a Saver. Wake, Reload, IsRestored and Metrics are safe for concurrent use, and Tidy
+// New returns a Saver. Wake, Reload, IsRestored and Metrics are safe for concurrent use, and Maintain
 // runs beside Run and Finish.
 func New(c Config) *Saver {
 	s := &Saver{

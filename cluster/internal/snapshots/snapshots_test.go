@@ -201,7 +201,7 @@ func start(t *testing.T, d *disk, key string) *process {
 	ctx, cancel := context.WithCancel(t.Context())
 	var loops sync.WaitGroup
 	loops.Go(func() { p.Run(ctx) })
-	loops.Go(func() { p.Tidy(ctx) })
+	loops.Go(func() { p.Maintain(ctx) })
 	p.end = func() {
 		cancel()
 		loops.Wait()

@@ -49,10 +49,10 @@ func (k Kind) halfLife() time.Duration {
 
 // TopKey has the fields of cluster.TopKey, which explains them.
 type TopKey[R any] struct {
-	Rule             R
-	Key              string
-	Truncated        bool
-	Count, Uncertain int64
+	Rule                R
+	Key                 string
+	Truncated           bool
+	Count, MaxOvercount int64
 }
 
 // Add adds k.Count to a key at the time now. Add never waits: while another goroutine uses t,
@@ -132,7 +132,7 @@ func (r *ranking[R]) add(digest store.Digest, k TopKey[R], places int, now clock
 		delete(r.places, p.digest)
 		r.places[digest] = 0
 		// The text may be part of a long string, so a copy is kept.
-		p.digest, p.Key, p.Truncated, p.Uncertain = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, p.Count
+		p.digest, p.Key, p.Truncated, p.MaxOvercount = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, p.Count
 	}
 	p.Count += min(k.Count, math.MaxInt64-p.Count)
 	r.sink(i)
@@ -150,7 +150,7 @@ func (r *ranking[R]) correct(digest store.Digest, n int64) {
 		return
 	}
 	p := &r.heap[i]
-	p.Count = max(p.Uncertain, p.Count+min(n, math.MaxInt64-p.Count))
+	p.Count = max(p.MaxOvercount, p.Count+min(n, math.MaxInt64-p.Count))
 	for ; i > 0 && r.heap[i].Count < r.heap[(i-1)/2].Count; i = (i - 1) / 2 {
 		r.swap(i, (i-1)/2)
 	}
@@ -171,7 +171,7 @@ func (r *ranking[R]) halve(now clock.Instant) {
 	r.halved = r.halved.Add(times * r.kind.halfLife())
 	for i := range r.heap {
 		r.heap[i].Count >>= times
-		r.heap[i].Uncertain >>= times
+		r.heap[i].MaxOvercount >>= times
 	}
 }
 
@@ -202,7 +202,7 @@ func (r *ranking[R]) list(n int, now clock.Instant) (keys []TopKey[R]) {
 		}
 	}
 	slices.SortFunc(keys, func(a, b TopKey[R]) int {
-		return cmp.Or(cmp.Compare(b.Count-b.Uncertain, a.Count-a.Uncertain), cmp.Compare(a.Key, b.Key))
+		return cmp.Or(cmp.Compare(b.Count-b.MaxOvercount, a.Count-a.MaxOvercount), cmp.Compare(a.Key, b.Key))
 	})
 	return keys[:min(n, len(keys))]
 }
