@@ -53,15 +53,15 @@ func (r *Rule) Apply(c Change) (*Rule, error) {
 	var changed []int
 	var errs []error
 	for _, l := range c.Limits {
-		place, err := r.placeOf(l)
+		index, err := r.indexOf(l)
 		switch {
 		case err != nil:
 			errs = append(errs, err)
-		case slices.Contains(changed, place):
+		case slices.Contains(changed, index):
 			errs = append(errs, fmt.Errorf("%s changes a limit for the second time; keep one", l.namedText()))
 		default:
-			changed = append(changed, place)
-			next.limits[place].Count, next.limits[place].Burst = l.Count, l.Burst
+			changed = append(changed, index)
+			next.limits[index].Count, next.limits[index].Burst = l.Count, l.Burst
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -76,9 +76,9 @@ func (r *Rule) Apply(c Change) (*Rule, error) {
 	return next.complete(nil)
 }
 
-// placeOf returns the place of the limit that a limit of a Change stands for.
-func (r *Rule) placeOf(l Limit) (int, error) {
-	var places []int
+// indexOf returns the place of the limit that a limit of a Change stands for.
+func (r *Rule) indexOf(l Limit) (int, error) {
+	var indexes []int
 	for i, own := range r.limits[:r.firstPenalty()] {
 		if !l.standsFor(own) {
 			continue
@@ -86,13 +86,13 @@ func (r *Rule) placeOf(l Limit) (int, error) {
 		if l.Name == own.Name {
 			return i, nil
 		}
-		places = append(places, i)
+		indexes = append(indexes, i)
 	}
-	if len(places) == 1 {
-		return places[0], nil
+	if len(indexes) == 1 {
+		return indexes[0], nil
 	}
 	has := Change{Limits: r.Limits()}
-	if len(places) > 1 {
+	if len(indexes) > 1 {
 		return 0, fmt.Errorf("%s could mean several limits; add its name, as in %v", l.namedText(), has)
 	}
 	return 0, fmt.Errorf("%s is not one of its limits; change only the count and the burst of %v", l.namedText(), has)

@@ -53,12 +53,12 @@ func (r *Rule) compile() (errs []error) {
 
 // identity returns the ID of a limit's buckets: a hash of its name, or else of its algorithm and
 // period. Replicas of different versions share buckets, so the result must never change.
-func (r *Rule) identity(place int) uint64 {
+func (r *Rule) identity(index int) uint64 {
 	const limits, penalties = 1, 257
-	switch l := &r.limits[place]; {
+	switch l := &r.limits[index]; {
 	case l.Name != "":
 		return siphash.Hash(0, 0, []byte(l.Name))
-	case place < r.firstPenalty():
+	case index < r.firstPenalty():
 		return siphash.Hash(limits+uint64(l.Algorithm), uint64(l.Per), nil)
 	default:
 		return siphash.Hash(penalties+uint64(l.Algorithm), uint64(l.Per), nil)
@@ -88,16 +88,16 @@ func (r *Rule) explain(err error) (errs []error) {
 }
 
 // checkIdentity returns an error if an earlier limit has the same buckets as the limit at a place.
-func (r *Rule) checkIdentity(place int) error {
-	l := r.limits[place]
-	for i := range place {
-		if r.identity(i) != r.identity(place) {
+func (r *Rule) checkIdentity(index int) error {
+	l := r.limits[index]
+	for i := range index {
+		if r.identity(i) != r.identity(index) {
 			continue
 		}
 		if l.Name != "" {
-			return fmt.Errorf("limits %d and %d are both named %q", i+1, place+1, l.Name)
+			return fmt.Errorf("limits %d and %d are both named %q", i+1, index+1, l.Name)
 		}
-		return fmt.Errorf("limits %d and %d have the same algorithm and period, so they would share their buckets; name one of them, as in peak = %s", i+1, place+1, l.text())
+		return fmt.Errorf("limits %d and %d have the same algorithm and period, so they would share their buckets; name one of them, as in peak = %s", i+1, index+1, l.text())
 	}
 	return nil
 }

@@ -119,14 +119,14 @@ func TestIdentities(t *testing.T) {
 		return ids
 	}
 	base := identities("5/second; 6/minute; 7/hour fixed; a = 8/day; penalty 9/hour; penalty 10/hour fixed")
-	for text, places := range map[string][]int{
+	for text, indexes := range map[string][]int{
 		"1/minute burst 3; 2 per 1000ms":                 {1, 0},
 		"1/hour fixed aligned; 3/minute; a=1/hour":       {2, 1, 3},
 		"a = 1/hour sliding; 0/second":                   {3, 0},
 		"1/minute; penalty 1/hour fixed; penalty 1/hour": {1, 5, 4},
 	} {
 		for i, id := range identities(text) {
-			if id != base[places[i]] {
+			if id != base[indexes[i]] {
 				t.Errorf("%s: limit %d is another one", text, i+1)
 			}
 		}

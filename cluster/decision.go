@@ -63,7 +63,7 @@ func newDecision(rule *bucket.Rule, v store.Verdict) bucket.Decision {
 
 // complete adds the Limit to a decision, and applies the mode. The place counts the limits, then
 // the penalties. In the mode Off, complete writes the whole decision.
-func complete(d *bucket.Decision, rule *bucket.Rule, place int) {
+func complete(d *bucket.Decision, rule *bucket.Rule, index int) {
 	limits, mode := opaque.Rule(rule).Limits, rule.Mode()
 	switch mode {
 	case bucket.Shadow:
@@ -73,7 +73,7 @@ func complete(d *bucket.Decision, rule *bucket.Rule, place int) {
 	}
 	if mode == bucket.Off || d.BySlack { // no bucket was read
 		capacity := rule.Capacity()
-		place = slices.IndexFunc(limits, func(l bucket.Limit) bool { return l.Capacity() == capacity })
+		index = slices.IndexFunc(limits, func(l bucket.Limit) bool { return l.Capacity() == capacity })
 	}
-	d.Limit = limits[place]
+	d.Limit = limits[index]
 }

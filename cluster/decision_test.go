@@ -13,7 +13,7 @@ func TestCompleteFollowsTheMode(t *testing.T) {
 	limits, penalty := rule.Limits(), rule.Penalties()[0]
 	for name, c := range map[string]struct {
 		mode       bucket.Mode
-		place      int
+		index      int
 		made, want bucket.Decision
 	}{
 		"an allowed request": {bucket.Enforce, 0,
@@ -33,7 +33,7 @@ func TestCompleteFollowsTheMode(t *testing.T) {
 			bucket.Decision{Allowed: true, Remaining: 2, Limit: limits[1]}},
 	} {
 		d := c.made
-		if complete(&d, bucket.MustRule("r", text, bucket.WithMode(c.mode)), c.place); d != c.want {
+		if complete(&d, bucket.MustRule("r", text, bucket.WithMode(c.mode)), c.index); d != c.want {
 			t.Errorf("%s:\ngot  %+v\nwant %+v", name, d, c.want)
 		}
 	}

@@ -24,7 +24,7 @@ func (h handler) Now() clock.Instant { return h.node.now() }
 // cases the asker is redirected to the owner that this replica knows.
 func (h handler) Decide(c *transport.Exchange, now clock.Instant) (relayTo *transport.Peer) {
 	n := h.node
-	defer n.notePanicInAnswer()
+	defer n.recordPanicInAnswer()
 	if c.Request.Op == store.Inspect && n.lacksSnapshots() {
 		c.Verdict = store.UnknownUsage()
 		return nil
@@ -53,7 +53,7 @@ func (h handler) SkipUnreadable(err error) { _ = h.node.ownership.SkipUnreadable
 // Call answers a call. The kind says which package knows the payload.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	n := h.node
-	defer n.notePanicInAnswer()
+	defer n.recordPanicInAnswer()
 	switch kind {
 	case slots.UsageKind, slots.AnswerKind, slots.CensusKind:
 		return n.slots.HandleCall(replica.Incarnation(from), kind, payload, n.now())

@@ -38,7 +38,7 @@ func TestStarvedReplicaWaitsForTheOwner(t *testing.T) {
 				}
 				charge := take(t, n, quota, key, 5, true, 5)
 				host := n.config.Network.(*simnet.Host)
-				n.lag.Note(time.Second)
+				n.lag.Record(time.Second)
 				host.Pause()
 				time.AfterFunc(2*time.Second, host.Resume)
 				if d, err := call(n, key, charge.Receipt); d.Degraded || err != nil {
@@ -96,7 +96,7 @@ func TestOnlyEnforcedRulesWaitAtTheGate(t *testing.T) {
 							t.Fatal(err)
 						}
 					}
-					n.lag.Note(tt.delay)
+					n.lag.Record(tt.delay)
 					ctx, hangUp := context.WithCancel(t.Context())
 					err := call(impatient{ctx, hangUp}, n, rule)
 					if hasWaited := errors.Is(err, context.Canceled); hasWaited != tt.waits {

@@ -35,9 +35,9 @@ func (n *Node) recoverBackground(name string) {
 	}
 }
 
-// notePanicInAnswer passes a panic on to transport.Server, which ends the stream or the call. It
+// recordPanicInAnswer passes a panic on to transport.Server, which ends the stream or the call. It
 // must be deferred.
-func (n *Node) notePanicInAnswer() {
+func (n *Node) recordPanicInAnswer() {
 	if p := recover(); p != nil {
 		n.logPanic("answering a replica", p)
 		panic(p)

@@ -55,7 +55,7 @@ func (n *Node) applyPolicy(policy bucket.FailurePolicy, r store.Request, id tran
 	case bucket.LocalShare:
 		v = n.decideByShare(r, now)
 		if v.Charged > 0 {
-			n.ownership.Note(&r, id, v.Charged, now)
+			n.ownership.RecordCharge(&r, id, v.Charged, now)
 		}
 		if v.RetryAfter == math.MaxInt64 { // too much for a share, but perhaps not for the limit
 			v.RetryAfter = denyRetry

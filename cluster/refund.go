@@ -48,7 +48,7 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 	case mayBeUnreported:
 		// The standby C has admitted the request, and its report may not have reached the owner B.
 		// A refund sent straight to B could overtake the charge, and be lost in a full bucket.
-		return s.decision(q.noteRefund(s.chargeID())), nil
+		return s.decision(q.recordRefund(s.chargeID())), nil
 	case s.earlier.Report != nil:
 		return s.decision(q.refundSlack(ctx, s.earlier.Report.(*slack.Report))), nil
 	}
@@ -70,21 +70,21 @@ func (q *question) sendRefund(ctx context.Context) store.Verdict {
 	if ctx.Err() != nil {
 		// Nobody waits for the answer. In an overload thousands of clients hang up, and their
 		// refunds are cheaper in a report, which also needs no ID to count once.
-		return q.noteRefund(transport.ID{})
+		return q.recordRefund(transport.ID{})
 	}
 	a := q.attemptChange(ctx)
 	if a.result != decided {
-		return q.noteRefund(transport.ID{})
+		return q.recordRefund(transport.ID{})
 	}
 	refunded := -a.verdict.Charged
 	q.node.ignoredRefunds.Add(q.tokensToRefund() - refunded)
 	return a.verdict
 }
 
-// noteRefund puts the refund into a report. The ID of its charge may be zero.
-func (q *question) noteRefund(charge transport.ID) store.Verdict {
+// recordRefund puts the refund into a report. The ID of its charge may be zero.
+func (q *question) recordRefund(charge transport.ID) store.Verdict {
 	now := q.node.now()
-	q.node.ownership.NoteRefund(new(q.requestAt(now)), charge, q.id, now)
+	q.node.ownership.RecordRefund(new(q.requestAt(now)), charge, q.id, now)
 	return store.Verdict{Allowed: true, Degraded: true}
 }
 
@@ -108,7 +108,7 @@ func (q question) refundSlack(ctx context.Context, report *slack.Report) store.V
 	}
 	n.slack.After(report, func(outcome slack.Outcome) {
 		dateCharge(outcome)
-		q.noteRefund(transport.ID{})
+		q.recordRefund(transport.ID{})
 	})
 	return store.Verdict{Allowed: true, Degraded: true}
 }

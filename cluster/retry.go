@@ -62,7 +62,7 @@ func (q *question) retry(ctx context.Context) (answer, error) {
 func (q *question) attemptChange(ctx context.Context) answer {
 	a := q.askOthers(ctx)
 	if a.result == decided {
-		q.node.denials.HearChange(&q.request, q.node.now())
+		q.node.denials.ObserveChange(&q.request, q.node.now())
 	}
 	return a
 }

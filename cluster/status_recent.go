@@ -37,7 +37,7 @@ type Episode struct {
 // episode has the clock.Instants of an Episode. It is safe for concurrent use.
 type episode struct{ first, last atomic.Int64 }
 
-func (e *episode) note(now clock.Instant) {
+func (e *episode) record(now clock.Instant) {
 	last := clock.Instant(e.last.Swap(int64(now)))
 	if last == 0 || now.Sub(last) > shortPeriod*time.Minute {
 		e.first.Store(int64(now))
@@ -65,13 +65,13 @@ type recentTotals struct {
 	totals [lossPeriod + 1]RecentStatus // the newest first
 }
 
-// note notes the time of a decision that is degraded or off.
-func (r *recentTotals) note(path bucket.Path, now clock.Instant) {
+// record notes the time of a decision that is degraded or off.
+func (r *recentTotals) record(path bucket.Path, now clock.Instant) {
 	switch path {
 	case bucket.PathStandby, bucket.PathPolicy:
-		r.degraded.note(now)
+		r.degraded.record(now)
 	case bucket.PathOff:
-		r.off.note(now)
+		r.off.record(now)
 		r.wake.Send()
 	}
 }

@@ -109,7 +109,7 @@ func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, erro
 	}
 	r.id = q.id
 	if q.mayBeCharged(a) {
-		n.ownership.NoteRefusal(&r.Request, q.id, n.now())
+		n.ownership.RecordRefusal(&r.Request, q.id, n.now())
 	}
 	if a.result == abandoned {
 		return a, ctx.Err()
@@ -132,7 +132,7 @@ func (n *Node) decideAsOwner(r *request) (a answer, ok bool) {
 	if !n.decideIfOwner(&r.Request, r.asked, &v) {
 		return a, false
 	}
-	n.denials.Hear(&r.Request, &v, r.asked, r.asked, n.timeline.Epoch())
+	n.denials.Observe(&r.Request, &v, r.asked, r.asked, n.timeline.Epoch())
 	return answer{decided, v, bucket.PathLocal, r.asked}, true
 }
 
@@ -145,7 +145,7 @@ func (n *Node) decideIfOwner(r *store.Request, now clock.Instant, v *store.Verdi
 // machine is paused, and B takes over. When A resumes, its store still says that it is the owner,
 // and it would admit from stale buckets; see ownership/pause.go.
 func (n *Node) trustsOwnership(now clock.Instant) bool {
-	n.ownership.NoteRunning(now)
+	n.ownership.RecordAlive(now)
 	return n.canAsk() && !n.ownership.Suspended(now)
 }
 

@@ -15,7 +15,7 @@ import (
 
 // suspect is a charge whose key was denied recently.
 type suspect struct {
-	place int
+	index int
 	request
 }
 
@@ -60,12 +60,12 @@ func (g group) repeatDenials(suspects []suspect) (repeated, unconfirmed []int) {
 		}
 		switch {
 		case ok:
-			d := &g.decisions[s.place]
+			d := &g.decisions[s.index]
 			*d = n.decision(&s.request, a)
-			n.count(&s.request, s.subject, g.charges[s.place].Key, a, d)
-			repeated = append(repeated, s.place)
+			n.count(&s.request, s.subject, g.charges[s.index].Key, a, d)
+			repeated = append(repeated, s.index)
 		case n.denials.Recall(&s.Request, s.asked, new(store.Verdict)):
-			unconfirmed = append(unconfirmed, s.place)
+			unconfirmed = append(unconfirmed, s.index)
 		}
 	}
 	return repeated, unconfirmed
@@ -73,8 +73,8 @@ func (g group) repeatDenials(suspects []suspect) (repeated, unconfirmed []int) {
 
 // skippable returns the places that a refused request needn't peek at: the peek would cost a
 // message, and no penalty counts its result.
-func (g group) skippable(places []int) []int {
-	return slices.DeleteFunc(slices.Clone(places), func(i int) bool {
+func (g group) skippable(indexes []int) []int {
+	return slices.DeleteFunc(slices.Clone(indexes), func(i int) bool {
 		c := g.charges[i]
 		isLocal := g.node.store.Owns(g.node.digest(c.Rule, c.Key).Partition())
 		return isLocal || len(g.node.InForce(c.Rule, c.Key).Penalties()) > 0

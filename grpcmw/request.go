@@ -31,7 +31,7 @@ func (q *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	if denial == nil {
 		return nil
 	}
-	p := q.Parts[denial.Place]
+	p := q.Parts[denial.Index]
 	if log := q.limits.service.Log(); log.Enabled(c, slog.LevelDebug) {
 		log.DebugContext(c, "grpcmw: denied", "rule", p.Rule.Name(), "limit", p.Decision.Limit.String(), "method", bounded.Text(c.Method))
 	}

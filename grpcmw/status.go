@@ -44,7 +44,7 @@ func undecidedStatus(err error) error {
 
 // deniedStatus returns the status for a denied call.
 func (q *request) deniedStatus(d *middleware.Denial) error {
-	longest := &q.Parts[d.Place].Decision
+	longest := &q.Parts[d.Index].Decision
 	limit := longest.Limit
 	if d.Impossible {
 		return status.Errorf(codes.InvalidArgument, "the call costs more than the limit %q ever allows, which is %d; the call can never pass, so ask for less", limit, limit.Capacity())

@@ -40,7 +40,7 @@ func (f Refusal) Penalized() bool { return f.penalized }
 
 // deny refuses a request that at least one limit has denied.
 func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Denial) {
-	p := q.Parts[d.Place]
+	p := q.Parts[d.Index]
 	why := Refusal{
 		Status:    http.StatusTooManyRequests,
 		Decided:   Decided{Rule: p.Rule.Name(), Key: p.Key, Decision: p.Decision},

@@ -24,7 +24,7 @@ func (c *call) charge(ctx context.Context) error {
 	if err := c.waitAsRequest(ctx); err != nil {
 		return err
 	}
-	if !passesNow(c.look(ctx, c.rule, c.cost)) { // costlier calls have taken the tokens meanwhile
+	if !passesNow(c.peek(ctx, c.rule, c.cost)) { // costlier calls have taken the tokens meanwhile
 		c.refund(ctx, c.turn)
 		return c.chargeTokensFirst(ctx)
 	}
@@ -49,17 +49,17 @@ func (c *call) chargeTokensFirst(ctx context.Context) error {
 // areRequestsScarcer reports whether the call is more likely to lack its turn as a request than its
 // tokens.
 func (c *call) areRequestsScarcer(ctx context.Context) bool {
-	requests, left := c.look(ctx, c.requests, 1), time.Until(c.deadline)
+	requests, left := c.peek(ctx, c.requests, 1), time.Until(c.deadline)
 	if requests.RetryAfter > left {
 		return true
 	}
-	tokens := c.look(ctx, c.rule, c.cost)
+	tokens := c.peek(ctx, c.rule, c.cost)
 	return passesNow(tokens) && room(requests, 1, left) < room(tokens, c.cost, left)
 }
 
-// look returns the decision that a charge would get now. After an error that is a denial, and Wait
+// peek returns the decision that a charge would get now. After an error that is a denial, and Wait
 // gets the error too.
-func (c *call) look(ctx context.Context, rule *bucket.Rule, tokens int64) bucket.Decision {
+func (c *call) peek(ctx context.Context, rule *bucket.Rule, tokens int64) bucket.Decision {
 	d, _ := c.limiter.Peek(ctx, rule, c.key, tokens)
 	return d
 }

@@ -127,7 +127,7 @@ func (a *AnswerCache) grow(h *pairAnswers, counter uint64, timeLeft time.Duratio
 		return
 	}
 	const timeoutsUntilReport = 6
-	evicted, size := h.place(counter), int64(h.size())
+	evicted, size := h.cell(counter), int64(h.size())
 	isDuplicate := evicted.counter%h.size() != counter%h.size()
 	isNeeded := !isDuplicate && evicted.tokens != 0 && now.Sub(evicted.decided) < timeoutsUntilReport*timeLeft
 	fits := size < maxSize && a.growth.Load()+size <= maxGrowth
@@ -148,12 +148,12 @@ func (a *AnswerCache) grow(h *pairAnswers, counter uint64, timeLeft time.Duratio
 
 // find returns the answer to the request with a counter, or nil. h.mu is held.
 func (h *pairAnswers) find(counter uint64) *cachedAnswer {
-	place := counter % h.size()
-	page := h.pages[place/pageSize]
-	if page == nil || counter == 0 || page[place%pageSize].counter != counter {
+	i := counter % h.size()
+	page := h.pages[i/pageSize]
+	if page == nil || counter == 0 || page[i%pageSize].counter != counter {
 		return nil
 	}
-	return &page[place%pageSize]
+	return &page[i%pageSize]
 }
 
 // remember stores an answer, unless a later request has taken its place. h.mu is held.
@@ -162,24 +162,24 @@ func (h *pairAnswers) find(counter uint64) *cachedAnswer {
 // and reports the charge. The answer with the larger charge stays, because B's bucket now has that
 // charge, and a second report must not add it again.
 func (h *pairAnswers) remember(cached *cachedAnswer) {
-	known := h.place(cached.counter)
+	known := h.cell(cached.counter)
 	isLater := cached.counter > known.counter
 	isLarger := cached.counter == known.counter && cached.tokens > known.tokens
 	if isLater || isLarger {
-		h.noteEviction(known)
+		h.recordEviction(known)
 		*known = *cached
 	}
 }
 
-// noteEviction must precede the overwriting of an answer. h.mu is held.
-func (h *pairAnswers) noteEviction(cached *cachedAnswer) {
+// recordEviction must precede the overwriting of an answer. h.mu is held.
+func (h *pairAnswers) recordEviction(cached *cachedAnswer) {
 	if isRefundRequest := cached.tokens < 0 && !cached.answer.isDegraded(); isRefundRequest {
 		h.evictedRefund = max(h.evictedRefund, cached.counter)
 	}
 }
 
-// place returns the place for the answer to a request. h.mu is held.
-func (h *pairAnswers) place(counter uint64) *cachedAnswer {
+// cell returns the place for the answer to a request. h.mu is held.
+func (h *pairAnswers) cell(counter uint64) *cachedAnswer {
 	i := counter % h.size()
 	page := &h.pages[i/pageSize]
 	if *page == nil {
@@ -200,7 +200,7 @@ func (h *pairAnswers) place(counter uint64) *cachedAnswer {
 func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock.Instant) (charge limit.Receipt, ok bool) {
 	h := a.lock(pair{id.Asker, id.First}, now)
 	defer h.mu.Unlock()
-	known := h.place(id.Counter)
+	known := h.cell(id.Counter)
 	if known.counter > id.Counter {
 		return charge, false
 	}
@@ -212,7 +212,7 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 		charge.HasMoved = known.answer.isDegraded()
 	}
 	missing := max(0, kept-charge.Tokens)
-	h.noteEviction(known)
+	h.recordEviction(known)
 	*known = cachedAnswer{counter: id.Counter, tokens: tokens - missing, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
 	return charge, true
 }

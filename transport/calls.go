@@ -76,7 +76,7 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 	isOpen := stop()
 	wasSent := s.ClientStream != nil
 	if wasSent && !isOpen {
-		conn.noteSilence(began, p.config.Now(), callsSilence+2*p.Grace())
+		conn.recordSilence(began, p.config.Now(), callsSilence+2*p.Grace())
 	} else {
 		conn.silentSince.Store(0)
 	}
@@ -89,19 +89,19 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 		return nil, p.callError(ctx, err)
 	}
 	defer answer.Free()
-	p.noteAnswer()
+	p.recordAnswer()
 	_, _, payload, err = readCall(answer.ReadOnlyData(), kindCallAnswer)
 	return bytes.Clone(payload), err
 }
 
-// noteSilence records a call that got no answer, and hangs up once calls have gone unanswered for
+// recordSilence records a call that got no answer, and hangs up once calls have gone unanswered for
 // the time limit.
 //
 // A NAT between A and B forgets their idle connection for calls, and drops its packets. B still
 // answers requests on the other connection, so it looks healthy, but no partition can move between
 // the two. gRPC would notice only at its next ping, a minute later. Hanging up makes the next call
 // dial again.
-func (c *connection) noteSilence(began, now clock.Instant, limit time.Duration) {
+func (c *connection) recordSilence(began, now clock.Instant, limit time.Duration) {
 	since := cmp.Or(clock.Instant(c.silentSince.Load()), began)
 	if now.Sub(since) < limit {
 		c.silentSince.Store(int64(since))

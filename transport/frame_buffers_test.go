@@ -43,7 +43,7 @@ func TestOnlyBusyProcessesPadTheirFrames(t *testing.T) {
 			read.Store(0)
 			written.Store(0)
 
-			s.lag.Note(delay)
+			s.lag.Record(delay)
 			s.ask(p, 1, time.Second)
 			for name, bytes := range map[string]int64{"request": written.Load(), "answer": read.Load()} {
 				if isPadded := bytes >= flushBytes; isPadded != wantPadding {

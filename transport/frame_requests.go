@@ -55,7 +55,7 @@ func newRequestFrame() *requestFrame {
 // only if hasID is set. Otherwise the ID follows from the number.
 func (f *requestFrame) add(w waiter, hasID bool) bool {
 	c := w.call
-	rule := f.place(c.Request.Rule)
+	rule := f.indexOf(c.Request.Rule)
 	if f.count == maxRequests || rule == maxRules || len(*f.buf) >= fullFrame {
 		return false
 	}
@@ -86,9 +86,9 @@ func (f *requestFrame) add(w waiter, hasID bool) bool {
 	return true
 }
 
-// place returns the place of a rule in the frame, or the next free place. Most frames have one
+// indexOf returns the place of a rule in the frame, or the next free place. Most frames have one
 // rule.
-func (f *requestFrame) place(r *limit.Rule) int {
+func (f *requestFrame) indexOf(r *limit.Rule) int {
 	for i, known := range f.rules {
 		if known == r || known.Encoded == r.Encoded {
 			return i
@@ -187,12 +187,12 @@ func (r *requestReader) cut(n int) ([]byte, error) {
 }
 
 // rule returns the rule at a place, which may follow next in the frame.
-func (r *requestReader) rule(place int) (*limit.Rule, error) {
-	if place < len(r.rules) {
-		return r.rules[place], nil
+func (r *requestReader) rule(i int) (*limit.Rule, error) {
+	if i < len(r.rules) {
+		return r.rules[i], nil
 	}
-	if place > len(r.rules) {
-		return nil, malformed("rule %d after %d rules", place, len(r.rules))
+	if i > len(r.rules) {
+		return nil, malformed("rule %d after %d rules", i, len(r.rules))
 	}
 	header, err := r.cut(ruleHeader)
 	if err != nil {

@@ -81,7 +81,7 @@ func (p *Peer) LastAnswer() clock.Instant {
 	return p.answered
 }
 
-func (p *Peer) noteAnswer() {
+func (p *Peer) recordAnswer() {
 	now := p.config.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -48,7 +48,7 @@ func (p *Peer) watch() {
 			return
 		case <-p.timer.C:
 			p.catchUp()
-			p.look(p.config.Now())
+			p.onTimer(p.config.Now())
 		}
 	}
 }
@@ -67,8 +67,8 @@ func (p *Peer) catchUp() {
 	p.config.Lag.CatchUp(late)
 }
 
-// look does the work that is due, and sets the timer for the next look.
-func (p *Peer) look(now clock.Instant) {
+// onTimer does the work that is due, and sets the timer for the next look.
+func (p *Peer) onTimer(now clock.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.wake <= now.Add(grain) {

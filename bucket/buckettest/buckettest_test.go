@@ -137,26 +137,26 @@ func TestDenyKeyAndLimit(t *testing.T) {
 func TestCallsAreThoseOfANode(t *testing.T) {
 	rule, slots := bucket.MustRule("api", "10/hour"), bucket.MustRule("jobs", "2 concurrent")
 	story := func(ctx context.Context, l bucket.Limiter) (lines []string) {
-		note := func(d bucket.Decision, err error) bucket.Receipt {
+		record := func(d bucket.Decision, err error) bucket.Receipt {
 			u, _ := l.Usage(ctx, rule, "a")
 			lines = append(lines, fmt.Sprint(d.Allowed, d.Reason, d.Receipt.Tokens(), err, u))
 			return d.Receipt
 		}
-		receipt := note(l.TakeAtMost(ctx, rule, "a", 3))
-		note(l.Peek(ctx, rule, "a", 2))
-		receipt = note(l.Settle(ctx, receipt, 5))
-		note(l.Adjust(ctx, rule, "a", 2))
-		note(bucket.Decision{}, l.Refund(ctx, receipt))
-		note(l.Adjust(ctx, rule, "a", -7))
-		note(l.Take(ctx, rule, "a", 11))
-		note(bucket.Decision{}, l.Refund(ctx, note(l.TakeAtMost(ctx, rule, "a", 50))))
-		note(l.Wait(ctx, l.InForce(rule, ""), "a", 1))
-		note(bucket.Decision{}, errors.Join(l.Block(ctx, rule, "a", time.Hour), l.Block(ctx, rule, "a", time.Minute)))
-		note(l.Take(ctx, rule, "a", 1))
-		note(bucket.Decision{}, l.Reset(ctx, rule, "a"))
+		receipt := record(l.TakeAtMost(ctx, rule, "a", 3))
+		record(l.Peek(ctx, rule, "a", 2))
+		receipt = record(l.Settle(ctx, receipt, 5))
+		record(l.Adjust(ctx, rule, "a", 2))
+		record(bucket.Decision{}, l.Refund(ctx, receipt))
+		record(l.Adjust(ctx, rule, "a", -7))
+		record(l.Take(ctx, rule, "a", 11))
+		record(bucket.Decision{}, l.Refund(ctx, record(l.TakeAtMost(ctx, rule, "a", 50))))
+		record(l.Wait(ctx, l.InForce(rule, ""), "a", 1))
+		record(bucket.Decision{}, errors.Join(l.Block(ctx, rule, "a", time.Hour), l.Block(ctx, rule, "a", time.Minute)))
+		record(l.Take(ctx, rule, "a", 1))
+		record(bucket.Decision{}, l.Reset(ctx, rule, "a"))
 		release, d, err := l.AcquireWait(ctx, slots, "a")
 		release()
-		note(d, err)
+		record(d, err)
 		return lines
 	}
 	synctest.Test(t, func(t *testing.T) {

@@ -45,7 +45,7 @@ func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 			copy(parts, result)
 			return
 		case <-halfTime:
-			go s.lookForDenial(ctx, slices.Clone(parts), denied)
+			go s.peekForDenial(ctx, slices.Clone(parts), denied)
 		case result := <-denied:
 			copy(parts, result)
 			isOverruled <- true
@@ -103,9 +103,9 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 	return admission{parts, q.Cancel}
 }
 
-// lookForDenial looks at each key. At the first denial it sends the parts, with only that one
+// peekForDenial looks at each key. At the first denial it sends the parts, with only that one
 // decided.
-func (s *Service) lookForDenial(ctx context.Context, parts []part, denied chan<- []part) {
+func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<- []part) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	forEach(len(parts), func(i int) {

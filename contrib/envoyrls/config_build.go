@@ -18,19 +18,19 @@ const maxDepth = 100
 // builder makes a Config from one or more files.
 type builder struct {
 	report
-	options []bucket.RuleOption
-	result  Config
-	places  map[place]string // the file and line of each child
+	options   []bucket.RuleOption
+	result    Config
+	definedAt map[childKey]string // the file and line of each child
 }
 
-// place is the position of a child in a tree.
-type place struct {
+// childKey is the position of a child in a tree.
+type childKey struct {
 	parent *tree
 	pair
 }
 
 func newBuilder(options []bucket.RuleOption) *builder {
-	return &builder{options: options, result: Config{domains: map[string]*tree{}}, places: map[place]string{}}
+	return &builder{options: options, result: Config{domains: map[string]*tree{}}, definedAt: map[childKey]string{}}
 }
 
 // config returns the result, or all faults.
@@ -93,12 +93,12 @@ func (b *builder) child(t *tree, d *descriptor) *tree {
 		b.fault(d.At, "missing key; every descriptor needs a key")
 		return nil
 	}
-	p := place{t, pair{d.Key, d.Value}}
-	if first, exists := b.places[p]; exists {
+	p := childKey{t, pair{d.Key, d.Value}}
+	if first, exists := b.definedAt[p]; exists {
 		b.fault(d.At, "duplicate key %.50q with the value %.50q, first defined at %s; keep one", d.Key, d.Value, first)
 		return nil
 	}
-	b.places[p] = fmt.Sprintf("%s:%d", b.file, d.At.line)
+	b.definedAt[p] = fmt.Sprintf("%s:%d", b.file, d.At.line)
 	switch {
 	case strings.Contains(d.Key+d.Value, "*"):
 		w := newWildcard(d.Key, d.Value, bool(d.ShareThreshold))

@@ -48,7 +48,7 @@ func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, ke
 	}
 	setHeaders(w.Header(), q, denial)
 	if denial != nil {
-		return &problem{status: statusOf(denial), detail: "the request is denied; reason: " + q.Parts[denial.Place].Decision.Reason.String()}
+		return &problem{status: statusOf(denial), detail: "the request is denied; reason: " + q.Parts[denial.Index].Decision.Reason.String()}
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (a *api) take(w http.ResponseWriter, r *http.Request) error {
 	}
 	answer := decisions[slices.Index(q.Parts, q.NearestShown())]
 	if denial != nil {
-		answer = decisions[denial.Place]
+		answer = decisions[denial.Index]
 	} else {
 		answer.Delay = seconds(q.Delay())
 	}

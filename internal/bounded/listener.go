@@ -29,12 +29,12 @@ func Connections(most, n int) int {
 // to wait instead, a stranger could lock everybody out by idle connections. An evicted connection
 // keeps its place until the server is done with it, so the work for it still counts.
 func Listener(l net.Listener, n int) net.Listener {
-	return &listener{Listener: l, places: make(chan struct{}, n), closed: make(chan struct{}), conns: map[*conn]bool{}}
+	return &listener{Listener: l, sem: make(chan struct{}, n), closed: make(chan struct{}), conns: map[*conn]bool{}}
 }
 
 type listener struct {
 	net.Listener
-	places    chan struct{} // has an element for each connection that is open or still causes work
+	sem       chan struct{} // has an element for each connection that is open or still causes work
 	events    atomic.Uint64 // numbers the reads and writes of all connections
 	closed    chan struct{}
 	closeOnce sync.Once
@@ -48,7 +48,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !l.takePlace() {
+	if !l.acquire() {
 		_ = accepted.Close()
 		return nil, net.ErrClosed
 	}
@@ -65,10 +65,10 @@ func (l *listener) Close() error {
 	return l.Listener.Close()
 }
 
-// takePlace makes room for a connection. It returns false if the listener is closed meanwhile.
-func (l *listener) takePlace() bool {
+// acquire makes room for a connection. It returns false if the listener is closed meanwhile.
+func (l *listener) acquire() bool {
 	select {
-	case l.places <- struct{}{}:
+	case l.sem <- struct{}{}:
 		return true
 	default:
 	}
@@ -77,7 +77,7 @@ func (l *listener) takePlace() bool {
 			c.evict()
 		}
 		select {
-		case l.places <- struct{}{}:
+		case l.sem <- struct{}{}:
 			return true
 		case <-l.closed:
 			return false
@@ -103,7 +103,7 @@ func (l *listener) release(c *conn) {
 	l.mu.Lock()
 	delete(l.conns, c)
 	l.mu.Unlock()
-	<-l.places
+	<-l.sem
 }
 
 type conn struct {

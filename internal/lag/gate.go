@@ -45,7 +45,7 @@ func (g *Gate) IsOpen() bool {
 // Wait waits for the caller's turn. Call it only if the gate isn't open. The error is that of ctx.
 func (g *Gate) Wait(ctx context.Context) error {
 	began, turn := time.Now(), make(chan *sync.WaitGroup, 1)
-	place, isFirst := g.enqueue(turn)
+	elem, isFirst := g.enqueue(turn)
 	if isFirst {
 		go g.release() // it ends with the last caller
 	}
@@ -53,27 +53,27 @@ func (g *Gate) Wait(ctx context.Context) error {
 	case group := <-turn:
 		group.Done()
 	case <-ctx.Done():
-		g.leave(place, turn)
+		g.leave(elem, turn)
 	}
 	g.waited.Add(time.Since(began))
 	return ctx.Err()
 }
 
-func (g *Gate) enqueue(turn chan *sync.WaitGroup) (place *list.Element, isFirst bool) {
+func (g *Gate) enqueue(turn chan *sync.WaitGroup) (elem *list.Element, isFirst bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	isFirst, g.isReleasing = !g.isReleasing, true
 	return g.waiting.PushBack(turn), isFirst
 }
 
-func (g *Gate) leave(place *list.Element, turn chan *sync.WaitGroup) {
+func (g *Gate) leave(elem *list.Element, turn chan *sync.WaitGroup) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	select {
 	case group := <-turn: // it was released at the same moment
 		group.Done()
 	default:
-		g.waiting.Remove(place)
+		g.waiting.Remove(elem)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 func TestGateReleasesEveryCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := Gate{Monitor: new(Monitor)}
-		g.Monitor.Note(time.Second)
+		g.Monitor.Record(time.Second)
 		var callers sync.WaitGroup
 		for i := range 5000 {
 			callers.Go(func() {
@@ -49,7 +49,7 @@ func BenchmarkGate(b *testing.B) {
 	} {
 		b.Run(bb.name, func(b *testing.B) {
 			g := Gate{Monitor: new(Monitor)}
-			g.Monitor.Note(time.Second)
+			g.Monitor.Record(time.Second)
 			var done atomic.Int64
 			var all sync.WaitGroup
 			repeat := func(goroutines int, f func()) {

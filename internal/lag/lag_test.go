@@ -23,11 +23,11 @@ func TestTimeoutGrowsWithTheDelay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m, began := new(Monitor), time.Now()
-				m.Note(tt.before)
+				m.Record(tt.before)
 				ctx, cancel := m.WithTimeout(t.Context(), base)
 				defer cancel()
 				time.Sleep(base / 2)
-				m.Note(tt.meanwhile)
+				m.Record(tt.meanwhile)
 				<-ctx.Done()
 				took, cause := time.Since(began), context.Cause(ctx)
 				if took < tt.least || took > tt.most || !errors.Is(cause, context.DeadlineExceeded) {

@@ -15,7 +15,7 @@ type model interface {
 	charge(n, now int64)
 	// refund gives back a charge, by its place in the order of charges. exact is false if
 	// the algorithm may give back less.
-	refund(place int, now int64) (exact bool)
+	refund(index int, now int64) (exact bool)
 }
 
 func TestAgainstModels(t *testing.T) {
@@ -69,10 +69,10 @@ func compare(t *rapid.T, p *Part, m model) {
 		}
 	}
 	now += drawPause(t, p)
-	place := rapid.IntRange(0, len(receipts)-1).Draw(t, "refund")
-	r := receipts[place]
+	index := rapid.IntRange(0, len(receipts)-1).Draw(t, "refund")
+	r := receipts[index]
 	r.Age = time.Duration(now) - r.Age
-	exact := m.refund(place, now)
+	exact := m.refund(index, now)
 	got, want := p.Used(p.Refund(s, r.Tokens, r, at(now)), at(now)), m.used(now)
 	most := want
 	if p.Spec.Kind == TokenBucket {
@@ -115,9 +115,9 @@ func (m *bucketModel) charge(n, now int64) {
 }
 
 // refund gives the share 1 - age/T back.
-func (m *bucketModel) refund(place int, now int64) bool {
+func (m *bucketModel) refund(index int, now int64) bool {
 	m.used(now)
-	c := m.charges[place]
+	c := m.charges[index]
 	share := big.NewRat(m.Count, m.Per)
 	share.Mul(share, big.NewRat(now-c[1], m.Burst))
 	if share.Sub(big.NewRat(1, 1), share); share.Sign() > 0 {
@@ -177,9 +177,9 @@ func (m *fixedModel) charge(n, now int64) {
 	m.charges = append(m.charges, fixedCharge{owed: n, window: m.current, ahead: ahead})
 }
 
-func (m *fixedModel) refund(place int, now int64) bool {
+func (m *fixedModel) refund(index int, now int64) bool {
 	m.used(now)
-	c := &m.charges[place]
+	c := &m.charges[index]
 	c.owed = 0
 	return c.window == m.current || c.ahead == 0
 }
@@ -234,9 +234,9 @@ func (m *slidingModel) charge(n, now int64) {
 	m.charges = append(m.charges, slidingCharge{n, m.window(now)})
 }
 
-func (m *slidingModel) refund(place int, now int64) bool {
+func (m *slidingModel) refund(index int, now int64) bool {
 	m.totals(now)
-	c := &m.charges[place]
+	c := &m.charges[index]
 	c.tokens = 0
 	return c.window == m.window(now) || !m.hadExcess
 }
@@ -260,7 +260,7 @@ func (m *logModel) used(now int64) (sum int64) {
 
 func (m *logModel) charge(n, now int64) { m.charges = append(m.charges, logCharge{n, now}) }
 
-func (m *logModel) refund(place int, _ int64) bool {
-	m.charges[place].tokens = 0
+func (m *logModel) refund(index int, _ int64) bool {
+	m.charges[index].tokens = 0
 	return true
 }

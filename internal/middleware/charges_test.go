@@ -60,17 +60,17 @@ func TestRemoteKeysAreEscaped(t *testing.T) {
 	})
 }
 
-// staleLook is a limiter whose looks deny, as if a token came back just after each.
-type staleLook struct{ bucket.Limiter }
+// stalePeek is a limiter whose looks deny, as if a token came back just after each.
+type stalePeek struct{ bucket.Limiter }
 
-func (staleLook) Peek(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
+func (stalePeek) Peek(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
 	return bucket.Decision{}, nil
 }
 
 func TestLookUnderAPenaltyChargesNoToken(t *testing.T) {
 	simulate(t, "a stale look", func(s *service) {
 		l := newLimit("api", "10/hour; penalty 5/hour")
-		s.use(staleLook{s.node})
+		s.use(stalePeek{s.node})
 		_, denial, err := s.Admit(s.t.Context(), []RemoteCharge{{Rule: l.Rule, Key: "ann", Timing: Later}}, NobodyWaits)
 		if denial != nil || err != nil {
 			s.t.Errorf("the denial is %+v; %v", denial, err)

@@ -20,7 +20,7 @@ func (q *Request[R]) decide() error {
 			break
 		}
 	}
-	q.noteDenials()
+	q.recordDenials()
 	return nil
 }
 
@@ -34,7 +34,7 @@ func (q *Request[R]) peekAndAcquire() error {
 		case p.Limit.IsPenalty:
 			err = p.record(q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1))
 		case p.Limit.PeekFirst:
-			err = p.record(q.look(p))
+			err = p.record(q.peek(p))
 		case isConcurrent(p.Rule):
 			err = p.record(q.acquire(p))
 		}
@@ -50,8 +50,8 @@ func (p *Part[R]) precedesTake() bool {
 	return p.Limit.IsPenalty || p.Limit.PeekFirst || isConcurrent(p.Rule)
 }
 
-// look reports whether a token is left for p, and charges none.
-func (q *Request[R]) look(p *Part[R]) (bucket.Decision, error) {
+// peek reports whether a token is left for p, and charges none.
+func (q *Request[R]) peek(p *Part[R]) (bucket.Decision, error) {
 	limiter := q.service.limiter
 	d, err := limiter.Peek(q.Context, p.Rule, p.Key, 1)
 	if err != nil || d.Allowed || len(p.Rule.Penalties()) == 0 {

@@ -10,7 +10,7 @@ import (
 
 // Denial says why limits have denied a request.
 type Denial struct {
-	Place      int      // of the denial with the longest RetryAfter among the Parts
+	Index      int      // of the denial with the longest RetryAfter among the Parts
 	Violated   []string // the names of all limits that have denied the request
 	Penalized  bool     // too many denials before are the reason
 	Undecided  bool     // no owner has answered, and the failure policies are Deny
@@ -19,18 +19,18 @@ type Denial struct {
 
 // denial describes the denial of q, and counts it under the penalties.
 func (q *Request[R]) denial() *Denial {
-	d := &Denial{Place: slices.IndexFunc(q.Parts, (*Part[R]).IsDenied), Undecided: true}
+	d := &Denial{Index: slices.IndexFunc(q.Parts, (*Part[R]).IsDenied), Undecided: true}
 	for i, p := range q.Parts {
 		if !p.IsDenied() {
 			continue
 		}
-		if p.Decision.RetryAfter > q.Parts[d.Place].Decision.RetryAfter {
-			d.Place = i
+		if p.Decision.RetryAfter > q.Parts[d.Index].Decision.RetryAfter {
+			d.Index = i
 		}
 		d.Violated = append(d.Violated, p.Decision.Limit.String())
 		d.Undecided = d.Undecided && q.failedClosed(p)
 	}
-	longest := q.Parts[d.Place]
+	longest := q.Parts[d.Index]
 	d.Penalized = longest.Limit.IsPenalty || longest.Decision.Reason == bucket.ByPenalty
 	isTooCostly := longest.Decision.RetryAfter == bucket.Never && longest.Decision.Limit.Capacity() > 0
 	d.Impossible = isTooCostly && !d.Undecided

@@ -25,8 +25,8 @@ func TestDenial(t *testing.T) {
 		policy        string // of the second rule; the first has deny
 		want          Denial
 	}{
-		"one limit":            {allowed, short, "deny", Denial{Place: 1, Violated: []string{"minute"}}},
-		"the longer wait":      {short, long, "deny", Denial{Place: 1, Violated: []string{"minute", "hour"}}},
+		"one limit":            {allowed, short, "deny", Denial{Index: 1, Violated: []string{"minute"}}},
+		"the longer wait":      {short, long, "deny", Denial{Index: 1, Violated: []string{"minute", "hour"}}},
 		"a cost too high":      {never, long, "deny", Denial{Violated: []string{"minute", "hour"}, Impossible: true}},
 		"a limit of 0":         {nothing, allowed, "deny", Denial{Violated: []string{"none"}}},
 		"a penalty":            {banned, allowed, "deny", Denial{Violated: []string{"hour"}, Penalized: true}},
@@ -102,7 +102,7 @@ func TestRetryAfterIncludesPenalties(t *testing.T) {
 		s.want(s.wrap(respond, abuse, route), call{}, ok)
 		for _, want := range []time.Duration{time.Minute, time.Hour} {
 			q, d, _ := s.admit(call{}, abuse, route)
-			if got := q.Parts[d.Place].Decision.RetryAfter; got != want {
+			if got := q.Parts[d.Index].Decision.RetryAfter; got != want {
 				s.t.Errorf("RetryAfter is %v, want %v", got, want)
 			}
 		}

@@ -136,10 +136,10 @@ func (q *Request[R]) restoreSpentBucket(p *Part[R]) {
 	}
 	ctx := context.WithoutCancel(q.Context)
 	d, err := q.service.limiter.Peek(ctx, p.Rule, spent.Key(p.Key), 0)
-	q.noteSilence(d, err)
+	q.recordSilence(d, err)
 	missing := p.settled.Remaining - d.Remaining
 	if missing > 0 && !q.stalled.Load() {
-		q.noteSilence(q.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), -missing))
+		q.recordSilence(q.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), -missing))
 	}
 }
 
@@ -153,7 +153,7 @@ func (q *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
 	} else {
 		d, err = q.service.limiter.Take(ctx, p.Rule, spent.Key(p.Key), cost)
 	}
-	q.noteSilence(d, err)
+	q.recordSilence(d, err)
 }
 
 // queues has a first-in, first-out queue for each key with waiting requests. The zero value is

@@ -11,8 +11,8 @@ import (
 // a request's questions, so a collision does no harm.
 type recentDenials [1024]atomic.Uint64
 
-// place returns where a key is noted, and its hash.
-func (r *recentDenials) place(rule, key string) (*atomic.Uint64, uint64) {
+// cell returns where a key is noted, and its hash.
+func (r *recentDenials) cell(rule, key string) (*atomic.Uint64, uint64) {
 	hash := 31*xxhash.Sum64String(rule) + xxhash.Sum64String(key)
 	return &r[hash%uint64(len(r))], hash
 }
@@ -24,18 +24,18 @@ func (q *Request[R]) mayReorder() bool {
 	return hasSeveral && !slices.ContainsFunc(q.Parts, isPenalty)
 }
 
-// noteDenials remembers which parts have lacked tokens, for decideLastDenied.
-func (q *Request[R]) noteDenials() {
+// recordDenials remembers which parts have lacked tokens, for decideLastDenied.
+func (q *Request[R]) recordDenials() {
 	if !q.mayReorder() {
 		return
 	}
 	for _, p := range q.Parts {
-		place, hash := q.service.denials.place(p.Rule.Name(), p.Key)
+		cell, hash := q.service.denials.cell(p.Rule.Name(), p.Key)
 		canComeFirst := p.Limit.Wait == nil && !isConcurrent(p.Rule)
 		if p.IsDenied() && canComeFirst {
-			place.Store(hash)
-		} else if place.Load() == hash {
-			place.Store(0)
+			cell.Store(hash)
+		} else if cell.Load() == hash {
+			cell.Store(0)
 		}
 	}
 }
@@ -47,11 +47,11 @@ func (q *Request[R]) decideLastDenied() error {
 		return nil
 	}
 	for _, p := range q.Parts {
-		place, hash := q.service.denials.place(p.Rule.Name(), p.Key)
+		cell, hash := q.service.denials.cell(p.Rule.Name(), p.Key)
 		switch {
-		case p.Decided, place.Load() != hash:
+		case p.Decided, cell.Load() != hash:
 		case p.Limit.PeekFirst:
-			return p.record(q.look(p))
+			return p.record(q.peek(p))
 		default:
 			return q.take()
 		}

@@ -49,7 +49,7 @@ func (s *Store) copyChanges(sh *shard, now int64, wanted func(partition int, isS
 		}
 		isSaved := e == nil || s.specOf(e).isSaved
 		if isSaved {
-			sh.journal(id.Partition()).note(id, sh)
+			sh.journal(id.Partition()).add(id, sh)
 		}
 		if wanted(id.Partition(), isSaved) {
 			w.add(s, sh, id, e, now)

@@ -115,7 +115,7 @@ func sharedID(d Digest, part *limit.Part) Digest {
 // chooseShared returns the id of the shared bucket for the limit at a place in its rule. The more
 // shared buckets a shard has, the more keys share one. Together they take an eighth of
 // Config.MaxBytes on top, and even the smallest store has room for those of four limits.
-func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, place int) Digest {
+func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, index int) Digest {
 	hasRoomForSpec := s.hasRoom(d, specBytes, copiedKey) || s.specs.has(part)
 	fits := func(times int) bool {
 		return hasRoomForSpec && (sh.sharedBytes < times*s.maxBytes/shardCount/16 || sh.shared < times*4*perShard)
@@ -129,7 +129,7 @@ func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, place int) D
 	if ofLimit := sharedID(withoutTag, part); fits(2) || sh.find(ofLimit) != nil {
 		return ofLimit
 	}
-	return sharedID(withoutTag, &limit.Part{ID: uint64(place)})
+	return sharedID(withoutTag, &limit.Part{ID: uint64(index)})
 }
 
 // isShared reports whether an id is that of a shared bucket. A real key has such an id with a

@@ -20,9 +20,9 @@ type journal struct {
 	ids   BucketSet
 }
 
-// note adds a bucket. A journal gives up when it has an eighth of its partition's buckets, which
+// add adds a bucket. A journal gives up when it has an eighth of its partition's buckets, which
 // bounds its memory.
-func (j *journal) note(id Digest, sh *shard) {
+func (j *journal) add(id Digest, sh *shard) {
 	const least = 32
 	if j.ids == nil {
 		return

@@ -24,10 +24,10 @@ func (k keyBuckets) take(r *Request, t limit.Time) Verdict {
 	}
 	isPenalized := false
 	for i := range k.penalties {
-		b, place := &k.penalties[i], len(k.limits)+i
-		b.after, waits[place] = b.before.Take(b.part, 1, t)
-		v = k.deny(v, place, waits[place])
-		isPenalized = isPenalized || waits[place] > 0
+		b, index := &k.penalties[i], len(k.limits)+i
+		b.after, waits[index] = b.before.Take(b.part, 1, t)
+		v = k.deny(v, index, waits[index])
+		isPenalized = isPenalized || waits[index] > 0
 	}
 	if v.Allowed {
 		v.Delay = longestDelay
@@ -133,16 +133,16 @@ func (k keyBuckets) available(t limit.Time) int64 {
 }
 
 // deny returns the verdict after a part of the rule has asked for a wait. The longest wait counts.
-func (k keyBuckets) deny(v Verdict, place int, wait int64) Verdict {
+func (k keyBuckets) deny(v Verdict, index int, wait int64) Verdict {
 	if time.Duration(wait) <= v.RetryAfter {
 		return v
 	}
 	reason := ByLimit
 	switch {
-	case place >= len(k.limits):
+	case index >= len(k.limits):
 		reason = ByPenalty
-	case isShared(k.limits[place].id) && wait < math.MaxInt64:
+	case isShared(k.limits[index].id) && wait < math.MaxInt64:
 		reason = BySharedBucket
 	}
-	return Verdict{Reason: reason, Limit: uint8(place), RetryAfter: time.Duration(wait)}
+	return Verdict{Reason: reason, Limit: uint8(index), RetryAfter: time.Duration(wait)}
 }

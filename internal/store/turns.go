@@ -44,8 +44,8 @@ func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 		case isLast(b.before, cancelled, t):
 			b.set(refundTurn(b.before, cancelled, t))
 		case cancelled.time > t.Now && sh.cancelledCount+len(waiting) < maxCancelled:
-			place, _ := slices.BinarySearchFunc(waiting, cancelled, func(a, b turn) int { return cmp.Compare(a.time, b.time) })
-			waiting = slices.Insert(waiting, place, cancelled)
+			index, _ := slices.BinarySearchFunc(waiting, cancelled, func(a, b turn) int { return cmp.Compare(a.time, b.time) })
+			waiting = slices.Insert(waiting, index, cancelled)
 		default:
 			refunded = 0
 		}

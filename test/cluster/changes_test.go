@@ -39,8 +39,8 @@ func TestChangedRules(t *testing.T) {
 		{"5/minute fixed; 5/day fixed", 5, "5/day fixed; 9/minute fixed", day, 5},
 		{"5/day fixed", 5, "9/week fixed; 5/day fixed; 7/hour fixed", day, 5},
 	} {
-		for _, looks := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s to %s/looks %t", c.old, c.changed, looks), func(t *testing.T) {
+		for _, peeks := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s to %s/looks %t", c.old, c.changed, peeks), func(t *testing.T) {
 				sim.Run(t, func(s *sim.Cluster) {
 					r, rule := s.StartAlone(), bucket.MustRule("api", c.old)
 					r.MustTake(rule, "ann", c.used)
@@ -51,7 +51,7 @@ func TestChangedRules(t *testing.T) {
 						}
 					}
 					for range 4 {
-						if looks {
+						if peeks {
 							r.Left(rule, "ann")
 							mustUsage(s, r, rule, "ann")
 						}

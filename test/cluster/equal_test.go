@@ -217,7 +217,7 @@ func (p *pair) request(during string) {
 func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens int64) {
 	began := time.Now()
 	many := asker.MustTake(rule, key, tokens)
-	p.note("take %d at %s, %v: %+v", rule, key, tokens, asker.Name(), time.Since(began), many)
+	p.record("take %d at %s, %v: %+v", rule, key, tokens, asker.Name(), time.Since(began), many)
 	one, err := p.one.Peek(p.Context(), rule, key, tokens)
 	if err != nil {
 		p.Fatal(err)
@@ -251,14 +251,14 @@ func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens in
 	}
 }
 
-// note keeps what happened to a key, for the message of a failure.
-func (p *pair) note(format string, rule *bucket.Rule, key string, args ...any) {
+// record keeps what happened to a key, for the message of a failure.
+func (p *pair) record(format string, rule *bucket.Rule, key string, args ...any) {
 	text := fmt.Sprintf("%s, %s: "+format, append([]any{time.Now().Format("05.000000"), p.during}, args...)...)
 	p.log[rule.Name()+key] = append(p.log[rule.Name()+key], text)
 }
 
 func (p *pair) reset(asker *sim.Replica, rule *bucket.Rule, key string) {
-	p.note("reset at %s", rule, key, asker.Name())
+	p.record("reset at %s", rule, key, asker.Name())
 	err := bucket.ErrNoOwner
 	for errors.Is(err, bucket.ErrNoOwner) { // the owner has crashed
 		err = asker.Reset(p.Context(), rule, key)
@@ -278,7 +278,7 @@ func (p *pair) refund(ready []*sim.Replica) {
 	if !slices.Contains(ready, r.asker) {
 		return
 	}
-	p.note("refund at %s: %+v", r.rule, r.key, r.asker.Name(), r.many)
+	p.record("refund at %s: %+v", r.rule, r.key, r.asker.Name(), r.many)
 	r.asker.MustRefund(r.many)
 	p.one.MustRefund(r.one)
 	p.refilled[r.rule.Name()+r.key] = refill{r.asker, time.Now()}

@@ -106,9 +106,9 @@ func (c *call) String() string {
 // newKeys returns the keys of all workloads that fit the burst.
 func (r *round) newKeys(burst Burst) (keys []*key) {
 	rules := map[[2]string]*bucket.Rule{}
-	add := func(w *workload, place int, limits string) *key {
+	add := func(w *workload, index int, limits string) *key {
 		limits = strings.ReplaceAll(limits, "/second", fmt.Sprint("/", r.setup.pace(time.Second)))
-		text := [2]string{fmt.Sprintf("%s %d.%d", w.name, r.number, place), limits}
+		text := [2]string{fmt.Sprintf("%s %d.%d", w.name, r.number, index), limits}
 		if rules[text] == nil {
 			rules[text] = bucket.MustRule(text[0], limits)
 		}
@@ -123,13 +123,13 @@ func (r *round) newKeys(burst Burst) (keys []*key) {
 		if w.needs != "" && !burst.has(w.needs) {
 			continue
 		}
-		for place, limits := range w.limits {
+		for index, limits := range w.limits {
 			for n := range w.keys {
-				k := add(w, place, limits)
+				k := add(w, index, limits)
 				if w.together == "" {
 					continue
 				}
-				k.other = add(&workload{name: w.name}, len(w.limits)+place, w.together)
+				k.other = add(&workload{name: w.name}, len(w.limits)+index, w.together)
 				if n%2 == 0 {
 					k.other.name = k.name // as for a quota and the limit of a route
 				}

@@ -9,8 +9,8 @@ import (
 // The schedule says which replicas a fault hits. The views of the replicas say which keys those
 // hold.
 
-// lookInterval is the time between two looks at the views. A view lasts for at least 50 ms.
-const lookInterval = 25 * time.Millisecond
+// pollInterval is the time between two looks at the views. A view lasts for at least 50 ms.
+const pollInterval = 25 * time.Millisecond
 
 // view says where a replica has placed the keys for some time.
 type view struct {
@@ -20,8 +20,8 @@ type view struct {
 	holders [][2]string // the owner and the standby of each key
 }
 
-// look notes the views of the replicas.
-func (r *round) look() {
+// pollViews notes the views of the replicas.
+func (r *round) pollViews() {
 	if r.loadBegan == 0 {
 		return // there are no keys yet
 	}
@@ -33,10 +33,10 @@ func (r *round) look() {
 		last := r.lastView[p]
 		if last == nil || slices.ContainsFunc(sample, func(k *key) bool { return p.locate(k) != last.holders[k.index] }) {
 			members := p.takers()
-			last = &view{span{r.now() - lookInterval, 0}, nameOf(p.number), members, r.place(p, members)}
+			last = &view{span{r.now() - pollInterval, 0}, nameOf(p.number), members, r.placement(p, members)}
 			r.lastView[p], r.views = last, append(r.views, last)
 		}
-		last.to = r.now() + lookInterval
+		last.to = r.now() + pollInterval
 	}
 }
 
@@ -57,8 +57,8 @@ func (p *process) locate(k *key) [2]string {
 	return [2]string{l.Assigned, l.Standby}
 }
 
-// place returns the holders of all keys in the present view of a process.
-func (r *round) place(p *process, members string) [][2]string {
+// placement returns the holders of all keys in the present view of a process.
+func (r *round) placement(p *process, members string) [][2]string {
 	if i := slices.IndexFunc(r.views, func(v *view) bool { return v.members == members }); i >= 0 {
 		return r.views[i].holders
 	}

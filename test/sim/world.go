@@ -255,13 +255,13 @@ func (w *world) change(f func()) {
 
 // end ends a process without a leave message. stop is Host.Kill or Host.Crash.
 func (w *world) end(p *process, stop func(*simnet.Host)) {
-	w.noteEnd(p)
+	w.recordEnd(p)
 	p.mount.dead.Store(true)
 	stop(p.Host)
 	w.sim.Free(p.Replica)
 }
 
-func (w *world) noteEnd(p *process) {
+func (w *world) recordEnd(p *process) {
 	w.change(func() { p.state, p.life.to = ended, min(p.life.to, w.now()) })
 }
 
@@ -278,7 +278,7 @@ func (w *world) close(p *process) {
 	// After it has left, Close only saves the snapshots and waits for its goroutines.
 	afterLeaving := w.setup.closeTimeout() - promise.CloseTimeout + time.Second/2
 	w.change(func() { p.closeErr, p.disconnected = err, max(p.closing, w.now()-afterLeaving) })
-	w.noteEnd(p)
+	w.recordEnd(p)
 	p.Host.Resume() // a pause may have begun meanwhile, and would hold the last goroutines of memberlist
 }
 

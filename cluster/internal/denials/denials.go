@@ -4,7 +4,7 @@
 //	defer cache.Leave(cache.Join(ctx, &request, asked, clock)) // waits during a flood
 //	if !cache.Repeat(&request, asked, &verdict) {
 //		verdict = askOwner(&request)
-//		cache.Hear(&request, &verdict, asked, answered, epoch)
+//		cache.Observe(&request, &verdict, asked, answered, epoch)
 //	}
 //
 //	isDenied := cache.Recall(&request, now, &verdict) // if the owner hasn't answered
@@ -37,7 +37,7 @@ type Cache struct{ sets [sets]set }
 type set struct {
 	mu      sync.Mutex
 	entries []*entry
-	changed clock.Instant // the time of the last HearChange
+	changed clock.Instant // the time of the last ObserveChange
 }
 
 type entry struct {
@@ -111,10 +111,10 @@ func (c *Cache) Recall(r *store.Request, now clock.Instant, v *store.Verdict) bo
 	return true
 }
 
-// Hear notes the owner's verdict about a Take or a Peek, and ignores any other. The request was
+// Observe notes the owner's verdict about a Take or a Peek, and ignores any other. The request was
 // sent at the time asked, and the answer came at the time answered. epoch is that of
 // clock.Timeline.
-func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
+func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
 	if !isDecision(r) || v.Degraded {
 		return
 	}
@@ -142,8 +142,8 @@ func (c *Cache) Hear(r *store.Request, v *store.Verdict, asked, answered clock.I
 	}
 }
 
-// HearChange notes that this replica's Settle, Block or Reset was answered at the time now.
-func (c *Cache) HearChange(r *store.Request, now clock.Instant) {
+// ObserveChange notes that this replica's Settle, Block or Reset was answered at the time now.
+func (c *Cache) ObserveChange(r *store.Request, now clock.Instant) {
 	s, e := c.lock(r.Digest)
 	defer s.mu.Unlock()
 	s.changed = max(s.changed, now)

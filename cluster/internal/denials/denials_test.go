@@ -44,7 +44,7 @@ func TestHowLongADenialLasts(t *testing.T) {
 			var c Cache
 			r := request
 			denied := store.Verdict{Limit: 1, RetryAfter: tt.retry, ResetAfter: tt.retry}
-			c.Hear(&r, &denied, 10*ms, 12*ms, 0)
+			c.Observe(&r, &denied, 10*ms, 12*ms, 0)
 			var v, want store.Verdict
 			if tt.ok {
 				want = store.Verdict{Limit: 1, RetryAfter: tt.left, ResetAfter: tt.left}
@@ -59,7 +59,7 @@ func TestHowLongADenialLasts(t *testing.T) {
 // Only a request with the same key, rule and cost gets the same answer.
 func TestWhichRequestsAreDenied(t *testing.T) {
 	var c Cache
-	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms, 0)
+	c.Observe(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms, 0)
 	for _, tt := range []struct {
 		name   string
 		change func(*store.Request)
@@ -108,7 +108,7 @@ func TestWhichAnswersAreKept(t *testing.T) {
 		var c Cache
 		r := request
 		r.Rule, r.Op, tt.v.RetryAfter = tt.rule, tt.op, time.Second
-		c.Hear(&r, &tt.v, ms, 2*ms, 0)
+		c.Observe(&r, &tt.v, ms, 2*ms, 0)
 		r.Op = store.Take
 		if got := c.Repeat(&r, 3*ms, new(store.Verdict)); got != tt.want {
 			t.Errorf("%s: kept is %t", tt.name, got)
@@ -131,18 +131,18 @@ func TestWhichAdmissionsEndADenial(t *testing.T) {
 	} {
 		var c Cache
 		r := request
-		c.Hear(&r, &store.Verdict{RetryAfter: time.Hour}, ms, 3*ms, 0)
+		c.Observe(&r, &store.Verdict{RetryAfter: time.Hour}, ms, 3*ms, 0)
 		r.Tokens = tt.tokens
-		c.Hear(&r, &store.Verdict{Allowed: true, Remaining: tt.remaining}, tt.asked, 5*ms, 0)
+		c.Observe(&r, &store.Verdict{Allowed: true, Remaining: tt.remaining}, tt.asked, 5*ms, 0)
 		if c.Has(r.Digest) == tt.ends {
 			t.Errorf("%s: ended is %t", tt.name, !tt.ends)
 		}
 	}
 }
 
-func hearChange(c *Cache, r store.Request, op store.Op, now clock.Instant) {
+func observeChange(c *Cache, r store.Request, op store.Op, now clock.Instant) {
 	r.Op = op
-	c.HearChange(&r, now)
+	c.ObserveChange(&r, now)
 }
 
 // After a reset, only denials of later requests count, also if the answer to an earlier request
@@ -150,16 +150,16 @@ func hearChange(c *Cache, r store.Request, op store.Op, now clock.Instant) {
 func TestForget(t *testing.T) {
 	var c Cache
 	denied := func() bool { return c.Repeat(&request, 5*ms, new(store.Verdict)) }
-	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms, 0)
-	hearChange(&c, request, store.Reset, 3*ms)
+	c.Observe(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms, 0)
+	observeChange(&c, request, store.Reset, 3*ms)
 	if denied() {
 		t.Error("denied after the reset")
 	}
-	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, 2*ms, 4*ms, 0)
+	c.Observe(&request, &store.Verdict{RetryAfter: time.Second}, 2*ms, 4*ms, 0)
 	if denied() {
 		t.Error("denied by the answer to an earlier request")
 	}
-	c.Hear(&request, &store.Verdict{RetryAfter: time.Second}, 4*ms, 5*ms, 0)
+	c.Observe(&request, &store.Verdict{RetryAfter: time.Second}, 4*ms, 5*ms, 0)
 	if !denied() {
 		t.Error("the denial of a later request is ignored")
 	}
@@ -183,9 +183,9 @@ func TestRecall(t *testing.T) {
 			}
 			for _, tokens := range []int64{used, 5} {
 				r, v := ask(store.Take, tokens, 1)
-				c.Hear(&r, &v, 1, 1, 0)
+				c.Observe(&r, &v, 1, 1, 0)
 			}
-			hearChange(&c, request, store.Settle, 1)
+			observeChange(&c, request, store.Settle, 1)
 			for now := clock.Instant(2); now < clock.Instant(20*hour); now += clock.Instant(hour / 2) {
 				for tokens := int64(1); tokens <= 10; tokens++ {
 					r, truth := ask(store.Peek, tokens, now)
@@ -209,9 +209,9 @@ func TestKeysOfOneSet(t *testing.T) {
 		return &r
 	}
 	for i := range setSize + 1 {
-		c.Hear(key(i), &store.Verdict{RetryAfter: time.Hour}, clock.Instant(i+1), clock.Instant(i+1), 0)
+		c.Observe(key(i), &store.Verdict{RetryAfter: time.Hour}, clock.Instant(i+1), clock.Instant(i+1), 0)
 	}
-	hearChange(&c, *key(3), store.Reset, ms)
+	observeChange(&c, *key(3), store.Reset, ms)
 	for i := range setSize + 1 {
 		if isKnown := c.Recall(key(i), 2*ms, new(store.Verdict)); isKnown != (i != 0 && i != 3) {
 			t.Errorf("key %d: known is %t", i, isKnown)
@@ -223,7 +223,7 @@ func TestKeysOfOneSet(t *testing.T) {
 func TestConcurrentUse(t *testing.T) {
 	var c Cache
 	add := func(n int64) {
-		c.Hear(&request, &store.Verdict{ResetAfter: time.Duration(n), RetryAfter: time.Second + time.Duration(n)}, 1, 2, 0)
+		c.Observe(&request, &store.Verdict{ResetAfter: time.Duration(n), RetryAfter: time.Second + time.Duration(n)}, 1, 2, 0)
 	}
 	add(1)
 	var writers sync.WaitGroup
@@ -258,7 +258,7 @@ func BenchmarkRepeat(b *testing.B) {
 	for i := range uint64(sets * setSize) {
 		r := request
 		r.Digest.Lo = i
-		full.Hear(&r, &store.Verdict{RetryAfter: time.Second}, 1, 2, 0)
+		full.Observe(&r, &store.Verdict{RetryAfter: time.Second}, 1, 2, 0)
 	}
 	run("other keys are denied", full)
 }

@@ -45,7 +45,7 @@ func (m *model) settle(c cluster, seed uint64) (fault string, trace []string) {
 		}
 	}
 	r.cluster.flying = [maxFlying]packet{}
-	r.note("start")
+	r.record("start")
 	unsettled := ""
 	for ; r.round < maxRounds && !r.versionsExhausted(); r.round++ {
 		r.runRound()
@@ -65,7 +65,7 @@ func (r *continuation) versionsExhausted() bool {
 	return slices.ContainsFunc(r.cluster.replicas[:], func(r process) bool { return r.version>>3 >= maxCounter })
 }
 
-func (r *continuation) note(format string, args ...any) {
+func (r *continuation) record(format string, args ...any) {
 	r.trace = append(r.trace, fmt.Sprintf("%3d %-48s | %v", r.round, fmt.Sprintf(format, args...), &r.cluster))
 }
 
@@ -78,7 +78,7 @@ func (r *continuation) runRound() {
 		}
 		r.flights = slices.Delete(r.flights, i, i+1)
 		answer := r.receive(&r.cluster, f.packet)
-		r.note("received: %v", f.packet)
+		r.record("received: %v", f.packet)
 		if answer.kind != 0 {
 			r.deliver(answer)
 		}
@@ -102,21 +102,21 @@ func (r *continuation) act(i replica.Incarnation) {
 		other := replica.Incarnation(n + 1)
 		if news := r.possibleNews(&r.cluster, i, other); news[0] != 0 && r.random.IntN(2) == 0 {
 			r.hear(&r.cluster, i, other, news[0])
-			r.note("%s", heard(i, other, news[0]))
+			r.record("%s", heard(i, other, news[0]))
 		}
 	}
 	self := r.cluster.at(i)
 	switch {
 	case r.canExit(&r.cluster, i):
 		r.exit(&r.cluster, i)
-		r.note("%s exits", nameOf(i))
+		r.record("%s exits", nameOf(i))
 		return
 	case r.canRelease(self, i):
 		r.release(self, i, r.assigned(self))
-		r.note("%s releases", nameOf(i))
+		r.record("%s releases", nameOf(i))
 	case r.canClaim(self, i):
 		r.claimFor(self, i)
-		r.note("%s starts a claim", nameOf(i))
+		r.record("%s starts a claim", nameOf(i))
 	}
 	for to := replica.Incarnation(1); to <= replicas; to++ {
 		if p, due := r.pendingPacket(&r.cluster, i, to); due {

@@ -53,8 +53,8 @@ func (r *replicas) replaced() map[string]bool {
 // use.
 type closedPorts struct{ addresses sync.Map }
 
-// note notes the result of a join.
-func (c *closedPorts) note(address string, err error) {
+// record notes the result of a join.
+func (c *closedPorts) record(address string, err error) {
 	if err != nil && errors.Is(classify(err), errRefused) {
 		c.addresses.Store(address, true)
 	} else {

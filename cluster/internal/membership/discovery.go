@@ -110,7 +110,7 @@ func (d *discovery) search() (complete bool) {
 	joinErrs = append(joinErrs, d.join(d.m.seeds.open())...)
 	d.m.triedAll.Store(!leavesOut)
 	if isNews {
-		d.m.hasLooked.Store(true)
+		d.m.hasSearched.Store(true)
 	}
 	reason := explain(seeds, seedsErr, joinErrs)
 	d.m.joinErr.Store(&reason)
@@ -209,8 +209,8 @@ func (d *discovery) join(addresses []string) (errs []error) {
 	isStarting := d.m.age() < formTimeout || !d.m.Formed()
 	forAll(d.m, "joining", addresses, func(address string) {
 		err := d.m.join(address)
-		d.m.closedPorts.note(address, err)
-		d.m.seeds.note(address, err, d.m.config.Now())
+		d.m.closedPorts.record(address, err)
+		d.m.seeds.record(address, err, d.m.config.Now())
 		switch {
 		case err == nil:
 			reached.Store(true)

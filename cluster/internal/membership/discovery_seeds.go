@@ -53,8 +53,8 @@ func (s *seedAnswers) list(seeds []string, members map[string]bool, self string)
 	s.byAddress = next
 }
 
-// note notes the result of a join.
-func (s *seedAnswers) note(address string, err error, now clock.Instant) {
+// record notes the result of a join.
+func (s *seedAnswers) record(address string, err error, now clock.Instant) {
 	answer := noAnswer
 	switch {
 	case err == nil:

@@ -53,14 +53,14 @@ func (m *Membership) isEstablished(member *Member) bool {
 // replica that has found nobody, or knows no seeds yet, waits for formTimeout, because the others may
 // start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
-	// Load hasLooked before triedAll. In the other order, triedAll could stem from a search whose
-	// lookup failed and so had no seeds to try, and hasLooked from the next, which left seeds out.
-	hasLooked := m.hasLooked.Load()
+	// Load hasSearched before triedAll. In the other order, triedAll could stem from a search whose
+	// lookup failed and so had no seeds to try, and hasSearched from the next, which left seeds out.
+	hasSearched := m.hasSearched.Load()
 	awaitsSeeds := !m.triedAll.Load() && m.age() < searchTimeout
 	if awaitsSeeds || !m.isRosterCurrent() {
 		return false
 	}
-	return hasLooked && m.met.Load() || m.age() >= formTimeout || m.isLeaving()
+	return hasSearched && m.met.Load() || m.age() >= formTimeout || m.isLeaving()
 }
 
 // isRosterCurrent reports whether the roster has all members that gossip knows.

@@ -139,8 +139,8 @@ func (r *replicas) setAbsent(id replica.Incarnation, isAbsent bool) {
 	}
 }
 
-// noteRemoval notes that the next roster lacks a member.
-func (r *replicas) noteRemoval(id replica.Incarnation) {
+// recordRemoval notes that the next roster lacks a member.
+func (r *replicas) recordRemoval(id replica.Incarnation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if known, ok := r.byID[id]; ok {

@@ -103,7 +103,7 @@ func (m *Membership) publish(next *Roster) {
 	last := m.roster.Swap(next)
 	for id, member := range m.connected {
 		if next.byID[id] == nil && last.byID[id] != nil {
-			m.known.noteRemoval(id)
+			m.known.recordRemoval(id)
 			m.run("retiring a peer", func() { m.retire(member) })
 		}
 	}

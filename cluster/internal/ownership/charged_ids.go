@@ -30,10 +30,10 @@ type decision struct {
 // reports it. A copies the charge to the standby B, and crashes. B takes over and gets C's report.
 // Only the ID tells B that its buckets have that charge already; see reports.ChargedIDs.
 func (o *Ownership) DecideForPeer(c *transport.Exchange, now clock.Instant) (isOwner bool) {
-	return o.Store.DecideAndNote(&c.Request, now, &c.Verdict, func() { o.noteDecision(c) })
+	return o.Store.DecideAndRecord(&c.Request, now, &c.Verdict, func() { o.recordDecision(c) })
 }
 
-func (o *Ownership) noteDecision(c *transport.Exchange) {
+func (o *Ownership) recordDecision(c *transport.Exchange) {
 	// A copy carries a request's ID and tokens, but not the time of its turn in a queue. Without
 	// that, the next owner could neither repeat the answer nor refund the turn, so turns are left
 	// out.
@@ -47,7 +47,7 @@ func (o *Ownership) noteDecision(c *transport.Exchange) {
 // collectDecisions moves the waiting decisions into the Table. o.mu is held.
 func (o *Ownership) collectDecisions(now clock.Instant) {
 	for _, d := range o.decisions.take() {
-		o.table.NoteDecision(d.partition, d.RequestCharge, now)
+		o.table.RecordDecision(d.partition, d.RequestCharge, now)
 	}
 }
 

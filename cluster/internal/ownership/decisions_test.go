@@ -36,7 +36,7 @@ func TestCopyDuringRequestsNamesItsCharges(t *testing.T) {
 			time.Sleep(partition.CopyInterval / 2)
 			g.crash(owner)
 			for _, c := range requests {
-				asker.Note(&c.Request, c.ID, 1, g.now())
+				asker.RecordCharge(&c.Request, c.ID, 1, g.now())
 			}
 			g.spread()
 			g.settle()
@@ -78,7 +78,7 @@ func TestWholeCopyNamesItsCharges(t *testing.T) {
 				time.Sleep(untilCrash)
 				g.crash(owner)
 				for _, id := range ids {
-					asker.Note(&r, id, 1, g.now())
+					asker.RecordCharge(&r, id, 1, g.now())
 				}
 				g.spread()
 				g.settle()

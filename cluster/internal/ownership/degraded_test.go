@@ -22,7 +22,7 @@ func TestLateReportUnderTwoLimits(t *testing.T) {
 		rule := ruleOf(twentyPerDay.Parts[0].Spec, limit.Spec{Count: 2, Per: int64(10 * time.Second), Burst: 2})
 		early := g.start("b")
 		for range 8 {
-			early.Note(&store.Request{Rule: rule, Digest: digestOf("k")}, transport.ID{}, 1, g.now())
+			early.RecordCharge(&store.Request{Rule: rule, Digest: digestOf("k")}, transport.ID{}, 1, g.now())
 			time.Sleep(10 * time.Second)
 		}
 		g.spread()
@@ -40,7 +40,7 @@ func TestLateReportWithinAWindow(t *testing.T) {
 		early, rules := g.start("b"), map[string]*limit.Rule{}
 		for key, kind := range map[string]limit.Kind{"fixed": limit.FixedWindow, "sliding": limit.SlidingWindow, "log": limit.SlidingLog} {
 			rules[key] = ruleOf(limit.Spec{Kind: kind, Count: 600, Per: int64(time.Minute), Burst: 600})
-			early.Note(&store.Request{Rule: rules[key], Digest: digestOf(key)}, transport.ID{}, 20, g.now())
+			early.RecordCharge(&store.Request{Rule: rules[key], Digest: digestOf(key)}, transport.ID{}, 20, g.now())
 		}
 		time.Sleep(2 * time.Second)
 		g.spread()
@@ -61,7 +61,7 @@ func TestReportOfHugeCosts(t *testing.T) {
 		costs := map[string][]int64{"large": {3_000_000}, "largest": {math.MaxInt64, math.MaxInt64}}
 		for key := range costs {
 			for _, cost := range costs[key] {
-				early.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(key)}, transport.ID{}, cost, g.now())
+				early.RecordCharge(&store.Request{Rule: twentyPerDay, Digest: digestOf(key)}, transport.ID{}, cost, g.now())
 			}
 		}
 		g.spread()
@@ -93,7 +93,7 @@ func TestDifferentDecisionsForOneRequest(t *testing.T) {
 					standby.DecideByCopy(&r, id, g.now(), new(store.Verdict))
 				case "share":
 					r.Tokens = 12
-					owner.Note(&r, id, r.Tokens, g.now())
+					owner.RecordCharge(&r, id, r.Tokens, g.now())
 				}
 				time.Sleep(500 * time.Millisecond)
 			}
@@ -126,7 +126,7 @@ func TestNotesWithLogsAreBounded(t *testing.T) {
 	o := New(Config{Store: store.New(store.Config{MaxBytes: memory}), Answers: new(transport.AnswerCache), Now: func() clock.Instant { return 1 }})
 	rule := ruleOf(limit.Spec{Kind: limit.SlidingLog, Count: 1000, Per: int64(time.Hour), Burst: 1000})
 	for i := range 1000 {
-		o.Note(&store.Request{Rule: rule, Digest: digestOf(fmt.Sprint(i / 2))}, transport.ID{}, 500, 1)
+		o.RecordCharge(&store.Request{Rule: rule, Digest: digestOf(fmt.Sprint(i / 2))}, transport.ID{}, 500, 1)
 	}
 	if bytes := 8 * o.Metrics().Unreported; bytes > memory/7 {
 		t.Errorf("the logs of the notes take %d of %d bytes", bytes, memory)

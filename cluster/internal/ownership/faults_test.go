@@ -69,7 +69,7 @@ func TestOneChargeForEachRequest(t *testing.T) {
 		standby.DecideByCopy(&r, id, g.now(), &v)
 		for _, m := range g.all {
 			if m != owner && m != standby {
-				m.Note(&r, id, r.Tokens, g.now())
+				m.RecordCharge(&r, id, r.Tokens, g.now())
 			}
 		}
 		time.Sleep(500 * time.Millisecond)
@@ -86,7 +86,7 @@ func TestOneChargeByANewOwner(t *testing.T) {
 		owner, standby := g.owner("k"), g.standby("k")
 		r, id := store.Request{Rule: twentyPerDay, Digest: digestOf("k"), Tokens: 1}, g.nextID(owner)
 		for _, m := range []*member{owner, standby, owner} {
-			m.Note(&r, id, r.Tokens, g.now())
+			m.RecordCharge(&r, id, r.Tokens, g.now())
 			time.Sleep(500 * time.Millisecond)
 		}
 		if used := usedOf(owner, "k"); used != 1 {
@@ -100,7 +100,7 @@ func TestDebtIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3)
 		owner, other := g.owner("k"), g.standby("k")
-		other.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, transport.ID{}, 1000, g.now())
+		other.RecordCharge(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, transport.ID{}, 1000, g.now())
 		g.take(owner, twentyPerDay, "k", 1)
 		time.Sleep(300 * time.Millisecond)
 		if used := usedOf(owner, "k"); used != 80 {
@@ -148,12 +148,12 @@ func TestReportsCrowdNothingOut(t *testing.T) {
 						last = key
 					}
 				}
-				note := func(digests ...store.Digest) {
+				record := func(digests ...store.Digest) {
 					for _, d := range digests {
-						busy.Note(&store.Request{Rule: twentyPerDay, Digest: d}, transport.ID{}, 1, g.now())
+						busy.RecordCharge(&store.Request{Rule: twentyPerDay, Digest: d}, transport.ID{}, 1, g.now())
 					}
 				}
-				note(append(flood, digestOf(last))...)
+				record(append(flood, digestOf(last))...)
 				isDone := func() bool { return usedOf(other, last) == 1 }
 				if name == "a transfer" {
 					busy.leaving = true
@@ -164,7 +164,7 @@ func TestReportsCrowdNothingOut(t *testing.T) {
 					if time.Since(began) > 5*time.Second {
 						t.Fatal("it hasn't arrived")
 					}
-					note(flood...)
+					record(flood...)
 				}
 			})
 		})
@@ -259,13 +259,13 @@ func TestChargesShareALookAtAllPartitions(t *testing.T) {
 		g := newGroup(t, 2)
 		owner, standby := g.owner("k"), g.standby("k")
 		g.setCut(owner, standby, true)
-		before := g.looks.Load()
+		before := g.scans.Load()
 		for range 1000 {
 			g.takeByCopy(standby, thousand, "k", 1)
 			time.Sleep(100 * time.Microsecond)
 		}
-		if looks := g.looks.Load() - before; looks > 50 {
-			t.Errorf("%d looks for 1000 decisions in 0.1 s", looks)
+		if scans := g.scans.Load() - before; scans > 50 {
+			t.Errorf("%d looks for 1000 decisions in 0.1 s", scans)
 		}
 	})
 }
@@ -503,7 +503,7 @@ func TestChargesBeforeTheFirstView(t *testing.T) {
 			t.Error("there is an owner before the first view")
 		}
 		for range 4 {
-			m.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, g.nextID(m), 1, g.now())
+			m.RecordCharge(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, g.nextID(m), 1, g.now())
 		}
 		g.spread()
 		g.settle()
@@ -514,7 +514,7 @@ func TestChargesBeforeTheFirstView(t *testing.T) {
 	})
 }
 
-// DecideByCopy and Note are called under a lock of transport.AnswerCache, which this package needs
+// DecideByCopy and RecordCharge are called under a lock of transport.AnswerCache, which this package needs
 // while it has its own lock. So they must not wait for that lock.
 func TestNoDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -524,7 +524,7 @@ func TestNoDeadlock(t *testing.T) {
 		if allowed := g.takeByCopy(standby, twentyPerDay, "k", 3); allowed != 3 {
 			t.Errorf("%d of 3 requests are allowed", allowed)
 		}
-		standby.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, transport.ID{}, 1, g.now())
+		standby.RecordCharge(&store.Request{Rule: twentyPerDay, Digest: digestOf("k")}, transport.ID{}, 1, g.now())
 		standby.mu.Unlock()
 		time.Sleep(time.Second)
 		if used := usedOf(g.owner("k"), "k"); used != 4 {
@@ -538,7 +538,7 @@ func TestNotesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := New(Config{Store: store.New(store.Config{MaxBytes: 1 << 20}), Answers: new(transport.AnswerCache), Now: func() clock.Instant { return 1 }})
 		for i := range 2000 {
-			o.Note(&store.Request{Rule: twentyPerDay, Digest: digestOf(fmt.Sprint(i))}, transport.ID{}, 1, 1)
+			o.RecordCharge(&store.Request{Rule: twentyPerDay, Digest: digestOf(fmt.Sprint(i))}, transport.ID{}, 1, 1)
 		}
 		if m := o.Metrics(); m.Unreported != 1024 || m.Forgiven != 976 {
 			t.Errorf("%d notes, %d tokens forgiven", m.Unreported, m.Forgiven)

@@ -55,7 +55,7 @@ func inAllRoles(t *testing.T) *Ownership {
 	}
 	setView([]replica.Incarnation{1}, 1, 0, 1, 0)
 	setView([]replica.Incarnation{1, 2}, 1, 0, 2, 1)
-	o.Note(requestIn(1), transport.ID{Asker: 1, First: 2, Counter: 1}, 1, fuzzTime)
+	o.RecordCharge(requestIn(1), transport.ID{Asker: 1, First: 2, Counter: 1}, 1, fuzzTime)
 	o.appendDue(nil, 2, 2)
 	for i, want := range []partition.Role{partition.Owner, partition.Holding, partition.Sending, partition.Claiming} {
 		if got := o.table.Status(i).Role; got != want {

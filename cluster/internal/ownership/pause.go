@@ -45,10 +45,10 @@ func (o *Ownership) Suspended(now clock.Instant) bool {
 	return last != 0 && now.Sub(last) > pulseInterval+maxPause
 }
 
-// NoteRunning stands in for a late pulse. In an overloaded process, pulseLoop can wait for seconds
+// RecordAlive stands in for a late pulse. In an overloaded process, pulseLoop can wait for seconds
 // while requests keep running. Each of them proves that the machine is up and the port is open, so
 // that no member has taken over, and the replica needn't claim its partitions again.
-func (o *Ownership) NoteRunning(now clock.Instant) {
+func (o *Ownership) RecordAlive(now clock.Instant) {
 	last := o.lastPulse()
 	isLate := last != 0 && now.Sub(last) > pulseInterval
 	if isLate && !o.Suspended(now) {

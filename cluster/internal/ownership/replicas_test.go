@@ -38,7 +38,7 @@ type group struct {
 	loss   float64
 	random *rand.Rand
 	calls  atomic.Int64 // between replicas
-	looks  atomic.Int64 // calls of silentSince
+	scans  atomic.Int64 // calls of silentSince
 }
 
 type member struct {
@@ -217,7 +217,7 @@ func (g *group) isCut(from, to *member) bool {
 }
 
 func (g *group) silentSince(from, to replica.Incarnation) clock.Instant {
-	g.looks.Add(1)
+	g.scans.Add(1)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return max(g.all[to-1].gone, g.cut[[2]replica.Incarnation{from, to}])
@@ -365,7 +365,7 @@ func (g *group) admit(random *rand.Rand, asker *member, rule *limit.Rule, key st
 			return
 		}
 	}
-	asker.Note(&r, id, r.Tokens, g.now())
+	asker.RecordCharge(&r, id, r.Tokens, g.now())
 }
 
 // take charges tokens to a key through the given replica, and reports whether the request was

@@ -27,7 +27,7 @@ type saveProgress struct {
 	arrival [ring.Partitions]int
 }
 
-func (s *saveProgress) noteArrival(i int) { s.arrival[i] = s.begun + 1 }
+func (s *saveProgress) recordArrival(i int) { s.arrival[i] = s.begun + 1 }
 
 func (s *saveProgress) hasSavedArrivals(i int) bool { return s.saved >= s.arrival[i] }
 
@@ -44,7 +44,7 @@ func (o *Ownership) Changed() <-chan struct{} { return o.saves }
 func (o *Ownership) HasUnsaved() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.table.NoteCharges()
+	o.table.RecordCharges()
 	o.collectChanges()
 	o.copies.Send()
 	return o.progress.hasUnsaved

@@ -63,10 +63,10 @@ var ways = map[string]way{
 		x.crash(x.a)
 		x.start("a")
 	}},
-	"report": {kind: pb.PartitionMessage_SEND_REPORTS, hasReports: true, travel: (*trial).noteAll},
+	"report": {kind: pb.PartitionMessage_SEND_REPORTS, hasReports: true, travel: (*trial).recordAll},
 	"report in a consent": {kind: pb.PartitionMessage_CONSENT, hasReports: true, travel: func(x *trial) {
 		x.crash(x.a)
-		x.noteAll()
+		x.recordAll()
 		x.start("a")
 	}},
 	"sibling":                  {kind: pb.PartitionMessage_SEND_REPORTS, travel: func(x *trial) { x.restoreAll(x.b, 0) }},
@@ -275,10 +275,10 @@ func (x *trial) takeAll() {
 	time.Sleep(time.Second)
 }
 
-// noteAll has replica b charge 3 tokens to each key without the owner.
-func (x *trial) noteAll() {
+// recordAll has replica b charge 3 tokens to each key without the owner.
+func (x *trial) recordAll() {
 	for i, key := range x.keys {
-		x.b.Note(&store.Request{Rule: x.ruleOfKey(i), Digest: digestOf(key), Tokens: 3}, transport.ID{}, 3, x.now())
+		x.b.RecordCharge(&store.Request{Rule: x.ruleOfKey(i), Digest: digestOf(key), Tokens: 3}, transport.ID{}, 3, x.now())
 	}
 }
 

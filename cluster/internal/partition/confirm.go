@@ -223,7 +223,7 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 		return u // nobody is left to take anything
 	}
 	t.now = now
-	t.NoteCharges()
+	t.RecordCharges()
 	for i := range t.partitions {
 		switch p := &t.partitions[i]; {
 		case !t.view.Leaving, p.isNeeded():

@@ -53,10 +53,10 @@ func (box *outbox) isCongested(limit int) bool {
 // HasStandby reports whether PutChanges needs the changes of a partition.
 func (t *Table) HasStandby(i int) bool { return t.partitions[i].standby.replica != 0 }
 
-// NoteDecision notes a request of another replica that the owner has charged. The next copy names
+// RecordDecision notes a request of another replica that the owner has charged. The next copy names
 // it, so that copy must be made after the charge. It doesn't use the Store, whose shard may be
 // locked.
-func (t *Table) NoteDecision(i int, c reports.RequestCharge, now clock.Instant) {
+func (t *Table) RecordDecision(i int, c reports.RequestCharge, now clock.Instant) {
 	if p := &t.partitions[i]; p.isOwner() {
 		p.chargedIDs.Add(now, c)
 	}

@@ -73,8 +73,8 @@
 //	fact         says                                        kept true by
 //	ancestry     which charges of owners they contain        install, merge, takeOver
 //	lastReports  which reports they contain                  install, merge, chargeReport, adoptLedger, copyWithLedger
-//	chargedIDs   which of the last requests they contain     install, NoteDecision, remember
-//	notes        which charges of this replica count on top  noteCharge; recharge after each overwrite
+//	chargedIDs   which of the last requests they contain     install, RecordDecision, remember
+//	notes        which charges of this replica count on top  recordCharge; recharge after each overwrite
 //
 // A rule that changes buckets must keep all four true. Reports add up and siblings don't, so the
 // order is always: first the buckets to start from, then the reports that they lack, then the

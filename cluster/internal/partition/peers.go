@@ -31,8 +31,8 @@ func newPeers(self replica.Incarnation) peers {
 func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 	t.now = now
 	last := t.View()
-	t.noteDepartures(last, &v)
-	t.noteJoins(last, &v)
+	t.recordDepartures(last, &v)
+	t.recordJoins(last, &v)
 	v.Self, v.Departed = t.Self, map[replica.Incarnation]bool{}
 	for m := range t.departed {
 		v.Departed[m] = true
@@ -70,7 +70,7 @@ func (s *shared) isReplaced() bool {
 // departedTTL is the time for which messages of a departed replica may still arrive.
 const departedTTL = 10 * time.Minute
 
-func (t *Table) noteDepartures(last, next *replica.View) {
+func (t *Table) recordDepartures(last, next *replica.View) {
 	if last != nil {
 		for _, m := range slices.Concat(last.Members, last.AskOnly) {
 			t.departed[m] = t.now
@@ -93,7 +93,7 @@ func (t *Table) noteDepartures(last, next *replica.View) {
 	}
 }
 
-func (t *Table) noteJoins(last, next *replica.View) {
+func (t *Table) recordJoins(last, next *replica.View) {
 	if last == nil {
 		return
 	}

@@ -50,7 +50,7 @@ func (t *Table) releaseRefunds() {
 		t.ledgerSize -= len(held.refunds)
 		for _, c := range held.refunds {
 			c.Time = t.now
-			t.noteCharge(c)
+			t.recordCharge(c)
 		}
 	}
 }

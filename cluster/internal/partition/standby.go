@@ -137,7 +137,7 @@ func (p *partition) replaceFullStandby(full replica.Incarnation) {
 	if p.standby.replica != full || p.refusals.hasRefused(full, p.now) {
 		return
 	}
-	p.refusals.noteRefusal(full, p.now)
+	p.refusals.recordRefusal(full, p.now)
 	p.loseStandby()
 	p.CopiesDue()
 }

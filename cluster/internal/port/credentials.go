@@ -51,7 +51,7 @@ func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.Au
 	p, accepted := c.port, raw.(*acceptedConn)
 	conn, err := p.accept(accepted.limitedConn)
 	if err != nil {
-		p.noteRejection(raw.RemoteAddr(), err)
+		p.recordRejection(raw.RemoteAddr(), err)
 		return nil, nil, err // gRPC closes raw
 	}
 	if conn.ConnectionState().NegotiatedProtocol == protocolRequests {
@@ -62,8 +62,8 @@ func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.Au
 	return nil, nil, credentials.ErrConnDispatched
 }
 
-// noteRejection counts and logs a failed handshake, unless it has a harmless cause.
-func (p *Port) noteRejection(from net.Addr, err error) {
+// recordRejection counts and logs a failed handshake, unless it has a harmless cause.
+func (p *Port) recordRejection(from net.Addr, err error) {
 	if errors.Is(err, ErrSelf) { // a seed may lead to the local replica
 		return
 	}

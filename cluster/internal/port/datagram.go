@@ -70,7 +70,7 @@ func (p *Port) open(b []byte) (message []byte, err error) {
 		}
 		return nil, errPredecessor // gossip writes to it for a while, even this replica's own
 	}
-	p.update(sender, func(r *remote) { r.tunnel.noteDatagram() })
+	p.update(sender, func(r *remote) { r.tunnel.recordDatagram() })
 	return plain[timeBytes+incarnationBytes:], nil
 }
 

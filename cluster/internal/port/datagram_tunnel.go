@@ -43,7 +43,7 @@ type tunnel struct {
 	lastDatagram  time.Time
 }
 
-func (t *tunnel) noteDatagram() { *t = tunnel{wanted: max(t.wanted-1, 0), lastDatagram: time.Now()} }
+func (t *tunnel) recordDatagram() { *t = tunnel{wanted: max(t.wanted-1, 0), lastDatagram: time.Now()} }
 
 // warnAfter is the number of tunneled messages without a datagram in between that proves a
 // firewall.

@@ -31,7 +31,7 @@ func TestHealthCheckIsNoRejection(t *testing.T) {
 	} {
 		simulate(t, func(s *simulation) {
 			p := s.open(1, nil)
-			p.noteRejection(p.Addr(), &net.OpError{Op: "read", Err: cause})
+			p.recordRejection(p.Addr(), &net.OpError{Op: "read", Err: cause})
 			if got := s.log.String(); got != "" {
 				s.Errorf("noteRejection(%s) logs %q, want nothing", name, got)
 			}

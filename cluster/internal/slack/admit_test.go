@@ -16,8 +16,8 @@ func TestWhatEndsAnAllowance(t *testing.T) {
 		"the replica is leaving":       func(table *Table, _ *store.Request) { table.config.IsLeaving = func() bool { return true } },
 		"a report under another limit": func(table *Table, r *store.Request) { table.Admit(take(other, r.Digest, 1), 1) },
 		"only a standby sees plenty": func(table *Table, r *store.Request) {
-			table.Hear(r, store.Verdict{ResetAfter: time.Hour}, 1, 1)
-			table.Hear(r, store.Verdict{Allowed: true, Remaining: 100, Degraded: true}, 2, 2)
+			table.Observe(r, store.Verdict{ResetAfter: time.Hour}, 1, 1)
+			table.Observe(r, store.Verdict{Allowed: true, Remaining: 100, Degraded: true}, 2, 2)
 		},
 	} {
 		table, r := newTable(1, 1), take(rule, store.Digest{}, 1)

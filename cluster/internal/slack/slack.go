@@ -182,24 +182,24 @@ func (s *shard) sweep(now clock.Instant) {
 	}
 }
 
-// Hear learns from a verdict whether the key is tight. The request was first sent at the time
+// Observe learns from a verdict whether the key is tight. The request was first sent at the time
 // asked.
-func (t *Table) Hear(r *store.Request, v store.Verdict, asked, now clock.Instant) {
+func (t *Table) Observe(r *store.Request, v store.Verdict, asked, now clock.Instant) {
 	if r.Rule.Slack == 0 || v.Degraded {
 		return
 	}
 	switch r.Op {
 	case store.Take, store.Peek, store.Settle, store.Reset:
-		t.hear(r.Digest, tightTime(v, r.Rule.Slack), asked, now)
+		t.observe(r.Digest, tightTime(v, r.Rule.Slack), asked, now)
 	}
 }
 
 // Block makes a key tight because this replica has blocked it.
 func (t *Table) Block(d store.Digest, length time.Duration, now clock.Instant) {
-	t.hear(d, length, 0, now)
+	t.observe(d, length, 0, now)
 }
 
-func (t *Table) hear(d store.Digest, tight time.Duration, asked, now clock.Instant) {
+func (t *Table) observe(d store.Digest, tight time.Duration, asked, now clock.Instant) {
 	s := t.lock(d)
 	defer s.mu.Unlock()
 	k := s.keys[d]
@@ -209,7 +209,7 @@ func (t *Table) hear(d store.Digest, tight time.Duration, asked, now clock.Insta
 		k = s.add(d, now)
 	}
 	if k != nil {
-		k.hear(tight, asked, now)
+		k.observe(tight, asked, now)
 	}
 }
 
@@ -223,8 +223,8 @@ func tightTime(v store.Verdict, slack int64) time.Duration {
 	return max(v.ResetAfter, v.Delay, 1)
 }
 
-// hear notes an answer of the owner.
-func (k *key) hear(tight time.Duration, asked, now clock.Instant) {
+// observe notes an answer of the owner.
+func (k *key) observe(tight time.Duration, asked, now clock.Instant) {
 	// Answers can overtake each other. Only one that was asked for after the last bad news is sure
 	// to be newer.
 	isNewer := asked > k.lastBadNews

@@ -96,7 +96,7 @@ func TestAKeyGetsAtMostTheSlackTooMany(t *testing.T) {
 				if table.Admit(r, clock.Instant(now)) != nil {
 					admit(r.Tokens)
 				} else if seed%5 > 0 { // otherwise the caller has given up
-					send(*r, func(v store.Verdict) { table.Hear(r, v, clock.Instant(asked), clock.Instant(now)) })
+					send(*r, func(v store.Verdict) { table.Observe(r, v, clock.Instant(asked), clock.Instant(now)) })
 				}
 			case event == 3:
 				report(table)
@@ -155,7 +155,7 @@ func TestAnUnansweredReportEndsTheAllowanceUntilTheOwnerAnswers(t *testing.T) {
 	plenty := store.Verdict{Allowed: true, Remaining: 900}
 	table.Admit(r, 1)
 	table.Confirm(allReports(table)[0], store.Verdict{Degraded: true}, 2, 10)
-	table.Hear(r, plenty, 5, 11) // an old answer
+	table.Observe(r, plenty, 5, 11) // an old answer
 	const later = clock.Instant(1000 * time.Hour)
 	if table.Admit(r, later) != nil {
 		t.Fatal("admitted without an answer of the owner")

@@ -54,7 +54,7 @@ func (t *Table) answer(from replica.Incarnation, u usage, now clock.Instant) ans
 
 // renew begins the lifetime of a replica's usage again, if it has one.
 func (k *key) renew(id replica.Incarnation, now clock.Instant) {
-	if i := k.place(id); i >= 0 {
+	if i := k.indexOf(id); i >= 0 {
 		k.usages[i].Expire = now.Add(lifetime)
 	}
 }
@@ -62,15 +62,15 @@ func (k *key) renew(id replica.Incarnation, now clock.Instant) {
 // decide notes a usage and grants the free slots: first to waiting callers of all replicas, then to
 // the callers in u.Wanted. t.mu is held.
 func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
-	if i := k.place(u.Replica); i >= 0 && k.usages[i].Number == u.Number {
+	if i := k.indexOf(u.Replica); i >= 0 && k.usages[i].Number == u.Number {
 		return k.answerTo(u.Replica, now) // the first answer was lost
 	}
-	if !k.note(u) {
+	if !k.recordUsage(u) {
 		return answer{}
 	}
 	t.grant(k, u.Replica, now)
 	granted := max(0, min(u.Wanted, k.answerTo(u.Replica, now).Free))
-	i := k.place(u.Replica)
+	i := k.indexOf(u.Replica)
 	k.usages[i].Running += granted
 	k.usages[i].Granted += granted
 	return k.answerTo(u.Replica, now)
@@ -81,7 +81,7 @@ func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 func (t *Table) grant(k *key, asks replica.Incarnation, now clock.Instant) {
 	for {
 		if asks != t.Self {
-			k.note(t.usage(k, now))
+			k.recordUsage(t.usage(k, now))
 		}
 		k.usages = slices.DeleteFunc(k.usages, func(u usage) bool { return u.Expire <= now })
 		u := k.firstInLine()
@@ -174,14 +174,14 @@ func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 	return nil
 }
 
-// place returns the place of a replica in k.usages, or -1.
-func (k *key) place(id replica.Incarnation) int {
+// indexOf returns the place of a replica in k.usages, or -1.
+func (k *key) indexOf(id replica.Incarnation) int {
 	return slices.IndexFunc(k.usages, func(u usage) bool { return u.Replica == id })
 }
 
-// note replaces the usage of a replica. The result is false if a later usage is known.
-func (k *key) note(u usage) bool {
-	switch i := k.place(u.Replica); {
+// recordUsage replaces the usage of a replica. The result is false if a later usage is known.
+func (k *key) recordUsage(u usage) bool {
+	switch i := k.indexOf(u.Replica); {
 	case i < 0:
 		k.usages = append(k.usages, u)
 	case k.usages[i].Number >= u.Number:
@@ -199,7 +199,7 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, k := range t.keys[partition] {
-		k.note(t.usage(k, now))
+		k.recordUsage(t.usage(k, now))
 		for _, u := range k.usages {
 			b = appendUsages(b, u.sentAt(now))
 		}
@@ -227,7 +227,7 @@ func (t *Table) mergeUsages(b []byte, now clock.Instant) (uncounted []replica.In
 	defer t.mu.Unlock()
 	for _, u := range list {
 		if u.Replica != t.Self {
-			t.key(u.Digest).note(u.receivedAt(now))
+			t.key(u.Digest).recordUsage(u.receivedAt(now))
 		}
 	}
 	return uncounted, err

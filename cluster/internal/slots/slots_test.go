@@ -409,7 +409,7 @@ func TestAskerThatWasPausedWaitsAgain(t *testing.T) {
 			r.silent.Store(replica.Incarnation(2), true)
 			r.Go(func() {
 				time.Sleep(timeout / 2)
-				r.lag.Note(pause)
+				r.lag.Record(pause)
 				r.silent.Clear()
 			})
 			_, _, release, answered := r.tables[2].Acquire(r.Context(), key1, 1)

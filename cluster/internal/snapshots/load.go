@@ -48,7 +48,7 @@ func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 			maps.Copy(unusable, failed)
 		}
 	}
-	s.noteUnusable(unusable)
+	s.recordUnusable(unusable)
 	if restored > 0 {
 		l.retireAt = time.Now().Add(orphanCheckInterval)
 		s.Log.Info("restored limits from snapshots", "snapshots", restored)
@@ -164,8 +164,8 @@ func (s *Saver) restoreBlob(b, changes blob) error {
 	return s.Buckets.Restore(b.name.series().String(), b.content, changes.content, age)
 }
 
-// noteUnusable counts and logs unusable blobs, and remembers them until they are deleted.
-func (s *Saver) noteUnusable(found map[snapshotName]error) {
+// recordUnusable counts and logs unusable blobs, and remembers them until they are deleted.
+func (s *Saver) recordUnusable(found map[snapshotName]error) {
 	const maxLogged = 10
 	if len(found) == 0 {
 		return

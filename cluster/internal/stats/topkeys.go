@@ -16,9 +16,9 @@ import (
 const (
 	maxKeyBytes = 256 // of the text of a key
 	maxTopRules = 64
-	// placesPerKey is how many keys a ranking counts for each that it lists. With more, the counts
+	// cellsPerKey is how many keys a ranking counts for each that it lists. With more, the counts
 	// are more exact.
-	placesPerKey = 10
+	cellsPerKey = 10
 )
 
 // TopKeys finds the keys that use the most and that are denied most, for each name of a rule. R is
@@ -71,7 +71,7 @@ func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R
 		}
 		t.rules[name] = &[2]ranking[R]{{kind: Used}, {kind: Denied}}
 	}
-	t.rules[name][kind].add(digest, k, placesPerKey*t.Size, now)
+	t.rules[name][kind].add(digest, k, cellsPerKey*t.Size, now)
 	for i := range t.rules[name] { // the key may have changed its plan
 		t.rules[name][i].setRule(digest, k.Rule)
 	}
@@ -110,47 +110,47 @@ func (t *TopKeys[R]) List(now clock.Instant) (all []TopRule[R]) {
 // with the lowest count, and the count as well. So with n places, every key with more than 1/n of
 // the sum has one.
 type ranking[R any] struct {
-	kind   Kind
-	heap   []place[R]           // a binary heap; the lowest count is first
-	places map[store.Digest]int // the index in heap
-	halved clock.Instant        // the time of the last halving
+	kind    Kind
+	heap    []cell[R]            // a binary heap; the lowest count is first
+	indexes map[store.Digest]int // the index in heap
+	halved  clock.Instant        // the time of the last halving
 }
 
-type place[R any] struct {
+type cell[R any] struct {
 	digest store.Digest
 	TopKey[R]
 }
 
-func (r *ranking[R]) add(digest store.Digest, k TopKey[R], places int, now clock.Instant) {
+func (r *ranking[R]) add(digest store.Digest, k TopKey[R], capacity int, now clock.Instant) {
 	if r.heap == nil {
-		r.heap, r.places, r.halved = make([]place[R], places), map[store.Digest]int{}, now
+		r.heap, r.indexes, r.halved = make([]cell[R], capacity), map[store.Digest]int{}, now
 	}
 	r.halve(now)
-	i, ok := r.places[digest]
-	p := &r.heap[i]
+	i, ok := r.indexes[digest]
+	c := &r.heap[i]
 	if !ok {
-		delete(r.places, p.digest)
-		r.places[digest] = 0
+		delete(r.indexes, c.digest)
+		r.indexes[digest] = 0
 		// The text may be part of a long string, so a copy is kept.
-		p.digest, p.Key, p.Truncated, p.MaxOvercount = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, p.Count
+		c.digest, c.Key, c.Truncated, c.MaxOvercount = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, c.Count
 	}
-	p.Count += min(k.Count, math.MaxInt64-p.Count)
+	c.Count += min(k.Count, math.MaxInt64-c.Count)
 	r.sink(i)
 }
 
 func (r *ranking[R]) setRule(digest store.Digest, rule R) {
-	if i, ok := r.places[digest]; ok {
+	if i, ok := r.indexes[digest]; ok {
 		r.heap[i].Rule = rule
 	}
 }
 
 func (r *ranking[R]) correct(digest store.Digest, n int64) {
-	i, ok := r.places[digest]
+	i, ok := r.indexes[digest]
 	if !ok {
 		return
 	}
-	p := &r.heap[i]
-	p.Count = max(p.MaxOvercount, p.Count+min(n, math.MaxInt64-p.Count))
+	c := &r.heap[i]
+	c.Count = max(c.MaxOvercount, c.Count+min(n, math.MaxInt64-c.Count))
 	for ; i > 0 && r.heap[i].Count < r.heap[(i-1)/2].Count; i = (i - 1) / 2 {
 		r.swap(i, (i-1)/2)
 	}
@@ -159,7 +159,7 @@ func (r *ranking[R]) correct(digest store.Digest, n int64) {
 
 func (r *ranking[R]) swap(i, j int) {
 	r.heap[i], r.heap[j] = r.heap[j], r.heap[i]
-	r.places[r.heap[i].digest], r.places[r.heap[j].digest] = i, j
+	r.indexes[r.heap[i].digest], r.indexes[r.heap[j].digest] = i, j
 }
 
 // halve halves all counts once for each half-life that has passed. The order of the heap stays.
@@ -196,9 +196,9 @@ func (r *ranking[R]) sink(i int) {
 // but all of it is uncertain.
 func (r *ranking[R]) list(n int, now clock.Instant) (keys []TopKey[R]) {
 	r.halve(now)
-	for _, p := range r.heap {
-		if p.Count > 0 {
-			keys = append(keys, p.TopKey)
+	for _, c := range r.heap {
+		if c.Count > 0 {
+			keys = append(keys, c.TopKey)
 		}
 	}
 	slices.SortFunc(keys, func(a, b TopKey[R]) int {

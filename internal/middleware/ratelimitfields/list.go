@@ -50,11 +50,11 @@ func (list List) AddLimit(d *bucket.Decision) List {
 		}
 		list = slices.Delete(list, i, i+1)
 	}
-	place := 0
-	for d.Allowed && place < len(list) && list[place].remaining <= own.remaining {
-		place++
+	i := 0
+	for d.Allowed && i < len(list) && list[i].remaining <= own.remaining {
+		i++
 	}
-	return slices.Insert(list, place, own)
+	return slices.Insert(list, i, own)
 }
 
 // Parse reads the list of another layer: strings with parameters (RFC 9651, section 3.1). For

@@ -48,7 +48,7 @@ type clients struct {
 	latencies []time.Duration // of the requests that were ok
 }
 
-func (c *clients) noteOK(latency time.Duration) {
+func (c *clients) recordOK(latency time.Duration) {
 	c.ok.Add(1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,7 +115,7 @@ func (l *load) request(c *clients, i int, url string) {
 	switch {
 	case l.ctx.Err() != nil:
 	case status == http.StatusOK:
-		c.noteOK(time.Since(began))
+		c.recordOK(time.Since(began))
 	case status == http.StatusTooManyRequests:
 		c.refused.Add(1)
 	default:

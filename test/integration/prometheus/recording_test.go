@@ -131,7 +131,7 @@ func (r *recording) unwatch(replicas ...*sim.Replica) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, replica := range replicas {
-		r.note(r.targets[replica], nil)
+		r.record(r.targets[replica], nil)
 		delete(r.targets, replica)
 	}
 }
@@ -141,15 +141,15 @@ func (r *recording) scrapeDue() {
 	defer r.mu.Unlock()
 	for _, t := range r.targets {
 		if r.steps%scrapeSteps == t.offset {
-			r.note(t, t.scrape())
+			r.record(t, t.scrape())
 		}
 	}
 	r.steps++
 }
 
-// note keeps the values of a scrape. As in Prometheus, the series that it lacks become stale. r.mu
+// record keeps the values of a scrape. As in Prometheus, the series that it lacks become stale. r.mu
 // is held.
-func (r *recording) note(t *target, values map[string]string) {
+func (r *recording) record(t *target, values map[string]string) {
 	for series := range t.last {
 		r.values[series][r.steps] = "stale"
 	}

@@ -43,7 +43,7 @@ func (h *host) launch() {
 	p.Process, err = child.StartWith(context.Background(), h.name, child.Options{Prefix: []string{"ip", "netns", "exec", h.ns}, Stderr: log})
 	l.check(err)
 	h.process = p
-	l.note(fmt.Sprintf("%s starts as asker %d", h.name, len(l.past)))
+	l.logEvent(fmt.Sprintf("%s starts as asker %d", h.name, len(l.past)))
 	l.past = append(l.past, p)
 }
 
@@ -92,7 +92,7 @@ func (p *process) lastLog() []byte {
 
 // kill kills the replica with kill -9.
 func (h *host) kill() {
-	h.testbed.note(h.name + " is killed")
+	h.testbed.logEvent(h.name + " is killed")
 	h.process.Kill()
 	h.process.ended = clock()
 	h.process = nil
@@ -107,13 +107,13 @@ func (l *testbed) killAll() {
 // close lets the replica leave, and ends the process.
 func (h *host) close() {
 	h.testbed.Helper()
-	h.testbed.note(h.name + " closes")
+	h.testbed.logEvent(h.name + " closes")
 	h.testbed.check(child.Do(h.process.Process, "Close", child.None{}))
 	h.kill()
 }
 
 func (h *host) signal(s syscall.Signal) {
 	h.testbed.Helper()
-	h.testbed.note(fmt.Sprintf("%s: %v", h.name, s))
+	h.testbed.logEvent(fmt.Sprintf("%s: %v", h.name, s))
 	h.testbed.check(h.process.Command.Process.Signal(s))
 }

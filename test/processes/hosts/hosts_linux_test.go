@@ -73,10 +73,10 @@ func (l *testbed) play(number int, s scenario) {
 	l.load(l.running()...)
 	l.hold(calm)
 	fault := judge.Fault{Situation: s.situation}
-	fault.From = l.note("the fault begins")
+	fault.From = l.logEvent("the fault begins")
 	s.happen(l)
 	l.settle()
-	fault.To = l.note("all replicas have settled")
+	fault.To = l.logEvent("all replicas have settled")
 	l.hold(calm)
 	if s.situation == promise.SilentOwner || s.situation == promise.Split {
 		l.hold(2 * calm) // until the debts are paid

@@ -80,7 +80,7 @@ func (l *testbed) tellStories() {
 	l.check(child.DoAll(l.processes(), "BeginStories", part))
 	time.Sleep(time.Second) // until the short windows have ended
 	check := func(after string) {
-		l.note("checks after " + after)
+		l.logEvent("checks after " + after)
 		l.check(child.DoAll(l.processes(), "CheckStories", child.Same(child.None{})))
 	}
 	check("the beginning")

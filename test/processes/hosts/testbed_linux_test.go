@@ -89,8 +89,8 @@ func (h *host) rules(lines ...string) {
 	h.testbed.must(strings.Join(lines, "\n")+"\n", "ip", "netns", "exec", h.ns, "nft", "-f", "-")
 }
 
-// note logs an event, and returns its time.
-func (l *testbed) note(what string) time.Duration {
+// logEvent logs an event, and returns its time.
+func (l *testbed) logEvent(what string) time.Duration {
 	now := clock()
 	l.Logf("%.3f s: %s", now.Seconds(), what)
 	return now
@@ -109,7 +109,7 @@ func (h *host) cut(others ...*host) {
 // heal repairs all links.
 func (l *testbed) heal() {
 	l.Helper()
-	l.note("the network heals")
+	l.logEvent("the network heals")
 	for _, h := range l.hosts {
 		h.rules("flush chain inet f in", "flush chain inet f out")
 	}

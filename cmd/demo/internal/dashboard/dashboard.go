@@ -102,7 +102,7 @@ func New(c Cluster) *Dashboard {
 	}
 	l.ended.Store(true)
 	d.load.Store(l)
-	o := d.look(nil)
+	o := d.poll(nil)
 	d.publish(o)
 	d.running.Go(func() { d.run(o) })
 	return d
@@ -124,13 +124,13 @@ func (d *Dashboard) Close() {
 func (d *Dashboard) now() time.Duration { return time.Since(d.began) }
 
 const (
-	lookInterval   = 100 * time.Millisecond
-	looksPerUpdate = 2
+	pollInterval   = 100 * time.Millisecond
+	pollsPerUpdate = 2
 )
 
 // run looks at the replicas until Close. o is the first observation.
 func (d *Dashboard) run(o observation) {
-	ticker := time.NewTicker(lookInterval)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for i := 1; ; i++ {
 		select {
@@ -138,14 +138,14 @@ func (d *Dashboard) run(o observation) {
 			return
 		case <-ticker.C:
 		}
-		if o = d.look(o); i%looksPerUpdate == 0 {
+		if o = d.poll(o); i%pollsPerUpdate == 0 {
 			d.publish(o)
 		}
 	}
 }
 
-// look observes the replicas, and writes events about the effects of commands.
-func (d *Dashboard) look(last observation) observation {
+// poll observes the replicas, and writes events about the effects of commands.
+func (d *Dashboard) poll(last observation) observation {
 	replicas := d.cluster.Replicas()
 	d.replicas.Store(&replicas)
 	o := observe(replicas)

@@ -38,7 +38,7 @@ func newFakeCluster(t *testing.T, n int) *fakeCluster {
 	return c
 }
 
-func (c *fakeCluster) note(command string) error {
+func (c *fakeCluster) record(command string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.commands = append(c.commands, command)
@@ -50,12 +50,14 @@ func (c *fakeCluster) note(command string) error {
 
 func (c *fakeCluster) Replicas() []Replica { return c.replicas }
 func (c *fakeCluster) Start(_ context.Context, name string) (string, error) {
-	return "replica-9", c.note("start " + name)
+	return "replica-9", c.record("start " + name)
 }
-func (c *fakeCluster) Stop(name string) error                { return c.note("stop " + name) }
-func (c *fakeCluster) Kill(names ...string) error            { return c.note("kill " + strings.Join(names, " ")) }
-func (c *fakeCluster) Split() (sides [2][]string, err error) { return sides, c.note("split") }
-func (c *fakeCluster) Heal()                                 { _ = c.note("heal") }
+func (c *fakeCluster) Stop(name string) error { return c.record("stop " + name) }
+func (c *fakeCluster) Kill(names ...string) error {
+	return c.record("kill " + strings.Join(names, " "))
+}
+func (c *fakeCluster) Split() (sides [2][]string, err error) { return sides, c.record("split") }
+func (c *fakeCluster) Heal()                                 { _ = c.record("heal") }
 
 // post sends a command and returns the status and the body. change may be nil.
 func post(h http.Handler, path, body string, change func(*http.Request)) (int, string) {
@@ -354,7 +356,7 @@ func TestTooManyBrowsers(t *testing.T) {
 }
 
 func (c *fakeCluster) Freeze(name string) (func(), error) {
-	return func() { _ = c.note("thaw " + name) }, c.note("freeze " + name)
+	return func() { _ = c.record("thaw " + name) }, c.record("freeze " + name)
 }
 
 // Requests that the kill switch lets in break no guarantee, and the page says why they passed.

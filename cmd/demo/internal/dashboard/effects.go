@@ -53,7 +53,7 @@ func (e *effects) arrived(o observation, now time.Duration) (texts []string) {
 // short formats a duration as "250 ms" or "1.3 s".
 func short(d time.Duration) string {
 	if d < time.Second {
-		return fmt.Sprintf("%d ms", max(d, lookInterval).Round(10*time.Millisecond).Milliseconds())
+		return fmt.Sprintf("%d ms", max(d, pollInterval).Round(10*time.Millisecond).Milliseconds())
 	}
 	return fmt.Sprintf("%.1f s", d.Seconds())
 }

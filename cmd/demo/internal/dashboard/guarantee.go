@@ -16,7 +16,7 @@ const (
 	// silenceGap is the time without degraded admissions that ends a silence.
 	silenceGap = time.Second
 	// maxSamples are the observations of a minute. An older change is always copied.
-	maxSamples = int(time.Minute / lookInterval)
+	maxSamples = int(time.Minute / pollInterval)
 )
 
 // guarantee computes how many requests of a load may be admitted over the limit, from the

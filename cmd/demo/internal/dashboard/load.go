@@ -106,9 +106,9 @@ func (d *Dashboard) goesOn(l *load) bool {
 // request sends request i to a replica that is ready. The users take turns.
 func (d *Dashboard) request(l *load, i int64, due time.Time) {
 	// The multiples of the golden ratio are spread evenly, also for each user alone.
-	_, place := math.Modf(float64(i) * math.Phi)
+	_, fraction := math.Modf(float64(i) * math.Phi)
 	replicas := *d.replicas.Load()
-	first := int(place * float64(len(replicas)))
+	first := int(fraction * float64(len(replicas)))
 	for next := range replicas {
 		r := &replicas[(first+next)%len(replicas)]
 		isRunning := !r.Leaving && !r.Frozen && !r.Killed()
