@@ -22,28 +22,28 @@ func (h handler) Now() clock.Instant { return h.node.now() }
 // Decide answers a request if this replica owns the partition. A hedged request is first relayed to
 // the owner, and decided from this replica's copy only if the owner doesn't answer. In all other
 // cases the asker is redirected to the owner that this replica knows.
-func (h handler) Decide(c *transport.Exchange, now clock.Instant) (relayTo *transport.Peer) {
+func (h handler) Decide(ex *transport.Exchange, now clock.Instant) (relayTo *transport.Peer) {
 	n := h.node
 	defer n.recordPanicInAnswer()
-	if c.Request.Op == store.Inspect && n.lacksSnapshots() {
-		c.Verdict = store.UnknownUsage()
+	if ex.Request.Op == store.Inspect && n.lacksSnapshots() {
+		ex.Verdict = store.UnknownUsage()
 		return nil
 	}
-	if n.trustsOwnership(now) && n.ownership.DecideForPeer(c, now) {
+	if n.trustsOwnership(now) && n.ownership.DecideForPeer(ex, now) {
 		return nil
 	}
-	owner := n.member(n.ownership.Owner(c.Request.Digest.Partition()))
+	owner := n.member(n.ownership.Owner(ex.Request.Digest.Partition()))
 	isElsewhere := owner != nil && owner.Peer != nil
-	mayRelay := c.Standby && !c.Final
+	mayRelay := ex.Hedged && !ex.NoRelay
 	if mayRelay && isElsewhere && owner.Reachable() {
 		return owner.Peer
 	}
-	if c.Standby && n.ownership.DecideByCopy(&c.Request, c.ID, now, &c.Verdict) {
+	if ex.Hedged && n.ownership.DecideByCopy(&ex.Request, ex.ID, now, &ex.Verdict) {
 		return nil
 	}
-	c.NotOwner = true
+	ex.NotOwner = true
 	if isElsewhere {
-		c.Owner = uint64(owner.ID)
+		ex.Owner = uint64(owner.ID)
 	}
 	return nil
 }

@@ -58,10 +58,10 @@ func subjectOf(a opaque.Account) subject {
 
 // resolved is what holds for a subject.
 type resolved struct {
-	rule         *bucket.Rule
-	blockedUntil int64 // Unix time in nanoseconds; 0 without a block by an override
-	tightUntil   int64 // likewise, the first end of an override that makes the rule stricter
-	isExempt     bool  // the rule is off for this key, and not for all
+	rule          *bucket.Rule
+	blockedUntil  int64 // Unix time in nanoseconds; 0 without a block by an override
+	stricterUntil int64 // likewise, the first end of an override that makes the rule stricter
+	isExempt      bool  // the rule is off for this key, and not for all
 }
 
 func (r resolved) pathIfOff() bucket.Path {
@@ -82,13 +82,13 @@ func (n *Node) blockedFor(r resolved) time.Duration {
 // retryAfter shortens the wait of a denied request to the end of an override that may be its cause.
 // A customer whose monthly quota is lowered for ten minutes must not be sent away for a month.
 func (n *Node) retryAfter(r *request, wait time.Duration) time.Duration {
-	if r.tightUntil == 0 {
+	if r.stricterUntil == 0 {
 		return wait
 	}
 	if isTooCostlyAnyway := r.Tokens > r.subject.rule.Capacity(); isTooCostlyAnyway {
 		return wait
 	}
-	rest := time.Unix(0, r.tightUntil).Sub(n.clock.Wall())
+	rest := time.Unix(0, r.stricterUntil).Sub(n.clock.Wall())
 	return max(n.blockedFor(r.resolved), min(wait, max(time.Millisecond, rest)))
 }
 
@@ -207,7 +207,7 @@ func (r resolved) with(o *pb.Override) resolved {
 		r.blockedUntil = max(r.blockedUntil, o.Until)
 	}
 	if isStricter(changed, r.rule) {
-		r.tightUntil = min(cmp.Or(r.tightUntil, o.Until), o.Until)
+		r.stricterUntil = min(cmp.Or(r.stricterUntil, o.Until), o.Until)
 	}
 	r.rule = changed
 	return r

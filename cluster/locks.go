@@ -8,7 +8,7 @@ package cluster
 //	 4. transport.pairAnswers.mu       the remembered answers to one asker; held during a decision
 //	 5. ownership.charges.mu           held during a decision by a copy
 //	 6. store.changeCopies.mu          the buffers for copies
-//	 7. transport.Peer.mu, membership.Membership.mu, membership.replicas.mu; one at a time
+//	 7. transport.Peer.mu, membership.Membership.mu, membership.memberTable.mu; one at a time
 //	 8. clock.Timeline.mu              see below
 //	 9. store.shard.mu                 buckets; one shard at a time
 //	10. store.specs.mu                 the limits of the buckets

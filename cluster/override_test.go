@@ -149,9 +149,9 @@ func TestReplacedOverrideStaysEnded(t *testing.T) {
 		mustOverride(t, n, Override{Rule: "api", Change: "mode shadow", Until: month})
 		mustOverride(t, n, Override{Rule: "api", Change: "2/hour", Until: month})
 		mustOverride(t, n, Override{Rule: "api", Change: "3/hour"})
-		misfit := mustOverride(t, n, Override{Rule: "api", Change: "4/hour; 5/day; mode off"})
+		incompatible := mustOverride(t, n, Override{Rule: "api", Change: "4/hour; 5/day; mode off"})
 		wantInForce(t, n, rule, "", "3/hour; mode shadow")
-		_, _ = n.EndOverride(t.Context(), misfit, "bob")
+		_, _ = n.EndOverride(t.Context(), incompatible, "bob")
 		time.Sleep(bucket.Day)
 		wantInForce(t, n, rule, "", "1/hour; mode shadow")
 		if all := n.Overrides(); len(all) != 4 || !all[0].Ended.IsZero() || all[1].EndedBy != "alice" || all[2].Ended != all[2].Until {

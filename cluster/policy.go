@@ -33,7 +33,7 @@ func (n *Node) denyIfKnown(r store.Request) (a answer, ok bool) {
 	var v store.Verdict
 	n.store.DecideCopy(&r, now, &v)
 	isInBuckets := !v.Allowed && v.Reason != store.BySharedBucket
-	if !isInBuckets && !n.denials.Recall(&r, now, &v) {
+	if !isInBuckets && !n.denials.LookupStale(&r, now, &v) {
 		return a, false
 	}
 	v.Degraded = true

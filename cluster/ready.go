@@ -23,11 +23,11 @@ const minStablePeriod = 500 * time.Millisecond
 // A ready replica stays ready until Close, or until a newer replica takes its name: trouble with
 // other replicas must not take this replica out of service.
 func (n *Node) Ready() bool {
-	v := n.members.Roster()
-	if n.isReplaced(v) {
+	roster := n.members.Roster()
+	if n.isReplaced(roster) {
 		return false
 	}
-	if n.life.phase() == joining && n.hasJoined(v) && n.ownership.IsSettled() {
+	if n.life.phase() == joining && n.hasJoined(roster) && n.ownership.IsSettled() {
 		n.life.advance(ready)
 	}
 	p := n.life.phase()
@@ -35,16 +35,16 @@ func (n *Node) Ready() bool {
 }
 
 // isReplaced reports whether a newer replica has taken the name of this one.
-func (n *Node) isReplaced(v *membership.Roster) bool {
-	self := v.ByID(n.members.Self().ID)
+func (n *Node) isReplaced(roster *membership.Roster) bool {
+	self := roster.ByID(n.members.Self().ID)
 	return self == nil || self.Peer != nil
 }
 
 // hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the
 // view is stable.
-func (n *Node) hasJoined(v *membership.Roster) bool {
+func (n *Node) hasJoined(roster *membership.Roster) bool {
 	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= minStablePeriod
-	return n.members.HasClusterKey() && isStable && v.Tried() && !n.members.OneWay() && !n.members.IsRejected()
+	return n.members.HasClusterKey() && isStable && roster.Tried() && !n.members.OneWay() && !n.members.IsRejected()
 }
 
 // readyInterval is the time between two checks of WaitReady. No event marks the end of the phase

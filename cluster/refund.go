@@ -31,16 +31,16 @@ func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
 // refund lowers a charge.
 func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error) {
 	s.rule = s.ruleOfCharge()
-	q := n.questionFor(s)
-	mayBeUnreported := s.earlier.Degraded && q.request.Receipt.Age < transport.MaxReportDelay
+	f := n.forwarderFor(s)
+	mayBeUnreported := s.earlier.Degraded && f.request.Receipt.Age < transport.MaxReportDelay
 	switch {
 	case n.life.phase().hasStopped():
-		n.ignoredRefunds.Add(q.tokensToRefund())
+		n.ignoredRefunds.Add(f.tokensToRefund())
 		return bucket.Decision{}, bucket.ErrClosed
 	case s.lacksReceipt:
 		// A negative Adjust has no charge whose time would bound it. Delivered late in a report, it
 		// could free the tokens of requests that came after it. So it gets one attempt.
-		a := q.attemptChange(ctx)
+		a := f.attemptChange(ctx)
 		if a.result != decided {
 			return bucket.Decision{}, bucket.ErrNoOwner
 		}
@@ -48,11 +48,11 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 	case mayBeUnreported:
 		// The standby C has admitted the request, and its report may not have reached the owner B.
 		// A refund sent straight to B could overtake the charge, and be lost in a full bucket.
-		return s.decision(q.recordRefund(s.chargeID())), nil
+		return s.decision(f.recordRefund(s.chargeID())), nil
 	case s.earlier.Report != nil:
-		return s.decision(q.refundSlack(ctx, s.earlier.Report.(*slack.Report))), nil
+		return s.decision(f.refundSlack(ctx, s.earlier.Report.(*slack.Report))), nil
 	}
-	return s.decision(q.sendRefund(ctx)), nil
+	return s.decision(f.sendRefund(ctx)), nil
 }
 
 // chargeID returns the ID of a degraded charge, or zero if the next owner might not know it.
@@ -63,52 +63,52 @@ func (s settlement) chargeID() (id transport.ID) {
 	return id
 }
 
-func (q *question) tokensToRefund() int64 { return q.request.Receipt.Tokens - q.request.Tokens }
+func (f *forwarder) tokensToRefund() int64 { return f.request.Receipt.Tokens - f.request.Tokens }
 
 // sendRefund asks the owner once, and notes the refund if there is no answer.
-func (q *question) sendRefund(ctx context.Context) store.Verdict {
+func (f *forwarder) sendRefund(ctx context.Context) store.Verdict {
 	if ctx.Err() != nil {
 		// Nobody waits for the answer. In an overload thousands of clients hang up, and their
 		// refunds are cheaper in a report, which also needs no ID to count once.
-		return q.recordRefund(transport.ID{})
+		return f.recordRefund(transport.ID{})
 	}
-	a := q.attemptChange(ctx)
+	a := f.attemptChange(ctx)
 	if a.result != decided {
-		return q.recordRefund(transport.ID{})
+		return f.recordRefund(transport.ID{})
 	}
 	refunded := -a.verdict.Charged
-	q.node.ignoredRefunds.Add(q.tokensToRefund() - refunded)
+	f.node.ignoredRefunds.Add(f.tokensToRefund() - refunded)
 	return a.verdict
 }
 
 // recordRefund puts the refund into a report. The ID of its charge may be zero.
-func (q *question) recordRefund(charge transport.ID) store.Verdict {
-	now := q.node.now()
-	q.node.ownership.RecordRefund(new(q.requestAt(now)), charge, q.id, now)
+func (f *forwarder) recordRefund(charge transport.ID) store.Verdict {
+	now := f.node.now()
+	f.node.ownership.RecordRefund(new(f.requestAt(now)), charge, f.id, now)
 	return store.Verdict{Allowed: true, Degraded: true}
 }
 
 // refundSlack lowers a charge that was admitted by slack. If its report hasn't left yet, the owner
 // needn't hear of either. Otherwise the refund follows the report.
-func (q question) refundSlack(ctx context.Context, report *slack.Report) store.Verdict {
-	n := q.node
-	if n.slack.Withdraw(report, q.tokensToRefund()) {
-		return store.Verdict{Allowed: true, BySlack: true, Charged: -q.tokensToRefund()}
+func (f forwarder) refundSlack(ctx context.Context, report *slack.Report) store.Verdict {
+	n := f.node
+	if n.slack.Withdraw(report, f.tokensToRefund()) {
+		return store.Verdict{Allowed: true, BySlack: true, Charged: -f.tokensToRefund()}
 	}
 	// A admits a request by slack, and the owner B charges it only when A's report arrives. If that
 	// charge opens a window, A's decision lies before the window, and a refund with that date would
 	// return nothing. So date the charge by its report.
-	dateCharge := func(o slack.Outcome) { q.request.Receipt.Age = q.made.Sub(o.Time) }
+	dateCharge := func(o slack.Outcome) { f.request.Receipt.Age = f.made.Sub(o.Time) }
 
 	ctx, cancel := n.lag.WithTimeout(ctx, n.config.RequestTimeout-deadlineMargin) // for both steps
 	defer cancel()
 	if outcome, ok := n.slack.Await(ctx, report); ok && !outcome.Degraded {
 		dateCharge(outcome)
-		return q.sendRefund(ctx)
+		return f.sendRefund(ctx)
 	}
 	n.slack.After(report, func(outcome slack.Outcome) {
 		dateCharge(outcome)
-		q.recordRefund(transport.ID{})
+		f.recordRefund(transport.ID{})
 	})
 	return store.Verdict{Allowed: true, Degraded: true}
 }

@@ -26,8 +26,8 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r stor
 	if r.Op == store.Reset {
 		n.decideByShare(r, n.now())
 	}
-	q := n.newQuestion(r, n.now())
-	a, err := q.retry(ctx)
+	f := n.newForwarder(r, n.now())
+	a, err := f.retry(ctx)
 	return a.verdict, err
 }
 
@@ -38,16 +38,16 @@ const changeTimeout = time.Second
 // retry asks again until a replica decides, for up to changeTimeout after the question was made. Every
 // retry has the same ID. So if the owner has reset the key and only its answer was lost, the retry
 // doesn't erase the charges made in between.
-func (q *question) retry(ctx context.Context) (answer, error) {
-	n := q.node
+func (f *forwarder) retry(ctx context.Context) (answer, error) {
+	n := f.node
 	for {
 		if n.life.phase().hasStopped() {
 			return answer{}, bucket.ErrClosed
 		}
-		if a := q.attemptChange(ctx); a.result == decided {
+		if a := f.attemptChange(ctx); a.result == decided {
 			return a, nil
 		}
-		timeLeft := n.lag.Stretch(changeTimeout) - n.now().Sub(q.made)
+		timeLeft := n.lag.Stretch(changeTimeout) - n.now().Sub(f.made)
 		if timeLeft < maxBackoff+n.config.RequestTimeout {
 			return answer{}, bucket.ErrNoOwner // another attempt could end too late
 		}
@@ -59,10 +59,10 @@ func (q *question) retry(ctx context.Context) (answer, error) {
 
 // attemptChange is askOthers for a Settle, Block or Reset. It also invalidates the cached denial of
 // the key, or this replica would go on denying a key that it has just reset.
-func (q *question) attemptChange(ctx context.Context) answer {
-	a := q.askOthers(ctx)
+func (f *forwarder) attemptChange(ctx context.Context) answer {
+	a := f.askOthers(ctx)
 	if a.result == decided {
-		q.node.denials.ObserveChange(&q.request, q.node.now())
+		f.node.denials.ObserveChange(&f.request, f.node.now())
 	}
 	return a
 }

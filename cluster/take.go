@@ -102,14 +102,14 @@ func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, erro
 			return answer{}, err
 		}
 	}
-	q := n.newQuestion(r.Request, n.now())
-	a := q.askOthers(ctx) // the owner, the standby, former standbys
+	f := n.newForwarder(r.Request, n.now())
+	a := f.askOthers(ctx) // the owner, the standby, former standbys
 	if a.result == silent {
-		a = n.fallBack(r, q.id) // what this replica knows, and then the failure policy
+		a = n.fallBack(r, f.id) // what this replica knows, and then the failure policy
 	}
-	r.id = q.id
-	if q.mayBeCharged(a) {
-		n.ownership.RecordRefusal(&r.Request, q.id, n.now())
+	r.id = f.id
+	if f.mayBeCharged(a) {
+		n.ownership.RecordRefusal(&r.Request, f.id, n.now())
 	}
 	if a.result == abandoned {
 		return a, ctx.Err()
@@ -152,7 +152,7 @@ func (n *Node) trustsOwnership(now clock.Instant) bool {
 // repeatDenial denies the request if the owner denied an equal request a moment ago.
 func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	var v store.Verdict
-	if !n.denials.Repeat(&r.Request, r.asked, &v) {
+	if !n.denials.Lookup(&r.Request, r.asked, &v) {
 		return a, false
 	}
 	return answer{decided, v, bucket.PathCached, r.asked}, true

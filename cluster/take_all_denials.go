@@ -13,21 +13,21 @@ import (
 // This file makes a repeated refusal of TakeAll cheap: the keys that were denied come first, and
 // if one is denied again, the owners of the others aren't asked.
 
-// suspect is a charge whose key was denied recently.
-type suspect struct {
+// deniedCharge is a charge whose key was denied recently.
+type deniedCharge struct {
 	index int
 	request
 }
 
-// suspects leaves out the rules that refuse nothing, such as those in the mode Shadow.
-func (g group) suspects() (list []suspect) {
+// deniedCharges leaves out the rules that refuse nothing, such as those in the mode Shadow.
+func (g group) deniedCharges() (list []deniedCharge) {
 	for i, c := range g.charges {
 		if !g.wasDenied(g.node.digest(c.Rule, c.Key)) {
 			continue
 		}
 		r := g.node.newRequest(c.Rule, c.Key, store.Request{Op: store.Take, Tokens: c.Tokens})
 		if r.rule.Mode() == bucket.Enforce {
-			list = append(list, suspect{i, r})
+			list = append(list, deniedCharge{i, r})
 		}
 	}
 	return list
@@ -38,12 +38,12 @@ func (g group) suspects() (list []suspect) {
 // A flooded key gets one token back. Until a request has taken it, every peek at the key succeeds.
 // If only the Takes joined the probe, the whole flood would meanwhile ask the owners of all its
 // keys.
-func (g group) joinProbe(ctx context.Context, suspects []suspect) *denials.Probe {
-	if len(suspects) == 0 {
+func (g group) joinProbe(ctx context.Context, denied []deniedCharge) *denials.Probe {
+	if len(denied) == 0 {
 		return nil
 	}
 	cache := &g.node.denials
-	last := slices.MaxFunc(suspects, func(a, b suspect) int {
+	last := slices.MaxFunc(denied, func(a, b deniedCharge) int {
 		return cmp.Compare(cache.LastDenied(a.Digest), cache.LastDenied(b.Digest))
 	})
 	return cache.Join(ctx, &last.Request, last.asked, g.node.now)
@@ -51,21 +51,21 @@ func (g group) joinProbe(ctx context.Context, suspects []suspect) *denials.Probe
 
 // repeatDenials decides the suspects that this replica can deny by itself, and returns their
 // places. It also returns those whose denials last, but must be confirmed by their owners.
-func (g group) repeatDenials(suspects []suspect) (repeated, unconfirmed []int) {
+func (g group) repeatDenials(denied []deniedCharge) (repeated, unconfirmed []int) {
 	n := g.node
-	for _, s := range suspects {
-		a, ok := n.denyByOverride(&s.request)
+	for _, c := range denied {
+		a, ok := n.denyByOverride(&c.request)
 		if !ok {
-			a, ok = n.repeatDenial(&s.request)
+			a, ok = n.repeatDenial(&c.request)
 		}
 		switch {
 		case ok:
-			d := &g.decisions[s.index]
-			*d = n.decision(&s.request, a)
-			n.count(&s.request, s.subject, g.charges[s.index].Key, a, d)
-			repeated = append(repeated, s.index)
-		case n.denials.Recall(&s.Request, s.asked, new(store.Verdict)):
-			unconfirmed = append(unconfirmed, s.index)
+			d := &g.decisions[c.index]
+			*d = n.decision(&c.request, a)
+			n.count(&c.request, c.subject, g.charges[c.index].Key, a, d)
+			repeated = append(repeated, c.index)
+		case n.denials.LookupStale(&c.Request, c.asked, new(store.Verdict)):
+			unconfirmed = append(unconfirmed, c.index)
 		}
 	}
 	return repeated, unconfirmed

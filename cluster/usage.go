@@ -68,8 +68,8 @@ func (n *Node) inspect(ctx context.Context, rule *bucket.Rule, digest store.Dige
 	if n.decideIfOwner(&r, now, &v) {
 		return v.Usage(), nil
 	}
-	q := n.newQuestion(r, now)
-	a := q.askOthers(ctx)
+	f := n.newForwarder(r, now)
+	a := f.askOthers(ctx)
 	switch {
 	case a.result == decided:
 		return a.verdict.Usage(), nil

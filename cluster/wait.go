@@ -51,7 +51,7 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 		if version.mode == bucket.Enforce && n.life.phase() >= leaving {
 			return bucket.Decision{}, bucket.ErrClosed
 		}
-		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: patience(ctx)}, wholeCall)
+		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: waitBudget(ctx)}, wholeCall)
 		if err != nil {
 			return d, err
 		}
@@ -73,12 +73,12 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 	}
 }
 
-// patience returns the longest wait for a turn. It is above 0, which marks a request that can wait.
+// waitBudget returns the longest wait for a turn. It is above 0, which marks a request that can wait.
 //
 // Suppose that all callers wait for up to 1 s, and more come than the limit admits. The queue grows
 // until every new turn is almost 1 s away. A caller also needs time for its messages to the owner,
 // so without headroom each would reserve a turn and then miss it, and nothing would pass.
-func patience(ctx context.Context) time.Duration {
+func waitBudget(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return maxWait
@@ -91,7 +91,7 @@ func (n *Node) waitToAskAgain(ctx context.Context, retryAfter time.Duration) err
 	if err := checkWait(ctx, retryAfter); err != nil {
 		return err
 	}
-	if retryAfter > patience(ctx) {
+	if retryAfter > waitBudget(ctx) {
 		return tooLate(retryAfter)
 	}
 	return n.sleep(ctx, min(retryAfter, pollInterval))

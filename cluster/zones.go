@@ -23,7 +23,7 @@ func (n *Node) watchZones() {
 		}
 		sizes, total := map[string]int{}, 0
 		for _, m := range n.members.Roster().Members {
-			if m.Takes() {
+			if m.AcceptsPartitions() {
 				sizes[m.Zone]++
 				total++
 			}

@@ -70,22 +70,22 @@ type cachedAnswer struct {
 
 // lock returns the locked answers of a pair.
 func (a *AnswerCache) lock(p pair, now clock.Instant) *pairAnswers {
-	h := a.answersOf(p, now)
-	h.mu.Lock()
-	return h
+	pa := a.answersOf(p, now)
+	pa.mu.Lock()
+	return pa
 }
 
 func (a *AnswerCache) answersOf(p pair, now clock.Instant) *pairAnswers {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	h := a.pairs[p]
-	if h == nil {
+	pa := a.pairs[p]
+	if pa == nil {
 		a.evict(now)
-		h = &pairAnswers{pages: make([]*[pageSize]cachedAnswer, answersPerPair/pageSize)}
-		a.pairs[p] = h
+		pa = &pairAnswers{pages: make([]*[pageSize]cachedAnswer, answersPerPair/pageSize)}
+		a.pairs[p] = pa
 	}
-	h.used = max(h.used, now)
-	return h
+	pa.used = max(pa.used, now)
+	return pa
 }
 
 // evict drops unused pairs, and the least recently used pair if maxPairs are left.
@@ -96,11 +96,11 @@ func (a *AnswerCache) evict(now clock.Instant) {
 	}
 	var oldest pair
 	used := clock.Never
-	for p, h := range a.pairs {
-		if now.Sub(h.used) > MaxReportDelay {
+	for p, pa := range a.pairs {
+		if now.Sub(pa.used) > MaxReportDelay {
 			a.drop(p)
-		} else if h.used < used {
-			oldest, used = p, h.used
+		} else if pa.used < used {
+			oldest, used = p, pa.used
 		}
 	}
 	if len(a.pairs) >= maxPairs {
@@ -114,74 +114,74 @@ func (a *AnswerCache) drop(p pair) {
 	delete(a.pairs, p)
 }
 
-// size returns the number of places. h.mu is held.
-func (h *pairAnswers) size() uint64 { return uint64(len(h.pages)) * pageSize }
+// size returns the number of places. pa.mu is held.
+func (pa *pairAnswers) size() uint64 { return uint64(len(pa.pages)) * pageSize }
 
 // grow doubles the places of a pair if the answer to a request would evict one that is still
-// needed. timeLeft is how long the asker waits for this request. h.mu is held.
+// needed. timeLeft is how long the asker waits for this request. pa.mu is held.
 //
 // The starved A waits 10 s for B, then decides without B, and its report takes seconds too. By then
 // A has sent thousands of other requests, but B must still know that it has charged this one.
-func (a *AnswerCache) grow(h *pairAnswers, counter uint64, timeLeft time.Duration, now clock.Instant) {
+func (a *AnswerCache) grow(pa *pairAnswers, counter uint64, timeLeft time.Duration, now clock.Instant) {
 	if isStretched := timeLeft > time.Second; !isStretched {
 		return
 	}
 	const timeoutsUntilReport = 6
-	evicted, size := h.cell(counter), int64(h.size())
-	isDuplicate := evicted.counter%h.size() != counter%h.size()
+	evicted, size := pa.cell(counter), int64(pa.size())
+	isDuplicate := evicted.counter%pa.size() != counter%pa.size()
 	isNeeded := !isDuplicate && evicted.tokens != 0 && now.Sub(evicted.decided) < timeoutsUntilReport*timeLeft
 	fits := size < maxSize && a.growth.Load()+size <= maxGrowth
 	if !isNeeded || !fits {
 		return
 	}
 	a.growth.Add(size)
-	h.growth.Add(size)
+	pa.growth.Add(size)
 	// Request 4097 has evicted 2049, whose place is in the new half. If that place were empty, a late
 	// report about 2049 would take it for a request that never came. So both halves get all answers.
-	for _, page := range h.pages {
+	for _, page := range pa.pages {
 		if page != nil {
 			page = new(*page)
 		}
-		h.pages = append(h.pages, page)
+		pa.pages = append(pa.pages, page)
 	}
 }
 
-// find returns the answer to the request with a counter, or nil. h.mu is held.
-func (h *pairAnswers) find(counter uint64) *cachedAnswer {
-	i := counter % h.size()
-	page := h.pages[i/pageSize]
+// find returns the answer to the request with a counter, or nil. pa.mu is held.
+func (pa *pairAnswers) find(counter uint64) *cachedAnswer {
+	i := counter % pa.size()
+	page := pa.pages[i/pageSize]
 	if page == nil || counter == 0 || page[i%pageSize].counter != counter {
 		return nil
 	}
 	return &page[i%pageSize]
 }
 
-// remember stores an answer, unless a later request has taken its place. h.mu is held.
+// remember stores an answer, unless a later request has taken its place. pa.mu is held.
 //
 // One request can have two answers: the owner B denies it too late, while the standby C admits it
 // and reports the charge. The answer with the larger charge stays, because B's bucket now has that
 // charge, and a second report must not add it again.
-func (h *pairAnswers) remember(cached *cachedAnswer) {
-	known := h.cell(cached.counter)
+func (pa *pairAnswers) remember(cached *cachedAnswer) {
+	known := pa.cell(cached.counter)
 	isLater := cached.counter > known.counter
 	isLarger := cached.counter == known.counter && cached.tokens > known.tokens
 	if isLater || isLarger {
-		h.recordEviction(known)
+		pa.recordEviction(known)
 		*known = *cached
 	}
 }
 
-// recordEviction must precede the overwriting of an answer. h.mu is held.
-func (h *pairAnswers) recordEviction(cached *cachedAnswer) {
+// recordEviction must precede the overwriting of an answer. pa.mu is held.
+func (pa *pairAnswers) recordEviction(cached *cachedAnswer) {
 	if isRefundRequest := cached.tokens < 0 && !cached.answer.isDegraded(); isRefundRequest {
-		h.evictedRefund = max(h.evictedRefund, cached.counter)
+		pa.evictedRefund = max(pa.evictedRefund, cached.counter)
 	}
 }
 
-// cell returns the place for the answer to a request. h.mu is held.
-func (h *pairAnswers) cell(counter uint64) *cachedAnswer {
-	i := counter % h.size()
-	page := &h.pages[i/pageSize]
+// cell returns the place for the answer to a request. pa.mu is held.
+func (pa *pairAnswers) cell(counter uint64) *cachedAnswer {
+	i := counter % pa.size()
+	page := &pa.pages[i/pageSize]
 	if *page == nil {
 		*page = new([pageSize]cachedAnswer)
 	}
@@ -198,9 +198,9 @@ func (h *pairAnswers) cell(counter uint64) *cachedAnswer {
 //
 // ok is false if the answer is forgotten.
 func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock.Instant) (charge limit.Receipt, ok bool) {
-	h := a.lock(pair{id.Asker, id.First}, now)
-	defer h.mu.Unlock()
-	known := h.cell(id.Counter)
+	pa := a.lock(pair{id.Asker, id.First}, now)
+	defer pa.mu.Unlock()
+	known := pa.cell(id.Counter)
 	if known.counter > id.Counter {
 		return charge, false
 	}
@@ -212,7 +212,7 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 		charge.HasMoved = known.answer.isDegraded()
 	}
 	missing := max(0, kept-charge.Tokens)
-	h.recordEviction(known)
+	pa.recordEviction(known)
 	*known = cachedAnswer{counter: id.Counter, tokens: tokens - missing, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
 	return charge, true
 }
@@ -220,23 +220,23 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 // MayHaveForgottenRefund reports whether a request may have been a refund that this replica has
 // made, and whose answer it has evicted since.
 func (a *AnswerCache) MayHaveForgottenRefund(id ID, now clock.Instant) bool {
-	h := a.lock(pair{id.Asker, id.First}, now)
-	defer h.mu.Unlock()
-	return id.Counter <= h.evictedRefund && h.find(id.Counter) == nil
+	pa := a.lock(pair{id.Asker, id.First}, now)
+	defer pa.mu.Unlock()
+	return id.Counter <= pa.evictedRefund && pa.find(id.Counter) == nil
 }
 
 // Find returns the tokens that a request was charged, 0 if the request was denied. known is
 // false if no answer to the request is remembered.
 func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 	a.mu.Lock()
-	h := a.pairs[pair{id.Asker, id.First}]
+	pa := a.pairs[pair{id.Asker, id.First}]
 	a.mu.Unlock()
-	if h == nil {
+	if pa == nil {
 		return 0, false
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if cached := h.find(id.Counter); cached != nil {
+	pa.mu.Lock()
+	defer pa.mu.Unlock()
+	if cached := pa.find(id.Counter); cached != nil {
 		return cached.tokens, true
 	}
 	return 0, false
@@ -247,12 +247,12 @@ func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 func (a *AnswerCache) Remember(id ID, partition int, tokens int64, v *store.Verdict, now clock.Instant) (earlier int64) {
 	cached := cachedAnswer{counter: id.Counter, tokens: tokens, decided: now, partition: uint16(partition)}
 	cached.answer.encode(&Answer{Verdict: *v})
-	h := a.lock(pair{id.Asker, id.First}, now)
-	defer h.mu.Unlock()
-	if known := h.find(id.Counter); known != nil {
+	pa := a.lock(pair{id.Asker, id.First}, now)
+	defer pa.mu.Unlock()
+	if known := pa.find(id.Counter); known != nil {
 		earlier = known.tokens
 	}
-	h.remember(&cached)
+	pa.remember(&cached)
 	return earlier
 }
 
@@ -266,12 +266,12 @@ func (a *AnswerCache) Once(id ID, r *store.Request, now clock.Instant, v *store.
 	if id == (ID{}) {
 		return decide()
 	}
-	h := a.lock(pair{id.Asker, id.First}, now)
-	defer h.mu.Unlock()
-	c := Exchange{Request: *r}
-	if known := h.find(id.Counter); known != nil {
-		if err := known.answer.decode(&c); err == nil {
-			*v = c.Verdict
+	pa := a.lock(pair{id.Asker, id.First}, now)
+	defer pa.mu.Unlock()
+	ex := Exchange{Request: *r}
+	if known := pa.find(id.Counter); known != nil {
+		if err := known.answer.decode(&ex); err == nil {
+			*v = ex.Verdict
 			return true
 		}
 	}
@@ -280,7 +280,7 @@ func (a *AnswerCache) Once(id ID, r *store.Request, now clock.Instant, v *store.
 	}
 	decided := cachedAnswer{counter: id.Counter, tokens: v.Charged, decided: now, partition: uint16(r.Digest.Partition())}
 	decided.answer.encode(&Answer{Verdict: *v})
-	h.remember(&decided)
+	pa.remember(&decided)
 	return true
 }
 
@@ -291,8 +291,8 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 	pairs := maps.Clone(a.pairs)
 	a.mu.Unlock()
 	var list pb.CachedAnswers
-	for p, h := range pairs {
-		for _, cached := range h.about(partition, now) {
+	for p, pa := range pairs {
+		for _, cached := range pa.about(partition, now) {
 			if len(list.Answers) == maxAppend {
 				break
 			}
@@ -306,10 +306,10 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 }
 
 // about returns the answers about a partition for which a report may still come.
-func (h *pairAnswers) about(partition int, now clock.Instant) (answers []cachedAnswer) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for number, page := range h.pages {
+func (pa *pairAnswers) about(partition int, now clock.Instant) (answers []cachedAnswer) {
+	pa.mu.Lock()
+	defer pa.mu.Unlock()
+	for number, page := range pa.pages {
 		if page == nil {
 			continue
 		}
@@ -318,7 +318,7 @@ func (h *pairAnswers) about(partition int, now clock.Instant) (answers []cachedA
 			if cached.counter == 0 || int(cached.partition) != partition {
 				continue
 			}
-			if isDuplicate := cached.counter%h.size()/pageSize != uint64(number); isDuplicate {
+			if isDuplicate := cached.counter%pa.size()/pageSize != uint64(number); isDuplicate {
 				continue // see grow
 			}
 			if now <= cached.decided.Add(MaxReportDelay) {
@@ -343,9 +343,9 @@ func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
 		copy(cached.answer[:], w.Answer)
 		// Date the pair by its answer, and not by the transfer. Otherwise the pair of a replica
 		// that has left would look fresh after every transfer, and wouldn't be evicted.
-		h := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, min(cached.decided, now))
-		h.remember(&cached)
-		h.mu.Unlock()
+		pa := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, min(cached.decided, now))
+		pa.remember(&cached)
+		pa.mu.Unlock()
 	}
 	return skipped.Err()
 }

@@ -31,10 +31,10 @@ type Answer struct {
 type Exchange struct {
 	Request store.Request
 	ID      ID // Ask replaces a zero ID, and keeps any other
-	// Standby marks a hedged request. The receiver relays it to the owner if it can reach the
+	// Hedged marks a hedged request. The receiver relays it to the owner if it can reach the
 	// owner, and otherwise decides from its copy.
-	Standby bool
-	Final   bool // for Handler.Decide only: the owner was asked, so Decide must answer
+	Hedged  bool
+	NoRelay bool // for Handler.Decide only: the owner was asked, so Decide must answer
 	Answer
 	Answered clock.Instant // when the Answer came, on the clock PeerConfig.Now
 
@@ -48,46 +48,46 @@ type Exchanges struct{ pool sync.Pool }
 
 // Get returns an Exchange whose exported fields are zero.
 func (p *Exchanges) Get() *Exchange {
-	if c, ok := p.pool.Get().(*Exchange); ok {
-		return c
+	if ex, ok := p.pool.Get().(*Exchange); ok {
+		return ex
 	}
 	return &Exchange{done: make(chan encodedAnswer, 1)}
 }
 
 // Put takes back an Exchange that is no longer used. An Exchange that still waits for an answer
 // stays with the peer, and then with the garbage collector.
-func (p *Exchanges) Put(c *Exchange) {
-	if c.waits {
+func (p *Exchanges) Put(ex *Exchange) {
+	if ex.waits {
 		return
 	}
-	*c = Exchange{done: c.done}
-	p.pool.Put(c)
+	*ex = Exchange{done: ex.done}
+	p.pool.Put(ex)
 }
 
-// IsWaiting reports whether the exchange was sent, and Await hasn't read its answer yet. c may be
+// IsWaiting reports whether the exchange was sent, and Await hasn't read its answer yet. ex may be
 // nil.
-func (c *Exchange) IsWaiting() bool { return c != nil && c.waits }
+func (ex *Exchange) IsWaiting() bool { return ex != nil && ex.waits }
 
-// IsDecided reports whether the exchange has ended with a Verdict. c may be nil.
-func (c *Exchange) IsDecided() bool { return c != nil && !c.waits && c.err == nil && !c.NotOwner }
+// IsDecided reports whether the exchange has ended with a Verdict. ex may be nil.
+func (ex *Exchange) IsDecided() bool { return ex != nil && !ex.waits && ex.err == nil && !ex.NotOwner }
 
-func (c *Exchange) receive(e encodedAnswer) {
-	c.waits, c.err = false, e.decode(c)
+func (ex *Exchange) receive(e encodedAnswer) {
+	ex.waits, ex.err = false, e.decode(ex)
 }
 
 // answers returns the channel with the answer, or nil if no answer will come.
-func (c *Exchange) answers() <-chan encodedAnswer {
-	if !c.IsWaiting() {
+func (ex *Exchange) answers() <-chan encodedAnswer {
+	if !ex.IsWaiting() {
 		return nil
 	}
-	return c.done
+	return ex.done
 }
 
 // poll reads the answer if it is there.
-func (c *Exchange) poll() bool {
+func (ex *Exchange) poll() bool {
 	select {
-	case e := <-c.answers():
-		c.receive(e)
+	case e := <-ex.answers():
+		ex.receive(e)
 		return true
 	default:
 		return false

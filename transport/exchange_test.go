@@ -56,8 +56,8 @@ func TestFirstDecision(t *testing.T) {
 				s.calls.Put(owner)
 				s.calls.Put(standby)
 				for range 2 { // an Exchange that waits must not return to another caller
-					if c := s.calls.Get(); c.waits || len(c.done) > 0 {
-						t.Errorf("the pool has an Exchange that waits: %+v", c)
+					if ex := s.calls.Get(); ex.waits || len(ex.done) > 0 {
+						t.Errorf("the pool has an Exchange that waits: %+v", ex)
 					}
 				}
 			})

@@ -49,24 +49,24 @@ func (e *encodedAnswer) encode(a *Answer) {
 	binary.BigEndian.PutUint64(e[28:], uint64(v.Charged))
 }
 
-// decode writes the answer to c.Answer, or returns the error for which the answer stands.
-func (e *encodedAnswer) decode(c *Exchange) error {
-	c.Answer = Answer{}
+// decode writes the answer to ex.Answer, or returns the error for which the answer stands.
+func (e *encodedAnswer) decode(ex *Exchange) error {
+	ex.Answer = Answer{}
 	remaining := binary.BigEndian.Uint64(e[4:])
 	switch e[0] {
 	case statusDecided:
 	case statusNotOwner:
-		c.NotOwner, c.Owner = true, remaining
+		ex.NotOwner, ex.Owner = true, remaining
 		return nil
 	case statusLate:
 		return ErrDeadline
 	default:
 		return ErrUnavailable
 	}
-	if int(e[1]) >= len(c.Request.Rule.Parts) {
-		return fmt.Errorf("%w: %w", ErrUnavailable, malformed("limit %d of %d", e[1], len(c.Request.Rule.Parts)))
+	if int(e[1]) >= len(ex.Request.Rule.Parts) {
+		return fmt.Errorf("%w: %w", ErrUnavailable, malformed("limit %d of %d", e[1], len(ex.Request.Rule.Parts)))
 	}
-	v := &c.Verdict
+	v := &ex.Verdict
 	v.Limit, v.Allowed, v.Degraded = e[1], e[2] != 0, e[3]&flagDegraded != 0
 	v.Reason, v.Remaining = store.Reason(e[3]>>reasonShift), int64(remaining)
 	wait := time.Duration(binary.BigEndian.Uint64(e[12:]))

@@ -21,7 +21,7 @@ const (
 	detailsBytes   = 64 // ID 24, tokens i64, receipt 16, the longest wait i64, the length of a block i64
 
 	flagDetails  = 1 << 0
-	flagStandby  = 1 << 1
+	flagHedged   = 1 << 1
 	flagDegraded = 1 << 2 // only in an answer
 	flagAtMost   = 1 << 3
 	flagTurn     = 1 << 4 // of the receipt
@@ -54,14 +54,14 @@ func newRequestFrame() *requestFrame {
 // add appends a request, and reports whether the frame had room. The frame has the request's ID
 // only if hasID is set. Otherwise the ID follows from the number.
 func (f *requestFrame) add(w waiter, hasID bool) bool {
-	c := w.call
-	rule := f.indexOf(c.Request.Rule)
+	ex := w.call
+	rule := f.indexOf(ex.Request.Rule)
 	if f.count == maxRequests || rule == maxRules || len(*f.buf) >= fullFrame {
 		return false
 	}
-	r := &c.Request
+	r := &ex.Request
 	hasDetails := hasID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0 || r.BlockFor != 0
-	flags := flagIf(hasDetails, flagDetails) | flagIf(c.Standby, flagStandby) |
+	flags := flagIf(hasDetails, flagDetails) | flagIf(ex.Hedged, flagHedged) |
 		flagIf(r.AtMost, flagAtMost) | flagIf(r.Receipt.IsTurn, flagTurn)
 	f.buf = growBuffer(f.buf, maxRequestBytes)
 	b := *f.buf
@@ -78,7 +78,7 @@ func (f *requestFrame) add(w waiter, hasID bool) bool {
 		b = append(b, r.Rule.Encoded...)
 	}
 	if hasDetails {
-		b = appendDetails(b, c)
+		b = appendDetails(b, ex)
 	}
 	*f.buf = b
 	f.count++
@@ -97,9 +97,9 @@ func (f *requestFrame) indexOf(r *limit.Rule) int {
 	return len(f.rules)
 }
 
-func appendDetails(b []byte, c *Exchange) []byte {
-	r := &c.Request.Receipt
-	for _, n := range [...]uint64{c.ID.Asker, c.ID.First, c.ID.Counter, uint64(c.Request.Tokens), uint64(r.Tokens), uint64(r.Age), uint64(c.Request.MaxWait), uint64(c.Request.BlockFor)} {
+func appendDetails(b []byte, ex *Exchange) []byte {
+	r := &ex.Request.Receipt
+	for _, n := range [...]uint64{ex.ID.Asker, ex.ID.First, ex.ID.Counter, uint64(ex.Request.Tokens), uint64(r.Tokens), uint64(r.Age), uint64(ex.Request.MaxWait), uint64(ex.Request.BlockFor)} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
 	return b
@@ -142,10 +142,10 @@ func (r *requestReader) begin(b []byte) error {
 	return nil
 }
 
-// next reads the next request to c. The answer must repeat the number. left is the time that the
+// next reads the next request to ex. The answer must repeat the number. left is the time that the
 // asker had left when the frame was sent, at most maxLeft. The rule of the request is nil if it is
 // unreadable.
-func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, err error) {
+func (r *requestReader) next(ex *Exchange) (number uint64, left time.Duration, err error) {
 	f, err := r.cut(requestBytes)
 	if err != nil {
 		return 0, 0, err
@@ -153,24 +153,24 @@ func (r *requestReader) next(c *Exchange) (number uint64, left time.Duration, er
 	r.count--
 	number = binary.BigEndian.Uint64(f[24:])
 	flags := f[39]
-	c.Request.Digest = store.Digest{Hi: binary.BigEndian.Uint64(f[0:]), Lo: binary.BigEndian.Uint64(f[8:])}
-	c.Request.Tokens = int64(binary.BigEndian.Uint32(f[32:]))
-	c.Request.Op = store.Op(f[38])
-	c.Request.AtMost = flags&flagAtMost != 0
-	c.Request.Receipt, c.Request.MaxWait, c.Request.BlockFor = limit.Receipt{}, 0, 0
-	c.ID = ID{Asker: r.asker, First: r.receiver, Counter: number}
-	c.Standby = flags&flagStandby != 0
-	c.Request.Rule, err = r.rule(int(binary.BigEndian.Uint16(f[36:])))
+	ex.Request.Digest = store.Digest{Hi: binary.BigEndian.Uint64(f[0:]), Lo: binary.BigEndian.Uint64(f[8:])}
+	ex.Request.Tokens = int64(binary.BigEndian.Uint32(f[32:]))
+	ex.Request.Op = store.Op(f[38])
+	ex.Request.AtMost = flags&flagAtMost != 0
+	ex.Request.Receipt, ex.Request.MaxWait, ex.Request.BlockFor = limit.Receipt{}, 0, 0
+	ex.ID = ID{Asker: r.asker, First: r.receiver, Counter: number}
+	ex.Hedged = flags&flagHedged != 0
+	ex.Request.Rule, err = r.rule(int(binary.BigEndian.Uint16(f[36:])))
 	if err != nil {
 		return 0, 0, err
 	}
 	if flags&flagDetails != 0 {
-		if err := r.readDetails(c, flags&flagTurn != 0); err != nil {
+		if err := r.readDetails(ex, flags&flagTurn != 0); err != nil {
 			return 0, 0, err
 		}
 	}
-	if c.Request.Op > store.Inspect || c.Request.Tokens < 0 {
-		return 0, 0, malformed("operation %d with %d tokens", c.Request.Op, c.Request.Tokens)
+	if ex.Request.Op > store.Inspect || ex.Request.Tokens < 0 {
+		return 0, 0, malformed("operation %d with %d tokens", ex.Request.Op, ex.Request.Tokens)
 	}
 	left = clock.Instant(binary.BigEndian.Uint64(f[16:])).Sub(r.sent)
 	return number, min(left, maxLeft), nil
@@ -208,19 +208,19 @@ func (r *requestReader) rule(i int) (*limit.Rule, error) {
 	return rule, nil
 }
 
-func (r *requestReader) readDetails(c *Exchange, isTurn bool) error {
+func (r *requestReader) readDetails(ex *Exchange, isTurn bool) error {
 	f, err := r.cut(detailsBytes)
 	if err != nil {
 		return err
 	}
 	field := func(i int) uint64 { return binary.BigEndian.Uint64(f[8*i:]) }
-	c.ID = ID{Asker: field(0), First: field(1), Counter: field(2)}
-	c.Request.Tokens = int64(field(3))
-	c.Request.Receipt = limit.Receipt{Tokens: int64(field(4)), Age: time.Duration(field(5)), IsTurn: isTurn}
-	c.Request.MaxWait, c.Request.BlockFor = time.Duration(field(6)), time.Duration(field(7))
-	isTooEarly := c.Request.Receipt.Age < 0 && !isTurn
-	if c.Request.Receipt.Tokens < 0 || isTooEarly {
-		return malformed("a charge of %d tokens %d ns ago", c.Request.Receipt.Tokens, c.Request.Receipt.Age)
+	ex.ID = ID{Asker: field(0), First: field(1), Counter: field(2)}
+	ex.Request.Tokens = int64(field(3))
+	ex.Request.Receipt = limit.Receipt{Tokens: int64(field(4)), Age: time.Duration(field(5)), IsTurn: isTurn}
+	ex.Request.MaxWait, ex.Request.BlockFor = time.Duration(field(6)), time.Duration(field(7))
+	isTooEarly := ex.Request.Receipt.Age < 0 && !isTurn
+	if ex.Request.Receipt.Tokens < 0 || isTooEarly {
+		return malformed("a charge of %d tokens %d ns ago", ex.Request.Receipt.Tokens, ex.Request.Receipt.Age)
 	}
 	return nil
 }

@@ -28,40 +28,40 @@ func testRule(t testing.TB, perSecond int64) *limit.Rule {
 
 // randomCall returns an ordinary request, or at times one that needs details.
 func randomCall(rng *rand.Rand, rules []*limit.Rule) *Exchange {
-	c := new(Exchanges).Get()
-	c.Request = store.Request{
+	ex := new(Exchanges).Get()
+	ex.Request = store.Request{
 		Rule:   rules[rng.IntN(len(rules))],
 		Digest: store.Digest{Hi: rng.Uint64(), Lo: rng.Uint64()},
 		Tokens: int64(rng.Uint32()),
 		Op:     store.Op(rng.IntN(int(store.Reset) + 1)),
 	}
-	c.Standby = rng.IntN(2) == 0
+	ex.Hedged = rng.IntN(2) == 0
 	switch rng.IntN(8) {
 	case 4:
-		c.Request.BlockFor = time.Duration(rng.Int64())
+		ex.Request.BlockFor = time.Duration(rng.Int64())
 	case 5:
-		c.Request.Receipt = limit.Receipt{Tokens: rng.Int64(), Age: time.Duration(-rng.Int64()), IsTurn: true}
+		ex.Request.Receipt = limit.Receipt{Tokens: rng.Int64(), Age: time.Duration(-rng.Int64()), IsTurn: true}
 	case 0:
-		c.Request.Tokens = rng.Int64()
+		ex.Request.Tokens = rng.Int64()
 	case 1:
-		c.Request.Receipt = limit.Receipt{Tokens: rng.Int64(), Age: time.Duration(rng.Int64())}
+		ex.Request.Receipt = limit.Receipt{Tokens: rng.Int64(), Age: time.Duration(rng.Int64())}
 	case 2:
-		c.ID = ID{rng.Uint64(), rng.Uint64(), rng.Uint64()}
+		ex.ID = ID{rng.Uint64(), rng.Uint64(), rng.Uint64()}
 	case 3:
-		c.Request.AtMost, c.Request.MaxWait = true, time.Duration(rng.Int64())
+		ex.Request.AtMost, ex.Request.MaxWait = true, time.Duration(rng.Int64())
 	}
-	return c
+	return ex
 }
 
 // writeFrame writes a frame from incarnation 1 to 2 with all calls that fit. Call i has the number
 // last-i, and expires i nanoseconds after now.
 func writeFrame(calls []*Exchange, last uint64, now clock.Instant) (frame []byte, written int) {
 	f := newRequestFrame()
-	for i, c := range calls {
-		w := waiter{call: c, number: last - uint64(i), expire: now.Add(time.Duration(i))}
-		hasID := c.ID != ID{}
+	for i, ex := range calls {
+		w := waiter{call: ex, number: last - uint64(i), expire: now.Add(time.Duration(i))}
+		hasID := ex.ID != ID{}
 		if !hasID {
-			c.ID = ID{1, 2, w.number}
+			ex.ID = ID{1, 2, w.number}
 		}
 		if !f.add(w, hasID) {
 			break
@@ -98,7 +98,7 @@ func TestRequestsArriveAsSent(t *testing.T) {
 			if err != nil || number != last-uint64(i) || left != time.Duration(i) {
 				t.Fatalf("request %d: number %d, %v left: %v", i, number, left, err)
 			}
-			want := Exchange{Request: sent.Request, ID: sent.ID, Standby: sent.Standby}
+			want := Exchange{Request: sent.Request, ID: sent.ID, Hedged: sent.Hedged}
 			if got.Request.Rule.Encoded != want.Request.Rule.Encoded {
 				t.Fatalf("request %d has another rule", i)
 			}
@@ -171,9 +171,9 @@ func TestErrorsAsAnswers(t *testing.T) {
 		{encodedAnswer{200}, ErrUnavailable},
 		{encodedAnswer{statusDecided, 2}, errMalformed}, // the rule has limits 0 and 1
 	} {
-		c := Exchange{Request: store.Request{Rule: testRule(t, 1)}, Answer: Answer{NotOwner: true}}
-		if err := tt.answer.decode(&c); !errors.Is(err, tt.want) || c.Answer != (Answer{}) {
-			t.Errorf("%x gives %v and %+v, want %v", tt.answer[:4], err, c.Answer, tt.want)
+		ex := Exchange{Request: store.Request{Rule: testRule(t, 1)}, Answer: Answer{NotOwner: true}}
+		if err := tt.answer.decode(&ex); !errors.Is(err, tt.want) || ex.Answer != (Answer{}) {
+			t.Errorf("%x gives %v and %+v, want %v", tt.answer[:4], err, ex.Answer, tt.want)
 		}
 	}
 }
@@ -253,13 +253,13 @@ func readAll(frame []byte) error {
 		return err
 	}
 	for r.count > 0 {
-		var c Exchange
-		if _, _, err := r.next(&c); err != nil {
+		var ex Exchange
+		if _, _, err := r.next(&ex); err != nil {
 			return err
 		}
-		lacksRule := c.Request.Rule == nil && r.skipped.Count == 0
-		if lacksRule || c.Request.Tokens < 0 || c.Request.Op > store.Reset {
-			return fmt.Errorf("no error for %+v", c.Request)
+		lacksRule := ex.Request.Rule == nil && r.skipped.Count == 0
+		if lacksRule || ex.Request.Tokens < 0 || ex.Request.Op > store.Reset {
+			return fmt.Errorf("no error for %+v", ex.Request)
 		}
 	}
 	return nil
@@ -288,9 +288,9 @@ func FuzzFrames(f *testing.F) {
 		if records, _, err := readAnswers(nil, frame); err == nil {
 			for _, record := range records {
 				e := record.answer
-				c := Exchange{Request: store.Request{Rule: rules[0]}}
-				if err := e.decode(&c); err == nil && int(c.Verdict.Limit) >= len(rules[0].Parts) {
-					t.Errorf("limit %d", c.Verdict.Limit)
+				ex := Exchange{Request: store.Request{Rule: rules[0]}}
+				if err := e.decode(&ex); err == nil && int(ex.Verdict.Limit) >= len(rules[0].Parts) {
+					t.Errorf("limit %d", ex.Verdict.Limit)
 				}
 			}
 		}

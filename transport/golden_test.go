@@ -16,7 +16,7 @@ func TestGoldenRequests(t *testing.T) {
 	a, b := testRule(t, 10), testRule(t, 20)
 	calls := []*Exchange{
 		{Request: store.Request{Rule: a, Op: store.Take, Tokens: 3}},
-		{Request: store.Request{Rule: a, Op: store.Peek, Tokens: 4}, Standby: true},
+		{Request: store.Request{Rule: a, Op: store.Peek, Tokens: 4}, Hedged: true},
 		{Request: store.Request{Rule: b, Op: store.Take, Tokens: 1 << 40, AtMost: true, MaxWait: time.Minute}, ID: ID{7, 8, 9}},
 		{Request: store.Request{Rule: a, Op: store.Settle, Tokens: 5, Receipt: limit.Receipt{Tokens: 6, Age: -1000, IsTurn: true}}},
 		{Request: store.Request{Rule: b, Op: store.Block, BlockFor: time.Hour}},
@@ -25,12 +25,12 @@ func TestGoldenRequests(t *testing.T) {
 	}
 	const sent, firstNumber, left = 5_000_000_000, 100, 50 * time.Millisecond
 	frame := newRequestFrame()
-	for i, c := range calls {
-		c.Request.Digest = store.Digest{Hi: 0x0102030405060708, Lo: 0x1112131415161700 + uint64(i)}
-		w := waiter{call: c, number: firstNumber + uint64(i), expire: clock.Instant(sent + int64(left))}
-		hasID := c.ID != ID{}
+	for i, ex := range calls {
+		ex.Request.Digest = store.Digest{Hi: 0x0102030405060708, Lo: 0x1112131415161700 + uint64(i)}
+		w := waiter{call: ex, number: firstNumber + uint64(i), expire: clock.Instant(sent + int64(left))}
+		hasID := ex.ID != ID{}
 		if !hasID {
-			c.ID = ID{1, 2, w.number}
+			ex.ID = ID{1, 2, w.number}
 		}
 		frame.add(w, hasID)
 	}

@@ -32,10 +32,10 @@ func BenchmarkAsk(b *testing.B) {
 			peer := Dial(config)
 			b.Cleanup(func() { peer.Close(); server.Close() })
 			ask := func(n int) {
-				c := s.calls.Get()
-				defer s.calls.Put(c)
-				c.Request = s.request(n)
-				if err := peer.Ask(c, s.now().Add(time.Minute)); err != nil {
+				ex := s.calls.Get()
+				defer s.calls.Put(ex)
+				ex.Request = s.request(n)
+				if err := peer.Ask(ex, s.now().Add(time.Minute)); err != nil {
 					b.Error(err)
 				}
 			}
@@ -57,7 +57,7 @@ func BenchmarkAsk(b *testing.B) {
 
 type allowAll struct{ echo }
 
-func (*allowAll) Decide(c *Exchange, _ clock.Instant) *Peer {
-	c.Verdict = store.Verdict{Allowed: true}
+func (*allowAll) Decide(ex *Exchange, _ clock.Instant) *Peer {
+	ex.Verdict = store.Verdict{Allowed: true}
 	return nil
 }

@@ -26,8 +26,8 @@ const (
 	distantTrip = 5 * time.Millisecond
 )
 
-// enqueue adds the request of c to the queue. If mustSend is set, the caller must call send.
-func (p *Peer) enqueue(c *Exchange, expire clock.Instant) (mustSend bool, err error) {
+// enqueue adds the request of ex to the queue. If mustSend is set, the caller must call send.
+func (p *Peer) enqueue(ex *Exchange, expire clock.Instant) (mustSend bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -39,15 +39,15 @@ func (p *Peer) enqueue(c *Exchange, expire clock.Instant) (mustSend bool, err er
 		p.config.Meter.full.Add(1)
 		return false, ErrFull
 	}
-	w := p.waiters.add(c, expire)
-	if c.ID == (ID{}) {
-		c.ID = p.id(w.number)
+	w := p.waiters.add(ex, expire)
+	if ex.ID == (ID{}) {
+		ex.ID = p.id(w.number)
 	}
 	p.wakeAt(expire)
 	if p.stream != nil { // otherwise begin writes the request
 		p.write(w)
 	}
-	return p.claim(), nil
+	return p.tryStartSend(), nil
 }
 
 // id returns the ID of a request with this peer as the first receiver.
@@ -67,21 +67,21 @@ func (p *Peer) write(w waiter) {
 	p.queue = append(p.queue, f)
 }
 
-// claim reports whether a frame should leave now. Then nobody else sends until the caller has
+// tryStartSend reports whether a frame should leave now. Then nobody else sends until the caller has
 // called send. p.mu is held.
 //
 // No queued request is stranded when the result is false: either another goroutine is sending and
 // will check again, or a frame is unanswered and receive checks when its answer arrives.
-func (p *Peer) claim() bool {
-	if p.sending || !p.mayLeave() {
+func (p *Peer) tryStartSend() bool {
+	if p.sending || !p.canSend() {
 		return false
 	}
 	p.sending = true
 	return true
 }
 
-// mayLeave reports whether the next frame may leave now. p.mu is held.
-func (p *Peer) mayLeave() bool {
+// canSend reports whether the next frame may leave now. p.mu is held.
+func (p *Peer) canSend() bool {
 	switch {
 	case p.stream == nil || p.queued == 0:
 		return false
@@ -120,7 +120,7 @@ func (p *Peer) next(now clock.Instant) (grpc.ClientStream, *[]byte) {
 	for len(p.queue) > 0 && p.queue[0].expire <= now { // nobody waits for the answers
 		freeBuffer(p.dequeue().buf)
 	}
-	if !p.claim() {
+	if !p.tryStartSend() {
 		return nil, nil
 	}
 	f := p.dequeue()

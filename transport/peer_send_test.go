@@ -69,14 +69,14 @@ func (s *fakeStream) echo(frame []byte) []byte {
 	}
 	answers := make([]byte, answersStart)
 	for r.count > 0 {
-		var c Exchange
-		number, _, err := r.next(&c)
+		var ex Exchange
+		number, _, err := r.next(&ex)
 		if err != nil {
 			s.t.Error(err)
 		}
-		c.Verdict.Remaining = c.Request.Tokens
+		ex.Verdict.Remaining = ex.Request.Tokens
 		var e encodedAnswer
-		e.encode(&c.Answer)
+		e.encode(&ex.Answer)
 		answers = appendAnswer(answers, number, &e)
 	}
 	sealAnswers(answers, Latest, true)
@@ -336,10 +336,10 @@ func TestDistantPeer(t *testing.T) {
 				s := &simulation{T: t, start: time.Now(), rule: testRule(t, 1)}
 				p := s.slowPeer(tt.trip, Answer{})
 				ask := func() {
-					c := s.calls.Get()
-					defer s.calls.Put(c)
-					c.Request = s.request(1)
-					if err := p.Ask(c, s.now().Add(time.Second)); err != nil {
+					ex := s.calls.Get()
+					defer s.calls.Put(ex)
+					ex.Request = s.request(1)
+					if err := p.Ask(ex, s.now().Add(time.Second)); err != nil {
 						t.Error(err)
 					}
 				}

@@ -171,15 +171,15 @@ func TestStandstillOfTheAsker(t *testing.T) {
 		peer := s.dial(1, 2, func(c *PeerConfig) { c.Now = func() clock.Instant { return s.now().Add(time.Duration(jump.Load())) } })
 		s.connect(peer, time.Second)
 		s.net.SetLatency(10*ms - time.Microsecond)
-		c := s.calls.Get()
-		c.Request = s.request(1)
+		ex := s.calls.Get()
+		ex.Request = s.request(1)
 		var err error
 		var wg sync.WaitGroup
-		wg.Go(func() { err = peer.Ask(c, s.now().Add(20*ms)) })
+		wg.Go(func() { err = peer.Ask(ex, s.now().Add(20*ms)) })
 		synctest.Wait()
 		jump.Store(int64(time.Minute)) // the timer fires after 19 ms, a minute late
 		wg.Wait()
-		err = peer.Ask(c, peer.config.Now().Add(40*ms))
+		err = peer.Ask(ex, peer.config.Now().Add(40*ms))
 		if err != nil || peer.Health().State == Silent {
 			t.Errorf("error %v, %+v", err, peer.Health())
 		}

@@ -29,9 +29,9 @@ func (p *Peer) setTimer(due, now clock.Instant) {
 	p.timer.Reset(p.due.Sub(now))
 }
 
-// rest stops the timer if nothing is unanswered. Otherwise each lone request would wake the process
+// stopTimerIfIdle stops the timer if nothing is unanswered. Otherwise each lone request would wake the process
 // once more. p.mu is held.
-func (p *Peer) rest() {
+func (p *Peer) stopTimerIfIdle() {
 	if len(p.waiters.byNumber) == 0 && len(p.sent) == 0 {
 		p.wake, p.due = clock.Never, clock.Never
 		p.timer.Stop()

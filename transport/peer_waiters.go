@@ -19,11 +19,11 @@ type waiters struct {
 }
 
 // add adds a waiter with the next number.
-func (w *waiters) add(c *Exchange, expire clock.Instant) waiter {
+func (w *waiters) add(ex *Exchange, expire clock.Instant) waiter {
 	w.last++
-	one := waiter{call: c, expire: expire, number: w.last}
+	one := waiter{call: ex, expire: expire, number: w.last}
 	w.byNumber[one.number] = one
-	c.waits = true
+	ex.waits = true
 	return one
 }
 

@@ -21,20 +21,20 @@ func TestWaitersInAnyOrder(t *testing.T) {
 	}
 	for now := range clock.Instant(20_000) {
 		if rng.IntN(3) < 2 {
-			c := new(Exchanges).Get()
-			number := w.add(c, now.Add(time.Duration(rng.Int64N(2000)))).number
+			ex := new(Exchanges).Get()
+			number := w.add(ex, now.Add(time.Duration(rng.Int64N(2000)))).number
 			if waiting[number] != nil {
 				t.Fatalf("number %d was given twice", number)
 			}
-			waiting[number] = c
+			waiting[number] = ex
 		}
 		for number := range waiting { // any one
 			if rng.IntN(3) == 0 {
-				c := waiting[number]
+				ex := waiting[number]
 				w.answer(number, encodedAnswer{9}, 0)
 				end(number, 9)
 				w.answer(number, encodedAnswer{9}, 0)
-				if len(c.done) > 0 {
+				if len(ex.done) > 0 {
 					t.Fatalf("waiter %d has two answers", number)
 				}
 			}
@@ -42,11 +42,11 @@ func TestWaitersInAnyOrder(t *testing.T) {
 		}
 		if now%100 == 0 {
 			next := w.end(now, statusLate)
-			for number, c := range waiting {
+			for number, ex := range waiting {
 				if w.byNumber[number].number != number {
 					end(number, statusLate)
 				}
-				if len(c.done) > 0 {
+				if len(ex.done) > 0 {
 					t.Fatalf("waiter %d heard too much", number)
 				}
 			}

@@ -101,27 +101,27 @@ func (s *serverStream) unlock() {
 	}
 }
 
-// decide writes the answer to the request of c to e. A request that was answered before has
-// the same answer again. If owner isn't nil, the owner must be asked instead. h is locked.
-func (s *Server) decide(h *pairAnswers, c *Exchange, now, expire clock.Instant, e *encodedAnswer) (owner *Peer) {
-	if known := h.find(c.ID.Counter); known != nil {
+// decide writes the answer to the request of ex to e. A request that was answered before has
+// the same answer again. If owner isn't nil, the owner must be asked instead. pa is locked.
+func (s *Server) decide(pa *pairAnswers, ex *Exchange, now, expire clock.Instant, e *encodedAnswer) (owner *Peer) {
+	if known := pa.find(ex.ID.Counter); known != nil {
 		*e = known.answer
 		return nil
 	}
-	if isUnreadable := c.Request.Rule == nil; isUnreadable || expire <= now {
+	if isUnreadable := ex.Request.Rule == nil; isUnreadable || expire <= now {
 		*e = encodedAnswer{statusLate}
 		return nil
 	}
-	c.Answer = Answer{}
-	if owner := s.handler.Decide(c, now); owner != nil {
+	ex.Answer = Answer{}
+	if owner := s.handler.Decide(ex, now); owner != nil {
 		return owner
 	}
-	e.encode(&c.Answer)
-	if !c.NotOwner {
-		s.answers.grow(h, c.ID.Counter, expire.Sub(now), now)
-		h.remember(&cachedAnswer{
-			counter: c.ID.Counter, tokens: c.Verdict.Charged, decided: now, answer: *e,
-			partition: uint16(c.Request.Digest.Partition()),
+	e.encode(&ex.Answer)
+	if !ex.NotOwner {
+		s.answers.grow(pa, ex.ID.Counter, expire.Sub(now), now)
+		pa.remember(&cachedAnswer{
+			counter: ex.ID.Counter, tokens: ex.Verdict.Charged, decided: now, answer: *e,
+			partition: uint16(ex.Request.Digest.Partition()),
 		})
 	}
 	return nil
@@ -129,12 +129,12 @@ func (s *Server) decide(h *pairAnswers, c *Exchange, now, expire clock.Instant, 
 
 // relay sends the answer to s.call as soon as askOwner returns.
 func (s *serverStream) relay(owner *Peer, number uint64, expire clock.Instant) {
-	c := s.calls.Get()
-	c.Request, c.ID = s.call.Request, s.call.ID
+	ex := s.calls.Get()
+	ex.Request, ex.ID = s.call.Request, s.call.ID
 	version := s.reader.version
 	s.relaying.Go(func() {
-		e := s.askOwner(owner, c, expire)
-		s.calls.Put(c)
+		e := s.askOwner(owner, ex, expire)
+		s.calls.Put(ex)
 		s.sendLate(version, number, &e)
 	})
 }
@@ -145,23 +145,23 @@ func (s *serverStream) relay(owner *Peer, number uint64, expire clock.Instant) {
 // the link between A and B is down. If C decided from its copy while B serves everybody else, both
 // would spend the same tokens. So C gives B half of the remaining time, and decides only if B
 // doesn't.
-func (s *Server) askOwner(owner *Peer, c *Exchange, expire clock.Instant) (e encodedAnswer) {
+func (s *Server) askOwner(owner *Peer, ex *Exchange, expire clock.Instant) (e encodedAnswer) {
 	defer func() {
 		if recover() != nil {
 			e = encodedAnswer{statusUnavailable}
 		}
 	}()
 	half := expire.Sub(s.handler.Now()) / 2
-	err := owner.Ask(c, owner.config.Now().Add(half))
-	if err == nil && !c.NotOwner {
-		e.encode(&c.Answer)
+	err := owner.Ask(ex, owner.config.Now().Add(half))
+	if err == nil && !ex.NotOwner {
+		e.encode(&ex.Answer)
 		return e
 	}
-	c.Standby, c.Final = true, true
+	ex.Hedged, ex.NoRelay = true, true
 	now := s.handler.Now()
-	h := s.answers.lock(pair{c.ID.Asker, c.ID.First}, now)
-	defer h.mu.Unlock()
-	s.decide(h, c, now, expire, &e)
+	pa := s.answers.lock(pair{ex.ID.Asker, ex.ID.First}, now)
+	defer pa.mu.Unlock()
+	s.decide(pa, ex, now, expire, &e)
 	return e
 }
 

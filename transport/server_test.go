@@ -21,27 +21,27 @@ func TestRepeatedRequest(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		owner := &echo{s: s}
 		isOwner := false
-		owner.decide = func(c *Exchange) *Peer {
-			if c.NotOwner = !isOwner; isOwner {
-				owner.allow(c)
+		owner.decide = func(ex *Exchange) *Peer {
+			if ex.NotOwner = !isOwner; isOwner {
+				owner.allow(ex)
 			}
 			return nil
 		}
 		server := s.serve(2, owner)
 		peer := s.dial(1, 2)
-		c := s.calls.Get()
-		c.Request = s.request(5)
-		if err := peer.Ask(c, s.now().Add(time.Second)); err != nil || !c.NotOwner {
-			t.Fatalf("%+v, %v", c.Answer, err)
+		ex := s.calls.Get()
+		ex.Request = s.request(5)
+		if err := peer.Ask(ex, s.now().Add(time.Second)); err != nil || !ex.NotOwner {
+			t.Fatalf("%+v, %v", ex.Answer, err)
 		}
-		id := c.ID
+		id := ex.ID
 		isOwner = true
 		for range 3 {
-			s.askCall(peer, c, time.Second)
+			s.askCall(peer, ex, time.Second)
 		}
 		owner.wantDecided(5, 6)
-		if tokens, known := server.answers.Find(id); id.Asker != 1 || id.First != 2 || c.ID != id || !known || tokens != 5 {
-			t.Errorf("ID %+v, then %+v, known %v with %d tokens", id, c.ID, known, tokens)
+		if tokens, known := server.answers.Find(id); id.Asker != 1 || id.First != 2 || ex.ID != id || !known || tokens != 5 {
+			t.Errorf("ID %+v, then %+v, known %v with %d tokens", id, ex.ID, known, tokens)
 		}
 	})
 }
@@ -52,36 +52,36 @@ func TestStandbyPassesRequestsOn(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		first    bool // the owner has already decided the request
-		owner    func(s *simulation, c *Exchange)
+		owner    func(s *simulation, ex *Exchange)
 		degraded bool
 		took     time.Duration
 	}{
 		{name: "the owner answers", took: 2 * roundTrip},
 		{name: "the owner has answered before", first: true, took: 2 * roundTrip},
 		{name: "the owner is silent", owner: func(s *simulation, _ *Exchange) { s.net.Cut(s.host(2), s.host(3)) }, degraded: true, took: 100 * ms},
-		{name: "the owner has changed", owner: func(_ *simulation, c *Exchange) { c.Answer = Answer{NotOwner: true} }, degraded: true, took: 2 * roundTrip},
+		{name: "the owner has changed", owner: func(_ *simulation, ex *Exchange) { ex.Answer = Answer{NotOwner: true} }, degraded: true, took: 2 * roundTrip},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			simulate(t, func(s *simulation) {
 				owner, standby := &echo{s: s}, &echo{s: s}
-				owner.decide = func(c *Exchange) *Peer {
-					owner.allow(c)
+				owner.decide = func(ex *Exchange) *Peer {
+					owner.allow(ex)
 					if tt.owner != nil {
-						tt.owner(s, c)
+						tt.owner(s, ex)
 					}
 					return nil
 				}
 				s.serve(2, owner)
 				toOwner := s.dial(3, 2)
-				standby.decide = func(c *Exchange) *Peer {
-					if !c.Standby {
+				standby.decide = func(ex *Exchange) *Peer {
+					if !ex.Hedged {
 						t.Error("the request doesn't say that the owner was silent")
 					}
-					if !c.Final {
+					if !ex.NoRelay {
 						return toOwner
 					}
-					standby.allow(c)
-					c.Verdict.Degraded = true
+					standby.allow(ex)
+					ex.Verdict.Degraded = true
 					return nil
 				}
 				s.serve(3, standby)
@@ -89,19 +89,19 @@ func TestStandbyPassesRequestsOn(t *testing.T) {
 				for _, p := range []*Peer{toOwner, first, second} {
 					s.connect(p, time.Second)
 				}
-				c := s.calls.Get()
-				c.Request = s.request(5)
+				ex := s.calls.Get()
+				ex.Request = s.request(5)
 				if tt.first {
-					s.askCall(first, c, time.Second)
+					s.askCall(first, ex, time.Second)
 				}
-				c.Standby = true
-				s.took(tt.took-2*ms, tt.took+2*ms, func() { s.askCall(second, c, 200*ms) })
+				ex.Hedged = true
+				s.took(tt.took-2*ms, tt.took+2*ms, func() { s.askCall(second, ex, 200*ms) })
 				owner.wantDecided(5, 6)
-				if c.Verdict.Degraded != tt.degraded {
-					t.Errorf("degraded %v", c.Verdict.Degraded)
+				if ex.Verdict.Degraded != tt.degraded {
+					t.Errorf("degraded %v", ex.Verdict.Degraded)
 				}
 				if tt.degraded {
-					s.askCall(second, c, 200*ms) // again
+					s.askCall(second, ex, 200*ms) // again
 					standby.wantDecided(5, 6)
 				}
 			})
@@ -136,11 +136,11 @@ func TestLateRequestsAreNotDecided(t *testing.T) {
 func TestPanicOfTheHandler(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		owner := &echo{s: s}
-		owner.decide = func(c *Exchange) *Peer {
-			if c.Request.Tokens == 13 {
+		owner.decide = func(ex *Exchange) *Peer {
+			if ex.Request.Tokens == 13 {
 				panic("unlucky")
 			}
-			owner.allow(c)
+			owner.allow(ex)
 			return nil
 		}
 		owner.call = func(context.Context, uint64, uint8, []byte) ([]byte, error) { panic("unlucky") }
@@ -159,9 +159,9 @@ func TestPanicOfTheHandler(t *testing.T) {
 func TestCloseServerWhileDeciding(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		owner := &echo{s: s}
-		owner.decide = func(c *Exchange) *Peer {
+		owner.decide = func(ex *Exchange) *Peer {
 			time.Sleep(time.Second)
-			owner.allow(c)
+			owner.allow(ex)
 			return nil
 		}
 		server := s.serve(2, owner)
@@ -214,10 +214,10 @@ func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
 			server, peer := s.serve(2, &echo{s: s}), s.dial(1, 2)
 			ids := make([]ID, requests)
 			for i := range ids {
-				c := s.calls.Get()
-				c.Request = s.request(1)
-				s.askCall(peer, c, timeout)
-				ids[i] = c.ID
+				ex := s.calls.Get()
+				ex.Request = s.request(1)
+				s.askCall(peer, ex, timeout)
+				ids[i] = ex.ID
 			}
 			known := slices.DeleteFunc(ids, func(id ID) bool {
 				_, isKnown := server.answers.Find(id)

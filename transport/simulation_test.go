@@ -112,28 +112,28 @@ func (s *simulation) dial(from, to int, changes ...func(*PeerConfig)) *Peer {
 // those in or.
 func (s *simulation) ask(p *Peer, n int, left time.Duration, or ...error) error {
 	s.Helper()
-	c := s.calls.Get()
-	defer s.calls.Put(c)
-	c.Request = s.request(n)
-	return s.askCall(p, c, left, or...)
+	ex := s.calls.Get()
+	defer s.calls.Put(ex)
+	ex.Request = s.request(n)
+	return s.askCall(p, ex, left, or...)
 }
 
 func (s *simulation) request(n int) store.Request {
 	return store.Request{Rule: s.rule, Digest: store.Digest{Lo: uint64(n)}, Tokens: int64(n)}
 }
 
-func (s *simulation) askCall(p *Peer, c *Exchange, left time.Duration, or ...error) error {
+func (s *simulation) askCall(p *Peer, ex *Exchange, left time.Duration, or ...error) error {
 	s.Helper()
 	expire := s.now().Add(left)
-	err := p.Ask(c, expire)
+	err := p.Ask(ex, expire)
 	switch {
-	case err == nil && c.Verdict.Remaining != c.Request.Tokens:
-		s.Errorf("request %d has the answer %+v", c.Request.Tokens, c.Answer)
+	case err == nil && ex.Verdict.Remaining != ex.Request.Tokens:
+		s.Errorf("request %d has the answer %+v", ex.Request.Tokens, ex.Answer)
 	case err != nil && !slices.Contains(or, err):
-		s.Errorf("request %d: %v", c.Request.Tokens, err)
+		s.Errorf("request %d: %v", ex.Request.Tokens, err)
 	}
 	if late := s.now().Sub(expire); late > 0 {
-		s.Errorf("request %d returned %v late", c.Request.Tokens, late)
+		s.Errorf("request %d returned %v late", ex.Request.Tokens, late)
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func (s *simulation) connect(p *Peer, atMost time.Duration) {
 // echo is a Handler that allows each request with n tokens, and answers that n remain.
 type echo struct {
 	s      *simulation
-	decide func(c *Exchange) *Peer // nil means allow
+	decide func(ex *Exchange) *Peer // nil means allow
 	call   func(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error)
 
 	mu      sync.Mutex
@@ -171,22 +171,22 @@ type echo struct {
 // Now is an hour ahead, because clocks of replicas have different origins.
 func (e *echo) Now() clock.Instant { return e.s.now().Add(time.Hour) }
 
-func (e *echo) Decide(c *Exchange, _ clock.Instant) *Peer {
+func (e *echo) Decide(ex *Exchange, _ clock.Instant) *Peer {
 	if e.decide != nil {
-		return e.decide(c)
+		return e.decide(ex)
 	}
-	e.allow(c)
+	e.allow(ex)
 	return nil
 }
 
-func (e *echo) allow(c *Exchange) {
+func (e *echo) allow(ex *Exchange) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.decided == nil {
 		e.decided = map[int64]int{}
 	}
-	e.decided[c.Request.Tokens]++
-	c.Verdict = store.Verdict{Allowed: true, Remaining: c.Request.Tokens, Charged: c.Request.Tokens}
+	e.decided[ex.Request.Tokens]++
+	ex.Verdict = store.Verdict{Allowed: true, Remaining: ex.Request.Tokens, Charged: ex.Request.Tokens}
 }
 
 // wantDecided checks that requests from to to-1 were decided once.

@@ -135,7 +135,7 @@ type billing struct {
 }
 
 type account struct {
-	question
+	loadRequest
 	served atomic.Int64 // with the open reservations
 }
 
@@ -156,8 +156,8 @@ func newBilling(s *sim.Cluster, replicas int, hasDisk bool) *billing {
 	for i, more := range []string{"", "; 100000000/minute", "; slack 50000"} {
 		rule := bucket.MustRule(fmt.Sprint("quota ", i), "1000000000/month calendar from 15"+more)
 		for _, key := range keysOf(36) {
-			b.reserving = append(b.reserving, &account{question: question{rule, "reserving " + key}})
-			b.taking = append(b.taking, &account{question: question{rule, "taking " + key}})
+			b.reserving = append(b.reserving, &account{loadRequest: loadRequest{rule, "reserving " + key}})
+			b.taking = append(b.taking, &account{loadRequest: loadRequest{rule, "taking " + key}})
 		}
 	}
 	return b

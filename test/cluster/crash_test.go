@@ -11,13 +11,13 @@ import (
 
 // exhaust takes all 20 tokens of n keys that the replica owns, and waits until the standbys have
 // the copies.
-func exhaust(r *sim.Replica, rule *bucket.Rule, n int) (questions []question) {
+func exhaust(r *sim.Replica, rule *bucket.Rule, n int) (requests []loadRequest) {
 	for i := range n {
-		questions = append(questions, question{rule, r.KeyOf(rule, i)})
-		r.MustTake(rule, questions[i].key, 20)
+		requests = append(requests, loadRequest{rule, r.KeyOf(rule, i)})
+		r.MustTake(rule, requests[i].key, 20)
 	}
 	time.Sleep(3 * sim.CopyDelay)
-	return questions
+	return requests
 }
 
 // After a crash the standby needs some round trips to become the owner. Meanwhile the copy decides,
@@ -28,11 +28,11 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 		t.Run(fmt.Sprint(oneWay), func(t *testing.T) {
 			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 				rule, owner := bucket.MustRule("api", "20/day"), s.Replicas[0]
-				questions := exhaust(owner, rule, 4)
+				requests := exhaust(owner, rule, 4)
 				s.Net.SetLatency(oneWay)
 				s.Kill(owner)
 				time.Sleep(sim.CopyDelay)
-				l := startLoad(s, 15*time.Millisecond, questions...)
+				l := startLoad(s, 15*time.Millisecond, requests...)
 				s.Settle()
 				if passed := l.end().where(allowed); len(passed) > 0 {
 					t.Errorf("%d requests passed: %+v", len(passed), passed[0])
@@ -58,8 +58,8 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 				rule, owner := bucket.MustRule("api", "20/day; penalty 1000000/day"), s.Replicas[3] // a penalty prevents cached denials
-				questions := exhaust(owner, rule, 12)
-				l := startLoad(s, 40*time.Millisecond, questions...)
+				requests := exhaust(owner, rule, 12)
+				l := startLoad(s, 40*time.Millisecond, requests...)
 				happen(s, owner)
 				s.Settle()
 				if passed := l.end().where(allowed, askedAt(s.Replicas)); len(passed) > 0 {
@@ -76,11 +76,11 @@ func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule, owner := bucket.MustRule("api", "20/day"), s.Replicas[3]
-		questions := exhaust(owner, rule, 12)
+		requests := exhaust(owner, rule, 12)
 		s.Crash(owner)
 		s.Start(1)
 		time.Sleep(500 * time.Millisecond)
-		l := startLoad(s, 40*time.Millisecond, questions...)
+		l := startLoad(s, 40*time.Millisecond, requests...)
 		s.Settle()
 		if passed := l.end().where(allowed); len(passed) > 0 {
 			t.Errorf("%d requests passed, the first after %v", len(passed), passed[0].sent.Sub(l.began))
@@ -96,7 +96,7 @@ func TestRequestsNoticeACrash(t *testing.T) {
 		rule, owner := bucket.MustRule("api", "1000/second fixed"), s.Replicas[0]
 		key := owner.KeyOf(rule, 0)
 		s.Crash(owner)
-		l := startLoad(s, 10*time.Millisecond, question{rule, key})
+		l := startLoad(s, 10*time.Millisecond, loadRequest{rule, key})
 		time.Sleep(time.Second)
 		waited := l.end().where(func(a *answer) bool { return a.returned.Sub(a.sent) > sim.HedgeDelay })
 		if len(waited) == 0 {

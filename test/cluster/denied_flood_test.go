@@ -47,7 +47,7 @@ func TestUsedUpKeysCostFewMessages(t *testing.T) {
 				before := requestsToOwners(s)
 				for i := range requests {
 					key := fmt.Sprint(keyOf(i))
-					if takeAll(s.Context(), s.Replicas[i%3], question{rate, key}, question{quota, key}) {
+					if takeAll(s.Context(), s.Replicas[i%3], loadRequest{rate, key}, loadRequest{quota, key}) {
 						s.Fatalf("request %d has passed", i)
 					}
 					time.Sleep(time.Millisecond)
@@ -67,11 +67,11 @@ func TestFloodSharesDenialsThatArriveLate(t *testing.T) {
 	for _, limits := range [][]string{{"10/second"}, {"10/second", "1000/month"}, {"10/second fixed", "1000/month"}} {
 		t.Run(fmt.Sprint(limits), func(t *testing.T) {
 			runWithRemoteOwner(t, func(s *sim.Cluster, asker *sim.Replica) {
-				var questions []question
+				var requests []loadRequest
 				for i, l := range limits {
-					questions = append(questions, question{bucket.MustRule(fmt.Sprint("rule ", i), l), "attacker"})
+					requests = append(requests, loadRequest{bucket.MustRule(fmt.Sprint("rule ", i), l), "attacker"})
 				}
-				for takeAll(s.Context(), asker, questions...) {
+				for takeAll(s.Context(), asker, requests...) {
 				}
 				s.Net.SetLatency(60 * time.Millisecond)
 				before, end := requestsToOwners(s), time.Now().Add(5*time.Second)
@@ -81,7 +81,7 @@ func TestFloodSharesDenialsThatArriveLate(t *testing.T) {
 					connections.Go(func() {
 						for ; time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 							answered.Add(1)
-							if takeAll(s.Context(), asker, questions...) {
+							if takeAll(s.Context(), asker, requests...) {
 								served.Add(1)
 							}
 						}

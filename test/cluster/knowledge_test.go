@@ -28,15 +28,15 @@ func TestWhatIsKnownIsUsed(t *testing.T) {
 				s.Settle()
 				asker, reasons := s.Replicas[tt.asker], useUpAndBlock(s, s.Replicas[owner])
 				if tt.wasDenied {
-					for q := range reasons {
-						asker.MustTake(q.rule, q.key, 1)
+					for req := range reasons {
+						asker.MustTake(req.rule, req.key, 1)
 					}
 				}
 				time.Sleep(2 * sim.DenialTTL)
 				hush(s, s.Replicas[tt.silent])
-				for q, reason := range reasons {
-					if d := asker.MustTake(q.rule, q.key, 1); d.Allowed || !d.Degraded || d.Reason != reason {
-						s.Errorf("%v: got %+v, want a degraded denial with the reason %v", q.rule, d, reason)
+				for req, reason := range reasons {
+					if d := asker.MustTake(req.rule, req.key, 1); d.Allowed || !d.Degraded || d.Reason != reason {
+						s.Errorf("%v: got %+v, want a degraded denial with the reason %v", req.rule, d, reason)
 					}
 				}
 			})
@@ -65,8 +65,8 @@ func TestLookSparesNoPenalty(t *testing.T) {
 }
 
 // useUpAndBlock returns a used-up and a blocked key for each algorithm and failure policy.
-func useUpAndBlock(s *sim.Cluster, owner *sim.Replica) map[question]bucket.Reason {
-	reasons := map[question]bucket.Reason{}
+func useUpAndBlock(s *sim.Cluster, owner *sim.Replica) map[loadRequest]bucket.Reason {
+	reasons := map[loadRequest]bucket.Reason{}
 	for _, quota := range everyQuota {
 		for _, policy := range []string{"", "; policy allow", "; policy deny"} {
 			rule := bucket.MustRule(fmt.Sprint("quota ", len(reasons)), quota+policy)
@@ -75,7 +75,7 @@ func useUpAndBlock(s *sim.Cluster, owner *sim.Replica) map[question]bucket.Reaso
 			if err := owner.Block(s.Context(), rule, blocked, time.Hour); err != nil {
 				s.Fatal(err)
 			}
-			reasons[question{rule, usedUp}], reasons[question{rule, blocked}] = bucket.ByLimit, bucket.ByBlock
+			reasons[loadRequest{rule, usedUp}], reasons[loadRequest{rule, blocked}] = bucket.ByLimit, bucket.ByBlock
 		}
 	}
 	return reasons

@@ -32,14 +32,14 @@ type answer struct {
 	err            error
 }
 
-// question is a request that a load repeats.
-type question struct {
+// loadRequest is a request that a load repeats.
+type loadRequest struct {
 	rule *bucket.Rule
 	key  string
 }
 
 // startLoad asks every question at each ready replica, once in each interval.
-func startLoad(s *sim.Cluster, interval time.Duration, questions ...question) *load {
+func startLoad(s *sim.Cluster, interval time.Duration, requests ...loadRequest) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{Cluster: s, began: time.Now(), stop: cancel}
 	s.Cleanup(func() { l.end() })
@@ -47,8 +47,8 @@ func startLoad(s *sim.Cluster, interval time.Duration, questions ...question) *l
 		for ctx.Err() == nil {
 			replicas := s.Ready()
 			for _, r := range replicas {
-				for _, q := range questions {
-					l.wg.Go(func() { l.ask(r, q) })
+				for _, req := range requests {
+					l.wg.Go(func() { l.ask(r, req) })
 				}
 				time.Sleep(interval / time.Duration(len(replicas)))
 			}
@@ -57,15 +57,15 @@ func startLoad(s *sim.Cluster, interval time.Duration, questions ...question) *l
 	return l
 }
 
-func (l *load) ask(r *sim.Replica, q question) {
-	a := answer{rule: q.rule, key: q.key, asker: r, sent: time.Now()}
-	a.Decision, a.err = r.Take(context.Background(), q.rule, q.key, 1)
+func (l *load) ask(r *sim.Replica, req loadRequest) {
+	a := answer{rule: req.rule, key: req.key, asker: r, sent: time.Now()}
+	a.Decision, a.err = r.Take(context.Background(), req.rule, req.key, 1)
 	a.returned = time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.answers = append(l.answers, a)
 	if took := a.returned.Sub(a.sent); took > sim.RequestTimeout {
-		l.Errorf("%s waited %v for %q", r.Name(), took, q.key)
+		l.Errorf("%s waited %v for %q", r.Name(), took, req.key)
 	}
 }
 
@@ -95,8 +95,8 @@ func failed(a *answer) bool  { return a.err != nil }
 
 func degraded(a *answer) bool { return a.Degraded }
 
-func about(q question) func(*answer) bool {
-	return func(a *answer) bool { return a.rule == q.rule && a.key == q.key }
+func about(req loadRequest) func(*answer) bool {
+	return func(a *answer) bool { return a.rule == req.rule && a.key == req.key }
 }
 
 func askedAt(replicas []*sim.Replica) func(*answer) bool {
@@ -105,15 +105,15 @@ func askedAt(replicas []*sim.Replica) func(*answer) bool {
 
 // charged returns the charged tokens of a key, including a debt. The limit must be slow, so that no
 // token has come back.
-func charged(s *sim.Cluster, q question) int64 {
-	d, err := s.Any().Peek(s.Context(), q.rule, q.key, 1)
+func charged(s *sim.Cluster, req loadRequest) int64 {
+	d, err := s.Any().Peek(s.Context(), req.rule, req.key, 1)
 	if err != nil || d.Degraded {
 		s.Errorf("%+v, %v", d, err)
 	}
 	if d.Allowed {
-		return q.rule.Capacity() - d.Remaining - 1 // the decision is that of a request for 1 token
+		return req.rule.Capacity() - d.Remaining - 1 // the decision is that of a request for 1 token
 	}
-	limit := q.rule.Limits()[0]
+	limit := req.rule.Limits()[0]
 	oneToken := limit.Per / time.Duration(limit.Count)
 	return limit.Capacity() + int64(d.RetryAfter/oneToken)
 }

@@ -64,7 +64,7 @@ func TestRefundHasItsEffectOrIsCounted(t *testing.T) {
 
 // estimate is a request that is charged more than it costs.
 type estimate struct {
-	question
+	loadRequest
 	bucket.Decision
 	cost int64
 }
@@ -84,7 +84,7 @@ func chargeEstimates(s *sim.Cluster, path bucket.Path, asker, owner *sim.Replica
 		}
 		rule := bucket.MustRule(fmt.Sprint("quota ", i), text)
 		for n, cost := range []int64{0, 3} {
-			estimates = append(estimates, &estimate{question: question{rule, owner.KeyOf(rule, n)}, cost: cost})
+			estimates = append(estimates, &estimate{loadRequest: loadRequest{rule, owner.KeyOf(rule, n)}, cost: cost})
 		}
 	}
 	forAllAtOnce(estimates, func(e *estimate) { owner.MustTake(e.rule, e.key, usedBefore) })

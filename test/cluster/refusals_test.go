@@ -18,7 +18,7 @@ var algorithms = []string{"", " fixed", " sliding", " log", " calendar"}
 func TestLateAdmissionsAreRefunded(t *testing.T) {
 	sim.Long(t)
 	for _, algorithm := range algorithms {
-		for name, patience := range map[string]time.Duration{"denied": time.Minute, "hung up": 10 * time.Millisecond} {
+		for name, timeout := range map[string]time.Duration{"denied": time.Minute, "hung up": 10 * time.Millisecond} {
 			t.Run(name+algorithm, func(t *testing.T) {
 				sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 					asker := s.Start(1, asksOnly)[0]
@@ -31,7 +31,7 @@ func TestLateAdmissionsAreRefunded(t *testing.T) {
 					}
 					least := int64(100)
 					for range 10 {
-						ctx, cancel := context.WithTimeout(s.Context(), patience)
+						ctx, cancel := context.WithTimeout(s.Context(), timeout)
 						if d, _ := asker.Take(ctx, rule, key, 25); d.Allowed {
 							s.Fatalf("%+v", d)
 						}

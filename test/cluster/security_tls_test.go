@@ -77,7 +77,7 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 				s.Start(3, steps[0])
 				s.Settle()
 				rule := bucket.MustRule("api", "1000000/year fixed")
-				load := startLoad(s, 5*time.Millisecond, question{rule, "alice"})
+				load := startLoad(s, 5*time.Millisecond, loadRequest{rule, "alice"})
 				for _, step := range steps[1:] {
 					for range s.Replicas {
 						former := s.Replicas[0]

@@ -248,24 +248,24 @@ func TestNoSlotsMeansNone(t *testing.T) {
 // Between the owner's crash and the takeover, only the policy deny keeps a concurrency limit.
 func TestSlotsFollowThePolicyAfterACrash(t *testing.T) {
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-		want := map[question]int{}
+		want := map[loadRequest]int{}
 		for policy, running := range map[string]int{"local share": 3, "deny": 0} {
 			rule := bucket.MustRule(policy, "2 concurrent; policy "+policy)
-			want[question{rule, s.Replicas[3].KeyOf(rule, 0)}] = running
+			want[loadRequest{rule, s.Replicas[3].KeyOf(rule, 0)}] = running
 		}
 		s.Kill(s.Replicas[3])
-		for q := range want {
+		for req := range want {
 			var running atomic.Int32
 			var callers sync.WaitGroup
 			for _, r := range slices.Repeat(s.Replicas, 2) {
 				callers.Go(func() {
-					if _, d, _ := r.Acquire(s.Context(), q.rule, q.key); d.Allowed {
+					if _, d, _ := r.Acquire(s.Context(), req.rule, req.key); d.Allowed {
 						running.Add(1)
 					}
 				})
 			}
-			if callers.Wait(); int(running.Load()) != want[q] {
-				s.Errorf("%v: %d requests run, want %d", q.rule, running.Load(), want[q])
+			if callers.Wait(); int(running.Load()) != want[req] {
+				s.Errorf("%v: %d requests run, want %d", req.rule, running.Load(), want[req])
 			}
 		}
 	})

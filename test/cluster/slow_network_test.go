@@ -22,11 +22,11 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 					s.Start(replicas)
 					s.Settle()
 					time.Sleep(time.Second) // until all know the owners; there is no time to ask a former one first
-					var questions []question
+					var requests []loadRequest
 					for _, r := range s.Replicas {
-						questions = append(questions, question{rule, r.KeyOf(rule, 0)}, question{rule, r.KeyOf(rule, 1)})
+						requests = append(requests, loadRequest{rule, r.KeyOf(rule, 0)}, loadRequest{rule, r.KeyOf(rule, 1)})
 					}
-					l := startLoad(s, 10*time.Millisecond, questions...)
+					l := startLoad(s, 10*time.Millisecond, requests...)
 					time.Sleep(time.Second)
 					all := l.end()
 					if bad := all.where(degraded); len(bad) > 0 {
@@ -36,10 +36,10 @@ func TestOwnerDecidesOnSlowNetwork(t *testing.T) {
 					// After half of the time the standby is asked, too. Until its copy shows the
 					// key as exhausted, it admits what the owner denies, and such a charge stays.
 					doubtful := int64(replicas) * int64(sim.CopyDelay/(10*time.Millisecond))
-					for _, q := range questions {
-						passed, charged := len(all.where(about(q), allowed)), charged(s, q)
+					for _, req := range requests {
+						passed, charged := len(all.where(about(req), allowed)), charged(s, req)
 						if passed != 50 || charged < 50 || charged > 50+doubtful {
-							t.Errorf("%s: %d tokens passed, and %d are charged, want 50", q.key, passed, charged)
+							t.Errorf("%s: %d tokens passed, and %d are charged, want 50", req.key, passed, charged)
 						}
 					}
 				})
@@ -58,13 +58,13 @@ func TestOwnerAndStandbyDecide(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 				s.Random = rand.New(rand.NewPCG(uint64(seed), 0))
-				var questions []question
+				var requests []loadRequest
 				for _, r := range s.Replicas {
 					for n := range 5 {
-						questions = append(questions, question{rule, r.KeyOf(rule, n)})
+						requests = append(requests, loadRequest{rule, r.KeyOf(rule, n)})
 					}
 				}
-				l := startLoad(s, 50*time.Millisecond, questions...)
+				l := startLoad(s, 50*time.Millisecond, requests...)
 				for range 10 {
 					for _, r := range s.Replicas {
 						r.Host.SetDelay(s.Between(0, 40*time.Millisecond))
@@ -76,10 +76,10 @@ func TestOwnerAndStandbyDecide(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				t.Logf("%d of %d decisions are degraded", len(all.where(degraded)), len(all))
 				excess := int64(0)
-				for _, q := range questions {
-					passed, charged := int64(len(all.where(about(q), allowed))), charged(s, q)
+				for _, req := range requests {
+					passed, charged := int64(len(all.where(about(req), allowed))), charged(s, req)
 					if charged < passed || charged < 50 {
-						t.Errorf("%s: %d tokens passed, and %d are charged", q.key, passed, charged)
+						t.Errorf("%s: %d tokens passed, and %d are charged", req.key, passed, charged)
 					}
 					excess += charged - passed
 				}
@@ -109,7 +109,7 @@ func TestRefundOnSlowNetwork(t *testing.T) {
 				err := asker.Refund(s.Context(), d.Receipt)
 				s.Net.SetLatency(sim.Latency)
 				time.Sleep(3 * time.Second)
-				if charged := charged(s, question{rule, key}); charged != 11 && (err == nil || charged != 12) {
+				if charged := charged(s, loadRequest{rule, key}); charged != 11 && (err == nil || charged != 12) {
 					t.Errorf("%d tokens are charged, want 11; Refund returned %v", charged, err)
 				}
 			})
@@ -135,7 +135,7 @@ func TestDenialOnSlowNetwork(t *testing.T) {
 				}
 				s.Net.SetLatency(sim.Latency)
 				time.Sleep(5 * time.Second)
-				if charged := charged(s, question{rule, key}); charged != passed {
+				if charged := charged(s, loadRequest{rule, key}); charged != passed {
 					t.Errorf("%d requests passed, and %d tokens are charged", passed, charged)
 				}
 			})

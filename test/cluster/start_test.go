@@ -121,7 +121,7 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 			t.Errorf("after a cost of 150: %+v", d)
 		}
 		s.Settle()
-		if charged := charged(s, question{rule, "alice"}); charged != 150 {
+		if charged := charged(s, loadRequest{rule, "alice"}); charged != 150 {
 			t.Errorf("%d tokens are charged, want 150", charged)
 		}
 	})

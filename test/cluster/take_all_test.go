@@ -14,10 +14,10 @@ import (
 )
 
 // takeAll reports whether a request that costs one token under each question may go on.
-func takeAll(ctx context.Context, r *sim.Replica, questions ...question) bool {
+func takeAll(ctx context.Context, r *sim.Replica, requests ...loadRequest) bool {
 	var charges []bucket.Charge
-	for _, q := range questions {
-		charges = append(charges, bucket.Charge{Rule: q.rule, Key: q.key, Tokens: 1})
+	for _, req := range requests {
+		charges = append(charges, bucket.Charge{Rule: req.rule, Key: req.key, Tokens: 1})
 	}
 	all, err := r.TakeAll(ctx, charges)
 	return err == nil && all.Allowed()
@@ -43,14 +43,14 @@ func TestRulesForOneKeyTakeOneRoundTrip(t *testing.T) {
 			bucket.MustRule("quota", "100/year"), bucket.MustRule("pace", "50/hour"), bucket.MustRule("tokens", "9/day"), bucket.MustRule("route", "9/day"),
 		}
 		for i, key := range keysOf(60) {
-			var questions []question
+			var requests []loadRequest
 			for _, rule := range rules[:2+i%3] {
-				questions = append(questions, question{rule, key})
+				requests = append(requests, loadRequest{rule, key})
 			}
 			time.Sleep(10 * time.Millisecond)
 			began := time.Now()
-			if ok := takeAll(s.Context(), s.Replicas[2], questions...); !ok || time.Since(began) > sim.RoundTrip {
-				s.Fatalf("%d rules: allowed is %v after %v", len(questions), ok, time.Since(began))
+			if ok := takeAll(s.Context(), s.Replicas[2], requests...); !ok || time.Since(began) > sim.RoundTrip {
+				s.Fatalf("%d rules: allowed is %v after %v", len(requests), ok, time.Since(began))
 			}
 		}
 	})
@@ -60,12 +60,12 @@ func TestRulesForOneKeyTakeOneRoundTrip(t *testing.T) {
 // tokens of a key that they share.
 func TestRefusedClientHoldsNoSharedTokens(t *testing.T) {
 	sim.Long(t)
-	for name, patience := range map[string]time.Duration{"waits": time.Minute, "hangs up": sim.Latency, "hangs up later": 3 * sim.Latency} {
+	for name, timeout := range map[string]time.Duration{"waits": time.Minute, "hangs up": sim.Latency, "hangs up later": 3 * sim.Latency} {
 		for _, own := range []string{"10/hour", "10/hour fixed", "10/hour log", "10/hour; slack 2"} {
 			t.Run(name+", "+own, func(t *testing.T) {
 				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 					perClient, total := bucket.MustRule("client", own), bucket.MustRule("total", "5/minute")
-					greedy, shared := question{perClient, s.Replicas[1].KeyOf(perClient, 0)}, question{total, s.Replicas[2].KeyOf(total, 0)}
+					greedy, shared := loadRequest{perClient, s.Replicas[1].KeyOf(perClient, 0)}, loadRequest{total, s.Replicas[2].KeyOf(total, 0)}
 					s.Replicas[1].MustTake(greedy.rule, greedy.key, 10)
 					for takeAll(s.Context(), s.Replicas[0], greedy, shared) { // slack admits some more
 						s.Replicas[0].MustReset(shared.rule, shared.key)
@@ -76,7 +76,7 @@ func TestRefusedClientHoldsNoSharedTokens(t *testing.T) {
 					for i := range 200 {
 						connections.Go(func() {
 							for time.Sleep(time.Duration(i) * 25 * time.Microsecond); flood.Err() == nil; time.Sleep(5 * time.Millisecond) {
-								ctx, cancel := context.WithTimeout(flood, patience)
+								ctx, cancel := context.WithTimeout(flood, timeout)
 								takeAll(ctx, s.Replicas[0], greedy, shared)
 								cancel()
 							}
@@ -84,7 +84,7 @@ func TestRefusedClientHoldsNoSharedTokens(t *testing.T) {
 					}
 					for i := range 5 {
 						time.Sleep(7 * time.Millisecond)
-						if !takeAll(s.Context(), s.Replicas[1], question{perClient, "polite"}, shared) {
+						if !takeAll(s.Context(), s.Replicas[1], loadRequest{perClient, "polite"}, shared) {
 							t.Errorf("request %d of the polite client is denied", i+1)
 						}
 					}
@@ -115,7 +115,7 @@ func TestRetriesCostNoQuota(t *testing.T) {
 				for c := range customers {
 					retries.Go(func() {
 						for i, key := 0, fmt.Sprint("customer ", c); time.Now().Before(end); i++ {
-							takeAll(context.Background(), askers[i%2], question{quota, key}, question{hourly, key})
+							takeAll(context.Background(), askers[i%2], loadRequest{quota, key}, loadRequest{hourly, key})
 							time.Sleep(100 * time.Millisecond)
 						}
 					})
@@ -136,7 +136,7 @@ func TestRetriesCostNoQuota(t *testing.T) {
 				s.Settle()
 				time.Sleep(time.Second)
 				for c := range customers {
-					if tokens := charged(s, question{quota, fmt.Sprint("customer ", c)}); tokens != 5 {
+					if tokens := charged(s, loadRequest{quota, fmt.Sprint("customer ", c)}); tokens != 5 {
 						t.Errorf("customer %d is charged %d tokens for 5 requests", c, tokens)
 					}
 				}
@@ -153,7 +153,7 @@ func TestSameKeyTwiceCostsNoQuota(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		asker, own, quota := s.Replicas[0], bucket.MustRule("own", "1/day"), bucket.MustRule("quota", "1000/year")
-		twice, paid := question{own, asker.KeyOf(own, 0)}, question{quota, s.Replicas[2].KeyOf(quota, 0)}
+		twice, paid := loadRequest{own, asker.KeyOf(own, 0)}, loadRequest{quota, s.Replicas[2].KeyOf(quota, 0)}
 		s.Crash(s.Replicas[2])
 		for range 10 {
 			takeAll(s.Context(), asker, twice, twice, paid)
@@ -171,7 +171,7 @@ func TestRareRetriesCostNoQuota(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		worker := s.Start(1, asksOnly)[0]
 		s.Settle()
-		quota, daily := question{bucket.MustRule("quota", "1000/year"), "acme"}, question{bucket.MustRule("daily", "5/day fixed"), "acme"}
+		quota, daily := loadRequest{bucket.MustRule("quota", "1000/year"), "acme"}, loadRequest{bucket.MustRule("daily", "5/day fixed"), "acme"}
 		for takeAll(s.Context(), worker, quota, daily) {
 		}
 		s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
@@ -191,7 +191,7 @@ func TestRareRetriesCostNoQuota(t *testing.T) {
 func TestClientAboveItsRateNeedsOneRefund(t *testing.T) {
 	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
 		r := s.Replicas[0]
-		quota, rate := question{bucket.MustRule("quota", "1000/year"), "acme"}, question{bucket.MustRule("rate", "1/second"), "acme"}
+		quota, rate := loadRequest{bucket.MustRule("quota", "1000/year"), "acme"}, loadRequest{bucket.MustRule("rate", "1/second"), "acme"}
 		var admitted, taken int64
 		for range 100 {
 			if takeAll(s.Context(), r, quota, rate) {

@@ -80,21 +80,21 @@ func crashInALoop(s *sim.Cluster, r *sim.Replica, die func(*sim.Cluster, *sim.Re
 }
 
 // startJobs takes the only slot of n of the owner's keys, for good.
-func startJobs(s *sim.Cluster, runner, owner *sim.Replica, n int) (jobs []question) {
+func startJobs(s *sim.Cluster, runner, owner *sim.Replica, n int) (jobs []loadRequest) {
 	rule := bucket.MustRule("job", "1 concurrent; policy deny")
 	for i := range n {
 		key := owner.KeyOf(rule, i)
 		if _, d, err := runner.Acquire(s.Context(), rule, key); err != nil || !d.Allowed {
 			s.Fatalf("%s has no slot: %+v, %v", runner.Name(), d, err)
 		}
-		jobs = append(jobs, question{rule, key})
+		jobs = append(jobs, loadRequest{rule, key})
 	}
 	return jobs
 }
 
 // checkSlotStaysTaken asks often, because the next renewal of the slot would tell an ignorant
 // owner.
-func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job question, takeover time.Duration) {
+func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job loadRequest, takeover time.Duration) {
 	for crashed := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		after := time.Since(crashed)
 		_, d, err := rival.Acquire(s.Context(), job.rule, job.key)
@@ -110,14 +110,14 @@ func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job question, takeo
 
 // checkTakenOver waits for the time of a takeover. Then each asker must get an owner's denial for
 // each key.
-func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []question) {
+func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []loadRequest) {
 	time.Sleep(maxTakeoverDelay)
 	var wg sync.WaitGroup
 	for _, asker := range askers {
-		for _, q := range usedUp {
+		for _, req := range usedUp {
 			wg.Go(func() {
-				if d := asker.MustTake(q.rule, q.key, 1); d.Allowed || d.Degraded {
-					s.Errorf("%s at %s: %+v", q.key, asker.Name(), d)
+				if d := asker.MustTake(req.rule, req.key, 1); d.Allowed || d.Degraded {
+					s.Errorf("%s at %s: %+v", req.key, asker.Name(), d)
 				}
 			})
 		}

@@ -63,13 +63,13 @@ func (t *trial) violate(p Promise, c *call, format string, args ...any) {
 
 // checkAnswer checks that a call neither hangs nor fails.
 func (t *trial) checkAnswer(c *call) {
-	patience := c.patience
+	timeout := c.timeout
 	isDenial := func(earlier *call) bool { return earlier.cost > 0 && !earlier.Allowed }
-	if c.length() > patience && slices.ContainsFunc(t.calls[:c.index], isDenial) {
-		patience *= 3 // it may first wait twice for the answers to equal requests
+	if c.length() > timeout && slices.ContainsFunc(t.calls[:c.index], isDenial) {
+		timeout *= 3 // it may first wait twice for the answers to equal requests
 	}
-	if c.length() > patience {
-		t.violate(Slow, c, "it may take %v", patience)
+	if c.length() > timeout {
+		t.violate(Slow, c, "it may take %v", timeout)
 	}
 	// The failure policy only decides, and reports carry only charges and refunds.
 	needsOwner := c.cost == 0 && c.settles == nil && errors.Is(c.err, bucket.ErrNoOwner)

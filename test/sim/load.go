@@ -63,12 +63,12 @@ const (
 
 // call is a call of a method of Node.
 type call struct {
-	method   string
-	cost     int64         // the tokens that the call asks for; 0 if it asks for no decision
-	tokens   int64         // that it charges if it is allowed. A refund has a negative number
-	patience time.Duration // how long it may take
-	settles  *call         // of Settle: the earlier call
-	other    *call         // of TakeAll: the same call, for its other key
+	method  string
+	cost    int64         // the tokens that the call asks for; 0 if it asks for no decision
+	tokens  int64         // that it charges if it is allowed. A refund has a negative number
+	timeout time.Duration // how long it may take
+	settles *call         // of Settle: the earlier call
+	other   *call         // of TakeAll: the same call, for its other key
 
 	key   *key
 	index int // in key.calls
@@ -237,9 +237,9 @@ func (c *client) do(want call, method func(ctx context.Context, made *call)) *ca
 	mayHangUp := made.cost > 0 && c.Rand != nil && c.round.setup.Hurried
 	if mayHangUp && c.IntN(10) == 0 {
 		made.hurried = true
-		after := c.upTo([]time.Duration{2 * RoundTrip, made.patience}[c.IntN(2)])
+		after := c.upTo([]time.Duration{2 * RoundTrip, made.timeout}[c.IntN(2)])
 		if made.method != takeAllMethod { // once it has begun to charge, it has to finish
-			made.patience = after
+			made.timeout = after
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
@@ -267,7 +267,7 @@ func (c *client) timeout() time.Duration { return c.round.setup.timeout() }
 
 // decide calls Take, or another method with its signature.
 func (c *client) decide(name string, method func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error), cost int64) *call {
-	want := call{method: name, cost: cost, tokens: cost, patience: c.timeout()}
+	want := call{method: name, cost: cost, tokens: cost, timeout: c.timeout()}
 	if name == peekMethod {
 		want.tokens = 0
 	}
@@ -280,7 +280,7 @@ func (c *client) take(cost int64) *call { return c.decide(takeMethod, c.asker.Ta
 
 // change makes a call that returns no decision.
 func (c *client) change(name string, tokens int64, method func(ctx context.Context) error) *call {
-	return c.do(call{method: name, tokens: tokens, patience: max(changeTimeout, c.timeout())}, func(ctx context.Context, made *call) {
+	return c.do(call{method: name, tokens: tokens, timeout: max(changeTimeout, c.timeout())}, func(ctx context.Context, made *call) {
 		made.Allowed, made.err = true, method(ctx)
 	})
 }

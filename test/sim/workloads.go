@@ -197,7 +197,7 @@ func askForOne(c *client) {
 
 func waitForOne(c *client) {
 	deadline := c.round.setup.pace(time.Second) + 2*c.timeout()
-	c.do(call{method: waitMethod, cost: 1, tokens: 1, patience: deadline + 2*c.timeout()}, func(ctx context.Context, made *call) {
+	c.do(call{method: waitMethod, cost: 1, tokens: 1, timeout: deadline + 2*c.timeout()}, func(ctx context.Context, made *call) {
 		ctx, cancel := context.WithTimeout(ctx, deadline)
 		defer cancel()
 		made.Decision, made.err = c.asker.Wait(ctx, c.key.rule, c.key.name, 1)
@@ -205,7 +205,7 @@ func waitForOne(c *client) {
 			made.err = nil // a denial: the turn would come too late
 		}
 		made.hurried = made.hurried || errors.Is(made.err, context.DeadlineExceeded)
-		made.patience += c.timeout() // after the client has hung up, the turn is given back
+		made.timeout += c.timeout() // after the client has hung up, the turn is given back
 	})
 }
 
@@ -215,7 +215,7 @@ func takeAll(c *client) {
 	charges := []bucket.Charge{{Rule: k.rule, Key: k.name, Tokens: 1}, {Rule: k.other.rule, Key: k.other.name, Tokens: 1}}
 	decisions := make(bucket.Decisions, len(charges))
 	// It may look at the keys, charge them one after the other, and refund.
-	made := c.do(call{method: takeAllMethod, cost: 1, tokens: 1, patience: 4 * c.timeout(), other: other}, func(ctx context.Context, made *call) {
+	made := c.do(call{method: takeAllMethod, cost: 1, tokens: 1, timeout: 4 * c.timeout(), other: other}, func(ctx context.Context, made *call) {
 		var all bucket.Decisions
 		all, made.err = c.asker.TakeAll(ctx, charges)
 		copy(decisions, all)
@@ -245,7 +245,7 @@ func takeAndSettle(c *client, estimate int64, after time.Duration) {
 	if c.key.limit().Algorithm == bucket.SlidingLog {
 		cost = min(cost, estimate) // a log can't have a debt
 	}
-	c.do(call{method: settleMethod, tokens: cost - estimate, patience: c.timeout(), settles: taken}, func(ctx context.Context, made *call) {
+	c.do(call{method: settleMethod, tokens: cost - estimate, timeout: c.timeout(), settles: taken}, func(ctx context.Context, made *call) {
 		made.Decision, made.err = c.asker.Settle(ctx, taken.Receipt, cost)
 	})
 }
@@ -261,7 +261,7 @@ func blockAndReset(c *client) {
 
 // takeForNewKey asks for a key that nobody has used.
 func takeForNewKey(c *client) {
-	c.do(call{method: "Take of a new key", patience: c.timeout()}, func(ctx context.Context, made *call) {
+	c.do(call{method: "Take of a new key", timeout: c.timeout()}, func(ctx context.Context, made *call) {
 		made.Decision, made.err = c.asker.Take(ctx, c.key.rule, fmt.Sprint(c.Uint64()), 1)
 	})
 }
@@ -286,7 +286,7 @@ func runFor(longest time.Duration) func(*client) {
 // acquire asks for a slot, and waits for it up to some time.
 func acquire(c *client, wait time.Duration) (_ *call, release func()) {
 	release = func() {}
-	want := call{method: acquireMethod, cost: 1, patience: wait + c.timeout()}
+	want := call{method: acquireMethod, cost: 1, timeout: wait + c.timeout()}
 	if wait > 0 {
 		want.method = "AcquireWait"
 	}

@@ -19,16 +19,16 @@ type denial struct {
 	// RetryAfter, and are then admitted.
 	asked, answered clock.Instant
 	epoch           int64 // the wall clock at time 0, for the ends of calendar windows
-	use             use
+	validity        validity
 }
 
-// use says what a denial is still good for.
-type use uint8
+// validity says what a denial is still good for.
+type validity uint8
 
 const (
-	ended      use = iota // nothing: the key has got tokens since
-	recallable            // it stands in for a silent owner
-	repeatable            // it also spares the owner equal requests
+	invalid validity = iota // nothing: the key has got tokens since
+	stale                   // it stands in for a silent owner
+	fresh                   // it also spares the owner equal requests
 )
 
 // isAbout reports whether the owner would treat r like the request that it has denied. For another
@@ -40,11 +40,11 @@ func (d *denial) isAbout(r *store.Request) bool {
 // repeats reports whether d answers a request that has arrived at the time now.
 func (d *denial) repeats(r *store.Request, now clock.Instant) bool {
 	lasts := max(0, now.Sub(d.asked)) < min(d.verdict.RetryAfter-r.MaxWait, maxAge)
-	return d.use == repeatable && d.isAbout(r) && lasts
+	return d.validity == fresh && d.isAbout(r) && lasts
 }
 
-// isEndedBy reports whether an admission shows that the key has had tokens since the denial.
-func (d *denial) isEndedBy(r *store.Request, v *store.Verdict, asked clock.Instant) bool {
+// isInvalidatedBy reports whether an admission shows that the key has had tokens since the denial.
+func (d *denial) isInvalidatedBy(r *store.Request, v *store.Verdict, asked clock.Instant) bool {
 	// A sends two requests. B gives the last token to the first, but A reads that answer last.
 	mayBeEarlier := asked < d.answered
 	showsTokens := r.Tokens > 0 || v.Remaining > 0

@@ -2,12 +2,12 @@
 // again without a message, and it knows a used-up key while the owner is silent.
 //
 //	defer cache.Leave(cache.Join(ctx, &request, asked, clock)) // waits during a flood
-//	if !cache.Repeat(&request, asked, &verdict) {
+//	if !cache.Lookup(&request, asked, &verdict) {
 //		verdict = askOwner(&request)
 //		cache.Observe(&request, &verdict, asked, answered, epoch)
 //	}
 //
-//	isDenied := cache.Recall(&request, now, &verdict) // if the owner hasn't answered
+//	isDenied := cache.LookupStale(&request, now, &verdict) // if the owner hasn't answered
 package denials
 
 import (
@@ -76,17 +76,17 @@ func (c *Cache) last(key store.Digest) denial {
 	s, e := c.lock(key)
 	defer s.mu.Unlock()
 	if e == nil {
-		return denial{use: ended}
+		return denial{validity: invalid}
 	}
 	return e.denial
 }
 
 // Has reports whether the owner has denied a key, and no later answer has ended that.
-func (c *Cache) Has(key store.Digest) bool { return c.last(key).use != ended }
+func (c *Cache) Has(key store.Digest) bool { return c.last(key).validity != invalid }
 
-// Repeat returns true if the owner has denied an equal request a moment ago, and would still deny
+// Lookup returns true if the owner has denied an equal request a moment ago, and would still deny
 // it at the time now. Then v is the verdict.
-func (c *Cache) Repeat(r *store.Request, now clock.Instant, v *store.Verdict) bool {
+func (c *Cache) Lookup(r *store.Request, now clock.Instant, v *store.Verdict) bool {
 	d := c.last(r.Digest)
 	if !d.repeats(r, now) {
 		return false
@@ -95,11 +95,11 @@ func (c *Cache) Repeat(r *store.Request, now clock.Instant, v *store.Verdict) bo
 	return true
 }
 
-// Recall returns true if the last denial of the key, however old, shows that a Take or a Peek must
+// LookupStale returns true if the last denial of the key, however old, shows that a Take or a Peek must
 // still be denied. Then v is the verdict. It is out of date after a reset or a refund elsewhere.
-func (c *Cache) Recall(r *store.Request, now clock.Instant, v *store.Verdict) bool {
+func (c *Cache) LookupStale(r *store.Request, now clock.Instant, v *store.Verdict) bool {
 	d := c.last(r.Digest)
-	if d.use == ended {
+	if d.validity == invalid {
 		return false
 	}
 	d.verdict.RetryAfter = d.waitFor(r)
@@ -121,8 +121,8 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 	s, e := c.lock(r.Digest)
 	defer s.mu.Unlock()
 	if v.Allowed {
-		if e != nil && e.isEndedBy(r, v, asked) {
-			e.use = ended
+		if e != nil && e.isInvalidatedBy(r, v, asked) {
+			e.validity = invalid
 		}
 		return
 	}
@@ -132,10 +132,10 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 	if e == nil {
 		e = s.add(r.Digest)
 	}
-	e.denial = denial{r.Rule, needed(r), *v, asked, answered, epoch, recallable}
+	e.denial = denial{r.Rule, needed(r), *v, asked, answered, epoch, stale}
 	e.expectsDenials = isRepeatable(r, v)
 	if e.expectsDenials {
-		e.use = repeatable
+		e.validity = fresh
 	}
 	if e.probe != nil {
 		e.probe.wasDenied = true
@@ -150,9 +150,9 @@ func (c *Cache) ObserveChange(r *store.Request, now clock.Instant) {
 	switch {
 	case e == nil:
 	case r.GivesBack():
-		e.use = ended
-	case e.use == repeatable:
-		e.use = recallable // its RetryAfter is too short now
+		e.validity = invalid
+	case e.validity == fresh:
+		e.validity = stale // its RetryAfter is too short now
 	}
 }
 

@@ -49,7 +49,7 @@ func TestHowLongADenialLasts(t *testing.T) {
 			if tt.ok {
 				want = store.Verdict{Limit: 1, RetryAfter: tt.left, ResetAfter: tt.left}
 			}
-			if ok := c.Repeat(&r, tt.now*ms, &v); ok != tt.ok || v != want {
+			if ok := c.Lookup(&r, tt.now*ms, &v); ok != tt.ok || v != want {
 				t.Errorf("%t %+v, want %t %+v", ok, v, tt.ok, want)
 			}
 		})
@@ -81,7 +81,7 @@ func TestWhichRequestsAreDenied(t *testing.T) {
 	} {
 		r := request
 		tt.change(&r)
-		if got := c.Repeat(&r, 3*ms, new(store.Verdict)); got != tt.want {
+		if got := c.Lookup(&r, 3*ms, new(store.Verdict)); got != tt.want {
 			t.Errorf("%s: denied is %t", tt.name, got)
 		}
 	}
@@ -110,7 +110,7 @@ func TestWhichAnswersAreKept(t *testing.T) {
 		r.Rule, r.Op, tt.v.RetryAfter = tt.rule, tt.op, time.Second
 		c.Observe(&r, &tt.v, ms, 2*ms, 0)
 		r.Op = store.Take
-		if got := c.Repeat(&r, 3*ms, new(store.Verdict)); got != tt.want {
+		if got := c.Lookup(&r, 3*ms, new(store.Verdict)); got != tt.want {
 			t.Errorf("%s: kept is %t", tt.name, got)
 		}
 	}
@@ -149,7 +149,7 @@ func observeChange(c *Cache, r store.Request, op store.Op, now clock.Instant) {
 // comes last.
 func TestForget(t *testing.T) {
 	var c Cache
-	denied := func() bool { return c.Repeat(&request, 5*ms, new(store.Verdict)) }
+	denied := func() bool { return c.Lookup(&request, 5*ms, new(store.Verdict)) }
 	c.Observe(&request, &store.Verdict{RetryAfter: time.Second}, ms, 2*ms, 0)
 	observeChange(&c, request, store.Reset, 3*ms)
 	if denied() {
@@ -165,7 +165,7 @@ func TestForget(t *testing.T) {
 	}
 }
 
-// Recall denies exactly as long as the owner would, if it can tell, and never longer.
+// LookupStale denies exactly as long as the owner would, if it can tell, and never longer.
 func TestRecall(t *testing.T) {
 	const hour = int64(time.Hour)
 	for kind, knowsCheaper := range map[limit.Kind]bool{limit.TokenBucket: true, limit.FixedWindow: true, limit.SlidingWindow: false, limit.SlidingLog: false} {
@@ -189,7 +189,7 @@ func TestRecall(t *testing.T) {
 			for now := clock.Instant(2); now < clock.Instant(20*hour); now += clock.Instant(hour / 2) {
 				for tokens := int64(1); tokens <= 10; tokens++ {
 					r, truth := ask(store.Peek, tokens, now)
-					isDenied := c.Recall(&r, now, new(store.Verdict))
+					isDenied := c.LookupStale(&r, now, new(store.Verdict))
 					mustKnow := tokens == 5 || tokens < 5 && knowsCheaper
 					if isDenied && truth.Allowed || mustKnow && isDenied == truth.Allowed {
 						t.Fatalf("kind %d, %d used, %d tokens after %v: denied is %t, and the owner says %+v", kind, used, tokens, time.Duration(now), isDenied, truth)
@@ -213,7 +213,7 @@ func TestKeysOfOneSet(t *testing.T) {
 	}
 	observeChange(&c, *key(3), store.Reset, ms)
 	for i := range setSize + 1 {
-		if isKnown := c.Recall(key(i), 2*ms, new(store.Verdict)); isKnown != (i != 0 && i != 3) {
+		if isKnown := c.LookupStale(key(i), 2*ms, new(store.Verdict)); isKnown != (i != 0 && i != 3) {
 			t.Errorf("key %d: known is %t", i, isKnown)
 		}
 	}
@@ -237,7 +237,7 @@ func TestConcurrentUse(t *testing.T) {
 	}
 	for range 10_000 {
 		var v store.Verdict
-		if !c.Repeat(&request, 2, &v) || v.RetryAfter != time.Second+v.ResetAfter {
+		if !c.Lookup(&request, 2, &v) || v.RetryAfter != time.Second+v.ResetAfter {
 			t.Fatalf("%+v", v)
 		}
 	}
@@ -249,7 +249,7 @@ func BenchmarkRepeat(b *testing.B) {
 			r, v := request, store.Verdict{}
 			for b.Loop() {
 				r.Digest.Lo += 0x9e3779b97f4a7c15
-				c.Repeat(&r, 3, &v)
+				c.Lookup(&r, 3, &v)
 			}
 		})
 	}

@@ -30,7 +30,7 @@ type Probe struct {
 }
 
 // Join lets a request ask the owner, or waits while enough equal requests do. It also returns if
-// ctx ends. Afterwards the caller tries Repeat with the time arrived, asks the owner if that fails,
+// ctx ends. Afterwards the caller tries Lookup with the time arrived, asks the owner if that fails,
 // and then calls Leave with the result, which may be nil.
 func (c *Cache) Join(ctx context.Context, r *store.Request, arrived clock.Instant, now func() clock.Instant) *Probe {
 	for range maxWaits {

@@ -19,12 +19,12 @@ import (
 
 // A replica learns in two ways whether the members have the same view. The answers to memberlist's
 // probes carry the hashes of the view. So after n × 200 ms a replica has heard of n members.
-// Understood asks all members at once.
+// AwaitAgreement asks all members at once.
 
 // hashes identify a view.
 type hashes struct{ members, table uint64 }
 
-func (v *Roster) hashes() hashes { return hashes{v.Hash, v.Table.Hash()} }
+func (r *Roster) hashes() hashes { return hashes{r.Hash, r.Table.Hash()} }
 
 func (h hashes) encode() []byte {
 	return pb.Append(nil, &pb.ViewHashes{Members: h.members, Table: h.table})
@@ -37,11 +37,11 @@ func decodeHashes(b []byte) (h hashes, ok bool) {
 	return hashes{w.Members, w.Table}, err == nil && len(b) > 0
 }
 
-// Agrees reports whether the member has the same view as v, as far as the member has said
-// since v was made.
-func (v *Roster) Agrees(m *Member) bool {
+// Agrees reports whether the member has the same view as r, as far as the member has said
+// since r was made.
+func (r *Roster) Agrees(m *Member) bool {
 	reported := m.reported.Load()
-	return reported == nil || *reported == v.hashes()
+	return reported == nil || *reported == r.hashes()
 }
 
 // pings exchanges the hashes with memberlist's probes.
@@ -49,11 +49,11 @@ type pings struct{ m *Membership }
 
 // AckPayload returns what is sent with each answer to a probe.
 func (p pings) AckPayload() []byte {
-	v := p.m.Roster()
-	if v == nil {
+	roster := p.m.Roster()
+	if roster == nil {
 		return nil // memberlist starts before the first view
 	}
-	return v.hashes().encode()
+	return roster.hashes().encode()
 }
 
 // spreadPeriod is enough for news to reach all members. Until then different views are normal.
@@ -63,20 +63,20 @@ const spreadPeriod = 2 * time.Second
 // the node may be read.
 func (p pings) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload []byte) {
 	h, ok := decodeHashes(payload)
-	v := p.m.Roster()
-	if !ok || v == nil {
+	roster := p.m.Roster()
+	if !ok || roster == nil {
 		return
 	}
-	if p.m.config.Now().Sub(v.made) < spreadPeriod {
+	if p.m.config.Now().Sub(roster.made) < spreadPeriod {
 		return
 	}
 	_, id, _ := port.ParseNodeName(to.Name)
-	member := v.byID[replica.Incarnation(id)]
+	member := roster.byID[replica.Incarnation(id)]
 	if member == nil {
 		return
 	}
 	member.reported.Store(&h)
-	if h != v.hashes() {
+	if h != roster.hashes() {
 		p.m.search.Send()
 	}
 }
@@ -123,29 +123,29 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 	return h.Handler.Call(ctx, from, kind, payload)
 }
 
-// answerTimeout is how long Understood waits for an answer.
+// answerTimeout is how long AwaitAgreement waits for an answer.
 const answerTimeout = time.Second
 
-// Understood waits until each member that answers has had the same view as the local replica, for 2
+// AwaitAgreement waits until each member that answers has had the same view as the local replica, for 2
 // s at most. The error is that of ctx.
 //
 // The newcomer C has joined through A, and A leaves before B has heard of C. B and C might then
-// never meet, and count separately. So A calls Understood before it leaves.
+// never meet, and count separately. So A calls AwaitAgreement before it leaves.
 //
 // A member that has agreed once isn't asked again, or each of the many views of a deploy would cost
 // a call to every member. That is enough: a later newcomer is asked, and if it agrees, it knows the
 // others.
-func (m *Membership) Understood(ctx context.Context) error {
+func (m *Membership) AwaitAgreement(ctx context.Context) error {
 	const minBackoff, maxBackoff = 20 * time.Millisecond, 160 * time.Millisecond
 	limited, cancel := m.config.Lag.WithTimeout(ctx, spreadPeriod)
 	defer cancel()
 	agreed := map[replica.Incarnation]bool{}
-	unconfirmed := func(v *Roster) []*Member {
-		return slices.DeleteFunc(slices.Clone(v.Members), func(member *Member) bool { return agreed[member.ID] })
+	unconfirmed := func(roster *Roster) []*Member {
+		return slices.DeleteFunc(slices.Clone(roster.Members), func(member *Member) bool { return agreed[member.ID] })
 	}
 	for backoff := minBackoff; limited.Err() == nil; backoff = min(2*backoff, maxBackoff) {
-		if v := m.Roster(); v.Tried() { // until its first connection, a member would pass for silent
-			for _, member := range m.agreeing(limited, v, unconfirmed(v)) {
+		if roster := m.Roster(); roster.Tried() { // until its first connection, a member would pass for silent
+			for _, member := range m.agreeing(limited, roster, unconfirmed(roster)) {
 				agreed[member.ID] = true
 			}
 		}
@@ -157,13 +157,13 @@ func (m *Membership) Understood(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// agreeing asks some members at once, and returns those that have the view v.
-func (m *Membership) agreeing(ctx context.Context, v *Roster, asked []*Member) (members []*Member) {
+// agreeing asks some members at once, and returns those that have the view roster.
+func (m *Membership) agreeing(ctx context.Context, roster *Roster, asked []*Member) (members []*Member) {
 	ctx, cancel := m.config.Lag.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	forAll(m, "asking for a view", asked, func(member *Member) {
-		if member.hasView(ctx, v) {
+		if member.hasView(ctx, roster) {
 			mu.Lock()
 			defer mu.Unlock()
 			members = append(members, member)
@@ -172,13 +172,13 @@ func (m *Membership) agreeing(ctx context.Context, v *Roster, asked []*Member) (
 	return members
 }
 
-// hasView asks the member whether it has the view v. A silent member agrees.
-func (m *Member) hasView(ctx context.Context, v *Roster) bool {
+// hasView asks the member whether it has the view roster. A silent member agrees.
+func (m *Member) hasView(ctx context.Context, roster *Roster) bool {
 	if m.Peer == nil || m.AskOnly || !m.Reachable() {
 		return true
 	}
 	answer, err := m.Peer.Call(ctx, viewKind, nil)
 	isSilent := errors.Is(err, transport.ErrDeadline) || errors.Is(err, transport.ErrUnavailable)
 	h, _ := decodeHashes(answer)
-	return isSilent || h == v.hashes()
+	return isSilent || h == roster.hashes()
 }

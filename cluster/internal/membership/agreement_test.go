@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
-// Understood waits for members that see other members.
+// AwaitAgreement waits for members that see other members.
 func TestUnderstood(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {
 		all := startAll(t, net, 3)
@@ -18,14 +18,14 @@ func TestUnderstood(t *testing.T) {
 		c.Seeds = []string{"10.0.0.2:7946"}
 		d := start(t, c)
 		within(t, time.Second, "b has met d", func() bool { return all[1].Roster().names() == "a b c d" })
-		if err := all[1].Understood(t.Context()); err != nil || !agree(append(all, d), 4) {
+		if err := all[1].AwaitAgreement(t.Context()); err != nil || !agree(append(all, d), 4) {
 			t.Errorf("understood by %q and %q: %v", all[0].Roster().names(), all[2].Roster().names(), err)
 		}
 		net.Host("10.0.0.1").Crash()
 		time.Sleep(3 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := all[1].Understood(ctx); err != nil {
+		if err := all[1].AwaitAgreement(ctx); err != nil {
 			t.Errorf("a crashed member delays: %v", err)
 		}
 	})

@@ -28,12 +28,12 @@ func (m *Membership) Unreplaced() []string {
 }
 
 // replaced returns the addresses of former members after whose end another one has joined.
-func (r *replicas) replaced() map[string]bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (t *memberTable) replaced() map[string]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	var lastJoin clock.Instant
 	lastEnd := map[string]clock.Instant{}
-	for _, known := range r.byID {
+	for _, known := range t.byID {
 		switch {
 		case known.askOnly:
 		case known.ended == 0:

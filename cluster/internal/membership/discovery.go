@@ -191,9 +191,9 @@ func sample(addresses []string, n int) (some []string) {
 // disagreeing returns the gossip addresses of members with a different view. One of the two
 // replicas has missed some news, and a join exchanges all news.
 func (d *discovery) disagreeing() (join []string) {
-	v := d.m.Roster()
-	for _, member := range v.Members {
-		if member.Reachable() && !v.Agrees(member) {
+	roster := d.m.Roster()
+	for _, member := range roster.Members {
+		if member.Reachable() && !roster.Agrees(member) {
 			d.m.config.Log.Info("a member has a different view of the cluster; joining the member again", "member", member.Name)
 			join = append(join, member.Address)
 		}

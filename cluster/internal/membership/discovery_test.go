@@ -96,35 +96,35 @@ func TestPausesOfDiscovery(t *testing.T) {
 // Lost members are remembered for an hour, because they may come back.
 func TestLostAddresses(t *testing.T) {
 	now := clock.Instant(5)
-	r := newReplicas(metadata{}, nil, func() clock.Instant { return now })
+	table := newMemberTable(metadata{}, nil, func() clock.Instant { return now })
 	lost, left, former, latter := nodeOf("lost", 2), nodeOf("left", 3), nodeOf("restarted", 4), nodeOf("restarted", 5)
 	left.Meta = metadata{leaving: true, address: "10.0.0.3:7946"}.encode()
 	latter.Meta = former.Meta // the same address
 	for _, n := range []*memberlist.Node{nodeOf("alive", 1), lost, left, former, latter} {
-		r.NotifyJoin(n)
+		table.NotifyJoin(n)
 	}
 	for _, n := range []*memberlist.Node{lost, left, former} {
-		r.NotifyLeave(n)
+		table.NotifyLeave(n)
 	}
 	for _, tt := range []struct {
 		after time.Duration
 		want  string
 	}{{0, "map[10.0.0.2:7946:true]"}, {time.Hour, "map[10.0.0.2:7946:true]"}, {time.Hour + 1, "map[]"}} {
 		now = 5 + clock.Instant(tt.after)
-		if alive, lost := r.addresses(); len(alive) != 2 || fmt.Sprint(lost) != tt.want {
+		if alive, lost := table.addresses(); len(alive) != 2 || fmt.Sprint(lost) != tt.want {
 			t.Errorf("after %v: alive %v, lost %v, want %s", tt.after, alive, lost, tt.want)
 		}
 	}
-	r.NotifyLeave(nodeOf("alive", 1))
-	if len(r.byID) != 2 {
-		t.Errorf("%d incarnations are kept", len(r.byID))
+	table.NotifyLeave(nodeOf("alive", 1))
+	if len(table.byID) != 2 {
+		t.Errorf("%d incarnations are kept", len(table.byID))
 	}
 }
 
 // Discover names too many addresses, and others each time.
 func TestSeedsAreBounded(t *testing.T) {
 	next := netip.MustParseAddr("10.0.0.0")
-	m := &Membership{known: new(replicas), discovers: usercode.Calls{Max: maxDiscovers}}
+	m := &Membership{known: new(memberTable), discovers: usercode.Calls{Max: maxDiscovers}}
 	m.config.Discover = func(context.Context) (found []string, _ error) {
 		for range 2 * maxSeeds {
 			next = next.Next()

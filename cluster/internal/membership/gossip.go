@@ -49,7 +49,7 @@ func (m *Membership) setSelf(address string) {
 func (m *Membership) move(address string) {
 	m.config.Log.Info("other replicas reach this replica at another address from now on", "former", m.Self().Address, "address", address)
 	m.setSelf(address)
-	m.tell(func(d *metadata) { d.address = address })
+	m.updateMetadata(func(d *metadata) { d.address = address })
 }
 
 // join exchanges all news with the replica at the address. After a failure discovery tries again.
@@ -87,8 +87,8 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	return c
 }
 
-// tell changes the metadata of the local replica and tells the members.
-func (m *Membership) tell(change func(*metadata)) {
+// updateMetadata changes the metadata of the local replica and tells the members.
+func (m *Membership) updateMetadata(change func(*metadata)) {
 	m.telling <- struct{}{}
 	m.known.changeOwn(change)
 	_ = m.gossip.UpdateNode(time.Nanosecond) // only queues the news; the error means that the news is still spreading
@@ -109,13 +109,13 @@ func (m *Membership) replaceFormer() {
 		}
 	}
 	if highest >= m.known.ownMetadata().generation {
-		m.tell(func(d *metadata) { d.generation = max(d.generation, highest+1) })
+		m.updateMetadata(func(d *metadata) { d.generation = max(d.generation, highest+1) })
 	}
 }
 
 // Announce tells the members that the local replica is leaving. Their next tables assign no
 // partition to the local replica, unless all members are leaving.
-func (m *Membership) Announce() { m.tell(func(d *metadata) { d.leaving = true }) }
+func (m *Membership) Announce() { m.updateMetadata(func(d *metadata) { d.leaving = true }) }
 
 // leaveTimeout is enough for three rounds of gossip. Then nearly every member has heard the
 // leave message, and the members tell the rest.

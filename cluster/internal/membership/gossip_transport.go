@@ -44,11 +44,11 @@ const (
 // tunnel sends a message as a call, if datagrams may get lost. Like a datagram, the call may fail.
 func (m *Membership) tunnel(message []byte, node string) {
 	_, id, _ := port.ParseNodeName(node)
-	state, v := m.port.TunnelTo(id), m.Roster()
-	if state == port.NoTunnel || v == nil {
+	state, roster := m.port.TunnelTo(id), m.Roster()
+	if state == port.NoTunnel || roster == nil {
 		return
 	}
-	member := v.ByID(replica.Incarnation(id))
+	member := roster.ByID(replica.Incarnation(id))
 	if member == nil || member.Peer == nil {
 		return
 	}

@@ -139,7 +139,7 @@ func (m *Membership) HasStayedMember() bool {
 	return ctx.Err() == nil
 }
 
-func answerResume(sender peerNews) error {
+func answerResume(sender memberState) error {
 	if sender.wasRemoved {
 		return errNotMember
 	}

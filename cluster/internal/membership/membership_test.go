@@ -101,9 +101,9 @@ func within(t *testing.T, limit time.Duration, what string, condition func() boo
 }
 
 // names returns the names of the members, for example "a b c".
-func (v *Roster) names() string {
+func (r *Roster) names() string {
 	var names []string
-	for _, m := range v.Members {
+	for _, m := range r.Members {
 		names = append(names, m.Name)
 	}
 	return strings.Join(names, " ")
@@ -168,8 +168,8 @@ func TestManyJoinsMakeFewViews(t *testing.T) {
 		}
 		t.Cleanup(m.Close)
 		views := 0
-		m.Start(silentHandler{}, func(v *Roster) {
-			if v != m.Roster() {
+		m.Start(silentHandler{}, func(roster *Roster) {
+			if roster != m.Roster() {
 				t.Error("the view isn't the present view")
 			}
 			views++
@@ -201,7 +201,7 @@ func TestRestartedReplicaReplacesItsFormerSelf(t *testing.T) {
 				all := startAll(t, net, 3)
 				former := all[1]
 				ahead := uint64(time.Now().UnixMilli()) + 1e11
-				former.tell(func(d *metadata) { d.generation = ahead })
+				former.updateMetadata(func(d *metadata) { d.generation = ahead })
 				time.Sleep(time.Second)
 
 				tt.end(net.Host("10.0.0.2"))
@@ -238,7 +238,7 @@ func TestForeignProgramIsNoMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := &Membership{config: foreign, port: p, known: newReplicas(metadata{}, foreign.Log, foreign.Now)}
+		m := &Membership{config: foreign, port: p, known: newMemberTable(metadata{}, foreign.Log, foreign.Now)}
 		m.setSelf("10.0.0.3:7946")
 		config := m.gossipConfig()
 		config.Delegate = nil // no metadata
@@ -329,7 +329,7 @@ func TestLeave(t *testing.T) {
 			}
 			return true
 		})
-		if err := leaving.Understood(t.Context()); err != nil {
+		if err := leaving.AwaitAgreement(t.Context()); err != nil {
 			t.Error(err)
 		}
 		began := time.Now()
@@ -408,7 +408,7 @@ func TestTwoReplicasOnLoopback(t *testing.T) {
 	a := open("a")
 	b := open("b", a.Self().Address)
 	within(t, 10*time.Second, "both have the same view", func() bool { return agree([]*Membership{a, b}, 2) })
-	if err := b.Understood(t.Context()); err != nil {
+	if err := b.AwaitAgreement(t.Context()); err != nil {
 		t.Error(err)
 	}
 	b.Leave()

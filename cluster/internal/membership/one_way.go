@@ -30,11 +30,11 @@ func (m *Membership) OneWay() bool {
 
 // expectsPeers reports whether a replica answers that should connect to the local one.
 func (m *Membership) expectsPeers() bool {
-	v := m.Roster()
-	if v.byID[m.Self().ID] == nil { // the members connect to the newer replica with this name
+	roster := m.Roster()
+	if roster.byID[m.Self().ID] == nil { // the members connect to the newer replica with this name
 		return false
 	}
-	for _, member := range v.connected {
+	for _, member := range roster.connected {
 		if member.Reachable() {
 			return true
 		}

@@ -78,7 +78,7 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 			// This includes a newcomer that is already leaving. As a holder it would have to
 			// consent to each claim, and its different view would block them.
 			newcomers = append(newcomers, member)
-		case member.Takes() && before.Reachable():
+		case member.AcceptsPartitions() && before.Reachable():
 			hasOtherTaker = true
 		}
 	}

@@ -30,7 +30,7 @@ func TestReplicaNeverPutsItselfOnProbation(t *testing.T) {
 						t.Fatal("the replica has put itself on probation")
 					}
 				}
-				within(t, time.Minute, "the replica has its name back", func() bool { return self().Takes() })
+				within(t, time.Minute, "the replica has its name back", func() bool { return self().AcceptsPartitions() })
 			})
 		})
 	}

@@ -89,7 +89,7 @@ func (m *Membership) callRoll() {
 
 func (m *Membership) hasAbsent() bool {
 	holders := slices.Collect(maps.Values(m.known.holders(m.Self().ID)))
-	return slices.ContainsFunc(holders, func(n peerNews) bool { return n.isAbsent })
+	return slices.ContainsFunc(holders, func(s memberState) bool { return s.isAbsent })
 }
 
 // withoutReplaced removes the replaced incarnations that would get their name back, and marks them
@@ -117,10 +117,10 @@ func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Mem
 
 // roll returns the other holders that are members, or would be if they weren't absent. After a
 // crash loop, gossip may know hundreds more.
-func (m *Membership) roll(roster *Roster) map[replica.Incarnation]peerNews {
+func (m *Membership) roll(roster *Roster) map[replica.Incarnation]memberState {
 	holders := m.known.holders(m.Self().ID)
-	maps.DeleteFunc(holders, func(id replica.Incarnation, n peerNews) bool {
-		mayReturn := n.isAbsent && roster.successor(n.member(id)) == nil
+	maps.DeleteFunc(holders, func(id replica.Incarnation, s memberState) bool {
+		mayReturn := s.isAbsent && roster.successor(s.member(id)) == nil
 		return roster.byID[id] == nil && !mayReturn
 	})
 	return holders
@@ -134,8 +134,8 @@ func (m *Membership) hasExtras() bool {
 	return hasReplaced || slices.ContainsFunc(alive, func(member *Member) bool { return member.AskOnly })
 }
 
-func (v *Roster) countHolders() (n int) {
-	for _, member := range v.Members {
+func (r *Roster) countHolders() (n int) {
+	for _, member := range r.Members {
 		if member.canHold() {
 			n++
 		}
@@ -155,7 +155,7 @@ func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 
 // pingAll probes all holders. For each one that doesn't answer, it returns when the silence began.
 // before is the previous result.
-func (m *Membership) pingAll(holders map[replica.Incarnation]peerNews, before map[replica.Incarnation]clock.Instant) map[replica.Incarnation]clock.Instant {
+func (m *Membership) pingAll(holders map[replica.Incarnation]memberState, before map[replica.Incarnation]clock.Instant) map[replica.Incarnation]clock.Instant {
 	var mu sync.Mutex
 	began, silent := m.config.Now(), map[replica.Incarnation]clock.Instant{}
 	forAll(m, "probing", slices.Collect(maps.Keys(holders)), func(id replica.Incarnation) {
@@ -176,28 +176,28 @@ func (m *Membership) ping(node, address string) (hasAnswered bool) {
 }
 
 // judge marks the holders as absent that have been silent for long, if the witnesses agree.
-func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[replica.Incarnation]clock.Instant) {
-	var present, accused []*Member
+func (m *Membership) judge(holders map[replica.Incarnation]memberState, silent map[replica.Incarnation]clock.Instant) {
+	var present, targets []*Member
 	for _, member := range m.Roster().Members {
-		news, isHolder := holders[member.ID]
+		state, isHolder := holders[member.ID]
 		since, isSilent := silent[member.ID]
 		switch {
 		case !isHolder:
 		case !isSilent:
 			present = append(present, member)
-		case member.onProbation, news.isAbsent:
+		case member.onProbation, state.isAbsent:
 		case m.config.Now().Sub(since) >= absentProbes*m.probeInterval():
-			accused = append(accused, member)
+			targets = append(targets, member)
 		}
 	}
-	witnesses := slices.DeleteFunc(slices.Clone(present), func(member *Member) bool { return member.onProbation })
-	if isMinority := 1+len(witnesses) < len(accused); isMinority {
+	probers := slices.DeleteFunc(slices.Clone(present), func(member *Member) bool { return member.onProbation })
+	if isMinority := 1+len(probers) < len(targets); isMinority {
 		// If A misses most of the holders, A itself is probably cut off. It leaves the verdict to
 		// gossip, instead of hurrying to take over partitions whose owners are alive.
 		return
 	}
-	forAll(m, "probing", accused, func(member *Member) {
-		if m.isAbsent(member, witnesses) {
+	forAll(m, "probing", targets, func(member *Member) {
+		if m.isAbsent(member, probers) {
 			m.known.setAbsent(member.ID, true)
 			m.reportAbsent(member.ID, present)
 		}
@@ -206,22 +206,22 @@ func (m *Membership) judge(holders map[replica.Incarnation]peerNews, silent map[
 
 // isAbsent asks the witnesses to ping a member. It reports whether all say that they have got no
 // answer.
-func (m *Membership) isAbsent(accused *Member, witnesses []*Member) bool {
+func (m *Membership) isAbsent(target *Member, probers []*Member) bool {
 	var isInDoubt atomic.Bool
-	forAll(m, "probing", witnesses, func(witness *Member) {
-		if !m.misses(witness, accused) {
+	forAll(m, "probing", probers, func(prober *Member) {
+		if !m.indirectPingFailed(prober, target) {
 			isInDoubt.Store(true)
 		}
 	})
 	return !isInDoubt.Load()
 }
 
-// misses reports whether a witness says that it has got no answer from a member.
-func (m *Membership) misses(witness, member *Member) bool {
+// indirectPingFailed reports whether a witness says that it has got no answer from a member.
+func (m *Membership) indirectPingFailed(prober, member *Member) bool {
 	ctx, cancel := context.WithTimeout(m.ctx, absentProbes*m.probeInterval())
 	defer cancel()
 	var result pb.ProbeResult
-	answer, err := witness.Peer.Call(ctx, probeKind, pb.Append(nil, &pb.Probe{Member: uint64(member.ID)}))
+	answer, err := prober.Peer.Call(ctx, probeKind, pb.Append(nil, &pb.Probe{Member: uint64(member.ID)}))
 	return err == nil && proto.Unmarshal(answer, &result) == nil && !result.Answered
 }
 
@@ -231,8 +231,8 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 	if err := proto.Unmarshal(payload, &probe); err != nil {
 		return nil, fmt.Errorf("cluster: a probe: %w", err)
 	}
-	news, isAlive := m.known.holders(m.Self().ID)[replica.Incarnation(probe.Member)]
-	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(news.node, news.address)}), nil
+	state, isAlive := m.known.holders(m.Self().ID)[replica.Incarnation(probe.Member)]
+	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(state.node, state.address)}), nil
 }
 
 // tellNewcomers reports the absent members to the holders that may have joined too late for the
@@ -241,12 +241,12 @@ func (m *Membership) tellNewcomers(silent map[replica.Incarnation]clock.Instant)
 	var absent []replica.Incarnation
 	var newcomers []*Member
 	roster := m.Roster()
-	for id, news := range m.roll(roster) {
+	for id, state := range m.roll(roster) {
 		_, isSilent := silent[id]
 		switch {
-		case news.isAbsent:
+		case state.isAbsent:
 			absent = append(absent, id)
-		case !isSilent && m.config.Now().Sub(news.seen) < newcomerPeriod:
+		case !isSilent && m.config.Now().Sub(state.seen) < newcomerPeriod:
 			newcomers = append(newcomers, roster.byID[id])
 		}
 	}

@@ -57,8 +57,8 @@ func (m *Member) IsSlow() bool {
 	return isLate && !h.IsCutOff
 }
 
-// Takes reports whether the member takes partitions and copies. m may be nil.
-func (m *Member) Takes() bool { return m != nil && !m.Leaving && m.canHold() }
+// AcceptsPartitions reports whether the member takes partitions and copies. m may be nil.
+func (m *Member) AcceptsPartitions() bool { return m != nil && !m.Leaving && m.canHold() }
 
 // canHold reports whether the member takes part in the ownership of partitions.
 func (m *Member) canHold() bool { return !m.AskOnly && !m.onProbation }
@@ -117,7 +117,7 @@ func newRoster(tables *ring.Builder, alive []*Member) (*Roster, error) {
 	for _, m := range newest(alive) {
 		r.Members = append(r.Members, m)
 		r.byID[m.ID] = m
-		if m.Takes() {
+		if m.AcceptsPartitions() {
 			r.assigned = append(r.assigned, m)
 		}
 	}
@@ -176,7 +176,7 @@ func (r *Roster) View() replica.View {
 
 // takerID returns the id of a member that takes partitions, and otherwise 0.
 func takerID(m *Member) replica.Incarnation {
-	if !m.Takes() {
+	if !m.AcceptsPartitions() {
 		return 0
 	}
 	return m.ID

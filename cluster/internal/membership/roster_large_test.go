@@ -20,15 +20,15 @@ func TestMembersBeyondTheTableOwnNothing(t *testing.T) {
 	for i := range ring.MaxMembers + 2 {
 		alive = append(alive, incarnation(fmt.Sprintf("replica-%03d", i), 1, replica.Incarnation(i+1)))
 	}
-	v := mustRoster(t, alive...)
+	roster := mustRoster(t, alive...)
 	sum := 0
-	for i, m := range v.Members {
-		sum += v.Partitions(m)
-		if i >= ring.MaxMembers && v.Partitions(m) != 0 {
-			t.Errorf("%s has %d partitions", m.Name, v.Partitions(m))
+	for i, m := range roster.Members {
+		sum += roster.Partitions(m)
+		if i >= ring.MaxMembers && roster.Partitions(m) != 0 {
+			t.Errorf("%s has %d partitions", m.Name, roster.Partitions(m))
 		}
 	}
-	if len(v.Members) != len(alive) || sum != ring.Partitions {
-		t.Errorf("%d members have %d partitions", len(v.Members), sum)
+	if len(roster.Members) != len(alive) || sum != ring.Partitions {
+		t.Errorf("%d members have %d partitions", len(roster.Members), sum)
 	}
 }

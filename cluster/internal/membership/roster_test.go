@@ -15,11 +15,11 @@ func incarnation(name string, generation uint64, id replica.Incarnation) *Member
 
 func mustRoster(t *testing.T, alive ...*Member) *Roster {
 	t.Helper()
-	v, err := newRoster(new(ring.Builder), alive)
+	roster, err := newRoster(new(ring.Builder), alive)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return v
+	return roster
 }
 
 func TestNewestIncarnationIsTheMember(t *testing.T) {
@@ -31,8 +31,8 @@ func TestNewestIncarnationIsTheMember(t *testing.T) {
 	want := mustRoster(t, alive[1], alive[4], alive[6])
 	for range 50 {
 		rand.Shuffle(len(alive), func(i, j int) { alive[i], alive[j] = alive[j], alive[i] })
-		if v := mustRoster(t, alive...); !v.hasMembers(want.Members) || v.hashes() != want.hashes() {
-			t.Fatalf("members %v", v.Members)
+		if roster := mustRoster(t, alive...); !roster.hasMembers(want.Members) || roster.hashes() != want.hashes() {
+			t.Fatalf("members %v", roster.Members)
 		}
 	}
 	if want.ByID(2) == nil || want.ByID(1) != nil {
@@ -41,7 +41,7 @@ func TestNewestIncarnationIsTheMember(t *testing.T) {
 }
 
 func TestChangedViews(t *testing.T) {
-	v := mustRoster(t, incarnation("a", 1, 1), incarnation("b", 1, 2))
+	roster := mustRoster(t, incarnation("a", 1, 1), incarnation("b", 1, 2))
 	leaving := incarnation("b", 1, 2)
 	leaving.Leaving = true
 	for _, tt := range []struct {
@@ -54,8 +54,8 @@ func TestChangedViews(t *testing.T) {
 		{"a member less", mustRoster(t, incarnation("a", 1, 1)), false, false},
 		{"a leaving member", mustRoster(t, incarnation("a", 1, 1), leaving), false, true},
 	} {
-		if v.hasMembers(tt.other.Members) != tt.same || (v.Hash == tt.other.Hash) != tt.hash {
-			t.Errorf("%s: same %v, hash %x and %x", tt.name, v.hasMembers(tt.other.Members), v.Hash, tt.other.Hash)
+		if roster.hasMembers(tt.other.Members) != tt.same || (roster.Hash == tt.other.Hash) != tt.hash {
+			t.Errorf("%s: same %v, hash %x and %x", tt.name, roster.hasMembers(tt.other.Members), roster.Hash, tt.other.Hash)
 		}
 	}
 }
@@ -63,18 +63,18 @@ func TestChangedViews(t *testing.T) {
 func TestAssignment(t *testing.T) {
 	leaving := incarnation("c", 1, 3)
 	leaving.Leaving = true
-	v := mustRoster(t, incarnation("a", 1, 1), incarnation("b", 1, 2), leaving, incarnation("d", 1, 4))
+	roster := mustRoster(t, incarnation("a", 1, 1), incarnation("b", 1, 2), leaving, incarnation("d", 1, 4))
 	owned := map[replica.Incarnation]int{}
 	for p := range ring.Partitions {
-		owner, standby := v.Assigned(p), v.Standby(p)
-		if owner.Name != v.Table.Owner(p) || standby.Name != v.Table.Standby(p) || owner.ID == standby.ID {
+		owner, standby := roster.Assigned(p), roster.Standby(p)
+		if owner.Name != roster.Table.Owner(p) || standby.Name != roster.Table.Standby(p) || owner.ID == standby.ID {
 			t.Fatalf("partition %d: owner %s, standby %s", p, owner.Name, standby.Name)
 		}
 		owned[owner.ID]++
 	}
-	for _, m := range v.Members {
-		if v.Partitions(m) != owned[m.ID] || m.Leaving != (owned[m.ID] == 0) {
-			t.Errorf("%s has %d partitions, counted %d", m.Name, v.Partitions(m), owned[m.ID])
+	for _, m := range roster.Members {
+		if roster.Partitions(m) != owned[m.ID] || m.Leaving != (owned[m.ID] == 0) {
+			t.Errorf("%s has %d partitions, counted %d", m.Name, roster.Partitions(m), owned[m.ID])
 		}
 	}
 	if alone := mustRoster(t, leaving); alone.Assigned(0).ID != leaving.ID || alone.Standby(0) != nil {

@@ -28,7 +28,7 @@ type Cluster interface {
 	PortCounts() port.Counts
 
 	Announce()
-	Understood(context.Context) error
+	AwaitAgreement(context.Context) error
 	Leave()
 	Close()
 }
@@ -57,7 +57,7 @@ func (alone) IsRejected() bool        { return false }
 func (alone) Health() int             { return 0 }
 func (alone) PortCounts() port.Counts { return port.Counts{} }
 
-func (alone) Announce()                        {}
-func (alone) Understood(context.Context) error { return nil }
-func (alone) Leave()                           {}
-func (alone) Close()                           {}
+func (alone) Announce()                            {}
+func (alone) AwaitAgreement(context.Context) error { return nil }
+func (alone) Leave()                               {}
+func (alone) Close()                               {}

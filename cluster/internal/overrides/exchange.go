@@ -45,7 +45,7 @@ func (t *Table) Run(ctx context.Context) {
 func (t *Table) untilNextEnd() (pause time.Duration, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.tidy()
+	t.prune()
 	pause = clockCheckInterval
 	for _, e := range t.entries {
 		if e.IsInForce() {
@@ -75,7 +75,7 @@ func (t *Table) beginCalls(members []replica.Incarnation) (due []replica.Incarna
 func (t *Table) exchange(ctx context.Context, id replica.Incarnation) {
 	defer t.Wake()
 	t.mu.Lock()
-	t.tidy()
+	t.prune()
 	version, table := t.version, t.encode()
 	t.mu.Unlock()
 	answer, err := t.config.Call(ctx, id, table)

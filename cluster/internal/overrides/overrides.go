@@ -110,7 +110,7 @@ func New(c Config) *Table {
 func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (id uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.tidy()
+	t.prune()
 	added := Entry{Override: o}
 	if t.count(added.scope().holds) >= MaxPerScope {
 		return 0, ErrFull
@@ -132,7 +132,7 @@ func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (i
 func (t *Table) End(id uint64, by []byte) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.tidy()
+	t.prune()
 	e, ok := t.entries[id]
 	if !ok {
 		return ErrUnknown
@@ -155,7 +155,7 @@ func (t *Table) end(e Entry, by []byte) {
 func (t *Table) List() []Entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.tidy()
+	t.prune()
 	since := t.config.Wall().Add(-endedTTL).UnixNano()
 	return t.sorted(func(e Entry) bool { return e.Ended == 0 || e.Ended > since })
 }
@@ -209,7 +209,7 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 			t.entries[o.Id] = Entry{o, known.HasExpired}
 		}
 	}
-	t.tidy()
+	t.prune()
 	if isSame := func(a, b Entry) bool { return a.Override == b.Override }; !maps.EqualFunc(before, t.entries, isSame) {
 		t.changed()
 	}
@@ -228,7 +228,7 @@ func endsEarlier(o, known *pb.Override) bool {
 // changed must follow each change of the entries that the members lack. t.mu is held.
 func (t *Table) changed() {
 	t.version++
-	t.tidy()
+	t.prune()
 	t.publish()
 	t.Wake()
 }
@@ -241,9 +241,9 @@ func (t *Table) publish() {
 	t.config.Changed(inForce)
 }
 
-// tidy notes which overrides have expired, and keeps the table within its bounds. All replicas drop
+// prune notes which overrides have expired, and keeps the table within its bounds. All replicas drop
 // the same ones. t.mu is held.
-func (t *Table) tidy() {
+func (t *Table) prune() {
 	now, hasExpired := t.config.Wall().UnixNano(), false
 	for id, e := range t.entries {
 		if !e.HasExpired && e.Until <= now {

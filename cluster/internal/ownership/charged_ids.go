@@ -29,19 +29,19 @@ type decision struct {
 // The owner A charges a request of C, but answers too late, so C admits it by other means and
 // reports it. A copies the charge to the standby B, and crashes. B takes over and gets C's report.
 // Only the ID tells B that its buckets have that charge already; see reports.ChargedIDs.
-func (o *Ownership) DecideForPeer(c *transport.Exchange, now clock.Instant) (isOwner bool) {
-	return o.Store.DecideAndRecord(&c.Request, now, &c.Verdict, func() { o.recordDecision(c) })
+func (o *Ownership) DecideForPeer(ex *transport.Exchange, now clock.Instant) (isOwner bool) {
+	return o.Store.DecideAndRecord(&ex.Request, now, &ex.Verdict, func() { o.recordDecision(ex) })
 }
 
-func (o *Ownership) recordDecision(c *transport.Exchange) {
+func (o *Ownership) recordDecision(ex *transport.Exchange) {
 	// A copy carries a request's ID and tokens, but not the time of its turn in a queue. Without
 	// that, the next owner could neither repeat the answer nor refund the turn, so turns are left
 	// out.
-	isTurn := c.Request.MaxWait > 0 && c.Verdict.Delay > 0
-	if c.Verdict.Charged <= 0 || isTurn {
+	isTurn := ex.Request.MaxWait > 0 && ex.Verdict.Delay > 0
+	if ex.Verdict.Charged <= 0 || isTurn {
 		return
 	}
-	o.decisions.add(decision{reports.RequestCharge{ID: c.ID, Tokens: c.Verdict.Charged}, c.Request.Digest.Partition()})
+	o.decisions.add(decision{reports.RequestCharge{ID: ex.ID, Tokens: ex.Verdict.Charged}, ex.Request.Digest.Partition()})
 }
 
 // collectDecisions moves the waiting decisions into the Table. o.mu is held.

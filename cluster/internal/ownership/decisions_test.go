@@ -30,13 +30,13 @@ func TestCopyDuringRequestsNamesItsCharges(t *testing.T) {
 			}
 			time.Sleep(time.Second) // now the first change starts a copy at once
 
-			for _, c := range requests {
-				owner.DecideForPeer(c, g.now())
+			for _, ex := range requests {
+				owner.DecideForPeer(ex, g.now())
 			}
 			time.Sleep(partition.CopyInterval / 2)
 			g.crash(owner)
-			for _, c := range requests {
-				asker.RecordCharge(&c.Request, c.ID, 1, g.now())
+			for _, ex := range requests {
+				asker.RecordCharge(&ex.Request, ex.ID, 1, g.now())
 			}
 			g.spread()
 			g.settle()

@@ -57,10 +57,10 @@ type Config struct {
 // Slots has the running requests under concurrency limits, and moves with the partitions. The
 // methods are called under a lock, and may call only the Routes of the Ownership.
 type Slots interface {
-	IsCounting(partition int) bool
+	InCensus(partition int) bool
 	Append(b []byte, partition int, now clock.Instant) []byte
 	Merge(partition int, b []byte, now clock.Instant) error
-	Count(partition int, at []replica.Incarnation)
+	StartCensus(partition int, at []replica.Incarnation)
 }
 
 // Ownership knows the owner of each partition, and has the partitions of the local replica. An
@@ -71,7 +71,7 @@ type Ownership struct {
 	// Requests use these fields, so they need no lock.
 	*partition.Routes
 	arrival   atomic.Value // see Arrival
-	pulse     atomic.Int64 // see Suspended
+	lastAlive atomic.Int64 // see Suspended
 	charges   charges
 	decisions decisions
 
@@ -100,7 +100,7 @@ func New(c Config) *Ownership {
 	}
 	o.table = partition.NewTable(partition.Config{
 		Self: c.Self, Partitions: ring.Partitions, MaxLedgerSize: o.charges.max, Checks: c.Checks,
-		Store: contents{o}, SilentSince: c.SilentSince, IsCutOff: c.IsCutOff,
+		Store: storeAdapter{o}, SilentSince: c.SilentSince, IsCutOff: c.IsCutOff,
 		Charges: o.charges.take, CopiesDue: o.copies.Send, ConnectTime: c.ConnectTime,
 	})
 	o.Routes = o.table.Routes
@@ -137,7 +137,7 @@ func (o *Ownership) OwnAll() {
 // Run moves partitions, copies changes and sends reports, until ctx ends.
 func (o *Ownership) Run(ctx context.Context) {
 	o.Go("copying to standbys", func() { o.copyLoop(ctx) })
-	o.Go("watching the clock", func() { o.pulseLoop(ctx) })
+	o.Go("watching the clock", func() { o.watchdogLoop(ctx) })
 	o.Go("collecting charges", func() { o.reportLoop(ctx) })
 	o.moveLoop(ctx)
 }

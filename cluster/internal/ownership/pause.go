@@ -9,23 +9,23 @@ import (
 )
 
 const (
-	pulseInterval = 250 * time.Millisecond
+	watchdogInterval = 250 * time.Millisecond
 	// maxPause is how long the process may be paused and keep its partitions. The cluster gives the
 	// partitions of a silent replica away no earlier.
 	maxPause = time.Second
 )
 
-// pulseLoop notices a pause of the process or of the machine, and expires old routes.
-func (o *Ownership) pulseLoop(ctx context.Context) {
-	defer o.pulse.Store(0)
-	for ; ctx.Err() == nil; idle.Sleep(ctx, pulseInterval) {
+// watchdogLoop notices a pause of the process or of the machine, and expires old routes.
+func (o *Ownership) watchdogLoop(ctx context.Context) {
+	defer o.lastAlive.Store(0)
+	for ; ctx.Err() == nil; idle.Sleep(ctx, watchdogInterval) {
 		now := o.Now()
 		if o.Suspended(now) {
-			o.Log.Warn("this process was paused, and is checking whether it still owns its partitions", "time", now.Sub(o.lastPulse()))
+			o.Log.Warn("this process was paused, and is checking whether it still owns its partitions", "time", now.Sub(o.lastAliveAt()))
 			o.resume()
 			continue
 		}
-		o.pulse.Store(int64(max(now, 1)))
+		o.lastAlive.Store(int64(max(now, 1)))
 		if hasSettled := o.ExpireRoutes(now, o.SilentSince); hasSettled {
 			// In another goroutine, because a long wait for the lock would delay the pulse, and
 			// look like a pause of the process.
@@ -38,26 +38,26 @@ func (o *Ownership) pulseLoop(ctx context.Context) {
 // late.
 //
 // A's machine is paused for a minute, and B takes over. When A wakes up, its waiting requests may
-// run before pulseLoop does, and would be decided from stale buckets. So each request checks the
+// run before watchdogLoop does, and would be decided from stale buckets. So each request checks the
 // pulse itself, and A decides nothing as an owner until resume has run.
 func (o *Ownership) Suspended(now clock.Instant) bool {
-	last := o.lastPulse()
-	return last != 0 && now.Sub(last) > pulseInterval+maxPause
+	last := o.lastAliveAt()
+	return last != 0 && now.Sub(last) > watchdogInterval+maxPause
 }
 
-// RecordAlive stands in for a late pulse. In an overloaded process, pulseLoop can wait for seconds
+// RecordAlive stands in for a late pulse. In an overloaded process, watchdogLoop can wait for seconds
 // while requests keep running. Each of them proves that the machine is up and the port is open, so
 // that no member has taken over, and the replica needn't claim its partitions again.
 func (o *Ownership) RecordAlive(now clock.Instant) {
-	last := o.lastPulse()
-	isLate := last != 0 && now.Sub(last) > pulseInterval
+	last := o.lastAliveAt()
+	isLate := last != 0 && now.Sub(last) > watchdogInterval
 	if isLate && !o.Suspended(now) {
-		o.pulse.CompareAndSwap(int64(last), int64(now))
+		o.lastAlive.CompareAndSwap(int64(last), int64(now))
 	}
 }
 
-// lastPulse returns when the process was last seen running, or 0 if pulseLoop isn't running.
-func (o *Ownership) lastPulse() clock.Instant { return clock.Instant(o.pulse.Load()) }
+// lastAliveAt returns when the process was last seen running, or 0 if watchdogLoop isn't running.
+func (o *Ownership) lastAliveAt() clock.Instant { return clock.Instant(o.lastAlive.Load()) }
 
 // resume ends a suspension. If only the process was paused, its port has stayed open, the members
 // have kept it, and it simply goes on. If the machine was, they may have taken over. Then its
@@ -71,6 +71,6 @@ func (o *Ownership) resume() {
 		o.table.Suspend(o.Now())
 		o.moves.Send()
 	}
-	o.pulse.Store(int64(o.Now()))
+	o.lastAlive.Store(int64(o.Now()))
 	o.announceArrival()
 }

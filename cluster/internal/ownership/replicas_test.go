@@ -61,8 +61,8 @@ func (m *member) status(i int) partition.Status {
 type noSlots struct{}
 
 func (noSlots) Append(b []byte, _ int, _ clock.Instant) []byte { return b }
-func (noSlots) IsCounting(int) bool                            { return false }
-func (noSlots) Count(int, []replica.Incarnation)               {}
+func (noSlots) InCensus(int) bool                              { return false }
+func (noSlots) StartCensus(int, []replica.Incarnation)         {}
 func (noSlots) Merge(int, []byte, clock.Instant) error         { return nil }
 
 // newGroup starts replicas with the names "a", "b" and so on.

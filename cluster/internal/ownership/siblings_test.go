@@ -78,7 +78,7 @@ func TestOnlyAPauseAboveASecondSuspends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1)
 		for range 10 {
-			time.Sleep(pulseInterval / 7)
+			time.Sleep(watchdogInterval / 7)
 			if g.all[0].Suspended(g.now().Add(time.Second)) {
 				t.Error("a pause of a second suspends the partitions")
 			}

@@ -22,30 +22,32 @@ import (
 // decide requests, and gossip has usually found out whether the owner has crashed.
 const SubstituteDelay = 3 * time.Second
 
-// asking is the progress of the questions to the owner.
-type asking struct {
+// confirmProgress is the progress of the questions to the owner.
+type confirmProgress struct {
 	since, next   clock.Instant // the first question, and the earliest time of the next one
 	answered      clock.Instant // when the owner last answered
 	lacksSiblings bool          // says its last answer
 	given         history       // of the siblings in the last message to a substitute
 }
 
-func (a *asking) start(now clock.Instant) { a.since, a.next = now, now }
+func (c *confirmProgress) start(now clock.Instant) { c.since, c.next = now, now }
 
 // backOff asks less often the longer a confirmation takes, but at least once a second.
-func (a *asking) backOff(now clock.Instant) { a.next = now.Add(min(now.Sub(a.since)/4, time.Second)) }
+func (c *confirmProgress) backOff(now clock.Instant) {
+	c.next = now.Add(min(now.Sub(c.since)/4, time.Second))
+}
 
 // needsConfirmation reports whether the replica waits for the owner about anything but its reports.
 func (p *partition) needsConfirmation() bool { return p.retention != released || len(p.siblings) > 0 }
 
 func (p *partition) shouldAsk() bool {
-	return p.ledger.IsWaiting() || p.needsConfirmation() && p.now >= p.asking.next
+	return p.ledger.IsWaiting() || p.needsConfirmation() && p.now >= p.confirmProgress.next
 }
 
 // confirmer returns the replica that should get what this replica has: the owner, or a substitute.
 func (p *partition) confirmer() replica.Incarnation {
 	owner := p.Owner(p.number)
-	hasWaited := p.view.Leaving && p.now.Sub(p.asking.since) >= SubstituteDelay
+	hasWaited := p.view.Leaving && p.now.Sub(p.confirmProgress.since) >= SubstituteDelay
 	// Only the owner can charge reports. But if the leaver L waits for the frozen owner A because
 	// of them, and A never returns, the last copy ends with L. So the copy goes to a substitute
 	// first.
@@ -65,19 +67,19 @@ func (p *partition) askForConfirmation(to replica.Incarnation) Message {
 	if isSubstitute := to != p.Owner(p.number); isSubstitute {
 		p.keepUnlessIn(nil)
 		m.siblings, m.isLeaving, m.isLastResort = p.siblings, true, true
-		p.asking.given = p.siblingHistory()
+		p.confirmProgress.given = p.siblingHistory()
 		return m
 	}
 	if p.ledger.Written == p.ledger.Acknowledged { // one report is under way at a time
 		p.ledger.Write()
 	}
 	m.reports = p.ledger.Reports
-	if p.asking.lacksSiblings {
+	if p.confirmProgress.lacksSiblings {
 		// Siblings are large, and the owner usually has their charges, for example from a shared
 		// storage. So they are sent only after its answer has shown that it lacks them.
 		m.siblings = p.siblings
 	}
-	p.asking.backOff(p.now)
+	p.confirmProgress.backOff(p.now)
 	return m
 }
 
@@ -128,7 +130,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.hadOwner = true
 	p.ledger.Acknowledge(m.lastReports[p.Self])
-	p.asking.answered = p.now
+	p.confirmProgress.answered = p.now
 
 	// What the owner lacks becomes a sibling, and goes with the next question.
 	if p.retention != released {
@@ -136,10 +138,10 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.confirmSiblings(m)
 	lacksSiblings := p.hasUnconfirmedSibling()
-	if lacksSiblings && !p.asking.lacksSiblings {
-		p.asking.start(p.now)
+	if lacksSiblings && !p.confirmProgress.lacksSiblings {
+		p.confirmProgress.start(p.now)
 	}
-	p.asking.lacksSiblings = lacksSiblings
+	p.confirmProgress.lacksSiblings = lacksSiblings
 
 	// The retention ends when the owner has all. A leaver or a former owner also waits until that
 	// is safe.
@@ -200,7 +202,7 @@ func (p *partition) hasUnconfirmedSibling() bool {
 // siblings.
 func (p *partition) receiveNotOwner(m *Message) {
 	if isKept := m.isSafe; isKept && !p.isOwner() {
-		p.siblings = p.siblingsBeyond(p.asking.given) // a snapshot may have been loaded during the call
+		p.siblings = p.siblingsBeyond(p.confirmProgress.given) // a snapshot may have been loaded during the call
 		p.release()
 	}
 	p.Redirect(p.number, m.owner)

@@ -205,7 +205,7 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	next := p.position
 	next.seq++
 	switch {
-	case p.isOwner(), !p.givesWayTo(c):
+	case p.isOwner(), !p.canBeReplacedBy(c):
 		// The sender A is a former owner, which ignores the answer, or one of two owners after a
 		// split. In that case A must learn that we haven't taken its copy. Otherwise it would tell
 		// its previous standby C to drop the only backup of A's counts (script 30).
@@ -229,7 +229,7 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 		// the former one to drop its copy. If we exited and A crashed, no current copy would be
 		// left. So we stay until A confirms that it has another standby (script 26).
 		p.retention = p.retention.after(ownerMayLack)
-		p.asking.start(p.now)
+		p.confirmProgress.start(p.now)
 	}
 	if !fits {
 		return noRoom
@@ -237,14 +237,14 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	return 0
 }
 
-// givesWayTo reports whether a copy may overwrite the buckets. Usually it must be later than they
+// canBeReplacedBy reports whether a copy may overwrite the buckets. Usually it must be later than they
 // are.
 //
 // After a split, the second owner C sends A's standby B a copy that doesn't fit, and crashes. C's
 // version is higher than A's. A would normally catch up by merging C's buckets as a sibling, but
 // incomplete buckets never become one, so B would refuse A's copies forever. That is why incomplete
 // buckets give way to any other term (script 33).
-func (p *partition) givesWayTo(c *bucketCopy) bool {
+func (p *partition) canBeReplacedBy(c *bucketCopy) bool {
 	isOtherTerm := c.position.term != p.position.term
 	return c.position.after(p.position) || p.incomplete && isOtherTerm
 }

@@ -277,8 +277,8 @@ func (s *state) tick() {
 
 func drop(d *int8) { *d = max(0, *d-1) }
 
-// tidy removes messages without any effect, so that fewer states differ.
-func (s *state) tidy() {
+// prune removes messages without any effect, so that fewer states differ.
+func (s *state) prune() {
 	if rules.order {
 		for i, c := range s.copies {
 			r := &s.replicas[c.to]

@@ -179,7 +179,7 @@ func (s *scenario) search(limit int) (r result) {
 				return r
 			}
 			s.next(func(e event, t state) {
-				t.tidy()
+				t.prune()
 				to := maphash.Comparable(seed, t)
 				if _, ok := seen[to]; !ok {
 					seen[to] = step{from, e}

@@ -65,7 +65,7 @@ func (t *Table) AskOwners(now clock.Instant) {
 	for i := range t.partitions {
 		if p := &t.partitions[i]; !p.isOwner() {
 			p.retention = p.retention.after(needsSafety)
-			p.asking.start(now)
+			p.confirmProgress.start(now)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func TestReportGivesBackOnlyItsTokens(t *testing.T) {
 
 func TestReportForAnOwnerThatIsNoMemberLeaves(t *testing.T) {
 	table := newTable(2, 2, 3)
-	if isDue := table.isDueIn(0); isDue(&Report{}) || !isDue(&Report{opened: table.config.Now().Add(-2 * beat)}) {
+	if isDue := table.isDueIn(0); isDue(&Report{}) || !isDue(&Report{opened: table.config.Now().Add(-2 * tick)}) {
 		t.Error("a report isn't due after one round of beats, or earlier")
 	}
 }

@@ -17,7 +17,7 @@
 // comes again, counts twice. That errs on the strict side, by at most one allowance.
 //
 // slack.go admits requests, report.go follows a report from its first token to its confirmation,
-// and beat.go decides when reports leave.
+// and schedule.go decides when reports leave.
 package slack
 
 import (
@@ -125,7 +125,7 @@ func (t *Table) Admit(r *store.Request, now clock.Instant) *Report {
 		return nil
 	}
 	if !k.fits(r, allowance, now) {
-		t.hurry(k.open) // the owner should know our charges, and its answer frees the allowance
+		t.markUrgent(k.open) // the owner should know our charges, and its answer frees the allowance
 		return nil
 	}
 	if k.open == nil {
@@ -133,7 +133,7 @@ func (t *Table) Admit(r *store.Request, now clock.Instant) *Report {
 	}
 	k.open.tokens += r.Tokens
 	if k.open.tokens > max(1, allowance/2) { // the other half lasts until the answer is there
-		t.hurry(k.open)
+		t.markUrgent(k.open)
 	}
 	return k.open
 }

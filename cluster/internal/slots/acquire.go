@@ -17,7 +17,7 @@ const maxQueue = 10_000
 // caller waits for an answer of the owner, or in key.queue for a slot. Table.mu guards all fields
 // but done.
 type caller struct {
-	wants     bool          // a slot; otherwise the owner only hears the numbers
+	wantsSlot bool          // a slot; otherwise the owner only hears the numbers
 	asked     clock.Instant // the time of the call
 	limit     func() int64  // in key.queue: the present limit
 	gone      bool          // the caller no longer waits
@@ -29,7 +29,7 @@ type caller struct {
 
 // isObsolete reports whether the owner needn't be asked for this caller any more.
 func (c *caller) isObsolete(now clock.Instant) bool {
-	if c.wants {
+	if c.wantsSlot {
 		return c.gone
 	}
 	return now.Sub(c.asked) > renewal // from now on the renewals repeat the numbers
@@ -46,7 +46,7 @@ func (t *Table) Acquire(ctx context.Context, d store.Digest, limit int64) (grant
 	t.mu.Lock()
 	k := t.key(d)
 	k.limit = limit
-	c := t.tell(k, true)
+	c := t.syncUsage(k, true)
 	t.mu.Unlock()
 	if !t.wait(ctx, c) {
 		return false, 0, func() {}, false
@@ -67,9 +67,9 @@ func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (r
 		t.mu.Unlock()
 		return 0, func() {}, bucket.ErrQueueFull
 	}
-	c := &caller{wants: true, asked: t.Now(), limit: limit, done: make(chan struct{})}
+	c := &caller{wantsSlot: true, asked: t.Now(), limit: limit, done: make(chan struct{})}
 	k.queue = append(k.queue, c)
-	t.tell(k, false)
+	t.syncUsage(k, false)
 	t.mu.Unlock()
 	select {
 	case <-c.done:
@@ -90,7 +90,7 @@ func (t *Table) leave(k *key, c *caller) bool {
 	}
 	i := slices.Index(k.queue, c)
 	k.queue = slices.Delete(k.queue, i, i+1)
-	t.tell(k, false)
+	t.syncUsage(k, false)
 	return true
 }
 
@@ -122,7 +122,7 @@ func (t *Table) releaseOnce(k *key) func() {
 			t.mu.Unlock()
 			return
 		}
-		c := t.tell(k, false)
+		c := t.syncUsage(k, false)
 		t.mu.Unlock()
 		t.wait(context.Background(), c)
 	})

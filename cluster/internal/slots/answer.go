@@ -100,7 +100,7 @@ func (t *Table) grant(k *key, asks replica.Incarnation, now clock.Instant) {
 		case t.Self:
 			t.accept(k, k.answerTo(t.Self, now), nil, now)
 		default:
-			t.Go("slots", func() { t.tellGranted(k, id) })
+			t.Go("slots", func() { t.pushGrants(k, id) })
 		}
 	}
 }
@@ -143,9 +143,9 @@ func (k *key) answerTo(id replica.Incarnation, now clock.Instant) answer {
 	return a
 }
 
-// tellGranted tells another replica about slots for its waiting callers. The reply is that
+// pushGrants tells another replica about slots for its waiting callers. The reply is that
 // replica's next usage, which may get further slots.
-func (t *Table) tellGranted(k *key, to replica.Incarnation) {
+func (t *Table) pushGrants(k *key, to replica.Incarnation) {
 	t.mu.Lock()
 	a := k.answerTo(to, t.Now())
 	t.mu.Unlock()
@@ -215,7 +215,7 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
 	uncounted, err := t.mergeUsages(b, now)
 	if len(uncounted) > 0 {
-		t.Count(partition, uncounted)
+		t.StartCensus(partition, uncounted)
 	}
 	return err
 }

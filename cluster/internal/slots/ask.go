@@ -14,10 +14,10 @@ func (t *Table) retryBackoff(firstTry clock.Instant) time.Duration {
 	return max(2*time.Millisecond, t.Now().Sub(firstTry)/8)
 }
 
-// tell tells the owner the numbers of running and waiting requests. If wants is true, the caller
+// syncUsage tells the owner the numbers of running and waiting requests. If wantsSlot is true, the caller
 // asks for a slot at once. t.mu is held.
-func (t *Table) tell(k *key, wants bool) *caller {
-	c := &caller{wants: wants, asked: t.Now(), done: make(chan struct{})}
+func (t *Table) syncUsage(k *key, wantsSlot bool) *caller {
+	c := &caller{wantsSlot: wantsSlot, asked: t.Now(), done: make(chan struct{})}
 	k.callers = append(k.callers, c)
 	t.ask(k)
 	return c
@@ -32,7 +32,7 @@ func (t *Table) ask(k *key) {
 	p, now := k.digest.Partition(), t.Now()
 	t.prepare(k, now)
 	if t.decides(p) {
-		t.endCall(k, t.decide(k, k.question, now))
+		t.endCall(k, t.decide(k, k.inFlight, now))
 		return
 	}
 	t.Go("slots", func() { t.send(t.Owner(p), []*key{k}) })
@@ -44,12 +44,12 @@ func (t *Table) prepare(k *key, now clock.Instant) {
 	k.callers = nil
 	u := t.usage(k, now)
 	for _, c := range k.asking {
-		if c.wants {
+		if c.wantsSlot {
 			u.Wanted++
 			k.expire = u.Expire
 		}
 	}
-	k.question = u
+	k.inFlight = u
 }
 
 // usage returns the present usage of a key by this replica. All answers to earlier usages become
@@ -74,7 +74,7 @@ func (t *Table) send(to replica.Incarnation, keys []*key) {
 	now := t.Now()
 	usages := make([]usage, len(keys))
 	for i, k := range keys {
-		usages[i] = k.question.sentAt(now)
+		usages[i] = k.inFlight.sentAt(now)
 	}
 	payload, err := t.Call(to, UsageKind, appendUsages(nil, usages...))
 	answers, _ := decodeAnswers(payload)
@@ -94,8 +94,8 @@ func (t *Table) send(to replica.Incarnation, keys []*key) {
 // endCall ends a call about a key. If nobody has decided, the callers ask again after a pause.
 // t.mu is held.
 func (t *Table) endCall(k *key, a answer) {
-	asked, callers := k.question, k.asking
-	k.question, k.asking = usage{}, nil
+	asked, callers := k.inFlight, k.asking
+	k.inFlight, k.asking = usage{}, nil
 	// After a later usage, a new owner may count on that one, which lacks the slots of this answer.
 	isVoid := k.number != asked.Number
 	if !a.Decided || isVoid {
@@ -145,7 +145,7 @@ func (t *Table) accept(k *key, a answer, callers []*caller, now clock.Instant) (
 		left--
 	}
 	for _, c := range callers {
-		isWaiting := c.wants && !c.gone
+		isWaiting := c.wantsSlot && !c.gone
 		if left > 0 && isWaiting && c.asked <= lastInTurn {
 			k.start(c)
 			left--
@@ -178,7 +178,7 @@ func (t *Table) acceptLater(a answer) []usage {
 	case unused > 0:
 		// Others may wait for these slots. The sender may have handed the key over by the time of
 		// our reply, so give them back by a call, which is repeated until an owner has heard it.
-		t.tell(k, false)
+		t.syncUsage(k, false)
 		return nil
 	case k.isAsking(): // with another usage, the answer to that call would become void
 		return nil

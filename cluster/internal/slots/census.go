@@ -39,16 +39,16 @@ func (t *Table) decides(partition int) bool {
 	return t.census.open[partition] == 0 && t.Owned(partition)
 }
 
-// IsCounting reports whether a Count of the partition is under way.
-func (t *Table) IsCounting(partition int) bool {
+// InCensus reports whether a census of the partition is under way.
+func (t *Table) InCensus(partition int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.census.open[partition] > 0
 }
 
-// Count asks some replicas for their running requests in a partition, in the background. Call it
+// StartCensus asks some replicas for their running requests in a partition, in the background. Call it
 // before Config.Owned becomes true.
-func (t *Table) Count(partition int, at []replica.Incarnation) {
+func (t *Table) StartCensus(partition int, at []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &t.census
@@ -58,20 +58,20 @@ func (t *Table) Count(partition int, at []replica.Incarnation) {
 	}
 	c.partitions, c.at = append(c.partitions, uint32(partition)), at
 	if len(c.partitions) == 1 {
-		t.Go("slots", t.runCount)
+		t.Go("slots", t.runCensus)
 	}
 }
 
-// runCount doesn't wait for earlier counts, because a replica that has vanished makes each take its
+// runCensus doesn't wait for earlier counts, because a replica that has vanished makes each take its
 // whole time.
-func (t *Table) runCount() {
+func (t *Table) runCensus() {
 	time.Sleep(gatherDelay)
 	partitions, at := t.beginCount()
 	defer t.endCount(partitions)
-	question := pb.Append(nil, &pb.Partitions{Numbers: partitions})
+	request := pb.Append(nil, &pb.Partitions{Numbers: partitions})
 	var calls sync.WaitGroup
 	for _, id := range at {
-		calls.Go(func() { t.countAt(id, question) })
+		calls.Go(func() { t.countAt(id, request) })
 	}
 	calls.Wait()
 }
@@ -91,18 +91,18 @@ func (t *Table) endCount(partitions []uint32) {
 	}
 }
 
-func (t *Table) countAt(id replica.Incarnation, question []byte) {
-	if usages, err := t.Call(id, CensusKind, question); err == nil {
+func (t *Table) countAt(id replica.Incarnation, request []byte) {
+	if usages, err := t.Call(id, CensusKind, request); err == nil {
 		_, _ = t.mergeUsages(usages, t.Now()) // the next renewal repeats what is unreadable
 	}
 }
 
 func (t *Table) answerCensus(payload []byte, now clock.Instant) (usages []byte, err error) {
-	var question pb.Partitions
-	if err := proto.Unmarshal(payload, &question); err != nil {
+	var request pb.Partitions
+	if err := proto.Unmarshal(payload, &request); err != nil {
 		return nil, fmt.Errorf("slots: %w", err)
 	}
-	for _, p := range slices.Compact(slices.Sorted(slices.Values(question.Numbers))) {
+	for _, p := range slices.Compact(slices.Sorted(slices.Values(request.Numbers))) {
 		if p >= ring.Partitions {
 			return nil, fmt.Errorf("slots: partition %d of %d", p, ring.Partitions)
 		}

@@ -13,7 +13,7 @@ func TestCensusFollowsThePartition(t *testing.T) {
 		_, release := r.acquire(worker, 1)
 		defer release()
 		r.silent.Store(replica.Incarnation(crashed), true)
-		r.tables[claimant].Count(key1Partition, []replica.Incarnation{worker})
+		r.tables[claimant].StartCensus(key1Partition, []replica.Incarnation{worker})
 		r.merge(next, r.tables[claimant].Append(nil, key1Partition, r.now()))
 		r.owner.Store(next)
 		if granted, _ := r.acquire(next, 1); granted {

@@ -21,7 +21,7 @@ func FuzzSlotsMessages(f *testing.F) {
 		})
 		k := table.key(key1)
 		for range 2 {
-			k.queue = append(k.queue, &caller{wants: true, limit: fixed(2), done: make(chan struct{})})
+			k.queue = append(k.queue, &caller{wantsSlot: true, limit: fixed(2), done: make(chan struct{})})
 		}
 		if b, err := table.HandleCall(2, UsageKind, payload, 1); err == nil {
 			usages, _ := decodeUsages(payload)

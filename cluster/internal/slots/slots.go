@@ -99,14 +99,14 @@ type key struct {
 
 	callers  []*caller     // for the next call
 	asking   []*caller     // for the call that is under way
-	question usage         // of the call that is under way, or zero
+	inFlight usage         // of the call that is under way, or zero
 	number   uint64        // of the last usage that this replica made
 	granted  int64         // slots that were accepted after that usage
 	expire   clock.Instant // until then the owner may count requests of this replica
 }
 
 // isAsking reports whether a call about the key is under way.
-func (k *key) isAsking() bool { return k.question.Number != 0 }
+func (k *key) isAsking() bool { return k.inFlight.Number != 0 }
 
 // hasCall reports whether a call about the key is under way, or follows soon.
 func (k *key) hasCall() bool { return k.isAsking() || len(k.callers) > 0 }

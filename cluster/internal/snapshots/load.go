@@ -50,7 +50,7 @@ func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 	}
 	s.recordUnusable(unusable)
 	if restored > 0 {
-		l.retireAt = time.Now().Add(orphanCheckInterval)
+		l.discardAt = time.Now().Add(orphanCheckInterval)
 		s.Log.Info("restored limits from snapshots", "snapshots", restored)
 		s.Wake()
 	}

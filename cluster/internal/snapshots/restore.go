@@ -24,9 +24,9 @@ type loading struct {
 	// From here on, a name stands for its series.
 	unread     []snapshotName            // listed, and not loaded yet
 	restored   map[snapshotName][]string // loaded, and not discarded yet; with the files that have the right seal
-	superseded map[snapshotName]bool     // at the start; see retireSuperseded
+	superseded map[snapshotName]bool     // at the start; see discardSuperseded
 	orphans    map[snapshotName]bool     // see askAboutOrphans
-	retireAt   time.Time                 // orphanCheckInterval after the last load; zero if nothing is due
+	discardAt  time.Time                 // orphanCheckInterval after the last load; zero if nothing is due
 	giveUpAt   time.Time                 // reloadGracePeriod after the last Reload
 	listedAt   time.Time
 	failing    bool
@@ -48,7 +48,7 @@ func (s *Saver) Restore(ctx context.Context) error {
 		s.loading.superseded[n] = !s.Buckets.Needs(n.String())
 	}
 	if s.Alone {
-		s.retireSuperseded()
+		s.discardSuperseded()
 	}
 	return nil
 }
@@ -74,11 +74,11 @@ func (l *loading) mismatch() (found error) {
 // Otherwise its buckets may lack any amount of usage.
 func (s *Saver) IsRestored() bool { return !s.mustReload.Load() && s.isRestored.Load() }
 
-// retireSuperseded discards the orphans whose buckets were in other snapshots too, so that a crash
+// discardSuperseded discards the orphans whose buckets were in other snapshots too, so that a crash
 // loop doesn't fill the storage. The members must be known: the other snapshot may be that of a
 // former owner, which soon drops the buckets, and an owner saves them again only after a change.
-func (s *Saver) retireSuperseded() {
-	s.retire(func(n snapshotName) bool { return s.loading.superseded[n] })
+func (s *Saver) discardSuperseded() {
+	s.discardOrphans(func(n snapshotName) bool { return s.loading.superseded[n] })
 	s.loading.superseded = nil
 }
 
@@ -105,19 +105,19 @@ func (s *Saver) Maintain(ctx context.Context) {
 			break
 		}
 		if s.knowsMembers.Load() && s.loading.superseded != nil {
-			s.retireSuperseded()
+			s.discardSuperseded()
 		}
 		if s.mustAsk.Swap(false) {
 			s.askAboutOrphans()
 		}
-		if at := s.loading.retireAt; !at.IsZero() && !time.Now().Before(at) {
-			s.retireDelivered(ctx)
+		if at := s.loading.discardAt; !at.IsZero() && !time.Now().Before(at) {
+			s.discardDelivered(ctx)
 		}
 		s.checkSaved(ctx)
 		s.Buckets.Refill(func() bool { return s.loadLate(ctx) })
 	}
 	if s.areOrphansDelivered() {
-		s.retire(func(n snapshotName) bool { return s.loading.orphans[n] })
+		s.discardOrphans(func(n snapshotName) bool { return s.loading.orphans[n] })
 	}
 	s.deleteLast(context.WithoutCancel(ctx))
 }
@@ -145,8 +145,8 @@ func (s *Saver) awaitChores(ctx context.Context) bool {
 	switch {
 	case s.loading.failing:
 		wait = saveInterval
-	case !s.loading.retireAt.IsZero():
-		wait = time.Until(s.loading.retireAt)
+	case !s.loading.discardAt.IsZero():
+		wait = time.Until(s.loading.discardAt)
 	case len(s.loading.unusable) > 0:
 		wait = orphanCheckInterval
 	}
@@ -159,16 +159,16 @@ func (s *Saver) awaitChores(ctx context.Context) bool {
 // isOrphan reports whether the writer of a snapshot is gone. A member deletes its own snapshots.
 func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.self) }
 
-// retireDelivered discards the orphans whose buckets the owners have saved again.
-func (s *Saver) retireDelivered(ctx context.Context) {
+// discardDelivered discards the orphans whose buckets the owners have saved again.
+func (s *Saver) discardDelivered(ctx context.Context) {
 	l := &s.loading
-	l.retireAt = time.Now().Add(orphanCheckInterval)
+	l.discardAt = time.Now().Add(orphanCheckInterval)
 	if !s.areOrphansDelivered() {
 		return
 	}
 	delivered := l.orphans
 	if hasNew := s.askAboutOrphans(); !hasNew {
-		l.retireAt = time.Time{}
+		l.discardAt = time.Time{}
 	}
 	// In a deploy, the last replica of the old release leaves after the last start. Nobody else
 	// would delete its snapshots before their secret is retired.
@@ -176,7 +176,7 @@ func (s *Saver) retireDelivered(ctx context.Context) {
 	s.load(ctx)
 	// A writer beyond a split may have saved further changes. Then load has taken its series from
 	// l.orphans.
-	s.retire(func(n snapshotName) bool { return delivered[n] && l.orphans[n] })
+	s.discardOrphans(func(n snapshotName) bool { return delivered[n] && l.orphans[n] })
 }
 
 // areOrphansDelivered reports whether the owners have saved the orphans that they were asked about.
@@ -200,8 +200,8 @@ func (s *Saver) askAboutOrphans() (hasNew bool) {
 	return hasNew
 }
 
-// retire discards chosen orphans, unless an owner needs them.
-func (s *Saver) retire(isChosen func(snapshotName) bool) {
+// discardOrphans discards chosen orphans, unless an owner needs them.
+func (s *Saver) discardOrphans(isChosen func(snapshotName) bool) {
 	for n, files := range s.loading.restored {
 		// The writer may have become a member since it was chosen. Then the snapshot in which it
 		// has saved its buckets may be this one.

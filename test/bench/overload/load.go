@@ -68,7 +68,7 @@ func (c *clients) latency(percentile int) float64 {
 
 func newLoad(s *service) *load {
 	l := &load{service: s, began: time.Now()}
-	l.client = http.Client{Timeout: s.patience, Transport: &http.Transport{MaxIdleConnsPerHost: s.clients}}
+	l.client = http.Client{Timeout: s.clientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: s.clients}}
 	l.ctx, l.cancel = context.WithCancel(s.ctx)
 	l.paying.key, l.besideJob.key, l.barred.key = payingKey, payingKey, barredKey
 	l.attacker.key = func(int) string { return attackerKey }

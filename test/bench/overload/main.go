@@ -55,7 +55,7 @@ const shoal, redisRate = "shoal", "redis"
 type plan struct {
 	replicas, millicores, clients int
 	length                        time.Duration // of a flood
-	patience                      time.Duration // after which a client gives up
+	clientTimeout                 time.Duration // after which a client gives up
 	query                         time.Duration // that a handler waits before it computes
 	busy                          int           // goroutines of a batch job
 	rules                         Rules
@@ -64,7 +64,7 @@ type plan struct {
 
 func defaultPlan() plan {
 	return plan{
-		replicas: 3, millicores: 100, clients: 960, length: time.Minute, patience: 10 * time.Second, busy: 12,
+		replicas: 3, millicores: 100, clients: 960, length: time.Minute, clientTimeout: 10 * time.Second, busy: 12,
 		rules: Rules{Rate: fmt.Sprint(rate, "/second")},
 	}
 }

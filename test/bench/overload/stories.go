@@ -24,9 +24,9 @@ func stories() map[string]story {
 func (p plan) forStory(name string) plan {
 	switch name {
 	case "rush":
-		p.patience = time.Second
+		p.clientTimeout = time.Second
 	case "query":
-		p.patience, p.query = time.Second, 50*time.Millisecond
+		p.clientTimeout, p.query = time.Second, 50*time.Millisecond
 	case "batch", "loop":
 		p.millicores = 0
 	}

@@ -17,7 +17,7 @@ import (
 // once. A wrong clock only costs messages.
 
 const (
-	beat = 100 * time.Millisecond
+	tick = 100 * time.Millisecond
 	// maxBatch is well below the number of answers that an owner remembers for each asker, so a
 	// report that must be repeated is charged once.
 	maxBatch = 512
@@ -34,16 +34,16 @@ type batches map[replica.Incarnation][]*Report
 func (t *Table) Run(ctx context.Context) {
 	wall := func() time.Duration { return time.Duration(clock.From(ctx).Wall().UnixNano()) }
 	for idle.Wait(ctx, t.wake) {
-		for lastBeat := wall() / beat; t.opened.Load() > 0; {
+		for lastTick := wall() / tick; t.opened.Load() > 0; {
 			due := batches{}
 			t.collectUrgent(due)
 			now := wall()
-			if i := now / beat; i != lastBeat {
+			if i := now / tick; i != lastTick {
 				t.collect(due, t.isDueIn(int64(i)))
-				lastBeat = i
+				lastTick = i
 			}
 			t.send(due)
-			if !idle.WaitAtMost(ctx, t.wake, beat-now%beat) {
+			if !idle.WaitAtMost(ctx, t.wake, tick-now%tick) {
 				return
 			}
 		}
@@ -58,14 +58,14 @@ func (t *Table) isDueIn(i int64) func(*Report) bool {
 	if len(ids) > 0 {
 		owner = ids[uint64(i)%uint64(len(ids))]
 	}
-	overdue := t.config.Now().Add(-time.Duration(len(ids)) * beat)
+	overdue := t.config.Now().Add(-time.Duration(len(ids)) * tick)
 	return func(r *Report) bool {
 		return r.opened <= overdue || t.config.Owner(r.digest.Partition()) == owner
 	}
 }
 
-// hurry makes an open report urgent. r may be nil. The lock of its shard is held.
-func (t *Table) hurry(r *Report) {
+// markUrgent makes an open report urgent. r may be nil. The lock of its shard is held.
+func (t *Table) markUrgent(r *Report) {
 	if r.size() == 0 || r.state != open || r.isUrgent {
 		return
 	}

@@ -11,22 +11,22 @@ import (
 // TakeAll peeks before it charges for denialFilterTTL after a denial of the key.
 const denialFilterTTL = time.Minute
 
-// doubts says until when TakeAll must peek before it charges. Each element is a clock.Instant.
+// denialFilter says until when TakeAll must peek before it charges. Each element is a clock.Instant.
 //
 // A client is over its limit under one rule, and keeps asking. If TakeAll charged at once, each
 // attempt would hold tokens of the other rules until its refund. The cache of denials can't prevent
 // that, because a flood of other keys evicts its entries. Here keys share places and nothing is
 // evicted, so a collision only costs a round trip.
-type doubts [4096]atomic.Int64
+type denialFilter [4096]atomic.Int64
 
-func (d *doubts) cell(key store.Digest) *atomic.Int64 {
-	return &d[key.Lo%uint64(len(d))]
+func (f *denialFilter) cell(key store.Digest) *atomic.Int64 {
+	return &f[key.Lo%uint64(len(f))]
 }
 
-func (d *doubts) recordDenial(key store.Digest, now clock.Instant) {
-	d.cell(key).Store(int64(now.Add(denialFilterTTL)))
+func (f *denialFilter) recordDenial(key store.Digest, now clock.Instant) {
+	f.cell(key).Store(int64(now.Add(denialFilterTTL)))
 }
 
-func (d *doubts) wasDenied(key store.Digest, now clock.Instant) bool {
-	return int64(now) < d.cell(key).Load()
+func (f *denialFilter) wasDenied(key store.Digest, now clock.Instant) bool {
+	return int64(now) < f.cell(key).Load()
 }

@@ -38,9 +38,9 @@ func decidedByOthers(v store.Verdict, now clock.Instant) answer {
 	return answer{decided, v, bucket.PathForwarded, now}
 }
 
-// A question is one request on its way through the cluster. hedge.go decides whom it asks. Only one
+// A forwarder is one request on its way through the cluster. hedge.go decides whom it asks. Only one
 // goroutine at a time may use a question.
-type question struct {
+type forwarder struct {
 	node    *Node
 	request store.Request
 	made    clock.Instant // when the age of the request's receipt was right
@@ -54,8 +54,8 @@ type question struct {
 	slowOwner    *transport.Exchange // the owner didn't answer in its time, but still may; or nil
 }
 
-func (n *Node) newQuestion(r store.Request, now clock.Instant) question {
-	return question{node: n, request: r, made: now}
+func (n *Node) newForwarder(r store.Request, now clock.Instant) forwarder {
+	return forwarder{node: n, request: r, made: now}
 }
 
 // deadlineMargin is the part of RequestTimeout that is left for the way back to the caller: inaccurate
@@ -63,55 +63,55 @@ func (n *Node) newQuestion(r store.Request, now clock.Instant) question {
 const deadlineMargin = 2 * time.Millisecond
 
 // begin begins an attempt.
-func (q *question) begin(timeout time.Duration) {
-	now, length := q.node.now(), timeout-deadlineMargin
-	q.half, q.expiry = now.Add(length/2), now.Add(length)
+func (f *forwarder) begin(timeout time.Duration) {
+	now, length := f.node.now(), timeout-deadlineMargin
+	f.half, f.expiry = now.Add(length/2), now.Add(length)
 }
 
 // end ends an attempt. A late answer goes to the garbage collector.
-func (q *question) end() {
-	q.slowOwner = nil
-	q.node.ownership.RecordAlive(q.node.now())
+func (f *forwarder) end() {
+	f.slowOwner = nil
+	f.node.ownership.RecordAlive(f.node.now())
 }
 
-func (q *question) isFirstHalf() bool { return q.node.now() < q.half }
+func (f *forwarder) isFirstHalf() bool { return f.node.now() < f.half }
 
-func (q *question) isExpired() bool { return q.node.now() >= q.expiry }
+func (f *forwarder) isExpired() bool { return f.node.now() >= f.expiry }
 
 // untilNextHalf returns the time until the present half of the attempt ends.
-func (q *question) untilNextHalf() time.Duration {
-	now := q.node.now()
-	if now < q.half {
-		return q.half.Sub(now)
+func (f *forwarder) untilNextHalf() time.Duration {
+	now := f.node.now()
+	if now < f.half {
+		return f.half.Sub(now)
 	}
-	return q.expiry.Sub(now)
+	return f.expiry.Sub(now)
 }
 
 // requestAt returns the request with the present age of its receipt. With an old age, a refund
 // would free tokens that have come back by themselves.
-func (q *question) requestAt(now clock.Instant) store.Request {
-	r := q.request
+func (f *forwarder) requestAt(now clock.Instant) store.Request {
+	r := f.request
 	if r.Receipt.Tokens > 0 {
-		r.Receipt.Age += now.Sub(q.made)
+		r.Receipt.Age += now.Sub(f.made)
 	}
 	return r
 }
 
 // ask asks one replica.
-func (q *question) ask(ctx context.Context, t target) answer {
-	isSelf := t.id == q.node.ownership.Self
+func (f *forwarder) ask(ctx context.Context, t target) answer {
+	isSelf := t.id == f.node.ownership.Self
 	switch {
 	case t.role == asSlowOwner:
-		return q.awaitSlowOwner(ctx)
+		return f.awaitSlowOwner(ctx)
 	case isSelf && t.role == asOwner:
-		return q.askSelf(q.node.decideIfOwner)
+		return f.askSelf(f.node.decideIfOwner)
 	case isSelf:
-		return q.askSelf(q.decideByOwnCopy)
+		return f.askSelf(f.decideByOwnCopy)
 	case t.role == asOwner:
 		// In the second half, a replica that is still claiming the partition may use its copy.
-		return q.askOwner(ctx, t.id, !q.isFirstHalf())
+		return f.askOwner(ctx, t.id, !f.isFirstHalf())
 	}
-	return q.askStandby(ctx, t.id)
+	return f.askStandby(ctx, t.id)
 }
 
 // mayBeCharged reports whether some replica may have charged a request that the caller won't serve.
@@ -120,81 +120,81 @@ func (q *question) ask(ctx context.Context, t target) answer {
 // failure policy denies the request, or the caller gives up. The client would pay for nothing, so A
 // must report the refusal to B. That is needless only if nothing was sent, or if B itself denied
 // the request and nobody else was asked.
-func (q *question) mayBeCharged(a answer) bool {
+func (f *forwarder) mayBeCharged(a answer) bool {
 	isRefused := a.result != decided || !a.verdict.Allowed
-	isOnlyAnswer := q.sent == 1 && a.path == bucket.PathForwarded
-	return q.request.Op == store.Take && q.request.Tokens > 0 && isRefused && q.sent > 0 && !isOnlyAnswer
+	isOnlyAnswer := f.sent == 1 && a.path == bucket.PathForwarded
+	return f.request.Op == store.Take && f.request.Tokens > 0 && isRefused && f.sent > 0 && !isOnlyAnswer
 }
 
 // askOwner waits for the owner for half of the time that is left. After that it keeps the exchange
-// as q.slowOwner, so that a late answer can still beat the hedged request. mayStandIn is
-// transport.Exchange.Standby.
-func (q *question) askOwner(ctx context.Context, owner replica.Incarnation, mayStandIn bool) answer {
-	c := q.send(owner, mayStandIn)
-	if c == nil {
+// as f.slowOwner, so that a late answer can still beat the hedged request. mayStandIn is
+// transport.Exchange.Hedged.
+func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, mayStandIn bool) answer {
+	ex := f.send(owner, mayStandIn)
+	if ex == nil {
 		return answer{result: silent}
 	}
-	now := q.node.now()
-	patience := q.expiry.Sub(now) / 2
-	timer := time.NewTimer(patience)
+	now := f.node.now()
+	hedgeDelay := f.expiry.Sub(now) / 2
+	timer := time.NewTimer(hedgeDelay)
 	defer timer.Stop()
-	if !transport.Await(ctx, timer.C, c, nil) {
+	if !transport.Await(ctx, timer.C, ex, nil) {
 		if ctx.Err() != nil {
 			return answer{result: abandoned}
 		}
-		q.node.lag.Record(q.node.now().Sub(now) - patience)
-		q.slowOwner = c
+		f.node.lag.Record(f.node.now().Sub(now) - hedgeDelay)
+		f.slowOwner = ex
 		return answer{result: silent}
 	}
-	defer q.node.exchanges.Put(c)
-	next := replica.Incarnation(c.Owner)
-	isStranger := next != 0 && q.node.member(next) == nil
+	defer f.node.exchanges.Put(ex)
+	next := replica.Incarnation(ex.Owner)
+	isStranger := next != 0 && f.node.member(next) == nil
 	if isStranger && !mayStandIn {
 		// B has handed the partition to the newcomer C, and redirects us there. But gossip hasn't
 		// told us about C yet, so we have no connection to it. B has one: ask B to relay the
 		// request.
-		return q.askOwner(ctx, owner, true)
+		return f.askOwner(ctx, owner, true)
 	}
-	return q.readOwner(c)
+	return f.readOwner(ex)
 }
 
 // askStandby sends a hedged request to a standby, and waits until the standby answers or the slow
 // owner decides after all. The standby relays the request to the owner if it can, and otherwise
 // decides from its copy.
-func (q *question) askStandby(ctx context.Context, standby replica.Incarnation) answer {
-	c := q.send(standby, true)
-	if c == nil {
+func (f *forwarder) askStandby(ctx context.Context, standby replica.Incarnation) answer {
+	ex := f.send(standby, true)
+	if ex == nil {
 		return answer{result: silent}
 	}
-	defer q.node.exchanges.Put(c)
-	for c.IsWaiting() {
-		if !transport.Await(ctx, nil, q.slowOwner, c) {
+	defer f.node.exchanges.Put(ex)
+	for ex.IsWaiting() {
+		if !transport.Await(ctx, nil, f.slowOwner, ex) {
 			return answer{result: abandoned}
 		}
-		if q.slowOwner.IsDecided() {
-			return q.read(q.slowOwner)
+		if f.slowOwner.IsDecided() {
+			return f.read(f.slowOwner)
 		}
 	}
-	return q.read(c)
+	return f.read(ex)
 }
 
 // awaitSlowOwner gives a slow owner the rest of the time.
-func (q *question) awaitSlowOwner(ctx context.Context) answer {
-	c := q.slowOwner
-	if c == nil {
+func (f *forwarder) awaitSlowOwner(ctx context.Context) answer {
+	ex := f.slowOwner
+	if ex == nil {
 		return answer{result: silent}
 	}
-	if c.IsWaiting() && !transport.Await(ctx, nil, c, nil) {
+	if ex.IsWaiting() && !transport.Await(ctx, nil, ex, nil) {
 		return answer{result: abandoned}
 	}
-	q.slowOwner = nil
-	return q.readOwner(c)
+	f.slowOwner = nil
+	return f.readOwner(ex)
 }
 
 // decideByOwnCopy decides by this replica's buckets, whether it is their standby or has become
 // their owner meanwhile.
-func (q *question) decideByOwnCopy(r *store.Request, now clock.Instant, v *store.Verdict) bool {
-	return q.node.decideIfOwner(r, now, v) || q.node.ownership.DecideByCopy(r, q.id, now, v)
+func (f *forwarder) decideByOwnCopy(r *store.Request, now clock.Instant, v *store.Verdict) bool {
+	return f.node.decideIfOwner(r, now, v) || f.node.ownership.DecideByCopy(r, f.id, now, v)
 }
 
 // askSelf lets this replica decide.
@@ -202,11 +202,11 @@ func (q *question) decideByOwnCopy(r *store.Request, now clock.Instant, v *store
 // A asks B, which charges the request, and then hands the partition to A before A has read the
 // answer. A must not charge the request again. B's answer has come with the partition, so Once
 // finds and repeats it.
-func (q *question) askSelf(decide func(*store.Request, clock.Instant, *store.Verdict) bool) answer {
-	now := q.node.now()
-	r := q.requestAt(now)
+func (f *forwarder) askSelf(decide func(*store.Request, clock.Instant, *store.Verdict) bool) answer {
+	now := f.node.now()
+	r := f.requestAt(now)
 	var v store.Verdict
-	if !q.node.answers.Once(q.id, &r, now, &v, func() bool { return decide(&r, now, &v) }) {
+	if !f.node.answers.Once(f.id, &r, now, &v, func() bool { return decide(&r, now, &v) }) {
 		return answer{result: undecided}
 	}
 	return decidedByOthers(v, now)
@@ -214,39 +214,39 @@ func (q *question) askSelf(decide func(*store.Request, clock.Instant, *store.Ver
 
 // send sends the request to a replica. The result is nil if the replica can't be reached, is known
 // to be silent, or has no time left.
-func (q *question) send(to replica.Incarnation, standby bool) *transport.Exchange {
-	m := q.node.member(to)
-	if m == nil || q.isExpired() {
+func (f *forwarder) send(to replica.Incarnation, standby bool) *transport.Exchange {
+	m := f.node.member(to)
+	if m == nil || f.isExpired() {
 		return nil
 	}
-	c := q.node.exchanges.Get()
-	c.Request, c.ID, c.Standby = q.requestAt(q.node.now()), q.id, standby
-	if err := m.Peer.Send(c, q.expiry); err != nil {
-		q.node.exchanges.Put(c)
+	ex := f.node.exchanges.Get()
+	ex.Request, ex.ID, ex.Hedged = f.requestAt(f.node.now()), f.id, standby
+	if err := m.Peer.Send(ex, f.expiry); err != nil {
+		f.node.exchanges.Put(ex)
 		return nil
 	}
-	q.id = c.ID
-	q.sent++
-	return c
+	f.id = ex.ID
+	f.sent++
+	return ex
 }
 
 // readOwner is read for the owner's answer. If the partition has moved, the next round asks its
 // new owner.
-func (q *question) readOwner(c *transport.Exchange) answer {
-	if c.NotOwner {
-		q.node.ownership.Redirect(q.request.Digest.Partition(), replica.Incarnation(c.Owner))
+func (f *forwarder) readOwner(ex *transport.Exchange) answer {
+	if ex.NotOwner {
+		f.node.ownership.Redirect(f.request.Digest.Partition(), replica.Incarnation(ex.Owner))
 	}
-	return q.read(c)
+	return f.read(ex)
 }
 
 // read translates an exchange that has ended.
-func (q *question) read(c *transport.Exchange) answer {
+func (f *forwarder) read(ex *transport.Exchange) answer {
 	switch {
-	case c.IsDecided():
-		q.node.denials.Observe(&q.request, &c.Verdict, q.made, c.Answered, q.node.timeline.Epoch())
-		q.node.slack.Observe(&q.request, c.Verdict, q.made, c.Answered)
-		return decidedByOthers(c.Verdict, c.Answered)
-	case c.NotOwner:
+	case ex.IsDecided():
+		f.node.denials.Observe(&f.request, &ex.Verdict, f.made, ex.Answered, f.node.timeline.Epoch())
+		f.node.slack.Observe(&f.request, ex.Verdict, f.made, ex.Answered)
+		return decidedByOthers(ex.Verdict, ex.Answered)
+	case ex.NotOwner:
 		return answer{result: undecided}
 	}
 	return answer{result: silent}
