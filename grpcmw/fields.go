@@ -22,18 +22,18 @@ const (
 )
 
 // fields returns the metadata about all limits of the call.
-func (q *request) fields() metadata.MD {
+func (req *request) fields() metadata.MD {
 	md := metadata.MD{}
-	for p := range q.Shown(nil) {
-		q.addFields(md, p)
+	for p := range req.Shown(nil) {
+		req.addFields(md, p)
 	}
 	return md
 }
 
 // addFields adds the fields about one limit. The limit that has denied the call comes first, or
 // else the limit with the fewest tokens left.
-func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
-	md[fieldPolicy] = []string{ratelimitfields.Parse(md[fieldPolicy]...).AddPolicies(q.InForce(p)).String()}
+func (req *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
+	md[fieldPolicy] = []string{ratelimitfields.Parse(md[fieldPolicy]...).AddPolicies(req.InForce(p)).String()}
 	d := p.State()
 	if d.BySlack { // this replica doesn't know the tokens that are left
 		return
@@ -42,14 +42,14 @@ func (q *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
 }
 
 // addDenial adds the fields of a denied call, and puts the limit with the longest RetryAfter first.
-func (q *request) addDenial(md metadata.MD, longest *middleware.Part[*Call]) {
-	q.addFields(md, longest)
+func (req *request) addDenial(md metadata.MD, longest *middleware.Part[*Call]) {
+	req.addFields(md, longest)
 	after, known := ratelimitfields.UntilMore(&longest.Decision)
 	if known {
 		md[fieldRetryAfter] = []string{strconv.FormatInt(ratelimitfields.RoundUp(after, time.Second), 10)}
 	}
 	if known || longest.Decision.RetryAfter == bucket.Never {
-		md[fieldPushback] = []string{pushback(q, longest.Decision.RetryAfter)}
+		md[fieldPushback] = []string{pushback(req, longest.Decision.RetryAfter)}
 	}
 }
 

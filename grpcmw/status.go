@@ -43,8 +43,8 @@ func undecidedStatus(err error) error {
 }
 
 // deniedStatus returns the status for a denied call.
-func (q *request) deniedStatus(d *middleware.Denial) error {
-	longest := &q.Parts[d.Index].Decision
+func (req *request) deniedStatus(d *middleware.Denial) error {
+	longest := &req.Parts[d.Index].Decision
 	limit := longest.Limit
 	if d.Impossible {
 		return status.Errorf(codes.InvalidArgument, "the call costs more than the limit %q ever allows, which is %d; the call can never pass, so ask for less", limit, limit.Capacity())
@@ -59,7 +59,7 @@ func (q *request) deniedStatus(d *middleware.Denial) error {
 		if d.Penalized {
 			text = fmt.Sprint("abnormal usage: ", limit)
 		}
-		details = append(details, q.quotaFailure())
+		details = append(details, req.quotaFailure())
 	}
 	s := status.New(code, text)
 	if detailed, err := s.WithDetails(details...); err == nil { // fails only for invalid UTF-8
@@ -69,9 +69,9 @@ func (q *request) deniedStatus(d *middleware.Denial) error {
 }
 
 // quotaFailure names the rules and limits that have denied the call.
-func (q *request) quotaFailure() *errdetails.QuotaFailure {
+func (req *request) quotaFailure() *errdetails.QuotaFailure {
 	f := &errdetails.QuotaFailure{}
-	for _, p := range q.Parts {
+	for _, p := range req.Parts {
 		if p.IsDenied() {
 			f.Violations = append(f.Violations, &errdetails.QuotaFailure_Violation{Subject: p.Rule.Name(), Description: p.Decision.Limit.String()})
 		}

@@ -39,8 +39,8 @@ func (f Refusal) RetryAfter() (time.Duration, bool) {
 func (f Refusal) Penalized() bool { return f.penalized }
 
 // deny refuses a request that at least one limit has denied.
-func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Denial) {
-	p := q.Parts[d.Index]
+func (req *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Denial) {
+	p := req.Parts[d.Index]
 	why := Refusal{
 		Status:    http.StatusTooManyRequests,
 		Decided:   Decided{Rule: p.Rule.Name(), Key: p.Key, Decision: p.Decision},
@@ -53,19 +53,19 @@ func (q *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.Den
 	case d.Impossible:
 		why.Status = http.StatusBadRequest // clients would repeat a 429 forever, and only a smaller request can pass
 	}
-	q.setFields(w.Header(), d)
+	req.setFields(w.Header(), d)
 	if d.Impossible {
 		w.Header().Del("Retry-After") // of another limit; no wait helps
 	}
-	if log := q.limits.service.Log(); log.Enabled(q, slog.LevelDebug) {
-		log.DebugContext(q, "httpmw: denied", "rule", why.Rule, "limit", why.Decision.Limit.String(), "method", bounded.Text(r.Method), "route", r.Pattern)
+	if log := req.limits.service.Log(); log.Enabled(req, slog.LevelDebug) {
+		log.DebugContext(req, "httpmw: denied", "rule", why.Rule, "limit", why.Decision.Limit.String(), "method", bounded.Text(r.Method), "route", r.Pattern)
 	}
-	q.refuse(w, r, why)
+	req.refuse(w, r, why)
 }
 
 // refuse answers a request that doesn't reach its handler.
-func (q *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
-	rs, protocol := &q.limits.responses, clientProtocol(r)
+func (req *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
+	rs, protocol := &req.limits.responses, clientProtocol(r)
 	if rs.Refused != nil {
 		answer := &response{ResponseWriter: w, status: why.Status}
 		w.Header().Set("Cache-Control", "no-store")

@@ -20,15 +20,15 @@ type request struct {
 }
 
 // admit charges the request. If the result is false, admit has refused the request.
-func (q *request) admit(w http.ResponseWriter, r *http.Request) bool {
-	q.inner = r.WithContext(q)
-	denial, err := q.Admit(r.Context(), q.limits.service, q.limits.limits, q.inner)
-	passBackBody(r, q.inner)
+func (req *request) admit(w http.ResponseWriter, r *http.Request) bool {
+	req.inner = r.WithContext(req)
+	denial, err := req.Admit(r.Context(), req.limits.service, req.limits.limits, req.inner)
+	passBackBody(r, req.inner)
 	switch {
 	case err != nil:
-		q.refuse(w, r, Refusal{Status: statusOf(err), Err: err})
+		req.refuse(w, r, Refusal{Status: statusOf(err), Err: err})
 	case denial != nil:
-		q.deny(w, r, denial)
+		req.deny(w, r, denial)
 	default:
 		return true
 	}
@@ -49,38 +49,38 @@ func statusOf(err error) int {
 }
 
 // serve calls the handler for an admitted request.
-func (q *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	response := &response{ResponseWriter: w, request: q, status: http.StatusOK}
+func (req *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	response := &response{ResponseWriter: w, request: req, status: http.StatusOK}
 	returned := false
-	defer q.release(response) // also if the function of CostAfter panics
+	defer req.release(response) // also if the function of CostAfter panics
 	defer func() {
-		q.end(response, returned)
-		q.SettleCost()
-		passBack(r, q.inner)
+		req.end(response, returned)
+		req.SettleCost()
+		passBack(r, req.inner)
 	}()
-	next.ServeHTTP(response.writer(), q.inner)
+	next.ServeHTTP(response.writer(), req.inner)
 	returned = true
 }
 
 // beginResponse is called once, just before the header is sent. It settles the charges, unless the
 // true status is known only at the end, and sets the header fields.
-func (q *request) beginResponse(w http.ResponseWriter, status int) {
+func (req *request) beginResponse(w http.ResponseWriter, status int) {
 	h := w.Header()
 	switch {
 	case status == http.StatusOK && protocolOf(h) != plainHTTP:
-		q.isStatusAtEnd = true
-	case q.mayBeReplaced(w):
-		q.heldStatus = status
+		req.isStatusAtEnd = true
+	case req.mayBeReplaced(w):
+		req.heldStatus = status
 	default:
-		q.Settle(q.outcome(status, h))
+		req.Settle(req.outcome(status, h))
 	}
-	q.setFields(h, nil)
+	req.setFields(h, nil)
 }
 
 // mayBeReplaced reports whether w may hold the response back, and send another at the deadline, as
 // http.TimeoutHandler does.
-func (q *request) mayBeReplaced(w http.ResponseWriter) bool {
-	if _, hasDeadline := q.Deadline(); !hasDeadline {
+func (req *request) mayBeReplaced(w http.ResponseWriter) bool {
+	if _, hasDeadline := req.Deadline(); !hasDeadline {
 		return false
 	}
 	for unwrap(w) != nil {
@@ -91,34 +91,34 @@ func (q *request) mayBeReplaced(w http.ResponseWriter) bool {
 }
 
 // hijacked is called in place of beginResponse when the handler takes over the connection.
-func (q *request) hijacked(h http.Header) {
-	q.ReportUnseen("the handler has hijacked the connection. Let it call WriteHeader first, or use CostByHandler")
-	q.Settle(unseen(http.StatusSwitchingProtocols, h))
+func (req *request) hijacked(h http.Header) {
+	req.WarnUnseen("the handler has hijacked the connection. Let it call WriteHeader first, or use CostByHandler")
+	req.Settle(unseen(http.StatusSwitchingProtocols, h))
 }
 
 // end settles the charges that are still open when the handler has returned or panicked.
-func (q *request) end(w *response, returned bool) {
+func (req *request) end(w *response, returned bool) {
 	h := w.Header()
 	switch {
-	case w.committed && !q.isOutcomeOpen():
+	case w.committed && !req.isOutcomeOpen():
 		return
 	case !returned:
-		q.Settle(unseen(http.StatusInternalServerError, h))
-	case q.heldStatus != 0:
-		q.Settle(q.outcome(q.heldStatus, h))
-	case q.isStatusAtEnd || h.Get(fieldGRPCStatus) != "":
-		q.Settle(q.rpcOutcome(h))
+		req.Settle(unseen(http.StatusInternalServerError, h))
+	case req.heldStatus != 0:
+		req.Settle(req.outcome(req.heldStatus, h))
+	case req.isStatusAtEnd || h.Get(fieldGRPCStatus) != "":
+		req.Settle(req.rpcOutcome(h))
 	default:
-		q.ReportUnseen("the handler has written no response. Let it call WriteHeader; if a router writes the response later, put the limit around the router; " + fiberRemedy)
-		q.Settle(unseen(http.StatusOK, h))
+		req.WarnUnseen("the handler has written no response. Let it call WriteHeader; if a router writes the response later, put the limit around the router; " + fiberRemedy)
+		req.Settle(unseen(http.StatusOK, h))
 	}
 	if !w.committed {
-		q.setFields(h, nil)
+		req.setFields(h, nil)
 	}
 }
 
 // isOutcomeOpen reports whether beginResponse has left the charges for the end.
-func (q *request) isOutcomeOpen() bool { return q.isStatusAtEnd || q.heldStatus != 0 }
+func (req *request) isOutcomeOpen() bool { return req.isStatusAtEnd || req.heldStatus != 0 }
 
 // statusClientClosed is the status of nginx and Connect for a request that the client has canceled.
 const statusClientClosed = 499
@@ -126,19 +126,19 @@ const statusClientClosed = 499
 // outcome returns the outcome for a status that the handler has written. A client can cut a handler
 // short, by hanging up or by a timeout in a header. The resulting error says nothing about the work
 // so far. And once the context has ended, not even a success reaches the client.
-func (q *request) outcome(status int, h http.Header) middleware.Outcome {
+func (req *request) outcome(status int, h http.Header) middleware.Outcome {
 	gaveUp := status == statusClientClosed || status == http.StatusGatewayTimeout
-	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: gaveUp || q.Ended() != nil}
+	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: gaveUp || req.Ended() != nil}
 }
 
 // rpcOutcome returns the outcome of a call of gRPC or Connect whose handler has returned.
-func (q *request) rpcOutcome(h http.Header) middleware.Outcome {
+func (req *request) rpcOutcome(h http.Header) middleware.Outcome {
 	status, ok := grpcStatus(h)
 	if !ok {
-		q.ReportUnseen("the response has no Grpc-Status in its header or trailers, as in gRPC-Web and in streams of Connect. Use CostByHandler")
+		req.WarnUnseen("the response has no Grpc-Status in its header or trailers, as in gRPC-Web and in streams of Connect. Use CostByHandler")
 		return unseen(http.StatusOK, h)
 	}
-	return q.outcome(status, h)
+	return req.outcome(status, h)
 }
 
 // unseen returns the outcome for a status that is only assumed.
@@ -149,22 +149,22 @@ func unseen(status int, h http.Header) middleware.Outcome {
 const fiberRemedy = "with Fiber, use the native middleware in docs/http.md#fiber"
 
 // release frees the slots at the end of the request.
-func (q *request) release(w *response) {
+func (req *request) release(w *response) {
 	// The middleware adaptor of Fiber calls the true handler only after the middleware has returned
 	// without a response. Nothing reliably tells when such a request ends, so a slot that was kept
 	// could stay taken for ever.
-	_, isFastHTTP := q.Outermost().(interface{ SetUserValue(key, value any) })
+	_, isFastHTTP := req.Outermost().(interface{ SetUserValue(key, value any) })
 	if isFastHTTP && !w.committed {
-		q.ReportEarlyRelease(fiberRemedy)
+		req.WarnEarlyRelease(fiberRemedy)
 	}
-	q.Release()
+	req.Release()
 }
 
 // setFields sets the header fields for all decisions. denial is nil for an admitted request.
-func (q *request) setFields(h http.Header, denial *middleware.Denial) {
-	f := fields{responses: &q.limits.responses, header: h}
-	for p := range q.Shown(denial) {
-		f.add(q.InForce(p), p.State())
+func (req *request) setFields(h http.Header, denial *middleware.Denial) {
+	f := fields{responses: &req.limits.responses, header: h}
+	for p := range req.Shown(denial) {
+		f.add(req.InForce(p), p.State())
 	}
 	f.flush()
 }

@@ -54,7 +54,7 @@ func (c *call) areRequestsScarcer(ctx context.Context) bool {
 		return true
 	}
 	tokens := c.peek(ctx, c.rule, c.cost)
-	return passesNow(tokens) && room(requests, 1, left) < room(tokens, c.cost, left)
+	return passesNow(tokens) && estimateCalls(requests, 1, left) < estimateCalls(tokens, c.cost, left)
 }
 
 // peek returns the decision that a charge would get now. After an error that is a denial, and Wait
@@ -66,8 +66,8 @@ func (c *call) peek(ctx context.Context, rule *bucket.Rule, tokens int64) bucket
 
 func passesNow(d bucket.Decision) bool { return d.Allowed && d.Delay == 0 }
 
-// room estimates from a look how many calls with a cost can pass in the time left.
-func room(d bucket.Decision, cost int64, left time.Duration) float64 {
+// estimateCalls estimates from a look how many calls with a cost can pass in the time left.
+func estimateCalls(d bucket.Decision, cost int64, left time.Duration) float64 {
 	if cost == 0 {
 		return math.Inf(1)
 	}

@@ -319,10 +319,10 @@ func TestRefusedClientStopsNobodyElse(t *testing.T) {
 func TestVisitorWhoHangsUpBreaksNoOtherPage(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
 		call := overHTTP("20/second burst 1")(t, node, working(300*time.Millisecond))
-		visit := func(patience time.Duration) (answers int64) {
+		visit := func(timeout time.Duration) (answers int64) {
 			ctx, hangUp := context.WithCancel(context.WithValue(t.Context(), http.ServerContextKey, &http.Server{}))
 			defer hangUp()
-			defer time.AfterFunc(patience, hangUp).Stop()
+			defer time.AfterFunc(timeout, hangUp).Stop()
 			page := callers{ctx: ctx}
 			for range 30 {
 				page.begin(call)

@@ -82,14 +82,14 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 			charges = append(charges, middleware.RemoteCharge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens, Timing: p.timing})
 		}
 	}
-	q, denial, err := s.shared.Admit(ctx, charges, middleware.NobodyWaits)
+	req, denial, err := s.shared.Admit(ctx, charges, middleware.NobodyWaits)
 	if err != nil {
 		fail(parts, err)
 		return admission{parts: parts}
 	}
 	for i, p := range limited {
-		decided := q.Parts[i]
-		p.Rule, p.decision, p.isHidden = q.InForce(decided), decided.Decision, !q.IsShown(decided)
+		decided := req.Parts[i]
+		p.Rule, p.decision, p.isHidden = req.InForce(decided), decided.Decision, !req.IsShown(decided)
 		if !decided.Decided {
 			p.err = errSkipped
 		}
@@ -100,7 +100,7 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 	if denial != nil {
 		return admission{parts: parts}
 	}
-	return admission{parts, q.Cancel}
+	return admission{parts, req.Cancel}
 }
 
 // peekForDenial looks at each key. At the first denial it sends the parts, with only that one
@@ -110,7 +110,7 @@ func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<-
 	defer cancel()
 	forEach(len(parts), func(i int) {
 		p := parts[i]
-		if p.Rule == nil || p.timing == middleware.Arisen {
+		if p.Rule == nil || p.timing == middleware.Incurred {
 			return
 		}
 		p.decision, p.err = s.shared.Peek(ctx, p.Rule, p.Key, max(1, p.tokens))

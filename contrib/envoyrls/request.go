@@ -78,7 +78,7 @@ func (s *Service) timing(ctx context.Context, d *common.RateLimitDescriptor, tok
 	case tokens == 0:
 		return middleware.Later
 	case tokens < 0, tokens > 1 && isReported:
-		return middleware.Arisen
+		return middleware.Incurred
 	}
 	return middleware.InAdvance
 }
@@ -92,7 +92,7 @@ func (s *Service) isKnownInAdvance(ctx context.Context, d *common.RateLimitDescr
 		if e.GetValue() == inAdvance {
 			return true
 		}
-		s.shared.Report(ctx, "the entry "+costKey+" has an unknown value and is ignored; use "+inAdvance, "")
+		s.shared.WarnOnce(ctx, "the entry "+costKey+" has an unknown value and is ignored; use "+inAdvance, "")
 	}
 	return false
 }
@@ -115,7 +115,7 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 		s.reportDescriptor(ctx, domain, d)
 	}
 	if m.lacksPlan {
-		s.shared.Report(ctx, "a descriptor has an unknown plan, so the rule itself applies; add the plan", m.Rule.Name())
+		s.shared.WarnOnce(ctx, "a descriptor has an unknown plan, so the rule itself applies; add the plan", m.Rule.Name())
 	}
 	return m
 }

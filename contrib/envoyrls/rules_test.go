@@ -26,7 +26,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/rules"
 )
 
-// The table in test/ways has what Envoy's service shares with the other ways in.
+// The table in test/conformance has what Envoy's service shares with the other frontends.
 
 func parse(t *testing.T, text string) *rules.Set {
 	t.Helper()

@@ -23,7 +23,7 @@ func (s *Service) Unmatched() Unmatched {
 // reportDomain counts a descriptor of an unknown domain, and warns once for the domain.
 func (s *Service) reportDomain(ctx context.Context, domain string) {
 	s.unknownDomain.Add(1)
-	s.shared.Report(ctx, "no rule has the domain of a request, so nothing is limited; check the domain in Envoy's filter", bounded.Text(escape(domain)+"/..."))
+	s.shared.WarnOnce(ctx, "no rule has the domain of a request, so nothing is limited; check the domain in Envoy's filter", bounded.Text(escape(domain)+"/..."))
 }
 
 // reportDescriptor counts a descriptor without a rule, and warns once for its keys. Values may be
@@ -31,7 +31,7 @@ func (s *Service) reportDomain(ctx context.Context, domain string) {
 func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
 	entries := withoutMarkers(d.GetEntries())
-	s.shared.Report(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with mode off", bounded.Text(nameOfKeys(domain, entries)))
+	s.shared.WarnOnce(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with mode off", bounded.Text(nameOfKeys(domain, entries)))
 }
 
 // nameOfKeys returns the name of the rule for all descriptors with the keys of the entries.
@@ -55,6 +55,6 @@ func (s *Service) reportRules(ctx context.Context, source Source) {
 	}
 	s.reported.Store(index)
 	for name, problem := range index.problems {
-		s.shared.Report(ctx, "a rule doesn't work as it is written", name, "problem", problem)
+		s.shared.WarnOnce(ctx, "a rule doesn't work as it is written", name, "problem", problem)
 	}
 }

@@ -42,13 +42,13 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 // pass charges a proxy's request, and returns at its turn. The error says why the request must not
 // pass.
 func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, key string) error {
-	q, denial, err := a.service.Admit(r.Context(), []middleware.RemoteCharge{{Rule: rule, Key: key, Tokens: 1}}, middleware.WaitHere)
+	req, denial, err := a.service.Admit(r.Context(), []middleware.RemoteCharge{{Rule: rule, Key: key, Tokens: 1}}, middleware.WaitHere)
 	if err != nil {
 		return err
 	}
-	setHeaders(w.Header(), q, denial)
+	setHeaders(w.Header(), req, denial)
 	if denial != nil {
-		return &problem{status: statusOf(denial), detail: "the request is denied; reason: " + q.Parts[denial.Index].Decision.Reason.String()}
+		return &problem{status: statusOf(denial), detail: "the request is denied; reason: " + req.Parts[denial.Index].Decision.Reason.String()}
 	}
 	return nil
 }

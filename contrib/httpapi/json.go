@@ -47,24 +47,24 @@ func (a *api) take(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	q, denial, err := a.service.Admit(r.Context(), charges, middleware.CallerWaits)
+	req, denial, err := a.service.Admit(r.Context(), charges, middleware.CallerWaits)
 	if err != nil {
 		return err
 	}
 	var decisions []decision
-	for _, p := range q.Parts {
+	for _, p := range req.Parts {
 		decisions = append(decisions, newDecision(p.Decision))
 	}
-	answer := decisions[slices.Index(q.Parts, q.NearestShown())]
+	answer := decisions[slices.Index(req.Parts, req.NearestShown())]
 	if denial != nil {
 		answer = decisions[denial.Index]
 	} else {
-		answer.Delay = seconds(q.Delay())
+		answer.Delay = seconds(req.Delay())
 	}
 	if isList {
 		answer.Charges = decisions
 	}
-	setHeaders(w.Header(), q, denial)
+	setHeaders(w.Header(), req, denial)
 	writeJSON(w, statusOf(denial), "application/json", answer)
 	return nil
 }
@@ -130,9 +130,9 @@ func statusOf(denial *middleware.Denial) int {
 }
 
 // setHeaders sets the headers of package httpmw.
-func setHeaders(h http.Header, q *middleware.Remote, denial *middleware.Denial) {
-	for p := range q.Shown(denial) {
-		httpmw.SetHeaders(h, q.InForce(p), *p.State())
+func setHeaders(h http.Header, req *middleware.Remote, denial *middleware.Denial) {
+	for p := range req.Shown(denial) {
+		httpmw.SetHeaders(h, req.InForce(p), *p.State())
 	}
 	if denial != nil && denial.Impossible {
 		h.Del("Retry-After") // of another limit; no wait helps

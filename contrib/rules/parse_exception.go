@@ -65,16 +65,16 @@ func (p *parser) change(f field, name string, rules []*bucket.Rule) (_ bucket.Ch
 	if !ok {
 		return bucket.Change{}, false
 	}
-	change, misfit := bucket.ParseChange(text)
-	if misfit == nil {
+	change, changeErr := bucket.ParseChange(text)
+	if changeErr == nil {
 		for _, rule := range rules {
 			_, err := rule.Apply(change)
 			if err == nil {
 				return change, true
 			}
-			misfit = cmp.Or(misfit, err)
+			changeErr = cmp.Or(changeErr, err)
 		}
 	}
-	p.addError(f.value, name, misfit)
+	p.addError(f.value, name, changeErr)
 	return change, false
 }

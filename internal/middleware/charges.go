@@ -28,9 +28,9 @@ const (
 	// Later is a cost that isn't known yet. The request passes if a token is left, and is charged
 	// nothing.
 	Later
-	// Arisen is the cost of work that is done. It is charged in any case, and denied if it leaves a
+	// Incurred is the cost of work that is done. It is charged in any case, and denied if it leaves a
 	// debt. A negative cost gives tokens back, and is never denied.
-	Arisen
+	Incurred
 )
 
 // Waiter says who waits for the turn of a request under a leaky bucket.
@@ -49,17 +49,17 @@ type Remote = Request[struct{}]
 // Admit is Request.Admit for a request that another program serves. As in TakeAll, each charge
 // counts, also if another one has the same rule and key.
 func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Waiter) (*Remote, *Denial, error) {
-	q := &Remote{Context: ctx, service: s, waiter: waiter}
+	req := &Remote{Context: ctx, service: s, waiter: waiter}
 	for _, c := range charges {
-		limit := &Limit[struct{}]{PeekFirst: c.Timing == Later, hasArisen: c.Timing == Arisen}
-		q.Parts = append(q.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: spent.Escape(c.Key), tokens: c.Tokens})
+		limit := &Limit[struct{}]{PeekFirst: c.Timing == Later, isIncurred: c.Timing == Incurred}
+		req.Parts = append(req.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: spent.Escape(c.Key), tokens: c.Tokens})
 	}
-	denial, err := q.admit()
-	return q, denial, err
+	denial, err := req.admit()
+	return req, denial, err
 }
 
 // Cancel gives back the charges of an admitted request that was refused after all.
-func (q *Request[R]) Cancel() { q.giveBack() }
+func (req *Request[R]) Cancel() { req.rollback() }
 
 // Peek is that of the limiter, for the key of a client.
 func (s *Service) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
@@ -81,19 +81,19 @@ func (s *Service) Reset(ctx context.Context, rule *bucket.Rule, key string) erro
 	return s.limiter.Reset(ctx, rule, spent.Escape(key))
 }
 
-// chargeArisen decides the parts whose costs have arisen. A denial of one doesn't spare the others.
-func (q *Request[R]) chargeArisen() error {
+// chargeIncurred decides the parts whose costs have arisen. A denial of one doesn't spare the others.
+func (req *Request[R]) chargeIncurred() error {
 	var calls []func()
 	var errs []error
-	for _, p := range q.Parts {
-		if p.Limit.hasArisen {
+	for _, p := range req.Parts {
+		if p.Limit.isIncurred {
 			i := len(errs)
 			errs = append(errs, nil)
-			calls = append(calls, func() { errs[i] = p.record(q.chargeForGood(p)) })
+			calls = append(calls, func() { errs[i] = p.record(req.chargeForGood(p)) })
 		}
 	}
 	inParallel(calls)
-	if q.isDenied() {
+	if req.isDenied() {
 		return nil
 	}
 	return errors.Join(errs...)
@@ -101,29 +101,29 @@ func (q *Request[R]) chargeArisen() error {
 
 // chargeForGood charges the cost of p that has arisen. The decision has no receipt, so nothing
 // gives the cost back.
-func (q *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
+func (req *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
 	if p.tokens < 0 {
-		return q.giveTokensBack(p), nil
+		return req.giveTokensBack(p), nil
 	}
-	limiter, rule := q.service.limiter, q.InForce(p)
+	limiter, rule := req.service.limiter, req.InForce(p)
 	if rule.Mode() == bucket.Shadow { // it doesn't count the requests that it would have denied
-		if d, err := limiter.Peek(q.Context, p.Rule, p.Key, 1); err == nil && d.WouldDeny {
+		if d, err := limiter.Peek(req.Context, p.Rule, p.Key, 1); err == nil && d.WouldDeny {
 			return d, nil
 		}
 	}
 	if !canOwe(rule) {
-		return q.fillLog(p, p.tokens)
+		return req.fillLog(p, p.tokens)
 	}
-	if _, err := limiter.Adjust(q.Context, p.Rule, p.Key, p.tokens); err != nil {
+	if _, err := limiter.Adjust(req.Context, p.Rule, p.Key, p.tokens); err != nil {
 		return bucket.Decision{}, err
 	}
-	return limiter.Peek(q.Context, p.Rule, p.Key, 0)
+	return limiter.Peek(req.Context, p.Rule, p.Key, 0)
 }
 
 // giveTokensBack has no error, because the node keeps trying, and the other parts still need their
 // decisions.
-func (q *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
-	d, err := q.service.limiter.Adjust(q.Context, p.Rule, p.Key, p.tokens)
+func (req *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
+	d, err := req.service.limiter.Adjust(req.Context, p.Rule, p.Key, p.tokens)
 	if err != nil {
 		return bucket.Decision{Allowed: true, Degraded: true, Limit: p.Rule.Limits()[0]}
 	}
@@ -132,11 +132,11 @@ func (q *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
 }
 
 // fillLog charges as many of the tokens as a rule without debts has room for.
-func (q *Request[R]) fillLog(p *Part[R], tokens int64) (bucket.Decision, error) {
-	d, err := q.service.limiter.TakeAtMost(context.WithoutCancel(q.Context), p.Rule, p.Key, tokens)
+func (req *Request[R]) fillLog(p *Part[R], tokens int64) (bucket.Decision, error) {
+	d, err := req.service.limiter.TakeAtMost(context.WithoutCancel(req.Context), p.Rule, p.Key, tokens)
 	if err == nil && d.Receipt.Tokens() < tokens {
-		q.service.Report(q, "a part of a cost isn't charged, because a sliding log can't have a debt; choose another algorithm, such as sliding", p.Rule.Name())
-		return q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1)
+		req.service.WarnOnce(req, "a part of a cost isn't charged, because a sliding log can't have a debt; choose another algorithm, such as sliding", p.Rule.Name())
+		return req.service.limiter.Peek(req.Context, p.Rule, p.Key, 1)
 	}
 	d.Receipt = bucket.Receipt{}
 	return d, err

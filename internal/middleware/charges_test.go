@@ -20,11 +20,11 @@ func TestTimings(t *testing.T) {
 		"in advance":            {"10/hour", InAdvance, 3, false, 1},
 		"too much in advance":   {"10/hour", InAdvance, 5, true, 4},
 		"later":                 {"10/hour", Later, 1, false, 4},
-		"arisen":                {"10/hour", Arisen, 3, false, 1},
-		"a debt":                {"10/hour", Arisen, 5, true, 0},
-		"given back":            {"10/hour", Arisen, -2, false, 6},
-		"arisen under a log":    {"10/hour log", Arisen, 3, false, 1},
-		"more than a log holds": {"10/hour log", Arisen, 5, true, 0},
+		"arisen":                {"10/hour", Incurred, 3, false, 1},
+		"a debt":                {"10/hour", Incurred, 5, true, 0},
+		"given back":            {"10/hour", Incurred, -2, false, 6},
+		"arisen under a log":    {"10/hour log", Incurred, 3, false, 1},
+		"more than a log holds": {"10/hour log", Incurred, 5, true, 0},
 	} {
 		simulate(t, name, func(s *service) {
 			ctx, l := s.t.Context(), newLimit("api", tt.rule)

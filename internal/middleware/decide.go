@@ -11,32 +11,32 @@ import (
 
 // decide decides the parts, up to the first denial. First come the questions that need no refund if
 // another limit denies the request. Last come the limits under which the request waits.
-func (q *Request[R]) decide() error {
-	for _, step := range []func() error{q.chargeArisen, q.decideLastDenied, q.peekAndAcquire, q.take, q.waitForTokens} {
+func (req *Request[R]) decide() error {
+	for _, step := range []func() error{req.chargeIncurred, req.decideLastDenied, req.peekAndAcquire, req.take, req.waitForTokens} {
 		if err := step(); err != nil {
 			return err
 		}
-		if q.isDenied() {
+		if req.isDenied() {
 			break
 		}
 	}
-	q.recordDenials()
+	req.recordDenials()
 	return nil
 }
 
 // peekAndAcquire decides the penalties, the limits with PeekFirst and the limits on running
 // requests.
-func (q *Request[R]) peekAndAcquire() error {
-	for _, p := range q.Parts {
+func (req *Request[R]) peekAndAcquire() error {
+	for _, p := range req.Parts {
 		var err error
 		switch {
 		case p.Decided:
 		case p.Limit.IsPenalty:
-			err = p.record(q.service.limiter.Peek(q.Context, p.Rule, p.Key, 1))
+			err = p.record(req.service.limiter.Peek(req.Context, p.Rule, p.Key, 1))
 		case p.Limit.PeekFirst:
-			err = p.record(q.peek(p))
+			err = p.record(req.peek(p))
 		case isConcurrent(p.Rule):
-			err = p.record(q.acquire(p))
+			err = p.record(req.acquire(p))
 		}
 		if err != nil || p.IsDenied() {
 			return err
@@ -51,25 +51,25 @@ func (p *Part[R]) precedesTake() bool {
 }
 
 // peek reports whether a token is left for p, and charges none.
-func (q *Request[R]) peek(p *Part[R]) (bucket.Decision, error) {
-	limiter := q.service.limiter
-	d, err := limiter.Peek(q.Context, p.Rule, p.Key, 1)
+func (req *Request[R]) peek(p *Part[R]) (bucket.Decision, error) {
+	limiter := req.service.limiter
+	d, err := limiter.Peek(req.Context, p.Rule, p.Key, 1)
 	if err != nil || d.Allowed || len(p.Rule.Penalties()) == 0 {
 		return d, err
 	}
 	// Only the denial of a Take counts for the penalties of the rule.
-	d, err = limiter.Take(q.Context, p.Rule, p.Key, 1)
+	d, err = limiter.Take(req.Context, p.Rule, p.Key, 1)
 	if err == nil && d.Allowed { // a token has come back between the two calls
-		_ = limiter.Refund(q.Context, d.Receipt) // the limiter keeps trying, and counts a failure
+		_ = limiter.Refund(req.Context, d.Receipt) // the limiter keeps trying, and counts a failure
 		d.Receipt = bucket.Receipt{}
 	}
 	return d, err
 }
 
 // take decides the remaining parts that don't wait, all or nothing.
-func (q *Request[R]) take() error {
+func (req *Request[R]) take() error {
 	var parts []*Part[R]
-	for _, p := range q.Parts {
+	for _, p := range req.Parts {
 		if !p.Decided && !p.precedesTake() && p.Limit.Wait == nil {
 			parts = append(parts, p)
 		}
@@ -79,13 +79,13 @@ func (q *Request[R]) take() error {
 		return nil
 	case 1:
 		p := parts[0]
-		return p.record(q.service.limiter.Take(q.Context, p.Rule, p.Key, p.tokens))
+		return p.record(req.service.limiter.Take(req.Context, p.Rule, p.Key, p.tokens))
 	}
 	charges := make([]bucket.Charge, len(parts))
 	for i, p := range parts {
 		charges[i] = bucket.Charge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens}
 	}
-	decisions, err := q.service.limiter.TakeAll(q.Context, charges)
+	decisions, err := req.service.limiter.TakeAll(req.Context, charges)
 	if err != nil {
 		return err
 	}
@@ -99,13 +99,13 @@ func (q *Request[R]) take() error {
 }
 
 // waitForTokens decides the parts that wait.
-func (q *Request[R]) waitForTokens() error {
-	for _, p := range q.Parts {
+func (req *Request[R]) waitForTokens() error {
+	for _, p := range req.Parts {
 		if p.Decided {
 			continue
 		}
-		q.hasQueued = true
-		err := p.record(p.Limit.Wait(q.Context, p.Rule, p.Key, p.tokens))
+		req.hasQueued = true
+		err := p.record(p.Limit.Wait(req.Context, p.Rule, p.Key, p.tokens))
 		if err != nil || p.IsDenied() {
 			return err
 		}
@@ -121,32 +121,32 @@ func (p *Part[R]) record(d bucket.Decision, err error) error {
 	return err
 }
 
-func (q *Request[R]) isDenied() bool { return slices.ContainsFunc(q.Parts, (*Part[R]).IsDenied) }
+func (req *Request[R]) isDenied() bool { return slices.ContainsFunc(req.Parts, (*Part[R]).IsDenied) }
 
 // Delay returns the time until the turn of the request under all leaky buckets, counted from the
 // decision.
-func (q *Request[R]) Delay() (delay time.Duration) {
-	for _, p := range q.Parts {
-		delay = max(delay, q.delayOf(p))
+func (req *Request[R]) Delay() (delay time.Duration) {
+	for _, p := range req.Parts {
+		delay = max(delay, req.delayOf(p))
 	}
 	return delay
 }
 
 // delayOf returns the time until the turn of p. A rule that isn't enforced delays nobody.
-func (q *Request[R]) delayOf(p *Part[R]) time.Duration {
+func (req *Request[R]) delayOf(p *Part[R]) time.Duration {
 	if p.Decision.Delay == 0 || p.Limit.Wait != nil {
 		return 0
 	}
-	if q.InForce(p).Mode() != bucket.Enforce {
+	if req.InForce(p).Mode() != bucket.Enforce {
 		return 0
 	}
 	return p.Decision.Delay
 }
 
 // denyDelayed denies the parts whose turn isn't now.
-func (q *Request[R]) denyDelayed() {
-	for _, p := range q.Parts {
-		if delay := q.delayOf(p); delay > 0 {
+func (req *Request[R]) denyDelayed() {
+	for _, p := range req.Parts {
+		if delay := req.delayOf(p); delay > 0 {
 			d := &p.Decision
 			d.Allowed, d.Reason, d.RetryAfter, d.Delay, d.Remaining = false, bucket.ByLimit, delay, 0, 0
 		}
@@ -155,19 +155,19 @@ func (q *Request[R]) denyDelayed() {
 
 // waitForTurn waits for the turn of the request, if that is the task of this package. It returns an
 // error if the context ends earlier, and returns at once if the deadline is too early.
-func (q *Request[R]) waitForTurn() error {
-	if q.waiter == NobodyWaits {
-		q.denyDelayed()
+func (req *Request[R]) waitForTurn() error {
+	if req.waiter == NobodyWaits {
+		req.denyDelayed()
 	}
-	delay := q.Delay()
-	if delay == 0 || q.waiter == CallerWaits {
+	delay := req.Delay()
+	if delay == 0 || req.waiter == CallerWaits {
 		return nil
 	}
-	if deadline, ok := q.Deadline(); ok && time.Until(deadline) < delay {
+	if deadline, ok := req.Deadline(); ok && time.Until(deadline) < delay {
 		return context.DeadlineExceeded
 	}
-	q.hasQueued = true
-	return sleep(q, delay)
+	req.hasQueued = true
+	return sleep(req, delay)
 }
 
 // sleep waits for d, or returns the error of ctx.

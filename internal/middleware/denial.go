@@ -17,51 +17,51 @@ type Denial struct {
 	Impossible bool     // the request costs more than the limit ever allows
 }
 
-// denial describes the denial of q, and counts it under the penalties.
-func (q *Request[R]) denial() *Denial {
-	d := &Denial{Index: slices.IndexFunc(q.Parts, (*Part[R]).IsDenied), Undecided: true}
-	for i, p := range q.Parts {
+// denial describes the denial of req, and counts it under the penalties.
+func (req *Request[R]) denial() *Denial {
+	d := &Denial{Index: slices.IndexFunc(req.Parts, (*Part[R]).IsDenied), Undecided: true}
+	for i, p := range req.Parts {
 		if !p.IsDenied() {
 			continue
 		}
-		if p.Decision.RetryAfter > q.Parts[d.Index].Decision.RetryAfter {
+		if p.Decision.RetryAfter > req.Parts[d.Index].Decision.RetryAfter {
 			d.Index = i
 		}
 		d.Violated = append(d.Violated, p.Decision.Limit.String())
-		d.Undecided = d.Undecided && q.failedClosed(p)
+		d.Undecided = d.Undecided && req.failedClosed(p)
 	}
-	longest := q.Parts[d.Index]
+	longest := req.Parts[d.Index]
 	d.Penalized = longest.Limit.IsPenalty || longest.Decision.Reason == bucket.ByPenalty
 	isTooCostly := longest.Decision.RetryAfter == bucket.Never && longest.Decision.Limit.Capacity() > 0
 	d.Impossible = isTooCostly && !d.Undecided
 	if !d.Penalized && !d.Undecided {
-		longest.Decision.RetryAfter = max(longest.Decision.RetryAfter, q.chargePenalties())
+		longest.Decision.RetryAfter = max(longest.Decision.RetryAfter, req.chargePenalties())
 	}
 	return d
 }
 
 // failedClosed reports whether the failure policy Deny has denied p.
-func (q *Request[R]) failedClosed(p *Part[R]) bool {
-	return p.Decision.Reason == bucket.ByPolicy && q.InForce(p).FailurePolicy() == bucket.Deny
+func (req *Request[R]) failedClosed(p *Part[R]) bool {
+	return p.Decision.Reason == bucket.ByPolicy && req.InForce(p).FailurePolicy() == bucket.Deny
 }
 
-// markDenied tells the requests around q that q doesn't go on. The request around a denied message
+// markDenied tells the requests around req that req doesn't go on. The request around a denied message
 // was not denied, and stays charged.
-func (q *Request[R]) markDenied() {
-	if q.IsMessage {
+func (req *Request[R]) markDenied() {
+	if req.IsMessage {
 		return
 	}
-	for ; q != nil; q = q.outer {
-		q.deniedInside.Store(true)
+	for ; req != nil; req = req.outer {
+		req.deniedInside.Store(true)
 	}
 }
 
-// chargePenalties counts a denial under the penalties of q and of the requests around q. It returns
+// chargePenalties counts a denial under the penalties of req and of the requests around req. It returns
 // the time for which they now deny the client.
-func (q *Request[R]) chargePenalties() time.Duration {
+func (req *Request[R]) chargePenalties() time.Duration {
 	var calls []func()
 	waits := []time.Duration{0}
-	for o := q; o != nil; o = o.outer {
+	for o := req; o != nil; o = o.outer {
 		for _, p := range o.Parts {
 			if p.Limit.IsPenalty {
 				i := len(waits)
@@ -74,15 +74,15 @@ func (q *Request[R]) chargePenalties() time.Duration {
 	return slices.Max(waits)
 }
 
-func (q *Request[R]) chargePenalty(p *Part[R]) (wait time.Duration) {
-	ctx := context.WithoutCancel(q.Context)
-	d, err := q.service.limiter.Take(ctx, p.Rule, p.Key, 1)
+func (req *Request[R]) chargePenalty(p *Part[R]) (wait time.Duration) {
+	ctx := context.WithoutCancel(req.Context)
+	d, err := req.service.limiter.Take(ctx, p.Rule, p.Key, 1)
 	if err != nil {
-		q.service.Report(q, "a denial is not counted", p.Rule.Name(), "error", err)
+		req.service.WarnOnce(req, "a denial is not counted", p.Rule.Name(), "error", err)
 		return 0
 	}
 	if tookLastToken := d.Allowed && d.Remaining == 0 && !d.Degraded; tookLastToken {
-		d, err = q.service.limiter.Peek(ctx, p.Rule, p.Key, 1)
+		d, err = req.service.limiter.Peek(ctx, p.Rule, p.Key, 1)
 	}
 	if err != nil || d.Allowed {
 		return 0

@@ -101,8 +101,8 @@ func TestRetryAfterIncludesPenalties(t *testing.T) {
 		abuse, route := newLimit("abuse", "2/hour fixed", penalty), newLimit("slow", "1/minute")
 		s.want(s.wrap(respond, abuse, route), call{}, ok)
 		for _, want := range []time.Duration{time.Minute, time.Hour} {
-			q, d, _ := s.admit(call{}, abuse, route)
-			if got := q.Parts[d.Index].Decision.RetryAfter; got != want {
+			req, d, _ := s.admit(call{}, abuse, route)
+			if got := req.Parts[d.Index].Decision.RetryAfter; got != want {
 				s.t.Errorf("RetryAfter is %v, want %v", got, want)
 			}
 		}

@@ -10,20 +10,20 @@ type ruleUse struct{ name, plan, source string }
 
 // checkExceptions warns of exceptions for keys that the key function never makes, such as a
 // customer's name under Hashed. It checks a rule again after its file was reloaded.
-func (q *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
+func (req *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
 	exceptions := exception.List(rule)
 	if len(exceptions) == 0 || key.canMake == nil {
 		return
 	}
 	use := ruleUse{rule.Name(), rule.Plan(), key.Source.Text}
 	// The first exception stands for the list, which rules of different priorities share.
-	if checked, _ := q.service.checkedExceptions.Load(use); checked == &exceptions[0] {
+	if checked, _ := req.service.checkedExceptions.Load(use); checked == &exceptions[0] {
 		return
 	}
-	q.service.checkedExceptions.Store(use, &exceptions[0])
+	req.service.checkedExceptions.Store(use, &exceptions[0])
 	for _, e := range exceptions {
 		if !key.canMake(e.Key) { // the log doesn't get this key, which may be a credential
-			q.service.Report(q, "an exception has no effect, because the key function never returns its key; look the client up on the admin page, and write the key that it shows",
+			req.service.WarnOnce(req, "an exception has no effect, because the key function never returns its key; look the client up on the admin page, and write the key that it shows",
 				rule.Name(), "function", key.Source.Text, "exception", e.Change.String())
 			return
 		}

@@ -45,27 +45,27 @@ const (
 func (p *Part[R]) hasSpentBucket() bool { return p.Limit.Statuses != nil && !p.Limit.PeekFirst }
 
 // decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
-func (q *Request[R]) decideOrQueue() error {
-	if err := q.decide(); err != nil {
+func (req *Request[R]) decideOrQueue() error {
+	if err := req.decide(); err != nil {
 		return err
 	}
-	p := q.heldByRunning()
+	p := req.heldByRunning()
 	if p == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(q.Context, queueTimeout)
+	ctx, cancel := context.WithTimeout(req.Context, queueTimeout)
 	defer cancel()
-	q.giveBack()
-	leave, ok := q.service.queues.enter(ctx, queueKey{p.Rule.Name(), p.Key})
+	req.rollback()
+	leave, ok := req.service.queues.enter(ctx, queueKey{p.Rule.Name(), p.Key})
 	if !ok {
 		return nil
 	}
 	defer leave()
 	lastChance := time.Now() // since then the key has had no tokens, as far as this request knows
-	for ; p != nil; p = q.heldByRunning() {
+	for ; p != nil; p = req.heldByRunning() {
 		// The question is about 0 tokens, because for the denied cost the node would repeat the
 		// denial from its cache.
-		d, err := q.service.limiter.Peek(q.Context, p.Rule, p.Key, 0)
+		d, err := req.service.limiter.Peek(req.Context, p.Rule, p.Key, 0)
 		if err == nil && d.Reason == bucket.ByBlock { // the block began after the denial, and no refund ends it
 			p.Decision = d
 			return nil
@@ -73,14 +73,14 @@ func (q *Request[R]) decideOrQueue() error {
 		hasTokens := err == nil && d.Allowed && d.Remaining >= p.tokens
 		if hasTokens {
 			lastChance = time.Now()
-			if err := q.decideAgain(); err != nil || !q.isDenied() {
+			if err := req.decideAgain(); err != nil || !req.isDenied() {
 				return err
 			}
-			q.giveBack()
+			req.rollback()
 		}
 		if sleep(ctx, pollInterval) != nil {
 			if time.Since(lastChance) > longRun {
-				q.drainSpentBucket(p)
+				req.drainSpentBucket(p)
 			}
 			break
 		}
@@ -88,16 +88,16 @@ func (q *Request[R]) decideOrQueue() error {
 	return nil
 }
 
-// heldByRunning returns a denied part if all denials of q are due to running requests, or else nil.
-func (q *Request[R]) heldByRunning() (first *Part[R]) {
-	for _, p := range q.Parts {
+// heldByRunning returns a denied part if all denials of req are due to running requests, or else nil.
+func (req *Request[R]) heldByRunning() (first *Part[R]) {
+	for _, p := range req.Parts {
 		if !p.IsDenied() {
 			continue
 		}
 		if !p.hasSpentBucket() || !isLackOfTokens(&p.Decision) {
 			return nil
 		}
-		d, err := q.service.limiter.Peek(q.Context, p.Rule, spent.Key(p.Key), p.tokens)
+		d, err := req.service.limiter.Peek(req.Context, p.Rule, spent.Key(p.Key), p.tokens)
 		if err != nil || !d.Allowed || d.Degraded {
 			return nil
 		}
@@ -113,47 +113,47 @@ func isLackOfTokens(d *bucket.Decision) bool {
 	return d.Reason == bucket.ByLimit && !d.Degraded && d.RetryAfter != bucket.Never
 }
 
-func (q *Request[R]) decideAgain() error {
-	for _, p := range q.Parts {
+func (req *Request[R]) decideAgain() error {
+	for _, p := range req.Parts {
 		p.Decision, p.Decided, p.settled, p.pending = bucket.Decision{}, false, nil, nil
 	}
-	return q.decide()
+	return req.decide()
 }
 
 // drainSpentBucket uses up the ledger of p after a long wait in vain, so that later requests don't wait.
 // The tokens were spent without the ledger: by another route, or on a replica that has crashed.
-func (q *Request[R]) drainSpentBucket(p *Part[R]) {
-	if d, err := q.service.limiter.Peek(q.Context, p.Rule, spent.Key(p.Key), 0); err == nil && d.Remaining > 0 {
-		q.chargeSpentBucket(p, d.Remaining)
+func (req *Request[R]) drainSpentBucket(p *Part[R]) {
+	if d, err := req.service.limiter.Peek(req.Context, p.Rule, spent.Key(p.Key), 0); err == nil && d.Remaining > 0 {
+		req.chargeSpentBucket(p, d.Remaining)
 	}
 }
 
 // restoreSpentBucket undoes drainSpentBucket, if the tokens were not spent but held by slow requests. It
 // follows the settlement of p, and gives the ledger as many tokens as the key's bucket has.
-func (q *Request[R]) restoreSpentBucket(p *Part[R]) {
-	if p.settled == nil || q.stalled.Load() { // the response doesn't wait twice for a silent replica
+func (req *Request[R]) restoreSpentBucket(p *Part[R]) {
+	if p.settled == nil || req.stalled.Load() { // the response doesn't wait twice for a silent replica
 		return
 	}
-	ctx := context.WithoutCancel(q.Context)
-	d, err := q.service.limiter.Peek(ctx, p.Rule, spent.Key(p.Key), 0)
-	q.recordSilence(d, err)
+	ctx := context.WithoutCancel(req.Context)
+	d, err := req.service.limiter.Peek(ctx, p.Rule, spent.Key(p.Key), 0)
+	req.recordSilence(d, err)
 	missing := p.settled.Remaining - d.Remaining
-	if missing > 0 && !q.stalled.Load() {
-		q.recordSilence(q.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), -missing))
+	if missing > 0 && !req.stalled.Load() {
+		req.recordSilence(req.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), -missing))
 	}
 }
 
 // chargeSpentBucket adds a final cost to the ledger of p. An error is harmless; see drainSpentBucket.
-func (q *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
-	ctx := context.WithoutCancel(q.Context)
+func (req *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
+	ctx := context.WithoutCancel(req.Context)
 	var d bucket.Decision
 	var err error
-	if canOwe(q.InForce(p)) {
-		d, err = q.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), cost)
+	if canOwe(req.InForce(p)) {
+		d, err = req.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), cost)
 	} else {
-		d, err = q.service.limiter.Take(ctx, p.Rule, spent.Key(p.Key), cost)
+		d, err = req.service.limiter.Take(ctx, p.Rule, spent.Key(p.Key), cost)
 	}
-	q.recordSilence(d, err)
+	req.recordSilence(d, err)
 }
 
 // queues has a first-in, first-out queue for each key with waiting requests. The zero value is

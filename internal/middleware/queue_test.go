@@ -83,10 +83,10 @@ func TestQuickCallsDontReadTheLedger(t *testing.T) {
 // most.
 func TestDeniedCallsWaitForResponses(t *testing.T) {
 	for name, x := range map[string]struct {
-		first    call
-		patience time.Duration // of the second call
-		status   int
-		waited   time.Duration
+		first   call
+		timeout time.Duration // of the second call
+		status  int
+		waited  time.Duration
 	}{
 		"a success":           {call{duration: 95 * time.Millisecond}, time.Hour, ok, 100 * time.Millisecond},
 		"a failure":           {call{duration: 95 * time.Millisecond, status: wrong}, time.Hour, denied, 100 * time.Millisecond},
@@ -99,7 +99,7 @@ func TestDeniedCallsWaitForResponses(t *testing.T) {
 			var first sync.WaitGroup
 			first.Go(func() { h(x.first) })
 			synctest.Wait()
-			s.want(h, s.within(x.patience), x.status)
+			s.want(h, s.within(x.timeout), x.status)
 			if waited := time.Since(start); waited != x.waited {
 				s.t.Errorf("waited %v", waited)
 			}
@@ -253,9 +253,9 @@ func TestQueues(t *testing.T) {
 		var qs queues
 		var order []int
 		var all sync.WaitGroup
-		for i, patience := range []time.Duration{time.Hour, time.Hour, time.Second, time.Hour} {
+		for i, timeout := range []time.Duration{time.Hour, time.Hour, time.Second, time.Hour} {
 			all.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
 				if leave, ok := qs.enter(ctx, queueKey{"login", "ann"}); ok {
 					order = append(order, i)

@@ -17,20 +17,20 @@ func (r *recentDenials) cell(rule, key string) (*atomic.Uint64, uint64) {
 	return &r[hash%uint64(len(r))], hash
 }
 
-// mayReorder reports whether q asks several questions in a row, and none must come first.
-func (q *Request[R]) mayReorder() bool {
+// mayReorder reports whether req asks several questions in a row, and none must come first.
+func (req *Request[R]) mayReorder() bool {
 	isPenalty := func(p *Part[R]) bool { return p.Limit.IsPenalty }
-	hasSeveral := len(q.Parts) > 1 && slices.ContainsFunc(q.Parts, (*Part[R]).precedesTake)
-	return hasSeveral && !slices.ContainsFunc(q.Parts, isPenalty)
+	hasSeveral := len(req.Parts) > 1 && slices.ContainsFunc(req.Parts, (*Part[R]).precedesTake)
+	return hasSeveral && !slices.ContainsFunc(req.Parts, isPenalty)
 }
 
 // recordDenials remembers which parts have lacked tokens, for decideLastDenied.
-func (q *Request[R]) recordDenials() {
-	if !q.mayReorder() {
+func (req *Request[R]) recordDenials() {
+	if !req.mayReorder() {
 		return
 	}
-	for _, p := range q.Parts {
-		cell, hash := q.service.denials.cell(p.Rule.Name(), p.Key)
+	for _, p := range req.Parts {
+		cell, hash := req.service.denials.cell(p.Rule.Name(), p.Key)
 		canComeFirst := p.Limit.Wait == nil && !isConcurrent(p.Rule)
 		if p.IsDenied() && canComeFirst {
 			cell.Store(hash)
@@ -42,18 +42,18 @@ func (q *Request[R]) recordDenials() {
 
 // decideLastDenied begins with the question that has denied the client's last request. The limiter
 // repeats that denial without a message, whereas a slot or a look before it would cost some.
-func (q *Request[R]) decideLastDenied() error {
-	if !q.mayReorder() {
+func (req *Request[R]) decideLastDenied() error {
+	if !req.mayReorder() {
 		return nil
 	}
-	for _, p := range q.Parts {
-		cell, hash := q.service.denials.cell(p.Rule.Name(), p.Key)
+	for _, p := range req.Parts {
+		cell, hash := req.service.denials.cell(p.Rule.Name(), p.Key)
 		switch {
 		case p.Decided, cell.Load() != hash:
 		case p.Limit.PeekFirst:
-			return p.record(q.peek(p))
+			return p.record(req.peek(p))
 		default:
-			return q.take()
+			return req.take()
 		}
 	}
 	return nil

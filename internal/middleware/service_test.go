@@ -58,17 +58,17 @@ func TestWarningsAboutSharedBuckets(t *testing.T) {
 
 func TestReportsAreBounded(t *testing.T) {
 	s := newService(t)
-	for i := range 2 * maxReports {
-		s.Report(t.Context(), "a mistake", fmt.Sprint("tenant ", i))
+	for i := range 2 * maxWarnings {
+		s.WarnOnce(t.Context(), "a mistake", fmt.Sprint("tenant ", i))
 	}
-	if n := strings.Count(s.log.String(), "test: a mistake"); n != maxReports {
+	if n := strings.Count(s.log.String(), "test: a mistake"); n != maxWarnings {
 		t.Errorf("%d reports", n)
 	}
 }
 
 func TestReportsAreShort(t *testing.T) {
 	s := newService(t)
-	s.Report(t.Context(), "a mistake", "api", "error", errors.New(strings.Repeat("x", 1<<20)))
+	s.WarnOnce(t.Context(), "a mistake", "api", "error", errors.New(strings.Repeat("x", 1<<20)))
 	if n := len(s.log.String()); n > 2*bounded.MaxText {
 		t.Errorf("%d bytes", n)
 	}

@@ -44,12 +44,12 @@ func TestReleaseIsCalledOnce(t *testing.T) {
 		simulate(t, name, func(s *service) {
 			l.Limiter = s.node
 			s.use(l)
-			q, denial, err := s.admit(s.within(time.Minute), newLimit("slots", "2 concurrent"))
-			if runs := denial == nil && err == nil; (len(q.releases) > 0) != runs {
-				s.t.Errorf("runs %t, slots %t", runs, len(q.releases) > 0)
+			req, denial, err := s.admit(s.within(time.Minute), newLimit("slots", "2 concurrent"))
+			if runs := denial == nil && err == nil; (len(req.releases) > 0) != runs {
+				s.t.Errorf("runs %t, slots %t", runs, len(req.releases) > 0)
 			}
-			q.Release()
-			q.Release()
+			req.Release()
+			req.Release()
 			if l.releases != 1 {
 				s.t.Errorf("%d releases", l.releases)
 			}

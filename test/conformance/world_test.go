@@ -1,4 +1,4 @@
-package ways
+package conformance
 
 import (
 	"fmt"
@@ -20,7 +20,7 @@ import (
 
 func TestWays(t *testing.T) {
 	gin.SetMode(gin.ReleaseMode)
-	for _, name := range slices.Sorted(maps.Keys(ways)) {
+	for _, name := range slices.Sorted(maps.Keys(frontends)) {
 		t.Run(name, func(t *testing.T) {
 			for _, s := range scenarios {
 				if s.needsBody && name == "auth" {
@@ -36,15 +36,15 @@ type scenario struct {
 	name, rules string
 	run         func(w *world)
 	needsBody   bool              // it has costs or several keys, which the path of /auth can't name
-	refusals    map[string]string // by way: the remedy in the error for the rule of user
+	refusals    map[string]string // by frontend: the remedy in the error for the rule of user
 }
 
-func (s scenario) runAgainst(t *testing.T, way string) {
+func (s scenario) runAgainst(t *testing.T, frontend string) {
 	sim.Run(t, func(c *sim.Cluster) {
-		w := &world{T: c.T, cluster: c, node: c.StartAlone().Node, way: ways[way]}
+		w := &world{T: c.T, cluster: c, node: c.StartAlone().Node, frontend: frontends[frontend]}
 		w.envoy = sync.OnceValues(w.newEnvoy)
 		w.load(s.rules)
-		remedy, isRefused := s.refusals[way]
+		remedy, isRefused := s.refusals[frontend]
 		if !isRefused {
 			s.run(w)
 			return
@@ -66,7 +66,7 @@ func (w *world) refusal(r request) (text string) {
 			text = fmt.Sprint(p)
 		}
 	}()
-	_, err := w.way(w, r, func() { w.Error("the request is served") })
+	_, err := w.frontend(w, r, func() { w.Error("the request is served") })
 	return fmt.Sprint(err)
 }
 
@@ -114,14 +114,14 @@ func (r request) costing(tokens int64) request           { r.cost = tokens; retu
 func (r request) costingAfterwards(tokens int64) request { r.costAfterwards = tokens; return r }
 func (r request) taking(d time.Duration) request         { r.takes = d; return r }
 
-// world is one way in, on a standalone replica. It begins at midnight.
+// world is one frontend, on a standalone replica. It begins at midnight.
 type world struct {
 	*testing.T
-	cluster *sim.Cluster
-	node    *cluster.Node
-	rules   *rules.Set
-	way     way
-	envoy   func() (*envoyrls.Service, error) // the same for all requests
+	cluster  *sim.Cluster
+	node     *cluster.Node
+	rules    *rules.Set
+	frontend frontend
+	envoy    func() (*envoyrls.Service, error) // the same for all requests
 }
 
 func (w *world) must(err error) {
@@ -159,7 +159,7 @@ func (w *world) rule(c charge) *bucket.Rule {
 func (w *world) send(r request) (result string, showsLimit bool) {
 	w.Helper()
 	began := time.Now()
-	a, err := w.way(w, r, func() {
+	a, err := w.frontend(w, r, func() {
 		result = strings.TrimSuffix(fmt.Sprint("ok+", time.Since(began).Round(time.Second)), "+0s")
 		time.Sleep(r.takes)
 	})

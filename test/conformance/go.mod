@@ -1,4 +1,4 @@
-module github.com/shoal-dev/shoal/test/ways
+module github.com/shoal-dev/shoal/test/conformance
 
 go 1.26.0
 

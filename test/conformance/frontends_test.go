@@ -1,4 +1,4 @@
-package ways
+package conformance
 
 import (
 	"bytes"
@@ -31,11 +31,11 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// way sends a request as its users would, and calls serve if the request may pass. The error is a
+// frontend sends a request as its users would, and calls serve if the request may pass. The error is a
 // refusal of the rule.
-type way func(w *world, r request, serve func()) (answer, error)
+type frontend func(w *world, r request, serve func()) (answer, error)
 
-var ways = map[string]way{"httpmw": viaHTTP, "gin": viaGin, "grpcmw": viaGRPC, "auth": viaAuth, "JSON": viaJSON, "Envoy": viaEnvoy}
+var frontends = map[string]frontend{"httpmw": viaHTTP, "gin": viaGin, "grpcmw": viaGRPC, "auth": viaAuth, "JSON": viaJSON, "Envoy": viaEnvoy}
 
 // answer is what the client is told.
 type answer struct {

@@ -1,4 +1,4 @@
-package ways
+package conformance
 
 import (
 	"strings"

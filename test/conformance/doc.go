@@ -1,0 +1,9 @@
+// Package conformance runs one table of scenarios against every frontend: httpmw, gin, grpcmw, /auth, the
+// JSON API, and Envoy's protocol with a rules file. Each frontend must give the same decisions and leave
+// the same usage, or refuse the rule.
+//
+//	go test ./test/conformance -run TestWays/Envoy
+//
+// The scenarios are in scenarios_test.go, and frontends_test.go translates a request for each frontend. The
+// package is a module of its own, because it needs gin and Envoy's API.
+package conformance
